@@ -34,7 +34,7 @@ pub(crate) struct Args {
 
 const EXAMPLES: &str = "\
 Columns of streams: stream_id (path with --base), status, content_type, tail_offset,
-snapshot_offset, retained_offset, created_at_ms, last_write_at_ms
+snapshot_offset, retained_offset, created_at_ms, last_write_at_ms, next_record
 Columns of buckets: bucket_id, streams, created_at_ms
 
 Examples:
@@ -90,7 +90,7 @@ const BUCKETS: &[Column] = &[
 const STREAMS: &[Column] = &stream_columns("stream_id");
 const BASE_STREAMS: &[Column] = &stream_columns("path");
 
-const fn stream_columns(name: &'static str) -> [Column; 8] {
+const fn stream_columns(name: &'static str) -> [Column; 9] {
     [
         column(name, Kind::Text),
         column("status", Kind::Status),
@@ -100,6 +100,7 @@ const fn stream_columns(name: &'static str) -> [Column; 8] {
         column("retained_offset", Kind::Number),
         column("created_at_ms", Kind::Time),
         column("last_write_at_ms", Kind::Time),
+        column("next_record", Kind::Number),
     ]
 }
 

@@ -43,7 +43,11 @@ impl State {
     /// durable.
     pub fn mark(&mut self, entry: &Entry, lsn: Lsn) {
         match entry {
-            Entry::BucketCreated { bucket, .. } => self.mark_bucket(bucket, lsn),
+            Entry::BucketCreated { bucket, .. } => {
+                if let Some(bucket) = self.buckets.get_mut(bucket) {
+                    (bucket.touched.0, bucket.created_lsn.0) = (lsn, lsn);
+                }
+            }
             Entry::Listed { name }
             | Entry::ListedAsSoftDeleted { name }
             | Entry::Unlisted { name, .. } => {

@@ -283,6 +283,11 @@ impl StreamName {
         }
     }
 
+    /// The text of [`StreamName::bucket`], without a copy.
+    pub fn bucket_str(&self) -> &str {
+        self.split().0
+    }
+
     /// The stream id in its bucket. For streams under `/v1/stream`, the path without the leading
     /// slash.
     pub fn local(&self) -> &str {

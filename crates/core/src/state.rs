@@ -78,6 +78,8 @@ pub struct Bucket {
     pub(crate) expired: Volatile<BTreeSet<StreamName>>,
     /// Volatile: the newest entry that changed this bucket.
     pub(crate) touched: Volatile<Lsn>,
+    /// Volatile: the entry that created this bucket, unless it was loaded from an image.
+    pub(crate) created_lsn: Volatile<Lsn>,
 }
 
 impl Bucket {
@@ -89,6 +91,11 @@ impl Bucket {
     /// The streams among them that are soft-deleted and needed only by forks.
     pub fn soft_deleted(&self) -> &BTreeSet<StreamName> {
         &self.soft_deleted
+    }
+
+    /// The entry that created this bucket. Zero if the bucket was loaded from an image.
+    pub fn created_lsn(&self) -> Lsn {
+        self.created_lsn.0
     }
 
     /// The newest entry that changed this bucket.

@@ -230,6 +230,7 @@ impl Stream {
             "status": if self.closed { "Closed" } else { "Open" },
             "content_type": self.content_type,
             "tail_offset": self.tail(),
+            "next_record": self.is_json().then_some(self.messages.len()),
             "created_at_ms": self.created_at,
             "last_write_at_ms": self.written_at,
             "snapshot_offset": self.snapshot.as_ref().map(|snapshot| snapshot.offset),

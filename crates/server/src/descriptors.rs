@@ -46,7 +46,8 @@ impl DescriptorLimits {
     pub(crate) fn of_this_process(connections_max: usize, workers: usize) -> Result<Self, String> {
         let limit = raise();
         let workers = (workers as u64).min(limit / A_WORKER).max(1);
-        let taken = open_fds().unwrap_or(3) + (workers + 1) * RUNTIME + OWN;
+        // The thread that accepts connections and the notifier have runtimes too.
+        let taken = open_fds().unwrap_or(3) + (workers + 2) * RUNTIME + OWN;
         let free = limit.saturating_sub(taken);
         let Some(shares) = divide(free, workers, connections_max) else {
             let needed = taken + STORAGE_MIN + FILES_MIN + CONNECTIONS_MIN;

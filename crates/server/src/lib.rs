@@ -21,6 +21,7 @@ pub mod log;
 mod memory;
 mod metrics;
 mod net;
+mod notifier;
 pub mod offline;
 mod random;
 mod run;

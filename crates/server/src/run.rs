@@ -25,6 +25,7 @@ use crate::http::{App, Traces, route_names};
 use crate::metrics::Metrics;
 use crate::metrics::disk::Watched;
 use crate::net::{self, Acceptor, Workers};
+use crate::notifier::Notifier;
 use crate::random;
 use crate::{log, memory};
 
@@ -305,6 +306,7 @@ async fn serve(
     let config = Config { listen: address, ..config };
     let app = App::new(engine, config, shares, metrics, traces, draining.clone());
     let app = app.map_err(|bad_keys| RunError::Config(bad_keys.to_string()))?;
+    let notifier = Notifier::start(Arc::clone(&app.engine)).map_err(RunError::System)?;
     let mut acceptor = Acceptor::new(listeners, app.shares.connections);
     let tls = certificates.as_ref().map(Certificates::current);
     let mut workers =
@@ -367,6 +369,7 @@ async fn serve(
     }
     // Requests that still wait are cut here: nothing may be written to the log after its seal.
     workers.stop();
+    drop(notifier);
     Ok(())
 }
 

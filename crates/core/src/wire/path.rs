@@ -56,6 +56,13 @@ pub enum Target<'a> {
         /// The bucket's id.
         bucket: BucketId,
     },
+    /// `/-/{resource}/{bucket}`: a resource of a bucket that is not one of its streams.
+    BucketResource {
+        /// The path as a template, such as `/-/changes/{bucket}`.
+        template: &'static str,
+        /// The bucket's id.
+        bucket: BucketId,
+    },
     /// A stream or one of its resources.
     Stream {
         /// The surface of the request.
@@ -134,7 +141,7 @@ pub fn parse(raw_path: &str) -> Result<Target<'_>, PathError> {
     if path.is_empty() {
         return Ok(Target::Root);
     }
-    if let Some(target) = own(path) {
+    if let Some(target) = own(path)? {
         return Ok(target);
     }
     let path = decode(path)?;
@@ -278,12 +285,28 @@ fn push_segment(path: &mut String, segment: &str) {
         .expect("writing to a String never fails");
 }
 
-/// The paths of the server's own resources. Their rest is not decoded here.
-fn own(path: &str) -> Option<Target<'_>> {
+/// Parses the paths of the server's own resources. `None` for other paths.
+fn own(path: &str) -> Result<Option<Target<'_>>, PathError> {
     let below = if has_escapes(path) { below_encoded } else { below };
-    below(path, "-")
-        .map(Target::Operational)
-        .or_else(|| below(path, "v1/stream/__ds").map(Target::SubscriptionApi))
+    if let Some(rest) = below(path, "-") {
+        return operational(rest).map(Some);
+    }
+    Ok(below(path, "v1/stream/__ds").map(Target::SubscriptionApi))
+}
+
+/// Parses the part of a path after `/-/`.
+fn operational(rest: &str) -> Result<Target<'_>, PathError> {
+    let (template, bucket) = match *rest.splitn(3, '/').collect::<Segments<'_>>() {
+        ["changes", bucket] => ("/-/changes/{bucket}", bucket),
+        _ => return Ok(Target::Operational(rest)),
+    };
+    Ok(Target::BucketResource { template, bucket: bucket_id(&segment(bucket)?)? })
+}
+
+fn bucket_id(text: &str) -> Result<BucketId, Invalid> {
+    BucketId::parse(text).map_err(|InvalidName { rule }| {
+        Invalid::new(code::INVALID_BUCKET_ID, format!("{rule}, got {}", shown(text)))
+    })
 }
 
 /// The part of `path` below `above`, if it is below it.
@@ -382,9 +405,7 @@ fn in_bucket(surface: Surface, segments: &[&str]) -> Result<Target<'static>, Pat
         [bucket, below @ ..] => (*bucket, below),
         [] => ("", segments),
     };
-    let bucket = BucketId::parse(bucket).map_err(|InvalidName { rule }| {
-        Invalid::new(code::INVALID_BUCKET_ID, format!("{rule}, got {}", shown(bucket)))
-    })?;
+    let bucket = bucket_id(bucket)?;
     let (stream, below) = match below {
         [] => return Ok(Target::Bucket { surface, bucket }),
         ["streams"] => return Ok(Target::Listing { surface, bucket }),

@@ -27,6 +27,16 @@ pub enum Live {
     Sse,
 }
 
+impl Live {
+    pub(super) fn parse(text: &str) -> Result<Self, Invalid> {
+        match text {
+            "long-poll" => Ok(Self::LongPoll),
+            "sse" => Ok(Self::Sse),
+            other => Err(malformed("live", "long-poll or sse", other)),
+        }
+    }
+}
+
 /// The query of a read. Whether the stream has records is checked later.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct ReadQuery {
@@ -65,12 +75,7 @@ impl ReadQuery {
                 n => n,
             }),
         };
-        let live = match live.as_deref() {
-            None => None,
-            Some("long-poll") => Some(Live::LongPoll),
-            Some("sse") => Some(Live::Sse),
-            Some(other) => return Err(malformed("live", "long-poll or sse", other)),
-        };
+        let live = live.as_deref().map(Live::parse).transpose()?;
         if live.is_some() && start.is_none() {
             return Err(together("live needs offset, record or tail_records"));
         }
@@ -155,39 +160,51 @@ pub fn is_live(raw: Option<&str>) -> bool {
 
 /// The decoded value of the first parameter with this name. `None` if it cannot be decoded.
 pub fn first<'a>(raw: Option<&'a str>, name: &str) -> Option<Cow<'a, str>> {
-    let mut pairs = raw?.split('&').map(|pair| pair.split_once('=').unwrap_or((pair, "")));
-    let is_named = |given: &str| {
+    repeated(raw, name).next()?.ok()
+}
+
+/// The decoded values of all parameters with this name.
+pub(super) fn repeated<'a>(
+    raw: Option<&'a str>,
+    name: &str,
+) -> impl Iterator<Item = Result<Cow<'a, str>, Invalid>> {
+    let is_named = move |given: &str| {
         given == name
             || (given.contains('%') && decode(given).is_ok_and(|g| *g == *name.as_bytes()))
     };
-    let (_, value) = pairs.find(|(given, _)| is_named(given))?;
-    match decode(value).ok()? {
+    let named = pairs(raw).filter(move |(given, _)| is_named(given));
+    named.map(move |(_, value)| text(name, decode(value)?))
+}
+
+/// The names and values of a query, not decoded.
+fn pairs(raw: Option<&str>) -> impl Iterator<Item = (&str, &str)> {
+    raw.unwrap_or_default().split('&').map(|pair| pair.split_once('=').unwrap_or((pair, "")))
+}
+
+/// The decoded value of the parameter `name` as text.
+fn text<'a>(name: &str, value: Cow<'a, [u8]>) -> Result<Cow<'a, str>, Invalid> {
+    let text = match value {
         Cow::Borrowed(bytes) => std::str::from_utf8(bytes).map(Cow::Borrowed).ok(),
         Cow::Owned(bytes) => String::from_utf8(bytes).map(Cow::Owned).ok(),
-    }
+    };
+    text.ok_or_else(|| {
+        Invalid::new(code::INVALID_QUERY, format!("the value of {name} is not UTF-8"))
+    })
 }
 
 /// The decoded values of the `known` parameters, in the same order.
-fn parameters<'a, const N: usize>(
+pub(super) fn parameters<'a, const N: usize>(
     raw: Option<&'a str>,
     known: [&str; N],
 ) -> Result<[Option<Cow<'a, str>>; N], Invalid> {
     let mut values = [const { None }; N];
-    for pair in raw.unwrap_or_default().split('&') {
-        let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
+    for (name, value) in pairs(raw) {
         let (name, value) = (decode(name)?, decode(value)?);
         let Some(index) = known.iter().position(|known| known.as_bytes() == &*name) else {
             continue;
         };
         let name = known[index];
-        let value = match value {
-            Cow::Borrowed(bytes) => std::str::from_utf8(bytes).map(Cow::Borrowed).ok(),
-            Cow::Owned(bytes) => String::from_utf8(bytes).map(Cow::Owned).ok(),
-        };
-        let value = value.ok_or_else(|| {
-            Invalid::new(code::INVALID_QUERY, format!("the value of {name} is not UTF-8"))
-        })?;
-        if values[index].replace(value).is_some() {
+        if values[index].replace(text(name, value)?).is_some() {
             let detail = format!("the parameter {name} must not be repeated");
             return Err(Invalid::new(code::INVALID_QUERY, detail));
         }

@@ -67,6 +67,11 @@ impl<T> DurableResult<T> {
 }
 
 impl Engine {
+    /// A result that depends on the log up to `lsn`.
+    pub(super) fn when_durable<T>(&self, value: Result<T, Refusal>, lsn: Lsn) -> DurableResult<T> {
+        DurableResult { value, durable: self.durable(lsn) }
+    }
+
     /// All API keys in the order of their ids, including expired ones.
     pub fn keys(&self) -> DurableResult<Vec<Key>> {
         let shard = self.shard(KeyId::shard()).lock();
@@ -80,7 +85,7 @@ impl Engine {
         let mut steps = self.shard(ClockStep::shard()).lock().state.clock_steps().to_vec();
         // If the disk is full, steps that are not logged are still used.
         steps.extend(self.clock.new_steps());
-        DurableResult { value: Ok(steps), durable: self.durable(recorded) }
+        self.when_durable(Ok(steps), recorded)
     }
 
     /// The metadata of a bucket. The count is exact after [`Engine::settle_counts`].
@@ -118,7 +123,7 @@ impl Engine {
                 // The base name space exists even without streams.
                 Err(_) if id.is_base() => break,
                 Err(refusal) => {
-                    return DurableResult { value: Err(refusal), durable: self.durable(lsn) };
+                    return self.when_durable(Err(refusal), lsn);
                 }
             };
             drop(shard);
@@ -138,7 +143,7 @@ impl Engine {
                 streams.last().map(|metadata| metadata.name.local().to_owned()).unwrap_or_default();
         }
         let listing = Listing { streams, last, has_more };
-        DurableResult { value: Ok(listing), durable: self.durable(lsn) }
+        self.when_durable(Ok(listing), lsn)
     }
 
     /// Adds the metadata of the streams on a page. Missing streams are skipped, but the entries
@@ -194,7 +199,7 @@ impl Engine {
                 bucket.soft_deleted().iter().take(max).cloned().collect(),
             ),
             Err(refusal) => {
-                return DurableResult { value: Err(refusal), durable: self.durable(lsn) };
+                return self.when_durable(Err(refusal), lsn);
             }
         };
         drop(shard);
@@ -204,7 +209,7 @@ impl Engine {
             (name, forks)
         });
         let holders = Holders { listed, soft_deleted: held.collect() };
-        DurableResult { value: Ok(holders), durable: self.durable(lsn) }
+        self.when_durable(Ok(holders), lsn)
     }
 
     /// Live forks of a stream, including forks of its deleted forks. `left` limits the number of

@@ -11,11 +11,14 @@
 //! commit:                             one write, one sync  ◄────┘ → durable → replies, wake-ups
 //! ```
 
+mod changes;
 mod error;
 mod expiry;
+mod feed;
 mod inspect;
 mod listing;
 mod maintain;
+mod name_index;
 mod publish;
 mod quota;
 mod reader;
@@ -35,6 +38,7 @@ use headwater_storage::{CheckpointWriter, Disk, Options, Recovery, Store};
 use parking_lot::Mutex;
 
 pub use error::{Effect, EngineError};
+pub(crate) use feed::{FeedItem, FeedScan, FeedWatch};
 pub use inspect::{BucketNow, BucketSize, Contents};
 pub use listing::{BucketMetadata, DurableResult, Listing};
 pub use publish::{Durable, PendingOutcome};
@@ -46,7 +50,9 @@ pub use watermark::CommitWaiter;
 pub(crate) use watermark::WAKE_QUEUES_MAX;
 
 use crate::clock::{Clock, NodeClock};
+use changes::RecentChanges;
 use expiry::Expiry;
+use feed::Feeds;
 use publish::PostCommit;
 use quota::Usage;
 use shard::Shard;
@@ -85,6 +91,10 @@ pub struct Engine {
     pressure_checked_until: AtomicU64,
     /// The storage used by buckets, if there are quotas.
     usage: OnceLock<Usage>,
+    /// Held during a commit and its publication, so that changes are published in their order.
+    committing: Mutex<()>,
+    recent_changes: RecentChanges,
+    feeds: Mutex<Feeds>,
 }
 
 /// Background work for [`Engine::maintain`] that was found at a commit.

@@ -4,16 +4,18 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
+use headwater_core::change::StreamChange;
 use headwater_core::command::Receipt;
 use headwater_core::entry::Effects;
 use headwater_core::ids::{BlobId, Lsn};
 use headwater_core::refusal::Refusal;
 use headwater_storage::{Committed, Error};
+use smallvec::SmallVec;
 
 use super::watermark::{CommitWaiter, QueueNo, Readers, WakeDispatcher};
 use super::{Engine, EngineError, Outcome};
 
-/// Work to do when a group of entries is durable. It takes no memory for an append to a stream
+/// Work to do when a group of entries is durable. It allocates nothing for an append to a stream
 /// without live readers.
 #[derive(Default)]
 pub(crate) struct PostCommit {
@@ -21,6 +23,8 @@ pub(crate) struct PostCommit {
     pub(super) wake: Vec<(QueueNo, Arc<Readers>)>,
     /// Effects that need background work.
     pub(super) effects: Vec<Effects>,
+    /// The changed streams.
+    pub(super) changes: SmallVec<[StreamChange; 1]>,
 }
 
 /// The size of a commit.
@@ -110,6 +114,7 @@ impl Engine {
 
     /// Like [`Self::commit`], and returns the size of the commit.
     pub(crate) fn commit_frame(&self) -> Result<Option<FrameSize>, Error> {
+        let _in_order = self.committing.lock();
         let committed = self.store.commit(self.now().node);
         let Committed { done, bytes } = committed.inspect_err(|_failed| self.watermark.stop())?;
         if done.is_empty() {
@@ -125,12 +130,15 @@ impl Engine {
         let now = self.now();
         // The next start needs it to distinguish a changed clock from downtime.
         self.record_clock_step();
+        let _in_order = self.committing.lock();
         let done = self.store.seal(now.node)?;
         self.publish(done);
         Ok(())
     }
 
-    fn publish(&self, done: Vec<(Lsn, PostCommit)>) {
+    fn publish(&self, mut done: Vec<(Lsn, PostCommit)>) {
+        let changes = done.iter_mut().flat_map(|(_, done)| done.changes.drain(..));
+        self.recent_changes.add(changes, self.store.durable());
         for (_, done) in done {
             for (queue, readers) in done.wake {
                 self.watermark.note(queue, readers);

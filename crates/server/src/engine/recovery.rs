@@ -17,6 +17,7 @@ use headwater_storage::{Error, Options, Start, Store};
 use parking_lot::Mutex;
 
 use self::replay::Replayed;
+use super::changes::RecentChanges;
 use super::expiry::Expiry;
 use super::shard::Shard;
 use super::watermark::DurableWatermark;
@@ -61,6 +62,7 @@ pub(super) fn open(dependencies: Dependencies, options: Options) -> Result<Arc<E
     clock.resume(store.newest_time(), steps.last().copied());
     let engine = Engine {
         watermark: DurableWatermark::new(store.durable()),
+        recent_changes: RecentChanges::new(store.durable()),
         store: Arc::new(store),
         shards: shards.into_iter().map(Mutex::new).collect(),
         clock,
@@ -73,6 +75,8 @@ pub(super) fn open(dependencies: Dependencies, options: Options) -> Result<Arc<E
         disk_pressure: AtomicBool::new(false),
         pressure_checked_until: AtomicU64::new(0),
         usage: OnceLock::new(),
+        committing: Mutex::default(),
+        feeds: Mutex::default(),
     };
     engine.resume(names);
     engine.collect_orphans().map_err(OpenError)?;

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use headwater_core::ids::{Lsn, NodeTime, ShardNo, StreamId, WallTime};
 use headwater_core::state::{Deadline, Now, State};
 
+use super::feed::Tombstones;
 use super::timers::Timers;
 use super::watermark::{QueueNo, Readers};
 
@@ -25,6 +26,7 @@ pub(super) struct Shard {
     pub(super) node_timers: Timers<StreamId, NodeTime>,
     /// Expiry timers of streams with a fixed expiry time, in wall clock time.
     pub(super) wall_timers: Timers<StreamId, WallTime>,
+    pub(super) tombstones: Tombstones,
 }
 
 /// The live readers of one stream, grouped by wake queue.
@@ -77,6 +79,7 @@ impl Shard {
             waiters: HashMap::new(),
             node_timers: Timers::default(),
             wall_timers: Timers::default(),
+            tombstones: Tombstones::default(),
         }
     }
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use headwater_core::command::{Command, Decision, Logged, Receipt, Undecided, View};
 use headwater_core::entry::{Effects, Entry as Logical};
-use headwater_core::ids::{Lsn, ShardNo, StreamId, StreamName};
+use headwater_core::ids::{BucketId, Lsn, ShardNo, StreamId, StreamName};
 use headwater_core::refusal::Refusal;
 use headwater_core::state::{Bucket, Now, State};
 use headwater_core::stream::append::Append;
@@ -81,6 +81,15 @@ impl Engine {
         // The purges must be durable too when the client gets the response to its delete.
         let durable = self.durable(self.store.enqueued());
         submitted.map(|pending| PendingOutcome { durable, ..pending })
+    }
+
+    /// Submits the deletion of a bucket, and frees what the engine keeps for it outside the shards.
+    pub(crate) fn delete_bucket(&self, bucket: &BucketId) -> Result<PendingOutcome, EngineError> {
+        let pending = self.submit(&Command::DeleteBucket(bucket.clone()))?;
+        if matches!(pending.outcome, Outcome::Accepted(_)) {
+            self.feeds.lock().remove_bucket(bucket);
+        }
+        Ok(pending)
     }
 
     /// Purges soft-deleted streams without forks, and the deleted streams that only they needed.
@@ -284,9 +293,15 @@ impl Engine {
         // From here on the state is ahead of the log. A panic must abort, so that no other thread
         // uses this state.
         let half_done = AbortOnPanic::new("a state change");
-        let mut done = PostCommit::default();
+        let (mut done, mut ended) = (PostCommit::default(), Vec::new());
         for logged in group {
             let shard = locked.shard(logged.entry.shard());
+            if let Some(change) = shard.state.change_by(&logged.entry) {
+                if change.ends {
+                    ended.push(change.name.clone());
+                }
+                done.changes.push(change);
+            }
             let effects = match self.usage.get() {
                 None => shard.state.apply(&logged.entry),
                 Some(usage) => apply_counted(usage, &mut shard.state, &logged.entry),
@@ -307,6 +322,9 @@ impl Engine {
             let shard = locked.shard(logged.entry.shard());
             shard.state.mark(&logged.entry, lsn);
             shard.applied = lsn;
+        }
+        for name in ended {
+            locked.shard(name.shard()).tombstones.add(lsn, name);
         }
         half_done.done();
         Ok(lsn)

@@ -51,7 +51,7 @@ pub(super) async fn delete(app: &Arc<App>, head: &Parts, bucket: BucketId) -> An
     while app.engine.end_expired_of(&bucket)? {
         tokio::task::yield_now().await;
     }
-    let outcome = app.engine.submit(&Command::DeleteBucket(bucket.clone()))?.wait().await?;
+    let outcome = app.engine.delete_bucket(&bucket)?.wait().await?;
     match outcome.decided() {
         Ok(_) => {}
         Err(refusal @ Refusal::BucketNotEmpty { .. }) => {

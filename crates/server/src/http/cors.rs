@@ -177,7 +177,9 @@ fn refused(code: &'static str, title: &'static str, detail: String) -> Failure {
 fn bucket_of(target: &Target<'_>) -> Option<BucketId> {
     match target {
         Target::Stream { name, .. } => Some(name.bucket()),
-        Target::Bucket { bucket, .. } | Target::Listing { bucket, .. } => Some(bucket.clone()),
+        Target::Bucket { bucket, .. }
+        | Target::Listing { bucket, .. }
+        | Target::BucketResource { bucket, .. } => Some(bucket.clone()),
         Target::SubscriptionApi(_) | Target::Operational("streams") => Some(BucketId::base()),
         Target::Root | Target::Operational(_) => None,
     }

@@ -40,7 +40,7 @@ impl App {
         !self.admission.has_no_rate_limit() || *access_log || !trusted_proxies.is_empty()
     }
 
-    /// The client of a request, also behind proxies. Known if [`App::asks_who`], or after a
+    /// The client of a request, also behind proxies. Known if [`App::needs_client_address`], or after a
     /// failure.
     pub(super) fn client(&self, head: &Parts) -> Option<forwarded::Client> {
         let Peer(address) = head.extensions.get::<Peer>()?;
@@ -90,17 +90,22 @@ impl App {
         })
     }
 
+    /// Takes a permit for a response that waits for new data, or refuses it.
+    pub(super) fn live_permit(&self, head: &Parts) -> Result<LiveReaderPermit, Failure> {
+        let is_operator = super::principal(head).is_some_and(Principal::is_operator);
+        self.admission.admit_live_reader(is_operator).map_err(|limit| {
+            let detail = "Too many live readers are connected.";
+            Failure::busy(detail, limit as u64).named("max-live-readers")
+        })
+    }
+
     /// Takes a permit for a live reader of a stream, or refuses it.
     pub(super) fn live_reader_permit(
         &self,
         head: &Parts,
         stream: StreamId,
     ) -> Result<LiveReaderPermit, Failure> {
-        let is_operator = super::principal(head).is_some_and(Principal::is_operator);
-        let permit = self.admission.admit_live_reader(is_operator).map_err(|limit| {
-            let detail = "Too many live readers are connected.";
-            Failure::busy(detail, limit as u64).named("max-live-readers")
-        })?;
+        let permit = self.live_permit(head)?;
         let max = self.config.limits.stream_readers_max;
         if let Some(max) = max.filter(|max| self.engine.readers(stream) >= *max) {
             let detail = "The stream has reached its limit of live readers.";

@@ -32,10 +32,7 @@ pub(super) async fn read(
     start: Start,
     query: ReadQuery,
 ) -> Answer {
-    let wait = Fields::of(&head.headers).wait().map(Duration::from_secs);
-    let longest = app.config.long_poll_timeout;
-    let wait = wait.filter(|wait| *wait <= longest);
-    let deadline = Instant::now() + wait.unwrap_or(longest);
+    let (deadline, wait) = deadline(app, head);
     let mut draining = app.draining.clone();
     let (mut metadata, mut start) = (metadata, start);
     // `now` is the tail at the time of the request, not a later one.
@@ -78,7 +75,7 @@ pub(super) async fn read(
                     .await?;
                 let mut reply = app.page_reply(head, &metadata, page, ReadKind::by(&query)).await?;
                 add_cursor(&mut reply, app, &query);
-                apply(&mut reply, wait);
+                confirm_wait(&mut reply, wait);
                 return Ok(reply);
             }
         }
@@ -108,14 +105,22 @@ pub(super) async fn read(
             };
             let record = from.map_or(metadata.next, |from| from.1);
             let mut reply = nothing(app, &metadata, &query, &next, record);
-            apply(&mut reply, wait);
+            confirm_wait(&mut reply, wait);
             return Ok(reply);
         }
     }
 }
 
+/// The end of a long-poll that begins now, and the timeout of the client if that applies.
+pub(super) fn deadline(app: &App, head: &Parts) -> (Instant, Option<Duration>) {
+    let longest = app.config.long_poll_timeout;
+    let wait = Fields::of(&head.headers).wait().map(Duration::from_secs);
+    let wait = wait.filter(|wait| *wait <= longest);
+    (Instant::now() + wait.unwrap_or(longest), wait)
+}
+
 /// Confirms in the headers that the timeout of the client was applied.
-fn apply(reply: &mut Reply, wait: Option<Duration>) {
+pub(super) fn confirm_wait(reply: &mut Reply, wait: Option<Duration>) {
     if let Some(wait) = wait {
         let applied = format!("wait={}", wait.as_secs());
         respond::insert(reply.headers_mut(), h::PREFERENCE_APPLIED, applied);

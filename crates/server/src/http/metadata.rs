@@ -53,6 +53,7 @@ pub(super) fn entry(metadata: &StreamMetadata, name: &str, steps: &[ClockStep]) 
         "status": if metadata.closed { "Closed" } else { "Open" },
         "content_type": metadata.content.as_str(),
         "tail_offset": metadata.tail.0,
+        "next_record": metadata.is_json().then_some(metadata.next.0),
         "created_at_ms": wall_at(steps, metadata.created_at).0,
         "last_write_at_ms": wall_at(steps, metadata.written_at).0,
         "snapshot_offset": metadata.snapshot.as_ref().map(|snapshot| snapshot.offset.0),

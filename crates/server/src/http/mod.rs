@@ -9,6 +9,7 @@ mod batch;
 mod body;
 mod bootstrap;
 mod bucket;
+mod changes;
 mod cors;
 mod create;
 mod delete;

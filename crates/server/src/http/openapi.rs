@@ -185,7 +185,7 @@ const STANDARD: &[Described] = &[
         text: "GET: 304 if the ETag is current. PUT: * applies the request only if nothing exists.",
     },
     Described { name: "if-range", text: "Apply Range only if this ETag is current." },
-    Described { name: "last-event-id", text: "Offset at which EventSource continues." },
+    Described { name: "last-event-id", text: "Offset or token at which EventSource continues." },
     Described { name: "link", text: "The bootstrap, where older messages were discarded." },
     Described { name: "location", text: "URL of the created or requested resource." },
     Described { name: "prefer", text: "return=minimal: no body. wait=N: long-poll timeout." },

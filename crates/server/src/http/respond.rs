@@ -418,7 +418,12 @@ pub(crate) fn status(status: StatusCode) -> Reply {
 /// A JSON response that must not be cached.
 pub(crate) fn json(status: StatusCode, value: &impl Serialize) -> Reply {
     let text = serde_json::to_vec(value).expect("all keys in responses are strings");
-    let mut reply = Response::new(Body::Full(text.into()));
+    json_body(status, Body::Full(text.into()))
+}
+
+/// Like [`json`], with a body that is encoded already.
+pub(crate) fn json_body(status: StatusCode, body: Body) -> Reply {
+    let mut reply = Response::new(body);
     *reply.status_mut() = status;
     let headers = reply.headers_mut();
     headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use headwater_core::access::{Action, Subject};
 use headwater_core::ids::BucketId;
+use headwater_core::wire::changes::{ChangesQuery, Selection};
 use headwater_core::wire::path::{Resource, Surface, Target};
 use headwater_core::wire::query::{self, ListingQuery};
 use http::request::Parts;
@@ -48,6 +49,8 @@ pub(crate) enum Permission {
     Bucket(Action),
     /// To read the listed streams.
     Listing,
+    /// To read the streams that the query of a change feed selects.
+    Changes,
     /// An action on the stream in the path.
     Stream(Action),
     /// To publish a snapshot on the stream in the path, and to discard history if the request does.
@@ -116,7 +119,7 @@ pub(super) fn template(target: &Target<'_>) -> Option<String> {
         Target::Bucket { surface, .. }
         | Target::Listing { surface, .. }
         | Target::Stream { surface, .. } => *surface,
-        Target::Root | Target::Operational(_) | Target::SubscriptionApi(_) => Surface::Root,
+        _ => Surface::Root,
     };
     at(target).next()?.template(surface)
 }
@@ -133,6 +136,7 @@ impl Route {
             }
             Target::Bucket { .. } => self.path == "{bucket}",
             Target::Listing { .. } => self.path == "{bucket}/streams",
+            Target::BucketResource { template, .. } => self.path == *template,
             Target::Root => self.path == "/",
             Target::Operational(rest) => {
                 self.path.strip_prefix("/-/").is_some_and(|path| match path.split_once('{') {
@@ -169,7 +173,9 @@ impl Route {
 
     /// Whether a request is a live read, which waits for new data.
     pub(super) fn is_live(&self, head: &Parts) -> bool {
-        self.name == "read" && query::is_live(head.uri.query())
+        head.method == Method::GET
+            && matches!(self.name, "read" | "changes")
+            && query::is_live(head.uri.query())
     }
 
     /// Runs the handler of this route.
@@ -186,6 +192,9 @@ impl Route {
                 Handler::Bucket(handle),
                 Target::Bucket { surface, bucket } | Target::Listing { surface, bucket },
             ) => handle(call, surface, bucket),
+            (Handler::Bucket(handle), Target::BucketResource { bucket, .. }) => {
+                handle(call, Surface::Root, bucket)
+            }
             (Handler::Server(handle), _) => handle(call),
             (Handler::Stream(_) | Handler::Bucket(_), _) => {
                 Box::pin(std::future::ready(Err(nothing_here())))
@@ -241,8 +250,19 @@ impl Permission {
                 let query = ListingQuery::parse(query)?;
                 return check(Action::Read, Subject::Listing(bucket, &query.prefix)).map(Some);
             }
+            (Self::Changes, Target::BucketResource { bucket, .. }) => {
+                let query = ChangesQuery::parse(bucket, query)?;
+                let subject = match &query.selection {
+                    Selection::Prefix(prefix) => Subject::Listing(bucket, prefix),
+                    // The handler checks the other streams.
+                    Selection::Streams(names) => {
+                        names.first().map_or(Subject::Bucket(bucket), Subject::Stream)
+                    }
+                };
+                return check(Action::Read, subject).map(Some);
+            }
             // A route whose permission names something that its path lacks is always refused.
-            (Self::Bucket(_) | Self::Stream(_) | Self::Publish, _) => return Err(nothing_here()),
+            _ => return Err(nothing_here()),
         };
         check(action, subject).map(Some)
     }
@@ -269,7 +289,12 @@ mod tests {
             let fits = match route.handler {
                 Handler::Stream(_) => matches!(target, Target::Stream { .. }),
                 Handler::Bucket(_) => {
-                    matches!(target, Target::Bucket { .. } | Target::Listing { .. })
+                    matches!(
+                        target,
+                        Target::Bucket { .. }
+                            | Target::Listing { .. }
+                            | Target::BucketResource { .. }
+                    )
                 }
                 Handler::Server(_) => matches!(target, Target::Root | Target::Operational(_)),
             };

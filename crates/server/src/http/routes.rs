@@ -14,7 +14,7 @@ use super::openapi::{
 };
 use super::router::{Answering, Call, Permission, with_file};
 use super::{
-    StreamRef, append, attributes, batch, bootstrap, bucket, create, delete, health, keys,
+    StreamRef, append, attributes, batch, bootstrap, bucket, changes, create, delete, health, keys,
     metadata, metrics, openapi, read, retention, snapshot, top,
 };
 use crate::metrics::LatencyClass;
@@ -154,6 +154,28 @@ pub(super) static ROUTES: &[Route] = &[
                 producer-seq",
             body: Some(ANY),
             success: &[(200, Some(JSON)), (204, None)],
+            response_headers: "preference-applied",
+            ..NO_DOCS
+        },
+    },
+    Route {
+        method: Method::GET,
+        path: "/-/changes/{bucket}",
+        name: "changes",
+        permission: Permission::Changes,
+        latency: LatencyClass::Other,
+        handler: Handler::Bucket(|call, _, id| Box::pin(changes::get(call.app, call.head, id))),
+        docs: Docs {
+            id: "Changes",
+            summary: "The streams of a bucket that have changed since a token",
+            query: &[
+                ("after", "next of the previous response, or now. Default: the whole listing."),
+                PAGES[0],
+                ("stream", "Only this stream. Can be repeated, and excludes prefix."),
+                ("live", "long-poll or sse: wait for changes."),
+            ],
+            request_headers: "last-event-id prefer",
+            success: &[(200, Some("application/json, text/event-stream"))],
             response_headers: "preference-applied",
             ..NO_DOCS
         },

@@ -64,14 +64,8 @@ pub(super) async fn read(
     // The watch begins before the headers are sent, so that the sliding TTL does not run during the
     // read.
     let watch = app.engine.watch(metadata.id);
-    let mut reply = Response::new(Body::empty());
+    let mut reply = reply();
     let headers = reply.headers_mut();
-    headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(sse::MEDIA_TYPE));
-    headers.insert(
-        header::CACHE_CONTROL,
-        HeaderValue::from_static("no-cache, no-store, no-transform"),
-    );
-    headers.insert(ACCEL_BUFFERING, HeaderValue::from_static("no"));
     if metadata.content.mode() == Mode::Binary {
         headers.insert(h::STREAM_SSE_DATA_ENCODING, HeaderValue::from_static("base64"));
     }
@@ -81,6 +75,28 @@ pub(super) async fn read(
     reader.credential_watch = app.credential_watch(head);
     *reply.body_mut() = Body::Live(Box::pin(events(reader)));
     Ok(reply)
+}
+
+/// The head of an SSE response.
+pub(super) fn reply() -> Reply {
+    let mut reply = Response::new(Body::empty());
+    let headers = reply.headers_mut();
+    headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(sse::MEDIA_TYPE));
+    headers.insert(
+        header::CACHE_CONTROL,
+        HeaderValue::from_static("no-cache, no-store, no-transform"),
+    );
+    headers.insert(ACCEL_BUFFERING, HeaderValue::from_static("no"));
+    reply
+}
+
+/// The end of an SSE response that begins now.
+pub(super) fn deadline(app: &App) -> Instant {
+    let longest = app.config.sse_max_duration;
+    // Up to 10 % shorter, so that readers that connected together do not reconnect together.
+    let tenth_ms = u64::try_from(longest.as_millis() / 10).unwrap_or(u64::MAX);
+    let less = Duration::from_millis(random::number() % tenth_ms.max(1));
+    Instant::now() + longest.saturating_sub(less)
 }
 
 /// The response to a browser that has read a closed stream to its end. `EventSource` does not
@@ -176,10 +192,6 @@ impl LiveReader {
         position: Position,
         query: ReadQuery,
     ) -> Self {
-        let longest = app.config.sse_max_duration;
-        // Up to 10 % shorter, so that readers that connected together do not reconnect together.
-        let tenth_ms = u64::try_from(longest.as_millis() / 10).unwrap_or(u64::MAX);
-        let less = Duration::from_millis(random::number() % tenth_ms.max(1));
         let counted = OpenGuard::reader(
             &app.worker_metrics,
             LiveKind::Sse,
@@ -196,7 +208,7 @@ impl LiveReader {
             client_cursor: query.cursor,
             jitter: random::number(),
             last_offset_sent: None,
-            until: Instant::now() + longest.saturating_sub(less),
+            until: deadline(app),
             draining: app.draining.clone(),
             has_begun: false,
             credential_watch: None,

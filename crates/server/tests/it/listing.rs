@@ -124,11 +124,12 @@ fn an_entry_tells_all_there_is_to_know() {
         ("tail_offset", 6.into()),
         ("snapshot_offset", 4.into()),
         ("retained_offset", 0.into()),
+        ("next_record", Value::Null),
     ];
     for (member, value) in expected {
         assert_eq!(before[member], value);
     }
-    assert_eq!(before.as_object().unwrap().len(), 8, "and the two times");
+    assert_eq!(before.as_object().unwrap().len(), 9, "and the two times");
     server.send(put("/demo/s/retention/4")).expect(204);
     server.send(post("/demo/s").header("Stream-Closed", "true")).expect(204);
     let after = entry("/ds/demo/streams");

@@ -12,6 +12,7 @@ use headwater_core::state::{Names, State};
 use headwater_storage::{DataHead, InvalidItem, RecoveredItem, Visitor};
 
 use super::joined;
+use crate::engine::feed::Tombstones;
 use crate::engine::shard::Shard;
 
 /// The number of a shard's entries in a batch. Batches keep the data of a shard in the CPU cache.
@@ -205,6 +206,7 @@ fn restore(shard: &mut Shard, lsn: Lsn, image: &[u8]) -> Result<(), InvalidItem>
     shard.state = state;
     shard.applied = lsn;
     shard.checkpointed = lsn;
+    shard.tombstones = Tombstones::after_image(lsn);
     Ok(())
 }
 
@@ -216,7 +218,7 @@ fn apply(shard: &mut Shard, entries: &Entries) -> Result<(), InvalidItem> {
             detail: detail.to_owned(),
         };
         let bytes = &entries.bytes[start..*end];
-        let no = apply_one(&mut shard.state, bytes).map_err(|damaged| misfit(damaged.what))?;
+        let no = apply_one(shard, *lsn, bytes).map_err(|damaged| misfit(damaged.what))?;
         if no != shard.state.shard() {
             return Err(misfit("an entry of another shard"));
         }
@@ -227,12 +229,18 @@ fn apply(shard: &mut Shard, entries: &Entries) -> Result<(), InvalidItem> {
 }
 
 /// Applies an entry if it belongs to this shard, and returns the entry's shard. Its log position is
-/// not needed, since everything that was read is durable.
-fn apply_one(state: &mut State, bytes: &[u8]) -> Result<ShardNo, Damaged> {
+/// recorded for the change feed.
+fn apply_one(shard: &mut Shard, lsn: Lsn, bytes: &[u8]) -> Result<ShardNo, Damaged> {
     let entry = Entry::decode(bytes)?;
     let no = entry.shard();
-    if no == state.shard() {
-        state.apply(&entry);
+    if no == shard.state.shard() {
+        if entry.ends_stream()
+            && let Some(change) = shard.state.change_by(&entry)
+        {
+            shard.tombstones.add(lsn, change.name);
+        }
+        shard.state.apply(&entry);
+        shard.state.mark(&entry, lsn);
     }
     Ok(no)
 }

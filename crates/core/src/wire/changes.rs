@@ -1,0 +1,134 @@
+//! The query and the tokens of the change feed (`protocol.md` §24).
+
+use std::collections::BTreeSet;
+use std::fmt;
+
+use xxhash_rust::xxh3::xxh3_64_with_seed;
+
+use crate::ids::{BucketId, Lsn, NodeTime, StreamName};
+use crate::invalid::{Invalid, code, shown};
+use crate::wire::query::{Live, parameters, repeated};
+
+/// The maximum number of `stream` parameters.
+pub const NAMED_STREAMS_MAX: usize = 100;
+
+/// Identifies the feed of one incarnation of a bucket in one data directory. Log positions of
+/// different feeds cannot be compared.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct FeedId(u64);
+
+impl FeedId {
+    /// `salt` is unique to the data directory.
+    pub fn new(salt: u64, bucket: &BucketId, created_at: NodeTime) -> Self {
+        Self(xxh3_64_with_seed(bucket.as_str().as_bytes(), salt ^ created_at.0))
+    }
+}
+
+/// A position in a change feed. Clients treat its text as opaque.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ChangeToken {
+    /// The feed that issued it.
+    pub feed: FeedId,
+    /// The client has received all changes up to this position of the log.
+    pub lsn: Lsn,
+}
+
+impl ChangeToken {
+    /// Parses 32 hexadecimal digits.
+    pub fn parse(text: &str) -> Result<Self, Invalid> {
+        let is_hex = text.len() == 32 && text.bytes().all(|b| b.is_ascii_hexdigit());
+        let half = |at: usize| u64::from_str_radix(text.get(at..at + 16)?, 16).ok();
+        let (feed, lsn) = half(0).zip(half(16)).filter(|_| is_hex).ok_or_else(|| {
+            let got = shown(text);
+            invalid(format!("a token must be the member next of an earlier response, got {got}"))
+        })?;
+        Ok(Self { feed: FeedId(feed), lsn: Lsn(lsn) })
+    }
+}
+
+impl fmt::Display for ChangeToken {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:016x}{:016x}", self.feed.0, self.lsn.0)
+    }
+}
+
+/// The parameter `after`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum After {
+    /// It is missing or empty: the response is the whole listing.
+    Nothing,
+    /// `now`: only later changes.
+    Now,
+    /// The changes since an earlier response.
+    Token(ChangeToken),
+}
+
+/// The streams of a bucket that a client follows.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Selection {
+    /// Those whose ids begin with this text.
+    Prefix(String),
+    /// These, at least one.
+    Streams(BTreeSet<StreamName>),
+}
+
+/// The query of `GET /-/changes/{bucket}`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ChangesQuery {
+    /// Where to begin.
+    pub after: After,
+    /// Which streams to report.
+    pub selection: Selection,
+    /// Whether and how to wait for changes.
+    pub live: Option<Live>,
+}
+
+impl ChangesQuery {
+    /// Parses the text after `?`.
+    pub fn parse(bucket: &BucketId, raw: Option<&str>) -> Result<Self, Invalid> {
+        let [after, prefix, live] = parameters(raw, ["after", "prefix", "live"])?;
+        let after = match after.as_deref() {
+            None | Some("") => After::Nothing,
+            Some("now") => After::Now,
+            Some(token) => After::Token(ChangeToken::parse(token)?),
+        };
+        let mut streams = BTreeSet::new();
+        for id in repeated(raw, "stream") {
+            let name = StreamName::in_bucket(bucket, &id?);
+            streams.insert(name.map_err(|bad| Invalid::new(code::INVALID_STREAM_ID, bad.rule))?);
+            if streams.len() > NAMED_STREAMS_MAX {
+                return Err(invalid(format!("a query names at most {NAMED_STREAMS_MAX} streams")));
+            }
+        }
+        let selection = match prefix {
+            prefix if streams.is_empty() => Selection::Prefix(prefix.unwrap_or_default().into()),
+            None => Selection::Streams(streams),
+            Some(_) => return Err(invalid("a query takes prefix or stream, not both".into())),
+        };
+        Ok(Self { after, selection, live: live.as_deref().map(Live::parse).transpose()? })
+    }
+}
+
+fn invalid(detail: String) -> Invalid {
+    Invalid::new(code::INVALID_QUERY, detail)
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn a_token_is_parsed_as_it_was_written(feed: u64, lsn: u64) {
+            let token = ChangeToken { feed: FeedId(feed), lsn: Lsn(lsn) };
+            prop_assert_eq!(ChangeToken::parse(&token.to_string()), Ok(token));
+        }
+
+        #[test]
+        fn no_other_text_is_a_token(text in "[0-9a-f]{0,31}[+gé -][0-9a-f]{0,31}") {
+            prop_assert!(ChangeToken::parse(&text).is_err());
+        }
+    }
+}
