@@ -5,8 +5,8 @@
 //
 // `--binary` starts the server on a temporary directory; `--url` uses one that runs already
 // (its long-poll timeout must be well below 5 s). `--filter` runs only tests whose name contains
-// TEXT, for debugging. Exit code 0 means: every test of the suite ran and passed on each surface,
-// `--subscriptions` included if asked for (the suite's own switch for an API of the base surface).
+// TEXT, for debugging. Exit code 0 means: every test of the suite ran and passed on each surface.
+// The tests of subscriptions run on the base surface; `--subscriptions` runs only that surface.
 
 import { spawn } from "node:child_process"
 import { once } from "node:events"
@@ -18,8 +18,8 @@ import { parseArgs } from "node:util"
 import { ensureBucket, openServer } from "../tests/support/server.mjs"
 import { startProxy } from "./proxy.mjs"
 
-// Suite 0.3.6 has 338 tests. Without its own `subscriptions` flag it skips one block of 6, an API
-// beside the base protocol. The numbers are demanded exactly, so that no test vanishes silently.
+// Suite 0.3.6 has 338 tests. Without its own `subscriptions` flag it skips one block of 6, which
+// needs /v1/stream/__ds. The numbers are demanded exactly, so that no test vanishes silently.
 const BASE_TESTS = 332
 const SUBSCRIPTION_TESTS = 6
 const SUBSCRIPTION_BLOCK = "Reserved subscription APIs"
@@ -55,7 +55,7 @@ await server.stop()
 process.exitCode = good ? 0 : 1
 
 async function runSurface({ name, bucket }) {
-  if (!bucket) return report(name, await runSuite(server.url))
+  if (!bucket) return report(name, await runSuite(server.url, { subscriptions: true }))
   await ensureBucket(server.url + bucket)
   const proxy = await startProxy(server.url, bucket)
   const tests = await runSuite(proxy.url)
@@ -64,7 +64,7 @@ async function runSurface({ name, bucket }) {
 }
 
 /** Runs vitest on the suite and returns its list of test results. */
-async function runSuite(url) {
+async function runSuite(url, { subscriptions = false } = {}) {
   const scratch = mkdtempSync(join(tmpdir(), "headwater-conformance-"))
   const json = join(scratch, "report.json")
   const args = ["node_modules/vitest/vitest.mjs", "run", "suite.test.mjs", "--no-coverage"]
@@ -75,7 +75,7 @@ async function runSuite(url) {
     env: {
       ...process.env,
       CONFORMANCE_URL: url,
-      CONFORMANCE_SUBSCRIPTIONS: options.subscriptions ? "1" : "",
+      CONFORMANCE_SUBSCRIPTIONS: subscriptions ? "1" : "",
     },
     stdio: ["ignore", "ignore", "inherit"],
     timeout: LIMIT_MS,
@@ -106,7 +106,7 @@ function report(surface, tests) {
   console.log(`${surface}: ${closing}`)
   if (options.filter) return failed.length === 0 && passed.length > 0
 
-  const expected = BASE_TESTS + (options.subscriptions ? SUBSCRIPTION_TESTS : 0)
+  const expected = BASE_TESTS + (surface === "base" ? SUBSCRIPTION_TESTS : 0)
   const executed = passed.length + failed.length
   const ours = skipped.filter((t) => !t.fullName.startsWith(SUBSCRIPTION_BLOCK))
   for (const test of ours) console.log(`SKIPPED ${surface}  ${test.fullName}`)

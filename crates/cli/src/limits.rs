@@ -3,7 +3,7 @@
 use std::num::NonZeroU32;
 use std::sync::LazyLock;
 
-use headwater_server::engine::Quotas;
+use headwater_server::engine::{Quotas, SubscriptionLimits};
 use headwater_server::limits::{Limits, Rate};
 
 use crate::units::SizeArg;
@@ -63,6 +63,27 @@ pub(crate) struct LimitArgs {
     /// Maximum retained bytes per bucket (else 507) [default: no limit].
     #[arg(long, env = "HEADWATER_MAX_BUCKET_SIZE", value_name = "SIZE", help_heading = LIMITS)]
     max_bucket_size: Option<SizeArg>,
+
+    /// Maximum subscriptions on the server (else 409).
+    #[arg(
+        long, env = "HEADWATER_MAX_SUBSCRIPTIONS", value_name = "COUNT",
+        default_value_t = DEFAULTS.subscriptions.subscriptions_max, help_heading = LIMITS
+    )]
+    max_subscriptions: usize,
+
+    /// Maximum linked streams of all subscriptions (else 409, and new streams cause no wake).
+    #[arg(
+        long, env = "HEADWATER_MAX_SUBSCRIPTION_LINKS", value_name = "COUNT",
+        default_value_t = DEFAULTS.subscriptions.links_max, help_heading = LIMITS
+    )]
+    max_subscription_links: usize,
+
+    /// Maximum concurrent webhook requests; others wait. One receiver gets at most half.
+    #[arg(
+        long, env = "HEADWATER_MAX_WEBHOOK_DELIVERIES", value_name = "COUNT",
+        default_value_t = DEFAULTS.subscriptions.deliveries_max, help_heading = LIMITS
+    )]
+    max_webhook_deliveries: usize,
 }
 
 impl LimitArgs {
@@ -79,6 +100,11 @@ impl LimitArgs {
                 streams_max: self.max_streams,
                 bucket_streams_max: self.max_bucket_streams,
                 bucket_bytes_max: self.max_bucket_size.map(|size| size.0),
+            },
+            subscriptions: SubscriptionLimits {
+                subscriptions_max: self.max_subscriptions,
+                links_max: self.max_subscription_links,
+                deliveries_max: self.max_webhook_deliveries,
             },
         }
     }
@@ -118,9 +144,15 @@ mod tests {
                 bucket_streams_max: Some(7),
                 bucket_bytes_max: Some(8),
             },
+            subscriptions: SubscriptionLimits {
+                subscriptions_max: 9,
+                links_max: 10,
+                deliveries_max: 11,
+            },
         };
         let flags = "--max-requests 1 --max-live-readers 2 --max-stream-readers 3 \
-            --max-request-rate 4 --max-streams 6 --max-bucket-streams 7 --max-bucket-size 8";
+            --max-request-rate 4 --max-streams 6 --max-bucket-streams 7 --max-bucket-size 8 \
+            --max-subscriptions 9 --max-subscription-links 10 --max-webhook-deliveries 11";
         assert_eq!(limits(&format!("{flags} --max-request-burst 5")), expected);
         expected.rate = Some(Rate { per_second: number(4), burst: number(4) });
         assert_eq!(limits(flags), expected);

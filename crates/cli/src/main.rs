@@ -59,6 +59,7 @@ mod top;
 mod torture;
 mod units;
 mod verify;
+mod webhooks;
 
 use std::net::SocketAddr;
 use std::process::ExitCode;

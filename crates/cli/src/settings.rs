@@ -13,6 +13,7 @@ use crate::limits::{LIMITS, LimitArgs};
 use crate::logging::LogArgs;
 use crate::tls::TlsArgs;
 use crate::units::{DurationArg, SizeArg};
+use crate::webhooks::WebhookArgs;
 
 /// Default values of the flags.
 static DEFAULTS: LazyLock<Config> = LazyLock::new(Config::default);
@@ -300,6 +301,9 @@ pub(crate) struct Settings {
         default_value_t = SizeArg(DEFAULTS.replay_bytes_max), help_heading = STORAGE
     )]
     replay_max: SizeArg,
+
+    #[command(flatten)]
+    webhooks: WebhookArgs,
 }
 
 const WATCHING: &str = "Monitoring";
@@ -349,6 +353,7 @@ impl Settings {
             http2_ping_interval: self.http2_ping_interval.0,
             encoders_max: self.max_encoders,
             limits: self.limits.into_limits(),
+            webhooks: self.webhooks.into_settings(),
             log_file_bytes: self.log_file_size.0,
             disk_reserve: self.disk_reserve.map(|size| size.0),
             must_exist: self.must_exist,
@@ -366,7 +371,7 @@ mod tests {
     use super::*;
     use clap::Parser;
     use headwater_server::auth::{JwtRules, RootKey, Rules, Scopes, Source};
-    use headwater_server::config::Tls;
+    use headwater_server::config::{Tls, Webhooks};
     use headwater_server::cors::{Cors, Rule};
     use headwater_server::hosts::{Host, Hosts};
     use headwater_server::limits::Limits;
@@ -445,6 +450,7 @@ mod tests {
             http2_ping_interval: seconds(22),
             encoders_max: 23,
             limits: Limits { requests_max: 24, ..Limits::default() },
+            webhooks: Webhooks { loopback: Some(true), timeout: seconds(29), ca: Some("w".into()) },
             log_file_bytes: 15,
             disk_reserve: Some(16),
             must_exist: true,
@@ -464,7 +470,7 @@ mod tests {
             --http2-ping-interval 22s --public-metrics --access-log \
             --max-encoders 23 --max-requests 24 --metrics-buckets 25 \
             --cors demo=https://a.b --allowed-hosts a.b --trusted-proxies 10.0.0.0/8 \
-            --max-answer-memory 26";
+            --max-answer-memory 26 --webhook-loopback --webhook-timeout 29s --webhook-ca w";
         let root_key = "k".repeat(32);
         let access = ["--anonymous", "demo:read /x:read", "--root-key", &root_key];
         let flags: Vec<&str> = flags.split_whitespace().chain(access).collect();

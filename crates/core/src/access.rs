@@ -32,19 +32,22 @@ pub enum Action {
     Publish,
     /// Publish and delete snapshots, and discard the history that they cover.
     Snapshot,
+    /// Manage and claim subscriptions. The prefix of a scope applies to their ids.
+    Subscribe,
     /// Create and delete buckets, and manage keys. Includes all other actions.
     Admin,
 }
 
 impl Action {
     /// All actions.
-    pub const ALL: [Self; 7] = [
+    pub const ALL: [Self; 8] = [
         Self::Read,
         Self::Append,
         Self::Create,
         Self::Delete,
         Self::Publish,
         Self::Snapshot,
+        Self::Subscribe,
         Self::Admin,
     ];
 
@@ -57,6 +60,7 @@ impl Action {
             Self::Delete => "delete",
             Self::Publish => "publish",
             Self::Snapshot => "snapshot",
+            Self::Subscribe => "subscribe",
             Self::Admin => "admin",
         }
     }

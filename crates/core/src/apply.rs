@@ -36,6 +36,8 @@ impl State {
             Entry::KeyCreated(key) => self.apply_key_created(key),
             Entry::KeyRevoked { id } => self.apply_key_revoked(*id),
             Entry::ClockStepped(step) => self.apply_clock_stepped(*step),
+            Entry::Subscription(name, change) => self.apply_subscription(name, change),
+            Entry::WebhookKeyAdded(key) => self.apply_webhook_key_added(*key),
         }
     }
 
@@ -65,9 +67,12 @@ impl State {
             Entry::ForkAdded { source, .. } | Entry::ForkReleased { source, .. } => {
                 self.mark_stream(*source, lsn);
             }
-            Entry::KeyCreated(_) | Entry::KeyRevoked { .. } => self.keys_lsn = lsn,
-            // No answer depends on it.
-            Entry::ClockStepped(_) => {}
+            Entry::KeyCreated(_) | Entry::KeyRevoked { .. } | Entry::WebhookKeyAdded(_) => {
+                self.keys_lsn = lsn;
+            }
+            // No answer depends on a step. Answers on subscriptions depend on streams in any shard,
+            // so they wait for the whole log.
+            Entry::ClockStepped(_) | Entry::Subscription(..) => {}
         }
     }
 

@@ -175,6 +175,15 @@ impl<'a> Decoder<'a> {
         Ok(())
     }
 
+    /// Like [`Decoder::list`], and collects the items.
+    pub fn collect<T, C: FromIterator<T>>(
+        &mut self,
+        what: &'static str,
+        mut read: impl FnMut(&mut Self) -> Result<T, Damaged>,
+    ) -> Result<C, Damaged> {
+        (0..self.number(what)?).map(|_| read(self)).collect()
+    }
+
     /// The number of remaining bytes.
     pub fn left(&self) -> usize {
         self.0.len()

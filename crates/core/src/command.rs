@@ -17,6 +17,8 @@ use crate::stream::condition::Conditions;
 use crate::stream::create::Create;
 use crate::stream::retention::Retain;
 use crate::stream::snapshot::Publish;
+use crate::subscription::{SubscriptionCommand, Verb, add_webhook_key};
+use crate::values::Secret;
 
 /// All operations that can change a shard.
 #[derive(Debug, Clone)]
@@ -51,6 +53,15 @@ pub enum Command {
     CreateKey(Box<Key>),
     /// `DELETE /-/keys/{id}`.
     RevokeKey(KeyId),
+    /// Any operation on a subscription.
+    Subscription(Box<SubscriptionCommand>),
+    /// Creates a key that signs webhooks.
+    AddWebhookKey {
+        /// The new key.
+        seed: Secret,
+        /// Whether it replaces the current key. Otherwise it is only stored if there is none.
+        rotate: bool,
+    },
 }
 
 /// A command that changes something only if its conditions hold.
@@ -125,7 +136,8 @@ impl Command {
             Self::Renew(id) | Self::Purge(id) => id.shard(),
             Self::StepClock(_) => ClockStep::shard(),
             Self::If(conditional) => conditional.command.shard(),
-            Self::CreateKey(_) | Self::RevokeKey(_) => KeyId::shard(),
+            Self::CreateKey(_) | Self::RevokeKey(_) | Self::AddWebhookKey { .. } => KeyId::shard(),
+            Self::Subscription(command) => command.name.bucket().shard(),
         }
     }
 
@@ -145,7 +157,9 @@ impl Command {
             | Self::Purge(_)
             | Self::StepClock(_)
             | Self::CreateKey(_)
-            | Self::RevokeKey(_) => None,
+            | Self::RevokeKey(_)
+            | Self::Subscription(_)
+            | Self::AddWebhookKey { .. } => None,
         }
     }
 
@@ -175,7 +189,7 @@ impl Command {
                 let newest = self.streams().map(|name| stream(name).max(bucket(&name.bucket())));
                 newest.max().unwrap_or(Lsn::ZERO)
             }
-            Self::CreateKey(_) | Self::RevokeKey(_) => {
+            Self::CreateKey(_) | Self::RevokeKey(_) | Self::AddWebhookKey { .. } => {
                 view.shard(KeyId::shard()).map_or(Lsn::ZERO, State::keys_touched)
             }
             _ => self.stream().map_or(Lsn::ZERO, stream),
@@ -188,6 +202,9 @@ impl Command {
         match self {
             Self::If(conditional) => conditional.command.is_essential(),
             Self::Append(append) => append.is_close_only(),
+            Self::Subscription(command) => {
+                matches!(command.verb, Verb::Delete | Verb::Unlink(_) | Verb::RemoveCursor(_))
+            }
             Self::DeleteBucket(_)
             | Self::Delete(_)
             | Self::Retain(_)
@@ -200,7 +217,8 @@ impl Command {
             | Self::Create(_)
             | Self::Publish(_)
             | Self::SetAttributes(_)
-            | Self::CreateKey(_) => false,
+            | Self::CreateKey(_)
+            | Self::AddWebhookKey { .. } => false,
         }
     }
 
@@ -222,6 +240,8 @@ impl Command {
             Self::If(conditional) => conditional.decide(view, now),
             Self::CreateKey(key) => keys::create(view, key, now),
             Self::RevokeKey(id) => keys::revoke(view, *id),
+            Self::Subscription(command) => command.decide(view, now),
+            Self::AddWebhookKey { seed, rotate } => add_webhook_key(view, *seed, *rotate, now),
         }
     }
 }

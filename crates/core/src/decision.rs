@@ -9,7 +9,7 @@ use crate::content::{ContentType, Mode};
 use crate::entry::Entry;
 use crate::ids::{BlobId, NodeTime, Offset, Record, ShardNo, StreamId};
 use crate::json::{self, JsonError, Messages};
-use crate::refusal::Refusal;
+use crate::refusal::{Refusal, SubscriptionRefusal};
 use crate::values::{Digest, Snapshot};
 
 /// The result of an accepted command.
@@ -213,6 +213,12 @@ pub struct StoredBlob {
 impl From<Refusal> for Undecided {
     fn from(refusal: Refusal) -> Self {
         Self::Refuse(refusal)
+    }
+}
+
+impl From<SubscriptionRefusal> for Undecided {
+    fn from(refusal: SubscriptionRefusal) -> Self {
+        Self::Refuse(refusal.into())
     }
 }
 

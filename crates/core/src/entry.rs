@@ -9,8 +9,12 @@ use bytes::Bytes;
 
 use crate::access::{Key, KeyId};
 use crate::content::ContentType;
-use crate::ids::{BlobId, BucketId, NodeTime, Offset, Record, ShardNo, StreamId, StreamName};
-use crate::values::{ClockStep, Life, Origin, ProducerStamp, Snapshot};
+use crate::ids::{
+    BlobId, BucketId, NodeTime, Offset, Record, ShardNo, StreamId, StreamName, SubscriptionName,
+};
+use crate::values::{
+    ClockStep, Definition, Life, Origin, ProducerStamp, Progress, Snapshot, Tail, WebhookKey,
+};
 
 pub(crate) mod encoding;
 
@@ -132,6 +136,42 @@ pub enum Entry {
     },
     /// The wall clock stepped relative to node time.
     ClockStepped(ClockStep),
+    /// A subscription has changed.
+    Subscription(SubscriptionName, Box<SubscriptionChange>),
+    /// A new key signs webhooks.
+    WebhookKeyAdded(WebhookKey),
+}
+
+/// See [`Entry::Subscription`].
+#[derive(Debug, Clone, PartialEq)]
+pub enum SubscriptionChange {
+    /// It was created.
+    Created(Arc<Definition>),
+    /// It was deleted.
+    Deleted,
+    /// Explicit links were added.
+    Linked(Vec<StreamName>),
+    /// An explicit link was removed.
+    Unlinked(StreamName),
+    /// Streams were linked at these offsets, or acknowledged up to them.
+    CursorsSet(Vec<(StreamId, Offset)>),
+    /// A stream has ended or was unlinked.
+    CursorRemoved(StreamId),
+    /// A wake, a lease or a retry has begun, changed or ended.
+    Progressed(Progress),
+    /// The worker of the current wake gets these streams.
+    Announced(Vec<Tail>),
+}
+
+impl SubscriptionChange {
+    /// Whether it changes nothing.
+    pub(crate) fn is_empty(&self) -> bool {
+        match self {
+            Self::Linked(names) => names.is_empty(),
+            Self::CursorsSet(cursors) => cursors.is_empty(),
+            _ => false,
+        }
+    }
 }
 
 /// See [`Entry::Appended`].
@@ -243,7 +283,10 @@ impl Entry {
             | Self::Renewed { id, .. }
             | Self::AttributesSet { id, .. } => id.shard(),
             Self::ForkAdded { source, .. } | Self::ForkReleased { source, .. } => source.shard(),
-            Self::KeyCreated(_) | Self::KeyRevoked { .. } => KeyId::shard(),
+            Self::KeyCreated(_) | Self::KeyRevoked { .. } | Self::WebhookKeyAdded(_) => {
+                KeyId::shard()
+            }
+            Self::Subscription(name, _) => name.bucket().shard(),
             Self::ClockStepped(_) => ClockStep::shard(),
         }
     }
@@ -270,7 +313,9 @@ impl Entry {
             | Self::Unlisted { .. }
             | Self::KeyCreated(_)
             | Self::KeyRevoked { .. }
-            | Self::ClockStepped(_) => None,
+            | Self::ClockStepped(_)
+            | Self::Subscription(..)
+            | Self::WebhookKeyAdded(_) => None,
         }
     }
 }

@@ -311,6 +311,43 @@ impl std::borrow::Borrow<str> for StreamName {
     }
 }
 
+/// The name of a subscription: its bucket, or the base namespace, and its id there.
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct SubscriptionName {
+    bucket: BucketId,
+    id: ArcStr,
+}
+
+impl SubscriptionName {
+    /// `id` is already percent-decoded.
+    pub fn new(bucket: BucketId, id: &str) -> Result<Self, InvalidName> {
+        let rule = if !(1..=256).contains(&id.len()) {
+            "a subscription id must have 1 to 256 bytes"
+        } else if id.contains(|c: char| c == '/' || c.is_control()) || matches!(id, "." | "..") {
+            "a subscription id must not be '.' or '..', or contain '/' or control characters"
+        } else {
+            return Ok(Self { bucket, id: id.into() });
+        };
+        Err(InvalidName { rule })
+    }
+
+    /// The bucket of the subscription and of its streams. Its shard stores the subscription.
+    pub fn bucket(&self) -> &BucketId {
+        &self.bucket
+    }
+
+    /// The id in the bucket.
+    pub fn id(&self) -> &str {
+        &self.id
+    }
+}
+
+impl fmt::Display for SubscriptionName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}/{}", self.bucket.as_str(), self.id)
+    }
+}
+
 /// The bytes that a fork inherits. All bytes below `end` belong to `stream`, or to the streams from
 /// which `stream` inherits in turn. The chain is computed when the fork is created, so reads of a
 /// fork need no state of other streams.

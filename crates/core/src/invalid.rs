@@ -29,9 +29,11 @@ pub mod code {
     pub const INVALID_FORK: &str = "INVALID_FORK";
     /// The attributes are not a JSON object, or are too long for a header.
     pub const INVALID_ATTRIBUTES: &str = "INVALID_ATTRIBUTES";
+    /// The id or the body of a request on a subscription is malformed.
+    pub const INVALID_REQUEST: &str = "INVALID_REQUEST";
 
     /// All codes, for tables that need an entry for each.
-    pub const ALL: [&str; 11] = [
+    pub const ALL: [&str; 12] = [
         INVALID_PATH,
         INVALID_BUCKET_ID,
         INVALID_STREAM_ID,
@@ -43,6 +45,7 @@ pub mod code {
         INVALID_LIFETIME,
         INVALID_FORK,
         INVALID_ATTRIBUTES,
+        INVALID_REQUEST,
     ];
 }
 

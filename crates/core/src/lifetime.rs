@@ -176,6 +176,14 @@ fn has_shape(text: &str, shape: &str) -> bool {
     text.len() == shape.len() && text.bytes().zip(shape.bytes()).all(fits)
 }
 
+/// A time in RFC 3339 format, in UTC and with milliseconds. The latest is the end of the year 9999.
+pub fn rfc3339(at: WallTime) -> String {
+    let time = time::UtcDateTime::from_unix_timestamp_nanos(i128::from(at.0) * 1_000_000);
+    let time = time.unwrap_or(time::UtcDateTime::MAX);
+    let (hour, minute, second, ms) = time.as_hms_milli();
+    format!("{}T{hour:02}:{minute:02}:{second:02}.{ms:03}Z", time.date())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -13,6 +13,9 @@ use crate::json::{JsonError, MESSAGES_MAX};
 use crate::values::Snapshot;
 
 mod detail;
+mod subscription;
+
+pub use subscription::SubscriptionRefusal;
 
 /// A request that the protocol does not allow. Nothing was changed.
 #[derive(Debug, Clone, PartialEq)]
@@ -235,6 +238,9 @@ pub enum Refusal {
 
     /// The server has the maximum number of API keys.
     KeyLimit,
+
+    /// A request on a subscription is not allowed.
+    Subscription(Box<SubscriptionRefusal>),
 }
 
 /// The HTTP status, code and title of a refusal.
@@ -361,6 +367,7 @@ impl Refusal {
                 (409, "BUCKET_STREAM_LIMIT", "Too many streams in the bucket")
             }
             Self::BucketBytesLimit { .. } => (507, "BUCKET_BYTES_LIMIT", "The bucket is full"),
+            Self::Subscription(refusal) => refusal.code(),
         };
         let status = StatusCode::from_u16(status).expect("the table has valid statuses only");
         Code { status, code, title }
@@ -386,6 +393,7 @@ impl Refusal {
             Self::StreamLimit { limit }
             | Self::BucketStreamLimit { limit }
             | Self::BucketBytesLimit { limit } => Some(*limit),
+            Self::Subscription(refusal) => refusal.limit(),
             _ => None,
         }
     }

@@ -13,6 +13,7 @@ use crate::access::{Key, KeyId};
 use crate::content::{ContentType, Mode};
 use crate::ids::{BucketId, Lineage, Lsn, NodeTime, Offset, Record, ShardNo, StreamId, StreamName};
 use crate::refusal::Refusal;
+use crate::values::{Subscription, WebhookKey};
 
 mod boundary;
 mod clock;
@@ -41,6 +42,8 @@ pub struct State {
     pub(crate) next_stream: u64,
     /// API keys. They exist only in the shard [`KeyId::shard`].
     pub(crate) keys: BTreeMap<KeyId, Key>,
+    /// The keys that sign webhooks, oldest first, in the same shard.
+    pub(crate) webhook_keys: Vec<WebhookKey>,
     /// The steps of the wall clock relative to node time. They exist only in the shard
     /// [`ClockStep::shard`].
     pub(crate) clock_steps: Vec<ClockStep>,
@@ -69,6 +72,8 @@ impl<'a> View<'a> {
 pub struct Bucket {
     /// When it was created.
     pub created_at: NodeTime,
+    /// Its subscriptions by id. They are deleted with the bucket.
+    pub(crate) subscriptions: BTreeMap<String, Subscription>,
     /// Streams that listings show, ordered by name.
     pub(crate) listed: BTreeSet<StreamName>,
     /// Soft-deleted streams, which only forks need.
@@ -407,6 +412,7 @@ impl State {
             buckets,
             next_stream: 0,
             keys: BTreeMap::new(),
+            webhook_keys: Vec::new(),
             clock_steps: Vec::new(),
             removed_lsn: Lsn::ZERO,
             keys_lsn: Lsn::ZERO,
@@ -483,6 +489,7 @@ impl PartialEq for State {
             && self.streams == other.streams
             && self.buckets == other.buckets
             && self.keys == other.keys
+            && self.webhook_keys == other.webhook_keys
             && self.clock_steps == other.clock_steps
     }
 }
@@ -509,13 +516,16 @@ mod tests {
             expires_at: None,
         };
         let step = ClockStep { node: NodeTime(1), wall: WallTime(2), uptime: None };
-        let changes: [&dyn Fn(&mut State); 6] = [
+        let webhook_key =
+            WebhookKey { seed: crate::values::Secret([7; 32]), created_at: NodeTime(0) };
+        let changes: [&dyn Fn(&mut State); 7] = [
             &|state| state.shard = ShardNo(8),
             &|state| state.next_stream = 1,
             &|state| state.streams.insert(stream.clone()),
             &|state| drop(state.buckets.insert(bucket.clone(), Bucket::default())),
             &|state| drop(state.keys.insert(key.id, key.clone())),
             &|state| state.clock_steps.push(step),
+            &|state| state.webhook_keys.push(webhook_key),
         ];
         for (number, change) in changes.iter().enumerate() {
             let (mut one, mut other) = (State::new(ShardNo(7)), State::new(ShardNo(7)));

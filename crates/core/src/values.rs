@@ -2,6 +2,7 @@
 
 mod clock;
 mod life;
+mod subscription;
 
 use std::sync::Arc;
 
@@ -9,6 +10,10 @@ use crate::content::ContentType;
 use crate::ids::{BlobId, Lineage, NodeTime, Offset, Record, StreamId, StreamName, WallTime};
 pub use clock::{ClockStep, Uptime, wall_at};
 pub use life::{Deadline, Grace, Life};
+pub use subscription::{
+    Definition, Destination, Progress, Secret, Subscription, SubscriptionConfig, Tail, Wake,
+    WakeId, WebhookKey,
+};
 
 /// The maximum number of streams in a chain of forks.
 pub const FORK_DEPTH_MAX: usize = 1024;

@@ -17,9 +17,9 @@ pub const PATH: &str = names::MANIFEST;
 pub const NEXT_PATH: &str = names::NEXT_MANIFEST;
 
 const MAGIC: [u8; 8] = *b"HWATRMAN";
-/// The version that is written. Since this version, the log may contain clock steps, and images
-/// have version 3.
-pub const VERSION: u32 = 4;
+/// The version that is written. Since this version, the log may contain subscriptions and
+/// retention rules, and images have version 4.
+pub const VERSION: u32 = 5;
 /// The version without segments, which can still be read.
 const VERSION_WITHOUT_SEGMENTS: u32 = 1;
 

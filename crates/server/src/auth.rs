@@ -480,7 +480,7 @@ impl fmt::Debug for Principal {
 }
 
 /// The token of a `Bearer` credential (RFC 6750).
-fn bearer(field: &str) -> Option<&str> {
+pub(crate) fn bearer(field: &str) -> Option<&str> {
     let (scheme, token) = field.split_once(' ')?;
     scheme.eq_ignore_ascii_case("bearer").then_some(token.trim_ascii())
 }

@@ -325,7 +325,7 @@ fn revoked(file: &Path) -> Result<Vec<CertificateRevocationListDer<'static>>, Ba
     Ok(all)
 }
 
-fn certificates(file: &Path) -> Result<Vec<CertificateDer<'static>>, BadCertificate> {
+pub(crate) fn certificates(file: &Path) -> Result<Vec<CertificateDer<'static>>, BadCertificate> {
     let all = text_file::read(file)
         .map_err(pem::Error::Io)
         .and_then(|text| CertificateDer::pem_slice_iter(&text).collect::<Result<Vec<_>, _>>())

@@ -105,6 +105,8 @@ pub struct Config {
     pub http2_ping_interval: Duration,
     /// Rate limits, request limits and quotas.
     pub limits: Limits,
+    /// How webhooks are sent.
+    pub webhooks: Webhooks,
 
     /// The size that is allocated for a log file, in bytes.
     pub log_file_bytes: u64,
@@ -117,7 +119,35 @@ pub struct Config {
     pub replay_bytes_max: u64,
 }
 
+/// The settings for webhook requests.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Webhooks {
+    /// Whether receivers may be on the server's own machine. `None` allows it for a server that is
+    /// set up for development: on loopback, without credentials, public URL or proxies.
+    pub loopback: Option<bool>,
+    /// How long a request may take, from the lookup of the host to the end of the response.
+    pub timeout: Duration,
+    /// A PEM file with CA certificates to trust, besides those that browsers trust.
+    pub ca: Option<PathBuf>,
+}
+
+impl Default for Webhooks {
+    fn default() -> Self {
+        Self { loopback: None, timeout: Duration::from_secs(30), ca: None }
+    }
+}
+
 impl Config {
+    /// See [`Webhooks::loopback`].
+    pub(crate) fn allows_loopback_webhooks(&self) -> bool {
+        self.webhooks.loopback.unwrap_or(
+            self.listen.ip().is_loopback()
+                && self.auth.is_none()
+                && self.public_url.is_none()
+                && self.trusted_proxies.is_empty(),
+        )
+    }
+
     /// The longest allowed request body, in bytes.
     pub(crate) fn longest_body(&self) -> u64 {
         self.append_bytes_max.max(self.snapshot_bytes_max)
@@ -164,6 +194,7 @@ impl Default for Config {
             http2_ping_interval: Duration::from_secs(30),
             encoders_max: 128,
             limits: Limits::default(),
+            webhooks: Webhooks::default(),
             log_file_bytes: 64 * MIB,
             disk_reserve: None,
             must_exist: false,

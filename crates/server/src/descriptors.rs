@@ -1,4 +1,5 @@
-//! Divides the file descriptors of the process between connections, storage and snapshots.
+//! Divides the file descriptors of the process between connections, storage, snapshots and
+//! webhooks.
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
@@ -18,6 +19,7 @@ const A_WORKER: u64 = 32;
 /// The smallest usable share of each kind.
 const STORAGE_MIN: u64 = 8;
 const FILES_MIN: u64 = 4;
+const WEBHOOKS_MIN: u64 = 1;
 const CONNECTIONS_MIN: u64 = 4;
 
 /// Storage gains nothing from more open files than this.
@@ -32,6 +34,8 @@ pub(crate) struct DescriptorLimits {
     pub(crate) files: usize,
     /// Files that storage keeps open.
     pub(crate) storage: usize,
+    /// Webhook requests at a time.
+    pub(crate) webhooks: usize,
     /// Worker threads.
     pub(crate) workers: usize,
 }
@@ -50,20 +54,21 @@ impl DescriptorLimits {
         let taken = open_fds().unwrap_or(3) + (workers + 2) * RUNTIME + OWN;
         let free = limit.saturating_sub(taken);
         let Some(shares) = divide(free, workers, connections_max) else {
-            let needed = taken + STORAGE_MIN + FILES_MIN + CONNECTIONS_MIN;
+            let needed = taken + STORAGE_MIN + FILES_MIN + WEBHOOKS_MIN + CONNECTIONS_MIN;
             return Err(format!(
                 "this process may open {limit} files, but needs {needed} or more: raise the limit \
                  with ulimit -n, or with LimitNOFILE= in a systemd unit"
             ));
         };
         if shares.connections < connections_max || (shares.storage as u64) < STORAGE_MAX {
-            let Self { connections, files, storage, workers } = shares;
+            let Self { connections, files, storage, webhooks, workers } = shares;
             tracing::warn!(
                 open_files_max = limit,
                 connections,
                 connections_max,
                 snapshots = files,
                 storage_files = storage,
+                webhooks,
                 workers,
                 "few file descriptors: raise ulimit -n"
             );
@@ -88,17 +93,19 @@ pub(crate) fn limit() -> u64 {
     getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX)
 }
 
-/// Divides the free descriptors: up to a quarter for storage, an eighth for snapshots, the rest for
-/// connections. `None` if a share would be too small.
+/// Divides the free descriptors: up to a quarter for storage, an eighth each for snapshots and
+/// webhooks, the rest for connections. `None` if a share would be too small.
 fn divide(free: u64, workers: u64, connections_max: usize) -> Option<DescriptorLimits> {
-    let rest = free.checked_sub(STORAGE_MIN + FILES_MIN + CONNECTIONS_MIN)?;
+    let rest = free.checked_sub(STORAGE_MIN + FILES_MIN + WEBHOOKS_MIN + CONNECTIONS_MIN)?;
     let storage = (STORAGE_MIN + rest / 4).min(STORAGE_MAX);
     let files = FILES_MIN + rest / 8;
+    let webhooks = WEBHOOKS_MIN + rest / 8;
     let count = |n| usize::try_from(n).unwrap_or(usize::MAX);
     Some(DescriptorLimits {
-        connections: connections_max.min(count(free - storage - files)),
+        connections: connections_max.min(count(free - storage - files - webhooks)),
         files: count(files),
         storage: count(storage),
+        webhooks: count(webhooks),
         workers: count(workers),
     })
 }
@@ -117,12 +124,12 @@ mod tests {
 
     #[test]
     fn the_shares_are_of_use_and_fit_or_there_are_none() {
-        assert_eq!(divide(15, 1, usize::MAX), None);
-        for free in [16, 40, 200, 1000, 20_000, 1 << 20] {
+        assert_eq!(divide(16, 1, usize::MAX), None);
+        for free in [17, 40, 200, 1000, 20_000, 1 << 20] {
             let shares = divide(free, 1, usize::MAX).unwrap();
-            let DescriptorLimits { connections, files, storage, .. } = shares;
-            assert_eq!(connections + files + storage, usize::try_from(free).unwrap());
-            assert!(connections as u64 >= CONNECTIONS_MIN + (free - 16) / 2, "{free}");
+            let DescriptorLimits { connections, files, storage, webhooks, .. } = shares;
+            assert_eq!(connections + files + storage + webhooks, usize::try_from(free).unwrap());
+            assert!(connections as u64 >= CONNECTIONS_MIN + (free - 17) / 2, "{free}");
             assert!(files as u64 >= FILES_MIN && storage as u64 >= STORAGE_MIN, "{free}");
         }
         let many = divide(1 << 20, 1, 16_384).unwrap();

@@ -26,6 +26,7 @@ pub mod offline;
 mod random;
 mod run;
 pub mod text_file;
+mod wake;
 
 pub use certificates::{BadCertificate, acme, beside, check_certificate, self_signed};
 pub use embed::Server;

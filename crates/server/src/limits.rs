@@ -11,7 +11,7 @@ pub(crate) use admission::{AdmissionControl, LiveReaderPermit, RequestPermit};
 pub(crate) use rate::RateKey;
 pub(crate) use response_memory::{MemoryPermit, PACE_BYTES, ResponseMemory, SMALL_BYTES, SOONER};
 
-use crate::engine::Quotas;
+use crate::engine::{Quotas, SubscriptionLimits};
 
 /// The limits. `Default` has the values of a server without settings.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -28,6 +28,8 @@ pub struct Limits {
     pub rate: Option<Rate>,
     /// Quotas for stored data: 409 and 507.
     pub quotas: Quotas,
+    /// Limits for subscriptions.
+    pub subscriptions: SubscriptionLimits,
 }
 
 /// The rate limit of one client: an API key, the subject of a JWT or, without a credential, an
@@ -48,6 +50,7 @@ impl Default for Limits {
             stream_readers_max: None,
             rate: None,
             quotas: Quotas::default(),
+            subscriptions: SubscriptionLimits::default(),
         }
     }
 }

@@ -27,6 +27,7 @@ use crate::metrics::disk::Watched;
 use crate::net::{self, Acceptor, Workers};
 use crate::notifier::Notifier;
 use crate::random;
+use crate::wake::webhook::WebhookSender;
 use crate::{log, memory};
 
 /// The exit code after a failed write or sync of the log. Only recovery at the next start helps.
@@ -219,6 +220,9 @@ fn open(
     metrics.recovered(began.elapsed());
     report(engine.recovered());
     engine.set_quotas(config.limits.quotas);
+    let mut limits = config.limits.subscriptions;
+    limits.deliveries_max = limits.deliveries_max.min(shares.webhooks);
+    engine.start_subscriptions(limits);
     Ok(engine)
 }
 
@@ -306,7 +310,8 @@ async fn serve(
     let config = Config { listen: address, ..config };
     let app = App::new(engine, config, shares, metrics, traces, draining.clone());
     let app = app.map_err(|bad_keys| RunError::Config(bad_keys.to_string()))?;
-    let notifier = Notifier::start(Arc::clone(&app.engine)).map_err(RunError::System)?;
+    let sender = WebhookSender::new(&app.config).map_err(RunError::Certificate)?;
+    let notifier = Notifier::start(Arc::clone(&app.engine), sender).map_err(RunError::System)?;
     let mut acceptor = Acceptor::new(listeners, app.shares.connections);
     let tls = certificates.as_ref().map(Certificates::current);
     let mut workers =

@@ -81,7 +81,8 @@ impl Scope {
         let names: Vec<&str> = names.split(',').collect();
         if names.iter().any(|name| Action::ALL.iter().all(|action| action.name() != *name)) {
             return fail(
-                "an action must be read, append, create, delete, publish, snapshot or admin",
+                "an action must be read, append, create, delete, publish, snapshot, subscribe or \
+                 admin",
             );
         }
         let named = |action: &Action| names.contains(&action.name());

@@ -2,6 +2,8 @@
 //! numbers of kinds are never reused. The encoding of a stream's parts is shared with checkpoint
 //! images.
 
+pub(crate) mod subscription;
+
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -38,9 +40,18 @@ const KEY_CREATED: u8 = 16;
 const KEY_REVOKED: u8 = 17;
 const CLOCK_STEPPED: u8 = 18;
 const EXPIRED: u8 = 19;
+const WEBHOOK_KEY_ADDED: u8 = 20;
+const SUBSCRIPTION_CREATED: u8 = 21;
+const SUBSCRIPTION_DELETED: u8 = 22;
+const LINKED: u8 = 23;
+const UNLINKED: u8 = 24;
+const CURSORS_SET: u8 = 25;
+const CURSOR_REMOVED: u8 = 26;
+const PROGRESSED: u8 = 27;
+const ANNOUNCED: u8 = 28;
 
 /// The newest kind of entry.
-pub const KIND_MAX: u8 = EXPIRED;
+pub const KIND_MAX: u8 = ANNOUNCED;
 
 impl Entry {
     /// Encodes the entry.
@@ -110,6 +121,10 @@ impl Entry {
                 e.byte(KEY_REVOKED).number(id.0);
             }
             Self::ClockStepped(step) => put_clock_step(e.byte(CLOCK_STEPPED), step),
+            Self::WebhookKeyAdded(key) => {
+                subscription::put_webhook_key(e.byte(WEBHOOK_KEY_ADDED), key);
+            }
+            Self::Subscription(name, change) => subscription::put_entry(&mut e, name, change),
         }
         e.finish()
     }
@@ -161,6 +176,8 @@ impl Entry {
             KEY_CREATED => Self::KeyCreated(Box::new(take_key(&mut d)?)),
             KEY_REVOKED => Self::KeyRevoked { id: KeyId(d.number("key id")?) },
             CLOCK_STEPPED => Self::ClockStepped(take_clock_step(&mut d)?),
+            WEBHOOK_KEY_ADDED => Self::WebhookKeyAdded(subscription::take_webhook_key(&mut d)?),
+            kind @ SUBSCRIPTION_CREATED..=ANNOUNCED => subscription::take_entry(&mut d, kind)?,
             _ => return Err(Damaged { what: "entry kind" }),
         };
         d.end("entry")?;

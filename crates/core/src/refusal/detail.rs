@@ -216,6 +216,7 @@ impl fmt::Display for Refusal {
                 f,
                 "A chain of forks has at most {limit} streams. Fork an earlier stream of the chain."
             ),
+            Self::Subscription(refusal) => refusal.fmt(f),
             Self::KeyNotFound => f.write_str("The API key was never created, or was revoked."),
             Self::StreamLimit { limit } => {
                 write!(f, "The server has {limit} streams, the maximum. Delete some streams first.")

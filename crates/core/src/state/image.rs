@@ -11,6 +11,9 @@ use bytes::Bytes;
 use super::{Bucket, Extra, ProducerState, Rare, State, Stream};
 use crate::codec::{Damaged, Decoder, Encoder};
 use crate::content::ContentType;
+use crate::entry::encoding::subscription::{
+    put_subscription, put_webhook_key, take_subscription, take_webhook_key,
+};
 use crate::entry::encoding::{
     put_clock_step, put_id, put_key, put_life, put_origin, put_range, put_snapshot, put_stamp,
     take_attributes, take_bucket, take_clock_step, take_content, take_counter, take_id, take_key,
@@ -19,7 +22,10 @@ use crate::entry::encoding::{
 use crate::ids::{Offset, Record, ShardNo, StreamId};
 
 /// The version of this encoding, which is its first byte.
-pub const VERSION: u8 = 3;
+pub const VERSION: u8 = 4;
+
+/// The version without subscriptions and retention rules, which is otherwise the same.
+const VERSION_WITHOUT_SUBSCRIPTIONS: u8 = 3;
 
 /// The minimum size of an encoded stream. It limits how much memory a count can reserve.
 const STREAM_BYTES_MIN: usize = 9;
@@ -40,6 +46,7 @@ impl State {
         e.byte(VERSION).byte(self.shard.0).number(self.next_stream);
         e.list(self.buckets.iter(), |e, (id, bucket)| {
             e.text(id.as_str()).number(bucket.created_at.0);
+            e.list(bucket.subscriptions.iter(), put_subscription);
         });
         let (mut next, mut contents) = (0, Contents::default());
         e.list(self.streams(), |e, stream| {
@@ -51,6 +58,7 @@ impl State {
         });
         e.list(self.keys.values(), put_key);
         e.list(self.clock_steps.iter(), put_clock_step);
+        e.list(self.webhook_keys.iter(), put_webhook_key);
         e.finish().into_vec().into()
     }
 
@@ -62,17 +70,21 @@ impl State {
         let mut state = Self::new(ShardNo(d.byte("shard")?));
         state.next_stream = take_counter(&mut d)?;
         match version {
-            VERSION => state.read(&mut d)?,
+            VERSION | VERSION_WITHOUT_SUBSCRIPTIONS => state.read(&mut d, version)?,
             _ => older::read(&mut state, &mut d, version)?,
         }
         d.end("image")?;
         Ok(state)
     }
 
-    fn read(&mut self, d: &mut Decoder<'_>) -> Result<(), Damaged> {
+    fn read(&mut self, d: &mut Decoder<'_>, version: u8) -> Result<(), Damaged> {
         d.list("buckets", |d| {
             let (id, created_at) = (take_bucket(d)?, take_time(d)?);
-            self.buckets.insert(id, Bucket { created_at, ..Bucket::default() });
+            let mut bucket = Bucket { created_at, ..Bucket::default() };
+            if version > VERSION_WITHOUT_SUBSCRIPTIONS {
+                bucket.subscriptions = d.collect("subscriptions", take_subscription)?;
+            }
+            self.buckets.insert(id, bucket);
             Ok(())
         })?;
         let most = d.left() / STREAM_BYTES_MIN;
@@ -92,10 +104,11 @@ impl State {
             Ok(())
         })?;
         self.read_keys(d)?;
-        d.list("clock steps", |d| {
-            self.clock_steps.push(take_clock_step(d)?);
-            Ok(())
-        })
+        self.clock_steps = d.collect("clock steps", take_clock_step)?;
+        if version > VERSION_WITHOUT_SUBSCRIPTIONS {
+            self.webhook_keys = d.collect("webhook keys", take_webhook_key)?;
+        }
+        Ok(())
     }
 
     fn read_keys(&mut self, d: &mut Decoder<'_>) -> Result<(), Damaged> {

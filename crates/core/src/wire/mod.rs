@@ -18,3 +18,4 @@ pub mod problem;
 pub mod query;
 pub mod range;
 pub mod sse;
+pub mod subscription;

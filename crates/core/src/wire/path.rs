@@ -16,11 +16,14 @@ use std::fmt::Write as _;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use smallvec::SmallVec;
 
-use crate::ids::{BucketId, InvalidName, StreamName};
+use crate::ids::{BucketId, InvalidName, StreamName, SubscriptionName};
 use crate::invalid::{Invalid, code, shown};
 
+mod own;
 #[cfg(test)]
 mod tests;
+
+pub use own::{JWKS, encode_subscription, is_of_subscriptions};
 
 /// The three URL prefixes of streams.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -38,9 +41,9 @@ pub enum Surface {
 pub enum Target<'a> {
     /// `/`
     Root,
-    /// A path under `/-/`: its rest, not decoded and without a leading slash.
+    /// Another path under `/-/`: its rest, not decoded and without a leading slash.
     Operational(&'a str),
-    /// A path under `/v1/stream/__ds/`: its rest, not decoded and without a leading slash.
+    /// Another path under `/v1/stream/__ds/`: its rest, not decoded and without a leading slash.
     SubscriptionApi(&'a str),
     /// A bucket.
     Bucket {
@@ -62,6 +65,15 @@ pub enum Target<'a> {
         template: &'static str,
         /// The bucket's id.
         bucket: BucketId,
+    },
+    /// A subscription or one of its resources.
+    Subscription {
+        /// The path as a template, such as `{subscriptions}/{id}/claim`.
+        template: &'static str,
+        /// The subscription.
+        name: SubscriptionName,
+        /// The stream at the end of the path, if there is one.
+        link: Option<StreamName>,
     },
     /// A stream or one of its resources.
     Stream {
@@ -141,7 +153,7 @@ pub fn parse(raw_path: &str) -> Result<Target<'_>, PathError> {
     if path.is_empty() {
         return Ok(Target::Root);
     }
-    if let Some(target) = own(path)? {
+    if let Some(target) = own::parse(path)? {
         return Ok(target);
     }
     let path = decode(path)?;
@@ -285,47 +297,10 @@ fn push_segment(path: &mut String, segment: &str) {
         .expect("writing to a String never fails");
 }
 
-/// Parses the paths of the server's own resources. `None` for other paths.
-fn own(path: &str) -> Result<Option<Target<'_>>, PathError> {
-    let below = if has_escapes(path) { below_encoded } else { below };
-    if let Some(rest) = below(path, "-") {
-        return operational(rest).map(Some);
-    }
-    Ok(below(path, "v1/stream/__ds").map(Target::SubscriptionApi))
-}
-
-/// Parses the part of a path after `/-/`.
-fn operational(rest: &str) -> Result<Target<'_>, PathError> {
-    let (template, bucket) = match *rest.splitn(3, '/').collect::<Segments<'_>>() {
-        ["changes", bucket] => ("/-/changes/{bucket}", bucket),
-        _ => return Ok(Target::Operational(rest)),
-    };
-    Ok(Target::BucketResource { template, bucket: bucket_id(&segment(bucket)?)? })
-}
-
 fn bucket_id(text: &str) -> Result<BucketId, Invalid> {
     BucketId::parse(text).map_err(|InvalidName { rule }| {
         Invalid::new(code::INVALID_BUCKET_ID, format!("{rule}, got {}", shown(text)))
     })
-}
-
-/// The part of `path` below `above`, if it is below it.
-fn below<'a>(path: &'a str, above: &str) -> Option<&'a str> {
-    let rest = path.strip_prefix(above)?;
-    if rest.is_empty() { Some(rest) } else { rest.strip_prefix('/') }
-}
-
-/// The same, if segments of `above` may be percent-encoded in `path`.
-fn below_encoded<'a>(path: &'a str, above: &str) -> Option<&'a str> {
-    let mut rest = Some(path);
-    for expected in split(above) {
-        let (first, behind) = split_first(rest?);
-        if segment(first).ok()? != expected {
-            return None;
-        }
-        rest = behind;
-    }
-    Some(rest.unwrap_or_default())
 }
 
 /// Splits a path into segments.

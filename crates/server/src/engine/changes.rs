@@ -65,6 +65,7 @@ impl Engine {
         let mut feeds = self.feeds.lock();
         let (changes, position) = self.recent_changes.take();
         feeds.add(&changes, position);
+        self.subscriptions.add(changes);
         feeds
     }
 }

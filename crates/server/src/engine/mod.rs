@@ -25,6 +25,7 @@ mod reader;
 mod recovery;
 mod shard;
 mod submit;
+mod subscriptions;
 mod timers;
 mod watermark;
 
@@ -46,6 +47,8 @@ pub use quota::Quotas;
 pub use reader::{StreamLookup, StreamWatch};
 pub use recovery::OpenError;
 pub use submit::Outcome;
+pub use subscriptions::SubscriptionLimits;
+pub(crate) use subscriptions::{Delivery, Lease, SubscriptionStatus};
 pub use watermark::CommitWaiter;
 pub(crate) use watermark::WAKE_QUEUES_MAX;
 
@@ -56,6 +59,7 @@ use feed::Feeds;
 use publish::PostCommit;
 use quota::Usage;
 use shard::Shard;
+use subscriptions::Subscriptions;
 use watermark::DurableWatermark;
 
 /// What an engine needs from its environment.
@@ -95,6 +99,7 @@ pub struct Engine {
     committing: Mutex<()>,
     recent_changes: RecentChanges,
     feeds: Mutex<Feeds>,
+    subscriptions: Subscriptions,
 }
 
 /// Background work for [`Engine::maintain`] that was found at a commit.

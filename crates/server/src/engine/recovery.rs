@@ -20,6 +20,7 @@ use self::replay::Replayed;
 use super::changes::RecentChanges;
 use super::expiry::Expiry;
 use super::shard::Shard;
+use super::subscriptions::Subscriptions;
 use super::watermark::DurableWatermark;
 use super::{Backlog, Dependencies, Engine};
 use crate::clock::NodeClock;
@@ -27,7 +28,7 @@ use crate::clock::NodeClock;
 /// The version of the manifest, the newest kind of entry and the version of images that such a data
 /// directory may have. A new kind or image needs a new version of the manifest: earlier programs
 /// then refuse the directory instead of reporting damage.
-const FORMAT: (u32, u8, u8) = (4, 19, 3);
+const FORMAT: (u32, u8, u8) = (5, 28, 4);
 const _: () = assert!(
     FORMAT.0 == manifest::VERSION && FORMAT.1 == KIND_MAX && FORMAT.2 == IMAGE_VERSION,
     "a new kind of entry or version of images needs a new version of the manifest"
@@ -77,6 +78,7 @@ pub(super) fn open(dependencies: Dependencies, options: Options) -> Result<Arc<E
         usage: OnceLock::new(),
         committing: Mutex::default(),
         feeds: Mutex::default(),
+        subscriptions: Subscriptions::default(),
     };
     engine.resume(names);
     engine.collect_orphans().map_err(OpenError)?;

@@ -88,6 +88,7 @@ impl Engine {
         let pending = self.submit(&Command::DeleteBucket(bucket.clone()))?;
         if matches!(pending.outcome, Outcome::Accepted(_)) {
             self.feeds.lock().remove_bucket(bucket);
+            self.untrack_subscriptions(bucket);
         }
         Ok(pending)
     }

@@ -17,7 +17,7 @@ impl<K, T> Default for Timers<K, T> {
 }
 
 impl<K: Copy + Ord + Hash, T: Copy + Ord> Timers<K, T> {
-    /// Sets the timer of `key`, and replaces an earlier one.
+    /// Sets the timer of `key`, and replaces the previous one.
     pub(super) fn set(&mut self, key: K, at: T) {
         match self.by_key.insert(key, at) {
             Some(before) if before == at => return,
@@ -27,6 +27,13 @@ impl<K: Copy + Ord + Hash, T: Copy + Ord> Timers<K, T> {
             None => {}
         }
         self.by_time.insert((at, key));
+    }
+
+    /// Sets the timer of `key`, unless it is set to an earlier time.
+    pub(super) fn set_earlier(&mut self, key: K, at: T) {
+        if self.by_key.get(&key).is_none_or(|before| at < *before) {
+            self.set(key, at);
+        }
     }
 
     /// Removes the timer of `key`.

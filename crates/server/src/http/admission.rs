@@ -3,13 +3,14 @@
 use std::sync::Arc;
 
 use headwater_core::access::{Action, Subject};
+use headwater_core::ids::BucketId;
 use headwater_core::refusal::Refusal;
 use headwater_core::wire::path::Target;
 use http::request::Parts;
 use http::{HeaderValue, StatusCode};
 
 use super::App;
-use super::respond::Failure;
+use super::respond::{Failure, INVALID_TOKEN};
 use super::router::Permission;
 use super::routes::Route;
 use crate::auth::{CredentialWatch, Denied, InvalidReason, Principal};
@@ -133,6 +134,16 @@ impl App {
         principal.check(action, subject).map_err(|denied| self.deny(denied, subject))
     }
 
+    /// Returns a check for the time after a wait: that the bucket was not created anew meanwhile. A
+    /// permission for a bucket does not extend to a later bucket of the same name.
+    pub(super) fn same_bucket(&self, bucket: &BucketId) -> impl Fn() -> Result<(), Refusal> {
+        let created_at = self.engine.bucket_created_at(bucket);
+        move || {
+            let is_same = created_at == self.engine.bucket_created_at(bucket);
+            if is_same { Ok(()) } else { Err(Refusal::BucketNotFound) }
+        }
+    }
+
     /// Watches the credential of a live read, if it has one, so that the read ends with it.
     pub(super) fn credential_watch(&self, head: &Parts) -> Option<Box<CredentialWatch>> {
         let principal = principal(head)?;
@@ -165,7 +176,7 @@ fn denied_on(denied: Denied, subject: Subject<'_>) -> Failure {
                     "The credential is unknown, revoked or expired."
                 }
             },
-            HeaderValue::from_static("Bearer realm=\"headwater\", error=\"invalid_token\""),
+            INVALID_TOKEN,
         ),
         (Denied::Unchecked, _) => Failure::problem(
             StatusCode::SERVICE_UNAVAILABLE,

@@ -180,6 +180,7 @@ fn bucket_of(target: &Target<'_>) -> Option<BucketId> {
         Target::Bucket { bucket, .. }
         | Target::Listing { bucket, .. }
         | Target::BucketResource { bucket, .. } => Some(bucket.clone()),
+        Target::Subscription { name, .. } => Some(name.bucket().clone()),
         Target::SubscriptionApi(_) | Target::Operational("streams") => Some(BucketId::base()),
         Target::Root | Target::Operational(_) => None,
     }

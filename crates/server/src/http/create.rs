@@ -54,13 +54,10 @@ pub(super) async fn create(
         // Checked with the rest of the command: a create adds no content to an existing stream.
         expected_offset: conditions.expected_offset.take(),
     };
-    // A permission for a bucket does not extend to a later bucket of the same name.
     let bucket = stream_ref.name.bucket();
-    let created_at = (!body.is_end()).then(|| app.engine.bucket_created_at(&bucket));
+    let check_bucket = (!body.is_end()).then(|| app.same_bucket(&bucket));
     let taken = app.take_body(body, app.longest_append()).await?;
-    if created_at.is_some_and(|at| at != app.engine.bucket_created_at(&bucket)) {
-        return Err(Refusal::BucketNotFound.into());
-    }
+    check_bucket.map_or(Ok(()), |check| check())?;
     if let (None, Some(fork), true) = (&content, &fork, is_long(&taken.bytes)) {
         // A fork has the content type of its source, so the body is parsed as that type here.
         content = app.engine.look(&fork.source).wait().await?.ok().map(|source| source.content);

@@ -3,13 +3,12 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use headwater_core::wire::problem::Problem;
 use headwater_storage::Kind;
-use http::{HeaderMap, StatusCode};
+use http::StatusCode;
 use serde_json::{Value, json};
 
 use super::App;
-use super::respond::{self, Failure, Reply};
+use super::respond::{self, Reply};
 
 /// `GET /` and `GET /-/version`.
 pub(super) fn version() -> Reply {
@@ -53,12 +52,4 @@ pub(crate) fn ready_state(app: &App, has_certificate: bool) -> (StatusCode, Valu
     let code = if status == "ready" { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
     let body = json!({ "status": status, "recovered": true, "disk": disk, "draining": draining });
     (code, body)
-}
-
-/// The subscription API: reserved, but not implemented.
-pub(super) fn no_subscriptions() -> Failure {
-    let detail = "This server does not support subscriptions.";
-    let mut problem = Problem::new(StatusCode::NOT_FOUND, "NOT_FOUND", "Not found", detail);
-    problem.extra.push(("error", json!({ "code": "NOT_FOUND", "message": detail })));
-    Failure::Problem(Box::new(problem), HeaderMap::new())
 }

@@ -36,6 +36,7 @@ mod sendfile;
 mod signals;
 mod snapshot;
 mod sse;
+mod subscription;
 mod top;
 mod unread;
 mod validation;
@@ -53,7 +54,7 @@ use headwater_core::wire::problem::Effect;
 use http::request::Parts;
 use http::{HeaderValue, Method, StatusCode, header};
 use http_body::Body as _;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
+use tokio::sync::{Mutex, OwnedSemaphorePermit, Semaphore, watch};
 use tokio::time::Instant;
 
 use crate::auth::{Auth, BadKeys, Principal};
@@ -100,6 +101,9 @@ pub(crate) struct App {
     pub(crate) streams: Arc<Semaphore>,
     /// Permits for concurrent compressions.
     encoders: Arc<Semaphore>,
+    /// Held while the cursors of a new subscription with many streams are collected. This limits
+    /// their memory.
+    large_subscription: Arc<Mutex<()>>,
     /// The SSE events that the worker has encoded last, shared by its live readers.
     pub(crate) events: sse::Events,
     pub(crate) metrics: Arc<Metrics>,
@@ -161,6 +165,7 @@ impl App {
             files,
             streams,
             encoders,
+            large_subscription: Arc::default(),
             events,
             metrics,
             worker_metrics,
@@ -217,6 +222,7 @@ impl App {
             files: Arc::clone(&self.files),
             streams: Arc::clone(&self.streams),
             encoders: Arc::clone(&self.encoders),
+            large_subscription: Arc::clone(&self.large_subscription),
             events: sse::Events::default(),
             metrics: Arc::clone(&self.metrics),
             worker_metrics: self.metrics.for_worker(),
@@ -358,13 +364,16 @@ impl App {
             }
             problem.extra.push(("request_id", request_id.as_str().into()));
         }
+        if path::is_of_subscriptions(head.uri.path()) {
+            subscription::add_error_member(&mut problem);
+        }
         respond::write(&problem, headers)
     }
 
     /// Adds the headers that all responses have in common.
     fn finish(&self, reply: &mut Reply, head: &Parts) {
         respond::common(reply.headers_mut());
-        if self.auth.is_some() {
+        if self.auth.is_some() && head.uri.path() != path::JWKS {
             respond::keep_private(reply.headers_mut());
         }
         self.add_cors_headers(head, reply.headers_mut());

@@ -91,6 +91,7 @@ fn parameter(name: &str) -> Value {
         "offset" => offset(),
         "path" => path(name, "Any depth of segments; a slash stands for itself.", 1024),
         "stream" => path(name, "The stream's id.", 122),
+        "id" => path(name, "The subscription's id.", 256),
         "key_id" => path(name, "16 hexadecimal digits.", 16),
         _ => unreachable!("a path has no such parameter: {name}"),
     }
@@ -290,7 +291,7 @@ fn operation(route: &Route, template: &Template) -> Value {
         without_bodies(&mut operation);
     }
     operation["security"] = match route.permission {
-        Permission::Nothing => json!([]),
+        Permission::Nothing | Permission::Public => json!([]),
         Permission::Stream(headwater_core::access::Action::Read) => {
             json!([{ "bearer": [] }, { "link": [] }])
         }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use headwater_core::ids::Offset;
 use headwater_core::invalid::Invalid;
-use headwater_core::refusal::Refusal;
+use headwater_core::refusal::{Refusal, SubscriptionRefusal};
 use headwater_core::state::Snapshot;
 use headwater_core::wire::cors;
 use headwater_core::wire::headers as h;
@@ -52,6 +52,12 @@ pub(crate) enum Failure {
 impl From<Refusal> for Failure {
     fn from(refusal: Refusal) -> Self {
         Self::Refused(refusal)
+    }
+}
+
+impl From<SubscriptionRefusal> for Failure {
+    fn from(refusal: SubscriptionRefusal) -> Self {
+        Self::Refused(refusal.into())
     }
 }
 
@@ -251,6 +257,12 @@ impl Failure {
                 if let Some(setting) = setting(&refusal) {
                     problem.extra.push((LIMIT_NAME, setting.into()));
                 }
+                if let Refusal::Subscription(refusal) = &refusal
+                    && let SubscriptionRefusal::Claimed { holder, generation } = &**refusal
+                {
+                    problem.extra.push(("current_holder", holder.as_str().into()));
+                    problem.extra.push(("generation", (*generation).into()));
+                }
                 let mut headers = metadata(&refusal);
                 if let (Refusal::Trimmed { .. }, Some(Target::Stream { surface, name, resource })) =
                     (&refusal, target)
@@ -319,6 +331,11 @@ fn setting(refusal: &Refusal) -> Option<&'static str> {
         Refusal::StreamLimit { .. } => Some("max-streams"),
         Refusal::BucketStreamLimit { .. } => Some("max-bucket-streams"),
         Refusal::BucketBytesLimit { .. } => Some("max-bucket-size"),
+        Refusal::Subscription(refusal) => match **refusal {
+            SubscriptionRefusal::Limit { .. } => Some("max-subscriptions"),
+            SubscriptionRefusal::LinkLimit { .. } => Some("max-subscription-links"),
+            _ => None,
+        },
         _ => None,
     }
 }
@@ -372,6 +389,9 @@ fn metadata(refusal: &Refusal) -> HeaderMap {
         | Refusal::SnapshotPrecondition(Some(visible))
         | Refusal::SnapshotStale(visible)
         | Refusal::SnapshotConflict(visible) => snapshot(&mut headers, visible),
+        Refusal::Subscription(_) if refusal.code().status == StatusCode::UNAUTHORIZED => {
+            headers.insert(header::WWW_AUTHENTICATE, INVALID_TOKEN);
+        }
         _ => {}
     }
     headers
@@ -379,6 +399,9 @@ fn metadata(refusal: &Refusal) -> HeaderMap {
 
 pub(crate) const TRUE: HeaderValue = HeaderValue::from_static("true");
 pub(crate) const CLOSE: HeaderValue = HeaderValue::from_static("close");
+/// The `WWW-Authenticate` for a credential that is not valid.
+pub(crate) const INVALID_TOKEN: HeaderValue =
+    HeaderValue::from_static("Bearer realm=\"headwater\", error=\"invalid_token\"");
 
 pub(crate) const NO_STORE: HeaderValue = HeaderValue::from_static("no-store");
 /// Caches may store the response, but must revalidate it before use.

@@ -51,6 +51,12 @@ pub(crate) enum Permission {
     Listing,
     /// To read the streams that the query of a change feed selects.
     Changes,
+    /// To manage the subscription in the path, or the listed ones.
+    Subscribe,
+    /// The token of a wake, which the handler checks. Limits apply, unlike with `Nothing`.
+    WakeToken,
+    /// No credential, but limits apply.
+    Public,
     /// An action on the stream in the path.
     Stream(Action),
     /// To publish a snapshot on the stream in the path, and to discard history if the request does.
@@ -89,7 +95,6 @@ pub(super) fn find(method: &Method, target: &Target<'_>) -> Result<RouteNo, Fail
         exact(method).or_else(|| if *method == Method::HEAD { exact(&Method::GET) } else { None });
     found.ok_or_else(|| match target {
         Target::Listing { .. } => super::bucket::reserved_name(),
-        Target::SubscriptionApi(_) => super::health::no_subscriptions(),
         _ if at(target).next().is_none() => nothing_here(),
         _ => Failure::method(&allow(target)),
     })
@@ -119,6 +124,8 @@ pub(super) fn template(target: &Target<'_>) -> Option<String> {
         Target::Bucket { surface, .. }
         | Target::Listing { surface, .. }
         | Target::Stream { surface, .. } => *surface,
+        Target::BucketResource { bucket, .. } if bucket.is_base() => Surface::Base,
+        Target::Subscription { name, .. } if name.bucket().is_base() => Surface::Base,
         _ => Surface::Root,
     };
     at(target).next()?.template(surface)
@@ -136,7 +143,9 @@ impl Route {
             }
             Target::Bucket { .. } => self.path == "{bucket}",
             Target::Listing { .. } => self.path == "{bucket}/streams",
-            Target::BucketResource { template, .. } => self.path == *template,
+            Target::BucketResource { template, .. } | Target::Subscription { template, .. } => {
+                self.path == *template
+            }
             Target::Root => self.path == "/",
             Target::Operational(rest) => {
                 self.path.strip_prefix("/-/").is_some_and(|path| match path.split_once('{') {
@@ -146,7 +155,9 @@ impl Route {
                     }
                 })
             }
-            Target::SubscriptionApi(_) => false,
+            Target::SubscriptionApi(rest) => {
+                self.path.strip_prefix("/v1/stream/__ds/") == Some(rest)
+            }
         }
     }
 
@@ -159,6 +170,12 @@ impl Route {
         };
         if let Some(rest) = self.path.strip_prefix("{stream}") {
             return Some([stream, if rest.is_empty() { "" } else { mark }, rest].concat());
+        }
+        if let Some(rest) = self.path.strip_prefix("{subscriptions}") {
+            return Some(match surface {
+                Surface::Root | Surface::Ds => ["/-/subscriptions/{bucket}", rest].concat(),
+                Surface::Base => ["/v1/stream/__ds/subscriptions", rest].concat(),
+            });
         }
         match self.path.strip_prefix("{bucket}") {
             Some(rest) => bucket.map(|bucket| [bucket, rest].concat()),
@@ -195,10 +212,11 @@ impl Route {
             (Handler::Bucket(handle), Target::BucketResource { bucket, .. }) => {
                 handle(call, Surface::Root, bucket)
             }
-            (Handler::Server(handle), _) => handle(call),
-            (Handler::Stream(_) | Handler::Bucket(_), _) => {
-                Box::pin(std::future::ready(Err(nothing_here())))
+            (Handler::Subscription(handle), Target::Subscription { name, link, .. }) => {
+                handle(call, name, link)
             }
+            (Handler::Server(handle), _) => handle(call),
+            _ => Box::pin(std::future::ready(Err(nothing_here()))),
         }
     }
 }
@@ -230,7 +248,7 @@ impl Permission {
     ) -> Result<Option<T>, Failure> {
         let base = BucketId::base();
         let (action, subject) = match (self, target) {
-            (Self::Nothing, _) => return Ok(None),
+            (Self::Nothing | Self::Public | Self::WakeToken, _) => return Ok(None),
             (Self::Node(action), _) => (action, Subject::Node),
             (Self::Metrics, _) => (Action::Admin, Subject::Node),
             (Self::Bucket(action), Target::Bucket { bucket, .. }) => {
@@ -260,6 +278,13 @@ impl Permission {
                     }
                 };
                 return check(Action::Read, subject).map(Some);
+            }
+            (Self::Subscribe, Target::Subscription { name, .. }) => {
+                (Action::Subscribe, Subject::Listing(name.bucket(), name.id()))
+            }
+            (Self::Subscribe, Target::BucketResource { bucket, .. }) => {
+                let query = ListingQuery::parse(query)?;
+                return check(Action::Subscribe, Subject::Listing(bucket, &query.prefix)).map(Some);
             }
             // A route whose permission names something that its path lacks is always refused.
             _ => return Err(nothing_here()),
@@ -296,7 +321,11 @@ mod tests {
                             | Target::BucketResource { .. }
                     )
                 }
-                Handler::Server(_) => matches!(target, Target::Root | Target::Operational(_)),
+                Handler::Subscription(_) => matches!(target, Target::Subscription { .. }),
+                Handler::Server(_) => matches!(
+                    target,
+                    Target::Root | Target::Operational(_) | Target::SubscriptionApi(_)
+                ),
             };
             assert!(fits, "the handler of {path} has another kind of target");
         }
@@ -317,7 +346,7 @@ mod tests {
             let is_node = |_: Action, subject: Subject<'_>| Ok(subject == Subject::Node);
             let about_node = route.permission.check(&target, None, is_node).unwrap();
             let expected = match route.permission {
-                Permission::Nothing => None,
+                Permission::Nothing | Permission::Public | Permission::WakeToken => None,
                 Permission::Node(_) | Permission::Metrics => Some(true),
                 _ => Some(false),
             };

@@ -4,8 +4,8 @@
 use std::future::ready;
 
 use headwater_core::access::Action;
-use headwater_core::ids::BucketId;
-use headwater_core::wire::path::Surface;
+use headwater_core::ids::{BucketId, StreamName, SubscriptionName};
+use headwater_core::wire::path::{self, Surface};
 use http::Method;
 
 use super::openapi::{
@@ -13,17 +13,19 @@ use super::openapi::{
     READ, READS, RECORD,
 };
 use super::router::{Answering, Call, Permission, with_file};
+use super::subscription::keys::JWK_SET;
+use super::subscription::worker;
 use super::{
     StreamRef, append, attributes, batch, bootstrap, bucket, changes, create, delete, health, keys,
-    metadata, metrics, openapi, read, retention, snapshot, top,
+    metadata, metrics, openapi, read, retention, snapshot, subscription, top,
 };
 use crate::metrics::LatencyClass;
 
 /// A row of the table.
 pub(crate) struct Route {
     pub(super) method: Method,
-    /// The path template. `{bucket}` and `{stream}` stand for the path of a bucket or stream on any
-    /// surface.
+    /// The path template. At its start, `{bucket}`, `{stream}` and `{subscriptions}` stand for
+    /// their paths on any surface.
     pub(super) path: &'static str,
     /// The name in metrics and logs. Rows with the same handler share a name.
     pub(crate) name: &'static str,
@@ -42,6 +44,8 @@ pub(super) enum Handler {
     Bucket(for<'a> fn(Call<'a>, Surface, BucketId) -> Answering<'a>),
     /// A stream, and the offset at the end of the path, if there is one.
     Stream(for<'a> fn(Call<'a>, StreamRef, Option<String>) -> Answering<'a>),
+    /// A subscription, and the stream at the end of the path, if there is one.
+    Subscription(for<'a> fn(Call<'a>, SubscriptionName, Option<StreamName>) -> Answering<'a>),
 }
 
 /// The table, the busiest routes first. HEAD works wherever GET does. A `PUT` that forks a stream
@@ -134,8 +138,7 @@ pub(super) static ROUTES: &[Route] = &[
             id: "Stream",
             summary: "Delete a stream",
             request_headers: CONDITIONS,
-            success: &[(204, None)],
-            ..NO_DOCS
+            ..NO_CONTENT
         },
     },
     Route {
@@ -266,8 +269,7 @@ pub(super) static ROUTES: &[Route] = &[
         docs: Docs {
             id: "SnapshotAt",
             summary: "Always refused: a snapshot cannot be deleted, only replaced",
-            success: &[(204, None)],
-            ..NO_DOCS
+            ..NO_CONTENT
         },
     },
     Route {
@@ -316,8 +318,7 @@ pub(super) static ROUTES: &[Route] = &[
             summary: "Replace the application's attributes",
             request_headers: CONDITIONS,
             body: Some(JSON),
-            success: &[(204, None)],
-            ..NO_DOCS
+            ..NO_CONTENT
         },
     },
     Route {
@@ -368,12 +369,136 @@ pub(super) static ROUTES: &[Route] = &[
         permission: Permission::Bucket(Action::Admin),
         latency: LatencyClass::Other,
         handler: Handler::Bucket(|call, _, id| Box::pin(bucket::delete(call.app, call.head, id))),
+        docs: Docs { id: "Bucket", summary: "Delete an empty bucket", ..NO_CONTENT },
+    },
+    Route {
+        method: Method::GET,
+        path: "{subscriptions}",
+        name: "list_subscriptions",
+        permission: Permission::Subscribe,
+        latency: LatencyClass::Other,
+        handler: Handler::Bucket(|call, _, id| Box::pin(subscription::list(call, id))),
         docs: Docs {
-            id: "Bucket",
-            summary: "Delete an empty bucket",
-            success: &[(204, None)],
+            id: "Subscriptions",
+            summary: "List the subscriptions",
+            query: PAGES,
+            success: JSON_PAGE,
             ..NO_DOCS
         },
+    },
+    Route {
+        method: Method::PUT,
+        path: "{subscriptions}/{id}",
+        name: "create_subscription",
+        permission: Permission::Subscribe,
+        latency: LatencyClass::Other,
+        handler: Handler::Subscription(|call, name, _| Box::pin(subscription::create(call, name))),
+        docs: Docs {
+            id: "Subscription",
+            summary: "Create a subscription: type, pattern or streams, webhook or wake_stream",
+            body: Some(JSON),
+            success: &[(200, Some(JSON)), (201, Some(JSON))],
+            response_headers: "location",
+            ..NO_DOCS
+        },
+    },
+    Route {
+        method: Method::GET,
+        path: "{subscriptions}/{id}",
+        name: "show_subscription",
+        permission: Permission::Subscribe,
+        latency: LatencyClass::Other,
+        handler: Handler::Subscription(|call, name, _| Box::pin(subscription::show(call, name))),
+        docs: Docs {
+            id: "Subscription",
+            summary: "Show a subscription with a page of its streams",
+            query: PAGES.split_at(1).1,
+            success: JSON_PAGE,
+            ..NO_DOCS
+        },
+    },
+    Route {
+        method: Method::DELETE,
+        path: "{subscriptions}/{id}",
+        name: "delete_subscription",
+        permission: Permission::Subscribe,
+        latency: LatencyClass::Other,
+        handler: Handler::Subscription(|call, name, _| Box::pin(subscription::delete(call, name))),
+        docs: Docs { id: "Subscription", summary: "Delete a subscription", ..NO_CONTENT },
+    },
+    Route {
+        method: Method::POST,
+        path: "{subscriptions}/{id}/streams",
+        name: "link",
+        permission: Permission::Subscribe,
+        latency: LatencyClass::Other,
+        handler: Handler::Subscription(|call, name, _| Box::pin(subscription::link(call, name))),
+        docs: Docs { id: "Links", summary: "Link streams", body: Some(JSON), ..NO_CONTENT },
+    },
+    Route {
+        method: Method::DELETE,
+        path: "{subscriptions}/{id}/streams/{path}",
+        name: "unlink",
+        permission: Permission::Subscribe,
+        latency: LatencyClass::Other,
+        handler: Handler::Subscription(|call, name, stream| {
+            Box::pin(subscription::unlink(call, name, stream))
+        }),
+        docs: Docs { id: "Link", summary: "Remove an explicit link", ..NO_CONTENT },
+    },
+    Route {
+        method: Method::POST,
+        path: "{subscriptions}/{id}/claim",
+        name: "claim",
+        permission: Permission::Subscribe,
+        latency: LatencyClass::Other,
+        handler: Handler::Subscription(|call, name, _| Box::pin(worker::claim(call, name))),
+        docs: Docs { id: "Claim", summary: "Take the lease of a pull-wake", ..JSON_CALL },
+    },
+    Route {
+        method: Method::POST,
+        path: "{subscriptions}/{id}/ack",
+        name: "ack",
+        permission: Permission::WakeToken,
+        latency: LatencyClass::Other,
+        handler: Handler::Subscription(|call, name, _| Box::pin(worker::ack(call, name))),
+        docs: Docs { id: "Ack", summary: "Acknowledge offsets of a claimed wake", ..JSON_CALL },
+    },
+    Route {
+        method: Method::POST,
+        path: "{subscriptions}/{id}/callback",
+        name: "callback",
+        permission: Permission::WakeToken,
+        latency: LatencyClass::Other,
+        handler: Handler::Subscription(|call, name, _| Box::pin(worker::callback(call, name))),
+        docs: Docs { id: "Callback", summary: "Acknowledge offsets of a webhook", ..JSON_CALL },
+    },
+    Route {
+        method: Method::POST,
+        path: "{subscriptions}/{id}/release",
+        name: "release",
+        permission: Permission::WakeToken,
+        latency: LatencyClass::Other,
+        handler: Handler::Subscription(|call, name, _| Box::pin(worker::release(call, name))),
+        docs: Docs { id: "Release", summary: "Give up a lease", body: Some(JSON), ..NO_CONTENT },
+    },
+    Route {
+        method: Method::GET,
+        path: path::JWKS,
+        name: "jwks",
+        permission: Permission::Public,
+        latency: LatencyClass::Other,
+        handler: Handler::Server(|call| Box::pin(subscription::keys::get(call.app))),
+        docs: Docs { id: "Jwks", summary: "The keys that verify webhooks", ..KEY_SET },
+    },
+    Route {
+        method: Method::POST,
+        path: "/-/webhook-keys",
+        name: "rotate_webhook_key",
+        permission: Permission::Node(Action::Admin),
+        latency: LatencyClass::Other,
+        handler: Handler::Server(|call| Box::pin(subscription::keys::rotate(call.app))),
+        docs: Docs { id: "WebhookKeys", summary: "Sign webhooks with a new key", ..KEY_SET },
     },
     Route {
         method: Method::GET,
@@ -530,7 +655,7 @@ pub(super) static ROUTES: &[Route] = &[
         permission: Permission::Node(Action::Admin),
         latency: LatencyClass::Other,
         handler: Handler::Server(|call| Box::pin(keys::revoke(call.app, call.last_segment()))),
-        docs: Docs { id: "Key", summary: "Revoke an API key", success: &[(204, None)], ..NO_DOCS },
+        docs: Docs { id: "Key", summary: "Revoke an API key", ..NO_CONTENT },
     },
 ];
 
@@ -554,3 +679,7 @@ const RETAINS: Docs = Docs {
 
 const VERSION: Docs =
     Docs { summary: "Name and version of the server", success: JSON_PAGE, ..NO_DOCS };
+
+const NO_CONTENT: Docs = Docs { success: &[(204, None)], ..NO_DOCS };
+const JSON_CALL: Docs = Docs { body: Some(JSON), success: JSON_PAGE, ..NO_DOCS };
+const KEY_SET: Docs = Docs { success: &[(200, Some(JWK_SET))], ..NO_DOCS };

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, HashMap, HashSet};
 
 use headwater_core::content::ContentType;
-use headwater_core::entry::Entry;
+use headwater_core::entry::{Entry, SubscriptionChange};
 use headwater_core::ids::{BlobId, ShardNo, StreamId, StreamName};
 use headwater_core::state::{Digest, Snapshot, State, Stream};
 use headwater_format::blob::path as blob_path;
@@ -283,6 +283,8 @@ fn entry_fact(entry: &Entry, seen: &FoundEntry<'_>) -> Fact {
             fields.push(("node_time_ms", Value::Number(step.node.0)));
             fields.push(("wall_clock_ms", Value::Number(step.wall.0)));
         }
+        Entry::Subscription(name, _) => fields.push(("name", Value::Text(name.to_string().into()))),
+        Entry::WebhookKeyAdded(_) => {}
         Entry::KeyCreated(key) => fields.push(("key", Value::Text(key.id.to_string().into()))),
         Entry::KeyRevoked { id } => fields.push(("key", Value::Text(id.to_string().into()))),
         Entry::Listed { name }
@@ -322,5 +324,16 @@ fn kind(entry: &Entry) -> &'static str {
         Entry::KeyCreated(_) => "key created",
         Entry::KeyRevoked { .. } => "key revoked",
         Entry::ClockStepped(_) => "clock stepped",
+        Entry::WebhookKeyAdded(_) => "webhook key added",
+        Entry::Subscription(_, change) => match **change {
+            SubscriptionChange::Created(_) => "subscription created",
+            SubscriptionChange::Deleted => "subscription deleted",
+            SubscriptionChange::Linked(_) => "linked",
+            SubscriptionChange::Unlinked(_) => "unlinked",
+            SubscriptionChange::CursorsSet(_) => "cursors set",
+            SubscriptionChange::CursorRemoved(_) => "cursor removed",
+            SubscriptionChange::Progressed(_) => "progressed",
+            SubscriptionChange::Announced(_) => "announced",
+        },
     }
 }

@@ -145,7 +145,11 @@ impl Model {
             Command::Renew(_) | Command::Expire(_) | Command::Purge(_) | Command::StepClock(_) => {
                 unreachable!("the engine's own business")
             }
-            Command::If(_) | Command::CreateKey(_) | Command::RevokeKey(_) => {
+            Command::If(_)
+            | Command::CreateKey(_)
+            | Command::RevokeKey(_)
+            | Command::Subscription(_)
+            | Command::AddWebhookKey { .. } => {
                 unreachable!("a workload is about streams, without conditions")
             }
         };

@@ -34,7 +34,11 @@ fn the_server_has_addresses_of_its_own() {
         ("/v1/stream/__ds/jwks.json", Target::SubscriptionApi("jwks.json")),
         (
             "/v1/stream/%5F_ds/subscriptions/a/streams/b%2Fc",
-            Target::SubscriptionApi("subscriptions/a/streams/b%2Fc"),
+            Target::Subscription {
+                template: "{subscriptions}/{id}/streams/{path}",
+                name: SubscriptionName::new(BucketId::base(), "a").unwrap(),
+                link: StreamName::on_base("/b/c").ok(),
+            },
         ),
     ] {
         assert_eq!(parse(path), Ok(target), "{path}");

@@ -1,4 +1,4 @@
-//! The HTTP client for ACME. It uses `ureq`, like all requests that the server sends.
+//! The HTTP client for ACME.
 
 use std::io;
 use std::path::Path;

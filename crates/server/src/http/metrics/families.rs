@@ -23,6 +23,7 @@ pub(super) fn gather(app: &App) -> Vec<Family> {
     families.extend(log(app));
     families.extend(storage(app));
     families.extend(contents(app));
+    families.extend(subscriptions(app));
     let buckets = app.metrics.buckets.as_ref();
     families.extend(buckets.into_iter().flat_map(|buckets| buckets.families(&app.engine)));
     families.push(lost_lines());
@@ -376,6 +377,42 @@ fn lost_lines() -> Family {
     let name = "headwater_log_lines_dropped";
     Family::counter(name, None, "Lines of the server's own log that were dropped.")
         .only(Value::Count(crate::log::dropped()))
+}
+
+fn subscriptions(app: &App) -> [Family; 6] {
+    let stats = app.engine.subscription_stats();
+    let types = [("webhook", stats.webhooks), ("pull-wake", stats.wake_events)];
+    let by_type = |name: &'static str, count| (vec![("type", name)], Value::Count(count));
+    [
+        Family::gauge("headwater_subscriptions", None, "Subscriptions.")
+            .only(level(stats.subscriptions as u64)),
+        Family::gauge(
+            "headwater_subscription_links",
+            None,
+            "Links of all subscriptions, which --max-subscription-links limits.",
+        )
+        .only(level(stats.links as u64)),
+        Family::counter(
+            "headwater_subscription_deliveries",
+            None,
+            "Attempts to deliver a wake, by type of the subscription.",
+        )
+        .each(types.map(|(name, counts)| by_type(name, counts.attempted))),
+        Family::counter(
+            "headwater_subscription_delivery_failures",
+            None,
+            "Attempts that failed and will be retried.",
+        )
+        .each(types.map(|(name, counts)| by_type(name, counts.failed))),
+        Family::gauge(
+            "headwater_subscription_oldest_pending",
+            Some(Unit::Seconds),
+            "Longest time that a subscription has had pending messages without an ack.",
+        )
+        .only(Value::Level(Duration::from_millis(stats.oldest_pending_ms).as_secs_f64())),
+        Family::gauge("headwater_webhooks_in_flight", None, "Webhook requests in progress.")
+            .only(level(stats.in_flight as u64)),
+    ]
 }
 
 fn pauses(metrics: &Metrics) -> Family {

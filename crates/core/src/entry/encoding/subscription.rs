@@ -1,0 +1,182 @@
+//! The encoding of subscriptions, in entries and in images (`docs/format.md`, Entries).
+
+use std::sync::Arc;
+
+use super::{
+    ANNOUNCED, CURSOR_REMOVED, CURSORS_SET, LINKED, PROGRESSED, SUBSCRIPTION_CREATED,
+    SUBSCRIPTION_DELETED, UNLINKED, put_id, take_array, take_bucket, take_id, take_name, take_time,
+};
+use crate::codec::{Damaged, Decoder, Encoder};
+use crate::entry::{Entry, SubscriptionChange as Change};
+use crate::glob::Glob;
+use crate::ids::{Offset, StreamId, StreamName, SubscriptionName};
+use crate::values::{
+    Definition, Destination, Progress, Secret, Subscription, SubscriptionConfig, Tail, Wake,
+    WakeId, WebhookKey,
+};
+use crate::webhook_url::WebhookUrl;
+
+pub(super) fn put_entry(e: &mut Encoder, name: &SubscriptionName, change: &Change) {
+    fn start<'e>(e: &'e mut Encoder, kind: u8, name: &SubscriptionName) -> &'e mut Encoder {
+        e.byte(kind).text(name.bucket().as_str()).text(name.id())
+    }
+    match change {
+        Change::Created(definition) => {
+            put_definition(start(e, SUBSCRIPTION_CREATED, name), definition);
+        }
+        Change::Deleted => {
+            start(e, SUBSCRIPTION_DELETED, name);
+        }
+        Change::Linked(streams) => {
+            start(e, LINKED, name).list(streams.iter(), put_name);
+        }
+        Change::Unlinked(stream) => put_name(start(e, UNLINKED, name), stream),
+        Change::CursorsSet(cursors) => {
+            start(e, CURSORS_SET, name).list(cursors.iter().copied(), put_cursor);
+        }
+        Change::CursorRemoved(stream) => put_id(start(e, CURSOR_REMOVED, name), *stream),
+        Change::Progressed(progress) => put_progress(start(e, PROGRESSED, name), progress),
+        Change::Announced(tails) => {
+            start(e, ANNOUNCED, name).list(tails.iter(), put_tail);
+        }
+    }
+}
+
+pub(super) fn take_entry(d: &mut Decoder<'_>, kind: u8) -> Result<Entry, Damaged> {
+    let bucket = take_bucket(d)?;
+    let name = take_parsed(d, "subscription id", |id| SubscriptionName::new(bucket, id))?;
+    let change = match kind {
+        SUBSCRIPTION_CREATED => Change::Created(take_definition(d)?),
+        SUBSCRIPTION_DELETED => Change::Deleted,
+        LINKED => Change::Linked(d.collect("links", take_name)?),
+        UNLINKED => Change::Unlinked(take_name(d)?),
+        CURSORS_SET => Change::CursorsSet(d.collect("cursors", take_cursor)?),
+        CURSOR_REMOVED => Change::CursorRemoved(take_id(d)?),
+        PROGRESSED => Change::Progressed(take_progress(d)?),
+        ANNOUNCED => Change::Announced(d.collect("tails", take_tail)?),
+        _ => return Err(Damaged { what: "entry kind" }),
+    };
+    Ok(Entry::Subscription(name, Box::new(change)))
+}
+
+pub(crate) fn put_subscription(e: &mut Encoder, (id, subscription): (&String, &Subscription)) {
+    put_definition(e.text(id), &subscription.definition);
+    e.list(subscription.explicit.iter(), put_name);
+    e.list(subscription.cursors.iter().map(|(id, offset)| (*id, *offset)), put_cursor);
+    put_progress(e, &subscription.progress);
+    e.list(subscription.announced.iter(), put_tail);
+}
+
+pub(crate) fn take_subscription(d: &mut Decoder<'_>) -> Result<(String, Subscription), Damaged> {
+    let id = d.text("subscription id")?.to_owned();
+    let subscription = Subscription {
+        definition: take_definition(d)?,
+        explicit: d.collect("links", take_name)?,
+        cursors: d.collect("cursors", take_cursor)?,
+        progress: take_progress(d)?,
+        announced: d.collect("tails", take_tail)?,
+    };
+    Ok((id, subscription))
+}
+
+pub(crate) fn put_webhook_key(e: &mut Encoder, key: &WebhookKey) {
+    e.raw(&key.seed.0).number(key.created_at.0);
+}
+
+pub(crate) fn take_webhook_key(d: &mut Decoder<'_>) -> Result<WebhookKey, Damaged> {
+    Ok(WebhookKey { seed: Secret(take_array(d, "webhook key")?), created_at: take_time(d)? })
+}
+
+fn put_definition(e: &mut Encoder, definition: &Definition) {
+    let Definition { config, created_at, secret, server_url } = definition;
+    match &config.destination {
+        Destination::Webhook(url) => e.flag(false).text(url.as_str()),
+        Destination::WakeStream(name) => e.flag(true).text(name.key()),
+    };
+    e.option(config.pattern.as_ref().map(Glob::as_str), put_text);
+    e.list(config.streams.iter(), put_name).number(config.lease_ttl_ms);
+    e.option(config.description.as_deref(), put_text);
+    e.number(created_at.0).raw(&secret.0).text(server_url);
+}
+
+fn take_definition(d: &mut Decoder<'_>) -> Result<Arc<Definition>, Damaged> {
+    let destination = if d.flag("subscription type")? {
+        Destination::WakeStream(take_name(d)?)
+    } else {
+        Destination::Webhook(take_parsed(d, "webhook URL", WebhookUrl::parse)?)
+    };
+    let config = SubscriptionConfig {
+        destination,
+        pattern: d.option("pattern", |d| take_parsed(d, "pattern", Glob::parse))?,
+        streams: d.collect("links", take_name)?,
+        lease_ttl_ms: d.number("lease")?,
+        description: d.option("description", |d| d.text("description").map(str::to_owned))?,
+    };
+    Ok(Arc::new(Definition {
+        config,
+        created_at: take_time(d)?,
+        secret: Secret(take_array(d, "token key")?),
+        server_url: d.text("server URL")?.to_owned(),
+    }))
+}
+
+fn put_progress(e: &mut Encoder, progress: &Progress) {
+    e.number(progress.generation).number(progress.failures).number(progress.retry_at.0);
+    e.option(progress.wake.as_ref(), |e, wake| {
+        e.number(wake.id.0).flag(wake.is_delivered);
+        e.option(wake.lease_until, |e, until| {
+            e.number(until.0);
+        });
+        e.option(wake.holder.as_deref(), put_text);
+    });
+}
+
+fn take_progress(d: &mut Decoder<'_>) -> Result<Progress, Damaged> {
+    Ok(Progress {
+        generation: d.number("generation")?,
+        failures: d.number("failures")?,
+        retry_at: take_time(d)?,
+        wake: d.option("wake", |d| {
+            Ok(Wake {
+                id: WakeId(d.number("wake id")?),
+                is_delivered: d.flag("delivered")?,
+                lease_until: d.option("lease", take_time)?,
+                holder: d.option("holder", |d| d.text("holder").map(str::to_owned))?,
+            })
+        })?,
+    })
+}
+
+fn put_tail(e: &mut Encoder, tail: &Tail) {
+    put_cursor(e.text(tail.name.key()), (tail.stream, tail.offset));
+}
+
+fn take_tail(d: &mut Decoder<'_>) -> Result<Tail, Damaged> {
+    let (name, (stream, offset)) = (take_name(d)?, take_cursor(d)?);
+    Ok(Tail { name, stream, offset })
+}
+
+fn put_cursor(e: &mut Encoder, (stream, offset): (StreamId, Offset)) {
+    put_id(e, stream);
+    e.number(offset.0);
+}
+
+fn take_cursor(d: &mut Decoder<'_>) -> Result<(StreamId, Offset), Damaged> {
+    Ok((take_id(d)?, Offset(d.number("cursor")?)))
+}
+
+fn put_name(e: &mut Encoder, name: &StreamName) {
+    e.text(name.key());
+}
+
+fn put_text(e: &mut Encoder, text: &str) {
+    e.text(text);
+}
+
+fn take_parsed<T, E>(
+    d: &mut Decoder<'_>,
+    what: &'static str,
+    parse: impl FnOnce(&str) -> Result<T, E>,
+) -> Result<T, Damaged> {
+    parse(d.text(what)?).map_err(|_invalid| Damaged { what })
+}

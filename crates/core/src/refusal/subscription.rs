@@ -1,0 +1,143 @@
+//! The refusals of requests on subscriptions. Their codes are those of the base protocol and of its
+//! reference server.
+
+use std::fmt;
+
+use super::Refusal;
+use crate::invalid::{code, shown};
+
+/// See [`Refusal::Subscription`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum SubscriptionRefusal {
+    /// The subscription does not exist.
+    NotFound,
+    /// It exists with another configuration.
+    Differs,
+    /// The webhook URL violates this rule.
+    UrlRejected(&'static str),
+    /// The wake stream would be linked.
+    OwnWakeStream,
+    /// A request for pull-wake subscriptions was sent to a webhook subscription.
+    NotPullWake,
+    /// The token is missing, or was not issued for this subscription.
+    TokenInvalid,
+    /// The token belongs to a wake that ended long ago.
+    TokenExpired,
+    /// The request belongs to a wake that has ended.
+    Fenced,
+    /// Another worker has the lease.
+    Claimed {
+        /// That worker.
+        holder: String,
+        /// The generation of its wake.
+        generation: u64,
+    },
+    /// No linked stream has messages after its cursor.
+    NoPendingWork,
+    /// An offset cannot be acknowledged.
+    Offset {
+        /// The stream, as the client named it.
+        stream: String,
+        /// The reason, as a clause.
+        why: &'static str,
+    },
+    /// The server has the maximum number of subscriptions.
+    Limit {
+        /// The maximum.
+        limit: usize,
+    },
+    /// The subscriptions of the server would have too many links.
+    LinkLimit {
+        /// The maximum.
+        limit: usize,
+    },
+    /// Too many signing keys are still published.
+    KeyLimit {
+        /// The maximum.
+        limit: usize,
+    },
+}
+
+impl SubscriptionRefusal {
+    /// Status, code and title.
+    pub(super) fn code(&self) -> (u16, &'static str, &'static str) {
+        match self {
+            Self::NotFound => (404, "SUBSCRIPTION_NOT_FOUND", "No such subscription"),
+            Self::Differs => (409, "SUBSCRIPTION_ALREADY_EXISTS", "The subscription exists"),
+            Self::UrlRejected(_) => (400, "WEBHOOK_URL_REJECTED", "The URL is not allowed"),
+            Self::OwnWakeStream | Self::NotPullWake => {
+                (400, code::INVALID_REQUEST, "Invalid request")
+            }
+            Self::TokenInvalid => (401, "TOKEN_INVALID", "The token is invalid"),
+            Self::TokenExpired => (401, "TOKEN_EXPIRED", "The token has expired"),
+            Self::Fenced => (409, "FENCED", "The wake has ended"),
+            Self::Claimed { .. } => (409, "ALREADY_CLAIMED", "Another worker has the lease"),
+            Self::NoPendingWork => (409, "NO_PENDING_WORK", "Nothing is pending"),
+            Self::Offset { .. } => (409, code::INVALID_OFFSET, "Invalid request"),
+            Self::Limit { .. } => (409, "SUBSCRIPTION_LIMIT", "Too many subscriptions"),
+            Self::LinkLimit { .. } => (409, "SUBSCRIPTION_LINK_LIMIT", "Too many linked streams"),
+            Self::KeyLimit { .. } => (409, "WEBHOOK_KEY_LIMIT", "Too many signing keys"),
+        }
+    }
+
+    pub(super) fn limit(&self) -> Option<u64> {
+        match self {
+            Self::Limit { limit } | Self::LinkLimit { limit } | Self::KeyLimit { limit } => {
+                Some(*limit as u64)
+            }
+            _ => None,
+        }
+    }
+}
+
+impl fmt::Display for SubscriptionRefusal {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::NotFound => f.write_str("The subscription was never created, or was deleted."),
+            Self::Differs => f.write_str(
+                "The subscription exists with another configuration. Delete it first, or choose \
+                 another id.",
+            ),
+            Self::UrlRejected(rule) => write!(f, "The webhook URL is not allowed: {rule}."),
+            Self::OwnWakeStream => f.write_str(
+                "A subscription cannot link its wake_stream: each wake would cause the next one.",
+            ),
+            Self::NotPullWake => f.write_str(
+                "Only pull-wake subscriptions have claim, ack and release. The receiver of a \
+                 webhook uses its callback_url.",
+            ),
+            Self::TokenInvalid => f.write_str(
+                "Send Authorization: Bearer and the token of a webhook or claim of this \
+                 subscription.",
+            ),
+            Self::TokenExpired | Self::Fenced => f.write_str(
+                "This wake was finished or released, or its lease has ended. No cursor was moved. \
+                 Stop working on it: a later wake has the streams that are still pending.",
+            ),
+            Self::Claimed { holder, .. } => {
+                write!(f, "The worker {} has the lease. Wait for the next wake.", shown(holder))
+            }
+            Self::NoPendingWork => f.write_str("No linked stream has messages after its cursor."),
+            Self::Offset { stream, why } => {
+                write!(f, "Cannot acknowledge {}: {why}. No cursor was moved.", shown(stream))
+            }
+            Self::Limit { limit } => {
+                write!(f, "The server has {limit} subscriptions, the maximum. Delete some first.")
+            }
+            Self::LinkLimit { limit } => write!(
+                f,
+                "All subscriptions together may link {limit} streams. Delete subscriptions or \
+                 streams first."
+            ),
+            Self::KeyLimit { limit } => {
+                write!(f, "{limit} signing keys are still published. Try again in 10 minutes.")
+            }
+        }
+    }
+}
+
+impl From<SubscriptionRefusal> for Refusal {
+    fn from(refusal: SubscriptionRefusal) -> Self {
+        Self::Subscription(Box::new(refusal))
+    }
+}

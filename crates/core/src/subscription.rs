@@ -1,0 +1,194 @@
+//! Subscriptions (`protocol.md` §25): their commands, and the effect of their entries.
+//!
+//! ```text
+//!        pending            claim (pull-wake only)
+//! idle ──────────► woken ──────────► claimed
+//!   ▲                │                  │
+//!   └────────────────┴──────────────────┘ done, release, or the lease ends
+//! ```
+//! What is pending is not stored: it follows from tails and cursors, so a crash loses no wake.
+
+mod keys;
+mod links;
+mod wake;
+mod worker;
+
+use std::sync::Arc;
+
+pub(crate) use self::keys::add as add_webhook_key;
+pub use self::links::{Link, LinkPage, LinkType};
+pub use self::wake::{Due, WebhookResult};
+pub use self::worker::{Ack, Fence};
+use crate::decision::{Decision, Logged, Receipt, Undecided};
+use crate::entry::{Effects, Entry, SubscriptionChange as Change};
+use crate::ids::{Offset, StreamId, StreamName, SubscriptionName};
+use crate::refusal::{Refusal, SubscriptionRefusal};
+use crate::state::{Bucket, Now, State, View};
+use crate::values::{Definition, Subscription, Tail};
+
+/// A command on one subscription.
+#[derive(Debug, Clone)]
+pub struct SubscriptionCommand {
+    /// The subscription.
+    pub name: SubscriptionName,
+    /// What to do.
+    pub verb: Verb,
+    /// Random bits, for the id of a new wake and the jitter of a retry.
+    pub random: u64,
+    /// How many subscriptions the server has.
+    pub subscriptions: Quota,
+    /// How many links they have.
+    pub links: Quota,
+}
+
+/// The use of something that is limited across all shards.
+#[derive(Debug, Clone, Copy)]
+pub struct Quota {
+    /// The current number.
+    pub used: usize,
+    /// The maximum.
+    pub limit: usize,
+}
+
+/// The operations on a subscription. Tails in them are evidence from the shards of the streams.
+#[derive(Debug, Clone)]
+pub enum Verb {
+    /// `PUT`, with the tails of the linked streams that exist.
+    Create(Arc<Definition>, Vec<(StreamId, Offset)>),
+    /// `DELETE`.
+    Delete,
+    /// `POST …/streams`, with the tails of those streams that exist.
+    Link(Vec<StreamName>, Vec<Tail>),
+    /// `DELETE …/streams/{path}`.
+    Unlink(StreamName),
+    /// Removes the cursor of a stream that has ended.
+    RemoveCursor(StreamId),
+    /// Begins a wake for these pending streams, or tries again to append its event.
+    Wake(Vec<Tail>),
+    /// Records the result of a webhook request.
+    Delivered(Fence, WebhookResult),
+    /// Ends a wake whose lease is over.
+    ExpireLease {
+        /// Whether a webhook request of this wake still waits for its response.
+        is_unanswered: bool,
+    },
+    /// `POST …/claim` by a worker, with the pending streams.
+    Claim(String, Vec<Tail>),
+    /// `POST …/callback` and `POST …/ack`, with the tails of the acknowledged streams that exist.
+    Ack(Ack, Vec<Tail>),
+    /// `POST …/release`.
+    Release(Fence),
+}
+
+impl SubscriptionCommand {
+    pub(crate) fn decide(&self, view: &View<'_>, now: Now) -> Result<Decision, Undecided> {
+        let bucket = view.shard(self.name.bucket().shard())?.bucket(self.name.bucket())?;
+        let Some(subscription) = bucket.subscriptions.get(self.name.id()) else {
+            return match &self.verb {
+                Verb::Create(definition, tails) => Ok(self.create(definition, tails)?),
+                Verb::Delete => Ok(Decision::Repeat(Receipt::Done)),
+                _ => Err(SubscriptionRefusal::NotFound.into()),
+            };
+        };
+        let mut event = Vec::new();
+        let changes = match &self.verb {
+            Verb::Create(asked, _) if asked.config == subscription.definition.config => Vec::new(),
+            Verb::Create(..) => return Err(SubscriptionRefusal::Differs.into()),
+            Verb::Delete => vec![Change::Deleted],
+            Verb::Link(names, tails) => subscription.link(names, tails, self.links)?,
+            Verb::Unlink(name) => subscription.unlink(name, view.shard(name.shard())?.find(name)),
+            Verb::RemoveCursor(stream) => vec![Change::CursorRemoved(*stream)],
+            Verb::Wake(pending) => subscription.wake(self, pending, view, now, &mut event)?,
+            Verb::Delivered(fence, result) => {
+                subscription.delivered(fence, *result, self.random, now.node)?
+            }
+            Verb::ExpireLease { is_unanswered } => {
+                subscription.expire_lease(*is_unanswered, self.random, now.node)
+            }
+            Verb::Claim(worker, pending) => {
+                subscription.claim(worker, pending, self.random, now.node)?
+            }
+            Verb::Ack(ack, tails) => subscription.ack(ack, tails, self.links, now.node)?,
+            Verb::Release(fence) => subscription.release(fence, now.node)?,
+        };
+        Ok(self.write(changes, event))
+    }
+
+    fn create(
+        &self,
+        definition: &Arc<Definition>,
+        tails: &[(StreamId, Offset)],
+    ) -> Result<Decision, SubscriptionRefusal> {
+        if self.subscriptions.used >= self.subscriptions.limit {
+            return Err(SubscriptionRefusal::Limit { limit: self.subscriptions.limit });
+        }
+        self.links.check_links(tails.len().max(definition.config.streams.len()))?;
+        let created = Change::Created(Arc::clone(definition));
+        Ok(self.write(vec![created, Change::CursorsSet(tails.to_vec())], Vec::new()))
+    }
+
+    /// Adds the changes of the subscription to the other entries of the command.
+    fn write(&self, changes: Vec<Change>, mut group: Vec<Logged>) -> Decision {
+        let changes = changes.into_iter().filter(|change| !change.is_empty());
+        let entry = |change| Entry::Subscription(self.name.clone(), Box::new(change));
+        group.extend(changes.map(entry).map(Logged::from));
+        if group.is_empty() {
+            return Decision::Repeat(Receipt::Done);
+        }
+        Decision::Write(group, Receipt::Done)
+    }
+}
+
+impl Bucket {
+    /// The ids of the subscriptions in order, from `start` (inclusive) on.
+    pub fn subscription_ids_from(&self, start: &str) -> impl Iterator<Item = &str> {
+        self.subscriptions.range(start.to_owned()..).map(|(id, _)| id.as_str())
+    }
+}
+
+impl State {
+    /// The subscription with this name. It is in the shard of its bucket.
+    pub fn subscription(&self, name: &SubscriptionName) -> Result<&Subscription, Refusal> {
+        let found = self.bucket(name.bucket())?.subscriptions.get(name.id());
+        found.ok_or(SubscriptionRefusal::NotFound.into())
+    }
+
+    /// The names of all subscriptions of this shard.
+    pub fn subscription_names(&self) -> impl Iterator<Item = SubscriptionName> {
+        self.buckets.iter().flat_map(|(bucket_id, bucket)| {
+            let ids = bucket.subscriptions.keys();
+            ids.filter_map(|id| SubscriptionName::new(bucket_id.clone(), id).ok())
+        })
+    }
+
+    pub(crate) fn apply_subscription(
+        &mut self,
+        name: &SubscriptionName,
+        change: &Change,
+    ) -> Effects {
+        let Some(Bucket { subscriptions, .. }) = self.buckets.get_mut(name.bucket()) else {
+            return Effects::default();
+        };
+        match (change, subscriptions.get_mut(name.id())) {
+            (Change::Created(definition), _) => {
+                subscriptions.insert(name.id().into(), Subscription::new(Arc::clone(definition)));
+            }
+            (_, None) => {}
+            (Change::Deleted, _) => drop(subscriptions.remove(name.id())),
+            (Change::Linked(names), Some(found)) => found.explicit.extend(names.iter().cloned()),
+            (Change::Unlinked(name), Some(found)) => drop(found.explicit.remove(name)),
+            (Change::CursorsSet(cursors), Some(found)) => {
+                found.cursors.extend(cursors.iter().copied());
+            }
+            (Change::CursorRemoved(stream), Some(found)) => drop(found.cursors.remove(stream)),
+            (Change::Announced(tails), Some(found)) => found.announced.clone_from(tails),
+            (Change::Progressed(progress), Some(found)) => {
+                found.progress = progress.clone();
+                if progress.wake.is_none() {
+                    found.announced = Vec::new();
+                }
+            }
+        }
+        Effects::default()
+    }
+}

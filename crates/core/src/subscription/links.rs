@@ -1,0 +1,167 @@
+//! Links: which streams belong to a subscription, and their cursors (`protocol.md` §25.2).
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
+use std::sync::Arc;
+
+use super::Quota;
+use crate::entry::SubscriptionChange as Change;
+use crate::ids::{BucketId, Offset, StreamName};
+use crate::refusal::SubscriptionRefusal;
+use crate::state::{Bucket, Stream};
+use crate::values::{Definition, Destination, Progress, Subscription, SubscriptionConfig, Tail};
+
+/// Why a stream is linked.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum LinkType {
+    /// A client has named it.
+    Explicit,
+    /// It only matches the pattern.
+    Glob,
+}
+
+/// A linked stream, as clients see it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Link {
+    /// The stream.
+    pub name: StreamName,
+    /// Why it is linked.
+    pub kind: LinkType,
+    /// Its cursor. `None` is the start of the stream.
+    pub acked: Option<Offset>,
+    /// Its tail. Zero if the stream does not exist.
+    pub tail: Offset,
+}
+
+impl Link {
+    /// Whether the stream has messages after the cursor.
+    pub fn has_pending(&self) -> bool {
+        self.tail > self.acked.unwrap_or_default()
+    }
+}
+
+/// Some of the linked streams.
+#[derive(Debug, Clone, Default)]
+pub struct LinkPage {
+    /// Their names, in order. There may be none although more follow.
+    pub names: Vec<StreamName>,
+    /// The name after which the next page begins. `None` on the last page.
+    pub next: Option<String>,
+}
+
+impl Quota {
+    /// Checks that `added` more links are allowed.
+    pub fn check_links(self, added: usize) -> Result<(), SubscriptionRefusal> {
+        if added > self.limit.saturating_sub(self.used) {
+            return Err(SubscriptionRefusal::LinkLimit { limit: self.limit });
+        }
+        Ok(())
+    }
+}
+
+impl SubscriptionConfig {
+    /// The stream to which wakes are appended, if this is a pull-wake subscription.
+    pub fn wake_stream(&self) -> Option<&StreamName> {
+        match &self.destination {
+            Destination::WakeStream(name) => Some(name),
+            Destination::Webhook(_) => None,
+        }
+    }
+
+    /// Whether the pattern links a stream. The wake stream is never linked, since each wake would
+    /// cause the next one.
+    fn matches(&self, name: &StreamName) -> bool {
+        self.pattern.as_ref().is_some_and(|pattern| pattern.matches(name.local()))
+            && self.wake_stream() != Some(name)
+    }
+}
+
+impl Subscription {
+    /// An idle subscription without cursors.
+    pub fn new(definition: Arc<Definition>) -> Self {
+        Self {
+            explicit: definition.config.streams.clone(),
+            definition,
+            cursors: BTreeMap::new(),
+            progress: Progress::default(),
+            announced: Vec::new(),
+        }
+    }
+
+    /// The number of links that count towards the limit of the server.
+    pub fn link_count(&self) -> usize {
+        self.cursors.len().max(self.explicit.len()).max(self.definition.config.streams.len())
+    }
+
+    /// The link of a stream in the same bucket, if it has one. `tail` is `None` if the stream does
+    /// not exist.
+    pub fn link_of(&self, name: &StreamName, tail: Option<&Tail>) -> Option<Link> {
+        let kind = if self.explicit.contains(name) {
+            LinkType::Explicit
+        } else if tail.is_some() && self.definition.config.matches(name) {
+            LinkType::Glob
+        } else {
+            return None;
+        };
+        let acked = tail.and_then(|tail| self.cursors.get(&tail.stream)).copied();
+        let tail = tail.map_or(Offset::ZERO, |tail| tail.offset);
+        Some(Link { name: name.clone(), kind, acked, tail })
+    }
+
+    /// The link of a stream that exists.
+    pub fn link_at(&self, tail: &Tail) -> Option<Link> {
+        self.link_of(&tail.name, Some(tail))
+    }
+
+    /// The linked streams among the next `limit` candidates after the name `after`.
+    pub fn link_page(&self, id: &BucketId, bucket: &Bucket, after: &str, limit: usize) -> LinkPage {
+        let config = &self.definition.config;
+        let start = [id.as_str(), after].join("/");
+        let explicit = self.explicit.range::<str, _>((Bound::Excluded(&*start), Bound::Unbounded));
+        let mut candidates: BTreeSet<_> = explicit.take(limit + 1).cloned().collect();
+        if let Some(pattern) = &config.pattern {
+            candidates.extend(bucket.page(id, pattern.prefix(), after, limit + 1).names);
+        }
+        let has_more = candidates.len() > limit;
+        let mut names: Vec<_> = candidates.into_iter().take(limit).collect();
+        let next = names.last().filter(|_| has_more).map(|last| last.local().to_owned());
+        names.retain(|name| self.explicit.contains(name) || config.matches(name));
+        LinkPage { names, next }
+    }
+
+    /// Links streams at their tails. Those that are linked already keep their cursors.
+    pub(super) fn link(
+        &self,
+        names: &[StreamName],
+        tails: &[Tail],
+        quota: Quota,
+    ) -> Result<Vec<Change>, SubscriptionRefusal> {
+        if self.definition.config.wake_stream().is_some_and(|own| names.contains(own)) {
+            return Err(SubscriptionRefusal::OwnWakeStream);
+        }
+        let new: Vec<_> =
+            names.iter().filter(|name| !self.explicit.contains(*name)).cloned().collect();
+        quota.check_links(new.len())?;
+        let unlinked = tails.iter().filter(|tail| self.link_at(tail).is_none());
+        let cursors = unlinked.map(|tail| (tail.stream, tail.offset)).collect();
+        Ok(vec![Change::Linked(new), Change::CursorsSet(cursors)])
+    }
+
+    /// Removes an explicit link. The cursor stays if the pattern links the stream too.
+    pub(super) fn unlink(&self, name: &StreamName, stream: Option<&Stream>) -> Vec<Change> {
+        if !self.explicit.contains(name) {
+            return Vec::new();
+        }
+        let stream = stream.filter(|_| !self.definition.config.matches(name));
+        let cursor = stream.map(|stream| Change::CursorRemoved(stream.id));
+        [Change::Unlinked(name.clone())].into_iter().chain(cursor).collect()
+    }
+}
+
+impl Stream {
+    /// The tail as evidence for a subscription. `None` if the stream is soft-deleted.
+    pub fn current_tail(&self) -> Option<Tail> {
+        let tail = || Tail { name: self.name.clone(), stream: self.id, offset: self.tail };
+        (!self.is_soft_deleted()).then(tail)
+    }
+}

@@ -1,0 +1,129 @@
+//! The state of a subscription, and its parts (`protocol.md` §25).
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::sync::Arc;
+
+use crate::glob::Glob;
+use crate::ids::{NodeTime, Offset, StreamId, StreamName};
+use crate::webhook_url::WebhookUrl;
+
+/// A durable set of cursors. It wakes a worker when a linked stream has grown past its cursor.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Subscription {
+    /// The parts that never change.
+    pub definition: Arc<Definition>,
+    /// The streams that are linked by name. They need not exist.
+    pub explicit: BTreeSet<StreamName>,
+    /// The acknowledged offsets. A linked stream without a cursor is pending from its start. So the
+    /// creation of a stream changes no subscription, and a new incarnation starts anew.
+    pub cursors: BTreeMap<StreamId, Offset>,
+    /// The current wake, and failed deliveries.
+    pub progress: Progress,
+    /// The pending streams that the worker of the current wake was given.
+    pub announced: Vec<Tail>,
+}
+
+/// The parts of a subscription that are set at its creation.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Definition {
+    /// What the client has requested.
+    pub config: SubscriptionConfig,
+    /// The time of creation.
+    pub created_at: NodeTime,
+    /// The key of its tokens.
+    pub secret: Secret,
+    /// The URL under which the client reached the server, for callbacks.
+    pub server_url: String,
+}
+
+/// The body of the request that creates a subscription.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct SubscriptionConfig {
+    /// Where wakes are delivered.
+    pub destination: Destination,
+    /// Links all streams that match.
+    pub pattern: Option<Glob>,
+    /// The first explicit links.
+    pub streams: BTreeSet<StreamName>,
+    /// The duration of a lease.
+    pub lease_ttl_ms: u64,
+    /// Any text.
+    pub description: Option<String>,
+}
+
+/// Where the wakes of a subscription are delivered.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Destination {
+    /// `webhook`: a signed POST.
+    Webhook(WebhookUrl),
+    /// `pull-wake`: an event in a stream that workers follow.
+    WakeStream(StreamName),
+}
+
+/// The state of the wakes of a subscription.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct Progress {
+    /// The number of wakes so far.
+    pub generation: u64,
+    /// `None` while the subscription is idle.
+    pub wake: Option<Wake>,
+    /// Deliveries that have failed in a row, across wakes.
+    pub failures: u64,
+    /// No delivery is attempted before this time, not even that of a new wake.
+    pub retry_at: NodeTime,
+}
+
+/// One request to a worker to process what is pending.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Wake {
+    /// Its random id.
+    pub id: WakeId,
+    /// Whether it has reached its destination.
+    pub is_delivered: bool,
+    /// The end of its lease. A pull-wake has none until it is claimed.
+    pub lease_until: Option<NodeTime>,
+    /// The worker that has claimed it.
+    pub holder: Option<String>,
+}
+
+/// The id of a wake.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct WakeId(pub u64);
+
+impl fmt::Display for WakeId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "w_{:016x}", self.0)
+    }
+}
+
+/// The tail that a stream had at some time. Tails only grow, so a decision can use this without
+/// locking the shard of the stream.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Tail {
+    /// The name of the stream.
+    pub name: StreamName,
+    /// The incarnation.
+    pub stream: StreamId,
+    /// The offset.
+    pub offset: Offset,
+}
+
+/// Random bytes that are never printed.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub struct Secret(pub [u8; 32]);
+
+impl fmt::Debug for Secret {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Secret")
+    }
+}
+
+/// A key that signs webhooks.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct WebhookKey {
+    /// The seed of the Ed25519 key.
+    pub seed: Secret,
+    /// The time from which it signs.
+    pub created_at: NodeTime,
+}

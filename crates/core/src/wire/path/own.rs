@@ -1,0 +1,113 @@
+//! The paths of the server's own resources, under `/-/` and `/v1/stream/__ds/`.
+
+use percent_encoding::percent_decode_str;
+
+use super::{
+    Segments, Target, bucket_id, has_escapes, has_only_whole_escapes, push_segment, segment, split,
+    split_first,
+};
+use crate::ids::{BucketId, StreamName, SubscriptionName};
+use crate::invalid::{Invalid, code, shown};
+use crate::wire::subscription::stream_name;
+
+/// The path of the keys that verify webhooks.
+pub const JWKS: &str = "/v1/stream/__ds/jwks.json";
+
+const BASE_API: &str = "v1/stream/__ds";
+
+/// Parses a path without its leading slash. `None` if it is not one of the server's own.
+pub(super) fn parse(path: &str) -> Result<Option<Target<'_>>, Invalid> {
+    let below = if has_escapes(path) { below_encoded } else { below };
+    if let Some(rest) = below(path, "-") {
+        return Ok(Some(of_bucket(rest)?.unwrap_or(Target::Operational(rest))));
+    }
+    let Some(rest) = below(path, BASE_API) else { return Ok(None) };
+    let target = match split_first(rest) {
+        ("subscriptions", rest) => subscriptions(BucketId::base(), rest)?,
+        _ => None,
+    };
+    Ok(Some(target.unwrap_or(Target::SubscriptionApi(rest))))
+}
+
+/// Whether a path, which may be invalid, belongs to the interface of subscriptions.
+pub fn is_of_subscriptions(raw_path: &str) -> bool {
+    let path = raw_path.strip_prefix('/').unwrap_or_default();
+    [BASE_API, "-/subscriptions"].iter().any(|api| below_encoded(path, api).is_some())
+}
+
+/// The percent-encoded path of a subscription.
+pub fn encode_subscription(name: &SubscriptionName) -> String {
+    let mut path = match name.bucket().as_str() {
+        "" => format!("/{BASE_API}/subscriptions"),
+        bucket => format!("/-/subscriptions/{bucket}"),
+    };
+    push_segment(&mut path, name.id());
+    path
+}
+
+/// Parses the part of a path after `/-/`, if it names a bucket.
+fn of_bucket(rest: &str) -> Result<Option<Target<'static>>, Invalid> {
+    let id = |raw| bucket_id(&segment(raw)?);
+    let (template, bucket) = match *rest.splitn(3, '/').collect::<Segments<'_>>() {
+        ["changes", bucket] => ("/-/changes/{bucket}", bucket),
+        ["subscriptions", bucket, ref rest @ ..] => {
+            return subscriptions(id(bucket)?, rest.first().copied());
+        }
+        _ => return Ok(None),
+    };
+    Ok(Some(Target::BucketResource { template, bucket: id(bucket)? }))
+}
+
+/// Parses the part of a path after the subscriptions of a bucket.
+fn subscriptions(bucket: BucketId, rest: Option<&str>) -> Result<Option<Target<'static>>, Invalid> {
+    let Some((id, resource)) = rest.map(split_first) else {
+        return Ok(Some(Target::BucketResource { template: "{subscriptions}", bucket }));
+    };
+    let mut link = None;
+    let template = match resource.map(split_first) {
+        None => "{subscriptions}/{id}",
+        Some(("ack", None)) => "{subscriptions}/{id}/ack",
+        Some(("callback", None)) => "{subscriptions}/{id}/callback",
+        Some(("claim", None)) => "{subscriptions}/{id}/claim",
+        Some(("release", None)) => "{subscriptions}/{id}/release",
+        Some(("streams", None)) => "{subscriptions}/{id}/streams",
+        Some(("streams", Some(path))) => {
+            link = Some(linked_stream(&bucket, path)?);
+            "{subscriptions}/{id}/streams/{path}"
+        }
+        Some(_) => return Ok(None),
+    };
+    let name = SubscriptionName::new(bucket, &segment(id)?);
+    let name = name.map_err(|bad| Invalid::new(code::INVALID_REQUEST, bad.rule))?;
+    Ok(Some(Target::Subscription { template, name, link }))
+}
+
+/// Decodes the path of a linked stream. Its slashes may be encoded.
+fn linked_stream(bucket: &BucketId, raw: &str) -> Result<StreamName, Invalid> {
+    match percent_decode_str(raw).decode_utf8() {
+        Ok(path) if has_only_whole_escapes(raw) => stream_name(bucket, &path),
+        _ => {
+            let detail = format!("a path must be percent-encoded UTF-8, got {}", shown(raw));
+            Err(Invalid::new(code::INVALID_PATH, detail))
+        }
+    }
+}
+
+/// The part of `path` below `above`, if it is below it.
+fn below<'a>(path: &'a str, above: &str) -> Option<&'a str> {
+    let rest = path.strip_prefix(above)?;
+    if rest.is_empty() { Some(rest) } else { rest.strip_prefix('/') }
+}
+
+/// The same, if segments of `above` may be percent-encoded in `path`.
+fn below_encoded<'a>(path: &'a str, above: &str) -> Option<&'a str> {
+    let mut rest = Some(path);
+    for expected in split(above) {
+        let (first, behind) = split_first(rest?);
+        if segment(first).ok()? != expected {
+            return None;
+        }
+        rest = behind;
+    }
+    Some(rest.unwrap_or_default())
+}

@@ -1,0 +1,280 @@
+//! Creates, shows, lists and deletes subscriptions, and changes their links (`protocol.md` §25).
+//! The routes require the action `subscribe`. A subscription reveals the names and tails of its
+//! streams, so the handlers also require `read` on those.
+
+pub(super) mod keys;
+pub(super) mod worker;
+
+use std::sync::Arc;
+
+use headwater_core::access::{Action, Subject};
+use headwater_core::glob::Glob;
+use headwater_core::ids::{BucketId, Offset, StreamId, StreamName, SubscriptionName};
+use headwater_core::lifetime::rfc3339;
+use headwater_core::refusal::{Refusal, SubscriptionRefusal};
+use headwater_core::state::{ClockStep, wall_at};
+use headwater_core::values::{Definition, Destination, Secret, Subscription, SubscriptionConfig};
+use headwater_core::wire::path;
+use headwater_core::wire::problem::Problem;
+use headwater_core::wire::query::ListingQuery;
+use headwater_core::wire::subscription::{STREAMS_MAX, SubscriptionBody};
+use http::request::Parts;
+use http::{StatusCode, header};
+use serde_json::{Value, json};
+
+use super::App;
+use super::request_body::SizeLimit;
+use super::respond::{self, Answer, Failure};
+use super::router::Call;
+use crate::engine::SubscriptionStatus;
+use crate::random;
+use crate::wake::links_json;
+use crate::wake::signing::SigningKey;
+
+/// The longest body of a request.
+const BODY_MAX: SizeLimit = SizeLimit::fixed(256 * 1024);
+
+/// `PUT {subscriptions}/{id}`.
+pub(super) async fn create(mut call: Call<'_>, name: SubscriptionName) -> Answer {
+    let Call { app, head, .. } = call;
+    let check_bucket = app.same_bucket(name.bucket());
+    let config = read_body(&mut call, &name, SubscriptionBody::config).await?;
+    app.check_config(head, &name, &config)?;
+    match &config.destination {
+        Destination::WakeStream(stream) => {
+            app.check(head, Action::Append, Subject::Stream(stream))?;
+        }
+        Destination::Webhook(url) => {
+            let checked = url.check(app.config.allows_loopback_webhooks());
+            checked.map_err(SubscriptionRefusal::UrlRejected)?;
+            app.engine.add_webhook_key(false)?.wait().await?;
+        }
+    }
+    let query = ListingQuery::parse(None)?;
+    if app.engine.subscription_now(&name).is_ok_and(|found| found.definition.config == config) {
+        return Ok(respond::json(StatusCode::OK, &with_links(app, head, &name, query).await?));
+    }
+    let new = Subscription::new(Arc::new(Definition {
+        config,
+        created_at: app.engine.now().node,
+        secret: Secret(random::bytes()),
+        server_url: app.absolute(head, ""),
+    }));
+    let cursors = first_cursors(app, &name, &new).await;
+    check_bucket()?;
+    let is_new = app.engine.create_subscription(&name, new.definition, cursors)?.wait().await??;
+    let mut reply = respond::json(StatusCode::OK, &with_links(app, head, &name, query).await?);
+    if is_new {
+        *reply.status_mut() = StatusCode::CREATED;
+        let location = app.absolute(head, &path::encode_subscription(&name));
+        respond::insert(reply.headers_mut(), header::LOCATION, location);
+    }
+    Ok(reply)
+}
+
+/// The tails of the existing streams that a new subscription links.
+async fn first_cursors(
+    app: &App,
+    name: &SubscriptionName,
+    new: &Subscription,
+) -> Vec<(StreamId, Offset)> {
+    let (mut cursors, mut after, mut turn) = (Vec::new(), String::new(), None);
+    while let Some(last) = app.engine.collect_cursors((name, new), &after, &mut cursors) {
+        after = last;
+        if turn.is_none() {
+            turn = Some(app.large_subscription.lock().await);
+        }
+        tokio::task::yield_now().await;
+    }
+    cursors
+}
+
+/// `GET {subscriptions}/{id}`.
+pub(super) async fn show(Call { app, head, .. }: Call<'_>, name: SubscriptionName) -> Answer {
+    let query = ListingQuery::parse(head.uri.query())?;
+    app.settle_pending(&name).await;
+    Ok(respond::json(StatusCode::OK, &with_links(app, head, &name, query).await?))
+}
+
+/// A subscription with a page of its links.
+async fn with_links(
+    app: &App,
+    head: &Parts,
+    name: &SubscriptionName,
+    query: ListingQuery,
+) -> Result<Value, Failure> {
+    let status = app.or_refuse(app.engine.subscription_now(name)).await?;
+    app.check_config(head, name, &status.definition.config)?;
+    let limit = query.limit as usize;
+    let (mut links, mut next) = (Vec::new(), Some(query.after.unwrap_or_default()));
+    while let Some(after) = next.as_ref().filter(|_| links.len() <= limit) {
+        let (more, last) = app.or_refuse(app.engine.links_now(name, after, STREAMS_MAX)).await?;
+        links.extend(more);
+        next = last;
+        tokio::task::yield_now().await;
+    }
+    let has_more = links.len() > limit;
+    links.truncate(limit);
+    app.check_streams(head, links.iter().map(|link| &link.name))?;
+    let mut shown = Describer::new(app, head).await?.describe(&status);
+    shown["streams"] = json!(links_json(&links));
+    shown["next_cursor"] = links.last().filter(|_| has_more).map(|link| link.name.local()).into();
+    shown["has_more"] = has_more.into();
+    Ok(app.engine.after_whole_log(Ok(shown)).wait().await??)
+}
+
+/// `GET {subscriptions}`.
+pub(super) async fn list(Call { app, head, .. }: Call<'_>, bucket: BucketId) -> Answer {
+    let ListingQuery { prefix, after, limit } = ListingQuery::parse(head.uri.query())?;
+    let (after, limit) = (after.unwrap_or_default(), limit as usize);
+    let names = app.engine.subscription_names_now(&bucket, &prefix, &after, limit + 1);
+    let mut names = app.or_refuse(names).await?;
+    let has_more = names.len() > limit;
+    names.truncate(limit);
+    let describer = Describer::new(app, head).await?;
+    let found = names.iter().filter_map(|name| app.engine.subscription_now(name).ok());
+    let entries: Vec<_> = found.map(|status| describer.describe(&status)).collect();
+    let page = json!({
+        "prefix": prefix,
+        "subscription_count": entries.len(),
+        "subscriptions": entries,
+        "next_cursor": names.last().filter(|_| has_more).map(SubscriptionName::id),
+        "has_more": has_more,
+    });
+    Ok(app.engine.after_whole_log(Ok(respond::json(StatusCode::OK, &page))).wait().await??)
+}
+
+/// `DELETE {subscriptions}/{id}`.
+pub(super) async fn delete(call: Call<'_>, name: SubscriptionName) -> Answer {
+    call.app.engine.delete_subscription(&name)?.wait().await??;
+    Ok(respond::status(StatusCode::NO_CONTENT))
+}
+
+/// `POST {subscriptions}/{id}/streams`.
+pub(super) async fn link(mut call: Call<'_>, name: SubscriptionName) -> Answer {
+    let streams = read_body(&mut call, &name, |body| Ok(body.streams()?)).await?;
+    call.app.check_streams(call.head, &streams)?;
+    call.app.engine.link_streams(&name, &Vec::from_iter(streams))?.wait().await??;
+    Ok(respond::status(StatusCode::NO_CONTENT))
+}
+
+/// `DELETE {subscriptions}/{id}/streams/{path}`.
+pub(super) async fn unlink(
+    call: Call<'_>,
+    name: SubscriptionName,
+    stream: Option<StreamName>,
+) -> Answer {
+    let stream = stream.ok_or(Refusal::StreamNotFound)?;
+    // If the stream was just deleted, its cursor must be removed while the link still exists.
+    call.app.settle_pending(&name).await;
+    call.app.engine.unlink_stream(&name, &stream)?.wait().await??;
+    Ok(respond::status(StatusCode::NO_CONTENT))
+}
+
+/// Adds the member `error`, which clients of the base protocol read.
+pub(super) fn add_error_member(problem: &mut Problem) {
+    let mut error = json!({ "code": problem.code, "message": problem.detail });
+    for (name, value) in &problem.extra {
+        error[name] = value.clone();
+    }
+    problem.extra.push(("error", error));
+}
+
+/// Receives and parses the body of a request.
+async fn read_body<T>(
+    call: &mut Call<'_>,
+    name: &SubscriptionName,
+    parse: impl FnOnce(&SubscriptionBody) -> Result<T, Refusal>,
+) -> Result<T, Failure> {
+    let check_bucket = call.app.same_bucket(name.bucket());
+    let taken = call.app.take_body(call.body, BODY_MAX).await?;
+    check_bucket()?;
+    Ok(parse(&SubscriptionBody::parse(name.bucket(), &taken.bytes)?)?)
+}
+
+impl App {
+    /// Returns a refusal only when the state behind it is durable.
+    async fn or_refuse<T>(&self, result: Result<T, Refusal>) -> Result<T, Failure> {
+        match result {
+            Ok(value) => Ok(value),
+            refused => Ok(self.engine.after_whole_log(refused).wait().await??),
+        }
+    }
+
+    /// Brings the pending streams of a subscription up to date, and serves other requests between
+    /// the steps.
+    async fn settle_pending(&self, name: &SubscriptionName) {
+        let mut step = self.engine.settle_pending(name);
+        while step() {
+            tokio::task::yield_now().await;
+        }
+    }
+
+    /// Checks that the credential may read all streams that a configuration can link.
+    fn check_config(
+        &self,
+        head: &Parts,
+        name: &SubscriptionName,
+        config: &SubscriptionConfig,
+    ) -> Result<(), Failure> {
+        if let Some(pattern) = &config.pattern {
+            self.check(head, Action::Read, Subject::Listing(name.bucket(), pattern.prefix()))?;
+        }
+        self.check_streams(head, &config.streams)
+    }
+
+    fn check_streams<'a>(
+        &self,
+        head: &Parts,
+        names: impl IntoIterator<Item = &'a StreamName>,
+    ) -> Result<(), Failure> {
+        names.into_iter().try_for_each(|name| self.check(head, Action::Read, Subject::Stream(name)))
+    }
+}
+
+/// Writes subscriptions as JSON.
+struct Describer {
+    steps: Vec<ClockStep>,
+    /// The member `signing` of webhooks.
+    signing: Value,
+}
+
+impl Describer {
+    async fn new(app: &App, head: &Parts) -> Result<Self, Failure> {
+        let keys = app.engine.webhook_keys().wait().await??;
+        let kid = keys.last().map(|key| SigningKey::new(key).id());
+        let signing =
+            json!({ "alg": "ed25519", "kid": kid, "jwks_url": app.absolute(head, path::JWKS) });
+        Ok(Self { steps: app.clock_steps().await?, signing })
+    }
+
+    fn describe(&self, status: &SubscriptionStatus) -> Value {
+        let SubscriptionStatus { name, definition, progress, pending_streams, last_error } = status;
+        let config = &definition.config;
+        let (kind, webhook) = match &config.destination {
+            Destination::Webhook(url) => {
+                ("webhook", json!({ "url": url.as_str(), "signing": self.signing }))
+            }
+            Destination::WakeStream(_) => ("pull-wake", Value::Null),
+        };
+        let will_retry = progress.failures > 0 && *pending_streams > 0;
+        let time = |at| rfc3339(wall_at(&self.steps, at));
+        json!({
+            "id": name.id(),
+            "subscription_id": name.id(),
+            "type": kind,
+            "pattern": config.pattern.as_ref().map(Glob::as_str),
+            "webhook": webhook,
+            "wake_stream": config.wake_stream().map(StreamName::local),
+            "lease_ttl_ms": config.lease_ttl_ms,
+            "description": config.description,
+            "created_at": time(definition.created_at),
+            "status": if will_retry { "failed" } else { "active" },
+            "generation": progress.generation,
+            "holder": progress.wake.as_ref().and_then(|wake| wake.holder.as_ref()),
+            "pending_streams": pending_streams,
+            "next_attempt_at": will_retry.then(|| time(progress.retry_at)),
+            "last_error": last_error.as_ref().filter(|_| will_retry),
+        })
+    }
+}

@@ -1,0 +1,118 @@
+//! The requests of workers (`protocol.md` §25.5, §25.6). A claim needs a credential. The others
+//! need only the token of their wake.
+
+use headwater_core::access::{Action, Subject};
+use headwater_core::ids::SubscriptionName;
+use headwater_core::refusal::SubscriptionRefusal;
+use headwater_core::subscription::Fence;
+use headwater_core::wire::subscription::{STREAMS_MAX, SubscriptionBody};
+use http::request::Parts;
+use http::{StatusCode, header};
+use serde_json::json;
+
+use super::read_body;
+use crate::auth::bearer;
+use crate::http::App;
+use crate::http::admission::principal;
+use crate::http::respond::{self, Answer, Failure};
+use crate::http::router::Call;
+use crate::wake::{links_json, token};
+
+/// `POST {subscriptions}/{id}/claim`.
+pub(in crate::http) async fn claim(mut call: Call<'_>, name: SubscriptionName) -> Answer {
+    let Call { app, head, .. } = call;
+    let worker = read_body(&mut call, &name, |body| Ok(body.worker()?.to_owned())).await?;
+    let status = app.or_refuse(app.engine.subscription_now(&name)).await?;
+    let bucket = Subject::Listing(name.bucket(), "");
+    if principal(head).is_some_and(|principal| principal.check(Action::Read, bucket).is_err()) {
+        app.check_config(head, &name, &status.definition.config)?;
+        let mut links = app.engine.explicit_links_now(&name, None, STREAMS_MAX);
+        while !links.is_empty() {
+            app.check_streams(head, &links)?;
+            links = app.engine.explicit_links_now(&name, links.last(), STREAMS_MAX);
+            tokio::task::yield_now().await;
+        }
+    }
+    app.settle_pending(&name).await;
+    let lease = app.engine.claim(&name, &worker)?.wait().await??;
+    // Links may have been added since the check above.
+    app.check_streams(head, lease.links.iter().map(|link| &link.name))?;
+    let claimed = json!({
+        "wake_id": lease.fence.wake_id,
+        "generation": lease.fence.generation,
+        "token": token::issue(&lease, app.engine.now().node),
+        "streams": links_json(&lease.links),
+        "lease_ttl_ms": lease.definition.config.lease_ttl_ms,
+    });
+    Ok(respond::json(StatusCode::OK, &claimed))
+}
+
+/// `POST {subscriptions}/{id}/callback`.
+pub(in crate::http) async fn callback(call: Call<'_>, name: SubscriptionName) -> Answer {
+    let token = WakeToken::verify(call.app, call.head, &name, false).await?;
+    acknowledge(call, &name, token).await
+}
+
+/// `POST {subscriptions}/{id}/ack`.
+pub(in crate::http) async fn ack(call: Call<'_>, name: SubscriptionName) -> Answer {
+    let token = WakeToken::verify(call.app, call.head, &name, true).await?;
+    acknowledge(call, &name, token).await
+}
+
+async fn acknowledge(mut call: Call<'_>, name: &SubscriptionName, token: WakeToken) -> Answer {
+    let ack = read_body(&mut call, name, SubscriptionBody::ack).await?;
+    token.check(&ack.fence)?;
+    if ack.done {
+        call.app.settle_pending(name).await;
+    }
+    let next_wake = call.app.engine.acknowledge(name, ack)?.wait().await??;
+    Ok(respond::json(StatusCode::OK, &json!({ "ok": true, "next_wake": next_wake })))
+}
+
+/// `POST {subscriptions}/{id}/release`.
+pub(in crate::http) async fn release(mut call: Call<'_>, name: SubscriptionName) -> Answer {
+    let token = WakeToken::verify(call.app, call.head, &name, true).await?;
+    let fence = read_body(&mut call, &name, |body| Ok(body.fence()?)).await?;
+    token.check(&fence)?;
+    call.app.engine.release(&name, fence)?.wait().await??;
+    Ok(respond::status(StatusCode::NO_CONTENT))
+}
+
+/// A valid token.
+struct WakeToken {
+    generation: u64,
+}
+
+impl WakeToken {
+    /// Verifies the token of a request, before its body is read.
+    async fn verify(
+        app: &App,
+        head: &Parts,
+        name: &SubscriptionName,
+        needs_pull_wake: bool,
+    ) -> Result<Self, Failure> {
+        let field = head.headers.get(header::AUTHORIZATION).and_then(|field| field.to_str().ok());
+        let text = field.and_then(bearer).unwrap_or_default();
+        let verified = match app.engine.subscription_now(name) {
+            Ok(status) => {
+                let verified = token::verify(text, &status, app.engine.now().node);
+                let is_wrong_type =
+                    needs_pull_wake && status.definition.config.wake_stream().is_none();
+                if is_wrong_type && (verified.is_ok() || app.auth.is_none()) {
+                    Err(SubscriptionRefusal::NotPullWake.into())
+                } else {
+                    verified.map_err(Into::into)
+                }
+            }
+            // A request without a credential must not reveal which subscriptions exist.
+            Err(_) if app.auth.is_some() => Err(SubscriptionRefusal::TokenInvalid.into()),
+            Err(missing) => Err(missing),
+        };
+        Ok(Self { generation: app.or_refuse(verified).await? })
+    }
+
+    /// Checks that the body names the wake of the token.
+    fn check(&self, fence: &Fence) -> Result<(), SubscriptionRefusal> {
+        if self.generation == fence.generation { Ok(()) } else { Err(SubscriptionRefusal::Fenced) }
+    }
+}
