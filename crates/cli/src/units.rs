@@ -4,6 +4,8 @@ use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
 
+use headwater_server::units::{COUNTS, DURATIONS, SIZES};
+
 /// A number of bytes: `64MiB`, `512KiB`, `4096`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct SizeArg(pub(crate) u64);
@@ -21,14 +23,6 @@ pub(crate) struct Ttl(pub(crate) u64);
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Misspelled(&'static str);
 
-/// Each unit in bytes, the largest first.
-const SIZES: [(&str, u64); 5] =
-    [("TiB", 1 << 40), ("GiB", 1 << 30), ("MiB", 1 << 20), ("KiB", 1 << 10), ("", 1)];
-
-/// Each unit in milliseconds, the largest first.
-const SPANS: [(&str, u64); 5] =
-    [("d", 86_400_000), ("h", 3_600_000), ("m", 60_000), ("s", 1_000), ("ms", 1)];
-
 const SIZE_EXPECTED: Misspelled =
     Misspelled("expected a whole number of bytes, or of KiB, MiB, GiB or TiB, like 64MiB");
 const SPAN_EXPECTED: Misspelled =
@@ -40,13 +34,13 @@ impl FromStr for SizeArg {
     type Err = Misspelled;
 
     fn from_str(text: &str) -> Result<Self, Misspelled> {
-        parse(text, &SIZES).map(Self).ok_or(SIZE_EXPECTED)
+        SIZES.parse(text).map(Self).ok_or(SIZE_EXPECTED)
     }
 }
 
 impl fmt::Display for SizeArg {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write(self.0, &SIZES, f)
+        SIZES.write(self.0, f)
     }
 }
 
@@ -54,7 +48,7 @@ impl FromStr for DurationArg {
     type Err = Misspelled;
 
     fn from_str(text: &str) -> Result<Self, Misspelled> {
-        let milliseconds = parse(text, &SPANS).ok_or(SPAN_EXPECTED)?;
+        let milliseconds = DURATIONS.parse(text).ok_or(SPAN_EXPECTED)?;
         Ok(Self(Duration::from_millis(milliseconds)))
     }
 }
@@ -63,7 +57,7 @@ impl fmt::Display for DurationArg {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         // Parsed values and defaults fit into 64 bits.
         let milliseconds = u64::try_from(self.0.as_millis()).unwrap_or(u64::MAX);
-        write(milliseconds, &SPANS, f)
+        DURATIONS.write(milliseconds, f)
     }
 }
 
@@ -71,10 +65,10 @@ impl FromStr for Ttl {
     type Err = Misspelled;
 
     fn from_str(text: &str) -> Result<Self, Misspelled> {
-        if let Some(seconds) = whole_number(text) {
+        if let Some(seconds) = COUNTS.parse(text) {
             return Ok(Self(seconds));
         }
-        match parse(text, &SPANS) {
+        match DURATIONS.parse(text) {
             Some(milliseconds) if milliseconds % 1_000 == 0 => Ok(Self(milliseconds / 1_000)),
             _ => Err(TTL_EXPECTED),
         }
@@ -88,27 +82,6 @@ impl fmt::Display for Misspelled {
 }
 
 impl std::error::Error for Misspelled {}
-
-/// Parses digits followed by one of `units`. `None` also if the product overflows.
-fn parse(text: &str, units: &[(&str, u64)]) -> Option<u64> {
-    let digits = text.bytes().take_while(u8::is_ascii_digit).count();
-    let (number, unit) = text.split_at(digits);
-    let (_, factor) = units.iter().find(|(name, _)| *name == unit)?;
-    whole_number(number)?.checked_mul(*factor)
-}
-
-/// Parses digits only. `u64::from_str` would also accept a sign.
-fn whole_number(text: &str) -> Option<u64> {
-    let digits = !text.is_empty() && text.bytes().all(|b| b.is_ascii_digit());
-    digits.then(|| text.parse().ok())?
-}
-
-/// Writes the value as a whole number of the largest possible unit. 0 gets the smallest unit.
-fn write(value: u64, units: &[(&str, u64)], f: &mut fmt::Formatter<'_>) -> fmt::Result {
-    let fits = |(_, factor): &&(&str, u64)| value >= *factor && value.is_multiple_of(*factor);
-    let (unit, factor) = units.iter().find(fits).or(units.last()).expect("both tables have rows");
-    write!(f, "{}{unit}", value / factor)
-}
 
 #[cfg(test)]
 mod tests {

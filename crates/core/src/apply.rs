@@ -38,6 +38,9 @@ impl State {
             Entry::ClockStepped(step) => self.apply_clock_stepped(*step),
             Entry::Subscription(name, change) => self.apply_subscription(name, change),
             Entry::WebhookKeyAdded(key) => self.apply_webhook_key_added(*key),
+            Entry::RuleSet { id, rule } => self.apply_rule_set(*id, *rule),
+            Entry::DefaultRuleSet { bucket, rule } => self.apply_default_rule_set(bucket, *rule),
+            Entry::Trimmed { id, offset, record } => self.apply_trimmed(*id, (*offset, *record)),
         }
     }
 
@@ -55,6 +58,7 @@ impl State {
             | Entry::Unlisted { name, .. } => {
                 self.mark_bucket(&name.bucket(), lsn);
             }
+            Entry::DefaultRuleSet { bucket, .. } => self.mark_bucket(bucket, lsn),
             Entry::BucketDeleted { .. } | Entry::Removed { .. } => self.removed_lsn = lsn,
             Entry::Created(created) => self.mark_stream(created.id, lsn),
             Entry::Appended(appended) => self.mark_stream(appended.id, lsn),
@@ -63,6 +67,8 @@ impl State {
             | Entry::Published { id, .. }
             | Entry::Retained { id, .. }
             | Entry::Renewed { id, .. }
+            | Entry::RuleSet { id, .. }
+            | Entry::Trimmed { id, .. }
             | Entry::AttributesSet { id, .. } => self.mark_stream(*id, lsn),
             Entry::ForkAdded { source, .. } | Entry::ForkReleased { source, .. } => {
                 self.mark_stream(*source, lsn);

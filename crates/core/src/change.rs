@@ -14,6 +14,8 @@ pub struct StreamChange {
     pub name: StreamName,
     /// Whether the stream is deleted or expires.
     pub ends: bool,
+    /// Whether the stream had a retention rule, or gets one.
+    pub has_rule: bool,
 }
 
 impl Entry {
@@ -29,12 +31,16 @@ impl State {
     pub fn change_by(&self, entry: &Entry) -> Option<StreamChange> {
         let (id, ends) = (entry.stream()?, entry.ends_stream());
         match entry {
-            Entry::Created(created) => Some(StreamChange { id, name: created.name.clone(), ends }),
+            Entry::Created(created) => {
+                Some(StreamChange { id, name: created.name.clone(), ends, has_rule: false })
+            }
             Entry::Renewed { .. } | Entry::ForkAdded { .. } | Entry::ForkReleased { .. } => None,
             _ => {
                 // For clients, a soft-deleted stream has ended already.
                 let stream = self.stream(id).filter(|stream| !stream.is_soft_deleted())?;
-                Some(StreamChange { id, name: stream.name.clone(), ends })
+                let has_rule =
+                    stream.rule_state().is_some() || matches!(entry, Entry::RuleSet { .. });
+                Some(StreamChange { id, name: stream.name.clone(), ends, has_rule })
             }
         }
     }

@@ -9,6 +9,7 @@ pub use crate::decision::{
 use crate::ids::{BucketId, Lsn, ShardNo, StreamId, StreamName};
 use crate::keys;
 use crate::refusal::Refusal;
+use crate::retention_rule::RetentionRule;
 pub use crate::state::View;
 use crate::state::{ClockStep, Now, State, step_clock};
 use crate::stream::append::Append;
@@ -16,6 +17,7 @@ use crate::stream::attributes::SetAttributes;
 use crate::stream::condition::Conditions;
 use crate::stream::create::Create;
 use crate::stream::retention::Retain;
+use crate::stream::rule::{self, ApplyRule};
 use crate::stream::snapshot::Publish;
 use crate::subscription::{SubscriptionCommand, Verb, add_webhook_key};
 use crate::values::Secret;
@@ -23,8 +25,10 @@ use crate::values::Secret;
 /// All operations that can change a shard.
 #[derive(Debug, Clone)]
 pub enum Command {
-    /// `PUT /{bucket}`.
-    CreateBucket(BucketId),
+    /// `PUT /{bucket}`, with the default retention rule.
+    CreateBucket(BucketId, Option<RetentionRule>),
+    /// `PUT /-/retention-rule/{bucket}`.
+    SetDefaultRule(BucketId, RetentionRule),
     /// `DELETE /{bucket}`.
     DeleteBucket(BucketId),
     /// `PUT {stream}`.
@@ -37,6 +41,10 @@ pub enum Command {
     Publish(Publish),
     /// `PUT {stream}/retention/…`.
     Retain(Retain),
+    /// `PUT {stream}/retention-rule`.
+    SetRule(StreamName, RetentionRule),
+    /// Trims or deletes a stream by its retention rule.
+    ApplyRule(ApplyRule),
     /// `PUT {stream}/attrs`.
     SetAttributes(SetAttributes),
     /// Records that reads renewed a TTL window.
@@ -126,10 +134,13 @@ impl Command {
     /// The first shard that the decision needs. [`Undecided::Widen`] names the others.
     pub fn shard(&self) -> ShardNo {
         match self {
-            Self::CreateBucket(bucket) | Self::DeleteBucket(bucket) => bucket.shard(),
+            Self::CreateBucket(bucket, _)
+            | Self::SetDefaultRule(bucket, _)
+            | Self::DeleteBucket(bucket) => bucket.shard(),
+            Self::ApplyRule(apply) => apply.id.shard(),
             Self::Create(create) => create.name.shard(),
             Self::Append(append) => append.name.shard(),
-            Self::Delete(name) | Self::Expire(name) => name.shard(),
+            Self::Delete(name) | Self::Expire(name) | Self::SetRule(name, _) => name.shard(),
             Self::Publish(publish) => publish.name.shard(),
             Self::Retain(retain) => retain.name.shard(),
             Self::SetAttributes(set) => set.name.shard(),
@@ -146,15 +157,17 @@ impl Command {
         match self {
             Self::Create(create) => Some(&create.name),
             Self::Append(append) => Some(&append.name),
-            Self::Delete(name) | Self::Expire(name) => Some(name),
+            Self::Delete(name) | Self::Expire(name) | Self::SetRule(name, _) => Some(name),
             Self::Publish(publish) => Some(&publish.name),
             Self::Retain(retain) => Some(&retain.name),
             Self::SetAttributes(set) => Some(&set.name),
             Self::If(conditional) => conditional.command.stream(),
-            Self::CreateBucket(_)
+            Self::CreateBucket(..)
+            | Self::SetDefaultRule(..)
             | Self::DeleteBucket(_)
             | Self::Renew(_)
             | Self::Purge(_)
+            | Self::ApplyRule(_)
             | Self::StepClock(_)
             | Self::CreateKey(_)
             | Self::RevokeKey(_)
@@ -184,7 +197,9 @@ impl Command {
         };
         match self {
             Self::If(conditional) => conditional.command.touched(view),
-            Self::CreateBucket(id) | Self::DeleteBucket(id) => bucket(id),
+            Self::CreateBucket(id, _) | Self::SetDefaultRule(id, _) | Self::DeleteBucket(id) => {
+                bucket(id)
+            }
             Self::Create(_) => {
                 let newest = self.streams().map(|name| stream(name).max(bucket(&name.bucket())));
                 newest.max().unwrap_or(Lsn::ZERO)
@@ -208,12 +223,15 @@ impl Command {
             Self::DeleteBucket(_)
             | Self::Delete(_)
             | Self::Retain(_)
+            | Self::SetRule(..)
             | Self::Renew(_)
             | Self::Expire(_)
             | Self::Purge(_)
+            | Self::ApplyRule(_)
             | Self::StepClock(_)
             | Self::RevokeKey(_) => true,
-            Self::CreateBucket(_)
+            Self::CreateBucket(..)
+            | Self::SetDefaultRule(..)
             | Self::Create(_)
             | Self::Publish(_)
             | Self::SetAttributes(_)
@@ -225,7 +243,12 @@ impl Command {
     /// Decides without changing anything. The same view, command and time give the same decision.
     pub fn decide(&self, view: &View<'_>, now: Now) -> Result<Decision, Undecided> {
         match self {
-            Self::CreateBucket(bucket) => crate::stream::bucket::create(view, bucket, now),
+            Self::CreateBucket(id, rule) => {
+                crate::stream::bucket::create(view, id, rule.unwrap_or_default(), now)
+            }
+            Self::SetDefaultRule(bucket, rule) => rule::set_default(view, bucket, *rule),
+            Self::SetRule(name, rule) => rule::set(view, name, *rule, now),
+            Self::ApplyRule(apply) => apply.decide(view),
             Self::DeleteBucket(bucket) => crate::stream::bucket::delete(view, bucket),
             Self::Create(create) => create.decide(view, now),
             Self::Append(append) => append.decide(view, now),
@@ -272,6 +295,6 @@ mod tests {
             !append(message(), true).is_essential() && !append(message(), false).is_essential()
         );
         assert!(Command::Delete(name.clone()).is_essential());
-        assert!(!Command::CreateBucket(name.bucket()).is_essential());
+        assert!(!Command::CreateBucket(name.bucket(), None).is_essential());
     }
 }

@@ -12,6 +12,7 @@ use crate::content::ContentType;
 use crate::ids::{
     BlobId, BucketId, NodeTime, Offset, Record, ShardNo, StreamId, StreamName, SubscriptionName,
 };
+use crate::retention_rule::RetentionRule;
 use crate::values::{
     ClockStep, Definition, Life, Origin, ProducerStamp, Progress, Snapshot, Tail, WebhookKey,
 };
@@ -140,6 +141,30 @@ pub enum Entry {
     Subscription(SubscriptionName, Box<SubscriptionChange>),
     /// A new key signs webhooks.
     WebhookKeyAdded(WebhookKey),
+    /// The retention rule of a stream was replaced.
+    RuleSet {
+        /// The incarnation.
+        id: StreamId,
+        /// The rule, which may be `none`.
+        rule: RetentionRule,
+    },
+    /// The retention rule for new streams of a bucket was replaced.
+    DefaultRuleSet {
+        /// The bucket.
+        bucket: BucketId,
+        /// The rule, which may be `none`.
+        rule: RetentionRule,
+    },
+    /// A retention rule discarded the history below a boundary. Unless the application has a
+    /// snapshot, a placeholder at the boundary became visible.
+    Trimmed {
+        /// The incarnation.
+        id: StreamId,
+        /// The boundary.
+        offset: Offset,
+        /// The ordinal of the message there.
+        record: Record,
+    },
 }
 
 /// See [`Entry::Subscription`].
@@ -269,7 +294,9 @@ impl Entry {
     /// The shard that this entry changes.
     pub fn shard(&self) -> ShardNo {
         match self {
-            Self::BucketCreated { bucket, .. } | Self::BucketDeleted { bucket } => bucket.shard(),
+            Self::BucketCreated { bucket, .. }
+            | Self::BucketDeleted { bucket }
+            | Self::DefaultRuleSet { bucket, .. } => bucket.shard(),
             Self::Listed { name }
             | Self::ListedAsSoftDeleted { name }
             | Self::Unlisted { name, .. } => name.bucket().shard(),
@@ -281,6 +308,8 @@ impl Entry {
             | Self::Published { id, .. }
             | Self::Retained { id, .. }
             | Self::Renewed { id, .. }
+            | Self::RuleSet { id, .. }
+            | Self::Trimmed { id, .. }
             | Self::AttributesSet { id, .. } => id.shard(),
             Self::ForkAdded { source, .. } | Self::ForkReleased { source, .. } => source.shard(),
             Self::KeyCreated(_) | Self::KeyRevoked { .. } | Self::WebhookKeyAdded(_) => {
@@ -304,10 +333,13 @@ impl Entry {
             | Self::Published { id, .. }
             | Self::Retained { id, .. }
             | Self::Renewed { id, .. }
+            | Self::RuleSet { id, .. }
+            | Self::Trimmed { id, .. }
             | Self::AttributesSet { id, .. } => Some(*id),
             Self::ForkAdded { source, .. } | Self::ForkReleased { source, .. } => Some(*source),
             Self::BucketCreated { .. }
             | Self::BucketDeleted { .. }
+            | Self::DefaultRuleSet { .. }
             | Self::Listed { .. }
             | Self::ListedAsSoftDeleted { .. }
             | Self::Unlisted { .. }

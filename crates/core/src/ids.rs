@@ -102,6 +102,14 @@ impl Lsn {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct NodeTime(pub u64);
 
+impl NodeTime {
+    /// The time `ms` milliseconds later, or the latest possible one.
+    #[must_use]
+    pub fn plus(self, ms: u64) -> Self {
+        Self(self.0.saturating_add(ms))
+    }
+}
+
 /// Milliseconds of the wall clock since the Unix epoch. This clock can be set, so it can jump.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct WallTime(pub u64);

@@ -31,9 +31,11 @@ pub mod code {
     pub const INVALID_ATTRIBUTES: &str = "INVALID_ATTRIBUTES";
     /// The id or the body of a request on a subscription is malformed.
     pub const INVALID_REQUEST: &str = "INVALID_REQUEST";
+    /// `Stream-Retention` is malformed or missing.
+    pub const INVALID_RETENTION_RULE: &str = "INVALID_RETENTION_RULE";
 
     /// All codes, for tables that need an entry for each.
-    pub const ALL: [&str; 12] = [
+    pub const ALL: [&str; 13] = [
         INVALID_PATH,
         INVALID_BUCKET_ID,
         INVALID_STREAM_ID,
@@ -46,6 +48,7 @@ pub mod code {
         INVALID_FORK,
         INVALID_ATTRIBUTES,
         INVALID_REQUEST,
+        INVALID_RETENTION_RULE,
     ];
 }
 

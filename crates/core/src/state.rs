@@ -13,7 +13,8 @@ use crate::access::{Key, KeyId};
 use crate::content::{ContentType, Mode};
 use crate::ids::{BucketId, Lineage, Lsn, NodeTime, Offset, Record, ShardNo, StreamId, StreamName};
 use crate::refusal::Refusal;
-use crate::values::{Subscription, WebhookKey};
+use crate::retention_rule::RetentionRule;
+use crate::values::{RuleState, Subscription, WebhookKey};
 
 mod boundary;
 mod clock;
@@ -72,6 +73,8 @@ impl<'a> View<'a> {
 pub struct Bucket {
     /// When it was created.
     pub created_at: NodeTime,
+    /// The retention rule of new streams that request none.
+    pub default_rule: RetentionRule,
     /// Its subscriptions by id. They are deleted with the bucket.
     pub(crate) subscriptions: BTreeMap<String, Subscription>,
     /// Streams that listings show, ordered by name.
@@ -136,8 +139,8 @@ pub struct Stream {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Next(u64);
 
-/// The fields that a stream has only with a lifetime, a producer, a snapshot or discarded history,
-/// or with any field of [`Rare`].
+/// The fields that a stream has only with a lifetime, a producer, a snapshot, a retention rule or
+/// discarded history, or with any field of [`Rare`].
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(crate) struct Extra {
     /// When the stream expires.
@@ -149,6 +152,7 @@ pub(crate) struct Extra {
     /// Whether history was discarded. This includes history that a snapshot at offset 0 stands for.
     /// Readers then begin with the snapshot, and cannot read from `-1`.
     pub(crate) is_trimmed: bool,
+    pub(crate) rule: Option<Box<RuleState>>,
     /// Changed only by [`Stream::change_rare`], so that no empty value is kept.
     rare: Option<Box<Rare>>,
 }
@@ -272,6 +276,11 @@ impl Stream {
     /// The application's attributes, exactly as sent.
     pub fn attributes(&self) -> Option<&Bytes> {
         self.rare()?.attributes.as_ref()
+    }
+
+    /// Its retention rule with the ages of its messages, if it has a rule.
+    pub fn rule_state(&self) -> Option<&RuleState> {
+        self.extra.as_ref()?.rule.as_deref()
     }
 
     /// The source of a fork.

@@ -12,4 +12,5 @@ pub mod fork;
 pub mod producer;
 pub mod read;
 pub mod retention;
+pub mod rule;
 pub mod snapshot;

@@ -2,6 +2,7 @@
 
 mod clock;
 mod life;
+mod rule;
 mod subscription;
 
 use std::sync::Arc;
@@ -10,6 +11,7 @@ use crate::content::ContentType;
 use crate::ids::{BlobId, Lineage, NodeTime, Offset, Record, StreamId, StreamName, WallTime};
 pub use clock::{ClockStep, Uptime, wall_at};
 pub use life::{Deadline, Grace, Life};
+pub use rule::{RuleState, TimeMark, WaitsFor};
 pub use subscription::{
     Definition, Destination, Progress, Secret, Subscription, SubscriptionConfig, Tail, Wake,
     WakeId, WebhookKey,
@@ -96,4 +98,29 @@ pub struct Snapshot {
     pub blob: BlobId,
     /// The length of the body in bytes.
     pub len: u64,
+}
+
+impl Snapshot {
+    /// The digest of an empty body of `application/octet-stream`.
+    const PLACEHOLDER_DIGEST: Digest = Digest([
+        0xce, 0xcc, 0x10, 0x97, 0xef, 0xdd, 0x5b, 0xad, 0x6b, 0x90, 0x25, 0x6b, 0xcf, 0xb1, 0x22,
+        0xa7, 0x23, 0x37, 0x57, 0x35, 0x58, 0xde, 0x98, 0x14, 0xba, 0x53, 0x1c, 0xff, 0xeb, 0x63,
+        0xd8, 0xe5,
+    ]);
+
+    /// The empty snapshot with which a retention rule covers the history that it discards.
+    pub fn placeholder((offset, record): (Offset, Record)) -> Self {
+        let (digest, content) = (Self::PLACEHOLDER_DIGEST, ContentType::octet_stream());
+        Self { offset, record, digest, content, blob: BlobId(0), len: 0 }
+    }
+
+    /// Whether a retention rule has published it, not the application.
+    pub fn is_placeholder(&self) -> bool {
+        self.blob == BlobId(0) && self.digest == Self::PLACEHOLDER_DIGEST
+    }
+
+    /// The file of its body. A placeholder has none.
+    pub fn stored_blob(&self) -> Option<BlobId> {
+        (!self.is_placeholder()).then_some(self.blob)
+    }
 }

@@ -31,12 +31,18 @@ const READ_BYTES_MAX: usize = 4 << 20;
 /// A complete blob, open for reading. It stays readable after its file is removed.
 pub struct BlobReader {
     id: BlobId,
-    file: Arc<dyn DiskFile>,
+    /// `None` for [`BlobReader::empty`].
+    file: Option<Arc<dyn DiskFile>>,
     len: u64,
     crcs: Vec<u8>,
 }
 
 impl BlobReader {
+    /// A body without bytes, which needs no file.
+    pub fn empty() -> Self {
+        Self { id: BlobId(0), file: None, len: 0, crcs: Vec::new() }
+    }
+
     /// Reads and verifies the header and the trailer of blob `id`.
     ///
     /// # Errors
@@ -66,7 +72,7 @@ impl BlobReader {
         if crc32c::crc32c(&crcs) != crcs_crc {
             return Err(damaged(crcs_at));
         }
-        Ok(Self { id, file, len, crcs })
+        Ok(Self { id, file: Some(file), len, crcs })
     }
 
     /// The length of the blob in bytes.
@@ -87,9 +93,9 @@ impl BlobReader {
     pub fn read(&self, start: u64, max: usize) -> Result<Bytes> {
         let max = max.min(READ_BYTES_MAX) as u64;
         let end = start.saturating_add(max).min(self.len);
-        if start >= end {
+        let Some(file) = self.file.as_ref().filter(|_| start < end) else {
             return Ok(Bytes::new());
-        }
+        };
         let chunk = CHUNK_BYTES as u64;
         let first = start / chunk;
         let aligned = first * chunk;
@@ -97,7 +103,7 @@ impl BlobReader {
         let small = |value| usize::try_from(value).expect("a read has at most a few MiB");
         let mut bytes = vec![0; small(aligned_end - aligned)];
         let path = path(self.id);
-        let read = self.file.read_at(&mut bytes, HEADER_BYTES + aligned);
+        let read = file.read_at(&mut bytes, HEADER_BYTES + aligned);
         read.map_err(|e| Error::io(&path, "reading a blob", e))?;
         let (expected, _) = self.crcs.as_chunks::<4>();
         let expected = expected.iter().skip(small(first));

@@ -10,3 +10,14 @@ pub(crate) fn start(content: &ContentType) -> blake3::Hasher {
     hasher.update(content.as_str().as_bytes());
     hasher
 }
+
+#[cfg(test)]
+mod tests {
+    use headwater_core::state::Snapshot;
+
+    #[test]
+    fn a_placeholder_has_the_digest_of_its_empty_body() {
+        let placeholder = Snapshot::placeholder(Default::default());
+        assert_eq!(super::start(&placeholder.content).finalize(), placeholder.digest.0);
+    }
+}

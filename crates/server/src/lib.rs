@@ -31,4 +31,5 @@ mod wake;
 pub use certificates::{BadCertificate, acme, beside, check_certificate, self_signed};
 pub use embed::Server;
 pub use headwater_core::json::split as json_messages;
+pub use headwater_core::units;
 pub use run::{RunError, run, upgraded_from};

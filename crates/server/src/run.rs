@@ -423,7 +423,7 @@ async fn follow(certificates: Option<Certificates>, asked: ReloadSignal) {
 
 async fn create(engine: &Engine, bucket: BucketId) -> Result<(), EngineError> {
     // A bucket that exists already is fine.
-    let _outcome: Outcome = engine.submit(&Command::CreateBucket(bucket))?.wait().await?;
+    let _outcome: Outcome = engine.submit(&Command::CreateBucket(bucket, None))?.wait().await?;
     Ok(())
 }
 

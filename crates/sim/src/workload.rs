@@ -94,7 +94,7 @@ impl Workload {
         match kind {
             Kind::CreateBucket => {
                 let bucket = missing.unwrap_or(&self.buckets[0]).clone();
-                Action::plain(Command::CreateBucket(bucket))
+                Action::plain(Command::CreateBucket(bucket, None))
             }
             Kind::DeleteBucket => {
                 Action::plain(Command::DeleteBucket(self.rng.pick(&self.buckets).clone()))
@@ -172,6 +172,7 @@ impl Workload {
             closed: self.rng.one_in(12),
             attributes: self.rng.one_in(8).then(|| self.object()),
             fork: None,
+            rule: None,
             demands: Demands::default(),
         };
         Action { messages, ..Action::plain(Command::Create(Box::new(create))) }

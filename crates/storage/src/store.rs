@@ -284,6 +284,21 @@ impl<T: Send> Store<T> {
         self.context.offset_of(stream, lineage, record)
     }
 
+    /// The last message boundary at or before a durable offset, and the ordinal of the message that
+    /// starts there. The byte before `offset` must be retained.
+    ///
+    /// # Errors
+    /// Like [`Store::boundary`].
+    pub fn floor(
+        &self,
+        stream: StreamId,
+        lineage: Option<&Lineage>,
+        offset: Offset,
+    ) -> Result<(Offset, Record)> {
+        let _guard = self.guard();
+        self.context.floor(stream, lineage, offset)
+    }
+
     /// A range of whole messages from the boundary `from` up to the boundary `upto`. It has at most
     /// `bytes_max` bytes, but at least one message.
     ///

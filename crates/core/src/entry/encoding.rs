@@ -17,6 +17,7 @@ use crate::ids::{
     BlobId, BucketId, Lineage, NodeTime, Offset, Record, ShardNo, StreamId, StreamName, WallTime,
 };
 use crate::lifetime::{ExpiresAt, Ttl};
+use crate::retention_rule::RetentionRule;
 use crate::values::{
     ClockStep, Digest, FORK_DEPTH_MAX, Life, Origin, ProducerStamp, Snapshot, Uptime,
 };
@@ -49,9 +50,12 @@ const CURSORS_SET: u8 = 25;
 const CURSOR_REMOVED: u8 = 26;
 const PROGRESSED: u8 = 27;
 const ANNOUNCED: u8 = 28;
+const RULE_SET: u8 = 29;
+const DEFAULT_RULE_SET: u8 = 30;
+const TRIMMED: u8 = 31;
 
 /// The newest kind of entry.
-pub const KIND_MAX: u8 = ANNOUNCED;
+pub const KIND_MAX: u8 = TRIMMED;
 
 impl Entry {
     /// Encodes the entry.
@@ -125,6 +129,17 @@ impl Entry {
                 subscription::put_webhook_key(e.byte(WEBHOOK_KEY_ADDED), key);
             }
             Self::Subscription(name, change) => subscription::put_entry(&mut e, name, change),
+            Self::RuleSet { id, rule } => {
+                put_id(e.byte(RULE_SET), *id);
+                put_rule(&mut e, *rule);
+            }
+            Self::DefaultRuleSet { bucket, rule } => {
+                put_rule(e.byte(DEFAULT_RULE_SET).text(bucket.as_str()), *rule);
+            }
+            Self::Trimmed { id, offset, record } => {
+                put_id(e.byte(TRIMMED), *id);
+                e.number(offset.0).number(record.0);
+            }
         }
         e.finish()
     }
@@ -178,6 +193,15 @@ impl Entry {
             CLOCK_STEPPED => Self::ClockStepped(take_clock_step(&mut d)?),
             WEBHOOK_KEY_ADDED => Self::WebhookKeyAdded(subscription::take_webhook_key(&mut d)?),
             kind @ SUBSCRIPTION_CREATED..=ANNOUNCED => subscription::take_entry(&mut d, kind)?,
+            RULE_SET => Self::RuleSet { id: take_id(&mut d)?, rule: take_rule(&mut d)? },
+            DEFAULT_RULE_SET => {
+                Self::DefaultRuleSet { bucket: take_bucket(&mut d)?, rule: take_rule(&mut d)? }
+            }
+            TRIMMED => Self::Trimmed {
+                id: take_id(&mut d)?,
+                offset: Offset(d.number("retained offset")?),
+                record: Record(d.number("retained record")?),
+            },
             _ => return Err(Damaged { what: "entry kind" }),
         };
         d.end("entry")?;
@@ -389,6 +413,20 @@ pub(crate) fn take_life(d: &mut Decoder<'_>) -> Result<Life, Damaged> {
         }),
         _ => Err(Damaged { what: "lifetime" }),
     }
+}
+
+pub(crate) fn put_rule(e: &mut Encoder, rule: RetentionRule) {
+    for value in rule.values() {
+        e.number(value);
+    }
+}
+
+pub(crate) fn take_rule(d: &mut Decoder<'_>) -> Result<RetentionRule, Damaged> {
+    let mut values = [0; _];
+    for value in &mut values {
+        *value = d.number("retention rule")?;
+    }
+    Ok(RetentionRule::from_values(values))
 }
 
 pub(crate) fn put_origin(e: &mut Encoder, origin: &Origin) {

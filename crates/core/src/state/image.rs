@@ -15,11 +15,13 @@ use crate::entry::encoding::subscription::{
     put_subscription, put_webhook_key, take_subscription, take_webhook_key,
 };
 use crate::entry::encoding::{
-    put_clock_step, put_id, put_key, put_life, put_origin, put_range, put_snapshot, put_stamp,
-    take_attributes, take_bucket, take_clock_step, take_content, take_counter, take_id, take_key,
-    take_life, take_name, take_origin, take_range, take_seq, take_snapshot, take_stamp, take_time,
+    put_clock_step, put_id, put_key, put_life, put_origin, put_range, put_rule, put_snapshot,
+    put_stamp, take_attributes, take_bucket, take_clock_step, take_content, take_counter, take_id,
+    take_key, take_life, take_name, take_origin, take_range, take_rule, take_seq, take_snapshot,
+    take_stamp, take_time,
 };
 use crate::ids::{Offset, Record, ShardNo, StreamId};
+use crate::values::{RuleState, TimeMark};
 
 /// The version of this encoding, which is its first byte.
 pub const VERSION: u8 = 4;
@@ -38,6 +40,8 @@ const TRIMMED: u8 = 4;
 const EXTRA: u8 = 8;
 /// The stream is soft-deleted because it expired, not because a client deleted it.
 const EXPIRED: u8 = 16;
+/// The stream has a retention rule, which follows the `Extra` fields.
+const RULE: u8 = 32;
 
 impl State {
     /// Encodes the shard.
@@ -47,6 +51,7 @@ impl State {
         e.list(self.buckets.iter(), |e, (id, bucket)| {
             e.text(id.as_str()).number(bucket.created_at.0);
             e.list(bucket.subscriptions.iter(), put_subscription);
+            put_rule(e, bucket.default_rule);
         });
         let (mut next, mut contents) = (0, Contents::default());
         e.list(self.streams(), |e, stream| {
@@ -83,6 +88,7 @@ impl State {
             let mut bucket = Bucket { created_at, ..Bucket::default() };
             if version > VERSION_WITHOUT_SUBSCRIPTIONS {
                 bucket.subscriptions = d.collect("subscriptions", take_subscription)?;
+                bucket.default_rule = take_rule(d)?;
             }
             self.buckets.insert(id, bucket);
             Ok(())
@@ -165,12 +171,19 @@ fn put_stream(e: &mut Encoder, stream: &Stream) {
         (TRIMMED, stream.is_trimmed()),
         (EXTRA, extra.is_some()),
         (EXPIRED, stream.rare().is_some_and(|rare| rare.expired)),
+        (RULE, stream.rule_state().is_some()),
     ];
     e.byte(flags.into_iter().filter(|(_, is_set)| *is_set).map(|(flag, _)| flag).sum());
     if let Some(extra) = extra {
         put_life(e, stream.life());
         e.number(stream.retained().0).number(stream.first().0);
         put_extra(e, extra, stream.rare());
+    }
+    if let Some(RuleState { rule, marks, .. }) = stream.rule_state() {
+        put_rule(e, *rule);
+        e.list(marks.iter(), |e, TimeMark { at, end }| {
+            e.number(at.0).number(end.0.0).number(end.1.0);
+        });
     }
 }
 
@@ -180,9 +193,9 @@ fn take_stream(d: &mut Decoder<'_>, stream: &mut Stream) -> Result<(), Damaged> 
     take_end(d, stream)?;
     let flags = d.byte("flags")?;
     let is = |flag| flags & flag != 0;
-    let known = CLOSED | SOFT_DELETED | TRIMMED | EXTRA | EXPIRED;
+    let known = CLOSED | SOFT_DELETED | TRIMMED | EXTRA | EXPIRED | RULE;
     if flags > known
-        || (is(SOFT_DELETED | TRIMMED) && !is(EXTRA))
+        || (is(SOFT_DELETED | TRIMMED | RULE) && !is(EXTRA))
         || (is(EXPIRED) && !is(SOFT_DELETED))
     {
         return Err(Damaged { what: "flags" });
@@ -200,6 +213,13 @@ fn take_stream(d: &mut Decoder<'_>, stream: &mut Stream) -> Result<(), Damaged> 
         if is(TRIMMED) {
             stream.trim();
         }
+    }
+    if is(RULE) {
+        let rule = take_rule(d)?;
+        let marks = d.collect("time marks", |d| {
+            Ok(TimeMark { at: take_time(d)?, end: take_retained(d)? })
+        })?;
+        stream.extra_mut().rule = Some(Box::new(RuleState { rule, marks, ..RuleState::default() }));
     }
     if is(CLOSED) {
         stream.close();

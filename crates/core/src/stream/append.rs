@@ -208,7 +208,7 @@ impl State {
         let Some(stream) = self.streams.get_mut(appended.id) else {
             return Effects::default();
         };
-        let first = stream.next();
+        let (first, previous) = (stream.next(), stream.last_write());
         let tail = stream.tail.0.checked_add(appended.bytes).map(Offset);
         let next = first.0.checked_add(appended.count).map(Record);
         if !tail.zip(next).is_some_and(|(tail, next)| stream.end_at(tail, next)) {
@@ -216,6 +216,9 @@ impl State {
         }
         stream.written_at = appended.at;
         stream.renew(appended.at);
+        if let Some(rule) = stream.rule_state_mut() {
+            rule.note_write(previous, appended.at);
+        }
         if let Some(evicted) = &appended.evicted {
             stream.extra_mut().producers.remove(evicted);
         }

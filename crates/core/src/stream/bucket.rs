@@ -9,14 +9,23 @@ use crate::entry::{Effects, Entry};
 use crate::ids::{BucketId, Lsn, NodeTime, StreamName};
 use crate::keys;
 use crate::refusal::Refusal;
+use crate::retention_rule::RetentionRule;
 use crate::state::{Bucket, Now, State, View};
 
-pub(crate) fn create(view: &View<'_>, id: &BucketId, now: Now) -> Result<Decision, Undecided> {
+pub(crate) fn create(
+    view: &View<'_>,
+    id: &BucketId,
+    rule: RetentionRule,
+    now: Now,
+) -> Result<Decision, Undecided> {
     if view.shard(id.shard())?.bucket(id).is_ok() {
         return Err(Refusal::BucketExists.into());
     }
-    let entry = Entry::BucketCreated { bucket: id.clone(), at: now.node };
-    Ok(Decision::Write(vec![entry.into()], Receipt::BucketCreated { at: now.node }))
+    let mut group = vec![Entry::BucketCreated { bucket: id.clone(), at: now.node }.into()];
+    group.extend(
+        rule.non_empty().map(|rule| Entry::DefaultRuleSet { bucket: id.clone(), rule }.into()),
+    );
+    Ok(Decision::Write(group, Receipt::BucketCreated { at: now.node }))
 }
 
 pub(crate) fn delete(view: &View<'_>, id: &BucketId) -> Result<Decision, Undecided> {

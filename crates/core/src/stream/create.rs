@@ -12,6 +12,7 @@ use crate::ids::{Offset, Record, StreamId, StreamName};
 use crate::json::Messages;
 use crate::lifetime::Lifetime;
 use crate::refusal::Refusal;
+use crate::retention_rule::RetentionRule;
 use crate::state::{Life, Now, ProducerStamp, State, Stream, View};
 use crate::stream::append;
 use crate::stream::fork::{Fork, Inherited};
@@ -29,6 +30,8 @@ pub struct Create {
     pub body: Body,
     /// `Stream-TTL` or `Stream-Expires-At`.
     pub lifetime: Option<Lifetime>,
+    /// `Stream-Retention`. Without it, the stream gets the default of its bucket.
+    pub rule: Option<RetentionRule>,
     /// `Stream-Closed: true`.
     pub closed: bool,
     /// `Stream-Attrs`: the JSON object as sent, already checked. `{}` for an empty one.
@@ -65,7 +68,7 @@ impl Create {
             None => {}
         }
         let bucket = self.name.bucket();
-        view.shard(bucket.shard())?.bucket(&bucket)?;
+        let default_rule = view.shard(bucket.shard())?.bucket(&bucket)?.default_rule;
         let inherited = match &self.fork {
             Some(fork) => fork.inherit(view, self.content.as_ref(), now)?,
             None => Inherited::nothing(self.content.clone().unwrap_or_default()),
@@ -73,6 +76,8 @@ impl Create {
         let id = StreamId::new(shard.shard, shard.next_stream);
         let (begun, receipt) = self.begin(id, inherited, now)?;
         group.extend(begun.into_iter().flatten());
+        let rule = self.rule.unwrap_or(default_rule).non_empty();
+        group.extend(rule.map(|rule| Entry::RuleSet { id, rule }.into()));
         Ok(Decision::Write(group, Receipt::Created(receipt)))
     }
 
@@ -123,6 +128,7 @@ impl Create {
             ("lifetime", stream.life().was_asked_as(self.lifetime.as_ref())),
             ("Stream-Closed state", self.closed == stream.closed()),
             ("origin as a fork", same_origin),
+            ("Stream-Retention", self.rule.is_none_or(|asked| asked == stream.rule())),
             (
                 "Stream-Attrs",
                 self.attributes.as_ref().is_none_or(|asked| attributes::equal(asked, attributes)),
@@ -303,7 +309,7 @@ impl State {
         stream.retain(created.retained);
         let effects = Effects {
             timed: (created.life != Life::Endless).then_some(created.id),
-            blob_used: created.snapshot.as_ref().map(|snapshot| snapshot.blob),
+            blob_used: created.snapshot.as_ref().and_then(|snapshot| snapshot.stored_blob()),
             ..Effects::default()
         };
         self.streams.insert(stream);

@@ -82,10 +82,11 @@ impl State {
         });
         let extra = stream.extra_mut();
         extra.producers.clear();
+        extra.rule = None;
         let dropped = extra.snapshot.take();
         Effects {
             changed: Some(id),
-            blob_dropped: dropped.map(|snapshot| snapshot.blob),
+            blob_dropped: dropped.and_then(|snapshot| snapshot.stored_blob()),
             ..Effects::default()
         }
     }
@@ -97,7 +98,7 @@ impl State {
         Effects {
             changed: Some(id),
             removed: Some(id),
-            blob_dropped: stream.snapshot().map(|snapshot| snapshot.blob),
+            blob_dropped: stream.snapshot().and_then(|snapshot| snapshot.stored_blob()),
             freed: stream.tail.0.saturating_sub(stream.retained().0),
             ..Effects::default()
         }

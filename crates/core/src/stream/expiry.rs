@@ -10,16 +10,19 @@ use crate::stream::delete;
 /// Ends the stream if its lifetime is over, and does nothing otherwise.
 pub(crate) fn expire(view: &View<'_>, name: &StreamName, now: Now) -> Result<Decision, Undecided> {
     match view.shard(name.shard())?.find(name) {
-        Some(stream) if !stream.is_soft_deleted() && stream.expired(now) => {
-            let group = if stream.has_forks() {
-                delete::soft_delete(view, stream, Entry::Expired { id: stream.id })?
-            } else {
-                delete::end(view, stream)?
-            };
-            Ok(Decision::Write(group, Receipt::Done))
-        }
+        Some(stream) if !stream.is_soft_deleted() && stream.expired(now) => end(view, stream),
         _ => Ok(Decision::Repeat(Receipt::Done)),
     }
+}
+
+/// Ends a stream that no client has deleted.
+pub(crate) fn end(view: &View<'_>, stream: &Stream) -> Result<Decision, Undecided> {
+    let group = if stream.has_forks() {
+        delete::soft_delete(view, stream, Entry::Expired { id: stream.id })?
+    } else {
+        delete::end(view, stream)?
+    };
+    Ok(Decision::Write(group, Receipt::Done))
 }
 
 /// Records a renewal by reads, so that a crash does not shorten the window.
@@ -75,7 +78,7 @@ impl State {
         for stream in self.streams.iter_mut() {
             if let Some(Life::Ttl { window, renewed_at, grace, .. }) = stream.life_mut() {
                 let eighth = window.millis() / 8;
-                grace.0.renewed_at = NodeTime(renewed_at.0.saturating_add(eighth));
+                grace.0.renewed_at = renewed_at.plus(eighth);
             }
         }
     }

@@ -9,7 +9,9 @@ use crate::content::{ContentType, Mode};
 use crate::ids::{Lineage, Lsn, NodeTime, Offset, Record, StreamId, StreamName};
 use crate::position::{OffsetToken, ReadStart};
 use crate::refusal::Refusal;
+use crate::retention_rule::RetentionRule;
 use crate::state::{Life, Snapshot, Stream};
+use crate::values::WaitsFor;
 
 /// A consistent copy of the metadata that a reader needs.
 #[derive(Debug, Clone, PartialEq)]
@@ -39,6 +41,8 @@ pub struct StreamMetadata {
     pub closed: bool,
     /// When it expires.
     pub life: Life,
+    /// Its retention rule, and what that waits for.
+    pub rule: Option<Box<(RetentionRule, Option<WaitsFor>)>>,
     /// The visible snapshot.
     pub snapshot: Option<Arc<Snapshot>>,
     /// The application's attributes.
@@ -97,6 +101,7 @@ impl Stream {
             is_trimmed: self.is_trimmed(),
             closed: self.closed(),
             life: self.life().clone(),
+            rule: self.rule_state().map(|state| Box::new((state.rule, state.waits_for.0.clone()))),
             snapshot: self.snapshot().cloned(),
             attributes: self.attributes().cloned(),
             lineage: self.lineage().cloned(),

@@ -43,7 +43,7 @@ impl Publish {
         self.conditions.check_incarnation(stream)?;
         let (offset, record) = stream.locate_snapshot(self.target, self.evidence)?;
         let visible = stream.snapshot();
-        let here = visible.filter(|visible| visible.offset == offset);
+        let here = stream.application_snapshot().filter(|visible| visible.offset == offset);
         if let (Some(here), Some(blob)) = (here, &self.blob)
             && here.digest == blob.digest
         {
@@ -204,7 +204,7 @@ impl State {
         Effects {
             changed: Some(id),
             blob_used: Some(snapshot.blob),
-            blob_dropped: superseded.map(|old| old.blob),
+            blob_dropped: superseded.and_then(|old| old.stored_blob()),
             freed,
             ..Effects::default()
         }

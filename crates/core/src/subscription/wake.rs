@@ -81,7 +81,7 @@ impl Progress {
     /// Schedules a retry, with a jitter of 20 % in both directions.
     fn fail(&mut self, random: u64, now: NodeTime) {
         let delay = (RETRY_MS_MIN << self.failures.min(16)).min(RETRY_MS_MAX);
-        self.retry_at = NodeTime(now.0.saturating_add(delay * (800 + random % 401) / 1_000));
+        self.retry_at = now.plus(delay * (800 + random % 401) / 1_000);
         self.failures += 1;
     }
 }
@@ -89,7 +89,7 @@ impl Progress {
 impl Subscription {
     /// The end of a lease that begins or is extended at `now`.
     pub(super) fn lease_from(&self, now: NodeTime) -> NodeTime {
-        NodeTime(now.0.saturating_add(self.definition.config.lease_ttl_ms))
+        now.plus(self.definition.config.lease_ttl_ms)
     }
 
     /// The change that ends the current wake.

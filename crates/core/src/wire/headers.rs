@@ -14,6 +14,7 @@ use crate::ids::{Offset, StreamName};
 use crate::invalid::{Invalid, code, shown};
 use crate::json;
 use crate::lifetime::{ExpiresAt, Lifetime, Ttl};
+use crate::retention_rule::RetentionRule;
 use crate::stream::condition::{Conditions, IfMatch, ReadTag, Tag};
 use crate::wire::accept::Representation;
 use crate::wire::coding::Accepted;
@@ -80,6 +81,9 @@ names! {
     STREAM_TTL = "stream-ttl";
     /// Time at which the stream expires (RFC 3339).
     STREAM_EXPIRES_AT = "stream-expires-at";
+    /// Retention rule: none, or some of max-age=7d, max-bytes=1GiB, max-messages=1000,
+    /// delete-after=30d, max-unacked-age=14d.
+    STREAM_RETENTION = "stream-retention";
     /// Epoch of the producer. A restarted producer uses a greater one.
     PRODUCER_EPOCH = "producer-epoch";
     /// Sequence number of the append, from 0 in each epoch.
@@ -107,6 +111,8 @@ names! {
     STREAM_SNAPSHOT_DIGEST = "stream-snapshot-digest";
     /// Earliest readable offset. Reads have it only if history was discarded.
     STREAM_RETAINED_OFFSET = "stream-retained-offset";
+    /// Why the retention rule keeps more than its limits: snapshot, or subscription={id}.
+    STREAM_RETENTION_WAITS_FOR = "stream-retention-waits-for";
     /// Record number of the earliest readable message.
     STREAM_RECORD_FIRST = "stream-record-first";
     /// Record number of the first message in this response or append.
@@ -287,6 +293,11 @@ impl<'a> Fields<'a> {
     pub fn last_event_id(self) -> Result<Option<OffsetToken>, Invalid> {
         let last = self.one(&LAST_EVENT_ID)?.filter(|last| !last.is_empty());
         last.map(OffsetToken::parse_position).transpose()
+    }
+
+    /// `Stream-Retention`.
+    pub fn retention_rule(self) -> Result<Option<RetentionRule>, Invalid> {
+        self.own(&STREAM_RETENTION)?.map(RetentionRule::parse).transpose()
     }
 
     /// Whether `Stream-Closed` is `true`, in upper or lower case. Other values are ignored.

@@ -11,7 +11,7 @@
 //! ```
 
 use std::borrow::Cow;
-use std::fmt::Write as _;
+use std::fmt::{Display, Write as _};
 
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, utf8_percent_encode};
 use smallvec::SmallVec;
@@ -102,6 +102,8 @@ pub enum Resource {
     Retention,
     /// `…/retention/{offset}`. The offset is percent-decoded, but not parsed.
     RetentionAt(String),
+    /// `…/retention-rule`
+    RetentionRule,
     /// `…/bootstrap`
     Bootstrap,
     /// `…/append-batch`
@@ -119,6 +121,7 @@ impl Resource {
             Self::SnapshotAt(_) => "/snapshot/{offset}",
             Self::Retention => "/retention",
             Self::RetentionAt(_) => "/retention/{offset}",
+            Self::RetentionRule => "/retention-rule",
             Self::Bootstrap => "/bootstrap",
             Self::AppendBatch => "/append-batch",
             Self::Attributes => "/attrs",
@@ -292,9 +295,13 @@ const SEGMENT_ENCODED: &AsciiSet = &NON_ALPHANUMERIC
     .remove(b':')
     .remove(b'@');
 
+/// Percent-encodes one segment of a path.
+pub fn encode_segment(segment: &str) -> impl Display {
+    utf8_percent_encode(segment, SEGMENT_ENCODED)
+}
+
 fn push_segment(path: &mut String, segment: &str) {
-    write!(path, "/{}", utf8_percent_encode(segment, SEGMENT_ENCODED))
-        .expect("writing to a String never fails");
+    write!(path, "/{}", encode_segment(segment)).expect("writing to a String never fails");
 }
 
 fn bucket_id(text: &str) -> Result<BucketId, Invalid> {
@@ -398,6 +405,7 @@ fn resource(below: &[&str]) -> Result<Resource, PathError> {
         ["snapshot", offset] => Ok(Resource::SnapshotAt(offset.into())),
         ["retention"] => Ok(Resource::Retention),
         ["retention", offset] => Ok(Resource::RetentionAt(offset.into())),
+        ["retention-rule"] => Ok(Resource::RetentionRule),
         ["bootstrap"] => Ok(Resource::Bootstrap),
         ["append-batch"] => Ok(Resource::AppendBatch),
         ["attrs"] => Ok(Resource::Attributes),

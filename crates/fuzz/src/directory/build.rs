@@ -96,7 +96,7 @@ pub(super) fn place(ending: Ending) -> ExpectedDirectory {
 impl Maker {
     fn fill(&mut self, ending: Ending) {
         let bucket = BucketId::parse("demo").expect("a legal id");
-        self.ask(&Command::CreateBucket(bucket.clone()));
+        self.ask(&Command::CreateBucket(bucket.clone(), None));
         let [json, text, fork, gone] = ["json", "text", "fork", "gone"]
             .map(|local| StreamName::in_bucket(&bucket, local).expect("a legal name"));
         self.create(&json, "application/json", None, None);
@@ -161,6 +161,7 @@ impl Maker {
             closed: false,
             attributes: Some(Bytes::from_static(b"{\"a\":1}")),
             fork,
+            rule: None,
             demands: Demands::default(),
         })));
     }

@@ -12,7 +12,7 @@ use tokio::sync::Notify;
 use super::Engine;
 use super::feed::Feeds;
 
-/// The newest change of each stream.
+/// The changes of each stream, merged into one.
 pub(super) type ChangeSet = HashMap<StreamId, StreamChange, IdHash>;
 
 /// Durable changes that were not distributed yet.
@@ -33,7 +33,10 @@ impl RecentChanges {
         let mut inner = self.inner.lock();
         let was_empty = inner.0.is_empty();
         for change in changes {
-            inner.0.insert(change.id, change);
+            let StreamChange { ends, has_rule, .. } = change;
+            let merged = inner.0.entry(change.id).or_insert(change);
+            merged.ends |= ends;
+            merged.has_rule |= has_rule;
         }
         inner.1 = durable;
         if was_empty && !inner.0.is_empty() {
@@ -65,6 +68,7 @@ impl Engine {
         let mut feeds = self.feeds.lock();
         let (changes, position) = self.recent_changes.take();
         feeds.add(&changes, position);
+        self.schedule_rules(&changes);
         self.subscriptions.add(changes);
         feeds
     }

@@ -4,7 +4,8 @@
 use headwater_core::access::{Key, KeyId};
 use headwater_core::ids::{BucketId, Lsn, NodeTime, StreamId, StreamName};
 use headwater_core::refusal::Refusal;
-use headwater_core::state::{ClockStep, Now, Stream};
+use headwater_core::retention_rule::RetentionRule;
+use headwater_core::state::{Bucket, ClockStep, Now, Stream};
 use headwater_core::stream::bucket::Page;
 use headwater_core::stream::read::StreamMetadata;
 
@@ -23,6 +24,15 @@ pub struct BucketMetadata {
     pub streams: u64,
     /// Its creation time in node time.
     pub created_at: NodeTime,
+    /// The retention rule of new streams.
+    pub default_rule: RetentionRule,
+}
+
+impl BucketMetadata {
+    fn of(bucket: &Bucket) -> Self {
+        let Bucket { created_at, default_rule, .. } = *bucket;
+        Self { streams: bucket.streams(), created_at, default_rule }
+    }
 }
 
 /// A page of the streams in a bucket.
@@ -91,10 +101,7 @@ impl Engine {
     /// The metadata of a bucket. The count is exact after [`Engine::settle_counts`].
     pub fn look_bucket(&self, id: &BucketId) -> DurableResult<BucketMetadata> {
         let shard = self.shard(id.shard()).lock();
-        let value = shard.state.bucket(id).map(|bucket| BucketMetadata {
-            streams: bucket.streams(),
-            created_at: bucket.created_at,
-        });
+        let value = shard.state.bucket(id).map(BucketMetadata::of);
         DurableResult { value, durable: self.durable(shard.state.bucket_touched(id)) }
     }
 
@@ -178,9 +185,7 @@ impl Engine {
                 .take(limit);
             for (id, bucket) in buckets {
                 lsn = lsn.max(bucket.touched());
-                let metadata =
-                    BucketMetadata { streams: bucket.streams(), created_at: bucket.created_at };
-                found.push((id.clone(), metadata));
+                found.push((id.clone(), BucketMetadata::of(bucket)));
             }
         }
         found.sort_by(|one, other| one.0.cmp(&other.0));

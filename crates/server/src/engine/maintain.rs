@@ -1,5 +1,5 @@
-//! Background work in bounded steps: expiry, purges, unused snapshot bodies, checkpoints, unused
-//! log files, and compaction.
+//! Background work in bounded steps: expiry, retention rules, purges, unused snapshot bodies,
+//! checkpoints, unused log files, and compaction.
 
 use std::sync::atomic::Ordering;
 
@@ -35,6 +35,7 @@ impl Engine {
         let mut busy = self.store.maintain()?;
         busy |= self.note_expired();
         busy |= self.settle_lifetimes();
+        busy |= self.apply_rules();
         busy |= self.purge_one();
         self.record_clock_step();
         busy |= self.remove_blob();

@@ -23,6 +23,7 @@ mod publish;
 mod quota;
 mod reader;
 mod recovery;
+mod rules;
 mod shard;
 mod submit;
 mod subscriptions;
@@ -58,6 +59,7 @@ use expiry::Expiry;
 use feed::Feeds;
 use publish::PostCommit;
 use quota::Usage;
+use rules::Rules;
 use shard::Shard;
 use subscriptions::Subscriptions;
 use watermark::DurableWatermark;
@@ -100,6 +102,8 @@ pub struct Engine {
     recent_changes: RecentChanges,
     feeds: Mutex<Feeds>,
     subscriptions: Subscriptions,
+    /// Locked after `feeds`, and before any shard.
+    rules: Mutex<Rules>,
 }
 
 /// Background work for [`Engine::maintain`] that was found at a commit.

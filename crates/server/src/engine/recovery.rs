@@ -28,7 +28,7 @@ use crate::clock::NodeClock;
 /// The version of the manifest, the newest kind of entry and the version of images that such a data
 /// directory may have. A new kind or image needs a new version of the manifest: earlier programs
 /// then refuse the directory instead of reporting damage.
-const FORMAT: (u32, u8, u8) = (5, 28, 4);
+const FORMAT: (u32, u8, u8) = (5, 31, 4);
 const _: () = assert!(
     FORMAT.0 == manifest::VERSION && FORMAT.1 == KIND_MAX && FORMAT.2 == IMAGE_VERSION,
     "a new kind of entry or version of images needs a new version of the manifest"
@@ -78,6 +78,7 @@ pub(super) fn open(dependencies: Dependencies, options: Options) -> Result<Arc<E
         usage: OnceLock::new(),
         committing: Mutex::default(),
         feeds: Mutex::default(),
+        rules: Mutex::default(),
         subscriptions: Subscriptions::default(),
     };
     engine.resume(names);
@@ -106,18 +107,21 @@ impl Engine {
 
     /// Returns the deleted streams that nothing needs.
     fn resume_shards(&self, shards: &[Mutex<Shard>], now: Now) -> Vec<StreamId> {
-        let mut purges = Vec::new();
+        let (mut purges, mut with_rule) = (Vec::new(), Vec::new());
         for shard in shards {
             let mut shard = shard.lock();
             shard.state.index_names();
             shard.state.grant_recovery_grace();
             let mut timed = Vec::new();
             for stream in shard.state.streams_unsorted() {
-                if let Some(snapshot) = stream.snapshot() {
+                if let Some(snapshot) = stream.application_snapshot() {
                     self.use_blob(snapshot.blob);
                 }
                 if stream.is_soft_deleted() && !stream.has_forks() {
                     purges.push(stream.id);
+                }
+                if stream.rule_state().is_some() {
+                    with_rule.push(stream.id);
                 }
                 if stream.deadline().is_some() {
                     timed.push(stream.id);
@@ -129,6 +133,9 @@ impl Engine {
             // Replay has also indexed data of streams that were deleted later in the log.
             let state = &shard.state;
             self.store.retain(state.shard(), &|id| state.stream(id).is_some());
+        }
+        for id in with_rule {
+            self.rules.lock().schedule(id, now.node);
         }
         purges
     }

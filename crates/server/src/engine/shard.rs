@@ -92,7 +92,7 @@ impl Shard {
             (Some(Deadline::Wall(at)), _) => self.wall_timers.set(id, at),
             (None, Some(window)) if !stream.is_soft_deleted() => {
                 let wait_ms = (window / HELD_RENEWALS).max(1);
-                self.node_timers.set(id, NodeTime(now.node.0.saturating_add(wait_ms)));
+                self.node_timers.set(id, now.node.plus(wait_ms));
             }
             (None, _) => return false,
         }

@@ -267,7 +267,7 @@ impl Tracker {
                 fault = fault.message(),
                 "a subscription is paused after a failed write"
             );
-            next = NodeTime(engine.now().node.0.saturating_add(FAILED_WRITE_REST_MS));
+            next = engine.now().node.plus(FAILED_WRITE_REST_MS);
         }
         self.timers.set(no, next);
         matches!(submitted, Ok(Ok(())))

@@ -69,7 +69,7 @@ fn dead_log_files_that_cannot_be_removed_end_nothing() {
     let threads = Threads::start(&engine, Default::default(), on_failure).unwrap();
     let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
     let create = |name: String| {
-        let command = Command::CreateBucket(BucketId::parse(&name).unwrap());
+        let command = Command::CreateBucket(BucketId::parse(&name).unwrap(), None);
         runtime.block_on(engine.submit(&command).unwrap().wait()).unwrap();
     };
     let began = Instant::now();

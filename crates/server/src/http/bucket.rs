@@ -4,10 +4,11 @@ use std::sync::Arc;
 
 use headwater_core::access::{Action, Subject};
 use headwater_core::command::{Command, Receipt};
-use headwater_core::ids::{BucketId, StreamName, WallTime};
+use headwater_core::ids::{BucketId, StreamName};
 use headwater_core::invalid::{Invalid, code};
 use headwater_core::refusal::Refusal;
 use headwater_core::state::{ClockStep, wall_at};
+use headwater_core::wire::headers::Fields;
 use headwater_core::wire::path::{self, Resource, Surface};
 use headwater_core::wire::query::ListingQuery;
 use http::request::Parts;
@@ -17,6 +18,7 @@ use serde_json::{Value, json};
 use super::respond::{self, Answer, Failure};
 use super::{App, metadata};
 use crate::auth::Principal;
+use crate::engine::BucketMetadata;
 
 pub(super) async fn create(
     app: &Arc<App>,
@@ -24,15 +26,18 @@ pub(super) async fn create(
     surface: Surface,
     bucket: BucketId,
 ) -> Answer {
-    let outcome = app.engine.submit(&Command::CreateBucket(bucket.clone()))?.wait().await?;
+    let rule = Fields::of(&head.headers).retention_rule()?;
+    let outcome = app.engine.submit(&Command::CreateBucket(bucket.clone(), rule))?.wait().await?;
     let Receipt::BucketCreated { at } = outcome.decided()? else {
         unreachable!("creating a bucket returns a bucket receipt")
     };
     if let Some(counted) = &app.metrics.buckets {
         counted.created(&bucket);
     }
-    let created_at = wall_at(&app.clock_steps().await?, at);
-    let mut reply = respond::json(StatusCode::CREATED, &entry(&bucket, 0, created_at));
+    let metadata =
+        BucketMetadata { streams: 0, created_at: at, default_rule: rule.unwrap_or_default() };
+    let mut reply =
+        respond::json(StatusCode::CREATED, &entry(&bucket, &metadata, &app.clock_steps().await?));
     let location = app.absolute(head, &path::encode_bucket(surface, &bucket));
     respond::insert(reply.headers_mut(), header::LOCATION, location);
     Ok(reply)
@@ -41,8 +46,7 @@ pub(super) async fn create(
 pub(super) async fn show(app: &Arc<App>, bucket: BucketId) -> Answer {
     app.settle_counts().await;
     let metadata = app.engine.look_bucket(&bucket).wait().await??;
-    let created_at = wall_at(&app.clock_steps().await?, metadata.created_at);
-    Ok(respond::json(StatusCode::OK, &entry(&bucket, metadata.streams, created_at)))
+    Ok(respond::json(StatusCode::OK, &entry(&bucket, &metadata, &app.clock_steps().await?)))
 }
 
 pub(super) async fn delete(app: &Arc<App>, head: &Parts, bucket: BucketId) -> Answer {
@@ -177,9 +181,7 @@ pub(super) async fn list_buckets(app: &Arc<App>, head: &Parts) -> Answer {
     found.truncate(limit);
     let next_cursor = found.last().filter(|_| has_more).map(|(id, _)| id.as_str().to_owned());
     let steps = app.clock_steps().await?;
-    let rows = found
-        .iter()
-        .map(|(id, metadata)| entry(id, metadata.streams, wall_at(&steps, metadata.created_at)));
+    let rows = found.iter().map(|(id, metadata)| entry(id, metadata, &steps));
     let buckets: Vec<Value> = rows.collect();
     let page = json!({
         "prefix": query.prefix,
@@ -191,8 +193,16 @@ pub(super) async fn list_buckets(app: &Arc<App>, head: &Parts) -> Answer {
     Ok(respond::json(StatusCode::OK, &page))
 }
 
-fn entry(bucket: &BucketId, streams: u64, created_at: WallTime) -> Value {
-    json!({ "bucket_id": bucket.as_str(), "streams": streams, "created_at_ms": created_at.0 })
+fn entry(bucket: &BucketId, metadata: &BucketMetadata, steps: &[ClockStep]) -> Value {
+    let mut entry = json!({
+        "bucket_id": bucket.as_str(),
+        "streams": metadata.streams,
+        "created_at_ms": wall_at(steps, metadata.created_at).0,
+    });
+    if let Some(rule) = metadata.default_rule.non_empty() {
+        entry["retention_rule"] = rule.to_string().into();
+    }
+    entry
 }
 
 /// The stream id `streams` is reserved for the listing.

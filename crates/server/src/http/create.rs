@@ -33,6 +33,7 @@ pub(super) async fn create(
     let fields = Fields::of(&head.headers);
     let mut content = fields.content_type()?;
     let lifetime = fields.lifetime()?;
+    let rule = fields.retention_rule()?;
     let closed = fields.closed()?;
     let fork = fields.fork(app.config.public_url.as_deref())?;
     if let Some(fork) = &fork {
@@ -68,6 +69,7 @@ pub(super) async fn create(
         content,
         body,
         lifetime,
+        rule,
         closed,
         attributes,
         fork: fork.map(request),

@@ -3,7 +3,9 @@
 
 use headwater_core::state::{ClockStep, Life, wall_at};
 use headwater_core::stream::read::StreamMetadata;
+use headwater_core::values::WaitsFor;
 use headwater_core::wire::headers as h;
+use headwater_core::wire::path::encode_segment;
 use http::{HeaderMap, HeaderValue, header};
 use serde_json::{Value, json};
 
@@ -12,7 +14,8 @@ use super::respond;
 /// The headers of [`head_headers`].
 pub(super) const HEAD: &str = "stream-closed stream-expires-at stream-extensions \
     stream-next-offset stream-record-first stream-record-next stream-retained-offset \
-    stream-snapshot-digest stream-snapshot-offset stream-ttl";
+    stream-retention stream-retention-waits-for stream-snapshot-digest stream-snapshot-offset \
+    stream-ttl";
 
 /// Sets the headers of `HEAD {stream}`.
 pub(super) fn head_headers(headers: &mut HeaderMap, metadata: &StreamMetadata) {
@@ -25,6 +28,12 @@ pub(super) fn head_headers(headers: &mut HeaderMap, metadata: &StreamMetadata) {
         Life::Endless => {}
         Life::Ttl { window, .. } => respond::insert(headers, h::STREAM_TTL, window),
         Life::Until { at, .. } => respond::insert(headers, h::STREAM_EXPIRES_AT, at.as_str()),
+    }
+    if let Some((rule, waits_for)) = metadata.rule.as_deref() {
+        respond::insert(headers, h::STREAM_RETENTION, rule);
+        if let Some(waits_for) = waits_for {
+            respond::insert(headers, h::STREAM_RETENTION_WAITS_FOR, wait_text(waits_for));
+        }
     }
     stream_headers(headers, metadata);
     if metadata.is_json() {
@@ -48,7 +57,7 @@ pub(super) fn stream_headers(headers: &mut HeaderMap, metadata: &StreamMetadata)
 
 /// An entry of a listing. `name` is the member that holds the stream's name.
 pub(super) fn entry(metadata: &StreamMetadata, name: &str, steps: &[ClockStep]) -> Value {
-    json!({
+    let mut entry = json!({
         name: metadata.name.local(),
         "status": if metadata.closed { "Closed" } else { "Open" },
         "content_type": metadata.content.as_str(),
@@ -58,5 +67,17 @@ pub(super) fn entry(metadata: &StreamMetadata, name: &str, steps: &[ClockStep]) 
         "last_write_at_ms": wall_at(steps, metadata.written_at).0,
         "snapshot_offset": metadata.snapshot.as_ref().map(|snapshot| snapshot.offset.0),
         "retained_offset": metadata.retained.0,
-    })
+    });
+    if let Some((rule, waits_for)) = metadata.rule.as_deref() {
+        entry["retention_rule"] = rule.to_string().into();
+        entry["retention_waits_for"] = waits_for.as_ref().map(wait_text).into();
+    }
+    entry
+}
+
+fn wait_text(waits_for: &WaitsFor) -> String {
+    match waits_for {
+        WaitsFor::Snapshot => "snapshot".into(),
+        WaitsFor::Subscription(name) => format!("subscription={}", encode_segment(name.id())),
+    }
 }

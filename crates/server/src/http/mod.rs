@@ -32,6 +32,7 @@ mod respond;
 mod retention;
 mod router;
 mod routes;
+mod rule;
 mod sendfile;
 mod signals;
 mod snapshot;

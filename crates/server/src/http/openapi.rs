@@ -206,7 +206,8 @@ pub(super) const APPENDS: &str = "stream-closed stream-seq stream-record-match \
 pub(super) const CONDITIONS: &str = "if-match stream-expected-offset";
 pub(super) const CREATES: &str = "stream-ttl stream-expires-at stream-closed stream-seq \
     stream-forked-from stream-fork-offset stream-fork-sub-offset stream-attrs if-none-match \
-    if-match stream-expected-offset stream-record-match producer-id producer-epoch producer-seq";
+    if-match stream-expected-offset stream-record-match producer-id producer-epoch producer-seq \
+    stream-retention";
 
 /// The description of both routes that publish a snapshot: with the offset in the path, and with
 /// `?record=`.

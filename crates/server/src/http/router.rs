@@ -251,9 +251,10 @@ impl Permission {
             (Self::Nothing | Self::Public | Self::WakeToken, _) => return Ok(None),
             (Self::Node(action), _) => (action, Subject::Node),
             (Self::Metrics, _) => (Action::Admin, Subject::Node),
-            (Self::Bucket(action), Target::Bucket { bucket, .. }) => {
-                (action, Subject::Bucket(bucket))
-            }
+            (
+                Self::Bucket(action),
+                Target::Bucket { bucket, .. } | Target::BucketResource { bucket, .. },
+            ) => (action, Subject::Bucket(bucket)),
             (Self::Stream(action), Target::Stream { name, .. }) => (action, Subject::Stream(name)),
             (Self::Publish, Target::Stream { surface, name, .. }) => {
                 let discards = super::snapshot::discards(*surface);

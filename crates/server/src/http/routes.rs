@@ -17,7 +17,7 @@ use super::subscription::keys::JWK_SET;
 use super::subscription::worker;
 use super::{
     StreamRef, append, attributes, batch, bootstrap, bucket, changes, create, delete, health, keys,
-    metadata, metrics, openapi, read, retention, snapshot, subscription, top,
+    metadata, metrics, openapi, read, retention, rule, snapshot, subscription, top,
 };
 use crate::metrics::LatencyClass;
 
@@ -291,6 +291,40 @@ pub(super) static ROUTES: &[Route] = &[
         docs: Docs { id: "RetentionAt", ..RETAINS },
     },
     Route {
+        method: Method::PUT,
+        path: "{stream}/retention-rule",
+        name: "set_rule",
+        permission: Permission::Stream(Action::Snapshot),
+        latency: LatencyClass::Other,
+        handler: Handler::Stream(|call, stream, _| {
+            Box::pin(rule::set(call.app, call.head, stream))
+        }),
+        docs: Docs {
+            id: "RetentionRule",
+            summary: "Replace the rule by which the server discards old messages",
+            request_headers: "stream-retention if-match stream-expected-offset",
+            response_headers: "stream-retention",
+            ..NO_CONTENT
+        },
+    },
+    Route {
+        method: Method::PUT,
+        path: "/-/retention-rule/{bucket}",
+        name: "set_default_rule",
+        permission: Permission::Bucket(Action::Admin),
+        latency: LatencyClass::Other,
+        handler: Handler::Bucket(|call, _, id| {
+            Box::pin(rule::set_default(call.app, call.head, id))
+        }),
+        docs: Docs {
+            id: "DefaultRetentionRule",
+            summary: "Replace the retention rule that new streams of a bucket get",
+            request_headers: "stream-retention",
+            response_headers: "stream-retention",
+            ..NO_CONTENT
+        },
+    },
+    Route {
         method: Method::GET,
         path: "{stream}/attrs",
         name: "get_attributes",
@@ -357,6 +391,7 @@ pub(super) static ROUTES: &[Route] = &[
         docs: Docs {
             id: "Bucket",
             summary: "Create a bucket",
+            request_headers: "stream-retention",
             success: &[(201, Some(JSON))],
             response_headers: "location",
             ..NO_DOCS

@@ -294,7 +294,8 @@ impl App {
         metadata: &StreamMetadata,
         snapshot: &Snapshot,
     ) -> Result<Option<BlobReader>, Failure> {
-        let (engine, blob) = (Arc::clone(&self.engine), snapshot.blob);
+        let Some(blob) = snapshot.stored_blob() else { return Ok(Some(BlobReader::empty())) };
+        let engine = Arc::clone(&self.engine);
         let opened = blocking(move || engine.store().blobs().open(blob)).await;
         if opened.is_err() {
             // The missing body of a superseded snapshot is no damage.

@@ -179,9 +179,14 @@ impl ArchivedStream {
         self.metadata.attributes.as_ref()
     }
 
-    /// The visible snapshot.
+    /// The visible snapshot, unless a retention rule has published it.
     pub fn snapshot(&self) -> Option<&Snapshot> {
-        self.metadata.snapshot.as_deref()
+        self.metadata.snapshot.as_deref().filter(|snapshot| !snapshot.is_placeholder())
+    }
+
+    /// The retention rule, as the value of `Stream-Retention`.
+    pub fn retention_rule(&self) -> Option<String> {
+        self.metadata.rule.as_ref().map(|rule| rule.0.to_string())
     }
 
     /// The sliding TTL in seconds.

@@ -87,9 +87,9 @@ impl Streams {
         self.known(id).map_or_else(|| id_text(id), |(name, _)| name.key().to_owned())
     }
 
-    /// All snapshots that streams refer to, with their streams.
+    /// All snapshots that have a file, with their streams.
     pub fn snapshots(&self) -> impl Iterator<Item = (StreamId, &Snapshot)> {
-        self.all().filter_map(|stream| Some((stream.id, &**stream.snapshot()?)))
+        self.all().filter_map(|stream| Some((stream.id, &**stream.application_snapshot()?)))
     }
 
     /// Whether its end is unknown: the image of its shard is missing, or the stream was never
@@ -271,12 +271,16 @@ fn entry_fact(entry: &Entry, seen: &FoundEntry<'_>) -> Fact {
         | Entry::Published { id, .. }
         | Entry::Retained { id, .. }
         | Entry::Renewed { id, .. }
+        | Entry::RuleSet { id, .. }
+        | Entry::Trimmed { id, .. }
         | Entry::AttributesSet { id, .. } => fields.push(("stream", Value::Stream(*id))),
         Entry::ForkAdded { source, fork, .. } | Entry::ForkReleased { source, fork } => {
             fields.push(("stream", Value::Stream(*source)));
             fields.push(("fork", Value::Stream(*fork)));
         }
-        Entry::BucketCreated { bucket, .. } | Entry::BucketDeleted { bucket } => {
+        Entry::BucketCreated { bucket, .. }
+        | Entry::BucketDeleted { bucket }
+        | Entry::DefaultRuleSet { bucket, .. } => {
             fields.push(("name", Value::Text(bucket.as_str().to_owned().into())));
         }
         Entry::ClockStepped(step) => {
@@ -324,6 +328,9 @@ fn kind(entry: &Entry) -> &'static str {
         Entry::KeyCreated(_) => "key created",
         Entry::KeyRevoked { .. } => "key revoked",
         Entry::ClockStepped(_) => "clock stepped",
+        Entry::RuleSet { .. } => "rule set",
+        Entry::DefaultRuleSet { .. } => "default rule set",
+        Entry::Trimmed { .. } => "trimmed",
         Entry::WebhookKeyAdded(_) => "webhook key added",
         Entry::Subscription(_, change) => match **change {
             SubscriptionChange::Created(_) => "subscription created",

@@ -174,7 +174,7 @@ impl Raw<'_> {
         }
         file.sync().map_err(|e| failed(&path, e))?;
         let known = streams.known(id);
-        let snapshot = stream.and_then(|stream| stream.snapshot());
+        let snapshot = stream.and_then(Stream::application_snapshot);
         let is_whole = snapshot.is_none_or(|snapshot| self.has(snapshot));
         let life = stream.map(Stream::life);
         let description = json!({
@@ -193,6 +193,7 @@ impl Raw<'_> {
             "attributes": stream.and_then(attributes),
             "ttl": life.and_then(Life::window).map(|window| window.to_string()),
             "expires_at": life.and_then(Life::ends_at).map(ExpiresAt::as_str),
+            "retention_rule": stream.and_then(Stream::rule_state).map(|own| own.rule.to_string()),
         });
         export.streams += 1;
         export.bytes += position;

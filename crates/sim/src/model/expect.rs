@@ -116,8 +116,8 @@ impl Model {
     pub(crate) fn expect(&self, action: &Action, now: Now, age: &dyn Fn(&Stream) -> Age) -> Expect {
         let at = now.node.0;
         let said = match &action.command {
-            Command::CreateBucket(bucket) if self.has_bucket(bucket) => Err("BUCKET_EXISTS"),
-            Command::CreateBucket(bucket) => {
+            Command::CreateBucket(bucket, _) if self.has_bucket(bucket) => Err("BUCKET_EXISTS"),
+            Command::CreateBucket(bucket, _) => {
                 Ok((Answer::BucketCreated, Change::BucketCreated(bucket.clone())).into())
             }
             Command::DeleteBucket(bucket) if !self.has_bucket(bucket) => Err("BUCKET_NOT_FOUND"),
@@ -149,6 +149,9 @@ impl Model {
             | Command::CreateKey(_)
             | Command::RevokeKey(_)
             | Command::Subscription(_)
+            | Command::SetRule(..)
+            | Command::SetDefaultRule(..)
+            | Command::ApplyRule(_)
             | Command::AddWebhookKey { .. } => {
                 unreachable!("a workload is about streams, without conditions")
             }

@@ -410,7 +410,7 @@ impl Action {
 fn depends_on(model: &Model, command: &Command, answer: &Answer) -> Vec<Key> {
     let stream = |name: &StreamName| Key::Stream(name.clone());
     match (command, answer) {
-        (Command::CreateBucket(bucket) | Command::DeleteBucket(bucket), _) => {
+        (Command::CreateBucket(bucket, _) | Command::DeleteBucket(bucket), _) => {
             vec![Key::Bucket(bucket.clone())]
         }
         (Command::Create(create), Answer::Refused(code)) => match (&create.fork, *code) {

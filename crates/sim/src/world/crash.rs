@@ -345,6 +345,7 @@ impl World {
                 closed: false,
                 attributes: None,
                 fork: None,
+                rule: None,
                 demands: headwater_core::stream::create::Demands::default(),
             };
             let _back = engine.submit(&Command::Create(Box::new(create))).is_ok();

@@ -238,6 +238,7 @@ fn create(no: u8, lifetime: Option<Lifetime>) -> Command {
         closed: false,
         attributes: None,
         fork: None,
+        rule: None,
         demands: Demands::default(),
     }))
 }

@@ -90,7 +90,7 @@ impl ReadContext {
 
     /// The last message boundary at or before `offset`, and the ordinal of the message that starts
     /// there.
-    fn floor(
+    pub(crate) fn floor(
         &self,
         stream: StreamId,
         lineage: Option<&Lineage>,

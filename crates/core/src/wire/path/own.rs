@@ -50,6 +50,7 @@ fn of_bucket(rest: &str) -> Result<Option<Target<'static>>, Invalid> {
     let id = |raw| bucket_id(&segment(raw)?);
     let (template, bucket) = match *rest.splitn(3, '/').collect::<Segments<'_>>() {
         ["changes", bucket] => ("/-/changes/{bucket}", bucket),
+        ["retention-rule", bucket] => ("/-/retention-rule/{bucket}", bucket),
         ["subscriptions", bucket, ref rest @ ..] => {
             return subscriptions(id(bucket)?, rest.first().copied());
         }

@@ -179,6 +179,7 @@ fn create(name: StreamName, body: Body, ttl: Option<u8>) -> Create {
         closed: false,
         attributes: None,
         fork: None,
+        rule: None,
         demands: Demands::default(),
     }
 }
@@ -214,7 +215,7 @@ impl Step {
     fn command(&self, world: &World) -> Command {
         let is_json = |name: &StreamName| world.stream(name).is_some_and(Stream::is_json);
         match *self {
-            Self::CreateBucket(number) => Command::CreateBucket(bucket(number)),
+            Self::CreateBucket(number) => Command::CreateBucket(bucket(number), None),
             Self::DeleteBucket(number) => Command::DeleteBucket(bucket(number)),
             Self::Create { name: number, json, count, ttl, closed } => {
                 Command::Create(Box::new(Create {

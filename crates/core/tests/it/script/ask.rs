@@ -121,7 +121,7 @@ impl Session {
 
     fn command(&mut self, verb: &str, words: &mut Words<'_>) -> Command {
         match verb {
-            "bucket" => Command::CreateBucket(bucket_id(words.next())),
+            "bucket" => Command::CreateBucket(bucket_id(words.next()), None),
             "delete-bucket" => Command::DeleteBucket(bucket_id(words.next())),
             "create" => Command::Create(Box::new(Self::create(words))),
             "append" => Command::Append(Self::append(words)),
@@ -195,6 +195,7 @@ impl Session {
             closed: words.flag("closed"),
             attributes,
             fork: words.fork(),
+            rule: None,
             demands: Demands {
                 producer: words.producer(),
                 stream_seq: words.take("seq").map(|seq| Bytes::copy_from_slice(seq.as_bytes())),
@@ -415,6 +416,7 @@ impl Session {
                     sub_offset: 0,
                     evidence: None,
                 }),
+                rule: None,
                 demands: Demands::default(),
             };
             let outcome = self.submit(&Command::Create(Box::new(create)));

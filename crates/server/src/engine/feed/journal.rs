@@ -93,7 +93,8 @@ mod tests {
 
     fn changes(bucket: &BucketId, count: usize) -> ChangeSet {
         let name = StreamName::in_bucket(bucket, "a").unwrap();
-        let change = |id| (id, StreamChange { id, name: name.clone(), ends: false });
+        let change =
+            |id| (id, StreamChange { id, name: name.clone(), ends: false, has_rule: false });
         (0..count as u64).map(StreamId).map(change).collect()
     }
 

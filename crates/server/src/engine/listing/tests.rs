@@ -53,7 +53,7 @@ fn engine() -> (Arc<Engine>, Hands) {
     let options = Options { disk_reserve: Some(0), ..Options::default() };
     let engine = Engine::open(dependencies, options).unwrap();
     for id in ["demo", "othr"] {
-        engine.submit(&Command::CreateBucket(bucket(id))).unwrap();
+        engine.submit(&Command::CreateBucket(bucket(id), None)).unwrap();
     }
     engine.commit().unwrap();
     (engine, hands)
@@ -76,6 +76,7 @@ fn create(engine: &Engine, id: &str, lifetime: Option<Lifetime>) -> StreamId {
         closed: false,
         attributes: None,
         fork: None,
+        rule: None,
         demands: Demands::default(),
     };
     engine.submit(&Command::Create(Box::new(create))).unwrap();

@@ -195,8 +195,7 @@ impl Tracker {
                     subscription,
                     "a new stream causes no wake: raise --max-subscription-links"
                 );
-                let later = engine.now().node.0.saturating_add(OVER_LIMIT_REST_MS);
-                self.over_limit.set_earlier(no, NodeTime(later));
+                self.over_limit.set_earlier(no, engine.now().node.plus(OVER_LIMIT_REST_MS));
             } else {
                 self.links += usize::from(is_new);
                 pending.streams.insert(id, is_new);

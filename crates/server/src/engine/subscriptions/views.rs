@@ -5,7 +5,7 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use headwater_core::access::KeyId;
-use headwater_core::ids::{BucketId, StreamId, StreamName, SubscriptionName};
+use headwater_core::ids::{BucketId, Offset, StreamId, StreamName, SubscriptionName};
 use headwater_core::refusal::Refusal;
 use headwater_core::subscription::{Fence, Link, LinkPage};
 use headwater_core::values::{Definition, Progress, Tail, WebhookKey};
@@ -137,6 +137,21 @@ impl Engine {
             wake_events: tracker.wake_events,
             oldest_pending_ms: oldest.map_or(0, |since| self.now().node.0.saturating_sub(since.0)),
         }
+    }
+
+    /// The lowest cursor on a stream, and its subscription.
+    pub(in crate::engine) fn slowest_subscription(
+        &self,
+        id: StreamId,
+    ) -> Option<(Offset, SubscriptionName)> {
+        let tail = self.tail_of(id)?;
+        let tracker = self.subscriptions.tracker.lock();
+        let cursors = tracker.index.matching(&tail.name).flatten().filter_map(|no| {
+            let name = &tracker.tracked.get(no)?.name;
+            let link = self.with_subscription(name, |found| found.link_at(&tail)).ok()??;
+            Some((link.acked.unwrap_or_default(), name))
+        });
+        cursors.min().map(|(cursor, name)| (cursor, name.clone()))
     }
 
     /// The wake of a subscription, if a worker has its lease.

@@ -24,6 +24,7 @@ pub(super) fn gather(app: &App) -> Vec<Family> {
     families.extend(storage(app));
     families.extend(contents(app));
     families.extend(subscriptions(app));
+    families.push(waiting_rules(app));
     let buckets = app.metrics.buckets.as_ref();
     families.extend(buckets.into_iter().flat_map(|buckets| buckets.families(&app.engine)));
     families.push(lost_lines());
@@ -413,6 +414,16 @@ fn subscriptions(app: &App) -> [Family; 6] {
         Family::gauge("headwater_webhooks_in_flight", None, "Webhook requests in progress.")
             .only(level(stats.in_flight as u64)),
     ]
+}
+
+fn waiting_rules(app: &App) -> Family {
+    let counts = ["snapshot", "subscription"].into_iter().zip(app.engine.waiting_rules());
+    Family::gauge(
+        "headwater_retention_waiting_streams",
+        None,
+        "Streams whose retention rule waits for a snapshot or a subscription.",
+    )
+    .each(counts.map(|(reason, count)| (vec![("reason", reason)], level(count as u64))))
 }
 
 fn pauses(metrics: &Metrics) -> Family {

@@ -1,0 +1,143 @@
+//! The value of `Stream-Retention`: how much of a stream the server keeps (`protocol.md` §26).
+
+use std::fmt;
+use std::num::NonZeroU64;
+
+use crate::invalid::{Invalid, code, shown};
+use crate::units::{COUNTS, DURATIONS, SIZES, Units};
+
+/// A retention rule. Durations are in milliseconds. The default, `none`, keeps everything.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct RetentionRule {
+    /// Older messages are discarded.
+    pub max_age: Option<NonZeroU64>,
+    /// The oldest messages are discarded until at most this many bytes are left, or one message.
+    pub max_bytes: Option<NonZeroU64>,
+    /// The same for the number of messages.
+    pub max_messages: Option<NonZeroU64>,
+    /// The stream is deleted this long after its last write.
+    pub delete_after: Option<NonZeroU64>,
+    /// Messages that a subscription has not acknowledged are kept up to this age.
+    pub max_unacked_age: Option<NonZeroU64>,
+}
+
+/// The name, the units and an example of each directive, in the order of [`RetentionRule::values`].
+const DIRECTIVES: [(&str, Units, &str); 5] = [
+    ("max-age", DURATIONS, "7d (ms, s, m, h or d)"),
+    ("max-bytes", SIZES, "1GiB (bytes, KiB, MiB, GiB or TiB)"),
+    ("max-messages", COUNTS, "1000"),
+    ("delete-after", DURATIONS, "30d (ms, s, m, h or d)"),
+    ("max-unacked-age", DURATIONS, "30d (ms, s, m, h or d)"),
+];
+
+impl RetentionRule {
+    /// Parses `none`, or directives such as `max-age=7d, max-bytes=1GiB`.
+    pub fn parse(text: &str) -> Result<Self, Invalid> {
+        if text.trim().eq_ignore_ascii_case("none") {
+            return Ok(Self::default());
+        }
+        let mut values = [0; DIRECTIVES.len()];
+        for directive in text.split(',') {
+            let (name, value) = directive.split_once('=').unwrap_or((directive, ""));
+            let known =
+                DIRECTIVES.iter().position(|known| known.0.eq_ignore_ascii_case(name.trim()));
+            let Some(at) = known else {
+                let (names, got) = (DIRECTIVES.map(|known| known.0).join(", "), shown(name.trim()));
+                return Err(invalid(format!(
+                    "a retention rule is none, or has {names}; got {got}"
+                )));
+            };
+            let (name, units, example) = DIRECTIVES[at];
+            if values[at] != 0 {
+                return Err(invalid(format!("{name} must not be repeated")));
+            }
+            values[at] = units.parse(value.trim()).filter(|value| *value > 0).ok_or_else(|| {
+                invalid(format!("{name} must be above 0, like {example}, got {}", shown(value)))
+            })?;
+        }
+        let rule = Self::from_values(values);
+        // A wait without effect would discard messages that the client expects to be kept.
+        let by_size = rule.max_bytes.or(rule.max_messages).is_some();
+        let shortest = rule.max_age.into_iter().chain(rule.delete_after).min();
+        if rule
+            .max_unacked_age
+            .is_some_and(|wait| !by_size && shortest.is_none_or(|age| wait <= age))
+        {
+            return Err(invalid(
+                "max-unacked-age needs max-bytes, max-messages, or a shorter max-age or \
+                 delete-after",
+            ));
+        }
+        Ok(rule)
+    }
+
+    /// `None` for the rule `none`.
+    pub fn non_empty(self) -> Option<Self> {
+        (self != Self::default()).then_some(self)
+    }
+
+    /// The values of all directives. 0 stands for a missing one.
+    pub(crate) fn values(self) -> [u64; DIRECTIVES.len()] {
+        [self.max_age, self.max_bytes, self.max_messages, self.delete_after, self.max_unacked_age]
+            .map(|value| value.map_or(0, NonZeroU64::get))
+    }
+
+    pub(crate) fn from_values(values: [u64; DIRECTIVES.len()]) -> Self {
+        let [max_age, max_bytes, max_messages, delete_after, max_unacked_age] =
+            values.map(NonZeroU64::new);
+        Self { max_age, max_bytes, max_messages, delete_after, max_unacked_age }
+    }
+}
+
+impl fmt::Display for RetentionRule {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.non_empty().is_none() {
+            return f.write_str("none");
+        }
+        let present = DIRECTIVES.iter().zip(self.values()).filter(|(_, value)| *value > 0);
+        for (at, ((name, units, _), value)) in present.enumerate() {
+            write!(f, "{}{name}=", if at == 0 { "" } else { ", " })?;
+            units.write(value, f)?;
+        }
+        Ok(())
+    }
+}
+
+fn invalid(detail: impl Into<String>) -> Invalid {
+    Invalid::new(code::INVALID_RETENTION_RULE, detail)
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    #[test]
+    fn a_rule_has_one_spelling_in_responses() {
+        let rule = RetentionRule::parse("Max-Bytes = 1024MiB,max-age=168h").unwrap();
+        assert_eq!(rule.to_string(), "max-age=7d, max-bytes=1GiB");
+        assert_eq!(RetentionRule::parse("None").unwrap().to_string(), "none");
+    }
+
+    #[test]
+    fn a_rule_that_could_be_misread_is_refused() {
+        let rules = "|max-age|max-age=7|max-age=0s|max-age=1M|max-age=-1d|max-age=1.5d|max-bytes=1GB|\
+            max-age=1d,|max-age=1d;max-bytes=1|max-age=1d,max-age=2d|none,max-age=1d|age=1d|\
+            max-age=999999999999999d|max-unacked-age=1d|max-age=7d,max-unacked-age=7d";
+        for rule in rules.split('|') {
+            assert!(RetentionRule::parse(rule).is_err(), "{rule}");
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn a_rule_is_parsed_as_it_was_written(
+            mut values in prop::array::uniform5(prop_oneof![Just(0), Just(86_400_000), any::<u64>()]),
+        ) {
+            values[2] |= 1;
+            let rule = RetentionRule::from_values(values);
+            prop_assert_eq!(RetentionRule::parse(&rule.to_string()), Ok(rule));
+        }
+    }
+}

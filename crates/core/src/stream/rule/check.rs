@@ -1,0 +1,137 @@
+//! Compares a stream with its retention rule: what is due, what waits, and when to check again.
+
+use std::num::NonZeroU64;
+
+use super::{ApplyRule, RuleAction};
+use crate::ids::{NodeTime, Offset, Record, SubscriptionName};
+use crate::retention_rule::RetentionRule;
+use crate::state::Stream;
+use crate::stream::read::StreamMetadata;
+use crate::values::{TimeMark, WaitsFor};
+
+/// Finds message boundaries of one stream in storage. It is asked only for positions after the
+/// retention boundary and before the tail.
+pub trait Boundaries {
+    /// A failure of storage.
+    type Error;
+    /// The start of a message.
+    fn start_of(&self, record: Record) -> Result<Offset, Self::Error>;
+    /// The last boundary at or before `offset`.
+    fn floor(&self, offset: Offset) -> Result<(Offset, Record), Self::Error>;
+}
+
+/// A copy of what the check needs of a stream, so that storage is read without a lock.
+#[derive(Debug)]
+pub struct RuleCheck {
+    /// The stream.
+    pub metadata: StreamMetadata,
+    /// Its rule.
+    pub rule: RetentionRule,
+    /// Including that of the last write.
+    marks: Vec<TimeMark>,
+    now: NodeTime,
+}
+
+/// The result of a [`RuleCheck`].
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct RuleVerdict {
+    /// The command to submit.
+    pub apply: Option<ApplyRule>,
+    /// Why more is kept than the rule allows.
+    pub waits_for: Option<WaitsFor>,
+    /// The next time at which the result can change without a write or an ack.
+    pub next_check: Option<NodeTime>,
+}
+
+impl Stream {
+    /// The check of its rule at `now`, if it has one.
+    pub fn rule_check(&self, now: NodeTime) -> Option<RuleCheck> {
+        let state = self.rule_state()?;
+        let marks = state.marks.iter().copied().chain([self.last_write()]).collect();
+        Some(RuleCheck { metadata: self.metadata(), rule: state.rule, marks, now })
+    }
+}
+
+impl RuleCheck {
+    /// `slowest` is the subscription with the lowest cursor on the stream.
+    pub fn run<B: Boundaries>(
+        &self,
+        slowest: Option<(Offset, SubscriptionName)>,
+        storage: &B,
+    ) -> Result<RuleVerdict, B::Error> {
+        let Self { metadata, rule, now, .. } = self;
+        let apply = |action| Some(ApplyRule { id: metadata.id, rule: *rule, action });
+        // From this offset on, messages are kept for the subscription.
+        let too_old_to_wait = self.older_than(rule.max_unacked_age);
+        let unacked = slowest
+            .map(|(cursor, name)| (cursor.max(too_old_to_wait.0), WaitsFor::Subscription(name)))
+            .filter(|(from, _)| rule.max_unacked_age.is_some() && *from < metadata.tail);
+
+        let delete_at = rule.delete_after.map(|age| reaches(metadata.written_at, age));
+        let is_idle = delete_at.is_some_and(|at| at <= *now);
+        if is_idle && unacked.is_none() {
+            let apply = apply(RuleAction::Delete(metadata.written_at));
+            return Ok(RuleVerdict { apply, ..RuleVerdict::default() });
+        }
+
+        let (mut boundary, mut waits_for) = (self.due(storage)?, None);
+        let snapshot = metadata.snapshot.as_ref().filter(|snapshot| !snapshot.is_placeholder());
+        if let Some(snapshot) = snapshot.filter(|snapshot| snapshot.offset < boundary.0) {
+            (boundary, waits_for) = ((snapshot.offset, snapshot.record), Some(WaitsFor::Snapshot));
+        }
+        let mut wait_ends = None;
+        if let Some((from, subscription)) =
+            unacked.filter(|(from, _)| is_idle || *from < boundary.0)
+        {
+            // A worker may acknowledge an offset inside a message.
+            let kept =
+                if from == too_old_to_wait.0 { too_old_to_wait } else { storage.floor(from)? };
+            (boundary, waits_for) = (boundary.min(kept), Some(subscription));
+            wait_ends = self.next_to_reach(rule.max_unacked_age);
+        }
+        let times = [self.next_to_reach(rule.max_age), delete_at.filter(|_| !is_idle), wait_ends];
+        Ok(RuleVerdict {
+            apply: apply(RuleAction::Trim(boundary)).filter(|_| boundary.0 > metadata.retained),
+            waits_for,
+            next_check: times.into_iter().flatten().min(),
+        })
+    }
+
+    /// The lowest retention boundary that satisfies age, size and number of messages.
+    fn due<B: Boundaries>(&self, storage: &B) -> Result<(Offset, Record), B::Error> {
+        let StreamMetadata { tail, next, .. } = self.metadata;
+        let by_age = self.older_than(self.rule.max_age);
+        let mut first = self.rule.max_messages.map_or(0, |max| next.0.saturating_sub(max.get()));
+        let by_bytes = self.rule.max_bytes.map(|max| Offset(tail.0.saturating_sub(max.get())));
+        if let Some(offset) = by_bytes.filter(|offset| *offset > by_age.0) {
+            let (start, record) = storage.floor(offset)?;
+            // The newest message is kept, however long it is.
+            first = first.max((record.0 + u64::from(start < offset)).min(next.0 - 1));
+        }
+        let first = Record(first);
+        Ok(if first > by_age.1 { (storage.start_of(first)?, first) } else { by_age })
+    }
+
+    /// The end of the messages that are known to be older than `age`, at least the retention
+    /// boundary.
+    fn older_than(&self, age: Option<NonZeroU64>) -> (Offset, Record) {
+        let old = self
+            .marks
+            .iter()
+            .filter(|mark| age.is_some_and(|age| reaches(mark.at, age) <= self.now));
+        old.map(|mark| mark.end).fold((self.metadata.retained, self.metadata.first), Ord::max)
+    }
+
+    /// When more of the retained messages become older than `age`.
+    fn next_to_reach(&self, age: Option<NonZeroU64>) -> Option<NodeTime> {
+        let age = age?;
+        let retained = self.marks.iter().filter(|mark| mark.end.0 > self.metadata.retained);
+        retained.map(|mark| reaches(mark.at, age)).find(|at| *at > self.now)
+    }
+}
+
+/// When something that was written at `at` is older than `age`. Times are rounded down to
+/// milliseconds, so one more is needed.
+fn reaches(at: NodeTime, age: NonZeroU64) -> NodeTime {
+    at.plus(age.get()).plus(1)
+}

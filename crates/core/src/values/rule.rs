@@ -1,0 +1,86 @@
+//! The retention rule in the state of a stream, with the ages of its messages. Segments do not
+//! store when a message was written, so a stream whose rule has an age keeps a sparse time index.
+
+use super::Volatile;
+use crate::ids::{NodeTime, Offset, Record, SubscriptionName};
+use crate::retention_rule::RetentionRule;
+
+/// A stream that is written continuously gets this many marks within the shortest age of its rule.
+/// Messages are discarded late by at most this fraction of that age.
+const MARKS_AN_AGE: u64 = 64;
+
+/// The most marks of a stream. They add up while its rule waits.
+const MARKS_MAX: usize = 128;
+
+/// The rule of a stream, and what is needed to apply it.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct RuleState {
+    /// The rule, never `none`.
+    pub rule: RetentionRule,
+    /// Oldest first. The last write and the tail of the stream are one more mark.
+    pub marks: Vec<TimeMark>,
+    /// Volatile: the result of the last check.
+    pub waits_for: Volatile<Option<WaitsFor>>,
+}
+
+/// All messages before `end` were written at `at` or earlier.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct TimeMark {
+    /// The time of a write.
+    pub at: NodeTime,
+    /// The end of the stream after that write.
+    pub end: (Offset, Record),
+}
+
+/// Why a rule keeps messages that are beyond its limits.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum WaitsFor {
+    /// The application's snapshot does not cover them.
+    Snapshot,
+    /// This subscription has not acknowledged them.
+    Subscription(SubscriptionName),
+}
+
+impl RuleState {
+    /// Records a write at `now`. `previous` is the write before it.
+    pub(crate) fn note_write(&mut self, previous: TimeMark, now: NodeTime) {
+        let Some(age) = self.rule.max_age.into_iter().chain(self.rule.max_unacked_age).min() else {
+            return;
+        };
+        let interval = age.get().div_ceil(MARKS_AN_AGE);
+        if previous.at.0 / interval == now.0 / interval {
+            return;
+        }
+        if self.marks.len() >= MARKS_MAX {
+            // Without its mark, a message counts as being as young as the next mark. This removes
+            // the mark with the smallest such error, relative to its age.
+            let ratio = |at: &usize| {
+                let (before, after) = (self.marks[at - 1].at.0, self.marks[at + 1].at.0);
+                now.0.saturating_sub(before) / after.saturating_sub(before).max(1)
+            };
+            let least_needed = (1..self.marks.len() - 1).max_by_key(ratio).unwrap_or(0);
+            self.marks.remove(least_needed);
+        }
+        self.marks.push(previous);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn marks_stay_few_and_their_gaps_small_relative_to_their_age() {
+        let rule = RetentionRule::parse("max-age=64ms, max-unacked-age=1h").unwrap();
+        let (mut state, now) = (RuleState { rule, ..RuleState::default() }, 20_000);
+        for at in 0..now {
+            let previous = TimeMark { at: NodeTime(at), end: (Offset(at), Record(at)) };
+            state.note_write(previous, NodeTime(at + 1));
+        }
+        assert_eq!(state.marks.len(), MARKS_MAX);
+        for pair in state.marks.windows(2) {
+            let (gap, age) = (pair[1].at.0 - pair[0].at.0, now - pair[0].at.0);
+            assert!(gap <= age.div_ceil(8), "{gap} ms at the age of {age} ms");
+        }
+    }
+}
