@@ -390,7 +390,7 @@ impl Reader {
         let start = narrow(between(first.offset, offset));
         let end = narrow(between(first.offset, piece.to.min(last.end)));
         let record = record.unwrap_or(first.record);
-        Ok(Chunk { offset, record, bytes: payload.slice(start..end), ends: Ends::Many(ends) })
+        Ok(Chunk::new(offset, record, payload.slice(start..end), Ends::Many(ends)))
     }
 
     fn open_entry(&self, block: IndexedBlock) -> Result<OpenEntry> {
@@ -430,11 +430,11 @@ impl Reader {
             Want::Messages => open.messages(start, end),
             Want::Bytes => (block.record, Ends::Many(Vec::new())),
         };
-        let offset = piece.from;
+        let (offset, continues) = (piece.from, open.message_end.saturating_sub(end));
         if end < wanted {
             self.open = Some(open);
         }
-        Ok(Chunk { offset, record, bytes, ends })
+        Ok(Chunk { offset, record, bytes, ends, continues })
     }
 }
 

@@ -60,7 +60,7 @@ impl ReadTag {
     pub fn parse(text: &str, salt: u64) -> Option<Self> {
         let number = |part: &str| u64::from_str_radix(part, 16).ok();
         // The letters after the last number are the format, the closed flag and the content coding.
-        let numbers = text.trim_end_matches(['n', 'r', 's', 'g', 'z']);
+        let numbers = text.trim_end_matches(['n', 'r', 'l', 's', 'g', 'z']);
         let closed = text[numbers.len()..].contains('s');
         let mut parts = numbers.split('-').map(number);
         let (own, stream, _start, end) =

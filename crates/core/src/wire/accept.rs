@@ -1,9 +1,9 @@
-//! Content negotiation for reads of JSON streams: the representation that `Accept` prefers
+//! Content negotiation for reads: the representation that `Accept` prefers
 //! (`protocol.md` §18.3; RFC 9110 §12.5.1).
 
 use crate::wire::list;
 
-/// The representations of the messages of a JSON stream.
+/// The representations of messages. Streams that are not JSON have only the first and the last.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Representation {
     /// One JSON array, with the stream's own content type.
@@ -12,11 +12,13 @@ pub enum Representation {
     Ndjson,
     /// One `{"record":n,"value":…}` per line.
     RecordNdjson,
+    /// Each message behind its length, as in a batch.
+    Frames,
 }
 
 impl Representation {
     /// All representations. At equal quality, the first one is chosen.
-    pub(super) const ALL: [Self; 3] = [Self::Array, Self::Ndjson, Self::RecordNdjson];
+    pub(super) const ALL: [Self; 4] = [Self::Array, Self::Ndjson, Self::RecordNdjson, Self::Frames];
 
     /// The media type that selects this representation. It is also the content type of the answer,
     /// except for arrays: they have the content type of the stream.
@@ -25,11 +27,12 @@ impl Representation {
             Self::Array => "application/json",
             Self::Ndjson => "application/x-ndjson",
             Self::RecordNdjson => "application/vnd.durable-stream-records+ndjson",
+            Self::Frames => "application/vnd.headwater.frames",
         }
     }
 
     /// The representation with the highest quality in the `Accept` header, which is passed line by
-    /// line. At equal quality, the array is chosen before the other two, and NDJSON without records
+    /// line. At equal quality, the array is chosen before the others, and NDJSON without records
     /// before that with them. The array is also chosen without the header, and if the client
     /// accepts none.
     pub fn choose<'a>(accept: impl IntoIterator<Item = &'a str>) -> Self {

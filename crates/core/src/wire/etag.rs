@@ -42,6 +42,7 @@ impl ETag {
             Representation::Array => "",
             Representation::Ndjson => "n",
             Representation::RecordNdjson => "r",
+            Representation::Frames => "l",
         };
         let closed = if read.closed { "s" } else { "" };
         let coding = match read.coding {

@@ -109,6 +109,8 @@ names! {
     STREAM_SNAPSHOT_OFFSET = "stream-snapshot-offset";
     /// Digest of the visible snapshot.
     STREAM_SNAPSHOT_DIGEST = "stream-snapshot-digest";
+    /// Content type of the snapshot in the first frame of a bootstrap.
+    STREAM_SNAPSHOT_CONTENT_TYPE = "stream-snapshot-content-type";
     /// Earliest readable offset. Reads have it only if history was discarded.
     STREAM_RETAINED_OFFSET = "stream-retained-offset";
     /// Why the retention rule keeps more than its limits: snapshot, or subscription={id}.
@@ -447,7 +449,7 @@ impl<'a> Fields<'a> {
         }
     }
 
-    /// The representation of a JSON read that `Accept` selects.
+    /// The representation of a read that `Accept` selects.
     pub fn representation(self) -> Representation {
         Representation::choose(self.lines(&ACCEPT))
     }

@@ -171,6 +171,7 @@ impl Model {
         let mut expect = Expect::empty(200)
             .with("content-type", "multipart/mixed; boundary=*")
             .with_some("stream-snapshot-offset", snapshot.is_none().then_some("-1"))
+            .with_some("stream-record-next", stream.is_json().then_some(stream.messages.len()))
             .with("stream-next-offset", offset(stream.tail()))
             .with("stream-up-to-date", "true")
             .flag("stream-closed", stream.closed);

@@ -4,30 +4,28 @@
 use std::io;
 use std::sync::Arc;
 
-use bytes::{Bytes, BytesMut};
+use bytes::{BufMut as _, Bytes, BytesMut};
 use futures_util::StreamExt as _;
 use futures_util::stream;
-use headwater_core::json;
 use headwater_core::stream::read::StreamMetadata;
-use headwater_core::wire::headers as h;
+use headwater_core::wire::accept::Representation;
+use headwater_core::wire::headers::{self as h, Fields};
 use headwater_core::wire::multipart::{Boundary, PART_TAIL};
 use headwater_core::wire::query::refuse_live;
 use headwater_storage::{Chunk, Reader};
 use http::request::Parts;
-use http::{HeaderValue, Method, Response, header};
+use http::{HeaderMap, HeaderValue, Method, Response, header};
 
 use super::body::Body;
 use super::encode::{Candidate, encode};
-use super::lookup::{ATTEMPTS_MAX, MessageParts, next};
+use super::lookup::{ATTEMPTS_MAX, next};
+use super::messages::{FRAME_HEADER_BYTES, MessageParts, PIECE_BYTES, frames_len};
 use super::metadata::stream_headers;
 use super::respond::{self, Answer, Failure, Reply};
 use super::snapshot::blob_pieces;
 use super::{App, StreamRef};
 use crate::metrics::WorkerMetrics;
 use crate::random;
-
-/// Small messages are collected until a piece of the response has about this many bytes.
-const PIECE_BYTES: usize = 64 * 1024;
 
 /// The content type of the first part when there is no snapshot.
 const NO_SNAPSHOT_TYPE: &str = "application/octet-stream";
@@ -49,15 +47,16 @@ async fn view(
     head: &Parts,
     metadata: StreamMetadata,
 ) -> Result<Option<Reply>, Failure> {
-    let boundary = Boundary::new(random::id());
+    let framing = Framing::choose(head, &metadata);
     let mut reply = Response::new(Body::empty());
     let headers = reply.headers_mut();
     stream_headers(headers, &metadata);
     let candidate = candidate(&metadata);
-    if app.config.encoders_max > 0 && candidate.compressible {
-        headers.insert(header::VARY, HeaderValue::from_static("accept-encoding"));
+    app.vary_by(headers, candidate.compressible);
+    framing.set_headers(headers, &metadata);
+    if metadata.is_json() {
+        respond::insert(headers, h::STREAM_RECORD_NEXT, metadata.next);
     }
-    respond::insert(headers, header::CONTENT_TYPE, boundary.content_type());
     headers.insert(header::CACHE_CONTROL, respond::NO_STORE);
     if metadata.snapshot.is_none() {
         headers.insert(h::STREAM_SNAPSHOT_OFFSET, HeaderValue::from_static("-1"));
@@ -70,13 +69,58 @@ async fn view(
     let encoder_permit = app.encoder(app.coding(head, &candidate));
     if head.method == Method::GET {
         app.engine.renew(&metadata).await?;
-        let Some(body) = body(app, metadata, boundary).await? else { return Ok(None) };
+        let Some(body) = body(app, metadata, framing).await? else { return Ok(None) };
         *reply.body_mut() = body;
     }
     if let Some(encoder_permit) = encoder_permit {
         encode(&mut reply, encoder_permit);
     }
     Ok(Some(reply))
+}
+
+/// How the parts are separated.
+enum Framing {
+    Multipart(Boundary),
+    Frames { snapshot_len: u32 },
+}
+
+impl Framing {
+    /// Frames if the client prefers them, unless the snapshot is too long for one.
+    fn choose(head: &Parts, metadata: &StreamMetadata) -> Self {
+        let len = metadata.snapshot.as_ref().map_or(0, |snapshot| snapshot.len);
+        match (Fields::of(&head.headers).representation(), u32::try_from(len)) {
+            (Representation::Frames, Ok(snapshot_len)) => Self::Frames { snapshot_len },
+            _ => Self::Multipart(Boundary::new(random::id())),
+        }
+    }
+
+    fn set_headers(&self, headers: &mut HeaderMap, metadata: &StreamMetadata) {
+        match self {
+            Self::Multipart(boundary) => {
+                respond::insert(headers, header::CONTENT_TYPE, boundary.content_type());
+            }
+            Self::Frames { .. } => {
+                respond::insert(headers, header::CONTENT_TYPE, Representation::Frames.media_type());
+                respond::insert(headers, h::STREAM_SNAPSHOT_CONTENT_TYPE, snapshot_type(metadata));
+                let first = metadata.snapshot.as_ref().map_or(metadata.first, |at| at.record);
+                let count = metadata.next.0 - first.0;
+                let len = frames_len(candidate(metadata).bytes, count, metadata.is_json());
+                respond::insert(headers, header::CONTENT_LENGTH, FRAME_HEADER_BYTES + len);
+            }
+        }
+    }
+
+    /// The bytes after each part.
+    fn part_tail(&self) -> &'static [u8] {
+        match self {
+            Self::Multipart(_) => PART_TAIL,
+            Self::Frames { .. } => b"",
+        }
+    }
+}
+
+fn snapshot_type(metadata: &StreamMetadata) -> &str {
+    metadata.snapshot.as_ref().map_or(NO_SNAPSHOT_TYPE, |snapshot| snapshot.content.as_str())
 }
 
 /// The size and compressibility of all parts together.
@@ -93,7 +137,7 @@ fn candidate(metadata: &StreamMetadata) -> Candidate {
 async fn body(
     app: &Arc<App>,
     metadata: StreamMetadata,
-    boundary: Boundary,
+    framing: Framing,
 ) -> Result<Option<Body>, Failure> {
     let from = metadata.snapshot.as_ref().map_or(metadata.retained, |snapshot| snapshot.offset);
     // From here on, both readers hold their data: later changes do not affect this response.
@@ -110,12 +154,11 @@ async fn body(
         return Ok(None);
     }
     app.count_read(&metadata, metadata.tail.since(from));
-    let first_type = match &metadata.snapshot {
-        Some(snapshot) => snapshot.content.as_str().to_owned(),
-        None => NO_SNAPSHOT_TYPE.to_owned(),
-    };
     let mut opening = BytesMut::new();
-    boundary.begin_part(&mut opening, &first_type);
+    match &framing {
+        Framing::Multipart(boundary) => boundary.begin_part(&mut opening, snapshot_type(&metadata)),
+        Framing::Frames { snapshot_len } => opening.put_u32(*snapshot_len),
+    }
     let opening = stream::iter([Ok(opening.freeze())]);
     let room = app.room(candidate(&metadata).bytes).await?;
     // The first piece of each part is read before the headers are sent, so that damaged data gets
@@ -128,7 +171,7 @@ async fn body(
     };
     let (ready, reader) = next(reader).await?.unzip();
     let updates = updates(Updates {
-        boundary,
+        framing,
         content: metadata.content.as_str().to_owned(),
         is_json: metadata.is_json(),
         parts: ready.map(MessageParts::new),
@@ -142,7 +185,7 @@ async fn body(
 
 /// The parts after the snapshot.
 struct Updates {
-    boundary: Boundary,
+    framing: Framing,
     content: String,
     is_json: bool,
     /// Data that was read, but not sent yet.
@@ -156,7 +199,7 @@ struct Updates {
 
 fn updates(state: Updates) -> impl futures_util::Stream<Item = io::Result<Bytes>> + Send {
     // The first piece also ends the part of the snapshot.
-    let opening = Bytes::from_static(PART_TAIL);
+    let opening = Bytes::from_static(state.framing.part_tail());
     stream::unfold(Some((state, opening)), |state| async move {
         let (mut state, opening) = state?;
         let mut out = BytesMut::with_capacity(PIECE_BYTES);
@@ -169,10 +212,12 @@ fn updates(state: Updates) -> impl futures_util::Stream<Item = io::Result<Bytes>
             match state.next().await {
                 Ok(Some(chunk)) => state.parts = Some(MessageParts::new(chunk)),
                 Ok(None) => {
-                    state.boundary.close(&mut out);
+                    if let Framing::Multipart(boundary) = &state.framing {
+                        boundary.close(&mut out);
+                    }
                     return Some((Ok(out.freeze()), None));
                 }
-                // Cut off without the closing boundary, so that the client detects the error.
+                // Cut off before its end, so that the client detects the error.
                 Err(failure) => return Some((Err(failure.broke_off(&state.worker_metrics)), None)),
             }
         }
@@ -190,22 +235,17 @@ impl Updates {
     /// Appends the data that was read to `out`, until the piece is long enough.
     fn add(&mut self, out: &mut BytesMut) {
         let Some(parts) = &mut self.parts else { return };
-        while out.len() < PIECE_BYTES
-            && let Some(part) = parts.next(PIECE_BYTES)
-        {
-            if !self.inside {
-                self.boundary.begin_part(out, &self.content);
+        parts.fill(out, |out, part| {
+            match &self.framing {
+                _ if self.inside => {}
+                Framing::Multipart(boundary) => boundary.begin_part(out, &self.content),
+                Framing::Frames { .. } => part.begin_frame(out, self.is_json),
             }
             self.inside = !part.is_last;
-            let is_separated = self.is_json && part.is_last;
-            out.extend_from_slice(if is_separated {
-                json::without_separator(part.bytes)
-            } else {
-                part.bytes
-            });
+            out.extend_from_slice(part.content(self.is_json));
             if part.is_last {
-                out.extend_from_slice(PART_TAIL);
+                out.extend_from_slice(self.framing.part_tail());
             }
-        }
+        });
     }
 }

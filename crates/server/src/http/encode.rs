@@ -91,13 +91,13 @@ impl App {
 
     /// Sets `Vary`: the request headers that select the response, whether it is compressed or not.
     pub(super) fn vary(&self, headers: &mut HeaderMap, metadata: &StreamMetadata) {
-        let coded = self.config.encoders_max > 0 && !is_compressed(&metadata.content);
-        let value = match (metadata.is_json(), coded) {
-            (true, true) => "accept, accept-encoding",
-            (true, false) => "accept",
-            (false, true) => "accept-encoding",
-            (false, false) => return,
-        };
+        self.vary_by(headers, !is_compressed(&metadata.content));
+    }
+
+    /// Like [`Self::vary`], for a body of several content types.
+    pub(super) fn vary_by(&self, headers: &mut HeaderMap, compressible: bool) {
+        let coded = self.config.encoders_max > 0 && compressible;
+        let value = if coded { "accept, accept-encoding" } else { "accept" };
         headers.insert(header::VARY, HeaderValue::from_static(value));
     }
 }

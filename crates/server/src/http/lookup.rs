@@ -26,41 +26,6 @@ pub(super) struct Collected {
     pub(super) ends: Vec<usize>,
 }
 
-/// Splits a chunk into parts, each of a single message. A chunk from memory may be as large as an
-/// append, so it is not converted as a whole.
-pub(super) struct MessageParts {
-    chunk: Chunk,
-    /// Bytes and messages that were returned already.
-    at: usize,
-    messages: usize,
-}
-
-/// A part of a message.
-pub(super) struct MessagePart<'a> {
-    pub(super) bytes: &'a [u8],
-    pub(super) record: Record,
-    /// Whether the message ends with this part.
-    pub(super) is_last: bool,
-}
-
-impl MessageParts {
-    pub(super) fn new(chunk: Chunk) -> Self {
-        Self { chunk, at: 0, messages: 0 }
-    }
-
-    /// The next part, of at most `bytes_max` bytes.
-    pub(super) fn next(&mut self, bytes_max: usize) -> Option<MessagePart<'_>> {
-        let rest = self.chunk.bytes.get(self.at..).filter(|rest| !rest.is_empty())?;
-        let end = self.chunk.ends.get(self.messages).map(|end| *end as usize - self.at);
-        let len = end.unwrap_or(rest.len()).min(bytes_max);
-        let record = Record(self.chunk.record.0 + self.messages as u64);
-        let is_last = end == Some(len);
-        self.at += len;
-        self.messages += usize::from(is_last);
-        Some(MessagePart { bytes: &rest[..len], record, is_last })
-    }
-}
-
 impl App {
     /// The metadata of a stream, or the refusal if it does not exist.
     pub(super) async fn metadata(&self, name: &StreamName) -> Result<StreamMetadata, Failure> {

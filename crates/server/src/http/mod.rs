@@ -19,6 +19,7 @@ mod keys;
 mod limit;
 mod long_poll;
 mod lookup;
+mod messages;
 mod metadata;
 mod metrics;
 mod openapi;

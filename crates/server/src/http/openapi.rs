@@ -164,7 +164,8 @@ pub(super) const READS: &[(&str, &str)] = &[
     (
         "live",
         "long-poll or sse: wait for new messages at the end. sse sends an event for each message \
-         of a binary stream; all other reads join the messages.",
+         of a binary stream; other reads join the messages, unless Accept is \
+         application/vnd.headwater.frames.",
     ),
     ("cursor", "Stream-Cursor of the previous response."),
 ];

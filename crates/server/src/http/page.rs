@@ -1,8 +1,9 @@
 //! One page of a stream as a response: its headers, and its body in the requested format.
 
+use std::mem;
 use std::sync::Arc;
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use futures_util::{StreamExt as _, stream};
 use headwater_core::ids::{Offset, Record};
 use headwater_core::json::NdjsonLine;
@@ -20,15 +21,13 @@ use smallvec::SmallVec;
 use super::App;
 use super::body::Body;
 use super::encode::{Candidate, EncoderPermit, encode};
-use super::lookup::{MessageParts, next};
+use super::lookup::next;
+use super::messages::{MessageParts, frames_len};
 use super::metadata::stream_headers;
 use super::respond::{self, Failure, Reply};
 use super::sendfile::{self, SendfileBody};
 use crate::limits::SMALL_BYTES;
 use crate::metrics::WorkerMetrics;
-
-/// Lines are collected until a piece of the response has about this many bytes.
-const LINES_BYTES: usize = 64 * 1024;
 
 /// A page of up to this many bytes is read before the response begins. Its length is then known,
 /// and errors get a proper status.
@@ -220,10 +219,11 @@ enum ConditionalResult {
     Coded(Option<EncoderPermit>),
 }
 
-/// The requested format. Streams that are not JSON have only one.
+/// The requested format, if the stream has it.
 pub(super) fn representation(head: &Parts, metadata: &StreamMetadata) -> Representation {
-    if metadata.is_json() {
-        Fields::of(&head.headers).representation()
+    let asked = Fields::of(&head.headers).representation();
+    if metadata.is_json() || asked == Representation::Frames {
+        asked
     } else {
         Representation::Array
     }
@@ -306,7 +306,7 @@ async fn body(
     }
     if let Some(last) = all.last_mut() {
         // The last piece holds the memory permit, as it leaves last.
-        *last = room.hold(std::mem::take(last));
+        *last = room.hold(mem::take(last));
     }
     let content = [form.begin()].into_iter().chain(all).chain([form.finish()]);
     Ok(Body::several(content.collect()))
@@ -346,6 +346,8 @@ pub(super) enum Form {
     Array { end: Offset, chunk: Option<Bytes> },
     /// One message per line (NDJSON). A message may arrive in several chunks.
     Lines { parts: Option<MessageParts>, line: NdjsonLine, is_open: bool },
+    /// Each message behind its length.
+    Frames { parts: Option<MessageParts>, is_json: bool, is_open: bool },
 }
 
 impl Form {
@@ -356,6 +358,7 @@ impl Form {
             is_open: false,
         };
         match (is_json, representation) {
+            (_, Representation::Frames) => Self::Frames { parts: None, is_json, is_open: false },
             (false, _) => Self::Raw { chunk: None },
             (true, Representation::Array) => Self::Array { end: page.to.0, chunk: None },
             (true, Representation::Ndjson) => lines(false),
@@ -365,7 +368,7 @@ impl Form {
 
     /// Whether the format needs the message boundaries.
     fn needs_messages(&self) -> bool {
-        matches!(self, Self::Lines { .. })
+        matches!(self, Self::Lines { .. } | Self::Frames { .. })
     }
 
     /// The length of the page in this format, if it is known before the page is read.
@@ -377,6 +380,9 @@ impl Form {
             Self::Array { .. } if len > 0 => Some(len + 1),
             Self::Array { .. } => Some(2),
             Self::Lines { .. } => None,
+            Self::Frames { is_json, .. } => {
+                Some(frames_len(len, page.to.1.0 - page.from.1.0, *is_json))
+            }
         }
     }
 
@@ -384,7 +390,7 @@ impl Form {
     fn empty(&self) -> Bytes {
         match self {
             Self::Array { .. } => Bytes::from_static(b"[]"),
-            Self::Raw { .. } | Self::Lines { .. } => Bytes::new(),
+            Self::Raw { .. } | Self::Lines { .. } | Self::Frames { .. } => Bytes::new(),
         }
     }
 
@@ -407,7 +413,9 @@ impl Form {
                 let len = given.bytes.len();
                 *chunk = Some(given.bytes.slice(..len - usize::from(leaves_out)));
             }
-            Self::Lines { parts, .. } => *parts = Some(MessageParts::new(given)),
+            Self::Lines { parts, .. } | Self::Frames { parts, .. } => {
+                *parts = Some(MessageParts::new(given));
+            }
         }
     }
 
@@ -415,23 +423,18 @@ impl Form {
     pub(super) fn take(&mut self) -> Option<Bytes> {
         match self {
             Self::Raw { chunk } | Self::Array { chunk, .. } => chunk.take(),
-            Self::Lines { parts, line, is_open } => {
-                let mut out = BytesMut::new();
-                while out.len() < LINES_BYTES
-                    && let Some(part) = parts.as_mut()?.next(LINES_BYTES)
-                {
-                    if !*is_open {
-                        line.begin(&mut out, part.record);
-                    }
-                    *is_open = !part.is_last;
-                    if part.is_last {
-                        line.end(&mut out, part.bytes);
-                    } else {
-                        line.part(&mut out, part.bytes);
-                    }
+            Self::Lines { parts, line, is_open } => parts.as_mut()?.convert(|out, part| {
+                if !mem::replace(is_open, !part.is_last) {
+                    line.begin(out, part.record);
                 }
-                (!out.is_empty()).then(|| out.freeze())
-            }
+                if part.is_last { line.end(out, part.bytes) } else { line.part(out, part.bytes) }
+            }),
+            Self::Frames { parts, is_json, is_open } => parts.as_mut()?.convert(|out, part| {
+                if !mem::replace(is_open, !part.is_last) {
+                    part.begin_frame(out, *is_json);
+                }
+                out.extend_from_slice(part.content(*is_json));
+            }),
         }
     }
 

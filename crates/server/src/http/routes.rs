@@ -195,10 +195,11 @@ pub(super) static ROUTES: &[Route] = &[
         docs: Docs {
             id: "Bootstrap",
             summary: "The visible snapshot and every later message, in one response",
-            success: &[(200, Some("multipart/mixed"))],
+            success: &[(200, Some("multipart/mixed, application/vnd.headwater.frames"))],
             response_headers: "stream-closed stream-extensions stream-next-offset \
                 stream-record-first stream-retained-offset stream-snapshot-digest \
-                stream-snapshot-offset stream-up-to-date",
+                stream-snapshot-offset stream-up-to-date stream-record-next \
+                stream-snapshot-content-type",
             ..NO_DOCS
         },
     },

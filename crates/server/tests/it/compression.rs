@@ -49,7 +49,7 @@ fn a_page_is_compressed_as_the_client_likes_it_best_and_decodes_to_the_same_byte
             let answer = server.send(get(&stream).header("Accept-Encoding", accept)).expect(200);
             assert_eq!(answer.header("content-encoding"), coding, "{accept}");
             assert_eq!(decoded(&answer), text.as_bytes(), "{accept}");
-            assert_eq!(answer.need("vary"), "accept-encoding", "{accept}");
+            assert_eq!(answer.need("vary"), "accept, accept-encoding", "{accept}");
             assert_eq!(answer.need("content-type"), "text/plain");
             assert_eq!(answer.next_offset(), plain.next_offset());
             if coding.is_some() {
@@ -92,7 +92,9 @@ fn each_coding_has_a_tag_of_its_own_by_which_it_is_not_sent_again() {
         let tag = server.send(request.clone()).expect(200).need("etag").to_owned();
         assert!(!tags.contains(&tag), "{tag} is taken");
         let again = server.send(request.clone().header("If-None-Match", &tag)).expect(304);
-        again.has(&[("etag", &tag), ("vary", "accept-encoding")]).lacks(&["content-encoding"]);
+        again
+            .has(&[("etag", &tag), ("vary", "accept, accept-encoding")])
+            .lacks(&["content-encoding"]);
         for other in &tags {
             server.send(request.clone().header("If-None-Match", other)).expect(200);
         }
@@ -109,7 +111,7 @@ fn a_body_below_a_kibibyte_is_compressed_only_for_whoever_refuses_it_as_it_is() 
         let answer = server.send(get(&stream).header("Accept-Encoding", "gzip")).expect(200);
         assert_eq!(answer.header("content-encoding").is_some(), compressed);
         assert_eq!(decoded(&answer), "x".repeat(len).as_bytes());
-        assert_eq!(answer.need("vary"), "accept-encoding");
+        assert_eq!(answer.need("vary"), "accept, accept-encoding");
     }
     let refusing = get("/demo/below").header("Accept-Encoding", "gzip, identity;q=0");
     let answer = server.send(refusing).expect(200);
@@ -125,7 +127,7 @@ fn what_is_compressed_already_is_not_compressed_again() {
         server.create(&stream, content, long_text());
         for path in [stream.clone(), format!("{stream}/bootstrap")] {
             let answer = server.send(get(path).header("Accept-Encoding", "gzip, zstd")).expect(200);
-            answer.lacks(&["content-encoding", "vary"]);
+            answer.lacks(&["content-encoding"]).has(&[("vary", "accept")]);
         }
     }
 }
@@ -147,11 +149,11 @@ fn a_bootstrap_is_compressed_and_head_says_the_same() {
         for name in ["content-encoding", "vary", "content-length", "stream-next-offset"] {
             assert_eq!(head.header(name), answer.header(name), "{name}");
         }
-        head.has(&[("content-encoding", coding), ("vary", "accept-encoding")]);
+        head.has(&[("content-encoding", coding), ("vary", "accept, accept-encoding")]);
     }
     let vary = |request| server.send(request).expect(200).need("vary").to_owned();
     assert_eq!(vary(head("/demo/s")), vary(get("/demo/s")));
-    assert_eq!(vary(get("/demo/s?offset=now")), "accept-encoding");
+    assert_eq!(vary(get("/demo/s?offset=now")), "accept, accept-encoding");
 }
 
 #[test]
@@ -185,7 +187,7 @@ fn without_encoders_nothing_is_compressed() {
     server.create("/demo/s", "text/plain", long_text());
     for path in ["/demo/s", "/demo/s/bootstrap"] {
         let answer = server.send(get(path).header("Accept-Encoding", "gzip, zstd")).expect(200);
-        answer.lacks(&["content-encoding", "vary"]);
+        answer.lacks(&["content-encoding"]).has(&[("vary", "accept")]);
     }
 }
 

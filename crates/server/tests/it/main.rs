@@ -15,6 +15,7 @@ mod conditions;
 mod cors;
 mod damage;
 mod forks;
+mod frames;
 mod injection;
 mod json;
 mod json_table;

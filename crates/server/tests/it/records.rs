@@ -40,7 +40,7 @@ fn head_tells_first_and_next_and_advertises_the_extension() {
     server.create("/demo/t", "text/plain", "x");
     let names = ["stream-record-first", "stream-record-next", "stream-extensions"];
     let text = server.send(head("/demo/t")).expect(200).lacks(&names);
-    assert_eq!(text.need("vary"), "accept-encoding");
+    assert_eq!(text.need("vary"), "accept, accept-encoding");
 }
 
 #[test]

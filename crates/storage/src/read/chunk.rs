@@ -25,6 +25,15 @@ pub struct Chunk {
     /// The positions in `bytes` (exclusive) at which messages end. Empty if only bytes were
     /// requested.
     pub ends: Ends,
+    /// If the chunk ends inside a message, the number of its bytes in later chunks.
+    pub continues: u64,
+}
+
+impl Chunk {
+    /// A chunk that ends with a message.
+    pub(super) fn new(offset: Offset, record: Record, bytes: Bytes, ends: Ends) -> Self {
+        Self { offset, record, bytes, ends, continues: 0 }
+    }
 }
 
 /// The ends of messages in a chunk, in ascending order, usable as a slice. A chunk with one message
@@ -141,13 +150,13 @@ pub(super) fn payload_chunk(
     let chunk = payload.slice(narrow(start)..narrow(end));
     if want == Want::Bytes {
         let ends = Ends::Many(Vec::new());
-        return Ok(Chunk { offset, record: block.record, bytes: chunk, ends });
+        return Ok(Chunk::new(offset, block.record, chunk, ends));
     }
     if head.count == 1 {
         let whole = (end == u64::from(head.payload_len)).then(|| end - start);
         let ends = whole.map(|end| Ends::One(narrow32(end)));
         let ends = ends.unwrap_or(Ends::Many(Vec::new()));
-        return Ok(Chunk { offset, record: block.record, bytes: chunk, ends });
+        return Ok(Chunk::new(offset, block.record, chunk, ends));
     }
     let mut walk = Walk::new(head, heads);
     let message_end = walk.next_end().unwrap_or(0);
@@ -155,7 +164,7 @@ pub(super) fn payload_chunk(
     let mut open =
         OpenEntry { record: block.record, block: *block, walk, message_end, crcs, payload_at };
     let (record, ends) = open.messages(start, end);
-    Ok(Chunk { offset, record, bytes: chunk, ends })
+    Ok(Chunk::new(offset, record, chunk, ends))
 }
 
 /// Whether a payload matches its checksums. A part of a payload must start at a checksummed chunk.
@@ -180,5 +189,5 @@ pub(super) fn join(mut chunks: Vec<Chunk>) -> Chunk {
     }
     let first = chunks.first().expect("a window holds at least one entry");
     let (offset, record) = (first.offset, first.record);
-    Chunk { offset, record, bytes: bytes.freeze(), ends: Ends::Many(ends) }
+    Chunk::new(offset, record, bytes.freeze(), Ends::Many(ends))
 }
