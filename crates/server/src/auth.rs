@@ -383,6 +383,20 @@ impl Principal {
         self.link.is_none() && self.holder.scopes.allow(Action::Admin, Subject::Node)
     }
 
+    /// Signs a link with the API key or root key of the request. Also returns when it ends. `None`
+    /// for other credentials.
+    pub(crate) fn sign_link(
+        &self,
+        name: &StreamName,
+        now: WallTime,
+        seconds: u64,
+    ) -> Option<(String, WallTime)> {
+        let id = self.key_id().filter(|_| self.link.is_none())?;
+        let end = now.0.div_ceil(1_000) + seconds;
+        let token = link::sign_with((id, &self.holder.hash), name, &format!("{}-{end}", now.0));
+        Some((token, self.ends_at.into_iter().fold(WallTime(end * 1_000), Ord::min)))
+    }
+
     /// Whether the credential is a signed link.
     pub(crate) fn is_link(&self) -> bool {
         self.link.is_some()

@@ -1,7 +1,7 @@
 //! Signed links: `?token=hwl_{key id}_{made}-{end}_{name}_{signature}`.
 //!
 //! A link permits reading the stream of one name until `end`, in Unix seconds. The owner of an API
-//! key signs it without a request to the server. It permits no more than its key, and ends with it.
+//! key signs it, or asks the server to. It permits no more than its key, and ends with it.
 //! `made` is its creation time in Unix milliseconds; it is not valid for buckets created later.
 //! Older links have only `{end}`.
 
@@ -86,11 +86,14 @@ pub fn sign(token: &str, name: &StreamName, end_seconds: u64) -> Option<String> 
 }
 
 fn sign_times(token: &str, name: &StreamName, times: &str) -> Option<String> {
-    let id = Token::id_of(token)?;
-    let signature = signature(&hash(token), times, name);
+    Some(sign_with((Token::id_of(token)?, &hash(token)), name, times))
+}
+
+pub(super) fn sign_with((id, hash): (KeyId, &KeyHash), name: &StreamName, times: &str) -> String {
+    let signature = signature(hash, times, name);
     let encode = |bytes: &[u8]| URL_SAFE_NO_PAD.encode(bytes);
     let (name, signature) = (encode(name.key().as_bytes()), encode(signature.as_bytes()));
-    Some(format!("{PREFIX}{id}_{times}_{name}_{signature}"))
+    format!("{PREFIX}{id}_{times}_{name}_{signature}")
 }
 
 /// Like [`sign`], for the stream in the path of a URL. Also `None` if the path names no stream.

@@ -73,9 +73,12 @@ impl App {
     ) -> Result<(), Failure> {
         let Some(rate) = self.config.limits.rate else { return Ok(()) };
         let client = match principal {
-            Ok(principal) => principal.as_deref().and_then(Principal::client),
-            // The credential may be known although it does not allow the request.
-            Err(_) => self.auth.as_ref().and_then(|auth| auth.client(head, self.engine.now().wall)),
+            Ok(Some(principal)) => principal.client(),
+            // The credential may be known although it does not allow the request, or although the
+            // handler checks it.
+            Ok(None) | Err(_) => {
+                self.auth.as_ref().and_then(|auth| auth.client(head, self.engine.now().wall))
+            }
         };
         // The connection may have closed before its address was read.
         let address = || self.client(head).map_or([0; 4].into(), |client| client.address);

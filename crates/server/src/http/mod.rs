@@ -17,6 +17,7 @@ mod encode;
 pub(crate) mod health;
 mod keys;
 mod limit;
+mod links;
 mod long_poll;
 mod lookup;
 mod messages;

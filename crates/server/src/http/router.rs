@@ -53,8 +53,9 @@ pub(crate) enum Permission {
     Changes,
     /// To manage the subscription in the path, or the listed ones.
     Subscribe,
-    /// The token of a wake, which the handler checks. Limits apply, unlike with `Nothing`.
-    WakeToken,
+    /// The handler checks the token of a wake, or the permission for a stream in the body. Limits
+    /// apply, unlike with `Nothing`.
+    ByHandler,
     /// No credential, but limits apply.
     Public,
     /// An action on the stream in the path.
@@ -248,7 +249,7 @@ impl Permission {
     ) -> Result<Option<T>, Failure> {
         let base = BucketId::base();
         let (action, subject) = match (self, target) {
-            (Self::Nothing | Self::Public | Self::WakeToken, _) => return Ok(None),
+            (Self::Nothing | Self::Public | Self::ByHandler, _) => return Ok(None),
             (Self::Node(action), _) => (action, Subject::Node),
             (Self::Metrics, _) => (Action::Admin, Subject::Node),
             (
@@ -347,7 +348,7 @@ mod tests {
             let is_node = |_: Action, subject: Subject<'_>| Ok(subject == Subject::Node);
             let about_node = route.permission.check(&target, None, is_node).unwrap();
             let expected = match route.permission {
-                Permission::Nothing | Permission::Public | Permission::WakeToken => None,
+                Permission::Nothing | Permission::Public | Permission::ByHandler => None,
                 Permission::Node(_) | Permission::Metrics => Some(true),
                 _ => Some(false),
             };

@@ -17,7 +17,7 @@ use super::subscription::keys::JWK_SET;
 use super::subscription::worker;
 use super::{
     StreamRef, append, attributes, batch, bootstrap, bucket, changes, create, delete, health, keys,
-    metadata, metrics, openapi, read, retention, rule, snapshot, subscription, top,
+    links, metadata, metrics, openapi, read, retention, rule, snapshot, subscription, top,
 };
 use crate::metrics::LatencyClass;
 
@@ -495,7 +495,7 @@ pub(super) static ROUTES: &[Route] = &[
         method: Method::POST,
         path: "{subscriptions}/{id}/ack",
         name: "ack",
-        permission: Permission::WakeToken,
+        permission: Permission::ByHandler,
         latency: LatencyClass::Other,
         handler: Handler::Subscription(|call, name, _| Box::pin(worker::ack(call, name))),
         docs: Docs { id: "Ack", summary: "Acknowledge offsets of a claimed wake", ..JSON_CALL },
@@ -504,7 +504,7 @@ pub(super) static ROUTES: &[Route] = &[
         method: Method::POST,
         path: "{subscriptions}/{id}/callback",
         name: "callback",
-        permission: Permission::WakeToken,
+        permission: Permission::ByHandler,
         latency: LatencyClass::Other,
         handler: Handler::Subscription(|call, name, _| Box::pin(worker::callback(call, name))),
         docs: Docs { id: "Callback", summary: "Acknowledge offsets of a webhook", ..JSON_CALL },
@@ -513,7 +513,7 @@ pub(super) static ROUTES: &[Route] = &[
         method: Method::POST,
         path: "{subscriptions}/{id}/release",
         name: "release",
-        permission: Permission::WakeToken,
+        permission: Permission::ByHandler,
         latency: LatencyClass::Other,
         handler: Handler::Subscription(|call, name, _| Box::pin(worker::release(call, name))),
         docs: Docs { id: "Release", summary: "Give up a lease", body: Some(JSON), ..NO_CONTENT },
@@ -651,6 +651,19 @@ pub(super) static ROUTES: &[Route] = &[
             query: PAGES,
             success: JSON_PAGE,
             ..NO_DOCS
+        },
+    },
+    Route {
+        method: Method::POST,
+        path: "/-/links",
+        name: "sign_link",
+        permission: Permission::ByHandler,
+        latency: LatencyClass::Other,
+        handler: Handler::Server(|call| Box::pin(links::sign(call))),
+        docs: Docs {
+            id: "SignedLink",
+            summary: "Sign a link that reads one stream: path, expires_in_seconds",
+            ..JSON_CALL
         },
     },
     Route {

@@ -2,6 +2,7 @@
 //! live readers when a credential ends.
 
 mod jwt;
+mod links;
 
 use std::time::Duration;
 
