@@ -104,6 +104,34 @@ impl ListingQuery {
     }
 }
 
+/// The parameters that only listings of streams have.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct StreamListingQuery {
+    /// `attrs=true`: entries have the attributes.
+    pub with_attributes: bool,
+    /// `order=last_write`: the stream that was written last comes first.
+    pub by_last_write: bool,
+}
+
+impl StreamListingQuery {
+    /// Parses the text after `?`.
+    pub fn parse(raw: Option<&str>) -> Result<Self, Invalid> {
+        let [attrs, order] = parameters(raw, ["attrs", "order"])?;
+        let by_last_write = match order.as_deref() {
+            None | Some("name") => false,
+            Some("last_write") => true,
+            Some(other) => return Err(malformed("order", "name or last_write", other)),
+        };
+        Ok(Self { with_attributes: switch("attrs", attrs.as_deref())?, by_last_write })
+    }
+}
+
+fn switch(name: &'static str, value: Option<&str>) -> Result<bool, Invalid> {
+    value.map_or(Ok(false), |text| {
+        text.parse().map_err(|_other| malformed(name, "true or false", text))
+    })
+}
+
 /// Parses the maximum number of entries on a page.
 fn page_limit(text: &str) -> Result<u32, Invalid> {
     let limit = Some(text).filter(|text| is_decimal(text)).and_then(|text| text.parse().ok());

@@ -1,4 +1,4 @@
-//! Buckets and listings (`protocol.md` §15).
+//! Buckets, and their listing (`protocol.md` §15).
 
 use std::sync::Arc;
 
@@ -15,8 +15,8 @@ use http::request::Parts;
 use http::{StatusCode, header};
 use serde_json::{Value, json};
 
+use super::App;
 use super::respond::{self, Answer, Failure};
-use super::{App, metadata};
 use crate::auth::Principal;
 use crate::engine::BucketMetadata;
 
@@ -124,49 +124,6 @@ impl App {
     pub(super) async fn clock_steps(&self) -> Result<Vec<ClockStep>, Failure> {
         Ok(self.engine.clock_steps().wait().await??)
     }
-}
-
-/// `GET /{bucket}/streams`.
-pub(super) async fn list(app: &Arc<App>, head: &Parts, bucket: BucketId) -> Answer {
-    streams(app, head, &bucket, "stream_id").await
-}
-
-/// `GET /-/streams`: the streams of the base surface.
-pub(super) async fn list_base(app: &Arc<App>, head: &Parts) -> Answer {
-    streams(app, head, &BucketId::base(), "path").await
-}
-
-async fn streams(app: &Arc<App>, head: &Parts, bucket: &BucketId, name: &str) -> Answer {
-    if !bucket.is_base() {
-        app.engine.look_bucket(bucket).wait().await??;
-    }
-    let query = ListingQuery::parse(head.uri.query())?;
-    let after = query.after.as_deref().unwrap_or("");
-    let limit = usize::try_from(query.limit).unwrap_or(usize::MAX);
-    let mut listing = app.engine.list(bucket, &query.prefix, after, limit).wait().await??;
-    while listing.has_more && listing.streams.len() < limit {
-        // Other requests are served in between.
-        tokio::task::yield_now().await;
-        let (after, limit) = (&listing.last, limit - listing.streams.len());
-        let more = app.engine.list(bucket, &query.prefix, after, limit).wait().await??;
-        listing.streams.extend(more.streams);
-        (listing.last, listing.has_more) = (more.last, more.has_more);
-    }
-    let last = listing.has_more.then_some(listing.last);
-    let steps = app.clock_steps().await?;
-    let rows = listing.streams.iter().map(|stream| metadata::entry(stream, name, &steps));
-    let streams: Vec<Value> = rows.collect();
-    let mut page = json!({
-        "prefix": query.prefix,
-        "stream_count": streams.len(),
-        "streams": streams,
-        "next_cursor": last,
-        "has_more": listing.has_more,
-    });
-    if !bucket.is_base() {
-        page["bucket_id"] = bucket.as_str().into();
-    }
-    Ok(respond::json(StatusCode::OK, &page))
 }
 
 /// `GET /-/buckets`.

@@ -18,6 +18,7 @@ pub(crate) mod health;
 mod keys;
 mod limit;
 mod links;
+mod listing;
 mod long_poll;
 mod lookup;
 mod messages;

@@ -156,6 +156,13 @@ pub(super) const PAGES: &[(&str, &str)] = &[
     ("after", "Only names after this one: next_cursor of the previous page."),
     ("limit", "Maximum number of entries, 1 to 1000."),
 ];
+pub(super) const LISTINGS: &[(&str, &str)] = &[
+    PAGES[0],
+    PAGES[1],
+    PAGES[2],
+    ("attrs", "true: entries have their attributes."),
+    ("order", "name (default), or last_write: the newest first."),
+];
 pub(super) const READS: &[(&str, &str)] = &[
     ("offset", "Offset at which to begin: -1, now, or a Stream-Next-Offset."),
     ("record", "JSON streams: record number at which to begin, or now."),

@@ -9,15 +9,15 @@ use headwater_core::wire::path::{self, Surface};
 use http::Method;
 
 use super::openapi::{
-    ANY, APPENDS, CONDITIONS, CREATES, Docs, JSON, JSON_PAGE, METRICS, NO_DOCS, PAGES, PUBLISHES,
-    READ, READS, RECORD,
+    ANY, APPENDS, CONDITIONS, CREATES, Docs, JSON, JSON_PAGE, LISTINGS, METRICS, NO_DOCS, PAGES,
+    PUBLISHES, READ, READS, RECORD,
 };
 use super::router::{Answering, Call, Permission, with_file};
 use super::subscription::keys::JWK_SET;
 use super::subscription::worker;
 use super::{
     StreamRef, append, attributes, batch, bootstrap, bucket, changes, create, delete, health, keys,
-    links, metadata, metrics, openapi, read, retention, rule, snapshot, subscription, top,
+    links, listing, metadata, metrics, openapi, read, retention, rule, snapshot, subscription, top,
 };
 use crate::metrics::LatencyClass;
 
@@ -362,11 +362,11 @@ pub(super) static ROUTES: &[Route] = &[
         name: "list",
         permission: Permission::Listing,
         latency: LatencyClass::Other,
-        handler: Handler::Bucket(|call, _, id| Box::pin(bucket::list(call.app, call.head, id))),
+        handler: Handler::Bucket(|call, _, id| Box::pin(listing::list(call.app, call.head, id))),
         docs: Docs {
             id: "Listing",
             summary: "List the streams of a bucket",
-            query: PAGES,
+            query: LISTINGS,
             success: JSON_PAGE,
             ..NO_DOCS
         },
@@ -644,11 +644,13 @@ pub(super) static ROUTES: &[Route] = &[
         name: "list_base",
         permission: Permission::Listing,
         latency: LatencyClass::Other,
-        handler: Handler::Server(|call| Box::pin(bucket::list_base(call.app, call.head))),
+        handler: Handler::Server(|call| {
+            Box::pin(listing::list(call.app, call.head, BucketId::base()))
+        }),
         docs: Docs {
             id: "BaseStreams",
             summary: "List the streams of the base surface",
-            query: PAGES,
+            query: LISTINGS,
             success: JSON_PAGE,
             ..NO_DOCS
         },

@@ -22,6 +22,7 @@ mod json_table;
 mod lifetime;
 mod limits;
 mod listing;
+mod listing_order;
 mod live;
 mod metrics;
 mod offsets;
