@@ -360,6 +360,11 @@ impl<'a> Fields<'a> {
 
     /// `Stream-Attrs`: the text of one JSON object, at most [`ATTRIBUTES_BYTES_MAX`] bytes.
     pub fn attributes(self) -> Result<Option<&'a str>, Invalid> {
+        if self.own_opaque(&STREAM_ATTRS)?.is_some_and(|value| !value.is_ascii()) {
+            let detail = "the header stream-attrs must be ASCII: write other characters as JSON \
+                escapes, such as \\u00e9, or send the object as the body of PUT {stream}/attrs";
+            return Err(Invalid::new(code::INVALID_HEADER, detail));
+        }
         let Some(text) = self.own(&STREAM_ATTRS)? else {
             return Ok(None);
         };

@@ -116,3 +116,13 @@ fn attributes_of_missing_and_deleted_streams_are_404_and_410() {
     server.send(get("/demo/s/attrs")).problem(410, "STREAM_DELETED");
     server.send(put("/demo/s/attrs").json("{}")).problem(410, "STREAM_DELETED");
 }
+
+#[test]
+fn a_header_that_is_not_ascii_is_refused_with_a_spelling_that_works() {
+    let server = Headwater::start();
+    let create = |json| server.send(put("/demo/a").header("Stream-Attrs", json));
+    let refusal = create(r#"{"a":"é"}"#).problem(400, "INVALID_HEADER").value();
+    assert!(refusal["detail"].as_str().unwrap().contains(r"\u00e9"));
+    create(r#"{"a":"\u00e9"}"#).expect(201);
+    assert_eq!(server.send(get("/demo/a/attrs")).value()["a"], "é");
+}
