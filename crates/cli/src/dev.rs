@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 use headwater_server::beside;
-use headwater_server::config::Config;
+use headwater_server::config::{Config, Dev};
 use headwater_server::hosts::{Host, Hosts};
 use headwater_server::self_signed::{self, SelfSigned};
 
@@ -31,6 +31,9 @@ pub(crate) struct Args {
     /// and the host of this URL. Pages of other hosts need a --cors rule.
     #[arg(long, env = "HEADWATER_PUBLIC_URL", value_name = "URL")]
     public_url: Option<String>,
+    /// Also serve the files of this folder under /-/app/, on the origin of the streams.
+    #[arg(long = "static", value_name = "DIR", value_parser = folder)]
+    static_dir: Option<PathBuf>,
     #[command(flatten)]
     cors: CorsArgs,
     #[command(flatten)]
@@ -41,6 +44,7 @@ const EXAMPLES: &str = "\
 Examples:
   headwater dev
   headwater dev --tls
+  headwater dev --static public
   headwater dev --cors '*=https://editor.example'
   headwater dev --listen 127.0.0.1:8080 --data-dir /tmp/headwater";
 
@@ -51,6 +55,7 @@ pub(crate) fn run(args: Args, screen: Screen) -> Outcome {
     logging::start(&args.log, screen);
     let own = args.tls.then(|| certificate(&args.place)).transpose()?;
     let public_host = args.public_url.as_deref().and_then(Host::of_url);
+    let has_page = args.static_dir.is_some();
     let config = Config {
         listen: args.place.listen,
         data_dir: args.place.data_dir,
@@ -59,10 +64,15 @@ pub(crate) fn run(args: Args, screen: Screen) -> Outcome {
         allowed_hosts: Some(Hosts::of_this_machine(public_host)),
         public_url: args.public_url,
         cors: args.cors.rules(),
+        dev: Some(Dev { static_dir: args.static_dir }),
         ..Config::default()
     };
     let data_dir: PathBuf = config.data_dir.clone();
-    serve(config, None, move |bound| say(welcome(&data_dir, bound, own.as_ref(), screen)))
+    serve(config, None, move |bound| say(welcome(&data_dir, bound, own.as_ref(), has_page, screen)))
+}
+
+fn folder(text: &str) -> Result<PathBuf, &'static str> {
+    Some(PathBuf::from(text)).filter(|path| path.is_dir()).ok_or("there is no such folder")
 }
 
 /// Loads or creates the certificate in the folder next to the data directory.
@@ -74,21 +84,33 @@ fn certificate(place: &LocationArgs) -> Result<SelfSigned, Failure> {
     })
 }
 
-fn welcome(data_dir: &Path, bound: SocketAddr, own: Option<&SelfSigned>, screen: Screen) -> String {
+fn welcome(
+    data_dir: &Path,
+    bound: SocketAddr,
+    own: Option<&SelfSigned>,
+    has_page: bool,
+    screen: Screen,
+) -> String {
     let scheme = if own.is_some() { "https" } else { "http" };
     let url = format!("{scheme}://{bound}");
-    let (shown, trust, flag) = match own {
-        Some(SelfSigned { tls, fingerprint }) => {
-            let file = tls.certificate.display();
-            (
-                format!("  certificate {file}\n  sha-256     {fingerprint}\n"),
-                format!(" --cacert {file}"),
-                format!(" --url {url} --ca {file}"),
-            )
-        }
-        // The client uses this address by default.
-        None if bound == Config::default().listen => Default::default(),
-        None => (String::new(), String::new(), format!(" --url {url}")),
+    let (shown, trust) = own.map_or_else(Default::default, |SelfSigned { tls, fingerprint }| {
+        let file = tls.certificate.display();
+        (
+            format!("  certificate {file}\n  sha-256     {fingerprint}\n"),
+            format!(" --cacert {file}"),
+        )
+    });
+    let text = "-H 'Content-Type: text/plain; charset=utf-8'";
+    let step = if has_page {
+        format!("open {url}/-/app/")
+    } else {
+        format!(
+            "in a second terminal, create a stream, append to it, and follow it:
+
+  curl -X PUT  {url}/{BUCKET}/hello {text}{trust}
+  curl -X POST {url}/{BUCKET}/hello {text} -d 'hello'{trust}
+  curl -N     '{url}/{BUCKET}/hello?offset=-1&live=sse'{trust}"
+        )
     };
     format!(
         "
@@ -98,11 +120,7 @@ headwater {version}
   durability  every acknowledged write is on disk (fdatasync) before its response
   url         {url}
 {shown}
-  curl -X PUT  {url}/{BUCKET}/hello -H 'Content-Type: text/plain'{trust}
-  curl -X POST {url}/{BUCKET}/hello -H 'Content-Type: text/plain' -d 'hello'{trust}
-  curl -N     '{url}/{BUCKET}/hello?offset=-1&live=sse'{trust}
-
-{next} headwater tail {BUCKET}/hello{flag}
+{next} {step}
 ",
         version = env!("CARGO_PKG_VERSION"),
         data_dir = data_dir.display(),

@@ -107,6 +107,8 @@ pub struct Config {
     pub limits: Limits,
     /// How webhooks are sent.
     pub webhooks: Webhooks,
+    /// What only `headwater dev` does.
+    pub dev: Option<Dev>,
 
     /// The size that is allocated for a log file, in bytes.
     pub log_file_bytes: u64,
@@ -117,6 +119,13 @@ pub struct Config {
     pub must_exist: bool,
     /// A checkpoint is due when a restart would replay this many bytes of log.
     pub replay_bytes_max: u64,
+}
+
+/// Help for developers: hints in the log, and their pages.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct Dev {
+    /// A folder whose files are served under `/-/app/`, without credentials.
+    pub static_dir: Option<PathBuf>,
 }
 
 /// The settings for webhook requests.
@@ -195,6 +204,7 @@ impl Default for Config {
             encoders_max: 128,
             limits: Limits::default(),
             webhooks: Webhooks::default(),
+            dev: None,
             log_file_bytes: 64 * MIB,
             disk_reserve: None,
             must_exist: false,

@@ -43,7 +43,7 @@ fn dev_has_a_bucket_and_says_what_to_try() {
         format!("curl -X PUT  {url}/demo/hello"),
         format!("curl -X POST {url}/demo/hello"),
         format!("curl -N     '{url}/demo/hello?offset=-1&live=sse'"),
-        format!("next: headwater tail demo/hello --url {url}"),
+        "next: in a second terminal".to_owned(),
     ] {
         assert!(welcome.contains(&expected), "{expected}:\n{welcome}");
     }

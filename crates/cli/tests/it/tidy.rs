@@ -17,7 +17,8 @@ const LONG_FILES: [(&str, &str); 0] = [];
 /// Where the two seams are: nothing else may open a file or read a clock.
 const DISK: &str = "crates/format/src/disk/";
 /// Read what operators hand to a server, which is no data of its own.
-const HANDED_OVER: [&str; 3] = [
+const HANDED_OVER: [&str; 4] = [
+    "crates/server/src/http/static_files.rs",
     "crates/server/src/auth/jwt/source.rs",
     "crates/server/src/certificates",
     "crates/server/src/http/otel/collector.rs",

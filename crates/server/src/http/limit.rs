@@ -96,10 +96,12 @@ impl App {
     /// Takes a permit for a response that waits for new data, or refuses it.
     pub(super) fn live_permit(&self, head: &Parts) -> Result<LiveReaderPermit, Failure> {
         let is_operator = super::principal(head).is_some_and(Principal::is_operator);
-        self.admission.admit_live_reader(is_operator).map_err(|limit| {
+        let mut permit = self.admission.admit_live_reader(is_operator).map_err(|limit| {
             let detail = "Too many live readers are connected.";
             Failure::busy(detail, limit as u64).named("max-live-readers")
-        })
+        })?;
+        permit.browser = self.config.dev.as_ref().and_then(|_| self.browser_readers.add(head));
+        Ok(permit)
     }
 
     /// Takes a permit for a live reader of a stream, or refuses it.

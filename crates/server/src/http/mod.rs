@@ -8,6 +8,7 @@ mod attributes;
 mod batch;
 mod body;
 mod bootstrap;
+mod browser_hint;
 mod bucket;
 mod changes;
 mod cors;
@@ -40,6 +41,7 @@ mod sendfile;
 mod signals;
 mod snapshot;
 mod sse;
+mod static_files;
 mod subscription;
 mod top;
 mod unread;
@@ -71,6 +73,7 @@ use crate::metrics::busiest::Traffic;
 use crate::metrics::{BucketMetrics, LatencyClass, Metrics, WorkerMetrics};
 use admission::{Admitted, principal};
 pub(crate) use body::{Body, DetachedBody, Stream};
+use browser_hint::BrowserReaders;
 pub(crate) use limit::Peer;
 pub(crate) use otel::Traces;
 pub(crate) use request_body::{BUDGET_UNIT, RequestBody, skip};
@@ -108,6 +111,7 @@ pub(crate) struct App {
     /// Held while the cursors of a new subscription with many streams are collected. This limits
     /// their memory.
     large_subscription: Arc<Mutex<()>>,
+    browser_readers: Arc<BrowserReaders>,
     /// The SSE events that the worker has encoded last, shared by its live readers.
     pub(crate) events: sse::Events,
     pub(crate) metrics: Arc<Metrics>,
@@ -170,6 +174,7 @@ impl App {
             streams,
             encoders,
             large_subscription: Arc::default(),
+            browser_readers: Arc::default(),
             events,
             metrics,
             worker_metrics,
@@ -227,6 +232,7 @@ impl App {
             streams: Arc::clone(&self.streams),
             encoders: Arc::clone(&self.encoders),
             large_subscription: Arc::clone(&self.large_subscription),
+            browser_readers: Arc::clone(&self.browser_readers),
             events: sse::Events::default(),
             metrics: Arc::clone(&self.metrics),
             worker_metrics: self.metrics.for_worker(),

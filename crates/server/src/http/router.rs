@@ -132,7 +132,7 @@ pub(super) fn template(target: &Target<'_>) -> Option<String> {
     at(target).next()?.template(surface)
 }
 
-fn nothing_here() -> Failure {
+pub(super) fn nothing_here() -> Failure {
     Failure::problem(StatusCode::NOT_FOUND, "NOT_FOUND", "Not found", "This path does not exist.")
 }
 
@@ -151,6 +151,8 @@ impl Route {
             Target::Operational(rest) => {
                 self.path.strip_prefix("/-/").is_some_and(|path| match path.split_once('{') {
                     None => path == *rest,
+                    // Any number of segments, also none.
+                    Some((folder, "path}")) => rest.split('/').next() == folder.strip_suffix('/'),
                     Some((before, _name)) => {
                         rest.strip_prefix(before).is_some_and(|segment| !segment.contains('/'))
                     }

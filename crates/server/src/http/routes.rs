@@ -17,7 +17,8 @@ use super::subscription::keys::JWK_SET;
 use super::subscription::worker;
 use super::{
     StreamRef, append, attributes, batch, bootstrap, bucket, changes, create, delete, health, keys,
-    links, listing, metadata, metrics, openapi, read, retention, rule, snapshot, subscription, top,
+    links, listing, metadata, metrics, openapi, read, retention, rule, snapshot, static_files,
+    subscription, top,
 };
 use crate::metrics::LatencyClass;
 
@@ -707,6 +708,21 @@ pub(super) static ROUTES: &[Route] = &[
         latency: LatencyClass::Other,
         handler: Handler::Server(|call| Box::pin(keys::revoke(call.app, call.last_segment()))),
         docs: Docs { id: "Key", summary: "Revoke an API key", ..NO_CONTENT },
+    },
+    Route {
+        method: Method::GET,
+        path: "/-/app/{path}",
+        name: "static_file",
+        permission: Permission::Public,
+        latency: LatencyClass::Other,
+        handler: Handler::Server(|call| Box::pin(static_files::get(call.app, call.head))),
+        docs: Docs {
+            id: "StaticFile",
+            summary: "A file of headwater dev --static",
+            success: &[(200, Some(ANY)), (307, None)],
+            response_headers: "location",
+            ..NO_DOCS
+        },
     },
 ];
 

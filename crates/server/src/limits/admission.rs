@@ -29,7 +29,11 @@ pub(crate) struct RequestPermit<'a>(&'a AtomicUsize);
 
 /// The permit of a live reader, which is returned when it is dropped.
 #[derive(Debug)]
-pub(crate) struct LiveReaderPermit(Arc<AdmissionControl>);
+pub(crate) struct LiveReaderPermit {
+    control: Arc<AdmissionControl>,
+    /// Counts the reader among those of its browser, in `headwater dev`.
+    pub(crate) browser: Option<Arc<()>>,
+}
 
 impl AdmissionControl {
     /// `connections` is the most connections that the server accepts.
@@ -65,7 +69,11 @@ impl AdmissionControl {
         let more = if is_operator { OPERATOR_PLACES } else { 0 };
         let max = self.live_readers_max.saturating_add(more);
         let fits = count(&self.live_readers, max);
-        if fits { Ok(LiveReaderPermit(Arc::clone(self))) } else { Err(self.live_readers_max) }
+        if fits {
+            Ok(LiveReaderPermit { control: Arc::clone(self), browser: None })
+        } else {
+            Err(self.live_readers_max)
+        }
     }
 
     /// Whether there is no rate limit.
@@ -96,7 +104,7 @@ impl Drop for RequestPermit<'_> {
 
 impl Drop for LiveReaderPermit {
     fn drop(&mut self) {
-        self.0.live_readers.fetch_sub(1, Ordering::Relaxed);
+        self.control.live_readers.fetch_sub(1, Ordering::Relaxed);
     }
 }
 

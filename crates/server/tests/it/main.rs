@@ -41,6 +41,7 @@ mod seed_003;
 mod snapshot_reads;
 mod snapshots;
 mod start;
+mod static_files;
 mod support;
 mod tenants;
 mod text;
