@@ -7,10 +7,10 @@ use bytes::Bytes;
 
 use crate::content::{ContentType, Mode};
 use crate::entry::Entry;
-use crate::ids::{BlobId, NodeTime, Offset, Record, ShardNo, StreamId};
+use crate::ids::{BlobId, NodeTime, Offset, Record, ShardNo, StreamId, WallTime};
 use crate::json::{self, JsonError, Messages};
 use crate::refusal::{Refusal, SubscriptionRefusal};
-use crate::values::{Digest, Snapshot};
+use crate::values::{Digest, Now, Snapshot};
 
 /// The result of an accepted command.
 #[derive(Debug, Clone, PartialEq)]
@@ -54,6 +54,8 @@ pub struct Data {
     pub record: Record,
     /// Their bytes and lengths.
     pub messages: Messages,
+    /// The time of the append. Only JSON streams store it, since only their reads can show it.
+    pub time: Option<WallTime>,
 }
 
 impl Data {
@@ -62,9 +64,12 @@ impl Data {
         stream: StreamId,
         place: (Offset, Record),
         messages: Messages,
+        content: &ContentType,
+        now: Now,
     ) -> Option<Self> {
         let (offset, record) = place;
-        (!messages.is_empty()).then_some(Self { stream, offset, record, messages })
+        let time = (content.mode() == Mode::Json).then_some(now.wall);
+        (!messages.is_empty()).then_some(Self { stream, offset, record, messages, time })
     }
 }
 

@@ -17,7 +17,7 @@ use std::fmt;
 use bytes::{BufMut, Bytes, BytesMut};
 use smallvec::SmallVec;
 
-use crate::ids::Record;
+use crate::ids::{Record, WallTime};
 use scan::Scan;
 
 mod scan;
@@ -244,9 +244,10 @@ pub struct NdjsonLine {
 
 impl NdjsonLine {
     /// Writes the part of the line before the message.
-    pub fn begin(self, out: &mut BytesMut, record: Record) {
+    pub fn begin(self, out: &mut BytesMut, record: Record, time: Option<WallTime>) {
         if self.with_record {
-            out.put_slice(format!("{{\"record\":{record},\"value\":").as_bytes());
+            let time = time.map(|time| format!("\"time_ms\":{},", time.0)).unwrap_or_default();
+            out.put_slice(format!("{{\"record\":{record},{time}\"value\":").as_bytes());
         }
     }
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use headwater_core::ids::{Offset, Record, ShardNo, StreamId};
+use headwater_core::ids::{Offset, Record, ShardNo, StreamId, WallTime};
 use smallvec::SmallVec;
 
 /// An encoded change. Most are short enough to need no heap memory.
@@ -33,6 +33,8 @@ pub struct Data {
     pub lens: Lens,
     /// The concatenated messages. Never empty.
     pub payload: Bytes,
+    /// When the messages were appended, if that is stored.
+    pub time: Option<WallTime>,
 }
 
 /// The lengths of consecutive messages, each at least 1. A single message needs no heap memory.
@@ -87,6 +89,8 @@ pub struct DataHead {
     pub lens: Lens,
     /// The number of bytes.
     pub payload_len: u64,
+    /// When the messages were appended, if that is stored.
+    pub time: Option<WallTime>,
 }
 
 /// The data of one entry, as in the index of its file.

@@ -7,10 +7,14 @@ use headwater_core::ids::{Offset, Record, ShardNo, StreamId};
 
 use crate::codec::{self, Cursor, VARINT_MAX, put_varint, varint_len};
 use crate::entry::{Data, DataHead, Entry, Lens, Placed};
+use crate::times::{self, TimeRun};
 use crate::{footer, frame};
 
 /// The flag of an entry with data.
 const HAS_DATA: u8 = 1;
+
+/// In place of the number of messages, which is never 0: the head has times.
+const HAS_TIMES: u8 = 0;
 
 /// The maximum length of a group. Positions in a log file have 32 bits.
 pub const GROUP_BYTES_MAX: u64 = 1 << 30;
@@ -29,7 +33,7 @@ pub fn room_for(meta_len: u64, messages: u64, payload_len: u64) -> u64 {
     if messages == 0 {
         return frame::HEADER_BYTES + VARINT_MAX + entry;
     }
-    let numbers = 8 + 5 * VARINT_MAX;
+    let numbers = HEAD_PREFIX_MAX as u64 + 1 + VARINT_MAX;
     // An encoded length below 128 takes one byte. Any length `n` takes at most 1 + `n` / 128 bytes.
     let lens = messages.saturating_add(payload_len / 128).min(messages.saturating_mul(5));
     let crcs = 4 * (codec::chunk_count(payload_len) + 1);
@@ -92,7 +96,12 @@ fn data_len(data: &Data) -> u64 {
         + varint_len(data.record.0)
         + varint_len(payload_len)
         + varint_len(data.lens.count());
-    numbers + lens + 4 * (codec::chunk_count(payload_len) + 1) + payload_len
+    let time = time_run(data).map_or(0, |run| 2 + times::encoded_len(data.record, &[run]));
+    numbers + lens + time + 4 * (codec::chunk_count(payload_len) + 1) + payload_len
+}
+
+fn time_run(data: &Data) -> Option<TimeRun> {
+    data.time.map(|time| TimeRun { record: data.record, time: Some(time) })
 }
 
 /// Appends a group to `out`, and the positions of the data of its entries to `placed`.
@@ -114,7 +123,14 @@ fn encode_data(data: &Data, out: &mut Vec<u8>) -> Placed {
     let payload_len =
         u32::try_from(data.payload.len()).expect("a group is smaller than GROUP_BYTES_MAX");
     let place = (data.stream, data.offset, data.record);
-    put_head(out, place, payload_len, lens, codec::chunk_crcs(&data.payload));
+    put_head(
+        out,
+        place,
+        payload_len,
+        lens,
+        time_run(data).as_slice(),
+        codec::chunk_crcs(&data.payload),
+    );
     out.extend_from_slice(&data.payload);
     let narrow =
         |value: usize| u32::try_from(value).expect("a group is smaller than GROUP_BYTES_MAX");
@@ -129,13 +145,14 @@ fn encode_data(data: &Data, out: &mut Vec<u8>) -> Placed {
     }
 }
 
-/// Appends the head of a payload: the stream, the lengths of the messages, and one checksum per
-/// chunk.
+/// Appends the head of a payload: the stream, the lengths and times of the messages, and one
+/// checksum per chunk.
 pub fn put_head(
     out: &mut Vec<u8>,
     (stream, offset, record): (StreamId, Offset, Record),
     payload_len: u32,
     lens: &[u32],
+    times: &[TimeRun],
     crcs: impl Iterator<Item = u32>,
 ) {
     let start = out.len();
@@ -143,6 +160,10 @@ pub fn put_head(
     put_varint(out, offset.0);
     put_varint(out, record.0);
     put_varint(out, u64::from(payload_len));
+    if !times.is_empty() {
+        out.push(HAS_TIMES);
+        put_varint(out, times::encoded_len(record, times));
+    }
     put_varint(out, lens.len() as u64);
     if lens.len() > 1 {
         put_varint(out, lens.iter().map(|len| varint_len(u64::from(*len))).sum());
@@ -150,6 +171,7 @@ pub fn put_head(
             put_varint(out, u64::from(*len));
         }
     }
+    times::encode(out, record, times);
     for crc in crcs {
         out.extend_from_slice(&crc.to_le_bytes());
     }
@@ -172,6 +194,8 @@ pub struct Head<'a> {
     pub count: u32,
     /// The encoded lengths; empty for a single message.
     pub lens: &'a [u8],
+    /// The encoded times; empty if there are none.
+    times: &'a [u8],
     /// One checksum per chunk of the payload.
     pub crcs: &'a [u8],
     /// The length of the head in bytes.
@@ -179,7 +203,7 @@ pub struct Head<'a> {
 }
 
 /// The maximum length of the numbers at the start of a head, before the message lengths.
-pub const HEAD_PREFIX_MAX: usize = 8 + 5 * 10;
+pub const HEAD_PREFIX_MAX: usize = 8 + 1 + 6 * 10;
 
 /// The numbers at the start of a head, before the message lengths. They are not verified.
 struct Numbers {
@@ -188,8 +212,9 @@ struct Numbers {
     record: Record,
     payload_len: u32,
     count: u32,
-    /// The position of the message lengths, which are followed by the checksums.
+    /// The position of the message lengths, which are followed by the times and the checksums.
     lens_at: usize,
+    times_at: usize,
     crcs_at: usize,
     /// The length of the whole head in bytes.
     len: usize,
@@ -202,13 +227,17 @@ impl Numbers {
         let offset = Offset(cursor.varint()?);
         let record = Record(cursor.varint()?);
         let payload_len = cursor.varint_u32()?;
-        let count = cursor.varint_u32()?;
+        let (times_len, count) = match cursor.varint_u32()? {
+            mark if mark == u32::from(HAS_TIMES) => (cursor.varint_u32()?, cursor.varint_u32()?),
+            count => (0, count),
+        };
         let lens_len = if count > 1 { cursor.varint_u32()? } else { 0 };
         let lens_at = cursor.position();
-        let crcs_at = lens_at.checked_add(usize::try_from(lens_len).ok()?)?;
+        let times_at = lens_at.checked_add(usize::try_from(lens_len).ok()?)?;
+        let crcs_at = times_at.checked_add(usize::try_from(times_len).ok()?)?;
         let crcs = 4 * (codec::chunk_count(u64::from(payload_len)) + 1);
         let len = crcs_at.checked_add(usize::try_from(crcs).ok()?)?;
-        Some(Self { stream, offset, record, payload_len, count, lens_at, crcs_at, len })
+        Some(Self { stream, offset, record, payload_len, count, lens_at, times_at, crcs_at, len })
     }
 }
 
@@ -223,13 +252,27 @@ impl<'a> Head<'a> {
     pub fn parse(bytes: &'a [u8]) -> Option<Self> {
         let numbers = Numbers::read(bytes)?;
         let intact = codec::check_crc(bytes.get(..numbers.len)?)?;
-        let Numbers { stream, offset, record, payload_len, count, lens_at, crcs_at, len } = numbers;
-        let (lens, crcs) = (&intact[lens_at..crcs_at], &intact[crcs_at..]);
+        let Numbers { stream, offset, record, payload_len, count, lens_at, times_at, crcs_at, len } =
+            numbers;
+        let (lens, times, crcs) =
+            (&intact[lens_at..times_at], &intact[times_at..crcs_at], &intact[crcs_at..]);
         let sane = count > 0
             && payload_len >= count
             && offset.0.checked_add(u64::from(payload_len)).is_some()
             && record.0.checked_add(u64::from(count)).is_some();
-        sane.then_some(Self { stream, offset, record, payload_len, count, lens, crcs, len })
+        sane.then_some(Self { stream, offset, record, payload_len, count, lens, times, crcs, len })
+    }
+
+    /// The times of the messages.
+    pub fn times(&self) -> impl Iterator<Item = TimeRun> + use<'a> {
+        times::decode(self.record, self.times)
+    }
+
+    /// The head of a log entry, decoded. `None` like [`Head::lens`].
+    pub fn data(&self) -> Option<DataHead> {
+        let Self { stream, offset, record, payload_len, .. } = *self;
+        let (lens, time) = (self.lens()?, self.times().last()?.time);
+        Some(DataHead { stream, offset, record, lens, payload_len: payload_len.into(), time })
     }
 
     /// The message lengths. `None` if their sum is not the length of the payload.
@@ -310,14 +353,7 @@ fn decode_data(cursor: &mut Cursor<'_>) -> Option<(DataHead, Placed)> {
         position: u32::try_from(position).ok()?,
         len: u32::try_from(len).ok()?,
     };
-    let data = DataHead {
-        stream: head.stream,
-        offset: head.offset,
-        record: head.record,
-        lens: head.lens()?,
-        payload_len: u64::from(head.payload_len),
-    };
-    Some((data, placed))
+    Some((head.data()?, placed))
 }
 
 #[cfg(test)]

@@ -18,3 +18,4 @@ pub mod log_file;
 pub mod manifest;
 pub mod names;
 pub mod segment;
+pub mod times;

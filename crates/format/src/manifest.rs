@@ -18,7 +18,7 @@ pub const NEXT_PATH: &str = names::NEXT_MANIFEST;
 
 const MAGIC: [u8; 8] = *b"HWATRMAN";
 /// The version that is written. Since this version, the log may contain subscriptions and
-/// retention rules, and images have version 4.
+/// retention rules, data heads may have times, and images have version 4.
 pub const VERSION: u32 = 5;
 /// The version without segments, which can still be read.
 const VERSION_WITHOUT_SEGMENTS: u32 = 1;

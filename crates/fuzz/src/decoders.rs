@@ -40,7 +40,7 @@ pub(crate) fn frame(
             let end = placed.position as usize + placed.len as usize;
             let payload = file.slice(end - placed.payload_len as usize..end);
             let (stream, offset, record) = (head.stream, head.offset, head.record);
-            Data { stream, offset, record, lens: head.lens, payload }
+            Data { stream, offset, record, lens: head.lens, payload, time: head.time }
         });
         groups.resize_with(number as usize + 1, Vec::new);
         groups[number as usize].push(Entry {

@@ -60,13 +60,13 @@ fn check(messages: &json::Messages, wanted: &[String]) {
         let mut out = BytesMut::new();
         let (first, last) = message.split_at(message.len() / 2);
         let line = json::NdjsonLine { with_record: false };
-        line.begin(&mut out, record);
+        line.begin(&mut out, record, None);
         line.part(&mut out, first);
         line.end(&mut out, last);
         assert_eq!(out, format!("{text}\n"));
         out.clear();
         let line = json::NdjsonLine { with_record: true };
-        line.begin(&mut out, record);
+        line.begin(&mut out, record, None);
         line.end(&mut out, message);
         assert_eq!(out, format!("{{\"record\":{record},\"value\":{text}}}\n"));
         rest = behind;

@@ -261,7 +261,8 @@ impl Compaction {
             return Ok(());
         }
         let path = parts.iter().rev().map(|part| part.source).collect();
-        let mut reader = Reader::over(Arc::clone(&self.context), begin.stream, path, [start, end]);
+        let mut reader =
+            Reader::over(Arc::clone(&self.context), begin.stream, path, [start, end]).with_times();
         let first = match reader.next() {
             Ok(first) => first,
             Err(error) => return self.leave(begin, &parts, error),
@@ -275,7 +276,7 @@ impl Compaction {
             writer.begin(begin);
             match &first {
                 None => return self.end_run(long),
-                Some(chunk) => writer.push(&chunk.bytes, &chunk.ends)?,
+                Some(chunk) => writer.push(chunk)?,
             }
         }
         self.copying = Some(Copying { reader, long, begin, parts });
@@ -292,7 +293,7 @@ impl Compaction {
             Err(error) => return self.leave(copying.begin, &copying.parts, error).map(|()| 0),
         };
         if !self.is_check {
-            self.writer(long)?.push(&chunk.bytes, &chunk.ends)?;
+            self.writer(long)?.push(&chunk)?;
         }
         self.copying = Some(copying);
         Ok(chunk.bytes.len() as u64)

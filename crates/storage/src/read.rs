@@ -132,6 +132,13 @@ impl Reader {
         self
     }
 
+    /// Also reads the times of the messages.
+    #[must_use]
+    pub fn with_times(mut self) -> Self {
+        self.want = Want::Times;
+        self
+    }
+
     /// The next chunk. `None` at the end of the range.
     ///
     /// # Errors
@@ -370,7 +377,7 @@ impl Reader {
         let heads = location.read(first.file, heads_at, heads_len, self.wait)?;
         let len = narrow(between(first.offset, last.end));
         let payload = location.read(first.file, payload_at, len, self.wait)?;
-        let mut ends = Vec::new();
+        let (mut ends, mut times) = (Vec::new(), Vec::new());
         let mut record = None;
         for block in &blocks {
             let (head_at, head_len, _) = block_range(block);
@@ -384,13 +391,17 @@ impl Reader {
             let shift = narrow32(between(first.offset.max(piece.from), part.offset));
             ends.extend(part.ends.iter().map(|end| shift + end));
             record.get_or_insert(part.record);
+            times.extend(part.times);
         }
         self.note_checked(first.file, payload_at..payload_at + len as u64);
         let offset = first.offset.max(piece.from);
         let start = narrow(between(first.offset, offset));
         let end = narrow(between(first.offset, piece.to.min(last.end)));
         let record = record.unwrap_or(first.record);
-        Ok(Chunk::new(offset, record, payload.slice(start..end), Ends::Many(ends)))
+        Ok(Chunk {
+            times,
+            ..Chunk::new(offset, record, payload.slice(start..end), Ends::Many(ends))
+        })
     }
 
     fn open_entry(&self, block: IndexedBlock) -> Result<OpenEntry> {
@@ -398,12 +409,12 @@ impl Reader {
         let head = parse_head(&block, &bytes)?;
         let mut walk = Walk::new(&head, &bytes);
         let message_end = walk.next_end().unwrap_or(0);
-        let crcs = bytes.slice_ref(head.crcs);
+        let (crcs, times) = (bytes.slice_ref(head.crcs), self.want.times(&head));
         let payload_at = match block.layout {
             Layout::Entry { position, .. } => u64::from(position) + head.len as u64,
             Layout::Block { payload_at, .. } => payload_at,
         };
-        Ok(OpenEntry { record: block.record, block, walk, message_end, crcs, payload_at })
+        Ok(OpenEntry { record: block.record, block, walk, message_end, crcs, times, payload_at })
     }
 
     /// Reads the next part of a large entry. Whole checksummed chunks are read, and the requested
@@ -427,14 +438,15 @@ impl Reader {
         self.note_checked(block.file, at..at + len as u64);
         let bytes = bytes.slice(small(start - aligned)..small(end - aligned));
         let (record, ends) = match self.want {
-            Want::Messages => open.messages(start, end),
+            Want::Messages | Want::Times => open.messages(start, end),
             Want::Bytes => (block.record, Ends::Many(Vec::new())),
         };
         let (offset, continues) = (piece.from, open.message_end.saturating_sub(end));
+        let times = open.times.clone();
         if end < wanted {
             self.open = Some(open);
         }
-        Ok(Chunk { offset, record, bytes, ends, continues })
+        Ok(Chunk { offset, record, bytes, ends, continues, times })
     }
 }
 

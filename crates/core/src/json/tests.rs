@@ -201,7 +201,7 @@ fn an_object_is_told_from_everything_else() {
 fn write_line(out: &mut BytesMut, record: Option<Record>, message: &[u8]) {
     let line = NdjsonLine { with_record: record.is_some() };
     let (first, last) = message.split_at(message.len() - 1);
-    line.begin(out, record.unwrap_or_default());
+    line.begin(out, record.unwrap_or_default(), None);
     line.part(out, first);
     line.end(out, last);
 }

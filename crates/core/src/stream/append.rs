@@ -164,7 +164,8 @@ impl Append {
             stream_seq: self.stream_seq.clone(),
             close: self.close,
         });
-        let data = Data::of(stream.id, (stream.tail, stream.next()), messages);
+        let data =
+            Data::of(stream.id, (stream.tail, stream.next()), messages, &stream.content, now);
         Decision::Write(vec![Logged { entry, data }], Receipt::Appended(receipt))
     }
 }

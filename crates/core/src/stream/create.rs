@@ -155,7 +155,7 @@ impl Create {
         // If the append has headers to remember, the first content is an append entry of its own.
         let (first, appended) = if self.demands.leave_a_mark() && self.writes() {
             let place = (start.0.plus(piece.bytes.len() as u64), Record(start.1.0 + piece.count()));
-            (piece, Some(self.append(id, place, body, now)?))
+            (piece, Some(self.append(id, place, body, content, now)?))
         } else {
             (piece.followed_by(&body), None)
         };
@@ -181,6 +181,7 @@ impl Create {
         });
         let trimmed = inherited.trim(id, now.node);
         let attributes = self.attributes.clone();
+        let data = Data::of(id, start, first, content, now);
         let created = Created {
             id,
             name: self.name.clone(),
@@ -200,8 +201,7 @@ impl Create {
             origin: inherited.origin,
             snapshot: inherited.snapshot,
         };
-        let created =
-            Logged { entry: Entry::Created(Box::new(created)), data: Data::of(id, start, first) };
+        let created = Logged { entry: Entry::Created(Box::new(created)), data };
         let listed = Entry::Listed { name: self.name.clone() };
         let appended = appended.map(|(appended, _)| appended);
         let (added, trimmed) = (added.map(Logged::from), trimmed.map(Logged::from));
@@ -215,6 +215,7 @@ impl Create {
         id: StreamId,
         place: (Offset, Record),
         messages: Messages,
+        content: &ContentType,
         now: Now,
     ) -> Result<(Logged, (Offset, Record)), Refusal> {
         let Demands { producer, stream_seq, .. } = &self.demands;
@@ -233,7 +234,7 @@ impl Create {
             close: self.closed,
         });
         let end = (place.0.plus(bytes), Record(place.1.0 + count));
-        Ok((Logged { entry, data: Data::of(id, place, messages) }, end))
+        Ok((Logged { entry, data: Data::of(id, place, messages, content, now) }, end))
     }
 
     /// The messages of the body. A fork can inherit a JSON content type that the request does not

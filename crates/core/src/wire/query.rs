@@ -126,6 +126,12 @@ impl StreamListingQuery {
     }
 }
 
+/// Whether a read asks for the times of its records: `times=true`.
+pub fn wants_times(raw: Option<&str>) -> Result<bool, Invalid> {
+    let [times] = parameters(raw, ["times"])?;
+    switch("times", times.as_deref())
+}
+
 fn switch(name: &'static str, value: Option<&str>) -> Result<bool, Invalid> {
     value.map_or(Ok(false), |text| {
         text.parse().map_err(|_other| malformed(name, "true or false", text))

@@ -15,6 +15,7 @@ fn entries() -> impl Strategy<Value = Vec<Entry>> {
                 record: Record(u64::from(record)),
                 lens: lens.into_iter().collect(),
                 payload: payload.into(),
+                time: (offset % 2 == 1).then_some(headwater_core::ids::WallTime(offset)),
             }
         },
     );
@@ -92,6 +93,7 @@ proptest! {
 #[test]
 fn a_head_is_believed_only_if_its_checksum_is_right() {
     let data = Data {
+        time: None,
         stream: StreamId(7),
         offset: Offset(1_000),
         record: Record(10),

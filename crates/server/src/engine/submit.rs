@@ -375,6 +375,7 @@ fn stored(logged: &Logged) -> Entry {
             record: data.record,
             lens: data.messages.lens.iter().copied().collect::<Lens>(),
             payload: data.messages.bytes.clone(),
+            time: data.time,
         }),
     }
 }

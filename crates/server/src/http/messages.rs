@@ -1,8 +1,9 @@
 //! Splits the chunks of a read into messages, for the formats that show their boundaries.
 
 use bytes::{BufMut as _, Bytes, BytesMut};
-use headwater_core::ids::Record;
+use headwater_core::ids::{Record, WallTime};
 use headwater_core::json;
+use headwater_format::times::time_of;
 use headwater_storage::Chunk;
 
 /// Messages are collected until a piece of the response has about this many bytes.
@@ -24,6 +25,8 @@ pub(super) struct MessageParts {
 pub(super) struct MessagePart<'a> {
     pub(super) bytes: &'a [u8],
     pub(super) record: Record,
+    /// When the message was appended, if that was stored and read.
+    pub(super) time: Option<WallTime>,
     /// Whether the message ends with this part.
     pub(super) is_last: bool,
     /// The bytes of the message from the start of this part on.
@@ -78,11 +81,12 @@ impl MessageParts {
         let end = self.chunk.ends.get(self.messages).map(|end| *end as usize - self.at);
         let len = end.unwrap_or(rest.len()).min(PIECE_BYTES);
         let record = Record(self.chunk.record.0 + self.messages as u64);
+        let time = time_of(&self.chunk.times, record);
         let is_last = end == Some(len);
         let remaining = end.map_or(rest.len() as u64 + self.chunk.continues, |end| end as u64);
         self.at += len;
         self.messages += usize::from(is_last);
-        Some(MessagePart { bytes: &rest[..len], record, is_last, remaining })
+        Some(MessagePart { bytes: &rest[..len], record, time, is_last, remaining })
     }
 }
 

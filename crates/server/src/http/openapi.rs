@@ -174,6 +174,7 @@ pub(super) const READS: &[(&str, &str)] = &[
          of a binary stream; other reads join the messages, unless Accept is \
          application/vnd.headwater.frames.",
     ),
+    ("times", "true: lines of application/vnd.durable-stream-records+ndjson have time_ms."),
     ("cursor", "Stream-Cursor of the previous response."),
 ];
 pub(super) const RECORD: &[(&str, &str)] =

@@ -12,7 +12,7 @@ use headwater_core::wire::accept::Representation;
 use headwater_core::wire::coding::Coding;
 use headwater_core::wire::etag::{ETag, ReadIdentity};
 use headwater_core::wire::headers::{self as h, Fields};
-use headwater_core::wire::query::{OffsetToken, ReadQuery, ReadStart};
+use headwater_core::wire::query::{OffsetToken, ReadQuery, ReadStart, wants_times};
 use headwater_storage::{Chunk, Reader};
 use http::request::Parts;
 use http::{HeaderMap, HeaderValue, StatusCode, header};
@@ -151,6 +151,10 @@ impl App {
                 let mut reader = self.reader(metadata, page.from.0, page.to.0);
                 if !form.needs_messages() {
                     reader = reader.bytes_only();
+                } else if representation == Representation::RecordNdjson
+                    && wants_times(head.uri.query())?
+                {
+                    reader = reader.with_times();
                 }
                 let len = form.len(page);
                 let allows_sendfile = encoder_permit.is_none() && sendfile::allows_sendfile(head);
@@ -425,7 +429,7 @@ impl Form {
             Self::Raw { chunk } | Self::Array { chunk, .. } => chunk.take(),
             Self::Lines { parts, line, is_open } => parts.as_mut()?.convert(|out, part| {
                 if !mem::replace(is_open, !part.is_last) {
-                    line.begin(out, part.record);
+                    line.begin(out, part.record, part.time);
                 }
                 if part.is_last { line.end(out, part.bytes) } else { line.part(out, part.bytes) }
             }),

@@ -45,3 +45,4 @@ mod static_files;
 mod support;
 mod tenants;
 mod text;
+mod times;

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use headwater_core::ids::{Offset, StreamId};
+use headwater_core::ids::{Offset, Record, StreamId};
 use headwater_format::codec::CHUNK_BYTES;
 use headwater_format::disk::Disk;
 use headwater_format::error::Result;
@@ -14,8 +14,10 @@ use headwater_format::segment::{
     BlockItem, ITEM_BYTES, PAGE_RUNS, RUN_BYTES, RunEntry, Segment, SegmentNo, Trailer, header,
     path,
 };
+use headwater_format::times::{TimeRun, time_of};
 
 use crate::background_file::BackgroundFile;
+use crate::read::Chunk;
 use crate::replay_backlog::ReplayBacklog;
 
 /// A block ends when it has this many bytes. With messages of up to 16 KiB, one read is enough for
@@ -60,6 +62,8 @@ struct OpenBlock {
     len: u32,
     /// The messages that have ended.
     lens: Vec<u32>,
+    /// Their times.
+    times: Vec<TimeRun>,
     /// Bytes of the current, incomplete message.
     message_len: u32,
     crcs: Vec<u32>,
@@ -115,14 +119,14 @@ impl SegmentWriter {
         self.open = Some(OpenRun { stream, span, files, payload_at, heads_at, blocks, block });
     }
 
-    /// Appends bytes to the open run. `ends` are the positions in `bytes` at which messages end.
-    pub(super) fn push(&mut self, bytes: &[u8], ends: &[u32]) -> Result<()> {
+    /// Appends bytes to the open run.
+    pub(super) fn push(&mut self, Chunk { bytes, ends, times, .. }: &Chunk) -> Result<()> {
         let run = self.open.as_mut().expect("a run was begun");
         let mut start = 0;
         for end in ends.iter().map(|end| *end as usize) {
             run.block.add(&bytes[start..end]);
             start = end;
-            if run.end_message() {
+            if run.end_message(times) {
                 run.close_block(&mut self.heads);
             }
         }
@@ -219,8 +223,14 @@ impl SegmentWriter {
 
 impl OpenRun {
     /// Ends the current message, and returns whether its block is full.
-    fn end_message(&mut self) -> bool {
+    fn end_message(&mut self, times: &[TimeRun]) -> bool {
         let block = &mut self.block;
+        let before = u64::from(self.span.records) + block.lens.len() as u64;
+        let record = Record(self.span.first_record.0 + before);
+        let time = time_of(times, record);
+        if time != block.times.last().and_then(|run| run.time) {
+            block.times.push(TimeRun { record, time });
+        }
         block.lens.push(std::mem::take(&mut block.message_len));
         block.len >= BLOCK_BYTES || block.lens.len() >= BLOCK_MESSAGES
     }
@@ -238,9 +248,16 @@ impl OpenRun {
         let head = narrow(heads.len() as u64) - self.heads_at;
         self.blocks.push(BlockItem { offset: *len, record: *records, head });
         let offset = Offset(first.0 + u64::from(*len));
-        let record = headwater_core::ids::Record(first_record.0 + u64::from(*records));
+        let record = Record(first_record.0 + u64::from(*records));
         let crcs = block.crcs.iter().copied();
-        group::put_head(heads, (self.stream, offset, record), block.len, &block.lens, crcs);
+        group::put_head(
+            heads,
+            (self.stream, offset, record),
+            block.len,
+            &block.lens,
+            &block.times,
+            crcs,
+        );
         *len += block.len;
         *records += narrow(block.lens.len() as u64);
     }

@@ -7,6 +7,7 @@ use headwater_core::ids::{Offset, Record};
 use headwater_format::codec::{CHUNK_BYTES, chunk_crcs};
 use headwater_format::error::Result;
 use headwater_format::group::Head;
+use headwater_format::times::TimeRun;
 
 use super::context::LineageRange;
 use super::walk::Walk;
@@ -27,12 +28,14 @@ pub struct Chunk {
     pub ends: Ends,
     /// If the chunk ends inside a message, the number of its bytes in later chunks.
     pub continues: u64,
+    /// The times of the messages, if they were requested.
+    pub times: Vec<TimeRun>,
 }
 
 impl Chunk {
     /// A chunk that ends with a message.
     pub(super) fn new(offset: Offset, record: Record, bytes: Bytes, ends: Ends) -> Self {
-        Self { offset, record, bytes, ends, continues: 0 }
+        Self { offset, record, bytes, ends, continues: 0, times: Vec::new() }
     }
 }
 
@@ -72,6 +75,15 @@ pub(super) enum Want {
     Messages,
     /// Only the bytes.
     Bytes,
+    /// The bytes with the boundaries and times of their messages.
+    Times,
+}
+
+impl Want {
+    /// The times of the messages of a block, if they are requested.
+    pub(super) fn times(self, head: &Head<'_>) -> Vec<TimeRun> {
+        if self == Self::Times { head.times().collect() } else { Vec::new() }
+    }
 }
 
 /// A large entry that is read in parts.
@@ -83,6 +95,7 @@ pub(super) struct OpenEntry {
     /// The end of this message, counted from the start of the payload.
     pub(super) message_end: u64,
     pub(super) crcs: Bytes,
+    pub(super) times: Vec<TimeRun>,
     /// The position of the payload in the file.
     pub(super) payload_at: u64,
 }
@@ -152,19 +165,27 @@ pub(super) fn payload_chunk(
         let ends = Ends::Many(Vec::new());
         return Ok(Chunk::new(offset, block.record, chunk, ends));
     }
+    let times = want.times(head);
     if head.count == 1 {
         let whole = (end == u64::from(head.payload_len)).then(|| end - start);
         let ends = whole.map(|end| Ends::One(narrow32(end)));
         let ends = ends.unwrap_or(Ends::Many(Vec::new()));
-        return Ok(Chunk::new(offset, block.record, chunk, ends));
+        return Ok(Chunk { times, ..Chunk::new(offset, block.record, chunk, ends) });
     }
     let mut walk = Walk::new(head, heads);
     let message_end = walk.next_end().unwrap_or(0);
     let (crcs, payload_at) = (Bytes::new(), 0);
-    let mut open =
-        OpenEntry { record: block.record, block: *block, walk, message_end, crcs, payload_at };
+    let mut open = OpenEntry {
+        record: block.record,
+        block: *block,
+        walk,
+        message_end,
+        crcs,
+        times,
+        payload_at,
+    };
     let (record, ends) = open.messages(start, end);
-    Ok(Chunk::new(offset, record, chunk, ends))
+    Ok(Chunk { times: open.times, ..Chunk::new(offset, record, chunk, ends) })
 }
 
 /// Whether a payload matches its checksums. A part of a payload must start at a checksummed chunk.
@@ -189,5 +210,6 @@ pub(super) fn join(mut chunks: Vec<Chunk>) -> Chunk {
     }
     let first = chunks.first().expect("a window holds at least one entry");
     let (offset, record) = (first.offset, first.record);
-    Chunk::new(offset, record, bytes.freeze(), Ends::Many(ends))
+    let times = chunks.iter().flat_map(|chunk| &chunk.times).copied().collect();
+    Chunk { times, ..Chunk::new(offset, record, bytes.freeze(), Ends::Many(ends)) }
 }

@@ -142,7 +142,7 @@ fn filled(streams: u64) -> Arc<Counting> {
     for counter in 0..streams {
         let stream = StreamId::new(ShardNo(counter.to_le_bytes()[0]), counter);
         let (offset, record, payload) = (Offset(0), Record(0), Bytes::from_static(b"one"));
-        let data = Data { stream, offset, record, lens: Lens::One(3), payload };
+        let data = Data { stream, offset, record, lens: Lens::One(3), payload, time: None };
         let group = [Entry { shard: stream.shard(), encoded: b"m"[..].into(), data: Some(data) }];
         let reservation = store.reserve(group_bytes(&group), Use::Normal).unwrap();
         store.enqueue(reservation, &group, ());

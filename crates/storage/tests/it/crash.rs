@@ -205,7 +205,7 @@ impl World {
         let payload = payload.collect::<Vec<_>>().concat().into();
         stream.lens.extend_from_slice(&lens);
         let lens = lens.into_iter().collect::<Lens>();
-        let data = Some(Data { stream: id, offset, record, lens, payload });
+        let data = Some(Data { stream: id, offset, record, lens, payload, time: None });
         Entry { shard, encoded: b"append"[..].into(), data }
     }
 

@@ -27,6 +27,7 @@ fn fork(
     let lineage = Arc::new(Lineage { stream: source.0, end, parent: source.2 });
     for message in own {
         let data = Data {
+            time: None,
             stream: id,
             offset: Offset(messages.concat().len() as u64),
             record: Record(messages.len() as u64),

@@ -35,6 +35,7 @@ impl Model {
     /// The entry that appends `messages`.
     pub(crate) fn append(&mut self, stream: StreamId, messages: &[Vec<u8>]) -> Entry {
         let data = Data {
+            time: None,
             stream,
             offset: self.tail(stream),
             record: self.next(stream),

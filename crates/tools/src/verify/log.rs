@@ -351,7 +351,7 @@ impl Scan<'_> {
             let head = bytes.as_deref().and_then(Head::parse);
             let whole = |head: &Head<'_>| head.len + head.payload_len as usize == item.len as usize;
             let head = head.filter(|head| head.stream == *stream && whole(head));
-            let data = head.and_then(|head| data_of(&head));
+            let data = head.and_then(|head| head.data());
             if let (Some(data), Some(bytes)) = (data, &bytes) {
                 self.payload(&open.path, at, &data, bytes);
             } else {
@@ -414,12 +414,6 @@ impl Scan<'_> {
             }
         }
     }
-}
-
-fn data_of(head: &Head<'_>) -> Option<DataHead> {
-    let lens = head.lens()?;
-    let Head { stream, offset, record, payload_len, .. } = *head;
-    Some(DataHead { stream, offset, record, lens, payload_len: payload_len.into() })
 }
 
 /// The next valid frame of the log after `at`, and the last byte before it that is not zero.

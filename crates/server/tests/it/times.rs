@@ -1,0 +1,52 @@
+//! The times of records (`protocol.md` §18.3).
+
+use headwater_server::clock::Clock as _;
+use serde_json::Value;
+
+use crate::clock::Jumping;
+use crate::support::{Headwater, eventually, get, put};
+
+fn times(server: &Headwater, target: &str) -> Vec<Value> {
+    let read = get(target).header("Accept", "application/vnd.durable-stream-records+ndjson");
+    let time = |line| serde_json::from_str::<Value>(line).unwrap()["time_ms"].take();
+    let page = server.send(read).expect(200);
+    page.text().lines().map(time).collect()
+}
+
+#[test]
+fn a_record_keeps_the_time_of_its_append_in_the_log_in_segments_and_in_forks() {
+    let clock = Jumping::new();
+    let mut server = Headwater::at(clock.clone());
+    server.restart_with(|config| {
+        (config.log_file_bytes, config.replay_bytes_max) = (64 << 10, 64 << 10);
+    });
+    server.create("/demo/a", "application/json", "0");
+    server.create("/demo/other", "text/plain", "");
+    let mut expected = vec![clock.wall().0];
+    // Blocks of segments end inside appends, and one message needs several reads.
+    for (count, len) in [(1, 1), (700, 1), (700, 1), (1, 600_000), (1, 1), (3, 1)].repeat(2) {
+        clock.pass(7);
+        let messages = Value::from(vec!["x".repeat(len); count]);
+        server.append("/demo/a", "application/json", messages.to_string());
+        expected.extend([clock.wall().0].repeat(count));
+    }
+    server.send(put("/demo/fork").header("Stream-Forked-From", "/demo/a")).expect(201);
+    let check = |server: &Headwater| {
+        assert!(times(server, "/demo/a?times=true") == expected);
+        assert!(times(server, "/demo/fork?times=true&record=1100") == expected[1_100..]);
+        assert!(times(server, "/demo/a").iter().all(Value::is_null));
+    };
+    check(&server);
+
+    let logs = std::fs::read_dir(server.config().data_dir.join("log")).unwrap();
+    let logs: Vec<_> = logs.map(|file| file.unwrap().path()).collect();
+    server.restart();
+    check(&server);
+    eventually("segments have replaced the log", || {
+        clock.pass(60_000);
+        server.append("/demo/other", "text/plain", "x".repeat(30_000));
+        !logs.iter().any(|file| file.exists())
+    });
+    server.restart();
+    check(&server);
+}
