@@ -252,8 +252,8 @@ impl<'a> Head<'a> {
     pub fn parse(bytes: &'a [u8]) -> Option<Self> {
         let numbers = Numbers::read(bytes)?;
         let intact = codec::check_crc(bytes.get(..numbers.len)?)?;
-        let Numbers { stream, offset, record, payload_len, count, lens_at, times_at, crcs_at, len } =
-            numbers;
+        let Numbers { stream, offset, record, payload_len, count, .. } = numbers;
+        let Numbers { lens_at, times_at, crcs_at, len, .. } = numbers;
         let (lens, times, crcs) =
             (&intact[lens_at..times_at], &intact[times_at..crcs_at], &intact[crcs_at..]);
         let sane = count > 0

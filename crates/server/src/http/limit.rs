@@ -40,8 +40,8 @@ impl App {
         !self.admission.has_no_rate_limit() || *access_log || !trusted_proxies.is_empty()
     }
 
-    /// The client of a request, also behind proxies. Known if [`App::needs_client_address`], or after a
-    /// failure.
+    /// The client of a request, also behind proxies. Known if [`App::needs_client_address`], or
+    /// after a failure.
     pub(super) fn client(&self, head: &Parts) -> Option<forwarded::Client> {
         let Peer(address) = head.extensions.get::<Peer>()?;
         Some(self.config.trusted_proxies.client(*address, &head.headers))

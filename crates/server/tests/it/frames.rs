@@ -18,7 +18,7 @@ fn read(server: &Headwater, target: &str) -> (Vec<Vec<u8>>, Answer) {
 
 #[test]
 fn messages_of_any_length_keep_their_boundaries_from_memory_and_from_files() {
-    let mut server = Headwater::start();
+    let mut server = Headwater::with(|config| config.read_page_bytes = 4 << 20);
     // Around the sizes of a piece of a response, and of a read from a file.
     let lens = [1, 65_534, 3, 262_142, 700_000, 65_533, 2];
     let messages = lens.map(|len| format!("\"{}\"", ",".repeat(len)));

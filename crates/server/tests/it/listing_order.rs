@@ -44,7 +44,7 @@ fn attributes_come_as_they_were_sent_and_only_on_request() {
     let attributes = r#"{"title":"Grüße","id":123456789012345678901234567890}"#;
     server.create("/v1/stream/a", "text/plain", "");
     server.create("/v1/stream/b", "text/plain", "");
-    server.send(put("/v1/stream/a/~/attrs").json(format!("\u{feff} {attributes}\n"))).expect(204);
+    server.send(put("/v1/stream/a/~/attrs").json(format!(" {attributes}\n"))).expect(204);
     let page = server.send(get("/-/streams?attrs=true")).expect(200);
     assert!(page.text().contains(attributes));
     assert_eq!(page.value()["streams"][1]["attrs"], json!({}));

@@ -4,7 +4,7 @@ use headwater_server::clock::Clock as _;
 use serde_json::Value;
 
 use crate::clock::Jumping;
-use crate::support::{Headwater, eventually, get, put};
+use crate::support::{Headwater, delete, eventually, get, put};
 
 fn times(server: &Headwater, target: &str) -> Vec<Value> {
     let read = get(target).header("Accept", "application/vnd.durable-stream-records+ndjson");
@@ -18,10 +18,11 @@ fn a_record_keeps_the_time_of_its_append_in_the_log_in_segments_and_in_forks() {
     let clock = Jumping::new();
     let mut server = Headwater::at(clock.clone());
     server.restart_with(|config| {
-        (config.log_file_bytes, config.replay_bytes_max) = (64 << 10, 64 << 10);
+        config.replay_bytes_max = 64 << 10;
+        config.read_page_bytes = 4 << 20;
     });
     server.create("/demo/a", "application/json", "0");
-    server.create("/demo/other", "text/plain", "");
+    server.create("/demo/waste", "text/plain", "");
     let mut expected = vec![clock.wall().0];
     // Blocks of segments end inside appends, and one message needs several reads.
     for (count, len) in [(1, 1), (700, 1), (700, 1), (1, 600_000), (1, 1), (3, 1)].repeat(2) {
@@ -29,6 +30,7 @@ fn a_record_keeps_the_time_of_its_append_in_the_log_in_segments_and_in_forks() {
         let messages = Value::from(vec!["x".repeat(len); count]);
         server.append("/demo/a", "application/json", messages.to_string());
         expected.extend([clock.wall().0].repeat(count));
+        server.append("/demo/waste", "text/plain", "x".repeat(100_000));
     }
     server.send(put("/demo/fork").header("Stream-Forked-From", "/demo/a")).expect(201);
     let check = |server: &Headwater| {
@@ -38,15 +40,14 @@ fn a_record_keeps_the_time_of_its_append_in_the_log_in_segments_and_in_forks() {
     };
     check(&server);
 
-    let logs = std::fs::read_dir(server.config().data_dir.join("log")).unwrap();
-    let logs: Vec<_> = logs.map(|file| file.unwrap().path()).collect();
     server.restart();
     check(&server);
-    eventually("segments have replaced the log", || {
-        clock.pass(60_000);
-        server.append("/demo/other", "text/plain", "x".repeat(30_000));
-        !logs.iter().any(|file| file.exists())
-    });
+    let log = server.config().data_dir.join("log/0000000002.log");
+    assert!(log.metadata().unwrap().len() > 2_400_000, "it has all messages");
+    // Files are compacted if that frees space.
+    server.send(delete("/demo/waste")).expect(204);
+    server.restart();
+    eventually("segments have replaced the log", || !log.exists());
     server.restart();
     check(&server);
 }
