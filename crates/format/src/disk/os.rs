@@ -8,11 +8,11 @@
 mod file_system;
 mod lock;
 
-use std::fs::{self, File, OpenOptions};
+use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io;
 use std::num::NonZeroU64;
 use std::os::fd::BorrowedFd;
-use std::os::unix::fs::{FileExt, MetadataExt, chown};
+use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt, chown};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
@@ -59,6 +59,12 @@ const PAGE_BYTES: usize = 4 << 10;
 /// The size and free space reported for file systems that do not report their own.
 const UNKNOWN_BYTES: u64 = u64::MAX / 2;
 
+/// The mode of a new data directory or backup. It has the keys that sign webhooks and links.
+const OWNER_ONLY: u32 = 0o700;
+
+/// The mode of other new directories, which the umask restricts.
+const DEFAULT_MODE: u32 = 0o777;
+
 impl OsDisk {
     /// Opens and locks `dir` for this process, and creates it if it is missing.
     ///
@@ -68,7 +74,7 @@ impl OsDisk {
     pub fn open(dir: impl AsRef<Path>) -> Result<Self> {
         let root = dir.as_ref().to_owned();
         let failed = |source| Error::io(&root.display().to_string(), "opening", source);
-        create_durably(&root).map_err(failed)?;
+        create_durably(&root, OWNER_ONLY).map_err(failed)?;
         let lock = lock::exclusive(&root)?;
         let file_system = FileSystem::of(&root);
         Ok(Self { root, file_system, read_only: false, _lock: lock })
@@ -133,20 +139,20 @@ impl OsDisk {
 }
 
 /// Creates a directory and its parents durably.
-fn create_durably(dir: &Path) -> io::Result<()> {
+fn create_durably(dir: &Path, mode: u32) -> io::Result<()> {
     if dir.as_os_str().is_empty() || dir.is_dir() {
         return Ok(());
     }
     let parent = dir.parent().unwrap_or(Path::new(""));
-    create_durably(parent)?;
+    create_durably(parent, DEFAULT_MODE)?;
     let parent = if parent.as_os_str().is_empty() { Path::new(".") } else { parent };
-    create_dir(parent, dir)?;
+    create_dir(parent, dir, mode)?;
     sync_dir(parent)
 }
 
 /// Creates `dir` in `parent`, unless it exists.
-fn create_dir(parent: &Path, dir: &Path) -> io::Result<()> {
-    match until_done(|| fs::create_dir(dir)) {
+fn create_dir(parent: &Path, dir: &Path, mode: u32) -> io::Result<()> {
+    match until_done(|| DirBuilder::new().mode(mode).create(dir)) {
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
             if dir.is_dir() {
                 return Ok(());
@@ -240,7 +246,7 @@ impl Disk for OsDisk {
 
     fn create_dir(&self, dir: &str) -> io::Result<()> {
         self.may_change()?;
-        create_dir(&self.root, &self.path(dir))
+        create_dir(&self.root, &self.path(dir), DEFAULT_MODE)
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {

@@ -80,3 +80,11 @@ fn a_first_bucket_that_cannot_be_one_is_told_before_anything_is_touched() {
     assert_eq!(error.exit_code(), 2);
     assert!(!config.data_dir.exists());
 }
+
+#[test]
+fn only_its_owner_can_enter_a_new_data_directory() {
+    use std::os::unix::fs::MetadataExt as _;
+
+    let server = Headwater::start();
+    assert_eq!(server.config().data_dir.metadata().unwrap().mode() & 0o777, 0o700);
+}
