@@ -3,11 +3,11 @@
 //!
 //! Each folder of `tests/golden` is what `kill -9` has left of a data directory, and `index.json`:
 //! the length of each file (zeros at the ends are not kept), and requests with what the server that
-//! wrote it answered to them. `v1` to `v4` are named for the version of the manifest, `9068ca9` for
+//! wrote it answered to them. `v1` to `v5` are named for the version of the manifest, `9068ca9` for
 //! the commit since which every directory keeps working.
 //!
 //! ```text
-//! GOLDEN=v5 cargo test -p headwater --test it golden::each     # writes a folder, if there is none
+//! GOLDEN=v6 cargo test -p headwater --test it golden::each     # writes a folder, if there is none
 //! ```
 //!
 //! `GOLDEN_BINARY=PATH` has another binary write it. A folder of a format that was released stays
@@ -77,7 +77,7 @@ fn each_directory_opens_with_all_that_was_in_it() {
         opens(&entry.expect("an entry").file_name().into_string().expect("UTF-8"));
         opened += 1;
     }
-    assert!(opened >= 5, "{opened} golden directories");
+    assert!(opened >= 6, "{opened} golden directories");
 }
 
 fn opens(name: &str) {
@@ -380,6 +380,17 @@ fn fill(wire: &mut Wire, bucket: &str, count: u32) {
     made("DELETE", &at("deleted-source"), &[], "");
     made("DELETE", &at("released"), &[], "");
 
+    // Retention rules, and a subscription whose wake nobody claims.
+    let rule = ("Stream-Retention", "max-age=36500d, max-messages=2");
+    made("PUT", &format!("/-/retention-rule/{bucket}-empty"), &[rule], "");
+    let subscription = format!("/-/subscriptions/{bucket}/mail");
+    let config = r#"{"type":"pull-wake","wake_stream":"wakes","pattern":"r*"}"#;
+    made("PUT", &at("wakes"), &[JSON], "");
+    made("PUT", &subscription, &[JSON], config);
+    made("POST", &format!("{subscription}/streams"), &[JSON], r#"{"streams":["closed","none"]}"#);
+    made("PUT", &at("ruled"), &[JSON, rule], "[1,2,3]");
+    made("GET", "/v1/stream/__ds/jwks.json", &[], "");
+
     // A window that is renewed, and over. Its fork has what it had.
     let (source, heir) = (format!("/{bucket}-heirs/source"), format!("/{bucket}-heirs/heir"));
     made("PUT", &source, &[TEXT, ("Stream-TTL", "2")], "left behind;");
@@ -388,6 +399,7 @@ fn fill(wire: &mut Wire, bucket: &str, count: u32) {
     made("PUT", &heir, &[TEXT, LONG_TTL, ("Stream-Forked-From", &source)], "");
     let mut wire_to_source = || wire.send("HEAD", &source, &[], b"").status;
     eventually("the end of a short life", || wire_to_source() != 200);
+    eventually("the rule", || wire.send("GET", &at("ruled"), &[], b"").status == 410);
 }
 
 /// A key that is used, one that ends, and one that was revoked. Returns the token of the first.
@@ -409,6 +421,7 @@ fn create_keys(wire: &mut Wire) -> String {
 fn requests() -> Vec<String> {
     let mut all = vec!["GET /-/keys".to_owned(), "GET /-/buckets".to_owned()];
     all.push("GET /-/streams".to_owned());
+    all.push("GET /v1/stream/__ds/jwks.json".to_owned());
     for (bucket, base) in [("gold", "base"), ("late", "late")] {
         for rest in ["", "-deleted", "-empty"] {
             all.push(format!("GET /{bucket}{rest}"));
@@ -437,6 +450,8 @@ fn requests() -> Vec<String> {
             "with-snapshot",
             "orphan",
             "released",
+            "ruled",
+            "wakes",
         ];
         let streams = streams.map(|name| (format!("/{bucket}/{name}"), ""));
         let base = (format!("/v1/stream/deep/{base}"), "/~");
@@ -457,6 +472,8 @@ fn requests() -> Vec<String> {
         all.push(format!("GET /{bucket}/template/bootstrap"));
         let lines = "application/vnd.durable-stream-records+ndjson";
         all.push(format!("GET /{bucket}/records?record=2&max_records=2 -H Accept: {lines}"));
+        all.push(format!("GET /{bucket}/json?times=true -H Accept: {lines}"));
+        all.push(format!("GET /-/subscriptions/{bucket}/mail"));
         // Repetitions, whose answers are as those of the first time.
         for (stream, id, epoch, seq) in [
             ("produced", "a", 0, 1),

@@ -11,15 +11,19 @@ use std::sync::Arc;
 use bytes::Bytes;
 use headwater_core::access::{Key, KeyHash, KeyId, Scopes};
 use headwater_core::content::ContentType;
-use headwater_core::entry::{Appended, Created, Entry, KIND_MAX};
+use headwater_core::entry::{Appended, Created, Entry, KIND_MAX, SubscriptionChange as Change};
 use headwater_core::ids::{
-    BlobId, BucketId, Lineage, NodeTime, Offset, Record, ShardNo, StreamId, StreamName, WallTime,
+    BlobId, BucketId, Lineage, NodeTime, Offset, Record, ShardNo, StreamId, StreamName,
+    SubscriptionName, WallTime,
 };
 use headwater_core::lifetime::{ExpiresAt, Ttl};
+use headwater_core::retention_rule::RetentionRule;
 use headwater_core::state::{
     ClockStep, Digest, IMAGE_VERSION, Life, Origin, ProducerStamp, Snapshot, State, Uptime,
     Volatile,
 };
+use headwater_core::values::{Definition, Progress, Secret, Tail, Wake, WakeId, WebhookKey};
+use headwater_core::wire::subscription::SubscriptionBody;
 
 fn bucket() -> BucketId {
     BucketId::parse("demo").unwrap()
@@ -110,7 +114,9 @@ fn entries() -> Vec<(&'static str, Entry)> {
     let until =
         Life::Until { at: ExpiresAt::parse("2031-12-31T23:59:59Z").unwrap(), inherited: true };
     let endless = Created { life: Life::Endless, origin: None, snapshot: None, ..created() };
-    vec![
+    let rule = "max-age=7s, max-bytes=1GiB, max-messages=9, delete-after=1d, max-unacked-age=1h";
+    let rule = RetentionRule::parse(rule).unwrap();
+    [
         ("bucket-created", Entry::BucketCreated { bucket: bucket(), at }),
         ("bucket-deleted", Entry::BucketDeleted { bucket: bucket() }),
         ("listed", Entry::Listed { name: name() }),
@@ -142,39 +148,73 @@ fn entries() -> Vec<(&'static str, Entry)> {
         ("clock-stepped", Entry::ClockStepped(step())),
         ("clock-stepped-reboot", Entry::ClockStepped(ClockStep { uptime: None, ..step() })),
         ("expired", Entry::Expired { id: id(1) }),
+        (
+            "webhook-key-added",
+            Entry::WebhookKeyAdded(WebhookKey { seed: Secret([0xef; 32]), created_at: at }),
+        ),
+        ("rule-set", Entry::RuleSet { id: id(1), rule }),
+        ("default-rule-set", Entry::DefaultRuleSet { bucket: bucket(), rule }),
+        ("trimmed", Entry::Trimmed { id: id(1), offset: Offset(306), record: Record(8) }),
     ]
+    .into_iter()
+    .chain(subscription_entries())
+    .collect()
 }
 
-/// A shard that has seen most kinds, so that its image holds every part.
-fn state() -> State {
-    let mut state = State::new(name().shard());
-    let own = |entry: &&(&str, Entry)| {
-        entry.1.shard() == name().shard()
-            && ["created", "appended", "fork-added", "published"].contains(&entry.0)
+fn subscription_entries() -> impl Iterator<Item = (&'static str, Entry)> {
+    let at = NodeTime(1_700_000_000_900);
+    let created = |body: &str| {
+        let config = SubscriptionBody::parse(&bucket(), body.as_bytes()).unwrap().config().unwrap();
+        let (secret, server_url) = (Secret([0x5e; 32]), "https://streams.example".into());
+        Change::Created(Arc::new(Definition { config, created_at: at, secret, server_url }))
     };
-    for (_, entry) in entries().iter().filter(own) {
+    let webhook = r#"{"type":"webhook","webhook":{"url":"https://a.example/b"},"pattern":"h*"}"#;
+    let pull = r#"{"type":"pull-wake","wake_stream":"w","streams":["a"],"description":"mail"}"#;
+    let wake = Wake {
+        id: WakeId(999),
+        is_delivered: true,
+        lease_until: Some(at),
+        holder: Some("one".into()),
+    };
+    let progress =
+        Progress { generation: 300, wake: Some(wake), failures: 2, retry_at: NodeTime(70_000) };
+    let tail = Tail { name: name(), stream: id(1), offset: Offset(312) };
+    let changes = [
+        ("subscription-created", created(webhook)),
+        ("subscription-created-pull", created(pull)),
+        ("subscription-deleted", Change::Deleted),
+        ("linked", Change::Linked(vec![name()])),
+        ("unlinked", Change::Unlinked(name())),
+        ("cursors-set", Change::CursorsSet(vec![(id(1), Offset(300)), (id(2), Offset(0))])),
+        ("cursor-removed", Change::CursorRemoved(id(2))),
+        ("progressed", Change::Progressed(progress)),
+        ("announced", Change::Announced(vec![tail])),
+    ];
+    let name = SubscriptionName::new(bucket(), "mail").unwrap();
+    changes
+        .into_iter()
+        .map(move |(kind, change)| (kind, Entry::Subscription(name.clone(), Box::new(change))))
+}
+
+/// The shard that results from the entries of these kinds.
+fn after(kinds: &str) -> State {
+    let all = BTreeMap::from_iter(entries());
+    let entries: Vec<_> = kinds.split_whitespace().map(|kind| &all[kind]).collect();
+    let mut state = State::new(entries[0].shard());
+    for entry in entries {
         state.apply(entry);
     }
     state
 }
 
+/// A shard that has seen most kinds, so that its image holds every part.
+fn state() -> State {
+    after("created appended fork-added published")
+}
+
 fn step() -> ClockStep {
     let uptime = Some(Uptime { boot: 0x0102_0304_0506_0708_090a_0b0c_0d0e_0f10, ms: 70_000 });
     ClockStep { node: NodeTime(1_700_000_000_000), wall: WallTime(1_700_000_007_200), uptime }
-}
-
-/// The shard of the clock's steps, with one.
-fn clock() -> State {
-    let mut state = State::new(ClockStep::shard());
-    state.apply(&Entry::ClockStepped(step()));
-    state
-}
-
-/// The shard of a bucket.
-fn with_bucket() -> State {
-    let mut state = State::new(bucket().shard());
-    state.apply(&Entry::BucketCreated { bucket: bucket(), at: NodeTime(1_700_000_000_900) });
-    state
 }
 
 /// A shard with streams of two content types, one of them soft-deleted.
@@ -190,13 +230,6 @@ fn with_hidden() -> State {
         state.apply(&Entry::Created(Box::new(plain)));
     }
     state.apply(&Entry::SoftDeleted { id: id(8) });
-    state
-}
-
-/// The shard of the keys, with one.
-fn keys() -> State {
-    let mut state = State::new(KeyId::shard());
-    state.apply(&Entry::KeyCreated(Box::new(key())));
     state
 }
 
@@ -223,12 +256,17 @@ fn stored_bytes_are_what_they_were_and_read_back_equal() {
         .collect();
     let mut now: Vec<(&str, Vec<u8>)> =
         entries().iter().map(|(kind, entry)| (*kind, entry.encode().into_vec())).collect();
+    let subscribed = "bucket-created default-rule-set subscription-created-pull linked cursors-set \
+        progressed announced";
     let states = [
         ("", state()),
-        ("-bucket", with_bucket()),
-        ("-clock", clock()),
+        ("-bucket", after("bucket-created")),
+        ("-clock", after("clock-stepped")),
         ("-hidden", with_hidden()),
-        ("-keys", keys()),
+        ("-keys", after("key-created")),
+        ("-webhook-keys", after("webhook-key-added")),
+        ("-rule", after("created-endless rule-set appended trimmed")),
+        ("-subscription", after(subscribed)),
     ];
     let images = states
         .each_ref()

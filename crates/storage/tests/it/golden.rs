@@ -2,13 +2,13 @@
 //!
 //! `GOLDEN=write cargo test -p headwater-storage golden` writes the directory of the current
 //! version; one that was shipped is never written again. Version 1 has no segments,
-//! version 2 no keys, version 3 no steps of the clock.
+//! version 2 no keys, version 3 no steps of the clock, version 4 no times of messages.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use headwater_core::ids::{BlobId, Lsn, NodeTime, Offset, ShardNo};
+use headwater_core::ids::{BlobId, Lsn, NodeTime, Offset, ShardNo, WallTime};
 use headwater_storage::{Disk, Entry, Error, Kind, MemDisk, NeededData, Options};
 
 use crate::support::*;
@@ -38,7 +38,10 @@ pub(crate) fn example(version: u32) -> (MemDisk, Model) {
             upkeep(&store);
         }
         let bare = Entry { shard: ShardNo(9), encoded: b"no data"[..].into(), data: None };
-        let group = [bare, model.append(stream(2, 2), &[message(99, 10)])];
+        let mut timed = model.append(stream(2, 2), &[message(99, 10)]);
+        timed.data.as_mut().unwrap().time =
+            (version > 4).then_some(WallTime(1_000 + log_id as u64));
+        let group = [bare, timed];
         enqueue(&store, &group, 0);
         commit(&store);
         if log_id == 1 {
@@ -99,8 +102,8 @@ fn version_1_opens() {
 }
 
 #[test]
-fn versions_2_to_4_open() {
-    for version in [2, 3, 4] {
+fn versions_2_to_5_open() {
+    for version in [2, 3, 4, 5] {
         opens_with_segments(version);
     }
 }
@@ -122,7 +125,7 @@ fn an_older_directory_is_of_the_newest_version_once_it_was_opened() {
     drop(open_with(&disk, 3, options()).unwrap());
     let mut version = [0; 4];
     disk.open("MANIFEST").unwrap().read_at(&mut version, 8).unwrap();
-    assert_eq!(u32::from_le_bytes(version), 4);
+    assert_eq!(u32::from_le_bytes(version), 5);
 }
 
 fn opens(version: u32) -> (Arc<TestStore>, Recorder) {
@@ -139,21 +142,21 @@ fn opens(version: u32) -> (Arc<TestStore>, Recorder) {
 }
 
 #[test]
-fn the_writer_still_writes_version_4() {
-    let written = example(4).0.contents();
+fn the_writer_still_writes_version_5() {
+    let written = example(5).0.contents();
     if std::env::var("GOLDEN").is_ok_and(|value| value == "write") {
         for dir in DIRS {
-            fs::create_dir_all(path(4).join(dir)).unwrap();
+            fs::create_dir_all(path(5).join(dir)).unwrap();
         }
         for (name, bytes) in &written {
-            fs::write(path(4).join(name), bytes).unwrap();
+            fs::write(path(5).join(name), bytes).unwrap();
         }
     }
-    for ((name, golden), (other, bytes)) in load(4).contents().iter().zip(&written) {
+    for ((name, golden), (other, bytes)) in load(5).contents().iter().zip(&written) {
         assert_eq!(name, other);
         assert!(golden == bytes, "{name} is written differently");
     }
-    assert_eq!(load(4).contents().len(), written.len());
+    assert_eq!(load(5).contents().len(), written.len());
 }
 
 /// Changes one byte; the checksum over the `covered` bytes that end just before the last four is
@@ -181,7 +184,7 @@ fn refused(disk: &MemDisk) -> Error {
 
 #[test]
 fn a_newer_version_is_refused_and_left_untouched() {
-    let golden = load(4);
+    let golden = load(5);
     let newest = format!("log/{}", golden.list("log").unwrap().last().unwrap());
     let versions = golden.contents().into_iter().filter_map(|(name, bytes)| {
         let dir = name.split('/').next().unwrap().to_owned();
