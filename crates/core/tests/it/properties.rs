@@ -1,12 +1,13 @@
 //! What holds after any sequence of commands, and what any bytes decode to. Most of the claims are
 //! in [`World::check`], which runs after every step.
 
+mod rules;
 mod steps;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use headwater_core::entry::Entry;
+use headwater_core::entry::{Entry, KIND_MAX};
 use headwater_core::ids::{Lineage, Offset, Record, StreamId};
 use headwater_core::state::State;
 use headwater_core::values::FORK_DEPTH_MAX;
@@ -96,7 +97,7 @@ proptest! {
 
     /// No bytes make a decoder panic.
     #[test]
-    fn any_bytes_decode_or_are_damaged(kind in 0_u8..20, bytes: Vec<u8>) {
+    fn any_bytes_decode_or_are_damaged(kind in 0..=KIND_MAX + 1, bytes: Vec<u8>) {
         let bytes = [&[kind], &*bytes].concat();
         Entry::decode(&bytes).ok();
         State::from_image(&bytes).ok();

@@ -12,6 +12,7 @@
 
 mod answer;
 mod ask;
+mod subscription;
 mod words;
 
 use std::collections::BTreeSet;

@@ -19,6 +19,7 @@ use headwater_core::state::{Listings, Names, Now, Origin, State, Stream};
 use headwater_core::stream::fork::{Anchor, Cut, Fork, ForkEvidence};
 use headwater_core::stream::read::StreamMetadata;
 
+mod background;
 mod check;
 
 /// One message where it lies.
@@ -224,7 +225,9 @@ impl World {
         decided: &Result<Decision, Undecided>,
         touched: Lsn,
     ) {
-        if self.now.node > NodeTime(0) {
+        // Answers on subscriptions wait for the whole log, and no client waits for a rule.
+        let is_exempt = matches!(command, Command::Subscription(_) | Command::ApplyRule(_));
+        if is_exempt || self.now.node > NodeTime(0) {
             return;
         }
         let mut states: Vec<_> = needed.iter().map(|no| (*no, State::new(*no))).collect();

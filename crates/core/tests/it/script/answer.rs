@@ -139,6 +139,7 @@ pub(super) fn metadata(metadata: &StreamMetadata) -> String {
         lines.push("begins with its snapshot".to_owned());
     }
     lines.extend(metadata.snapshot.as_deref().map(snapshot));
+    lines.extend(metadata.rule.as_ref().map(|rule| format!("rule {}", rule.0)));
     let attributes = metadata.attributes.as_ref();
     lines.extend(attributes.map(|json| format!("attributes {}", String::from_utf8_lossy(json))));
     lines.join("\n")

@@ -6,7 +6,9 @@ use bytes::Bytes;
 use headwater_core::access::{Key, KeyHash, KeyId, Scopes};
 use headwater_core::command::{Body, Command, StoredBlob};
 use headwater_core::content::ContentType;
-use headwater_core::ids::{BlobId, NodeTime, Offset, ShardNo, StreamId, StreamName};
+use headwater_core::ids::{
+    BlobId, NodeTime, Offset, ShardNo, StreamId, StreamName, SubscriptionName,
+};
 use headwater_core::refusal::Refusal;
 use headwater_core::state::{Digest, ProducerStamp, State};
 use headwater_core::stream::append::Append;
@@ -17,12 +19,13 @@ use headwater_core::stream::fork::{Anchor, Fork};
 use headwater_core::stream::read::Start;
 use headwater_core::stream::retention::Retain;
 use headwater_core::stream::snapshot::Publish;
+use headwater_core::values::WaitsFor;
 use headwater_core::wire::headers::{Fields, STREAM_EXPECTED_OFFSET};
 use headwater_core::wire::query::{OffsetToken, ReadQuery};
 use http::{HeaderMap, HeaderValue, header};
 
-use super::answer;
 use super::words::{Words, bucket_id, stream_name};
+use super::{answer, subscription};
 use crate::world::{Outcome, World};
 
 /// One script's world.
@@ -30,6 +33,8 @@ pub(super) struct Session {
     world: World,
     next_blob: u128,
     readers: BTreeMap<String, StreamId>,
+    /// The command that the last `check-rule` has found to be due.
+    due: Option<Command>,
     /// The words for the receipts and refusals that came.
     pub(super) produced: BTreeSet<String>,
 }
@@ -40,6 +45,7 @@ impl Default for Session {
             world: World::new(),
             next_blob: 0,
             readers: BTreeMap::new(),
+            due: None,
             produced: BTreeSet::new(),
         }
     }
@@ -91,6 +97,8 @@ impl Session {
             "producers" => self.producers(&mut words),
             "chain" => self.chain(&mut words),
             "keys" => self.keys(),
+            "check-rule" => self.check_rule(&words.stream()),
+            "subscription" => self.subscription(&mut words),
             "keys-to" => self.keys_to(words.next()),
             _ => {
                 let conditions = self.conditions(&mut words);
@@ -121,7 +129,12 @@ impl Session {
 
     fn command(&mut self, verb: &str, words: &mut Words<'_>) -> Command {
         match verb {
-            "bucket" => Command::CreateBucket(bucket_id(words.next()), None),
+            "bucket" => Command::CreateBucket(bucket_id(words.next()), words.rule()),
+            "default-rule" => {
+                Command::SetDefaultRule(bucket_id(words.next()), words.rule().unwrap())
+            }
+            "rule" => Command::SetRule(words.stream(), words.rule().unwrap()),
+            "apply-rule" => self.due.take().expect(words.place),
             "delete-bucket" => Command::DeleteBucket(bucket_id(words.next())),
             "create" => Command::Create(Box::new(Self::create(words))),
             "append" => Command::Append(Self::append(words)),
@@ -147,6 +160,30 @@ impl Session {
             }
             "revoke" => Command::RevokeKey(KeyId(words.next().parse().unwrap())),
             _ => panic!("{}: no such verb: {verb}", words.place),
+        }
+    }
+
+    fn check_rule(&mut self, name: &StreamName) -> String {
+        let Some((due, verdict)) = self.world.check_rule(name, self.world.slowest(name)) else {
+            return "no rule".into();
+        };
+        self.due = due;
+        let waits = verdict.waits_for.map(|waits_for| match waits_for {
+            WaitsFor::Snapshot => "waits for a snapshot".into(),
+            WaitsFor::Subscription(name) => format!("waits for {}", name.id()),
+        });
+        let due = if self.due.is_some() { "due" } else { "nothing due" };
+        let next = verdict.next_check.map(|at| format!("again at {}", at.0));
+        [due.into()].into_iter().chain(waits).chain(next).collect::<Vec<_>>().join(", ")
+    }
+
+    fn subscription(&mut self, words: &mut Words<'_>) -> String {
+        let name = words.stream();
+        let name = SubscriptionName::new(name.bucket(), name.local()).unwrap();
+        match subscription::command(&self.world, &name, words).map(|command| self.submit(&command))
+        {
+            Err(refusal) | Ok(Outcome::Refused(refusal)) => self.refuse(&refusal),
+            Ok(_) => subscription::state(&self.world, &name),
         }
     }
 
@@ -195,7 +232,7 @@ impl Session {
             closed: words.flag("closed"),
             attributes,
             fork: words.fork(),
-            rule: None,
+            rule: words.rule(),
             demands: Demands {
                 producer: words.producer(),
                 stream_seq: words.take("seq").map(|seq| Bytes::copy_from_slice(seq.as_bytes())),

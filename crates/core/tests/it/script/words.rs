@@ -7,6 +7,7 @@ use headwater_core::command::Target;
 use headwater_core::content::ContentType;
 use headwater_core::ids::{BucketId, StreamName};
 use headwater_core::lifetime::{ExpiresAt, Lifetime, Ttl};
+use headwater_core::retention_rule::RetentionRule;
 use headwater_core::state::ProducerStamp;
 use headwater_core::stream::fork::{Anchor, Fork};
 use headwater_core::wire::query::OffsetToken;
@@ -59,6 +60,10 @@ impl<'a> Words<'a> {
 
     pub(super) fn stream(&mut self) -> StreamName {
         stream_name(self.next())
+    }
+
+    pub(super) fn rule(&mut self) -> Option<RetentionRule> {
+        self.take("rule").map(|text| RetentionRule::parse(text).expect(self.place))
     }
 
     pub(super) fn content(&mut self) -> Option<ContentType> {

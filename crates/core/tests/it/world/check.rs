@@ -18,7 +18,7 @@ impl World {
         let mut counts: BTreeMap<BucketId, (BTreeSet<StreamName>, u64)> = BTreeMap::new();
         for stream in self.states.iter().flat_map(State::streams) {
             self.check_stream(stream);
-            if let Some(snapshot) = stream.snapshot() {
+            if let Some(snapshot) = stream.application_snapshot() {
                 *blobs.entry(snapshot.blob).or_default() += 1;
             }
             let count = counts.entry(stream.name.bucket()).or_default();
