@@ -20,6 +20,7 @@ mod panics;
 mod scan;
 mod session;
 mod sse;
+mod subscription;
 
 pub use mutate::Mutator;
 
@@ -44,7 +45,7 @@ impl Target {
 }
 
 /// All targets.
-pub const TARGETS: [Target; 13] = [
+pub const TARGETS: [Target; 14] = [
     Target {
         name: "log",
         demand: "log files: decoded groups encode to the same bytes, and the core accepts them",
@@ -89,6 +90,11 @@ pub const TARGETS: [Target; 13] = [
         name: "sse",
         demand: "event streams: a client's parser restores the input",
         run: sse::run,
+    },
+    Target {
+        name: "subscription",
+        demand: "subscriptions, patterns, URLs and rules: what is accepted can be stored and sent",
+        run: subscription::run,
     },
     Target {
         name: "multipart",

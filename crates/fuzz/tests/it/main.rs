@@ -85,6 +85,6 @@ macro_rules! targets {
 
 targets! {
     log segment manifest checkpoint blob backup directory
-    json sse multipart head
+    json sse subscription multipart head
     http session
 }

@@ -1,0 +1,61 @@
+//! The parsers behind subscriptions and retention rules: bodies, URLs, patterns, rules and tokens.
+
+use std::sync::Arc;
+
+use headwater_core::entry::{Entry, SubscriptionChange};
+use headwater_core::glob::Glob;
+use headwater_core::ids::{BucketId, NodeTime, SubscriptionName};
+use headwater_core::retention_rule::RetentionRule;
+use headwater_core::values::{Definition, Secret};
+use headwater_core::webhook_url::WebhookUrl;
+use headwater_core::wire::changes::{After, ChangeToken, ChangesQuery};
+use headwater_core::wire::path::{self, Target};
+use headwater_core::wire::subscription::{STREAMS_MAX, SubscriptionBody};
+
+/// Input: a JSON body. Each of its lines is also given to the other parsers.
+pub(crate) fn run(data: &[u8]) {
+    let demo = BucketId::parse("demo").expect("a valid id");
+    body(&BucketId::base(), data);
+    body(&demo, data);
+    let text = String::from_utf8_lossy(data);
+    for (line, next) in text.lines().zip(text.lines().cycle().skip(1)) {
+        if let Ok(rule) = RetentionRule::parse(line) {
+            assert_eq!(RetentionRule::parse(&rule.to_string()), Ok(rule));
+        }
+        if let Ok(glob) = Glob::parse(line) {
+            assert!(!glob.matches(next) || next.starts_with(glob.prefix()), "the index finds it");
+        }
+        if let Ok(url) = WebhookUrl::parse(line) {
+            assert!(url.is_https() || url.check(false).is_err());
+            let request = http::Request::post(url.target()).header("host", url.authority());
+            assert!(request.body(()).is_ok(), "it can be sent");
+        }
+        if let Ok(ChangesQuery { after: After::Token(token), .. }) =
+            ChangesQuery::parse(&demo, Some(line))
+        {
+            assert_eq!(ChangeToken::parse(&token.to_string()), Ok(token));
+        }
+        if let Ok(Target::Subscription { name, .. }) = path::parse(line) {
+            let encoded = path::encode_subscription(&name);
+            let again = path::parse(&encoded);
+            assert!(matches!(again, Ok(Target::Subscription { name: same, .. }) if same == name));
+        }
+    }
+}
+
+/// Recovery must be able to read each configuration that is accepted.
+fn body(bucket: &BucketId, data: &[u8]) {
+    let Ok(body) = SubscriptionBody::parse(bucket, data) else { return };
+    assert!(body.ack().map_or(0, |ack| ack.offsets.len()) <= STREAMS_MAX);
+    let Ok(config) = body.config() else { return };
+    let (created_at, secret, server_url) = (NodeTime(0), Secret([0; 32]), String::new());
+    let created = SubscriptionChange::Created(Arc::new(Definition {
+        config,
+        created_at,
+        secret,
+        server_url,
+    }));
+    let name = SubscriptionName::new(bucket.clone(), "a").expect("a valid id");
+    let entry = Entry::Subscription(name, Box::new(created));
+    assert_eq!(Entry::decode(&entry.encode()), Ok(entry));
+}
