@@ -197,9 +197,10 @@ impl Engine {
         }
     }
 
-    /// Resolves when the log is durable up to `lsn`.
+    /// Resolves when the log is durable and published up to `lsn`. A claim or a poll of the change
+    /// feed after a response thus includes what the response has shown.
     pub(super) fn durable(&self, lsn: Lsn) -> Durable {
-        if self.store.durable() >= lsn {
+        if matches!(self.watermark.check(lsn), Ok(true)) {
             return Durable::Now;
         }
         Durable::Soon(CommitWaiter::new(&self.watermark, lsn))

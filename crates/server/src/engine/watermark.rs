@@ -157,7 +157,7 @@ impl DurableWatermark {
         self.durable.load(Ordering::Acquire) >= lsn.0 || self.stopped.load(Ordering::Acquire)
     }
 
-    fn check(&self, lsn: Lsn) -> Result<bool, EngineError> {
+    pub(super) fn check(&self, lsn: Lsn) -> Result<bool, EngineError> {
         if self.durable.load(Ordering::Acquire) >= lsn.0 {
             Ok(true)
         } else if self.stopped.load(Ordering::Acquire) {
