@@ -25,6 +25,10 @@ use crate::screen::{Field, Screen, json_line, say};
 /// duplicated. Data that a reader saw must still exist. Closed, deleted and discarded data must
 /// stay so.
 ///
+/// Other clients receive webhooks on loopback, claim pull-wakes, follow the change feed and use
+/// retention rules. No wake or change may be lost. Only acks may move a cursor. Rules must act, and
+/// never early.
+///
 /// Exit code 0: no violation. 1: a violation; the data are kept for analysis. 2: the run could not
 /// start. 130: interrupted; the completed rounds were checked.
 #[derive(Debug, clap::Args)]
@@ -144,6 +148,7 @@ fn settings(args: &Args, seed: u64, dir: &Path) -> Result<Settings, Failure> {
         ("--sse-max-duration", "2s"),
         ("--drain-timeout", "2s"),
         ("--disk-reserve", "1MiB"),
+        ("--webhook-loopback", "true"),
     ];
     Ok(Settings {
         seed,
@@ -153,7 +158,7 @@ fn settings(args: &Args, seed: u64, dir: &Path) -> Result<Settings, Failure> {
             binary,
             log: dir.join("server.log"),
             data_dir,
-            flags: flags.iter().flat_map(|(flag, value)| [*flag, value]).map(Into::into).collect(),
+            flags: flags.iter().map(|(flag, value)| format!("{flag}={value}")).collect(),
         },
         keep_going: args.keep_going,
         keep_images: args.keep_images,
@@ -185,6 +190,10 @@ fn report(world: &World, seed: u64, seconds: u64) -> Vec<Field> {
         ("seconds", seconds.into()),
         ("violations", breaches.len().into()),
         ("told", told.into()),
+        ("webhook_wakes", count("webhook wakes")),
+        ("pull_wakes", count("pull wakes")),
+        ("changes", count("changes")),
+        ("trims", count("trims")),
     ]
 }
 

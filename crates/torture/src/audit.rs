@@ -138,7 +138,7 @@ fn below_the_boundary(client: &mut Client, stream: &Stream, retained: u64) -> Ch
 
 fn attributes(client: &mut Client, stream: &Stream, known: &KnownFacts) -> Checked {
     let answer = ask(client, &Request::new("GET", stream.place.below("attrs", false)))?;
-    let body: serde_json::Value = serde_json::from_slice(&answer.body).unwrap_or_default();
+    let body = answer.json();
     let version = match &body["version"] {
         serde_json::Value::Null if answer.body == b"{}" => Some(0),
         version => version.as_u64().and_then(|version| u32::try_from(version).ok()),

@@ -1,9 +1,12 @@
 //! A small HTTP client with one blocking connection. It never retries, since the torture test must
-//! find out whether a request without a response was executed.
+//! find out whether a request without a response was executed. A connection can also receive a
+//! webhook.
 
 use std::io::{self, BufRead, BufReader, ErrorKind, Read, Write};
-use std::net::{SocketAddr, TcpStream};
+use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::time::Duration;
+
+use serde_json::Value;
 
 /// Longer waits are reported as a hang of the server.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
@@ -73,6 +76,17 @@ impl Request {
         self
     }
 
+    /// Sets a JSON body.
+    #[must_use]
+    pub fn json(self, body: &Value) -> Self {
+        self.body("application/json", body.to_string().into_bytes())
+    }
+
+    /// Method and path, for error messages.
+    pub fn brief(&self) -> String {
+        format!("{} {}", self.method, self.path)
+    }
+
     /// Its method.
     pub fn method(&self) -> &'static str {
         self.method
@@ -119,6 +133,11 @@ impl Response {
         self.header(name) == Some("true")
     }
 
+    /// The body as JSON; null if it is something else.
+    pub fn json(&self) -> Value {
+        serde_json::from_slice(&self.body).unwrap_or_default()
+    }
+
     /// Status and beginning of the body, for error messages.
     pub fn brief(&self) -> String {
         format!("{} {}", self.status, crate::message::excerpt_long(&self.body))
@@ -126,6 +145,7 @@ impl Response {
 }
 
 /// Length or encoding of a body.
+#[derive(Clone, Copy)]
 enum Framing {
     Length(usize),
     Chunked,
@@ -142,6 +162,27 @@ impl Connection {
     /// Connects.
     pub fn open(host: SocketAddr) -> Result<Self, Lost> {
         let stream = TcpStream::connect(host).map_err(|_refused| Lost::NotSent)?;
+        Ok(Self::new(stream, host)?)
+    }
+
+    /// Accepts a connection, and reads the body of its request.
+    pub fn accept(listener: &TcpListener) -> io::Result<(Self, Vec<u8>)> {
+        let (stream, host) = listener.accept()?;
+        stream.set_nonblocking(false)?;
+        let mut connection = Self::new(stream, host)?;
+        let _request_line = connection.line()?;
+        let (_, framing) = connection.headers()?;
+        let body = connection.body(framing)?;
+        Ok((connection, body))
+    }
+
+    /// Answers the request of an accepted connection. Its sender may have been killed.
+    pub fn respond(mut self, status: &str, body: &str) {
+        let text = format!("HTTP/1.1 {status}\r\nContent-Length: {}\r\n\r\n{body}", body.len());
+        self.stream.get_mut().write_all(text.as_bytes()).ok();
+    }
+
+    fn new(stream: TcpStream, host: SocketAddr) -> io::Result<Self> {
         stream.set_nodelay(true)?;
         stream.set_read_timeout(Some(ANSWER_TIMEOUT))?;
         stream.set_write_timeout(Some(ANSWER_TIMEOUT))?;
@@ -166,21 +207,27 @@ impl Connection {
         if method == "HEAD" || matches!(response.status, 204 | 304) {
             return Ok(response);
         }
+        response.body = self.body(framing)?;
+        Ok(response)
+    }
+
+    fn body(&mut self, framing: Framing) -> io::Result<Vec<u8>> {
+        let mut body = Vec::new();
         match framing {
             Framing::Length(len) => {
-                response.body = vec![0; len];
-                self.stream.read_exact(&mut response.body)?;
+                body = vec![0; len];
+                self.stream.read_exact(&mut body)?;
             }
             Framing::Chunked => {
                 while let Some(chunk) = self.chunk()? {
-                    response.body.extend_from_slice(&chunk);
-                    if response.body.len() > BODY_BYTES_MAX {
+                    body.extend_from_slice(&chunk);
+                    if body.len() > BODY_BYTES_MAX {
                         return Err(broken("the body has no end"));
                     }
                 }
             }
         }
-        Ok(response)
+        Ok(body)
     }
 
     /// Reads a response head. [`Self::chunk`] reads a chunked body.
@@ -194,6 +241,11 @@ impl Connection {
         let status = line.strip_prefix("HTTP/1.1 ").and_then(|rest| rest.get(..3));
         let status = status.and_then(|status| status.parse().ok());
         let status = status.ok_or_else(|| broken("the response has no status line"))?;
+        let (headers, framing) = self.headers()?;
+        Ok((Response { status, headers, body: Vec::new() }, framing))
+    }
+
+    fn headers(&mut self) -> io::Result<(Vec<(String, String)>, Framing)> {
         let mut headers = Vec::new();
         let mut framing = Framing::Length(0);
         loop {
@@ -213,7 +265,7 @@ impl Connection {
             }
             headers.push((name, value));
         }
-        Ok((Response { status, headers, body: Vec::new() }, framing))
+        Ok((headers, framing))
     }
 
     /// Reads the next chunk; `None` after the last one.

@@ -110,7 +110,7 @@ impl World {
                 answer.brief()
             ));
         }
-        let body: serde_json::Value = serde_json::from_slice(&answer.body).unwrap_or_default();
+        let body = answer.json();
         if body["effect"] == "not-applied" { Verdict::NotDone } else { Verdict::Unknown }
     }
 

@@ -8,14 +8,19 @@
 //! - [`message`] generates self-describing content, and [`content`] finds it in responses.
 //! - [`producer`], [`plain`], [`reader`], [`lifecycle`], [`publisher`] and [`tenant`] are the
 //!   workers. [`judge`] checks their responses.
+//! - [`events`] checks subscriptions and retention rules, [`follower`] the change feed. Their
+//!   workers repeat an [`attempt`].
 //! - [`audit`], [`bootstrap`] and [`listing`] check all data after a restart. [`deleted_streams`]
 //!   tracks deleted streams.
 //! - [`process`] controls the server's process, [`http`] sends requests.
 
+pub mod attempt;
 pub mod audit;
 pub mod bootstrap;
 pub mod content;
 pub mod deleted_streams;
+pub mod events;
+pub mod follower;
 pub mod http;
 pub mod judge;
 pub mod lifecycle;

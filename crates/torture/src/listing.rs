@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use serde_json::Value;
 
+use crate::attempt::{Attempt, expect};
 use crate::http::{Client, Request};
 use crate::judge::ask;
 use crate::log::{Checked, breach};
@@ -17,6 +18,9 @@ const PURGE_PATIENCE: Duration = Duration::from_secs(5);
 
 /// Wait before a count is checked again.
 const PURGE_REST: Duration = Duration::from_millis(20);
+
+/// The entries of streams, by name.
+pub type Listing = BTreeMap<String, Value>;
 
 /// Checks a bucket after all streams were checked, while no worker runs. The listing must have
 /// exactly the existing streams. The bucket's count must also include deleted streams that forks
@@ -48,7 +52,7 @@ pub fn check_bucket(world: &World, client: &mut Client, bucket: &'static str) ->
     let mut counted = None;
     for _ in 0..PURGE_PATIENCE.as_millis() / PURGE_REST.as_millis() {
         let answer = ask(client, &Request::new("GET", format!("/{bucket}")))?;
-        let body: Value = serde_json::from_slice(&answer.body).unwrap_or_default();
+        let body = answer.json();
         counted = body["streams"].as_u64();
         if counted == Some(there + held) {
             return Ok(());
@@ -75,13 +79,14 @@ fn check_entry(stream: &Stream, entry: &Value) -> Checked {
     }
 }
 
-fn listing(client: &mut Client, bucket: &str) -> Checked<BTreeMap<String, Value>> {
+/// Reads all pages of the listing of a bucket.
+pub fn listing(client: &mut Client, bucket: &str) -> Attempt<Listing> {
     let mut listed = BTreeMap::new();
     let mut after = String::new();
     loop {
         let path = format!("/{bucket}/streams?limit=7{after}");
-        let answer = ask(client, &Request::new("GET", path))?;
-        let page: Value = serde_json::from_slice(&answer.body).unwrap_or_default();
+        let answer = expect(client, &Request::new("GET", path), &[200])?;
+        let page = answer.json();
         let before = listed.len();
         for entry in page["streams"].as_array().into_iter().flatten() {
             let name = entry["stream_id"].as_str().unwrap_or_default().to_owned();
@@ -89,7 +94,7 @@ fn listing(client: &mut Client, bucket: &str) -> Checked<BTreeMap<String, Value>
         }
         match page["next_cursor"].as_str() {
             Some(cursor) if listed.len() > before => after = format!("&after={cursor}"),
-            Some(_) => return breach!("its listing returned no progress: {}", answer.brief()),
+            Some(_) => breach!("its listing returned no progress: {}", answer.brief())?,
             None => return Ok(listed),
         }
     }

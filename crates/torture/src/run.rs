@@ -5,11 +5,15 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use crate::attempt::expect;
 use crate::audit::audit;
 use crate::deleted_streams::DeletedStreams;
+use crate::events::{self, EventStreams, EventWriter, Subscriber};
+use crate::follower::{Follower, Selection};
 use crate::http::{Client, Request};
 use crate::judge::RoundContext;
 use crate::lifecycle::{BUCKETS, Lifecycle};
+use crate::log::{Breach, Checked};
 use crate::plain::Plain;
 use crate::process::{Launch, Server, copy_dir};
 use crate::producer::Producer;
@@ -23,6 +27,9 @@ const PRODUCERS: usize = 4;
 const PLAIN_WRITERS: usize = 4;
 const READERS: [Mode; 6] =
     [Mode::CatchUp, Mode::CatchUp, Mode::LongPoll, Mode::LongPoll, Mode::Sse, Mode::Sse];
+
+/// Interval of the audits that wait for all wakes and trims, which takes a few seconds.
+const LIVENESS_ROUNDS: u32 = 32;
 
 /// Settings of a run.
 #[derive(Debug, Clone)]
@@ -86,17 +93,19 @@ impl Plan {
 }
 
 /// Workers with state that lasts for all rounds.
-struct Workers {
+struct Workers<'a> {
     producers: Vec<Producer>,
     plain: Vec<Plain>,
     readers: Vec<Reader>,
     lifecycle: Lifecycle,
     tenant: Tenant,
     deleted: DeletedStreams,
+    followers: Vec<Follower>,
+    event_writer: EventWriter<'a>,
 }
 
-impl Workers {
-    fn new(world: &World) -> Self {
+impl<'a> Workers<'a> {
+    fn new(world: &World, events: &'a EventStreams) -> Self {
         Self {
             producers: (0..PRODUCERS).map(|_| Producer::default()).collect(),
             plain: (0..PLAIN_WRITERS).map(|_| Plain::new(world)).collect(),
@@ -104,6 +113,34 @@ impl Workers {
             lifecycle: Lifecycle::new(world),
             tenant: Tenant::default(),
             deleted: DeletedStreams::default(),
+            followers: vec![
+                Follower::new(BUCKETS[0], Selection::Prefix("")),
+                Follower::new(BUCKETS[1], Selection::Prefix("")),
+                Follower::new(TTL_BUCKET, Selection::Prefix("")),
+                Follower::new(events::BUCKET, Selection::Prefix(events::PREFIX)),
+                Follower::new(events::BUCKET, Selection::Streams(&events::WAKE_STREAMS)),
+            ],
+            event_writer: EventWriter::new(events),
+        }
+    }
+
+    /// Compares the state after a restart with all earlier responses.
+    fn audit(&mut self, round: &RoundContext<'_>, seed: u64, last: bool) {
+        let (world, client) = (round.world, &mut Client::new(round.address));
+        let rng = &mut Rng::of(seed, &[5, world.round().into()]);
+        // First, since an early trim shows only until the messages are old enough.
+        world.require("event streams, audit", self.event_writer.observe(world, client));
+        audit(world, client, rng);
+        self.tenant.audit(world, client);
+        self.deleted.audit(world, client, rng);
+        self.followers.iter_mut().for_each(|follower| follower.audit(world, client));
+        for producer in &mut self.producers {
+            producer.retry(world, client);
+        }
+        self.deleted.forget_deleted(world, rng);
+        if last || (world.round() + 1).is_multiple_of(LIVENESS_ROUNDS) {
+            world.require("event streams", self.event_writer.check_liveness(world, client, rng));
+            self.followers.iter_mut().for_each(|follower| follower.audit(world, client));
         }
     }
 
@@ -134,6 +171,12 @@ impl Workers {
             scope.spawn(move || lifecycle.work(round, first));
             scope.spawn(move || tenant.work(round, second));
             scope.spawn(move || publisher::work(round, third));
+            for follower in &mut self.followers {
+                let rng = rng();
+                scope.spawn(move || follower.work(round, rng));
+            }
+            let (event_writer, rng) = (&mut self.event_writer, rng());
+            scope.spawn(move || event_writer.work(round, rng));
             supervise();
         });
     }
@@ -143,12 +186,20 @@ impl Workers {
 /// finished and audited. `tell` gets a line per round.
 pub fn run(settings: &Settings, stop: &AtomicBool, mut tell: impl FnMut(&str)) -> World {
     let world = World::new(settings.seed);
-    let mut workers = Workers::new(&world);
+    let events = EventStreams::default();
+    let mut workers = Workers::new(&world, &events);
+    let mut subscribers = match Subscriber::all(&events) {
+        Ok(subscribers) => subscribers,
+        Err(error) => {
+            world.breach(format!("cannot listen for webhooks: {error}"));
+            return world;
+        }
+    };
     for round in 0..=settings.rounds {
         world.round.store(round, Ordering::SeqCst);
         let began = Instant::now();
         let last = round == settings.rounds || stop.load(Ordering::SeqCst);
-        let told = turn(settings, &world, &mut workers, round, last);
+        let told = turn(settings, &world, &mut workers, &mut subscribers, round, last);
         if let Err(what) = told {
             world.breach(what);
         }
@@ -181,7 +232,8 @@ fn line(world: &World, round: u32, took: Duration) -> String {
 fn turn(
     settings: &Settings,
     world: &World,
-    workers: &mut Workers,
+    workers: &mut Workers<'_>,
+    subscribers: &mut [Subscriber<'_>],
     round: u32,
     last: bool,
 ) -> Result<(), String> {
@@ -191,45 +243,48 @@ fn turn(
         world.count("kills during recovery", 1);
     }
     let server = settings.launch.start()?;
-    let mut client = Client::new(server.address);
     if round == 0 {
-        for bucket in BUCKETS.into_iter().chain([TTL_BUCKET]) {
-            let answer = client.call(&Request::new("PUT", format!("/{bucket}")));
-            if !answer.as_ref().is_ok_and(|answer| answer.status == 201) {
-                return Err(format!("bucket {bucket} cannot be created: {answer:?}"));
-            }
-        }
-    }
-    let mut rng = Rng::of(settings.seed, &[5, round.into()]);
-    audit(world, &mut client, &mut rng);
-    workers.tenant.audit(world, &mut client);
-    workers.deleted.audit(world, &mut client, &mut rng);
-    for producer in &mut workers.producers {
-        producer.retry(world, &mut client);
-    }
-    workers.deleted.forget_deleted(world, &mut rng);
-    if !(settings.keep_going || world.breaches().is_empty()) {
-        return Ok(());
-    }
-    if last {
-        return server.terminate();
+        set_up(&mut Client::new(server.address), subscribers).map_err(|Breach(what)| what)?;
     }
     let over = AtomicBool::new(false);
-    let address = server.address;
-    let mut ended = Ok(());
-    workers.work(&RoundContext { world, address, over: &over }, settings.seed, || {
-        ended = supervise(world, server, &plan);
+    let context = &RoundContext { world, address: server.address, over: &over };
+    thread::scope(|scope| {
+        // Subscribers also run during the audit, since unanswered webhooks delay the next ones.
+        for (no, subscriber) in (0..).zip(subscribers) {
+            let rng = Rng::of(settings.seed, &[6, round.into(), no]);
+            scope.spawn(move || subscriber.work(context, rng));
+        }
+        workers.audit(context, settings.seed, last);
+        let mut ended = Ok(());
+        if !(settings.keep_going || world.breaches().is_empty()) {
+            drop(server);
+        } else if last {
+            ended = server.terminate();
+        } else {
+            workers.work(context, settings.seed, || {
+                ended = supervise(world, server, &plan);
+                over.store(true, Ordering::SeqCst);
+            });
+        }
         over.store(true, Ordering::SeqCst);
-    });
-    ended?;
+        ended
+    })?;
     for complaint in settings.launch.complaints().map_err(|error| error.to_string())? {
         world.breach(format!("the server logged: {complaint}"));
     }
-    if settings.keep_images {
+    if settings.keep_images && !last {
         let image = settings.launch.data_dir.with_extension(format!("round-{round}"));
         copy_dir(&settings.launch.data_dir, &image).map_err(|error| error.to_string())?;
     }
     Ok(())
+}
+
+/// Creates the buckets and the subscriptions.
+fn set_up(client: &mut Client, subscribers: &[Subscriber<'_>]) -> Checked {
+    for bucket in BUCKETS.into_iter().chain([TTL_BUCKET, events::BUCKET]) {
+        expect(client, &Request::new("PUT", format!("/{bucket}")), &[201])?;
+    }
+    Ok(subscribers.iter().try_for_each(|subscriber| subscriber.subscribe(client))?)
 }
 
 /// Waits for the duration of the round, then stops the server as planned.

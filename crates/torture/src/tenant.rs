@@ -220,7 +220,7 @@ impl Bucket {
                 return Err(Breach(format!("the {what} was reported as {fact:?} and is now {is}")));
             }
         }
-        let body: serde_json::Value = serde_json::from_slice(&bucket.body).unwrap_or_default();
+        let body = bucket.json();
         if is(&bucket) && body["streams"] != u64::from(is(&stream)) {
             let is = is(&stream);
             return Err(Breach(format!("its stream is there: {is}, and it says {body}")));

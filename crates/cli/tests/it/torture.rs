@@ -21,6 +21,9 @@ fn a_short_run_keeps_every_promise_and_tells_what_it_did() {
     let figure = |name: &str| told[name].as_u64().expect("a figure");
     assert!(figure("acked") > 0 && figure("kills") + figure("drains") == 3, "{told}");
     assert!(figure("ops") > figure("acked") / 8, "{told}");
+    for name in ["webhook_wakes", "pull_wakes", "changes", "trims"] {
+        assert!(figure(name) > 0, "{name}: {told}");
+    }
     let written = std::fs::read_to_string(&file).expect("the report");
     assert_eq!(written, out, "the file holds what was printed");
     assert!(!dir.exists(), "a run without a violation leaves nothing");
