@@ -40,13 +40,12 @@ fn a_record_keeps_the_time_of_its_append_in_the_log_in_segments_and_in_forks() {
     };
     check(&server);
 
-    server.restart();
+    server.restart_with(|config| config.log_file_bytes = 64 << 10);
     check(&server);
     let log = server.config().data_dir.join("log/0000000002.log");
     assert!(log.metadata().unwrap().len() > 2_400_000, "it has all messages");
-    // Files are compacted if that frees space.
+    // Files are compacted after as many bytes were freed as a new log file has.
     server.send(delete("/demo/waste")).expect(204);
-    server.restart();
     eventually("segments have replaced the log", || !log.exists());
     server.restart();
     check(&server);
