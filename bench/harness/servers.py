@@ -48,14 +48,15 @@ class NotThere(Exception):
 class Installation:
     """Where everything lies: our own builds below the target folder, rivals in the cache."""
 
-    def __init__(self, cache, before=None):
+    def __init__(self, cache, before=None, binary=None):
+        self.binary = binary and binary.resolve()
         self.cache = cache.resolve()
         self.before = before and before.resolve()
         self.target = Path(os.environ.get("CARGO_TARGET_DIR") or ROOT / "target").resolve()
 
     @property
     def headwater(self):
-        return self.target / "dist" / "headwater"
+        return self.binary or self.target / "dist" / "headwater"
 
     def prepare(self, name):
         """Installs `name` if it is a rival and not there yet."""
@@ -65,11 +66,13 @@ class Installation:
             self._install_ds_rust()
         elif name == "node":
             self._install_node()
+        elif name.startswith("ceiling"):
+            _build("headwater-ceiling")
 
     def build(self):
-        """Headwater, which is also the client of every measurement, and the ceilings."""
-        packages = ["-p", "headwater", "-p", "headwater-ceiling"]
-        _run(["cargo", "build", "--profile", "dist", "--locked", *packages], cwd=ROOT)
+        """Headwater, which is also the client of every measurement."""
+        if self.binary is None:
+            _build("headwater")
 
     def command(self, name, port, data):
         """The command line that serves `127.0.0.1:port` and keeps its data in `data`."""
@@ -146,6 +149,10 @@ def running(installation, name, folder):
     """A server on a fresh data directory below `folder` and a free port: its process and URL."""
     with home(name, folder) as path, serving(installation, name, path) as server:
         yield server
+
+
+def _build(package: str) -> None:
+    _run(["cargo", "build", "--profile", "dist", "--locked", "-p", package], cwd=ROOT)
 
 
 def _run(command, cwd=None):

@@ -1,0 +1,74 @@
+"""The commands for contributors, in CONTRIBUTING.md and on the pages of the benchmarks.
+
+Programs that `./test` has built already stand in for `cargo run`, and measurements are cut to a
+moment without rivals.
+"""
+
+import os
+import re
+import subprocess
+import unittest
+
+from terminal import BINARY, ROOT, Terminal, block, set_up
+
+DEBUG = ROOT / os.environ.get("CARGO_TARGET_DIR", "target") / "debug"
+DEV, EVERYTHING, STEPS, UPDATE, SIM, MODEL, BENCH = block("CONTRIBUTING.md", "cargo run -- dev")
+
+
+def setUpModule():
+    set_up()
+
+
+def in_repository(command):
+    done = subprocess.run(["bash", "-c", command], cwd=ROOT, capture_output=True, text=True,
+                          timeout=900, check=False)
+    assert done.returncode == 0, f"{command}\n{done.stdout}{done.stderr}"
+    return done.stdout
+
+
+class Contributing(Terminal):
+    def test_no_block_is_forgotten(self):
+        self.assert_all_blocks_are("CONTRIBUTING.md", [DEV])
+        for page in ("docs/benchmarks.md", "bench/README.md"):
+            self.assert_all_blocks_are(page, ["bench/run"])
+
+    def test_the_server_starts(self):
+        self.stop(self.leave_open(DEV.replace("cargo run --", "headwater"), "listening on"))
+
+    def test_steps_can_be_chosen(self):
+        script, first, *others = STEPS.split()
+        self.assertEqual(script, EVERYTHING)
+        self.assertEqual(re.findall(r"=== (\w+) ok", in_repository(f"{script} {first}")), [first])
+        # The run that this test is a part of has done them.
+        for step in others:
+            self.assertIn(f"step_{step}()", (ROOT / script).read_text())
+
+    def test_an_update_leaves_what_is_current(self):
+        golden = ROOT / "crates/core/tests/golden/v1.txt"
+        before = golden.read_bytes()
+        self.assertIn("1 passed", in_repository(f"{UPDATE} golden"))
+        self.assertEqual(golden.read_bytes(), before)
+
+    def test_one_case_is_replayed_with_its_trace(self):
+        for command in (SIM, MODEL):
+            built = re.sub(r"cargo run --release -p (\S+) --", rf"{DEBUG}/\1", command)
+            self.assertGreater(len(self.type(built).splitlines()), 5, command)
+
+    def test_the_benchmarks_write_their_page(self):
+        page = self.home / "page.md"
+        briefly = (f"--binary {BINARY.resolve()} --servers headwater --works append-64 "
+                   f"--rounds 1 --seconds 0.2 --wait 0 --out {page}")
+        for command in (BENCH, *block("docs/benchmarks.md", "bench/run"),
+                        *block("bench/README.md", "bench/run")):
+            in_repository(f"{command} {briefly}")
+            self.assertRegex(page.read_text(), r"\| headwater \| [\d,]+ ")
+            page.unlink()
+
+    def test_the_cost_of_subscriptions_is_measured(self):
+        briefly = "--rounds 1 --seconds 0.3 --idle 50 --streams 8"
+        table = in_repository(f"HEADWATER_BINARY={BINARY.resolve()} bench/subscriptions {briefly}")
+        self.assertRegex(table, r"\| a webhook on all streams \| [\d,]+ \|")
+
+
+if __name__ == "__main__":
+    unittest.main()
