@@ -1,5 +1,5 @@
-//! The retention rule in the state of a stream, with the ages of its messages. Segments do not
-//! store when a message was written, so a stream whose rule has an age keeps a sparse time index.
+//! The retention rule in the state of a stream, with the ages of its messages. A stream whose
+//! rule has an age keeps a sparse index in node time, so that a clock that is set discards nothing.
 
 use super::Volatile;
 use crate::ids::{NodeTime, Offset, Record, SubscriptionName};
