@@ -3,6 +3,7 @@
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
+use crate::config::Config;
 use crate::metrics::open_fds;
 
 /// Descriptors outside the shares: the lock and the newest files of the log, the listening socket,
@@ -24,6 +25,9 @@ const CONNECTIONS_MIN: u64 = 4;
 
 /// Storage gains nothing from more open files than this.
 const STORAGE_MAX: u64 = 256;
+
+/// With the default of `--max-connections`, this many connections are no reason for a warning.
+const CONNECTIONS_ENOUGH: usize = 2000;
 
 /// The number of descriptors for each purpose.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -60,7 +64,7 @@ impl DescriptorLimits {
                  with ulimit -n, or with LimitNOFILE= in a systemd unit"
             ));
         };
-        if shares.connections < connections_max || (shares.storage as u64) < STORAGE_MAX {
+        if shares.are_few(connections_max) {
             let Self { connections, files, storage, webhooks, workers } = shares;
             tracing::warn!(
                 open_files_max = limit,
@@ -74,6 +78,13 @@ impl DescriptorLimits {
             );
         }
         Ok(shares)
+    }
+
+    /// Whether the limit of open files is low, or too low for what the operator has configured.
+    fn are_few(&self, connections_max: usize) -> bool {
+        let is_default = connections_max == Config::default().connections_max;
+        let wanted = if is_default { CONNECTIONS_ENOUGH } else { connections_max };
+        self.connections < wanted || (self.storage as u64) < STORAGE_MAX
     }
 }
 
