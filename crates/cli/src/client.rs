@@ -14,6 +14,7 @@ use crate::failure::{Exit, Failure};
 use crate::hint::Subject;
 use crate::problem::Problem;
 use crate::server_args::{Authorities, ServerArgs};
+use crate::text::printable;
 
 /// HTTP client for one server.
 #[derive(Debug)]
@@ -111,7 +112,8 @@ impl Client {
         if let Some(value) = &self.authorization {
             builder = builder.header("authorization", value);
         }
-        Call { client: self, builder, method, path, what: format!("cannot {what}"), subject }
+        let what = printable(&format!("cannot {what}"));
+        Call { client: self, builder, method, path, what, subject }
     }
 
     /// Sends HEAD for `path`, the stream or a sub-resource. Error responses to HEAD have no body,

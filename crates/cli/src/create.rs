@@ -101,8 +101,11 @@ pub(crate) fn report(
     } else {
         say(format_args!("{stream} already exists with the same settings"));
     }
-    let mut fields: Vec<Field> =
-        vec![("created", created.into()), ("content_type", answer.text("content-type"))];
+    let mut fields: Vec<Field> = vec![("content_type", answer.text("content-type"))];
+    // A terminal already shows the sentence above.
+    if json || !screen.stdout_is_terminal() {
+        fields.insert(0, ("created", created.into()));
+    }
     fields.extend(receipt::fields(answer));
     screen.record(&fields, json)
 }

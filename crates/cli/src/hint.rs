@@ -4,6 +4,7 @@ use ureq::http::StatusCode;
 
 use crate::address::StreamAddress;
 use crate::problem::Problem;
+use crate::text::printable;
 
 /// The bucket and stream of a request, quoted for a shell.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -19,7 +20,7 @@ impl Subject {
 
     /// A request about a stream, and its bucket if it has one.
     pub(crate) fn stream(address: &StreamAddress, bucket: Option<&str>) -> Self {
-        Self { bucket: bucket.map(shell), stream: Some(shell(&address.to_string())) }
+        Self { bucket: bucket.map(shell), stream: Some(printable(&shell(&address.to_string()))) }
     }
 }
 

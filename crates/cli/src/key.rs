@@ -13,9 +13,10 @@ use crate::client::{Client, Payload};
 use crate::confirm;
 use crate::failure::{Exit, Failure, Outcome};
 use crate::hint::Subject;
-use crate::listing::{Column, Kind, Listing};
+use crate::listing::Listing;
 use crate::screen::{Screen, print, say};
 use crate::server_args::ServerArgs;
+use crate::table::{Column, Kind};
 use crate::units::DurationArg;
 use crate::verify;
 
@@ -158,11 +159,11 @@ fn listing() -> Listing<'static> {
 }
 
 const COLUMNS: &[Column] = &[
-    Column { member: "key_id", kind: Kind::Text },
-    Column { member: "label", kind: Kind::Text },
-    Column { member: "scopes", kind: Kind::Texts },
-    Column { member: "created_at_ms", kind: Kind::Time },
-    Column { member: "expires_at_ms", kind: Kind::Time },
+    Column::new("key_id", Kind::Text),
+    Column::new("label", Kind::Text),
+    Column::new("scopes", Kind::Texts),
+    Column::new("created_at_ms", Kind::Time),
+    Column::new("expires_at_ms", Kind::Time),
 ];
 
 fn scope(text: &str) -> Result<Scope, String> {

@@ -4,11 +4,14 @@ use crate::address::encode;
 use crate::client::Client;
 use crate::failure::Outcome;
 use crate::hint::Subject;
-use crate::listing::{Column, Kind, Listing};
+use crate::listing::Listing;
 use crate::screen::Screen;
 use crate::server_args::ServerArgs;
+use crate::table::{Column, Kind};
 
 /// List buckets, or the streams of a bucket.
+///
+/// A terminal gets the columns that fit its width. Pipes and --json get all columns.
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Args {
@@ -82,9 +85,9 @@ pub(crate) fn buckets(prefix: Option<&str>) -> Listing<'_> {
 }
 
 const BUCKETS: &[Column] = &[
-    column("bucket_id", Kind::Text),
-    column("streams", Kind::Number),
-    column("created_at_ms", Kind::Time),
+    Column::new("bucket_id", Kind::Text),
+    Column::new("streams", Kind::Number),
+    Column::new("created_at_ms", Kind::Time).optional(2),
 ];
 
 const STREAMS: &[Column] = &stream_columns("stream_id");
@@ -92,18 +95,14 @@ const BASE_STREAMS: &[Column] = &stream_columns("path");
 
 const fn stream_columns(name: &'static str) -> [Column; 9] {
     [
-        column(name, Kind::Text),
-        column("status", Kind::Status),
-        column("content_type", Kind::Text),
-        column("tail_offset", Kind::Number),
-        column("snapshot_offset", Kind::Number),
-        column("retained_offset", Kind::Number),
-        column("created_at_ms", Kind::Time),
-        column("last_write_at_ms", Kind::Time),
-        column("next_record", Kind::Number),
+        Column::new(name, Kind::Text),
+        Column::new("status", Kind::Status),
+        Column::new("content_type", Kind::Text).optional(3),
+        Column::new("tail_offset", Kind::Number),
+        Column::new("snapshot_offset", Kind::Number).optional(5),
+        Column::new("retained_offset", Kind::Number).optional(6),
+        Column::new("created_at_ms", Kind::Time).optional(7),
+        Column::new("last_write_at_ms", Kind::Time).optional(2),
+        Column::new("next_record", Kind::Number).optional(4),
     ]
-}
-
-const fn column(member: &'static str, kind: Kind) -> Column {
-    Column { member, kind }
 }

@@ -47,11 +47,13 @@ mod receipt;
 mod report;
 mod restore_stream;
 mod retain;
+mod retry;
 mod screen;
 mod serve;
 mod server_args;
 mod settings;
 mod snapshot;
+mod table;
 mod tail;
 mod text;
 mod tls;
@@ -79,7 +81,9 @@ fn main() -> ExitCode {
     let line = CommandLine::parse(std::env::args_os().collect());
     let screen = Screen::new(line.color());
     let own_address = || line.own_address();
-    match line.with_file().and_then(|(cli, layers)| run(cli.verb, &layers, screen, own_address)) {
+    let outcome =
+        line.with_file().and_then(|(cli, layers)| run(cli.verb, &layers, screen, own_address));
+    match outcome.and(screen::end_line()) {
         Ok(()) => ExitCode::SUCCESS,
         Err(failure) => failure.report(screen),
     }
@@ -108,7 +112,7 @@ fn run(
         Verb::Bucket(args) => bucket::run(args, screen),
         Verb::Create(args) => create::run(&args, screen),
         Verb::Append(args) => append::run(&args, screen),
-        Verb::Read(args) => read::run(&args, screen),
+        Verb::Read(args) => read::run(&args),
         Verb::Tail(args) => tail::run(args),
         Verb::Head(args) => head::run(&args, screen),
         Verb::Close(args) => close::run(&args, screen),

@@ -6,7 +6,7 @@ use crate::address::StreamAddress;
 use crate::client::{Answer, Call, Client, Payload};
 use crate::failure::{Exit, Failure, Outcome};
 use crate::json::{is_json, media_type};
-use crate::screen::{Screen, print, pump};
+use crate::screen::{print, pump};
 use crate::server_args::ServerArgs;
 
 /// Read a stream up to its current end.
@@ -57,7 +57,7 @@ Examples:
 /// Maximum page, which is kept in memory. A page exceeds the server's limit by at most one message.
 pub(crate) const PAGE_BYTES_MAX: u64 = 1 << 30;
 
-pub(crate) fn run(args: &Args, screen: Screen) -> Outcome {
+pub(crate) fn run(args: &Args) -> Outcome {
     let client = Client::new(&args.server)?;
     let page_at = |offset: Option<&str>| page(&client, args, offset).send(Payload::none());
     let mut answer = page_at(None)?;
@@ -86,7 +86,7 @@ pub(crate) fn run(args: &Args, screen: Screen) -> Outcome {
         }
     }
     if let Some(array) = array {
-        array.close(screen)?;
+        array.close()?;
     }
     Ok(())
 }
@@ -133,10 +133,9 @@ impl Array {
         print(inner)
     }
 
-    /// Prints the end of the array, and a newline on terminals.
-    fn close(self, screen: Screen) -> Outcome {
-        print(if self.begun { b"]" } else { b"[]" })?;
-        print(if screen.stdout_is_terminal() { b"\n" } else { b"" })
+    /// Prints the end of the array.
+    fn close(self) -> Outcome {
+        print(if self.begun { b"]" } else { b"[]" })
     }
 }
 

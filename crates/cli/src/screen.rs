@@ -2,12 +2,14 @@
 
 use std::fmt;
 use std::io::{self, IsTerminal as _, Write as _};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 
 use serde_json::Value;
 
 use crate::failure::{Failure, Outcome};
+use crate::text::escape_bidi;
 pub(crate) use crate::text::printable;
 
 /// When to use colour.
@@ -82,11 +84,11 @@ impl Screen {
         }
         let mut out = String::new();
         let shown = fields.iter().filter(|(_, value)| !self.stdout_is_terminal || !value.is_null());
-        let width = fields.iter().map(|(name, _)| name.len()).max().unwrap_or(0);
+        let width = shown.clone().map(|(name, _)| name.len()).max().unwrap_or(0);
         for (name, value) in shown {
             let value = cell(value);
             let line = if self.stdout_is_terminal {
-                format!("{:width$}  {value}\n", name.replace('_', " "))
+                format!("{:width$}  {}\n", name.replace('_', " "), escape_bidi(&value))
             } else {
                 format!("{name}\t{value}\n")
             };
@@ -98,7 +100,7 @@ impl Screen {
 
 /// Prints a line on stderr. In a server, the log writes it, so that the caller never waits.
 pub(crate) fn say(text: impl fmt::Display) {
-    let line = format!("{text}\n");
+    let line = escape_bidi(&format!("{text}\n"));
     if !headwater_server::log::say(&line) {
         // If stderr is closed, the work continues.
         let _closed = io::stderr().write_all(line.as_bytes()).is_err();
@@ -107,8 +109,16 @@ pub(crate) fn say(text: impl fmt::Display) {
 
 /// Writes all of `data` to stdout and flushes it.
 pub(crate) fn print(data: &[u8]) -> Outcome {
-    let mut stdout = io::stdout().lock();
-    write_all(&mut stdout, data).map_err(Failure::stdout)
+    if let Some(&last) = data.last() {
+        IS_IN_LINE.store(last != b'\n', Ordering::Relaxed);
+    }
+    write_all(&mut io::stdout().lock(), data).map_err(Failure::stdout)
+}
+
+/// Ends an unfinished line on a terminal, so that the prompt or a message gets its own line.
+pub(crate) fn end_line() -> Outcome {
+    let is_needed = IS_IN_LINE.load(Ordering::Relaxed) && io::stdout().is_terminal();
+    if is_needed { print(b"\n") } else { Ok(()) }
 }
 
 /// Writes all of `data` and flushes it. Another program may have set a shared terminal or pipe to
@@ -129,12 +139,11 @@ fn write_all(out: &mut impl io::Write, mut data: &[u8]) -> io::Result<()> {
 
 /// Copies `reader` to stdout. `lost` converts a read error.
 pub(crate) fn pump(reader: &mut dyn io::Read, lost: impl FnOnce(&io::Error) -> Failure) -> Outcome {
-    let mut stdout = io::stdout().lock();
     let mut buffer = vec![0; PUMP_BYTES];
     loop {
         match reader.read(&mut buffer) {
             Ok(0) => return Ok(()),
-            Ok(len) => write_all(&mut stdout, &buffer[..len]).map_err(Failure::stdout)?,
+            Ok(len) => print(&buffer[..len])?,
             Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
             Err(error) => return Err(lost(&error)),
         }
@@ -171,6 +180,9 @@ fn painted(paint: Paint, text: &str, colour: bool) -> String {
     };
     format!("\x1b[{code}m{text}\x1b[0m")
 }
+
+/// Whether the output on stdout so far ends within a line.
+static IS_IN_LINE: AtomicBool = AtomicBool::new(false);
 
 const PUMP_BYTES: usize = 64 * 1024;
 

@@ -16,7 +16,8 @@ use crate::hint::shell;
 use crate::interrupt;
 use crate::json::{array_to_lines, is_json};
 use crate::read::{NDJSON, PAGE_BYTES_MAX, no_json_lines};
-use crate::screen::{print, say};
+use crate::retry;
+use crate::screen::{end_line, print, say};
 use crate::server_args::ServerArgs;
 
 /// Follow a stream: print what is appended, as it is appended.
@@ -69,11 +70,6 @@ Examples:
 const TAIL_RECORDS: u64 = 10;
 /// Minimum interval between polls at the end of a stream, even with frequent appends.
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
-/// Wait before a retry, doubled up to the maximum.
-const BACKOFF_MIN: Duration = Duration::from_millis(100);
-const BACKOFF_MAX: Duration = Duration::from_secs(5);
-/// A request that lasted this long had reached a working server, so its end resets the backoff.
-const LIFE_MIN: Duration = Duration::from_secs(1);
 
 pub(crate) fn run(args: Args) -> Outcome {
     let client = Client::new(&args.server)?;
@@ -142,40 +138,17 @@ enum Printed {
 
 impl Follower {
     fn run(&mut self) -> Outcome {
-        let mut answered = false;
-        let mut backoff = BACKOFF_MIN;
-        let mut quiet = false;
         loop {
             let begun = Instant::now();
-            let printed = self.ask().and_then(|answer| {
-                answered = true;
-                self.print(answer)
-            });
-            match printed {
-                Ok(Printed::Last) => {
-                    say(format_args!("{} is closed", self.stream));
-                    return Ok(());
-                }
-                Ok(printed) => {
-                    (backoff, quiet) = (BACKOFF_MIN, false);
-                    if printed == Printed::All {
-                        thread::sleep(POLL_INTERVAL.saturating_sub(begun.elapsed()));
-                    }
-                }
-                Err(failure) if !answered || !failure.is_transient() => return Err(failure),
-                Err(failure) => {
-                    // One message per outage, not per retry.
-                    if !std::mem::replace(&mut quiet, true) {
-                        say(format_args!("reconnecting: {}", failure.reason()));
-                    }
-                    if begun.elapsed() >= LIFE_MIN {
-                        backoff = BACKOFF_MIN;
-                    }
-                    thread::sleep(backoff);
-                    backoff = (backoff * 2).min(BACKOFF_MAX);
-                }
+            match retry::while_unavailable(None, || self.print(self.ask()?))? {
+                Printed::Page => {}
+                Printed::All => thread::sleep(POLL_INTERVAL.saturating_sub(begun.elapsed())),
+                Printed::Last => break,
             }
         }
+        end_line()?;
+        say(format_args!("{} is closed", self.stream));
+        Ok(())
     }
 
     /// Requests the next page, and waits until there is one.

@@ -3,9 +3,10 @@
 use crate::client::Client;
 use crate::failure::Outcome;
 use crate::hint::Subject;
-use crate::listing::{Column, Kind, Listing};
+use crate::listing::Listing;
 use crate::screen::Screen;
 use crate::server_args::ServerArgs;
+use crate::table::{Column, Kind};
 
 /// List the streams or buckets with the most traffic in the last minute.
 ///
@@ -74,9 +75,9 @@ const BUCKETS: &[Column] = &columns("bucket_id");
 
 const fn columns(name: &'static str) -> [Column; 4] {
     [
-        Column { member: name, kind: Kind::Text },
-        Column { member: "requests", kind: Kind::Number },
-        Column { member: "received_bytes", kind: Kind::Number },
-        Column { member: "sent_bytes", kind: Kind::Number },
+        Column::new(name, Kind::Text),
+        Column::new("requests", Kind::Number),
+        Column::new("received_bytes", Kind::Number),
+        Column::new("sent_bytes", Kind::Number),
     ]
 }

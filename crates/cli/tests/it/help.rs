@@ -2,7 +2,7 @@
 
 use crate::support::run;
 
-const VERBS: [&[&str]; 62] = [
+const VERBS: &[&[&str]] = &[
     &["serve"],
     &["dev"],
     &["config"],
