@@ -341,7 +341,7 @@ impl Appender<'_> {
 
     fn refused(&self, status: StatusCode, result: &Value) -> Failure {
         let text = |name: &str| result[name].as_str().map(str::to_owned);
-        let problem = Problem { code: text("code"), title: None, detail: text("error") };
+        let problem = Problem { code: text("code"), detail: text("error"), ..Problem::default() };
         let what = format!("cannot {}", self.what);
         let stream = &self.args.stream;
         let subject = Subject::stream(stream, self.client.bucket(stream));

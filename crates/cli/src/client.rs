@@ -291,10 +291,12 @@ impl Answer {
         let what = self.what.clone();
         let kind = self.header("content-type").unwrap_or_default();
         let is_text = kind.starts_with("text/plain");
+        let retained = self.header("stream-retained-offset").filter(|_| status == StatusCode::GONE);
+        let retained_offset = retained.map(str::to_owned);
         // If the body cannot be read, the status is sufficient.
         let body = self.into_bytes(PROBLEM_BYTES_MAX).unwrap_or_default();
         let problem = if is_text { Problem::of_text(&body) } else { Problem::parse(&body) };
-        Failure::refused(&what, status, &problem, subject)
+        Failure::refused(&what, status, &Problem { retained_offset, ..problem }, subject)
     }
 }
 

@@ -49,13 +49,21 @@ pub(crate) struct Report {
     pub(crate) exit: Exit,
     /// The server answered 429: this request had no effect.
     is_rate_limited: bool,
+    retained_offset: Option<String>,
 }
 
 impl Failure {
     /// `what` failed.
     pub(crate) fn new(exit: Exit, what: impl Into<String>) -> Self {
         let (what, causes) = (what.into(), Vec::new());
-        Self::Reported(Box::new(Report { what, causes, hint: None, exit, is_rate_limited: false }))
+        Self::Reported(Box::new(Report {
+            what,
+            causes,
+            hint: None,
+            exit,
+            is_rate_limited: false,
+            retained_offset: None,
+        }))
     }
 
     /// `what` failed because of `cause` and its sources.
@@ -95,6 +103,7 @@ impl Failure {
             .hint(hint::for_refusal(status, problem, subject));
         if let Self::Reported(report) = &mut failure {
             report.is_rate_limited = status == StatusCode::TOO_MANY_REQUESTS;
+            report.retained_offset.clone_from(&problem.retained_offset);
         }
         failure
     }
@@ -144,6 +153,12 @@ impl Failure {
         matches!(self, Self::Reported(report) if report.is_rate_limited)
     }
 
+    /// Where the stream begins now, if the requested messages were discarded.
+    pub(crate) fn retained_offset(&self) -> Option<&str> {
+        let Self::Reported(report) = self else { return None };
+        report.retained_offset.as_deref()
+    }
+
     /// Whether a retry can succeed.
     pub(crate) fn is_transient(&self) -> bool {
         matches!(self, Self::Reported(report) if report.exit == Exit::Unavailable)
@@ -156,6 +171,14 @@ impl Failure {
             Self::Interrupted => "interrupted",
             Self::Reported(report) => report.causes.last().unwrap_or(&report.what),
         }
+    }
+}
+
+/// Turns "not found" into `None`.
+pub(crate) fn unless_missing<T>(result: Result<T, Failure>) -> Result<Option<T>, Failure> {
+    match result {
+        Err(failure) if failure.is_missing() => Ok(None),
+        result => result.map(Some),
     }
 }
 

@@ -8,6 +8,8 @@ pub(crate) struct Problem {
     pub(crate) code: Option<String>,
     pub(crate) title: Option<String>,
     pub(crate) detail: Option<String>,
+    /// From the headers of a 410: where the stream begins now.
+    pub(crate) retained_offset: Option<String>,
 }
 
 /// A longer text is a page for browsers, which is not shown.
@@ -25,7 +27,7 @@ impl Problem {
         };
         // /-/readyz puts the reason into `status`.
         let code = take("code").or_else(|| take("status"));
-        Self { code, title: take("title"), detail: take("detail") }
+        Self { code, title: take("title"), detail: take("detail"), retained_offset: None }
     }
 
     /// Uses a short plain-text body as the detail.

@@ -5,14 +5,15 @@ use ureq::http::Method;
 use crate::address::StreamAddress;
 use crate::client::{Answer, Call, Client, Payload};
 use crate::failure::{Exit, Failure, Outcome};
+use crate::hint::shell;
 use crate::json::{is_json, media_type};
-use crate::screen::{print, pump};
+use crate::screen::{print, pump, say};
 use crate::server_args::ServerArgs;
 
 /// Read a stream up to its current end.
 ///
 /// Prints the stored bytes. A JSON stream is printed as one array, or with --json as one message
-/// per line.
+/// per line. If the beginning was discarded, the output starts at the retained offset.
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Args {
@@ -57,10 +58,20 @@ Examples:
 /// Maximum page, which is kept in memory. A page exceeds the server's limit by at most one message.
 pub(crate) const PAGE_BYTES_MAX: u64 = 1 << 30;
 
+/// The offset that stands for the beginning of a stream.
+pub(crate) const EARLIEST: &str = "-1";
+
 pub(crate) fn run(args: &Args) -> Outcome {
     let client = Client::new(&args.server)?;
     let page_at = |offset: Option<&str>| page(&client, args, offset).send(Payload::none());
-    let mut answer = page_at(None)?;
+    let mut answer = match &args.start {
+        Start { offset, record: None, tail_records: None }
+            if offset.as_deref().is_none_or(|offset| offset == EARLIEST) =>
+        {
+            earliest_page(&args.stream, |offset| page_at(Some(offset)))?
+        }
+        Start { .. } => page_at(None)?,
+    };
     let content_type = answer.promised("content-type")?.to_owned();
     if args.json && media_type(&content_type) != NDJSON {
         return Err(no_json_lines(&args.stream, &content_type));
@@ -91,6 +102,32 @@ pub(crate) fn run(args: &Args) -> Outcome {
     Ok(())
 }
 
+/// Requests the first page that was not discarded.
+pub(crate) fn earliest_page(
+    stream: &StreamAddress,
+    page_at: impl Fn(&str) -> Result<Answer, Failure>,
+) -> Result<Answer, Failure> {
+    let mut offset = EARLIEST.to_owned();
+    // A retention rule can move the boundary again between two requests.
+    let answer = loop {
+        match page_at(&offset) {
+            Ok(answer) => break answer,
+            Err(failure) => match failure.retained_offset() {
+                Some(retained) if retained > offset.as_str() => retained.clone_into(&mut offset),
+                _ => return Err(failure),
+            },
+        }
+    };
+    if offset != EARLIEST {
+        say(format_args!(
+            "starting at offset {offset}, since earlier messages were discarded; `headwater \
+             bootstrap {}` includes the snapshot",
+            shell(&stream.to_string())
+        ));
+    }
+    Ok(answer)
+}
+
 /// The error for `--json` on a stream that is not JSON.
 pub(crate) fn no_json_lines(stream: &StreamAddress, content_type: &str) -> Failure {
     let what = format!("{stream} has no JSON messages: its content type is {content_type}");
@@ -110,7 +147,7 @@ fn page<'a>(client: &'a Client, args: &Args, offset: Option<&str>) -> Call<'a> {
         (Some(offset), _) => call.query("offset", offset),
         (None, Start { record: Some(record), .. }) => call.query("record", record),
         (None, Start { tail_records: Some(count), .. }) => call.query("tail_records", count),
-        (None, Start { offset, .. }) => call.query("offset", offset.as_deref().unwrap_or("-1")),
+        (None, Start { offset, .. }) => call.query_if("offset", offset.as_deref()),
     }
 }
 

@@ -7,15 +7,17 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD as BASE64;
 use ureq::http::Method;
 
 use crate::address::StreamAddress;
 use crate::client::{Answer, Client, Payload};
-use crate::failure::{Failure, Outcome};
+use crate::failure::{Failure, Outcome, unless_missing};
 use crate::hint::shell;
 use crate::interrupt;
-use crate::json::{array_to_lines, is_json};
-use crate::read::{NDJSON, PAGE_BYTES_MAX, no_json_lines};
+use crate::json::{array_to_lines, is_json, push_line};
+use crate::read::{EARLIEST, NDJSON, PAGE_BYTES_MAX, earliest_page, no_json_lines};
 use crate::retry;
 use crate::screen::{end_line, print, say};
 use crate::server_args::ServerArgs;
@@ -34,6 +36,11 @@ pub(crate) struct Args {
 
     #[command(flatten)]
     start: Start,
+
+    /// Print the snapshot in place of discarded messages, and continue after it. Without a start
+    /// position, also start with the snapshot.
+    #[arg(long)]
+    bootstrap: bool,
 
     /// Print one JSON message per line. Fails if the stream is not JSON.
     #[arg(long)]
@@ -64,6 +71,7 @@ const EXAMPLES: &str = "\
 Examples:
   headwater tail demo/hello
   headwater tail demo/hello --offset -1
+  headwater tail demo/doc --bootstrap
   headwater tail demo/events -n 100 | jq .kind";
 
 /// Records of a JSON stream that are printed first by default.
@@ -80,7 +88,10 @@ pub(crate) fn run(args: Args) -> Outcome {
     if !json && (args.json || args.start.record.is_some() || args.start.tail_records.is_some()) {
         return Err(no_json_lines(&args.stream, content_type));
     }
+    let at_snapshot = args.bootstrap
+        && matches!(args.start, Start { offset: None, record: None, tail_records: None });
     let position = match args.start {
+        Start { .. } if at_snapshot => Position::Start("offset", EARLIEST.to_owned()),
         Start { offset: Some(offset), .. } => Position::Start("offset", offset),
         Start { record: Some(record), .. } => Position::Start("record", record.to_string()),
         Start { tail_records, .. } if json => {
@@ -94,10 +105,14 @@ pub(crate) fn run(args: Args) -> Outcome {
         stream: args.stream,
         what,
         json,
+        bootstrap: args.bootstrap,
         position: Shared::new(position),
         cursor: None,
     };
     follower.say_where_to_go_on_when_interrupted()?;
+    if at_snapshot {
+        follower.print_snapshot()?;
+    }
     follower.run()
 }
 
@@ -120,6 +135,7 @@ struct Follower {
     stream: StreamAddress,
     what: String,
     json: bool,
+    bootstrap: bool,
     position: Shared,
     /// Cursor from the server, which is sent back, so that caches distinguish followers.
     cursor: Option<String>,
@@ -140,7 +156,7 @@ impl Follower {
     fn run(&mut self) -> Outcome {
         loop {
             let begun = Instant::now();
-            match retry::while_unavailable(None, || self.print(self.ask()?))? {
+            match retry::while_unavailable(None, || self.step())? {
                 Printed::Page => {}
                 Printed::All => thread::sleep(POLL_INTERVAL.saturating_sub(begun.elapsed())),
                 Printed::Last => break,
@@ -151,21 +167,58 @@ impl Follower {
         Ok(())
     }
 
+    /// Prints the next page, or the snapshot in its place.
+    fn step(&mut self) -> Result<Printed, Failure> {
+        match self.ask() {
+            Ok(answer) => self.print(answer),
+            Err(failure) if failure.retained_offset().is_none() => Err(failure),
+            Err(_discarded) if self.bootstrap => self.print_snapshot().map(|()| Printed::All),
+            Err(discarded) => Err(discarded.hint(format!(
+                "`headwater tail {} --bootstrap` prints the snapshot and continues after it",
+                shell(&self.stream.to_string())
+            ))),
+        }
+    }
+
     /// Requests the next page, and waits until there is one.
     fn ask(&self) -> Result<Answer, Failure> {
-        let call = self
-            .client
-            .stream_call(Method::GET, self.stream.path(), &self.stream, &self.what)
-            .header_if("accept", self.json.then_some(NDJSON));
-        let call = match self.position.get() {
-            Position::Next(offset) => call
-                .query("offset", offset)
-                .query("live", "long-poll")
-                .query_if("cursor", self.cursor.as_deref()),
-            // The server responds at once, with the next offset.
-            Position::Start(name, value) => call.query(name, value),
+        let page = |name, value: &str| {
+            self.client
+                .stream_call(Method::GET, self.stream.path(), &self.stream, &self.what)
+                .header_if("accept", self.json.then_some(NDJSON))
+                .query(name, value)
         };
-        call.send(Payload::none())
+        match self.position.get() {
+            Position::Next(offset) => page("offset", &offset)
+                .query("live", "long-poll")
+                .query_if("cursor", self.cursor.as_deref())
+                .send(Payload::none()),
+            Position::Start(name, value) if value == EARLIEST && !self.bootstrap => {
+                earliest_page(&self.stream, |offset| page(name, offset).send(Payload::none()))
+            }
+            // The server responds at once, with the next offset.
+            Position::Start(name, value) => page(name, &value).send(Payload::none()),
+        }
+    }
+
+    /// Prints the snapshot and moves to its offset. Does nothing if there is none, or if it was
+    /// replaced during the request.
+    fn print_snapshot(&self) -> Outcome {
+        let path = self.stream.sub_path("snapshot");
+        let call = self.client.stream_call(Method::GET, path, &self.stream, &self.what);
+        let Some(answer) = unless_missing(call.send(Payload::none()))? else { return Ok(()) };
+        let offset = answer.promised("stream-snapshot-offset")?.to_owned();
+        let is_json = is_json(answer.promised("content-type")?);
+        let body = answer.into_bytes(PAGE_BYTES_MAX)?;
+        end_line()?;
+        if body.is_empty() {
+            say(format_args!("skipping to offset {offset}, where the snapshot is empty"));
+        } else {
+            say(format_args!("the snapshot replaces the messages before offset {offset}"));
+            print(&if self.json { snapshot_line(&body, is_json) } else { body })?;
+        }
+        self.position.set(Position::Next(offset));
+        Ok(())
     }
 
     /// Prints a response after it was received completely. A response that was cut off is not
@@ -207,6 +260,16 @@ impl Follower {
             }
         })
     }
+}
+
+/// A snapshot as one line of JSON. Other content becomes a string in base64.
+fn snapshot_line(body: &[u8], is_json: bool) -> Vec<u8> {
+    if !is_json {
+        return format!("\"{}\"\n", BASE64.encode(body)).into_bytes();
+    }
+    let mut line = Vec::new();
+    push_line(body.trim_ascii(), &mut line);
+    line
 }
 
 impl Shared {
