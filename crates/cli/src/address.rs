@@ -192,6 +192,15 @@ impl fmt::Display for BadAddress {
 
 impl std::error::Error for BadAddress {}
 
+/// Parses the address that a server listens on. `localhost` is the only host name.
+pub(crate) fn listen(text: &str) -> Result<SocketAddr, BadAddress> {
+    let numeric = text.strip_prefix("localhost:").map(|port| format!("127.0.0.1:{port}"));
+    numeric.as_deref().unwrap_or(text).parse().ok().ok_or(BadAddress(
+        "invalid socket address: expected an IP address and a port, like 127.0.0.1:4437 for this \
+         machine or 0.0.0.0:4437 for all interfaces",
+    ))
+}
+
 /// Percent-encodes `text` for one path segment or one query value.
 pub(crate) fn encode(text: &str) -> String {
     utf8_percent_encode(text, ENCODED).to_string()

@@ -56,9 +56,10 @@ pub(crate) enum Verb {
 
 const AFTER_HELP: &str = "\
 Streams are named BUCKET/STREAM, /ds/BUCKET/STREAM or /v1/stream/PATH (base protocol). Write names
-as they are: headwater percent-encodes them.
+as they are: headwater percent-encodes them. --url and the other flags for the server can stand
+before or after the command.
 
-Data goes to stdout, everything else to stderr. Terminals get aligned columns, pipes get the same
+Data goes to stdout, everything else to stderr. Terminals get aligned columns, pipes get all
 columns separated by tabs. --json prints one JSON object per line.
 
 Exit codes:

@@ -19,6 +19,7 @@ use crate::config::{
     with_answerable_switches,
 };
 use crate::failure::{Exit, Failure};
+use crate::flag_order;
 use crate::screen::ColorChoice;
 
 /// The parsed command line, without the file.
@@ -30,7 +31,9 @@ pub(crate) struct CommandLine {
 impl CommandLine {
     /// Parses the command line. Ends the process on wrong usage or after printing help.
     pub(crate) fn parse(arguments: Vec<OsString>) -> Self {
-        let matches = match command().try_get_matches_from(&arguments) {
+        let command = command();
+        let arguments = flag_order::normalize(&command, arguments);
+        let matches = match command.try_get_matches_from(&arguments) {
             Ok(matches) => {
                 if let Some(error) = directory_and_server(&matches) {
                     error.exit();

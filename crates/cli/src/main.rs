@@ -26,6 +26,7 @@ mod delete;
 mod dev;
 mod environment;
 mod failure;
+mod flag_order;
 mod fork;
 mod generate;
 mod head;

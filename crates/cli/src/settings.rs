@@ -8,6 +8,7 @@ use headwater_server::config::Config;
 use headwater_server::forwarded::{Network, Proxies};
 
 use crate::access::Access;
+use crate::address;
 use crate::browsers::{CorsArgs, HostArgs};
 use crate::limits::{LIMITS, LimitArgs};
 use crate::logging::LogArgs;
@@ -51,7 +52,8 @@ pub(crate) struct LocationArgs {
         long,
         env = "HEADWATER_LISTEN",
         value_name = "ADDRESS",
-        default_value_t = DEFAULTS.listen
+        default_value_t = DEFAULTS.listen,
+        value_parser = address::listen
     )]
     pub(crate) listen: SocketAddr,
 
