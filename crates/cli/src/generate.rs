@@ -1,9 +1,14 @@
-//! `headwater generate`: files for monitoring systems.
+//! `headwater generate`: files for monitoring systems, shells and `man`.
+
+mod man;
+
+use clap::Command;
+use clap_complete::Shell;
 
 use crate::failure::Outcome;
 use crate::screen::print;
 
-/// Print a Grafana dashboard or Prometheus alerts.
+/// Print a Grafana dashboard, Prometheus alerts, completions or the man page.
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Args {
@@ -19,17 +24,33 @@ enum What {
     /// Print Prometheus alerts, to list under `rule_files`.
     #[command(after_help = "Example:\n  headwater generate alerts > headwater-alerts.yml")]
     Alerts,
+    /// Print the completions for a shell.
+    #[command(after_help = "Example:\n  source <(headwater generate completions bash)")]
+    Completions {
+        /// The shell.
+        shell: Shell,
+    },
+    /// Print the man page of all commands.
+    #[command(after_help = "Example:\n  headwater generate man > headwater.1")]
+    Man,
 }
 
 const EXAMPLES: &str = "\
 Examples:
   headwater generate grafana-dashboard > headwater.json
-  headwater generate alerts > headwater-alerts.yml";
+  headwater generate alerts > headwater-alerts.yml
+  headwater generate completions fish > ~/.config/fish/completions/headwater.fish";
 
-pub(crate) fn run(args: &Args) -> Outcome {
-    let text = match args.what {
-        What::GrafanaDashboard => include_str!("../assets/grafana-dashboard.json"),
-        What::Alerts => include_str!("../assets/alerts.yml"),
-    };
-    print(text.as_bytes())
+/// `program` describes the whole command line.
+pub(crate) fn run(args: &Args, mut program: Command) -> Outcome {
+    match args.what {
+        What::GrafanaDashboard => print(include_bytes!("../assets/grafana-dashboard.json")),
+        What::Alerts => print(include_bytes!("../assets/alerts.yml")),
+        What::Completions { shell } => {
+            let mut script = Vec::new();
+            clap_complete::generate(shell, &mut program, "headwater", &mut script);
+            print(&script)
+        }
+        What::Man => print(man::page(program).as_bytes()),
+    }
 }

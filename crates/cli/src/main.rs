@@ -67,7 +67,8 @@ mod webhooks;
 use std::net::SocketAddr;
 use std::process::ExitCode;
 
-use args::Verb;
+use args::{Cli, Verb};
+use clap::CommandFactory as _;
 use command_line::CommandLine;
 use config::Layers;
 use failure::Outcome;
@@ -133,7 +134,7 @@ fn run(
         Verb::Backup(args) => backup::backup(&args, screen),
         Verb::Restore(args) => backup::restore(&args, screen),
         Verb::RestoreStream(args) => restore_stream::run(&args, screen),
-        Verb::Generate(args) => generate::run(&args),
+        Verb::Generate(args) => generate::run(&args, Cli::command()),
         Verb::Torture(args) => torture::run(&args, screen),
     }
 }

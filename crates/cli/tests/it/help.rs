@@ -64,6 +64,8 @@ const VERBS: &[&[&str]] = &[
     &["generate"],
     &["generate", "grafana-dashboard"],
     &["generate", "alerts"],
+    &["generate", "completions"],
+    &["generate", "man"],
     &["torture"],
 ];
 
