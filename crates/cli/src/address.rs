@@ -142,6 +142,11 @@ impl BaseUrl {
         self.is_of_base
     }
 
+    /// The same server, on which names without a prefix are in buckets.
+    pub(crate) fn with_buckets(self) -> Self {
+        Self { is_of_base: false, ..self }
+    }
+
     /// The URL of `path`, which begins with a slash.
     pub(crate) fn join(&self, path: &str) -> String {
         format!("{}{path}", self.url)

@@ -5,12 +5,12 @@ use ureq::http::Method;
 
 use crate::address::encode;
 use crate::client::{Call, Client, Payload};
-use crate::confirm;
 use crate::failure::Outcome;
 use crate::hint::Subject;
-use crate::ls;
 use crate::screen::{Screen, say};
+use crate::selection::{Namespace, Selection};
 use crate::server_args::ServerArgs;
+use crate::{confirm, delete, ls, retry};
 
 /// Create, list, show and remove buckets.
 #[derive(Debug, clap::Args)]
@@ -31,7 +31,7 @@ enum Verb {
     /// Show a bucket.
     #[command(after_help = "Example:\n  headwater bucket show demo --json")]
     Show(One),
-    /// Remove a bucket that has no streams.
+    /// Remove a bucket and its subscriptions.
     #[command(after_help = "Example:\n  headwater bucket rm demo --yes")]
     Rm(Remove),
 }
@@ -70,6 +70,10 @@ struct Remove {
     #[arg(value_name = "BUCKET")]
     bucket: String,
 
+    /// Also delete its streams. Without this flag, the bucket has to be empty.
+    #[arg(long)]
+    with_streams: bool,
+
     /// Do not ask for confirmation.
     #[arg(long, short)]
     yes: bool,
@@ -91,14 +95,28 @@ pub(crate) fn run(args: Args, screen: Screen) -> Outcome {
             let client = Client::new(&args.server)?;
             ls::buckets(args.prefix.as_deref()).print(&client, screen, args.json)
         }
-        Verb::Rm(args) => {
-            confirm::ask(&format!("remove bucket {}?", args.bucket), args.yes)?;
-            let client = Client::new(&args.server)?;
-            call(&client, Method::DELETE, &args.bucket, "remove").send(Payload::none())?;
-            say(format_args!("removed bucket {}", args.bucket));
-            Ok(())
-        }
+        Verb::Rm(args) => remove(args),
     }
+}
+
+fn remove(args: Remove) -> Outcome {
+    let Remove { bucket, with_streams, yes, mut server } = args;
+    let more = if with_streams { " with all its streams and their data" } else { "" };
+    confirm::ask(&format!("remove bucket {bucket}{more}?"), yes)?;
+    server.url = server.url.with_buckets();
+    let client = Client::new(&server)?;
+    let remove = || call(&client, Method::DELETE, &bucket, "remove").send(Payload::none());
+    // The first attempt shows that the credential may remove the bucket, before any stream is gone.
+    match remove() {
+        Err(failure) if with_streams && failure.is_conflict() => {
+            let streams = Selection::new(&Namespace::Bucket(bucket.clone()), None, &server.url);
+            delete::all(&client, &streams)?;
+            retry::while_rate_limited(remove)?
+        }
+        removed => removed?,
+    };
+    say(format_args!("removed bucket {bucket}"));
+    Ok(())
 }
 
 /// Create and show return the same object.

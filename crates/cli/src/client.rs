@@ -51,6 +51,8 @@ pub(crate) struct Answer {
     what: String,
 }
 
+/// The most requests that a command sends at a time.
+pub(crate) const CONNECTIONS_MAX: usize = 8;
 /// Larger bodies are sent with `Expect: 100-continue`.
 const SMALL_BYTES_MAX: usize = 256 * 1024;
 /// Maximum JSON response. A page of 1000 streams with the longest names is well below it.
@@ -65,6 +67,7 @@ impl Client {
             .http_status_as_error(false)
             .redirect_auth_headers(ureq::config::RedirectAuthHeaders::SameHost)
             .user_agent(concat!("headwater/", env!("CARGO_PKG_VERSION")))
+            .max_idle_connections_per_host(CONNECTIONS_MAX)
             .timeout_connect(timeout)
             .timeout_recv_response(timeout)
             .timeout_per_read(timeout)

@@ -44,8 +44,8 @@ fn next_command(code: &str, subject: &Subject) -> Option<String> {
         "BUCKET_NOT_FOUND" => format!("`headwater bucket create {bucket}` creates it"),
         "BUCKET_EXISTS" => format!("`headwater bucket show {bucket}` shows it"),
         "BUCKET_NOT_EMPTY" => format!(
-            "`headwater ls {bucket}` lists its streams; delete them first, and all forks of \
-             deleted ones"
+            "`headwater ls {bucket}` lists its streams; --with-streams deletes them, but not \
+             their forks in other buckets, which have to be deleted, too"
         ),
         "STREAM_NOT_FOUND" if subject.bucket.is_none() => {
             format!("`headwater create {stream}` creates it")

@@ -1,11 +1,11 @@
 //! `headwater ls`: lists buckets, or the streams of a bucket.
 
-use crate::address::encode;
 use crate::client::Client;
 use crate::failure::Outcome;
 use crate::hint::Subject;
 use crate::listing::Listing;
 use crate::screen::Screen;
+use crate::selection::{Namespace, Selection};
 use crate::server_args::ServerArgs;
 use crate::table::{Column, Kind};
 
@@ -46,30 +46,13 @@ Examples:
   headwater ls demo --json | jq -r 'select(.status == \"Closed\") | .stream_id'";
 
 pub(crate) fn run(args: &Args, screen: Screen) -> Outcome {
-    // If the URL ends in `/v1/stream`, names are base-protocol paths.
-    let is_of_base = args.server.url.is_of_base();
-    let prefix = args.prefix.as_deref().unwrap_or_default();
-    let below = args.bucket.as_ref().map(|names| format!("{names}/{prefix}"));
-    let listing = match &args.bucket {
-        _ if args.base || is_of_base => Listing {
-            path: "/-/streams".to_owned(),
-            entries: "streams",
-            columns: BASE_STREAMS,
-            prefix: below.as_deref().or(args.prefix.as_deref()),
-            subject: Subject::default(),
-            what: "list the streams of /v1/stream".to_owned(),
-        },
-        Some(bucket) => Listing {
-            path: format!("/{}/streams", encode(bucket)),
-            entries: "streams",
-            columns: STREAMS,
-            prefix: args.prefix.as_deref(),
-            subject: Subject::bucket(bucket),
-            what: format!("list the streams of {bucket}"),
-        },
-        None => buckets(args.prefix.as_deref()),
+    let (client, prefix) = (Client::new(&args.server)?, args.prefix.as_deref());
+    let namespace = match &args.bucket {
+        Some(name) => name.parse().unwrap_or_else(|_| Namespace::Bucket(name.clone())),
+        None if args.base || args.server.url.is_of_base() => Namespace::Base,
+        None => return buckets(prefix).print(&client, screen, args.json),
     };
-    listing.print(&Client::new(&args.server)?, screen, args.json)
+    Selection::new(&namespace, prefix, &args.server.url).listing().print(&client, screen, args.json)
 }
 
 /// The listing of all buckets, also used by `headwater bucket ls`.
@@ -89,20 +72,3 @@ const BUCKETS: &[Column] = &[
     Column::new("streams", Kind::Number),
     Column::new("created_at_ms", Kind::Time).optional(2),
 ];
-
-const STREAMS: &[Column] = &stream_columns("stream_id");
-const BASE_STREAMS: &[Column] = &stream_columns("path");
-
-const fn stream_columns(name: &'static str) -> [Column; 9] {
-    [
-        Column::new(name, Kind::Text),
-        Column::new("status", Kind::Status),
-        Column::new("content_type", Kind::Text).optional(3),
-        Column::new("tail_offset", Kind::Number),
-        Column::new("snapshot_offset", Kind::Number).optional(5),
-        Column::new("retained_offset", Kind::Number).optional(6),
-        Column::new("created_at_ms", Kind::Time).optional(7),
-        Column::new("last_write_at_ms", Kind::Time).optional(2),
-        Column::new("next_record", Kind::Number).optional(4),
-    ]
-}

@@ -50,6 +50,7 @@ mod restore_stream;
 mod retain;
 mod retry;
 mod screen;
+mod selection;
 mod serve;
 mod server_args;
 mod settings;
