@@ -5,8 +5,8 @@ use clap::{Parser, Subcommand};
 use crate::screen::ColorChoice;
 use crate::{
     append, attrs, backup, bench, bootstrap, bucket, check, close, config, create, delete, dev,
-    fork, generate, head, inspect, key, ls, read, restore_stream, retain, serve, snapshot, tail,
-    top, torture, verify,
+    fork, generate, head, inspect, key, ls, read, restore_stream, retain, retention_rule, serve,
+    snapshot, tail, top, torture, verify,
 };
 
 /// Server and client for durable streams over HTTP.
@@ -40,6 +40,7 @@ pub(crate) enum Verb {
     Top(top::Args),
     Snapshot(snapshot::Args),
     Retain(retain::Args),
+    RetentionRule(retention_rule::Args),
     Bootstrap(bootstrap::Args),
     Attrs(attrs::Args),
     Key(key::Args),

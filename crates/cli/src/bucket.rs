@@ -5,7 +5,7 @@ use ureq::http::Method;
 
 use crate::address::encode;
 use crate::client::{Call, Client, Payload};
-use crate::failure::Outcome;
+use crate::failure::{Failure, Outcome};
 use crate::hint::Subject;
 use crate::screen::{Screen, say};
 use crate::selection::{Namespace, Selection};
@@ -24,7 +24,7 @@ pub(crate) struct Args {
 enum Verb {
     /// Create a bucket.
     #[command(after_help = "Example:\n  headwater bucket create demo")]
-    Create(One),
+    Create(Create),
     /// List the buckets.
     #[command(after_help = "Example:\n  headwater bucket ls --prefix team-")]
     Ls(List),
@@ -34,6 +34,16 @@ enum Verb {
     /// Remove a bucket and its subscriptions.
     #[command(after_help = "Example:\n  headwater bucket rm demo --yes")]
     Rm(Remove),
+}
+
+#[derive(Debug, clap::Args)]
+struct Create {
+    /// Default retention rule of its streams, like max-age=7d; see `headwater retention-rule`.
+    #[arg(long, value_name = "RULE")]
+    retention: Option<String>,
+
+    #[command(flatten)]
+    one: One,
 }
 
 #[derive(Debug, clap::Args)]
@@ -89,8 +99,13 @@ Examples:
 
 pub(crate) fn run(args: Args, screen: Screen) -> Outcome {
     match args.verb {
-        Verb::Create(args) => show(&args, Method::PUT, "create", screen),
-        Verb::Show(args) => show(&args, Method::GET, "show", screen),
+        Verb::Create(Create { retention, one }) => {
+            let bucket = create(&Client::new(&one.server)?, &one.bucket, retention.as_deref())?;
+            print(&bucket, screen, one.json)
+        }
+        Verb::Show(args) => {
+            print(&get(&Client::new(&args.server)?, &args.bucket)?, screen, args.json)
+        }
         Verb::Ls(args) => {
             let client = Client::new(&args.server)?;
             ls::buckets(args.prefix.as_deref()).print(&client, screen, args.json)
@@ -119,13 +134,19 @@ fn remove(args: Remove) -> Outcome {
     Ok(())
 }
 
-/// Create and show return the same object.
-fn show(args: &One, method: Method, verb: &str, screen: Screen) -> Outcome {
-    let client = Client::new(&args.server)?;
-    let bucket = call(&client, method, &args.bucket, verb).send(Payload::none())?.into_json()?;
-    let field = |name: &'static str| (name, bucket.get(name).cloned().unwrap_or(Value::Null));
-    let fields = [field("bucket_id"), field("streams"), field("created_at_ms")];
-    screen.record(&fields, args.json)
+/// Creates a bucket with the default retention rule `rule`. Returns the same object as [`get`].
+pub(crate) fn create(client: &Client, bucket: &str, rule: Option<&str>) -> Result<Value, Failure> {
+    let call = call(client, Method::PUT, bucket, "create").header_if("stream-retention", rule);
+    call.send(Payload::none())?.into_json()
+}
+
+pub(crate) fn get(client: &Client, bucket: &str) -> Result<Value, Failure> {
+    call(client, Method::GET, bucket, "show").send(Payload::none())?.into_json()
+}
+
+fn print(bucket: &Value, screen: Screen, json: bool) -> Outcome {
+    let names = ["bucket_id", "streams", "created_at_ms", "retention_rule"];
+    screen.record(&names.map(|name| (name, bucket[name].clone())), json)
 }
 
 fn call<'a>(client: &'a Client, method: Method, bucket: &str, verb: &str) -> Call<'a> {

@@ -47,7 +47,7 @@ pub(crate) struct Args {
     server: ServerArgs,
 }
 
-/// Lifetime of a stream.
+/// Lifetime of a stream and its messages.
 #[derive(Debug, clap::Args)]
 pub(crate) struct Life {
     /// Remove the stream after this time without a read or write: 1h, or seconds.
@@ -57,18 +57,24 @@ pub(crate) struct Life {
     /// Remove the stream at this time, like 2030-01-31T12:00:00Z.
     #[arg(long, value_name = "TIME")]
     expires_at: Option<String>,
+
+    /// Retention rule, like max-age=7d; see `headwater retention-rule` [default: the bucket's].
+    #[arg(long, value_name = "RULE")]
+    retention: Option<String>,
 }
 
 const EXAMPLES: &str = "\
 Examples:
   headwater create demo/hello --content-type text/plain --data 'hello '
   headwater create demo/events --content-type application/json --ttl 7d
+  headwater create demo/log --retention 'max-age=7d, max-bytes=1GiB'
   gunzip < export.json.gz | headwater create demo/import --content-type application/json --data -";
 
 impl Life {
     pub(crate) fn headers<'a>(&self, call: Call<'a>) -> Call<'a> {
         call.header_if("stream-ttl", self.ttl.map(|ttl| ttl.0))
             .header_if("stream-expires-at", self.expires_at.as_deref())
+            .header_if("stream-retention", self.retention.as_deref())
     }
 }
 

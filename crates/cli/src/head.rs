@@ -6,7 +6,7 @@ use crate::failure::Outcome;
 use crate::screen::{Field, Screen};
 use crate::server_args::ServerArgs;
 
-/// Show the metadata of a stream: offsets, content type, expiry and snapshot.
+/// Show the metadata of a stream: offsets, type, expiry, snapshot and retention.
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Args {
@@ -31,7 +31,7 @@ pub(crate) fn run(args: &Args, screen: Screen) -> Outcome {
     let client = Client::new(&args.server)?;
     let what = format!("look at {}", args.stream);
     let answer = client.head(&args.stream, &args.stream.path(), &what)?;
-    let fields: [Field; 11] = [
+    let fields: [Field; 13] = [
         ("stream", args.stream.to_string().into()),
         ("content_type", answer.text("content-type")),
         ("next_offset", answer.text("stream-next-offset")),
@@ -43,6 +43,8 @@ pub(crate) fn run(args: &Args, screen: Screen) -> Outcome {
         ("retained_offset", answer.text("stream-retained-offset")),
         ("snapshot_offset", answer.text("stream-snapshot-offset")),
         ("snapshot_digest", answer.text("stream-snapshot-digest")),
+        ("retention_rule", answer.text("stream-retention")),
+        ("retention_waits_for", answer.text("stream-retention-waits-for")),
     ];
     screen.record(&fields, args.json)
 }

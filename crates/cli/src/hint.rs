@@ -118,6 +118,7 @@ fn advice(code: &str) -> Option<&'static str> {
         "BUCKET_BYTES_LIMIT" => {
             "the bucket is full: delete streams, or discard old data with `headwater retain`"
         }
+        "INVALID_RETENTION_RULE" => "`headwater retention-rule --help` lists the directives",
         "UNAVAILABLE" => "try again later; the server's log has the reason",
         "disk_full" => "the server's disk is full; reads and deletes still work",
         "disk_failed" => "the server cannot write to its disk; its log has the reason",

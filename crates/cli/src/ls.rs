@@ -37,8 +37,10 @@ pub(crate) struct Args {
 
 const EXAMPLES: &str = "\
 Columns of streams: stream_id (path with --base), status, content_type, tail_offset,
-snapshot_offset, retained_offset, created_at_ms, last_write_at_ms, next_record
-Columns of buckets: bucket_id, streams, created_at_ms
+snapshot_offset, retained_offset, created_at_ms, last_write_at_ms, next_record, retention_rule,
+retention_waits_for
+
+Columns of buckets: bucket_id, streams, created_at_ms, retention_rule
 
 Examples:
   headwater ls
@@ -71,4 +73,5 @@ const BUCKETS: &[Column] = &[
     Column::new("bucket_id", Kind::Text),
     Column::new("streams", Kind::Number),
     Column::new("created_at_ms", Kind::Time).optional(2),
+    Column::new("retention_rule", Kind::Text).optional(1),
 ];

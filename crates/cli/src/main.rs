@@ -48,6 +48,7 @@ mod receipt;
 mod report;
 mod restore_stream;
 mod retain;
+mod retention_rule;
 mod retry;
 mod screen;
 mod selection;
@@ -125,6 +126,7 @@ fn run(
         Verb::Top(args) => top::run(&args, screen),
         Verb::Snapshot(args) => snapshot::run(args, screen),
         Verb::Retain(args) => retain::run(&args, screen),
+        Verb::RetentionRule(args) => retention_rule::run(&args, screen),
         Verb::Bootstrap(args) => bootstrap::run(&args),
         Verb::Attrs(args) => attrs::run(args),
         Verb::Key(args) => key::run(args, screen),

@@ -128,7 +128,7 @@ pub(crate) fn prefix_needs_bucket() -> Failure {
 pub(crate) const STREAMS: &[Column] = &stream_columns("stream_id");
 const BASE_STREAMS: &[Column] = &stream_columns("path");
 
-const fn stream_columns(name: &'static str) -> [Column; 9] {
+const fn stream_columns(name: &'static str) -> [Column; 11] {
     [
         Column::new(name, Kind::Text),
         Column::new("status", Kind::Status),
@@ -139,5 +139,7 @@ const fn stream_columns(name: &'static str) -> [Column; 9] {
         Column::new("created_at_ms", Kind::Time).optional(7),
         Column::new("last_write_at_ms", Kind::Time).optional(2),
         Column::new("next_record", Kind::Number).optional(4),
+        Column::new("retention_rule", Kind::Text).optional(1),
+        Column::new("retention_waits_for", Kind::Text).optional(1),
     ]
 }

@@ -31,6 +31,7 @@ const VERBS: &[&[&str]] = &[
     &["snapshot", "get"],
     &["snapshot", "show"],
     &["retain"],
+    &["retention-rule"],
     &["bootstrap"],
     &["attrs", "get"],
     &["attrs", "set"],
