@@ -6,7 +6,7 @@ use crate::screen::ColorChoice;
 use crate::{
     append, attrs, backup, bench, bootstrap, bucket, check, close, config, create, delete, dev,
     fork, generate, head, inspect, key, ls, read, restore_stream, retain, retention_rule, serve,
-    snapshot, tail, top, torture, verify,
+    snapshot, subscription, tail, top, torture, verify,
 };
 
 /// Server and client for durable streams over HTTP.
@@ -43,6 +43,7 @@ pub(crate) enum Verb {
     RetentionRule(retention_rule::Args),
     Bootstrap(bootstrap::Args),
     Attrs(attrs::Args),
+    Subscription(subscription::Args),
     Key(key::Args),
     Link(key::LinkArgs),
     Bench(bench::Args),

@@ -80,6 +80,9 @@ fn next_command(code: &str, subject: &Subject) -> Option<String> {
         "RETENTION_BACKWARDS" => {
             format!("`headwater head {stream}` shows the boundary; it only moves forward")
         }
+        "SUBSCRIPTION_NOT_FOUND" => {
+            format!("`headwater subscription ls {bucket}` lists what is there")
+        }
         _ => return None,
     };
     Some(hint)
@@ -119,6 +122,24 @@ fn advice(code: &str) -> Option<&'static str> {
             "the bucket is full: delete streams, or discard old data with `headwater retain`"
         }
         "INVALID_RETENTION_RULE" => "`headwater retention-rule --help` lists the directives",
+        "SUBSCRIPTION_ALREADY_EXISTS" => {
+            "settings cannot be changed; `headwater subscription link` adds streams, and \
+             `headwater subscription rm` removes it with its cursors"
+        }
+        "SUBSCRIPTION_LIMIT" | "SUBSCRIPTION_LINK_LIMIT" => {
+            "--max-subscriptions and --max-subscription-links of `headwater serve` set the limits"
+        }
+        "WEBHOOK_URL_REJECTED" => {
+            "use https and a public address; --webhook-loopback of `headwater serve` allows the \
+             server's own machine"
+        }
+        "WEBHOOK_KEY_LIMIT" => "try again in 10 minutes, when old keys are no longer published",
+        "ALREADY_CLAIMED" => "try again when that worker is done, or its lease is over",
+        "NO_PENDING_WORK" => "`headwater tail` on the wake stream shows when there is work",
+        "FENCED" | "TOKEN_EXPIRED" => {
+            "claim again; `headwater subscription ack --extend` keeps a lease during long work"
+        }
+        "TOKEN_INVALID" => "use a wake of this subscription",
         "UNAVAILABLE" => "try again later; the server's log has the reason",
         "disk_full" => "the server's disk is full; reads and deletes still work",
         "disk_failed" => "the server cannot write to its disk; its log has the reason",

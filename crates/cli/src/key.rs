@@ -98,8 +98,8 @@ Examples:
   headwater key revoke 5f3c0a9be1d24c77";
 
 const CREATE_EXAMPLES: &str = "\
-Actions are read, append, create, delete, publish, snapshot (which includes publish) and admin
-(which includes the others).
+Actions are read, append, create, delete, publish, snapshot (which includes publish), subscribe
+and admin (which includes the others).
 
 Examples:
   headwater key create --data-dir /var/lib/headwater --scope '*:admin' --label operator

@@ -56,6 +56,7 @@ mod serve;
 mod server_args;
 mod settings;
 mod snapshot;
+mod subscription;
 mod table;
 mod tail;
 mod text;
@@ -129,6 +130,7 @@ fn run(
         Verb::RetentionRule(args) => retention_rule::run(&args, screen),
         Verb::Bootstrap(args) => bootstrap::run(&args),
         Verb::Attrs(args) => attrs::run(args),
+        Verb::Subscription(args) => subscription::run(args, screen),
         Verb::Key(args) => key::run(args, screen),
         Verb::Link(args) => key::link(&args),
         Verb::Bench(args) => bench::run(args, screen),
