@@ -4,9 +4,9 @@ use clap::{Parser, Subcommand};
 
 use crate::screen::ColorChoice;
 use crate::{
-    append, attrs, backup, bench, bootstrap, bucket, check, close, config, create, delete, dev,
-    fork, generate, head, inspect, key, ls, read, restore_stream, retain, retention_rule, serve,
-    snapshot, subscription, tail, top, torture, verify,
+    append, attrs, backup, bench, bootstrap, bucket, changes, check, close, config, create, delete,
+    dev, fork, generate, head, inspect, key, ls, read, restore_stream, retain, retention_rule,
+    serve, snapshot, subscription, tail, top, torture, verify,
 };
 
 /// Server and client for durable streams over HTTP.
@@ -37,6 +37,7 @@ pub(crate) enum Verb {
     Delete(delete::Args),
     Fork(fork::Args),
     Ls(ls::Args),
+    Changes(changes::Args),
     Top(top::Args),
     Snapshot(snapshot::Args),
     Retain(retain::Args),

@@ -15,6 +15,7 @@ mod bench;
 mod bootstrap;
 mod browsers;
 mod bucket;
+mod changes;
 mod check;
 mod client;
 mod close;
@@ -35,6 +36,7 @@ mod input;
 mod inspect;
 mod interrupt;
 mod json;
+mod json_body;
 mod key;
 mod limits;
 mod listing;
@@ -124,6 +126,7 @@ fn run(
         Verb::Delete(args) => delete::run(&args),
         Verb::Fork(args) => fork::run(&args, screen),
         Verb::Ls(args) => ls::run(&args, screen),
+        Verb::Changes(args) => changes::run(&args, screen),
         Verb::Top(args) => top::run(&args, screen),
         Verb::Snapshot(args) => snapshot::run(args, screen),
         Verb::Retain(args) => retain::run(&args, screen),

@@ -25,6 +25,7 @@ const VERBS: &[&[&str]] = &[
     &["delete"],
     &["fork"],
     &["ls"],
+    &["changes"],
     &["top"],
     &["snapshot"],
     &["snapshot", "put"],
