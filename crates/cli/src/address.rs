@@ -7,6 +7,8 @@ use std::str::FromStr;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use ureq::http::Uri;
 
+use crate::text::printable;
+
 /// A stream: `BUCKET/STREAM`, `/ds/BUCKET/STREAM` or `/v1/stream/PATH`. Names are plain text and
 /// percent-encoded only here.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -74,6 +76,11 @@ impl StreamAddress {
         let resource = path.strip_prefix(&stream).unwrap_or_default();
         let mark = if resource.starts_with('/') { "/~" } else { "" };
         format!("{}{stream}{mark}{resource}", Surface::Base.prefix())
+    }
+
+    /// The name for messages, if it does not come from the user.
+    pub(crate) fn printable(&self) -> String {
+        printable(&self.text)
     }
 
     /// The bucket; none on the base surface.

@@ -10,7 +10,6 @@ use crate::client::{Answer, Call, Client, Payload};
 use crate::failure::{Exit, Failure, Outcome};
 use crate::hint::Subject;
 use crate::input::Lines;
-use crate::problem::Problem;
 use crate::screen::{Field, Screen, say};
 use crate::server_args::ServerArgs;
 use crate::{batch, input, json, receipt};
@@ -340,12 +339,10 @@ impl Appender<'_> {
     }
 
     fn refused(&self, status: StatusCode, result: &Value) -> Failure {
-        let text = |name: &str| result[name].as_str().map(str::to_owned);
-        let problem = Problem { code: text("code"), detail: text("error"), ..Problem::default() };
         let what = format!("cannot {}", self.what);
         let stream = &self.args.stream;
         let subject = Subject::stream(stream, self.client.bucket(stream));
-        Failure::refused(&what, status, &problem, &subject)
+        Failure::refused(&what, status, &batch::problem(result), &subject)
     }
 
     /// Prints the number of successful appends, so that the user can resend the rest.

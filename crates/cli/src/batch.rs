@@ -3,6 +3,8 @@
 use serde_json::Value;
 use ureq::http::StatusCode;
 
+use crate::problem::Problem;
+
 /// Maximum frames per batch.
 pub(crate) const FRAMES_MAX: usize = 4096;
 /// Maximum bytes per batch, far below the server's default limit.
@@ -40,6 +42,12 @@ pub(crate) fn frames(lines: &[&[u8]]) -> Vec<u8> {
 pub(crate) fn status(result: &Value) -> Option<StatusCode> {
     let status = result["status"].as_u64().and_then(|status| u16::try_from(status).ok())?;
     StatusCode::from_u16(status).ok()
+}
+
+/// Why the frame of one result was refused.
+pub(crate) fn problem(result: &Value) -> Problem {
+    let text = |name: &str| result[name].as_str().map(str::to_owned);
+    Problem { code: text("code"), detail: text("error"), ..Problem::default() }
 }
 
 #[cfg(test)]

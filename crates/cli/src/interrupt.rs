@@ -1,5 +1,6 @@
 //! Handles Ctrl-C (SIGINT) for commands that run until they are interrupted.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 
 use tokio::runtime::{Builder, Runtime};
@@ -28,6 +29,18 @@ pub(crate) fn on_sigint(told: impl FnOnce() + Send + 'static) -> Outcome {
     });
     Ok(())
 }
+
+/// Makes the first SIGINT fail [`check`], so that the command can clean up.
+pub(crate) fn defer() -> Outcome {
+    on_sigint(|| IS_INTERRUPTED.store(true, Ordering::Relaxed))
+}
+
+/// Fails if there was a SIGINT since [`defer`].
+pub(crate) fn check() -> Outcome {
+    if IS_INTERRUPTED.load(Ordering::Relaxed) { Err(Failure::Interrupted) } else { Ok(()) }
+}
+
+static IS_INTERRUPTED: AtomicBool = AtomicBool::new(false);
 
 /// Receives the SIGINTs of this process since [`Interrupts::listen`].
 struct Interrupts {

@@ -58,6 +58,7 @@ mod serve;
 mod server_args;
 mod settings;
 mod snapshot;
+mod stream_writer;
 mod subscription;
 mod table;
 mod tail;

@@ -1,33 +1,26 @@
 //! `headwater restore-stream`: copies streams from a backup to a running server.
 
 use std::path::PathBuf;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::thread;
-use std::time::Duration;
 
 use headwater_server::offline::{Archive, ArchivedStream, Error};
-use serde_json::Value;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
-use ureq::http::Method;
 
-use crate::address::{StreamAddress, encode};
-use crate::batch;
+use crate::address::StreamAddress;
 use crate::client::{Client, Payload};
 use crate::failure::{Exit, Failure, Outcome};
-use crate::hint::Subject;
-use crate::interrupt::on_sigint;
-use crate::json;
 use crate::screen::{Field, Screen, say};
 use crate::server_args::ServerArgs;
+use crate::stream_writer::{Settings, StreamWriter};
 use crate::verify::failed;
+use crate::{delete, interrupt, snapshot};
 
 /// Restore a stream, or all streams of a bucket, from a backup to a running server.
 ///
-/// Streams are created with their messages, snapshots, attributes and TTL. Offsets and producers'
-/// sequence numbers start at 0 again. For a bucket, existing streams are skipped, and damaged ones
-/// are listed and skipped. So a repeated run continues. The backup is not changed.
+/// Streams are created with their messages, snapshots, attributes, TTL and retention rule. Offsets,
+/// ages of messages and producers' sequence numbers start at 0 again. For a bucket, existing
+/// streams are skipped, and damaged ones are listed and skipped. So a repeated run continues. The
+/// backup is not changed.
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Args {
@@ -69,9 +62,7 @@ pub(crate) fn run(args: &Args, screen: Screen) -> Outcome {
             .hint("`headwater inspect streams` lists those of a data directory".to_owned()));
     }
     let client = Client::new(server)?;
-    let is_stopped = Arc::new(AtomicBool::new(false));
-    let stopped = Arc::clone(&is_stopped);
-    on_sigint(move || stopped.store(true, Ordering::Relaxed))?;
+    interrupt::defer()?;
     let mut left_out = Vec::new();
     for stream in &streams {
         let rest = stream.name().strip_prefix(key).unwrap_or_default();
@@ -80,10 +71,9 @@ pub(crate) fn run(args: &Args, screen: Screen) -> Outcome {
         let address: StreamAddress = text.parse().map_err(|error| {
             Failure::because(Exit::Usage, format!("{text} is not a stream name"), &error)
         })?;
-        let (client, archive, is_stopped) = (&client, &archive, &*is_stopped);
-        let mut copy = Copy { client, archive, stream, address, is_stopped, sent: 0 };
+        let copy = Copy { client: &client, archive: &archive, stream, address };
         match copy.run() {
-            Ok(()) => screen.record(&copy.fields(), *json)?,
+            Ok(messages) => screen.record(&copy.fields(messages), *json)?,
             Err(failure) if streams.len() == 1 => return Err(failure),
             Err(failure) if failure.is_conflict() && copy.is_there()? => {
                 say(format_args!("{} already exists", copy.address));
@@ -125,43 +115,29 @@ struct Copy<'a> {
     archive: &'a Archive,
     stream: &'a ArchivedStream,
     address: StreamAddress,
-    /// Set by SIGINT.
-    is_stopped: &'a AtomicBool,
-    sent: u64,
 }
 
-/// Retries after a 429 response, and the wait before each.
-const REPEATS_MAX: usize = 120;
-const REPEAT_AFTER: Duration = Duration::from_millis(500);
-
 impl Copy<'_> {
-    /// Copies the stream. After an error, removes the incomplete copy.
-    fn run(&mut self) -> Outcome {
-        self.create()?;
-        if let Err(failure) = self.fill() {
-            let what = format!("remove the incomplete copy {}", self.address);
-            let path = self.address.path();
-            let call = self.client.stream_call(Method::DELETE, path, &self.address, what);
-            if let Err(left) = call.send(Payload::none()) {
-                say(format_args!(
-                    "{} is incomplete and could not be removed: {}",
-                    self.address,
-                    left.reason()
-                ));
+    /// Copies the stream, and returns the number of messages. After an error, removes the
+    /// incomplete copy.
+    fn run(&self) -> Result<u64, Failure> {
+        let messages = self.fill(self.create()?).inspect_err(|_| {
+            if let Err(left) = delete::one(self.client, &self.address) {
+                let (name, why) = (&self.address, left.reason());
+                say(format_args!("{name} is incomplete and could not be removed: {why}"));
             }
-            return Err(failure);
-        }
+        })?;
         self.tell_losses();
-        Ok(())
+        Ok(messages)
     }
 
     /// Reports what differs from the original stream.
     fn tell_losses(&self) {
         let (name, retained) = (&self.address, self.stream.retained().0);
         if retained > 0 {
+            let cover = self.stream.snapshot().map_or("", |_| ": only its snapshot covers them");
             say(format_args!(
-                "{name} lacks the first {retained} bytes, which the original had discarded: only \
-                 its snapshot covers them"
+                "{name} lacks the first {retained} bytes, which the original had discarded{cover}"
             ));
         }
         if let Some(at) = self.stream.expires_at().filter(|at| !is_to_come(at)) {
@@ -174,36 +150,24 @@ impl Copy<'_> {
         let path = self.address.path();
         let head = self.client.head(&self.address, &path, &format!("look at {}", self.address))?;
         let len = self.stream.tail().0 - self.stream.retained().0;
-        let has_snapshot = head.header("stream-snapshot-offset").is_some();
+        let is_snapshot_alike = match self.stream.snapshot() {
+            Some(_) => head.header("stream-snapshot-offset").is_some(),
+            None => snapshot::application_digest(&head).is_none(),
+        };
         Ok(head.number("stream-next-offset") == len
             && head.flag("stream-closed") == self.stream.is_closed()
-            && has_snapshot == self.stream.snapshot().is_some())
+            && head.header("stream-retention") == self.stream.retention_rule().as_deref()
+            && is_snapshot_alike)
     }
 
-    fn fields(&self) -> [Field; 4] {
+    fn fields(&self, messages: u64) -> [Field; 4] {
         [
             ("stream", self.address.to_string().into()),
-            ("messages", self.sent.into()),
+            ("messages", messages.into()),
             // New offsets are smaller by this number, since they start at 0.
             ("offsets_less", self.stream.retained().0.into()),
             ("snapshot", self.stream.snapshot().is_some().into()),
         ]
-    }
-
-    /// Sends a request, and repeats it after 429 responses.
-    fn with_retries<T>(&self, send: impl Fn() -> Result<T, Failure>) -> Result<T, Failure> {
-        for _ in 0..REPEATS_MAX {
-            match send() {
-                Err(failure) if failure.is_rate_limited() => thread::sleep(REPEAT_AFTER),
-                sent => return sent,
-            }
-            self.go_on()?;
-        }
-        send()
-    }
-
-    fn go_on(&self) -> Outcome {
-        if self.is_stopped.load(Ordering::Relaxed) { Err(Failure::Interrupted) } else { Ok(()) }
     }
 
     /// Converts an error of the backup into a failure for this stream.
@@ -211,137 +175,40 @@ impl Copy<'_> {
         failed(error).within(format!("cannot restore {}", self.address))
     }
 
-    fn fill(&mut self) -> Outcome {
-        let (archive, stream) = (self.archive, self.stream);
-        let snapshot_at = stream.snapshot().map(|snapshot| snapshot.offset.0);
-        let (mut batch, mut bytes, mut is_published) = (Vec::<Vec<u8>>::new(), 0, false);
-        let mut messages = archive.messages(stream);
-        while let Some((offset, message)) = messages.next().map_err(|error| self.damaged(&error))? {
-            let is_due = !is_published && snapshot_at.is_some_and(|at| at <= offset);
-            let is_full = bytes + message.len() > batch::BYTES_MAX;
-            if is_due || is_full || batch.len() >= batch::FRAMES_MAX {
-                self.send(&mut batch)?;
-                bytes = 0;
-            }
-            if is_due {
-                self.publish()?;
-                is_published = true;
-            }
-            bytes += message.len();
-            batch.push(match message.split_last() {
-                // The server splits an array into messages. An extra pair of brackets keeps this
-                // one as a single message.
-                Some((_separator, text)) if stream.is_json() && text.starts_with(b"[") => {
-                    [b"[", text, b"]"].concat()
-                }
-                Some((_separator, text)) if stream.is_json() => text.to_vec(),
-                _ => message,
-            });
-        }
-        self.send(&mut batch)?;
-        if !is_published && snapshot_at.is_some() {
-            self.publish()?;
-        }
-        if stream.is_closed() {
-            let what = format!("close {}", self.address);
-            self.with_retries(|| {
-                let path = self.address.path();
-                let call = self.client.stream_call(Method::POST, path, &self.address, &what);
-                call.header("stream-closed", "true").send(Payload::none())
-            })?;
-        }
-        Ok(())
-    }
-
-    /// Creates the stream, and its bucket if missing.
-    fn create(&self) -> Outcome {
-        let bucket = self.client.bucket(&self.address);
-        let created = match (self.with_retries(|| self.try_create()), bucket) {
-            (Err(failure), Some(bucket)) if failure.is_missing() => {
-                let what = format!("create {bucket}");
-                self.with_retries(|| {
-                    let (path, subject) = (format!("/{}", encode(bucket)), Subject::bucket(bucket));
-                    self.client.call(Method::PUT, path, subject, &what).send(Payload::none())
-                })?;
-                self.with_retries(|| self.try_create())
-            }
-            (created, _) => created,
-        };
+    fn create(&self) -> Result<StreamWriter<'_>, Failure> {
+        let writer = StreamWriter::new(self.client, &self.address, self.stream.content_type(), 0);
+        let attributes = self.stream.attributes().map(|text| String::from_utf8_lossy(text));
+        let created = writer.create(&Settings {
+            ttl: self.stream.ttl().as_deref(),
+            // An expiry in the past is omitted, so that the stream is still restored.
+            expires_at: self.stream.expires_at().filter(|at| is_to_come(at)),
+            attributes: attributes.as_deref(),
+        });
         match created {
             Err(failure) if failure.is_conflict() => Err(failure.hint(
                 "delete the stream first, or restore under another name with --as".to_owned(),
             )),
-            created => created,
+            created => created.map(|()| writer),
         }
     }
 
-    fn try_create(&self) -> Outcome {
-        let attributes = self.stream.attributes().map(|text| String::from_utf8_lossy(text));
-        // An expiry in the past is omitted, so that the stream is still restored.
-        let expires_at = self.stream.expires_at().filter(|at| is_to_come(at));
-        let what = format!("create {}", self.address);
-        let call = self.client.stream_call(Method::PUT, self.address.path(), &self.address, what);
-        call.header("content-type", self.stream.content_type())
-            .header("if-none-match", "*")
-            .header_if("stream-ttl", self.stream.ttl())
-            .header_if("stream-expires-at", expires_at)
-            .header_if("stream-attrs", attributes.map(|text| json::for_header(&text)))
-            .send(Payload::none())
-            .map(drop)
-    }
-
-    /// Appends the messages of `batch` unchanged, and empties it.
-    fn send(&mut self, batch: &mut Vec<Vec<u8>>) -> Outcome {
-        if batch.is_empty() {
-            return Ok(());
-        }
-        self.go_on()?;
-        let what = format!("append to {}", self.address);
-        if let [message] = &batch[..] {
-            // A single message is sent without a frame, since it can be as long as the server's
-            // limit.
-            self.with_retries(|| {
-                let path = self.address.path();
-                let call = self.client.stream_call(Method::POST, path, &self.address, &what);
-                let call = call.header("content-type", self.stream.content_type());
-                call.send(Payload::Bytes(message))
+    fn fill(&self, mut writer: StreamWriter<'_>) -> Result<u64, Failure> {
+        let (archive, stream) = (self.archive, self.stream);
+        let (mut messages, mut count) = (archive.messages(stream), 0);
+        while let Some((_, message)) = messages.next().map_err(|error| self.damaged(&error))? {
+            writer.push(match message.split_last() {
+                Some((_separator, text)) if stream.is_json() => text,
+                _ => &message,
             })?;
-            self.sent += 1;
-            batch.clear();
-            return Ok(());
+            count += 1;
         }
-        let messages: Vec<&[u8]> = batch.iter().map(Vec::as_slice).collect();
-        let body = batch::frames(&messages);
-        let answer = self.with_retries(|| {
-            let path = self.address.sub_path("append-batch");
-            let call = self.client.stream_call(Method::POST, path, &self.address, &what);
-            let call = call.header("content-type", self.stream.content_type());
-            call.send(Payload::Bytes(&body))
-        })?;
-        let answer = answer.into_json()?;
-        let results = answer.as_array().map_or(&[][..], Vec::as_slice);
-        let is_success =
-            |result: &&Value| batch::status(result).is_some_and(|status| status.is_success());
-        if let Some(refused) = results.iter().find(|result| !is_success(result)) {
-            return Err(Failure::new(Exit::Failed, format!("cannot {what}: {refused}")));
+        writer.flush()?;
+        if let Some(snapshot) = stream.snapshot() {
+            let body = archive.snapshot(snapshot).map_err(|error| self.damaged(&error))?;
+            let offset = snapshot.offset.0.saturating_sub(stream.retained().0);
+            writer.publish(offset, snapshot.content.as_str(), || Ok(Payload::Bytes(&body)))?;
         }
-        self.sent += batch.len() as u64;
-        batch.clear();
-        Ok(())
-    }
-
-    /// Publishes the snapshot at its offset, relative to the first retained byte.
-    fn publish(&self) -> Outcome {
-        let Some(snapshot) = self.stream.snapshot() else { return Ok(()) };
-        let body = self.archive.snapshot(snapshot).map_err(|error| self.damaged(&error))?;
-        let at = snapshot.offset.0.saturating_sub(self.stream.retained().0);
-        let what = format!("publish the snapshot of {}", self.address);
-        self.with_retries(|| {
-            let path = self.address.sub_path(&format!("snapshot/{at:020}"));
-            let call = self.client.stream_call(Method::PUT, path, &self.address, &what);
-            let call = call.header("content-type", snapshot.content.as_str());
-            call.send(Payload::Bytes(&body))
-        })?;
-        Ok(())
+        writer.finish(stream.retention_rule().as_deref(), stream.is_closed())?;
+        Ok(count)
     }
 }

@@ -6,7 +6,7 @@ use std::io;
 use ureq::http::Method;
 
 use crate::address::{StreamAddress, encode};
-use crate::client::{Client, Payload};
+use crate::client::{Answer, Client, Payload};
 use crate::failure::{Exit, Failure, Outcome};
 use crate::screen::{Field, Screen, pump};
 use crate::server_args::ServerArgs;
@@ -177,4 +177,13 @@ fn show(args: &Show, screen: Screen) -> Outcome {
         ("up_to_date", answer.flag("stream-up-to-date").into()),
     ];
     screen.record(&fields, args.json)
+}
+
+/// The digest of the snapshot in the response to a HEAD, unless it is the empty one that a
+/// retention rule publishes (`protocol.md` §16.1, §26).
+pub(crate) fn application_digest(head: &Answer) -> Option<&str> {
+    let content_type = b"application/octet-stream";
+    let len = (content_type.len() as u64).to_le_bytes();
+    let empty = blake3::Hasher::new().update(&len).update(content_type).finalize().to_hex();
+    head.header("stream-snapshot-digest").filter(|digest| *digest != empty.as_str())
 }
