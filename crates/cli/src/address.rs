@@ -78,6 +78,11 @@ impl StreamAddress {
         format!("{}{stream}{mark}{resource}", Surface::Base.prefix())
     }
 
+    /// The name without its bucket or `/v1/stream/`.
+    pub(crate) fn relative_name(&self) -> String {
+        self.names[usize::from(self.bucket().is_some())..].join("/")
+    }
+
     /// The name for messages, if it does not come from the user.
     pub(crate) fn printable(&self) -> String {
         printable(&self.text)

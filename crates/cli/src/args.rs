@@ -5,8 +5,8 @@ use clap::{Parser, Subcommand};
 use crate::screen::ColorChoice;
 use crate::{
     append, attrs, backup, bench, bootstrap, bucket, changes, check, close, config, create, delete,
-    dev, fork, generate, head, inspect, key, ls, read, restore_stream, retain, retention_rule,
-    serve, snapshot, subscription, tail, top, torture, verify,
+    dev, export, fork, generate, head, import, inspect, key, ls, read, restore_stream, retain,
+    retention_rule, serve, snapshot, subscription, tail, top, torture, verify,
 };
 
 /// Server and client for durable streams over HTTP.
@@ -47,6 +47,8 @@ pub(crate) enum Verb {
     Subscription(subscription::Args),
     Key(key::Args),
     Link(key::LinkArgs),
+    Import(import::Args),
+    Export(export::Args),
     Bench(bench::Args),
     Verify(verify::Args),
     Inspect(inspect::Args),

@@ -22,6 +22,8 @@ pub(crate) struct Client {
     agent: Agent,
     base: BaseUrl,
     authorization: Option<String>,
+    /// See [`Client::into_source`].
+    is_source: bool,
 }
 
 /// A request that has not been sent.
@@ -83,7 +85,14 @@ impl Client {
             agent: config.tls_config(tls.build()).build().new_agent(),
             base: args.url.clone(),
             authorization: args.auth.clone(),
+            is_source: false,
         })
+    }
+
+    /// Marks the server as the source of an import. The usual hints would name flags and commands
+    /// for the target.
+    pub(crate) fn into_source(self) -> Self {
+        Self { is_source: true, ..self }
     }
 
     /// Starts a request about a stream. `what` completes "cannot …".
@@ -173,6 +182,15 @@ impl Call<'_> {
 
     /// Sends the request. A response without a success status is a [`Failure`].
     pub(crate) fn send(mut self, payload: Payload<'_>) -> Result<Answer, Failure> {
+        if !self.client.is_source {
+            return self.exchange(payload);
+        }
+        self.what.push_str(" at the source");
+        let hint = "check the URL of the source; --source-auth and --source-ca apply to it";
+        self.exchange(payload).map_err(|failure| failure.hint(hint.to_owned()))
+    }
+
+    fn exchange(mut self, payload: Payload<'_>) -> Result<Answer, Failure> {
         if payload.is_large() {
             // The server can refuse the request before the body is sent.
             self = self.header("expect", "100-continue");

@@ -26,12 +26,14 @@ mod create;
 mod delete;
 mod dev;
 mod environment;
+mod export;
 mod failure;
 mod flag_order;
 mod fork;
 mod generate;
 mod head;
 mod hint;
+mod import;
 mod input;
 mod inspect;
 mod interrupt;
@@ -58,6 +60,7 @@ mod serve;
 mod server_args;
 mod settings;
 mod snapshot;
+mod stream_reader;
 mod stream_writer;
 mod subscription;
 mod table;
@@ -66,6 +69,7 @@ mod text;
 mod tls;
 mod top;
 mod torture;
+mod transfer;
 mod units;
 mod verify;
 mod webhooks;
@@ -137,6 +141,8 @@ fn run(
         Verb::Subscription(args) => subscription::run(args, screen),
         Verb::Key(args) => key::run(args, screen),
         Verb::Link(args) => key::link(&args),
+        Verb::Import(args) => import::run(&args, screen),
+        Verb::Export(args) => export::run(&args, screen),
         Verb::Bench(args) => bench::run(args, screen),
         Verb::Verify(args) => verify::run(&args, screen),
         Verb::Inspect(args) => inspect::run(&args, screen),

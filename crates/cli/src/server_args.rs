@@ -43,6 +43,16 @@ pub(crate) struct ServerArgs {
 }
 
 impl ServerArgs {
+    /// The arguments for a second server, which gets no credential of this one.
+    pub(crate) fn other(
+        &self,
+        url: BaseUrl,
+        auth: Option<String>,
+        ca: Option<Authorities>,
+    ) -> Self {
+        Self { url, auth, ca, cert: None, cert_key: None, timeout: self.timeout }
+    }
+
     /// The client certificate, if --cert is set.
     pub(crate) fn client_cert(&self) -> Result<Option<ClientCert>, Failure> {
         let Some(file) = &self.cert else { return Ok(None) };

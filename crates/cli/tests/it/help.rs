@@ -52,6 +52,8 @@ const VERBS: &[&[&str]] = &[
     &["key", "ls"],
     &["key", "revoke"],
     &["link"],
+    &["import"],
+    &["export"],
     &["bench"],
     &["bench", "append"],
     &["bench", "open-loop"],
