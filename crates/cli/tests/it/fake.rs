@@ -1,24 +1,29 @@
 //! What a well-behaved server rarely does, played by a fake one: answers that break off, refuse, or
 //! make no sense.
 
-use std::io::{BufRead as _, BufReader, Write as _};
+use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::TcpListener;
 use std::thread::{self, JoinHandle};
 
 use crate::support::{Run, finish, headwater};
 
 /// Answers one connection after the other, each with the next of `answers`, and returns the request
-/// lines that it got.
-fn serve(answers: Vec<String>) -> (String, JoinHandle<Vec<String>>) {
+/// lines that it got, each followed by its Authorization header if it has one.
+pub(crate) fn serve(answers: Vec<String>) -> (String, JoinHandle<Vec<String>>) {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let url = format!("http://{}", listener.local_addr().expect("bound"));
     let serving = thread::spawn(move || {
         let mut requests = Vec::new();
         for answer in answers {
             let (mut connection, _) = listener.accept().expect("a connection");
-            let mut lines = BufReader::new(&connection).lines().map(|line| line.expect("a head"));
-            requests.push(lines.next().expect("a request line"));
-            let _headers = lines.take_while(|line| !line.is_empty()).count();
+            let mut request = BufReader::new(&connection);
+            let lines = (&mut request).lines().map(|line| line.expect("a head"));
+            let head: Vec<String> = lines.take_while(|line| !line.is_empty()).collect();
+            let len =
+                head.iter().find_map(|line| line.strip_prefix("content-length: ")?.parse().ok());
+            request.read_exact(&mut vec![0; len.unwrap_or(0)]).expect("a body");
+            requests.push(head[0].clone());
+            requests.extend(head.into_iter().filter(|line| line.starts_with("authorization:")));
             connection.write_all(answer.as_bytes()).expect("the client listens");
         }
         requests
@@ -27,11 +32,16 @@ fn serve(answers: Vec<String>) -> (String, JoinHandle<Vec<String>>) {
 }
 
 /// A whole answer with its length, after which the connection closes.
-fn answer(status: &str, headers: &str, body: &str) -> String {
+pub(crate) fn answer(status: &str, headers: &str, body: &str) -> String {
     let len = body.len();
     format!(
         "HTTP/1.1 {status}\r\n{headers}Content-Length: {len}\r\nConnection: close\r\n\r\n{body}"
     )
+}
+
+/// `answer` without its last `len` bytes.
+pub(crate) fn cut_off(answer: &str, len: usize) -> String {
+    answer[..answer.len() - len].to_owned()
 }
 
 fn run(url: &str, args: &[&str]) -> Run {
@@ -147,4 +157,25 @@ fn answers_that_make_no_sense_end_the_tail() {
         assert!(told.contains(said), "{told}");
         serving.join().expect("it served");
     }
+}
+
+#[test]
+fn a_tail_that_falls_behind_retention_continues_through_the_snapshot() {
+    let gone = answer("410 Gone", "Stream-Retained-Offset: 20\r\n", "");
+    let snapshot = "Content-Type: text/plain\r\nStream-Snapshot-Offset: 25\r\n";
+    let last = "Stream-Next-Offset: 29\r\nStream-Up-To-Date: true\r\nStream-Closed: true\r\n";
+    let (url, serving) = serve(vec![
+        answer("200 OK", HEAD, ""),
+        answer("200 OK", HEAD, "first "),
+        gone.clone(),
+        // The snapshot is replaced during this request.
+        answer("404 Not Found", "", ""),
+        gone,
+        answer("200 OK", snapshot, "state "),
+        answer("200 OK", last, "last"),
+    ]);
+    let printed = run(&url, &["tail", "demo/x", "--offset", "1", "--bootstrap"]).ok();
+    assert_eq!(printed, "first state last");
+    let requests = serving.join().expect("it served");
+    assert_eq!(requests[6], "GET /demo/x?offset=25&live=long-poll HTTP/1.1");
 }

@@ -1,43 +1,11 @@
 //! `tail` against a real server.
 
-use std::io::{BufRead as _, BufReader, Read as _};
-use std::process::{Child, ChildStdout, Stdio};
+use std::io::Read as _;
 
-use crate::support::{Directory, Server, numbered, signal};
+use crate::support::{Directory, Running, Server, numbered, signal};
 
-/// A running `tail`.
-struct Tail {
-    child: Child,
-    stdout: BufReader<ChildStdout>,
-}
-
-impl Tail {
-    fn start(server: &Server, args: &[&str]) -> Self {
-        let mut child = server
-            .client(&[&["tail"], args].concat())
-            .stdout(Stdio::piped())
-            .stderr(Stdio::piped())
-            .spawn()
-            .expect("the binary starts");
-        let stdout = BufReader::new(child.stdout.take().expect("a pipe"));
-        Self { child, stdout }
-    }
-
-    /// Waits for the next line.
-    fn line(&mut self) -> String {
-        let mut line = String::new();
-        self.stdout.read_line(&mut line).expect("UTF-8");
-        line
-    }
-
-    /// Waits for the end: the exit code, the rest of stdout, and stderr.
-    fn end(mut self) -> (Option<i32>, Vec<u8>, String) {
-        let (mut stdout, mut stderr) = (Vec::new(), String::new());
-        self.stdout.read_to_end(&mut stdout).expect("a pipe");
-        self.child.stderr.take().expect("a pipe").read_to_string(&mut stderr).expect("UTF-8");
-        let status = self.child.wait().expect("it ends");
-        (status.code(), stdout, stderr)
-    }
+fn follow(server: &Server, args: &[&str]) -> Running {
+    Running::start(server, &[&["tail"], args].concat())
 }
 
 #[test]
@@ -48,7 +16,7 @@ fn a_json_stream_is_followed_from_its_last_records_until_it_closes() {
     let input = numbered(20, |n| n.to_string());
     server.run_with(&["append", "demo/ev", "--batch"], input.as_bytes()).ok();
 
-    let mut tail = Tail::start(&server, &["demo/ev", "-n", "2"]);
+    let mut tail = follow(&server, &["demo/ev", "-n", "2"]);
     assert_eq!((tail.line(), tail.line()), ("18\n".to_owned(), "19\n".to_owned()));
     server.run(&["append", "demo/ev", "{\"a\": 1.0}"]).ok();
     assert_eq!(tail.line(), "{\"a\": 1.0}\n");
@@ -57,7 +25,7 @@ fn a_json_stream_is_followed_from_its_last_records_until_it_closes() {
     assert_eq!((code, rest.as_slice()), (Some(0), &b"\"end\"\n"[..]), "{told}");
     assert!(told.contains("demo/ev is closed"), "{told}");
 
-    let (_, all, _) = Tail::start(&server, &["demo/ev"]).end();
+    let (_, all, _) = follow(&server, &["demo/ev"]).end();
     assert_eq!(all.split(|&b| b == b'\n').count() - 1, 10, "ten records without a flag");
 }
 
@@ -68,7 +36,7 @@ fn bytes_that_are_no_text_arrive_unchanged() {
     let bytes: Vec<u8> = (0..=255).cycle().take(100_000).collect();
     server.run(&["create", "demo/bin"]).ok();
     server.run_with(&["append", "demo/bin", "--close"], &bytes).ok();
-    let (code, followed, told) = Tail::start(&server, &["demo/bin", "--offset", "-1"]).end();
+    let (code, followed, told) = follow(&server, &["demo/bin", "--offset", "-1"]).end();
     assert_eq!(code, Some(0), "{told}");
     assert!(followed == bytes, "{} bytes differ", followed.len());
 }
@@ -81,7 +49,7 @@ fn text_is_printed_byte_for_byte_as_read_prints_it() {
     let directory = Directory::new();
     let server = Server::start(&directory, &["--bucket", "demo"]);
     server.run(&["create", "demo/csv", "--content-type", "text/csv; charset=windows-1252"]).ok();
-    let mut live = Tail::start(&server, &["demo/csv", "--offset", "-1"]);
+    let mut live = follow(&server, &["demo/csv", "--offset", "-1"]);
     // The second begins inside a line end and ends inside a character.
     let (first, second) = (WINDOWS, &b"\n\xe2\x82"[..]);
     server.run_with(&["append", "demo/csv"], first).ok();
@@ -95,7 +63,7 @@ fn text_is_printed_byte_for_byte_as_read_prints_it() {
     let all = [first, second].concat();
     let read = server.client(&["read", "demo/csv"]).output().expect("the binary starts");
     assert_eq!(read.stdout, all);
-    let (_, late, told) = Tail::start(&server, &["demo/csv", "--offset", "-1"]).end();
+    let (_, late, told) = follow(&server, &["demo/csv", "--offset", "-1"]).end();
     assert_eq!(late, all, "{told}");
 }
 
@@ -108,7 +76,7 @@ fn json_is_printed_byte_for_byte_as_read_prints_it() {
     server.run_with(&["append", "demo/ev", "--close"], message.as_bytes()).ok();
     let read = server.run(&["read", "demo/ev", "--json"]).ok();
     assert_eq!(read, message.replace(['\r', '\n'], " ") + "\n");
-    let (_, followed, told) = Tail::start(&server, &["demo/ev", "--json"]).end();
+    let (_, followed, told) = follow(&server, &["demo/ev", "--json"]).end();
     assert_eq!(String::from_utf8_lossy(&followed), read, "{told}");
 }
 
@@ -118,7 +86,7 @@ fn ctrl_c_exits_with_130_and_says_where_to_go_on() {
     let server = Server::start(&directory, &["--bucket", "demo"]);
     let text = "text/plain";
     server.run(&["create", "demo/log", "--content-type", text, "--data", "one\n"]).ok();
-    let mut tail = Tail::start(&server, &["demo/log", "--offset", "-1"]);
+    let mut tail = follow(&server, &["demo/log", "--offset", "-1"]);
     assert_eq!(tail.line(), "one\n");
     // The position is kept right after the line was written, so wait for the next event.
     server.run(&["append", "demo/log", "two\n"]).ok();
@@ -135,7 +103,7 @@ fn a_restarted_server_is_found_again_and_nothing_is_missed_or_repeated() {
     let server = Server::start(&directory, &["--bucket", "demo"]);
     let text = "text/plain";
     server.run(&["create", "demo/log", "--content-type", text, "--data", "one\n"]).ok();
-    let mut tail = Tail::start(&server, &["demo/log", "--offset", "-1"]);
+    let mut tail = follow(&server, &["demo/log", "--offset", "-1"]);
     assert_eq!(tail.line(), "one\n");
 
     let address = server.url.strip_prefix("http://").expect("a URL").to_owned();
@@ -154,7 +122,7 @@ fn a_stream_that_is_deleted_ends_with_exit_3() {
     let server = Server::start(&directory, &["--bucket", "demo"]);
     let text = "text/plain";
     server.run(&["create", "demo/log", "--content-type", text, "--data", "one\n"]).ok();
-    let mut tail = Tail::start(&server, &["demo/log", "--offset", "-1"]);
+    let mut tail = follow(&server, &["demo/log", "--offset", "-1"]);
     assert_eq!(tail.line(), "one\n");
     server.run(&["delete", "demo/log"]).ok();
     let (code, _, told) = tail.end();

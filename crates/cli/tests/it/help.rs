@@ -1,6 +1,9 @@
 //! The help texts, and that the documentation knows all they say.
 
-use crate::support::run;
+use std::fs;
+use std::process::Command;
+
+use crate::support::{Directory, finish, run};
 
 const VERBS: &[&[&str]] = &[
     &["serve"],
@@ -146,4 +149,28 @@ fn every_verb_flag_and_variable_is_documented() {
 fn the_version_goes_to_stdout() {
     let expected = format!("headwater {}\n", env!("CARGO_PKG_VERSION"));
     assert_eq!(run(&["--version"]).ok(), expected);
+}
+
+#[test]
+fn the_man_page_has_every_verb_with_flags_and_examples() {
+    let page = run(&["generate", "man"]).ok().replace("\\-", "-");
+    for verb in VERBS {
+        assert!(page.contains(&format!("\n.SS \"headwater {}\"\n", verb.join(" "))), "{verb:?}");
+    }
+    for once in ["Environment: STREAM_CERT_KEY", "--with-streams", "\n  headwater bucket ls --p"] {
+        assert_eq!(page.matches(once).count(), 1, "{once}");
+    }
+}
+
+#[test]
+fn shells_complete_verbs_and_flags() {
+    let script = run(&["generate", "completions", "bash"]).ok();
+    let typed = "COMP_WORDS=(headwater bucket rm --wi); COMP_CWORD=3; _headwater headwater --wi rm";
+    let directory = Directory::new();
+    let file = directory.path().join("complete");
+    fs::write(&file, format!("{script}\n{typed}; echo $COMPREPLY")).expect("a file");
+    assert_eq!(finish(Command::new("bash").arg(file)).ok(), "--with-streams\n");
+    for (shell, flag) in [("zsh", "'--with-streams["), ("fish", " -l with-streams ")] {
+        assert!(run(&["generate", "completions", shell]).ok().contains(flag), "{shell}");
+    }
 }

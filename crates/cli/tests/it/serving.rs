@@ -221,26 +221,38 @@ fn signals_that_mean_no_end_are_outlived() {
     assert_eq!(stopped.code, Some(0), "{}", stopped.stderr);
 }
 
+/// The binary with a limit of open files.
+fn with_open_files(limit: u32) -> Command {
+    let mut command = Command::new("sh");
+    let script = format!("ulimit -n {limit}; exec \"$0\" \"$@\"");
+    let binary = env!("CARGO_BIN_EXE_headwater");
+    command.args(["-c", &script, binary]).env("HEADWATER_CONFIG", "/dev/null");
+    command
+}
+
+#[test]
+fn a_usual_limit_of_open_files_is_a_warning_only_below_the_configured_connections() {
+    let directory = Directory::new();
+    for (verb, warns) in [(&["dev"][..], false), (&["serve", "--max-connections=5000"], true)] {
+        let args = [verb, &["--listen", "127.0.0.1:0"]].concat();
+        let told = Server::of(with_open_files(4096), &directory, &args).stop().stderr;
+        assert_eq!(told.contains("ulimit"), warns, "{told}");
+    }
+}
+
 #[test]
 fn a_limit_of_open_files_that_is_too_low_is_named_with_what_is_needed() {
     let directory = Directory::new();
-    let binary = env!("CARGO_BIN_EXE_headwater");
-    let serve = |limit: u32| {
-        let mut command = Command::new("sh");
-        let script = format!("ulimit -n {limit}; exec \"$0\" \"$@\"");
-        command.args(["-c", &script, binary]).env("HEADWATER_CONFIG", "/dev/null");
-        command
-    };
     let data_dir = directory.path().to_str().expect("UTF-8");
     let args = ["serve", "--listen", "127.0.0.1:0", "--data-dir", data_dir];
-    let told = finish(serve(20).args(args)).fails_with(2);
+    let told = finish(with_open_files(20).args(args)).fails_with(2);
     let (_, needed) = told.split_once("may open 20 files, but needs ").expect(&told);
     let (needed, _) = needed.split_once(' ').expect("a number");
     let needed: u32 = needed.parse().expect("a number");
 
     // With that much it works, also when all connections are taken.
     let flags = ["serve", "--listen", "127.0.0.1:0", "--bucket", "demo"];
-    let server = Server::of(serve(needed), &directory, &flags);
+    let server = Server::of(with_open_files(needed), &directory, &flags);
     server.run(&["create", "demo/a", "--data", "text"]).ok();
     let crowd: Vec<_> = (0..100)
         .map(|_| TcpStream::connect(server.url.strip_prefix("http://").expect("a URL")))

@@ -8,18 +8,8 @@ use std::process::Stdio;
 
 use serde_json::{Value, json};
 
-use crate::support::{Directory, Run, Server, finish, numbered, run};
+use crate::support::{DEMO, Directory, Run, Server, bearer, finish, json, lines, numbered, run};
 use crate::wire::Wire;
-
-const DEMO: &[&str] = &["--bucket", "demo"];
-
-fn json(output: &str) -> Value {
-    serde_json::from_str(output).expect(output)
-}
-
-fn lines(output: &str) -> Vec<Value> {
-    output.lines().map(json).collect()
-}
 
 #[test]
 fn buckets_are_created_listed_shown_and_removed() {
@@ -69,7 +59,8 @@ fn a_text_stream_from_create_to_delete() {
             "stream": "demo/hello", "content_type": "text/plain", "closed": true,
             "next_offset": "00000000000000000006", "ttl_seconds": null, "expires_at": null,
             "record_first": null, "record_next": null, "retained_offset": null,
-            "snapshot_offset": null, "snapshot_digest": null,
+            "snapshot_offset": null, "snapshot_digest": null, "retention_rule": null,
+            "retention_waits_for": null,
         })
     );
     assert_eq!(server.run(&["delete", "demo/hello", "--yes"]).ok(), "");
@@ -327,7 +318,8 @@ fn a_listing_has_the_documented_columns() {
     let listed = server.run(&["ls", "demo"]).ok();
     let row: Vec<&str> = listed.trim_end().split('\t').collect();
     assert_eq!(row[..6], ["x", "Open", "text/plain", "3", "-", "0"]);
-    assert!(row[6..].iter().all(|time| time.ends_with('Z')) && row.len() == 8, "{row:?}");
+    assert!(row[6..8].iter().all(|time| time.ends_with('Z')), "{row:?}");
+    assert_eq!(row[8..], ["-"; 3]);
 
     server.run(&["create", "/v1/stream/a/b", "--data", "x"]).ok();
     let listed = lines(&server.run(&["ls", "--base", "--json"]).ok());
@@ -358,7 +350,7 @@ fn snapshots_retention_and_bootstrap_fit_together() {
 
     let kept = server.run(&["retain", "demo/ev", "00000000000000000004"]).ok();
     assert_eq!(kept, "retained_offset\t00000000000000000004\n");
-    let told = server.run(&["read", "demo/ev"]).fails_with(3);
+    let told = server.run(&["read", "demo/ev", "--offset", "0"]).fails_with(3);
     assert!(told.contains("hint: `headwater bootstrap demo/ev`"), "{told}");
 
     assert_eq!(server.run(&["bootstrap", "demo/ev"]).ok(), "one two3\n");
@@ -398,7 +390,7 @@ fn publishing_on_the_ds_surface_trims() {
     let tail = "00000000000000000003";
     let put = ["snapshot", "put", "/ds/demo/doc", "/dev/null", "--offset", tail, "--json"];
     assert_eq!(json(&server.run(&put).ok())["retained_offset"], tail);
-    server.run(&["read", "demo/doc"]).fails_with(3);
+    server.run(&["read", "demo/doc", "--offset", "0"]).fails_with(3);
 }
 
 #[test]
@@ -430,7 +422,8 @@ fn a_listing_has_the_same_members_wherever_it_is_described() {
         value.as_object().expect("an object").keys().cloned().collect()
     };
     let sent = members(&page["streams"][0]);
-    assert_eq!(members(&json(&server.run(&["ls", "demo", "--json"]).ok())), sent);
+    let of_rules = BTreeSet::from(["retention_rule", "retention_waits_for"].map(str::to_owned));
+    assert_eq!(members(&json(&server.run(&["ls", "demo", "--json"]).ok())), &sent | &of_rules);
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../..");
     let text = fs::read_to_string(root.join("docs/spec/protocol.md")).expect("a page");
     for described in [
@@ -443,5 +436,51 @@ fn a_listing_has_the_same_members_wherever_it_is_described() {
         for member in &sent {
             assert!(described.contains(member.as_str()), "{member} is missing: {described}");
         }
+    }
+}
+
+#[test]
+fn streams_are_deleted_by_prefix_or_with_their_bucket() {
+    let directory = Directory::new();
+    let server = Server::start(&directory, DEMO);
+    let mut wire = Wire::open(&server);
+    let others = ["/demo/keep", "/demo/tmp-%25%0A", "/v1/stream/demo/tmp-1", "/v1/stream/demo/x"];
+    for path in (0..1_001).map(|n| format!("/demo/tmp-{n}")).chain(others.map(str::to_owned)) {
+        assert_eq!(wire.ask("PUT", &path, b"").0, 201);
+    }
+    let deleted = server.run(&["delete", "demo", "--prefix", "tmp-"]);
+    assert_eq!((deleted.code, deleted.stderr.as_str()), (Some(0), "deleted 1002 streams\n"));
+    assert_eq!(server.json(&["ls", "demo"])["stream_id"], "keep");
+
+    // With this URL, names are paths in no bucket, but a bucket is still a bucket.
+    let base = format!("--url={}/v1/stream", server.url);
+    server.run(&["delete", "demo", "--prefix", "tmp-", &base]).ok();
+    server.run(&["fork", "demo/keep", "demo/later"]).ok();
+    server.run(&["bucket", "rm", "demo", "--with-streams", &base]).ok();
+    assert_eq!(server.run(&["ls"]).ok(), "");
+    assert_eq!(server.json(&["ls", "/v1/stream"])["path"], "demo/x");
+}
+
+#[test]
+fn a_key_that_cannot_remove_a_bucket_deletes_none_of_its_streams() {
+    let directory = Directory::new();
+    let (server, admin) = Server::with_auth(&directory);
+    server.run(&["create", "demo/a", "--auth", &admin]).ok();
+    let key = server.json(&["key", "create", "--scope", "demo:read,delete", "--auth", &admin]);
+    server.run(&["bucket", "rm", "demo", "--with-streams", "--auth", &bearer(&key)]).fails_with(5);
+    server.run(&["head", "demo/a", "--auth", &admin]).ok();
+}
+
+#[test]
+fn flags_of_the_connection_can_stand_before_the_command() {
+    let directory = Directory::new();
+    let server = Server::spawn(&directory, &["dev", "--listen", "localhost:0"]);
+    assert!(server.url.starts_with("http://127.0.0.1:"), "{}", server.url);
+    let (url, joined) = (server.url.as_str(), format!("--url={}", server.url));
+    run(&["--url", url, "create", "demo/a", "--data", "--url"]).ok();
+    run(&["--color", "never", &joined, "--timeout", "1m", "append", "demo/a", "--", "--ca"]).ok();
+    assert_eq!(server.run(&["read", "demo/a"]).ok(), "--url--ca");
+    for args in [["--url", url, "bucket", "ls"], ["bucket", "--url", url, "ls"]] {
+        assert!(run(&args).ok().starts_with("demo\t1\t"));
     }
 }

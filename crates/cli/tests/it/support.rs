@@ -8,6 +8,11 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use serde_json::Value;
+
+/// Flags for a server with the bucket `demo`.
+pub(crate) const DEMO: &[&str] = &["--bucket", "demo"];
+
 /// How long background work may take.
 const PATIENCE: Duration = Duration::from_secs(30);
 
@@ -42,6 +47,19 @@ pub(crate) fn headwater() -> Command {
     command.env("HEADWATER_CONFIG", "/dev/null");
     command.env_remove("NO_COLOR").stdin(Stdio::null());
     command
+}
+
+pub(crate) fn json(output: &str) -> Value {
+    serde_json::from_str(output).expect(output)
+}
+
+pub(crate) fn lines(output: &str) -> Vec<Value> {
+    output.lines().map(json).collect()
+}
+
+/// The value of `--auth` for the output of `key create --json`.
+pub(crate) fn bearer(key: &Value) -> String {
+    format!("Bearer {}", key["token"].as_str().expect("a token"))
 }
 
 /// One line for each number below `count`.
@@ -124,6 +142,13 @@ impl Server {
         Self::spawn(directory, &[&["serve", "--listen", "127.0.0.1:0"], flags].concat())
     }
 
+    /// A server with the bucket `demo` that needs credentials, and those of its administrator.
+    pub(crate) fn with_auth(directory: &Directory) -> (Self, String) {
+        let key = ["key", "create", "--scope", "*:admin", "--json", "--data-dir", directory.text()];
+        let admin = bearer(&json(&run(&key).ok()));
+        (Self::start(directory, &["--auth", "--bucket", "demo"]), admin)
+    }
+
     /// `serve` or `dev`, as `args` say.
     pub(crate) fn spawn(directory: &Directory, args: &[&str]) -> Self {
         Self::of(headwater(), directory, args)
@@ -168,6 +193,17 @@ impl Server {
         finish(&mut self.client(args))
     }
 
+    /// The one object that a client verb prints with `--json`.
+    #[track_caller]
+    pub(crate) fn json(&self, args: &[&str]) -> Value {
+        json(&self.run(&[args, &["--json"]].concat()).ok())
+    }
+
+    /// Creates a JSON stream with the elements of `array`.
+    pub(crate) fn create_json(&self, name: &str, array: &str) {
+        self.run(&["create", name, "--content-type", "application/json", "--data", array]).ok();
+    }
+
     /// Runs a client verb with `input` at its stdin.
     pub(crate) fn run_with(&self, args: &[&str], input: &[u8]) -> Run {
         let mut child = self
@@ -206,6 +242,48 @@ impl Drop for Server {
     }
 }
 
+/// A client command that runs until it ends, or until its test does.
+pub(crate) struct Running {
+    pub(crate) child: Child,
+    pub(crate) stdout: BufReader<ChildStdout>,
+}
+
+impl Running {
+    pub(crate) fn start(server: &Server, args: &[&str]) -> Self {
+        let mut child = server
+            .client(args)
+            .stdout(Stdio::piped())
+            .stderr(Stdio::piped())
+            .spawn()
+            .expect("the binary starts");
+        let stdout = BufReader::new(child.stdout.take().expect("a pipe"));
+        Self { child, stdout }
+    }
+
+    /// Waits for the next line.
+    pub(crate) fn line(&mut self) -> String {
+        let mut line = String::new();
+        self.stdout.read_line(&mut line).expect("UTF-8");
+        line
+    }
+
+    /// Waits for the end: the exit code, the rest of stdout, and stderr.
+    pub(crate) fn end(mut self) -> (Option<i32>, Vec<u8>, String) {
+        let (mut stdout, mut stderr) = (Vec::new(), String::new());
+        self.stdout.read_to_end(&mut stdout).expect("a pipe");
+        self.child.stderr.take().expect("a pipe").read_to_string(&mut stderr).expect("UTF-8");
+        let status = self.child.wait().expect("it ends");
+        (status.code(), stdout, stderr)
+    }
+}
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        drop(self.child.kill());
+        drop(self.child.wait());
+    }
+}
+
 impl Directory {
     pub(crate) fn new() -> Self {
         static COUNT: AtomicU32 = AtomicU32::new(0);
@@ -214,6 +292,11 @@ impl Directory {
         let path = std::env::temp_dir().join(name);
         std::fs::create_dir(&path).expect("a fresh directory");
         Self(path)
+    }
+
+    /// Its path as an argument.
+    pub(crate) fn text(&self) -> &str {
+        self.0.to_str().expect("UTF-8")
     }
 
     pub(crate) fn path(&self) -> &Path {

@@ -1,0 +1,57 @@
+//! `headwater export`.
+
+use std::fs;
+
+use serde_json::json;
+
+use crate::import::document;
+use crate::support::{DEMO, Directory, Server, lines, numbered};
+
+fn text(out: &Directory, name: &str) -> String {
+    fs::read_to_string(out.path().join(name)).expect(name)
+}
+
+#[test]
+fn a_bucket_becomes_lines_and_bytes_with_offsets() {
+    let (directory, out) = (Directory::new(), Directory::new());
+    let server = Server::start(&directory, &["--bucket=demo", "--read-page-size=1KiB"]);
+    document(&server);
+    server.create_json("demo/ev", "[[1.0,\n2]]");
+    let many = numbered(1_000, |n| n.to_string());
+    server.run_with(&["append", "demo/ev", "--batch"], many.as_bytes()).ok();
+    let rows = server.run(&["export", "demo", out.text()]).ok();
+    assert_eq!(rows, "demo/doc\t2\t6\tstreams/doc.bin\ndemo/ev\t1001\t3899\tstreams/ev.ndjson\n");
+
+    assert_eq!(text(&out, "streams/ev.ndjson"), format!("[1.0, 2]\n{many}"));
+    assert_eq!(fs::read(out.path().join("streams/doc.bin")).expect("a file"), b"\xff\0\nccc");
+    let offsets = "00000000000000000002\t0\t3\n00000000000000000005\t3\t3\n";
+    assert_eq!(text(&out, "streams/doc.offsets"), offsets);
+    assert_eq!(text(&out, "streams/doc.snapshot"), "state");
+    assert_eq!(lines(&text(&out, "streams/doc.attrs")), [json!({"title": "ü"})]);
+    let index = lines(&text(&out, "index.ndjson"));
+    assert_eq!(index[0]["snapshot"]["offset"], "00000000000000000005");
+    for (at, name) in ["demo/doc", "demo/ev"].into_iter().enumerate() {
+        let head = server.json(&["head", name]);
+        for member in ["stream", "content_type", "closed", "ttl_seconds", "next_offset"] {
+            assert_eq!(index[at][member], head[member], "{member}");
+        }
+    }
+    assert!(server.run(&["export", "demo/ev", out.text()]).fails_with(2).contains("not empty"));
+}
+
+#[test]
+fn each_name_gets_its_own_plain_file() {
+    let (directory, out) = (Directory::new(), Directory::new());
+    let server = Server::start(&directory, DEMO);
+    let long = "ü".repeat(400);
+    let names = ["-rf", "...", "a", "a%2Fb", "a.bin", "a/b", &long, &format!("{long}2")];
+    for name in names {
+        server.run(&["create", &format!("/v1/stream/{name}"), "--data", name]).ok();
+    }
+    // A failure leaves the directory empty.
+    server.run(&["export", "demo/none", out.text()]).fails_with(3);
+    let rows = lines(&server.run(&["export", "/v1/stream", out.text(), "--json"]).ok());
+    let files: Vec<&str> = rows.iter().filter_map(|row| row["file"].as_str()).collect();
+    assert_eq!(files[..2], ["streams/%2Drf.bin", "streams/%2E...bin"]);
+    assert_eq!(files.iter().map(|file| text(&out, file)).collect::<Vec<_>>(), names);
+}

@@ -1,0 +1,190 @@
+//! `headwater import`, from Headwater and from a fake server with other offsets.
+
+use serde_json::json;
+
+use crate::fake::{answer, cut_off, serve};
+use crate::retention::trimmed_log;
+use crate::support::{DEMO, Directory, Server, lines, numbered, run};
+
+/// Creates `demo/doc`: three messages, of which the first is discarded, and a snapshot of two.
+pub(crate) fn document(server: &Server) {
+    server.run(&["create", "demo/doc", "--ttl=1h", r#"--attrs={"title":"ü"}"#]).ok();
+    server.run_with(&["append", "demo/doc", "--batch", "--close"], b"a\n\xff\0\nccc").ok();
+    let put = ["snapshot", "put", "demo/doc", "-", "--offset=5", "--content-type=text/x"];
+    server.run_with(&put, b"state").ok();
+    server.run(&["retain", "demo/doc", "2"]).ok();
+}
+
+#[test]
+fn a_bucket_is_copied_with_all_that_its_streams_have() {
+    let (from, to) = (Directory::new(), Directory::new());
+    let source = Server::start(&from, &["--bucket=demo", "--read-page-size=4KiB"]);
+    let target = Server::start(&to, &[]);
+    source.create_json("demo/100% ü", "[[1,2],1.0,{\"a\":\n9007199254740993},[]]");
+    let many = numbered(5_000, |n| n.to_string());
+    source.run_with(&["append", "demo/100% ü", "--batch"], many.as_bytes()).ok();
+    source.run(&["create", "demo/empty", "--expires-at=2999-01-01T00:00:00Z"]).ok();
+    document(&source);
+    trimmed_log(&source);
+    source.run(&["retention-rule", "demo", "max-messages=1"]).ok();
+
+    let import = || lines(&target.run(&["import", &format!("{}/demo", source.url), "--json"]).ok());
+    let doc = json!({
+        "stream": "demo/doc", "bytes": 6, "appended_bytes": 6, "offsets_less": 2, "closed": true,
+    });
+    assert_eq!(import()[1], doc);
+    source.run(&["append", "demo/100% ü", "42"]).ok();
+    let appended: Vec<_> = import().iter().map(|row| row["appended_bytes"].clone()).collect();
+    assert_eq!(appended, [3, 0, 0, 0]);
+    for args in [
+        &["read", "demo/100% ü"][..],
+        &["head", "demo/100% ü"],
+        &["head", "demo/empty"],
+        &["read", "demo/doc"],
+        &["bootstrap", "demo/doc"],
+        &["attrs", "get", "demo/doc"],
+        &["read", "demo/log"],
+    ] {
+        assert_eq!(target.run(args).ok(), source.run(args).ok(), "{args:?}");
+    }
+    let (doc, log) = (target.json(&["head", "demo/doc"]), target.json(&["head", "demo/log"]));
+    assert!(doc["closed"] == true && doc["ttl_seconds"] == 3_600, "{doc}");
+    assert!(log["retention_rule"] == "max-messages=2" && log["snapshot_offset"].is_null(), "{log}");
+    assert_eq!(target.json(&["ls"])["retention_rule"], "max-messages=1");
+}
+
+#[test]
+fn existing_streams_with_other_content_are_skipped_and_not_changed() {
+    let directory = Directory::new();
+    let server = Server::start(&directory, DEMO);
+    for name in ["a-cut", "a-longer", "a-new", "a-other", "a-type", "b"] {
+        server.create_json(&format!("/v1/stream/{name}"), "[123,4]");
+    }
+    let existing =
+        [("demo/a-cut", "[12]"), ("demo/a-longer", "[123,4,5]"), ("demo/a-other", "[124]")];
+    for (name, array) in existing {
+        server.create_json(name, array);
+    }
+    server.run(&["create", "demo/a-type"]).ok();
+    let run =
+        server.run(&["import", &format!("{}/v1/stream", server.url), "--prefix=a", "--as=demo"]);
+    assert_eq!(
+        (run.code, run.stdout.as_str()),
+        (Some(4), "demo/a-new\t6\t6\t0\tfalse\n"),
+        "{run:?}"
+    );
+    assert!(run.stderr.contains("4 of 5 streams were skipped"), "{}", run.stderr);
+    for (name, array) in existing {
+        assert_eq!(server.run(&["read", name]).ok(), array);
+    }
+}
+
+#[test]
+fn a_copy_that_found_no_room_is_continued_without_a_gap() {
+    let (from, to) = (Directory::new(), Directory::new());
+    let source = Server::start(&from, DEMO);
+    let array = json!([1, "x".repeat(5_000), 3]).to_string();
+    source.create_json("demo/a", &array);
+    let import = ["import", &format!("{}/ds/demo/a", source.url)];
+    let told = Server::start(&to, &["--max-bucket-size=1KiB"]).run(&import).fails_with(6);
+    assert!(told.contains("BUCKET_BYTES_LIMIT"), "{told}");
+    let target = Server::start(&to, &[]);
+    target.run(&import).ok();
+    assert_eq!(target.run(&["read", "demo/a"]).ok(), array);
+}
+
+fn page(content_type: &str, next: &str, more: &str, body: &str) -> String {
+    let headers = format!("Content-Type: {content_type}\r\nStream-Next-Offset: {next}\r\n{more}");
+    answer("200 OK", &headers, body)
+}
+
+fn not_found() -> String {
+    answer("404 Not Found", "", "")
+}
+
+const AT_END: &str = "Stream-Up-To-Date: true\r\n";
+
+#[test]
+fn another_server_is_read_by_its_own_offsets_and_credential_through_a_broken_connection() {
+    let directory = Directory::new();
+    let (target, admin) = Server::with_auth(&directory);
+    let page = |next, more, body| page("application/json", next, more, body);
+    let (url, serving) = serve(vec![
+        not_found(),
+        page("01J_c+9", "Stream-Closed: true\r\nStream-TTL: 600\r\n", ""),
+        page("01J_a+7", "", " [ 1.0 ,\n[2] ] "),
+        cut_off(&page("01J_c+9", AT_END, "[3,4,567]"), 2),
+        // The repeated page ends earlier.
+        page("01J_b+0", "", "[3]"),
+        page("01J_c+9", AT_END, "[4,567]"),
+    ]);
+    let source = format!("{url}/api/v1/stream/chat/a%20b");
+    target.run(&["import", &source, "--auth", &admin, "--source-auth=Basic old"]).ok();
+    let copy = |verb| target.run(&[verb, "/v1/stream/chat/a b", "--auth", &admin]).ok();
+    assert_eq!(copy("read"), "[1.0,[2],3,4,567]");
+    assert!(copy("head").contains("closed\ttrue\nttl_seconds\t600\n"));
+
+    let expected = ["-1", "01J_a%2B7", "01J_a%2B7", "01J_b%2B0"].map(|offset| {
+        let line = format!("GET /api/v1/stream/chat/a%20b?offset={offset} HTTP/1.1");
+        [line, "authorization: Basic old".to_owned()]
+    });
+    assert_eq!(serving.join().expect("it served")[4..], expected.concat());
+}
+
+#[test]
+fn bytes_are_continued_although_the_pages_have_changed_and_exceed_an_append() {
+    let directory = Directory::new();
+    let target = Server::start(&directory, &["--max-append-size=5MiB"]);
+    let text = "0123456789".repeat(600_000);
+    for content in [&text[..7], &text] {
+        let next = format!("{:016}_{:016}", 3, content.len() + 5);
+        let page = |body| page("text/plain", &next, AT_END, body);
+        let (url, serving) = serve(vec![not_found(), page(""), page(content)]);
+        target.run(&["import", &format!("{url}/log"), "--as=demo/a", "--auth=Bearer new"]).ok();
+        assert!(target.run(&["read", "demo/a"]).ok() == content);
+        assert_eq!(serving.join().expect("it served").len(), 3, "no credential");
+    }
+}
+
+#[test]
+fn sources_that_cannot_be_copied_end_with_their_reason() {
+    let directory = Directory::new();
+    let target = Server::start(&directory, &[]);
+    let page = |next, body| page("application/json", next, "", body);
+    let old = answer("200 OK", "", r#"{"name":"headwater"}"#);
+    for (path, answers, code, reason) in [
+        ("", vec![not_found()], 2, "cannot list its streams"),
+        ("/a", vec![not_found(), not_found()], 3, "at the source"),
+        ("/a", vec![not_found(), answer("401 Unauthorized", "", "")], 5, "--source-auth"),
+        (
+            "/a",
+            vec![not_found(), page("z", ""), page("a", "[]"), page("a", "[]")],
+            1,
+            "no progress",
+        ),
+        ("/a", vec![not_found(), page("z", ""), page("z", "{}")], 1, "unexpected JSON"),
+        ("/a", vec![old, page("2", ""), page("2", "[1]")], 1, "newer version"),
+    ] {
+        let (url, serving) = serve(answers);
+        let told = target.run(&["import", &format!("{url}/v1/stream{path}")]).fails_with(code);
+        assert!(told.contains(reason), "{told}");
+        serving.join().expect("it served");
+    }
+}
+
+#[test]
+fn a_copy_that_reads_back_differently_is_damage() {
+    let directory = Directory::new();
+    let source = Server::start(&directory, DEMO);
+    source.run(&["create", "demo/a", "--content-type=text/plain", "--data=abc"]).ok();
+    let (url, serving) = serve(vec![
+        not_found(),
+        answer("201 Created", "", ""),
+        answer("204 No Content", "", ""),
+        page("text/plain", "3", "", ""),
+        page("application/vnd.headwater.frames", "3", AT_END, "\0\0\0\x03abd"),
+    ]);
+    let told = run(&["import", &format!("{}/demo/a", source.url), "--url", &url]).fails_with(7);
+    assert!(told.contains("differs from what was written"), "{told}");
+    serving.join().expect("it served");
+}

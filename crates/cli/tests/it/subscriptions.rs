@@ -1,0 +1,116 @@
+//! `headwater subscription` against a real server.
+
+use std::io::{BufRead as _, BufReader, Write as _};
+use std::net::TcpListener;
+
+use serde_json::Value;
+
+use crate::fake::answer;
+use crate::support::{DEMO, Directory, Run, Server, bearer, eventually, json, lines};
+
+/// A subscription, and the flags of all its commands.
+struct Subscription<'a>(&'a Server, &'a [&'a str]);
+
+impl Subscription<'_> {
+    fn run(&self, verb: &str, args: &[&str]) -> Run {
+        self.0.run(&[&["subscription", verb], self.1, args].concat())
+    }
+
+    fn with_wake(&self, verb: &str, wake: &str, args: &[&str]) -> Run {
+        self.0.run_with(&[&["subscription", verb], self.1, &["-"], args].concat(), wake.as_bytes())
+    }
+
+    /// One member of each linked stream.
+    fn streams(&self, member: &str) -> Vec<Value> {
+        let streams = lines(&self.run("show", &["--streams", "--json"]).ok());
+        streams.iter().map(|stream| stream[member].clone()).collect()
+    }
+}
+
+const PULL: &[&str] = &["--pattern=order-*", "--wake-stream=wakes", "--lease=10m", "--json"];
+
+#[test]
+fn subscriptions_are_managed_in_buckets_and_on_the_base_surface() {
+    let directory = Directory::new();
+    let server = Server::start(&directory, DEMO);
+    for (namespace, stream) in [("demo", "a 100%"), ("/v1/stream", "a/b c")] {
+        let name = format!("{namespace}/mail");
+        let mail = Subscription(&server, &[&name]);
+        let created = mail.run("create", PULL).ok();
+        assert_eq!(json(&created)["lease_ttl_ms"], 600_000);
+        assert_eq!(mail.run("create", PULL).ok(), created);
+        assert_eq!(mail.run("show", &["--json"]).ok(), created);
+        let told = mail.run("create", &PULL[..2]).fails_with(4);
+        assert!(told.contains("`headwater subscription rm`"), "{told}");
+        let listed = server.run(&["subscription", "ls", namespace]).ok();
+        assert_eq!(listed, "mail\tpull-wake\tactive\t0\torder-*\t-\t-\n");
+        assert_eq!(server.run(&["subscription", "ls", namespace, "--prefix=x"]).ok(), "");
+
+        mail.run("link", &[stream, "z"]).ok();
+        assert_eq!(mail.streams("path"), [stream, "z"]);
+        mail.run("unlink", &[stream]).ok();
+        assert_eq!(mail.streams("path"), ["z"]);
+        let many: Vec<String> = (0..1_000).map(|n| n.to_string()).collect();
+        mail.run("link", &many.iter().map(String::as_str).collect::<Vec<_>>()).ok();
+        assert_eq!(mail.streams("path").len(), 1_001, "two pages");
+
+        mail.run("rm", &[]).ok();
+        let told = mail.run("rm", &[]).fails_with(3);
+        assert!(told.contains(&format!("`headwater subscription ls {namespace}`")), "{told}");
+    }
+}
+
+#[test]
+fn a_worker_acknowledges_only_what_it_has_claimed() {
+    let directory = Directory::new();
+    let (server, admin) = Server::with_auth(&directory);
+    let scope = "--scope=demo:subscribe,read,append,create";
+    let auth = bearer(&server.json(&["key", "create", scope, "--auth", &admin]));
+    let mail = Subscription(&server, &["demo/mail", "--auth", &auth]);
+    let append = || server.run(&["append", "demo/order-a=b", "x", "--auth", &auth]).ok();
+    mail.run("create", PULL).ok();
+    assert!(mail.run("claim", &[]).fails_with(4).contains("NO_PENDING_WORK"));
+    server.run(&["create", "demo/order-a=b", "--data=x", "--auth", &auth]).ok();
+    append();
+
+    let released = mail.run("claim", &["--worker=first"]).ok();
+    assert_eq!(json(&mail.run("show", &["--json"]).ok())["holder"], "first");
+    assert!(mail.run("claim", &[]).fails_with(4).contains("ALREADY_CLAIMED"));
+    mail.with_wake("release", &released, &[]).ok();
+    assert!(mail.with_wake("ack", &released, &[]).fails_with(4).contains("hint: claim again"));
+
+    let wake = mail.run("claim", &[]).ok();
+    mail.with_wake("ack", &wake, &["--extend"]).ok();
+    assert_eq!(mail.streams("acked_offset"), ["-1"]);
+    mail.with_wake("ack", &wake, &["--extend", "--offset", "order-a=b=1"]).ok();
+    assert_eq!(mail.streams("acked_offset"), ["00000000000000000001"]);
+    append();
+    assert_eq!(mail.with_wake("ack", &wake, &[]).ok(), "acks\t1\nnext_wake\ttrue\n");
+    assert_eq!(mail.streams("acked_offset"), ["00000000000000000002"]);
+}
+
+#[test]
+fn a_webhook_has_the_rotated_key_and_its_body_can_be_acknowledged() {
+    let directory = Directory::new();
+    let server = Server::start(&directory, DEMO);
+    let receiver = TcpListener::bind("127.0.0.1:0").expect("a free port");
+    let url = format!("http://{}/hook", receiver.local_addr().expect("bound"));
+    let hook = Subscription(&server, &["demo/hook"]);
+    let created = hook.run("create", &["--stream=a", "--webhook", &url, "--lease=10m", "--json"]);
+    assert_eq!(json(&created.ok())["webhook_url"], url);
+    let keys = server.run(&["subscription", "rotate-key"]).ok();
+    let [new, _old] = keys.lines().collect::<Vec<_>>()[..] else { panic!("{keys}") };
+    server.run(&["create", "demo/a", "--data=x"]).ok();
+
+    receiver.set_nonblocking(true).expect("a socket");
+    let mut accepted = None;
+    eventually("the webhook", || accepted.insert(receiver.accept()).is_ok());
+    let mut request = BufReader::new(accepted.expect("tried").expect("a connection").0);
+    let head = (&mut request).lines().map_while(Result::ok).take_while(|line| !line.is_empty());
+    assert!(head.collect::<String>().contains(&format!("kid={new},")));
+    let mut body = serde_json::Deserializer::from_reader(&mut request).into_iter::<Value>();
+    let wake = body.next().expect("a body").expect("JSON").to_string();
+    request.get_mut().write_all(answer("202 Accepted", "", "").as_bytes()).expect("a socket");
+    hook.with_wake("ack", &wake, &[]).ok();
+    assert_eq!(hook.streams("has_pending"), [false]);
+}

@@ -1,0 +1,56 @@
+//! Output on a terminal, which `script` of util-linux provides.
+
+use std::process::Command;
+
+use crate::support::{DEMO, Directory, Server, finish};
+
+/// What a terminal of `width` shows of a client command.
+fn shown(server: &Server, width: usize, args: &str) -> String {
+    let line = format!("stty cols {width} rows 24; \"$BINARY\" --color never {args}");
+    let mut script = Command::new("script");
+    script.args(["--quiet", "--return", "--command", &line, "/dev/null"]);
+    script.envs([("SHELL", "/bin/sh"), ("TERM", "xterm"), ("STREAM_URL", &server.url)]);
+    finish(script.env("BINARY", env!("CARGO_BIN_EXE_headwater"))).ok().replace("\r\n", "\n")
+}
+
+#[test]
+fn create_says_created_once_and_read_ends_its_line() {
+    let directory = Directory::new();
+    let server = Server::start(&directory, DEMO);
+    let created = shown(&server, 80, "create demo/a --data text");
+    assert_eq!(created.matches("created").count(), 1, "{created}");
+    assert_eq!(shown(&server, 80, "read demo/a"), "text\n");
+    server.run(&["append", "demo/a", "\n"]).ok();
+    assert_eq!(shown(&server, 80, "read demo/a"), "text\n");
+    server.run(&["append", "demo/a", "end", "--close"]).ok();
+    assert_eq!(shown(&server, 80, "tail demo/a --offset -1"), "text\nend\ndemo/a is closed\n");
+}
+
+#[test]
+fn a_listing_fits_the_width_and_names_cannot_reverse_it() {
+    let directory = Directory::new();
+    let server = Server::start(&directory, DEMO);
+    server.run(&["create", "demo/a\u{202e}b", "--retention", "max-age=7d"]).ok();
+    server.run(&["create", "demo/日本語"]).ok();
+    for width in [60, 80, 100, 200] {
+        let table = shown(&server, width, "ls demo");
+        assert!(table.lines().all(|line| console::measure_text_width(line) <= width), "{table}");
+        for part in ["\na\\u{202e}b  Open", "\n日本語      Open", "max-age=7d"] {
+            assert!(table.contains(part), "{part}: {table}");
+        }
+        assert_eq!(table.contains("CREATED"), width == 200, "{table}");
+    }
+    assert!(!shown(&server, 80, "head demo/a\u{202e}b").contains('\u{202e}'));
+    assert!(server.run(&["ls", "demo"]).ok().starts_with("a\u{202e}b\t"));
+}
+
+#[test]
+fn an_import_shows_its_progress() {
+    let directory = Directory::new();
+    let server = Server::start(&directory, DEMO);
+    server.run(&["create", "demo/a", "--data", "text"]).ok();
+    let screen = shown(&server, 100, "import $STREAM_URL/demo/a --as demo/b");
+    for part in ["4 B of 4 B", "copying demo/b", "verifying demo/b"] {
+        assert!(screen.contains(part), "{part}: {screen:?}");
+    }
+}
