@@ -112,6 +112,21 @@ class Alerts(unittest.TestCase):
             series = {**SERVERS, f"{name}{A}}}": "0x40 1x400"}
             self.assertEqual(self.fires(series, 11), {("HeadwaterDamagedData", "a:4437")})
 
+    def test_a_receiver_keeps_failing(self):
+        failures = f'headwater_subscription_delivery_failures_total{{type="webhook",{A}}}'
+        # At the longest delay, a retry fails every 72 seconds.
+        retries = [f"{count}x4" for count in range(20)]
+        self.assertEqual(self.fires({**SERVERS, failures: " ".join(retries)}, 18),
+                         {("HeadwaterDeliveriesFail", "a:4437")})
+        recovered = " ".join([*retries[:8], "8x100"])
+        self.assertEqual(self.fires({**SERVERS, failures: recovered}, 18), set())
+
+    def test_messages_stay_pending(self):
+        oldest = f"headwater_subscription_oldest_pending_seconds{{{A}}}"
+        series = {**SERVERS, oldest: line(0, 1, 200)}
+        self.assertEqual(self.fires(series, 30), set())
+        self.assertEqual(self.fires(series, 36), {("HeadwaterSubscriptionBehind", "a:4437")})
+
     def test_a_server_that_does_nothing_wakes_nobody(self):
         server = Server(str(self.folder / "data"))
         self.addCleanup(server.stop)

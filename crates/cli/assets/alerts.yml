@@ -195,3 +195,27 @@ groups:
           description: >-
             Whoever renews it has not done so. With --acme-domain it is the server, and its log says
             why. Certificates that live for days only need another threshold.
+
+      - alert: HeadwaterDeliveriesFail
+        # A failed delivery is retried about once a minute, so one broken receiver is enough.
+        expr: >-
+          sum by (instance, type) (rate(headwater_subscription_delivery_failures_total[3m])) > 0
+        for: 15m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "{{ $labels.instance }} keeps failing to deliver wakes of type {{ $labels.type }}"
+          description: >-
+            `headwater subscription ls BUCKET` shows the failed subscriptions, and `headwater
+            subscription show` their last error. Repair the receiver, or create the wake stream.
+
+      - alert: HeadwaterSubscriptionBehind
+        expr: headwater_subscription_oldest_pending_seconds > 1800
+        for: 5m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "A subscription of {{ $labels.instance }} has had no ack for half an hour"
+          description: >-
+            Messages are pending. `headwater subscription ls BUCKET` shows for which subscriptions.
+            Start their workers, or remove unused ones. Retention rules can discard pending messages.
