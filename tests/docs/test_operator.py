@@ -23,7 +23,9 @@ class Operator(Terminal):
         self.assert_all_blocks_are("docs/recovery.md", ["headwater backup", "split "])
         self.assert_all_blocks_are("docs/metrics.md", ["OTEL_"])
         self.assert_all_blocks_are("docs/cli.md", [
-            "headwater dev", "headwater create demo/events", "echo ", "headwater bench append"])
+            "headwater dev", "headwater create demo/events", "echo ", "headwater bucket create",
+            "headwater changes", "headwater create demo/wakes", "headwater import",
+            "headwater generate", "headwater bench append"])
 
     def test_installing_the_unit(self):
         (self.work / "target/dist").mkdir(parents=True)
@@ -123,6 +125,36 @@ class Operator(Terminal):
         for command in block("docs/cli.md", "headwater bench append"):
             self.type(command)
 
+    def test_retention_rules(self):
+        self.leave_open("headwater dev", "listening on")
+        head = self.type_block("headwater bucket create")
+        self.assertIn("retention_rule\tmax-age=30d, max-bytes=1GiB\n", head)
+
+    def test_changes(self):
+        self.leave_open("headwater dev", "listening on")
+        self.type("headwater create demo/events")
+        once, follow = block("docs/cli.md", "headwater changes")
+        self.assertRegex(self.type(once), "^events\tOpen\t")
+        live = self.leave_open(follow, '{"next":')
+        self.type("headwater delete demo/events --yes")
+        self.see(live, '"status":"Deleted"')
+
+    def test_a_worker_of_a_subscription(self):
+        self.leave_open("headwater dev", "listening on")
+        cursors = self.type_block("headwater create demo/wakes")
+        self.assertEqual(cursors, f"order-7\tglob\t{4:020}\t{4:020}\tfalse\n")
+
+    def test_import_and_export(self):
+        self.leave_open("headwater dev", "listening on")
+        self.type("headwater create demo/hello --data hi")
+        self.type_block("headwater import")
+        self.assertEqual((self.work / "saved/streams/hello.bin").read_text(), "hi")
+
+    def test_completions_and_man_page(self):
+        self.type_block("headwater generate")
+        self.assertIn("_headwater", self.pipe("source headwater.bash; complete -p headwater"))
+        self.assertIn("\n.TH HEADWATER 1 ", (self.work / "headwater.1").read_text())
+
     def test_putting_exported_data_back(self):
         self.leave_open("headwater dev", "listening on")
         self.type("headwater create demo/text --content-type text/plain")
@@ -141,6 +173,11 @@ class Operator(Terminal):
     def test_serving_with_the_variables_of_traces(self):
         (serve,) = block("docs/metrics.md", "OTEL_")
         self.leave_open(f"env {serve}", "listening on")
+
+    def type_block(self, first):
+        """Types a block of the page on the command line; what its last command prints."""
+        *_, last = map(self.type, block("docs/cli.md", first))
+        return last
 
     def pipe(self, command):
         """As `type`, for more than one program."""
