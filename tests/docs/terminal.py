@@ -27,10 +27,15 @@ def set_up():
     network.leave()
 
 
+def code_blocks(document, language):
+    """The text of each block of a language, in order."""
+    text = (ROOT / document).read_text()
+    return re.findall(rf"^ *```{language}\n(.*?)^ *```$", text, re.M | re.S)
+
+
 def blocks(document):
     """The blocks of commands of a document, each as a list of commands without comments."""
-    text = (ROOT / document).read_text()
-    yield from commands(re.findall(r"^ *```sh\n(.*?)^ *```$", text, re.M | re.S))
+    yield from commands(code_blocks(document, "sh"))
 
 
 def commands(texts):
@@ -68,6 +73,10 @@ class Terminal(unittest.TestCase):
         kept = {k: v for k, v in os.environ.items() if not k.startswith(("HEADWATER_", "STREAM_"))}
         self.environment = {**kept, "PATH": f"{programs}:{os.environ['PATH']}"}
         self.typed = 0
+
+    def use_python_packages(self):
+        """From now on, `python3` has the packages of tests/python/requirements.txt."""
+        self.environment["PATH"] = f"{ROOT / '.venv/bin'}:{self.environment['PATH']}"
 
     def popen(self, command):
         self.typed += 1
