@@ -1,0 +1,176 @@
+"""Streams on each surface, also through `kill -9` and lost answers."""
+
+import tracemalloc
+from concurrent.futures import ThreadPoolExecutor
+from operator import add
+
+import httpx
+import pytest
+from headwater_client import Conflict, HeadwaterError
+
+
+def messages(batches):
+    return [message for batch in batches for message in batch.messages]
+
+
+def refused(code):
+    return pytest.raises(HeadwaterError, check=lambda error: error.code == code)
+
+
+@pytest.fixture
+def lost_requests(monkeypatch):
+    """The server carries out each request, but every other answer is lost."""
+    send, lost = httpx.HTTPTransport.handle_request, []
+    is_lost = False
+
+    def lossy(transport, request):
+        nonlocal is_lost
+        response, is_lost = send(transport, request), not is_lost
+        if is_lost:
+            response.close()
+            lost.append(request)
+            raise httpx.ReadError("lost")
+        return response
+
+    monkeypatch.setattr(httpx.HTTPTransport, "handle_request", lossy)
+    return lost
+
+
+def test_from_creation_to_deletion(client, path):
+    stream = client.stream(path)
+    stream.create(ttl_seconds=3600, retention_rule="max-messages=9")
+    with refused("STREAM_EXISTS"):
+        stream.create()
+    assert stream.head().retention_rule == "max-messages=9"
+    stream.set_retention_rule("none")
+    first = stream.append([1, 2], None)
+    last = stream.append("ü")
+    stream.close()
+    assert messages(stream.follow()) == [[1, 2], None, "ü"]
+    assert messages(stream.read(first.offset)) == ["ü"]
+    head = stream.head()
+    assert (head.offset, head.closed, head.next_record) == (last.offset, True, 3)
+    assert (head.retention_rule, head.snapshot_offset) == (None, None)
+    stream.delete()
+    with refused("STREAM_NOT_FOUND"):
+        next(stream.follow())
+
+
+def test_binary_messages_keep_their_boundaries_over_pages(client, path):
+    stream = client.stream(path, "application/octet-stream")
+    stream.create()
+    sent = [b"\0", b"\xff" * 100_000, b"1", b"\r\n"]
+    for message in sent:
+        stream.append(message)
+    for bad in [(), (b"",), (1,), (b"a", b"b")]:
+        with pytest.raises(ValueError):
+            stream.append(*bad)
+    batches = list(stream.read())
+    assert len(batches) > 1
+    assert messages(batches) == sent
+
+
+def test_conditions_and_keys_survive_a_crash(server, stream):
+    assert not stream.append(1, expect_offset="-1", key="für 1").duplicate
+    server.restart()
+    assert stream.append(1, expect_offset="-1", key="für 1").duplicate
+    with pytest.raises(Conflict):
+        stream.append(2, expect_offset="-1")
+    assert stream.update(0, add, lambda _: [1], key="für 1") == 1
+
+
+def test_lost_answers_store_nothing_twice(lost_requests, stream):
+    stream.append(1, expect_offset="-1")
+    assert stream.update(0, add, lambda _: [2], restore=int) == 3
+    with stream.writer() as writer:
+        writer.append(3)
+        writer.append(4)
+    stream.close(5)
+    assert messages(stream.follow()) == [1, 2, 3, 4, 5]
+    stream.delete()
+    assert len({r.headers["Producer-Id"] for r in lost_requests if r.method == "POST"}) == 1
+
+
+def test_a_writer_and_a_follower_continue_through_a_crash(server, stream):
+    with ThreadPoolExecutor() as pool:
+        followed = pool.submit(messages, stream.follow())
+        try:
+            with stream.writer() as writer:
+                for number in range(10_000):
+                    writer.append([number])
+                    if number == 4500:
+                        server.kill()
+                        pool.submit(server.start)
+        finally:
+            stream.close()
+        assert followed.result() == [[number] for number in range(10_000)]
+
+
+def test_concurrent_updates_through_a_crash(server, stream):
+    def count(turn):
+        if turn == 8:
+            server.restart()
+        stream.update(0, max, lambda highest: [highest + 1])
+
+    with ThreadPoolExecutor(4) as pool:
+        list(pool.map(count, range(20)))
+    assert messages(stream.read()) == list(range(1, 21))
+
+
+def test_an_update_restores_a_snapshot_that_overtakes_it(stream):
+    def decide(total):
+        if total == 0:
+            offset = stream.append(3, 4).offset
+            stream.publish_snapshot(offset, b"7")
+            stream.retain(offset)
+        return [total]
+
+    assert stream.update(0, add, decide, restore=int) == 14
+    with refused("OFFSET_TRIMMED"):
+        stream.update(0, add, decide)
+
+
+def test_following_from_now_goes_on_after_a_quiet_time(stream):
+    stream.append("old")
+    batches = stream.follow("now")
+    assert next(batches).messages == next(batches).messages == []
+    stream.close("new")
+    assert messages(batches) == ["new"]
+
+
+def test_a_writer_stops_when_it_is_fenced_or_the_stream_is_closed(stream):
+    old, new = (stream.writer(producer=("worker", epoch)) for epoch in (1, 2))
+    for number, writer in enumerate([old, old, new]):
+        with writer:
+            writer.append(number)
+    with refused("PRODUCER_FENCED"), old:
+        old.append(3)
+    with refused("PRODUCER_FENCED"):
+        old.append(4)
+    stream.close()
+    with refused("STREAM_CLOSED"), new:
+        new.append(5)
+    assert messages(stream.read()) == [0, 1, 2]
+
+
+def test_a_link_reads_without_another_credential(stream):
+    stream.append(1)
+    assert httpx.get(stream.link(60).url).json() == [1]
+
+
+def test_a_long_bootstrap_needs_little_memory_and_reports_a_cut(server, client):
+    stream = client.stream("demo/long", "application/octet-stream")
+    stream.create()
+    with stream.writer() as writer:
+        for _ in range(512):
+            writer.append(bytes(1 << 16))
+    tracemalloc.start()
+    with stream.bootstrap() as start:
+        assert (start.snapshot, sum(map(len, start.messages))) == (None, 32 << 20)
+    _, peak = tracemalloc.get_traced_memory()
+    tracemalloc.stop()
+    assert peak < 4 << 20
+    with stream.bootstrap() as start:
+        server.restart()
+        with refused(None):
+            list(start.messages)
