@@ -1,0 +1,107 @@
+//! A server process that tests can kill.
+
+use std::io::{BufRead as _, BufReader};
+use std::net::{Ipv4Addr, SocketAddr};
+use std::path::PathBuf;
+use std::process::{self, Child, Command, Stdio};
+use std::{env, fs};
+
+use headwater_client::{Batch, Headwater, Result, Stream};
+use socket2::{Domain, Socket, Type};
+
+pub(crate) const ROOT_KEY: &str = "a-root-key-that-only-tests-have-0123456789";
+
+pub(crate) struct Server {
+    pub(crate) address: SocketAddr,
+    command: Command,
+    process: Option<Child>,
+    data: PathBuf,
+    /// Keeps other programs from getting the port while the server is down.
+    _reserved: Socket,
+}
+
+/// `HEADWATER_BINARY`, or the one that was built together with this test.
+fn binary() -> PathBuf {
+    let built = || env::current_exe().expect("a path").with_file_name("../headwater");
+    // Cargo runs tests in the package's folder; a relative path is meant from the workspace's.
+    env::var_os("HEADWATER_BINARY").map_or_else(built, |path| PathBuf::from("../..").join(path))
+}
+
+impl Server {
+    pub(crate) fn new() -> Self {
+        Self::with_flags(&["--auth", "--read-page-size=64KiB", "--long-poll-timeout=300ms"])
+    }
+
+    pub(crate) fn with_flags(flags: &[&str]) -> Self {
+        let socket = Socket::new(Domain::IPV4, Type::STREAM, None).expect("a socket");
+        socket.set_reuse_address(true).expect("an option");
+        socket.bind(&SocketAddr::from((Ipv4Addr::LOCALHOST, 0)).into()).expect("a port");
+        let address = socket.local_addr().expect("bound").as_socket().expect("an IP address");
+        let name = format!("client-{}-{}", process::id(), address.port());
+        let data = PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(name);
+        let mut command = Command::new(binary());
+        command
+            .args(["serve", "--bucket=demo", "--log-level=error", "--data-dir"])
+            .arg(&data)
+            .arg(format!("--listen={address}"))
+            .args(flags)
+            .env_clear()
+            .envs(flags.contains(&"--auth").then_some(("HEADWATER_ROOT_KEY", ROOT_KEY)))
+            .stdout(Stdio::piped());
+        let mut server = Self { address, command, process: None, data, _reserved: socket };
+        server.restart();
+        server
+    }
+
+    pub(crate) fn url(&self) -> String {
+        format!("http://{}", self.address)
+    }
+
+    pub(crate) fn client(&self) -> Headwater {
+        Headwater::new(&self.url(), Some(ROOT_KEY))
+    }
+
+    /// `kill -9`.
+    pub(crate) fn kill(&mut self) {
+        if let Some(mut process) = self.process.take() {
+            process.kill().and_then(|()| process.wait()).expect("the server ends");
+        }
+    }
+
+    pub(crate) fn restart(&mut self) {
+        self.kill();
+        let process = self.command.spawn().expect("run `cargo build`, or set HEADWATER_BINARY");
+        let stdout = self.process.insert(process).stdout.as_mut().expect("a pipe");
+        let mut line = String::new();
+        BufReader::new(stdout).read_line(&mut line).expect("the first line");
+        assert!(line.starts_with("listening on"), "{line:?}");
+    }
+}
+
+impl Drop for Server {
+    fn drop(&mut self) {
+        self.kill();
+        drop(fs::remove_dir_all(&self.data));
+    }
+}
+
+/// Runs a test with a new JSON stream on each surface.
+pub(crate) fn on_each_surface(test: impl Fn(&mut Server, &Stream) -> Result<()>) -> Result<()> {
+    let mut server = Server::new();
+    ["demo/a", "ds/demo/b", "/v1/stream/c/d"].into_iter().try_for_each(|path| {
+        let stream = server.client().stream(&format!("{path} ü?#%41;+"))?;
+        stream.create()?;
+        test(&mut server, &stream)
+    })
+}
+
+/// The text of each message.
+pub(crate) fn texts(batches: impl Iterator<Item = Result<Batch>>) -> Vec<String> {
+    let messages = batches.flat_map(|batch| batch.expect("a batch").messages);
+    messages.map(|message| String::from_utf8(message.0).expect("text")).collect()
+}
+
+/// The error code, or the empty text.
+pub(crate) fn code<T>(result: Result<T>) -> String {
+    result.err().and_then(|error| error.code().map(str::to_owned)).unwrap_or_default()
+}
