@@ -16,7 +16,7 @@ import unittest
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 sys.path.insert(0, str(ROOT / "tests/support"))
 
-import network
+import network  # noqa: E402
 
 BINARY = pathlib.Path(os.environ.get("HEADWATER_BINARY", ROOT / "target/release/headwater"))
 PATIENCE_SECONDS = 60
@@ -58,7 +58,8 @@ class Terminal(unittest.TestCase):
         """A document's blocks begin with these words, in this order: each is run, or left out for
         a reason that stands beside the list."""
         first = [commands[0] for commands in blocks(document)]
-        begins = [words for words, command in zip(known, first) if command.startswith(words)]
+        pairs = zip(known, first, strict=False)
+        begins = [words for words, command in pairs if command.startswith(words)]
         self.assertEqual((begins, len(first)), (list(known), len(known)), first)
 
     def setUp(self):

@@ -1,6 +1,6 @@
 """The examples of docs/http.md: what `curl`, TypeScript and Python print is what the page shows.
 
-    HEADWATER_BINARY=target/release/headwater python3 -m unittest discover -s tests/docs -p test_http.py
+    HEADWATER_BINARY=target/release/headwater python3 tests/docs/test_http.py
 
 Each language has a server of its own and runs its examples in the order of the page. TypeScript is
 run as the JavaScript that it also is.
@@ -9,7 +9,7 @@ run as the JavaScript that it also is.
 import re
 import unittest
 
-from terminal import ROOT, Terminal, commands, set_up
+from terminal import ROOT, Terminal, code_blocks, commands, set_up
 
 PAGE = ROOT / "docs/http.md"
 
@@ -56,7 +56,7 @@ def setUpModule():
 
 def examples(language):
     """The blocks of a language, in order."""
-    return re.findall(rf"^```{language}\n(.*?)^```$", PAGE.read_text(), re.M | re.S)
+    return code_blocks(PAGE, language)
 
 
 def shown(code):
@@ -118,7 +118,13 @@ class Http(Terminal):
         self.run_code("ts", "mjs", "node --import ./event-source.mjs example.mjs")
 
     def test_python(self):
-        self.run_code("python", "py", "python3 example.py")
+        self.run_code("python", "py", "python3 -u example.py")
+
+    def test_the_official_python_client(self):
+        (code,) = code_blocks("docs/clients.md", "python")
+        (self.work / "example.py").write_text(code)
+        self.use_python_packages()
+        self.assertEqual(self.type("python3 example.py").splitlines(), shown(code))
 
     def test_every_request_is_shown_in_all_languages(self):
         curl, typescript, python = map(examples, ["sh", "ts", "python"])
