@@ -122,8 +122,8 @@ mod tests {
 
     #[test]
     fn a_rule_that_could_be_misread_is_refused() {
-        let rules = "|max-age|max-age=7|max-age=0s|max-age=1M|max-age=-1d|max-age=1.5d|max-bytes=1GB|\
-            max-age=1d,|max-age=1d;max-bytes=1|max-age=1d,max-age=2d|none,max-age=1d|age=1d|\
+        let rules = "|max-age|max-age=7|max-age=0s|max-age=1M|max-age=-1d|max-age=1.5d|age=1d|\
+            max-bytes=1GB|max-age=1d,|max-age=1d;max-bytes=1|max-age=1d,max-age=2d|none,max-age=1d|\
             max-age=999999999999999d|max-unacked-age=1d|max-age=7d,max-unacked-age=7d";
         for rule in rules.split('|') {
             assert!(RetentionRule::parse(rule).is_err(), "{rule}");
@@ -133,7 +133,7 @@ mod tests {
     proptest! {
         #[test]
         fn a_rule_is_parsed_as_it_was_written(
-            mut values in prop::array::uniform5(prop_oneof![Just(0), Just(86_400_000), any::<u64>()]),
+            mut values in prop::array::uniform5(prop_oneof![Just(0), Just(86_400_000), 0_u64..]),
         ) {
             values[2] |= 1;
             let rule = RetentionRule::from_values(values);
