@@ -1,6 +1,6 @@
 //! `serve` and `dev`.
 
-use std::io::{BufRead as _, BufReader};
+use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::TcpStream;
 use std::process::{Command, Stdio};
 
@@ -46,6 +46,26 @@ fn dev_has_a_bucket_and_says_what_to_try() {
         "next: in a second terminal".to_owned(),
     ] {
         assert!(welcome.contains(&expected), "{expected}:\n{welcome}");
+    }
+}
+
+#[test]
+fn dev_warns_when_one_browser_has_six_live_readers() {
+    for (readers, warnings) in [(5, 0), (7, 1)] {
+        let directory = Directory::new();
+        let server = Server::spawn(&directory, &["dev", "--listen", "127.0.0.1:0"]);
+        server.run(&["create", "demo/a"]).ok();
+        let follow = |agent: &str| {
+            let mut socket = TcpStream::connect(&server.url["http://".len()..]).expect("a port");
+            let request = "GET /demo/a?offset=-1&live=sse HTTP/1.1\r\nHost: localhost";
+            write!(socket, "{request}\r\nUser-Agent: {agent}\r\n\r\n").expect("it reads");
+            socket.peek(&mut [0]).expect("a response");
+            socket
+        };
+        let agents = [vec!["Mozilla/5.0 A"; readers], vec!["Mozilla/5.0 B"], vec!["curl"; 6]];
+        drop(agents.concat().into_iter().map(follow).collect::<Vec<_>>());
+        let log = server.stop().stderr;
+        assert_eq!(log.matches("six live readers").count(), warnings, "{log}");
     }
 }
 
