@@ -12,8 +12,8 @@
 import assert from "node:assert/strict"
 import { stream } from "@durable-streams/client"
 import { LoroDoc } from "loro-crdt"
-import { bootstrap } from "../../examples/collab/bootstrap.mjs"
-import { frame, Unframer } from "../../examples/collab/framing.mjs"
+import { bootstrap } from "./bootstrap.mjs"
+import { frame, Unframer } from "./framing.mjs"
 import { loadTrace } from "./trace.mjs"
 import { createStream, Writer } from "./writer.mjs"
 

@@ -10,7 +10,7 @@
 
 import assert from "node:assert/strict"
 import { stream } from "@durable-streams/client"
-import { bootstrap } from "../../examples/collab/bootstrap.mjs"
+import { bootstrap } from "./bootstrap.mjs"
 import { loadTrace, PlainText } from "./trace.mjs"
 import { createStream, Writer } from "./writer.mjs"
 

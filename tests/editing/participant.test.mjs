@@ -8,7 +8,7 @@ import { once } from "node:events"
 import { createServer, request } from "node:http"
 import { after, before, test } from "node:test"
 import { DurableStream } from "@durable-streams/client"
-import { ensureBucket, openServer } from "../../tests/support/server.mjs"
+import { ensureBucket, openServer } from "../support/server.mjs"
 import { Participant } from "./participant.mjs"
 
 let server

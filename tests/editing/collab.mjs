@@ -9,6 +9,7 @@
 
 import { parseArgs } from "node:util"
 import { DurableStream } from "@durable-streams/client"
+import { openServer } from "../support/server.mjs"
 import { Participant } from "./participant.mjs"
 
 const EDITS = 200
@@ -72,13 +73,7 @@ async function collaborate(base) {
 const { values: options } = parseArgs({
   options: { url: { type: "string" }, binary: { type: "string" } },
 })
-let server = { url: options.url?.replace(/\/+$/, ""), stop: async () => {} }
-if (options.binary) {
-  // Only for the headless run in the tests; the example itself needs nothing but a URL.
-  const { openServer } = await import("../../tests/support/server.mjs")
-  server = await openServer(options)
-}
-if (!server.url) throw new Error("give --url URL or --binary PATH")
+const server = await openServer(options)
 setTimeout(() => {
   console.error(`not finished after ${LIMIT_MS} ms`)
   process.exit(1)
