@@ -13,6 +13,10 @@ import { createInterface } from "node:readline"
 const READY = /^listening on (http:\/\/127\.0\.0\.1:\d+)$/
 const START_MS = 30_000
 const DRAIN_MS = 15_000
+const CONDITION_MS = 60_000
+
+// 500 ms: the public suite waits for real long-poll timeouts under a limit of 5 s a test.
+const SERVE = ["serve", "--long-poll-timeout", "500ms"]
 
 /**
  * @param {{binary?: string, url?: string, args?: string[]}} options one of `binary` and `url`
@@ -21,16 +25,36 @@ const DRAIN_MS = 15_000
 export async function openServer({ binary, url, args = [] }) {
   if (Boolean(binary) === Boolean(url)) throw new Error("give one of --binary PATH and --url URL")
   if (url) return { url: url.replace(/\/+$/, ""), stop: async () => {} }
-  return start(binary, args)
+  return startServer(binary, [...SERVE, ...args])
 }
 
-async function start(binary, args) {
+/** Starts `binary` with `args`, which begin with `serve` or `dev`. */
+export async function startServer(binary, args) {
   const home = mkdtempSync(join(tmpdir(), "headwater-test-"))
+  let running = await start(binary, args, home, "127.0.0.1:0")
+  const { url } = running
+  return {
+    url,
+    /** `kill -9`, then `whileDown`, then a start with the same address and data. */
+    async crash(whileDown = () => {}) {
+      await running.kill()
+      try {
+        await whileDown()
+      } finally {
+        running = await start(binary, args, home, new URL(url).host)
+      }
+    },
+    async stop() {
+      await running.stop()
+      rmSync(home, { recursive: true })
+    },
+  }
+}
+
+async function start(binary, args, home, address) {
   const log = join(home, "stderr.log")
-  const logFd = openSync(log, "w")
-  // 500 ms: the public suite waits for real long-poll timeouts under a limit of 5 s a test.
-  const serve = ["serve", "--listen", "127.0.0.1:0", "--long-poll-timeout", "500ms"]
-  const child = spawn(binary, [...serve, "--data-dir", join(home, "data"), ...args], {
+  const logFd = openSync(log, "a")
+  const child = spawn(binary, [...args, "--listen", address, "--data-dir", join(home, "data")], {
     stdio: ["ignore", "pipe", logFd],
   })
   closeSync(logFd)
@@ -39,8 +63,12 @@ async function start(binary, args) {
     child.once("error", (error) => resolve(error.message))
   })
   // A script that throws must not leave a server behind.
-  const kill = () => child.kill("SIGKILL")
+  const kill = () => {
+    child.kill("SIGKILL")
+    return exited
+  }
   process.once("exit", kill)
+  exited.then(() => process.off("exit", kill))
 
   const lines = []
   const reader = createInterface({ input: child.stdout })
@@ -66,10 +94,8 @@ async function start(binary, args) {
     const code = await Promise.race([exited, timeout(DRAIN_MS).then(() => "did not drain")])
     if (code !== 0) throw fail(`SIGTERM should end it with exit code 0, got: ${code}`)
     if (lines.length !== 1) throw fail(`stdout should be one line, got ${JSON.stringify(lines)}`)
-    process.off("exit", kill)
-    rmSync(home, { recursive: true })
   }
-  return { url: ready[1], stop }
+  return { url: ready[1], stop, kill }
 }
 
 /** A timer that does not keep the process alive. */
@@ -83,5 +109,14 @@ export async function ensureBucket(url) {
   await answer.arrayBuffer()
   if (answer.status !== 201 && answer.status !== 409) {
     throw new Error(`PUT ${url} answered ${answer.status}, expected 201 or 409`)
+  }
+}
+
+/** Waits until `condition` holds. The limit only guards against hanging. */
+export async function until(condition) {
+  const deadline = Date.now() + CONDITION_MS
+  while (!(await condition())) {
+    if (Date.now() > deadline) throw new Error(`never true: ${condition}`)
+    await new Promise((resolve) => setTimeout(resolve, 20))
   }
 }
