@@ -1,0 +1,173 @@
+import { formatOffset } from "./codec.js"
+import type { Connection, Request } from "./connection.js"
+import { hasCode, ignore } from "./errors.js"
+import { readJson } from "./exchange.js"
+import { type LiveOptions, live } from "./live.js"
+import { encodeSegment } from "./path.js"
+import type { Batch, ReadOptions } from "./reader.js"
+import { Stream, type StreamOptions } from "./stream.js"
+
+export interface StreamEntry {
+  id: string
+  /** The tail. */
+  offset: string
+  closed: boolean
+  contentType: string
+  createdAtMs: number
+  lastWriteAtMs: number
+  /** Only in `list({ attrs: true })`. */
+  attrs?: Record<string, unknown>
+}
+
+export interface Changes {
+  streams: StreamEntry[]
+  deleted: string[]
+  /** `streams` has all selected streams: any other one is deleted. */
+  complete: boolean
+  /** Pass it as `after` to continue. */
+  next: string
+}
+
+interface ListOptions {
+  prefix?: string
+  attrs?: boolean
+  /** Sorts by the last write instead of by id. */
+  newestFirst?: boolean
+  pageSize?: number
+}
+
+interface ChangesOptions extends LiveOptions {
+  prefix?: string
+  /** `next` of earlier changes, or `now`. Without it, the first result has all streams. */
+  after?: string
+}
+
+interface FollowOptions extends LiveOptions {
+  prefix?: string
+  /** By stream id, the `offset` of the last batch that was processed. */
+  positions?: Record<string, string>
+  /** Begins each stream with its snapshot, as in `Stream.follow`. */
+  bootstrap?: boolean
+}
+
+interface WireEntry {
+  stream_id: string
+  status: "Open" | "Closed" | "Deleted"
+  content_type: string
+  tail_offset: number
+  created_at_ms: number
+  last_write_at_ms: number
+  attrs?: Record<string, unknown>
+}
+
+type WirePage = { streams: WireEntry[]; next_cursor: string | null }
+type WireChanges = { streams: WireEntry[]; complete: boolean; next: string }
+
+export class Bucket {
+  readonly #connection: Connection
+  readonly #path: string
+
+  /** @internal */
+  constructor(connection: Connection, id: string) {
+    this.#connection = connection
+    this.#path = `/${encodeSegment(id)}`
+  }
+
+  /** Also succeeds if the bucket exists. */
+  async create(): Promise<this> {
+    await this.#connection.send(this.#path, { method: "PUT" }).catch(ignore("BUCKET_EXISTS"))
+    return this
+  }
+
+  /** Deletes an empty bucket. Also succeeds if it does not exist. */
+  async delete(): Promise<void> {
+    await this.#connection.send(this.#path, { method: "DELETE" }).catch(ignore("BUCKET_NOT_FOUND"))
+  }
+
+  stream<T = unknown>(id: string, options: StreamOptions = {}): Stream<T> {
+    return new Stream(this.#connection, `${this.#path}/${id}`, options)
+  }
+
+  async *list(options: ListOptions = {}): AsyncGenerator<StreamEntry, void> {
+    const { prefix, attrs, newestFirst, pageSize } = options
+    const selection = { prefix, attrs, order: newestFirst && "last_write", limit: pageSize }
+    let after: string | null = null
+    do {
+      const request: Request = { query: { ...selection, after } }
+      const page = await this.#connection.open(`${this.#path}/streams`, request, readJson<WirePage>)
+      yield* page.streams.map(toEntry)
+      after = page.next_cursor
+    } while (after !== null)
+  }
+
+  /** Yields which streams have changed: once immediately, then as they change. */
+  changes(options: ChangesOptions = {}): AsyncGenerator<Changes, void> {
+    return live(options, (request) => this.#changes(options, request))
+  }
+
+  /** Yields the new messages of many streams, over one connection. For projections. */
+  async *follow<T = unknown>(
+    options: FollowOptions = {},
+  ): AsyncGenerator<Batch<T> & { id: string }, void> {
+    const { signal, bootstrap } = options
+    const positions = new Map(Object.entries(options.positions ?? {}))
+    for await (const { streams, deleted } of this.changes(options)) {
+      for (const id of deleted) positions.delete(id)
+      for (const entry of streams) {
+        const offset = positions.get(entry.id)
+        for await (const batch of this.#catchUp<T>(entry, { offset, signal, bootstrap })) {
+          positions.set(entry.id, batch.offset)
+          yield { ...batch, id: entry.id }
+        }
+      }
+    }
+  }
+
+  async *#catchUp<T>(entry: StreamEntry, options: ReadOptions) {
+    if (Number(options.offset ?? 0) === Number(entry.offset)) return
+    try {
+      for await (const batch of this.stream<T>(entry.id, entry).follow(options)) {
+        yield batch
+        if (batch.upToDate) return
+      }
+    } catch (error) {
+      if (!hasCode(error, "STREAM_NOT_FOUND", "STREAM_DELETED")) throw error
+    }
+  }
+
+  async *#changes({ prefix, after }: ChangesOptions, request: Request) {
+    const path = `/-/changes${this.#path}`
+    for (let method: "open" | "poll" = "open"; ; method = "poll") {
+      const query = { prefix, after }
+      const feed = await this.#connection[method](
+        path,
+        { ...request, query },
+        readJson<WireChanges>,
+      )
+      after = feed.next
+      yield toChanges(feed)
+    }
+  }
+}
+
+function toEntry(entry: WireEntry): StreamEntry {
+  return {
+    id: entry.stream_id,
+    offset: formatOffset(entry.tail_offset),
+    closed: entry.status === "Closed",
+    contentType: entry.content_type,
+    createdAtMs: entry.created_at_ms,
+    lastWriteAtMs: entry.last_write_at_ms,
+    attrs: entry.attrs,
+  }
+}
+
+function toChanges(feed: WireChanges): Changes {
+  const isDeleted = (entry: WireEntry) => entry.status === "Deleted"
+  return {
+    streams: feed.streams.filter((entry) => !isDeleted(entry)).map(toEntry),
+    deleted: feed.streams.filter(isDeleted).map((entry) => entry.stream_id),
+    complete: feed.complete,
+    next: feed.next,
+  }
+}

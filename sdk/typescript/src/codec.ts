@@ -1,0 +1,42 @@
+import type { Bytes } from "./frames.js"
+
+export const JSON_TYPE = "application/json"
+
+const encoder = new TextEncoder()
+const decoder = new TextDecoder("utf-8", { ignoreBOM: true })
+
+export const utf8 = (text: string): Bytes => encoder.encode(text)
+export const parseJson = <T>(bytes: Uint8Array): T => JSON.parse(decoder.decode(bytes))
+export const formatOffset = (position: number): string => String(position).padStart(20, "0")
+
+/** JSON for a header value, which has to be ASCII. */
+export function asciiJson(value: object): string {
+  const escaped = (unit: string) => `\\u${unit.charCodeAt(0).toString(16).padStart(4, "0")}`
+  return JSON.stringify(value).replace(/[^ -~]/g, escaped)
+}
+
+/** Converts messages by content type: values for JSON, strings for text, else bytes. */
+export class Codec<T> {
+  readonly isJson: boolean
+  readonly #isText: boolean
+
+  constructor(readonly contentType: string) {
+    this.isJson = /^application\/json\s*(;|$)/i.test(contentType)
+    this.#isText = /^text\//i.test(contentType)
+  }
+
+  encode(message: T): Bytes {
+    if (message instanceof Uint8Array) {
+      if (!this.isJson && message.length > 0) return new Uint8Array(message)
+    } else {
+      const text = this.isJson ? JSON.stringify(message) : message
+      if (typeof text === "string" && text !== "") return utf8(text)
+    }
+    throw new TypeError(`the message is empty, or does not fit ${this.contentType}`)
+  }
+
+  decode(bytes: Bytes): T {
+    if (this.isJson) return parseJson(bytes)
+    return (this.#isText ? decoder.decode(bytes) : bytes) as T
+  }
+}

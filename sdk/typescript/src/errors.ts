@@ -1,0 +1,38 @@
+import { FetchError } from "@durable-streams/client"
+
+/** A failed request. `code` is the server's error code; `status` is 0 if there was no answer. */
+export class HeadwaterError extends FetchError {
+  override name = "HeadwaterError"
+  readonly code: string
+
+  constructor(status: number, code: string, detail: string, headers = new Headers()) {
+    // Without the URL: it can contain a signed link, and errors are logged.
+    super(status, detail, undefined, Object.fromEntries(headers), "", `${code}: ${detail}`)
+    this.code = code
+  }
+}
+
+/** The condition of an append did not hold, because another writer came first. */
+export class Conflict extends HeadwaterError {
+  override name = "Conflict"
+}
+
+export function refusal(status: number, code: string, detail: string, headers?: Headers) {
+  const Kind = status === 412 || code === "OFFSET_MISMATCH" ? Conflict : HeadwaterError
+  return new Kind(status, code, detail, headers)
+}
+
+export function unreachable(cause: unknown): HeadwaterError {
+  return Object.assign(new HeadwaterError(0, "UNREACHABLE", String(cause)), { cause })
+}
+
+export function hasCode(error: unknown, ...codes: string[]): boolean {
+  return error instanceof HeadwaterError && codes.includes(error.code)
+}
+
+/** For `catch`: throws all errors again but those with these codes. */
+export function ignore(...codes: string[]): (error: unknown) => undefined {
+  return (error) => {
+    if (!hasCode(error, ...codes)) throw error
+  }
+}

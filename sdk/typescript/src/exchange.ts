@@ -1,0 +1,82 @@
+/** One HTTP request and its response, with a timeout on every wait for the network. */
+
+import { parseJson } from "./codec.js"
+import { refusal, unreachable } from "./errors.js"
+import { type Bytes, concat } from "./frames.js"
+
+/** `fetch` reports no upload progress, so a body lengthens the timeout at this rate. */
+const SLOWEST_UPLOAD_BYTES_PER_MS = 16
+
+export interface Incoming {
+  headers: Headers
+  chunks: AsyncGenerator<Uint8Array, void>
+}
+
+/** A controller that `parent` also aborts. `AbortSignal.any` leaks memory in Node.js 20. */
+export function childController(parent?: AbortSignal | null): AbortController {
+  const child = new AbortController()
+  const abort = () => child.abort(parent?.reason)
+  child.signal.addEventListener("abort", () => parent?.removeEventListener("abort", abort))
+  parent?.addEventListener("abort", abort)
+  if (parent?.aborted) abort()
+  return child
+}
+
+export async function exchange(
+  url: URL,
+  init: RequestInit & { body?: Bytes },
+  timeoutMs: number,
+): Promise<Incoming> {
+  const controller = childController(init.signal)
+
+  async function timed<T>(step: Promise<T>, extraMs = 0): Promise<T> {
+    const timer = setTimeout(() => controller.abort(new Error("timed out")), timeoutMs + extraMs)
+    try {
+      return await step
+    } catch (cause) {
+      controller.abort()
+      throw unreachable(cause)
+    } finally {
+      clearTimeout(timer)
+    }
+  }
+
+  async function* chunks(reader?: ReadableStreamDefaultReader<Uint8Array>) {
+    try {
+      while (reader) {
+        const { done, value } = await timed(reader.read())
+        if (done) return
+        yield value
+      }
+    } finally {
+      controller.abort()
+    }
+  }
+
+  // With their cache, browsers make a second reader of the same URL wait for the first.
+  const sent = fetch(url, { ...init, cache: "no-store", signal: controller.signal })
+  const response = await timed(sent, (init.body?.length ?? 0) / SLOWEST_UPLOAD_BYTES_PER_MS)
+  const { status, headers } = response
+  if (response.ok) return { headers, chunks: chunks(response.body?.getReader()) }
+  const hasProblem = init.method !== "HEAD" && headers.get("content-type")?.includes("problem+json")
+  const problem = hasProblem ? await timed(response.json()) : {}
+  controller.abort()
+  const detail = problem.detail ?? response.statusText
+  throw refusal(status, problem.code ?? `HTTP_${status}`, detail, headers)
+}
+
+export async function readAll({ headers, chunks }: Incoming) {
+  const parts = []
+  for await (const chunk of chunks) parts.push(chunk)
+  return { headers, body: concat(parts) }
+}
+
+export async function readJson<T>(incoming: Incoming): Promise<T> {
+  const { body } = await readAll(incoming)
+  try {
+    return parseJson(body)
+  } catch (cause) {
+    // Without keep-alive, a response that breaks off can look complete.
+    throw unreachable(cause)
+  }
+}

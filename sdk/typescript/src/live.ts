@@ -1,0 +1,33 @@
+import type { ConnectionState, Request } from "./connection.js"
+import { HeadwaterError } from "./errors.js"
+
+export interface LiveOptions {
+  /** Ends the loop, without an error. */
+  signal?: AbortSignal
+  /** Called when the state changes. After `gone`, the loop throws the 404 or 410. */
+  onState?: (state: ConnectionState) => void
+}
+
+/** Runs a reader with unlimited retries, and reports its state. */
+export async function* live<R>(
+  { signal, onState }: LiveOptions,
+  read: (request: Request) => AsyncIterable<R>,
+): AsyncGenerator<R, void> {
+  let state: ConnectionState | undefined
+  const report = (next: ConnectionState) => {
+    if (next !== state) onState?.(next)
+    state = next
+  }
+  const onRetry = () => report("retrying")
+  try {
+    for await (const item of read({ signal, retryForMs: Infinity, onRetry })) {
+      if (signal?.aborted) return
+      report("live")
+      yield item
+    }
+  } catch (error) {
+    if (signal?.aborted) return
+    if (error instanceof HeadwaterError && [404, 410].includes(error.status)) report("gone")
+    throw error
+  }
+}

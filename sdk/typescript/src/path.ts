@@ -1,0 +1,25 @@
+const BASE_SURFACE = /^\/?v1\/stream(\/.+)$/s
+const BUCKET_SURFACES = /^\/?(?:ds\/)?([^/]{4,}\/[^/]+)$/
+
+/** The forms of a stream's path. */
+export interface StreamPath {
+  /** Percent-encoded, for URLs. */
+  encoded: string
+  /** What comes before `/bootstrap`, `/snapshot` and the other resources. */
+  resources: string
+  /** The name in signed links, which is the same on root and `/ds`. */
+  name: string
+}
+
+/** Refuses names that would make a URL address another resource. */
+export function encodeSegment(name: string): string {
+  if (/^\.{0,2}$|^~$|\//.test(name)) throw new TypeError(`invalid name ${JSON.stringify(name)}`)
+  return encodeURIComponent(name)
+}
+
+export function parsePath(path: string): StreamPath {
+  const name = (BASE_SURFACE.exec(path) ?? BUCKET_SURFACES.exec(path))?.[1]
+  if (!name) throw new TypeError(`${JSON.stringify(path)} is not the path of a stream`)
+  const encoded = `/${path.replace(/^\//, "").split("/").map(encodeSegment).join("/")}`
+  return { encoded, resources: name.startsWith("/") ? `${encoded}/~` : encoded, name }
+}

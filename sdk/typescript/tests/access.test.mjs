@@ -1,0 +1,54 @@
+import assert from "node:assert/strict"
+import { randomBytes } from "node:crypto"
+import { test } from "node:test"
+import { Headwater, signLink } from "headwater-client"
+import { messagesOf, newPath, SURFACES, setUp, until } from "./support.mjs"
+
+const rootKey = randomBytes(32).toString("hex")
+process.env.HEADWATER_ROOT_KEY = rootKey
+const { server } = await setUp("--auth")
+const created = await fetch(`${server.url}/-/keys`, {
+  method: "POST",
+  headers: { authorization: `Bearer ${rootKey}`, "content-type": "application/json" },
+  body: JSON.stringify({ scopes: ["*:read,create,append"] }),
+})
+const { token: key } = await created.json()
+const open = (path, token) => new Headwater(server.url, token).stream(path)
+
+for (const surface of SURFACES) {
+  test(`${surface}: a link reads its stream and nothing else`, async () => {
+    const path = newPath(surface)
+    const stream = await open(path, key).create()
+    await stream.append([1])
+    const link = await stream.link({ expiresInSeconds: 600 })
+    assert.deepEqual(await (await fetch(link.url)).json(), [1])
+    assert.ok(link.expiresAtMs > Date.now() && link.expiresAtMs < Date.now() + 602_000)
+    for (const token of [link.token, signLink(key, path)]) {
+      assert.deepEqual(await messagesOf(open(path, token).bootstrap()), [1])
+      await assert.rejects(open(path, token).append([2]), { status: 403 })
+      await assert.rejects(open(`${path}2`, token).head(), { status: 403 })
+    }
+  })
+}
+
+test("a reader renews a link that expires, also if the renewal fails at first", async () => {
+  const path = newPath()
+  const stream = await open(path, key).create()
+  let calls = 0
+  const renew = () => {
+    if (++calls === 2) throw new TypeError("fetch failed")
+    return signLink(key, path, { expiresInSeconds: calls === 1 ? 2 : 600 })
+  }
+  const read = messagesOf(open(path, renew).follow())
+  await until(() => calls === 3)
+  await stream.close(1)
+  assert.deepEqual([await read, calls], [[1], 3])
+})
+
+test("a missing or wrong credential is not retried", async () => {
+  for (const token of [null, "wrong", () => "wrong"]) {
+    await assert.rejects(open(newPath(), token).follow().next(), { status: 401 })
+  }
+  assert.throws(() => signLink(rootKey, "/demo/a"), TypeError)
+  assert.throws(() => signLink(key, "/demo/a", { expiresInSeconds: 0 }), RangeError)
+})

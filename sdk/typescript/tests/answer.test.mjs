@@ -1,0 +1,63 @@
+import assert from "node:assert/strict"
+import { test } from "node:test"
+import { setTimeout } from "node:timers/promises"
+import { Conflict, finishInterrupted, stopAnswer, writeAnswer } from "headwater-client"
+import { messagesOf, newPath, range, setUp } from "./support.mjs"
+
+const { server, client } = await setUp()
+const create = (path = newPath()) => client.stream(path).create()
+const shown = async (stream) =>
+  (await messagesOf(stream.read())).map((event) => event.text ?? event.reason ?? event.type).join()
+
+async function* tokens(between) {
+  yield "a"
+  await between()
+  yield "b"
+}
+
+test("an answer is complete through kill -9, and has one writer", async () => {
+  const stream = await create()
+  const model = tokens(async () => {
+    await server.crash()
+    await assert.rejects(writeAnswer(stream, ["other"]), Conflict)
+  })
+  assert.equal(await writeAnswer(stream, model), "complete")
+  await stopAnswer(stream)
+  assert.equal(await shown(stream), "start,a,b,complete")
+})
+
+test("a reader stops the answer and the model", async () => {
+  const stream = await create()
+  async function* model() {
+    await stopAnswer(stream)
+    for (const _ of range(6000)) yield await setTimeout(10, "a")
+    exhausted = true
+  }
+  let exhausted = false
+  assert.equal(await writeAnswer(stream, model()), "stopped")
+  assert.deepEqual([await shown(stream), exhausted], ["start,stopped", false])
+})
+
+test("a signal stops the answer", async () => {
+  const [stream, stop] = [await create(), new AbortController()]
+  const model = tokens(() => stop.abort())
+  assert.equal(await writeAnswer(stream, model, stop), "stopped")
+  assert.equal(await shown(stream), "start,a,stopped")
+})
+
+test("an error of the model ends the answer", async () => {
+  const stream = await create()
+  const model = tokens(() => Promise.reject(new Error("overloaded")))
+  await assert.rejects(writeAnswer(stream, model), /overloaded/)
+  assert.equal(await shown(stream), "start,a,error")
+})
+
+test("only started, open answers with the prefix count as interrupted", async () => {
+  const streams = await Promise.all(["x1", "x2", "x3", "y"].map((id) => create(`/demo/${id}`)))
+  await writeAnswer(streams[1], [])
+  for (const stream of streams.slice(2)) await stream.append([{ type: "start" }])
+  await assert.rejects(finishInterrupted(client.bucket("demo")), TypeError)
+  await finishInterrupted(client.bucket("demo"), "x")
+  const expected = ["", "start,complete", "start,interrupted", "start"]
+  assert.deepEqual(await Promise.all(streams.map(shown)), expected)
+})

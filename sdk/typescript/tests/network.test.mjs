@@ -1,0 +1,129 @@
+import assert from "node:assert/strict"
+import { test } from "node:test"
+import { DurableStream, IdempotentProducer } from "@durable-streams/client"
+import {
+  all,
+  cutAfter,
+  FAULTS,
+  messagesOf,
+  newPath,
+  openProxy,
+  range,
+  setUp,
+  until,
+} from "./support.mjs"
+
+const { server, client } = await setUp("--sse-max-duration", "1s")
+
+async function proxied(t, options) {
+  const proxy = await openProxy(t, server, options)
+  const path = newPath()
+  return { proxy, direct: await client.stream(path).create(), stream: proxy.client.stream(path) }
+}
+
+for (const [name, fault] of Object.entries(FAULTS)) {
+  test(`an append is stored once if its response ${name}`, async (t) => {
+    const { proxy, stream, direct } = await proxied(t, { timeoutMs: 1000 })
+    proxy.faults.push(fault)
+    await stream.append([1], { expectOffset: "-1" })
+    proxy.faults.push(fault)
+    await stream.close(2)
+    assert.deepEqual(await messagesOf(direct.read()), [1, 2])
+    assert.equal(new Set(proxy.requests.map(({ headers }) => headers["producer-id"])).size, 1)
+  })
+}
+
+test("a page or a bootstrap can break off anywhere", async (t) => {
+  const { proxy, stream } = await proxied(t)
+  await stream.publishSnapshot(await stream.append([0]), Uint8Array.of(7, 7))
+  await stream.append([10, 20])
+  for (const bytes of range(18)) {
+    proxy.faults.push(cutAfter(bytes), cutAfter(1))
+    const batches = await all(stream.bootstrap())
+    const received = batches.flatMap(({ snapshot = [], messages }) => [...snapshot, ...messages])
+    assert.deepEqual(received, [7, 7, 10, 20])
+  }
+})
+
+test("a page that breaks off behind a proxy without keep-alive loses no message", async (t) => {
+  const { proxy, stream } = await proxied(t)
+  await stream.append([10, 20])
+  for (const bytes of range(12)) {
+    const cut = (response, upstream, body) => {
+      delete upstream.headers["content-length"]
+      upstream.headers.connection = "close"
+      cutAfter(bytes)(response, upstream, body)
+    }
+    proxy.faults.push(cut)
+    assert.deepEqual(await messagesOf(stream.read()), [10, 20])
+    proxy.faults.push(cut)
+    assert.equal((await proxy.client.bucket("demo").changes().next()).value.complete, true)
+  }
+})
+
+test("a bootstrap yields messages before its response has ended", async (t) => {
+  const { proxy, stream } = await proxied(t)
+  await stream.append([1, 2])
+  proxy.faults.push((response, { headers }, body) => {
+    response.writeHead(200, headers).write(body.subarray(0, -1))
+  })
+  const batches = stream.bootstrap()
+  assert.deepEqual((await batches.next()).value.messages, [1])
+  await batches.return()
+  await until(() => proxy.requests.at(-1).socket.destroyed)
+})
+
+test("retries end after retryForMs, or when Retry-After is beyond it", async (t) => {
+  const { proxy, stream } = await proxied(t, { retryForMs: 200 })
+  proxy.faults.push((response) => response.writeHead(429, { "retry-after": "3600" }).end())
+  await assert.rejects(stream.head(), { status: 429 })
+  await server.crash(() => assert.rejects(stream.head(), { status: 0, code: "UNREACHABLE" }))
+})
+
+test("a reader in a hidden tab holds no connection, and still gets messages", async (t) => {
+  const { proxy, stream, direct } = await proxied(t)
+  globalThis.document = new EventTarget()
+  t.after(() => delete globalThis.document)
+  const read = messagesOf(stream.follow())
+  const longPolls = () => proxy.requests.filter(({ url }) => url.includes("long-poll"))
+  await until(() => longPolls().length > 0)
+  document.hidden = true
+  document.dispatchEvent(new Event("visibilitychange"))
+  await until(() => longPolls()[0].socket.destroyed)
+  await direct.close(1)
+  assert.deepEqual(await read, [1])
+  assert.equal(longPolls().length, 1)
+})
+
+// The guides name these faults. If one of these tests fails after an upgrade, correct the guides.
+const official = ({ url }) => new DurableStream({ url, contentType: "application/json" })
+
+test("the official append stores twice if its response is lost", async (t) => {
+  const { proxy, stream } = await proxied(t)
+  proxy.faults.push(FAULTS["is lost"])
+  await official(stream).append("1")
+  assert.deepEqual(await messagesOf(stream.read()), [1, 1])
+})
+
+test("the official producer drops a batch while the server is down", async () => {
+  const stream = await client.stream(newPath()).create()
+  const producer = new IdempotentProducer(official(stream), "one")
+  await server.crash(async () => {
+    producer.append("1")
+    await producer.flush()
+  })
+  await producer.flush()
+  assert.deepEqual(await messagesOf(stream.read()), [])
+})
+
+test("the official SSE reader ends if its response breaks off", { timeout: 60_000 }, async (t) => {
+  const { proxy, stream } = await proxied(t)
+  const reader = await official(stream).stream({ live: "sse", signal: t.signal })
+  proxy.faults.push((response, upstream, body) => {
+    // With `Connection: close`, Node.js takes a cut for a regular end.
+    delete upstream.headers.connection
+    cutAfter(1)(response, upstream, body)
+  })
+  reader.subscribeJson(() => {})
+  await assert.rejects(reader.closed)
+})

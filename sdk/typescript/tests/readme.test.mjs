@@ -1,0 +1,45 @@
+// Installs the package with the commands of its page, and runs the page's code.
+
+import assert from "node:assert/strict"
+import { execSync } from "node:child_process"
+import { cpSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from "node:fs"
+import { tmpdir } from "node:os"
+import { basename, join } from "node:path"
+import { test } from "node:test"
+import { startServer } from "../../../tests/support/server.mjs"
+
+const PACKAGE = join(import.meta.dirname, "..")
+const page = readFileSync(join(PACKAGE, "README.md"), "utf8")
+const blocks = (language) =>
+  [...page.matchAll(new RegExp(`^\`{3}${language}\n(.*?)^\`{3}$`, "gms"))].map(([, text]) => text)
+const [fromPath, fromGit] = blocks("sh")
+const program = blocks("ts").join("\n")
+const expected = [...program.matchAll(/console\.log.* \/\/ (.*\n)/g)].map(([, line]) => line)
+
+function makeRepository(folder) {
+  const filter = (path) => !["node_modules", "dist"].includes(basename(path))
+  cpSync(PACKAGE, join(folder, "sdk/typescript"), { recursive: true, filter })
+  const git = "git -c user.name=test -c user.email=test@example.com"
+  execSync(`git init -q && git add . && ${git} commit -qm test`, { cwd: folder, stdio: "pipe" })
+}
+
+for (const [source, commands] of Object.entries({ path: fromPath, git: fromGit })) {
+  test(`installed from ${source}, the page's code compiles and runs`, async (t) => {
+    const home = mkdtempSync(join(tmpdir(), "headwater-client-"))
+    const [clone, app] = [join(home, "headwater"), join(home, "app")]
+    const server = await startServer(process.env.HEADWATER_BINARY, ["dev"])
+    t.after(() => server.stop())
+    t.after(() => rmSync(home, { recursive: true }))
+    const env = { ...process.env, REPOSITORY: `file://${clone}`, npm_config_prefer_offline: "true" }
+    const options = { cwd: app, env, encoding: "utf8", stdio: "pipe" }
+    const run = (command) => execSync(`set -e; ${command}`, options)
+    makeRepository(clone)
+    mkdirSync(app)
+    writeFileSync(join(app, "package.json"), '{"type":"module"}')
+    writeFileSync(join(app, "main.ts"), program.replaceAll("http://127.0.0.1:4437", server.url))
+    run(commands)
+    rmSync(clone, { recursive: true })
+    run(`"${PACKAGE}/node_modules/.bin/tsc" --strict --module nodenext main.ts`)
+    assert.equal(run("node main.js"), expected.join(""))
+  })
+}
