@@ -1,0 +1,65 @@
+// One stream has the updates of a Yjs document. A second one has names and cursors.
+
+import { standardKeymap } from "@codemirror/commands"
+import { EditorView, keymap, placeholder } from "@codemirror/view"
+import { Headwater } from "headwater-client"
+import { syncPresence, syncYDoc } from "headwater-client/yjs"
+import { yCollab, yUndoManagerKeymap } from "y-codemirror.next"
+import { Awareness } from "y-protocols/awareness"
+import { Doc } from "yjs"
+import { byId, element, showError, showStatus } from "../dom"
+
+const id = new URLSearchParams(location.search).get("id") ?? "notes"
+
+const bucket = new Headwater(location.origin).bucket("demo")
+const binary = { contentType: "application/octet-stream" }
+const updates = await bucket.stream<Uint8Array>(`doc-${id}`, binary).create()
+const presence = await bucket.stream<Uint8Array>(`presence-${id}`, binary).create()
+
+const doc = new Doc()
+const awareness = new Awareness(doc)
+const log = syncYDoc(doc, updates, { onStatus: showStatus, onError: showError })
+syncPresence(awareness, presence, { onError: showError })
+
+new EditorView({
+  parent: byId("editor"),
+  extensions: [
+    yCollab(doc.getText("text"), awareness),
+    keymap.of([...yUndoManagerKeymap, ...standardKeymap]),
+    placeholder("Start typing"),
+    EditorView.lineWrapping,
+    EditorView.contentAttributes.of({ "aria-label": "Shared text" }),
+  ],
+})
+
+awareness.on("change", () => {
+  const people = [...awareness.getStates().values()].flatMap(({ user }) => user ?? [])
+  const badges = people.map(({ name, color }) => {
+    const badge = element("span", {}, String(name))
+    badge.style.backgroundColor = color
+    return badge
+  })
+  byId("people").replaceChildren(...badges)
+})
+
+const nameInput = byId<HTMLInputElement>("name")
+function announce() {
+  const hue = doc.clientID % 360
+  const colors = { color: `hsl(${hue} 65% 32%)`, colorLight: `hsl(${hue} 65% 88%)` }
+  awareness.setLocalStateField("user", { name: nameInput.value, ...colors })
+}
+nameInput.value ||= `Guest ${doc.clientID % 100}`
+nameInput.oninput = announce
+announce()
+
+// The log also publishes by itself, after 256 KiB of updates.
+byId("snapshot").onclick = async () => {
+  await log.publish()
+  const head = await updates.head()
+  const [snapshot, retained] = [head.snapshotOffset, head.retainedOffset].map(Number)
+  byId("note").textContent = `Snapshot at byte ${snapshot}. History begins at byte ${retained}.`
+}
+
+addEventListener("beforeunload", (event) => {
+  if (log.unsent > 0) event.preventDefault()
+})

@@ -1,0 +1,38 @@
+// The read side: a table of all orders, and the offsets up to which it is complete.
+
+import type { Bucket, ConnectionState } from "headwater-client"
+import type { OrderEvent, Status } from "./orders"
+
+export type Row = { item: string; cents: number; status: Status }
+export type View = {
+  orders: Record<string, Row>
+  revenue: number
+  positions: Record<string, string>
+}
+
+export const emptyView = (): View => ({ orders: {}, revenue: 0, positions: {} })
+
+function apply(view: View, id: string, event: OrderEvent) {
+  const row = view.orders[id]
+  if (event.type === "placed") {
+    view.orders[id] = { item: event.item, cents: event.cents, status: "placed" }
+  } else if (row) {
+    row.status = event.type
+    if (event.type === "paid") view.revenue += row.cents
+  }
+}
+
+/** `save` must store the view in one transaction. Each event then counts once. */
+export async function project(
+  bucket: Bucket,
+  view: View,
+  save: (view: View) => void | Promise<void>,
+  onState?: (state: ConnectionState) => void,
+) {
+  const options = { prefix: "order-", positions: view.positions, onState }
+  for await (const { id, messages, offset } of bucket.follow<OrderEvent>(options)) {
+    for (const event of messages) apply(view, id, event)
+    view.positions[id] = offset
+    await save(view)
+  }
+}

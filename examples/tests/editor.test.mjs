@@ -1,0 +1,75 @@
+import assert from "node:assert/strict"
+import { test } from "node:test"
+import { becomes, screenshot, setUp, shows, until } from "./support.mjs"
+
+async function join(open, name) {
+  const page = await open("editor/")
+  await shows(page, "#status", "live")
+  await page.getByLabel("Your name").fill(name)
+  return page
+}
+
+async function type(page, key, text) {
+  await page.getByLabel("Shared text").press(`Control+${key}`)
+  await page.keyboard.type(text)
+}
+
+/** The text, without the names at other people's cursors. */
+const textOf = (page) =>
+  page.getByLabel("Shared text").evaluate((content) => {
+    const copy = content.cloneNode(true)
+    for (const caret of copy.querySelectorAll(".cm-ySelectionCaret")) caret.remove()
+    return [...copy.children].map((line) => line.textContent).join("\n")
+  })
+
+const allHave = (pages, text) => Promise.all(pages.map((page) => becomes(() => textOf(page), text)))
+const seesPeople = (page, ...names) =>
+  becomes(async () => (await page.locator("#people span").allTextContents()).sort(), names)
+
+test("two people edit through kill -9 and a reload, and see each other", async (t) => {
+  const { server, open } = await setUp(t)
+  const [ada, ben] = [await join(open, "Ada"), await join(open, "<b>Ben")]
+  await seesPeople(ada, "<b>Ben", "Ada")
+  await type(ada, "End", "plan")
+  await allHave([ben], "plan")
+  await server.crash(async () => {
+    await shows(ada, "#status", "retrying")
+    await type(ada, "Home", "The ")
+    await type(ben, "End", "\n\nShip on Monday")
+  })
+  await allHave([ada, ben], "The plan\n\nShip on Monday")
+  await shows(ada, ".cm-ySelectionInfo", "<b>Ben")
+  await screenshot(ada, "editor")
+  await ben.goto("about:blank")
+  await seesPeople(ada, "Ada")
+  await ada.reload()
+  await allHave([ada], "The plan\n\nShip on Monday")
+})
+
+test("a late joiner and somebody who comes back after a 410 get the snapshot", async (t) => {
+  const { server, open, bucket } = await setUp(t)
+  const [ada, ben] = [await join(open, "Ada"), await join(open, "Ben")]
+  const stream = bucket.stream("doc-notes")
+  await type(ada, "End", "1")
+  await allHave([ben], "1")
+  await server.crash(() => ben.context().setOffline(true))
+  await type(ben, "Home", "offline ")
+  for (const digit of "23") {
+    const { offset } = await stream.head()
+    await type(ada, "End", digit)
+    await until(async () => {
+      await ada.getByRole("button", { name: "Publish snapshot" }).click()
+      return (await stream.head()).snapshotOffset > offset
+    })
+  }
+  await ada.getByText(/History begins at byte [1-9]/).waitFor()
+  await assert.rejects(stream.read().next(), { status: 410 })
+  const cleo = await join(open, "Cleo")
+  await allHave([cleo], "123")
+
+  const gone = ben.waitForResponse((response) => response.status() === 410)
+  await ben.context().setOffline(false)
+  await gone
+  await allHave([ada, ben, cleo], "offline 123")
+  await seesPeople(cleo, "Ada", "Ben", "Cleo")
+})
