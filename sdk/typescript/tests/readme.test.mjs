@@ -30,7 +30,12 @@ for (const [source, commands] of Object.entries({ path: fromPath, git: fromGit }
     const server = await startServer(process.env.HEADWATER_BINARY, ["dev"])
     t.after(() => server.stop())
     t.after(() => rmSync(home, { recursive: true }))
-    const env = { ...process.env, REPOSITORY: `file://${clone}`, npm_config_prefer_offline: "true" }
+    const env = {
+      ...process.env,
+      TMPDIR: home,
+      REPOSITORY: `file://${clone}`,
+      npm_config_prefer_offline: "true",
+    }
     const options = { cwd: app, env, encoding: "utf8", stdio: "pipe" }
     const run = (command) => execSync(`set -e; ${command}`, options)
     makeRepository(clone)
