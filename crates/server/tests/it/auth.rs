@@ -15,39 +15,39 @@ use crate::support::{
     Headwater, Request, Sse, delete, eventually, get, head, offset, post, put, request,
 };
 
-const ROOT: &str = "a-root-key-that-only-tests-have-0123456789";
+pub(crate) const ROOT: &str = "a-root-key-that-only-tests-have-0123456789";
 
-fn rules() -> Rules {
+pub(crate) fn rules() -> Rules {
     Rules { root: Some(RootKey(hash(ROOT))), ..Rules::default() }
 }
 
-fn server() -> Headwater {
+pub(crate) fn server() -> Headwater {
     Headwater::with(|config| config.auth = Some(rules()))
 }
 
-fn bearer(request: Request, token: &str) -> Request {
+pub(crate) fn bearer(request: Request, token: &str) -> Request {
     request.header("Authorization", format!("Bearer {token}"))
 }
 
 /// A new key with these scopes.
-fn key(server: &Headwater, scopes: &[&str]) -> Value {
+pub(crate) fn key(server: &Headwater, scopes: &[&str]) -> Value {
     let body = json!({ "label": "test", "scopes": scopes }).to_string();
     server.send(bearer(post("/-/keys").json(body), ROOT)).expect(201).value()
 }
 
-fn token(server: &Headwater, scopes: &[&str]) -> String {
+pub(crate) fn token(server: &Headwater, scopes: &[&str]) -> String {
     key(server, scopes)["token"].as_str().unwrap().to_owned()
 }
 
-fn stream(server: &Headwater, path: &str) {
+pub(crate) fn stream(server: &Headwater, path: &str) {
     server.send(bearer(put(path).text("hello"), ROOT)).expect(201);
 }
 
-fn name(key: &str) -> StreamName {
+pub(crate) fn name(key: &str) -> StreamName {
     StreamName::from_stored(key).unwrap()
 }
 
-fn in_an_hour() -> u64 {
+pub(crate) fn in_an_hour() -> u64 {
     let now = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap();
     now.as_secs() + 3600
 }

@@ -10,13 +10,12 @@ use headwater_server::clock::Clock;
 
 use crate::support::{Headwater, get, head, offset, post, put};
 
-const MINUTE: u64 = 60_000;
-
-const SECOND: u64 = 1_000;
-const HOUR: u64 = 3_600 * SECOND;
-const DAY: u64 = 24 * HOUR;
+pub(crate) const SECOND: u64 = 1_000;
+pub(crate) const MINUTE: u64 = 60 * SECOND;
+pub(crate) const HOUR: u64 = 3_600 * SECOND;
+pub(crate) const DAY: u64 = 24 * HOUR;
 /// 2026-12-01.
-const START: u64 = 1_796_083_200_000;
+pub(crate) const START: u64 = 1_796_083_200_000;
 /// 2038-01-19T03:14:08Z, the first second that a signed 32-bit number does not hold.
 const YEAR_2038: u64 = 2_147_483_648_000;
 /// 2100-03-01, the day behind the 28th of a February without a 29th.
@@ -54,7 +53,7 @@ impl Jumping {
         Self { wall, monotonic, asleep, boot }
     }
 
-    fn jump(&self, to: u64) {
+    pub(crate) fn jump(&self, to: u64) {
         self.wall.store(to, Ordering::Relaxed);
     }
 

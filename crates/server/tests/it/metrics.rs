@@ -26,11 +26,22 @@ fn value(scrape: &str, series: &str) -> Option<f64> {
 }
 
 #[track_caller]
-fn check(server: &Headwater, expected: &[(&str, f64)]) {
+pub(crate) fn check(server: &Headwater, expected: &[(&str, f64)]) {
     let text = scrape(server);
     for (series, expected) in expected {
         assert_eq!(value(&text, series), Some(*expected), "{series}\n{text}");
     }
+}
+
+/// The present value of a series.
+pub(crate) fn measured(server: &Headwater, series: &str) -> Option<f64> {
+    value(&scrape(server), series)
+}
+
+/// Waits until a series has a value.
+pub(crate) fn reaches(server: &Headwater, series: &str, expected: f64) {
+    let what = format!("{series} {expected}");
+    eventually(&what, || measured(server, series) == Some(expected));
 }
 
 /// The type of a metric, by the rule that the documentation gives in place of a column.

@@ -113,6 +113,33 @@ fn the_base_surface_has_rules_of_its_own() {
 }
 
 #[test]
+fn the_feed_rules_and_subscriptions_have_exact_paths_and_methods() {
+    let server = Headwater::start();
+    for path in [
+        "changes",
+        "changes/demo/s",
+        "retention-rule",
+        "subscriptions",
+        "subscriptions/demo/a/b",
+        "subscriptions/demo/a/ack/b",
+    ] {
+        server.send(get(format!("/-/{path}"))).problem(404, "NOT_FOUND");
+    }
+    for path in ["/-/changes/A", "/-/subscriptions/A"] {
+        server.send(get(path)).problem(400, "INVALID_BUCKET_ID");
+    }
+    for request in [
+        put("/-/changes/demo"),
+        get("/-/retention-rule/demo"),
+        get("/-/subscriptions/demo/a/claim"),
+        put("/v1/stream/__ds/subscriptions"),
+        put("/v1/stream/__ds/jwks.json"),
+    ] {
+        server.send(request).problem(405, "METHOD_NOT_ALLOWED").need("allow");
+    }
+}
+
+#[test]
 fn the_base_surface_is_a_name_space_of_its_own() {
     let server = Headwater::start();
     server.create("/v1/stream/demo/s", "text/plain", "base");

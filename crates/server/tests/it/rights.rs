@@ -12,7 +12,8 @@ use crate::support::{Answer, Headwater, Request, eventually, get, offset, post, 
 
 const ROOT: &str = "a-root-key-that-only-tests-have-0123456789";
 
-const ACTIONS: [&str; 7] = ["read", "append", "create", "delete", "publish", "snapshot", "admin"];
+const ACTIONS: [&str; 8] =
+    ["read", "append", "create", "delete", "publish", "snapshot", "subscribe", "admin"];
 
 /// An operation of the description, and what the table says of it.
 #[derive(Debug, Clone)]
@@ -32,7 +33,10 @@ enum About {
     Stream,
     /// The stream `/s`.
     BaseStream,
+    /// The streams or subscriptions of the base surface.
     BaseListing,
+    /// The subscription `s` of the bucket.
+    Subscription,
 }
 
 /// How a request with a credential is to end.
@@ -74,13 +78,18 @@ fn operations(server: &Headwater) -> Vec<Operation> {
     for (template, item) in described["paths"].as_object().unwrap() {
         let stream = ["/ds/{bucket}/{stream}", "/{bucket}/{stream}", "/v1/stream/{path}"];
         let below = stream.iter().find_map(|stream| template.strip_prefix(stream));
-        let general = match below {
-            Some(below) => format!("{{stream}}{}", below.trim_start_matches("/~")),
-            None => template.trim_start_matches("/ds").to_owned(),
+        let subscriptions = ["/-/subscriptions/{bucket}", "/v1/stream/__ds/subscriptions"];
+        let subscription = subscriptions.iter().find_map(|all| template.strip_prefix(all));
+        let general = match (below, subscription) {
+            (Some(below), _) => format!("{{stream}}{}", below.trim_start_matches("/~")),
+            (_, Some(below)) => format!("{{subscriptions}}{below}"),
+            _ => template.trim_start_matches("/ds").to_owned(),
         };
         let rows = [table.get(template), table.get(&general)];
         let about = match template.as_str() {
             "/-/streams" => About::BaseListing,
+            path if path.contains("/__ds/") => About::BaseListing,
+            path if path.contains("{id}") => About::Subscription,
             path if path.contains("{path}") => About::BaseStream,
             path if path.contains("{stream}") => About::Stream,
             path if path.contains("{bucket}") => About::Bucket,
@@ -90,6 +99,7 @@ fn operations(server: &Headwater) -> Vec<Operation> {
             .replace("{bucket}", "demo")
             .replace("{stream}", "s")
             .replace("{path}", "s")
+            .replace("{id}", "s")
             .replace("{offset}", &offset(0))
             .replace("{key_id}", "0000000000000001");
         for method in item.as_object().unwrap().keys() {
@@ -133,6 +143,9 @@ impl Credential {
     /// How a request that needs something is to end with it.
     fn end(&self, operation: &Operation) -> End {
         let Operation { needs, about, .. } = operation;
+        if needs == "token of a wake" {
+            return End::Unknown;
+        }
         if needs == "none" || ALLOWED_TO_ALL.iter().any(|own| allows(*own, needs, *about)) {
             // Where a credential is looked at, a bad one is not as good as none.
             let is_bad = self.scopes.is_none() && needs != "none" && self.name != "none";
@@ -152,8 +165,9 @@ const ALLOWED_TO_ALL: [(&str, &str); 1] = [("/s", "read")];
 fn allows((pattern, action): (&str, &str), needs: &str, about: About) -> bool {
     let is_covered = match pattern {
         "*" => true,
-        "demo" => matches!(about, About::Bucket | About::Stream),
-        "demo/s*" | "demo/s" => about == About::Stream,
+        "demo" => matches!(about, About::Bucket | About::Stream | About::Subscription),
+        "demo/s*" => matches!(about, About::Stream | About::Subscription),
+        "demo/s" => about == About::Stream,
         "/*" => matches!(about, About::BaseStream | About::BaseListing),
         "/s" => about == About::BaseStream,
         "other" | "demo/other" => false,

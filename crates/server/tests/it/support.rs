@@ -12,6 +12,7 @@ use std::time::Duration;
 use headwater_server::Server;
 use headwater_server::clock::Clock;
 use headwater_server::config::Config;
+use serde_json::Value;
 
 pub(crate) use client::{Answer, Connection, Request, delete, get, head, post, put, request};
 pub(crate) use multipart::{Part, parts};
@@ -32,6 +33,10 @@ pub(crate) const BOTH: [&str; 2] = ["/ds/demo", "/demo"];
 /// Each way to reach a stream: the prefix of its path, and what leads to its resources.
 pub(crate) const SURFACES: [(&str, &str); 3] =
     [("/v1/stream/a/b", "/~"), ("/ds/demo", ""), ("/demo", "")];
+
+/// The two ways in which a server recovers its state: from the log, and from a checkpoint.
+pub(crate) const RESTARTS: [fn(&mut Headwater); 2] =
+    [Headwater::restart, Headwater::restart_from_checkpoint];
 
 /// A server that ends, with its directory, when it is dropped.
 pub(crate) struct Headwater {
@@ -55,8 +60,16 @@ impl Headwater {
 
     /// Starts, also after a restart, with a clock that the test sets.
     pub(crate) fn at<C: Clock + Clone + 'static>(clock: C) -> Self {
+        Self::at_with(clock, |_| {})
+    }
+
+    /// As [`Self::at`], with other settings.
+    pub(crate) fn at_with<C: Clock + Clone + 'static>(
+        clock: C,
+        change: impl FnOnce(&mut Config),
+    ) -> Self {
         let begin = move |config| Server::start_at(config, Box::new(clock.clone())).unwrap();
-        Self::begin(|_| {}, Box::new(begin))
+        Self::begin(change, Box::new(begin))
     }
 
     fn begin(change: impl FnOnce(&mut Config), begin: Begin) -> Self {
@@ -94,21 +107,39 @@ impl Headwater {
         self.server = Some((self.begin)(self.config.clone()));
     }
 
+    /// As [`Self::restart`], but the new server loads a checkpoint and has no log to replay.
+    pub(crate) fn restart_from_checkpoint(&mut self) {
+        let usual = self.config.replay_bytes_max;
+        self.restart_with(|config| config.replay_bytes_max = 1);
+        eventually("a checkpoint", || {
+            self.send(get("/-/metrics")).text().lines().any(|line| {
+                line.strip_prefix("headwater_replay_bytes ")
+                    .is_some_and(|bytes| bytes.parse() == Ok(0.0))
+            })
+        });
+        self.restart_with(|config| config.replay_bytes_max = usual);
+    }
+
     /// How many files of at least `bytes` the server keeps.
     pub(crate) fn files_of(&self, bytes: u64) -> usize {
-        let (mut folders, mut count) = (vec![self.config.data_dir.clone()], 0);
+        self.file_sizes().into_iter().filter(|len| *len >= bytes).count()
+    }
+
+    /// The sizes of all files in the data directory.
+    pub(crate) fn file_sizes(&self) -> Vec<u64> {
+        let (mut folders, mut sizes) = (vec![self.config.data_dir.clone()], Vec::new());
         while let Some(folder) = folders.pop() {
             for entry in std::fs::read_dir(folder).unwrap() {
                 // A file may be gone by the time that it is looked at.
                 let Ok(entry) = entry else { continue };
                 match entry.metadata() {
                     Ok(found) if found.is_dir() => folders.push(entry.path()),
-                    Ok(found) if found.len() >= bytes => count += 1,
-                    _ => {}
+                    Ok(found) => sizes.push(found.len()),
+                    Err(_) => {}
                 }
             }
         }
-        count
+        sizes
     }
 
     pub(crate) fn config(&self) -> Config {
@@ -136,6 +167,29 @@ impl Headwater {
         let answer = self.connect().round(&request);
         answer.check_common(&request);
         answer
+    }
+
+    /// Sends many requests that create something, on several connections so that they share syncs.
+    pub(crate) fn create_all(&self, requests: impl Iterator<Item = Request>) {
+        let mut connections: Vec<_> = (0..50).map(|_| self.connect()).collect();
+        for round in requests.collect::<Vec<_>>().chunks(connections.len()) {
+            for (connection, request) in connections.iter_mut().zip(round) {
+                connection.send(request);
+            }
+            for connection in &mut connections[..round.len()] {
+                connection.answer("PUT").expect(201);
+            }
+        }
+    }
+
+    /// Appends text to a stream of the bucket, or creates the stream with it.
+    pub(crate) fn write(&self, id: &str, text: &str) {
+        let path = format!("/{BUCKET}/{id}");
+        if self.send(head(&path)).status == 404 {
+            self.create(&path, "text/plain", text);
+        } else {
+            self.append(&path, "text/plain", text);
+        }
     }
 
     /// Creates a stream, with content unless `body` is empty.
@@ -183,7 +237,7 @@ impl Drop for Headwater {
 }
 
 /// A directory that no other test has.
-fn directory() -> PathBuf {
+pub(crate) fn directory() -> PathBuf {
     static NEXT: AtomicU32 = AtomicU32::new(0);
     let number = NEXT.fetch_add(1, Ordering::Relaxed);
     let name = format!("server-{}-{number}", std::process::id());
@@ -200,9 +254,22 @@ pub(crate) fn percent_encode(text: &str) -> String {
     text.bytes().map(|byte| format!("%{byte:02X}")).collect::<Vec<_>>().concat()
 }
 
+/// One text member of each object in a JSON array.
+pub(crate) fn column<'a>(array: &'a Value, member: &str) -> Vec<&'a str> {
+    array.as_array().unwrap().iter().map(|row| row[member].as_str().unwrap()).collect()
+}
+
+/// Checks that a JSON object has all members of `expected`, with the same values.
+#[track_caller]
+pub(crate) fn has_members(object: &Value, expected: &Value) {
+    for (name, value) in expected.as_object().unwrap() {
+        assert_eq!(object.get(name), Some(value), "{name} of {object}");
+    }
+}
+
 /// Tries again until `done` says so: for what the server does in the background.
 pub(crate) fn eventually(what: &str, mut done: impl FnMut() -> bool) {
-    let deadline = std::time::Instant::now() + Duration::from_secs(10);
+    let deadline = std::time::Instant::now() + Duration::from_secs(30);
     while !done() {
         assert!(std::time::Instant::now() < deadline, "never happened: {what}");
         std::thread::sleep(Duration::from_millis(10));

@@ -1,0 +1,92 @@
+//! Acknowledgements, fences and tokens (§25.6, §25.7).
+
+use serde_json::json;
+
+use super::{LEASE, SUB, Subscription, pending_pull, pull, ranges, start, with};
+use crate::clock::{HOUR, MINUTE};
+use crate::metrics::{check, measured};
+use crate::support::delete;
+
+#[test]
+fn wakes_follow_each_other_until_all_is_acknowledged() {
+    let (server, _) = pending_pull();
+    assert!(SUB.finish(&server, &SUB.claim(&server), &[]), "done alone moves no cursor");
+    let wake = SUB.claim(&server);
+    assert_eq!(ranges(&wake), ["a -1..3"]);
+    server.write("b", "x");
+    assert!(SUB.finish(&server, &wake, &[("a", 3)]), "a stream was written during the wake");
+    let wake = SUB.claim(&server);
+    server.write("a", "two");
+    server.write("c", "x");
+    // A worker may read further than the wake has said.
+    assert!(!SUB.finish(&server, &wake, &[("a", 6), ("a", 3), ("b", 1), ("c", 1)]));
+    assert_eq!(SUB.ranges(&server), ["a 6..6", "b 1..1", "c 1..1"]);
+}
+
+#[test]
+fn one_bad_offset_refuses_the_whole_ack() {
+    let (server, _) = pending_pull();
+    server.write("b", "x");
+    let wake = SUB.claim(&server);
+    server.send(SUB.ack(&wake, &[("a", 3)], false)).expect(200);
+    for bad in [("a", 0), ("a", 4), ("missing", 0), ("wakes", 0)] {
+        server.send(SUB.ack(&wake, &[("b", 1), bad], true)).problem(409, "INVALID_OFFSET");
+    }
+    for offset in ["-1", "now", ""] {
+        let body = json!({ "acks": [{ "stream": "b", "offset": offset }] });
+        server.send(SUB.as_worker("ack", &wake, body)).problem(409, "INVALID_OFFSET");
+    }
+    for body in [json!({ "done": "true" }), json!({ "acks": [{ "stream": "b", "offset": 1 }] })] {
+        server.send(SUB.as_worker("ack", &wake, body)).problem(400, "INVALID_REQUEST");
+    }
+    assert_eq!(SUB.ranges(&server), ["a 3..3", "b -1..1"]);
+    SUB.heartbeat(&server, &wake).expect(200);
+}
+
+#[test]
+fn token_id_and_generation_must_all_be_those_of_the_current_wake() {
+    let (server, _) = pending_pull();
+    let old = SUB.claim(&server);
+    SUB.finish(&server, &old, &[]);
+    let current = SUB.claim(&server);
+    for member in ["token", "wake_id", "generation"] {
+        let mixed = with(current.clone(), member, old[member].clone());
+        server.send(SUB.ack(&mixed, &[("a", 3)], true)).problem(409, "FENCED");
+        server.send(SUB.release(&mixed)).problem(409, "FENCED");
+    }
+    assert_eq!(SUB.ranges(&server), ["a -1..3"]);
+    SUB.finish(&server, &current, &[("a", 3)]);
+    server.send(SUB.ack(&current, &[("a", 3)], true)).problem(409, "FENCED");
+}
+
+#[test]
+fn a_missing_changed_or_foreign_token_is_invalid() {
+    let (server, _) = pending_pull();
+    let other = Subscription("/-/subscriptions/demo/other");
+    other.create(&server, &pull("*"));
+    server.write("a", "two");
+    let (wake, foreign) = (SUB.claim(&server), other.claim(&server));
+    let changed = wake["token"].as_str().unwrap().replacen('1', "2", 1);
+    for token in ["x", &changed, foreign["token"].as_str().unwrap()] {
+        SUB.heartbeat(&server, &with(wake.clone(), "token", token)).problem(401, "TOKEN_INVALID");
+    }
+    // The token in the body does not count.
+    let refused = server.send(SUB.post("ack", &wake)).problem(401, "TOKEN_INVALID");
+    assert!(refused.need("www-authenticate").starts_with("Bearer"));
+}
+
+#[test]
+fn a_token_expires_after_an_hour_unless_its_wake_lasts() {
+    let (server, clock) = start();
+    SUB.create(&server, &with(pull("*"), "lease_ttl_ms", 10 * MINUTE));
+    server.write("a", "one");
+    let ended = SUB.claim(&server);
+    SUB.finish(&server, &ended, &[]);
+    let lasting = SUB.claim(&server);
+    for _ in 0..7 {
+        SUB.heartbeat(&server, &ended).problem(409, "FENCED");
+        clock.pass(9 * MINUTE);
+        SUB.heartbeat(&server, &lasting).expect(200);
+    }
+    SUB.heartbeat(&server, &ended).problem(401, "TOKEN_EXPIRED");
+}
