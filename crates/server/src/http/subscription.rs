@@ -10,10 +10,12 @@ use std::sync::Arc;
 use headwater_core::access::{Action, Subject};
 use headwater_core::glob::Glob;
 use headwater_core::ids::{BucketId, Offset, StreamId, StreamName, SubscriptionName};
+use headwater_core::invalid::{Invalid, code};
 use headwater_core::lifetime::rfc3339;
 use headwater_core::refusal::{Refusal, SubscriptionRefusal};
 use headwater_core::state::{ClockStep, wall_at};
 use headwater_core::values::{Definition, Destination, Secret, Subscription, SubscriptionConfig};
+use headwater_core::webhook_url::URL_BYTES_MAX;
 use headwater_core::wire::path;
 use headwater_core::wire::problem::Problem;
 use headwater_core::wire::query::ListingQuery;
@@ -58,7 +60,7 @@ pub(super) async fn create(mut call: Call<'_>, name: SubscriptionName) -> Answer
         config,
         created_at: app.engine.now().node,
         secret: Secret(random::bytes()),
-        server_url: app.absolute(head, ""),
+        server_url: server_url(app, head)?,
     }));
     let cursors = first_cursors(app, &name, &new).await;
     check_bucket()?;
@@ -70,6 +72,17 @@ pub(super) async fn create(mut call: Call<'_>, name: SubscriptionName) -> Answer
         respond::insert(reply.headers_mut(), header::LOCATION, location);
     }
     Ok(reply)
+}
+
+/// The URL by which the client has reached the server. It is stored, so its length is limited.
+fn server_url(app: &App, head: &Parts) -> Result<String, Invalid> {
+    let url = app.absolute(head, "");
+    if url.len() > URL_BYTES_MAX {
+        let detail =
+            format!("scheme and host of the request must have at most {URL_BYTES_MAX} bytes");
+        return Err(Invalid::new(code::INVALID_REQUEST, detail));
+    }
+    Ok(url)
 }
 
 /// The tails of the existing streams that a new subscription links.

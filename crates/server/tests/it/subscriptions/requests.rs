@@ -115,6 +115,17 @@ fn ids_bodies_workers_and_acks_have_limits() {
 }
 
 #[test]
+fn a_host_that_is_too_long_for_a_url_is_not_stored() {
+    let (server, _) = start();
+    let create = |len| {
+        let target = format!("http://{}{}", "h".repeat(len), SUB.0);
+        server.send(put(target).json(pull("*").to_string()))
+    };
+    create(2_048).problem(400, "INVALID_REQUEST");
+    create(253).expect(201);
+}
+
+#[test]
 fn subscriptions_are_listed_in_pages_without_their_streams() {
     let (server, _) = start();
     BASE_SUB.create(&server, &pull("*"));
