@@ -20,7 +20,7 @@ pub struct Subscription {
     pub cursors: BTreeMap<StreamId, Offset>,
     /// The current wake, and failed deliveries.
     pub progress: Progress,
-    /// The pending streams that the worker of the current wake was given.
+    /// The tails that the worker of the current wake was given.
     pub announced: Vec<Tail>,
 }
 

@@ -70,7 +70,8 @@ impl Tracker {
         engine: &Engine,
         no: SubscriptionNo,
     ) -> Option<(WebhookUrl, Lease)> {
-        let pending = self.tracked.get_mut(&no)?.pending.next_wake(engine);
+        let tracked = self.tracked.get_mut(&no)?;
+        let pending = engine.announcement(&tracked.name, tracked.pending.next_wake(engine));
         if pending.is_empty() {
             self.forget_ended(engine, no);
         }

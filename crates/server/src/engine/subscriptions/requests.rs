@@ -109,7 +109,7 @@ impl Engine {
                 self.with_subscription(name, |found| found.progress.lease_until().is_some());
             let tracked = tracker.tracked.get_mut(&no).filter(|_| is_held == Ok(false));
             let pending = tracked.map(|tracked| tracked.pending.next_wake(self));
-            Verb::Claim(worker.into(), pending.unwrap_or_default())
+            Verb::Claim(worker.into(), self.announcement(name, pending.unwrap_or_default()))
         };
         self.change_subscription(name, verb, |_, _| {
             self.lease(name).ok_or(SubscriptionRefusal::NoPendingWork.into())

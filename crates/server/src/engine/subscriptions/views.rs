@@ -156,9 +156,9 @@ impl Engine {
 
     /// The wake of a subscription, if a worker has its lease.
     pub(super) fn lease(&self, name: &SubscriptionName) -> Option<Lease> {
-        let (mut others, more) = self.links_now(name, "", ALL_LINKS_MAX).ok()?;
-        // Streams that became pending after the wake began belong to the next one.
-        others.retain(|link| more.is_none() && !link.has_pending());
+        let mut others = self.idle_links(name);
+        // Any other offset must be an announced one, which belongs to one incarnation.
+        others.retain(|link| link.tail == Offset::ZERO);
         let lease = self.with_subscription(name, |found| {
             let Progress { generation, wake, .. } = &found.progress;
             let wake = wake.as_ref().filter(|wake| wake.lease_until.is_some())?;
@@ -172,6 +172,27 @@ impl Engine {
             })
         });
         lease.ok()?
+    }
+
+    /// The links without pending messages that a wake lists.
+    fn idle_links(&self, name: &SubscriptionName) -> Vec<Link> {
+        let (mut links, more) = self.links_now(name, "", ALL_LINKS_MAX).unwrap_or_default();
+        links.retain(|link| more.is_none() && !link.has_pending());
+        links
+    }
+
+    /// The tails that a new wake announces: `pending`, then those of the idle links. Workers may
+    /// acknowledge all of them, and that must not move the cursor of a later incarnation.
+    pub(super) fn announcement(
+        &self,
+        name: &SubscriptionName,
+        mut pending: Vec<Tail>,
+    ) -> Vec<Tail> {
+        if !pending.is_empty() {
+            let idle = self.idle_links(name).into_iter().filter(|link| link.tail > Offset::ZERO);
+            pending.extend(idle.filter_map(|link| self.tail_named(&link.name)));
+        }
+        pending
     }
 
     pub(super) fn link_page(

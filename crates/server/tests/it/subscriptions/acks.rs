@@ -44,6 +44,23 @@ fn one_bad_offset_refuses_the_whole_ack() {
 }
 
 #[test]
+fn an_offset_of_a_deleted_stream_skips_nothing_of_its_successor() {
+    let (mut server, _) = start();
+    server.write("idle", "one");
+    SUB.create(&server, &pull("*"));
+    server.write("pending", "one");
+    let wake = SUB.claim(&server);
+    assert_eq!(ranges(&wake), ["idle 3..3", "pending -1..3"]);
+    for id in ["pending", "idle"] {
+        server.send(delete(format!("/demo/{id}"))).expect(204);
+        server.write(id, "new");
+        server.restart();
+        server.send(SUB.ack(&wake, &[(id, 3)], false)).problem(409, "INVALID_OFFSET");
+    }
+    assert_eq!(SUB.ranges(&server), ["idle -1..3", "pending -1..3"]);
+}
+
+#[test]
 fn token_id_and_generation_must_all_be_those_of_the_current_wake() {
     let (server, _) = pending_pull();
     let old = SUB.claim(&server);
