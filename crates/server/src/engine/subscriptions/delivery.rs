@@ -71,7 +71,14 @@ impl Tracker {
         no: SubscriptionNo,
     ) -> Option<(WebhookUrl, Lease)> {
         let tracked = self.tracked.get_mut(&no)?;
-        let pending = engine.announcement(&tracked.name, tracked.pending.next_wake(engine));
+        let is_retry =
+            engine.with_subscription(&tracked.name, |found| found.progress.wake.is_some());
+        // A retry repeats its streams, so it must not use up the turn of others.
+        let pending = if is_retry.ok()? {
+            Vec::from_iter(tracked.pending.any(engine))
+        } else {
+            engine.announcement(&tracked.name, tracked.pending.next_wake(engine))
+        };
         if pending.is_empty() {
             self.forget_ended(engine, no);
         }

@@ -95,6 +95,20 @@ fn a_wake_names_500_streams_and_the_others_come_first_in_the_next() {
 }
 
 #[test]
+fn long_names_shorten_a_wake_and_a_retry_takes_no_turn_from_other_streams() {
+    let (server, clock, receiver) = pending_webhook();
+    let held = receiver.next();
+    create_streams(&server, 512, 64);
+    SUB.finish(&server, &held.answer(202, ""), &[("a", 3)]);
+    let first = receiver.next().answer(500, "");
+    assert_eq!(paths(&first).len(), 16 * 1024 / 64);
+    in_flight(&server, 0);
+    clock.pass(FIRST_RETRY);
+    SUB.finish(&server, &receiver.next().answer(202, ""), &[]);
+    assert!(paths(&receiver.next().wake).is_disjoint(&paths(&first)));
+}
+
+#[test]
 fn a_wake_names_streams_that_are_not_pending_only_among_at_most_100() {
     let (server, _) = start();
     create_streams(&server, 99, 3);
