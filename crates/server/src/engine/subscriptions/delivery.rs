@@ -48,15 +48,20 @@ impl Engine {
         tracker.advance(self, no);
         let Some(tracked) = tracker.tracked.get_mut(&no) else { return };
         tracked.in_flight.take_if(|sent| *sent == lease.fence.generation);
-        let announced = self.with_subscription(&lease.name, |found| {
-            found.announced.iter().map(|tail| tail.stream).collect::<Vec<_>>()
+        let before = self.with_subscription(&lease.name, |found| {
+            let announced: Vec<_> = found.announced.iter().map(|tail| tail.stream).collect();
+            (announced, found.progress.wake.as_ref().is_some_and(|wake| wake.is_delivered))
         });
+        let (announced, had_callback) = before.unwrap_or_default();
         let outcome = *result.as_ref().unwrap_or(&WebhookResult::Failed);
         let is_current = tracker.submit_own(self, no, Verb::Delivered(lease.fence, outcome));
         if is_current && outcome == WebhookResult::Done {
-            tracker.acknowledged(self, no, &announced.unwrap_or_default());
+            tracker.acknowledged(self, no, &announced);
         }
-        if is_current && let Err(error) = result {
+        if is_current
+            && !had_callback
+            && let Err(error) = result
+        {
             tracker.count_failure(no, error);
         }
     }

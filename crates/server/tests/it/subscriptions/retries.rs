@@ -121,6 +121,18 @@ fn a_request_that_hangs_beyond_its_lease_is_followed_by_a_new_wake() {
 }
 
 #[test]
+fn a_request_that_breaks_after_a_callback_has_not_failed() {
+    let (server, clock, receiver) = pending_webhook();
+    let request = receiver.next();
+    SUB.heartbeat(&server, &request.wake).expect(200);
+    request.answer(504, "");
+    in_flight(&server, 0);
+    clock.pass(FIRST_RETRY);
+    receiver.gets_no_connection();
+    check(&server, &[(FAILURES, 0.0)]);
+}
+
+#[test]
 fn retries_end_with_the_stream_or_the_subscription() {
     for path in ["/demo/a", SUB.0] {
         let (server, clock, receiver) = pending_webhook();
