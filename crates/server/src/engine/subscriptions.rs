@@ -286,10 +286,14 @@ impl Tracker {
             (Due::ExpireLease, _) => {
                 let has_failed =
                     is_unanswered && progress.wake.is_some_and(|wake| !wake.is_delivered);
-                if self.submit_own(engine, no, Verb::ExpireLease { is_unanswered }) && has_failed {
+                if !self.submit_own(engine, no, Verb::ExpireLease { is_unanswered }) {
+                    return;
+                }
+                if has_failed {
                     self.count_failure(no, "no response before the end of the lease".into());
                 }
-                None
+                // The next wake begins now, or a claim could begin it without its event.
+                return self.advance(engine, no);
             }
             (Due::Deliver, Destination::WakeStream(_)) => {
                 return self.append_wake_event(engine, no);

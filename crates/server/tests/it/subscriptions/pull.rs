@@ -87,6 +87,16 @@ fn heartbeats_extend_a_lease_and_its_end_begins_the_next_wake() {
 }
 
 #[test]
+fn a_wake_that_is_claimed_right_after_a_lease_has_its_event() {
+    let (server, clock) = pending_pull();
+    for generation in 1..=10 {
+        clock.pass(LEASE);
+        assert_eq!(SUB.claim(&server)["generation"], generation);
+    }
+    wake_events(&server, 10);
+}
+
+#[test]
 fn a_lease_that_ends_with_nothing_pending_begins_no_wake() {
     let (server, clock) = pending_pull();
     server.send(SUB.ack(&SUB.claim(&server), &[("a", 3)], false)).expect(200);
