@@ -119,10 +119,12 @@ impl Engine {
     /// Returns whether the wake has ended and another one follows.
     pub(crate) fn acknowledge(&self, name: &SubscriptionName, ack: Ack) -> Submitted<bool> {
         let (tails, done) = (self.tails(ack.offsets.iter().map(|(stream, _)| stream)), ack.done);
-        let streams: Vec<_> = tails.iter().map(|tail| tail.stream).collect();
+        let cursor = |id| self.with_subscription(name, |found| found.cursors.get(&id).copied());
+        let before: Vec<_> = tails.iter().map(|tail| (tail.stream, cursor(tail.stream))).collect();
         let verb = |_: &mut Tracker, _| Verb::Ack(ack, tails);
         self.change_subscription(name, verb, |tracker, no| {
-            tracker.acknowledged(self, no, &streams);
+            let moved = before.iter().filter(|(id, old)| cursor(*id) != *old);
+            tracker.acknowledged(self, no, &moved.map(|(id, _)| *id).collect::<Vec<_>>());
             Ok(done && tracker.tracked.get(&no).is_some_and(|found| !found.pending.is_empty()))
         })
     }

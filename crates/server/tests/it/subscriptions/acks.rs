@@ -107,3 +107,23 @@ fn a_token_expires_after_an_hour_unless_its_wake_lasts() {
     }
     SUB.heartbeat(&server, &ended).problem(401, "TOKEN_EXPIRED");
 }
+
+#[test]
+fn the_oldest_pending_time_grows_until_a_cursor_moves() {
+    let (server, clock) = pending_pull();
+    let oldest =
+        || measured(&server, "headwater_subscription_oldest_pending_seconds").map(f64::round);
+    server.write("a", "two");
+    clock.pass(HOUR);
+    let wake = SUB.claim(&server);
+    assert_eq!(oldest(), Some(3_600.0));
+    server.send(SUB.ack(&wake, &[("a", 3)], false)).expect(200);
+    clock.pass(LEASE / 2);
+    // A worker that is stuck repeats its position in each heartbeat.
+    server.send(SUB.ack(&wake, &[("a", 3)], false)).expect(200);
+    assert_eq!(oldest(), Some(15.0));
+    SUB.finish(&server, &wake, &[("a", 6)]);
+    clock.pass(HOUR);
+    assert_eq!(oldest(), Some(0.0));
+    check(&server, &[("headwater_subscriptions", 1.0), ("headwater_subscription_links", 1.0)]);
+}
