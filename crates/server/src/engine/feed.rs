@@ -137,16 +137,18 @@ impl Engine {
         *returned += known.len();
         let has_changed = !known.is_empty();
         let (names, mut lsn) = if has_changed { (known, Lsn::ZERO) } else { self.unchecked(scan) };
-        let (now, mut items) = (self.now(), Vec::new());
+        let mut items = Vec::new();
         for name in names {
             let shard = self.shard(name.shard()).lock();
             lsn = lsn.max(shard.state.touched(&name));
-            match shard.state.live(&name, now) {
-                Ok(stream) if has_changed || Some(stream.touched()) > scan.since => {
+            // An expiry counts once it is in the log. Until then a crash or the clock can undo it,
+            // and no change would bring the stream back to the client.
+            match shard.state.find(&name).filter(|stream| !stream.is_soft_deleted()) {
+                Some(stream) if has_changed || Some(stream.touched()) > scan.since => {
                     items.push(FeedItem::Live(Box::new(stream.metadata())));
                 }
-                Err(_) if has_changed => items.push(FeedItem::Deleted(name)),
-                Ok(_) | Err(_) => {}
+                None if has_changed => items.push(FeedItem::Deleted(name)),
+                Some(_) | None => {}
             }
         }
         // A later bucket with the same id may have another owner.

@@ -76,6 +76,21 @@ fn what_the_server_expires_and_trims_by_itself_is_reported() {
 }
 
 #[test]
+fn a_stream_that_was_reported_as_gone_does_not_return_with_the_clock() {
+    let clock = Jumping::new();
+    let server = Headwater::at(clock.clone());
+    let mut follower = Follower::from_now(&server, "");
+    for id in 0..5 {
+        let path = format!("/demo/{id}");
+        server.send(put(&path).header("Stream-Expires-At", "2026-12-01T00:00:30Z")).expect(201);
+        clock.jump(START + MINUTE);
+        let is_gone = ids(&follower.poll(&server)).contains(&format!("-{id}"));
+        clock.jump(START);
+        assert!(!is_gone || server.send(head(&path)).status == 404);
+    }
+}
+
+#[test]
 fn reads_refusals_and_other_buckets_are_no_changes() {
     let server = Headwater::start();
     server.write("a1", "x");
