@@ -2,7 +2,6 @@
 //! very address that was checked. Redirects and proxies are not used.
 
 use std::error::Error;
-use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -22,6 +21,7 @@ use tokio_rustls::TlsConnector;
 use tokio_rustls::rustls::pki_types::ServerName;
 use tokio_rustls::rustls::{ClientConfig, RootCertStore};
 
+use super::resolver::Resolver;
 use super::signing::SigningKey;
 use super::{LinkJson, links_json, token};
 use crate::certificates::{BadCertificate, certificates};
@@ -50,6 +50,7 @@ struct Notification<'a> {
 }
 
 pub(crate) struct WebhookSender {
+    resolver: Resolver,
     tls: TlsConnector,
     allows_loopback: bool,
     timeout: Duration,
@@ -64,6 +65,7 @@ impl WebhookSender {
         }
         let tls = ClientConfig::builder().with_root_certificates(roots).with_no_client_auth();
         Ok(Self {
+            resolver: Resolver::default(),
             tls: Arc::new(tls).into(),
             allows_loopback: config.allows_loopback_webhooks(),
             timeout: config.webhooks.timeout,
@@ -101,21 +103,19 @@ impl WebhookSender {
 
     /// Connects to the first address of the host that answers. All its addresses must be allowed.
     async fn connect(&self, url: &WebhookUrl) -> Result<TcpStream, Failed> {
-        let addresses: Vec<SocketAddr> =
-            tokio::net::lookup_host((url.host(), url.port())).await?.collect();
+        let addresses = self.resolver.resolve(url.host()).await?;
         for address in &addresses {
-            let checked = url.check_address(address.ip(), self.allows_loopback);
+            let checked = url.check_address(*address, self.allows_loopback);
             checked.map_err(|rule| SubscriptionRefusal::UrlRejected(rule).to_string())?;
         }
         let (last, others) = addresses.split_last().ok_or("the host has no address")?;
+        let connect = |address| TcpStream::connect((address, url.port()));
         for address in others {
-            if let Ok(Ok(socket)) =
-                tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await
-            {
+            if let Ok(Ok(socket)) = tokio::time::timeout(CONNECT_TIMEOUT, connect(*address)).await {
                 return Ok(socket);
             }
         }
-        Ok(TcpStream::connect(last).await?)
+        Ok(connect(*last).await?)
     }
 
     async fn request(
