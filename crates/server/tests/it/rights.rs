@@ -15,6 +15,9 @@ const ROOT: &str = "a-root-key-that-only-tests-have-0123456789";
 const ACTIONS: [&str; 8] =
     ["read", "append", "create", "delete", "publish", "snapshot", "subscribe", "admin"];
 
+/// The one operation that names its stream in the body.
+const LINKS: &str = "/-/links";
+
 /// An operation of the description, and what the table says of it.
 #[derive(Debug, Clone)]
 struct Operation {
@@ -87,6 +90,7 @@ fn operations(server: &Headwater) -> Vec<Operation> {
         };
         let rows = [table.get(template), table.get(&general)];
         let about = match template.as_str() {
+            LINKS => About::Stream,
             "/-/streams" => About::BaseListing,
             path if path.contains("/__ds/") => About::BaseListing,
             path if path.contains("{id}") => About::Subscription,
@@ -152,7 +156,8 @@ impl Credential {
             return if is_bad { End::Unknown } else { End::Allowed };
         }
         let Some(scopes) = &self.scopes else { return End::Unknown };
-        let is_covered = !self.is_link || (needs == "read" && *about == About::Stream);
+        let reads_stream = needs == "read" && *about == About::Stream && operation.path != LINKS;
+        let is_covered = !self.is_link || reads_stream;
         let is_allowed = scopes.iter().any(|own| allows(*own, needs, *about));
         if is_covered && is_allowed { End::Allowed } else { End::Forbidden }
     }
@@ -254,6 +259,9 @@ fn holes(
             let mut request = request(method, format!("{path}{}", link.unwrap_or_default()));
             if let Some(header) = &credential.header {
                 request = request.header("Authorization", header);
+            }
+            if path == LINKS {
+                request = request.json(r#"{"path":"/demo/s"}"#);
             }
             let answer = ask(operation, credential, request);
             let end = match answer.status {
