@@ -14,6 +14,8 @@ mod retries;
 mod scopes;
 mod webhooks;
 
+use std::time::Duration;
+
 use headwater_server::config::Config;
 use serde_json::{Value, json};
 
@@ -41,7 +43,11 @@ fn start() -> (Headwater, Jumping) {
 
 fn start_with(change: impl FnOnce(&mut Config)) -> (Headwater, Jumping) {
     let clock = Jumping::new();
-    let server = Headwater::at_with(clock.clone(), change);
+    let server = Headwater::at_with(clock.clone(), |config| {
+        // This one is real time, and tests keep requests open.
+        config.webhooks.timeout = Duration::from_mins(5);
+        change(config);
+    });
     server.create("/demo/wakes", "application/json", "");
     (server, clock)
 }
