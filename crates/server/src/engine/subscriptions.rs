@@ -311,3 +311,6 @@ impl Tracker {
         }
     }
 }
+
+#[cfg(test)]
+mod tests;
