@@ -14,6 +14,10 @@ use parking_lot::RwLock;
 
 use super::Engine;
 
+/// Wake events may fill a bucket to this multiple of its quota. A retention rule that waits for
+/// workers could otherwise not empty a full bucket.
+const WAKE_EVENT_QUOTA_FACTOR: u64 = 2;
+
 /// The quotas. `None` means no limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Quotas {
@@ -62,6 +66,14 @@ impl Engine {
         let replaced = metadata.snapshot.as_ref().map_or(0, |snapshot| snapshot.len);
         let covered = metadata.tail.since(metadata.retained);
         self.usage.get()?.refuse_snapshot(&metadata.name.bucket(), len, [replaced, covered])
+    }
+
+    /// Whether the quota of a bucket allows another event in a wake stream.
+    pub(super) fn allows_wake_event(&self, bucket: &BucketId) -> bool {
+        let Some(usage) = self.usage.get() else { return true };
+        usage.quotas.bucket_bytes_max.is_none_or(|limit| {
+            usage.bytes_of(bucket).load(Ordering::Relaxed) / WAKE_EVENT_QUOTA_FACTOR < limit
+        })
     }
 }
 

@@ -6,7 +6,7 @@ use headwater_core::values::Destination;
 use headwater_core::webhook_url::WebhookUrl;
 
 use super::queue::Slot;
-use super::{Lease, SubscriptionNo, Tracker};
+use super::{FAILED_WRITE_REST_MS, Lease, SubscriptionNo, Tracker};
 use crate::engine::{Durable, Engine};
 
 /// A webhook request to send. It must be returned by [`Engine::finish_delivery`].
@@ -105,6 +105,11 @@ impl Tracker {
         let (name, trigger) = (tracked.name.clone(), tracked.pending.any(engine));
         if trigger.is_none() {
             self.forget_ended(engine, no);
+        } else if !engine.allows_wake_event(name.bucket()) {
+            self.wake_events.attempted += 1;
+            self.count_failure(no, "the bucket is over its quota".into());
+            self.timers.set(no, engine.now().node.plus(FAILED_WRITE_REST_MS));
+            return;
         }
         if self.submit_own(engine, no, Verb::Wake(Vec::from_iter(trigger)))
             && let Ok(Some(wake)) =

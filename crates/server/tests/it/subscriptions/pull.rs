@@ -5,7 +5,7 @@ use std::thread;
 use headwater_server::clock::Clock as _;
 use serde_json::json;
 
-use super::{FIRST_RETRY, LEASE, SUB, pending_pull, pull, ranges, start, wake_events};
+use super::{FIRST_RETRY, LEASE, SUB, pending_pull, pull, ranges, start, start_with, wake_events};
 use crate::clock::{DAY, SECOND};
 use crate::metrics::check;
 use crate::support::{delete, eventually, has_members, post};
@@ -157,4 +157,24 @@ fn claims_work_with_a_closed_wake_stream() {
     server.write("a", "one");
     assert!(SUB.failure(&server).contains("closed"));
     assert!(!SUB.finish(&server, &SUB.claim(&server), &[("a", 3)]));
+}
+
+#[test]
+fn events_pause_at_twice_the_quota_of_the_bucket() {
+    let (server, clock) = start_with(|config| config.limits.quotas.bucket_bytes_max = Some(500));
+    server.write("a", "");
+    server.write("big", "");
+    SUB.create(&server, &pull("a"));
+    server.write("a", "one");
+    wake_events(&server, 1);
+    server.write("big", &"x".repeat(870));
+    server.send(SUB.release(&SUB.claim(&server))).expect(204);
+    wake_events(&server, 2);
+    for _ in 0..5 {
+        server.send(SUB.release(&SUB.claim(&server))).expect(204);
+    }
+    wake_events(&server, 2);
+    server.send(delete("/demo/big")).expect(204);
+    clock.pass(FIRST_RETRY);
+    wake_events(&server, 3);
 }
