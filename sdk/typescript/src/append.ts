@@ -11,7 +11,7 @@ import { type Endpoint, nextOffset } from "./endpoint.js"
 import { refusal } from "./errors.js"
 import { readJson } from "./exchange.js"
 import { type Bytes, concat, frame } from "./frames.js"
-import type { Producer } from "./producer.js"
+import { encodeId, type Producer } from "./producer.js"
 
 interface FrameResult {
   status: number
@@ -37,7 +37,7 @@ export async function append<T>(
   const headers = {
     ...request.headers,
     "content-type": codec.contentType,
-    [PRODUCER_ID_HEADER]: producer?.id,
+    [PRODUCER_ID_HEADER]: producer && encodeId(producer.id),
     [PRODUCER_EPOCH_HEADER]: producer?.epoch,
     [PRODUCER_SEQ_HEADER]: producer?.sequence,
   }

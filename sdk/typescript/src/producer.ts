@@ -6,6 +6,11 @@ export interface Producer {
   sequence: number
 }
 
+/** Escapes as the Python and Rust clients do, so that a key is the same in all three. */
+export function encodeId(id: string): string {
+  return id.replace(/[^!-$&-~]+/g, encodeURIComponent)
+}
+
 /**
  * Producers for appends without a key. A stream keeps only 10,000 ids, so they are reused.
  * Each append takes a new epoch, which needs no state for each stream.

@@ -10,6 +10,8 @@ import { encodeSegment, parsePath } from "./path.js"
 import { type Batch, batches, type FollowOptions, type ReadOptions } from "./reader.js"
 import { Writer, type WriterOptions } from "./writer.js"
 
+const UPDATE_ATTEMPTS = 1000
+
 export interface StreamOptions {
   /** Messages are values for JSON (the default), strings for `text/*`, else `Uint8Array`. */
   contentType?: string
@@ -36,7 +38,7 @@ export interface Update<T, S> extends Pick<AppendOptions, "key" | "signal"> {
   /** The state of an empty stream. A snapshot, parsed as JSON, replaces it. */
   initial: S
   fold: (state: S, message: T) => S
-  /** Returns the messages to append. Runs again after each conflict. */
+  /** Returns the messages to append. Runs again after a conflict, up to 1,000 times. */
   decide: (state: S) => T[] | Promise<T[]>
 }
 
@@ -115,7 +117,7 @@ export class Stream<T = unknown> {
   async update<S>({ initial, fold, decide, key, signal }: Update<T, S>): Promise<T[]> {
     let state = initial
     let offset: string | undefined
-    for (;;) {
+    for (let attempt = 1; ; attempt++) {
       for await (const batch of this.read({ offset, bootstrap: true, signal })) {
         if (batch.snapshot) state = parseState(batch.snapshot)
         for (const message of batch.messages) state = fold(state, message)
@@ -126,7 +128,7 @@ export class Stream<T = unknown> {
         if (messages.length > 0) await this.append(messages, { expectOffset: offset, key, signal })
         return messages
       } catch (error) {
-        if (!(error instanceof Conflict)) throw error
+        if (!(error instanceof Conflict) || attempt === UPDATE_ATTEMPTS) throw error
       }
     }
   }

@@ -163,9 +163,27 @@ test("bad input is refused and stores nothing", async () => {
     await assert.rejects(stream.append(messages), TypeError)
   }
   await assert.rejects(stream.append([]), { code: "EMPTY_ARRAY" })
-  await assert.rejects(stream.append([1], { key: "🐄" }), TypeError)
   await assert.rejects(client.stream(newPath(), BINARY).append([{}]), TypeError)
   assert.deepEqual(await messagesOf(stream.read()), [])
+})
+
+test("a key of any text is escaped as in the other clients", async () => {
+  const stream = await client.stream(newPath()).create()
+  await stream.append([1], { key: "pay:7 5%🐄" })
+  const headers = {
+    "content-type": "application/json",
+    "producer-id": "pay:7%205%25%F0%9F%90%84",
+    "producer-epoch": "0",
+    "producer-seq": "0",
+  }
+  assert.equal((await fetch(stream.url, { method: "POST", headers, body: "2" })).status, 204)
+  assert.deepEqual(await messagesOf(stream.read()), [1])
+})
+
+test("update gives up if another writer always comes first", async () => {
+  const stream = await client.stream(newPath()).create()
+  const decide = async () => [await stream.append([1])]
+  await assert.rejects(stream.update({ initial: 0, fold: () => 0, decide }), Conflict)
 })
 
 test("frames are found in chunks of every size", () => {
