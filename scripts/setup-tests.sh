@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Installs what the out-of-process tests need: four folders of npm packages and a Python
+# Installs what the out-of-process tests need: three folders of npm packages and a Python
 # environment in .venv. Does nothing where all is there already. On a Debian machine it also
 # installs Node and Python themselves if they are missing.
 set -euo pipefail
@@ -15,6 +15,7 @@ node_is_new_enough() {
 
 missing=()
 node_is_new_enough || missing+=(nodejs npm)
+command -v jq >/dev/null || missing+=(jq)
 # Debian packs ensurepip apart: there `python3` alone cannot make an environment with pip in it.
 python3 -c 'import ensurepip, venv' 2>/dev/null || missing+=(python3 python3-venv)
 if [ ${#missing[@]} -gt 0 ]; then
@@ -62,7 +63,7 @@ install_or_warn testssl testssl.sh tests/tls
 # A copy of the list that was installed tells whether it has changed since.
 up_to_date() { cmp -s "$1" "$2"; }
 
-for folder in conformance examples/collab tests/editing tests/injection; do
+for folder in conformance tests/editing tests/injection; do
   lock=$folder/package-lock.json
   stamp=$folder/node_modules/.installed-lock.json
   if ! up_to_date "$lock" "$stamp"; then
