@@ -9,7 +9,7 @@ import textwrap
 import unittest
 import urllib.request
 
-from terminal import PATIENCE_SECONDS, ROOT, Terminal, blocks, set_up
+from terminal import ROOT, Terminal, blocks, set_up
 
 GUIDES = "".join(
     (ROOT / f"docs/guides/{name}.md").read_text() for name in ("ai-answers", "documents", "events")
@@ -25,9 +25,9 @@ def code(language):
 
 
 class Guides(Terminal):
-    def test_all_blocks_but_two_are_excerpts_of_the_examples(self):
+    def test_all_blocks_but_one_are_excerpts_of_the_examples(self):
         others = [name for name in re.findall(r"^```(\w+)", GUIDES, re.M) if name != "ts"]
-        self.assertEqual(others, ["js", "python"])
+        self.assertEqual(others, ["js"])
         for block in code("ts"):
             comment, excerpt = block.split("\n", 1)
             source = (ROOT / comment.removeprefix("// ")).read_text()
@@ -44,14 +44,6 @@ class Guides(Terminal):
         for url, title in zip(pages, ("Chat", "Editor", "Orders"), strict=True):
             with urllib.request.urlopen(url) as page:
                 self.assertIn(f"<h1>{title}</h1>", page.read().decode())
-
-    def test_the_official_python_client_reads_until_its_connection_breaks(self):
-        (self.work / "orders.py").write_text(*code("python"))
-        server = self.leave_open("headwater dev", "listening on")
-        reader = self.leave_open(f"'{ROOT}/.venv/bin/python' -u orders.py", "placed")
-        server.kill()
-        self.assertEqual(reader.wait(timeout=PATIENCE_SECONDS), 1)
-        self.assertIn("httpx.", reader.stderr.read())
 
 
 if __name__ == "__main__":
