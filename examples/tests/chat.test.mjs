@@ -107,4 +107,21 @@ test("the guide's EventSource resumes after a refusal and kill -9", async (t) =>
   await server.crash()
   await answer.close({ type: "token", text: "two" })
   await shows(page, "body", "one two")
+  await page.addScriptTag({ content: 'follow("/demo/answer-1?with=query")' })
+  await shows(page, "body", "one twoone two")
+})
+
+test("the README's EventSource resumes after kill -9", async (t) => {
+  const { server, open, bucket } = await setUp(t)
+  const readme = readFileSync(new URL("../../README.md", import.meta.url), "utf8")
+  const code = /^```js\n(.*?)^```$/ms.exec(readme)[1]
+  const greetings = await bucket.stream("greetings", { contentType: "text/plain" }).create()
+  await greetings.append(["hello"])
+  const page = await open("")
+  await page.setContent("<body></body>")
+  await page.addScriptTag({ content: code.replace("http://127.0.0.1:4437", server.url) })
+  await shows(page, "body", "hello")
+  await server.crash()
+  await greetings.append([" world"])
+  await shows(page, "body", "hello world")
 })

@@ -23,7 +23,7 @@ class Readme(Terminal):
     def test_no_block_is_forgotten(self):
         everything = "./test"  # These tests are a part of it.
         self.assert_all_blocks_are("README.md", [
-            "cargo run --release -- dev", "curl -X PUT", "curl -X POST", everything])
+            "cargo run --release -- dev", "curl -X PUT", "curl -X POST", everything, "curl -i"])
 
     def test_the_quick_start_shows_what_it_says(self):
         (start,) = block("README.md", "cargo run --release -- dev")
@@ -43,6 +43,8 @@ class Readme(Terminal):
         # It counts time.
         cursor = r'"streamCursor":"\d+"'
         self.assertEqual(re.sub(cursor, "", seen).strip(), re.sub(cursor, "", shown).strip())
+        (conditional,) = block("README.md", "curl -i")
+        self.assertEqual([self.ask(conditional)[0] for _ in range(2)], [204, 412])
         print(f"\nquick start: `dev` is ready after {1000 * (started - began):.0f} ms, the message "
               f"is there {1000 * (following - started):.0f} ms later", file=sys.stderr)
 

@@ -82,7 +82,7 @@ Exit codes:
 
 Examples:
   headwater dev
-  headwater create demo/hello --content-type text/plain --data 'hi '
+  headwater create demo/hello --content-type 'text/plain; charset=utf-8' --data 'hi '
   headwater append demo/hello 'there'
   headwater read demo/hello
   STREAM_URL=https://streams.example.com headwater tail demo/hello";

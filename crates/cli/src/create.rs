@@ -65,7 +65,7 @@ pub(crate) struct Life {
 
 const EXAMPLES: &str = "\
 Examples:
-  headwater create demo/hello --content-type text/plain --data 'hello '
+  headwater create demo/hello --content-type 'text/plain; charset=utf-8' --data 'hello '
   headwater create demo/events --content-type application/json --ttl 7d
   headwater create demo/log --retention 'max-age=7d, max-bytes=1GiB'
   gunzip < export.json.gz | headwater create demo/import --content-type application/json --data -";
