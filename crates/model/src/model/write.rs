@@ -218,7 +218,9 @@ impl Stream {
         }
         if close_only && append.stamp.is_none() {
             self.check_records_exist(append)?;
-            self.check_record(append)?;
+            // A failed precondition is reported before a wrong record.
+            self.check_record(append)
+                .or_else(|mismatch| append.conditions.check(self).and(Err(mismatch)))?;
             append.conditions.check_offset(self)?;
             return Ok(self.done(204, None, None));
         }

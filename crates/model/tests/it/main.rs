@@ -36,3 +36,11 @@ fn every_fault_is_found() {
         assert!(!failures.is_empty(), "{fault:?} was not found");
     }
 }
+
+/// A rare case: the close of a closed stream has a wrong record and a wrong offset.
+#[test]
+fn server_and_model_agree_on_a_close_with_two_failed_conditions() {
+    let plan = Plan { seed: 10_179_606_192_078_036_863, steps: STEPS, fault: None };
+    let (failures, _requests) = run(&plan, 445, 1, 1);
+    assert_eq!(failures.first().map(|failure| &failure.what), None);
+}
