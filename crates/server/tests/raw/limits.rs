@@ -22,13 +22,12 @@ fn a_server_with_few_descriptors_survives_a_crowd() {
     let busy = server.ticks();
     std::thread::sleep(Duration::from_millis(500));
     assert!(server.ticks() - busy < 25, "waiting for room keeps the processor busy");
-    let mut rest = crowd.split_off(100);
+    let rest = crowd.split_off(100);
     drop(crowd);
-    // Those who waited come in.
-    for wire in rest.iter_mut().take(10) {
+    // Those who waited come in as others leave.
+    for mut wire in rest {
         wire.answer("GET").expect(200);
     }
-    drop(rest);
     eventually("all is free", Duration::from_secs(10), || {
         let answer = server.ask("POST", "/demo/x", TEXT, b".");
         answer.status == 204 && server.descriptors() < 40
