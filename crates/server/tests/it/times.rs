@@ -44,7 +44,8 @@ fn a_record_keeps_the_time_of_its_append_in_the_log_in_segments_and_in_forks() {
     check(&server);
     let log = server.config().data_dir.join("log/0000000002.log");
     assert!(log.metadata().unwrap().len() > 2_400_000, "it has all messages");
-    // Files are compacted after as many bytes were freed as a new log file has.
+    // A file is compacted after a checkpoint, if as many bytes were freed as a new log file has.
+    server.append("/demo/waste", "text/plain", "x".repeat(100_000));
     server.send(delete("/demo/waste")).expect(204);
     eventually("segments have replaced the log", || !log.exists());
     server.restart();
