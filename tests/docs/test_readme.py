@@ -44,7 +44,7 @@ class Readme(Terminal):
         cursor = r'"streamCursor":"\d+"'
         self.assertEqual(re.sub(cursor, "", seen).strip(), re.sub(cursor, "", shown).strip())
         (conditional,) = block("README.md", "curl -i")
-        self.assertEqual([self.ask(conditional)[0] for _ in range(2)], [204, 412])
+        self.assertEqual([self.ask(conditional)[0] for _ in range(2)], [204, 409])
         print(f"\nquick start: `dev` is ready after {1000 * (started - began):.0f} ms, the message "
               f"is there {1000 * (following - started):.0f} ms later", file=sys.stderr)
 
