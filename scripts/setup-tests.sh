@@ -59,6 +59,7 @@ install_or_warn faketime faketime tests/machine/test_clock.py
 install_or_warn pebble pebble tests/acme
 install_or_warn openssl openssl "tests/acme and tests/tls"
 install_or_warn testssl testssl.sh tests/tls
+install_or_warn mmdebstrap mmdebstrap tests/packages
 
 # A copy of the list that was installed tells whether it has changed since.
 up_to_date() { cmp -s "$1" "$2"; }

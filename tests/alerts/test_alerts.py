@@ -92,7 +92,8 @@ class Alerts(unittest.TestCase):
             self.assertIn(("HeadwaterDiskFullSoon", "a:4437"), fired, f"{by_second} a second")
         # 100 MB an hour are nothing to wake anybody for.
         series, _full = disk(6 * GIB, 30_000)
-        self.assertEqual(self.fires({**SERVERS, **series}, 8 * 60), {("HeadwaterDiskFillsUp", "a:4437")})
+        self.assertEqual(self.fires({**SERVERS, **series}, 8 * 60),
+                         {("HeadwaterDiskFillsUp", "a:4437")})
 
     def test_a_server_starts_again_and_again(self):
         starts = " ".join(f"{at}x12" for at in range(1000, 2000, 180))
@@ -108,7 +109,8 @@ class Alerts(unittest.TestCase):
         self.assertEqual(self.fires(series, 7), {("HeadwaterDescriptorsNearLimit", "a:4437")})
 
     def test_the_first_damage_is_seen(self):
-        for name in ('headwater_refusals_total{code="DATA_DAMAGED",', "headwater_damage_found_total{"):
+        for name in ('headwater_refusals_total{code="DATA_DAMAGED",',
+                     "headwater_damage_found_total{"):
             series = {**SERVERS, f"{name}{A}}}": "0x40 1x400"}
             self.assertEqual(self.fires(series, 11), {("HeadwaterDamagedData", "a:4437")})
 

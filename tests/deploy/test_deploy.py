@@ -112,8 +112,7 @@ class Container(unittest.TestCase):
         self.addCleanup(server.wait)
         self.addCleanup(server.kill)
         line = server.stdout.readline()
-        self.assertTrue(line.startswith("listening on "), line + server.stderr.read()
-                        if not line else line)
+        self.assertTrue(line.startswith("listening on "), line or server.stderr.read())
         return server, line.strip().removeprefix("listening on ")
 
     def test_it_serves_checks_its_health_and_ends_on_sigterm(self):
@@ -149,7 +148,8 @@ class Container(unittest.TestCase):
         maker.stdout.readline()
         maker.terminate()
         maker.communicate(timeout=30)
-        files = {f"HEADWATER_TLS_{kind.upper()}": f"{own}-tls/{kind}.pem" for kind in ("cert", "key")}
+        files = {f"HEADWATER_TLS_{kind.upper()}": f"{own}-tls/{kind}.pem"
+                 for kind in ("cert", "key")}
         _server, url = self.start(**files)
         self.assertTrue(url.startswith("https://"), url)
         self.assert_healthy(url)

@@ -1,5 +1,5 @@
-"""The systemd unit, started step by step as systemd.exec(5) describes it: its user, its directory on
-a disk of its own, its credentials and its capabilities.
+"""The systemd unit, started step by step as systemd.exec(5) describes it: its user, its directory
+on a disk of its own, its credentials and its capabilities.
 
     HEADWATER_BINARY=target/release/headwater python3 -m unittest discover -s tests/deploy
 """

@@ -1,14 +1,13 @@
 """The commands of the pages for operators and of the command line, typed as they stand there."""
 
 import json
-import os
 import re
 import shlex
 import shutil
 import signal
 import unittest
 
-from terminal import BINARY, PATIENCE_SECONDS, ROOT, Terminal, block, commands, set_up
+from terminal import PATIENCE_SECONDS, ROOT, Terminal, block, commands, set_up
 
 
 def setUpModule():
@@ -19,34 +18,13 @@ class Operator(Terminal):
     def test_no_block_is_forgotten(self):
         self.assert_all_blocks_are("docs/access.md", ["headwater key create"])
         self.assert_all_blocks_are(
-            "docs/operations.md", ["install ", "headwater key create", "headwater serve"])
+            "docs/operations.md", ["headwater key create", "headwater serve"])
         self.assert_all_blocks_are("docs/recovery.md", ["headwater backup", "split "])
         self.assert_all_blocks_are("docs/metrics.md", ["OTEL_"])
         self.assert_all_blocks_are("docs/cli.md", [
             "headwater dev", "headwater create demo/events", "echo ", "headwater bucket create",
             "headwater changes", "headwater create demo/wakes", "headwater import",
             "headwater generate", "headwater bench append"])
-
-    def test_installing_the_unit(self):
-        (self.work / "target/dist").mkdir(parents=True)
-        (self.work / "target/dist/headwater").symlink_to(BINARY.resolve())
-        (self.work / "deploy").symlink_to(ROOT / "deploy")
-        for folder in ["usr/local/bin", "etc/systemd/system"]:
-            (self.home / folder).mkdir(parents=True)
-        *install, start = block("docs/operations.md", "install ")
-        for command in install:
-            if command != "systemd-sysusers":
-                self.type(command)
-            elif shutil.which(command):
-                self.type(f"{command} --root={self.home}")
-                self.assertIn("headwater:", (self.home / "etc/passwd").read_text())
-        # What systemd does then is done by the tests of the unit.
-        self.assertEqual(start, "systemctl enable --now headwater")
-        unit = (self.home / "etc/systemd/system/headwater.service").read_text()
-        program = re.search(r"^ExecStart=/(\S+)", unit, re.M).group(1)
-        self.assertTrue(os.access(self.home / program, os.X_OK), program)
-        (first_key,) = block("docs/operations.md", "headwater key create")
-        self.token(first_key)
 
     def test_serving_https_with_a_certificate_from_files(self):
         maker = self.leave_open("headwater dev --tls --listen 127.0.0.1:0 --data-dir own", "listen")
@@ -68,7 +46,8 @@ class Operator(Terminal):
         server = self.leave_open(serve, "listening on")
         self.type("headwater create demo/hello --content-type text/plain --data hi")
         number = 12345678901234567890123
-        self.type(f"headwater create demo/old --content-type application/json --data '[1,{number}]'")
+        self.type(
+            f"headwater create demo/old --content-type application/json --data '[1,{number}]'")
         (self.home / "backup").mkdir()
         for command in block("docs/recovery.md", "headwater backup"):
             self.type(command)
@@ -87,7 +66,8 @@ class Operator(Terminal):
             (file,) = [entry["file"] for entry in index if entry["stream"] == name]
             self.type(f"headwater create {new} --content-type {content_type}")
             self.pipe(command.replace("streams/FILE", f"/tmp/saved/{file}"))
-            self.assertEqual(self.type(f"headwater read {new}"), self.type(f"headwater read {name}"))
+            self.assertEqual(self.type(f"headwater read {new}"),
+                             self.type(f"headwater read {name}"))
 
     def test_who_may_do_what(self):
         operator, serve, export, app = block("docs/access.md", "headwater key create")
