@@ -9,26 +9,21 @@ import textwrap
 import unittest
 import urllib.request
 
-from terminal import ROOT, Terminal, blocks, set_up
+from terminal import ROOT, Terminal, blocks, code_blocks, set_up
 
-GUIDES = "".join(
-    (ROOT / f"docs/guides/{name}.md").read_text() for name in ("ai-answers", "documents", "events")
-)
+PAGES = [f"docs/guides/{name}.md" for name in ("ai-answers", "documents", "events")]
+GUIDES = "".join((ROOT / page).read_text() for page in PAGES)
 
 
 def setUpModule():
     set_up()
 
 
-def code(language):
-    return re.findall(rf"^```{language}\n(.*?)^```$", GUIDES, re.M | re.S)
-
-
 class Guides(Terminal):
     def test_all_blocks_but_one_are_excerpts_of_the_examples(self):
         others = [name for name in re.findall(r"^```(\w+)", GUIDES, re.M) if name != "ts"]
         self.assertEqual(others, ["js"])
-        for block in code("ts"):
+        for block in [block for page in PAGES for block in code_blocks(page, "ts")]:
             comment, excerpt = block.split("\n", 1)
             source = (ROOT / comment.removeprefix("// ")).read_text()
             self.assertTrue(excerpt in source or textwrap.indent(excerpt, "  ") in source, block)
