@@ -1,0 +1,84 @@
+//! The interface to an object store.
+
+use std::fmt;
+use std::ops::Range;
+use std::time::Duration;
+
+use bytes::Bytes;
+
+/// The most objects in one page of a listing.
+pub const PAGE_OBJECTS_MAX: usize = 1_000;
+
+/// The objects below one prefix of a bucket. Keys are relative to that prefix.
+///
+/// Writes are atomic, and `get` sees each write that has been answered. Listings may be out of
+/// date. A write that fails may still be applied, also much later. `timeout` limits the wait for
+/// the response; large bodies get additional time.
+pub trait ObjectStore: Send + Sync {
+    /// Writes an object unless the key exists (put-if-absent).
+    fn create(&self, key: &str, body: Bytes, timeout: Duration) -> Result<Created>;
+
+    /// Writes an object, and replaces an existing one.
+    fn put(&self, key: &str, body: Bytes, timeout: Duration) -> Result<()>;
+
+    /// Reads an object, or a range of it. The range must start inside the object, and may end
+    /// beyond it. `None` if the bucket exists and has no such object.
+    fn get(&self, key: &str, range: Option<Range<u64>>, timeout: Duration)
+    -> Result<Option<Bytes>>;
+
+    /// Deletes an object, if it exists.
+    fn delete(&self, key: &str, timeout: Duration) -> Result<()>;
+
+    /// The first objects whose keys begin with `prefix` and sort after `after`, in order. `prefix`
+    /// ends with `/`. Only an empty page ends a listing.
+    fn list(&self, prefix: &str, after: &str, timeout: Duration) -> Result<Vec<Listed>>;
+}
+
+/// The result of a put-if-absent.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Created {
+    /// This request wrote the object.
+    Now,
+    /// The key exists, perhaps from an earlier attempt, or another request is writing it.
+    Exists,
+}
+
+/// An object in a listing.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Listed {
+    /// Its key.
+    pub key: String,
+    /// Its length in bytes.
+    pub len: u64,
+}
+
+/// The result of a request.
+pub type Result<T> = std::result::Result<T, Error>;
+
+/// A failed request.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Error {
+    /// Whether another attempt can help.
+    pub kind: ErrorKind,
+    /// What happened, in one line without credentials.
+    pub message: String,
+}
+
+/// Whether another attempt can help.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ErrorKind {
+    /// A timeout, a broken connection, or a response such as 429, 500 or 503.
+    Transient,
+    /// The credentials, the permissions, the region or the bucket are wrong.
+    Refused,
+    /// The store does not implement the request.
+    Unsupported,
+}
+
+impl fmt::Display for Error {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.message)
+    }
+}
+
+impl std::error::Error for Error {}
