@@ -1,8 +1,20 @@
 //! A blocking client for object stores. Each call makes one attempt: the caller decides what an
 //! unknown outcome means, and whether to try again.
 
+mod azure;
+mod call;
+mod client;
+mod failure;
 mod memory;
+mod probe;
+mod s3;
 mod store;
+mod transport;
+mod url;
+mod variables;
 
+pub use client::{connect, connect_with};
 pub use memory::MemoryStore;
+pub use probe::probe;
 pub use store::{Created, Error, ErrorKind, Listed, ObjectStore, PAGE_OBJECTS_MAX, Result};
+pub use url::StoreUrl;

@@ -1,0 +1,99 @@
+//! Azure Blob Storage.
+
+use ::url::Url;
+use async_trait::async_trait;
+use http::Request;
+use object_store::azure::{
+    AzureAuthorizer, AzureConfigKey as Key, MicrosoftAzure, MicrosoftAzureBuilder,
+};
+use object_store::client::{HttpRequestBody, HttpService};
+use object_store::path::Path;
+
+use crate::client::{Backend, Objects};
+use crate::failure::refused;
+use crate::store::Result;
+use crate::transport::{Transport, no_retries};
+use crate::variables::Variables;
+
+const ACCOUNT: &str = "AZURE_STORAGE_ACCOUNT";
+const ACCOUNT_KEY: &str = "AZURE_STORAGE_KEY";
+const SAS_TOKEN: &str = "AZURE_STORAGE_SAS_TOKEN";
+const ENDPOINT: &str = "AZURE_STORAGE_ENDPOINT";
+const CLIENT: &str = "AZURE_CLIENT_ID";
+const TENANT: &str = "AZURE_TENANT_ID";
+const CLIENT_SECRET: &str = "AZURE_CLIENT_SECRET";
+const FEDERATED_TOKEN: &str = "AZURE_FEDERATED_TOKEN_FILE";
+
+pub(crate) struct Azure {
+    objects: MicrosoftAzure,
+    transport: Transport,
+    account: String,
+    container: Url,
+}
+
+pub(crate) fn open(container: &str, variables: Variables<'_>) -> Result<Azure> {
+    for name in [CLIENT_SECRET, FEDERATED_TOKEN] {
+        variables.require_with(name, CLIENT)?;
+        variables.require_with(name, TENANT)?;
+    }
+    let account = (variables.label(ACCOUNT)?)
+        .or(variables.label("AZURE_STORAGE_ACCOUNT_NAME")?)
+        .ok_or_else(|| refused(format!("no storage account: set {ACCOUNT}")))?;
+    let endpoint = (variables.endpoint(ENDPOINT)?)
+        .unwrap_or_else(|| format!("https://{account}.blob.core.windows.net"));
+    let transport = Transport::new(variables, "AZURE_STORAGE_CA_BUNDLE")?;
+    let mut builder = MicrosoftAzureBuilder::new()
+        .with_account(&account)
+        .with_endpoint(endpoint.clone())
+        .with_container_name(container)
+        .with_retry(no_retries());
+    for (key, value) in credential_settings(variables)? {
+        if let Some(value) = value {
+            builder = builder.with_config(key, value);
+        }
+    }
+    let source = builder.clone().with_http_connector(transport.for_credentials()).build();
+    let source = source
+        .map_err(|_quotes_secret| refused(format!("invalid {ACCOUNT_KEY} or {SAS_TOKEN}")))?;
+    let builder = builder.with_credentials(source.credentials().clone());
+    let objects = builder.with_http_connector(transport.clone()).build().map_err(refused)?;
+    let container = format!("{endpoint}/{container}").parse().map_err(refused)?;
+    Ok(Azure { objects, transport, account, container })
+}
+
+/// Of two variables with the same key, the later one counts.
+fn credential_settings(variables: Variables<'_>) -> Result<Vec<(Key, Option<String>)>> {
+    Ok(vec![
+        (Key::AccessKey, variables.text("AZURE_STORAGE_ACCOUNT_KEY")?),
+        (Key::AccessKey, variables.text(ACCOUNT_KEY)?),
+        (Key::SasKey, variables.text(SAS_TOKEN)?),
+        (Key::ClientId, variables.text(CLIENT)?),
+        (Key::AuthorityId, variables.label(TENANT)?),
+        (Key::ClientSecret, variables.text(CLIENT_SECRET)?),
+        (Key::FederatedTokenFile, variables.text(FEDERATED_TOKEN)?),
+        (Key::AuthorityHost, variables.endpoint("AZURE_AUTHORITY_HOST")?),
+        (Key::MsiEndpoint, variables.endpoint("IDENTITY_ENDPOINT")?),
+    ])
+}
+
+#[async_trait]
+impl Backend for Azure {
+    fn objects(&self) -> &dyn Objects {
+        &self.objects
+    }
+
+    /// The library only deletes in batches, whose responses have their statuses in the body.
+    async fn delete_one(&self, path: &Path) -> object_store::Result<()> {
+        let mut url = self.container.clone();
+        url.path_segments_mut().expect("an HTTP URL has a path").extend(path.parts());
+        let mut request =
+            Request::delete(url.as_str()).body(HttpRequestBody::empty()).map_err(generic)?;
+        let credential = self.objects.credentials().get_credential().await?;
+        AzureAuthorizer::new(&credential, &self.account).try_authorize(&mut request)?;
+        self.transport.call(request).await.map(drop).map_err(generic)
+    }
+}
+
+fn generic(error: impl std::error::Error + Send + Sync + 'static) -> object_store::Error {
+    object_store::Error::Generic { store: "Azure", source: Box::new(error) }
+}

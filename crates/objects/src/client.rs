@@ -1,0 +1,171 @@
+//! Implements [`ObjectStore`] with the `object_store` library.
+
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use object_store::list::{PaginatedListOptions, PaginatedListStore};
+use object_store::path::Path;
+use object_store::{GetOptions, ObjectMeta, PutMode};
+
+use crate::call::{Call, Executor};
+use crate::failure::{Failure, refused, transient};
+use crate::store::{Created, Listed, ObjectStore, PAGE_OBJECTS_MAX, Result};
+use crate::transport::SMALL_RESPONSE_BYTES_MAX;
+use crate::url::{Scheme, StoreUrl};
+use crate::variables::Variables;
+use crate::{azure, s3};
+
+/// The most that one `get` returns. Longer objects must be read in ranges.
+const READ_BYTES_MAX: u64 = 1 << 30;
+const PAGE_BYTES_MAX: u64 = 8 << 20;
+/// The most pages that one `list` reads in search of its first object.
+const EMPTY_PAGES_MAX: usize = 1_000;
+const KEY_BYTES_MAX: usize = 1_024;
+
+/// Makes a client with the settings in the environment. Sends no request.
+pub fn connect(url: &StoreUrl) -> Result<Arc<dyn ObjectStore>> {
+    connect_with(url, &|name| Some(std::env::var_os(name)?.to_string_lossy().into_owned()))
+}
+
+/// Like [`connect`], with a function that returns the value of a variable.
+pub fn connect_with(
+    url: &StoreUrl,
+    variable: &dyn Fn(&str) -> Option<String>,
+) -> Result<Arc<dyn ObjectStore>> {
+    let backend: Box<dyn Backend> = match url.scheme {
+        Scheme::S3 => Box::new(s3::open(&url.bucket, Variables(variable))?),
+        Scheme::Azure => Box::new(azure::open(&url.bucket, Variables(variable))?),
+    };
+    Ok(Arc::new(Client { backend, prefix: url.prefix.clone(), executor: Executor::new()? }))
+}
+
+/// One kind of store.
+#[async_trait]
+pub(crate) trait Backend: Send + Sync {
+    fn objects(&self) -> &dyn Objects;
+
+    /// Sends a plain `DELETE`.
+    async fn delete_one(&self, path: &Path) -> object_store::Result<()>;
+}
+
+/// The library's client for a bucket.
+pub(crate) trait Objects: object_store::ObjectStore + PaginatedListStore {}
+
+impl<T: object_store::ObjectStore + PaginatedListStore> Objects for T {}
+
+struct Client {
+    backend: Box<dyn Backend>,
+    prefix: String,
+    executor: Executor,
+}
+
+impl Client {
+    fn absolute(&self, key: &str) -> String {
+        [&self.prefix, key].concat()
+    }
+
+    fn path(&self, key: &str) -> Result<Path> {
+        let text = self.absolute(key);
+        let is_valid = !key.is_empty() && text.len() <= KEY_BYTES_MAX;
+        let path = Path::parse(&text).ok().filter(|path| is_valid && path.as_ref() == text);
+        path.ok_or_else(|| refused(format!("invalid key {key:?}")))
+    }
+
+    fn write(
+        &self,
+        key: &str,
+        body: Bytes,
+        mode: PutMode,
+        timeout: Duration,
+    ) -> std::result::Result<(), Failure> {
+        let path = self.path(key)?;
+        let put = self.backend.objects().put_opts(&path, body.into(), mode.into());
+        self.executor.run(Call::new(timeout, SMALL_RESPONSE_BYTES_MAX), put).map(drop)
+    }
+
+    fn listed(&self, object: &ObjectMeta) -> Option<Listed> {
+        let key = object.location.as_ref().strip_prefix(&self.prefix)?;
+        Some(Listed { key: key.to_owned(), len: object.size })
+    }
+
+    /// The first page with a wanted object. Stores may send empty pages, and some ignore `after`.
+    async fn first_page(
+        &self,
+        prefix: &str,
+        after: &str,
+    ) -> object_store::Result<Option<Vec<Listed>>> {
+        let absolute = self.absolute(prefix);
+        let mut options = PaginatedListOptions {
+            offset: (after > prefix).then(|| self.absolute(after)),
+            max_keys: Some(PAGE_OBJECTS_MAX),
+            ..PaginatedListOptions::default()
+        };
+        for _ in 0..EMPTY_PAGES_MAX {
+            let objects = self.backend.objects();
+            let page = objects.list_paginated(Some(&absolute), options.clone()).await?;
+            let wanted: Vec<_> = (page.result.objects.iter())
+                .filter_map(|object| self.listed(object))
+                .filter(|object| object.key.starts_with(prefix) && object.key.as_str() > after)
+                .take(PAGE_OBJECTS_MAX)
+                .collect();
+            options.page_token = page.page_token.filter(|token| !token.is_empty());
+            if !wanted.is_empty() || options.page_token.is_none() {
+                return Ok(Some(wanted));
+            }
+        }
+        Ok(None)
+    }
+}
+
+impl ObjectStore for Client {
+    fn create(&self, key: &str, body: Bytes, timeout: Duration) -> Result<Created> {
+        match self.write(key, body, PutMode::Create, timeout) {
+            Ok(()) => Ok(Created::Now),
+            Err(Failure::Conflict(_)) => Ok(Created::Exists),
+            Err(failure) => Err(failure.into()),
+        }
+    }
+
+    fn put(&self, key: &str, body: Bytes, timeout: Duration) -> Result<()> {
+        Ok(self.write(key, body, PutMode::Overwrite, timeout)?)
+    }
+
+    fn get(
+        &self,
+        key: &str,
+        range: Option<Range<u64>>,
+        timeout: Duration,
+    ) -> Result<Option<Bytes>> {
+        let path = self.path(key)?;
+        let wanted = range.as_ref().map_or(u64::MAX, |range| range.end.saturating_sub(range.start));
+        // HTTP has no empty ranges, and stores misread very large numbers.
+        let len = wanted.clamp(1, READ_BYTES_MAX + 1);
+        let range = range.map(|range| range.start..range.start.saturating_add(len));
+        let options = GetOptions::new().with_range(range);
+        let get = async { self.backend.objects().get_opts(&path, options).await?.bytes().await };
+        match self.executor.run(Call::new(timeout, len.min(READ_BYTES_MAX)), get) {
+            Ok(_) if wanted == 0 => Ok(Some(Bytes::new())),
+            Ok(body) => Ok(Some(body)),
+            Err(Failure::NoSuchKey(_)) => Ok(None),
+            Err(failure) => Err(failure.into()),
+        }
+    }
+
+    fn delete(&self, key: &str, timeout: Duration) -> Result<()> {
+        let path = self.path(key)?;
+        let call = Call::new(timeout, SMALL_RESPONSE_BYTES_MAX);
+        match self.executor.run(call, self.backend.delete_one(&path)) {
+            Ok(()) | Err(Failure::NoSuchKey(_)) => Ok(()),
+            Err(failure) => Err(failure.into()),
+        }
+    }
+
+    fn list(&self, prefix: &str, after: &str, timeout: Duration) -> Result<Vec<Listed>> {
+        let call = Call::new(timeout, PAGE_BYTES_MAX);
+        let page = self.executor.run(call, self.first_page(prefix, after))?;
+        page.ok_or_else(|| transient(format!("the listing has {EMPTY_PAGES_MAX} empty pages")))
+    }
+}
