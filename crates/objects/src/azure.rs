@@ -32,6 +32,10 @@ pub(crate) struct Azure {
 }
 
 pub(crate) fn open(container: &str, variables: Variables<'_>) -> Result<Azure> {
+    let connection = variables.text("AZURE_STORAGE_CONNECTION_STRING")?.unwrap_or_default();
+    let variables = Variables(&|name| {
+        if variables.is_set(name) { variables.0(name) } else { connection_value(&connection, name) }
+    });
     for name in [CLIENT_SECRET, FEDERATED_TOKEN] {
         variables.require_with(name, CLIENT)?;
         variables.require_with(name, TENANT)?;
@@ -59,6 +63,23 @@ pub(crate) fn open(container: &str, variables: Variables<'_>) -> Result<Azure> {
     let objects = builder.with_http_connector(transport.clone()).build().map_err(refused)?;
     let container = format!("{endpoint}/{container}").parse().map_err(refused)?;
     Ok(Azure { objects, transport, account, container })
+}
+
+/// What a connection string has in place of a variable.
+fn connection_value(connection: &str, variable: &str) -> Option<String> {
+    let field = |name: &str| {
+        let mut fields = connection.split(';').filter_map(|field| field.trim().split_once('='));
+        fields.find(|(key, _)| key.eq_ignore_ascii_case(name)).map(|(_, value)| value.to_owned())
+    };
+    match variable {
+        ACCOUNT => field("AccountName"),
+        ACCOUNT_KEY => field("AccountKey"),
+        SAS_TOKEN => field("SharedAccessSignature"),
+        ENDPOINT => field("BlobEndpoint").or_else(|| {
+            Some(format!("https://{}.blob.{}", field("AccountName")?, field("EndpointSuffix")?))
+        }),
+        _ => None,
+    }
 }
 
 /// Of two variables with the same key, the later one counts.

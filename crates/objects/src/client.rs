@@ -13,7 +13,7 @@ use object_store::{GetOptions, ObjectMeta, PutMode};
 use crate::call::{Call, Executor};
 use crate::failure::{Failure, refused, transient};
 use crate::store::{Created, Listed, ObjectStore, PAGE_OBJECTS_MAX, Result};
-use crate::transport::SMALL_RESPONSE_BYTES_MAX;
+use crate::transport::{ExpectListing, SMALL_RESPONSE_BYTES_MAX};
 use crate::url::{Scheme, StoreUrl};
 use crate::variables::Variables;
 use crate::{azure, s3};
@@ -103,6 +103,7 @@ impl Client {
             max_keys: Some(PAGE_OBJECTS_MAX),
             ..PaginatedListOptions::default()
         };
+        options.extensions.insert(ExpectListing);
         for _ in 0..EMPTY_PAGES_MAX {
             let objects = self.backend.objects();
             let page = objects.list_paginated(Some(&absolute), options.clone()).await?;

@@ -37,6 +37,10 @@ pub(crate) fn no_retries() -> RetryConfig {
     RetryConfig { max_retries: 0, ..RetryConfig::default() }
 }
 
+/// Marks the request for a listing. The library takes any other XML or HTML for an empty one.
+#[derive(Clone)]
+pub(crate) struct ExpectListing;
+
 #[derive(Debug, Clone)]
 pub(crate) struct Transport {
     pool: Client<HttpsConnector<TcpConnector>, HttpRequestBody>,
@@ -78,6 +82,7 @@ impl Transport {
 
     async fn send(&self, request: HttpRequest) -> Result<HttpResponse, Failure> {
         let has_range = request.headers().contains_key(RANGE);
+        let expects_listing = request.extensions().get::<ExpectListing>().is_some();
         CALL.with(|call| call.allow_for(request.body().content_length()));
         let response = self.pool.request(request).await.map_err(|error| broken(&error))?;
         let (head, body) = response.into_parts();
@@ -99,6 +104,9 @@ impl Transport {
         };
         let too_long = || refused(format!("the response is longer than {limit} bytes"));
         let body = read(body, limit).await?.ok_or_else(too_long)?;
+        if expects_listing && !is_listing(&body) {
+            return Err(transient("the response is not a listing: check the endpoint").into());
+        }
         Ok(HttpResponse::from_parts(head, body.into()))
     }
 
@@ -163,6 +171,11 @@ async fn read(mut body: Incoming, limit: u64) -> Result<Option<Vec<u8>>, Error> 
         CALL.with(|call| call.received(data.len()));
     }
     Ok(Some(bytes))
+}
+
+fn is_listing(body: &[u8]) -> bool {
+    let text = String::from_utf8_lossy(body);
+    ["<ListBucket", "<ListObjects", "<EnumerationResults"].iter().any(|root| text.contains(root))
 }
 
 fn broken(error: &dyn std::error::Error) -> Error {

@@ -44,6 +44,9 @@ impl FromStr for StoreUrl {
         if !is_name(bucket) {
             return Err("the bucket needs a name of ASCII letters, digits, '-', '_' and '.'".into());
         }
+        if bucket.ends_with("--x-s3") {
+            return Err("directory buckets are not supported: their listings are unsorted".into());
+        }
         Ok(Self { scheme, bucket: bucket.to_owned(), prefix: parse_prefix(prefix)? })
     }
 }

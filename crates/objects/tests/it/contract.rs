@@ -1,0 +1,120 @@
+//! The contract of `ObjectStore`. To check a real store:
+//! `tests/stores/run moto cargo test -p headwater-objects --test it -- --ignored`
+
+use std::thread;
+
+use bytes::Bytes;
+use headwater_objects::ErrorKind::Refused;
+use headwater_objects::{
+    Created, Listed, MemoryStore, ObjectStore, PAGE_OBJECTS_MAX, connect, probe,
+};
+
+use crate::LONG;
+use crate::mock::Store;
+
+fn real(suffix: &str) -> Store {
+    connect(&(std::env::var("STORE_URL").unwrap() + suffix).parse().unwrap()).unwrap()
+}
+
+fn check_writes(store: &dyn ObjectStore) {
+    let large: Bytes = (0..=250).cycle().take(5 << 20).collect();
+    for (key, body) in [("w/empty", Bytes::new()), ("w/ä +%41&?#", "x".into()), ("w/l", large)] {
+        assert_eq!(store.get(key, None, LONG), Ok(None));
+        assert_eq!(store.create(key, body.clone(), LONG), Ok(Created::Now));
+        assert_eq!(store.create(key, body.clone(), LONG), Ok(Created::Exists));
+        assert_eq!(store.create(key, "other".into(), LONG), Ok(Created::Exists));
+        assert!(store.get(key, None, LONG).unwrap().is_some_and(|read| read == body), "{key}");
+        store.put(key, "new".into(), LONG).unwrap();
+        assert_eq!(store.get(key, None, LONG), Ok(Some("new".into())));
+        assert_eq!(store.list("w/", "", LONG), Ok(vec![Listed { key: key.into(), len: 3 }]));
+        store.delete(key, LONG).unwrap();
+        store.delete(key, LONG).unwrap();
+        assert_eq!(store.get(key, Some(0..1), LONG), Ok(None));
+    }
+}
+
+fn check_ranges(store: &dyn ObjectStore) {
+    store.put("r", "01234".into(), LONG).unwrap();
+    for (range, part) in
+        [(0..5, "01234"), (0..9, "01234"), (1..3, "12"), (4..u64::MAX, "4"), (2..2, "")]
+    {
+        assert_eq!(store.get("r", Some(range), LONG), Ok(Some(part.into())));
+    }
+}
+
+fn check_pages(store: &dyn ObjectStore) {
+    let keys: Vec<_> = (0..PAGE_OBJECTS_MAX + 5).map(|n| format!("l/{n:04}/k")).collect();
+    thread::scope(|scope| {
+        for keys in keys.chunks(128) {
+            scope.spawn(|| {
+                keys.iter().try_for_each(|key| store.put(key, "x".into(), LONG)).unwrap()
+            });
+        }
+    });
+    store.put("lm/k", "x".into(), LONG).unwrap();
+    for (after, first) in [("", 0), ("l/0999/k", 1_000), ("l/1003", 1_003), ("m", keys.len())] {
+        assert_eq!(keys_after(store, after), keys[first..]);
+    }
+}
+
+/// Ceph sends short pages in the middle of a listing.
+fn keys_after(store: &dyn ObjectStore, after: &str) -> Vec<String> {
+    let mut keys: Vec<String> = Vec::new();
+    loop {
+        let after = keys.last().map_or(after, String::as_str);
+        let page = store.list("l/", after, LONG).unwrap();
+        let Some(first) = page.first() else { return keys };
+        assert!(first.key.as_str() > after && page.len() <= PAGE_OBJECTS_MAX);
+        keys.extend(page.into_iter().map(|object| object.key));
+    }
+}
+
+#[test]
+fn the_store_in_memory_keeps_the_contract() {
+    for check in [check_writes, check_ranges, check_pages] {
+        check(&MemoryStore::default());
+    }
+}
+
+#[test]
+#[ignore = "needs STORE_URL"]
+fn writes() {
+    check_writes(&*real(""));
+}
+
+#[test]
+#[ignore = "needs STORE_URL"]
+fn ranges() {
+    check_ranges(&*real("/ranges"));
+}
+
+#[test]
+#[ignore = "needs STORE_URL"]
+fn pages() {
+    check_pages(&*real("/pages/nested/"));
+}
+
+#[test]
+#[ignore = "needs STORE_URL"]
+fn prefixes_are_separate() {
+    real("/ab").put("k/1", "x".into(), LONG).unwrap();
+    for prefix in ["", "k/", "b/"] {
+        assert_eq!(real("/a").list(prefix, "", LONG), Ok(vec![]));
+    }
+}
+
+#[test]
+#[ignore = "needs STORE_URL"]
+fn a_missing_bucket_is_refused() {
+    let store = real("-missing");
+    assert_eq!(store.get("k", None, LONG).unwrap_err().kind, Refused);
+    assert_eq!(store.create("k", "x".into(), LONG).unwrap_err().kind, Refused);
+    assert_eq!(store.delete("k", LONG).unwrap_err().kind, Refused);
+    assert_eq!(store.list("k/", "", LONG).unwrap_err().kind, Refused);
+}
+
+#[test]
+#[ignore = "needs STORE_URL"]
+fn the_probe_passes() {
+    assert_eq!(probe(&*real("/fence"), 1), Ok(()));
+}
