@@ -1,0 +1,210 @@
+"""Object stores for tests. Each runs on loopback in a temporary folder, with one empty bucket.
+
+with stores.moto() as store:
+    subprocess.run([program, store.url], env=store.environ())
+"""
+
+import base64
+import hmac
+import os
+import shutil
+import socket
+import subprocess
+import tempfile
+import time
+import uuid
+from collections.abc import Callable, Iterator
+from contextlib import AbstractContextManager, closing, contextmanager
+from dataclasses import dataclass
+from email.utils import formatdate
+from http.client import HTTPConnection
+from pathlib import Path
+
+HERE = Path(__file__).resolve().parent
+VENV = HERE.parents[1] / ".venv"
+HOST = "127.0.0.1"
+BUCKET = "headwater"
+ACCOUNT = "test"
+SECRET = "test-secret"
+START_SECONDS_MAX = 180
+
+
+class NotInstalled(Exception):
+    """A program of the store is missing."""
+
+
+@dataclass(frozen=True)
+class Store:
+    """A running store. `env` has its endpoint and credentials."""
+
+    url: str
+    env: dict[str, str]
+    port: int
+
+    def environ(self) -> dict[str, str]:
+        """The whole environment for a client process."""
+        return {**_environ_without_clouds(), **self.env, "STORE_URL": self.url}
+
+
+@contextmanager
+def moto() -> Iterator[Store]:
+    """An S3 emulator. It does not check signatures."""
+    _require(VENV / "bin/moto_server")
+    with _processes() as processes:
+        port = _free_port()
+        processes.start(VENV / "bin/python", HERE / "serve_moto.py", str(port))
+        processes.wait_for(port)
+        yield _create_bucket(port)
+
+
+@contextmanager
+def azurite() -> Iterator[Store]:
+    """An emulator of Azure Blob Storage."""
+    program = HERE / "node_modules/.bin/azurite-blob"
+    _require("node", program)
+    key = base64.b64encode(SECRET.encode()).decode()
+    with _processes(AZURITE_ACCOUNTS=f"{ACCOUNT}:{key}") as processes:
+        port = _free_port()
+        flags = ["--disableTelemetry", "--inMemoryPersistence", "--silent", "--skipApiVersionCheck"]
+        processes.start(program, "--blobHost", HOST, "--blobPort", str(port), *flags)
+        processes.wait_for(port)
+        _create_container(port)
+        env = {
+            "AZURE_STORAGE_ACCOUNT": ACCOUNT,
+            "AZURE_STORAGE_KEY": key,
+            "AZURE_STORAGE_ENDPOINT": f"http://{HOST}:{port}/{ACCOUNT}",
+        }
+        yield Store(f"az://{BUCKET}", env, port)
+
+
+@contextmanager
+def ceph() -> Iterator[Store]:
+    """Ceph's S3 gateway, with one monitor and one OSD in memory."""
+    _require("ceph", "ceph-mon", "ceph-osd", "monmaptool", "radosgw", "radosgw-admin")
+    with _processes(CEPH_CONF="ceph.conf") as processes:
+        folder, fsid, osd = processes.folder, str(uuid.uuid4()), str(uuid.uuid4())
+        monitor = f"[v2:{HOST}:{_free_port()}]"
+        template = (HERE / "ceph.conf").read_text()
+        (folder / "ceph.conf").write_text(template.format(folder=folder, fsid=fsid, mon=monitor))
+        (folder / "osd").mkdir()
+        processes.run("monmaptool", "--create", "--fsid", fsid, "--addv", "a", monitor, "monmap")
+        processes.run("ceph-mon", "-i", "a", "--mkfs", "--monmap", "monmap")
+        processes.start("ceph-mon", "-i", "a", "-d")
+        processes.run("ceph", "osd", "new", osd)
+        processes.run("ceph-osd", "-i", "0", "--mkfs", "--osd-uuid", osd)
+        processes.start("ceph-osd", "-i", "0", "-d")
+        user = [f"--{flag}={ACCOUNT}" for flag in ("uid", "display-name", "access-key")]
+        processes.run("radosgw-admin", "user", "create", *user, f"--secret-key={SECRET}")
+        port = _free_port()
+        frontend = f"beast endpoint={HOST}:{port} tcp_nodelay=1"
+        processes.start("radosgw", "-d", "--rgw-frontends", frontend)
+        processes.wait_for(port)
+        yield _create_bucket(port)
+
+
+STORES: dict[str, Callable[[], AbstractContextManager[Store]]] = {
+    "moto": moto,
+    "azurite": azurite,
+    "ceph": ceph,
+}
+
+
+class _Processes:
+    """The processes of one store, which share a folder and a log."""
+
+    def __init__(self, folder: Path, env: dict[str, str]) -> None:
+        self.folder = folder
+        self.env = env
+        self.log = folder / "log"
+        self.started: list[subprocess.Popen[bytes]] = []
+
+    def start(self, *command: str | Path) -> None:
+        with self.log.open("ab") as log:
+            self.started.append(
+                subprocess.Popen(command, cwd=self.folder, env=self.env, stdout=log, stderr=log)
+            )
+
+    def run(self, *command: str) -> None:
+        self.start(*command)
+        self._wait_until(lambda: self.started[-1].poll() == 0)
+
+    def wait_for(self, port: int) -> None:
+        self._wait_until(lambda: _is_listening(port))
+
+    def _wait_until(self, is_done: Callable[[], bool]) -> None:
+        deadline = time.monotonic() + START_SECONDS_MAX
+        while not is_done():
+            if time.monotonic() > deadline or any(process.poll() for process in self.started):
+                log = self.log.read_text(errors="replace")
+                raise RuntimeError(f"the store did not start:\n{log[-4000:]}")
+            time.sleep(0.05)
+
+
+@contextmanager
+def _processes(**env: str) -> Iterator[_Processes]:
+    with tempfile.TemporaryDirectory(prefix="store-") as folder:
+        processes = _Processes(Path(folder), {**_environ_without_clouds(), **env})
+        try:
+            yield processes
+        finally:
+            for process in reversed(processes.started):
+                process.kill()
+                process.wait()
+
+
+def _environ_without_clouds() -> dict[str, str]:
+    clouds = ("AWS_", "AZURE_", "AZURITE_", "CEPH_", "IDENTITY_", "MOTO_")
+    kept = {name: value for name, value in os.environ.items() if not name.startswith(clouds)}
+    return {**kept, "AWS_EC2_METADATA_DISABLED": "true"}
+
+
+def _require(*programs: str | Path) -> None:
+    for program in programs:
+        if not shutil.which(program):
+            raise NotInstalled(f"{program} is missing: run scripts/setup-tests.sh")
+
+
+def _free_port() -> int:
+    with socket.create_server((HOST, 0)) as listener:
+        return int(listener.getsockname()[1])
+
+
+def _is_listening(port: int) -> bool:
+    with socket.socket() as client:
+        return client.connect_ex((HOST, port)) == 0
+
+
+def _create_bucket(port: int) -> Store:
+    date = formatdate(usegmt=True)
+    signature = _sign(f"PUT\n\n\n{date}\n/{BUCKET}", "sha1")
+    _put(port, f"/{BUCKET}", {"Date": date, "Authorization": f"AWS {ACCOUNT}:{signature}"})
+    env = {
+        "AWS_ACCESS_KEY_ID": ACCOUNT,
+        "AWS_SECRET_ACCESS_KEY": SECRET,
+        "AWS_REGION": "us-east-1",
+        "AWS_ENDPOINT_URL": f"http://{HOST}:{port}",
+        "AWS_EC2_METADATA_DISABLED": "true",
+    }
+    return Store(f"s3://{BUCKET}", env, port)
+
+
+def _create_container(port: int) -> None:
+    path = f"/{ACCOUNT}/{BUCKET}"
+    headers = {"x-ms-date": formatdate(usegmt=True), "x-ms-version": "2023-11-03"}
+    absent_headers = [""] * 11
+    signed_headers = [f"{name}:{value}" for name, value in headers.items()]
+    lines = ["PUT", *absent_headers, *signed_headers, f"/{ACCOUNT}{path}", "restype:container"]
+    headers["Authorization"] = f"SharedKey {ACCOUNT}:" + _sign("\n".join(lines), "sha256")
+    _put(port, f"{path}?restype=container", headers)
+
+
+def _sign(text: str, digest: str) -> str:
+    return base64.b64encode(hmac.digest(SECRET.encode(), text.encode(), digest)).decode()
+
+
+def _put(port: int, path: str, headers: dict[str, str]) -> None:
+    with closing(HTTPConnection(HOST, port, timeout=START_SECONDS_MAX)) as connection:
+        connection.request("PUT", path, headers=headers)
+        response = connection.getresponse()
+        if response.status not in (200, 201):
+            raise RuntimeError(f"PUT {path}: {response.status} {response.read()!r}")
