@@ -47,7 +47,7 @@ fn check_pages(store: &dyn ObjectStore) {
     thread::scope(|scope| {
         for keys in keys.chunks(128) {
             scope.spawn(|| {
-                keys.iter().try_for_each(|key| store.put(key, "x".into(), LONG)).unwrap()
+                keys.iter().try_for_each(|key| store.put(key, "x".into(), LONG)).unwrap();
             });
         }
     });
