@@ -21,6 +21,10 @@ pub enum Kind {
     /// The read would have to wait for the disk, and the caller did not allow that. The caller can
     /// repeat it where waiting is acceptable.
     WouldWait,
+    /// The object store did not answer in time, or refused the request. A later attempt may work.
+    Unavailable,
+    /// Another node has taken over the object store. This process must not write to it again.
+    Fenced,
 }
 
 /// The location of an error.
@@ -74,12 +78,26 @@ impl Error {
         Self::at(Kind::Io, "", None, format!("the log has stopped: {reason}"))
     }
 
+    /// A request for the object `key` has failed.
+    pub fn unavailable(key: &str, detail: impl Into<String>) -> Self {
+        Self::at(Kind::Unavailable, key, None, detail)
+    }
+
+    /// Another node has written the object `key`.
+    pub fn fenced(key: &str) -> Self {
+        Self::at(Kind::Fenced, key, None, "another node has taken over the object store")
+    }
+
     /// A failed disk operation on `path`. `what` is the operation, such as "reading a blob".
     pub fn io(path: &str, what: &str, source: io::Error) -> Self {
         let kind = match source.kind() {
             io::ErrorKind::ReadOnlyFilesystem => Kind::Full,
             _ if is_full(&source) => Kind::Full,
-            _ => Kind::Io,
+            // A disk that reads from an object store wraps errors of this type.
+            _ => source
+                .get_ref()
+                .and_then(|it| it.downcast_ref())
+                .map_or(Kind::Io, |it: &Self| it.kind),
         };
         let at = FileLocation { path: path.to_owned(), offset: None };
         Self { kind, at, detail: format!("{what} failed"), source: Some(source) }

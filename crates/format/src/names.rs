@@ -22,3 +22,9 @@ pub const RESTORING: &str = "RESTORING";
 pub const BACKUP: &str = "BACKUP";
 /// The next list, while it is written. A directory with only this file is an unfinished backup.
 pub const NEXT_BACKUP: &str = "BACKUP.tmp";
+/// The manifest versions in an object store that the directory has written or was restored from.
+pub const STORE_POSITION: &str = "STORE_POSITION";
+/// The same while it is written.
+pub const NEXT_STORE_POSITION: &str = "STORE_POSITION.tmp";
+/// The directory that has all files if the data is durable in an object store.
+pub const STORE_CACHE: &str = "store-cache";

@@ -11,6 +11,7 @@ use headwater_format::error::{Error, Result};
 use parking_lot::Mutex;
 
 use crate::background_file::BackgroundFile;
+use crate::mirror::Mirror;
 use crate::replay_backlog::ReplayBacklog;
 use crate::space::{Space, Use};
 
@@ -20,6 +21,7 @@ const ROOM_BYTES: u64 = 256 << 10;
 /// The snapshot bodies in a data directory.
 pub struct Blobs {
     disk: Arc<dyn Disk>,
+    mirror: Option<Arc<dyn Mirror>>,
     log: Arc<ReplayBacklog>,
     space: Arc<Space>,
     /// Files that could not be removed yet.
@@ -28,6 +30,8 @@ pub struct Blobs {
 
 /// A blob that is being written. Dropping it before it is finished removes the file.
 pub struct BlobWriter {
+    id: BlobId,
+    mirror: Option<Arc<dyn Mirror>>,
     space: Arc<Space>,
     file: BackgroundFile,
     /// The last, incomplete block, without a checksum yet.
@@ -36,8 +40,13 @@ pub struct BlobWriter {
 }
 
 impl Blobs {
-    pub(crate) fn new(disk: Arc<dyn Disk>, log: Arc<ReplayBacklog>, space: Arc<Space>) -> Self {
-        Self { disk, log, space, leftover: Mutex::default() }
+    pub(crate) fn new(
+        disk: Arc<dyn Disk>,
+        mirror: Option<Arc<dyn Mirror>>,
+        log: Arc<ReplayBacklog>,
+        space: Arc<Space>,
+    ) -> Self {
+        Self { disk, mirror, log, space, leftover: Mutex::default() }
     }
 
     /// Starts a blob.
@@ -49,8 +58,8 @@ impl Blobs {
         let (disk, log) = (Arc::clone(&self.disk), Arc::clone(&self.log));
         let mut file = BackgroundFile::create(disk, log, path(id))?;
         file.write(&header(id))?;
-        let space = Arc::clone(&self.space);
-        Ok(BlobWriter { space, file, block: Vec::new(), crcs: Vec::new() })
+        let (mirror, space) = (self.mirror.clone(), Arc::clone(&self.space));
+        Ok(BlobWriter { id, mirror, space, file, block: Vec::new(), crcs: Vec::new() })
     }
 
     /// Opens a finished blob.
@@ -122,7 +131,7 @@ impl BlobWriter {
     /// Makes the blob and its name durable, and returns its length.
     ///
     /// # Errors
-    /// `Full` or `Io`. The file is then removed.
+    /// `Full`, `Io` or `Unavailable`. The file is then removed.
     pub fn finish(mut self) -> Result<u64> {
         if !self.block.is_empty() {
             self.put_block()?;
@@ -133,6 +142,9 @@ impl BlobWriter {
         self.file.write(&self.crcs)?;
         self.file.sync()?;
         self.file.sync_name()?;
+        if let Some(mirror) = &self.mirror {
+            mirror.blob(&path(self.id), self.file.len())?;
+        }
         self.file.keep();
         Ok(len)
     }

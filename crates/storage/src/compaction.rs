@@ -167,6 +167,11 @@ impl Compaction {
         })
     }
 
+    /// The segments that are complete.
+    pub(crate) fn written(&self) -> &[Segment] {
+        &self.written
+    }
+
     /// Returns the written segments. They are then kept when the compaction is dropped.
     pub(crate) fn take_written(&mut self) -> Vec<Segment> {
         std::mem::take(&mut self.written)

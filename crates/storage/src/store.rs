@@ -13,6 +13,7 @@
 
 mod commit;
 mod compact;
+mod mirrored;
 mod open;
 mod open_files;
 mod retry;
@@ -36,6 +37,7 @@ use crate::location::Location;
 use crate::log::allocator::Allocator;
 use crate::log::capacity::Reservation;
 use crate::log::writer::LogWriter;
+use crate::mirror::Mirror;
 use crate::read::{Extent, ReadContext, Reader};
 use crate::recovery::Recovery;
 use crate::replay_backlog::ReplayBacklog;
@@ -114,6 +116,7 @@ pub struct Start {
 /// An open data directory. `T` is a value that the engine gets back when a group is durable.
 pub struct Store<T> {
     disk: Arc<dyn Disk>,
+    mirror: Option<Arc<dyn Mirror>>,
     options: Options,
     directory_id: u128,
     newest_time: NodeTime,

@@ -52,19 +52,20 @@ impl TailCache {
         frames.queue.push_back(CachedFrame { file_no, position, bytes });
         let mut gone = None;
         while frames.bytes > self.bytes_max {
-            let Some(oldest) = frames.queue.pop_front() else { break };
-            frames.bytes -= oldest.bytes.len() as u64;
-            if oldest.bytes.len() >= SHARED_BYTES_MIN && !oldest.bytes.is_unique() {
-                frames.shared_bytes += oldest.bytes.len() as u64;
-                frames.shared.push(oldest.bytes);
-            } else {
-                gone = Some(oldest.bytes);
-            }
+            gone = frames.remove_oldest().or(gone);
         }
         if frames.shared_bytes > self.bytes_max {
             frames.settle();
         }
         gone
+    }
+
+    /// Removes the frames of the files before `file_no`.
+    pub(crate) fn remove_before(&self, file_no: FileNo) {
+        let mut frames = self.frames.write();
+        while frames.queue.front().is_some_and(|oldest| oldest.file_no < file_no) {
+            frames.remove_oldest();
+        }
     }
 
     /// Frees frames that have left the cache and have no readers.
@@ -104,6 +105,18 @@ impl TailCache {
 }
 
 impl Frames {
+    /// Removes the oldest frame. Returns it, unless it counts as shared.
+    fn remove_oldest(&mut self) -> Option<Bytes> {
+        let oldest = self.queue.pop_front()?.bytes;
+        self.bytes -= oldest.len() as u64;
+        if oldest.len() < SHARED_BYTES_MIN || oldest.is_unique() {
+            return Some(oldest);
+        }
+        self.shared_bytes += oldest.len() as u64;
+        self.shared.push(oldest);
+        None
+    }
+
     fn settle(&mut self) {
         self.shared.retain(|frame| !frame.is_unique());
         self.shared_bytes = self.shared.iter().map(|frame| frame.len() as u64).sum();

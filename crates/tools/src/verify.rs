@@ -20,12 +20,13 @@ use headwater_format::disk::Disk;
 use headwater_format::error::{Error, Kind, Result};
 use headwater_format::log_file;
 use headwater_format::manifest::{Manifest, NEXT_PATH, PATH};
+use headwater_format::names::STORE_POSITION;
 
 pub(crate) use log::{frames_end, is_broken_at};
 pub use report::{Fact, Finding, FoundEntry, Part, StreamRange, Value, Verdict, Watcher};
 
 /// The files that belong to the top level of a data directory.
-const KNOWN: [&str; 3] = [PATH, NEXT_PATH, "LOCK"];
+const KNOWN: [&str; 4] = [PATH, NEXT_PATH, STORE_POSITION, "LOCK"];
 
 /// The amount of data that was read.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]

@@ -57,6 +57,8 @@ pub(crate) struct LogCapacity {
     reserved: u64,
     /// Space that only [`Use::Essential`] may use, for a full disk.
     held_back: u64,
+    /// The file that should end before it is full, or 0.
+    ending: FileNo,
 }
 
 struct Filling {
@@ -80,7 +82,7 @@ pub(crate) enum Placement {
 impl LogCapacity {
     pub(crate) fn new(held_back: u64) -> Self {
         let (files, skipped) = (VecDeque::new(), Vec::new());
-        Self { files, skipped, reserved: 0, held_back }
+        Self { files, skipped, reserved: 0, held_back, ending: 0 }
     }
 
     /// Adds an allocated file after the others.
@@ -146,6 +148,10 @@ impl LogCapacity {
             front.footer += footer;
             return Placement::Join;
         }
+        let needed = self.reserved + reserved + self.held_back;
+        if self.is_ending() && self.files.get(1).is_some_and(|next| next.left() >= needed) {
+            self.files.pop_front();
+        }
         while self.files.front().is_some_and(|front| front.left() < alone + footer) {
             let left = self.files.pop_front().filter(Filling::is_unused);
             self.skipped.extend(left.map(|filling| filling.file.no));
@@ -158,10 +164,21 @@ impl LogCapacity {
         place
     }
 
-    /// Whether to allocate another file: there is none, or the only one is more than half full.
+    /// Ends file `no`, which has frames, as soon as the next one has space for all reservations.
+    pub(crate) fn end_early(&mut self, no: FileNo) {
+        self.ending = no;
+    }
+
+    fn is_ending(&self) -> bool {
+        self.files.front().is_some_and(|front| front.file.no == self.ending)
+    }
+
+    /// Whether to allocate another file: there is none, or the only one is more than half full or
+    /// should end.
     pub(crate) fn wants_file(&self) -> bool {
         match self.files.len() {
             0 => true,
+            1 if self.is_ending() => true,
             1 => self.files.front().is_some_and(|front| front.left() < front.file.size / 2),
             _ => false,
         }

@@ -317,9 +317,9 @@ impl<T> LogWriter<T> {
         Ok(Some(DurableFrame { file, position, bytes, summary, placed, done }))
     }
 
-    /// Whether the queue is empty.
-    pub(crate) fn is_idle(&self) -> bool {
-        self.queue.lock().frames.is_empty()
+    /// The number of frames in the queue.
+    pub(crate) fn queued_frames(&self) -> usize {
+        self.queue.lock().frames.len()
     }
 }
 

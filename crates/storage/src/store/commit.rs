@@ -34,19 +34,27 @@ impl<T: Send> Store<T> {
         let Some(frame) = self.log_writer.commit(now)? else {
             return Ok(Committed { done: Vec::new(), bytes: 0 });
         };
+        if let Some(mirror) = &self.mirror {
+            mirror.frame(&frame.summary, &frame.bytes).map_err(|error| self.health.stop(error))?;
+        }
         self.publish(frame, &mut newest_file)
     }
 
     /// Lets the calling thread commit the group that it will queue, if the committing thread is
-    /// idle. This saves a single writer two thread switches.
+    /// idle and commits are local. This saves a single writer two thread switches.
     pub fn take_commit_turn(&self) -> Option<CommitTurn<'_, T>> {
-        self.log_writer.take_turn()
+        if self.is_remote() { None } else { self.log_writer.take_turn() }
+    }
+
+    /// Whether the next frame is complete, because later groups did not fit into it.
+    pub fn has_full_frame(&self) -> bool {
+        self.log_writer.queued_frames() > 1
     }
 
     /// Commits all queued groups and seals the log. After this, nothing can be queued.
     pub(super) fn commit_last(&self, now: NodeTime) -> Result<Vec<(Lsn, T)>> {
         let mut done = Vec::new();
-        while !self.log_writer.is_idle() {
+        while self.log_writer.queued_frames() > 0 {
             done.append(&mut self.commit(now)?.done);
         }
         let mut newest_file = self.committing.lock();

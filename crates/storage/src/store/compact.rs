@@ -105,6 +105,9 @@ impl<T: Send> Store<T> {
     /// # Errors
     /// If the log has stopped.
     pub fn compact(&self, need: &dyn Fn(StreamId, Offset, Offset) -> NeededData) -> Result<bool> {
+        if self.mirror.as_ref().is_some_and(|mirror| mirror.has_backlog()) {
+            return Ok(false);
+        }
         let mut state = self.manifest_state();
         self.attempt(Task::Compaction, || self.compact_a_step(&mut state, need))
     }
@@ -183,7 +186,13 @@ impl<T: Send> Store<T> {
         mut compaction: Box<Compaction>,
         need: &dyn Fn(StreamId, Offset, Offset) -> NeededData,
     ) -> Result<bool> {
+        let known = compaction.written().len();
         let stepped = compaction.step(self.options.compact_step_bytes, need);
+        if let Some(mirror) = &self.mirror {
+            for new in compaction.written().iter().skip(known) {
+                mirror.segment(&segment_ref(new).path(), new.len);
+            }
+        }
         state.compacting.next_no = compaction.next_no();
         match stepped {
             Ok(Progress::More) => {

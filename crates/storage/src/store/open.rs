@@ -20,6 +20,7 @@ use crate::health::Health;
 use crate::location::Location;
 use crate::log::allocator::Allocator;
 use crate::log::writer::LogWriter;
+use crate::mirror::Mirror;
 use crate::read::ReadContext;
 use crate::recovery::{Recover, Recovered, Repair, Visitor};
 use crate::replay_backlog::ReplayBacklog;
@@ -78,6 +79,17 @@ impl<T: Send> Store<T> {
     /// unchanged. `Full` if there is not enough space for a new directory.
     pub fn open(
         disk: Arc<dyn Disk>,
+        options: Options,
+        start: Start,
+        visitor: &mut dyn Visitor,
+    ) -> Result<Self> {
+        Self::open_mirrored(disk, None, options, start, visitor)
+    }
+
+    /// Like [`Store::open`], and passes everything that the store writes to `mirror`.
+    pub fn open_mirrored(
+        disk: Arc<dyn Disk>,
+        mirror: Option<Arc<dyn Mirror>>,
         mut options: Options,
         start: Start,
         visitor: &mut dyn Visitor,
@@ -99,7 +111,8 @@ impl<T: Send> Store<T> {
             placed: Vec::new(),
         };
         let recovered = recover.run(start.now)?;
-        let store = Self::assemble(disk, options, start, manifest, recovered, location, backlog);
+        let store =
+            Self::assemble((disk, mirror), options, start, manifest, recovered, location, backlog);
         match store.begin() {
             Err(error) if error.kind == Kind::Full => {
                 store.health.set_waiting(true);
@@ -121,6 +134,7 @@ impl<T: Send> Store<T> {
         let mut beginning = self.beginning.lock();
         if let Some(left) = &mut *beginning {
             left.run(&*self.disk, &self.location)?;
+            self.mirror_files(&left.manifest);
             *beginning = None;
             self.health.set_waiting(false);
             self.allocator.allocate_first()?;
@@ -129,7 +143,7 @@ impl<T: Send> Store<T> {
     }
 
     fn assemble(
-        disk: Arc<dyn Disk>,
+        (disk, mirror): (Arc<dyn Disk>, Option<Arc<dyn Mirror>>),
         options: Options,
         start: Start,
         manifest: Manifest,
@@ -167,7 +181,12 @@ impl<T: Send> Store<T> {
                 touched,
             ),
             committing: Mutex::new(0),
-            blobs: Blobs::new(Arc::clone(&disk), Arc::clone(&backlog), Arc::clone(&space)),
+            blobs: Blobs::new(
+                Arc::clone(&disk),
+                mirror.clone(),
+                Arc::clone(&backlog),
+                Arc::clone(&space),
+            ),
             space,
             context: Arc::new(ReadContext {
                 location: Arc::clone(&location),
@@ -180,6 +199,7 @@ impl<T: Send> Store<T> {
             recovery: report,
             beginning: Mutex::new(Some(beginning)),
             disk,
+            mirror,
             options,
             directory_id,
             newest_time,
@@ -195,6 +215,13 @@ impl<T: Send> Store<T> {
 /// Refuses directories that are not data directories, such as backups.
 fn refuse_others(disk: &dyn Disk) -> Result<()> {
     let names = disk.list("").map_err(|e| Error::io("", "listing the directory", e))?;
+    if disk
+        .list(names::STORE_CACHE)
+        .is_ok_and(|it| it.iter().any(|name| name == names::STORE_POSITION))
+    {
+        let detail = "this is the cache of an object store: start the server with --durable-in";
+        return Err(Error::format(names::STORE_CACHE, detail));
+    }
     for name in names {
         let detail = match name.as_str() {
             RESTORING => "a restore into this directory has not finished: run it again",

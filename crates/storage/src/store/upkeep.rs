@@ -62,6 +62,7 @@ impl<T: Send> Store<T> {
         }
         let mut state = self.manifest_state();
         self.health.check()?;
+        self.end_file_for_mirror();
         self.tail_cache.settle();
         self.location.cool(self.tail_cache.oldest_file());
         for path in self.allocator.take_skipped() {
@@ -71,7 +72,7 @@ impl<T: Send> Store<T> {
             self.remove(&mut state, path);
         }
         self.settle(&mut state);
-        Ok(self.attempt(Task::Footer, || self.write_footer())?
+        Ok(self.attempt(Task::Footer, || self.write_footer(&state))?
             || self.attempt(Task::NextLogFile, || self.allocator.allocate_ahead())?
             || self.remove_free(&mut state))
     }
@@ -133,7 +134,7 @@ impl<T: Send> Store<T> {
         let touched = self.log_writer.touched();
         let waits = checkpoint.images().iter().find(|(_, lsn, _)| *lsn > durable);
         assert!(waits.is_none(), "an image is complete only when its lsn is durable");
-        while self.write_footer()? {}
+        while self.write_footer(&state)? {}
         let mut manifest = state.manifest.clone();
         let floor = manifest.floor;
         manifest.files = self.location.indexed_files();
@@ -230,7 +231,7 @@ impl<T: Send> Store<T> {
         let mut state = self.manifest_state();
         let done = self.commit_last(now)?;
         loop {
-            match self.write_footer() {
+            match self.write_footer(&state) {
                 Ok(true) => {}
                 Ok(false) => break,
                 // The next start writes the missing footers.
@@ -254,7 +255,10 @@ impl<T: Send> Store<T> {
     /// referenced.
     pub(super) fn adopt(&self, state: &mut ManifestState, manifest: Manifest) -> Result<()> {
         match manifest.store(&*self.disk) {
-            Ok(()) => state.is_settled = true,
+            Ok(()) => {
+                state.is_settled = true;
+                self.mirror_files(&manifest);
+            }
             Err(error) if error.kind == Kind::Full => return Err(error),
             Err(error) => {
                 // A restart finds either this manifest or the previous one. Both are valid as long
@@ -280,8 +284,11 @@ impl<T: Send> Store<T> {
     }
 
     /// Writes the footer of a finished log file. Returns false if each has one.
-    fn write_footer(&self) -> Result<bool> {
+    fn write_footer(&self, state: &ManifestState) -> Result<bool> {
         let written = self.location.write_footer();
+        if state.is_settled && matches!(written, Ok(Some(_))) {
+            self.mirror_files(&state.manifest);
+        }
         written.map(|no| no.is_some()).map_err(|error| {
             let passes = error.kind == Kind::Full || error.lacks_descriptors();
             // If a log file cannot be written, the log must stop.

@@ -1,0 +1,47 @@
+//! What a store with a [`crate::Mirror`] does in addition.
+//!
+//! A mirror ends log files early, so they may be many and small. Each costs a request when it is
+//! read from an object store. So their number also triggers checkpoints and compaction.
+
+use headwater_format::log_file::FileNo;
+use headwater_format::manifest::Manifest;
+
+use super::Store;
+
+/// A checkpoint is due when a restart would replay this many log files.
+const REPLAY_FILES_MAX: FileNo = 64;
+
+/// The most log files with frames in the tail cache. These files are not compacted.
+const CACHED_FILES_MAX: FileNo = 16;
+
+impl<T: Send> Store<T> {
+    /// Whether commits and reads of files may wait for the network.
+    pub fn is_remote(&self) -> bool {
+        self.mirror.as_ref().is_some_and(|mirror| mirror.is_primary())
+    }
+
+    /// Whether a checkpoint is due because of the number of log files after the last one.
+    pub fn has_many_log_files(&self) -> bool {
+        let front = self.mirror.as_ref().and_then(|_| self.allocator.front());
+        front.is_some_and(|(file, _)| {
+            file.no.saturating_sub(self.upkeep.lock().manifest.floor) >= REPLAY_FILES_MAX
+        })
+    }
+
+    /// Passes the complete files to the mirror. `manifest` must be durable.
+    pub(super) fn mirror_files(&self, manifest: &Manifest) {
+        if let Some(mirror) = &self.mirror {
+            let mut newer_logs = self.location.indexed_files();
+            newer_logs.retain(|(no, _)| *no >= manifest.floor);
+            mirror.files(manifest, &newer_logs, self.durable());
+        }
+    }
+
+    /// Ends the current log file at the next frame, if the mirror asks for that.
+    pub(super) fn end_file_for_mirror(&self) {
+        if let Some(no) = self.mirror.as_ref().and_then(|mirror| mirror.file_to_end()) {
+            self.allocator.capacity().lock().end_early(no);
+            self.tail_cache.remove_before(no.saturating_sub(CACHED_FILES_MAX));
+        }
+    }
+}
