@@ -1,0 +1,166 @@
+//! Reads stored files through a cache of blocks on the local disk. Each read checks its pages, so a
+//! damaged block is downloaded again, and the cache needs no syncs.
+
+mod blocks;
+
+use std::hash::{DefaultHasher, Hash, Hasher};
+use std::ops::Range;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use headwater_format::disk::Disk;
+use headwater_format::error::{Error, Result};
+use parking_lot::Mutex;
+
+use self::blocks::{BlockId, Blocks};
+use crate::client::Client;
+use crate::layout::{BLOCK_BYTES, FileName, PAGE_BYTES, PART_BYTES, Pages, StoredFile, stored_len};
+use crate::parallel;
+
+const BLOCK_PAGES: u64 = BLOCK_BYTES / PAGE_BYTES;
+const PART_BLOCKS: u64 = PART_BYTES / BLOCK_BYTES;
+
+/// The most concurrent downloads for readers.
+const DOWNLOADS_MAX: usize = 32;
+
+/// How often a block is downloaded before it counts as damaged in the store.
+const DOWNLOAD_ATTEMPTS: usize = 2;
+
+/// Whether a read may wait for the disk or the store.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Wait {
+    Fine,
+    /// Instead of waiting, the read fails with `WouldWait`.
+    No,
+}
+
+/// The reader of all stored files.
+pub(crate) struct Cache {
+    client: Arc<Client>,
+    store_id: u128,
+    blocks: Blocks,
+    /// A download holds the lock that its block hashes to, and leaves the block there. So readers
+    /// of one block share a request, even if the disk has no space for it.
+    downloads: [Mutex<Option<(BlockId, Bytes)>>; DOWNLOADS_MAX],
+}
+
+impl Cache {
+    /// Opens the cache on `disk`, with the blocks of earlier runs.
+    pub(crate) fn open(client: &Arc<Client>, store_id: u128, disk: Arc<dyn Disk>) -> Result<Self> {
+        let blocks = Blocks::open(disk, client.settings())?;
+        Ok(Self { client: Arc::clone(client), store_id, blocks, downloads: Default::default() })
+    }
+
+    /// The disk space that the cache uses, in bytes.
+    pub(crate) fn bytes(&self) -> u64 {
+        self.blocks.bytes()
+    }
+
+    /// Evicts blocks if the disk is short of space.
+    pub(crate) fn trim(&self) {
+        self.blocks.make_room(0);
+    }
+
+    /// The length of a stored file.
+    pub(crate) fn file_len(&self, name: FileName) -> Result<u64> {
+        Ok(self.pages(name, 0..1, Wait::Fine)?.file_len)
+    }
+
+    /// Fills `buf` from `position` of a stored file, which must have these bytes.
+    pub(crate) fn read(
+        &self,
+        name: FileName,
+        mut buf: &mut [u8],
+        mut position: u64,
+        wait: Wait,
+    ) -> Result<()> {
+        while !buf.is_empty() {
+            let len = (buf.len() as u64).min(BLOCK_BYTES - position % BLOCK_BYTES);
+            let pages = position / PAGE_BYTES..(position + len).div_ceil(PAGE_BYTES);
+            let Pages { data, .. } = self.pages(name, pages, wait)?;
+            let start = position % PAGE_BYTES;
+            let wanted = data.get(index(start)..index(start + len));
+            let short = || Error::corrupt(&name.key(0), position, "the stored file is too short");
+            let (filled, rest) = buf.split_at_mut(index(len));
+            filled.copy_from_slice(wanted.ok_or_else(short)?);
+            (buf, position) = (rest, position + len);
+        }
+        Ok(())
+    }
+
+    /// Caches a part of a file, as it is in the store.
+    pub(crate) fn insert_part(&self, name: FileName, part: u64, stored: &[u8]) {
+        let blocks = stored.chunks(index(stored_len(BLOCK_BYTES)));
+        for (block, bytes) in (part * PART_BLOCKS..).zip(blocks) {
+            self.blocks.insert((name, block), bytes);
+        }
+    }
+
+    /// Evicts all blocks of a file.
+    pub(crate) fn remove(&self, name: FileName) {
+        self.blocks.remove_file(name);
+    }
+
+    /// Downloads the parts of `files` that are not cached, side by side, as far as they fit.
+    pub(crate) fn prefetch<'a>(&self, files: impl Iterator<Item = &'a StoredFile>) -> Result<()> {
+        let (mut parts, mut room) = (Vec::new(), self.client.settings().cache_bytes);
+        for StoredFile { name, len } in files {
+            let Some(left) = room.checked_sub(stored_len(*len)) else { break };
+            room = left;
+            let is_missing = |block: &u64| !self.blocks.contains((*name, *block));
+            let missing = (0..len.div_ceil(BLOCK_BYTES)).filter(is_missing);
+            parts.extend(missing.map(|block| (*name, block / PART_BLOCKS)));
+        }
+        parts.dedup();
+        let download = |(name, part): &(FileName, u64)| {
+            // A missing part is reported by the read that needs it.
+            let stored = self.client.get(&name.key(*part), None)?.unwrap_or_default();
+            self.insert_part(*name, *part, &stored);
+            Ok(())
+        };
+        parallel::map(&parts, self.client.settings().concurrency.div_ceil(2), download).map(drop)
+    }
+
+    /// Checked pages of one block.
+    fn pages(&self, name: FileName, pages: Range<u64>, wait: Wait) -> Result<Pages> {
+        let id = (name, pages.start / BLOCK_PAGES);
+        let start = stored_len(pages.start % BLOCK_PAGES * PAGE_BYTES);
+        let len = stored_len((pages.end - pages.start) * PAGE_BYTES);
+        let decode = |stored: &[u8]| name.decode(self.store_id, pages.clone(), stored);
+        match self.blocks.read(id, start, index(len), wait).and_then(|stored| decode(&stored)) {
+            Some(pages) => Ok(pages),
+            None if wait == Wait::No => Err(Error::would_wait()),
+            None => self.download(id, |block| decode(block.get(index(start)..)?)),
+        }
+    }
+
+    /// Downloads a block until `decode` accepts it.
+    fn download(&self, id: BlockId, decode: impl Fn(&[u8]) -> Option<Pages>) -> Result<Pages> {
+        let (name, block) = id;
+        let key = name.key(block / PART_BLOCKS);
+        let mut hasher = DefaultHasher::new();
+        id.hash(&mut hasher);
+        let lock = &self.downloads[index(hasher.finish() % DOWNLOADS_MAX as u64)];
+        let mut last = lock
+            .try_lock_for(self.client.settings().timeout)
+            .ok_or_else(|| Error::unavailable(&key, "earlier downloads have not ended in time"))?;
+        let shared = last.as_ref().filter(|(last_id, _)| *last_id == id);
+        if let Some(pages) = shared.and_then(|(_, bytes)| decode(bytes)) {
+            return Ok(pages);
+        }
+        let start = stored_len(block % PART_BLOCKS * BLOCK_BYTES);
+        for _ in 0..DOWNLOAD_ATTEMPTS {
+            let bytes = self.client.require(&key, Some(start..start + stored_len(BLOCK_BYTES)))?;
+            if let Some(pages) = decode(&bytes) {
+                self.blocks.insert(id, &bytes);
+                *last = Some((id, bytes));
+                return Ok(pages);
+            }
+        }
+        Err(Error::corrupt(&key, start, "the checksum of a page in the store does not match"))
+    }
+}
+
+fn index(position: u64) -> usize {
+    usize::try_from(position).expect("a block fits in memory")
+}

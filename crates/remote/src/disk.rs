@@ -1,0 +1,215 @@
+//! The disk of a data directory whose files are also in the store.
+//!
+//! With a cache, the store is the primary copy: a local file is removed after its upload, reads go
+//! through the cache, and nothing is synced. Without one, all files stay local. In both cases,
+//! removing a file schedules the deletion of its objects.
+
+mod file;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io;
+use std::sync::{Arc, Weak};
+
+use headwater_format::disk::{Disk, DiskFile};
+use parking_lot::Mutex;
+
+use self::file::{Content, TieredFile};
+use crate::cache::Cache;
+use crate::client::Client;
+use crate::garbage::{Garbage, GarbageQueue};
+use crate::inventory::Inventory;
+use crate::layout::{FileName, StoredFile};
+
+/// The smallest number of entries at which closed files are removed from the table of open ones.
+const PRUNE_AT_MIN: usize = 64;
+
+/// A local disk together with the store. Locks are taken in the order of the fields.
+pub(crate) struct TieredDisk {
+    pub(crate) local: Arc<dyn Disk>,
+    pub(crate) cache: Option<Arc<Cache>>,
+    open: Mutex<OpenFiles>,
+    pub(crate) inventory: Mutex<Inventory>,
+    pins: Mutex<BTreeMap<String, Pin>>,
+    pub(crate) garbage: GarbageQueue,
+}
+
+/// All users of a file share one handle, which switches to the store after the upload.
+#[derive(Default)]
+struct OpenFiles {
+    by_path: BTreeMap<String, Weak<TieredFile>>,
+    prune_at: usize,
+}
+
+#[derive(Default)]
+struct Pin {
+    count: usize,
+    is_removed: bool,
+}
+
+/// Delays the removal of files until it is dropped, so that an upload gets a consistent state.
+pub(crate) struct Pinned<'a> {
+    disk: &'a TieredDisk,
+    pub(crate) paths: Vec<String>,
+}
+
+impl TieredDisk {
+    pub(crate) fn new(client: &Arc<Client>, local: Arc<dyn Disk>, cache: Option<Cache>) -> Self {
+        Self {
+            local,
+            cache: cache.map(Arc::new),
+            open: Mutex::default(),
+            inventory: Mutex::new(Inventory {
+                in_use: Some(BTreeSet::new()),
+                ..Inventory::default()
+            }),
+            pins: Mutex::default(),
+            garbage: GarbageQueue::new(Arc::clone(client)),
+        }
+    }
+
+    /// Pins files. The caller holds the lock of the inventory in which it has found them, and
+    /// releases it before it drops the result.
+    pub(crate) fn pin<'a>(&self, paths: impl Iterator<Item = &'a String>) -> Pinned<'_> {
+        let paths: Vec<_> = paths.cloned().collect();
+        let mut pins = self.pins.lock();
+        for path in &paths {
+            pins.entry(path.clone()).or_default().count += 1;
+        }
+        Pinned { disk: self, paths }
+    }
+
+    /// Records the upload of a file. With a cache, this removes the local file.
+    pub(crate) fn uploaded(&self, file: &StoredFile) {
+        let (path, open) = (file.name.path(), self.open.lock());
+        self.inventory.lock().add_stored(*file);
+        if let Some(cache) = &self.cache {
+            if let Some(handle) = open.get(&path) {
+                handle.replace(Content::stored(cache, file.name, Some(file.len)));
+            }
+            // If this fails, the file stays until it is unused.
+            drop(self.local.remove(&path));
+        }
+    }
+
+    /// Whether a reader has the file open. Unlike a local file, a deleted object is gone for it.
+    pub(crate) fn is_open(&self, name: FileName) -> bool {
+        self.open.lock().get(&name.path()).is_some()
+    }
+
+    fn content(&self, cache: &Arc<Cache>, path: &str) -> io::Result<Content> {
+        if let Some(file) = self.inventory.lock().stored.get(path) {
+            return Ok(Content::stored(cache, file.name, Some(file.len)));
+        }
+        match FileName::of_blob(path) {
+            Some(name) => Ok(Content::stored(cache, name, None)),
+            None => self.local.open(path).map(Content::Local),
+        }
+    }
+}
+
+impl Disk for TieredDisk {
+    fn create(&self, path: &str) -> io::Result<Arc<dyn DiskFile>> {
+        let Some(cache) = &self.cache else { return self.local.create(path) };
+        cache.trim();
+        let file = self.local.create(path)?;
+        Ok(self.open.lock().insert(path, Content::Local(file)))
+    }
+
+    fn open(&self, path: &str) -> io::Result<Arc<dyn DiskFile>> {
+        let Some(cache) = &self.cache else { return self.local.open(path) };
+        let mut open = self.open.lock();
+        match open.get(path) {
+            Some(file) => Ok(file),
+            None => Ok(open.insert(path, self.content(cache, path)?)),
+        }
+    }
+
+    /// Blobs that are only in the store are not listed. The sweep finds the unused ones.
+    fn list(&self, dir: &str) -> io::Result<Vec<String>> {
+        let mut names = BTreeSet::from_iter(self.local.list(dir)?);
+        let inventory = self.inventory.lock();
+        let stored = inventory.stored.keys().filter_map(|path| path.split_once('/'));
+        names.extend(stored.filter(|(of, _)| *of == dir).map(|(_, name)| name.to_owned()));
+        Ok(names.into_iter().collect())
+    }
+
+    fn create_dir(&self, dir: &str) -> io::Result<()> {
+        self.local.create_dir(dir)
+    }
+
+    fn rename(&self, from: &str, to: &str) -> io::Result<()> {
+        self.local.rename(from, to)
+    }
+
+    fn remove(&self, path: &str) -> io::Result<()> {
+        let mut inventory = self.inventory.lock();
+        if let Some(pin) = self.pins.lock().get_mut(path) {
+            pin.is_removed = true;
+            return Ok(());
+        }
+        inventory.frames.remove(path);
+        let is_unsent = inventory.queued.remove(path).is_some();
+        let garbage = match FileName::of_blob(path) {
+            Some(name) => (!is_unsent).then_some(Garbage::Blob(name, inventory.end.lsn)),
+            None => inventory.stored.remove(path).map(Garbage::File),
+        };
+        drop(inventory);
+        let Some(garbage) = garbage else { return self.local.remove(path) };
+        self.garbage.push(garbage);
+        match self.local.remove(path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+            removed => removed,
+        }
+    }
+
+    fn sync_dir(&self, dir: &str) -> io::Result<()> {
+        if self.cache.is_some() { Ok(()) } else { self.local.sync_dir(dir) }
+    }
+
+    /// If space is short, cached blocks are evicted before a write is refused.
+    fn available(&self) -> io::Result<u64> {
+        if let Some(cache) = &self.cache {
+            cache.trim();
+        }
+        self.local.available()
+    }
+
+    fn capacity(&self) -> io::Result<u64> {
+        self.local.capacity()
+    }
+
+    fn copies_on_write(&self) -> bool {
+        self.local.copies_on_write()
+    }
+}
+
+impl OpenFiles {
+    fn get(&self, path: &str) -> Option<Arc<TieredFile>> {
+        self.by_path.get(path)?.upgrade()
+    }
+
+    fn insert(&mut self, path: &str, content: Content) -> Arc<TieredFile> {
+        if self.by_path.len() >= self.prune_at {
+            self.by_path.retain(|_, file| file.strong_count() > 0);
+            self.prune_at = PRUNE_AT_MIN.max(2 * self.by_path.len());
+        }
+        let file = Arc::new(TieredFile::new(content));
+        self.by_path.insert(path.to_owned(), Arc::downgrade(&file));
+        file
+    }
+}
+
+impl Drop for Pinned<'_> {
+    fn drop(&mut self) {
+        for path in &self.paths {
+            let mut pins = self.disk.pins.lock();
+            let pin = pins.get_mut(path).expect("a pin stays while it is counted");
+            pin.count -= 1;
+            if pin.count == 0 && pins.remove(path).is_some_and(|pin| pin.is_removed) {
+                drop(pins);
+                // If this fails, the next start removes the file.
+                drop(self.disk.remove(path));
+            }
+        }
+    }
+}

@@ -1,0 +1,23 @@
+//! The keys and the bytes of all objects. `docs/format.md` describes the same in words.
+
+mod file;
+mod heartbeat;
+mod manifest;
+mod record;
+mod slot;
+
+pub use file::{BLOCK_BYTES, FILE_PREFIXES, FileName, PAGE_BYTES, PART_BYTES, Pages, stored_len};
+pub use heartbeat::{Heartbeat, Lag};
+pub use manifest::{Body, BodyName, Mode, StoredFile, TailLog, Version};
+pub use slot::{LogName, Slot};
+
+/// The epoch in a key, which has ten digits after the first `/`. Not for manifests and blobs.
+pub fn epoch_of(key: &str) -> Option<u64> {
+    headwater_format::codec::digits(key.split(['/', '-']).nth(1)?, 10)
+}
+
+/// The number at the end of the key of a manifest version or a slot.
+pub fn number_of(key: &str) -> Option<u64> {
+    let number = headwater_format::codec::digits(key.rsplit('/').next()?, 20)?;
+    (number <= record::NUMBER_MAX).then_some(number)
+}

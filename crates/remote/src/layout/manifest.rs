@@ -1,0 +1,191 @@
+//! Manifest versions, which are small and never deleted, and their bodies.
+
+use bytes::Bytes;
+use headwater_core::ids::Lsn;
+use headwater_format::error::{Error, Result};
+use headwater_format::manifest::{self, Manifest};
+
+use super::file::FileName;
+use super::record::{self, Reader, Writer};
+use super::slot::LogName;
+
+const VERSION_MAGIC: [u8; 8] = *b"HWATRVER";
+const BODY_MAGIC: [u8; 8] = *b"HWATRBDY";
+
+/// One version in the chain of manifests.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Version {
+    /// Its position in the chain, from 0 and without gaps.
+    pub number: u64,
+    /// The id of the node that wrote version 0.
+    pub store_id: u128,
+    /// How the owner uses the store.
+    pub mode: Mode,
+    /// The number of claims up to this version.
+    pub epoch: u64,
+    /// The id of the node that has claimed the epoch.
+    pub owner: u128,
+    /// The URL of that node.
+    pub url: String,
+    /// `None` before the first body.
+    pub body: Option<BodyName>,
+    /// The slots with the frames after the log files of the body, in order.
+    pub tail: Vec<TailLog>,
+}
+
+/// How an owner uses the store.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Mode {
+    /// The store has everything that was acknowledged.
+    Durable,
+    /// The store has a copy. The disk of the owner may have more.
+    Replica,
+}
+
+/// The slots of one log that a version names.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct TailLog {
+    /// The log.
+    pub name: LogName,
+    /// The first slot.
+    pub first: u64,
+    /// The slot of the seal. `None` for the last log, which may grow.
+    pub end: Option<u64>,
+}
+
+/// The name of a body.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct BodyName {
+    /// The epoch in which it was written.
+    pub epoch: u64,
+    /// The first version that names it.
+    pub version: u64,
+}
+
+/// The complete files of a data directory, except for blobs.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Body {
+    /// The manifest of the data directory.
+    pub manifest: Manifest,
+    /// The last group in complete log files.
+    pub last_lsn: Lsn,
+    /// The files that the manifest names, and the log files with a footer from its floor on.
+    pub files: Vec<StoredFile>,
+}
+
+/// A file in the store.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct StoredFile {
+    /// Its name.
+    pub name: FileName,
+    /// Its length in a data directory.
+    pub len: u64,
+}
+
+impl Version {
+    /// The prefix of all versions.
+    pub const PREFIX: &str = "manifest/";
+
+    /// The key of version `number`.
+    pub fn key(number: u64) -> String {
+        format!("{}{number:020}", Self::PREFIX)
+    }
+
+    /// Encodes the version. It includes the version of data directories that this program writes,
+    /// so that an older program refuses the store before it fences the owner.
+    pub fn encode(&self) -> Bytes {
+        let mut out = Writer::new(VERSION_MAGIC);
+        out.number(manifest::VERSION.into()).number(self.number).id(self.store_id);
+        out.number((self.mode == Mode::Replica).into());
+        out.number(self.epoch).id(self.owner).bytes(self.url.as_bytes());
+        out.number(self.body.is_some().into());
+        if let Some(body) = self.body {
+            out.number(body.epoch).number(body.version);
+        }
+        out.number(self.tail.len() as u64);
+        for TailLog { name, first, end } in &self.tail {
+            out.number(name.epoch).id(name.id).number(*first).number(end.is_some().into());
+            if let Some(end) = end {
+                out.number(*end);
+            }
+        }
+        out.finish()
+    }
+
+    /// Decodes version `number`.
+    ///
+    /// # Errors
+    /// `Corrupt` if it is damaged, `Format` if a newer program wrote it.
+    pub fn decode(number: u64, bytes: &[u8]) -> Result<Self> {
+        let key = Self::key(number);
+        let (format, version) = record::decode(&key, bytes, VERSION_MAGIC, |fields| {
+            Some((fields.number()?, Self::read(fields).filter(|read| read.number == number)?))
+        })?;
+        if format > manifest::VERSION.into() {
+            let newest = manifest::VERSION;
+            let detail = format!("data of version {format}, this program supports up to {newest}");
+            return Err(Error::format(&key, detail));
+        }
+        Ok(version)
+    }
+
+    fn read(fields: &mut Reader<'_>) -> Option<Self> {
+        Some(Self {
+            number: fields.number()?,
+            store_id: fields.id()?,
+            mode: if fields.flag()? { Mode::Replica } else { Mode::Durable },
+            epoch: fields.number()?,
+            owner: fields.id()?,
+            url: fields.text()?,
+            body: if fields.flag()? {
+                Some(BodyName { epoch: fields.number()?, version: fields.number()? })
+            } else {
+                None
+            },
+            tail: fields.list(|fields| {
+                let name = LogName { epoch: fields.number()?, id: fields.id()? };
+                let first = fields.number()?;
+                let end = if fields.flag()? { Some(fields.number()?) } else { None };
+                Some(TailLog { name, first, end })
+            })?,
+        })
+    }
+}
+
+impl BodyName {
+    /// The prefix of all bodies.
+    pub const PREFIX: &str = "body/";
+
+    /// The key of the body.
+    pub fn key(self) -> String {
+        format!("{}{:010}-{:020}", Self::PREFIX, self.epoch, self.version)
+    }
+}
+
+impl Body {
+    /// Encodes the body.
+    pub fn encode(&self) -> Bytes {
+        let mut out = Writer::new(BODY_MAGIC);
+        out.bytes(&self.manifest.encode()).number(self.last_lsn.0).number(self.files.len() as u64);
+        for StoredFile { name, len } in &self.files {
+            out.bytes(name.path().as_bytes()).number(name.epoch()).number(*len);
+        }
+        out.finish()
+    }
+
+    /// Decodes the body at `key`.
+    ///
+    /// # Errors
+    /// `Corrupt` if it is damaged, `Format` if a newer program wrote it.
+    pub fn decode(key: &str, bytes: &[u8]) -> Result<Self> {
+        let (manifest, last_lsn, files) = record::decode(key, bytes, BODY_MAGIC, |fields| {
+            let (manifest, last_lsn) = (fields.bytes()?, Lsn(fields.number()?));
+            let files = fields.list(|fields| {
+                let name = FileName::new(&fields.text()?, fields.number()?)?;
+                Some(StoredFile { name, len: fields.number()? })
+            })?;
+            Some((manifest, last_lsn, files))
+        })?;
+        Ok(Self { manifest: Manifest::decode(manifest)?, last_lsn, files })
+    }
+}

@@ -1,0 +1,48 @@
+//! The log and the files of a data directory in an object store, with one owner at a time.
+//!
+//! ```text
+//! commit ───────► log/{log}/{slot}        at once (Owner), or in batches (Replicator)
+//! complete file ► file/, segment/, …  ─► manifest/{version} ─► deletion of what it has dropped
+//! ```
+//! The newest manifest version names files and a *tail*: the slots with the frames after these
+//! files. Together they are a data directory, which the storage crate opens like any other.
+//!
+//! A [`Standby`] becomes the [`Owner`] by creating two objects with put-if-absent. A *seal* in the
+//! old log stops the commits of the old owner. A *claim*, the next manifest version, stops its
+//! other writes and ends its [`Lease`]. Three rules must never be relaxed: no log name is used
+//! twice, no seal is deleted, and no manifest version is deleted.
+//!
+//! All calls block. The caller provides the clock and the background threads, so the server and
+//! the simulator run the same code. Start with `standby.rs`, `owner.rs` and `uploader.rs`.
+
+mod cache;
+mod claim;
+mod client;
+mod clock;
+mod disk;
+mod garbage;
+mod inventory;
+pub mod layout;
+mod lease;
+mod log;
+mod owner;
+mod parallel;
+mod position;
+mod replicator;
+mod restore;
+mod settings;
+mod standby;
+mod sweep;
+mod upload;
+mod uploader;
+mod versions;
+mod view;
+
+pub use client::{Client, Operation};
+pub use clock::{BootClock, Clock};
+pub use lease::Lease;
+pub use owner::Owner;
+pub use replicator::Replicator;
+pub use settings::{Node, Settings};
+pub use standby::Standby;
+pub use view::{Status, StoreView};

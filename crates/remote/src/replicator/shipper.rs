@@ -1,0 +1,139 @@
+//! Log shipping: copies the new frames from the local log files to the store, in batches.
+//!
+//! The blobs that exist at the end of a batch are uploaded before it. A blob that was added and
+//! removed within the batch is skipped. That is why a restore takes only whole batches.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use headwater_core::ids::Lsn;
+use headwater_format::error::{Error, Result};
+use headwater_format::log_file;
+use parking_lot::Mutex;
+
+use crate::claim::Claim;
+use crate::disk::TieredDisk;
+use crate::garbage::Garbage;
+use crate::inventory::{FrameRange, Inventory};
+use crate::layout::{LogName, Mode, Slot};
+use crate::log::{LogEnd, RemoteLog};
+use crate::upload::{self, FileUploads};
+
+/// The most bytes of frames in one slot.
+const SLOT_BYTES_MAX: u64 = 4 << 20;
+
+/// If a batch would be longer, its complete log files are uploaded instead.
+const BATCH_BYTES_MAX: u64 = 256 << 20;
+
+/// Writes the logs of a replica in one epoch.
+pub(super) struct Shipper {
+    claim: Arc<Claim>,
+    disk: Arc<TieredDisk>,
+    /// Held during a batch.
+    progress: Mutex<Progress>,
+    log: Mutex<Arc<RemoteLog>>,
+}
+
+#[derive(Default)]
+struct Progress {
+    /// The end of the frames that are in slots, as [`LogEnd::bytes`] counts.
+    bytes: u64,
+    /// The last slot until the store has confirmed it, and the batch that it ends.
+    unconfirmed: Option<(Bytes, Option<LogEnd>)>,
+}
+
+impl Shipper {
+    /// A shipper for the groups after `recovered`.
+    pub(super) fn new(claim: &Arc<Claim>, disk: &Arc<TieredDisk>, recovered: Lsn) -> Self {
+        let name = LogName { epoch: claim.version.epoch, id: claim.version.owner };
+        let log = Mutex::new(Arc::new(RemoteLog::new(name, recovered)));
+        Self { claim: Arc::clone(claim), disk: Arc::clone(disk), progress: Mutex::default(), log }
+    }
+
+    /// The current log.
+    pub(super) fn log(&self) -> Arc<RemoteLog> {
+        Arc::clone(&self.log.lock())
+    }
+
+    /// Uploads one batch with all new frames.
+    pub(super) fn ship(&self, uploads: &FileUploads) -> Result<()> {
+        let mut progress = self.progress.lock();
+        self.send(&mut progress)?;
+
+        let inventory = self.disk.inventory.lock();
+        let end = LogEnd { time: self.claim.client.now(), ..inventory.end };
+        let frames = self.unsent_frames(&inventory, &mut progress);
+        let _logs = self.disk.pin(frames.iter().map(|(path, _)| path));
+        let blobs = self.disk.pin(inventory.queued.keys());
+        drop(inventory);
+
+        uploads.upload_all(&blobs.paths)?;
+        for (path, FrameRange { bytes, .. }) in frames {
+            self.ship_file(&mut progress, &path, bytes, end)?;
+        }
+        self.log().end_batch(end);
+        Ok(())
+    }
+
+    /// The log files of the next batch. If there are too many or some are gone, a new log begins
+    /// with the newest file.
+    fn unsent_frames(
+        &self,
+        inventory: &Inventory,
+        progress: &mut Progress,
+    ) -> Vec<(String, FrameRange)> {
+        let sent = progress.bytes;
+        let unsent = inventory.frames.iter().filter(|(_, frames)| frames.bytes.end > sent);
+        let mut unsent: Vec<_> =
+            unsent.map(|(path, frames)| (path.clone(), frames.clone())).collect();
+        let len: u64 = unsent.iter().map(|(_, it)| it.bytes.end - it.bytes.start.max(sent)).sum();
+        let has_gap = sent + len < inventory.end.bytes;
+        if (has_gap || (len > BATCH_BYTES_MAX && unsent.len() > 1))
+            && let Some((path, newest)) = unsent.pop()
+        {
+            let mut log = self.log.lock();
+            self.disk.garbage.push(Garbage::Slots(log.name, log.slots()));
+            let name = LogName { id: log.name.id.wrapping_add(1), ..log.name };
+            *log = Arc::new(RemoteLog::new(name, newest.after));
+            progress.bytes = newest.bytes.start;
+            return vec![(path, newest)];
+        }
+        unsent
+    }
+
+    /// Uploads the rest of the log file that has the frames `bytes`.
+    fn ship_file(
+        &self,
+        progress: &mut Progress,
+        path: &str,
+        bytes: Range<u64>,
+        end: LogEnd,
+    ) -> Result<()> {
+        let file = self.disk.local.open(path);
+        let file = file.map_err(|e| Error::io(path, "opening a log file for its upload", e))?;
+        while progress.bytes < bytes.end {
+            let position = log_file::HEADER_BYTES + progress.bytes - bytes.start;
+            let len = SLOT_BYTES_MAX.min(bytes.end - progress.bytes);
+            let frames = upload::read(&*file, path, position, len)?;
+            progress.bytes += len;
+            let ends_batch = progress.bytes == end.bytes;
+            let slot = Slot::Frames { bytes: &frames, ends_batch }.encode();
+            progress.unconfirmed = Some((slot, ends_batch.then_some(end)));
+            self.send(progress)?;
+        }
+        Ok(())
+    }
+
+    /// Sends the unconfirmed slot, if there is one.
+    fn send(&self, progress: &mut Progress) -> Result<()> {
+        let Some((slot, end)) = &progress.unconfirmed else { return Ok(()) };
+        let log = self.log();
+        log.append(&self.claim.client, slot, Mode::Replica)?;
+        if let Some(end) = end {
+            log.end_batch(*end);
+        }
+        progress.unconfirmed = None;
+        Ok(())
+    }
+}

@@ -1,0 +1,58 @@
+//! The identity, times and limits of a node.
+
+use std::time::Duration;
+
+/// One start of a server.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Node {
+    /// A random number, new at each start.
+    pub id: u128,
+    /// The URL at which other nodes reach it.
+    pub url: String,
+}
+
+/// The times and limits of a node.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Settings {
+    /// How long a request of a client may wait for the store.
+    pub timeout: Duration,
+    /// A standby takes over when the heartbeat has not changed for this long.
+    pub takeover_after: Duration,
+    /// How long unused objects are kept for readers in other processes, such as a backup.
+    pub delete_after: Duration,
+    /// The most bytes of stored files that are cached on the local disk.
+    pub cache_bytes: u64,
+    /// The cache shrinks to keep this many bytes of the local disk free.
+    pub free_bytes_min: u64,
+    /// A log file ends after this many slots. A take-over needs one request for each slot of the
+    /// last file.
+    pub file_slots_max: u64,
+    /// The most concurrent requests of one task. With 1, no thread is started.
+    pub concurrency: usize,
+}
+
+impl Default for Settings {
+    fn default() -> Self {
+        Self {
+            timeout: Duration::from_secs(10),
+            takeover_after: Duration::from_secs(8),
+            delete_after: Duration::from_mins(10),
+            cache_bytes: 8 << 30,
+            free_bytes_min: 0,
+            file_slots_max: 500,
+            concurrency: 32,
+        }
+    }
+}
+
+impl Settings {
+    /// How often the owner writes its heartbeat.
+    pub fn heartbeat_interval(&self) -> Duration {
+        self.takeover_after / 4
+    }
+
+    /// How often a standby reads the heartbeat.
+    pub fn poll_interval(&self) -> Duration {
+        self.heartbeat_interval().min(Duration::from_millis(500))
+    }
+}

@@ -1,0 +1,191 @@
+//! Follows the files of the data directory in the store:
+//!
+//! ```text
+//! upload the files ─► wait for the log ─► create the next manifest version ─► delete garbage
+//! ```
+//! Checkpoints and compaction do not wait for this. Until a version names their results, the store
+//! keeps the objects that these replace.
+
+use std::sync::{Arc, OnceLock};
+
+use headwater_format::error::{Error, Result};
+use parking_lot::Mutex;
+
+use crate::claim::Claim;
+use crate::disk::TieredDisk;
+use crate::garbage::{self, Garbage};
+use crate::inventory::FileSet;
+use crate::layout::{Body, BodyName, Mode, StoredFile, Version};
+use crate::log::{LogEnd, RemoteLog};
+use crate::position::Position;
+use crate::sweep::Sweep;
+use crate::upload::FileUploads;
+use crate::versions;
+
+/// Writes the manifest versions of one epoch.
+pub(crate) struct Uploader {
+    claim: Arc<Claim>,
+    disk: Arc<TieredDisk>,
+    pub(crate) files: FileUploads,
+    /// Held during each step.
+    work: Mutex<Work>,
+    /// The newest version after the claim.
+    newest: Mutex<Option<Arc<Uploaded>>>,
+}
+
+#[derive(Default)]
+struct Work {
+    /// The next version. After a failed attempt it may exist, so it is tried again unchanged.
+    next: Option<Arc<Uploaded>>,
+    sweep: Option<Sweep>,
+}
+
+/// A manifest version whose files are in the store.
+struct Uploaded {
+    file_set: Arc<FileSet>,
+    files: Vec<StoredFile>,
+    log: Arc<RemoteLog>,
+    /// The version, once the log has the frames that the files need.
+    version: OnceLock<Version>,
+}
+
+impl Uploader {
+    pub(crate) fn new(claim: &Arc<Claim>, disk: &Arc<TieredDisk>) -> Self {
+        let (claim, disk) = (Arc::clone(claim), Arc::clone(disk));
+        let files = FileUploads::new(Arc::clone(&claim), Arc::clone(&disk));
+        Self { claim, disk, files, work: Mutex::default(), newest: Mutex::default() }
+    }
+
+    /// The end of the log that a restore gets. `None` before the first version after the claim.
+    pub(crate) fn restorable(&self) -> Option<LogEnd> {
+        self.newest.lock().as_ref()?.log.end()
+    }
+
+    /// Creates a version for the current files and `log`, if one is needed and possible. Returns
+    /// whether it did.
+    ///
+    /// # Errors
+    /// `Fenced` if another node has claimed the store.
+    pub(crate) fn publish(&self, log: &Arc<RemoteLog>) -> Result<bool> {
+        let mut work = self.work.lock();
+        let newest = self.newest.lock().clone();
+        // A log that was replaced gets no further frames.
+        work.next.take_if(|next| !next.has_frames() && !Arc::ptr_eq(&next.log, log));
+        if work.next.is_none() {
+            work.next = self.upload_files(log, newest.as_deref())?.map(Arc::new);
+        }
+        let Some(next) = work.next.as_ref().filter(|next| next.has_frames()) else {
+            return Ok(false);
+        };
+        let before = newest.as_ref().and_then(|newest| newest.version.get());
+        let before = before.unwrap_or(&self.claim.version);
+        self.drop_replaced(before, self.create_version(before, next)?);
+        let sweep_at = self.claim.client.now() + self.claim.client.settings().delete_after;
+        work.sweep.get_or_insert_with(|| Sweep::new(sweep_at));
+        *self.newest.lock() = work.next.take();
+        Ok(true)
+    }
+
+    /// Does one step of deleting unused objects. Returns false if there was nothing to do.
+    pub(crate) fn collect_garbage(&self) -> Result<bool> {
+        let mut work = self.work.lock();
+        let newest = self.newest.lock().clone();
+        let (Some(newest), Work { next: None, sweep: Some(sweep) }) = (newest, &mut *work) else {
+            return Ok(false);
+        };
+        let is_open = |name| self.disk.is_open(name);
+        let is_needed = |it: &Garbage| newest.needs(it) || it.file().is_some_and(is_open);
+        let (needed, unused) = self.disk.garbage.take_due().into_iter().partition(is_needed);
+        self.disk.garbage.postpone(needed);
+        let has_garbage = !Vec::is_empty(&unused);
+        if has_garbage && let Err(error) = self.delete(&unused) {
+            self.disk.garbage.postpone(unused);
+            return Err(error);
+        }
+        Ok(sweep.step(&self.claim, &self.disk)? || has_garbage)
+    }
+
+    /// Uploads the current files, if `newest` is out of date and they reach the start of `log`.
+    fn upload_files(
+        &self,
+        log: &Arc<RemoteLog>,
+        newest: Option<&Uploaded>,
+    ) -> Result<Option<Uploaded>> {
+        let is_due = |file_set: &Arc<FileSet>| {
+            let is_same =
+                |it: &Uploaded| Arc::ptr_eq(&it.file_set, file_set) && it.log.name == log.name;
+            file_set.last_lsn >= log.after && !newest.is_some_and(is_same)
+        };
+        let inventory = self.disk.inventory.lock();
+        let Some(file_set) = inventory.file_set.clone().filter(is_due) else { return Ok(None) };
+        let pinned = self.disk.pin(file_set.files.keys());
+        drop(inventory);
+        let files = self.files.upload_all(&pinned.paths)?;
+        Ok(Some(Uploaded { file_set, files, log: Arc::clone(log), version: OnceLock::new() }))
+    }
+
+    fn create_version<'a>(&self, before: &Version, next: &'a Uploaded) -> Result<&'a Version> {
+        let FileSet { manifest, last_lsn, .. } = &*next.file_set;
+        let name = BodyName { epoch: before.epoch, version: before.number + 1 };
+        let version = next.version.get_or_init(|| {
+            let tail = vec![next.log.tail_after(*last_lsn)];
+            Version { number: name.version, body: Some(name), tail, ..before.clone() }
+        });
+        let body =
+            Body { manifest: manifest.clone(), last_lsn: *last_lsn, files: next.files.clone() };
+        self.claim.client.put(&name.key(), &body.encode())?;
+        if version.mode == Mode::Replica {
+            Position::save(&*self.disk.local, Some(before), version)?;
+        }
+        if !versions::create(&self.claim.client, version)? {
+            return Err(Error::fenced(&Version::key(version.number)));
+        }
+        self.claim.advance(version.number);
+        Ok(version)
+    }
+
+    /// Queues the body and the slots that `before` names and `version` does not. Files are queued
+    /// when the data directory removes them.
+    fn drop_replaced(&self, before: &Version, version: &Version) {
+        if let Some(body) = before.body {
+            self.disk.garbage.push(Garbage::Body(body));
+        }
+        for new in &version.tail {
+            let old = before.tail.iter().find(|old| old.name == new.name);
+            let dropped = old.map_or(0, |old| old.first)..new.first;
+            self.disk.garbage.push(Garbage::Slots(new.name, dropped));
+        }
+    }
+
+    fn delete(&self, unused: &[Garbage]) -> Result<()> {
+        if self.claim.version.mode == Mode::Replica {
+            // The next owner of a replica may have been restored from an older state.
+            self.claim.confirm()?;
+        }
+        garbage::delete(&self.claim.client, self.claim.version.store_id, unused)?;
+        if let Some(cache) = &self.disk.cache {
+            unused.iter().filter_map(Garbage::file).for_each(|name| cache.remove(name));
+        }
+        Ok(())
+    }
+}
+
+impl Uploaded {
+    fn has_frames(&self) -> bool {
+        self.log.end().is_some_and(|end| end.lsn >= self.file_set.needs)
+    }
+
+    /// Whether a restore from this version reads `garbage`.
+    fn needs(&self, garbage: &Garbage) -> bool {
+        match garbage {
+            Garbage::Slots(log, slots) => {
+                *log == self.log.name && slots.end > self.log.slots().start
+            }
+            Garbage::Body(_) => false,
+            Garbage::File(file) => self.file_set.files.contains_key(&file.name.path()),
+            Garbage::Blob(_, unused_from) => {
+                self.log.end().is_none_or(|end| end.lsn < *unused_from)
+            }
+        }
+    }
+}
