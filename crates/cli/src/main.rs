@@ -46,6 +46,7 @@ mod logging;
 mod ls;
 mod memory;
 mod multipart;
+mod object_store;
 mod problem;
 mod read;
 mod receipt;

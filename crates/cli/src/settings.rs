@@ -12,6 +12,7 @@ use crate::address;
 use crate::browsers::{CorsArgs, HostArgs};
 use crate::limits::{LIMITS, LimitArgs};
 use crate::logging::LogArgs;
+use crate::object_store::ObjectStoreArgs;
 use crate::tls::TlsArgs;
 use crate::units::{DurationArg, SizeArg};
 use crate::webhooks::WebhookArgs;
@@ -305,6 +306,9 @@ pub(crate) struct Settings {
     replay_max: SizeArg,
 
     #[command(flatten)]
+    store: ObjectStoreArgs,
+
+    #[command(flatten)]
     webhooks: WebhookArgs,
 }
 
@@ -361,6 +365,7 @@ impl Settings {
             disk_reserve: self.disk_reserve.map(|size| size.0),
             must_exist: self.must_exist,
             replay_bytes_max: self.replay_max.0,
+            store: self.store.into_settings(),
         }
     }
 }
@@ -374,7 +379,7 @@ mod tests {
     use super::*;
     use clap::Parser;
     use headwater_server::auth::{JwtRules, RootKey, Rules, Scopes, Source};
-    use headwater_server::config::{Tls, Webhooks};
+    use headwater_server::config::{ObjectStore, Tls, Webhooks};
     use headwater_server::cors::{Cors, Rule};
     use headwater_server::hosts::{Host, Hosts};
     use headwater_server::limits::Limits;
@@ -459,6 +464,17 @@ mod tests {
             disk_reserve: Some(16),
             must_exist: true,
             replay_bytes_max: 17,
+            store: ObjectStore {
+                replicate: None,
+                durable_in: "s3://bucket/p".parse().ok(),
+                window: Some(seconds(30)),
+                timeout: seconds(31),
+                cache_bytes: 32,
+                delete_after: seconds(33),
+                takeover_after: seconds(34),
+                advertise_url: Some("http://n".into()),
+                redirect: true,
+            },
         };
         let flags = "--listen [::1]:7 --data-dir d --public-url https://x --bucket demo \
             --long-poll-timeout 1s --sse-max-duration 2s --sse-keep-alive 3s \
@@ -474,7 +490,10 @@ mod tests {
             --http2-ping-interval 22s --public-metrics --access-log \
             --max-encoders 23 --max-requests 24 --metrics-buckets 25 \
             --cors demo=https://a.b --allowed-hosts a.b --trusted-proxies 10.0.0.0/8 \
-            --max-answer-memory 26 --webhook-loopback --webhook-timeout 29s --webhook-ca w";
+            --max-answer-memory 26 --webhook-loopback --webhook-timeout 29s --webhook-ca w \
+            --durable-in s3://bucket/p --store-window 30s --store-timeout 31s \
+            --store-cache-size 32 --store-delete-after 33s --takeover-after 34s \
+            --advertise-url http://n --redirect";
         let root_key = "k".repeat(32);
         let access = ["--anonymous", "demo:read /x:read", "--root-key", &root_key];
         let flags: Vec<&str> = flags.split_whitespace().chain(access).collect();

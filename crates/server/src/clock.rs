@@ -131,13 +131,24 @@ impl NodeClock {
     }
 
     /// Continues after a restart: `newest` is the newest time in the log, `last` its newest step.
-    pub(crate) fn resume(&self, newest: NodeTime, last: Option<ClockStep>) {
+    ///
+    /// After a take-over, `inherited` is the time that the previous owner would have at least. The
+    /// wall clock of another machine says nothing about the downtime then.
+    pub(crate) fn resume(
+        &self,
+        newest: NodeTime,
+        last: Option<ClockStep>,
+        inherited: Option<NodeTime>,
+    ) {
         let (wall, uptime) = (self.clock.wall(), self.clock.uptime());
         // Before the first step, both clocks are equal.
         let known =
             last.unwrap_or(ClockStep { node: newest, wall: WallTime(newest.0), uptime: None });
-        let mut node = NodeTime(newest.0.saturating_add(known.downtime_ms(newest, wall, uptime)));
         let boot = |uptime: Option<Uptime>| uptime.map(|uptime| uptime.boot);
+        let is_same_machine = uptime.is_some() && boot(known.uptime) == boot(uptime);
+        let counts_downtime = inherited.is_none() || is_same_machine;
+        let downtime = if counts_downtime { known.downtime_ms(newest, wall, uptime) } else { 0 };
+        let mut node = NodeTime(newest.0.saturating_add(downtime)).max(inherited.unwrap_or(newest));
         let is_known = known.wall_at(node).0.abs_diff(wall.0) <= CLOCK_TOLERANCE_MS;
         node.0 = node.0.saturating_add(u64::from(!is_known) * STEP_MS);
         let here = ClockStep { node, wall, uptime };

@@ -5,6 +5,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use crate::auth::Rules;
+pub use headwater_objects::StoreUrl;
+
 pub use crate::certificates::Tls;
 use crate::cors::Cors;
 use crate::forwarded::Proxies;
@@ -119,6 +121,77 @@ pub struct Config {
     pub must_exist: bool,
     /// A checkpoint is due when a restart would replay this many bytes of log.
     pub replay_bytes_max: u64,
+    /// The object store, if there is one.
+    pub store: ObjectStore,
+}
+
+/// The settings for an object store.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ObjectStore {
+    /// The store for a replica. Commits wait only for the disk.
+    pub replicate: Option<StoreUrl>,
+    /// The store that commits wait for. The data directory is a cache then.
+    pub durable_in: Option<StoreUrl>,
+    /// The shortest time between two uploads of the log. `None` is 50 ms, or 500 ms for a replica.
+    pub window: Option<Duration>,
+    /// How long a request waits for the store: 503.
+    pub timeout: Duration,
+    /// The most bytes of the store's files that are cached in the data directory.
+    pub cache_bytes: u64,
+    /// How long unused objects are kept for a backup or a restore that reads them.
+    pub delete_after: Duration,
+    /// A standby takes over when the owner's heartbeat has not changed for this long.
+    pub takeover_after: Duration,
+    /// The URL at which other nodes reach this one. `None` derives it from the listen address.
+    pub advertise_url: Option<String>,
+    /// A standby answers 307 instead of passing requests on to the owner.
+    pub redirect: bool,
+}
+
+impl ObjectStore {
+    /// The store, for either use.
+    pub fn url(&self) -> Option<&StoreUrl> {
+        self.durable_in.as_ref().or(self.replicate.as_ref())
+    }
+
+    /// Refuses settings that cannot work.
+    pub fn check(&self) -> Result<(), String> {
+        let broken_rule = if self.replicate.is_some() && self.durable_in.is_some() {
+            "--replicate and --durable-in exclude each other"
+        } else if self.redirect && self.durable_in.is_none() {
+            "--redirect needs --durable-in"
+        } else if self.takeover_after < Duration::from_secs(1) {
+            "--takeover-after must be at least 1s"
+        } else if self.durable_in.is_some() && self.timeout <= self.window() {
+            "--store-timeout must be longer than --store-window"
+        } else {
+            return Ok(());
+        };
+        Err(broken_rule.to_owned())
+    }
+
+    /// See [`Self::window`].
+    pub(crate) fn window(&self) -> Duration {
+        let default_ms = if self.replicate.is_some() { 500 } else { 50 };
+        self.window.unwrap_or(Duration::from_millis(default_ms))
+    }
+}
+
+impl Default for ObjectStore {
+    fn default() -> Self {
+        let defaults = headwater_remote::Settings::default();
+        Self {
+            replicate: None,
+            durable_in: None,
+            window: None,
+            timeout: defaults.timeout,
+            cache_bytes: defaults.cache_bytes,
+            delete_after: defaults.delete_after,
+            takeover_after: defaults.takeover_after,
+            advertise_url: None,
+            redirect: false,
+        }
+    }
 }
 
 /// Help for developers: hints in the log, and their pages.
@@ -209,6 +282,7 @@ impl Default for Config {
             disk_reserve: None,
             must_exist: false,
             replay_bytes_max: 256 * MIB,
+            store: ObjectStore::default(),
         }
     }
 }

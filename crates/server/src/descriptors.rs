@@ -10,6 +10,9 @@ use crate::metrics::open_fds;
 /// and files that are open briefly, such as certificates.
 const OWN: u64 = 16;
 
+/// The descriptors for connections to an object store, and for the files that are uploaded.
+const OBJECT_STORE: u64 = 160;
+
 /// The descriptors of each async runtime, for its event loop.
 const RUNTIME: u64 = 4;
 
@@ -51,11 +54,12 @@ impl DescriptorLimits {
     /// # Errors
     ///
     /// If there are too few descriptors. The message says how to raise the limit.
-    pub(crate) fn of_this_process(connections_max: usize, workers: usize) -> Result<Self, String> {
-        let limit = raise();
+    pub(crate) fn of_this_process(config: &Config, workers: usize) -> Result<Self, String> {
+        let (limit, connections_max) = (raise(), config.connections_max);
+        let store = if config.store.url().is_some() { OBJECT_STORE } else { 0 };
         let workers = (workers as u64).min(limit / A_WORKER).max(1);
         // The thread that accepts connections and the notifier have runtimes too.
-        let taken = open_fds().unwrap_or(3) + (workers + 2) * RUNTIME + OWN;
+        let taken = open_fds().unwrap_or(3) + (workers + 2) * RUNTIME + OWN + store;
         let free = limit.saturating_sub(taken);
         let Some(shares) = divide(free, workers, connections_max) else {
             let needed = taken + STORAGE_MIN + FILES_MIN + WEBHOOKS_MIN + CONNECTIONS_MIN;

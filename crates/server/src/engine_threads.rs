@@ -2,6 +2,8 @@
 //! thread does background work. When the log writer is idle, the thread that serves a request can
 //! commit its own entries. This saves a single client two thread switches.
 
+mod window;
+
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{self, JoinHandle};
@@ -11,6 +13,7 @@ use headwater_core::command::Command;
 use headwater_core::ids::Lsn;
 use headwater_storage::{Error, Failure};
 
+use self::window::CommitWindow;
 use crate::abort::AbortOnPanic;
 use crate::engine::{Engine, EngineError, PendingOutcome};
 use crate::metrics::Commits;
@@ -44,17 +47,22 @@ pub(crate) struct Threads {
 }
 
 impl Threads {
-    /// Starts the threads.
+    /// Starts the threads. `window` is the shortest time between two commits to an object store.
     pub(crate) fn start(
         engine: &Arc<Engine>,
         (commits, damage): (Arc<Commits>, Arc<Count>),
+        window: Duration,
         on_failure: OnFailure,
     ) -> std::io::Result<Self> {
+        let mut window = engine.store().is_remote().then(|| CommitWindow::new(window));
         let stop = Arc::new(AtomicBool::new(false));
         let log_writer =
             spawn("log_writer", engine, &stop, Arc::clone(&on_failure), move |engine| {
-                engine.store().wait_for_work(LOG_WRITER_WAIT);
-                commit(engine, &commits)
+                let has_work = engine.store().wait_for_work(LOG_WRITER_WAIT);
+                match &mut window {
+                    Some(window) if has_work => window.pace(engine, || commit(engine, &commits)),
+                    _ => commit(engine, &commits),
+                }
             })?;
         let maintenance = spawn("maintenance", engine, &stop, on_failure, move |engine| {
             let (began, durable) = (Instant::now(), engine.store().durable());
@@ -84,6 +92,9 @@ impl Threads {
             if thread.join().is_err() {
                 tracing::error!("an engine thread has panicked");
             }
+        }
+        if self.engine.store().is_remote() {
+            self.engine.checkpoint_for_successor()?;
         }
         self.engine.seal()
     }
@@ -140,7 +151,7 @@ fn spawn(
     engine: &Arc<Engine>,
     stop: &Arc<AtomicBool>,
     on_failure: OnFailure,
-    step: impl Fn(&Engine) -> Result<(), Error> + Send + 'static,
+    mut step: impl FnMut(&Engine) -> Result<(), Error> + Send + 'static,
 ) -> std::io::Result<JoinHandle<()>> {
     let (engine, stop) = (Arc::clone(engine), Arc::clone(stop));
     thread::Builder::new().name(name.to_owned()).spawn(move || {

@@ -261,13 +261,14 @@ async fn requests(
     connection_permit: &ConnectionPermit,
 ) -> Http1Outcome {
     let rest = Mutex::new(None);
-    let is_plain = io.is_plain();
+    // A file in an object store could block the worker in `sendfile`.
+    let may_sendfile = io.is_plain() && !app.engine.store().is_remote();
     let service = service_fn(|mut request: Request<Incoming>| {
         if let Some(peer) = peer.filter(|_| app.needs_client_address()) {
             peer.mark(&mut request);
         }
         let is_closing = app.is_closing.load(Ordering::Relaxed);
-        if is_plain && goes_on(&request) && !is_closing {
+        if may_sendfile && goes_on(&request) && !is_closing {
             allow_sendfile(&mut request);
         }
         let is_live = is_live(&request);

@@ -1,103 +1,42 @@
 //! Life cycle of one server: open the data directory, listen, serve, drain, seal the log.
 
+mod backend;
+mod candidate;
+mod error;
+mod store_tasks;
+
+use std::io;
 use std::net::{SocketAddr, TcpListener};
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
-use std::{fmt, io};
 
 use headwater_core::command::Command;
 use headwater_core::ids::BucketId;
-use headwater_storage::{Error, Kind, Options, OsDisk, Recovery};
+use headwater_storage::OsDisk;
 use listenfd::ListenFd;
 use tokio::signal::unix::{Signal, SignalKind, signal};
 use tokio::sync::{oneshot, watch};
 
+use self::backend::Starter;
+use self::candidate::Candidate;
+pub use self::error::RunError;
 use crate::abort::AbortOnPanic;
-use crate::certificates::{ActiveTls, BadCertificate, Certificates, ReloadSignal};
+use crate::certificates::{ActiveTls, Certificates, ReloadSignal};
 use crate::clock::{Clock, SystemClock};
 use crate::config::Config;
 use crate::descriptors::DescriptorLimits;
-use crate::engine::{Dependencies, Engine, EngineError, OpenError, Outcome};
-use crate::engine_threads::{OnFailure, Threads};
+use crate::engine::{Engine, EngineError, Outcome};
 use crate::http::{App, Traces, route_names};
+use crate::memory;
 use crate::metrics::Metrics;
-use crate::metrics::disk::Watched;
 use crate::net::{self, Acceptor, Workers};
 use crate::notifier::Notifier;
-use crate::random;
 use crate::wake::webhook::WebhookSender;
-use crate::{log, memory};
-
-/// The exit code after a failed write or sync of the log. Only recovery at the next start helps.
-const EXIT_STOPPED: u8 = 6;
 
 /// How long connections are still accepted after the drain has begun.
 const LAST_CONNECTIONS: Duration = Duration::from_millis(10);
-
-/// Why a server did not start, or ended other than by a drain.
-#[derive(Debug)]
-pub enum RunError {
-    /// The data directory cannot be opened.
-    Open(OpenError),
-    /// The server cannot listen on this address.
-    Listen(SocketAddr, io::Error),
-    /// A setting is invalid, or contradicts another one.
-    Config(String),
-    /// A certificate or key file cannot be used.
-    Certificate(BadCertificate),
-    /// The operating system refused a thread or a signal handler.
-    System(io::Error),
-    /// The bucket from `config.bucket` could not be created.
-    Bucket(EngineError),
-    /// The log could not be sealed.
-    Seal(Error),
-}
-
-impl RunError {
-    /// The exit code of the process after this error.
-    pub fn exit_code(&self) -> u8 {
-        match self {
-            Self::Open(OpenError(error)) => match error.kind {
-                Kind::Corrupt => 7,
-                Kind::Format | Kind::Locked => 2,
-                _ => 1,
-            },
-            Self::Config(_) | Self::Certificate(_) => 2,
-            Self::Seal(_) => EXIT_STOPPED,
-            Self::Listen(..) | Self::System(_) | Self::Bucket(_) => 1,
-        }
-    }
-}
-
-impl fmt::Display for RunError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Open(error) => error.fmt(f),
-            Self::Listen(address, _) => write!(f, "cannot listen on {address}"),
-            Self::Config(what) => f.write_str(what),
-            Self::Certificate(bad) => bad.fmt(f),
-            Self::System(_) => {
-                f.write_str("the operating system refused a thread, socket or signal handler")
-            }
-            Self::Bucket(_) => f.write_str("cannot create the configured bucket"),
-            Self::Seal(_) => f.write_str("cannot seal the log"),
-        }
-    }
-}
-
-impl std::error::Error for RunError {
-    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
-        match self {
-            Self::Open(error) => error.source(),
-            Self::Listen(_, error) | Self::System(error) => Some(error),
-            Self::Bucket(fault) => Some(fault),
-            Self::Seal(error) => Some(error),
-            Self::Config(_) | Self::Certificate(_) => None,
-        }
-    }
-}
 
 /// The current manifest version of a data directory, if a start of this program would upgrade it.
 /// Older programs cannot open the directory after the upgrade.
@@ -160,16 +99,28 @@ pub(crate) fn run_until(
              server; --allowed-hosts localhost refuses pages of other sites"
         );
     }
-    let shares = DescriptorLimits::of_this_process(config.connections_max, net::count())
-        .map_err(RunError::Config)?;
+    config.store.check().map_err(RunError::Config)?;
+    let shares =
+        DescriptorLimits::of_this_process(&config, net::count()).map_err(RunError::Config)?;
     let traces = Traces::start(config.tls.is_some()).map_err(RunError::Config)?;
     let metrics = Arc::new(Metrics::new(route_names(), config.metrics_buckets_max));
     let certificates =
         config.tls.clone().map(|files| Certificates::load(files, Arc::clone(&metrics.certificate)));
     let certificates = certificates.transpose().map_err(RunError::Certificate)?;
-    let engine = open(&config, clock, &metrics, shares)?;
-    let counts = (Arc::clone(&metrics.commits), Arc::clone(&metrics.damage));
-    let threads = Threads::start(&engine, counts, stop_the_process()).map_err(RunError::System)?;
+    let starter = Starter { config: config.clone(), clock, metrics: Arc::clone(&metrics), shares };
+    let backend = match &config.store.durable_in {
+        None => starter.start_local()?,
+        Some(url) => {
+            let mut candidate = Candidate::join(starter, url)?;
+            loop {
+                match candidate.try_claim()? {
+                    Some(owner) => break candidate.promote(&owner)?,
+                    None => candidate.watch()?,
+                }
+            }
+        }
+    };
+    let engine = Arc::clone(&backend.engine);
     // This thread accepts connections and waits for signals. The workers serve the connections.
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
@@ -190,90 +141,18 @@ pub(crate) fn run_until(
         let opened = Opened { engine, config, passed, shares, metrics, traces: traces.clone() };
         serve(opened, certificates, ready, shutdown).await
     });
-    threads.stop().map_err(RunError::Seal)?;
+    backend.stop()?;
     // Last, since no client waits for traces.
     traces.finish();
     served
 }
 
-fn open(
-    config: &Config,
-    clock: Box<dyn Clock>,
-    metrics: &Metrics,
-    shares: DescriptorLimits,
-) -> Result<Arc<Engine>, RunError> {
-    let began = Instant::now();
-    let disk = take(config).map_err(|error| RunError::Open(OpenError(error)))?;
-    let disk = Arc::new(Watched::new(disk, Arc::clone(&metrics.written)));
-    let dependencies =
-        Dependencies { disk, clock, log_id: random::id(), directory_id: random::id() };
-    let defaults = Options::default();
-    let options = Options {
-        log_file_bytes: config.log_file_bytes,
-        disk_reserve: config.disk_reserve,
-        replay_bytes_max: config.replay_bytes_max,
-        open_files_max: shares.storage,
-        tail_cache_bytes: memory::fitting(defaults.tail_cache_bytes),
-        ..defaults
-    };
-    let engine = Engine::open(dependencies, options).map_err(RunError::Open)?;
-    metrics.recovered(began.elapsed());
-    report(engine.recovered());
-    engine.set_quotas(config.limits.quotas);
-    let mut limits = config.limits.subscriptions;
-    limits.deliveries_max = limits.deliveries_max.min(shares.webhooks);
-    engine.start_subscriptions(limits);
-    Ok(engine)
-}
-
-/// Locks the data directory for this process. The lock of a killed process may last until the
-/// operating system has freed its memory, so this retries for [`LOCK_PATIENCE`].
-fn take(config: &Config) -> Result<OsDisk, Error> {
-    let open = if config.must_exist { OsDisk::open_existing } else { OsDisk::open };
-    let until = Instant::now() + LOCK_PATIENCE;
-    let mut is_told = false;
-    loop {
-        match open(&config.data_dir) {
-            Err(error) if error.kind == Kind::Locked && Instant::now() < until => {
-                if !std::mem::replace(&mut is_told, true) {
-                    tracing::info!(
-                        "the data directory is locked by another process; waiting for it"
-                    );
-                }
-                std::thread::sleep(LOCK_LOOK);
-            }
-            taken => return taken,
-        }
-    }
-}
-
-/// Logs what recovery found. After a clean stop it logs nothing.
-fn report(recovery: &Recovery) {
-    let Recovery { is_new, clean, cut_bytes, cut_files, files, groups } = recovery;
-    if *is_new {
-        tracing::info!("created a new data directory");
-    }
-    if !clean {
-        tracing::warn!(files, groups, "the last run did not stop cleanly; its log was replayed");
-    }
-    if *cut_bytes > 0 {
-        tracing::warn!(
-            cut_bytes,
-            ?cut_files,
-            "cut the torn end of the log; it had no acknowledged writes"
-        );
-    }
-}
-
-/// How long a start waits for another process to release the lock of the data directory.
-const LOCK_PATIENCE: Duration = Duration::from_secs(5);
-
-/// How often a start retries the lock.
-const LOCK_LOOK: Duration = Duration::from_millis(50);
-
 /// How often the process checks whether it was paused, and the shortest pause that is reported.
 const PAUSE_LOOK: Duration = Duration::from_millis(500);
 const PAUSE_MIN: Duration = Duration::from_secs(1);
+
+/// How often the owner of an object store checks whether its lease has run out.
+const LEASE_LOOK: Duration = Duration::from_millis(200);
 
 /// The parts of a server that exist before it listens.
 struct Opened {
@@ -345,6 +224,7 @@ async fn serve(
             () = follow(certificates, asked) => {}
             () = announcing => {}
             () = watch_for_pauses(&app.metrics) => {}
+            () = watch_lease(&app.engine, &drain), if app.engine.store().is_remote() => {}
         }
     });
     let mut is_forced = tokio::select! {
@@ -410,6 +290,14 @@ async fn watch_for_pauses(metrics: &Metrics) {
             metrics.paused_ms.add(ms);
             tracing::warn!(?paused, "the whole process was paused");
         }
+    }
+}
+
+/// Wakes the live readers while the lease has run out, so that they end. Never returns.
+async fn watch_lease(engine: &Engine, drain: &watch::Sender<bool>) {
+    loop {
+        tokio::time::sleep(LEASE_LOOK).await;
+        drain.send_if_modified(|_| engine.lacks_lease());
     }
 }
 
@@ -504,17 +392,4 @@ fn outlive_signals() -> io::Result<()> {
         [SignalKind::hangup(), SignalKind::user_defined1(), SignalKind::user_defined2(), too_long];
     // Once tokio has installed a handler, the default action never returns.
     harmless.into_iter().try_for_each(|kind| signal(kind).map(drop))
-}
-
-/// Ends the process when the log has failed. Applied changes cannot be undone, and after a failed
-/// sync the kernel may have dropped the pages. Only a new process that replays the log has the
-/// durable state.
-#[expect(clippy::exit, reason = "a failed log must take the process with it")]
-fn stop_the_process() -> OnFailure {
-    Arc::new(|error| {
-        let cause = error.source.as_ref().map(tracing::field::display);
-        tracing::error!(%error, cause, "the log has failed; the process stops");
-        log::last_words("");
-        std::process::exit(i32::from(EXIT_STOPPED));
-    })
 }

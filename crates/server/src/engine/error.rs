@@ -34,6 +34,11 @@ impl EngineError {
         self.cause.as_ref().is_some_and(|cause| cause.kind == Kind::Corrupt)
     }
 
+    /// Whether the object store has not answered.
+    pub fn is_unavailable(&self) -> bool {
+        self.cause.as_ref().is_some_and(|cause| cause.kind == Kind::Unavailable)
+    }
+
     /// The error as text, with the reason from the operating system.
     pub(crate) fn message(&self) -> String {
         let reason = self.cause.as_ref().and_then(|cause| cause.source.as_ref());

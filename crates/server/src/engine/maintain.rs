@@ -128,7 +128,8 @@ impl Engine {
             // On a small disk, the newest files may be the only ones.
             self.store.forget_newest();
         }
-        if backlog < self.replay_bytes_max && !wanted && !under_pressure {
+        let is_long = backlog >= self.replay_bytes_max || self.store.has_many_log_files();
+        if !is_long && !wanted && !under_pressure {
             return Ok(false);
         }
         if backlog == 0 {
@@ -153,6 +154,18 @@ impl Engine {
     /// Records that a write failed because the disk was full.
     pub(super) fn report_disk_pressure(&self) {
         self.disk_pressure.store(true, Ordering::Release);
+    }
+
+    /// Writes a checkpoint at a clean stop, if a successor reads it faster than the log.
+    pub(crate) fn checkpoint_for_successor(&self) -> Result<(), Error> {
+        while self.commit()? {}
+        if self.store.replay_backlog() > 2 * self.contents().streams * IMAGE_BYTES_A_STREAM {
+            self.store.attempt(Task::Checkpoint, || {
+                self.begin_checkpoint()?;
+                self.finish_checkpoint()
+            })?;
+        }
+        Ok(())
     }
 
     /// Starts a checkpoint if none is in progress, and takes all missing images.

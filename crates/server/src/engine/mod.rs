@@ -23,6 +23,7 @@ mod publish;
 mod quota;
 mod reader;
 mod recovery;
+mod remote;
 mod rules;
 mod shard;
 mod submit;
@@ -47,6 +48,7 @@ pub use publish::{Durable, PendingOutcome};
 pub use quota::Quotas;
 pub use reader::{StreamLookup, StreamWatch};
 pub use recovery::OpenError;
+pub use remote::{LeaseWaiter, Remote};
 pub use submit::Outcome;
 pub use subscriptions::SubscriptionLimits;
 pub(crate) use subscriptions::{Delivery, Lease, SubscriptionStatus};
@@ -80,6 +82,8 @@ pub struct Dependencies {
 pub struct Engine {
     store: Arc<Store<PostCommit>>,
     watermark: Arc<DurableWatermark>,
+    remote: Option<Remote>,
+    ownership: Option<Arc<remote::Ownership>>,
     shards: Box<[Mutex<Shard>]>,
     clock: NodeClock,
     /// How many streams refer to each snapshot body, since forks share them.
@@ -128,7 +132,16 @@ struct PendingCheckpoint {
 impl Engine {
     /// Opens or creates a data directory and runs recovery.
     pub fn open(dependencies: Dependencies, options: Options) -> Result<Arc<Self>, OpenError> {
-        recovery::open(dependencies, options)
+        recovery::open(dependencies, None, options)
+    }
+
+    /// Like [`Self::open`], with an object store. The disk must be the one that `remote` provides.
+    pub fn open_remote(
+        dependencies: Dependencies,
+        remote: Remote,
+        options: Options,
+    ) -> Result<Arc<Self>, OpenError> {
+        recovery::open(dependencies, Some(remote), options)
     }
 
     /// The current time on both clocks.

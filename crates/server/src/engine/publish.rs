@@ -12,6 +12,7 @@ use headwater_core::refusal::Refusal;
 use headwater_storage::{Committed, Error};
 use smallvec::SmallVec;
 
+use super::remote::LeaseWaiter;
 use super::watermark::{CommitWaiter, QueueNo, Readers, WakeDispatcher};
 use super::{Engine, EngineError, Outcome};
 
@@ -41,6 +42,8 @@ pub enum Durable {
     Now,
     /// They are not durable yet. An error means that the log has stopped.
     Soon(CommitWaiter),
+    /// Like `Soon`, for the owner of an object store, which also needs its lease.
+    Leased(Box<LeaseWaiter>),
 }
 
 /// A decided command. Its outcome is available only through [`Self::wait`] or [`Self::poll`], when
@@ -57,6 +60,7 @@ impl Durable {
         match self {
             Self::Now => Ok(true),
             Self::Soon(waiter) => waiter.check(),
+            Self::Leased(waiter) => waiter.check(),
         }
     }
 }
@@ -68,6 +72,7 @@ impl Future for Durable {
         match &mut *self {
             Self::Now => Poll::Ready(Ok(())),
             Self::Soon(waiter) => Pin::new(waiter).poll(cx),
+            Self::Leased(waiter) => waiter.poll(cx),
         }
     }
 }
@@ -200,6 +205,9 @@ impl Engine {
     /// Resolves when the log is durable and published up to `lsn`. A claim or a poll of the change
     /// feed after a response thus includes what the response has shown.
     pub(super) fn durable(&self, lsn: Lsn) -> Durable {
+        if let Some(ownership) = &self.ownership {
+            return ownership.wait(CommitWaiter::new(&self.watermark, lsn), lsn);
+        }
         if matches!(self.watermark.check(lsn), Ok(true)) {
             return Durable::Now;
         }

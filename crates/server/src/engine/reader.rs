@@ -32,9 +32,7 @@ impl StreamLookup {
         let Self { metadata, mut durable } = self;
         let mut metadata = Some(metadata);
         poll_fn(move |cx| {
-            if let Durable::Soon(waiter) = &mut durable {
-                ready!(Pin::new(waiter).poll(cx))?;
-            }
+            ready!(Pin::new(&mut durable).poll(cx))?;
             Poll::Ready(Ok(metadata.take().expect("a future must not be polled after it is ready")))
         })
     }

@@ -19,6 +19,7 @@ use parking_lot::Mutex;
 use self::replay::Replayed;
 use super::changes::RecentChanges;
 use super::expiry::Expiry;
+use super::remote::{Ownership, Remote};
 use super::shard::Shard;
 use super::subscriptions::Subscriptions;
 use super::watermark::DurableWatermark;
@@ -50,19 +51,29 @@ impl std::error::Error for OpenError {
     }
 }
 
-pub(super) fn open(dependencies: Dependencies, options: Options) -> Result<Arc<Engine>, OpenError> {
+pub(super) fn open(
+    dependencies: Dependencies,
+    remote: Option<Remote>,
+    options: Options,
+) -> Result<Arc<Engine>, OpenError> {
     let clock = NodeClock::new(dependencies.clock);
     let replay_bytes_max = options.replay_bytes_max;
     // Node time is known only after the log was read.
     let now = NodeTime(0);
     let start = Start { log_id: dependencies.log_id, directory_id: dependencies.directory_id, now };
-    let (store, Replayed { shards, names }) =
-        replay::replay(|visitor| Store::open(dependencies.disk, options, start, visitor));
+    let mirror = remote.as_ref().map(Remote::mirror);
+    let (store, Replayed { shards, names }) = replay::replay(|visitor| {
+        Store::open_mirrored(dependencies.disk, mirror, options, start, visitor)
+    });
     let store = store.map_err(OpenError)?;
     let steps = shards[ClockStep::shard().index()].state.clock_steps();
-    clock.resume(store.newest_time(), steps.last().copied());
+    let owner = if let Some(Remote::Owner(owner)) = &remote { Some(owner) } else { None };
+    let inherited = owner.filter(|_| !store.recovered().is_new).map(|it| it.inherited_time());
+    clock.resume(store.newest_time(), steps.last().copied(), inherited);
     let engine = Engine {
         watermark: DurableWatermark::new(store.durable()),
+        remote: remote.clone(),
+        ownership: owner.map(Ownership::new),
         recent_changes: RecentChanges::new(store.durable()),
         store: Arc::new(store),
         shards: shards.into_iter().map(Mutex::new).collect(),
@@ -148,6 +159,9 @@ impl Engine {
             if !named.contains(&blob) {
                 self.store.blobs().discard(blob);
             }
+        }
+        if let Some(Remote::Owner(owner)) = &self.remote {
+            owner.keep_blobs(named.into_iter());
         }
         Ok(())
     }

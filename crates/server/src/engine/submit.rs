@@ -18,7 +18,6 @@ use smallvec::{SmallVec, smallvec};
 use super::publish::PostCommit;
 use super::quota::{StreamUsage, Usage};
 use super::shard::Shard;
-use super::watermark::CommitWaiter;
 use super::{Durable, Engine, EngineError, PendingOutcome};
 use crate::abort::AbortOnPanic;
 
@@ -147,7 +146,7 @@ impl Engine {
                         return Ok(PendingOutcome { outcome: Outcome::Refused(refusal), durable });
                     }
                     let lsn = self.write(&mut locked, &group, usage, now, purgeable)?;
-                    let durable = Durable::Soon(CommitWaiter::new(&self.watermark, lsn));
+                    let durable = self.durable(lsn);
                     return Ok(PendingOutcome { outcome: Outcome::Accepted(receipt), durable });
                 }
             }
@@ -284,6 +283,9 @@ impl Engine {
         now: Now,
         purgeable: &mut Vec<StreamId>,
     ) -> Result<Lsn, EngineError> {
+        if let Some(ownership) = &self.ownership {
+            ownership.check_queue(self.store.durable())?;
+        }
         let entries: SmallVec<[Entry; 1]> = group.iter().map(stored).collect();
         let reserved = self.store.reserve(group_bytes(&entries), usage);
         let reservation = reserved.inspect_err(|error| {

@@ -66,7 +66,7 @@ fn dead_log_files_that_cannot_be_removed_end_nothing() {
     let has_failed = Arc::new(AtomicBool::new(false));
     let flag = Arc::clone(&has_failed);
     let on_failure = Arc::new(move |_| flag.store(true, Ordering::Release));
-    let threads = Threads::start(&engine, Default::default(), on_failure).unwrap();
+    let threads = Threads::start(&engine, Default::default(), Duration::ZERO, on_failure).unwrap();
     let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
     let create = |name: String| {
         let command = Command::CreateBucket(BucketId::parse(&name).unwrap(), None);

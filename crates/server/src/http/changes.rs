@@ -190,10 +190,14 @@ impl Follower {
                     tokio::time::sleep_until(at + POLL_INTERVAL).await;
                 }
             };
+            let engine = &self.app.engine;
             tokio::select! {
                 biased;
                 () = CredentialWatch::over_if_any(&mut self.credential_watch) => return Ok(None),
-                _ = draining.wait_for(|is_draining| *is_draining) => return Ok(None),
+                _ = draining.wait_for(|is_draining| *is_draining || engine.lacks_lease()) => {
+                    engine.check_lease()?;
+                    return Ok(None);
+                }
                 _ = tokio::time::timeout_at(deadline, changed) => {}
             }
             let changes = self.poll().await?;

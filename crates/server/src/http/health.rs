@@ -46,6 +46,8 @@ pub(crate) fn ready_state(app: &App, has_certificate: bool) -> (StatusCode, Valu
         "draining"
     } else if !has_certificate {
         "no_certificate"
+    } else if !app.engine.reaches_store() {
+        "store_unavailable"
     } else {
         disk_status
     };

@@ -97,6 +97,7 @@ pub(super) async fn read(
                 }
             }
         };
+        app.engine.check_lease()?;
         if timeout && (over || !grew(app, &metadata).await?) {
             let next = match (&start, from) {
                 (Start::Beyond(beyond), _) => beyond.to_string(),

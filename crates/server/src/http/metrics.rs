@@ -1,6 +1,7 @@
 //! `GET /-/metrics`: all metrics, in the text formats of Prometheus.
 
 mod families;
+mod object_store;
 
 use std::sync::Arc;
 

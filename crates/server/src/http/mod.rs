@@ -125,7 +125,7 @@ pub(crate) struct App {
     /// True from the second half of the shutdown delay on. HTTP/1.1 responses then have
     /// `Connection: close`, so that no proxy reuses a connection when the server ends.
     pub(crate) is_closing: Arc<AtomicBool>,
-    /// True when the drain begins: live reads end.
+    /// True when the drain begins: live reads end. It also wakes them when the lease has run out.
     pub(crate) draining: watch::Receiver<bool>,
 }
 
@@ -328,6 +328,10 @@ impl App {
         let route = found.insert(router::find(&head.method, &target)?).route();
         if route.permission != Permission::Nothing {
             self.check_host_and_origin(head, &target)?;
+            // Without the lease, even the API keys may be out of date.
+            if self.engine.lacks_lease() && route.permission != Permission::Metrics {
+                Box::pin(self.engine.wait_for_lease()).await?;
+            }
         }
         let Admitted { principal, permit: _until_answered } =
             self.authorize(head, &target, route).await?;

@@ -292,6 +292,13 @@ fn broken(fault: &EngineError) -> Problem {
             "Stored data is damaged",
             "A checksum does not match what was written. Other data is not affected.",
         )
+    } else if fault.is_unavailable() {
+        (
+            StatusCode::SERVICE_UNAVAILABLE,
+            "UNAVAILABLE",
+            "Object store unavailable",
+            "The object store has not answered in time. Send the request again.",
+        )
     } else {
         (
             StatusCode::SERVICE_UNAVAILABLE,
@@ -301,6 +308,9 @@ fn broken(fault: &EngineError) -> Problem {
         )
     };
     let mut problem = Problem::new(status, code, title, detail);
+    if fault.is_unavailable() {
+        problem.extra.push((LIMIT_NAME, "store-timeout".into()));
+    }
     problem.effect = Some(match fault.effect {
         engine::Effect::NotApplied => Effect::NotApplied,
         engine::Effect::Unknown => Effect::Unknown,

@@ -172,6 +172,8 @@ fn events(reader: LiveReader) -> impl futures_util::Stream<Item = io::Result<Byt
             return Some((Ok(Bytes::from_static(sse::RETRY)), reader));
         }
         match reader.step().await {
+            // Another node may have newer messages, so not even a keep-alive is true for sure.
+            Ok(Step::Send(_)) if reader.app.engine.lacks_lease() => None,
             Ok(Step::Send(bytes)) => Some((Ok(bytes), reader)),
             // The response ends if the stream is deleted, trimmed or unreadable. The client gets
             // the reason when it reconnects.
@@ -237,7 +239,7 @@ impl LiveReader {
                     return Ok(Step::Send(bytes));
                 }
             }
-            if self.ended || Instant::now() >= self.until {
+            if self.ended || Instant::now() >= self.until || self.app.engine.lacks_lease() {
                 return Ok(Step::End);
             }
             if *self.draining.borrow_and_update() {

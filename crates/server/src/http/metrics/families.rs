@@ -22,6 +22,7 @@ pub(super) fn gather(app: &App) -> Vec<Family> {
     families.extend(certificate(&app.metrics.certificate));
     families.extend(log(app));
     families.extend(storage(app));
+    families.extend(super::object_store::families(app.engine.remote()));
     families.extend(contents(app));
     families.extend(subscriptions(app));
     families.push(waiting_rules(app));
@@ -60,7 +61,7 @@ fn durations(metrics: &Metrics, what: impl Fn(&WorkerMetrics) -> &Durations) -> 
     Value::Durations(total)
 }
 
-fn level(number: u64) -> Value {
+pub(super) fn level(number: u64) -> Value {
     Value::Number(number)
 }
 

@@ -1,0 +1,82 @@
+//! Settings for an object store.
+
+use headwater_server::config::{ObjectStore, StoreUrl};
+
+use crate::units::{DurationArg, SizeArg};
+
+const STORE: &str = "Object store";
+
+/// How the server uses an object store.
+#[derive(Debug, clap::Args)]
+pub(crate) struct ObjectStoreArgs {
+    /// Keep a replica in `s3://BUCKET/PREFIX` or `az://CONTAINER/PREFIX`. Writes wait only for the
+    /// disk.
+    #[arg(long, env = "HEADWATER_REPLICATE", value_name = "URL", help_heading = STORE)]
+    replicate: Option<StoreUrl>,
+
+    /// Acknowledge writes when this store has them. The data directory is a cache. Further servers
+    /// with the same URL stand by.
+    #[arg(
+        long, env = "HEADWATER_DURABLE_IN", value_name = "URL", conflicts_with = "replicate",
+        help_heading = STORE
+    )]
+    durable_in: Option<StoreUrl>,
+
+    /// Minimum time between two uploads of the log [default: 50ms, with --replicate 500ms].
+    #[arg(long, env = "HEADWATER_STORE_WINDOW", value_name = "DURATION", help_heading = STORE)]
+    store_window: Option<DurationArg>,
+
+    /// Maximum wait of a request for the store (then 503).
+    #[arg(
+        long, env = "HEADWATER_STORE_TIMEOUT", value_name = "DURATION",
+        default_value_t = DurationArg(ObjectStore::default().timeout), help_heading = STORE
+    )]
+    store_timeout: DurationArg,
+
+    /// Disk space for cached data of the store, with --durable-in.
+    #[arg(
+        long, env = "HEADWATER_STORE_CACHE_SIZE", value_name = "SIZE",
+        default_value_t = SizeArg(ObjectStore::default().cache_bytes), help_heading = STORE
+    )]
+    store_cache_size: SizeArg,
+
+    /// How long unused objects are kept for a running backup, restore or verify.
+    #[arg(
+        long, env = "HEADWATER_STORE_DELETE_AFTER", value_name = "DURATION",
+        default_value_t = DurationArg(ObjectStore::default().delete_after), help_heading = STORE
+    )]
+    store_delete_after: DurationArg,
+
+    /// Time without a heartbeat of the owner after which a standby takes over. The same on all
+    /// nodes.
+    #[arg(
+        long, env = "HEADWATER_TAKEOVER_AFTER", value_name = "DURATION",
+        default_value_t = DurationArg(ObjectStore::default().takeover_after), help_heading = STORE
+    )]
+    takeover_after: DurationArg,
+
+    /// URL at which the other nodes reach this one [default: the listen address, or the host name
+    /// if that is 0.0.0.0].
+    #[arg(long, env = "HEADWATER_ADVERTISE_URL", value_name = "URL", help_heading = STORE)]
+    advertise_url: Option<String>,
+
+    /// As a standby, answer 307 instead of passing requests on to the owner.
+    #[arg(long, env = "HEADWATER_REDIRECT", help_heading = STORE)]
+    redirect: bool,
+}
+
+impl ObjectStoreArgs {
+    pub(crate) fn into_settings(self) -> ObjectStore {
+        ObjectStore {
+            replicate: self.replicate,
+            durable_in: self.durable_in,
+            window: self.store_window.map(|window| window.0),
+            timeout: self.store_timeout.0,
+            cache_bytes: self.store_cache_size.0,
+            delete_after: self.store_delete_after.0,
+            takeover_after: self.takeover_after.0,
+            advertise_url: self.advertise_url,
+            redirect: self.redirect,
+        }
+    }
+}

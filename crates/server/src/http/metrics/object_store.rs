@@ -1,0 +1,54 @@
+//! The metrics of a server with an object store. Without one, they have no series.
+
+use std::time::Duration;
+
+use headwater_remote::Operation;
+use prometheus_client::registry::Unit;
+
+use super::families::level;
+use crate::engine::Remote;
+use crate::metrics::family::{Family, Value};
+
+const OPERATIONS: [(&str, Operation); 4] = [
+    ("put", Operation::Put),
+    ("get", Operation::Get),
+    ("delete", Operation::Delete),
+    ("list", Operation::List),
+];
+
+pub(super) fn families(remote: Option<&Remote>) -> [Family; 7] {
+    let client = remote.map(Remote::client);
+    let (owner, lag) = match remote {
+        Some(Remote::Owner(owner)) => (Some(owner), None),
+        Some(Remote::Replicator(replicator)) => (None, Some(replicator.lag())),
+        None => (None, None),
+    };
+    let requests = client.into_iter().flat_map(|client| {
+        OPERATIONS.map(|(name, it)| (vec![("operation", name)], Value::Count(client.requests(it))))
+    });
+    let one = |value| (Vec::new(), value);
+    [
+        Family::counter("headwater_store_requests", None, "Requests to the object store.")
+            .each(requests),
+        Family::counter("headwater_store_failures", None, "Those requests that have failed.")
+            .each(client.map(|client| one(Value::Count(client.failures())))),
+        Family::gauge("headwater_store_cache", Some(Unit::Bytes), "Size of the cache on the disk.")
+            .each(owner.map(|owner| one(level(owner.cached_bytes())))),
+        Family::gauge("headwater_cluster_owner", None, "1 while this node may serve.")
+            .each(owner.map(|owner| one(level(owner.lease().is_valid().into())))),
+        Family::gauge("headwater_cluster_epoch", None, "Rises by one at each take-over.")
+            .each(owner.map(|owner| one(level(owner.epoch())))),
+        Family::gauge(
+            "headwater_replication_lag",
+            Some(Unit::Seconds),
+            "Age of the oldest acknowledged write that the replica lacks.",
+        )
+        .each(lag.map(|lag| one(Value::Level(Duration::from_millis(lag.ms).as_secs_f64())))),
+        Family::gauge(
+            "headwater_replication_lag",
+            Some(Unit::Bytes),
+            "Bytes that are still to be uploaded to the replica.",
+        )
+        .each(lag.map(|lag| one(level(lag.bytes)))),
+    ]
+}

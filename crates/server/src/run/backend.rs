@@ -1,0 +1,196 @@
+//! Opens the engine and starts its threads, on a local disk or with an object store.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use headwater_objects::{ErrorKind, StoreUrl};
+use headwater_remote::{BootClock, Client, Node, Replicator, Settings};
+use headwater_storage::{Disk, Error, Kind, Options, OsDisk, Recovery};
+
+use super::error::{RunError, stop_the_process};
+use super::store_tasks::StoreTasks;
+use crate::clock::Clock;
+use crate::config::Config;
+use crate::descriptors::DescriptorLimits;
+use crate::engine::{Dependencies, Engine, Remote};
+use crate::engine_threads::Threads;
+use crate::metrics::Metrics;
+use crate::metrics::disk::Watched;
+use crate::{memory, random};
+
+/// How long a start waits for another process to release the lock of the data directory.
+const LOCK_PATIENCE: Duration = Duration::from_secs(5);
+
+/// How often a start retries the lock.
+const LOCK_LOOK: Duration = Duration::from_millis(50);
+
+/// The log file of a replicating server ends after this many slots. No take-over waits for them.
+const REPLICA_FILE_SLOTS_MAX: u64 = 4_000;
+
+/// What it takes to open the engine.
+pub(super) struct Starter {
+    pub(super) config: Config,
+    pub(super) clock: Box<dyn Clock>,
+    pub(super) metrics: Arc<Metrics>,
+    pub(super) shares: DescriptorLimits,
+}
+
+/// An open engine with its running threads.
+pub(super) struct Backend {
+    pub(super) engine: Arc<Engine>,
+    threads: Threads,
+    store_tasks: Option<StoreTasks>,
+}
+
+impl Starter {
+    /// Starts on the data directory, with or without a replica.
+    pub(super) fn start_local(self) -> Result<Backend, RunError> {
+        let began = Instant::now();
+        let disk = self.watched(lock(&self.config.data_dir, self.config.must_exist)?);
+        let Some(url) = &self.config.store.replicate else { return self.start(disk, None, began) };
+        let store = headwater_objects::connect(url).map_err(unusable(url))?;
+        let settings = Settings { file_slots_max: REPLICA_FILE_SLOTS_MAX, ..self.store_settings() };
+        let client = Client::new(store, Arc::new(BootClock), settings);
+        let replicator =
+            Replicator::new(client, disk, self.node()).map_err(RunError::store(url))?;
+        let disk = replicator.disk();
+        let tasks = StoreTasks::start(Remote::Replicator(replicator)).map_err(RunError::System)?;
+        self.start(disk, Some(tasks), began)
+    }
+
+    /// Runs recovery on `disk`, and starts the threads.
+    pub(super) fn start(
+        self,
+        disk: Arc<dyn Disk>,
+        mut store_tasks: Option<StoreTasks>,
+        began: Instant,
+    ) -> Result<Backend, RunError> {
+        let Self { config, clock, metrics, shares } = self;
+        let dependencies =
+            Dependencies { disk, clock, log_id: random::id(), directory_id: random::id() };
+        let defaults = Options::default();
+        let options = Options {
+            log_file_bytes: config.log_file_bytes,
+            disk_reserve: config.disk_reserve,
+            replay_bytes_max: config.replay_bytes_max,
+            open_files_max: shares.storage,
+            tail_cache_bytes: memory::fitting(defaults.tail_cache_bytes),
+            ..defaults
+        };
+        let engine = match &store_tasks {
+            None => Engine::open(dependencies, options),
+            Some(tasks) => Engine::open_remote(dependencies, tasks.remote().clone(), options),
+        };
+        let engine = engine.map_err(RunError::Open)?;
+        metrics.recovered(began.elapsed());
+        report(engine.recovered());
+        engine.set_quotas(config.limits.quotas);
+        let mut limits = config.limits.subscriptions;
+        limits.deliveries_max = limits.deliveries_max.min(shares.webhooks);
+        engine.start_subscriptions(limits);
+
+        let window = config.store.window();
+        if let Some(tasks) = &mut store_tasks {
+            tasks.start_uploads(&engine, window).map_err(RunError::System)?;
+        }
+        let counts = (Arc::clone(&metrics.commits), Arc::clone(&metrics.damage));
+        let on_failure = Arc::new(|error| stop_the_process(&error));
+        let threads =
+            Threads::start(&engine, counts, window, on_failure).map_err(RunError::System)?;
+        Ok(Backend { engine, threads, store_tasks })
+    }
+
+    pub(super) fn watched(&self, disk: OsDisk) -> Arc<dyn Disk> {
+        Arc::new(Watched::new(disk, Arc::clone(&self.metrics.written)))
+    }
+
+    pub(super) fn store_settings(&self) -> Settings {
+        let store = &self.config.store;
+        Settings {
+            timeout: store.timeout,
+            takeover_after: store.takeover_after,
+            delete_after: store.delete_after,
+            cache_bytes: store.cache_bytes,
+            ..Settings::default()
+        }
+    }
+
+    /// A new identity for this start.
+    pub(super) fn node(&self) -> Node {
+        let Config { listen, tls, store, .. } = &self.config;
+        let scheme = if tls.is_some() { "https" } else { "http" };
+        let url = store.advertise_url.clone().unwrap_or_else(|| {
+            if listen.ip().is_unspecified() {
+                let system = rustix::system::uname();
+                format!("{scheme}://{}:{}", system.nodename().to_string_lossy(), listen.port())
+            } else {
+                format!("{scheme}://{listen}")
+            }
+        });
+        Node { id: random::id(), url }
+    }
+}
+
+impl Backend {
+    /// Stops the threads, seals the log, and releases the object store.
+    pub(super) fn stop(self) -> Result<(), RunError> {
+        if let Some(client) = self.engine.remote().map(Remote::client) {
+            client.close_after(client.settings().timeout);
+        }
+        self.threads.stop().map_err(RunError::Seal)?;
+        if let Some(tasks) = self.store_tasks {
+            tasks.release();
+        }
+        Ok(())
+    }
+}
+
+/// The error of a start whose store is away, or is the wrong one.
+pub(super) fn unusable(url: &StoreUrl) -> impl Fn(headwater_objects::Error) -> RunError {
+    |error| {
+        RunError::store(url)(match error.kind {
+            ErrorKind::Transient => Error::unavailable("", error.message),
+            ErrorKind::Refused | ErrorKind::Unsupported => Error::format("", error.message),
+        })
+    }
+}
+
+/// Locks the data directory for this process. The lock of a killed process may last until the
+/// operating system has freed its memory, so this retries for [`LOCK_PATIENCE`].
+pub(super) fn lock(dir: &Path, must_exist: bool) -> Result<OsDisk, RunError> {
+    let open = if must_exist { OsDisk::open_existing } else { OsDisk::open };
+    let until = Instant::now() + LOCK_PATIENCE;
+    let mut is_told = false;
+    loop {
+        match open(dir) {
+            Err(error) if error.kind == Kind::Locked && Instant::now() < until => {
+                if !std::mem::replace(&mut is_told, true) {
+                    tracing::info!(
+                        "the data directory is locked by another process; waiting for it"
+                    );
+                }
+                std::thread::sleep(LOCK_LOOK);
+            }
+            taken => return taken.map_err(RunError::open),
+        }
+    }
+}
+
+/// Logs what recovery found. After a clean stop it logs nothing.
+fn report(recovery: &Recovery) {
+    let Recovery { is_new, clean, cut_bytes, cut_files, files, groups } = recovery;
+    if *is_new {
+        tracing::info!("created a new data directory");
+    }
+    if !clean {
+        tracing::warn!(files, groups, "the last run did not stop cleanly; its log was replayed");
+    }
+    if *cut_bytes > 0 {
+        tracing::warn!(
+            cut_bytes,
+            ?cut_files,
+            "cut the torn end of the log; it had no acknowledged writes"
+        );
+    }
+}

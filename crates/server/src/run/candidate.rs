@@ -1,0 +1,115 @@
+//! The start with `--durable-in`: probe the store, stand by, take over. All calls block.
+
+use std::sync::Arc;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use headwater_format::names::STORE_CACHE;
+use headwater_objects::StoreUrl;
+use headwater_remote::{BootClock, Client, Owner, Settings, Standby};
+use headwater_storage::{Error, Kind, is_data_directory};
+
+use super::backend::{Backend, Starter, lock, unusable};
+use super::error::RunError;
+use super::store_tasks::StoreTasks;
+use crate::engine::Remote;
+
+/// Log files are no larger than this, because a hand-over waits for the last one.
+const LOG_FILE_BYTES_MAX: u64 = 16 << 20;
+
+/// Besides a configured reserve, the cache leaves this much of the disk for files that are being
+/// written, or one part in this many if that is less.
+const FREE_BYTES: u64 = 1 << 30;
+const FREE_SHARE: u64 = 3;
+
+/// How often a new owner checks whether its lease has begun.
+const LEASE_LOOK: Duration = Duration::from_millis(5);
+
+/// A node that may become the owner of the store.
+pub(super) struct Candidate {
+    starter: Starter,
+    url: StoreUrl,
+    client: Arc<Client>,
+    standby: Standby,
+}
+
+impl Candidate {
+    /// Locks the cache, checks that the store fences, and reads who owns it.
+    pub(super) fn join(starter: Starter, url: &StoreUrl) -> Result<Self, RunError> {
+        let config = &starter.config;
+        if is_data_directory(&lock(&config.data_dir, false)?) {
+            return Err(RunError::Config(format!(
+                "{} has data of its own, which --durable-in would not serve: to move it, run the \
+                 server with --replicate {url} until nothing is left to upload, stop it with \
+                 SIGTERM, and then use --durable-in with an empty --data-dir",
+                config.data_dir.display()
+            )));
+        }
+        let local = starter.watched(lock(&config.data_dir.join(STORE_CACHE), false)?);
+        let free_bytes = FREE_BYTES.min(local.capacity().unwrap_or(u64::MAX) / FREE_SHARE);
+        let free_bytes_min = free_bytes.saturating_add(config.disk_reserve.unwrap_or(0));
+        let settings = Settings { free_bytes_min, ..starter.store_settings() };
+
+        let (store, node) =
+            (headwater_objects::connect(url).map_err(unusable(url))?, starter.node());
+        headwater_objects::probe(&*store, node.id).map_err(unusable(url))?;
+        let client = Client::new(store, Arc::new(BootClock), settings);
+        let standby =
+            Standby::new(Arc::clone(&client), local, node).map_err(RunError::store(url))?;
+        if config.must_exist && standby.newest().is_none() {
+            let empty = Error::format("", "it has no data, but existing data is required");
+            return Err(RunError::store(url)(empty));
+        }
+        Ok(Self { starter, url: url.clone(), client, standby })
+    }
+
+    /// Sleeps for the poll interval, and reads the heartbeat of the owner.
+    pub(super) fn watch(&mut self) -> Result<(), RunError> {
+        thread::sleep(self.client.settings().poll_interval());
+        let polled = self.standby.poll();
+        self.unless_unavailable(polled).map(drop)
+    }
+
+    /// Fences the owner and claims the store, if the owner has stopped.
+    pub(super) fn try_claim(&mut self) -> Result<Option<Arc<Owner>>, RunError> {
+        if !self.standby.should_take_over() {
+            return Ok(None);
+        }
+        let claimed = self.standby.take_over();
+        self.unless_unavailable(claimed).map(Option::flatten)
+    }
+
+    /// Restores the state after a claim. Returns when no earlier owner can be serving any more.
+    pub(super) fn promote(mut self, owner: &Arc<Owner>) -> Result<Backend, RunError> {
+        let began = Instant::now();
+        tracing::info!(store = %self.url, epoch = owner.epoch(), "claimed the object store");
+        let tasks =
+            StoreTasks::start(Remote::Owner(Arc::clone(owner))).map_err(RunError::System)?;
+        let disk = loop {
+            match self.unless_unavailable(owner.restore())? {
+                Some(disk) => break disk,
+                None => thread::sleep(self.client.settings().poll_interval()),
+            }
+        };
+        let config = &mut self.starter.config;
+        config.log_file_bytes = config.log_file_bytes.min(LOG_FILE_BYTES_MAX);
+        let backend = self.starter.start(disk, Some(tasks), began)?;
+        while !owner.lease().has_begun() {
+            thread::sleep(LEASE_LOOK);
+        }
+        // If this fails, requests wait for the next renewal.
+        drop(owner.renew_lease());
+        Ok(backend)
+    }
+
+    /// Logs that the store is away, which only costs time. Other errors end the server.
+    fn unless_unavailable<T>(&self, result: Result<T, Error>) -> Result<Option<T>, RunError> {
+        match result {
+            Err(error) if error.kind == Kind::Unavailable => {
+                tracing::warn!(%error, "the object store is unavailable");
+                Ok(None)
+            }
+            result => result.map(Some).map_err(RunError::store(&self.url)),
+        }
+    }
+}

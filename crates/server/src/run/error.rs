@@ -1,0 +1,107 @@
+//! Why a server ends, and its exit codes.
+
+use std::net::SocketAddr;
+use std::{fmt, io};
+
+use headwater_objects::StoreUrl;
+use headwater_storage::{Error, Kind};
+
+use crate::certificates::BadCertificate;
+use crate::engine::{EngineError, OpenError};
+use crate::log;
+
+/// The exit code after a failed write or sync of the log, or a take-over by another node. Only a
+/// new start helps.
+const EXIT_STOPPED: u8 = 6;
+
+/// Why a server did not start, or ended other than by a drain.
+#[derive(Debug)]
+pub enum RunError {
+    /// The data directory cannot be opened.
+    Open(OpenError),
+    /// The object store cannot be used.
+    Store(StoreUrl, Box<Error>),
+    /// The server cannot listen on this address.
+    Listen(SocketAddr, io::Error),
+    /// A setting is invalid, or contradicts another one.
+    Config(String),
+    /// A certificate or key file cannot be used.
+    Certificate(BadCertificate),
+    /// The operating system refused a thread or a signal handler.
+    System(io::Error),
+    /// The bucket from `config.bucket` could not be created.
+    Bucket(EngineError),
+    /// The log could not be sealed.
+    Seal(Error),
+}
+
+impl RunError {
+    pub(super) fn open(error: Error) -> Self {
+        Self::Open(OpenError(error))
+    }
+
+    pub(super) fn store(url: &StoreUrl) -> impl Fn(Error) -> Self {
+        |error| Self::Store(url.clone(), Box::new(error))
+    }
+
+    /// The exit code of the process after this error.
+    pub fn exit_code(&self) -> u8 {
+        let of_kind = |kind| match kind {
+            Kind::Corrupt => 7,
+            Kind::Format | Kind::Locked => 2,
+            _ => 1,
+        };
+        match self {
+            Self::Open(OpenError(error)) => of_kind(error.kind),
+            Self::Store(_, error) => of_kind(error.kind),
+            Self::Config(_) | Self::Certificate(_) => 2,
+            Self::Seal(_) => EXIT_STOPPED,
+            Self::Listen(..) | Self::System(_) | Self::Bucket(_) => 1,
+        }
+    }
+}
+
+impl fmt::Display for RunError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Open(error) => error.fmt(f),
+            Self::Store(url, _) => write!(f, "cannot use the object store {url}"),
+            Self::Listen(address, _) => write!(f, "cannot listen on {address}"),
+            Self::Config(what) => f.write_str(what),
+            Self::Certificate(bad) => bad.fmt(f),
+            Self::System(_) => {
+                f.write_str("the operating system refused a thread, socket or signal handler")
+            }
+            Self::Bucket(_) => f.write_str("cannot create the configured bucket"),
+            Self::Seal(_) => f.write_str("cannot seal the log"),
+        }
+    }
+}
+
+impl std::error::Error for RunError {
+    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
+        match self {
+            Self::Open(error) => error.source(),
+            Self::Store(_, error) => Some(&**error),
+            Self::Listen(_, error) | Self::System(error) => Some(error),
+            Self::Bucket(fault) => Some(fault),
+            Self::Seal(error) => Some(error),
+            Self::Config(_) | Self::Certificate(_) => None,
+        }
+    }
+}
+
+/// Ends the process when the log has failed. Applied changes cannot be undone, and after a failed
+/// sync the kernel may have dropped the pages. Only a new process that replays the log has the
+/// durable state.
+#[expect(clippy::exit, reason = "a failed log must take the process with it")]
+pub(super) fn stop_the_process(error: &Error) -> ! {
+    let cause = error.source.as_ref().map(tracing::field::display);
+    if error.kind == Kind::Fenced {
+        tracing::error!(%error, "this node is fenced and stops; start it again as a standby");
+    } else {
+        tracing::error!(%error, cause, "the log has failed; the process stops");
+    }
+    log::last_words("");
+    std::process::exit(i32::from(EXIT_STOPPED));
+}

@@ -1,0 +1,161 @@
+//! The background threads for an object store. Each task has its own, so that a long upload delays
+//! neither the heartbeat nor the lease.
+
+use std::io;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::thread::{self, JoinHandle};
+use std::time::{Duration, Instant};
+
+use headwater_core::ids::NodeTime;
+use headwater_core::state::Now;
+use headwater_storage::{Error, Kind};
+
+use super::error::stop_the_process;
+use crate::abort::AbortOnPanic;
+use crate::clock::{Clock, SystemClock};
+use crate::engine::{Engine, Remote};
+
+/// How often a task checks whether it has work.
+const CHECK_INTERVAL: Duration = Duration::from_millis(50);
+
+/// The shortest interval of any task.
+const INTERVAL_MIN: Duration = Duration::from_millis(1);
+
+/// The pause of a task after a failure.
+const FAILURE_PAUSE: Duration = Duration::from_millis(500);
+
+/// The running tasks. Dropping this stops them.
+pub(super) struct StoreTasks {
+    shared: Arc<Shared>,
+    threads: Vec<JoinHandle<()>>,
+}
+
+struct Shared {
+    remote: Remote,
+    /// Set after recovery.
+    engine: OnceLock<Arc<Engine>>,
+    is_stopped: AtomicBool,
+}
+
+impl StoreTasks {
+    /// Starts the tasks that must already run during recovery.
+    pub(super) fn start(remote: Remote) -> io::Result<Self> {
+        let interval = remote.client().settings().heartbeat_interval();
+        let shared = Shared { remote, engine: OnceLock::new(), is_stopped: AtomicBool::new(false) };
+        let mut tasks = Self { shared: Arc::new(shared), threads: Vec::new() };
+        tasks.spawn("heartbeat", interval, |shared| match &shared.remote {
+            Remote::Owner(owner) => owner.heartbeat(shared.now()),
+            Remote::Replicator(replicator) => replicator.heartbeat(shared.now()),
+        })?;
+        if let Remote::Owner(owner) = tasks.remote().clone() {
+            tasks.spawn("lease", CHECK_INTERVAL, move |_| owner.renew_lease())?;
+        }
+        Ok(tasks)
+    }
+
+    pub(super) fn remote(&self) -> &Remote {
+        &self.shared.remote
+    }
+
+    /// Starts the other tasks after recovery. A replica gets the new frames once in each `window`.
+    pub(super) fn start_uploads(
+        &mut self,
+        engine: &Arc<Engine>,
+        window: Duration,
+    ) -> io::Result<()> {
+        self.shared.engine.get_or_init(|| Arc::clone(engine));
+        if let Remote::Replicator(replicator) = self.remote().clone() {
+            self.spawn("log_shipping", window, move |_| replicator.ship())?;
+        }
+        self.spawn("upload", CHECK_INTERVAL, |shared| match &shared.remote {
+            Remote::Owner(owner) => owner.upload().and_then(|_| owner.collect_garbage()).map(drop),
+            Remote::Replicator(it) => it.upload().and_then(|_| it.collect_garbage()).map(drop),
+        })
+    }
+
+    /// Uploads the rest after the log was sealed, and gives up the store.
+    pub(super) fn release(self) {
+        let shared = Arc::clone(&self.shared);
+        if shared.is_stopped.load(Ordering::Acquire) {
+            return;
+        }
+        drop(self);
+        match &shared.remote {
+            Remote::Owner(owner) => {
+                // The upload only saves the successor requests.
+                if let Err(error) = owner.upload().and(owner.release(shared.now())) {
+                    tracing::warn!(%error, "the hand-over has failed; a take-over will be slower");
+                }
+            }
+            Remote::Replicator(replicator) => {
+                if let Err(error) = replicator.release(shared.now()) {
+                    let bytes = replicator.lag().bytes;
+                    tracing::warn!(%error, bytes, "the replica stays behind until the next start");
+                }
+            }
+        }
+    }
+
+    /// Runs `step` once in each `interval`.
+    fn spawn(
+        &mut self,
+        task: &'static str,
+        interval: Duration,
+        step: impl Fn(&Shared) -> Result<(), Error> + Send + 'static,
+    ) -> io::Result<()> {
+        let shared = Arc::clone(&self.shared);
+        self.threads.push(thread::Builder::new().name(task.to_owned()).spawn(move || {
+            let _needed = AbortOnPanic::new("a thread for the object store");
+            let mut next = Instant::now();
+            while !shared.is_stopped.load(Ordering::Acquire) {
+                if let Some(rest) = next.checked_duration_since(Instant::now()) {
+                    thread::park_timeout(rest);
+                    continue;
+                }
+                next = Instant::now() + interval.max(INTERVAL_MIN);
+                if let Err(error) = step(&shared) {
+                    shared.handle_failure(task, &error);
+                    next = Instant::now() + FAILURE_PAUSE;
+                }
+            }
+        })?);
+        Ok(())
+    }
+}
+
+impl Drop for StoreTasks {
+    fn drop(&mut self) {
+        self.shared.is_stopped.store(true, Ordering::Release);
+        for thread in self.threads.drain(..) {
+            thread.thread().unpark();
+            let _aborts_after_a_panic = thread.join().is_err();
+        }
+    }
+}
+
+impl Shared {
+    fn now(&self) -> Now {
+        let before_recovery = |node| Now { node, wall: SystemClock::new().wall() };
+        match (self.engine.get(), &self.remote) {
+            (Some(engine), _) => engine.now(),
+            (None, Remote::Owner(owner)) => before_recovery(owner.inherited_time()),
+            (None, Remote::Replicator(_)) => before_recovery(NodeTime(0)),
+        }
+    }
+
+    fn handle_failure(&self, task: &str, error: &Error) {
+        let cause = error.source.as_ref().map(tracing::field::display);
+        match (&self.remote, error.kind) {
+            // The store has everything, and the next start uses no local file unchecked.
+            (Remote::Owner(_), kind) if kind != Kind::Unavailable && !error.lacks_descriptors() => {
+                stop_the_process(error);
+            }
+            (Remote::Replicator(_), Kind::Fenced | Kind::Format) => {
+                self.is_stopped.store(true, Ordering::Release);
+                tracing::error!(%error, "replication has stopped; the server goes on without it");
+            }
+            _ => tracing::warn!(task, %error, cause, "an object store task will be retried"),
+        }
+    }
+}
