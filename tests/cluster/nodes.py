@@ -1,0 +1,104 @@
+"""Servers with an object store, for tests.
+
+All tests share one store: moto, or the one of `tests/stores/run`. Each test has its own prefix.
+"""
+
+import atexit
+import contextlib
+import functools
+import os
+import pathlib
+import subprocess
+import sys
+import tempfile
+import unittest
+import urllib.parse
+import uuid
+
+ROOT = pathlib.Path(__file__).resolve().parents[2]
+sys.path[:0] = [str(ROOT / "tests/support"), str(ROOT / "tests/stores")]
+
+import stores  # noqa: E402
+from gateway import Gateway  # noqa: E402
+from server import BINARY, Server, eventually  # noqa: E402
+
+GUARD_SECONDS = 120
+
+
+@functools.cache
+def store():
+    if "STORE_URL" in os.environ:
+        env = {name: it for name, it in os.environ.items() if name.startswith(("AWS_", "AZURE_"))}
+        endpoint = env.get("AWS_ENDPOINT_URL") or env["AZURE_STORAGE_ENDPOINT"]
+        return stores.Store(os.environ["STORE_URL"], env, urllib.parse.urlsplit(endpoint).port)
+    stack = contextlib.ExitStack()
+    atexit.register(stack.close)
+    return stack.enter_context(stores.moto())
+
+
+def environ(gateway=None):
+    """The environment of a process that reaches the store directly, or through `gateway`."""
+    direct, port = f"127.0.0.1:{store().port}", (gateway or store()).port
+    return {name: it.replace(direct, f"127.0.0.1:{port}") for name, it in store().environ().items()}
+
+
+def wait_until(what, done):
+    eventually(what, GUARD_SECONDS, done)
+
+
+def is_ready(node):
+    return node.ask("GET", "/-/readyz").status == 200
+
+
+def metric(node, name):
+    lines = node.ask("GET", "/-/metrics").body.decode().splitlines()
+    return next(float(line.split()[-1]) for line in lines if line.startswith(name + " "))
+
+
+def read_all(node, path):
+    offset, body = "-1", b""
+    while True:
+        page = node.ask("GET", f"{path}?offset={offset}")
+        assert page.status == 200, (page.status, page.body)
+        offset, body = page["stream-next-offset"], body + page.body
+        if page["stream-up-to-date"]:
+            return body
+
+
+class StoreTest(unittest.TestCase):
+    """A test with an empty `folder`, and an empty prefix at `url`."""
+
+    def setUp(self):
+        folder = tempfile.TemporaryDirectory(prefix="headwater-cluster-")
+        self.addCleanup(folder.cleanup)
+        self.folder = pathlib.Path(folder.name)
+        self.url = f"{store().url}/{uuid.uuid4().hex}"
+
+    def gateway(self):
+        gateway = Gateway(store().port)
+        self.addCleanup(gateway.close)
+        return gateway
+
+    def serve(self, name, *flags, gateway=None, environment=None, **options):
+        """A server on the data directory `name`. Flags override the environment's defaults."""
+        defaults = {"HEADWATER_SHUTDOWN_DELAY": "1ms", **environ(gateway), **(environment or {})}
+        node = Server(str(self.folder / name), *flags, environment=defaults, **options)
+        self.addCleanup(node.kill)
+        return node
+
+    def durable(self, name, *flags, **options):
+        return self.serve(name, "--durable-in", self.url, *flags, **options)
+
+    def replicating(self, name, *flags, **options):
+        return self.serve(name, "--replicate", self.url, *flags, **options)
+
+    def headwater(self, *arguments, gateway=None):
+        """Runs a command in `folder`."""
+        return subprocess.run(
+            [os.path.abspath(BINARY), *arguments],
+            cwd=self.folder,
+            env=environ(gateway),
+            capture_output=True,
+            text=True,
+            timeout=GUARD_SECONDS,
+        )
