@@ -89,7 +89,7 @@ impl Client {
     }
 
     pub(crate) fn get(&self, key: &str, range: Option<Range<u64>>) -> Result<Option<Bytes>> {
-        self.retry(key, |timeout| self.try_get(key, range.clone(), timeout))
+        self.retry(key, move |timeout| self.try_get(key, range.clone(), timeout))
     }
 
     /// Reads an object that must exist.

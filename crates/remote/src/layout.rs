@@ -16,8 +16,8 @@ pub fn epoch_of(key: &str) -> Option<u64> {
     headwater_format::codec::digits(key.split(['/', '-']).nth(1)?, 10)
 }
 
-/// The number at the end of the key of a manifest version or a slot.
+/// The number at the end of the key of a manifest version, a body or a slot.
 pub fn number_of(key: &str) -> Option<u64> {
-    let number = headwater_format::codec::digits(key.rsplit('/').next()?, 20)?;
+    let number = headwater_format::codec::digits(key.rsplit(['/', '-']).next()?, 20)?;
     (number <= record::NUMBER_MAX).then_some(number)
 }

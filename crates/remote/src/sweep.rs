@@ -69,5 +69,6 @@ fn is_leftover(Listed { key, len }: &Listed, epoch: u64, in_use: &BTreeSet<FileN
     if key.starts_with(LogName::PREFIX) {
         return layout::number_of(key).is_some() && *len > Slot::TAG_BYTES;
     }
-    key.starts_with(BodyName::PREFIX) || *key == Heartbeat::key(earlier)
+    let body = layout::number_of(key).map(|version| BodyName { epoch: earlier, version }.key());
+    body.as_ref() == Some(key) || *key == Heartbeat::key(earlier)
 }

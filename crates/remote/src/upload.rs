@@ -59,7 +59,8 @@ impl FileUploads {
         }
         let upload = |part: &u64| self.parts.run(|| self.upload_part(&*file, &stored, *part));
         let threads = self.claim.client.settings().concurrency.min(FILE_PARTS_MAX);
-        parallel::map(&Vec::from_iter(1..stored.len.div_ceil(PART_BYTES)), threads, upload)?;
+        let later_parts: Vec<_> = (1..stored.len.div_ceil(PART_BYTES)).collect();
+        parallel::map(&later_parts, threads, upload)?;
         // Last, so that a listing shows which files are complete.
         upload(&0)?;
         self.disk.uploaded(&stored);

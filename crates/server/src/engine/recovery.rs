@@ -72,8 +72,8 @@ pub(super) fn open(
     clock.resume(store.newest_time(), steps.last().copied(), inherited);
     let engine = Engine {
         watermark: DurableWatermark::new(store.durable()),
-        remote: remote.clone(),
         ownership: owner.map(Ownership::new),
+        remote,
         recent_changes: RecentChanges::new(store.durable()),
         store: Arc::new(store),
         shards: shards.into_iter().map(Mutex::new).collect(),
