@@ -156,11 +156,12 @@ pub fn parse(raw_path: &str) -> Result<Target<'_>, PathError> {
     if path.is_empty() {
         return Ok(Target::Root);
     }
-    if let Some(target) = own::parse(path)? {
+    let is_encoded = has_escapes(path);
+    if let Some(target) = own::parse(path, is_encoded)? {
         return Ok(target);
     }
-    let path = decode(path)?;
-    if split(&path).any(str::is_empty) {
+    let path = if is_encoded { Cow::Owned(decode(path)?) } else { Cow::Borrowed(path) };
+    if path.starts_with('/') || path.ends_with('/') || path.contains("//") {
         let detail = "a path must not have an empty segment or a slash at its end";
         return Err(Invalid::new(code::INVALID_PATH, detail).into());
     }
@@ -333,12 +334,9 @@ fn has_escapes(text: &str) -> bool {
 }
 
 /// Decodes a path segment by segment. No segment contains a slash afterwards.
-fn decode(path: &str) -> Result<Cow<'_, str>, Invalid> {
-    if !has_escapes(path) {
-        return Ok(Cow::Borrowed(path));
-    }
+fn decode(path: &str) -> Result<String, Invalid> {
     let segments = split(path).map(segment).collect::<Result<Vec<_>, _>>()?;
-    Ok(Cow::Owned(segments.join("/")))
+    Ok(segments.join("/"))
 }
 
 /// Decodes one segment.

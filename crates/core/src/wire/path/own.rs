@@ -3,8 +3,7 @@
 use percent_encoding::percent_decode_str;
 
 use super::{
-    Segments, Target, bucket_id, has_escapes, has_only_whole_escapes, push_segment, segment, split,
-    split_first,
+    Segments, Target, bucket_id, has_only_whole_escapes, push_segment, segment, split, split_first,
 };
 use crate::ids::{BucketId, StreamName, SubscriptionName};
 use crate::invalid::{Invalid, code, shown};
@@ -16,12 +15,12 @@ pub const JWKS: &str = "/v1/stream/__ds/jwks.json";
 const BASE_API: &str = "v1/stream/__ds";
 
 /// Parses a path without its leading slash. `None` if it is not one of the server's own.
-pub(super) fn parse(path: &str) -> Result<Option<Target<'_>>, Invalid> {
-    let below = if has_escapes(path) { below_encoded } else { below };
-    if let Some(rest) = below(path, "-") {
+pub(super) fn parse(path: &str, is_encoded: bool) -> Result<Option<Target<'_>>, Invalid> {
+    let below = |above| if is_encoded { below_encoded(path, above) } else { below(path, above) };
+    if let Some(rest) = below("-") {
         return Ok(Some(of_bucket(rest)?.unwrap_or(Target::Operational(rest))));
     }
-    let Some(rest) = below(path, BASE_API) else { return Ok(None) };
+    let Some(rest) = below(BASE_API) else { return Ok(None) };
     let target = match split_first(rest) {
         ("subscriptions", rest) => subscriptions(BucketId::base(), rest)?,
         _ => None,
