@@ -5,7 +5,7 @@ use std::fmt::Display;
 
 use http::header::{
     ACCEPT, ACCEPT_ENCODING, CONTENT_ENCODING, CONTENT_TYPE, IF_MATCH, IF_NONE_MATCH, IF_RANGE,
-    RANGE,
+    RANGE, ValueIter,
 };
 use http::{HeaderMap, HeaderName, HeaderValue};
 
@@ -490,6 +490,13 @@ fn is_special(name: &HeaderName) -> bool {
     let name = name.as_str();
     // Most names are excluded by their first letter.
     name.starts_with(['c', 'i', 'p', 's']) && BEGINNINGS.iter().any(|begin| name.starts_with(begin))
+}
+
+/// The values of a header that most requests lack. A search through their few names is faster than
+/// a lookup in the map.
+#[inline]
+pub fn rare<'a>(map: &'a HeaderMap, name: &HeaderName) -> Option<ValueIter<'a, HeaderValue>> {
+    map.keys().any(|key| key == name).then(|| map.get_all(name).iter())
 }
 
 /// Parses `^(0|[1-9][0-9]*)$` up to [`NUMBER_MAX`], which is more than the size of any append.

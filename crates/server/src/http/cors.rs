@@ -3,7 +3,7 @@
 //! reveal which resources exist.
 
 use headwater_core::ids::BucketId;
-use headwater_core::wire::headers::Fields;
+use headwater_core::wire::headers::{Fields, rare};
 use headwater_core::wire::path::{self, Target};
 use http::request::Parts;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, header};
@@ -24,7 +24,7 @@ const ORIGIN: HeaderValue = HeaderValue::from_static("origin");
 impl App {
     /// Adds the CORS headers to a response.
     pub(super) fn add_cors_headers(&self, head: &Parts, headers: &mut HeaderMap) {
-        let origin = head.headers.get(header::ORIGIN);
+        let origin = origin_of(head);
         let allowed = match (self.decision(head, origin), origin) {
             (OriginDecision::Any, _) => HeaderValue::from_static("*"),
             (OriginDecision::This { named }, Some(origin)) => {
@@ -94,7 +94,7 @@ impl App {
             );
             return Err(refused("HOST_NOT_ALLOWED", "Another host", detail));
         }
-        let Some(origin) = head.headers.get(header::ORIGIN).map(shown) else { return Ok(()) };
+        let Some(origin) = origin_of(head).map(shown) else { return Ok(()) };
         let bucket = bucket_of(target);
         if self.is_own_page(&origin) || self.config.cors.names(bucket.as_ref(), &origin) {
             return Ok(());
@@ -116,7 +116,7 @@ impl App {
         if self.config.cors.is_open() || super::is_get(&head.method) {
             return Ok(());
         }
-        let origin = head.headers.get(header::ORIGIN).map(shown);
+        let origin = origin_of(head).map(shown);
         if origin.as_ref().is_some_and(|origin| self.is_own_page(origin)) {
             return Ok(());
         }
@@ -162,6 +162,10 @@ impl App {
             .flat_map(|hosts| hosts.split(',').map(|host| bare(host.trim())).collect::<Vec<_>>());
         public != page && !own.any(|host| Some(host) == page)
     }
+}
+
+fn origin_of(head: &Parts) -> Option<&HeaderValue> {
+    rare(&head.headers, &header::ORIGIN)?.next()
 }
 
 /// The value of a header as text. Bytes that are not UTF-8 are replaced.

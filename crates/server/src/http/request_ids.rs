@@ -1,6 +1,7 @@
 //! Request ids, which connect a request to log lines: `X-Request-Id`, and `traceparent` of W3C
 //! Trace Context.
 
+use headwater_core::wire::headers::rare;
 use http::{HeaderMap, HeaderName, HeaderValue};
 
 use crate::random;
@@ -45,9 +46,7 @@ fn made() -> String {
 /// The request id of the client, if it is valid: printable ASCII without spaces, and only one
 /// header.
 pub(super) fn given(headers: &HeaderMap) -> Option<&HeaderValue> {
-    // A linear search through the few headers is faster than a lookup in the map, and usually there
-    // is none.
-    let mut values = headers.iter().filter(|(name, _)| *name == X_REQUEST_ID).map(|(_, id)| id);
+    let mut values = rare(headers, &X_REQUEST_ID)?;
     let (Some(id), None) = (values.next(), values.next()) else { return None };
     let fits = (1..=REQUEST_ID_BYTES_MAX).contains(&id.len());
     (fits && id.as_bytes().iter().all(u8::is_ascii_graphic)).then_some(id)

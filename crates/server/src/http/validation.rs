@@ -1,5 +1,6 @@
 //! Checks for all requests: the rules of RFC 9112 and RFC 9113 that hyper does not enforce.
 
+use headwater_core::wire::headers::rare;
 use http::request::Parts;
 use http::{HeaderValue, StatusCode, Version, header};
 
@@ -29,11 +30,11 @@ pub(super) fn validate(head: &mut Parts) -> Result<(), Failure> {
 
 /// hyper requires `chunked` as the last coding, but accepts others before it.
 fn check_transfer_codings(head: &Parts) -> Result<(), Failure> {
-    let mut codings = head.headers.get_all(header::TRANSFER_ENCODING).iter();
-    match (codings.next(), codings.next()) {
-        (None, _) => return Ok(()),
-        (Some(only), None) if only.as_bytes().eq_ignore_ascii_case(b"chunked") => return Ok(()),
-        _ => {}
+    let Some(mut codings) = rare(&head.headers, &header::TRANSFER_ENCODING) else { return Ok(()) };
+    if let (Some(only), None) = (codings.next(), codings.next())
+        && only.as_bytes().eq_ignore_ascii_case(b"chunked")
+    {
+        return Ok(());
     }
     let failure = Failure::problem(
         StatusCode::NOT_IMPLEMENTED,
