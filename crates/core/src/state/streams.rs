@@ -3,7 +3,7 @@
 //! tables refer to it by its slot of four bytes, instead of repeating its id and name.
 
 use std::collections::HashSet;
-use std::hash::{BuildHasher, RandomState};
+use std::hash::{BuildHasher, Hasher, RandomState};
 
 use hashbrown::HashTable;
 
@@ -16,6 +16,19 @@ use crate::ids::{StreamId, StreamName};
 /// number of types, but only the frequent ones matter for memory.
 const SHARED_CONTENTS_MAX: usize = 64;
 
+/// Hashes with a random seed. Clients choose the names, and could otherwise choose colliding ones.
+#[derive(Debug, Default)]
+struct NameHasher(RandomState);
+
+impl NameHasher {
+    /// Faster than `hash_one`, which also hashes a terminator.
+    fn hash(&self, name: &StreamName) -> u64 {
+        let mut hasher = self.0.build_hasher();
+        hasher.write(name.key().as_bytes());
+        hasher.finish()
+    }
+}
+
 #[derive(Debug)]
 pub(crate) struct Streams {
     slots: Slab<Stream>,
@@ -23,8 +36,7 @@ pub(crate) struct Streams {
     by_name: HashTable<Slot>,
     /// Whether the index of names is not built yet, see [`State::postpone_names`].
     is_unnamed: bool,
-    /// A random seed. Clients choose the names, and could otherwise choose colliding ones.
-    secret: RandomState,
+    hasher: NameHasher,
     contents: HashSet<ContentType>,
     /// The content type that was shared last. Most streams have the type of the previous one.
     last_content: ContentType,
@@ -37,7 +49,7 @@ impl Streams {
             by_id: HashTable::new(),
             by_name: HashTable::new(),
             is_unnamed: false,
-            secret: RandomState::new(),
+            hasher: NameHasher::default(),
             contents: HashSet::new(),
             last_content: ContentType::default(),
         }
@@ -47,7 +59,7 @@ impl Streams {
     pub(super) fn reserve(&mut self, more: usize) {
         let slots = &self.slots;
         self.by_id.reserve(more, |slot| hash(slots.at(*slot).id));
-        self.by_name.reserve(more, |slot| self.secret.hash_one(&slots.at(*slot).name));
+        self.by_name.reserve(more, |slot| self.hasher.hash(&slots.at(*slot).name));
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -66,7 +78,7 @@ impl Streams {
 
     /// The newest stream with this name.
     pub(crate) fn named(&self, name: &StreamName) -> Option<&Stream> {
-        let hash = self.secret.hash_one(name);
+        let hash = self.hasher.hash(name);
         let slot = self.by_name.find(hash, |slot| self.slots.at(*slot).name == *name)?;
         Some(self.slots.at(*slot))
     }
@@ -94,13 +106,13 @@ impl Streams {
     fn name(&mut self, slot: Slot) {
         let slots = &self.slots;
         let name = &slots.at(slot).name;
-        let by_name = self.secret.hash_one(name);
+        let by_name = self.hasher.hash(name);
         if let Some(named) = self.by_name.find_mut(by_name, |slot| slots.at(*slot).name == *name) {
             if slots.at(*named).id < slots.at(slot).id {
                 *named = slot;
             }
         } else {
-            let rehash = |slot: &Slot| self.secret.hash_one(&slots.at(*slot).name);
+            let rehash = |slot: &Slot| self.hasher.hash(&slots.at(*slot).name);
             self.by_name.insert_unique(by_name, slot, rehash);
         }
     }
@@ -110,7 +122,7 @@ impl Streams {
         let (slot, _) = found.ok()?.remove();
         let stream = self.slots.take(slot);
         // The name is removed only if it refers to this stream.
-        let hash = self.secret.hash_one(&stream.name);
+        let hash = self.hasher.hash(&stream.name);
         if let Ok(named) = self.by_name.find_entry(hash, |named| *named == slot) {
             named.remove();
         }
