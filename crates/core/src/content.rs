@@ -78,7 +78,12 @@ impl ContentType {
 
     /// How messages of this type are stored and sent.
     pub fn mode(&self) -> Mode {
-        Mode::of(&self.0)
+        match self.as_str() {
+            // The usual types need no parsing.
+            "application/json" => Mode::Json,
+            "application/octet-stream" => Mode::Binary,
+            other => Mode::of(other),
+        }
     }
 
     /// `type/subtype` in lower case, without parameters.

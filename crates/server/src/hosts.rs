@@ -109,11 +109,11 @@ pub(crate) fn is_host(text: &[u8]) -> bool {
 
 /// Whether the digits are a valid port, or empty.
 fn is_port(digits: &[u8]) -> bool {
-    let add = |port: Option<u16>, digit: &u8| {
+    let add = |port: u16, digit: &u8| {
         let value = digit.is_ascii_digit().then(|| u16::from(digit - b'0'))?;
-        port?.checked_mul(10)?.checked_add(value)
+        port.checked_mul(10)?.checked_add(value)
     };
-    digits.iter().fold(Some(0), add).is_some()
+    digits.iter().try_fold(0, add).is_some()
 }
 
 /// Whether a name always refers to this machine (RFC 6761 §6.3).

@@ -102,6 +102,10 @@ impl Body {
 
     /// Takes the part of the body that is sent without hyper. `signals` says when to begin.
     pub(crate) fn detach(&mut self, signals: &Arc<ConnectionSignals>) -> Option<DetachedBody> {
+        // Most bodies are complete, and need not be moved out and back.
+        if let Self::Full(_) = self {
+            return None;
+        }
         let (rest, opening) = match std::mem::replace(self, Self::empty()) {
             Self::Live(pieces) => (DetachedBody::Live(pieces), Bytes::new()),
             Self::Sendfile(page) => {
