@@ -38,6 +38,9 @@ APPENDS = 500
 #: More than the server takes, and more than it reads on for a client that has been refused.
 TOO_LARGE = 40 << 20
 UPLOAD = 30 << 20
+#: What Go's HTTP server reads at most of a body that is not needed. If just so much is left, it
+#: closes the connection without `Connection: close`.
+GO_DISCARDS = 256 << 10
 PATIENCE_SECONDS = 60
 TEXT = {"Content-Type": "text/plain"}
 
@@ -341,6 +344,25 @@ class Behind:
         self.assertEqual(ask("GET", f"/demo/uploads/snapshot/{UPLOAD:020}").body, upload)
         refused = ask("POST", "/demo/uploads", b"x" * TOO_LARGE)
         self.assertEqual((refused.status, json.loads(refused.body)["limit"]), (413, 32 << 20))
+
+    def test_the_request_after_a_refused_upload_is_answered(self):
+        """The server knows its answer while the proxy still waits for more of the body."""
+        self.serve()
+        self.assertEqual(ask("PUT", "/demo/next").status, 201)
+        sizes = [8192, 8192, GO_DISCARDS]
+        headers = {**TEXT, "Content-Length": sum(sizes)}
+
+        def slowly():
+            for size in sizes:
+                yield b"x" * size
+                time.sleep(0.02)
+
+        connection = Connection()
+        self.addCleanup(connection.close)
+        for _ in range(10):
+            connection.request("POST", "/demo/nobody", slowly(), headers)
+            self.assertEqual(Answer(connection.getresponse()).status, 404)
+            self.assertEqual(connection.ask("POST", "/demo/next", b"x").status, 204)
 
     def test_a_name_goes_through_as_it_is_and_the_client_is_known(self):
         self.serve()

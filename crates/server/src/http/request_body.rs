@@ -20,6 +20,7 @@ use super::respond::Failure;
 use super::unread::UnreadBody;
 use super::{App, StreamRef};
 use crate::auth::{Denied, InvalidReason, Principal};
+use crate::forwarded::X_FORWARDED_FOR;
 
 /// The unit of the memory budget for request bodies, in bytes.
 pub(crate) const BUDGET_UNIT: u64 = 1024;
@@ -223,6 +224,9 @@ impl RequestBody {
     ///
     /// - Over HTTP/1.1, the next request follows the body. A short body is read; after a long one
     ///   the connection closes. `is_last` says that the response already has `Connection: close`.
+    /// - From a proxy, a long body is read too. After an early response, Caddy may close its
+    ///   client's connection without `Connection: close`, and the next request on it fails. The
+    ///   proxy need not be trusted: the same limits apply as to input after the response.
     /// - Over HTTP/2, only this stream is affected. The rest is read while the response is sent,
     ///   since some clients ignore the response on a stream that was reset.
     pub(crate) async fn leave(
@@ -232,9 +236,7 @@ impl RequestBody {
         bytes_max: u64,
     ) -> bool {
         if let Source::Http2(_) = self.source {
-            drop(tokio::spawn(async move {
-                skip(bytes_max, |cx| self.poll_next(cx).map(|data| Some(data?.ok()?.len()))).await;
-            }));
+            drop(tokio::spawn(async move { self.discard(bytes_max).await }));
             return false;
         }
         if is_last {
@@ -243,11 +245,15 @@ impl RequestBody {
         let is_short = self.declared_len().is_some_and(|len| len <= SHORT_BYTES_MAX);
         // Reading the body would send `100 Continue` to a client that waits for it.
         let may_read = !headers.contains_key(header::EXPECT);
+        let fits = self.declared_len().is_none_or(|len| len <= bytes_max);
         if is_short && may_read {
             let rest = async {
                 while let Some(Ok(_forgotten)) = poll_fn(|cx| self.poll_next(cx)).await {}
             };
             let _too_slow = tokio::time::timeout(SHORT_PATIENCE, rest).await.is_err();
+        } else if may_read && fits && !self.is_broken && headers.contains_key(X_FORWARDED_FOR) {
+            self.discard(bytes_max).await;
+            return self.is_broken || !self.is_end();
         } else if may_read && (self.is_broken || self.breaks().await) {
             return true;
         }
@@ -264,6 +270,11 @@ impl RequestBody {
         })
         .await;
         false
+    }
+
+    /// Reads and discards the rest, within the limits of [`skip`].
+    async fn discard(&mut self, bytes_max: u64) {
+        skip(bytes_max, |cx| self.poll_next(cx).map(|data| Some(data?.ok()?.len()))).await;
     }
 
     /// Whether the part that has arrived is malformed. hyper would not add `Connection: close`
