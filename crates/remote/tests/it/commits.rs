@@ -1,0 +1,74 @@
+//! A commit against each answer of the store.
+
+use std::time::Duration;
+
+use headwater_objects::ErrorKind;
+use headwater_remote::Clock;
+use headwater_storage::Kind;
+
+use crate::support::Fault::{Conflict, Fail, LoseResponse};
+use crate::support::{AWAY, History, World};
+
+#[test]
+fn a_frame_is_sent_until_the_store_has_it_exactly_once() {
+    let table = [
+        (vec![], "create"),
+        (vec![Some(AWAY)], "create create"),
+        (vec![Some(LoseResponse)], "create create get"),
+        (vec![Some(LoseResponse), None, Some(AWAY)], "create create get create get"),
+        (vec![Some(Conflict)], "create get create"),
+        (vec![Some(Fail(ErrorKind::Refused))], "create create"),
+        (vec![Some(Fail(ErrorKind::Unsupported))], "create create"),
+        (vec![Some(AWAY); 5], "create create create create create create"),
+    ];
+    for (answers, expected) in table {
+        let (world, mut history) = (World::new(), History::new());
+        let (_, store) = world.owner();
+        let (mut answers, (sender, requests)) = (answers.into_iter(), std::sync::mpsc::channel());
+        world.inject(move |method, _| {
+            sender.send(method.to_owned()).unwrap();
+            answers.next().flatten()
+        });
+        history.append(&store, 0, 10).unwrap();
+        assert_eq!(requests.try_iter().collect::<Vec<_>>().join(" "), expected);
+        assert_eq!(world.keys("log/").len(), 1);
+        history.assert_complete(&world.owner().1);
+    }
+}
+
+#[test]
+fn anything_else_in_the_slot_stops_the_log() {
+    let table = [("SEAL", Kind::Fenced), ("DATA of another", Kind::Corrupt), ("", Kind::Corrupt)];
+    for (content, kind) in table {
+        let (world, mut history) = (World::new(), History::new());
+        let (owner, store) = world.owner();
+        history.append(&store, 0, 10).unwrap();
+        let next_slot = world.keys("log/")[0].strip_suffix('0').unwrap().to_owned() + "1";
+        world.memory.objects().insert(next_slot, content.into());
+        assert_eq!(history.append(&store, 0, 10).unwrap_err().kind, kind);
+        assert_eq!(store.durable(), history.lsn());
+        assert!(store.check_writable().is_err());
+        assert_eq!(owner.lease().has_ended(), kind == Kind::Fenced);
+    }
+}
+
+#[test]
+fn a_commit_renews_the_lease_from_its_first_attempt() {
+    let (world, mut history) = (World::new(), History::new());
+    let (owner, store) = world.owner();
+    let (began, mut answers) = (world.now(), [AWAY; 30].into_iter());
+    world.inject(move |_, _| answers.next());
+    history.append(&store, 0, 10).unwrap();
+    assert!(owner.lease().covers(began) && !owner.lease().is_valid());
+    owner.renew_lease().unwrap();
+    assert!(owner.lease().is_valid());
+}
+
+#[test]
+fn a_stopping_server_gives_up_a_commit() {
+    let world = World::new();
+    let (owner, store) = world.owner();
+    world.inject(|_, _| Some(AWAY));
+    owner.client().close_after(Duration::from_secs(10));
+    assert_eq!(History::new().append(&store, 0, 10).unwrap_err().kind, Kind::Unavailable);
+}
