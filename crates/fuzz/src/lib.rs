@@ -16,6 +16,7 @@ mod log;
 mod mend;
 mod multipart;
 mod mutate;
+mod objects;
 mod panics;
 mod scan;
 mod session;
@@ -45,7 +46,7 @@ impl Target {
 }
 
 /// All targets.
-pub const TARGETS: [Target; 14] = [
+pub const TARGETS: [Target; 15] = [
     Target {
         name: "log",
         demand: "log files: decoded groups encode to the same bytes, and the core accepts them",
@@ -80,6 +81,11 @@ pub const TARGETS: [Target; 14] = [
         name: "directory",
         demand: "damaged directories: opened or refused, no wrong bytes, no needed file removed",
         run: directory::run,
+    },
+    Target {
+        name: "objects",
+        demand: "objects of a store: decoded ones encode to the same, damaged pages are refused",
+        run: objects::run,
     },
     Target {
         name: "json",

@@ -84,7 +84,7 @@ macro_rules! targets {
 }
 
 targets! {
-    log segment manifest checkpoint blob backup directory
+    log segment manifest checkpoint blob backup directory objects
     json sse subscription multipart head
     http session
 }
