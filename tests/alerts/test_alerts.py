@@ -129,6 +129,15 @@ class Alerts(unittest.TestCase):
         self.assertEqual(self.fires(series, 30), set())
         self.assertEqual(self.fires(series, 36), {("HeadwaterSubscriptionBehind", "a:4437")})
 
+    def test_a_cluster_needs_one_owner_and_a_replica_must_follow(self):
+        standby = {**SERVERS, f"headwater_cluster_owner{{{A}}}": line(0, 0, 200)}
+        owner = {f"headwater_cluster_owner{{{B}}}": line(1, 0, 200)}
+        self.assertEqual(self.fires({**standby, **owner}, 5), set())
+        self.assertEqual([name for name, _ in self.fires(standby, 5)], ["HeadwaterNoOwner"])
+        behind = {**SERVERS, f"headwater_replication_lag_seconds{{{A}}}": line(0, 1, 200)}
+        self.assertEqual(self.fires(behind, 5), set())
+        self.assertEqual(self.fires(behind, 8), {("HeadwaterReplicaBehind", "a:4437")})
+
     def test_a_server_that_does_nothing_wakes_nobody(self):
         server = Server(str(self.folder / "data"))
         self.addCleanup(server.stop)

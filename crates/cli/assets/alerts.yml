@@ -209,6 +209,28 @@ groups:
             `headwater subscription ls BUCKET` shows the failed subscriptions, and `headwater
             subscription show` their last error. Repair the receiver, or create the wake stream.
 
+      - alert: HeadwaterNoOwner
+        expr: max by (job) (headwater_cluster_owner) == 0
+        for: 1m
+        labels:
+          severity: page
+        annotations:
+          summary: "No node of {{ $labels.job }} serves requests"
+          description: >-
+            No node reaches the object store, or take-overs fail. See `headwater cluster status URL`
+            and the logs of the nodes.
+
+      - alert: HeadwaterReplicaBehind
+        expr: headwater_replication_lag_seconds > 60
+        for: 5m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "The replica of {{ $labels.instance }} is more than a minute behind"
+          description: >-
+            Losing the disk would lose the writes of that time. The server's log has the errors of
+            the object store.
+
       - alert: HeadwaterSubscriptionBehind
         expr: headwater_subscription_oldest_pending_seconds > 1800
         for: 5m

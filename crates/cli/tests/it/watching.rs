@@ -1,11 +1,12 @@
 //! What is made for those who watch a server: dashboard, alerts, and the forms of its log.
 
 use std::collections::BTreeSet;
+use std::net::TcpListener;
 
 use serde_json::Value;
 use yaml_rust2::{Yaml, YamlLoader};
 
-use crate::support::{Directory, Server, run, send};
+use crate::support::{Directory, Server, headwater, run, send};
 
 fn ask(server: &Server, target: &str, headers: &str) -> String {
     send(server, "GET", target, headers, "")
@@ -14,7 +15,13 @@ fn ask(server: &Server, target: &str, headers: &str) -> String {
 /// The names that a query can use, as a running server has them.
 fn names() -> BTreeSet<String> {
     let directory = Directory::new();
-    let server = Server::start(&directory, &["--metrics-buckets", "1"]);
+    // A server with a replica starts though its store is away.
+    let away = TcpListener::bind("127.0.0.1:0").and_then(|it| it.local_addr()).expect("a port");
+    let mut binary = headwater();
+    binary.envs([("AWS_ACCESS_KEY_ID", "test"), ("AWS_SECRET_ACCESS_KEY", "test")]);
+    binary.env("AWS_ENDPOINT_URL_S3", format!("http://{away}"));
+    let args = "serve --listen 127.0.0.1:0 --metrics-buckets 1 --replicate s3://bucket";
+    let server = Server::of(binary, &directory, &args.split(' ').collect::<Vec<_>>());
     let scrape = ask(&server, "/-/metrics", "");
     let mut names = BTreeSet::new();
     for line in scrape.lines().filter_map(|line| line.strip_prefix("# TYPE ")) {
@@ -41,6 +48,16 @@ fn check_query(query: &str, names: &BTreeSet<String>) {
     assert!(count > 0, "no metric in {query}");
     for (open, close) in [('(', ')'), ('{', '}'), ('[', ']')] {
         assert_eq!(query.matches(open).count(), query.matches(close).count(), "{query}");
+    }
+}
+
+#[test]
+fn each_metric_is_documented() {
+    let page = include_str!("../../../../docs/metrics.md");
+    for name in names() {
+        let suffixes = ["_bucket", "_sum", "_count"].into_iter();
+        let name = suffixes.fold(&*name, |name, suffix| name.trim_end_matches(suffix));
+        assert!(page.contains(&format!("| `{name}")), "{name}");
     }
 }
 
