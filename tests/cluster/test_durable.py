@@ -1,0 +1,124 @@
+"""`--durable-in`: what one owner promises, also with a store that fails."""
+
+import concurrent.futures
+import json
+import random
+import shutil
+
+from gateway import CUT, IGNORE_CONDITION, LOSE_RESPONSE
+from nodes import GUARD_SECONDS, StoreTest, is_ready, metric, read_all, wait_until
+
+BINARY_TYPE = {"Content-Type": "application/octet-stream"}
+
+
+def produce(node, seq):
+    producer = {"Producer-Id": "p", "Producer-Epoch": "0", "Producer-Seq": str(seq)}
+    return node.ask("POST", "/demo/a", f"{seq};".encode(), producer)
+
+
+def produced(count):
+    return "".join(f"{seq};" for seq in range(count)).encode()
+
+
+class Durable(StoreTest):
+    def test_a_failing_store_and_a_lost_disk_cost_no_data(self):
+        gateway = self.gateway()
+        first = self.durable("a", "--store-window", "1ms", gateway=gateway)
+        faults = random.Random(1)
+        gateway.fault = lambda *_: faults.choice([500, 503, CUT, LOSE_RESPONSE, *[None] * 10])
+        self.assertEqual(first.ask("PUT", "/demo/a", b"").status, 201)
+        for seq in range(40):
+            self.assertEqual(produce(first, seq).status, 200)
+        self.assertEqual(first.ask("PUT", f"/demo/a/snapshot/{2:020}", b"state").status, 204)
+        self.assertGreater(metric(first, "headwater_store_failures_total"), 0)
+        first.kill()
+        shutil.rmtree(first.data)
+
+        second = self.durable("a", "--takeover-after", "1s", gateway=gateway)
+        wait_until("the take-over", lambda: is_ready(second))
+        self.assertEqual([produce(second, seq).status for seq in (39, 40)], [204, 200])
+        self.assertEqual(read_all(second, "/demo/a"), produced(41))
+        self.assertEqual(second.ask("GET", f"/demo/a/snapshot/{2:020}").body, b"state")
+
+    def test_without_its_store_the_owner_acknowledges_and_shows_nothing(self):
+        gateway = self.gateway()
+        waits = ["--long-poll-timeout", "10m", "--sse-max-duration", "10m"]
+        node = self.durable("a", "--store-timeout", "2s", *waits, gateway=gateway)
+        for path in ["/demo/a", "/demo/idle"]:
+            self.assertEqual(node.ask("PUT", path, b"").status, 201)
+
+        gateway.fault = lambda method, _path: 503 if method == "PUT" else None
+        for seq, effect in enumerate(["unknown", "not-applied"]):
+            answer = produce(node, seq)
+            problem = json.loads(answer.body)
+            self.assertEqual((answer.status, problem["effect"]), (503, effect))
+            self.assertEqual(problem["limit_name"], "store-timeout")
+        self.assertEqual(node.ask("GET", "/demo/idle").status, 200)
+
+        live = ["/demo/idle?offset=now&live=long-poll", "/demo/idle?offset=now&live=sse"]
+        with concurrent.futures.ThreadPoolExecutor() as pool:
+            paths = [*live, "/-/changes/demo?stream=idle&live=sse"]
+            readers = [pool.submit(node.ask, "GET", path) for path in paths]
+            wait_until("readers", lambda: metric(node, 'headwater_live_readers{kind="sse"}') == 2)
+            gateway.fail_with(CUT)
+            self.assertEqual([reader.result().status for reader in readers], [503, 200, 200])
+        self.assertEqual(node.ask("HEAD", "/demo/idle").status, 503)
+        readiness = json.loads(node.ask("GET", "/-/readyz").body)
+        self.assertEqual(readiness["status"], "store_unavailable")
+        self.assertEqual(metric(node, "headwater_cluster_owner"), 0)
+
+        gateway.fail_with(None)
+        wait_until("the store is back", lambda: is_ready(node))
+        self.assertEqual([produce(node, seq).status for seq in (0, 1)], [204, 200])
+        self.assertEqual(read_all(node, "/demo/a"), produced(2))
+
+    def test_a_copy_of_the_directory_fences_the_original(self):
+        original = self.durable("a")
+        self.assertEqual(original.ask("PUT", "/demo/a", b"kept").status, 201)
+        shutil.copytree(original.data, self.folder / "copy")
+        copy = self.durable("copy", "--takeover-after", "1h")
+        self.assertEqual(read_all(copy, "/demo/a"), b"kept")
+        self.assertEqual(original.process.wait(GUARD_SECONDS), 6)
+        self.assertIn("fenced", original.log())
+
+        local = self.headwater("serve", "--listen", "127.0.0.1:0", "--data-dir", "a")
+        self.assertEqual(local.returncode, 2)
+        self.assertIn("--durable-in", local.stderr)
+
+    def test_the_data_may_be_larger_than_the_cache(self):
+        gateway = self.gateway()
+        small = ["--store-cache-size", "3MiB", "--log-file-size", "2MiB"]
+        node = self.durable("a", *small, gateway=gateway)
+        data, snapshot = random.randbytes(12 << 20), random.randbytes(5 << 20)
+        self.assertEqual(node.ask("PUT", "/demo/a", b"", BINARY_TYPE).status, 201)
+        for at in range(0, len(data), 1 << 20):
+            answer = node.ask("POST", "/demo/a", data[at : at + (1 << 20)], BINARY_TYPE)
+            self.assertEqual(answer.status, 204)
+        at_end = f"/demo/a/snapshot/{len(data):020}"
+        self.assertEqual(node.ask("PUT", at_end, snapshot, BINARY_TYPE).status, 204)
+        self.assertEqual(node.stop(), 0)
+
+        node.start()
+        gateway.requests.clear()
+        self.assertEqual(read_all(node, "/demo/a"), data)
+        self.assertEqual(node.ask("GET", at_end).body, snapshot)
+        ranges = [headers["Range"] for _, path, headers in gateway.requests if "/file/" in path]
+        self.assertTrue(ranges and all(ranges), ranges)
+        on_disk = sum(file.stat().st_size for file in (self.folder / "a").rglob("*"))
+        self.assertLess(on_disk, 6 << 20)
+
+    def test_a_start_refuses_what_would_lose_data(self):
+        serve = ["serve", "--listen", "127.0.0.1:0", "--data-dir", "a", "--durable-in"]
+        gateway = self.gateway()
+        gateway.fail_with(IGNORE_CONDITION)
+        refusals = {
+            "put-if-absent": self.headwater(*serve, self.url, gateway=gateway),
+            "gs://": self.headwater(*serve, "gs://bucket/prefix"),
+            "NoSuchBucket": self.headwater(*serve, "s3://no-such-bucket"),
+            "existing data is required": self.headwater(*serve, self.url, "--must-exist"),
+        }
+        self.serve("a").stop()
+        refusals["has data of its own"] = self.headwater(*serve, self.url)
+        for reason, refusal in refusals.items():
+            self.assertEqual(refusal.returncode, 2, refusal.stderr)
+            self.assertIn(reason, refusal.stderr)
