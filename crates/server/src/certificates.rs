@@ -4,6 +4,7 @@
 pub mod acme;
 mod file_store;
 pub mod self_signed;
+pub(crate) mod to_owner;
 mod validity;
 
 use std::os::unix::fs::MetadataExt as _;
@@ -18,11 +19,11 @@ use tokio_rustls::rustls;
 use tokio_rustls::rustls::crypto::{CryptoProvider, ring};
 use tokio_rustls::rustls::pki_types::pem::{self, PemObject as _};
 use tokio_rustls::rustls::pki_types::{
-    CertificateDer, CertificateRevocationListDer, PrivateKeyDer,
+    CertificateDer, CertificateRevocationListDer, PrivateKeyDer, UnixTime,
 };
 use tokio_rustls::rustls::server::danger::ClientCertVerifier;
 use tokio_rustls::rustls::server::{ClientHello, WebPkiClientVerifier};
-use tokio_rustls::rustls::{RootCertStore, ServerConfig};
+use tokio_rustls::rustls::{ClientConfig, RootCertStore, ServerConfig};
 
 use self::acme::Renewer;
 pub use self::file_store::beside;
@@ -64,13 +65,24 @@ pub(crate) type Current = watch::Receiver<ActiveTls>;
 /// The TLS configurations for clients and for ACME.
 #[derive(Clone, Default)]
 pub(crate) struct ActiveTls {
-    /// For clients. `None` until there is a first certificate.
-    config: Option<Arc<ServerConfig>>,
+    /// `None` until there is a first certificate.
+    config: Option<Arc<Configs>>,
     /// For the ACME server, while it validates a domain.
     challenge: Option<Arc<ServerConfig>>,
 }
 
+/// The TLS configurations with one certificate.
+struct Configs {
+    to_clients: Arc<ServerConfig>,
+    to_owner: Arc<ClientConfig>,
+}
+
 impl ActiveTls {
+    /// The configuration with which a standby connects to the owner.
+    pub(crate) fn to_owner(&self) -> Option<Arc<ClientConfig>> {
+        self.config.as_ref().map(|config| Arc::clone(&config.to_owner))
+    }
+
     /// Whether clients can connect.
     pub(crate) fn is_ready(&self) -> bool {
         self.config.is_some()
@@ -81,7 +93,7 @@ impl ActiveTls {
         let is_challenge =
             hello.alpn().is_some_and(|mut offered| offered.any(|name| name == acme::PROTOCOL));
         let challenge = self.challenge.as_ref().filter(|_| is_challenge);
-        challenge.or(self.config.as_ref()).map(Arc::clone)
+        challenge.or(self.config.as_ref().map(|config| &config.to_clients)).map(Arc::clone)
     }
 }
 
@@ -146,7 +158,7 @@ impl Certificates {
         Ok(())
     }
 
-    fn show(&self, (config, until): (ServerConfig, Option<SystemTime>)) {
+    fn show(&self, (config, until): (Configs, Option<SystemTime>)) {
         self.current.send_modify(|shown| shown.config = Some(Arc::new(config)));
         self.counts.is_good_until(until);
     }
@@ -230,7 +242,7 @@ impl Stamp {
 /// Loads the files into a TLS configuration. Also returns the expiry of the certificate, if it has
 /// one. Each configuration has new ticket keys, so sessions of older certificates or client CAs are
 /// not resumed.
-fn read(files: &Tls) -> Result<(ServerConfig, Option<SystemTime>), BadCertificate> {
+fn read(files: &Tls) -> Result<(Configs, Option<SystemTime>), BadCertificate> {
     let chain = certificates(&files.certificate)?;
     let key = text_file::read(&files.key)
         .map_err(pem::Error::Io)
@@ -240,7 +252,7 @@ fn read(files: &Tls) -> Result<(ServerConfig, Option<SystemTime>), BadCertificat
 }
 
 /// Like [`read`], for a certificate and its key in `pem`.
-fn from_pem(files: &Tls, pem: &[u8]) -> Result<(ServerConfig, Option<SystemTime>), BadCertificate> {
+fn from_pem(files: &Tls, pem: &[u8]) -> Result<(Configs, Option<SystemTime>), BadCertificate> {
     let wrong = |error| bad(&files.certificate, pem_problem(&error, "certificate and key"));
     let chain = CertificateDer::pem_slice_iter(pem).collect::<Result<_, _>>().map_err(wrong)?;
     make(files, chain, PrivateKeyDer::from_pem_slice(pem).map_err(wrong)?)
@@ -250,7 +262,7 @@ fn make(
     files: &Tls,
     chain: Vec<CertificateDer<'static>>,
     key: PrivateKeyDer<'static>,
-) -> Result<(ServerConfig, Option<SystemTime>), BadCertificate> {
+) -> Result<(Configs, Option<SystemTime>), BadCertificate> {
     let provider = Arc::new(ring::default_provider());
     let validity = chain.first().and_then(|certificate| Validity::of(certificate).ok());
     let builder = ServerConfig::builder_with_provider(Arc::clone(&provider))
@@ -263,6 +275,7 @@ fn make(
         }
         None => builder.with_no_client_auth(),
     };
+    let to_owner = to_owner::with_certificate(chain.clone(), key.clone_key());
     let mut config = builder.with_single_cert(chain, key).map_err(|error| match error {
         rustls::Error::InconsistentKeys(_) => {
             let certificate = files.certificate.display();
@@ -281,7 +294,26 @@ fn make(
         config.ticketer =
             ring::Ticketer::new().map_err(|error| bad(&files.certificate, error.to_string()))?;
     }
-    Ok((config, validity.map(|validity| validity.until)))
+    let to_owner = Arc::new(to_owner.map_err(|error| bad(&files.certificate, error.to_string()))?);
+    let configs = Configs { to_clients: Arc::new(config), to_owner };
+    Ok((configs, validity.map(|validity| validity.until)))
+}
+
+/// Checks that an owner with the same files would accept this node as a client.
+pub(crate) fn check_as_client(files: &Tls) -> Result<(), BadCertificate> {
+    let Some(ca) = &files.client_ca else { return Ok(()) };
+    let refused = |cause: String| {
+        let why = format!(
+            "a standby connects to the owner with this certificate, but --tls-client-ca would \
+             refuse it ({cause}): use one that this CA has issued for servers and clients, or \
+             set --redirect"
+        );
+        bad(&files.certificate, why)
+    };
+    let chain = certificates(&files.certificate).map_err(|bad| refused(bad.why))?;
+    let verifier = verifier(ca, files.client_crl.as_deref(), Arc::new(ring::default_provider()))?;
+    let verified = verifier.verify_client_cert(&chain[0], &chain[1..], UnixTime::now());
+    verified.map(drop).map_err(|error| refused(error.to_string()))
 }
 
 /// Checks whether a certificate and its private key can be used.

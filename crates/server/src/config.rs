@@ -12,6 +12,7 @@ use crate::cors::Cors;
 use crate::forwarded::Proxies;
 use crate::hosts::Hosts;
 use crate::limits::Limits;
+use crate::node_url::NodeUrl;
 
 const MIB: u64 = 1024 * 1024;
 
@@ -134,7 +135,7 @@ pub struct ObjectStore {
     pub durable_in: Option<StoreUrl>,
     /// The shortest time between two uploads of the log. `None` is 50 ms, or 500 ms for a replica.
     pub window: Option<Duration>,
-    /// How long a request waits for the store: 503.
+    /// How long a request waits for the store, or at a standby for an owner: 503.
     pub timeout: Duration,
     /// The most bytes of the store's files that are cached in the data directory.
     pub cache_bytes: u64,
@@ -164,10 +165,17 @@ impl ObjectStore {
             "--takeover-after must be at least 1s"
         } else if self.durable_in.is_some() && self.timeout <= self.window() {
             "--store-timeout must be longer than --store-window"
+        } else if self.advertise_url.as_ref().is_some_and(|url| NodeUrl::parse(url).is_none()) {
+            "--advertise-url must be http://HOST[:PORT] or https://HOST[:PORT]"
         } else {
             return Ok(());
         };
         Err(broken_rule.to_owned())
+    }
+
+    /// Whether the node passes requests on to the owner while it is a standby.
+    pub(crate) fn forwards(&self) -> bool {
+        self.durable_in.is_some() && !self.redirect
     }
 
     /// See [`Self::window`].
@@ -220,6 +228,11 @@ impl Default for Webhooks {
 }
 
 impl Config {
+    /// The URL scheme that the server speaks.
+    pub fn scheme(&self) -> &'static str {
+        if self.tls.is_some() { "https" } else { "http" }
+    }
+
     /// See [`Webhooks::loopback`].
     pub(crate) fn allows_loopback_webhooks(&self) -> bool {
         self.webhooks.loopback.unwrap_or(

@@ -43,6 +43,9 @@ pub(crate) struct DescriptorLimits {
     pub(crate) storage: usize,
     /// Webhook requests at a time.
     pub(crate) webhooks: usize,
+    /// Connections of a standby to the owner. They use the descriptors of snapshots and webhooks,
+    /// which a standby does not have, and those that no share needs.
+    pub(crate) to_owner: usize,
     /// Worker threads.
     pub(crate) workers: usize,
 }
@@ -69,7 +72,7 @@ impl DescriptorLimits {
             ));
         };
         if shares.are_few(connections_max) {
-            let Self { connections, files, storage, webhooks, workers } = shares;
+            let Self { connections, files, storage, webhooks, workers, .. } = shares;
             tracing::warn!(
                 open_files_max = limit,
                 connections,
@@ -116,8 +119,10 @@ fn divide(free: u64, workers: u64, connections_max: usize) -> Option<DescriptorL
     let files = FILES_MIN + rest / 8;
     let webhooks = WEBHOOKS_MIN + rest / 8;
     let count = |n| usize::try_from(n).unwrap_or(usize::MAX);
+    let connections = connections_max.min(count(free - storage - files - webhooks));
     Some(DescriptorLimits {
-        connections: connections_max.min(count(free - storage - files - webhooks)),
+        connections,
+        to_owner: count(free - storage) - connections,
         files: count(files),
         storage: count(storage),
         webhooks: count(webhooks),
@@ -144,6 +149,7 @@ mod tests {
             let shares = divide(free, 1, usize::MAX).unwrap();
             let DescriptorLimits { connections, files, storage, webhooks, .. } = shares;
             assert_eq!(connections + files + storage + webhooks, usize::try_from(free).unwrap());
+            assert_eq!(shares.to_owner, files + webhooks);
             assert!(connections as u64 >= CONNECTIONS_MIN + (free - 17) / 2, "{free}");
             assert!(files as u64 >= FILES_MIN && storage as u64 >= STORAGE_MIN, "{free}");
         }

@@ -180,7 +180,9 @@ async fn speak(
         }
         Opened::Probe(socket, probe) => {
             let has_certificate = tls.is_none_or(|tls| tls.borrow().is_ready());
-            ConnectionOutcome::Over(answer_probe(&app, socket, probe, has_certificate).await)
+            ConnectionOutcome::Over(
+                answer_probe(app.current(), socket, probe, has_certificate).await,
+            )
         }
         Opened::Refused(io) => ConnectionOutcome::Over(io),
         Opened::Gone => ConnectionOutcome::Gone,
@@ -262,7 +264,7 @@ async fn requests(
 ) -> Http1Outcome {
     let rest = Mutex::new(None);
     // A file in an object store could block the worker in `sendfile`.
-    let may_sendfile = io.is_plain() && !app.engine.store().is_remote();
+    let may_sendfile = io.is_plain() && app.config.store.durable_in.is_none();
     let service = service_fn(|mut request: Request<Incoming>| {
         if let Some(peer) = peer.filter(|_| app.needs_client_address()) {
             peer.mark(&mut request);

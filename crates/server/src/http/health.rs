@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 
 use super::App;
 use super::respond::{self, Reply};
+use crate::cluster::{Cluster, Role};
 
 /// `GET /` and `GET /-/version`.
 pub(super) fn version() -> Reply {
@@ -28,7 +29,7 @@ pub(crate) fn alive_state() -> (StatusCode, Value) {
 }
 
 /// `GET /-/readyz`: 200 if the disk accepts new data and the server is not draining. 503 names the
-/// reason. The server listens only after recovery, so `recovered` is always true.
+/// reason. Only a standby listens before recovery.
 pub(super) fn ready(app: &Arc<App>) -> Reply {
     let (code, body) = ready_state(app, true);
     respond::json(code, &body)
@@ -46,12 +47,31 @@ pub(crate) fn ready_state(app: &App, has_certificate: bool) -> (StatusCode, Valu
         "draining"
     } else if !has_certificate {
         "no_certificate"
+    } else if let Some(standby) = &app.standby {
+        standby_status(&standby.cluster)
     } else if !app.engine.reaches_store() {
         "store_unavailable"
     } else {
         disk_status
     };
     let code = if status == "ready" { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
-    let body = json!({ "status": status, "recovered": true, "disk": disk, "draining": draining });
+    let recovered = !app.is_standby();
+    let mut body =
+        json!({ "status": status, "recovered": recovered, "disk": disk, "draining": draining });
+    if let Some(role) = app.standby.as_ref().map(|standby| standby.cluster.role()) {
+        body["epoch"] = role.epoch().into();
+        if let Role::Standby { owner: Some(owner), .. } = role {
+            body["owner"] = owner.to_string().into();
+        }
+    }
     (code, body)
+}
+
+fn standby_status(cluster: &Cluster) -> &'static str {
+    match cluster.role() {
+        _ if !cluster.reaches_store() => "store_unavailable",
+        Role::Starting => "starting",
+        Role::Standby { .. } => "standby",
+        Role::TakingOver { .. } | Role::Owner => "taking_over",
+    }
 }

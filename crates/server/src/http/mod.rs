@@ -41,6 +41,7 @@ mod sendfile;
 mod signals;
 mod snapshot;
 mod sse;
+mod standby;
 mod static_files;
 mod subscription;
 mod top;
@@ -84,6 +85,7 @@ pub(crate) use router::names as route_names;
 use router::{Call, Permission, RouteNo};
 pub(crate) use sendfile::{SendfileBody, SendfilePart, allow_sendfile};
 pub(crate) use signals::ConnectionSignals;
+pub(crate) use standby::Standby;
 #[cfg(test)]
 pub(crate) use unread::UNREAD_BYTES_MAX;
 pub(crate) use unread::{UnreadBodies, UnreadBody};
@@ -91,6 +93,8 @@ pub(crate) use unread::{UnreadBodies, UnreadBody};
 /// State for the requests of one worker. Most of it is shared by all workers.
 pub(crate) struct App {
     pub(crate) engine: Arc<Engine>,
+    /// Set if requests go to the owner of the object store. `engine` is empty then.
+    standby: Option<Standby>,
     pub(crate) config: Config,
     /// Authentication and permissions. `None` permits everything to everybody.
     auth: Option<Arc<Auth>>,
@@ -139,6 +143,7 @@ pub(crate) struct StreamRef {
 impl App {
     pub(crate) fn new(
         engine: Arc<Engine>,
+        standby: Option<Standby>,
         config: Config,
         shares: DescriptorLimits,
         metrics: Arc<Metrics>,
@@ -155,7 +160,11 @@ impl App {
         let events = sse::Events::default();
         let created_at = {
             let engine = Arc::clone(&engine);
-            move |bucket: &BucketId| engine.bucket_created_at(bucket)
+            let cluster = standby.as_ref().map(|standby| Arc::clone(&standby.cluster));
+            move |bucket: &BucketId| {
+                let promoted = cluster.as_ref().and_then(|cluster| cluster.engine());
+                promoted.unwrap_or(&engine).bucket_created_at(bucket)
+            }
         };
         let auth = config.auth.clone().map(|rules| Auth::new(rules, Box::new(created_at)));
         let auth = auth.transpose()?.map(Arc::new);
@@ -164,6 +173,7 @@ impl App {
         let admission = Arc::new(AdmissionControl::new(&config.limits, shares.connections));
         let app = Self {
             engine,
+            standby,
             config,
             auth,
             body_budget,
@@ -184,11 +194,16 @@ impl App {
             is_closing: Arc::default(),
             draining,
         };
-        app.reload_keys();
-        if let Some(buckets) = &app.metrics.buckets {
-            buckets.fill(app.engine.bucket_sizes());
-        }
+        app.load_from_engine();
         Ok(app)
+    }
+
+    /// Loads what all workers share of the engine's state.
+    fn load_from_engine(&self) {
+        self.reload_keys();
+        if let Some(buckets) = &self.metrics.buckets {
+            buckets.fill(self.engine.bucket_sizes());
+        }
     }
 
     /// Reloads all API keys that requests are checked against. Called at the start and after each
@@ -220,8 +235,16 @@ impl App {
 
     /// The same state for another worker.
     pub(crate) fn for_worker(&self, load: Arc<WorkerLoad>) -> Arc<Self> {
-        Arc::new(Self {
-            engine: Arc::clone(&self.engine),
+        let standby = self.standby.as_ref().map(Standby::for_worker);
+        let worker_metrics = self.metrics.for_worker();
+        Arc::new(Self { standby, worker_metrics, load, ..self.with_engine(&self.engine) })
+    }
+
+    /// The same state for requests that `engine` serves.
+    fn with_engine(&self, engine: &Arc<Engine>) -> Self {
+        Self {
+            engine: Arc::clone(engine),
+            standby: None,
             config: self.config.clone(),
             auth: self.auth.clone(),
             body_budget: Arc::clone(&self.body_budget),
@@ -235,13 +258,13 @@ impl App {
             browser_readers: Arc::clone(&self.browser_readers),
             events: sse::Events::default(),
             metrics: Arc::clone(&self.metrics),
-            worker_metrics: self.metrics.for_worker(),
-            load,
+            worker_metrics: Arc::clone(&self.worker_metrics),
+            load: Arc::clone(&self.load),
             traces: self.traces.clone(),
             is_stopping: Arc::clone(&self.is_stopping),
             is_closing: Arc::clone(&self.is_closing),
             draining: self.draining.clone(),
-        })
+        }
     }
 
     /// Answers a request. Failures become responses too, so this never fails.
@@ -283,13 +306,17 @@ impl App {
             self.worker_metrics.busiest.count(head.uri.path(), load, || self.metrics.age());
             self.note(&head, &reply, route, began.elapsed(), ids);
             if !body.is_end() {
-                let is_last = reply.headers().contains_key(header::CONNECTION);
-                let longest = self.config.longest_body();
-                if Box::pin(body.leave(&head.headers, is_last, longest)).await {
-                    reply.headers_mut().insert(header::CONNECTION, CLOSE);
-                }
+                Box::pin(self.discard(body, &head, &mut reply)).await;
             }
             reply
+        }
+    }
+
+    /// Discards the part of a request body that `reply` has not needed.
+    async fn discard(&self, body: RequestBody, head: &Parts, reply: &mut Reply) {
+        let is_last = reply.headers().contains_key(header::CONNECTION);
+        if body.leave(&head.headers, is_last, self.config.longest_body()).await {
+            reply.headers_mut().insert(header::CONNECTION, CLOSE);
         }
     }
 

@@ -21,8 +21,10 @@ pub(super) struct Handler<P: OnPanic> {
     runs_to_its_end: bool,
 }
 
+type Answering = Pin<Box<dyn Future<Output = Reply> + Send>>;
+
 struct RunningHandler<P> {
-    answer: Pin<Box<dyn Future<Output = Reply> + Send>>,
+    answer: Answering,
     /// Creates the response after a panic. It also owns what must be held until the end.
     on_panic: P,
 }
@@ -41,12 +43,28 @@ pub(super) fn handle(
     peer: Option<Peer>,
 ) -> Handler<impl OnPanic> {
     let only_reads = matches!(head.method, Method::GET | Method::HEAD | Method::OPTIONS);
-    let answer = Box::pin(Arc::clone(&app).answer(head, body, peer));
+    let current = Arc::clone(app.current());
+    let answer: Answering = if current.is_standby() {
+        answer_as_standby(current, head, body, peer)
+    } else {
+        Box::pin(current.answer(head, body, peer))
+    };
     let on_panic = move || {
         drop(held);
         app.panicked()
     };
     Handler { work: Some(RunningHandler { answer, on_panic }), runs_to_its_end: !only_reads }
+}
+
+/// Not inlined, so that its large future does not enlarge the stack frame of every request.
+#[inline(never)]
+fn answer_as_standby(
+    app: Arc<App>,
+    head: Parts,
+    body: RequestBody,
+    peer: Option<Peer>,
+) -> Answering {
+    Box::pin(app.answer_as_standby(head, body, peer))
 }
 
 impl<P: OnPanic> Future for Handler<P> {

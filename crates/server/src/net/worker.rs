@@ -18,6 +18,7 @@ use super::connections::{ConnectionTable, ConnectionTimeouts};
 use crate::abort::AbortOnPanic;
 use crate::blocking::WorkerLoad;
 use crate::certificates::Current;
+use crate::cluster::Role;
 use crate::engine::WAKE_QUEUES_MAX;
 use crate::http::App;
 
@@ -95,6 +96,8 @@ impl Workers {
                 // If a worker ended, it would have the fewest connections and get every new one.
                 let _needed = AbortOnPanic::new("a worker thread");
                 runtime.block_on(work(context));
+                // A standby's lookup of the owner's host cannot be cancelled.
+                runtime.shutdown_background();
             })?;
             workers.push(Worker { sockets, load, drained, thread });
         }
@@ -131,9 +134,9 @@ impl Workers {
 
 async fn work(context: WorkerContext) {
     let WorkerContext { app, sockets, tls, draining, mut cut, drained } = context;
-    let (dispatcher, table) = (app.engine.register_thread(), Arc::<ConnectionTable>::default());
+    let table = Arc::<ConnectionTable>::default();
     // A task of its own, so that a commit does not poll anything else.
-    let _pump = dispatcher.map(|dispatcher| tokio::spawn(wake(dispatcher)));
+    let _pump = tokio::spawn(wake(Arc::clone(&app)));
     tokio::select! {
         () = serve(&app, &table, sockets, tls, draining) => {}
         () = look_around(&app, &table) => {}
@@ -143,8 +146,10 @@ async fn work(context: WorkerContext) {
 }
 
 /// Runs the wake dispatcher. Without it, no write of this worker would be answered.
-async fn wake(mut dispatcher: impl Future<Output = ()> + Unpin) {
+async fn wake(app: Arc<App>) {
     let _needed = AbortOnPanic::new("the wake dispatcher of a worker thread");
+    app.wait_for_role(|role| *role == Role::Owner).await;
+    let Some(mut dispatcher) = app.current().engine.register_thread() else { return };
     poll_fn(|cx| {
         #[cfg(test)]
         crate::abort::provoke::panic_at("wake");
@@ -154,7 +159,7 @@ async fn wake(mut dispatcher: impl Future<Output = ()> + Unpin) {
 }
 
 /// Ends connections that have timed out, and clears the cache of SSE events.
-async fn look_around(app: &App, table: &ConnectionTable) {
+async fn look_around(app: &Arc<App>, table: &ConnectionTable) {
     let (idle, head) = (app.config.idle_timeout, app.config.header_timeout);
     let sending = app.config.response_max_duration.max(app.config.sse_max_duration);
     let shortest = idle.min(head).min(sending);
@@ -164,7 +169,8 @@ async fn look_around(app: &App, table: &ConnectionTable) {
         #[cfg(test)]
         crate::abort::provoke::panic_at("worker");
         table.check_timeouts(ConnectionTimeouts { idle, head, sending });
-        app.events.forget();
+        app.close_idle_connections();
+        app.current().events.forget();
     }
 }
 

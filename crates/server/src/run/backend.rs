@@ -4,13 +4,14 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use headwater_format::disk::MemDisk;
 use headwater_objects::{ErrorKind, StoreUrl};
 use headwater_remote::{BootClock, Client, Node, Replicator, Settings};
 use headwater_storage::{Disk, Error, Kind, Options, OsDisk, Recovery};
 
 use super::error::{RunError, stop_the_process};
 use super::store_tasks::StoreTasks;
-use crate::clock::Clock;
+use crate::clock::{Clock, SystemClock};
 use crate::config::Config;
 use crate::descriptors::DescriptorLimits;
 use crate::engine::{Dependencies, Engine, Remote};
@@ -27,6 +28,9 @@ const LOCK_LOOK: Duration = Duration::from_millis(50);
 
 /// The log file of a replicating server ends after this many slots. No take-over waits for them.
 const REPLICA_FILE_SLOTS_MAX: u64 = 4_000;
+
+/// The size of the log file of [`empty_engine`].
+const EMPTY_LOG_BYTES: u64 = 64 << 10;
 
 /// What it takes to open the engine.
 pub(super) struct Starter {
@@ -118,8 +122,8 @@ impl Starter {
 
     /// A new identity for this start.
     pub(super) fn node(&self) -> Node {
-        let Config { listen, tls, store, .. } = &self.config;
-        let scheme = if tls.is_some() { "https" } else { "http" };
+        let Config { listen, store, .. } = &self.config;
+        let scheme = self.config.scheme();
         let url = store.advertise_url.clone().unwrap_or_else(|| {
             if listen.ip().is_unspecified() {
                 let system = rustix::system::uname();
@@ -144,6 +148,15 @@ impl Backend {
         }
         Ok(())
     }
+}
+
+/// The engine of a standby: in memory, without streams or threads.
+pub(super) fn empty_engine() -> Result<Arc<Engine>, RunError> {
+    let (disk, clock) = (Arc::new(MemDisk::new()), Box::new(SystemClock::new()));
+    let dependencies =
+        Dependencies { disk, clock, log_id: random::id(), directory_id: random::id() };
+    let options = Options { log_file_bytes: EMPTY_LOG_BYTES, ..Options::default() };
+    Engine::open(dependencies, options).map_err(RunError::Open)
 }
 
 /// The error of a start whose store is away, or is the wrong one.

@@ -8,11 +8,14 @@ use headwater_format::names::STORE_CACHE;
 use headwater_objects::StoreUrl;
 use headwater_remote::{BootClock, Client, Owner, Settings, Standby};
 use headwater_storage::{Error, Kind, is_data_directory};
+use tokio::sync::watch;
 
 use super::backend::{Backend, Starter, lock, unusable};
 use super::error::RunError;
 use super::store_tasks::StoreTasks;
+use crate::cluster::{Cluster, Role};
 use crate::engine::Remote;
+use crate::node_url::NodeUrl;
 
 /// Log files are no larger than this, because a hand-over waits for the last one.
 const LOG_FILE_BYTES_MAX: u64 = 16 << 20;
@@ -31,11 +34,18 @@ pub(super) struct Candidate {
     url: StoreUrl,
     client: Arc<Client>,
     standby: Standby,
+    cluster: Arc<Cluster>,
+    draining: watch::Receiver<bool>,
 }
 
 impl Candidate {
     /// Locks the cache, checks that the store fences, and reads who owns it.
-    pub(super) fn join(starter: Starter, url: &StoreUrl) -> Result<Self, RunError> {
+    pub(super) fn join(
+        starter: Starter,
+        url: &StoreUrl,
+        cluster: Arc<Cluster>,
+        draining: watch::Receiver<bool>,
+    ) -> Result<Self, RunError> {
         let config = &starter.config;
         if is_data_directory(&lock(&config.data_dir, false)?) {
             return Err(RunError::Config(format!(
@@ -54,17 +64,27 @@ impl Candidate {
             (headwater_objects::connect(url).map_err(unusable(url))?, starter.node());
         headwater_objects::probe(&*store, node.id).map_err(unusable(url))?;
         let client = Client::new(store, Arc::new(BootClock), settings);
+        cluster.client.get_or_init(|| Arc::clone(&client));
         let standby =
             Standby::new(Arc::clone(&client), local, node).map_err(RunError::store(url))?;
         if config.must_exist && standby.newest().is_none() {
             let empty = Error::format("", "it has no data, but existing data is required");
             return Err(RunError::store(url)(empty));
         }
-        Ok(Self { starter, url: url.clone(), client, standby })
+        Ok(Self { starter, url: url.clone(), client, standby, cluster, draining })
     }
 
-    /// Sleeps for the poll interval, and reads the heartbeat of the owner.
+    /// Whether the server was told to stop.
+    pub(super) fn is_stopping(&self) -> bool {
+        *self.draining.borrow()
+    }
+
+    /// Lets requests go to the owner, sleeps for the poll interval, and reads its heartbeat.
     pub(super) fn watch(&mut self) -> Result<(), RunError> {
+        let (epoch, owner) = self.standby.newest().map_or((0, ""), |it| (it.epoch, &it.url));
+        if self.cluster.set_role(&Role::Standby { epoch, owner: NodeUrl::parse(owner) }) {
+            tracing::info!(owner, epoch, "standing by");
+        }
         thread::sleep(self.client.settings().poll_interval());
         let polled = self.standby.poll();
         self.unless_unavailable(polled).map(drop)
@@ -80,30 +100,34 @@ impl Candidate {
     }
 
     /// Restores the state after a claim. Returns when no earlier owner can be serving any more.
-    pub(super) fn promote(mut self, owner: &Arc<Owner>) -> Result<Backend, RunError> {
+    /// `None` if the server was told to stop meanwhile. The store is released then, if it answers.
+    pub(super) fn promote(mut self, owner: &Arc<Owner>) -> Result<Option<Backend>, RunError> {
         let began = Instant::now();
         tracing::info!(store = %self.url, epoch = owner.epoch(), "claimed the object store");
+        self.cluster.set_role(&Role::TakingOver { epoch: owner.epoch() });
         let tasks =
             StoreTasks::start(Remote::Owner(Arc::clone(owner))).map_err(RunError::System)?;
         let disk = loop {
             match self.unless_unavailable(owner.restore())? {
                 Some(disk) => break disk,
+                None if self.is_stopping() => return Ok(None),
                 None => thread::sleep(self.client.settings().poll_interval()),
             }
         };
         let config = &mut self.starter.config;
         config.log_file_bytes = config.log_file_bytes.min(LOG_FILE_BYTES_MAX);
         let backend = self.starter.start(disk, Some(tasks), began)?;
-        while !owner.lease().has_begun() {
+        while !owner.lease().has_begun() && !*self.draining.borrow() {
             thread::sleep(LEASE_LOOK);
         }
         // If this fails, requests wait for the next renewal.
         drop(owner.renew_lease());
-        Ok(backend)
+        if *self.draining.borrow() { backend.stop().map(|()| None) } else { Ok(Some(backend)) }
     }
 
     /// Logs that the store is away, which only costs time. Other errors end the server.
     fn unless_unavailable<T>(&self, result: Result<T, Error>) -> Result<Option<T>, RunError> {
+        self.cluster.set_reaches_store(result.is_ok());
         match result {
             Err(error) if error.kind == Kind::Unavailable => {
                 tracing::warn!(%error, "the object store is unavailable");

@@ -44,6 +44,11 @@ impl RunError {
         |error| Self::Store(url.clone(), Box::new(error))
     }
 
+    /// Whether the object store has not answered.
+    pub fn is_store_unavailable(&self) -> bool {
+        matches!(self, Self::Store(_, error) if error.kind == Kind::Unavailable)
+    }
+
     /// The exit code of the process after this error.
     pub fn exit_code(&self) -> u8 {
         let of_kind = |kind| match kind {

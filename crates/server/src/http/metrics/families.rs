@@ -16,22 +16,30 @@ use crate::metrics::{Certificate, Metrics, system};
 /// Collects all metrics. May block on the disk.
 pub(super) fn gather(app: &App) -> Vec<Family> {
     let mut families = Vec::from(requests(&app.metrics));
-    families.extend(appends(&app.metrics));
     families.extend(refusals(&app.metrics));
     families.extend(connections(app));
     families.extend(certificate(&app.metrics.certificate));
+    families.extend(super::object_store::families(app));
+    // A standby has no data. Alerts would mistake its zeros for measurements.
+    if !app.is_standby() {
+        families.extend(data(app));
+    }
+    families.extend([build_info(), lost_lines(), pauses(&app.metrics)]);
+    families.extend(process(&app.metrics));
+    families
+}
+
+/// The metrics of the streams and their storage.
+fn data(app: &App) -> Vec<Family> {
+    let mut families = Vec::from(appends(&app.metrics));
     families.extend(log(app));
     families.extend(storage(app));
-    families.extend(super::object_store::families(app.engine.remote()));
     families.extend(contents(app));
     families.extend(subscriptions(app));
     families.push(waiting_rules(app));
     let buckets = app.metrics.buckets.as_ref();
     families.extend(buckets.into_iter().flat_map(|buckets| buckets.families(&app.engine)));
-    families.push(lost_lines());
-    families.push(pauses(&app.metrics));
     families.push(damage(&app.metrics));
-    families.extend(process(&app.metrics));
     families
 }
 
@@ -357,9 +365,8 @@ fn storage(app: &App) -> [Family; 7] {
     ]
 }
 
-fn contents(app: &App) -> [Family; 4] {
+fn contents(app: &App) -> [Family; 3] {
     let contents = app.engine.contents();
-    let version = vec![("version", env!("CARGO_PKG_VERSION"))];
     [
         Family::gauge(
             "headwater_streams",
@@ -370,9 +377,12 @@ fn contents(app: &App) -> [Family; 4] {
         Family::gauge("headwater_buckets", None, "Buckets.").only(level(contents.buckets)),
         Family::gauge("headwater_snapshots", None, "Stored snapshots.")
             .only(level(contents.snapshots)),
-        Family::gauge("headwater_build_info", None, "1, with the version of the server.")
-            .with(version, level(1)),
     ]
+}
+
+fn build_info() -> Family {
+    Family::gauge("headwater_build_info", None, "1, with the version of the server.")
+        .with(vec![("version", env!("CARGO_PKG_VERSION"))], level(1))
 }
 
 fn lost_lines() -> Family {

@@ -5,6 +5,7 @@ use std::time::Duration;
 use headwater_remote::Operation;
 use prometheus_client::registry::Unit;
 
+use super::super::App;
 use super::families::level;
 use crate::engine::Remote;
 use crate::metrics::family::{Family, Value};
@@ -16,13 +17,16 @@ const OPERATIONS: [(&str, Operation); 4] = [
     ("list", Operation::List),
 ];
 
-pub(super) fn families(remote: Option<&Remote>) -> [Family; 7] {
-    let client = remote.map(Remote::client);
+pub(super) fn families(app: &App) -> [Family; 7] {
+    let (remote, cluster) = (app.engine.remote(), app.standby.as_ref().map(|it| &it.cluster));
+    let client = remote.map(Remote::client).or_else(|| Some(&**cluster?.client.get()?));
     let (owner, lag) = match remote {
         Some(Remote::Owner(owner)) => (Some(owner), None),
         Some(Remote::Replicator(replicator)) => (None, Some(replicator.lag())),
         None => (None, None),
     };
+    let may_serve = owner.map(|owner| owner.lease().is_valid()).or(cluster.map(|_| false));
+    let epoch = owner.map(|owner| owner.epoch()).or_else(|| cluster?.role().epoch());
     let requests = client.into_iter().flat_map(|client| {
         OPERATIONS.map(|(name, it)| (vec![("operation", name)], Value::Count(client.requests(it))))
     });
@@ -35,9 +39,9 @@ pub(super) fn families(remote: Option<&Remote>) -> [Family; 7] {
         Family::gauge("headwater_store_cache", Some(Unit::Bytes), "Size of the cache on the disk.")
             .each(owner.map(|owner| one(level(owner.cached_bytes())))),
         Family::gauge("headwater_cluster_owner", None, "1 while this node may serve.")
-            .each(owner.map(|owner| one(level(owner.lease().is_valid().into())))),
+            .each(may_serve.map(|may_serve| one(level(may_serve.into())))),
         Family::gauge("headwater_cluster_epoch", None, "Rises by one at each take-over.")
-            .each(owner.map(|owner| one(level(owner.epoch())))),
+            .each(epoch.map(|epoch| one(level(epoch)))),
         Family::gauge(
             "headwater_replication_lag",
             Some(Unit::Seconds),

@@ -1,0 +1,161 @@
+//! The requests to a node that does not own the object store yet. It answers health checks, metrics
+//! and preflights itself, and passes everything else on to the owner.
+//!
+//! The [`App`] of a standby has an empty engine, which no such request uses. After the promotion,
+//! [`App::current`] is a second `App` with the real engine. Both share all limits, and connections
+//! stay open.
+
+mod forward;
+mod headers;
+mod pool;
+mod response;
+mod upload;
+
+use std::sync::{Arc, OnceLock};
+
+use headwater_core::access::{Action, Subject};
+use headwater_core::wire::path;
+use http::Method;
+use http::request::Parts;
+use tokio::time::Instant;
+
+use self::forward::{Forwarded, Forwarder};
+use self::pool::Pool;
+use super::respond::Reply;
+use super::router;
+use super::routes::Route;
+use super::{App, Peer, RequestBody, metrics, validation};
+use crate::auth::Denied;
+use crate::certificates::Current;
+use crate::cluster::{Cluster, Role};
+use crate::engine::Engine;
+
+/// What a worker needs as a standby.
+pub(crate) struct Standby {
+    pub(super) cluster: Arc<Cluster>,
+    pool: Arc<Pool>,
+    promoted: OnceLock<Arc<App>>,
+}
+
+impl Standby {
+    /// A standby with at most `connections` to the owner, over all workers.
+    pub(crate) fn new(cluster: Arc<Cluster>, tls: Option<Current>, connections: usize) -> Self {
+        Self { cluster, pool: Pool::new(tls, connections), promoted: OnceLock::new() }
+    }
+
+    pub(super) fn for_worker(&self) -> Self {
+        let cluster = Arc::clone(&self.cluster);
+        Self { cluster, pool: self.pool.for_worker(), promoted: OnceLock::new() }
+    }
+}
+
+impl App {
+    /// The state for a request that arrives now.
+    #[inline]
+    pub(crate) fn current(self: &Arc<Self>) -> &Arc<Self> {
+        let Some(standby) = &self.standby else { return self };
+        let Some(engine) = standby.cluster.engine() else { return self };
+        standby.promoted.get_or_init(|| Arc::new(self.with_engine(engine)))
+    }
+
+    /// Whether this is the state of a standby. See also [`Self::current`].
+    pub(crate) fn is_standby(&self) -> bool {
+        self.standby.is_some()
+    }
+
+    /// Lets all workers serve from `engine`.
+    pub(crate) fn promote(&self, engine: &Arc<Engine>) {
+        self.with_engine(engine).load_from_engine();
+        self.standby.iter().for_each(|standby| standby.cluster.promote(engine));
+    }
+
+    /// Resolves when the role meets `condition`, or at once without a cluster.
+    pub(crate) async fn wait_for_role(&self, condition: impl FnMut(&Role) -> bool) {
+        if let Some(standby) = &self.standby {
+            standby.cluster.wait_for(condition).await;
+        }
+    }
+
+    /// Closes the connections to the owner that were not used recently.
+    pub(crate) fn close_idle_connections(&self) {
+        if let Some(standby) = &self.standby {
+            standby.pool.close_idle(self.config.idle_timeout);
+        }
+    }
+
+    /// Like [`Self::answer`], for a standby.
+    pub(crate) async fn answer_as_standby(
+        self: Arc<Self>,
+        mut head: Parts,
+        mut body: RequestBody,
+        peer: Option<Peer>,
+    ) -> Reply {
+        if let Some(peer) = peer {
+            head.extensions.insert(peer);
+        }
+        let Some(mut reply) = self.ask_owner(&mut head, &mut body).await else {
+            return Arc::clone(self.current()).answer(head, body, peer).await;
+        };
+        if !body.is_end() {
+            self.discard(body, &head, &mut reply).await;
+        }
+        reply
+    }
+
+    /// `None` if this node answers the request itself. Its body is unread then.
+    async fn ask_owner(
+        self: &Arc<Self>,
+        head: &mut Parts,
+        body: &mut RequestBody,
+    ) -> Option<Reply> {
+        let (began, standby) = (Instant::now(), self.standby.as_ref()?);
+        if validation::validate(head).is_err() || !head.uri.path().starts_with('/') {
+            return None;
+        }
+        let target = path::parse(head.uri.path()).ok();
+        let route = target.and_then(|target| router::find(&head.method, &target).ok());
+        if head.method == Method::OPTIONS || route.is_some_and(|no| self.is_own(head, no.route())) {
+            return None;
+        }
+        let is_scrape = route.is_some_and(|no| no.route().name == "metrics");
+        let forwarder = Forwarder {
+            app: self,
+            cluster: &standby.cluster,
+            pool: &standby.pool,
+            head,
+            is_live: route.is_some_and(|no| no.route().is_live(head)),
+            redirects: self.config.store.redirect && !is_scrape,
+        };
+        let mut ids = None;
+        let mut finish = |answer: Result<Reply, _>| {
+            let mut reply = answer.unwrap_or_else(|failure| self.refuse(failure, head, &mut ids));
+            self.finish(&mut reply, head);
+            reply
+        };
+        let reply = match forwarder.run(body).await {
+            // The owner has accepted the API key of the scraper.
+            Ok(Forwarded::Response(reply)) if is_scrape && reply.status().is_success() => {
+                finish(metrics::scrape(self, head).await)
+            }
+            Ok(Forwarded::Response(reply)) => reply,
+            Ok(Forwarded::Redirect(reply)) => finish(Ok(reply)),
+            Ok(Forwarded::Promoted) => return None,
+            Err(failure) => finish(Err(failure)),
+        };
+        self.note(head, &reply, route, began.elapsed(), ids);
+        Some(reply)
+    }
+
+    /// Whether a standby can answer without the owner. It knows the root key and JWTs, but no API
+    /// keys.
+    fn is_own(&self, head: &Parts, route: &Route) -> bool {
+        match (route.name, &self.auth) {
+            ("metrics", Some(auth)) if !self.config.public_metrics => {
+                let admitted =
+                    auth.admit(head, self.engine.now().wall, Action::Admin, Subject::Node);
+                !matches!(admitted, Err(Denied::Invalid(_)))
+            }
+            (name, _) => matches!(name, "alive" | "ready" | "metrics"),
+        }
+    }
+}

@@ -1,0 +1,72 @@
+//! Streams the owner's response to the client.
+
+use std::io;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::Poll;
+
+use futures_util::{TryStreamExt as _, stream};
+use http::{Response, header};
+use http_body::Body as _;
+use hyper::body::Incoming;
+
+use super::super::body::PIECE_BYTES_MAX;
+use super::super::{App, Body, Reply, Stream};
+use super::headers::remove_hop_by_hop;
+use super::pool::{Connection, Pool};
+use crate::limits::SMALL_BYTES;
+
+/// The body of the owner's response.
+pub(super) struct Pieces {
+    stream: Stream,
+    len: Option<u64>,
+}
+
+/// Reads `body` from `connection`, which goes to `pool` afterwards. The result ends with an error
+/// if the body breaks off, or if `interrupted` resolves while the owner sends nothing.
+pub(super) fn pieces(
+    mut body: Incoming,
+    connection: Connection,
+    pool: Option<Arc<Pool>>,
+    interrupted: impl Future<Output = &'static str> + Send + 'static,
+) -> Pieces {
+    let len = body.size_hint().exact();
+    let (mut connection, mut interrupted) = (Some(connection), Box::pin(interrupted));
+    let stream = stream::poll_fn(move |cx| {
+        if connection.is_none() {
+            return Poll::Ready(None);
+        }
+        let Poll::Ready(frame) = Pin::new(&mut body).poll_frame(cx) else {
+            return interrupted.as_mut().poll(cx).map(|reason| Some(Err(io::Error::other(reason))));
+        };
+        let piece = frame.transpose().map_err(io::Error::other)?.and_then(|it| it.into_data().ok());
+        // A body with a length is not polled again after its last byte.
+        let unused = connection.take_if(|_| piece.is_none() || body.is_end_stream());
+        if let (Some(connection), Some(pool)) = (unused, &pool) {
+            pool.put(connection);
+        }
+        Poll::Ready(piece.map(Ok))
+    });
+    Pieces { stream: Box::pin(stream), len }
+}
+
+/// The response for the client. A small body is read first, and leaves together with the head.
+pub(super) async fn reply(
+    app: &App,
+    response: Response<Pieces>,
+    is_live: bool,
+) -> io::Result<Reply> {
+    let (mut head, Pieces { stream, len }) = response.into_parts();
+    remove_hop_by_hop(&mut head.headers);
+    let media_type = head.headers.get(header::CONTENT_TYPE);
+    let has_events = media_type.is_some_and(|it| it.as_bytes().starts_with(b"text/event-stream"));
+    let body = match len {
+        Some(..=SMALL_BYTES) => Body::several(stream.try_collect().await?),
+        None if is_live && has_events => Body::Live(stream),
+        _ => {
+            let room = app.response_memory.for_piece(PIECE_BYTES_MAX as u64).await;
+            Body::bounded(&app.response_memory, room, stream)
+        }
+    };
+    Ok(Response::from_parts(head, body))
+}

@@ -1,0 +1,78 @@
+//! The thread that stands by until this node has become the owner, or drains.
+
+use std::sync::Arc;
+use std::thread;
+use std::time::Duration;
+
+use headwater_objects::StoreUrl;
+use parking_lot::Mutex;
+use tokio::sync::{oneshot, watch};
+
+use super::backend::{Backend, Starter};
+use super::candidate::Candidate;
+use super::error::RunError;
+use crate::abort::AbortOnPanic;
+use crate::cluster::Cluster;
+
+/// How long a node that stops in a take-over waits for the release of the store. Without a release,
+/// the next owner waits for `--takeover-after`.
+const RELEASE_PATIENCE: Duration = Duration::from_secs(3);
+
+/// The running thread. It is never joined, since it may wait for a store that is away.
+pub(super) struct Election {
+    result: oneshot::Receiver<Result<Backend, RunError>>,
+    /// Held from before a claim until the result is sent or the store is released.
+    claiming: Arc<Mutex<()>>,
+}
+
+impl Election {
+    pub(super) fn start(
+        starter: Starter,
+        url: StoreUrl,
+        cluster: Arc<Cluster>,
+        draining: watch::Receiver<bool>,
+    ) -> Result<Self, RunError> {
+        let (sender, result) = oneshot::channel();
+        let claiming = Arc::<Mutex<()>>::default();
+        let election = Self { result, claiming: Arc::clone(&claiming) };
+        let spawned = thread::Builder::new().name("election".to_owned()).spawn(move || {
+            let _needed = AbortOnPanic::new("the election thread");
+            let mut guard = None;
+            let result = Candidate::join(starter, &url, cluster, draining).and_then(|mut it| {
+                loop {
+                    guard = Some(claiming.lock());
+                    if it.is_stopping() {
+                        return Ok(None);
+                    }
+                    if let Some(owner) = it.try_claim()? {
+                        return it.promote(&owner);
+                    }
+                    guard = None;
+                    it.watch()?;
+                }
+            });
+            if let Some(result) = result.transpose() {
+                let _server_has_ended = sender.send(result).is_err();
+            }
+            drop(guard);
+        });
+        spawned.map(|_detached| election).map_err(RunError::System)
+    }
+
+    /// Resolves when this node may serve as the owner, or cannot use the store.
+    pub(super) async fn won(&mut self) -> Result<Backend, RunError> {
+        match (&mut self.result).await {
+            Ok(result) => result,
+            Err(_draining) => std::future::pending().await,
+        }
+    }
+
+    /// Waits for a take-over in progress, after the drain has begun. Returns a backend that
+    /// [`Self::won`] has not returned.
+    pub(super) fn finish(mut self) -> Option<Backend> {
+        if self.claiming.try_lock_for(RELEASE_PATIENCE).is_none() {
+            tracing::warn!("stopping in a take-over; the next take-over will be slower");
+        }
+        self.result.try_recv().ok()?.ok()
+    }
+}

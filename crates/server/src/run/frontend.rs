@@ -1,0 +1,217 @@
+//! The part of a server that clients see: it accepts connections, serves them, and drains.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::{Duration, Instant};
+
+use tokio::sync::watch;
+
+use super::error::RunError;
+use super::signals::{ShutdownKind, ShutdownSignal};
+use super::sockets::Sockets;
+use crate::certificates::{ActiveTls, Certificates, Current, ReloadSignal};
+use crate::cluster::{Cluster, Role};
+use crate::config::Config;
+use crate::descriptors::DescriptorLimits;
+use crate::engine::Engine;
+use crate::http::{App, Standby, Traces};
+use crate::metrics::Metrics;
+use crate::net::{Acceptor, Workers};
+
+/// How long connections are still accepted after the drain has begun.
+const LAST_CONNECTIONS: Duration = Duration::from_millis(10);
+
+/// How often the process checks whether it was paused, and the shortest pause that is reported.
+const PAUSE_LOOK: Duration = Duration::from_millis(500);
+const PAUSE_MIN: Duration = Duration::from_secs(1);
+
+/// How often the owner of an object store checks whether its lease has run out.
+const LEASE_LOOK: Duration = Duration::from_millis(200);
+
+/// The parts of a server that exist before it listens.
+pub(super) struct Prepared {
+    pub(super) config: Config,
+    pub(super) shares: DescriptorLimits,
+    pub(super) metrics: Arc<Metrics>,
+    pub(super) traces: Traces,
+    pub(super) certificates: Option<Certificates>,
+}
+
+/// Running workers, and the sockets whose connections they will get.
+pub(super) struct Frontend {
+    pub(super) app: Arc<App>,
+    acceptor: Acceptor,
+    has_passed_sockets: bool,
+    workers: Workers,
+    certificates: Option<Certificates>,
+    reload: ReloadSignal,
+    shutdown: ShutdownSignal,
+    drain: watch::Sender<bool>,
+}
+
+impl Frontend {
+    /// Starts the workers. With a `cluster`, they serve as a standby until [`App::promote`].
+    pub(super) fn start(
+        Prepared { config, shares, metrics, traces, mut certificates }: Prepared,
+        sockets: Sockets,
+        engine: Arc<Engine>,
+        cluster: Option<Arc<Cluster>>,
+        shutdown: ShutdownSignal,
+    ) -> Result<Self, RunError> {
+        let (drain, draining) = watch::channel(false);
+        let config = Config { listen: sockets.address, ..config };
+        let tls = certificates.as_ref().map(Certificates::current);
+        let standby = cluster.map(|cluster| Standby::new(cluster, tls.clone(), shares.to_owner));
+        let app = App::new(engine, standby, config, shares, metrics, traces, draining.clone());
+        let app = Arc::new(app.map_err(|bad_keys| RunError::Config(bad_keys.to_string()))?);
+        let acceptor = Acceptor::new(sockets.listeners, shares.connections);
+        let workers = Workers::start(&app, shares.workers, tls.as_ref(), &draining)
+            .map_err(RunError::System)?;
+        let reload = shutdown.reload_signal(tls.is_some()).map_err(RunError::System)?;
+        if let Some(certificates) = &mut certificates {
+            certificates.start_renewal().map_err(RunError::Certificate)?;
+        }
+        let has_passed_sockets = sockets.are_passed;
+        Ok(Self {
+            app,
+            acceptor,
+            has_passed_sockets,
+            workers,
+            certificates,
+            reload,
+            shutdown,
+            drain,
+        })
+    }
+
+    /// Serves until a stop signal comes or `promotion` fails, and then drains.
+    pub(super) async fn serve(
+        mut self,
+        ready: impl FnOnce(SocketAddr),
+        promotion: impl Future<Output = Result<(), RunError>>,
+    ) -> Result<(), RunError> {
+        let (app, tls) = (&self.app, self.certificates.as_ref().map(Certificates::current));
+        let accepting = async {
+            loop {
+                #[cfg(test)]
+                crate::abort::provoke::panic_at("accept");
+                self.workers.serve(self.acceptor.accept().await);
+            }
+        };
+        // Runs until the server ends.
+        let mut serving = Box::pin(async {
+            tokio::select! {
+                () = accepting => {}
+                () = follow(self.certificates, self.reload) => {}
+                () = announce(app, tls, ready) => {}
+                () = watch_for_pauses(&app.metrics) => {}
+                () = watch_lease(app, &self.drain), if app.config.store.durable_in.is_some() => {}
+            }
+        });
+        let (is_forced, result) = tokio::select! {
+            is_forced = until_drain(app, &mut self.shutdown) => (is_forced, Ok(())),
+            Err(error) = promotion => (false, Err(error)),
+            () = &mut serving => (false, Ok(())),
+        };
+        tracing::info!("draining");
+        if !self.has_passed_sockets {
+            // Connections that the kernel has accepted already are still served. The runtime
+            // reports them only when it is polled again.
+            let _for_ever = tokio::time::timeout(LAST_CONNECTIONS, &mut serving).await.is_err();
+        }
+        drop(serving);
+        while !self.has_passed_sockets
+            && let Some(connected) = self.acceptor.accept_now()
+        {
+            self.workers.serve(connected);
+        }
+        drop(self.acceptor);
+        self.drain.send_replace(true);
+        stop_workers(self.workers, self.shutdown, is_forced).await;
+        result
+    }
+}
+
+/// Stops the workers when they have drained, or after a second stop signal.
+async fn stop_workers(mut workers: Workers, mut shutdown: ShutdownSignal, mut is_forced: bool) {
+    if !is_forced {
+        tokio::select! {
+            () = workers.drained() => {}
+            _ = shutdown.next() => is_forced = true,
+        }
+    }
+    if is_forced {
+        tracing::warn!("received a second stop signal: stopping at once");
+    }
+    // Requests that still wait are cut here: nothing may be written to the log after its seal.
+    workers.stop();
+}
+
+/// Calls `ready` when clients are served, by this node or through it. Never returns.
+async fn announce(app: &App, tls: Option<Current>, ready: impl FnOnce(SocketAddr)) {
+    let address = app.config.listen;
+    app.wait_for_role(|role| matches!(role, Role::Standby { .. } | Role::Owner)).await;
+    if let Some(mut tls) = tls {
+        if !tls.borrow().is_ready() {
+            tracing::info!(%address, "waiting for the first certificate to serve clients");
+        }
+        let _for_ever = tls.wait_for(ActiveTls::is_ready).await.is_err();
+    }
+    tracing::info!(%address, "listening");
+    ready(address);
+    std::future::pending::<()>().await;
+}
+
+/// Waits for a stop signal, then for the shutdown delay, in which load balancers see that the
+/// server is not ready. Returns true after a second stop signal.
+async fn until_drain(app: &Arc<App>, shutdown: &mut ShutdownSignal) -> bool {
+    let delay = app.config.shutdown_delay;
+    let kind = shutdown.next().await;
+    // A standby has never been ready.
+    if kind != ShutdownKind::Delayed || delay.is_zero() || app.current().is_standby() {
+        return false;
+    }
+    tracing::info!(?delay, "shutdown requested: not ready, requests are still served");
+    app.is_stopping.store(true, Ordering::Relaxed);
+    let waiting = async {
+        tokio::time::sleep(delay / 2).await;
+        app.is_closing.store(true, Ordering::Relaxed);
+        tokio::time::sleep(delay / 2).await;
+    };
+    tokio::select! {
+        _ = shutdown.next() => true,
+        () = waiting => false,
+    }
+}
+
+/// Logs and counts pauses of the whole process: it lacked memory or CPU time, its machine was
+/// migrated, or it was suspended. Never returns.
+async fn watch_for_pauses(metrics: &Metrics) {
+    loop {
+        let began = Instant::now();
+        tokio::time::sleep(PAUSE_LOOK).await;
+        let paused = began.elapsed().saturating_sub(PAUSE_LOOK);
+        if paused >= PAUSE_MIN {
+            let ms = u64::try_from(paused.as_millis()).unwrap_or(u64::MAX);
+            metrics.paused_ms.add(ms);
+            tracing::warn!(?paused, "the whole process was paused");
+        }
+    }
+}
+
+/// Wakes the live readers while the lease has run out, so that they end. Never returns.
+async fn watch_lease(app: &Arc<App>, drain: &watch::Sender<bool>) {
+    loop {
+        tokio::time::sleep(LEASE_LOOK).await;
+        drain.send_if_modified(|_| app.current().engine.lacks_lease());
+    }
+}
+
+/// Reloads the certificates when their files change. Never returns.
+async fn follow(certificates: Option<Certificates>, asked: ReloadSignal) {
+    if let Some(certificates) = certificates {
+        certificates.follow(asked).await;
+    }
+    std::future::pending::<()>().await;
+}
