@@ -1,8 +1,10 @@
 //! Settings for an object store.
 
+use std::time::Duration;
+
 use headwater_server::config::{ObjectStore, StoreUrl};
 
-use crate::units::{DurationArg, SizeArg};
+use crate::units::{DurationArg, Misspelled, SizeArg};
 
 const STORE: &str = "Object store";
 
@@ -23,10 +25,13 @@ pub(crate) struct ObjectStoreArgs {
     durable_in: Option<StoreUrl>,
 
     /// Minimum time between two uploads of the log [default: 50ms, with --replicate 500ms].
-    #[arg(long, env = "HEADWATER_STORE_WINDOW", value_name = "DURATION", help_heading = STORE)]
+    #[arg(
+        long, env = "HEADWATER_STORE_WINDOW", value_name = "DURATION", value_parser = window,
+        help_heading = STORE
+    )]
     store_window: Option<DurationArg>,
 
-    /// Maximum wait of a request for the store (then 503).
+    /// Maximum wait of a request for the store, or at a standby for an owner (then 503).
     #[arg(
         long, env = "HEADWATER_STORE_TIMEOUT", value_name = "DURATION",
         default_value_t = DurationArg(ObjectStore::default().timeout), help_heading = STORE
@@ -63,6 +68,11 @@ pub(crate) struct ObjectStoreArgs {
     /// As a standby, answer 307 instead of passing requests on to the owner.
     #[arg(long, env = "HEADWATER_REDIRECT", help_heading = STORE)]
     redirect: bool,
+}
+
+/// Parses a duration, or 0 without a unit.
+fn window(text: &str) -> Result<DurationArg, Misspelled> {
+    if text == "0" { Ok(DurationArg(Duration::ZERO)) } else { text.parse() }
 }
 
 impl ObjectStoreArgs {

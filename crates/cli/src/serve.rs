@@ -21,6 +21,10 @@ use crate::settings::ServeArgs;
 /// requests. SIGTERM and SIGINT shut down after the requests in flight. SIGHUP reloads the
 /// certificate. Every acknowledged write is on disk (fdatasync) before its response.
 ///
+/// With --durable-in, every acknowledged write is in the object store instead. Of several servers
+/// with the same URL, one owns the store. The others stand by: they pass requests on to the owner,
+/// and one takes over when it stops.
+///
 /// Flags override environment variables, which override the configuration file. `headwater config
 /// show --origin` prints the source of each setting.
 #[derive(Debug, clap::Args)]
@@ -36,6 +40,8 @@ Examples:
   headwater serve --listen 0.0.0.0:80 --data-dir /data --public-url https://streams.example.com
   headwater serve --config /etc/headwater/config.toml
   headwater serve --listen 0.0.0.0:443 --tls-cert chain.pem --tls-key key.pem
+  headwater serve --data-dir /data --replicate s3://my-bucket/replica
+  headwater serve --data-dir /cache --durable-in s3://my-bucket/streams
   HEADWATER_MAX_APPEND_SIZE=64MiB headwater serve --data-dir /data";
 
 pub(crate) fn run(args: Args, layers: &Layers, screen: Screen) -> Outcome {
@@ -53,14 +59,14 @@ pub(crate) fn serve(
     tracing::info!(
         version = env!("CARGO_PKG_VERSION"),
         data_dir = %config.data_dir.display(),
+        durable_in = config.store.durable_in.as_ref().map(display),
+        replicate = config.store.replicate.as_ref().map(display),
         settings = settings.map(|file| display(file.display())),
         upgraded_from_manifest = headwater_server::upgraded_from(&config.data_dir),
         "starting"
     );
-    let asked = config.listen;
-    let scheme = scheme(&config);
-    let data_dir = config.data_dir.clone();
-    headwater_server::run(config, move |bound| {
+    let scheme = config.scheme();
+    headwater_server::run(config.clone(), move |bound| {
         // Writing to stdout can block if nobody reads the pipe. A separate thread keeps the server
         // running.
         let thread = thread::Builder::new().name("stdout".to_owned());
@@ -75,41 +81,49 @@ pub(crate) fn serve(
             tracing::warn!(%error, "cannot start the thread that prints the address");
         }
     })
-    .map_err(|error| stopped(&error, asked, &data_dir))
+    .map_err(|error| stopped(&error, &config))
 }
 
-/// The URL scheme of this server.
-pub(crate) fn scheme(config: &Config) -> &'static str {
-    if config.tls.is_some() { "https" } else { "http" }
-}
-
-fn stopped(error: &RunError, asked: SocketAddr, data_dir: &Path) -> Failure {
+fn stopped(error: &RunError, config: &Config) -> Failure {
     let exit = Exit::Server(error.exit_code());
-    let dir = data_dir.display();
     let what = match error {
-        RunError::Open(error) => format!("{error} {dir}"),
+        RunError::Open(error) => format!("{error} {}", config.data_dir.display()),
         other => other.to_string(),
     };
     let failure = match error.source() {
         Some(cause) => Failure::because(exit, what, cause),
         None => Failure::new(exit, what),
     };
+    hint(error, config).into_iter().fold(failure, Failure::hint)
+}
+
+fn hint(error: &RunError, config: &Config) -> Option<String> {
     if error.exit_code() == 7 {
-        return failure.hint(format!(
-            "nothing was changed; `headwater verify {dir}` lists the damage and the affected \
+        let (unchanged, place) = match (error, &config.store.durable_in) {
+            (RunError::Store(url, _), _) | (_, Some(url)) => ("no data", url.to_string()),
+            _ => ("nothing", config.data_dir.display().to_string()),
+        };
+        return Some(format!(
+            "{unchanged} was changed; `headwater verify {place}` lists the damage and the affected \
              streams; docs/recovery.md explains what to do"
         ));
     }
+    if error.is_store_unavailable() {
+        let hint = "check that the store runs, and its endpoint and credentials in the variables \
+                    AWS_* or AZURE_*";
+        return Some(hint.to_owned());
+    }
     // The hints below are about addresses only. A directory can be denied, too.
-    let RunError::Listen(_, cause) = error else { return failure };
+    let RunError::Listen(asked, cause) = error else { return None };
     match cause.kind() {
-        io::ErrorKind::AddrInUse => failure.hint(format!(
+        io::ErrorKind::AddrInUse => Some(format!(
             "another process listens on {asked}; --listen sets another address, port 0 picks a \
              free port"
         )),
-        io::ErrorKind::PermissionDenied if asked.port() < 1024 => failure
-            .hint("ports below 1024 need administrator's rights; --listen sets another".to_owned()),
-        _ => failure,
+        io::ErrorKind::PermissionDenied if asked.port() < 1024 => {
+            Some("ports below 1024 need administrator's rights; --listen sets another".to_owned())
+        }
+        _ => None,
     }
 }
 
@@ -120,14 +134,11 @@ mod tests {
     #[test]
     fn only_an_address_that_is_denied_is_told_to_be_the_administrators() {
         let denied = || io::Error::from(io::ErrorKind::PermissionDenied);
-        let told = |error: &RunError, port: u16| {
-            let asked = SocketAddr::from(([127, 0, 0, 1], port));
-            format!("{:?}", stopped(error, asked, Path::new("d"))).contains("administrator's")
-        };
-        let address = SocketAddr::from(([127, 0, 0, 1], 80));
-        assert!(told(&RunError::Listen(address, denied()), 80));
-        assert!(!told(&RunError::Listen(address, denied()), 8080));
+        let told = |error| hint(&error, &Config::default()).is_some_and(|it| it.contains("admin"));
+        let address = |port| SocketAddr::from(([127, 0, 0, 1], port));
+        assert!(told(RunError::Listen(address(80), denied())));
+        assert!(!told(RunError::Listen(address(8080), denied())));
         // A folder or a thread that is denied has no port, though any may have been asked for.
-        assert!(!told(&RunError::System(denied()), 0));
+        assert!(!told(RunError::System(denied())));
     }
 }

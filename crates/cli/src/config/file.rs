@@ -7,14 +7,15 @@ use std::fs;
 use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
 
-use clap::Command;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
+use clap::{Command, FromArgMatches as _};
 use headwater_server::text_file;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
 use super::setting::{Kind, Setting, declared, flags_alone, quoted, settings_of};
 use crate::failure::{Exit, Failure, Outcome};
+use crate::object_store::ObjectStoreArgs;
 use crate::screen::printable;
 
 /// Default paths. The first existing file is read.
@@ -104,16 +105,20 @@ impl File {
     /// Checks for missing or conflicting settings, without flags and environment.
     pub(crate) fn check_together(&self, entries: &[Entry]) -> Outcome {
         let flags = entries.iter().flat_map(Entry::flags);
-        match flags_alone(declared()).try_get_matches_from(flags) {
-            Ok(_matches) => Ok(()),
-            Err(error) => Err(self.clashes(&error)),
-        }
+        let matches = flags_alone(declared()).try_get_matches_from(flags);
+        let store = matches.and_then(|matches| ObjectStoreArgs::from_arg_matches(&matches));
+        let store = store.map_err(|error| self.clashes(&error))?.into_settings();
+        store.check().map_err(|rule| self.conflict(rule))
     }
 
     /// Converts an error of clap about the combination of settings in this file.
     pub(crate) fn clashes(&self, error: &clap::Error) -> Failure {
+        self.conflict(summary(error))
+    }
+
+    fn conflict(&self, cause: String) -> Failure {
         let what = format!("the settings in {} conflict", self.path.display());
-        Failure::new(Exit::Usage, what).causes([summary(error)]).hint(
+        Failure::new(Exit::Usage, what).causes([cause]).hint(
             "each setting of the file has the same requirements as the flag of its name".to_owned(),
         )
     }
