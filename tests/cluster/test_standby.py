@@ -1,0 +1,384 @@
+"""A standby as a server: what it answers itself, what it passes on, and its promotion."""
+
+import gzip
+import http.client
+import json
+import os
+import signal
+import socket
+import ssl
+import subprocess
+import threading
+
+from gateway import CUT
+from nodes import GUARD_SECONDS, StoreTest, environ, is_ready, metric, read_all, wait_until
+from server import BINARY, Answer, free_port
+
+MIB = 1 << 20
+STREAM = "/demo/s"
+TEXT = {"Content-Type": "text/plain"}
+ORIGIN = {"Origin": "https://page.test"}
+#: Unless a test sets it, only a released store is taken over.
+NO_TAKEOVER = {"HEADWATER_TAKEOVER_AFTER": "1h"}
+LONG_HOLD = ("--store-timeout", "1m")
+
+
+def readiness(node):
+    return json.loads(node.ask("GET", "/-/readyz").body)
+
+
+def live_readers(node):
+    lines = node.ask("GET", "/-/metrics").body.splitlines()
+    return sum(int(it.split()[1]) for it in lines if it.startswith(b"headwater_live_readers{"))
+
+
+def read_until(response, text):
+    while text not in (line := response.readline()):
+        assert line, f"the response has ended before {text}"
+
+
+class StandbyTest(StoreTest):
+    def node(self, name, *flags, **options):
+        return self.durable(name, *flags, environment=NO_TAKEOVER, **options)
+
+    def pair(self, *flags):
+        """An owner with an empty stream, and a standby."""
+        owner = self.node("a", *flags)
+        self.assertEqual(owner.ask("PUT", STREAM, b"").status, 201)
+        return owner, self.node("b", *flags)
+
+    def begin(self, node, method, path, headers=None, body=None):
+        """The connection of a request whose head and `body` are sent."""
+        connection = node.connect()
+        self.addCleanup(connection.close)
+        connection.putrequest(method, path)
+        for name, value in {**TEXT, **(headers or {})}.items():
+            connection.putheader(name, value)
+        connection.endheaders(body)
+        return connection
+
+    def live_reads(self, node, owner):
+        """An SSE response and the connection of a long-poll, both waiting at the owner."""
+        events = self.begin(node, "GET", f"{STREAM}?offset=now&live=sse").getresponse()
+        self.addCleanup(events.close)
+        tail = node.ask("HEAD", STREAM)["stream-next-offset"]
+        poll = self.begin(node, "GET", f"{STREAM}?offset={tail}&live=long-poll")
+        wait_until("both wait", lambda: live_readers(owner) == 2)
+        return events, poll
+
+    def run_tool(self, command, **options):
+        options = {"cwd": self.folder, "timeout": GUARD_SECONDS, **options}
+        return subprocess.run(command.split(), capture_output=True, check=True, **options).stdout
+
+    def assert_unavailable(self, answer, effect, detail):
+        self.assertEqual((answer.status, answer["retry-after"]), (503, "1"), answer.body)
+        self.assertEqual(answer["access-control-allow-origin"], "*")
+        problem = json.loads(answer.body)
+        self.assertEqual((problem["code"], problem["effect"]), ("UNAVAILABLE", effect))
+        self.assertIn(detail, problem["detail"])
+
+    def assert_start_fails(self, flags, message):
+        listen = () if "--listen" in flags else ("--listen", "127.0.0.1:0")
+        gateway = self.gateway()
+        ended = self.headwater("serve", "--durable-in", self.url, *listen, *flags, gateway=gateway)
+        self.assertNotEqual(ended.returncode, 0)
+        self.assertIn(message, ended.stderr)
+        self.assertEqual(gateway.requests, [])
+
+
+class OwnAnswers(StandbyTest):
+    def test_health_and_metrics(self):
+        owner, standby = self.pair()
+        self.assertEqual(standby.ask("GET", "/-/healthz").status, 200)
+        self.assertEqual(standby.ask("GET", "/-/readyz").status, 503)
+        own = {"status": "standby", "recovered": False, "epoch": 1}
+        own["owner"] = f"http://127.0.0.1:{owner.port}"
+        self.assertEqual(readiness(standby), {**readiness(owner), **own})
+        self.assertEqual(metric(standby, "headwater_cluster_owner"), 0)
+        self.assertEqual(metric(standby, "headwater_cluster_epoch"), 1)
+        self.assertGreater(metric(standby, 'headwater_store_requests_total{operation="get"}'), 0)
+        text = standby.ask("GET", "/-/metrics").body.decode()
+        self.assertIn("headwater_build_info", text)
+        self.assertNotRegex(text, "headwater_(disk|streams)")
+
+    def test_api_keys_work_before_and_after_the_promotion(self):
+        def bearer(token):
+            return {"Authorization": f"Bearer {token}", "Content-Type": "application/json"}
+
+        def scrape(headers):
+            answer = standby.ask("GET", "/-/metrics", headers=headers)
+            return answer.status, b"headwater_cluster_owner 0" in answer.body
+
+        def new_key(scope):
+            wanted = json.dumps({"scopes": [scope]})
+            answer = standby.ask("POST", "/-/keys", wanted, bearer(root))
+            self.assertEqual(answer.status, 201, answer.body)
+            return bearer(json.loads(answer.body)["token"])
+
+        root = "k" * 32
+        owner, standby = (self.node(name, "--auth", "--root-key", root) for name in "ab")
+        admin, reader = new_key("*:admin"), new_key("demo:read")
+        self.assertEqual([scrape(it) for it in (admin, bearer(root))], [(200, True)] * 2)
+        refused = [scrape(it) for it in (reader, bearer("wrong"), {})]
+        self.assertEqual(refused, [(403, False), (401, False), (401, False)])
+        owner.stop()
+        wait_until("promoted", lambda: is_ready(standby))
+        self.assertEqual(scrape(admin), (200, False))
+        self.assertEqual(standby.ask("GET", "/demo/streams", headers=reader).status, 200)
+
+    def test_redirect(self):
+        owner, standby = self.pair("--redirect")
+        target, headers = "/demo/a%20b?x=%2F", {"Content-Length": MIB, **ORIGIN}
+        answer = Answer(self.begin(standby, "POST", target, headers).getresponse())
+        self.assertEqual((answer.status, answer["access-control-allow-origin"]), (307, "*"))
+        self.assertEqual(answer["location"], f"http://127.0.0.1:{owner.port}{target}")
+        self.assertEqual(standby.ask("OPTIONS", STREAM, headers=ORIGIN).status, 204)
+        owner.stop()
+        wait_until("promoted", lambda: is_ready(standby))
+        self.assertEqual(standby.ask("POST", STREAM, b"x").status, 204)
+
+
+class Forwarding(StandbyTest):
+    def test_responses_are_those_of_the_owner_over_one_connection(self):
+        owner, standby = self.pair()
+        text = os.urandom(MIB // 8).hex().encode()
+        self.assertEqual(standby.ask("POST", STREAM, iter([text[:9], text[9:]])).status, 204)
+        direct, passed_on = owner.connect(), standby.connect()
+        self.addCleanup(direct.close)
+        self.addCleanup(passed_on.close)
+        cached = {"If-None-Match": owner.ask("GET", STREAM, connection=direct)["etag"]}
+        accepted = metric(owner, "headwater_connections_accepted_total")
+        for method, path, headers in 2 * [
+            ("GET", STREAM, ORIGIN),
+            ("GET", STREAM, cached),
+            ("HEAD", STREAM, {}),
+            ("HEAD", "/-/version", {}),
+            ("GET", "/demo/none", {}),
+            ("PATCH", STREAM, {}),
+            ("GET", STREAM, {"Accept-Encoding": "gzip"}),
+        ]:
+            one, other = (owner.ask(method, path, None, headers, it) for it in (direct, passed_on))
+            del one.headers["date"], other.headers["date"]
+            self.assertEqual(vars(one), vars(other))
+        self.assertEqual(gzip.decompress(other.body), text)
+        self.assertLessEqual(metric(owner, "headwater_connections_accepted_total"), accepted + 2)
+
+        curl = f"curl -sf --noproxy * --http2-prior-knowledge 127.0.0.1:{standby.port}{STREAM}"
+        upload = "-X POST -T - -H Content-Type:text/plain -H Expect:100-continue"
+        self.run_tool(f"{curl} {upload}", input=text * 3)
+        self.assertEqual(self.run_tool(curl), text * 4)
+
+    def test_the_owner_learns_the_client_and_no_claims_of_it(self):
+        owner, standby = self.pair("--access-log", "--trusted-proxies", "127.0.0.1")
+        headers = {"Host": "public.test", "X-Forwarded-For": "192.0.2.1"}
+        headers |= {"X-Forwarded-Proto": "https", "X-Forwarded-Host": "proxy.test"}
+        headers |= {"Connection": "stream-closed, host", "Stream-Closed": "true"}
+        for source, client, base in [
+            ("127.0.0.2", "127.0.0.2", "http://public.test"),
+            ("127.0.0.1", "192.0.2.1", "https://proxy.test"),
+        ]:
+            connection, path = standby.connect(), f"/demo/{source[-1]}"
+            self.addCleanup(connection.close)
+            connection.source_address = (source, 0)
+            answer = standby.ask("PUT", path, b"", headers, connection)
+            self.assertEqual((answer["location"], answer["stream-closed"]), (base + path, None))
+            wait_until("logged", lambda client=client: client in owner.log())
+
+    def test_live_reads_get_data_and_end_with_their_client_or_the_standby(self):
+        owner, standby = self.pair(
+            *("--long-poll-timeout", "1h", "--sse-max-duration", "1h", "--sse-keep-alive", "1h"),
+            *("--drain-timeout", "1h", "--shutdown-delay", "1h"),
+        )
+        for reader in self.live_reads(standby, owner):
+            reader.close()
+        wait_until("the owner has no readers", lambda: live_readers(owner) == 0)
+
+        events, poll = self.live_reads(standby, owner)
+        owner.ask("POST", STREAM, b"news")
+        read_until(events, b"news")
+        self.assertEqual(poll.getresponse().read(), b"news")
+        events.close()
+        wait_until("the owner has no readers", lambda: live_readers(owner) == 0)
+
+        events, poll = self.live_reads(standby, owner)
+        self.assertEqual(standby.stop(), 0)
+        self.assertRaises(http.client.IncompleteRead, events.read)
+        self.assert_unavailable(Answer(poll.getresponse()), "not-applied", "again")
+
+    def test_uploads_that_are_refused_expected_or_cut_short(self):
+        owner, standby = self.pair("--max-append-size", "1MiB")
+        too_long, expect = {"Content-Length": 8 * MIB}, {"Expect": "100-continue"}
+        self.assertEqual(standby.ask("POST", STREAM, b"x" * 8 * MIB).status, 413)
+        for headers in (too_long, too_long | expect):
+            self.assertIn(b" 413 ", self.begin(standby, "POST", STREAM, headers).sock.recv(99))
+
+        cut = self.begin(standby, "POST", STREAM, {"Transfer-Encoding": "chunked"}, b"1\r\nx\r\n")
+        cut.sock.shutdown(socket.SHUT_WR)
+        self.assertEqual(Answer(cut.getresponse()).status, 400)
+
+        upload = self.begin(standby, "POST", STREAM, {"Content-Length": 2, **expect})
+        self.assertIn(b" 100 ", upload.sock.recv(99))
+        upload.send(b"ok")
+        self.assertEqual(upload.getresponse().status, 204)
+        self.assertEqual(read_all(owner, STREAM), b"ok")
+
+    def test_a_large_snapshot_takes_little_memory_and_is_whole_or_broken(self):
+        owner, standby = self.pair(*LONG_HOLD)
+        path = f"{STREAM}/snapshot/{standby.ask('POST', STREAM, b'x')['stream-next-offset']}"
+        before, snapshot = standby.memory_peak(), os.urandom(MIB) * 128
+        self.assertEqual(standby.ask("PUT", path, snapshot).status, 204)
+        unread = self.begin(standby, "GET", path).getresponse()
+        self.assertTrue(standby.ask("GET", path).body == snapshot)
+        self.assertLess(standby.memory_peak() - before, 16 * MIB)
+        owner.kill()
+        self.assertRaises(http.client.IncompleteRead, unread.read)
+
+    def test_an_owner_that_is_gone_and_no_loops(self):
+        port = free_port()
+        self.node("a", "--advertise-url", f"http://127.0.0.1:{port}").kill()
+        flags = ("--store-timeout", "300ms")
+        other = self.node("b", *flags)
+        self.assert_unavailable(other.ask("PUT", STREAM, b"x"), "not-applied", "cannot connect")
+        same_url = self.node("c", *flags, port=port)
+        self.assert_unavailable(same_url.ask("GET", STREAM), "not-applied", "this node's")
+        self.assert_unavailable(other.ask("GET", STREAM), "not-applied", "leads to a standby")
+
+
+class Promotion(StandbyTest):
+    def test_a_connection_loses_no_request_in_a_hand_over(self):
+        owner, standby = self.pair(*LONG_HOLD, "--shutdown-delay", "1s", "--store-window", "0")
+        connection, sent = standby.connect(), []
+        self.addCleanup(connection.close)
+        connection.connect()
+        connection.auto_open = False
+
+        def append():
+            line = b"%d\n" % len(sent)
+            answer = standby.ask("POST", STREAM, line, connection=connection)
+            self.assertEqual(answer.status, 204, answer.body)
+            sent.append(line)
+
+        append()
+        owner.terminate()
+        wait_until("promoted", lambda: append() or is_ready(standby))
+        append()
+        self.assertEqual(read_all(standby, STREAM), b"".join(sent))
+        self.assertEqual(metric(standby, "headwater_cluster_owner"), 1)
+        self.assertEqual(standby.stop(), 0)
+
+    def test_requests_to_a_paused_owner_end_at_the_take_over(self):
+        owner, standby = self.pair(*LONG_HOLD, "--takeover-after", "3s")
+        events, poll = self.live_reads(standby, owner)
+        os.kill(owner.pid, signal.SIGSTOP)
+        os.waitid(os.P_PID, owner.pid, os.WSTOPPED)
+        self.assert_unavailable(standby.ask("POST", STREAM, b"once"), "unknown", "has changed")
+        self.assertRaises(http.client.IncompleteRead, events.read)
+        self.assertEqual(standby.ask("POST", STREAM, b"held").status, 204)
+        self.assertEqual(poll.getresponse().read(), b"held")
+
+
+class StartAndStop(StandbyTest):
+    def launch(self, gateway):
+        """A node that is not waited for."""
+        command = [BINARY, "serve", "--listen", "127.0.0.1:0", "--durable-in", self.url]
+        command += ["--data-dir", self.folder / "launched"]
+        quiet = {"stdout": subprocess.DEVNULL, "stderr": subprocess.DEVNULL}
+        process = subprocess.Popen(command, env=environ(gateway), **quiet)
+        self.addCleanup(process.wait)
+        self.addCleanup(process.kill)
+        return process
+
+    def test_a_start_that_fails_has_not_touched_the_store(self):
+        jwt = ("--auth", "--jwt-issuer", "i", "--jwt-audience", "a", "--jwt-keys", "no.json")
+        with socket.create_server(("127.0.0.1", 0)) as taken:
+            for flags, message in [
+                (("--listen", f"127.0.0.1:{taken.getsockname()[1]}"), "cannot listen"),
+                (("--tls-cert", "no.pem", "--tls-key", "no.pem"), "no.pem"),
+                (("--webhook-ca", "no.pem"), "no.pem"),
+                (jwt, "no.json"),
+                (("--advertise-url", "localhost:4437"), "--advertise-url must be"),
+            ]:
+                with self.subTest(flags):
+                    self.assert_start_fails(flags, message)
+
+    def test_config_check_knows_the_rules_for_a_store(self):
+        (self.folder / "c.toml").write_text("redirect = true\n")
+        checked = self.headwater("config", "check", "c.toml")
+        self.assertEqual(checked.returncode, 2)
+        self.assertIn("--redirect needs --durable-in", checked.stderr)
+
+    def test_without_the_store_a_standby_forwards_and_stops(self):
+        gateway, _owner = self.gateway(), self.node("a")
+        standby = self.node("b", "--store-timeout", "300ms", gateway=gateway)
+        gateway.fail_with(CUT)
+        wait_until("noticed", lambda: readiness(standby)["status"] == "store_unavailable")
+        self.assertEqual(standby.ask("PUT", STREAM, b"x").status, 201)
+        self.assertEqual(standby.stop(), 0)
+
+    def test_a_node_stops_while_it_probes_the_store(self):
+        gateway, stopped = self.gateway(), threading.Event()
+        self.addCleanup(stopped.set)
+        gateway.fault = lambda *_: stopped.wait() and CUT
+        process = self.launch(gateway)
+        wait_until("probing", lambda: gateway.requests)
+        process.send_signal(signal.SIGINT)
+        self.assertEqual(process.wait(GUARD_SECONDS), 0)
+
+    def test_a_node_that_stops_in_its_take_over_releases_the_store(self):
+        owner, gateway, stopped = self.node("a"), self.gateway(), threading.Event()
+        self.addCleanup(stopped.set)
+        owner.ask("PUT", STREAM, b"kept")
+        taker = self.node("b", gateway=gateway)
+        gateway.fault = lambda _method, path: ("/body/" in path and not stopped.wait()) or None
+        owner.stop()
+        wait_until("claimed", lambda: readiness(taker)["status"] == "taking_over")
+        taker.terminate()
+        wait_until("draining", lambda: "draining" in taker.log())
+        stopped.set()
+        self.assertEqual(taker.process.wait(GUARD_SECONDS), 0)
+        successor = self.node("c")
+        self.assertTrue(is_ready(successor))
+        self.assertEqual(read_all(successor, STREAM), b"kept")
+
+
+class Tls(StandbyTest):
+    def certificate(self, name, host="public.test", issuer=None):
+        """The flags for a new certificate. Its file ends with that of its issuer."""
+        command = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes"
+        command += f" -subj /CN={name} -keyout {name}.key -addext subjectAltName=DNS:{host}"
+        chain = b""
+        if issuer:
+            command += f" -CA {issuer}.pem -CAkey {issuer}.key -addext basicConstraints=CA:FALSE"
+            chain = (self.folder / f"{issuer}.pem").read_bytes()
+        (self.folder / f"{name}.pem").write_bytes(self.run_tool(command) + chain)
+        return "--tls-cert", self.folder / f"{name}.pem", "--tls-key", self.folder / f"{name}.key"
+
+    def through_standby(self, name, certificate, *flags):
+        """The response of a new standby to a client with the same certificate."""
+        node = self.node(name, *certificate, *flags, "--store-timeout", "300ms")
+        self.assertEqual(readiness(node)["status"], "standby")
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        context.check_hostname = False
+        context.load_verify_locations(certificate[1])
+        context.load_cert_chain(*certificate[1::2])
+        connection = http.client.HTTPSConnection(
+            "127.0.0.1", node.port, timeout=GUARD_SECONDS, context=context
+        )
+        self.addCleanup(connection.close)
+        return node.ask("PUT", STREAM, b"", connection=connection)
+
+    def test_a_self_signed_certificate_must_be_the_same(self):
+        shared, other = self.certificate("shared"), self.certificate("other")
+        self.node("a", *shared)
+        self.assertEqual(self.through_standby("b", shared).status, 201)
+        self.assert_unavailable(self.through_standby("c", other), "not-applied", "certificate")
+        self.assert_start_fails((*shared, "--tls-client-ca", other[1]), "set --redirect")
+        self.assert_start_fails((*shared, "--advertise-url", "http://localhost"), "https://HOST")
+
+    def test_certificates_of_one_ca_must_share_a_name(self):
+        mutual = ("--tls-client-ca", self.certificate("ca")[1])
+        self.node("a", *self.certificate("a", issuer="ca"), *mutual)
+        renewed, other = self.certificate("b", issuer="ca"), self.certificate("c", "c.test", "ca")
+        self.assertEqual(self.through_standby("b", renewed, *mutual).status, 201)
+        refused = self.through_standby("c", other, *mutual)
+        self.assert_unavailable(refused, "not-applied", "not valid for name")
