@@ -68,7 +68,9 @@ pub(crate) fn run(args: Args, screen: Screen) -> Outcome {
         ..Config::default()
     };
     let data_dir: PathBuf = config.data_dir.clone();
-    serve(config, None, move |bound| say(welcome(&data_dir, bound, own.as_ref(), has_page, screen)))
+    serve(&config, None, move |bound| {
+        say(welcome(&data_dir, bound, own.as_ref(), has_page, screen))
+    })
 }
 
 fn folder(text: &str) -> Result<PathBuf, &'static str> {

@@ -46,13 +46,13 @@ Examples:
 
 pub(crate) fn run(args: Args, layers: &Layers, screen: Screen) -> Outcome {
     logging::start(&args.settings.log, screen);
-    serve(args.settings.into_config(), layers.file.as_deref(), |_| {})
+    serve(&args.settings.into_config(), layers.file.as_deref(), |_| {})
 }
 
 /// Runs the server until it is stopped. `settings` is the configuration file that was read.
 /// `welcome` runs when the server accepts requests.
 pub(crate) fn serve(
-    config: Config,
+    config: &Config,
     settings: Option<&Path>,
     welcome: impl FnOnce(SocketAddr) + Send + 'static,
 ) -> Outcome {
@@ -81,7 +81,7 @@ pub(crate) fn serve(
             tracing::warn!(%error, "cannot start the thread that prints the address");
         }
     })
-    .map_err(|error| stopped(&error, &config))
+    .map_err(|error| stopped(&error, config))
 }
 
 fn stopped(error: &RunError, config: &Config) -> Failure {
