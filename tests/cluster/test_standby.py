@@ -32,6 +32,11 @@ def live_readers(node):
     return sum(int(it.split()[1]) for it in lines if it.startswith(b"headwater_live_readers{"))
 
 
+def pause(node):
+    os.kill(node.pid, signal.SIGSTOP)
+    os.waitid(os.P_PID, node.pid, os.WSTOPPED)
+
+
 def read_until(response, text):
     while text not in (line := response.readline()):
         assert line, f"the response has ended before {text}"
@@ -269,12 +274,21 @@ class Promotion(StandbyTest):
     def test_requests_to_a_paused_owner_end_at_the_take_over(self):
         owner, standby = self.pair(*LONG_HOLD, "--takeover-after", "3s")
         events, poll = self.live_reads(standby, owner)
-        os.kill(owner.pid, signal.SIGSTOP)
-        os.waitid(os.P_PID, owner.pid, os.WSTOPPED)
-        self.assert_unavailable(standby.ask("POST", STREAM, b"once"), "unknown", "has changed")
+        write = self.begin(standby, "POST", STREAM, {"Content-Length": 4, "Expect": "100-continue"})
+        self.assertIn(b" 100 ", write.sock.recv(99))
+        pause(owner)
+        write.send(b"once")
+        self.assert_unavailable(Answer(write.getresponse()), "unknown", "has changed")
         self.assertRaises(http.client.IncompleteRead, events.read)
         self.assertEqual(standby.ask("POST", STREAM, b"held").status, 204)
         self.assertEqual(poll.getresponse().read(), b"held")
+
+    def test_a_write_waits_until_an_owner_has_accepted_its_connection(self):
+        owner, standby = self.node("a"), self.node("b", "--store-timeout", "100ms")
+        pause(owner)
+        self.assert_unavailable(standby.ask("PUT", STREAM, b"x"), "not-applied", "cannot connect")
+        os.kill(owner.pid, signal.SIGCONT)
+        self.assertEqual(owner.ask("PUT", STREAM, b"x").status, 201)
 
 
 class StartAndStop(StandbyTest):
@@ -328,7 +342,7 @@ class StartAndStop(StandbyTest):
         owner, gateway, stopped = self.node("a"), self.gateway(), threading.Event()
         self.addCleanup(stopped.set)
         owner.ask("PUT", STREAM, b"kept")
-        taker = self.node("b", gateway=gateway)
+        taker = self.node("b", "--drain-timeout", "1m", gateway=gateway)
         gateway.fault = lambda _method, path: ("/body/" in path and not stopped.wait()) or None
         owner.stop()
         wait_until("claimed", lambda: readiness(taker)["status"] == "taking_over")

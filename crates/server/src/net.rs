@@ -273,6 +273,8 @@ async fn requests(
         if may_sendfile && goes_on(&request) && !is_closing {
             allow_sendfile(&mut request);
         }
+        // The real request follows a preflight or the ping of a standby, on the same connection.
+        let stays_open = is_closing && request.method() == Method::OPTIONS;
         let is_live = is_live(&request);
         let in_chunks = !is_live || takes_chunks(&request);
         if is_live {
@@ -289,7 +291,7 @@ async fn requests(
             state.step(Stage::Sending);
             if let Some(handed) = detach_body(&mut reply, signals, in_chunks) {
                 *rest.lock() = Some((handed, in_chunks));
-            } else if app.is_closing.load(Ordering::Relaxed) {
+            } else if app.is_closing.load(Ordering::Relaxed) && !stays_open {
                 reply.headers_mut().insert(header::CONNECTION, CLOSE);
             }
             Ok::<_, Infallible>(reply.map(|body| TrackedBody::new(body, state)))

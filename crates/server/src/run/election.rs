@@ -14,10 +14,6 @@ use super::error::RunError;
 use crate::abort::AbortOnPanic;
 use crate::cluster::Cluster;
 
-/// How long a node that stops in a take-over waits for the release of the store. Without a release,
-/// the next owner waits for `--takeover-after`.
-const RELEASE_PATIENCE: Duration = Duration::from_secs(3);
-
 /// The running thread. It is never joined, since it may wait for a store that is away.
 pub(super) struct Election {
     result: oneshot::Receiver<Result<Backend, RunError>>,
@@ -67,10 +63,10 @@ impl Election {
         }
     }
 
-    /// Waits for a take-over in progress, after the drain has begun. Returns a backend that
-    /// [`Self::won`] has not returned.
-    pub(super) fn finish(mut self) -> Option<Backend> {
-        if self.claiming.try_lock_for(RELEASE_PATIENCE).is_none() {
+    /// Waits after the drain until a take-over in progress has released the store. Returns a
+    /// backend that [`Self::won`] has not returned.
+    pub(super) fn finish(mut self, patience: Duration) -> Option<Backend> {
+        if self.claiming.try_lock_for(patience).is_none() {
             tracing::warn!("stopping in a take-over; the next take-over will be slower");
         }
         self.result.try_recv().ok()?.ok()

@@ -133,8 +133,9 @@ impl Forwarder<'_> {
             let failure = Failure::busy(detail, self.app.shares.to_owner as u64);
             Failed::Refused(failure.named("ulimit -n"))
         })?;
+        let is_write = !is_get(&self.head.method);
         // Boxed, since most requests do not need the memory of a handshake.
-        let connected = Box::pin(self.pool.connect(epoch, owner, permit)).await;
+        let connected = Box::pin(self.pool.connect(epoch, owner, is_write, permit)).await;
         connected.map_err(|error| Failed::Unsent(format!("cannot connect to {owner}: {error}")))
     }
 

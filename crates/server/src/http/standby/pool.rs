@@ -5,6 +5,7 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use http::{Request, header};
 use hyper::client::conn::http1::{Builder, SendRequest};
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
@@ -17,11 +18,12 @@ use tokio::time::{Instant, timeout};
 use tokio_rustls::TlsConnector;
 use tokio_rustls::rustls::pki_types::ServerName;
 
-use super::upload::Upload;
+use super::super::RequestBody;
+use super::upload::{self, Upload};
 use crate::certificates::{Current, to_owner};
 use crate::node_url::NodeUrl;
 
-/// How long a new connection may take, with the lookup of the host and the TLS handshake.
+/// How long a new connection may take, with the lookup of the host, TLS and the ping.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// How long an unused connection is kept.
@@ -90,15 +92,23 @@ impl Pool {
         &self,
         epoch: u64,
         owner: &NodeUrl,
+        is_for_write: bool,
         permit: OwnedSemaphorePermit,
     ) -> io::Result<Connection> {
         let connecting = async {
             let socket = open_socket(owner).await?;
-            if !owner.is_https {
-                return Connection::start(socket, epoch, permit).await;
+            let mut connection = if owner.is_https {
+                let name =
+                    ServerName::try_from(owner.host().to_owned()).map_err(io::Error::other)?;
+                Connection::start(self.connector().connect(name, socket).await?, epoch, permit)
+                    .await?
+            } else {
+                Connection::start(socket, epoch, permit).await?
+            };
+            if is_for_write {
+                connection.ping(owner).await?;
             }
-            let name = ServerName::try_from(owner.host().to_owned()).map_err(io::Error::other)?;
-            Connection::start(self.connector().connect(name, socket).await?, epoch, permit).await
+            Ok(connection)
         };
         timeout(CONNECT_TIMEOUT, connecting).await?
     }
@@ -132,6 +142,16 @@ impl Connection {
             drop(permit);
         });
         Ok(Self { sender, epoch, task: task.abort_handle() })
+    }
+
+    /// Checks that the owner serves this connection. Its kernel also accepts connections while it
+    /// is paused or closes its socket, and the effect of a write on those would be unknown.
+    async fn ping(&mut self, owner: &NodeUrl) -> io::Result<()> {
+        let request = Request::options("/").header(header::HOST, owner.authority.as_str());
+        let request = request.body(()).map_err(io::Error::other)?;
+        let (request, _no_body) = upload::attach(request, &RequestBody::empty());
+        drop(self.sender.send_request(request).await.map_err(io::Error::other)?);
+        self.sender.ready().await.map_err(io::Error::other)
     }
 }
 
