@@ -72,6 +72,27 @@ class Durable(StoreTest):
         self.assertEqual([produce(node, seq).status for seq in (0, 1)], [204, 200])
         self.assertEqual(read_all(node, "/demo/a"), produced(2))
 
+    def test_a_key_loses_its_rights_though_the_delete_has_timed_out(self):
+        gateway, root_key = self.gateway(), "k" * 32
+        node = self.durable("a", "--auth", "--root-key", root_key, "--store-timeout", "2s",
+                            gateway=gateway)
+        root = {"Authorization": f"Bearer {root_key}", "Content-Type": "application/json"}
+        revoked, orphaned = (
+            json.loads(node.ask("POST", "/-/keys", json.dumps({"scopes": [scope]}), root).body)
+            for scope in ["*:read", "demo:read"]
+        )
+        gateway.fault = lambda method, _path: 503 if method == "PUT" else None
+        with concurrent.futures.ThreadPoolExecutor() as pool:
+            paths = [f"/-/keys/{revoked['key_id']}", "/demo"]
+            deletes = pool.map(lambda path: node.ask("DELETE", path, None, root).status, paths)
+            self.assertEqual(list(deletes), [503, 503])
+        gateway.fail_with(None)
+        wait_until("the store is back", lambda: is_ready(node))
+        self.assertEqual(node.ask("PUT", "/demo", None, root).status, 201)
+        for key, status in [(revoked, 401), (orphaned, 403)]:
+            bearer = {"Authorization": f"Bearer {key['token']}"}
+            self.assertEqual(node.ask("GET", "/demo/a", None, bearer).status, status)
+
     def test_a_copy_of_the_directory_fences_the_original(self):
         original = self.durable("a")
         self.assertEqual(original.ask("PUT", "/demo/a", b"kept").status, 201)

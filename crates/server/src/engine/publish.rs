@@ -88,6 +88,16 @@ impl PendingOutcome {
         }
     }
 
+    /// Like [`Self::wait`], and then calls `applied` if the command was accepted. It is also called
+    /// after a timeout, since the command has changed the state and can still become durable.
+    pub(crate) async fn wait_then(self, applied: impl FnOnce()) -> Result<Outcome, EngineError> {
+        let waited = self.durable.await;
+        if matches!(self.outcome, Outcome::Accepted(_)) {
+            applied();
+        }
+        waited.map(|()| self.outcome)
+    }
+
     /// Like [`Self::wait`], for callers that drive the engine themselves.
     pub fn poll(&mut self) -> Result<Option<&Outcome>, EngineError> {
         Ok(self.durable.poll()?.then_some(&self.outcome))

@@ -27,13 +27,12 @@ pub(super) async fn create(
     bucket: BucketId,
 ) -> Answer {
     let rule = Fields::of(&head.headers).retention_rule()?;
-    let outcome = app.engine.submit(&Command::CreateBucket(bucket.clone(), rule))?.wait().await?;
+    let pending = app.engine.submit(&Command::CreateBucket(bucket.clone(), rule))?;
+    let count = || app.metrics.buckets.iter().for_each(|counted| counted.created(&bucket));
+    let outcome = pending.wait_then(count).await?;
     let Receipt::BucketCreated { at } = outcome.decided()? else {
         unreachable!("creating a bucket returns a bucket receipt")
     };
-    if let Some(counted) = &app.metrics.buckets {
-        counted.created(&bucket);
-    }
     let metadata =
         BucketMetadata { streams: 0, created_at: at, default_rule: rule.unwrap_or_default() };
     let mut reply =
@@ -55,19 +54,19 @@ pub(super) async fn delete(app: &Arc<App>, head: &Parts, bucket: BucketId) -> An
     while app.engine.end_expired_of(&bucket)? {
         tokio::task::yield_now().await;
     }
-    let outcome = app.engine.delete_bucket(&bucket)?.wait().await?;
-    match outcome.decided() {
-        Ok(_) => {}
-        Err(refusal @ Refusal::BucketNotEmpty { .. }) => {
-            return Err(not_empty(app, head, &bucket, refusal).await?);
+    let forget = || {
+        app.forget_bucket(&bucket);
+        if let Some(counted) = &app.metrics.buckets {
+            counted.deleted(&bucket, || app.engine.bucket_sizes());
         }
-        Err(refusal) => return Err(refusal.into()),
+    };
+    match app.engine.delete_bucket(&bucket)?.wait_then(forget).await?.decided() {
+        Ok(_) => Ok(respond::status(StatusCode::NO_CONTENT)),
+        Err(refusal @ Refusal::BucketNotEmpty { .. }) => {
+            Err(not_empty(app, head, &bucket, refusal).await?)
+        }
+        Err(refusal) => Err(refusal.into()),
     }
-    app.forget_bucket(&bucket);
-    if let Some(counted) = &app.metrics.buckets {
-        counted.deleted(&bucket, || app.engine.bucket_sizes());
-    }
-    Ok(respond::status(StatusCode::NO_CONTENT))
 }
 
 /// The most streams named in the refusal to delete a bucket, and the most forks named for each.

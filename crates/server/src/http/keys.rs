@@ -68,11 +68,11 @@ pub(super) async fn create(app: &Arc<App>, body: &mut RequestBody) -> Answer {
         let token = Token::random();
         let lives = wanted.expires_in_seconds.map(Duration::from_secs);
         let key = token.key(&wanted.label, &wanted.scopes, lives, now);
-        match app.engine.submit(&Command::CreateKey(Box::new(key.clone())))?.wait().await? {
+        let pending = app.engine.submit(&Command::CreateKey(Box::new(key.clone())))?;
+        match pending.wait_then(|| app.reload_key(key.id)).await? {
             Outcome::Stale => {}
             Outcome::Refused(refusal) => return Err(refusal.into()),
             Outcome::Accepted(_) => {
-                app.reload_key(key.id);
                 let mut row = row(&key, now.wall, &app.clock_steps().await?);
                 row["token"] = token.reveal().into();
                 let mut reply = respond::json(StatusCode::CREATED, &row);
@@ -89,8 +89,11 @@ pub(super) async fn create(app: &Arc<App>, body: &mut RequestBody) -> Answer {
 /// `DELETE /-/keys/{id}`: the key is refused from then on, and live reads that use it end.
 pub(super) async fn revoke(app: &Arc<App>, id: &str) -> Answer {
     let id = KeyId::parse(id).ok_or(Refusal::KeyNotFound)?;
-    app.engine.submit(&Command::RevokeKey(id))?.wait().await?.decided()?;
-    app.reload_key(id);
+    app.engine
+        .submit(&Command::RevokeKey(id))?
+        .wait_then(|| app.reload_key(id))
+        .await?
+        .decided()?;
     Ok(respond::status(StatusCode::NO_CONTENT))
 }
 
