@@ -283,7 +283,8 @@ impl Engine {
         now: Now,
         purgeable: &mut Vec<StreamId>,
     ) -> Result<Lsn, EngineError> {
-        if let Some(ownership) = &self.ownership {
+        // Essential groups are small, and a read that renews a TTL has to wait for its group.
+        if let Some(ownership) = self.ownership.as_ref().filter(|_| usage == Use::Normal) {
             ownership.check_queue(self.store.durable())?;
         }
         let entries: SmallVec<[Entry; 1]> = group.iter().map(stored).collect();

@@ -21,7 +21,7 @@ use super::append::{producer, read_body};
 use super::request_body::{BufferedBody, RequestBody};
 use super::respond::{self, Answer, Failure};
 use super::{App, StreamRef, check_encoding};
-use crate::engine::Outcome;
+use crate::engine::{Effect, EngineError, Outcome};
 
 /// The most frames in one request.
 const FRAMES_MAX: usize = 4096;
@@ -83,6 +83,9 @@ pub(super) async fn append(
             }
             // Nothing of the batch was appended, so the whole request fails.
             Err(fault) if outcomes.is_empty() => return Err(fault.into()),
+            Err(fault) if fault.is_unavailable() => {
+                return Err(EngineError { effect: Effect::Unknown, ..fault }.into());
+            }
             Err(_full) => break,
         }
     }

@@ -55,7 +55,7 @@ pub(super) async fn read(
     // character.
     let is_over = start == Start::Now && metadata.closed;
     let text = match &position {
-        Position::At(offset, _) if !is_over => app.text_behind(&metadata, *offset).await,
+        Position::At(offset, _) if !is_over => app.text_behind(&metadata, *offset).await?,
         _ => TextEvents::default(),
     };
     let permit = app.live_reader_permit(head, metadata.id)?;
@@ -273,7 +273,7 @@ impl LiveReader {
             && let Some(reached) = App::reached(&self.metadata, beyond)
         {
             let (offset, record) = Box::pin(self.app.place(&self.metadata, &reached)).await?;
-            self.text = Box::pin(self.app.text_behind(&self.metadata, offset)).await;
+            self.text = Box::pin(self.app.text_behind(&self.metadata, offset)).await?;
             self.position = Position::At(offset, record);
         }
         let Position::At(offset, _) = self.position else {
@@ -464,13 +464,20 @@ impl LiveReader {
 
 impl App {
     /// The state of the text before an offset, such as an incomplete character. It is empty if that
-    /// text was discarded or cannot be read.
-    async fn text_behind(&self, metadata: &StreamMetadata, offset: Offset) -> TextEvents {
+    /// text was discarded or is damaged.
+    async fn text_behind(
+        &self,
+        metadata: &StreamMetadata,
+        offset: Offset,
+    ) -> Result<TextEvents, Failure> {
         let from = Offset(offset.0.saturating_sub(LOOK_BACK_BYTES)).max(metadata.retained);
         if metadata.content.mode() != Mode::Text || from >= offset {
-            return TextEvents::default();
+            return Ok(TextEvents::default());
         }
-        let before = self.collect(metadata, from, offset).await;
-        before.map(|text| TextEvents::behind(&text.bytes)).unwrap_or_default()
+        match self.collect(metadata, from, offset).await {
+            Ok(text) => Ok(TextEvents::behind(&text.bytes)),
+            Err(Failure::Broken(fault)) if fault.is_unavailable() => Err(Failure::Broken(fault)),
+            Err(_) => Ok(TextEvents::default()),
+        }
     }
 }
