@@ -29,6 +29,9 @@ const RETRY_MS: u64 = 10_000;
 const STREAMS_A_STEP: usize = 128;
 const PREPARED_MAX: usize = 4_096;
 
+/// No further check of a step begins after this many milliseconds. A check may wait for downloads.
+const STEP_MS_MAX: u64 = 200;
+
 /// The streams with retention rules that need a check.
 #[derive(Default)]
 pub(super) struct Rules {
@@ -80,7 +83,10 @@ impl Engine {
     /// Does one step. Returns false if there was nothing to do.
     pub(super) fn apply_rules(&self) -> bool {
         let prepared = (0..STREAMS_A_STEP).take_while(|_| self.prepare_rule_check()).count();
-        let checked = (0..STREAMS_A_STEP).take_while(|_| self.run_rule_check()).count();
+        let until = self.now().node.plus(STEP_MS_MAX);
+        let checked = (0..STREAMS_A_STEP)
+            .take_while(|at| (*at == 0 || self.now().node < until) && self.run_rule_check())
+            .count();
         prepared + checked > 0
     }
 
