@@ -1,5 +1,7 @@
 //! Requests to the object store, with retries and counters.
 
+mod timeouts;
+
 use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -9,13 +11,10 @@ use bytes::Bytes;
 use headwater_format::error::{Error, Result};
 use headwater_objects::{self as objects, Created, ErrorKind, Listed, ObjectStore};
 
+use self::timeouts::{Class, Timeouts};
 use crate::clock::Clock;
 use crate::layout::Mode;
 use crate::settings::Settings;
-
-/// The timeout of the first attempt, and the longest one. It doubles after each attempt that has
-/// used it up. So a lost response costs little time, and a slow store still works.
-const ATTEMPT_TIMEOUT: Range<Duration> = Duration::from_secs(3)..Duration::from_mins(1);
 
 /// The first pause between two attempts, and the longest one. It doubles each time.
 const PAUSE: Range<Duration> = Duration::from_millis(10)..Duration::from_millis(500);
@@ -41,6 +40,7 @@ pub struct Client {
     settings: Settings,
     /// No attempt begins after this time.
     deadline: OnceLock<Duration>,
+    timeouts: Timeouts,
     requests: [AtomicU64; 4],
     failures: AtomicU64,
 }
@@ -52,8 +52,8 @@ impl Client {
         clock: Arc<dyn Clock>,
         settings: Settings,
     ) -> Arc<Self> {
-        let (deadline, requests, failures) = Default::default();
-        Arc::new(Self { store, clock, settings, deadline, requests, failures })
+        let (deadline, timeouts, requests, failures) = Default::default();
+        Arc::new(Self { store, clock, settings, deadline, timeouts, requests, failures })
     }
 
     /// The settings in use.
@@ -89,7 +89,8 @@ impl Client {
     }
 
     pub(crate) fn get(&self, key: &str, range: Option<Range<u64>>) -> Result<Option<Bytes>> {
-        self.retry(key, move |timeout| self.try_get(key, range.clone(), timeout))
+        let class = if range.is_some() { Class::Foreground } else { Class::of(key) };
+        self.retry(key, class, move |timeout| self.try_get(key, range.clone(), timeout))
     }
 
     /// Reads an object that must exist.
@@ -100,25 +101,32 @@ impl Client {
 
     /// Reads an object with a single attempt.
     pub(crate) fn get_once(&self, key: &str) -> objects::Result<Option<Bytes>> {
-        self.try_get(key, None, ATTEMPT_TIMEOUT.start)
+        self.try_get(key, None, self.timeouts.get(Class::Foreground))
     }
 
     pub(crate) fn put(&self, key: &str, body: &Bytes) -> Result<()> {
-        self.retry(key, |timeout| self.count(Operation::Put).put(key, body.clone(), timeout))
+        self.put_as(Class::of(key), key, body)
+    }
+
+    /// Like [`Self::put`], while a client waits.
+    pub(crate) fn put_in_foreground(&self, key: &str, body: &Bytes) -> Result<()> {
+        self.put_as(Class::Foreground, key, body)
     }
 
     pub(crate) fn delete(&self, key: &str) -> Result<()> {
-        self.retry(key, |timeout| self.count(Operation::Delete).delete(key, timeout))
+        self.retry(key, Class::Small, |timeout| self.count(Operation::Delete).delete(key, timeout))
     }
 
     pub(crate) fn list(&self, prefix: &str, after: &str) -> Result<Vec<Listed>> {
-        self.retry(prefix, |timeout| self.count(Operation::List).list(prefix, after, timeout))
+        self.retry(prefix, Class::Log, |timeout| {
+            self.count(Operation::List).list(prefix, after, timeout)
+        })
     }
 
     /// Writes an object unless the key exists. Returns the object that the key has afterwards.
     /// That is also `body` if an earlier attempt has written it.
     pub(crate) fn create(&self, key: &str, body: &Bytes, mode: Mode) -> Result<Bytes> {
-        self.retry(key, |timeout| {
+        self.retry(key, Class::of(key), |timeout| {
             match self.count(Operation::Put).create(key, body.clone(), timeout) {
                 Ok(Created::Now) => Ok(body.clone()),
                 Ok(Created::Exists) => self.try_get(key, None, timeout)?.ok_or_else(|| {
@@ -133,6 +141,10 @@ impl Client {
                 Err(error) => Err(error),
             }
         })
+    }
+
+    fn put_as(&self, class: Class, key: &str, body: &Bytes) -> Result<()> {
+        self.retry(key, class, |timeout| self.count(Operation::Put).put(key, body.clone(), timeout))
     }
 
     fn try_get(
@@ -150,22 +162,27 @@ impl Client {
         &*self.store
     }
 
-    fn retry<T>(&self, key: &str, attempt: impl Fn(Duration) -> objects::Result<T>) -> Result<T> {
-        let until = self.now() + self.settings.timeout;
-        let (mut timeout, mut pause) = (ATTEMPT_TIMEOUT.start, PAUSE.start);
+    fn retry<T>(
+        &self,
+        key: &str,
+        class: Class,
+        attempt: impl Fn(Duration) -> objects::Result<T>,
+    ) -> Result<T> {
+        let (until, mut pause) = (self.now() + self.settings.timeout, PAUSE.start);
         while !self.is_closed() {
-            let began = self.now();
-            let error = match attempt(timeout) {
+            let (began, usual) = (self.now(), self.timeouts.get(class));
+            let deadline =
+                if class == Class::Foreground { Some(&until) } else { self.deadline.get() };
+            let result = attempt(deadline.map_or(usual, |it| it.saturating_sub(began).min(usual)));
+            self.timeouts.adapt(class, usual, self.now().saturating_sub(began), result.is_ok());
+            let error = match result {
                 Ok(result) => return Ok(result),
                 Err(error) => error,
             };
             self.failures.fetch_add(1, Ordering::Relaxed);
             tracing::debug!(key, %error, "a request to the object store has failed");
-            if error.kind != ErrorKind::Transient || self.now() >= until {
+            if error.kind != ErrorKind::Transient || self.now() + pause >= until {
                 return Err(Error::unavailable(key, error.message));
-            }
-            if self.now() >= began + timeout {
-                timeout = (timeout * 2).min(ATTEMPT_TIMEOUT.end);
             }
             self.clock.sleep(pause);
             pause = (pause * 2).min(PAUSE.end);
