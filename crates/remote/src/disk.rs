@@ -46,10 +46,10 @@ struct Pin {
     is_removed: bool,
 }
 
-/// Delays the removal of files until it is dropped, so that an upload gets a consistent state.
+/// Delays the removal of a file until it is dropped, so that an upload gets a consistent state.
 pub(crate) struct Pinned<'a> {
     disk: &'a TieredDisk,
-    pub(crate) paths: Vec<String>,
+    pub(crate) path: String,
 }
 
 impl TieredDisk {
@@ -69,13 +69,13 @@ impl TieredDisk {
 
     /// Pins files. The caller holds the lock of the inventory in which it has found them, and
     /// releases it before it drops the result.
-    pub(crate) fn pin<'a>(&self, paths: impl Iterator<Item = &'a String>) -> Pinned<'_> {
-        let paths: Vec<_> = paths.cloned().collect();
+    pub(crate) fn pin<'a>(&self, paths: impl Iterator<Item = &'a String>) -> Vec<Pinned<'_>> {
         let mut pins = self.pins.lock();
-        for path in &paths {
+        let pin = |path: &String| {
             pins.entry(path.clone()).or_default().count += 1;
-        }
-        Pinned { disk: self, paths }
+            Pinned { disk: self, path: path.clone() }
+        };
+        paths.map(pin).collect()
     }
 
     /// Records the upload of a file. With a cache, this removes the local file.
@@ -148,7 +148,7 @@ impl Disk for TieredDisk {
             return Ok(());
         }
         inventory.frames.remove(path);
-        let is_unsent = inventory.queued.remove(path).is_some();
+        let is_unsent = inventory.queued.remove(path);
         let garbage = match FileName::of_blob(path) {
             Some(name) => (!is_unsent).then_some(Garbage::Blob(name, inventory.end.lsn)),
             None => inventory.stored.remove(path).map(Garbage::File),
@@ -201,15 +201,13 @@ impl OpenFiles {
 
 impl Drop for Pinned<'_> {
     fn drop(&mut self) {
-        for path in &self.paths {
-            let mut pins = self.disk.pins.lock();
-            let pin = pins.get_mut(path).expect("a pin stays while it is counted");
-            pin.count -= 1;
-            if pin.count == 0 && pins.remove(path).is_some_and(|pin| pin.is_removed) {
-                drop(pins);
-                // If this fails, the next start removes the file.
-                drop(self.disk.remove(path));
-            }
+        let (path, mut pins) = (&self.path, self.disk.pins.lock());
+        let pin = pins.get_mut(path).expect("a pin stays while it is counted");
+        pin.count -= 1;
+        if pin.count == 0 && pins.remove(path).is_some_and(|pin| pin.is_removed) {
+            drop(pins);
+            // If this fails, the next start removes the file.
+            drop(self.disk.remove(path));
         }
     }
 }

@@ -23,12 +23,18 @@ pub(crate) struct Inventory {
     pub(crate) frames: BTreeMap<String, FrameRange>,
     /// The files for the next manifest version. `None` until the data directory is open.
     pub(crate) file_set: Option<Arc<FileSet>>,
-    /// The lengths of files that should be uploaded though no manifest names them.
-    pub(crate) queued: BTreeMap<String, u64>,
+    pub(crate) queued: UploadQueue,
     /// The files in the store, except for blobs, of which there may be millions.
     pub(crate) stored: BTreeMap<String, StoredFile>,
     /// The files that this process has inherited or uploaded, until the sweep has ended.
     pub(crate) in_use: Option<BTreeSet<FileName>>,
+}
+
+/// Files that should be uploaded though no manifest names them.
+#[derive(Default)]
+pub(crate) struct UploadQueue {
+    lens: BTreeMap<String, u64>,
+    bytes: u64,
 }
 
 /// The frames in one log file.
@@ -104,7 +110,23 @@ impl Inventory {
 
     /// The bytes of the complete files that are not uploaded yet.
     pub(crate) fn unsent_bytes(&self) -> u64 {
-        let files = self.file_set.iter().flat_map(|set| &set.files).chain(&self.queued);
-        files.filter(|(path, _)| !self.stored.contains_key(*path)).map(|(_, len)| len).sum()
+        let files = self.file_set.iter().flat_map(|set| &set.files);
+        let unsent = files.filter(|(path, _)| !self.stored.contains_key(*path));
+        unsent.map(|(_, len)| len).sum::<u64>() + self.queued.bytes
+    }
+}
+
+impl UploadQueue {
+    pub(crate) fn paths(&self) -> impl ExactSizeIterator<Item = &String> {
+        self.lens.keys()
+    }
+
+    pub(crate) fn insert(&mut self, path: String, len: u64) {
+        self.bytes = self.bytes + len - self.lens.insert(path, len).unwrap_or(0);
+    }
+
+    /// Returns whether the file was queued.
+    pub(crate) fn remove(&mut self, path: &str) -> bool {
+        self.lens.remove(path).inspect(|len| self.bytes -= len).is_some()
     }
 }

@@ -126,9 +126,9 @@ impl Owner {
     /// # Errors
     /// Also `Corrupt` if a local file is damaged. The store has its data, so a restart repairs it.
     pub fn upload(&self) -> Result<bool> {
-        let segments = self.disk.pin(self.disk.inventory.lock().queued.keys());
-        self.uploader.files.upload_all(&segments.paths)?;
-        Ok(self.uploader.publish(self.log())? || !segments.paths.is_empty())
+        let segments = self.disk.pin(self.disk.inventory.lock().queued.paths());
+        let segments = self.uploader.files.upload_all(segments)?;
+        Ok(self.uploader.publish(self.log())? || !segments.is_empty())
     }
 
     /// Does one step of deleting unused objects. Returns false if there was nothing to do.
@@ -226,6 +226,6 @@ impl Mirror for Owner {
     }
 
     fn has_backlog(&self) -> bool {
-        self.disk.inventory.lock().queued.len() >= QUEUED_SEGMENTS_MAX
+        self.disk.inventory.lock().queued.paths().len() >= QUEUED_SEGMENTS_MAX
     }
 }

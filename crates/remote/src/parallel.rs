@@ -2,6 +2,7 @@
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
+use std::time::Duration;
 
 use headwater_format::error::Result;
 use parking_lot::{Condvar, Mutex};
@@ -73,16 +74,16 @@ impl Semaphore {
         Self { free: Mutex::new(permits), released: Condvar::new() }
     }
 
-    /// Waits for a permit, and runs `work` with it.
-    pub(crate) fn run<T>(&self, work: impl FnOnce() -> T) -> T {
+    /// Runs `work` with a permit. `None` if none becomes free within `timeout`.
+    pub(crate) fn run<T>(&self, timeout: Duration, work: impl FnOnce() -> T) -> Option<T> {
         let mut free = self.free.lock();
-        self.released.wait_while(&mut free, |free| *free == 0);
-        *free -= 1;
+        self.released.wait_while_for(&mut free, |free| *free == 0, timeout);
+        *free = free.checked_sub(1)?;
         drop(free);
         let result = work();
         *self.free.lock() += 1;
         self.released.notify_one();
-        result
+        Some(result)
     }
 }
 

@@ -1,20 +1,24 @@
 //! Uploads complete files, part by part.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use headwater_core::ids::ShardNo;
 use headwater_format::disk::{Disk, DiskFile, read_exactly};
 use headwater_format::error::{Error, Result};
 use headwater_tools::{Finding, FoundEntry, Watcher};
+use parking_lot::Mutex;
 
 use crate::claim::Claim;
-use crate::disk::TieredDisk;
+use crate::disk::{Pinned, TieredDisk};
 use crate::layout::{FileName, PAGE_BYTES, PART_BYTES, Pages, StoredFile};
 use crate::parallel::{self, Semaphore};
 
-/// The most parts that are in memory at a time, over all files.
-const PARTS_MAX: usize = 16;
+/// The most parts that are in memory at a time: of blobs, and of other files. They are counted
+/// apart, because commits wait for blobs.
+const BLOB_PARTS_MAX: usize = 16;
+const OTHER_PARTS_MAX: usize = 8;
 
 /// The most parts of one file that are uploaded at a time.
 const FILE_PARTS_MAX: usize = 4;
@@ -23,41 +27,40 @@ const FILE_PARTS_MAX: usize = 4;
 pub(crate) struct FileUploads {
     claim: Arc<Claim>,
     disk: Arc<TieredDisk>,
-    parts: Semaphore,
+    blob_parts: Semaphore,
+    other_parts: Semaphore,
 }
 
 impl FileUploads {
     pub(crate) fn new(claim: Arc<Claim>, disk: Arc<TieredDisk>) -> Self {
-        Self { claim, disk, parts: Semaphore::new(PARTS_MAX) }
+        let [blob_parts, other_parts] = [BLOB_PARTS_MAX, OTHER_PARTS_MAX].map(Semaphore::new);
+        Self { claim, disk, blob_parts, other_parts }
     }
 
-    /// Uploads those of the files that the store lacks. They must not be removed meanwhile.
-    pub(crate) fn upload_all(&self, paths: &[String]) -> Result<Vec<StoredFile>> {
-        let threads = self.claim.client.settings().concurrency.min(PARTS_MAX);
-        parallel::map(paths, threads, |path| self.upload(path))
+    /// Uploads files, and releases the pin of each after its upload.
+    pub(crate) fn upload_all(&self, files: Vec<Pinned<'_>>) -> Result<Vec<StoredFile>> {
+        let files: Vec<_> = files.into_iter().map(|file| Mutex::new(Some(file))).collect();
+        let threads = self.claim.client.settings().concurrency.min(BLOB_PARTS_MAX);
+        parallel::map(&files, threads, |file| {
+            self.upload(&file.lock().take().expect("each file is uploaded once").path)
+        })
     }
 
-    /// Uploads a file, unless the store has it.
+    /// Uploads a file. It must not be removed meanwhile.
     ///
     /// # Errors
     /// `Corrupt` if the store is the primary copy, and the local file is damaged.
     pub(crate) fn upload(&self, path: &str) -> Result<StoredFile> {
         let name = FileName::new(path, self.claim.version.epoch);
         let name = name.ok_or_else(|| Error::format(path, "such a file cannot be stored"))?;
-        {
-            let mut inventory = self.disk.inventory.lock();
-            if let Some(stored) = inventory.stored.get(path) {
-                return Ok(*stored);
-            }
-            inventory.keep(name);
-        }
+        self.disk.inventory.lock().keep(name);
         let failed = |source| Error::io(path, "opening a file for its upload", source);
         let file = self.disk.local.open(path).map_err(failed)?;
         let stored = StoredFile { name, len: file.len().map_err(failed)? };
         if self.disk.cache.is_some() {
             verify(&*self.disk.local, path)?;
         }
-        let upload = |part: &u64| self.parts.run(|| self.upload_part(&*file, &stored, *part));
+        let upload = |part: &u64| self.upload_part(&*file, &stored, *part);
         let threads = self.claim.client.settings().concurrency.min(FILE_PARTS_MAX);
         let later_parts: Vec<_> = (1..stored.len.div_ceil(PART_BYTES)).collect();
         parallel::map(&later_parts, threads, upload)?;
@@ -69,15 +72,26 @@ impl FileUploads {
 
     fn upload_part(&self, file: &dyn DiskFile, stored: &StoredFile, part: u64) -> Result<()> {
         let (StoredFile { name, len: file_len }, start) = (*stored, part * PART_BYTES);
-        let data = read(file, &name.path(), start, PART_BYTES.min(file_len - start))?;
-        let store_id = self.claim.version.store_id;
-        let bytes =
-            Bytes::from(name.encode(store_id, start / PAGE_BYTES, &Pages { data, file_len }));
-        self.claim.client.put(&name.key(part), &bytes)?;
-        if let Some(cache) = &self.disk.cache {
-            cache.insert_part(name, part, &bytes);
-        }
-        Ok(())
+        let (client, key) = (&self.claim.client, name.key(part));
+        let is_blob = matches!(name, FileName::Blob(_));
+        let is_awaited = is_blob && self.disk.cache.is_some();
+        let upload = || {
+            let data = read(file, &name.path(), start, PART_BYTES.min(file_len - start))?;
+            let store_id = self.claim.version.store_id;
+            let bytes =
+                Bytes::from(name.encode(store_id, start / PAGE_BYTES, &Pages { data, file_len }));
+            if is_awaited {
+                client.put_in_foreground(&key, &bytes)?;
+            } else {
+                client.put(&key, &bytes)?;
+            }
+            self.disk.cache.iter().for_each(|cache| cache.insert_part(name, part, &bytes));
+            Ok(())
+        };
+        let permits = if is_blob { &self.blob_parts } else { &self.other_parts };
+        let timeout = if is_awaited { client.settings().timeout } else { Duration::MAX };
+        let busy = || Error::unavailable(&key, "earlier uploads have not ended in time");
+        permits.run(timeout, upload).ok_or_else(busy)?
     }
 }
 

@@ -118,9 +118,12 @@ impl Uploader {
         };
         let inventory = self.disk.inventory.lock();
         let Some(file_set) = inventory.file_set.clone().filter(is_due) else { return Ok(None) };
-        let pinned = self.disk.pin(file_set.files.keys());
+        let (paths, stored) = (file_set.files.keys(), &inventory.stored);
+        let mut files: Vec<_> =
+            paths.clone().filter_map(|path| stored.get(path).copied()).collect();
+        let missing = self.disk.pin(paths.filter(|path| !stored.contains_key(*path)));
         drop(inventory);
-        let files = self.files.upload_all(&pinned.paths)?;
+        files.extend(self.files.upload_all(missing)?);
         Ok(Some(Uploaded { file_set, files, log: Arc::clone(log), version: OnceLock::new() }))
     }
 

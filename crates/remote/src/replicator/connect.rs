@@ -11,7 +11,7 @@ use headwater_objects::ErrorKind;
 use crate::claim::{self, Claim};
 use crate::client::Client;
 use crate::disk::TieredDisk;
-use crate::layout::{Body, FileName, Mode, Version};
+use crate::layout::{Body, Mode, Version};
 use crate::position::Position;
 use crate::settings::Node;
 use crate::versions;
@@ -51,10 +51,7 @@ pub(super) fn claim(
     // If the claim is lost, the next attempt finds out to whom.
     let lost = || Error::unavailable(&key, "another request has written this version");
     let claim = Claim::make(client, version)?.ok_or_else(lost)?;
-    if newest.is_some() {
-        reuse_blobs(client, disk)?;
-        reuse_files(disk, body);
-    }
+    reuse_files(disk, body);
     Ok(claim)
 }
 
@@ -75,20 +72,5 @@ fn reuse_files(disk: &TieredDisk, body: Body) {
         files
             .filter(|file| local.files.contains_key(&file.name.path()))
             .for_each(|file| inventory.add_stored(file));
-    }
-}
-
-/// Takes the blobs that the store has out of the queue. A late listing only costs uploads.
-fn reuse_blobs(client: &Client, disk: &TieredDisk) -> Result<()> {
-    let mut after = String::new();
-    loop {
-        let mut page = client.list("blob/", &after)?;
-        for object in &page {
-            if let Some((name, 0)) = FileName::of_key(&object.key) {
-                disk.inventory.lock().queued.remove(&name.path());
-            }
-        }
-        let Some(last) = page.pop() else { return Ok(()) };
-        after = last.key;
     }
 }

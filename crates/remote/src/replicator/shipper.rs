@@ -16,7 +16,7 @@ use crate::claim::Claim;
 use crate::disk::TieredDisk;
 use crate::garbage::Garbage;
 use crate::inventory::{FrameRange, Inventory};
-use crate::layout::{LogName, Mode, Slot};
+use crate::layout::{FileName, LogName, Mode, Slot};
 use crate::log::{LogEnd, RemoteLog};
 use crate::upload::{self, FileUploads};
 
@@ -25,6 +25,9 @@ const SLOT_BYTES_MAX: u64 = 4 << 20;
 
 /// If a batch would be longer, its complete log files are uploaded instead.
 const BATCH_BYTES_MAX: u64 = 256 << 20;
+
+/// The number of blobs that are pinned at a time while there are many. Commits wait meanwhile.
+const BLOBS_A_STEP: usize = 1_000;
 
 /// Writes the logs of a replica in one epoch.
 pub(super) struct Shipper {
@@ -37,6 +40,9 @@ pub(super) struct Shipper {
 
 #[derive(Default)]
 struct Progress {
+    /// The last key of the listing of stored blobs, and whether that has ended.
+    listed: String,
+    is_listed: bool,
     /// The end of the frames that are in slots, as [`LogEnd::bytes`] counts.
     bytes: u64,
     /// The last slot until the store has confirmed it, and the batch that it ends.
@@ -60,19 +66,47 @@ impl Shipper {
     pub(super) fn ship(&self, uploads: &FileUploads) -> Result<()> {
         let mut progress = self.progress.lock();
         self.send(&mut progress)?;
+        self.skip_stored_blobs(&mut progress)?;
+        self.upload_blob_backlog(uploads)?;
 
         let inventory = self.disk.inventory.lock();
         let end = LogEnd { time: self.claim.client.now(), ..inventory.end };
         let frames = self.unsent_frames(&inventory, &mut progress);
         let _logs = self.disk.pin(frames.iter().map(|(path, _)| path));
-        let blobs = self.disk.pin(inventory.queued.keys());
+        let blobs = self.disk.pin(inventory.queued.paths());
         drop(inventory);
 
-        uploads.upload_all(&blobs.paths)?;
+        uploads.upload_all(blobs)?;
         for (path, FrameRange { bytes, .. }) in frames {
             self.ship_file(&mut progress, &path, bytes, end)?;
         }
         self.log().end_batch(end);
+        Ok(())
+    }
+
+    /// Takes the blobs that earlier runs have stored out of the queue. A late listing only costs
+    /// uploads.
+    fn skip_stored_blobs(&self, progress: &mut Progress) -> Result<()> {
+        while !progress.is_listed {
+            let page = self.claim.client.list("blob/", &progress.listed)?;
+            progress.is_listed = page.is_empty();
+            for object in page {
+                if let Some((name, 0)) = FileName::of_key(&object.key) {
+                    self.disk.inventory.lock().queued.remove(&name.path());
+                }
+                progress.listed = object.key;
+            }
+        }
+        Ok(())
+    }
+
+    /// Uploads most of a long queue of blobs before the batch begins.
+    fn upload_blob_backlog(&self, uploads: &FileUploads) -> Result<()> {
+        let steps = self.disk.inventory.lock().queued.paths().len() / BLOBS_A_STEP;
+        for _ in 0..steps {
+            let blobs = self.disk.pin(self.disk.inventory.lock().queued.paths().take(BLOBS_A_STEP));
+            uploads.upload_all(blobs)?;
+        }
         Ok(())
     }
 
