@@ -36,12 +36,13 @@ pub(super) fn claim(
     node: &Node,
     recovered: Lsn,
 ) -> Result<Arc<Claim>> {
+    let mut position = Position::load(&*disk.local)?;
+    let started_after = position.record_start(&*disk.local, recovered)?;
     let newest = versions::newest(client)?;
     if let Some(newest) = &newest {
         let is_ahead =
-            versions::heartbeat(client, newest)?.is_some_and(|it| it.lag.stored > recovered);
-        if newest.mode == Mode::Durable || is_ahead || !Position::load(&*disk.local)?.is_at(newest)
-        {
+            versions::heartbeat(client, newest)?.is_some_and(|it| it.lag.stored > started_after);
+        if newest.mode == Mode::Durable || is_ahead || !position.is_at(newest) {
             return Err(has_other_data());
         }
     }

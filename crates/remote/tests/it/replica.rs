@@ -147,6 +147,10 @@ fn an_empty_or_outdated_directory_never_overwrites_a_replica() {
     for disk in outdated {
         // The check at the start cannot refuse it then.
         world.inject(|_, _| Some(AWAY));
+        let (late, store) = world.replicate(&disk).unwrap();
+        assert!(late.ship().is_err());
+        // Its log becomes longer than that of the replica.
+        (0..30).for_each(|_| History::new().trim(&store, 0).unwrap());
         let (late, _) = world.replicate(&disk).unwrap();
         assert_eq!(world.calmly(|| catch_up(&late)).unwrap_err().kind, Kind::Format);
     }
