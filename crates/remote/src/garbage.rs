@@ -17,7 +17,7 @@ use crate::parallel;
 /// The approximate number of objects that one step deletes.
 const STEP_OBJECTS: u64 = 256;
 
-/// The shortest time after which garbage that was still needed is checked again.
+/// The shortest time after which postponed garbage is checked again.
 const RECHECK_AFTER: Duration = Duration::from_secs(1);
 
 /// Objects that the data directory does not use any more.
@@ -30,23 +30,33 @@ pub(crate) enum Garbage {
     Blob(FileName, Lsn),
 }
 
-/// Garbage with the time at which it is due, oldest first.
+/// Garbage in the order in which it arose.
 pub(crate) struct GarbageQueue {
     client: Arc<Client>,
+    /// The store's newest state may still need it.
+    new: Mutex<VecDeque<Garbage>>,
+    /// It is deleted at its time.
     queue: Mutex<VecDeque<(Duration, Garbage)>>,
 }
 
 impl GarbageQueue {
     pub(crate) fn new(client: Arc<Client>) -> Self {
-        Self { client, queue: Mutex::default() }
+        Self { client, new: Mutex::default(), queue: Mutex::default() }
     }
 
     pub(crate) fn push(&self, garbage: Garbage) {
-        let due = self.client.now() + self.client.settings().delete_after;
-        self.queue.lock().push_back((due, garbage));
+        self.new.lock().push_back(garbage);
     }
 
-    /// Returns garbage to the queue, because it is still needed or could not be deleted.
+    /// Starts the delay of new garbage, up to the first that the store's newest state needs.
+    pub(crate) fn schedule(&self, is_needed: impl Fn(&Garbage) -> bool) {
+        let due = self.client.now() + self.client.settings().delete_after;
+        while let Some(garbage) = self.new.lock().pop_front_if(|garbage| !is_needed(garbage)) {
+            self.queue.lock().push_back((due, garbage));
+        }
+    }
+
+    /// Returns garbage to the queue, because it has readers or could not be deleted.
     pub(crate) fn postpone(&self, garbage: Vec<Garbage>) {
         let due = self.client.now() + self.client.settings().delete_after.max(RECHECK_AFTER);
         self.queue.lock().extend(garbage.into_iter().map(|garbage| (due, garbage)));

@@ -93,10 +93,10 @@ impl Uploader {
         let (Some(newest), Work { next: None, sweep: Some(sweep) }) = (newest, &mut *work) else {
             return Ok(false);
         };
-        let is_open = |name| self.disk.is_open(name);
-        let is_needed = |it: &Garbage| newest.needs(it) || it.file().is_some_and(is_open);
-        let (needed, unused) = self.disk.garbage.take_due().into_iter().partition(is_needed);
-        self.disk.garbage.postpone(needed);
+        self.disk.garbage.schedule(|garbage| newest.needs(garbage));
+        let is_open = |garbage: &Garbage| garbage.file().is_some_and(|it| self.disk.is_open(it));
+        let (open, unused) = self.disk.garbage.take_due().into_iter().partition(is_open);
+        self.disk.garbage.postpone(open);
         let has_garbage = !Vec::is_empty(&unused);
         if has_garbage && let Err(error) = self.delete(&unused) {
             self.disk.garbage.postpone(unused);

@@ -36,6 +36,20 @@ impl Remote {
         }
     }
 
+    pub(crate) fn upload(&self) -> Result<bool, Error> {
+        match self {
+            Self::Owner(owner) => owner.upload(),
+            Self::Replicator(replicator) => replicator.upload(),
+        }
+    }
+
+    pub(crate) fn collect_garbage(&self) -> Result<bool, Error> {
+        match self {
+            Self::Owner(owner) => owner.collect_garbage(),
+            Self::Replicator(replicator) => replicator.collect_garbage(),
+        }
+    }
+
     pub(crate) fn client(&self) -> &Client {
         match self {
             Self::Owner(owner) => owner.client(),

@@ -68,16 +68,22 @@ impl StoreTasks {
         if let Remote::Replicator(replicator) = self.remote().clone() {
             self.spawn("log_shipping", window, move |_| replicator.ship())?;
         }
-        self.spawn("upload", CHECK_INTERVAL, |shared| match &shared.remote {
-            Remote::Owner(owner) => owner.upload().and_then(|_| owner.collect_garbage()).map(drop),
-            Remote::Replicator(it) => it.upload().and_then(|_| it.collect_garbage()).map(drop),
+        self.spawn("upload", CHECK_INTERVAL, |shared| {
+            let began = Instant::now();
+            shared.remote.upload()?;
+            // Deletions get as much time as uploads, so that they keep up under load.
+            let until = Instant::now() + began.elapsed();
+            while !shared.is_stopped() && shared.remote.collect_garbage()? && Instant::now() < until
+            {
+            }
+            Ok(())
         })
     }
 
     /// Uploads the rest after the log was sealed, and gives up the store.
     pub(super) fn release(self) {
         let shared = Arc::clone(&self.shared);
-        if shared.is_stopped.load(Ordering::Acquire) {
+        if shared.is_stopped() {
             return;
         }
         drop(self);
@@ -108,7 +114,7 @@ impl StoreTasks {
         self.threads.push(thread::Builder::new().name(task.to_owned()).spawn(move || {
             let _needed = AbortOnPanic::new("a thread for the object store");
             let mut next = Instant::now();
-            while !shared.is_stopped.load(Ordering::Acquire) {
+            while !shared.is_stopped() {
                 if let Some(rest) = next.checked_duration_since(Instant::now()) {
                     thread::park_timeout(rest);
                     continue;
@@ -135,6 +141,10 @@ impl Drop for StoreTasks {
 }
 
 impl Shared {
+    fn is_stopped(&self) -> bool {
+        self.is_stopped.load(Ordering::Acquire)
+    }
+
     fn now(&self) -> Now {
         let before_recovery = |node| Now { node, wall: SystemClock::new().wall() };
         match (self.engine.get(), &self.remote) {
