@@ -128,6 +128,14 @@ class Durable(StoreTest):
         on_disk = sum(file.stat().st_size for file in (self.folder / "a").rglob("*"))
         self.assertLess(on_disk, 6 << 20)
 
+    def test_failing_uploads_do_not_prevent_the_hand_over(self):
+        gateway = self.gateway()
+        node = self.durable("a", "--store-timeout", "1h", gateway=gateway)
+        self.assertEqual(node.ask("PUT", "/demo/a", b"kept").status, 201)
+        gateway.fault = lambda _method, path: 503 if "/file/" in path else None
+        self.assertEqual(node.stop(), 0)
+        self.assertEqual(read_all(self.durable("b", "--takeover-after", "1h"), "/demo/a"), b"kept")
+
     def test_a_start_refuses_what_would_lose_data(self):
         serve = ["serve", "--listen", "127.0.0.1:0", "--data-dir", "a", "--durable-in"]
         gateway = self.gateway()

@@ -3,7 +3,7 @@
 
 use std::io;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, mpsc};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
@@ -24,6 +24,9 @@ const INTERVAL_MIN: Duration = Duration::from_millis(1);
 
 /// The pause of a task after a failure.
 const FAILURE_PAUSE: Duration = Duration::from_millis(500);
+
+/// How long a hand-over waits for the last upload.
+const LAST_UPLOAD_WAIT: Duration = Duration::from_secs(1);
 
 /// The running tasks. Dropping this stops them.
 pub(super) struct StoreTasks {
@@ -86,21 +89,32 @@ impl StoreTasks {
         if shared.is_stopped() {
             return;
         }
-        drop(self);
         match &shared.remote {
             Remote::Owner(owner) => {
-                // The upload only saves the successor requests.
-                if let Err(error) = owner.upload().and(owner.release(shared.now())) {
+                self.upload_briefly();
+                if let Err(error) = owner.release(shared.now()) {
                     tracing::warn!(%error, "the hand-over has failed; a take-over will be slower");
                 }
             }
             Remote::Replicator(replicator) => {
+                drop(self);
                 if let Err(error) = replicator.release(shared.now()) {
                     let bytes = replicator.lag().bytes;
                     tracing::warn!(%error, bytes, "the replica stays behind until the next start");
                 }
             }
         }
+    }
+
+    /// Stops the tasks and uploads the last files, but waits only for [`LAST_UPLOAD_WAIT`]. The
+    /// upload only saves the successor requests, and does no harm if it ends after the seal.
+    fn upload_briefly(self) {
+        let (remote, (done, ended)) = (self.remote().clone(), mpsc::channel::<()>());
+        drop(thread::Builder::new().name("upload".to_owned()).spawn(move || {
+            drop(self);
+            drop((remote.upload(), done));
+        }));
+        let _ended_or_not = ended.recv_timeout(LAST_UPLOAD_WAIT).is_ok();
     }
 
     /// Runs `step` once in each `interval`.
@@ -157,6 +171,7 @@ impl Shared {
     fn handle_failure(&self, task: &str, error: &Error) {
         let cause = error.source.as_ref().map(tracing::field::display);
         match (&self.remote, error.kind) {
+            _ if self.is_stopped() => {}
             // The store has everything, and the next start uses no local file unchecked.
             (Remote::Owner(_), kind) if kind != Kind::Unavailable && !error.lacks_descriptors() => {
                 stop_the_process(error);
