@@ -139,8 +139,10 @@ impl Cache {
         let (name, block) = id;
         let key = name.key(block / PART_BLOCKS);
         let mut hasher = DefaultHasher::new();
-        id.hash(&mut hasher);
-        let lock = &self.downloads[index(hasher.finish() % DOWNLOADS_MAX as u64)];
+        name.hash(&mut hasher);
+        // Neighbouring blocks get different locks, so that a whole log file fits.
+        let lock =
+            &self.downloads[index(hasher.finish().wrapping_add(block) % DOWNLOADS_MAX as u64)];
         let mut last = lock
             .try_lock_for(self.client.settings().timeout)
             .ok_or_else(|| Error::unavailable(&key, "earlier downloads have not ended in time"))?;

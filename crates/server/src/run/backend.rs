@@ -71,6 +71,11 @@ impl Starter {
         began: Instant,
     ) -> Result<Backend, RunError> {
         let Self { config, clock, metrics, shares } = self;
+        // Compaction reads its log files in the order of streams, so they have to fit in the cache.
+        let cache_bytes = match config.store.durable_in {
+            Some(_) => config.store.cache_bytes.min(disk.capacity().unwrap_or(u64::MAX) / 2),
+            None => u64::MAX,
+        };
         let dependencies =
             Dependencies { disk, clock, log_id: random::id(), directory_id: random::id() };
         let defaults = Options::default();
@@ -79,6 +84,7 @@ impl Starter {
             disk_reserve: config.disk_reserve,
             replay_bytes_max: config.replay_bytes_max,
             open_files_max: shares.storage,
+            compact_bytes: defaults.compact_bytes.min(config.log_file_bytes.max(cache_bytes / 4)),
             tail_cache_bytes: memory::fitting(defaults.tail_cache_bytes),
             ..defaults
         };
