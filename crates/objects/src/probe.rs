@@ -12,7 +12,6 @@ use parking_lot::Mutex;
 use crate::failure::{error, transient};
 use crate::store::{Created, Error, ErrorKind, ObjectStore, Result};
 
-const ROUNDS: usize = 20;
 const CONCURRENT_ROUNDS: usize = 4;
 const WRITERS: usize = 16;
 const TIMEOUT: Duration = Duration::from_secs(3);
@@ -24,11 +23,11 @@ const FAILURES_MAX: usize = 12;
 /// Checks that only one of several concurrent creates of a key succeeds. Returns `Unsupported` if
 /// the store fails the check, and `Transient` if it is unavailable.
 ///
-/// Writes and deletes objects below `probe/`. Each call needs a new `id`.
-pub fn probe(store: &dyn ObjectStore, id: u128) -> Result<()> {
+/// Each round writes and deletes an object below `probe/`. Each call needs a new `id`.
+pub fn probe(store: &dyn ObjectStore, id: u128, rounds: usize) -> Result<()> {
     let probe = Probe { store, id, next_round: 0.into(), outage: Mutex::new(Outage::none()) };
     let results = concurrently(CONCURRENT_ROUNDS, |_| {
-        (0..ROUNDS / CONCURRENT_ROUNDS).try_for_each(|_| probe.retry(|| probe.round()))
+        (0..rounds.div_ceil(CONCURRENT_ROUNDS)).try_for_each(|_| probe.retry(|| probe.round()))
     });
     most_definite(results.into_iter().filter_map(Result::err)).map_or(Ok(()), Err)
 }

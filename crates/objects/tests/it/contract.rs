@@ -116,5 +116,5 @@ fn a_missing_bucket_is_refused() {
 #[test]
 #[ignore = "needs STORE_URL"]
 fn the_probe_passes() {
-    assert_eq!(probe(&*real("/fence"), 1), Ok(()));
+    assert_eq!(probe(&*real("/fence"), 1, 20), Ok(()));
 }

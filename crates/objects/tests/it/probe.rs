@@ -67,7 +67,7 @@ impl ObjectStore for Faulty {
 fn an_atomic_store_passes() {
     for error_percent in [0, 30] {
         let faulty = Faulty::new(MemoryStore::create, error_percent);
-        assert_eq!(probe(&faulty, 1), Ok(()));
+        assert_eq!(probe(&faulty, 1, 20), Ok(()));
         assert!(faulty.store.objects().is_empty());
         assert_eq!(faulty.requests.into_inner() == 20 * (16 + 3), error_percent == 0);
     }
@@ -89,7 +89,7 @@ fn a_store_that_does_not_fence_is_unsupported() {
     for (create, reason) in [(ignores, "of 16"), (has_no_lock, "of 16"), (replaces, "replaced")] {
         for error_percent in [0, 30] {
             let faulty = Faulty::new(create, error_percent);
-            let error = probe(&faulty, 1).unwrap_err();
+            let error = probe(&faulty, 1, 20).unwrap_err();
             assert!(error.kind == Unsupported && error.message.contains(reason), "{error}");
             assert!(faulty.store.objects().is_empty());
         }
@@ -99,17 +99,17 @@ fn a_store_that_does_not_fence_is_unsupported() {
 #[test]
 fn a_store_that_only_reports_conflicts_does_not_pass() {
     let faulty = Faulty::new(|_, _, _, _| Ok(Created::Exists), 0);
-    assert_eq!(probe(&faulty, 1).unwrap_err().kind, Transient);
+    assert_eq!(probe(&faulty, 1, 20).unwrap_err().kind, Transient);
 }
 
 #[test]
 fn lasting_errors_end_the_probe() {
     for (status, kind) in [(403, Refused), (501, Unsupported), (503, Transient)] {
-        assert_eq!(probe(&*Mock::always(failure(status, "")).s3(), 1).unwrap_err().kind, kind);
+        assert_eq!(probe(&*Mock::always(failure(status, "")).s3(), 1, 20).unwrap_err().kind, kind);
     }
 }
 
 #[test]
 fn a_silent_store_is_transient() {
-    assert_eq!(probe(&*Mock::always(String::new()).s3(), 1).unwrap_err().kind, Transient);
+    assert_eq!(probe(&*Mock::always(String::new()).s3(), 1, 20).unwrap_err().kind, Transient);
 }

@@ -5,7 +5,8 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use headwater_format::names::STORE_CACHE;
-use headwater_objects::StoreUrl;
+use headwater_objects::{StoreUrl, probe};
+use headwater_remote::layout::Mode;
 use headwater_remote::{BootClock, Client, Owner, Settings, Standby};
 use headwater_storage::{Error, Kind, is_data_directory};
 use tokio::sync::watch;
@@ -16,6 +17,7 @@ use super::store_tasks::StoreTasks;
 use crate::cluster::{Cluster, Role};
 use crate::engine::Remote;
 use crate::node_url::NodeUrl;
+use crate::random;
 
 /// Log files are no larger than this, because a hand-over waits for the last one.
 const LOG_FILE_BYTES_MAX: u64 = 16 << 20;
@@ -24,6 +26,11 @@ const LOG_FILE_BYTES_MAX: u64 = 16 << 20;
 /// written, or one part in this many if that is less.
 const FREE_BYTES: u64 = 1 << 30;
 const FREE_SHARE: u64 = 3;
+
+/// The rounds of the probe before the first claim of a store, and at later starts, which clients
+/// may be waiting for.
+const FIRST_PROBE_ROUNDS: usize = 20;
+const PROBE_ROUNDS: usize = 4;
 
 /// How often a new owner checks whether its lease has begun.
 const LEASE_LOOK: Duration = Duration::from_millis(5);
@@ -62,14 +69,18 @@ impl Candidate {
 
         let (store, node) =
             (headwater_objects::connect(url).map_err(unusable(url))?, starter.node());
-        headwater_objects::probe(&*store, node.id).map_err(unusable(url))?;
-        let client = Client::new(store, Arc::new(BootClock), settings);
+        let probe = |rounds| probe(&*store, random::id(), rounds).map_err(unusable(url));
+        probe(PROBE_ROUNDS)?;
+        let client = Client::new(Arc::clone(&store), Arc::new(BootClock), settings);
         cluster.client.get_or_init(|| Arc::clone(&client));
         let standby =
             Standby::new(Arc::clone(&client), local, node).map_err(RunError::store(url))?;
         if config.must_exist && standby.newest().is_none() {
             let empty = Error::format("", "it has no data, but existing data is required");
             return Err(RunError::store(url)(empty));
+        }
+        if standby.newest().is_none_or(|newest| newest.mode != Mode::Durable) {
+            probe(FIRST_PROBE_ROUNDS - PROBE_ROUNDS)?;
         }
         Ok(Self { starter, url: url.clone(), client, standby, cluster, draining })
     }
