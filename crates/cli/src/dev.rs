@@ -69,7 +69,7 @@ pub(crate) fn run(args: Args, screen: Screen) -> Outcome {
     };
     let data_dir: PathBuf = config.data_dir.clone();
     serve(&config, None, move |bound| {
-        say(welcome(&data_dir, bound, own.as_ref(), has_page, screen))
+        say(welcome(&data_dir, bound, own.as_ref(), has_page, screen));
     })
 }
 

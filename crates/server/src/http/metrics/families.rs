@@ -19,7 +19,9 @@ pub(super) fn gather(app: &App) -> Vec<Family> {
     families.extend(refusals(&app.metrics));
     families.extend(connections(app));
     families.extend(certificate(&app.metrics.certificate));
-    families.extend(super::object_store::families(app));
+    if app.config.store.url().is_some() {
+        families.extend(super::object_store::families(app));
+    }
     // A standby has no data. Alerts would mistake its zeros for measurements.
     if !app.is_standby() {
         families.extend(data(app));

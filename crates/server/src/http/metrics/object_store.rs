@@ -1,4 +1,4 @@
-//! The metrics of a server with an object store. Without one, they have no series.
+//! The metrics of a server with an object store. Those of the other mode have no series.
 
 use std::time::Duration;
 
