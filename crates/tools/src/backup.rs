@@ -10,6 +10,7 @@
 mod capture;
 mod restore;
 mod view;
+mod writer;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -21,8 +22,9 @@ use headwater_format::manifest;
 use headwater_format::names::{BACKUP as PATH, DIRS, NEXT_BACKUP as NEXT_PATH, RESTORING};
 
 pub use capture::Capture;
-pub use restore::restore;
+pub use restore::{Restore, restore};
 pub use view::View;
+pub use writer::BackupWriter;
 
 const MAGIC: [u8; 8] = *b"HWATRBAK";
 const VERSION: u32 = 1;
@@ -69,6 +71,20 @@ pub struct Copied {
     pub copied_files: u64,
     /// The number of bytes that were copied.
     pub copied_bytes: u64,
+}
+
+impl Copied {
+    /// Counts a file that did not have to be copied.
+    fn add_reused(&mut self, bytes: u64) {
+        self.files += 1;
+        self.bytes += bytes;
+    }
+
+    fn add_copied(&mut self, bytes: u64) {
+        self.add_reused(bytes);
+        self.copied_files += 1;
+        self.copied_bytes += bytes;
+    }
 }
 
 impl Backup {
@@ -181,6 +197,19 @@ impl Backup {
 /// The directories of a backup.
 fn dirs() -> impl Iterator<Item = &'static str> {
     DIRS.into_iter().chain([TAIL_DIR])
+}
+
+fn read_manifest(disk: &dyn Disk) -> Result<Vec<u8>> {
+    let failed = |source| Error::io(manifest::PATH, "reading the manifest", source);
+    let file = disk.open(manifest::PATH).map_err(|error| match error.kind() {
+        std::io::ErrorKind::NotFound => {
+            Error::format(manifest::PATH, "this is not a data directory: it has no manifest")
+        }
+        _ => failed(error),
+    })?;
+    let len = file.len().map_err(failed)?;
+    let damaged = || Error::corrupt(manifest::PATH, 0, "the manifest is damaged");
+    read_exactly(&*file, 0, len).map_err(failed)?.ok_or_else(damaged)
 }
 
 /// Copies `len` bytes and makes them durable, but not the file's name. Returns their checksum.

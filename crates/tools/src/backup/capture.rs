@@ -5,14 +5,14 @@ use std::io;
 use std::sync::Arc;
 
 use headwater_core::ids::BlobId;
-use headwater_format::disk::{Disk, DiskFile, read_exactly};
+use headwater_format::disk::{Disk, DiskFile};
 use headwater_format::error::{Error, Result};
 use headwater_format::log_file::{self, FileNo};
 use headwater_format::manifest::{self, Manifest};
 use headwater_format::segment;
 use headwater_format::{blob, checkpoint};
 
-use super::{Backup, Copied, NEXT_PATH, PATH, Stored, TAIL_DIR, View, copy, create_anew, dirs};
+use super::{Backup, BackupWriter, Copied, Stored, TAIL_DIR, View, read_manifest};
 use crate::verify::{frames_end, is_broken_at};
 
 /// How often the manifest may change while its files are being opened.
@@ -22,7 +22,6 @@ const ATTEMPTS_MAX: usize = 1_000;
 pub struct Capture {
     disk: Arc<dyn Disk>,
     manifest_bytes: Vec<u8>,
-    manifest: Manifest,
     /// The files that never change, by path.
     fixed: BTreeMap<String, Arc<dyn DiskFile>>,
     /// The log files from the manifest's floor on, each with the length of its frames.
@@ -60,7 +59,7 @@ impl Capture {
             let tails = ends(&logs)?;
             open_blobs(&*disk, &mut blobs)?;
             check_ends(&logs, &tails)?;
-            return Ok(Self { disk, manifest_bytes, manifest, fixed, tails, blobs });
+            return Ok(Self { disk, manifest_bytes, fixed, tails, blobs });
         }
         let detail = "the manifest changes too often to open all files that it names";
         let error = Error::io(manifest::PATH, "opening", io::ErrorKind::TimedOut.into());
@@ -104,33 +103,14 @@ impl Capture {
     /// # Errors
     /// `Format` if `out` has other files, `Full`, or `Io`.
     pub fn copy_to(&self, out: &dyn Disk, named: &BTreeSet<BlobId>) -> Result<(Backup, Copied)> {
-        let old = self.prepare(out)?;
-        let reused = old.iter().flat_map(|backup| &backup.files);
-        let mut files: Vec<Stored> = Vec::new();
-        let (known, mut copied) = (
-            reused.map(|file| (file.place.as_str(), file)).collect::<BTreeMap<_, _>>(),
-            Copied::default(),
-        );
+        let mut writer = BackupWriter::begin(&self.view(), out)?;
         for (wanted, file) in self.wanted(named)? {
-            let Stored { place, held, len, .. } = &wanted;
-            copied.files += 1;
-            copied.bytes += held;
-            let has = known.get(place.as_str()).filter(|old| (old.held, old.len) == (*held, *len));
-            let crc = if let Some(old) = has {
-                old.crc
-            } else {
-                copied.copied_files += 1;
-                copied.copied_bytes += held;
-                copy_one(out, &*file, *held, place)?
-            };
-            files.push(Stored { crc, ..wanted });
+            let is_same = |old: &Stored| (old.held, old.len) == (wanted.held, wanted.len);
+            if !writer.reuse_if(&wanted.place, is_same) {
+                writer.add(wanted, &*file)?;
+            }
         }
-        for dir in dirs() {
-            out.sync_dir(dir).map_err(|e| Error::io(dir, "syncing a directory", e))?;
-        }
-        let directory_id = self.manifest.directory_id;
-        let manifest = self.manifest_bytes.clone();
-        Ok((Backup { directory_id, manifest, files }, copied))
+        writer.finish()
     }
 
     /// All files that belong to the backup, without their checksums.
@@ -151,61 +131,6 @@ impl Capture {
         }
         Ok(wanted)
     }
-
-    /// Marks `out` as a backup before files are copied. Returns the existing backup, if there is
-    /// one.
-    fn prepare(&self, out: &dyn Disk) -> Result<Option<Backup>> {
-        let failed = |source| Error::io("", "preparing the backup", source);
-        let names = out.list("").map_err(failed)?;
-        let stranger = names.iter().find(|name| ![PATH, NEXT_PATH].contains(&name.as_str()));
-        if let Some(name) = stranger {
-            let detail = "the target directory has files that do not belong to a backup";
-            return Err(Error::format(name, detail));
-        }
-        let finished = names.iter().any(|name| name == PATH);
-        let old = if finished { Backup::load(out)? } else { None };
-        if old.as_ref().is_some_and(|old| old.directory_id != self.manifest.directory_id) {
-            let detail = "the backup is of another data directory";
-            return Err(Error::format(PATH, detail));
-        }
-        if names.is_empty() {
-            for dir in dirs() {
-                let taken = out.list(dir).is_ok_and(|names| !names.is_empty());
-                if taken {
-                    let detail = "the target directory of the backup is not empty";
-                    return Err(Error::format(dir, detail));
-                }
-            }
-        }
-        create_anew(out, NEXT_PATH).map_err(failed)?.sync().map_err(failed)?;
-        for dir in dirs() {
-            out.create_dir(dir).map_err(failed)?;
-        }
-        out.sync_dir("").map_err(failed)?;
-        Ok(old)
-    }
-}
-
-fn copy_one(out: &dyn Disk, file: &dyn DiskFile, held: u64, stored: &str) -> Result<u32> {
-    let unfinished = format!("{stored}.tmp");
-    let failed = |source| Error::io(stored, "copying a file", source);
-    let to = create_anew(out, &unfinished).map_err(failed)?;
-    let crc = copy(file, held, &*to).map_err(failed)?;
-    out.rename(&unfinished, stored).map_err(failed)?;
-    Ok(crc)
-}
-
-fn read_manifest(disk: &dyn Disk) -> Result<Vec<u8>> {
-    let failed = |source| Error::io(manifest::PATH, "reading the manifest", source);
-    let file = disk.open(manifest::PATH).map_err(|error| match error.kind() {
-        io::ErrorKind::NotFound => {
-            Error::format(manifest::PATH, "this is not a data directory: it has no manifest")
-        }
-        _ => failed(error),
-    })?;
-    let len = file.len().map_err(failed)?;
-    let damaged = || Error::corrupt(manifest::PATH, 0, "the manifest is damaged");
-    read_exactly(&*file, 0, len).map_err(failed)?.ok_or_else(damaged)
 }
 
 fn open_fixed(disk: &dyn Disk, manifest: &Manifest) -> Result<BTreeMap<String, Arc<dyn DiskFile>>> {

@@ -1,4 +1,4 @@
-//! Restores a backup into a new data directory.
+//! Restores a backup, or the files of another disk, into a new data directory.
 
 use std::sync::Arc;
 
@@ -10,7 +10,15 @@ use headwater_format::manifest::Manifest;
 use headwater_format::names::{DIRS, RESTORING};
 use headwater_format::segment;
 
-use super::{Backup, Copied, Stored, copy, create_anew};
+use super::{Backup, Copied, Stored, copy, create_anew, read_manifest};
+
+/// A data directory that is being filled. It is marked as unfinished, so no server opens it. Each
+/// call may fail as `Full` or `Io`.
+pub struct Restore<'a> {
+    to: &'a dyn Disk,
+    directory_id: u128,
+    copied: Copied,
+}
 
 /// Restores a backup into the empty directory `to`, which gets a new directory id. Until the
 /// restore is complete, `to` is marked as unfinished, and no server opens it.
@@ -21,23 +29,56 @@ use super::{Backup, Copied, Stored, copy, create_anew};
 pub fn restore(from: &dyn Disk, to: &dyn Disk, directory_id: u128) -> Result<Copied> {
     let backup = Backup::load(from)?;
     let backup = backup.ok_or_else(|| Error::format(super::PATH, "this is not a backup"))?;
-    begin(to)?;
-    let mut copied = Copied::default();
+    let mut restore = Restore::begin(to, directory_id)?;
     for stored in &backup.files {
         restore_one(from, to, stored, directory_id)?;
-        copied.files += 1;
-        copied.bytes += stored.held;
+        restore.copied.add_copied(stored.held);
     }
-    for dir in DIRS {
-        to.sync_dir(dir).map_err(|e| Error::io(dir, "syncing a directory", e))?;
+    restore.write_manifest(&backup.manifest)?;
+    restore.finish()
+}
+
+impl<'a> Restore<'a> {
+    /// Begins a restore into `to`, which gets a new directory id.
+    ///
+    /// # Errors
+    /// `Format` if `to` is not empty.
+    pub fn begin(to: &'a dyn Disk, directory_id: u128) -> Result<Self> {
+        begin(to)?;
+        Ok(Self { to, directory_id, copied: Copied::default() })
     }
-    (copied.copied_files, copied.copied_bytes) = (copied.files, copied.bytes);
-    let manifest = Manifest::decode(&backup.manifest)?;
-    Manifest { directory_id, ..manifest }.store(to)?;
-    let failed = |source| Error::io(RESTORING, "finishing the restore", source);
-    to.remove(RESTORING).map_err(failed)?;
-    to.sync_dir("").map_err(failed)?;
-    Ok(copied)
+
+    /// Copies the file at `path` of the data directory `from`.
+    pub fn copy(&mut self, from: &dyn Disk, path: &str) -> Result<()> {
+        let failed = |source| Error::io(path, "restoring a file", source);
+        let source = from.open(path).map_err(failed)?;
+        let len = source.len().map_err(failed)?;
+        let target = create_anew(self.to, path).map_err(failed)?;
+        copy(&*source, len, &*target).map_err(failed)?;
+        adopt(path, &target, self.directory_id)?;
+        self.copied.add_copied(len);
+        target.sync().map_err(failed)
+    }
+
+    /// Copies the manifest, after all other files. The directory can then be verified.
+    pub fn copy_manifest(&self, from: &dyn Disk) -> Result<()> {
+        self.write_manifest(&read_manifest(from)?)
+    }
+
+    /// Marks the directory as complete.
+    pub fn finish(self) -> Result<Copied> {
+        let failed = |source| Error::io(RESTORING, "finishing the restore", source);
+        self.to.remove(RESTORING).map_err(failed)?;
+        self.to.sync_dir("").map_err(failed)?;
+        Ok(self.copied)
+    }
+
+    fn write_manifest(&self, bytes: &[u8]) -> Result<()> {
+        for dir in DIRS {
+            self.to.sync_dir(dir).map_err(|e| Error::io(dir, "syncing a directory", e))?;
+        }
+        Manifest { directory_id: self.directory_id, ..Manifest::decode(bytes)? }.store(self.to)
+    }
 }
 
 /// Marks the directory as unfinished, and removes the files of an earlier restore that did not
