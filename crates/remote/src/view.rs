@@ -1,17 +1,27 @@
 //! Reads a store without writing to it, also while it has an owner.
 
+mod disk;
+mod download;
+mod parts;
+
 use std::sync::Arc;
 
+use headwater_core::ids::{BlobId, Lsn};
+use headwater_format::blob;
 use headwater_format::disk::{Disk, MemDisk};
-use headwater_format::error::{Error, Result};
+use headwater_format::error::{Error, Kind, Result};
 
-use crate::cache::Cache;
+use self::disk::ViewDisk;
+use self::download::{Downloader, outdated};
 use crate::client::Client;
 use crate::disk::TieredDisk;
-use crate::layout::{Heartbeat, Mode, Version};
+use crate::layout::{FileName, Heartbeat, Mode, StoredFile, TailLog, Version};
 use crate::position::Position;
 use crate::restore::restore;
 use crate::{log, versions};
+
+/// How many versions are tried if the owner deletes their tails while they are read.
+const OPEN_ATTEMPTS_MAX: usize = 10;
 
 /// The owner of a store and its last heartbeat.
 #[derive(Debug, Clone)]
@@ -20,13 +30,19 @@ pub struct Status {
     pub version: Version,
     /// `None` if the owner has written none.
     pub heartbeat: Option<Heartbeat>,
+    /// The number of slots that a take-over or a restore would read.
+    pub tail_slots: u64,
 }
 
 /// The content of a store at one time, as a data directory. It stays readable for the
-/// [`crate::Settings::delete_after`] of the owner. The tail and the cache are in memory.
+/// [`crate::Settings::delete_after`] of the owner. The tail and a small cache are in memory.
+///
+/// Damaged and missing pages read as zeros, so that the intact data around them can be saved. After
+/// reading, the caller must ask [`StoreView::check`] and [`StoreView::damage`].
 pub struct StoreView {
     version: Version,
-    disk: Arc<TieredDisk>,
+    last_lsn: Lsn,
+    disk: Arc<ViewDisk>,
 }
 
 impl Status {
@@ -36,7 +52,9 @@ impl Status {
     /// `Format` if the store was never used.
     pub fn read(client: &Client) -> Result<Self> {
         let version = newest(client)?;
-        Ok(Self { heartbeat: versions::heartbeat(client, &version)?, version })
+        let tail = tail_with_end(client, &version)?;
+        let tail_slots = tail.iter().filter_map(|log| log.end?.checked_sub(log.first)).sum();
+        Ok(Self { heartbeat: versions::heartbeat(client, &version)?, version, tail_slots })
     }
 }
 
@@ -44,25 +62,86 @@ impl StoreView {
     /// Reads the newest manifest version and its tail.
     ///
     /// # Errors
-    /// `Format` if the store has no data directory yet.
+    /// `Format` if the store has no data directory yet. `Corrupt`, `Unavailable`.
     pub fn open(client: &Arc<Client>) -> Result<Self> {
         let mut version = newest(client)?;
+        for _ in 0..OPEN_ATTEMPTS_MAX {
+            let next = version.number + 1;
+            match Self::at(client, version) {
+                // A newer version may have dropped an object that is missing.
+                Err(error) if error.kind == Kind::Corrupt => {
+                    version = versions::newest_from(client, next)?.ok_or(error)?;
+                }
+                opened => return opened,
+            }
+        }
+        Err(outdated(&Version::key(version.number)))
+    }
+
+    fn at(client: &Arc<Client>, version: Version) -> Result<Self> {
         if version.mode == Mode::Replica && version.body.is_none() {
             return Err(Error::format("", "the first upload of the replica has not ended"));
         }
-        if let Some(last) = version.tail.last_mut() {
-            last.end = Some(log::find_end(client, *last)?);
+        let body = versions::body(client, &version)?;
+        let heartbeat = versions::heartbeat(client, &version)?;
+        let tail = tail_with_end(client, &version)?;
+        check_end(client, &version, &tail)?;
+        let local = TieredDisk::new(client, Arc::new(MemDisk::new()), None);
+        let last_lsn = restore(client, &local, &body, &tail)?;
+        if let Some(Lsn(stored)) = heartbeat.map(|it| it.lag.stored).filter(|lsn| *lsn > last_lsn) {
+            let detail =
+                format!("slots are missing: the log ends at lsn {}, not {stored}", last_lsn.0);
+            return Err(Error::corrupt("", 0, detail));
         }
-        let local = Arc::new(MemDisk::new());
-        let cache = Cache::open(client, version.store_id, Arc::clone(&local) as _)?;
-        let disk = Arc::new(TieredDisk::new(client, local, Some(cache)));
-        restore(client, &disk, &versions::body(client, &version)?, &version.tail)?;
-        Ok(Self { version, disk })
+        let downloader = Downloader::new(client, &version);
+        let disk = Arc::new(ViewDisk::new(local.local, downloader, &body.files));
+        Ok(Self { version, last_lsn, disk })
     }
 
-    /// The data directory. Changes to it stay in memory. Blobs can be opened, but are not listed.
+    /// The read-only data directory. All blobs can be opened, but only added ones are listed.
     pub fn disk(&self) -> Arc<dyn Disk> {
         Arc::clone(&self.disk) as _
+    }
+
+    /// Adds a blob with `len` bytes of data to the listing and to the read-ahead.
+    pub fn add_blob(&self, id: BlobId, len: u64) {
+        self.disk.add(StoredFile { name: FileName::Blob(id), len: blob::HEADER_BYTES + len });
+    }
+
+    /// Limits the read-ahead to some paths. At first, it expects that each directory is read
+    /// completely, in the order of its listing.
+    pub fn limit_read_ahead(&self, is_wanted: impl Fn(&str) -> bool) {
+        self.disk.parts.lock().read_ahead.retain(|name, _| is_wanted(&name.path()));
+    }
+
+    /// `path` with a suffix that identifies the content in all views. The path alone does not,
+    /// because file numbers are used again after a take-over, and for the tail.
+    pub fn unique_path(&self, path: &str) -> String {
+        let Version { store_id, number, .. } = self.version;
+        match self.disk.stored(path).map(|file| file.name) {
+            Some(FileName::Blob(_)) => path.to_owned(),
+            Some(name) => format!("{path}-{store_id:032x}-{}", name.epoch()),
+            None => format!("{path}-{store_id:032x}-{number}-{}", self.last_lsn.0),
+        }
+    }
+
+    /// Checks that no read has failed for another reason than damage.
+    ///
+    /// # Errors
+    /// `Unavailable` if a request has failed, or the owner has deleted a file of this view.
+    pub fn check(&self) -> Result<()> {
+        self.disk.parts.lock().check()
+    }
+
+    /// An error for each damaged or missing object that was read, with its file. A missing blob may
+    /// also have been deleted by the owner: only a newer state shows that.
+    pub fn damage(&self) -> Vec<(FileName, Error)> {
+        self.disk.parts.lock().damage()
+    }
+
+    /// The error for a file that the owner has deleted since a view was opened.
+    pub fn outdated(name: FileName) -> Error {
+        outdated(&name.key(0))
     }
 
     /// Marks the directory on `disk` as restored from this view, so that it may continue a replica.
@@ -74,4 +153,23 @@ impl StoreView {
 fn newest(client: &Client) -> Result<Version> {
     let unused = || Error::format("", "the object store has no Headwater data under this prefix");
     versions::newest(client)?.ok_or_else(unused)
+}
+
+/// The tail of `version`, with the current end of its last log.
+fn tail_with_end(client: &Client, version: &Version) -> Result<Vec<TailLog>> {
+    let mut tail = version.tail.clone();
+    if let Some(last) = tail.last_mut() {
+        last.end = Some(log::find_end(client, *last)?);
+    }
+    Ok(tail)
+}
+
+/// Checks that the slot after `tail` was free, and not deleted after a newer version.
+fn check_end(client: &Client, version: &Version, tail: &[TailLog]) -> Result<()> {
+    let Some(&TailLog { name, end: Some(end), .. }) = tail.last() else { return Ok(()) };
+    let is_kept = |it: Version| it.tail.iter().any(|log| log.name == name && log.first <= end);
+    if versions::newest_from(client, version.number + 1)?.is_none_or(is_kept) {
+        return Ok(());
+    }
+    client.require(&name.key(end), Some(0..1)).map(drop)
 }

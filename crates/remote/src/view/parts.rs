@@ -1,0 +1,102 @@
+//! The recently used parts of a view in memory, with read-ahead.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::mem::discriminant;
+
+use headwater_format::error::{Error, Result};
+
+use super::download::{Damage, Downloader, Part, PartId};
+use crate::layout::{FileName, PART_BYTES};
+
+/// The most bytes that are downloaded together.
+const READ_AHEAD_BYTES: u64 = 32 << 20;
+
+/// The most bytes in the cache.
+const CACHE_BYTES: u64 = 2 * READ_AHEAD_BYTES;
+
+/// Each part counts as at least this many bytes, which limits the number of parts.
+const CHARGED_BYTES_MIN: u64 = 128 << 10;
+
+/// The cache, and what has gone wrong so far.
+pub(super) struct Parts {
+    downloader: Downloader,
+    /// The files that will be read, each with a length that it has at least.
+    pub(super) read_ahead: BTreeMap<FileName, u64>,
+    /// The most recently used part is the first one.
+    cached: VecDeque<(PartId, Part)>,
+    damage: BTreeMap<PartId, Damage>,
+    /// All later reads fail at once, instead of waiting for the store again.
+    failure: Option<Error>,
+}
+
+impl Parts {
+    pub(super) fn new(downloader: Downloader) -> Self {
+        let (read_ahead, cached, damage) = Default::default();
+        Self { downloader, read_ahead, cached, damage, failure: None }
+    }
+
+    pub(super) fn get(&mut self, id: PartId) -> Result<&Part> {
+        self.check()?;
+        if let Some(used) = self.position(id).and_then(|at| self.cached.remove(at)) {
+            self.cached.push_front(used);
+        } else {
+            self.failure = self.load(id).err();
+            self.check()?;
+        }
+        let (_, part) = &self.cached[0];
+        self.damage.extend(part.damage.map(|damage| (id, damage)));
+        Ok(part)
+    }
+
+    /// Fails if a download has failed.
+    pub(super) fn check(&self) -> Result<()> {
+        let Some(Error { kind, at, detail, .. }) = &self.failure else { return Ok(()) };
+        Err(Error { kind: *kind, at: at.clone(), detail: detail.clone(), source: None })
+    }
+
+    pub(super) fn damage(&self) -> Vec<(FileName, Error)> {
+        let all = self.damage.iter();
+        all.map(|((name, part), damage)| (*name, damage.error(&name.key(*part)))).collect()
+    }
+
+    fn position(&self, id: PartId) -> Option<usize> {
+        self.cached.iter().position(|(cached, _)| *cached == id)
+    }
+
+    /// Downloads a part and those after it, and makes it the first one in the cache.
+    fn load(&mut self, id: PartId) -> Result<()> {
+        let mut fits = budget(READ_AHEAD_BYTES - PART_BYTES);
+        let ahead = self.after(id).take_while(|(_, len)| fits(*len)).map(|(next, _)| next);
+        let ahead = ahead.filter(|next| self.position(*next).is_none());
+        let ids: Vec<_> = [id].into_iter().chain(ahead).collect();
+        let parts = self.downloader.download_all(&ids)?;
+        for loaded in ids.into_iter().zip(parts).rev() {
+            self.cached.push_front(loaded);
+        }
+        let mut fits = budget(CACHE_BYTES);
+        self.cached.retain(|(_, part)| fits(part.data.len() as u64));
+        Ok(())
+    }
+
+    /// The parts that will be read after one, with their lengths. Only the first part of a file
+    /// leads on to the next files, because readers look at the end of a file before its middle.
+    fn after(&self, (name, part): PartId) -> impl Iterator<Item = (PartId, u64)> {
+        let is_next = move |next: &FileName| {
+            *next == name || (part == 0 && discriminant(next) == discriminant(&name))
+        };
+        let files = self.read_ahead.range(name..).take_while(move |(next, _)| is_next(next));
+        files.flat_map(move |(&next, &len)| {
+            let numbers = if next == name { part + 1 } else { 0 }..len.div_ceil(PART_BYTES);
+            numbers.map(move |number| ((next, number), PART_BYTES.min(len - number * PART_BYTES)))
+        })
+    }
+}
+
+/// A function that adds up the lengths of parts, and returns whether they fit into `bytes_max`.
+fn budget(bytes_max: u64) -> impl FnMut(u64) -> bool {
+    let mut bytes = 0;
+    move |len| {
+        bytes += len.max(CHARGED_BYTES_MIN);
+        bytes <= bytes_max
+    }
+}
