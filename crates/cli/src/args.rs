@@ -4,9 +4,10 @@ use clap::{Parser, Subcommand};
 
 use crate::screen::ColorChoice;
 use crate::{
-    append, attrs, backup, bench, bootstrap, bucket, changes, check, close, config, create, delete,
-    dev, export, fork, generate, head, import, inspect, key, ls, read, restore_stream, retain,
-    retention_rule, serve, snapshot, subscription, tail, top, torture, verify,
+    append, attrs, backup, bench, bootstrap, bucket, changes, check, close, cluster, config,
+    create, delete, dev, export, fork, generate, head, import, inspect, key, ls, read,
+    restore_stream, retain, retention_rule, serve, snapshot, subscription, tail, top, torture,
+    verify,
 };
 
 /// Server and client for durable streams over HTTP.
@@ -55,6 +56,7 @@ pub(crate) enum Verb {
     Backup(backup::BackupArgs),
     Restore(backup::RestoreArgs),
     RestoreStream(restore_stream::Args),
+    Cluster(cluster::Args),
     Generate(generate::Args),
     Torture(torture::Args),
 }
@@ -75,7 +77,7 @@ Exit codes:
     4  conflict or precondition failed (409, 412, a fenced producer)
     5  not authenticated or not allowed (401, 403)
     6  server unavailable (no connection, 408, 429, 502, 503, 504, 507), or stopped after a
-       failed write or sync
+       failed write or sync; object store unavailable
     7  damaged data
     8  done except for damaged data (backup --except-damaged, restore-stream)
   130  interrupted

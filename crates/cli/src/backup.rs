@@ -6,20 +6,25 @@ use headwater_server::offline::{self, Copied, Key, Restored};
 
 use crate::failure::{Exit, Failure, Outcome};
 use crate::screen::{Field, Screen, printable, say};
+use crate::source::StoreArgs;
 use crate::verify;
 
-/// Back up a data directory, also while a server uses it.
+/// Back up a data directory or object store, also while a server uses it.
 ///
 /// The backup contains every write acknowledged before it began, and a complete prefix of each
 /// stream. It is read back and verified before it replaces the earlier one. A repeated run to the
 /// same OUT copies only new data. An interrupted run leaves the earlier backup intact. The command
-/// runs on the server's machine and sends no request.
+/// sends no request to the server. The backup of a replica lacks the writes that the replica lacks.
 #[derive(Debug, clap::Args)]
-#[command(after_help = BACKUP_EXAMPLES)]
+#[command(after_help = BACKUP_EXAMPLES, allow_missing_positional = true)]
 pub(crate) struct BackupArgs {
     /// The data directory.
     #[arg(long, env = "HEADWATER_DATA_DIR", value_name = "DIR", default_value = "headwater-data")]
     data_dir: PathBuf,
+
+    /// The URL of a store, or a data directory [default: --data-dir].
+    #[arg(value_name = "SOURCE")]
+    source: Option<PathBuf>,
 
     /// Target directory: missing, empty, or an earlier backup of the same data directory.
     #[arg(value_name = "OUT")]
@@ -33,17 +38,20 @@ pub(crate) struct BackupArgs {
     /// Print one JSON object per line.
     #[arg(long)]
     json: bool,
+
+    #[command(flatten)]
+    store: StoreArgs,
 }
 
-/// Restore a data directory from a backup.
+/// Restore a data directory from a backup or an object store.
 ///
 /// Every checksum is verified. API keys revoked after the backup are valid again, so all keys of
 /// the backup are listed. After an interruption no server opens the directory, and a repeated run
-/// starts over. The new directory gets a new id.
+/// starts over. The new directory gets a new id. A store may be in use, and is not changed.
 #[derive(Debug, clap::Args)]
 #[command(after_help = RESTORE_EXAMPLES)]
 pub(crate) struct RestoreArgs {
-    /// The backup.
+    /// The backup, or the URL of a store.
     #[arg(value_name = "OUT")]
     backup: PathBuf,
 
@@ -58,26 +66,33 @@ pub(crate) struct RestoreArgs {
     /// Print one JSON object.
     #[arg(long)]
     json: bool,
+
+    #[command(flatten)]
+    store: StoreArgs,
 }
 
 const BACKUP_EXAMPLES: &str = "\
-Example:
-  headwater backup --data-dir /var/lib/headwater /backup/headwater";
+Examples:
+  headwater backup --data-dir /var/lib/headwater /backup/headwater
+  headwater backup s3://streams/production /backup/headwater";
 
 const RESTORE_EXAMPLES: &str = "\
 Examples:
   headwater restore /backup/headwater /var/lib/headwater
+  headwater restore s3://streams/production /var/lib/headwater
   headwater restore --without-keys /backup/headwater /var/lib/headwater";
 
 pub(crate) fn backup(args: &BackupArgs, screen: Screen) -> Outcome {
-    let saved = offline::backup(&args.data_dir, &args.out, args.except_damaged);
+    let dir = args.source.as_ref().unwrap_or(&args.data_dir);
+    let from = args.store.source(dir);
+    let saved = from.and_then(|from| offline::backup(from, &args.out, args.except_damaged));
     let saved = saved.map_err(|error| verify::failed(&error))?;
     verify::findings(&saved.report, args.json)?;
     let mut fields = copied(&saved.copied);
     fields.push(("streams", saved.report.streams.all().count().into()));
     fields.push(("finished", saved.published.into()));
     screen.record(&fields, args.json)?;
-    let dir = args.data_dir.display();
+    let dir = dir.display();
     match verify::judge(&saved.report, &dir.to_string()) {
         Err(_) if args.except_damaged && saved.published => {
             let what = format!("the backup is complete except for damaged data in {dir}");
@@ -89,7 +104,8 @@ pub(crate) fn backup(args: &BackupArgs, screen: Screen) -> Outcome {
 }
 
 pub(crate) fn restore(args: &RestoreArgs, screen: Screen) -> Outcome {
-    let done = offline::restore(&args.backup, &args.dir, !args.without_keys);
+    let from = args.store.source(&args.backup);
+    let done = from.and_then(|from| offline::restore(from, &args.dir, !args.without_keys));
     let Restored { copied, keys } = done.map_err(|error| verify::failed(&error))?;
     let mut fields = self::copied(&copied);
     let what = if args.without_keys { "keys_left_out" } else { "keys" };

@@ -7,6 +7,7 @@ use headwater_server::offline::{self, Fact, Report};
 
 use crate::failure::{Exit, Failure, Outcome};
 use crate::screen::{Field, Screen, cell, json_line, print};
+use crate::source::StoreArgs;
 use crate::verify;
 
 /// Show the contents of a data directory's files, or export its intact data.
@@ -40,25 +41,31 @@ enum Verb {
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
 struct FileArgs {
-    /// The file, in its data directory.
+    /// The file, in its data directory. The URL of a store can stand for the directory.
     #[arg(value_name = "PATH")]
     path: PathBuf,
 
     /// Print one JSON object per line.
     #[arg(long)]
     json: bool,
+
+    #[command(flatten)]
+    store: StoreArgs,
 }
 
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
 struct DirArgs {
-    /// The data directory.
+    /// The data directory, or the URL of a store.
     #[arg(value_name = "DIR")]
     dir: PathBuf,
 
     /// Print one JSON object per line.
     #[arg(long)]
     json: bool,
+
+    #[command(flatten)]
+    store: StoreArgs,
 }
 
 /// Export the intact data of every stream to a new directory.
@@ -70,7 +77,7 @@ struct DirArgs {
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
 struct ExportArgs {
-    /// The data directory.
+    /// The data directory, or the URL of a store.
     #[arg(value_name = "DIR")]
     dir: PathBuf,
 
@@ -81,12 +88,18 @@ struct ExportArgs {
     /// Print one JSON object per line.
     #[arg(long)]
     json: bool,
+
+    #[command(flatten)]
+    store: StoreArgs,
 }
+
+const MANIFEST: &str = "MANIFEST";
 
 const EXAMPLES: &str = "\
 Examples:
   headwater inspect dir /var/lib/headwater
   headwater inspect streams /var/lib/headwater --json
+  headwater inspect streams s3://streams/production
   headwater inspect manifest /var/lib/headwater/MANIFEST
   headwater inspect log /var/lib/headwater/log/0000000007.log
   headwater inspect segment /var/lib/headwater/segment/0000000005.seg
@@ -100,19 +113,22 @@ pub(crate) fn run(args: &Args, screen: Screen) -> Outcome {
         Verb::Checkpoint(args) => file(args, "checkpoint"),
         Verb::Manifest(args) => file(args, ""),
         Verb::Streams(args) => streams(args),
-        Verb::Dir(args) => look(&args.dir, None, args.json),
+        Verb::Dir(args) => look(&args.store, &args.dir, None, args.json),
         Verb::Export(args) => export(args, screen),
     }
 }
 
 /// The data directory is the file's directory, or the parent of its folder.
 fn file(args: &FileArgs, folder: &str) -> Outcome {
-    let path = std::path::absolute(&args.path)
-        .map_err(|e| Failure::because(Exit::Usage, "cannot find the file", &e))?;
+    let is_url = offline::url_scheme(&args.path).is_some();
+    let path = if is_url { Ok(args.path.clone()) } else { std::path::absolute(&args.path) };
+    let path = path.map_err(|e| Failure::because(Exit::Usage, "cannot find the file", &e))?;
     let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
     let parent = path.parent().unwrap_or(Path::new("/"));
     if folder.is_empty() {
-        return look(parent, Some(name), args.json);
+        let (dir, name) =
+            if is_url && name != MANIFEST { (&*path, MANIFEST) } else { (parent, name) };
+        return look(&args.store, dir, Some(name), args.json);
     }
     if parent.file_name().is_none_or(|name| name != folder) {
         let what = format!(
@@ -122,17 +138,17 @@ fn file(args: &FileArgs, folder: &str) -> Outcome {
         return Err(Failure::new(Exit::Usage, what));
     }
     let root = parent.parent().unwrap_or(Path::new("/"));
-    look(root, Some(&format!("{folder}/{name}")), args.json)
+    look(&args.store, root, Some(&format!("{folder}/{name}")), args.json)
 }
 
-fn look(dir: &Path, file: Option<&str>, json: bool) -> Outcome {
+fn look(store: &StoreArgs, dir: &Path, file: Option<&str>, json: bool) -> Outcome {
     let mut printed = Ok(());
     let mut tell = |fact: Fact| {
         if printed.is_ok() {
             printed = print(line(&fact, json).as_bytes());
         }
     };
-    let report = offline::inspect(dir, file, &mut tell);
+    let report = store.source(dir).and_then(|from| offline::inspect(&from, file, &mut tell));
     printed?;
     let report = report.map_err(|error| verify::failed(&error))?;
     verify::findings(&report, json)?;
@@ -152,7 +168,8 @@ fn line(fact: &Fact, json: bool) -> String {
 }
 
 fn streams(args: &DirArgs) -> Outcome {
-    let report = offline::inspect(&args.dir, None, &mut |_| {});
+    let report =
+        args.store.source(&args.dir).and_then(|from| offline::inspect(&from, None, &mut |_| {}));
     let report = report.map_err(|error| verify::failed(&error))?;
     for stream in report.streams.all() {
         let fields: [Field; 10] = [
@@ -179,7 +196,8 @@ fn streams(args: &DirArgs) -> Outcome {
 }
 
 fn export(args: &ExportArgs, screen: Screen) -> Outcome {
-    let export = offline::export(&args.dir, &args.out).map_err(|error| verify::failed(&error))?;
+    let export = args.store.source(&args.dir).and_then(|from| offline::export(&from, &args.out));
+    let export = export.map_err(|error| verify::failed(&error))?;
     let fields: [Field; 3] = [
         ("streams", export.streams.into()),
         ("bytes", export.bytes.into()),

@@ -19,6 +19,7 @@ mod changes;
 mod check;
 mod client;
 mod close;
+mod cluster;
 mod command_line;
 mod config;
 mod confirm;
@@ -61,6 +62,7 @@ mod serve;
 mod server_args;
 mod settings;
 mod snapshot;
+mod source;
 mod stream_reader;
 mod stream_writer;
 mod subscription;
@@ -150,6 +152,7 @@ fn run(
         Verb::Backup(args) => backup::backup(&args, screen),
         Verb::Restore(args) => backup::restore(&args, screen),
         Verb::RestoreStream(args) => restore_stream::run(&args, screen),
+        Verb::Cluster(args) => cluster::run(args, screen),
         Verb::Generate(args) => generate::run(&args, Cli::command()),
         Verb::Torture(args) => torture::run(&args, screen),
     }

@@ -11,6 +11,7 @@ use crate::client::{Client, Payload};
 use crate::failure::{Exit, Failure, Outcome};
 use crate::screen::{Field, Screen, say};
 use crate::server_args::ServerArgs;
+use crate::source::StoreArgs;
 use crate::stream_writer::{Settings, StreamWriter};
 use crate::verify::failed;
 use crate::{delete, interrupt, snapshot};
@@ -24,7 +25,7 @@ use crate::{delete, interrupt, snapshot};
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Args {
-    /// The backup, or a data directory that no server uses.
+    /// The backup, the URL of a store, or a data directory that no server uses.
     #[arg(value_name = "OUT")]
     backup: PathBuf,
 
@@ -41,6 +42,9 @@ pub(crate) struct Args {
     json: bool,
 
     #[command(flatten)]
+    store: StoreArgs,
+
+    #[command(flatten)]
     server: ServerArgs,
 }
 
@@ -52,8 +56,9 @@ Examples:
   headwater restore-stream /backup/headwater demo";
 
 pub(crate) fn run(args: &Args, screen: Screen) -> Outcome {
-    let Args { backup, name: only, new_name, json, server } = args;
-    let archive = Archive::open(backup).map_err(|error| failed(&error))?;
+    let Args { backup, name: only, new_name, json, store, server } = args;
+    let archive = store.source(backup).and_then(|from| Archive::open(&from));
+    let archive = archive.map_err(|error| failed(&error))?;
     let key = key_of(only);
     let streams = archive.streams(key);
     if streams.is_empty() {

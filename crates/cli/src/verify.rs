@@ -1,4 +1,4 @@
-//! `headwater verify`: checks all data in a data directory or backup for damage.
+//! `headwater verify`: checks all data in a data directory, backup or object store for damage.
 
 use std::path::PathBuf;
 use std::time::Instant;
@@ -8,8 +8,9 @@ use serde_json::Value;
 
 use crate::failure::{Exit, Failure, Outcome};
 use crate::screen::{Field, Screen, json_line, print, printable, say};
+use crate::source::StoreArgs;
 
-/// Check a data directory or backup for damage.
+/// Check a data directory, backup or object store for damage.
 ///
 /// Reads all files and changes nothing. Fails if a server uses the directory, and prevents a server
 /// from starting on it. Exits with 0 without damage, 7 with damage, and 2 if a file has an unknown
@@ -17,23 +18,28 @@ use crate::screen::{Field, Screen, json_line, print, printable, say};
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Args {
-    /// The data directory or backup.
+    /// The data directory, the backup, or the URL of a store, which may be in use.
     #[arg(value_name = "DIR")]
     dir: PathBuf,
 
     /// Print one JSON object per finding, and one with the summary.
     #[arg(long)]
     json: bool,
+
+    #[command(flatten)]
+    store: StoreArgs,
 }
 
 const EXAMPLES: &str = "\
 Examples:
   headwater verify /var/lib/headwater
+  headwater verify s3://streams/production
   headwater verify /var/lib/headwater --json | jq -r 'select(.finding == \"damage\") | .file'";
 
 pub(crate) fn run(args: &Args, screen: Screen) -> Outcome {
     let started = Instant::now();
-    let report = offline::verify(&args.dir).map_err(|error| failed(&error))?;
+    let report = args.store.source(&args.dir).and_then(offline::verify);
+    let report = report.map_err(|error| failed(&error))?;
     let seconds = started.elapsed().as_secs_f64().max(1e-6);
     findings(&report, args.json)?;
     let damage = report.findings.iter().filter(|f| f.verdict == Verdict::Damage).count();
@@ -113,11 +119,13 @@ pub(crate) fn failed(error: &offline::Error) -> Failure {
     let exit = match error.kind {
         offline::Kind::Corrupt => Exit::Corrupt,
         offline::Kind::Format | offline::Kind::Locked => Exit::Usage,
+        offline::Kind::Unavailable => Exit::Unavailable,
         _ => Exit::Failed,
     };
+    let what = printable(&error.to_string());
     let failure = match &error.source {
-        Some(source) => Failure::because(exit, error.to_string(), source),
-        None => Failure::new(exit, error.to_string()),
+        Some(source) => Failure::because(exit, what, source),
+        None => Failure::new(exit, what),
     };
     match error.kind {
         offline::Kind::Locked => failure.hint(
@@ -125,6 +133,7 @@ pub(crate) fn failed(error: &offline::Error) -> Failure {
              while a server runs, and so does `headwater verify` on a backup"
                 .to_owned(),
         ),
+        offline::Kind::Unavailable => failure.within("cannot read the object store".to_owned()),
         _ => failure,
     }
 }

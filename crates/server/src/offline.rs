@@ -1,6 +1,6 @@
-//! Offline tools for a data directory: verify, inspect, export, backup, restore, and creation of
-//! the first API key. They combine the file scans of `headwater-tools` with the meaning of entries
-//! and images in `headwater-core`.
+//! Offline tools for a data directory or an object store: verify, inspect, export, backup, restore,
+//! and creation of the first API key. They combine the file scans of `headwater-tools` with the
+//! meaning of entries and images in `headwater-core`.
 
 mod archive;
 mod backup;
@@ -8,23 +8,33 @@ mod catalog;
 mod coverage;
 mod export;
 mod keys;
+mod restore;
+mod source;
+mod store;
 
+use std::collections::BTreeMap;
 use std::path::Path;
 
 pub use headwater_core::access::Key;
-use headwater_core::ids::StreamId;
+use headwater_core::ids::{BlobId, StreamId};
+pub use headwater_remote::Status;
+pub use headwater_remote::layout::{Heartbeat, Mode};
 use headwater_storage::{Disk, OsDisk};
 pub use headwater_storage::{Error, Kind};
 use headwater_tools::Backup;
 pub use headwater_tools::{Copied, Fact, Finding, Part, Scanned, Value, Verdict};
 
 pub use archive::{Archive, ArchivedStream, Messages};
-pub use backup::{Restored, Saved, backup, restore};
+pub use backup::{Saved, backup};
 pub use catalog::Streams;
 use catalog::{Catalog, Intact};
 use coverage::Coverage;
 pub use export::{Export, export};
 pub use keys::create_key;
+pub use restore::{Restored, restore};
+pub use source::{Source, StoreAddress, url_scheme};
+use store::OpenStore;
+pub use store::status;
 
 /// The result of a scan of a data directory.
 pub struct Report {
@@ -55,18 +65,25 @@ pub fn id_text(id: StreamId) -> String {
     format!("#{:016x}", id.0)
 }
 
-/// Reads and checks everything in the data directory or backup at `dir`, without changing it.
+/// Reads and checks everything in a data directory, backup or store, without changing it.
 ///
 /// # Errors
 ///
-/// `Locked` while a server uses it, `Io` if it cannot be read. Damage is reported as a finding, not
-/// as an error.
-pub fn verify(dir: &Path) -> Result<Report, Error> {
-    open(dir, judge)
+/// `Locked` while a server uses the directory, `Io` or `Unavailable` if it cannot be read. Damage
+/// is a finding, except in the manifest or the slots of a store, where it is `Corrupt`.
+pub fn verify(source: impl Into<Source>) -> Result<Report, Error> {
+    open(&source.into(), judge)
 }
 
-/// Calls `look` with the data directory at `dir`, or with the content of the backup there.
-fn open<T>(dir: &Path, look: impl FnOnce(&dyn Disk) -> Result<T, Error>) -> Result<T, Error> {
+/// Calls `look` with the content of `source` as a data directory.
+fn open(
+    source: &Source,
+    look: impl FnOnce(&dyn Disk) -> Result<Report, Error>,
+) -> Result<Report, Error> {
+    let dir = match source {
+        Source::Directory(dir) => dir,
+        Source::Store(address) => return OpenStore::with_blobs(address)?.report(look),
+    };
     let disk = OsDisk::open_to_read(dir)?;
     match Backup::load(&disk)? {
         Some(backup) => look(&backup.view(&disk)),
@@ -96,21 +113,42 @@ fn judge(disk: &dyn Disk) -> Result<Report, Error> {
     Ok(report)
 }
 
-/// Calls `tell` with the content of one file of the data directory at `dir`, or of all files. A
-/// backup can only be inspected as a whole.
+/// Calls `tell` with the content of one file of `source`, or of all files. A backup can only be
+/// inspected as a whole.
 ///
 /// # Errors
 ///
 /// Like [`verify`], and `Format` if the path names no such file.
 pub fn inspect(
-    dir: &Path,
+    source: &Source,
     file: Option<&str>,
     tell: &mut dyn FnMut(Fact),
 ) -> Result<Report, Error> {
     let mut catalog = Catalog::telling(tell);
-    let Some(file) = file else { return open(dir, |disk| scan(disk, catalog)) };
-    let scanned = headwater_tools::verify_file(&OsDisk::open_to_read(dir)?, file, &mut catalog)?;
-    Ok(catalog.finish(scanned, false))
+    let Some(file) = file else { return open(source, |disk| scan(disk, catalog)) };
+    let look = |disk: &dyn Disk| {
+        let scanned = headwater_tools::verify_file(disk, file, &mut catalog)?;
+        Ok(catalog.finish(scanned, false))
+    };
+    match source {
+        Source::Directory(dir) => look(&OsDisk::open_to_read(dir)?),
+        Source::Store(address) => {
+            let store = OpenStore::open(address)?;
+            if store.view.disk().open(file).is_err() {
+                return Err(Error::format(file, "the store has no such file"));
+            }
+            store.view.limit_read_ahead(|path| path == file);
+            store.report(look)
+        }
+    }
+}
+
+/// The snapshot bodies that the streams on `disk` refer to, with their lengths.
+fn snapshots(disk: &dyn Disk) -> Result<BTreeMap<BlobId, u64>, Error> {
+    let mut catalog = Catalog::default();
+    let scanned = headwater_tools::survey(disk, &mut catalog)?;
+    let report = catalog.finish(scanned, false);
+    Ok(report.streams.snapshots().map(|(_, snapshot)| (snapshot.blob, snapshot.len)).collect())
 }
 
 fn scan(disk: &dyn Disk, mut catalog: Catalog<'_>) -> Result<Report, Error> {

@@ -79,6 +79,8 @@ const VERBS: &[&[&str]] = &[
     &["backup"],
     &["restore"],
     &["restore-stream"],
+    &["cluster"],
+    &["cluster", "status"],
     &["generate"],
     &["generate", "grafana-dashboard"],
     &["generate", "alerts"],

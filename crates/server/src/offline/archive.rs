@@ -1,5 +1,5 @@
-//! Reads single streams of a backup, or of a data directory that no server uses. It runs the engine
-//! on a read-only disk.
+//! Reads single streams of a backup, an object store, or a data directory that no server uses. It
+//! runs the engine on a read-only disk.
 
 use std::collections::VecDeque;
 use std::path::Path;
@@ -13,6 +13,7 @@ use headwater_core::stream::read::StreamMetadata;
 use headwater_storage::{Disk, Error, Options, OsDisk, Reader, is_data_directory};
 use headwater_tools::Backup;
 
+use super::{OpenStore, Source};
 use crate::clock::Clock;
 use crate::engine::{Dependencies, Engine, OpenError};
 use crate::random;
@@ -20,12 +21,13 @@ use crate::random;
 /// How much of a snapshot is read at a time, in bytes.
 const PIECE_BYTES: usize = 1 << 20;
 
-/// The streams of a backup or data directory.
+/// The streams of a backup, store or data directory.
 pub struct Archive {
     engine: Arc<Engine>,
     /// Locks the directory of a backup, so that no other backup is written to it. The engine has
     /// the lock of a data directory.
     _held: Option<OsDisk>,
+    store: Option<OpenStore>,
 }
 
 /// A stream in an archive.
@@ -34,7 +36,8 @@ pub struct ArchivedStream {
 }
 
 /// The messages of a stream.
-pub struct Messages {
+pub struct Messages<'a> {
+    archive: &'a Archive,
     reader: Reader,
     /// Where the next message begins, and the bytes of it that were read so far.
     begin: u64,
@@ -56,13 +59,27 @@ impl Clock for Still {
 }
 
 impl Archive {
-    /// Opens a backup or a data directory.
+    /// Opens a backup, a store or a data directory.
     ///
     /// # Errors
     ///
     /// `Locked` while a server uses it or a backup is written to it. `Corrupt` if it has damage
-    /// that would keep a server from starting. `Io`.
-    pub fn open(dir: &Path) -> Result<Self, Error> {
+    /// that would keep a server from starting. `Io`, `Unavailable`.
+    pub fn open(source: &Source) -> Result<Self, Error> {
+        match source {
+            Source::Directory(dir) => Self::in_directory(dir),
+            Source::Store(address) => Self::in_store(OpenStore::open(address)?),
+        }
+    }
+
+    fn in_store(store: OpenStore) -> Result<Self, Error> {
+        let archive = store.checked(Self::on(store.view.disk(), None))?;
+        // Unlike recovery, a stream needs only small ranges of the files.
+        store.view.limit_read_ahead(|_| false);
+        Ok(Self { store: Some(store), ..archive })
+    }
+
+    fn in_directory(dir: &Path) -> Result<Self, Error> {
         let disk = OsDisk::open_to_read(dir)?;
         match Backup::load(&disk)? {
             Some(backup) => Self::on(Arc::new(backup.view(&disk)), Some(disk)),
@@ -78,7 +95,7 @@ impl Archive {
             Dependencies { disk, clock, log_id: random::id(), directory_id: random::id() };
         let opened = Engine::open(dependencies, Options::default());
         let engine = opened.map_err(|OpenError(error)| error)?;
-        Ok(Self { engine, _held: held })
+        Ok(Self { engine, _held: held, store: None })
     }
 
     /// The stream called `name`, or all streams of a bucket: `demo/hello`, `demo`, or `/a/b` for a
@@ -100,10 +117,16 @@ impl Archive {
     }
 
     /// All retained messages of a stream.
-    pub fn messages(&self, stream: &ArchivedStream) -> Messages {
+    pub fn messages(&self, stream: &ArchivedStream) -> Messages<'_> {
         let StreamMetadata { retained, tail, .. } = stream.metadata;
         let reader = self.engine.range(&stream.metadata, retained, tail);
-        Messages { reader, begin: retained.0, begun: Vec::new(), ready: VecDeque::new() }
+        Messages {
+            archive: self,
+            reader,
+            begin: retained.0,
+            begun: Vec::new(),
+            ready: VecDeque::new(),
+        }
     }
 
     /// The body of a stream's snapshot.
@@ -112,16 +135,24 @@ impl Archive {
     ///
     /// `Corrupt` if it is damaged or missing.
     pub fn snapshot(&self, snapshot: &Snapshot) -> Result<Vec<u8>, Error> {
-        let reader = self.engine.blobs().open(snapshot.blob)?;
+        let reader = self.checked(self.engine.blobs().open(snapshot.blob))?;
         let mut body = Vec::new();
         while (body.len() as u64) < reader.len() {
-            body.extend_from_slice(&reader.read(body.len() as u64, PIECE_BYTES)?);
+            body.extend_from_slice(&self.checked(reader.read(body.len() as u64, PIECE_BYTES))?);
         }
         Ok(body)
     }
+
+    /// Replaces the error of a read if its cause is the store and not damage.
+    fn checked<T>(&self, read: Result<T, Error>) -> Result<T, Error> {
+        match &self.store {
+            Some(store) if read.is_err() => store.checked(read),
+            _ => read,
+        }
+    }
 }
 
-impl Messages {
+impl Messages<'_> {
     /// The next message and its offset.
     ///
     /// # Errors
@@ -130,7 +161,7 @@ impl Messages {
     #[expect(clippy::should_implement_trait, reason = "it returns a Result of an Option")]
     pub fn next(&mut self) -> Result<Option<(u64, Vec<u8>)>, Error> {
         while self.ready.is_empty() {
-            let Some(chunk) = self.reader.next()? else { return Ok(None) };
+            let Some(chunk) = self.archive.checked(self.reader.next())? else { return Ok(None) };
             let mut at = 0;
             for end in chunk.ends.iter().map(|end| *end as usize) {
                 self.begun.extend_from_slice(&chunk.bytes[at..end]);

@@ -15,7 +15,7 @@ use super::{Report, id_text};
 use crate::digest;
 
 /// Further findings are only counted.
-const FINDINGS_MAX: usize = 10_000;
+pub(super) const FINDINGS_MAX: usize = 10_000;
 
 /// What a piece of intact data belongs to.
 #[derive(Debug, Clone, Copy)]

@@ -12,10 +12,9 @@ use headwater_format::blob::path as blob_path;
 use headwater_storage::{Disk, DiskFile, Error, OsDisk};
 use serde_json::{Value, json};
 
-use super::backup::outside;
 use super::catalog::{Catalog, Intact};
 use super::coverage::Coverage;
-use super::{Report, id_text, refused, scan};
+use super::{Report, Source, id_text, refused, scan};
 use crate::descriptors;
 
 /// The most files that are open for writing.
@@ -54,14 +53,14 @@ struct Raw<'a> {
     failed: Option<Error>,
 }
 
-/// Exports the intact data of the data directory or backup `from` to the new directory `to`. It has
+/// Exports the intact data of a data directory, backup or store to the new directory `to`. It has
 /// a file for each stream in `streams/`, one for each snapshot in `snapshots/`, and `index.json`.
 ///
 /// # Errors
 ///
 /// `Locked` while a server uses `from`, `Format` if `to` is not empty, `Full`, `Io`.
-pub fn export(from: &Path, to: &Path) -> Result<Export, Error> {
-    outside(from, to)?;
+pub fn export(from: &Source, to: &Path) -> Result<Export, Error> {
+    from.check_target(to)?;
     descriptors::raise();
     let out = OsDisk::open(to)?;
     let io = |what: &str, error| failed(what, error);

@@ -9,6 +9,7 @@ use headwater_core::access::{Key, LABEL_BYTES_MAX, Scopes, is_over};
 use headwater_core::command::Command;
 use headwater_storage::{Error, Options, OsDisk};
 
+use super::source::{refuse_cache, refuse_url};
 use crate::auth::Token;
 use crate::clock::SystemClock;
 use crate::engine::{Dependencies, Engine, EngineError, Outcome};
@@ -26,6 +27,8 @@ pub fn create_key(
     scopes: &Scopes,
     lives: Option<Duration>,
 ) -> Result<Token, Error> {
+    refuse_url(dir)?;
+    refuse_cache(dir, "use the URL of the running server (--url) instead of --data-dir")?;
     if label.len() > LABEL_BYTES_MAX {
         return Err(super::refused(dir, "the label of a key may have at most 100 bytes"));
     }

@@ -1,0 +1,30 @@
+//! Arguments that name a directory or an object store.
+
+use std::path::Path;
+
+use headwater_server::config::{ObjectStore, StoreUrl};
+use headwater_server::offline::{Error, Source, StoreAddress};
+
+use crate::units::DurationArg;
+
+/// How a command reads an object store.
+#[derive(Debug, clap::Args)]
+pub(crate) struct StoreArgs {
+    /// How long a failing request to an object store is repeated.
+    #[arg(
+        long, env = "HEADWATER_STORE_TIMEOUT", value_name = "DURATION",
+        default_value_t = DurationArg(ObjectStore::default().timeout)
+    )]
+    store_timeout: DurationArg,
+}
+
+impl StoreArgs {
+    /// The directory or store that `argument` names.
+    pub(crate) fn source(&self, argument: &Path) -> Result<Source, Error> {
+        Source::parse(argument, self.store_timeout.0)
+    }
+
+    pub(crate) fn address(&self, url: StoreUrl) -> StoreAddress {
+        StoreAddress { url, timeout: self.store_timeout.0 }
+    }
+}
