@@ -9,7 +9,7 @@ use object_store::azure::{
 use object_store::client::{HttpRequestBody, HttpService};
 use object_store::path::Path;
 
-use crate::client::{Backend, Objects};
+use crate::backend::{Backend, Objects};
 use crate::failure::refused;
 use crate::store::Result;
 use crate::transport::{Transport, no_retries};

@@ -4,12 +4,12 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use async_trait::async_trait;
 use bytes::Bytes;
-use object_store::list::{PaginatedListOptions, PaginatedListStore};
+use object_store::list::PaginatedListOptions;
 use object_store::path::Path;
 use object_store::{GetOptions, ObjectMeta, PutMode};
 
+use crate::backend::Backend;
 use crate::call::{Call, Executor};
 use crate::failure::{Failure, refused, transient};
 use crate::store::{Created, Listed, ObjectStore, PAGE_OBJECTS_MAX, Result};
@@ -41,20 +41,6 @@ pub fn connect_with(
     };
     Ok(Arc::new(Client { backend, prefix: url.prefix.clone(), executor: Executor::new()? }))
 }
-
-/// One kind of store.
-#[async_trait]
-pub(crate) trait Backend: Send + Sync {
-    fn objects(&self) -> &dyn Objects;
-
-    /// Sends a plain `DELETE`.
-    async fn delete_one(&self, path: &Path) -> object_store::Result<()>;
-}
-
-/// The library's client for a bucket.
-pub(crate) trait Objects: object_store::ObjectStore + PaginatedListStore {}
-
-impl<T: object_store::ObjectStore + PaginatedListStore> Objects for T {}
 
 struct Client {
     backend: Box<dyn Backend>,

@@ -2,6 +2,7 @@
 //! unknown outcome means, and whether to try again.
 
 mod azure;
+mod backend;
 mod call;
 mod client;
 mod failure;

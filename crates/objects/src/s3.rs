@@ -5,7 +5,7 @@ use object_store::ObjectStoreExt;
 use object_store::aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey as Key, S3ConditionalPut};
 use object_store::path::Path;
 
-use crate::client::{Backend, Objects};
+use crate::backend::{Backend, Objects};
 use crate::failure::refused;
 use crate::store::Result;
 use crate::transport::{Transport, no_retries};

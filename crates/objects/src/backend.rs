@@ -1,0 +1,19 @@
+//! What S3 and Azure have in common.
+
+use async_trait::async_trait;
+use object_store::list::PaginatedListStore;
+use object_store::path::Path;
+
+/// One kind of store.
+#[async_trait]
+pub(crate) trait Backend: Send + Sync {
+    fn objects(&self) -> &dyn Objects;
+
+    /// Sends a plain `DELETE`.
+    async fn delete_one(&self, path: &Path) -> object_store::Result<()>;
+}
+
+/// The library's client for a bucket.
+pub(crate) trait Objects: object_store::ObjectStore + PaginatedListStore {}
+
+impl<T: object_store::ObjectStore + PaginatedListStore> Objects for T {}
