@@ -1,9 +1,11 @@
 """`--durable-in`: what one owner promises, also with a store that fails."""
 
 import concurrent.futures
+import contextlib
 import json
 import random
 import shutil
+import subprocess
 
 from gateway import CUT, IGNORE_CONDITION, LOSE_RESPONSE
 from nodes import GUARD_SECONDS, StoreTest, is_ready, metric, read_all, wait_until
@@ -127,6 +129,33 @@ class Durable(StoreTest):
         self.assertTrue(ranges and all(ranges), ranges)
         on_disk = sum(file.stat().st_size for file in (self.folder / "a").rglob("*"))
         self.assertLess(on_disk, 6 << 20)
+
+    def test_a_small_disk_refuses_writes_only_while_it_is_full(self):
+        disk, piece = self.folder / "disk", random.randbytes(1 << 18)
+        disk.mkdir()
+        if subprocess.run(["mount", "-t", "tmpfs", "-o", "size=8M", "tmpfs", disk]).returncode:
+            self.skipTest("no disk can be mounted here")
+        self.addCleanup(subprocess.run, ["umount", "--lazy", disk])
+        node = self.durable("disk/a", "--store-window", "0", log=self.folder / "log")
+        self.assertEqual(node.ask("PUT", "/demo/a", b"", BINARY_TYPE).status, 201)
+        statuses = []
+
+        def append():
+            statuses.append(node.ask("POST", "/demo/a", piece, BINARY_TYPE).status)
+            return statuses[-1]
+
+        def fill_and_append():
+            with contextlib.suppress(OSError), open(disk / "other", "ab", buffering=0) as other:
+                other.write(bytes(8 << 20))
+            return append()
+
+        for _ in range(64):
+            wait_until("space", lambda: append() == 204)
+        wait_until("no space", lambda: fill_and_append() == 507)
+        self.assertEqual(read_all(node, "/demo/a"), piece * statuses.count(204))
+        (disk / "other").unlink()
+        wait_until("space", lambda: append() == 204)
+        self.assertEqual(set(statuses), {204, 507})
 
     def test_failing_uploads_do_not_prevent_the_hand_over(self):
         gateway = self.gateway()
