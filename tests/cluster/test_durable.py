@@ -74,6 +74,19 @@ class Durable(StoreTest):
         self.assertEqual([produce(node, seq).status for seq in (0, 1)], [204, 200])
         self.assertEqual(read_all(node, "/demo/a"), produced(2))
 
+    def test_a_write_does_not_wait_for_earlier_ones_before_it_is_queued(self):
+        gateway = self.gateway()
+        node = self.durable("a", "--store-timeout", "1h", gateway=gateway)
+        gateway.fault = lambda method, _path: 503 if method == "PUT" else None
+        with concurrent.futures.ThreadPoolExecutor() as pool, contextlib.ExitStack() as stack:
+            stack.callback(gateway.fail_with, None)
+            pool.submit(node.ask, "PUT", "/demo/a", b"")
+            wait_until("the create is queued", lambda: metric(node, "headwater_streams") == 1)
+            batch = stack.enter_context(contextlib.closing(node.connect()))
+            head = {"Content-Type": "text/plain", "Content-Length": 5, "Expect": "100-continue"}
+            batch.request("POST", "/demo/a/append-batch", None, head)
+            self.assertIn(b" 100 ", batch.sock.recv(99))
+
     def test_a_key_loses_its_rights_though_the_delete_has_timed_out(self):
         gateway, root_key = self.gateway(), "k" * 32
         node = self.durable("a", "--auth", "--root-key", root_key, "--store-timeout", "2s",

@@ -37,6 +37,12 @@ impl StreamLookup {
         })
     }
 
+    /// The metadata of an existing stream without a wait. It is not durable, so it must not be sent
+    /// to clients.
+    pub(crate) fn peek(self) -> Option<StreamMetadata> {
+        self.metadata.ok()
+    }
+
     /// Like [`Self::wait`], for callers that drive the engine themselves.
     pub fn poll(&mut self) -> Result<Option<&Result<StreamMetadata, Refusal>>, EngineError> {
         Ok(self.durable.poll()?.then_some(&self.metadata))

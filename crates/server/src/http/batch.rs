@@ -35,7 +35,7 @@ pub(super) async fn append(
     body: &mut RequestBody,
     stream_ref: StreamRef,
 ) -> Answer {
-    let metadata = app.metadata(&stream_ref.name).await?;
+    let metadata = app.metadata_for_write(&stream_ref.name).await?;
     let fields = Fields::of(&head.headers);
     if let Some(name) = NOT_HERE.iter().find(|name| head.headers.contains_key(*name)) {
         let detail = format!("the header {name} belongs to a single append");
@@ -45,6 +45,8 @@ pub(super) async fn append(
     let content = fields.content_type()?.ok_or(Refusal::ContentTypeMissing)?;
     check_encoding(fields)?;
     if !metadata.closed && !content.same_media_type(&metadata.content) {
+        // The refusal shows the metadata, which has to be durable for that.
+        app.metadata(&stream_ref.name).await?;
         return Err(Refusal::ContentTypeMismatch {
             expected: metadata.content.media_type(),
             got: content.media_type(),

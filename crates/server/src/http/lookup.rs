@@ -32,6 +32,18 @@ impl App {
         Ok(self.engine.look(name).wait().await??)
     }
 
+    /// Like [`Self::metadata`], to prepare a write. It does not wait for earlier writes, so that all
+    /// can share a commit. The wait for the write itself makes the result durable.
+    pub(super) async fn metadata_for_write(
+        &self,
+        name: &StreamName,
+    ) -> Result<StreamMetadata, Failure> {
+        match self.engine.look(name).peek() {
+            Some(metadata) => Ok(metadata),
+            None => self.metadata(name).await,
+        }
+    }
+
     /// Refuses a request if its stream is missing or deleted.
     pub(super) async fn must_exist(&self, stream_ref: &StreamRef) -> Result<(), Failure> {
         if self.engine.exists(&stream_ref.name) {

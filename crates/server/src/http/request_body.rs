@@ -424,7 +424,7 @@ impl App {
         if let Poll::Ready(taken) = poll_fn(|cx| Poll::Ready(taken.as_mut().poll(cx))).await {
             return Ok((taken?, None));
         }
-        let incarnation = Box::pin(self.metadata(&stream_ref.name)).await?.id;
+        let incarnation = Box::pin(self.metadata_for_write(&stream_ref.name)).await?.id;
         Ok((taken.await?, Some(incarnation)))
     }
 
