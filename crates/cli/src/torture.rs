@@ -5,17 +5,22 @@ use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
+use clap::builder::ArgPredicate::IsPresent;
+use headwater_server::config::{ObjectStore, StoreUrl};
+use headwater_torture::cluster::{Cluster, Fault, Prefix};
 use headwater_torture::process::Launch;
 use headwater_torture::run::{Settings, run as run_rounds};
+use headwater_torture::single::Single;
 use headwater_torture::world::World;
-use serde_json::Value;
+use serde_json::{Value, json};
 use time::OffsetDateTime;
 
 use crate::failure::{Exit, Failure, Outcome};
 use crate::interrupt;
 use crate::screen::{Field, Screen, json_line, say};
+use crate::units::DurationArg;
 
 /// Test durability: kill -9 a server under load repeatedly, and check its guarantees.
 ///
@@ -28,6 +33,10 @@ use crate::screen::{Field, Screen, json_line, say};
 /// Other clients receive webhooks on loopback, claim pull-wakes, follow the change feed and use
 /// retention rules. No wake or change may be lost. Only acks may move a cursor. Rules must act, and
 /// never early.
+///
+/// With --durable-in, clients use two nodes on an object store. Each round has one fault: the owner
+/// is killed, stopped, paused or cut off from the store, or the data directories are deleted. Eight
+/// rounds include each kind. The report has the times until a node acknowledged a write again.
 ///
 /// Exit code 0: no violation. 1: a violation; the data are kept for analysis. 2: the run could not
 /// start. 130: interrupted; the completed rounds were checked.
@@ -52,17 +61,33 @@ pub(crate) struct Args {
     #[arg(long, value_name = "A..B", default_value = "200..900", value_parser = milliseconds)]
     round_ms: RangeInclusive<u64>,
 
-    /// The server's --log-file-size. Small, so that log files rotate often.
+    /// The server's --log-file-size. Small, so that log files rotate often. With --durable-in, the
+    /// default is a quarter as large.
     #[arg(long, value_name = "SIZE", default_value = "256KiB")]
+    #[arg(default_value_if("durable_in", IsPresent, "64KiB"))]
     log_file_size: String,
 
-    /// The server's --replay-max. Small, so that checkpoints are frequent.
+    /// The server's --replay-max. Small, so that checkpoints are frequent. With --durable-in, the
+    /// default is a quarter as large.
     #[arg(long, value_name = "SIZE", default_value = "1MiB")]
+    #[arg(default_value_if("durable_in", IsPresent, "256KiB"))]
     replay_max: String,
 
     /// The server's --read-page-size. Small, so that reads need several pages.
     #[arg(long, value_name = "SIZE", default_value = "64KiB")]
     read_page_size: String,
+
+    /// Test two nodes on this object store, in a new prefix below the URL. That prefix is deleted
+    /// after a run without violations.
+    #[arg(long, value_name = "URL", conflicts_with = "keep_images")]
+    durable_in: Option<StoreUrl>,
+
+    /// The nodes' --takeover-after. Short, so that a run has many take-overs.
+    #[arg(
+        long, value_name = "DURATION", default_value = "2s", requires = "durable_in",
+        value_parser = takeover_after
+    )]
+    takeover_after: Duration,
 
     /// Continue after a violation. Later violations can be consequences of it.
     #[arg(long)]
@@ -85,7 +110,8 @@ const EXAMPLES: &str = "\
 Examples:
   headwater torture
   headwater torture --rounds 1000 --seed 7 --report torture.json
-  headwater torture --dir /mnt/disk-to-trust/torture --round-ms 50..2000";
+  headwater torture --dir /mnt/disk-to-trust/torture --round-ms 50..2000
+  headwater torture --durable-in s3://my-bucket/tests --rounds 16";
 
 /// Maximum violations printed. Later ones are often consequences of the first.
 const TOLD_MAX: usize = 100;
@@ -95,7 +121,8 @@ pub(crate) fn run(args: &Args, screen: Screen) -> Outcome {
     let seed = args.seed.unwrap_or_else(drawn);
     let own = format!("headwater-torture-{seed}-{}", std::process::id());
     let dir = args.dir.clone().unwrap_or_else(|| std::env::temp_dir().join(own));
-    let settings = settings(args, seed, &dir)?;
+    let prefix = args.durable_in.as_ref().map(fresh_prefix).transpose()?;
+    let launch = launch(args, &dir)?;
     say(format_args!("seed {seed}, data in {}", dir.display()));
     let stop = Arc::new(AtomicBool::new(false));
     let told = Arc::clone(&stop);
@@ -103,13 +130,20 @@ pub(crate) fn run(args: &Args, screen: Screen) -> Outcome {
         say("interrupted: stopping after this round");
         told.store(true, Ordering::SeqCst);
     })?;
-    let world = run_rounds(&settings, &stop, |line| say(line));
+    let (rounds, round_ms) = (args.rounds, args.round_ms.clone());
+    let settings = Settings { seed, rounds, round_ms, keep_going: args.keep_going };
+    let (world, more_fields) = if let Some(prefix) = &prefix {
+        run_cluster(args, &settings, launch, prefix, &stop)?
+    } else {
+        let server = &mut Single::new(settings.clone(), launch, args.keep_images);
+        (run_rounds(&settings, server, &stop, |line| say(line)), Vec::new())
+    };
     let breaches = world.breaches();
     for breach in breaches.iter().take(TOLD_MAX) {
         say(format_args!("VIOLATION, seed {seed}, {breach}"));
     }
     let seconds = began.elapsed().as_secs();
-    let fields = report(&world, seed, seconds);
+    let fields = [report(&world, seed, seconds), more_fields].concat();
     if let Some(path) = &args.report {
         std::fs::write(path, json_line(&fields)).map_err(|error| {
             Failure::because(Exit::Failed, format!("cannot write {}", path.display()), &error)
@@ -124,10 +158,55 @@ pub(crate) fn run(args: &Args, screen: Screen) -> Outcome {
     std::fs::remove_dir_all(&dir).map_err(|error| {
         Failure::because(Exit::Failed, format!("cannot remove {}", dir.display()), &error)
     })?;
+    if let Some(prefix) = prefix {
+        prefix.delete(|_| true).map_err(|why| {
+            Failure::new(Exit::Failed, format!("cannot delete {}: {why}", prefix.url))
+        })?;
+    }
     if stop.load(Ordering::SeqCst) { Err(Failure::Interrupted) } else { Ok(()) }
 }
 
-fn settings(args: &Args, seed: u64, dir: &Path) -> Result<Settings, Failure> {
+fn fresh_prefix(url: &StoreUrl) -> Result<Prefix, Failure> {
+    Prefix::fresh(url).map_err(|why| {
+        Failure::new(Exit::Usage, format!("cannot use the object store {url}: {why}"))
+    })
+}
+
+/// Runs the rounds with two nodes. Also returns the fields that only this report has.
+fn run_cluster(
+    args: &Args,
+    settings: &Settings,
+    launch: Launch,
+    prefix: &Prefix,
+    stop: &AtomicBool,
+) -> Result<(World, Vec<Field>), Failure> {
+    let mut cluster = Cluster::new(settings.clone(), launch, &prefix.url, args.takeover_after)
+        .map_err(|error| Failure::because(Exit::Usage, "cannot prepare the nodes", &error))?;
+    say(format_args!("objects in {}", prefix.url));
+    if !cluster.has_relays() {
+        say("cut connections are left out: they need s3:// and an http:// AWS_ENDPOINT_URL");
+    }
+    let world = run_rounds(settings, &mut cluster, stop, |line| say(line));
+    let mut fields = vec![
+        ("store", prefix.url.as_str().into()),
+        ("fenced", world.counted("fenced").into()),
+        ("late_requests", world.counted("late requests").into()),
+        ("takeover_after_ms", json!(args.takeover_after.as_millis())),
+    ];
+    fields.extend(Fault::ALL.map(|fault| (fault.field(), summary(cluster.outages(fault)))));
+    Ok((world, fields))
+}
+
+/// Count, median and maximum; null without any times.
+fn summary(times: &[Duration]) -> Value {
+    let mut sorted: Vec<_> = times.iter().map(Duration::as_millis).collect();
+    sorted.sort_unstable();
+    let (count, Some(max)) = (sorted.len(), sorted.last()) else { return Value::Null };
+    let median = sorted[(count - 1) / 2].midpoint(sorted[count / 2]);
+    json!({"count": count, "median_ms": median, "max_ms": max})
+}
+
+fn launch(args: &Args, dir: &Path) -> Result<Launch, Failure> {
     let data_dir = dir.join("data");
     if data_dir.exists() {
         let what = format!("{} already exists", data_dir.display());
@@ -145,30 +224,19 @@ fn settings(args: &Args, seed: u64, dir: &Path) -> Result<Settings, Failure> {
         ("--replay-max", &args.replay_max),
         ("--read-page-size", &args.read_page_size),
         ("--long-poll-timeout", "300ms"),
-        ("--sse-max-duration", "2s"),
+        // A round with two nodes lasts until its responses have ended.
+        ("--sse-max-duration", if args.durable_in.is_some() { "1s" } else { "2s" }),
         ("--drain-timeout", "2s"),
         ("--disk-reserve", "1MiB"),
         ("--webhook-loopback", "true"),
     ];
-    Ok(Settings {
-        seed,
-        rounds: args.rounds,
-        round_ms: args.round_ms.clone(),
-        launch: Launch {
-            binary,
-            log: dir.join("server.log"),
-            data_dir,
-            flags: flags.iter().map(|(flag, value)| format!("{flag}={value}")).collect(),
-        },
-        keep_going: args.keep_going,
-        keep_images: args.keep_images,
-    })
+    let flags = flags.iter().map(|(flag, value)| format!("{flag}={value}")).collect();
+    Ok(Launch { binary, data_dir, flags, env: Vec::new(), log: dir.join("server.log") })
 }
 
 /// The report's fields. Their names never change.
 fn report(world: &World, seed: u64, seconds: u64) -> Vec<Field> {
-    let counts = world.counts();
-    let count = |what: &str| Value::from(counts.get(what).copied().unwrap_or(0));
+    let count = |what: &str| Value::from(world.counted(what));
     let breaches = world.breaches();
     let told: Vec<Value> = breaches.iter().take(TOLD_MAX).cloned().map(Value::from).collect();
     vec![
@@ -208,4 +276,9 @@ fn milliseconds(text: &str) -> Result<RangeInclusive<u64>, String> {
     let read = |text: &str| text.parse::<u64>().map_err(|error| format!("{text}: {error}"));
     let (min, max) = (read(min)?, read(max)?);
     if min > max { Err(format!("{min} is more than {max}")) } else { Ok(min..=max) }
+}
+
+fn takeover_after(text: &str) -> Result<Duration, String> {
+    let takeover_after = text.parse::<DurationArg>().map_err(|error| error.to_string())?.0;
+    ObjectStore { takeover_after, ..ObjectStore::default() }.check().map(|()| takeover_after)
 }

@@ -1,8 +1,6 @@
 //! The worker that follows the change feed of a bucket, and compares its projection with the
 //! listing. It keeps its token across restarts.
 
-use std::net::SocketAddr;
-
 use serde_json::Value;
 
 use crate::attempt::{Attempt, Failure, check_status, expect};
@@ -59,7 +57,7 @@ impl Follower {
         }
         round.repeat(&self.path(), |client| match rng.below(4) {
             0 => self.compare(round.world, client),
-            1 => self.read_events(round.world, round.address),
+            1 => self.read_events(round),
             _ => self.poll(round.world, client, "&live=long-poll"),
         });
     }
@@ -89,17 +87,17 @@ impl Follower {
         Ok(self.apply(world, &changes)?)
     }
 
-    fn read_events(&mut self, world: &World, address: SocketAddr) -> Attempt {
+    fn read_events(&mut self, round: &RoundContext<'_>) -> Attempt {
         let request = self.request("&live=sse");
         let broken = |error| Failure::lost(&request, &Lost::Unknown(error));
         let mut connection =
-            Connection::open(address).map_err(|lost| Failure::lost(&request, &lost))?;
+            Connection::to_any(round.addresses).map_err(|lost| Failure::lost(&request, &lost))?;
         connection.send(&request).map_err(broken)?;
         check_status(&request, connection.receive_head().map_err(broken)?.0, &[200])?;
         let mut parser = Parser::default();
         for _ in 0..SSE_EVENTS {
             let Some(event) = parser.next(&mut connection).map_err(broken)? else { break };
-            self.apply(world, &serde_json::from_str(&event.data).unwrap_or_default())?;
+            self.apply(round.world, &serde_json::from_str(&event.data).unwrap_or_default())?;
         }
         Ok(())
     }

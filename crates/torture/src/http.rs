@@ -1,15 +1,18 @@
-//! A small HTTP client with one blocking connection. It never retries, since the torture test must
-//! find out whether a request without a response was executed. A connection can also receive a
-//! webhook.
+//! A small HTTP client with one blocking connection. It never repeats a write, since the torture
+//! test must find out whether a request without a response was executed. A connection can also
+//! receive a webhook.
 
 use std::io::{self, BufRead, BufReader, ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::thread;
 use std::time::Duration;
 
 use serde_json::Value;
 
+use crate::addresses::Addresses;
+
 /// Longer waits are reported as a hang of the server.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
+pub const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Maximum header line.
 const LINE_BYTES_MAX: u64 = 64 * 1024;
@@ -161,15 +164,25 @@ pub struct Connection {
 impl Connection {
     /// Connects.
     pub fn open(host: SocketAddr) -> Result<Self, Lost> {
+        Self::with_timeout(host, ANSWER_TIMEOUT)
+    }
+
+    /// Connects to the next of the running servers.
+    pub fn to_any(addresses: &Addresses) -> Result<Self, Lost> {
+        Self::with_timeout(addresses.next().ok_or(Lost::NotSent)?, addresses.timeout)
+    }
+
+    /// Connects. A longer wait than `timeout` counts as a hang.
+    pub fn with_timeout(host: SocketAddr, timeout: Duration) -> Result<Self, Lost> {
         let stream = TcpStream::connect(host).map_err(|_refused| Lost::NotSent)?;
-        Ok(Self::new(stream, host)?)
+        Ok(Self::new(stream, host, timeout)?)
     }
 
     /// Accepts a connection, and reads the body of its request.
     pub fn accept(listener: &TcpListener) -> io::Result<(Self, Vec<u8>)> {
         let (stream, host) = listener.accept()?;
         stream.set_nonblocking(false)?;
-        let mut connection = Self::new(stream, host)?;
+        let mut connection = Self::new(stream, host, ANSWER_TIMEOUT)?;
         let _request_line = connection.line()?;
         let (_, framing) = connection.headers()?;
         let body = connection.body(framing)?;
@@ -182,10 +195,10 @@ impl Connection {
         self.stream.get_mut().write_all(text.as_bytes()).ok();
     }
 
-    fn new(stream: TcpStream, host: SocketAddr) -> io::Result<Self> {
+    fn new(stream: TcpStream, host: SocketAddr, timeout: Duration) -> io::Result<Self> {
         stream.set_nodelay(true)?;
-        stream.set_read_timeout(Some(ANSWER_TIMEOUT))?;
-        stream.set_write_timeout(Some(ANSWER_TIMEOUT))?;
+        stream.set_read_timeout(Some(timeout))?;
+        stream.set_write_timeout(Some(timeout))?;
         Ok(Self { stream: BufReader::with_capacity(64 * 1024, stream), host })
     }
 
@@ -301,41 +314,74 @@ fn broken(what: &'static str) -> io::Error {
 /// A client with a keep-alive connection.
 #[derive(Debug)]
 pub struct Client {
-    host: SocketAddr,
+    addresses: Addresses,
     connection: Option<Connection>,
+    /// Number of sent requests for which [`Self::receive`] is still to be called.
+    in_flight: usize,
+    has_failed: bool,
+    read_retries: u32,
 }
 
 impl Client {
-    /// A client of the server at `host`. It connects when needed.
-    pub fn new(host: SocketAddr) -> Self {
-        Self { host, connection: None }
+    /// A client of the running servers. It connects when needed.
+    pub fn new(addresses: &Addresses) -> Self {
+        Self::with_read_retries(addresses, 0)
+    }
+
+    /// A client that repeats a failed GET or HEAD.
+    pub fn with_read_retries(addresses: &Addresses, read_retries: u32) -> Self {
+        let addresses = addresses.clone();
+        Self { addresses, connection: None, in_flight: 0, has_failed: false, read_retries }
+    }
+
+    /// Whether the last request got 503 or no response.
+    pub fn has_failed(&self) -> bool {
+        self.has_failed
     }
 
     /// Sends a request and waits for the response.
     pub fn call(&mut self, request: &Request) -> Result<Response, Lost> {
-        self.send(request)?;
-        self.receive(request.method)
+        let is_read = matches!(request.method, "GET" | "HEAD");
+        let mut retries = if is_read { self.read_retries } else { 0 };
+        loop {
+            let answer = self.send(request).and_then(|()| self.receive(request.method));
+            if !self.has_failed || retries == 0 || answer.as_ref().is_err_and(Lost::is_hang) {
+                return answer;
+            }
+            retries -= 1;
+        }
     }
 
     /// Sends a request without waiting. [`Self::receive`] returns the responses in order.
     pub fn send(&mut self, request: &Request) -> Result<(), Lost> {
-        let connection = match &mut self.connection {
-            Some(connection) => connection,
-            none => none.insert(Connection::open(self.host)?),
-        };
-        connection.send(request).inspect_err(|_lost| self.connection = None)?;
-        Ok(())
+        if self.has_failed {
+            thread::sleep(self.addresses.backoff);
+        }
+        let sent = self.connect().and_then(|connection| Ok(connection.send(request)?));
+        self.has_failed = sent.is_err();
+        sent.inspect(|()| self.in_flight += 1).inspect_err(|_lost| self.connection = None)
     }
 
     /// Waits for the next response.
     pub fn receive(&mut self, method: &str) -> Result<Response, Lost> {
+        self.in_flight -= 1;
         let Some(connection) = &mut self.connection else {
             return Err(Lost::Unknown(ErrorKind::NotConnected.into()));
         };
         let answer = connection.receive(method);
+        self.has_failed = answer.as_ref().map_or(true, |answer| answer.status == 503);
         if answer.as_ref().map_or(true, |answer| answer.header("connection") == Some("close")) {
             self.connection = None;
         }
         Ok(answer?)
+    }
+
+    fn connect(&mut self) -> Result<&mut Connection, Lost> {
+        match &mut self.connection {
+            Some(connection) => Ok(connection),
+            // A response on a new connection would be taken for that of an earlier request.
+            None if self.in_flight > 0 => Err(Lost::NotSent),
+            none => Ok(none.insert(Connection::to_any(&self.addresses)?)),
+        }
     }
 }

@@ -1,10 +1,10 @@
 //! Classifies responses, and checks what they imply about a stream.
 
-use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 
+use crate::addresses::Addresses;
 use crate::http::{Client, Lost, Request, Response};
 use crate::log::{Breach, Checked};
 use crate::stream_state::{Certainty, KnownFacts};
@@ -15,9 +15,9 @@ use crate::world::{Stream, World};
 pub struct RoundContext<'a> {
     /// The state of the run.
     pub world: &'a World,
-    /// Address of the server in this round.
-    pub address: SocketAddr,
-    /// Set when the server was stopped.
+    /// The running servers.
+    pub addresses: &'a Addresses,
+    /// Set when the round has ended.
     pub over: &'a AtomicBool,
 }
 

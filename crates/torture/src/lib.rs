@@ -1,7 +1,8 @@
 //! Kills a real server under load, restarts it on the same data, and compares its state with all
 //! earlier responses.
 //!
-//! - [`run`] runs the rounds: work, kill, restart and audit.
+//! - [`run`] runs the rounds: work, fault and audit. [`single`] causes the faults of one server,
+//!   and [`cluster`] those of two nodes on an object store.
 //! - [`log`] and [`life`] check the content and the state of a stream. They do not depend on HTTP,
 //!   time or processes. [`record`] keeps the whole history of a stream for the checker in
 //!   `headwater-history`.
@@ -12,11 +13,13 @@
 //!   workers repeat an [`attempt`].
 //! - [`audit`], [`bootstrap`] and [`listing`] check all data after a restart. [`deleted_streams`]
 //!   tracks deleted streams.
-//! - [`process`] controls the server's process, [`http`] sends requests.
+//! - [`process`] controls the server's process, [`http`] sends requests to the [`addresses`].
 
+pub mod addresses;
 pub mod attempt;
 pub mod audit;
 pub mod bootstrap;
+pub mod cluster;
 pub mod content;
 pub mod deleted_streams;
 pub mod events;
@@ -35,6 +38,7 @@ pub mod reader;
 pub mod record;
 pub mod rng;
 pub mod run;
+pub mod single;
 pub mod sse;
 pub mod stream_state;
 pub mod tenant;

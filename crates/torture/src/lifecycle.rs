@@ -43,7 +43,7 @@ impl Lifecycle {
 
     /// Works until the round is over.
     pub fn work(&mut self, round: &RoundContext<'_>, mut rng: Rng) {
-        let mut client = Client::new(round.address);
+        let mut client = Client::new(round.addresses);
         while round.goes_on() {
             self.step(round.world, &mut client, &mut rng);
             // Leaves time for writers and readers.

@@ -37,7 +37,7 @@ impl Plain {
 
     /// Writes until the round is over.
     pub fn work(&mut self, round: &RoundContext<'_>, mut rng: Rng) {
-        let mut client = Client::new(round.address);
+        let mut client = Client::new(round.addresses);
         while round.goes_on() {
             let streams = round.world.streams_where(Stream::writable);
             match rng.pick(&streams) {
@@ -214,7 +214,7 @@ fn hang_up(round: &RoundContext<'_>, stream: &Arc<Stream>, rng: &mut Rng) {
         .body(stream.form.content_type(), body(world, stream, append.first, 1));
     let is_whole = rng.one_in(2);
     let cut = if is_whole { 0 } else { rng.within(1, 60) };
-    let sent = Connection::open(round.address)
+    let sent = Connection::to_any(round.addresses)
         .and_then(|mut connection| Ok(connection.send_all_but(cut, &request)?));
     world.count("hang-ups", 1);
     if is_whole && sent.is_ok() { append.unknown(world) } else { append.refused(world) }

@@ -11,8 +11,7 @@ use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
 
-/// Maximum duration of recovery, with the small data of a run.
-const START_TIMEOUT: Duration = Duration::from_secs(30);
+use crate::addresses::Addresses;
 
 /// Maximum duration of a shutdown after SIGTERM.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
@@ -26,6 +25,8 @@ pub struct Launch {
     pub data_dir: PathBuf,
     /// Flags beyond address and data directory.
     pub flags: Vec<String>,
+    /// Additional environment variables.
+    pub env: Vec<(&'static str, String)>,
     /// File for its stderr, to which each start appends.
     pub log: PathBuf,
 }
@@ -34,8 +35,18 @@ pub struct Launch {
 #[derive(Debug)]
 pub struct Server {
     child: Child,
+    addresses: Addresses,
     /// Its address.
     pub address: SocketAddr,
+}
+
+/// The result of a start.
+#[derive(Debug)]
+pub enum Start {
+    /// The server accepts requests.
+    Listening(Server),
+    /// It has exited before that.
+    Exited(ExitStatus),
 }
 
 impl Launch {
@@ -52,6 +63,7 @@ impl Launch {
             .args(["serve", "--config", "/dev/null", "--listen", "127.0.0.1:0", "--data-dir"])
             .arg(&self.data_dir)
             .args(&self.flags)
+            .envs(self.env.clone())
             .stdin(Stdio::null())
             .stdout(Stdio::piped())
             .stderr(log)
@@ -75,8 +87,9 @@ impl Launch {
         }
     }
 
-    /// Starts the server and waits until it listens.
-    pub fn start(&self) -> Result<Server, String> {
+    /// Starts the server and waits until it listens. It is among `addresses` until it is dropped.
+    pub fn start(&self, addresses: &Addresses) -> Result<Start, String> {
+        let timeout = addresses.timeout;
         let mut child =
             self.spawn().map_err(|error| format!("the server cannot start: {error}"))?;
         let stdout = child.stdout.take().expect("stdout is a pipe");
@@ -87,19 +100,23 @@ impl Launch {
             // The receiver is gone if the start has timed out.
             sender.send(read.map(|_| line)).ok();
         });
-        let line = match line.recv_timeout(START_TIMEOUT) {
+        let line = match line.recv_timeout(timeout) {
             Ok(Ok(line)) => line,
             Ok(Err(error)) => error.to_string(),
             Err(_timeout) => {
                 kill_and_wait(&mut child).map_err(|error| error.to_string())?;
-                return Err(format!("the server does not listen after {START_TIMEOUT:?}"));
+                return Err(format!("the server does not listen after {timeout:?}"));
             }
         };
         let address = line.trim().strip_prefix("listening on http://").map(str::parse);
         if let Some(Ok(address)) = address {
-            return Ok(Server { child, address });
+            addresses.add(address);
+            return Ok(Start::Listening(Server { child, addresses: addresses.clone(), address }));
         }
         let status = kill_and_wait(&mut child).map_err(|error| error.to_string())?;
+        if line.is_empty() {
+            return Ok(Start::Exited(status));
+        }
         Err(format!("the server does not start: {status}, stdout: {line:?}"))
     }
 
@@ -131,17 +148,22 @@ impl Server {
     /// Sends SIGTERM. The server must exit with 0 within [`DRAIN_TIMEOUT`].
     pub fn terminate(mut self) -> Result<(), String> {
         self.signal(Signal::TERM);
-        let asked = Instant::now();
-        while asked.elapsed() < DRAIN_TIMEOUT {
-            match self.child.try_wait() {
-                Ok(Some(status)) if status.success() => return Ok(()),
-                Ok(Some(status)) => return Err(format!("SIGTERM ended the server with {status}")),
-                Ok(None) => thread::sleep(Duration::from_millis(2)),
-                Err(error) => return Err(error.to_string()),
+        match self.wait(DRAIN_TIMEOUT).map_err(|what| format!("SIGTERM: {what}"))? {
+            status if status.success() => Ok(()),
+            status => Err(format!("SIGTERM ended the server with {status}")),
+        }
+    }
+
+    /// Waits for its exit.
+    pub fn wait(&mut self, timeout: Duration) -> Result<ExitStatus, String> {
+        let began = Instant::now();
+        while began.elapsed() < timeout {
+            match self.child.try_wait().map_err(|error| error.to_string())? {
+                Some(status) => return Ok(status),
+                None => thread::sleep(Duration::from_millis(2)),
             }
         }
-        let _status = kill_and_wait(&mut self.child).map_err(|error| error.to_string())?;
-        Err(format!("the server still runs {DRAIN_TIMEOUT:?} after SIGTERM"))
+        Err(format!("the server still runs after {timeout:?}"))
     }
 
     /// Pauses it (SIGSTOP).
@@ -154,7 +176,8 @@ impl Server {
         self.signal(Signal::CONT);
     }
 
-    fn signal(&self, signal: Signal) {
+    /// Sends a signal.
+    pub fn signal(&self, signal: Signal) {
         let pid = Pid::from_child(&self.child);
         kill_process(pid, signal).expect("our own child can be signalled until it is waited for");
     }
@@ -162,6 +185,7 @@ impl Server {
 
 impl Drop for Server {
     fn drop(&mut self) {
+        self.addresses.remove(self.address);
         // Errors are ignored, since it may have ended already.
         self.child.kill().ok();
         self.child.wait().ok();

@@ -1,6 +1,5 @@
 //! An idempotent producer with several requests in flight. Requests without a response are repeated
-//! after the restart, with the same epoch and sequence number. Each append must then be present
-//! exactly once.
+//! with the same epoch and sequence number. Each append must then be present exactly once.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -55,7 +54,7 @@ struct Pending {
 impl Producer {
     /// Writes until the round is over.
     pub fn work(&mut self, round: &RoundContext<'_>, mut rng: Rng) {
-        let mut clients: Vec<Client> = (0..WINDOW).map(|_| Client::new(round.address)).collect();
+        let mut clients: Vec<Client> = (0..WINDOW).map(|_| Client::new(round.addresses)).collect();
         while round.goes_on() {
             let is_over = |session: &Session| {
                 session.ended || (session.pending.is_empty() && rng.clone().one_in(200))
@@ -155,6 +154,7 @@ impl Session {
             .map(|(connection, pending)| {
                 let connection = if pipelined { 0 } else { connection };
                 let sent = clients[connection].send(&self.request(round.world, &pending));
+                round.world.count("retries", u64::from(pending.in_doubt && sent.is_ok()));
                 (connection, pending, sent)
             })
             .collect();

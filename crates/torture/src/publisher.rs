@@ -15,7 +15,7 @@ const CONTENT_TYPE: &str = "application/x-state";
 
 /// Works until the round is over.
 pub fn work(round: &RoundContext<'_>, mut rng: Rng) {
-    let mut client = Client::new(round.address);
+    let mut client = Client::new(round.addresses);
     while round.goes_on() {
         let streams = round.world.streams_where(Stream::lives);
         if let Some(stream) = rng.pick(&streams) {

@@ -60,7 +60,7 @@ impl Reader {
 
     /// Reads until the round is over.
     pub fn work(&mut self, round: &RoundContext<'_>, mut rng: Rng) {
-        let mut client = Client::new(round.address);
+        let mut client = Client::new(round.addresses);
         while round.goes_on() {
             if rng.one_in(50) {
                 self.place = None;
@@ -89,6 +89,7 @@ impl Reader {
                 }
                 Next::Lost => {
                     round.rest();
+                    std::thread::sleep(round.addresses.backoff);
                     Some((stream, from))
                 }
                 Next::End(_) | Next::Gone => None,
@@ -217,7 +218,7 @@ fn follow(round: &RoundContext<'_>, stream: &Arc<Stream>, from: u64, rng: &mut R
     let world = round.world;
     let known = stream.ledger().known();
     let path = format!("{}?offset={from:020}&live=sse", stream.place.path(rng));
-    let opened = Connection::open(round.address).and_then(|mut connection| {
+    let opened = Connection::to_any(round.addresses).and_then(|mut connection| {
         connection.send(&Request::new("GET", path.clone()))?;
         let (mut answer, is_chunked) = connection.receive_head()?;
         if !is_chunked {

@@ -1,10 +1,11 @@
-//! Runs the rounds. Each ends with a kill or shutdown, followed by a restart and an audit.
+//! Runs the rounds. Each has a fault under load, and is followed by an audit.
 
 use std::ops::RangeInclusive;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use crate::addresses::Addresses;
 use crate::attempt::expect;
 use crate::audit::audit;
 use crate::deleted_streams::DeletedStreams;
@@ -15,7 +16,7 @@ use crate::judge::RoundContext;
 use crate::lifecycle::{BUCKETS, Lifecycle};
 use crate::log::{Breach, Checked};
 use crate::plain::Plain;
-use crate::process::{Launch, Server, copy_dir};
+use crate::process::Launch;
 use crate::producer::Producer;
 use crate::publisher;
 use crate::reader::{Mode, Reader};
@@ -40,56 +41,45 @@ pub struct Settings {
     pub rounds: u32,
     /// Duration of a round.
     pub round_ms: RangeInclusive<u64>,
-    /// The server and its data directory.
-    pub launch: Launch,
     /// Whether to continue after a violation.
     pub keep_going: bool,
-    /// Whether to keep a copy of the data after each round.
-    pub keep_images: bool,
 }
 
-/// How a round ends.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Ending {
-    /// kill -9.
-    Kill,
-    /// SIGSTOP, then kill -9 after 50 ms.
-    KillPaused,
-    /// SIGTERM.
-    Terminate,
-}
-
-/// Random plan for a round.
-#[derive(Debug, Clone)]
-struct Plan {
-    /// Delays of kills during recovery, before the round.
-    recovery_kills: Vec<Duration>,
-    work: Duration,
-    /// Duration of a pause (SIGSTOP) in the middle of the round.
-    pause: Option<Duration>,
-    ending: Ending,
-}
-
-impl Plan {
-    fn draw(settings: &Settings, round: u32) -> Self {
-        let mut rng = Rng::of(settings.seed, &[3, round.into()]);
-        let kills = if round > 0 && rng.below(10) < 3 { rng.within(1, 3) } else { 0 };
-        // Recovery takes about 10 ms here. Half of the kills should happen during it.
-        let delay = |rng: &mut Rng| {
-            let longest = if rng.one_in(2) { 20 } else { 200 };
-            Duration::from_millis(rng.within(1, longest))
-        };
-        let recovery_kills = (0..kills).map(|_| delay(&mut rng)).collect();
-        let (min, max) = settings.round_ms.clone().into_inner();
-        let work = Duration::from_millis(rng.within(min, max.max(min)));
-        let pause = rng.one_in(5).then(|| Duration::from_millis(rng.within(20, 200)));
-        let ending = match rng.below(20) {
-            0..3 => Ending::Terminate,
-            3 => Ending::KillPaused,
-            _ => Ending::Kill,
-        };
-        Self { recovery_kills, work, pause, ending }
+impl Settings {
+    /// Draws the duration of a round.
+    pub fn draw_duration(&self, rng: &mut Rng) -> Duration {
+        let (min, max) = self.round_ms.clone().into_inner();
+        Duration::from_millis(rng.within(min, max.max(min)))
     }
+}
+
+/// The servers under test, and their faults. An error is a violation.
+pub trait Deployment {
+    /// How often an audit repeats a failed read.
+    const AUDIT_RETRIES: u32;
+
+    /// Where its servers listen.
+    fn addresses(&self) -> Addresses;
+
+    /// The command line of each server.
+    fn launches(&self) -> Vec<&Launch>;
+
+    /// Returns when a server answers, and no earlier request can have an effect any more.
+    fn prepare_audit(&mut self, world: &World) -> Result<(), String>;
+
+    /// Called between the audit and the start of the workers.
+    fn prepare_work(&mut self, _world: &World) -> Result<(), String> {
+        Ok(())
+    }
+
+    /// Causes the faults of a round while the workers run. Returns a note for the round's line.
+    fn supervise(&mut self, world: &World) -> Result<Option<&'static str>, String>;
+
+    /// Stops the servers cleanly after the last audit.
+    fn terminate(&mut self, world: &World) -> Result<(), String>;
+
+    /// Kills the servers after a violation.
+    fn abort(&mut self);
 }
 
 /// Workers with state that lasts for all rounds.
@@ -125,8 +115,7 @@ impl<'a> Workers<'a> {
     }
 
     /// Compares the state after a restart with all earlier responses.
-    fn audit(&mut self, round: &RoundContext<'_>, seed: u64, last: bool) {
-        let (world, client) = (round.world, &mut Client::new(round.address));
+    fn audit(&mut self, world: &World, client: &mut Client, seed: u64, last: bool) {
         let rng = &mut Rng::of(seed, &[5, world.round().into()]);
         // First, since an early trim shows only until the messages are old enough.
         world.require("event streams, audit", self.event_writer.observe(world, client));
@@ -145,7 +134,7 @@ impl<'a> Workers<'a> {
     }
 
     /// Runs all workers until `supervise` returns.
-    fn work(&mut self, round: &RoundContext<'_>, seed: u64, supervise: impl FnOnce()) {
+    fn work<T>(&mut self, round: &RoundContext<'_>, seed: u64, supervise: impl FnOnce() -> T) -> T {
         let number = round.world.round().into();
         let mut no = 0;
         let mut rng = || {
@@ -177,14 +166,21 @@ impl<'a> Workers<'a> {
             }
             let (event_writer, rng) = (&mut self.event_writer, rng());
             scope.spawn(move || event_writer.work(round, rng));
-            supervise();
-        });
+            let result = supervise();
+            round.over.store(true, Ordering::SeqCst);
+            result
+        })
     }
 }
 
 /// Runs all rounds, or up to the first violation, or until `stop` is set. The current round is then
 /// finished and audited. `tell` gets a line per round.
-pub fn run(settings: &Settings, stop: &AtomicBool, mut tell: impl FnMut(&str)) -> World {
+pub fn run(
+    settings: &Settings,
+    servers: &mut impl Deployment,
+    stop: &AtomicBool,
+    mut tell: impl FnMut(&str),
+) -> World {
     let world = World::new(settings.seed);
     let events = EventStreams::default();
     let mut workers = Workers::new(&world, &events);
@@ -199,24 +195,28 @@ pub fn run(settings: &Settings, stop: &AtomicBool, mut tell: impl FnMut(&str)) -
         world.round.store(round, Ordering::SeqCst);
         let began = Instant::now();
         let last = round == settings.rounds || stop.load(Ordering::SeqCst);
-        let told = turn(settings, &world, &mut workers, &mut subscribers, round, last);
-        if let Err(what) = told {
+        let turned = turn(settings, servers, &world, &mut workers, &mut subscribers, last);
+        let note = turned.unwrap_or_else(|what| {
             world.breach(what);
-        }
+            servers.abort();
+            None
+        });
+        servers.launches().into_iter().for_each(|launch| check_log(&world, launch));
         world.count("rounds", u64::from(!last));
-        tell(&line(&world, round, began.elapsed()));
+        let note = note.map(|note| format!(", {note}")).unwrap_or_default();
+        tell(&(line(&world, round, began.elapsed()) + &note));
         if last || !(settings.keep_going || world.breaches().is_empty()) {
             break;
         }
     }
+    servers.abort();
     world.streams().iter().for_each(|stream| world.judge_history(stream));
-    world.count("cut tails", settings.launch.cut_tails());
+    world.count("cut tails", servers.launches().into_iter().map(Launch::cut_tails).sum());
     world
 }
 
 fn line(world: &World, round: u32, took: Duration) -> String {
-    let counts = world.counts();
-    let count = |what: &str| counts.get(what).copied().unwrap_or(0);
+    let count = |what: &str| world.counted(what);
     format!(
         "round {round}: {} acked, {} unknown, {} retries, {} messages read, {} audits, {} ms",
         count("acked appends"),
@@ -229,54 +229,55 @@ fn line(world: &World, round: u32, took: Duration) -> String {
 }
 
 /// Runs one round. The `last` one only starts the server, audits, and stops it.
-fn turn(
+fn turn<D: Deployment>(
     settings: &Settings,
+    servers: &mut D,
     world: &World,
     workers: &mut Workers<'_>,
     subscribers: &mut [Subscriber<'_>],
-    round: u32,
     last: bool,
-) -> Result<(), String> {
-    let plan = Plan::draw(settings, round);
-    for delay in &plan.recovery_kills {
-        settings.launch.start_and_kill(*delay)?;
-        world.count("kills during recovery", 1);
-    }
-    let server = settings.launch.start()?;
-    if round == 0 {
-        set_up(&mut Client::new(server.address), subscribers).map_err(|Breach(what)| what)?;
+) -> Result<Option<&'static str>, String> {
+    servers.prepare_audit(world)?;
+    let addresses = &servers.addresses();
+    if world.round() == 0 {
+        set_up(&mut Client::new(addresses), subscribers).map_err(|Breach(what)| what)?;
     }
     let over = AtomicBool::new(false);
-    let context = &RoundContext { world, address: server.address, over: &over };
+    let context = &RoundContext { world, addresses, over: &over };
     thread::scope(|scope| {
         // Subscribers also run during the audit, since unanswered webhooks delay the next ones.
         for (no, subscriber) in (0..).zip(subscribers) {
-            let rng = Rng::of(settings.seed, &[6, round.into(), no]);
+            let rng = Rng::of(settings.seed, &[6, world.round().into(), no]);
             scope.spawn(move || subscriber.work(context, rng));
         }
-        workers.audit(context, settings.seed, last);
-        let mut ended = Ok(());
-        if !(settings.keep_going || world.breaches().is_empty()) {
-            drop(server);
+        let client = &mut Client::with_read_retries(addresses, D::AUDIT_RETRIES);
+        workers.audit(world, client, settings.seed, last);
+        let ended = if !(settings.keep_going || world.breaches().is_empty()) {
+            servers.abort();
+            Ok(None)
         } else if last {
-            ended = server.terminate();
+            servers.terminate(world).map(|()| None)
         } else {
-            workers.work(context, settings.seed, || {
-                ended = supervise(world, server, &plan);
-                over.store(true, Ordering::SeqCst);
-            });
-        }
+            servers.prepare_work(world).and_then(|()| {
+                // Workers would wait for a server that an error has left paused.
+                let supervise = || servers.supervise(world).inspect_err(|_| servers.abort());
+                workers.work(context, settings.seed, supervise)
+            })
+        };
         over.store(true, Ordering::SeqCst);
         ended
-    })?;
-    for complaint in settings.launch.complaints().map_err(|error| error.to_string())? {
-        world.breach(format!("the server logged: {complaint}"));
+    })
+}
+
+fn check_log(world: &World, launch: &Launch) {
+    match launch.complaints() {
+        Ok(lines) => {
+            for line in lines {
+                world.breach(format!("the server logged: {line}"));
+            }
+        }
+        Err(error) => world.breach(format!("cannot read {}: {error}", launch.log.display())),
     }
-    if settings.keep_images && !last {
-        let image = settings.launch.data_dir.with_extension(format!("round-{round}"));
-        copy_dir(&settings.launch.data_dir, &image).map_err(|error| error.to_string())?;
-    }
-    Ok(())
 }
 
 /// Creates the buckets and the subscriptions.
@@ -285,36 +286,4 @@ fn set_up(client: &mut Client, subscribers: &[Subscriber<'_>]) -> Checked {
         expect(client, &Request::new("PUT", format!("/{bucket}")), &[201])?;
     }
     Ok(subscribers.iter().try_for_each(|subscriber| subscriber.subscribe(client))?)
-}
-
-/// Waits for the duration of the round, then stops the server as planned.
-fn supervise(world: &World, mut server: Server, plan: &Plan) -> Result<(), String> {
-    match plan.pause {
-        Some(pause) => {
-            thread::sleep(plan.work / 2);
-            server.pause();
-            thread::sleep(pause);
-            server.resume();
-            world.count("pauses", 1);
-            thread::sleep(plan.work / 2);
-        }
-        None => thread::sleep(plan.work),
-    }
-    if let Some(status) = server.ended() {
-        return Err(format!("the server exited unexpectedly: {status}"));
-    }
-    match plan.ending {
-        Ending::Terminate => {
-            world.count("drains", 1);
-            return server.terminate();
-        }
-        Ending::KillPaused => {
-            server.pause();
-            thread::sleep(Duration::from_millis(50));
-        }
-        Ending::Kill => {}
-    }
-    world.count("kills", 1);
-    let _status = server.kill().map_err(|error| error.to_string())?;
-    Ok(())
 }

@@ -22,6 +22,9 @@ const BUCKETS_MAX: usize = 30;
 /// Maximum delay of an expiry.
 const SLACK: Duration = Duration::from_secs(3);
 
+/// A request that takes longer may have waited for a take-over.
+const TAKEOVER_MIN: Duration = Duration::from_secs(2);
+
 /// The worker.
 #[derive(Debug, Default)]
 pub struct Tenant {
@@ -67,12 +70,16 @@ struct Timed {
 impl Tenant {
     /// Works until the round is over.
     pub fn work(&mut self, round: &RoundContext<'_>, mut rng: Rng) {
-        let mut client = Client::new(round.address);
+        let mut client = Client::new(round.addresses);
         while round.goes_on() {
+            let began = Instant::now();
             if rng.one_in(2) {
                 self.bucket(round.world, &mut client, &mut rng);
             } else {
                 self.time(round.world, &mut client, &mut rng);
+            }
+            if client.has_failed() || began.elapsed() > TAKEOVER_MIN {
+                self.timed.iter_mut().for_each(Timed::note_recovery);
             }
             (0..3).for_each(|_| round.rest());
         }
@@ -81,7 +88,6 @@ impl Tenant {
     /// Checks after a restart that buckets exist as reported before, that expired streams are still
     /// gone, and that no stream exists in a deleted bucket.
     pub fn audit(&mut self, world: &World, client: &mut Client) {
-        let now = Instant::now();
         for bucket in &mut self.buckets {
             if let Err(Breach(what)) = bucket.audit(client) {
                 world.breach(format!("bucket {}: {what}", bucket.name));
@@ -92,9 +98,7 @@ impl Tenant {
             bucket.end(world, client);
         }
         for timed in &mut self.timed {
-            // Recovery may restart the TTL.
-            timed.renewed_before = now;
-            timed.restarted = true;
+            timed.note_recovery();
             timed.look(world, client);
         }
     }
@@ -232,6 +236,11 @@ impl Bucket {
 }
 
 impl Timed {
+    /// Recovery may restart the TTL.
+    fn note_recovery(&mut self) {
+        (self.renewed_before, self.restarted) = (Instant::now(), true);
+    }
+
     /// Sends a request that renews the TTL.
     fn renew(&mut self, world: &World, client: &mut Client, request: &Request) {
         let (began, began_on_the_wall) = (Instant::now(), SystemTime::now());

@@ -297,8 +297,8 @@ impl World {
     }
 
     /// What was counted.
-    pub fn counts(&self) -> BTreeMap<&'static str, u64> {
-        self.counts.lock().expect("counting does not panic").clone()
+    pub fn counted(&self, what: &str) -> u64 {
+        self.counts.lock().expect("counting does not panic").get(what).copied().unwrap_or(0)
     }
 
     /// Records a violation.

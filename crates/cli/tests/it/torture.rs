@@ -1,8 +1,13 @@
 //! `headwater torture`: it runs, tells what it did, and leaves nothing behind.
+//!
+//! Some tests need an object store:
+//! `tests/stores/run moto cargo test -p headwater --test it torture -- --ignored`
 
 use std::io::{BufRead as _, BufReader, Read as _};
 use std::process::Stdio;
+use std::time::Duration;
 
+use headwater_torture::cluster::Prefix;
 use serde_json::Value;
 
 use crate::support::{Directory, headwater, run, signal};
@@ -62,4 +67,46 @@ fn the_data_of_an_earlier_run_are_never_touched() {
     let stderr = run(&["torture", "--dir", &dir]).fails_with(2);
     assert!(stderr.contains("already exists"), "{stderr}");
     assert!(directory.path().join("data").exists());
+}
+
+#[test]
+fn invalid_settings_for_two_nodes_are_refused() {
+    for (flags, reason) in [
+        (&["--takeover-after", "2s"][..], "--durable-in"),
+        (&["--takeover-after", "10ms"], "at least 1s"),
+        (&["--durable-in", "gs://bucket"], "not supported"),
+    ] {
+        let stderr = run(&[&["torture"], flags].concat()).fails_with(2);
+        assert!(stderr.contains(reason), "{stderr}");
+    }
+}
+
+#[test]
+#[ignore = "needs an object store"]
+fn a_store_that_loses_acknowledged_slots_is_reported() {
+    let store = std::env::var("STORE_URL").expect("a store").parse().expect("a URL");
+    let (prefix, directory) = (Prefix::fresh(&store).expect("a prefix"), Directory::new());
+    let mut child = headwater()
+        .args(["torture", "--durable-in", &prefix.url, "--rounds", "8", "--seed", "1", "--json"])
+        .args(["--log-file-size", "16MiB", "--replay-max", "1GiB", "--dir"])
+        .arg(directory.path())
+        .stdout(std::fs::File::create(directory.path().join("report")).expect("a file"))
+        .stderr(Stdio::null())
+        .spawn()
+        .expect("the binary starts");
+    while child.try_wait().expect("its status").is_none() {
+        prefix.delete(|object| has_appends(&object.key, object.len)).expect("the store answers");
+        std::thread::sleep(Duration::from_millis(100));
+    }
+    let report = std::fs::read_to_string(directory.path().join("report")).expect("the report");
+    assert_eq!(child.wait().expect("it has ended").code(), Some(1), "{report}");
+    // A node reports damage itself if it restores while only some of the slots are deleted.
+    let signs = ["went back", "it is lost", "there is now", "exit status: 7"];
+    assert!(signs.iter().any(|sign| report.contains(sign)), "{report}");
+}
+
+/// Whether an object is a slot of a log, and neither a seal nor part of the set-up.
+fn has_appends(key: &str, len: u64) -> bool {
+    let slot = key.rsplit('/').next().and_then(|slot| slot.parse::<u64>().ok());
+    key.contains("/log/") && slot > Some(20) && len > 4
 }

@@ -1,0 +1,287 @@
+//! Two nodes on one object store. Workers use both nodes before, during and after a [`Fault`].
+//!
+//! Only the owner runs during an audit. An audit needs a response to each request, and on a slow
+//! machine a standby can take over at any time.
+
+mod fault;
+mod node;
+mod prefix;
+mod probe;
+mod relay;
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+use std::{env, io, thread};
+
+use rustix::process::Signal;
+
+pub use self::fault::Fault;
+use self::node::{ENDPOINT_VARIABLES, Node};
+pub use self::prefix::Prefix;
+use self::probe::Probe;
+use self::relay::{Endpoint, Mode};
+use crate::addresses::Addresses;
+use crate::process::Launch;
+use crate::rng::Rng;
+use crate::run::{Deployment, Settings};
+use crate::world::World;
+
+/// Longer waits are reported as a hang. The planned duration of a fault is added.
+const TIMEOUT: Duration = Duration::from_mins(2);
+
+/// See [`Addresses::backoff`].
+const BACKOFF: Duration = Duration::from_millis(100);
+
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+
+/// Minimum number of acknowledged appends before a fault, and again after it.
+const APPENDS_MIN: u64 = 100;
+
+/// Flags for frequent commits, evictions and deletions.
+const FLAGS: [&str; 4] = [
+    "--store-window=5ms",
+    "--store-cache-size=256KiB",
+    "--store-delete-after=1s",
+    "--shutdown-delay=0s",
+];
+
+/// Two nodes.
+#[derive(Debug)]
+pub struct Cluster {
+    settings: Settings,
+    takeover_after: Duration,
+    faults: Vec<Fault>,
+    addresses: Addresses,
+    /// The node that was last seen as the owner.
+    owner: Node,
+    other: Node,
+    probe: Probe,
+    outages: BTreeMap<Fault, Vec<Duration>>,
+}
+
+impl Cluster {
+    /// Prepares two nodes for the store at `url`, with folders in the data directory of `launch`.
+    pub fn new(
+        settings: Settings,
+        mut launch: Launch,
+        url: &str,
+        takeover_after: Duration,
+    ) -> io::Result<Self> {
+        launch.flags.extend(FLAGS.map(String::from));
+        launch.flags.push(format!("--durable-in={url}"));
+        launch.flags.push(format!("--takeover-after={}ms", takeover_after.as_millis()));
+        let endpoint = http_endpoint().filter(|_| url.starts_with("s3://"));
+        let mut faults = Fault::ALL.to_vec();
+        faults.retain(|fault| endpoint.is_some() || !fault.needs_relay());
+
+        let round = Duration::from_millis(*settings.round_ms.end());
+        let timeout = takeover_after.saturating_mul(2).saturating_add(round + TIMEOUT);
+        let addresses = Addresses::new(timeout, BACKOFF);
+        let node = |name| Node::new(name, launch.clone(), addresses.clone(), endpoint.clone());
+        let (owner, other) = (node("node-a")?, node("node-b")?);
+        let (probe, outages) = (Probe::new(timeout), BTreeMap::new());
+        Ok(Self { settings, takeover_after, faults, addresses, owner, other, probe, outages })
+    }
+
+    /// Whether connections to the store can be cut.
+    pub fn has_relays(&self) -> bool {
+        self.faults.iter().any(|fault| fault.needs_relay())
+    }
+
+    /// The times from each fault of this kind until a node acknowledged a write again.
+    pub fn outages(&self, fault: Fault) -> &[Duration] {
+        self.outages.get(&fault).map_or(&[], Vec::as_slice)
+    }
+
+    fn fault(&self, world: &World) -> Fault {
+        Fault::draw(&self.faults, self.settings.seed, world.round())
+    }
+
+    fn round(&mut self, world: &World) -> Result<(), String> {
+        let rng = &mut Rng::of(self.settings.seed, &[3, world.round().into()]);
+        let (fault, work) = (self.fault(world), self.settings.draw_duration(rng));
+        self.await_appends(world, work)?;
+        self.find_owner(world)?;
+
+        let began = Instant::now();
+        self.inject(world, fault, rng)?;
+        self.outages.entry(fault).or_default().push(began.elapsed());
+
+        match fault {
+            Fault::Restart => self.other.signal(Signal::CONT),
+            Fault::Pause | Fault::LongCut => self.resume_old_owner(world, work / 2)?,
+            Fault::Terminate => self.other.await_exit(world)?,
+            Fault::Kill | Fault::KillBoth | Fault::DiskLoss | Fault::ShortCut => {}
+        }
+        self.await_appends(world, Duration::ZERO)
+    }
+
+    /// Causes a fault, and waits until a node acknowledges a write.
+    fn inject(&mut self, world: &World, fault: Fault, rng: &mut Rng) -> Result<(), String> {
+        match fault {
+            Fault::Restart => {
+                // The standby would often take over before the restart has ended.
+                self.other.signal(Signal::STOP);
+                self.kill_owner(world)?;
+                self.await_owner(world)
+            }
+            Fault::Kill => {
+                self.kill_owner(world)?;
+                self.await_takeover(world)
+            }
+            Fault::KillBoth => {
+                self.kill_both(world)?;
+                // In this order, either node can win.
+                self.other.ensure_running(world)?;
+                self.find_owner(world)
+            }
+            Fault::DiskLoss => {
+                self.kill_both(world)?;
+                self.owner.delete_data()?;
+                self.other.delete_data()?;
+                self.await_owner(world)
+            }
+            Fault::Pause => {
+                world.count("pauses", 1);
+                self.owner.signal(Signal::STOP);
+                self.await_takeover(world)
+            }
+            Fault::ShortCut => {
+                self.owner.set_relay(Mode::Close);
+                thread::sleep(self.takeover_after / 4);
+                self.owner.set_relay(Mode::Forward);
+                self.find_owner(world)
+            }
+            Fault::LongCut => {
+                self.owner.set_relay(if rng.one_in(3) { Mode::Close } else { Mode::Delay });
+                self.await_takeover(world)
+            }
+            Fault::Terminate => {
+                world.count("drains", 1);
+                self.owner.signal(Signal::TERM);
+                self.await_takeover(world)
+            }
+        }
+    }
+
+    fn kill_owner(&mut self, world: &World) -> Result<(), String> {
+        world.count("kills", 1);
+        self.owner.stop(world, Signal::KILL)
+    }
+
+    /// The owner dies first. It could otherwise execute a forwarded request after its client has
+    /// sent the next one, which the checkers would report as reordering.
+    fn kill_both(&mut self, world: &World) -> Result<(), String> {
+        self.kill_owner(world)?;
+        self.other.stop(world, Signal::KILL)
+    }
+
+    /// Ends the pause or the cut of a replaced owner after `delay`. It must only exit.
+    fn resume_old_owner(&mut self, world: &World, delay: Duration) -> Result<(), String> {
+        let Some(address) = self.other.address() else { return Ok(()) };
+        let requests = self.probe.send_late(address);
+        thread::sleep(delay);
+        self.other.set_relay(Mode::Forward);
+        self.other.signal(Signal::CONT);
+        requests.check(world);
+        self.other.await_exit(world)
+    }
+
+    /// Lets the workers run for at least `duration`, and until they have made progress.
+    fn await_appends(&mut self, world: &World, duration: Duration) -> Result<(), String> {
+        let acked = || world.counted("acked appends");
+        let (began, before) = (Instant::now(), acked());
+        self.poll("the workers make no progress", |cluster| {
+            cluster.owner.ensure_running(world)?;
+            if cluster.other.address().is_some() {
+                cluster.other.ensure_running(world)?;
+            }
+            let has_progress = acked() >= before + APPENDS_MIN || !world.breaches().is_empty();
+            Ok(has_progress && began.elapsed() >= duration)
+        })
+    }
+
+    fn await_takeover(&mut self, world: &World) -> Result<(), String> {
+        std::mem::swap(&mut self.owner, &mut self.other);
+        self.await_owner(world)
+    }
+
+    /// Waits until `owner` serves, and sends no request to the other node.
+    fn await_owner(&mut self, world: &World) -> Result<(), String> {
+        self.poll("the node has not taken over", |cluster| cluster.owner_serves(world))
+    }
+
+    /// Waits until either node serves.
+    fn find_owner(&mut self, world: &World) -> Result<(), String> {
+        self.poll("no node serves", |cluster| {
+            let serves = cluster.owner_serves(world)?;
+            if !serves {
+                std::mem::swap(&mut cluster.owner, &mut cluster.other);
+            }
+            Ok(serves)
+        })
+    }
+
+    fn owner_serves(&mut self, world: &World) -> Result<bool, String> {
+        let address = self.owner.ensure_running(world)?;
+        self.probe.is_owner(world, address)
+    }
+
+    fn poll(
+        &mut self,
+        failure: &str,
+        is_done: impl Fn(&mut Self) -> Result<bool, String>,
+    ) -> Result<(), String> {
+        let (began, timeout) = (Instant::now(), self.addresses.timeout);
+        while !is_done(self)? {
+            if began.elapsed() > timeout {
+                return Err(format!("{failure} after {timeout:?}"));
+            }
+            thread::sleep(POLL_INTERVAL);
+        }
+        Ok(())
+    }
+}
+
+impl Deployment for Cluster {
+    /// A slow store interrupts the lease, and with it a long response.
+    const AUDIT_RETRIES: u32 = 5;
+
+    fn addresses(&self) -> Addresses {
+        self.addresses.clone()
+    }
+
+    fn launches(&self) -> Vec<&Launch> {
+        vec![&self.owner.launch, &self.other.launch]
+    }
+
+    fn prepare_audit(&mut self, world: &World) -> Result<(), String> {
+        self.other.stop(world, Signal::TERM)?;
+        // The write of the probe also waits for all earlier writes.
+        self.await_owner(world)
+    }
+
+    fn prepare_work(&mut self, world: &World) -> Result<(), String> {
+        self.other.ensure_running(world).map(drop)
+    }
+
+    fn supervise(&mut self, world: &World) -> Result<Option<&'static str>, String> {
+        let name = self.fault(world).name();
+        self.round(world).map(|()| Some(name)).map_err(|what| format!("{name}: {what}"))
+    }
+
+    fn terminate(&mut self, world: &World) -> Result<(), String> {
+        self.owner.stop(world, Signal::TERM)
+    }
+
+    fn abort(&mut self) {
+        self.owner.reset();
+        self.other.reset();
+    }
+}
+
+/// The endpoint of S3 in the environment, unless it needs TLS.
+fn http_endpoint() -> Option<Endpoint> {
+    let value = |name| env::var(name).ok().filter(|url| !url.is_empty());
+    Endpoint::parse(&ENDPOINT_VARIABLES.into_iter().find_map(value)?)
+}

@@ -1,0 +1,87 @@
+//! The kinds of faults, and their order in a run.
+
+use crate::rng::hash;
+
+/// What happens to the owner in a round.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Fault {
+    /// SIGKILL. It restarts on its data directory.
+    Restart,
+    /// SIGKILL. The standby takes over.
+    Kill,
+    /// SIGKILL for both nodes. Both restart.
+    KillBoth,
+    /// SIGKILL for both nodes. One restarts after both data directories were deleted.
+    DiskLoss,
+    /// SIGSTOP until the standby has taken over, then SIGCONT.
+    Pause,
+    /// Its connections to the store are cut for less time than a take-over needs.
+    ShortCut,
+    /// Its connections to the store are cut until the standby has taken over.
+    LongCut,
+    /// SIGTERM. The standby takes over.
+    Terminate,
+}
+
+impl Fault {
+    /// All kinds.
+    pub const ALL: [Self; 8] = [
+        Self::Restart,
+        Self::Kill,
+        Self::KillBoth,
+        Self::DiskLoss,
+        Self::Pause,
+        Self::ShortCut,
+        Self::LongCut,
+        Self::Terminate,
+    ];
+
+    /// The fault of a round. Each of `faults` occurs once before any of them is repeated.
+    pub(super) fn draw(faults: &[Self], seed: u64, round: u32) -> Self {
+        let cycle = u64::from(round) / faults.len() as u64;
+        let mut shuffled = faults.to_vec();
+        shuffled.sort_by_key(|fault| hash(seed, &[7, cycle, *fault as u64]));
+        shuffled[round as usize % faults.len()]
+    }
+
+    pub(super) fn needs_relay(self) -> bool {
+        matches!(self, Self::ShortCut | Self::LongCut)
+    }
+
+    /// Its name in the progress lines.
+    pub fn name(self) -> &'static str {
+        self.field().split_once('_').map_or("", |(_, name)| name)
+    }
+
+    /// The field of the report with its times.
+    pub fn field(self) -> &'static str {
+        match self {
+            Self::Restart => "takeover_restart",
+            Self::Kill => "takeover_kill",
+            Self::KillBoth => "takeover_kill_both",
+            Self::DiskLoss => "takeover_disk_loss",
+            Self::Pause => "takeover_pause",
+            Self::ShortCut => "outage_short_cut",
+            Self::LongCut => "takeover_long_cut",
+            Self::Terminate => "takeover_sigterm",
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_cycle_has_all_faults_in_an_order_that_depends_on_the_seed() {
+        let cycle = |seed, first| -> Vec<_> {
+            (first..first + 8).map(|round| Fault::draw(&Fault::ALL, seed, round)).collect()
+        };
+        assert_ne!(cycle(1, 0), cycle(2, 0));
+        assert_ne!(cycle(1, 0), cycle(1, 8));
+        for mut faults in [cycle(1, 0), cycle(1, 8), cycle(2, 0)] {
+            faults.sort();
+            assert_eq!(faults, Fault::ALL);
+        }
+    }
+}

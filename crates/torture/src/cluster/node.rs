@@ -1,0 +1,140 @@
+//! One node: its process, and its connection to the store.
+
+use std::io;
+use std::net::SocketAddr;
+use std::os::unix::process::ExitStatusExt as _;
+use std::process::ExitStatus;
+use std::sync::Arc;
+
+use rustix::process::Signal;
+
+use super::relay::{Endpoint, Mode, Relay};
+use crate::addresses::Addresses;
+use crate::process::{Launch, Server, Start};
+use crate::world::World;
+
+/// The variables for the endpoint of S3. The first one overrides the second.
+pub(super) const ENDPOINT_VARIABLES: [&str; 2] = ["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"];
+
+/// The exit code of a fenced node, and what it logs. A failed log has the same exit code.
+const EXIT_FENCED: i32 = 6;
+const FENCED: &str = "another node has taken over";
+
+/// Maximum starts in a row. The other node can fence one that is still in its take-over.
+const STARTS_MAX: usize = 10;
+
+#[derive(Debug)]
+pub(super) struct Node {
+    name: &'static str,
+    pub(super) launch: Launch,
+    addresses: Addresses,
+    relay: Option<Arc<Relay>>,
+    server: Option<Server>,
+    /// The last signal that `server` got.
+    signal: Option<Signal>,
+    /// The length of its log before the last start.
+    log_start: usize,
+}
+
+impl Node {
+    /// A node that is not running. With `store`, it connects through a relay.
+    pub(super) fn new(
+        name: &'static str,
+        mut launch: Launch,
+        addresses: Addresses,
+        store: Option<Endpoint>,
+    ) -> io::Result<Self> {
+        let relay = store.map(Relay::start).transpose()?;
+        launch.data_dir.push(name);
+        launch.log.set_file_name(format!("{name}.log"));
+        launch.env.extend(relay.iter().map(|relay| (ENDPOINT_VARIABLES[0], relay.url())));
+        std::fs::write(&launch.log, "")?;
+        Ok(Self { name, launch, addresses, relay, server: None, signal: None, log_start: 0 })
+    }
+
+    /// Its address, from its start until its exit is noticed.
+    pub(super) fn address(&self) -> Option<SocketAddr> {
+        self.server.as_ref().map(|server| server.address)
+    }
+
+    /// Starts it, unless it is running. Returns its address.
+    pub(super) fn ensure_running(&mut self, world: &World) -> Result<SocketAddr, String> {
+        if let Some(status) = self.server.as_mut().and_then(Server::ended) {
+            self.exited(world, status)?;
+        }
+        if let Some(address) = self.address() {
+            return Ok(address);
+        }
+        for _ in 0..STARTS_MAX {
+            self.log_start = self.log()?.len();
+            match self.launch.start(&self.addresses).map_err(|what| self.named(&what))? {
+                Start::Listening(server) => return Ok(self.server.insert(server).address),
+                Start::Exited(status) => self.exited(world, status)?,
+            }
+        }
+        Err(self.named("the server is fenced at each start"))
+    }
+
+    pub(super) fn signal(&mut self, signal: Signal) {
+        if let Some(server) = &self.server {
+            server.signal(signal);
+            self.signal = Some(signal);
+        }
+    }
+
+    /// Sends a signal, and waits for the exit.
+    pub(super) fn stop(&mut self, world: &World, signal: Signal) -> Result<(), String> {
+        self.signal(signal);
+        self.await_exit(world)
+    }
+
+    pub(super) fn await_exit(&mut self, world: &World) -> Result<(), String> {
+        let Some(mut server) = self.server.take() else { return Ok(()) };
+        let status = server.wait(self.addresses.timeout).map_err(|what| self.named(&what))?;
+        self.exited(world, status)
+    }
+
+    pub(super) fn set_relay(&self, mode: Mode) {
+        if let Some(relay) = &self.relay {
+            relay.set(mode);
+        }
+    }
+
+    pub(super) fn delete_data(&self) -> Result<(), String> {
+        std::fs::remove_dir_all(&self.launch.data_dir)
+            .map_err(|error| self.named(&format!("cannot delete the data directory: {error}")))
+    }
+
+    /// Ends the process and any fault.
+    pub(super) fn reset(&mut self) {
+        (self.server, self.signal) = (None, None);
+        self.set_relay(Mode::Forward);
+    }
+
+    /// Checks an exit. Any owner may be fenced, since its heartbeat can be late on a slow machine.
+    fn exited(&mut self, world: &World, status: ExitStatus) -> Result<(), String> {
+        self.server = None;
+        match self.signal.take() {
+            Some(Signal::TERM) if status.success() => {}
+            Some(Signal::KILL) if status.signal() == Some(Signal::KILL.as_raw()) => {}
+            _ if status.code() == Some(EXIT_FENCED) && self.has_logged(FENCED)? => {
+                world.count("fenced", 1);
+            }
+            _ => return Err(self.named(&format!("the server exited unexpectedly: {status}"))),
+        }
+        Ok(())
+    }
+
+    fn has_logged(&self, text: &str) -> Result<bool, String> {
+        Ok(self.log()?.get(self.log_start..).is_some_and(|log| log.contains(text)))
+    }
+
+    fn log(&self) -> Result<String, String> {
+        std::fs::read_to_string(&self.launch.log)
+            .map_err(|error| self.named(&format!("cannot read its log: {error}")))
+    }
+
+    fn named(&self, what: &str) -> String {
+        format!("{}: {what}", self.name)
+    }
+}

@@ -1,0 +1,44 @@
+//! The prefix of a run in the object store.
+
+use std::hash::{BuildHasher as _, RandomState};
+use std::sync::Arc;
+use std::time::Duration;
+
+use headwater_objects::{Listed, ObjectStore, StoreUrl};
+
+const TIMEOUT: Duration = Duration::from_mins(1);
+
+/// A prefix with a random name. Objects outside it are neither read nor changed.
+pub struct Prefix {
+    parent: Arc<dyn ObjectStore>,
+    name: String,
+    /// Its URL.
+    pub url: String,
+}
+
+impl Prefix {
+    /// Chooses a prefix below `parent`, and checks that it is empty.
+    pub fn fresh(parent: &StoreUrl) -> Result<Self, String> {
+        let name = format!("torture-{:016x}", RandomState::new().hash_one(()));
+        let url = format!("{parent}/{name}");
+        let parent = headwater_objects::connect(parent).map_err(|error| error.message)?;
+        let prefix = Self { parent, name, url };
+        if prefix.list("")?.is_empty() { Ok(prefix) } else { Err("the prefix is in use".into()) }
+    }
+
+    /// Deletes its objects for which `select` returns true.
+    pub fn delete(&self, select: impl Fn(&Listed) -> bool) -> Result<(), String> {
+        let mut page = self.list("")?;
+        while let Some(last) = page.last() {
+            for object in page.iter().filter(|object| select(object)) {
+                self.parent.delete(&object.key, TIMEOUT).map_err(|error| error.message)?;
+            }
+            page = self.list(&last.key)?;
+        }
+        Ok(())
+    }
+
+    fn list(&self, after: &str) -> Result<Vec<Listed>, String> {
+        self.parent.list(&format!("{}/", self.name), after, TIMEOUT).map_err(|error| error.message)
+    }
+}

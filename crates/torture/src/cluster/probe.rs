@@ -1,0 +1,105 @@
+//! Requests that go to one chosen node, and show whether it acts as the owner.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use crate::http::{Connection, Lost, Request, Response};
+use crate::world::World;
+
+const STREAM: &str = "/v1/stream/probe";
+
+/// The only client of its stream.
+#[derive(Debug)]
+pub(super) struct Probe {
+    timeout: Duration,
+    /// The acknowledged tail. `None` before the stream is created.
+    tail: Option<u64>,
+}
+
+/// Requests that were sent to an owner after its successor had acknowledged a write.
+pub(super) struct LateRequests(Vec<(Request, Connection)>);
+
+impl Probe {
+    pub(super) fn new(timeout: Duration) -> Self {
+        Self { timeout, tail: None }
+    }
+
+    /// Whether the node is ready and acknowledges a write. A standby is never ready.
+    pub(super) fn is_owner(&mut self, world: &World, node: SocketAddr) -> Result<bool, String> {
+        if self.call(node, &Request::new("GET", "/-/readyz")).is_none() {
+            return Ok(false);
+        }
+        let request = write(if self.tail.is_some() { "POST" } else { "PUT" });
+        let Some(answer) = self.call(node, &request) else { return Ok(false) };
+        let Some(tail) = answer.number("stream-next-offset").filter(|_| answer.status < 300) else {
+            return Err(format!("{}: unexpected response: {}", request.brief(), answer.brief()));
+        };
+        if let Some(before) = self.tail.replace(tail).filter(|before| tail <= *before) {
+            world.breach(format!("{STREAM}: the tail went back from {before} to below {tail}"));
+        }
+        Ok(true)
+    }
+
+    /// Sends reads and a write without waiting. The kernel accepts them for a paused node.
+    pub(super) fn send_late(&self, node: SocketAddr) -> LateRequests {
+        let reads = [
+            STREAM.to_owned(),
+            format!("{STREAM}?offset=-1&live=long-poll"),
+            format!("{STREAM}?offset=-1&live=sse"),
+            format!("{STREAM}-missing"),
+        ];
+        let reads = reads.into_iter().map(|path| Request::new("GET", path));
+        let requests = reads.chain([Request::new("HEAD", STREAM), write("POST")]);
+        let sent = |request| self.send(node, &request).ok().map(|sent| (request, sent));
+        LateRequests(requests.filter_map(sent).collect())
+    }
+
+    /// The response, unless the node is unavailable.
+    fn call(&self, node: SocketAddr, request: &Request) -> Option<Response> {
+        let answer = self.send(node, request).ok()?.receive(request.method());
+        answer.ok().filter(|answer| answer.status != 503)
+    }
+
+    fn send(&self, node: SocketAddr, request: &Request) -> Result<Connection, Lost> {
+        let mut connection = Connection::with_timeout(node, self.timeout)?;
+        connection.send(request)?;
+        Ok(connection)
+    }
+}
+
+impl LateRequests {
+    /// Checks that each got 503 or no response.
+    pub(super) fn check(self, world: &World) {
+        for (request, mut connection) in self.0 {
+            world.count("late requests", 1);
+            if let Ok((Response { status, .. }, _)) = connection.receive_head()
+                && status != 503
+            {
+                world.breach(format!("a fenced owner answered {} with {status}", request.brief()));
+            }
+        }
+    }
+}
+
+fn write(method: &'static str) -> Request {
+    Request::new(method, STREAM).body("text/plain", vec![b'.'])
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::{Ipv4Addr, TcpListener};
+
+    use super::*;
+
+    #[test]
+    fn each_answer_of_a_fenced_owner_but_503_is_found() {
+        let (world, node) = (World::new(0), TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap());
+        let late = Probe::new(Duration::from_mins(1)).send_late(node.local_addr().unwrap());
+        for status in ["200 OK", "503 Service Unavailable", "404 Not Found"] {
+            Connection::accept(&node).unwrap().0.respond(status, "");
+        }
+        drop(node);
+        late.check(&world);
+        assert_eq!(world.breaches().len(), 2, "{:?}", world.breaches());
+    }
+}
