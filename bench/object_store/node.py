@@ -1,0 +1,113 @@
+"""A server with default settings, and the requests to it."""
+
+import json
+import os
+import subprocess
+import tempfile
+import time
+from collections.abc import Callable, Iterator
+from contextlib import closing, contextmanager
+from http.client import HTTPConnection, HTTPMessage
+from typing import Any
+
+from .relay import Relay
+
+BINARY = os.environ.get("HEADWATER_BINARY", "target/release/headwater")
+WAIT_SECONDS_MAX = 120
+
+
+class Node:
+    """A server with the bucket `demo`, which can be restarted on its directory."""
+
+    def __init__(self, data: str, relay: Relay, flags: tuple[str, ...]) -> None:
+        common = "--config /dev/null --listen 127.0.0.1:0 --bucket demo --log-level error"
+        self.command = [BINARY, "serve", "--data-dir", data, *common.split(), *flags]
+        self.env = {**os.environ, "AWS_ENDPOINT_URL": f"http://{relay.host}"}
+        self.start()
+
+    def start(self) -> None:
+        self.process = subprocess.Popen(self.command, env=self.env, stdout=subprocess.PIPE)
+        assert self.process.stdout
+        with self.process.stdout as stdout:
+            self.host = stdout.readline().decode().partition("//")[2].strip()
+        assert self.host, f"the server exited with {self.process.wait()}"
+
+    def kill(self) -> None:
+        self.process.kill()
+        self.process.wait()
+
+    def call(self, method: str, path: str, body: bytes = b"") -> tuple[HTTPMessage, bytes]:
+        """Raises ConnectionError if the server is unavailable."""
+        with closing(HTTPConnection(self.host, timeout=WAIT_SECONDS_MAX)) as connection:
+            headers = {"Content-Type": "text/plain"} if body else {}
+            connection.request(method, path, body or None, headers)
+            response = connection.getresponse()
+            answer = response.read()
+        if response.status == 503:
+            raise ConnectionError(answer)
+        assert response.status < 300, answer
+        return response.headers, answer
+
+    def answers(self, path: str) -> bool:
+        try:
+            self.call("GET", path)
+        except ConnectionError:
+            return False
+        return True
+
+    def await_ready(self) -> None:
+        wait_until(lambda: self.answers("/-/readyz") or self.process.poll() is not None)
+        assert self.process.poll() is None, f"the server exited with {self.process.poll()}"
+
+    def read(self, stream: str) -> bytes:
+        content = b""
+        while True:
+            headers, page = self.call("GET", f"/demo/{stream}?offset={len(content):020}")
+            content += page
+            if headers["Stream-Up-To-Date"] or not page:
+                return content
+
+    def tails(self) -> dict[str, int]:
+        """The length of each stream."""
+        tails: dict[str, int] = {}
+        query = ""
+        while True:
+            page = json.loads(self.call("GET", f"/demo/streams{query}")[1])
+            tails |= {entry["stream_id"]: entry["tail_offset"] for entry in page["streams"]}
+            if not page.get("next_cursor"):
+                return tails
+            query = f"?after={page['next_cursor']}"
+
+    def metric(self, name: str) -> float:
+        lines = self.call("GET", "/-/metrics")[1].decode().splitlines()
+        return next(float(it.split()[1]) for it in lines if it.startswith(f"headwater_{name} "))
+
+    def bench(self, work: str, **options: float) -> dict[str, float]:
+        """The figures of `headwater bench`. Its streams are kept."""
+        flags = [f"--{name.replace('_', '-')}={value}" for name, value in options.items()]
+        figures = headwater("bench", work, f"--url=http://{self.host}/demo", "--keep", *flags)
+        assert figures["failed"] == 0, figures
+        return figures
+
+
+@contextmanager
+def serve(relay: Relay, *flags: str) -> Iterator[Node]:
+    with tempfile.TemporaryDirectory() as data:
+        node = Node(data, relay, flags)
+        try:
+            yield node
+        finally:
+            node.kill()
+
+
+def headwater(*arguments: str) -> dict[str, Any]:
+    return dict(json.loads(subprocess.check_output([BINARY, *arguments, "--json"])))
+
+
+def wait_until(is_done: Callable[[], bool]) -> float:
+    """Returns the seconds that it has waited."""
+    began = time.monotonic()
+    while not is_done():
+        assert time.monotonic() < began + WAIT_SECONDS_MAX, "the wait has timed out"
+        time.sleep(0.02)
+    return time.monotonic() - began
