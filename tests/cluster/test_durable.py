@@ -6,6 +6,8 @@ import json
 import random
 import shutil
 import subprocess
+import threading
+import time
 
 from gateway import CUT, IGNORE_CONDITION, LOSE_RESPONSE
 from nodes import GUARD_SECONDS, StoreTest, is_ready, metric, read_all, wait_until
@@ -169,6 +171,21 @@ class Durable(StoreTest):
         (disk / "other").unlink()
         wait_until("space", lambda: append() == 204)
         self.assertEqual(set(statuses), {204, 507})
+
+    def test_a_read_that_outlasts_the_ttl_does_not_succeed(self):
+        gateway, committing = self.gateway(), threading.Event()
+        node = self.durable("a", "--store-timeout", "1h", gateway=gateway)
+
+        def delay_commits(method, path):
+            if method == "PUT" and "/log/" in path:
+                committing.set()
+                time.sleep(1.1)
+
+        gateway.fault = delay_commits
+        with concurrent.futures.ThreadPoolExecutor() as pool:
+            pool.submit(node.ask, "PUT", "/demo/a", b"short-lived", {"Stream-TTL": "1"})
+            self.assertTrue(committing.wait(GUARD_SECONDS))
+            self.assertEqual(node.ask("GET", "/demo/a").status, 404)
 
     def test_failing_uploads_do_not_prevent_the_hand_over(self):
         gateway = self.gateway()
