@@ -185,7 +185,9 @@ class Durable(StoreTest):
         with concurrent.futures.ThreadPoolExecutor() as pool:
             pool.submit(node.ask, "PUT", "/demo/a", b"short-lived", {"Stream-TTL": "1"})
             self.assertTrue(committing.wait(GUARD_SECONDS))
-            self.assertEqual(node.ask("GET", "/demo/a").status, 404)
+            paths = ["/demo/a", "/demo/a/bootstrap", "/demo/a?offset=-1&live=sse"]
+            statuses = pool.map(lambda path: node.ask("GET", path).status, paths)
+            self.assertEqual(list(statuses), [404] * 3)
 
     def test_failing_uploads_do_not_prevent_the_hand_over(self):
         gateway = self.gateway()

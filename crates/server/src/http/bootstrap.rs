@@ -68,7 +68,7 @@ async fn view(
     }
     let encoder_permit = app.encoder(app.coding(head, &candidate));
     if head.method == Method::GET {
-        app.engine.renew(&metadata).await?;
+        app.renew(&metadata).await?;
         let Some(body) = body(app, metadata, framing).await? else { return Ok(None) };
         *reply.body_mut() = body;
     }

@@ -42,7 +42,7 @@ pub(super) async fn read(
     };
     let _permit = app.live_reader_permit(head, metadata.id)?;
     // After all refusals, as these do not extend a sliding TTL.
-    app.engine.renew(&metadata).await?;
+    app.renew(&metadata).await?;
     let watch = app.engine.watch(metadata.id);
     let _counted = OpenGuard::reader(
         &app.worker_metrics,

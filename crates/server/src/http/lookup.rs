@@ -44,6 +44,16 @@ impl App {
         }
     }
 
+    /// Renews a sliding TTL for a read. If the TTL has ended while the read was waiting, the read is
+    /// refused: its success would imply a renewal.
+    pub(super) async fn renew(&self, metadata: &StreamMetadata) -> Result<(), Failure> {
+        let renewed = self.engine.renew(metadata);
+        if metadata.life.window_ms().is_some() && !self.engine.exists(&metadata.name) {
+            Box::pin(self.metadata(&metadata.name)).await?;
+        }
+        Ok(renewed.await?)
+    }
+
     /// Refuses a request if its stream is missing or deleted.
     pub(super) async fn must_exist(&self, stream_ref: &StreamRef) -> Result<(), Failure> {
         if self.engine.exists(&stream_ref.name) {

@@ -180,7 +180,7 @@ impl App {
         if head.headers.contains_key(header::AUTHORIZATION) {
             respond::keep_private(headers);
         }
-        self.engine.renew(metadata).await?;
+        self.renew(metadata).await?;
         Ok(reply)
     }
 

@@ -46,15 +46,12 @@ pub(super) async fn read(app: &Arc<App>, head: &Parts, stream_ref: StreamRef) ->
         return Err(Refusal::RecordsNeedJson.into());
     }
     let asked = query.start.clone();
-    let renews_last = query.live.is_none() && metadata.life.window_ms().is_some();
     let answer = match query.live {
         None => catch_up(app, head, &metadata, &start, &query).await,
         Some(Live::LongPoll) => long_poll::read(app, head, metadata, start, query).await,
         Some(Live::Sse) => sse::read(app, head, metadata, start, query).await,
     };
-    // A TTL that has ended during a slow read was not renewed, which a success would imply.
-    let has_expired = renews_last && !app.engine.exists(&stream_ref.name);
-    if has_expired || matches!(answer, Err(Failure::Problem(..) | Failure::Broken(_))) {
+    if let Err(Failure::Problem(..) | Failure::Broken(_)) = &answer {
         // Data discarded during the read is no damage: this returns the right refusal.
         app.metadata(&stream_ref.name).await?.start(asked.as_ref())?;
     }
@@ -70,11 +67,11 @@ async fn catch_up(
 ) -> Answer {
     match start {
         Start::Now => {
-            app.engine.renew(metadata).await?;
+            app.renew(metadata).await?;
             Ok(nothing_new(app, head, metadata))
         }
         Start::Beyond(beyond) => {
-            app.engine.renew(metadata).await?;
+            app.renew(metadata).await?;
             Ok(nothing_yet(app, head, metadata, beyond))
         }
         Start::At(_) | Start::Record(_) => {

@@ -190,7 +190,7 @@ pub(super) async fn redirect(app: &Arc<App>, head: &Parts, stream_ref: StreamRef
     respond::snapshot(headers, snapshot);
     headers.insert(header::CACHE_CONTROL, respond::NO_STORE);
     if head.method == http::Method::GET {
-        app.engine.renew(&metadata).await?;
+        app.renew(&metadata).await?;
     }
     Ok(reply)
 }
@@ -229,7 +229,7 @@ async fn view(
     respond::insert(headers, h::STREAM_UP_TO_DATE, metadata.tail == snapshot.offset);
     if fields.if_none_match(&etag) {
         *reply.status_mut() = StatusCode::NOT_MODIFIED;
-        app.engine.renew(metadata).await?;
+        app.renew(metadata).await?;
         return Ok(Some(reply));
     }
     // `Range` applies to GET only (RFC 9110 §14.2).
@@ -256,7 +256,7 @@ async fn view(
         let room = app.room(end - start).await?;
         let pieces = blob_pieces(reader, start, end, Arc::clone(&app.worker_metrics)).await?;
         *reply.body_mut() = Body::bounded(&app.response_memory, room, pieces);
-        app.engine.renew(metadata).await?;
+        app.renew(metadata).await?;
     }
     Ok(Some(reply))
 }

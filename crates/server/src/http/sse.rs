@@ -60,7 +60,7 @@ pub(super) async fn read(
     };
     let permit = app.live_reader_permit(head, metadata.id)?;
     // After all refusals, as these do not extend a sliding TTL.
-    app.engine.renew(&metadata).await?;
+    app.renew(&metadata).await?;
     // The watch begins before the headers are sent, so that the sliding TTL does not run during the
     // read.
     let watch = app.engine.watch(metadata.id);
