@@ -5,11 +5,14 @@
 //! recovers is compared with a simple model. The same seed repeats the same events.
 //!
 //! Start reading at [`run`], then `world.rs`. `history.rs` defines the states that a crash can
-//! leave, `oracle.rs` the comparisons, and `disk.rs` the power cuts.
+//! leave, `oracle.rs` the comparisons, and `disk.rs` the power cuts. [`cluster`] simulates several
+//! nodes on one object store.
 
 mod bug;
 mod clock;
+pub mod cluster;
 mod disk;
+mod evidence;
 mod history;
 mod model;
 mod oracle;

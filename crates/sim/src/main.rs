@@ -6,9 +6,10 @@ use std::io::{self, Write};
 use std::process::ExitCode;
 use std::time::Instant;
 
+use headwater_sim::cluster::{self, Shortcut};
 use headwater_sim::{
-    Accident, Bug, Config, Failure, SCENARIOS, SOMETIMES, Start, damage, explore, fail_each,
-    fail_each_read, run,
+    Accident, Bug, Config, Failure, Report, SCENARIOS, SOMETIMES, Start, damage, explore,
+    fail_each, fail_each_read, run,
 };
 
 const USAGE: &str = "usage: headwater-sim run [--seeds N] [--start S] [--steps N] [--generations N]
@@ -18,10 +19,17 @@ const USAGE: &str = "usage: headwater-sim run [--seeds N] [--start S] [--steps N
        headwater-sim sweep [--seeds N] [--start S]
        headwater-sim faults
        headwater-sim damage [--bits 1..8] [--stride N]
-       headwater-sim exhaustive [--length N] [--part P] [--parts N] [--empty]";
+       headwater-sim exhaustive [--length N] [--part P] [--parts N] [--empty]
+       headwater-sim cluster [--seeds N] [--start S] [--bug NAME]
+       headwater-sim cluster replay --seed S [--trace] [--bug NAME]
+       headwater-sim cluster meta [--seeds N] [--start S]
+       headwater-sim cluster bugs [--seeds N] [--start S] [--bug NAME]
+       headwater-sim cluster takeovers [--seed S] [--stride N]";
 
 const VERBS: [&str; 8] =
     ["run", "replay", "meta", "bugs", "sweep", "faults", "damage", "exhaustive"];
+
+const CLUSTER_VERBS: [&str; 5] = ["run", "replay", "meta", "bugs", "takeovers"];
 
 /// Minimum number of seeds for which all rare events are required.
 const SEEDS_FOR_COVERAGE: u64 = 1000;
@@ -40,6 +48,9 @@ fn main() -> ExitCode {
 
 struct Args {
     verb: String,
+    /// Whether several nodes on an object store are simulated.
+    is_cluster: bool,
+    shortcut: Option<Shortcut>,
     seeds: u64,
     start: u64,
     trace: bool,
@@ -54,9 +65,17 @@ struct Args {
 
 impl Args {
     fn read(args: &[String]) -> Option<Self> {
-        let (verb, rest) = args.split_first()?;
+        let (first, rest) = args.split_first()?;
+        let is_cluster = first == "cluster";
+        let (verb, rest) = match rest.split_first() {
+            _ if !is_cluster => (first.as_str(), rest),
+            Some((verb, rest)) if !verb.starts_with("--") => (verb.as_str(), rest),
+            _ => ("run", rest),
+        };
         let mut read = Self {
-            verb: verb.clone(),
+            verb: verb.to_owned(),
+            is_cluster,
+            shortcut: None,
             seeds: 100,
             start: 0,
             trace: false,
@@ -78,6 +97,10 @@ impl Args {
                 read.empty = true;
                 continue;
             }
+            if flag == "--bug" && is_cluster {
+                read.shortcut = Some(Shortcut::named(rest.next()?)?);
+                continue;
+            }
             let value: u64 = rest.next()?.parse().ok()?;
             match flag.as_str() {
                 "--seeds" => read.seeds = value,
@@ -92,7 +115,8 @@ impl Args {
                 _ => return None,
             }
         }
-        VERBS.contains(&verb.as_str()).then_some(read)
+        let verbs = if is_cluster { &CLUSTER_VERBS[..] } else { &VERBS };
+        verbs.contains(&verb).then_some(read)
     }
 
     fn run(&self, out: &mut impl Write) -> io::Result<bool> {
@@ -104,6 +128,8 @@ impl Args {
             "faults" => faults(out),
             "damage" => self.damage(out),
             "exhaustive" => self.exhaustive(out),
+            "takeovers" => self.takeovers(out),
+            _ if self.is_cluster => self.shortcuts(out),
             _ => self.bugs(out),
         }
     }
@@ -112,21 +138,34 @@ impl Args {
         self.start..self.start.saturating_add(self.seeds)
     }
 
+    fn simulate(&self, seed: u64) -> Report {
+        if self.is_cluster {
+            cluster::run(seed, cluster::Config { shortcut: self.shortcut, lines: self.trace })
+        } else {
+            run(seed, &Config { lines: self.trace, ..self.config.clone() })
+        }
+    }
+
+    /// The command that prints the trace of `seed`.
+    fn replay_command(&self, seed: u64) -> String {
+        let verb = if self.is_cluster { "cluster replay" } else { "replay" };
+        let bug = self.shortcut.map(|shortcut| format!(" --bug {shortcut}")).unwrap_or_default();
+        format!("cargo run -p headwater-sim --release -- {verb} --seed {seed} --trace{bug}")
+    }
+
     fn many(&self, out: &mut impl Write) -> io::Result<bool> {
         let (start, mut failed) = (Instant::now(), 0);
-        let mut coverage: BTreeMap<&str, u64> = SOMETIMES.iter().map(|what| (*what, 0)).collect();
+        let events = if self.is_cluster { cluster::EVENTS } else { &SOMETIMES };
+        let mut coverage: BTreeMap<&str, u64> = events.iter().map(|what| (*what, 0)).collect();
         for seed in self.seeds() {
-            let report = run(seed, &self.config);
+            let report = self.simulate(seed);
             for (what, times) in report.coverage {
                 *coverage.entry(what).or_insert(0) += times;
             }
             if let Some(violation) = report.violation {
                 failed += 1;
                 writeln!(out, "seed {seed}: {violation}")?;
-                writeln!(
-                    out,
-                    "  cargo run -p headwater-sim --release -- replay --seed {seed} --trace"
-                )?;
+                writeln!(out, "  {}", self.replay_command(seed))?;
             }
         }
         let minutes = start.elapsed().as_secs_f64() / 60.0;
@@ -144,8 +183,7 @@ impl Args {
     }
 
     fn replay(&self, out: &mut impl Write) -> io::Result<bool> {
-        let config = Config { lines: self.trace, ..self.config.clone() };
-        let report = run(self.start, &config);
+        let report = self.simulate(self.start);
         for line in &report.lines {
             writeln!(out, "{line}")?;
         }
@@ -160,7 +198,7 @@ impl Args {
     fn meta(&self, out: &mut impl Write) -> io::Result<bool> {
         let mut same = true;
         for seed in self.seeds() {
-            let (one, two) = (run(seed, &self.config), run(seed, &self.config));
+            let (one, two) = (self.simulate(seed), self.simulate(seed));
             if one.trace != two.trace {
                 same = false;
                 writeln!(out, "seed {seed}: {:016x}, then {:016x}", one.trace, two.trace)?;
@@ -215,6 +253,35 @@ impl Args {
             }
         }
         Ok(all)
+    }
+
+    /// Prints for each shortcut in how many seeds it does harm, and the first of them.
+    fn shortcuts(&self, out: &mut impl Write) -> io::Result<bool> {
+        let mut all = true;
+        for shortcut in Shortcut::all().filter(|it| self.shortcut.is_none_or(|only| only == *it)) {
+            let mut caught =
+                self.seeds().filter_map(|seed| Some((seed, cluster::harm(seed, shortcut)?)));
+            if let Some((seed, violation)) = caught.next() {
+                let (times, seeds) = (1 + caught.count(), self.seeds);
+                writeln!(out, "{shortcut}: {times} of {seeds}, seed {seed}: {violation}")?;
+            } else {
+                all = false;
+                writeln!(out, "{shortcut}: NOT NOTICED in {} seeds", self.seeds)?;
+            }
+        }
+        Ok(all)
+    }
+
+    /// Kills two successors in a row, after each pair of their requests.
+    fn takeovers(&self, out: &mut impl Write) -> io::Result<bool> {
+        let seen = cluster::interrupt_takeovers(self.start, self.stride);
+        match &seen {
+            Ok(seen) => {
+                writeln!(out, "{} requests, {} pairs, no violation", seen.requests, seen.pairs)?
+            }
+            Err(violation) => writeln!(out, "{violation}")?,
+        }
+        Ok(seen.is_ok())
     }
 
     /// Flips every bit of small directories, and cuts their files at every length.

@@ -230,6 +230,18 @@ fn next_own(engine: &Engine, history: &History) -> Check<Option<Change>> {
 
 /// Compares all streams and buckets. No change may be in flight.
 pub(crate) fn check_everything(engine: &Engine, model: &Model) -> Check {
+    check_metadata(engine, model)?;
+    for (name, stream) in &model.streams {
+        if let Some((metadata, false)) = engine.facts_now(name) {
+            check_range(engine, &metadata, stream, stream.first, stream.next())?;
+            check_snapshot(engine, name, stream)?;
+        }
+    }
+    Ok(())
+}
+
+/// Like [`check_everything`], without reading any file.
+pub(crate) fn check_metadata(engine: &Engine, model: &Model) -> Check {
     let (got, expected) = (engine.names(), model.streams.keys().cloned().collect::<Vec<_>>());
     if got != expected {
         return violation!("the streams are {got:?} instead of {expected:?}");
@@ -240,10 +252,6 @@ pub(crate) fn check_everything(engine: &Engine, model: &Model) -> Check {
         };
         if let Some(why) = difference(&metadata, hidden, stream) {
             return violation!("{}: {why}", name.key());
-        }
-        if !hidden {
-            check_range(engine, &metadata, stream, stream.first, stream.next())?;
-            check_snapshot(engine, name, stream)?;
         }
     }
     for bucket in &model.buckets {

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use headwater_core::ids::StreamId;
 use headwater_history::{Event, NEVER, OffsetRange, Op, Outcome, State, check_from};
 
+use crate::model::Appended;
 use crate::oracle::{Check, violation};
 
 /// The histories of all streams, by ID.
@@ -37,6 +38,16 @@ impl Record {
         if closed {
             self.close(id);
         }
+    }
+
+    /// Records a request that appends, closes, or does both.
+    pub(crate) fn request(&mut self, id: StreamId, appended: &Appended) -> Option<PendingAppend> {
+        let len = appended.messages.iter().map(|message| message.len() as u64).sum();
+        let asked = (len > 0).then(|| self.append(id, len));
+        if appended.close {
+            self.close(id);
+        }
+        asked
     }
 
     /// Records an append of `len` bytes. All messages of a request count as one.

@@ -39,13 +39,18 @@ impl Trace {
         }
     }
 
+    /// Adds a line that is not hashed. The text is only built if lines are kept.
+    pub(crate) fn comment(&self, text: fmt::Arguments<'_>) {
+        if let Some(lines) = &mut self.0.lock().lines {
+            lines.push(text.to_string());
+        }
+    }
+
     /// Records an event of the disk. The text is only built if lines are kept.
     pub(crate) fn disk(&self, kind: &str, path: &str, numbers: &[u64]) {
         self.numbers(&[hash_of(kind.as_bytes()), hash_of(path.as_bytes())]);
         self.numbers(numbers);
-        if let Some(lines) = &mut self.0.lock().lines {
-            lines.push(format!("    disk {kind} {path} {numbers:?}"));
-        }
+        self.comment(format_args!("    disk {kind} {path} {numbers:?}"));
     }
 
     /// The hash so far.

@@ -31,6 +31,7 @@ use crate::rng::Rng;
 use crate::trace::Trace;
 use crate::workload::Workload;
 
+pub(crate) use act::describe;
 pub use damage::{Damage, damage};
 pub use exhaustive::{Explored, Start, explore};
 pub use nth::{Points, SCENARIOS, fail_each};
@@ -152,7 +153,7 @@ pub fn run(seed: u64, config: &Config) -> Report {
 }
 
 /// Turns a panic into a violation.
-fn guarded<T>(f: impl FnOnce() -> Check<T>) -> Check<T> {
+pub(crate) fn guarded<T>(f: impl FnOnce() -> Check<T>) -> Check<T> {
     let done = panic::catch_unwind(AssertUnwindSafe(f));
     done.unwrap_or_else(|payload| violation!("panic: {}", message(&*payload)))
 }

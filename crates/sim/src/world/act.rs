@@ -1,18 +1,17 @@
 //! Submits commands and checks their results.
 
-use headwater_core::command::{Command, Evidence, Target};
-use headwater_core::ids::{Lsn, Offset, Record, StreamName};
+use headwater_core::command::{Command, Target};
+use headwater_core::ids::{Lsn, Offset, StreamName};
 use headwater_core::refusal::Refusal;
 use headwater_core::state::Now;
 use headwater_core::stream::append::Append;
 use headwater_core::stream::condition::Conditions;
-use headwater_core::stream::fork::{Anchor, Cut, Fork, ForkEvidence};
-use headwater_core::stream::read::StreamMetadata;
+use headwater_core::stream::fork::Cut;
 use headwater_server::engine::{Engine, EngineError, Outcome};
-use headwater_storage::Error;
 
 use super::{Flight, World};
 use crate::bug::Bug;
+use crate::evidence;
 use crate::history::Key;
 use crate::model::{Action, Age, Answer, Change, Expect, Model, Stream};
 use crate::oracle::{Check, violation};
@@ -132,13 +131,7 @@ impl World {
                 None
             }
             Change::Appended { name, appended, .. } => {
-                let stream = &self.history.live.streams[name];
-                let len = appended.messages.iter().map(|message| message.len() as u64).sum();
-                let asked = (len > 0).then(|| self.record.append(stream.id, len));
-                if appended.close {
-                    self.record.close(stream.id);
-                }
-                asked
+                self.record.request(self.history.live.streams[name].id, appended)
             }
             _ => None,
         }
@@ -258,31 +251,9 @@ impl World {
     /// Looks up the stored data that the command needs, like the server. Returns false if the disk
     /// failed.
     fn gather_evidence(&mut self, command: &mut Command) -> Check<bool> {
-        let name = match command {
-            Command::Publish(publish) => publish.name.clone(),
-            Command::Retain(retain) => retain.name.clone(),
-            Command::Create(create) => match &create.fork {
-                Some(fork) if matches!(fork.anchor, Anchor::At(_)) => fork.source.clone(),
-                _ => return Ok(true),
-            },
-            _ => return Ok(true),
-        };
+        let Some(name) = evidence::source(command) else { return Ok(true) };
         let Some(metadata) = self.look(&name)? else { return Ok(!self.down) };
-        let engine = self.engine();
-        let gathered = match command {
-            Command::Publish(publish) => evidence(&engine, &metadata, publish.target)
-                .map(|evidence| publish.evidence = evidence),
-            Command::Retain(retain) => evidence(&engine, &metadata, retain.target)
-                .map(|evidence| retain.evidence = evidence),
-            Command::Create(create) => match &mut create.fork {
-                Some(fork) => {
-                    fork_evidence(&engine, &metadata, fork).map(|evidence| fork.evidence = evidence)
-                }
-                None => Ok(()),
-            },
-            _ => Ok(()),
-        };
-        match gathered {
+        match evidence::gather(&self.engine(), &metadata, command) {
             Ok(()) => Ok(true),
             Err(error) => {
                 self.failed("gathering evidence", &error)?;
@@ -398,7 +369,7 @@ impl World {
 }
 
 impl Action {
-    pub(super) fn append(&self) -> Option<&Append> {
+    pub(crate) fn append(&self) -> Option<&Append> {
         match &self.command {
             Command::Append(append) => Some(append),
             _ => None,
@@ -435,7 +406,7 @@ fn names(command: &Command) -> Vec<StreamName> {
     command.stream().cloned().into_iter().chain(fork).collect()
 }
 
-pub(super) fn describe(action: &Action) -> String {
+pub(crate) fn describe(action: &Action) -> String {
     match &action.command {
         Command::Create(it) => {
             let fork = it.fork.as_ref().map(|fork| {
@@ -459,73 +430,6 @@ pub(super) fn describe(action: &Action) -> String {
         Command::Delete(name) => format!("delete {}", name.key()),
         other => format!("{other:?}"),
     }
-}
-
-/// The stored position of a target; `None` if no data need to be read.
-fn evidence(
-    engine: &Engine,
-    metadata: &StreamMetadata,
-    target: Target,
-) -> Result<Option<Evidence>, Error> {
-    let found = |offset, record| Evidence { stream: metadata.id, offset, record };
-    Ok(match target {
-        Target::Offset(offset) if offset >= metadata.retained && offset <= metadata.tail => {
-            Some(found(offset, engine.record_at(metadata, offset)?))
-        }
-        Target::Record(record)
-            if metadata.is_json() && record >= metadata.first.0 && record <= metadata.next.0 =>
-        {
-            let record = Record(record);
-            Some(found(engine.start_of(metadata, record)?, Some(record)))
-        }
-        _ => None,
-    })
-}
-
-fn fork_evidence(
-    engine: &Engine,
-    metadata: &StreamMetadata,
-    fork: &Fork,
-) -> Result<Option<ForkEvidence>, Error> {
-    let Anchor::At(offset) = fork.anchor else { return Ok(None) };
-    let Some(anchor) = evidence(engine, metadata, Target::Offset(offset))? else { return Ok(None) };
-    let Some(record) = anchor.record.filter(|_| fork.sub_offset > 0 && offset < metadata.tail)
-    else {
-        return Ok(Some(ForkEvidence { anchor, cut: None }));
-    };
-    let sub = fork.sub_offset;
-    let cut = if metadata.is_json() {
-        let record = Record(record.0 + sub);
-        if record > metadata.next {
-            Cut::TooFar
-        } else {
-            Cut::Boundary(engine.start_of(metadata, record)?, record)
-        }
-    } else {
-        let next = Record(record.0 + 1);
-        let end = engine.start_of(metadata, next)?;
-        match end.since(offset) {
-            len if sub == len => Cut::Boundary(end, next),
-            len if sub > len => Cut::TooFar,
-            _ => Cut::Piece(first_bytes(engine, metadata, (offset, end), to_usize(sub))?),
-        }
-    };
-    Ok(Some(ForkEvidence { anchor, cut: Some(cut) }))
-}
-
-fn first_bytes(
-    engine: &Engine,
-    metadata: &StreamMetadata,
-    (from, to): (Offset, Offset),
-    len: usize,
-) -> Result<bytes::Bytes, Error> {
-    let mut bytes = Vec::new();
-    let mut reader = engine.range(metadata, from, to);
-    while let Some(chunk) = reader.next()? {
-        bytes.extend_from_slice(&chunk.bytes);
-    }
-    bytes.truncate(len);
-    Ok(bytes.into())
 }
 
 /// The error code of a refusal.

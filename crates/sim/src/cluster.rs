@@ -1,0 +1,58 @@
+//! Three nodes on one object store, with the real engine, standby and owner.
+//!
+//! ```text
+//! chaos, scenarios ─► nodes ─► process ─► network ─► bucket
+//!                                 └─ writer, readers ─► ledger
+//! ```
+//! Each thread of a server is a coroutine, which is suspended in each request to the store. Time is
+//! simulated, and the seed decides everything.
+//!
+//! Start reading at `chaos.rs` and `process.rs`. `ledger.rs` checks the responses, and `bucket.rs`
+//! the objects. `shortcut.rs` has bugs that these checks must find.
+
+mod bucket;
+mod chaos;
+mod env;
+mod host;
+mod ledger;
+mod network;
+mod nodes;
+mod process;
+mod readers;
+mod scenarios;
+mod setup;
+mod shortcut;
+mod task;
+mod writer;
+
+pub use env::EVENTS;
+pub use scenarios::{Ending, Interrupted, compare_successor, interrupt_takeovers, ttl_lifetimes};
+pub use shortcut::Shortcut;
+
+use self::nodes::Nodes;
+use self::setup::Setup;
+use crate::oracle::Violation;
+use crate::world::{Report, guarded};
+
+/// Settings of a simulation.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Config {
+    /// The injected bug, if any.
+    pub shortcut: Option<Shortcut>,
+    /// Whether to keep the trace as text.
+    pub lines: bool,
+}
+
+/// Runs the simulation of `seed`.
+pub fn run(seed: u64, config: Config) -> Report {
+    let mut nodes = Nodes::new(Setup::random(seed), config);
+    let violation = guarded(|| chaos::run(&mut nodes)).err();
+    let (trace, coverage) = (&nodes.env.trace, nodes.env.counts());
+    Report { trace: trace.hash(), lines: trace.lines(), coverage, happened: false, violation }
+}
+
+/// The lost write, stale response or missing data that `shortcut` causes in the simulation of
+/// `seed`. Other violations do not count, such as two valid leases or a process that ends.
+pub fn harm(seed: u64, shortcut: Shortcut) -> Option<Violation> {
+    run(seed, Config { shortcut: Some(shortcut), lines: false }).violation.filter(env::is_harm)
+}

@@ -1,0 +1,144 @@
+//! The objects in the store. Each write is checked: the newest manifest version must stay complete.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::fmt;
+use std::ops::Bound;
+
+use bytes::Bytes;
+use headwater_objects::{Created, Listed};
+use headwater_remote::layout::{self, Body, FileName, Heartbeat, LogName, Slot, Version};
+
+use super::task::Micros;
+use crate::model::Model;
+use crate::oracle::{Check, violation};
+
+/// A request that changes an object.
+#[derive(Clone)]
+pub(super) enum Write {
+    Create(Bytes),
+    Put(Bytes),
+    Delete,
+}
+
+#[derive(Default)]
+pub(super) struct Bucket {
+    objects: BTreeMap<String, Bytes>,
+    /// The time and key of each change, and the length of the object before it, for late listings.
+    changes: Vec<(Micros, String, Option<usize>)>,
+    /// The writes that are still on their way, in the order of their arrival.
+    late: VecDeque<(Micros, String, Write)>,
+    pub(super) newest: Option<Version>,
+    /// The body, the files and the slots of sealed logs that the newest version names.
+    pub(super) named: BTreeSet<String>,
+}
+
+/// The manifest version in an object, if it is one.
+pub(super) fn version_in(key: &str, bytes: &[u8]) -> Option<Version> {
+    Version::decode(layout::number_of(key.strip_prefix(Version::PREFIX)?)?, bytes).ok()
+}
+
+pub(super) fn is_seal(key: &str, len: u64) -> bool {
+    key.starts_with(LogName::PREFIX) && len == Slot::TAG_BYTES
+}
+
+impl Bucket {
+    pub(super) fn get(&self, key: &str) -> Option<Bytes> {
+        self.objects.get(key).cloned()
+    }
+
+    /// The listing as it was at `time`.
+    pub(super) fn list(&self, prefix: &str, after: &str, time: Micros) -> Vec<Listed> {
+        let from = (Bound::Excluded(prefix.max(after)), Bound::Unbounded);
+        let found = self.objects.range::<str, _>(from).take_while(|it| it.0.starts_with(prefix));
+        let mut lens: BTreeMap<_, _> = found.map(|(key, bytes)| (key, Some(bytes.len()))).collect();
+        for (_, key, before) in self.changes.iter().rev().take_while(|(at, ..)| *at > time) {
+            if key.starts_with(prefix) && key.as_str() > after {
+                lens.insert(key, *before);
+            }
+        }
+        let lens = lens.into_iter();
+        lens.filter_map(|(key, len)| Some(Listed { key: key.clone(), len: len? as u64 })).collect()
+    }
+
+    pub(super) fn write(&mut self, key: &str, write: &Write, now: Micros) -> Check<Created> {
+        let before = match write {
+            Write::Create(_) if self.objects.contains_key(key) => return Ok(Created::Exists),
+            Write::Create(bytes) | Write::Put(bytes) => {
+                if let Some(version) = version_in(key, bytes) {
+                    self.add_version(version)?;
+                }
+                self.objects.insert(key.to_owned(), bytes.clone())
+            }
+            Write::Delete if self.is_needed(key) => {
+                return violation!("missing: {key} is deleted, but the newest manifest needs it");
+            }
+            Write::Delete => self.objects.remove(key),
+        };
+        self.changes.push((now, key.to_owned(), before.map(|bytes| bytes.len())));
+        Ok(Created::Now)
+    }
+
+    pub(super) fn write_late(&mut self, key: &str, write: &Write, time: Micros) {
+        let position = self.late.partition_point(|(at, ..)| *at <= time);
+        self.late.insert(position, (time, key.to_owned(), write.clone()));
+    }
+
+    pub(super) fn take_late(&mut self, now: Micros) -> Option<(String, Write)> {
+        self.late.pop_front_if(|(at, ..)| *at <= now).map(|(_, key, write)| (key, write))
+    }
+
+    /// The keys of all objects that have no purpose while the state is `model`.
+    pub(super) fn garbage(&self, model: &Model) -> Vec<String> {
+        let snapshots = model.streams.values().filter_map(|stream| stream.snapshot.as_ref());
+        let mut used: Vec<_> = snapshots.map(|it| FileName::Blob(it.blob).key(0)).collect();
+        used.extend(self.newest.as_ref().map(|newest| Heartbeat::key(newest.epoch)));
+        let garbage = self.objects.iter().filter(|(key, bytes)| {
+            let is_permanent = key.starts_with(Version::PREFIX) || is_seal(key, bytes.len() as u64);
+            !is_permanent && !self.is_needed(key) && !used.contains(key)
+        });
+        garbage.map(|(key, _)| key.clone()).collect()
+    }
+
+    /// Whether a restore from the newest version gets data from this object.
+    fn is_needed(&self, key: &str) -> bool {
+        let last = self.newest.as_ref().and_then(|newest| newest.tail.last());
+        let is_in_last_log = last.is_some_and(|log| {
+            layout::number_of(key)
+                .is_some_and(|slot| slot >= log.first && log.name.key(slot) == key)
+        });
+        let has_data = || self.get(key).is_some_and(|bytes| !is_seal(key, bytes.len() as u64));
+        self.named.contains(key) || (is_in_last_log && has_data())
+    }
+
+    fn add_version(&mut self, version: Version) -> Check {
+        if self.newest.as_ref().is_some_and(|newest| newest.number > version.number) {
+            return Ok(());
+        }
+        self.named.clear();
+        for log in &version.tail {
+            self.named.extend((log.first..log.end.unwrap_or(0)).map(|slot| log.name.key(slot)));
+        }
+        if let Some(key) = version.body.map(layout::BodyName::key) {
+            if let Some(bytes) = self.get(&key) {
+                let body = Body::decode(&key, &bytes).or_else(|error| violation!("{error}"))?;
+                self.named.extend(body.files.iter().map(|file| file.name.key(0)));
+            }
+            self.named.insert(key);
+        }
+        let number = self.newest.insert(version).number;
+        match self.named.iter().find(|key| !self.objects.contains_key(*key)) {
+            Some(key) => violation!("missing: manifest {number} names {key}, which does not exist"),
+            None => Ok(()),
+        }
+    }
+}
+
+impl fmt::Display for Write {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Create(bytes) => write!(f, "create ({} bytes)", bytes.len()),
+            Self::Put(bytes) => write!(f, "put ({} bytes)", bytes.len()),
+            Self::Delete => f.write_str("delete"),
+        }
+    }
+}

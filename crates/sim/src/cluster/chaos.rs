@@ -1,0 +1,106 @@
+//! The random simulation: clients use all nodes, while the nodes and the store fail.
+
+use std::rc::Rc;
+
+use headwater_storage::MemDisk;
+
+use super::nodes::Nodes;
+use super::process::Process;
+use super::setup::MACHINES;
+use super::task::{MS, Micros, SECOND};
+use crate::oracle::Check;
+use crate::rng::Rng;
+
+const DURATION: Micros = 30 * SECOND;
+const TICK: Micros = 50 * MS;
+
+/// The average numbers of ticks between two incidents, and until an ended process is restarted.
+const INCIDENT_TICKS: u64 = 90;
+const RESTART_TICKS: u64 = 20;
+
+struct Chaos<'a> {
+    nodes: &'a mut Nodes,
+    rng: Rng,
+}
+
+pub(super) fn run(nodes: &mut Nodes) -> Check {
+    nodes.env.set_faults(true);
+    nodes.shared.has_clients.set(true);
+    for machine in 0..MACHINES {
+        nodes.start(machine, MemDisk::new());
+    }
+    let rng = nodes.env.rng.lock().fork();
+    let mut chaos = Chaos { nodes, rng };
+    for _ in 0..DURATION / TICK {
+        chaos.tick()?;
+    }
+    nodes.check_fresh_node()
+}
+
+impl Chaos<'_> {
+    fn tick(&mut self) -> Check {
+        let owner = self.owner();
+        self.nodes.run_for(TICK)?;
+        if let Some(former) = owner.filter(|owner| !owner.host.is_owner())
+            && self.rng.one_in(2)
+        {
+            // Its lease is as fresh as can be, and it does not learn of the claim.
+            former.host.cut_off();
+        }
+        for machine in 0..MACHINES {
+            if self.nodes.processes[&machine].host.has_ended() && self.rng.one_in(RESTART_TICKS) {
+                self.restart(machine);
+            }
+        }
+        if self.rng.one_in(INCIDENT_TICKS) {
+            self.incident();
+        }
+        Ok(())
+    }
+
+    fn owner(&self) -> Option<Rc<Process>> {
+        self.nodes.processes.values().find(|process| process.host.is_owner()).cloned()
+    }
+
+    fn incident(&mut self) {
+        let machine = self.rng.index(MACHINES);
+        let any = Rc::clone(&self.nodes.processes[&machine]);
+        let victim = self.owner().filter(|_| !self.rng.one_in(4)).unwrap_or(any);
+        match self.rng.below(10) {
+            0 => {
+                victim.host.event("node: pause");
+                victim.host.pause();
+            }
+            1 => victim.host.cut_off(),
+            2 => {
+                victim.host.event("node: crash");
+                victim.host.end();
+            }
+            3 => victim.host.state.lock().dies_after = Some(1 + self.rng.index(30)),
+            4 | 5 => victim.must_stop.set(true),
+            6 => self.nodes.start(machine, victim.disk.copy()).host.event("node: start on a copy"),
+            _ => self.suspect(),
+        }
+    }
+
+    /// Lets some standbys take over. A few of them are told to stop before they serve.
+    fn suspect(&mut self) {
+        for standby in self.nodes.processes.values().filter(|it| it.host.epoch().is_none()) {
+            if !self.rng.one_in(3) {
+                standby.host.event("node: false suspicion");
+                standby.suspects.set(true);
+                standby.must_stop.set(self.rng.one_in(4));
+            }
+        }
+    }
+
+    fn restart(&mut self, machine: usize) {
+        // The tasks of the ended process may still refer to its disk.
+        let (disk, event) = if self.rng.one_in(3) {
+            (MemDisk::new(), "node: start on an empty directory")
+        } else {
+            (self.nodes.processes[&machine].disk.copy(), "node: start on its own directory")
+        };
+        self.nodes.start(machine, disk).host.event(event);
+    }
+}

@@ -1,0 +1,178 @@
+//! What all parts of a simulation share: the time, the choices, the store and the findings.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::OnceLock;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+
+use parking_lot::Mutex;
+
+use super::bucket::Bucket;
+use super::setup::Setup;
+use super::task::{self, Micros, SECOND};
+use super::{Config, Shortcut};
+use crate::oracle::{Check, Violation};
+use crate::rng::Rng;
+use crate::trace::Trace;
+
+/// The events that are counted. A large number of seeds must reach each of them.
+pub const EVENTS: &[&str] = &[
+    "client: append acknowledged",
+    "client: delete acknowledged",
+    "client: other write answered",
+    "client: range read",
+    "client: read failed on a former owner",
+    "client: retention acknowledged",
+    "client: retry was a duplicate",
+    "client: snapshot acknowledged",
+    "client: snapshot read",
+    "client: snapshot read after it was replaced",
+    "client: tail read",
+    "client: tail read from a former owner",
+    "deleted: blob",
+    "deleted: checkpoint",
+    "deleted: leftover, by a sweep",
+    "deleted: log file",
+    "deleted: segment",
+    "deleted: slot",
+    "fault: 409 without an object",
+    "fault: error",
+    "fault: late listing",
+    "fault: response lost",
+    "fault: short listing",
+    "fault: slow response",
+    "fault: write applied late",
+    "fault: write applied twice",
+    "node: clean stop",
+    "node: clean stop before serving",
+    "node: crash",
+    "node: cut off",
+    "node: evicted block downloaded",
+    "node: false suspicion",
+    "node: fenced",
+    "node: pause",
+    "node: pause in a request",
+    "node: start on a copy",
+    "node: start on an empty directory",
+    "node: start on its own directory",
+    "take-over: claim lost",
+    "take-over: claim won",
+    "take-over: engines compared",
+    "take-over: serving",
+    "take-over: unanswered write dropped",
+    "take-over: unanswered write kept",
+    "uploaded: blob",
+    "uploaded: checkpoint",
+    "uploaded: log file",
+    "uploaded: manifest body",
+    "uploaded: segment",
+];
+
+/// The environment of the nodes. It has locks only because the code under test requires `Sync`.
+pub(super) struct Env {
+    pub(super) setup: Setup,
+    pub(super) config: Config,
+    pub(super) trace: Trace,
+    pub(super) bucket: Mutex<Bucket>,
+    pub(super) rng: Mutex<Rng>,
+    now: AtomicU64,
+    has_faults: AtomicBool,
+    counts: Mutex<BTreeMap<&'static str, u64>>,
+    violation: OnceLock<Violation>,
+}
+
+/// Whether a violation concerns the data of clients.
+pub(super) fn is_harm(violation: &Violation) -> bool {
+    ["lost:", "stale:", "missing:"].iter().any(|kind| violation.0.starts_with(kind))
+}
+
+impl Env {
+    pub(super) fn new(setup: Setup, config: Config) -> Self {
+        let trace = if config.lines { Trace::with_lines() } else { Trace::default() };
+        trace.line(format_args!("{setup:?}"));
+        let rng = Mutex::new(Rng::new(setup.seed));
+        let (bucket, now, has_faults, counts, violation) = Default::default();
+        Self { setup, config, trace, bucket, rng, now, has_faults, counts, violation }
+    }
+
+    pub(super) fn now(&self) -> Micros {
+        self.now.load(Ordering::Relaxed)
+    }
+
+    /// Advances the time, and applies the late writes that are due.
+    pub(super) fn advance_to(&self, time: Micros) {
+        self.now.store(time, Ordering::Relaxed);
+        let mut bucket = self.bucket.lock();
+        while let Some((key, write)) = bucket.take_late(time) {
+            self.log(format_args!("late {write} {key}"));
+            self.report(bucket.write(&key, &write, time));
+        }
+    }
+
+    pub(super) fn has_faults(&self) -> bool {
+        self.has_faults.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn set_faults(&self, has_faults: bool) {
+        self.has_faults.store(has_faults, Ordering::Relaxed);
+    }
+
+    pub(super) fn takes(&self, shortcut: Shortcut) -> bool {
+        self.config.shortcut == Some(shortcut)
+    }
+
+    pub(super) fn below(&self, end: u64) -> u64 {
+        self.rng.lock().below(end)
+    }
+
+    pub(super) fn one_in(&self, n: u64) -> bool {
+        self.below(n) == 0
+    }
+
+    pub(super) fn pick<T: Clone>(&self, of: &[T]) -> T {
+        self.rng.lock().pick(of).clone()
+    }
+
+    pub(super) fn id(&self) -> u128 {
+        self.rng.lock().id()
+    }
+
+    pub(super) fn sleep_up_to(&self, duration: Micros) {
+        task::sleep(1 + self.below(duration));
+    }
+
+    /// Adds an event to the trace. Only its time is hashed, which depends on all earlier choices.
+    pub(super) fn log(&self, text: fmt::Arguments<'_>) {
+        let now = self.now();
+        self.trace.numbers(&[now]);
+        self.trace.comment(format_args!("{:3}.{:06} {text}", now / SECOND, now % SECOND));
+    }
+
+    pub(super) fn count(&self, event: &'static str) {
+        debug_assert!(EVENTS.binary_search(&event).is_ok(), "{event} is not listed");
+        *self.counts.lock().entry(event).or_default() += 1;
+    }
+
+    pub(super) fn counts(&self) -> BTreeMap<&'static str, u64> {
+        self.counts.lock().clone()
+    }
+
+    /// Records a violation, which ends the simulation. With a shortcut, it goes on until harm.
+    pub(super) fn fail(&self, text: String) {
+        self.log(format_args!("{text}"));
+        let violation = Violation(text);
+        if self.config.shortcut.is_none() || is_harm(&violation) {
+            self.violation.get_or_init(|| violation);
+        }
+    }
+
+    /// Records the violation of a check, or returns its value.
+    pub(super) fn report<T>(&self, checked: Check<T>) -> Option<T> {
+        checked.map_err(|violation| self.fail(violation.0)).ok()
+    }
+
+    /// The first violation.
+    pub(super) fn check(&self) -> Check {
+        self.violation.get().map_or(Ok(()), |violation| Err(violation.clone()))
+    }
+}

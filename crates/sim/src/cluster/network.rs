@@ -1,0 +1,188 @@
+//! The requests of a process to the store, with every fault that [`ObjectStore`] allows.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use bytes::Bytes;
+use headwater_objects::{Created, Error, ErrorKind, Listed, ObjectStore, PAGE_OBJECTS_MAX, Result};
+use headwater_remote::layout::{self, FileName};
+
+use super::bucket::Write;
+use super::host::{Host, micros};
+use super::task::{self, MS, Micros, SECOND};
+use crate::trace::hash_of;
+
+/// The longest time after which a write is still applied.
+pub(super) const LATE_MAX: Micros = 10 * SECOND;
+
+/// A process is paused or cut off in one of this many requests. Those that decide who owns what
+/// are few, and get more.
+const OUTAGE_ODDS: u64 = 1_000;
+const CREATE_OUTAGE_ODDS: u64 = 120;
+const LIST_OUTAGE_ODDS: u64 = 60;
+
+impl ObjectStore for Host {
+    fn create(&self, key: &str, body: Bytes, timeout: Duration) -> Result<Created> {
+        if self.env.bucket.lock().get(key).is_none()
+            && self.has_fault("fault: 409 without an object")
+        {
+            return self.request(timeout, OUTAGE_ODDS, || Created::Exists);
+        }
+        self.write(key, &Write::Create(body), timeout)
+    }
+
+    fn put(&self, key: &str, body: Bytes, timeout: Duration) -> Result<()> {
+        self.write(key, &Write::Put(body), timeout).map(drop)
+    }
+
+    fn get(
+        &self,
+        key: &str,
+        range: Option<Range<u64>>,
+        timeout: Duration,
+    ) -> Result<Option<Bytes>> {
+        let read = || self.env.bucket.lock().get(key);
+        // Recovery reads log files in a real thread, which cannot be suspended.
+        let object = if task::can_sleep() {
+            self.request(timeout, OUTAGE_ODDS, || {
+                let object = read();
+                self.log(format_args!("get {key}: {:?}", object.as_ref().map(Bytes::len)));
+                object.inspect(|_| self.count_download(key))
+            })?
+        } else {
+            read()
+        };
+        let (Some(bytes), Some(range)) = (&object, range) else { return Ok(object) };
+        let index = |position| usize::try_from(position).expect("objects here are small");
+        assert!(index(range.start) < bytes.len(), "{range:?} starts outside of {key}");
+        Ok(Some(bytes.slice(index(range.start)..bytes.len().min(index(range.end)))))
+    }
+
+    fn delete(&self, key: &str, timeout: Duration) -> Result<()> {
+        self.write(key, &Write::Delete, timeout).map(drop)
+    }
+
+    fn list(&self, prefix: &str, after: &str, timeout: Duration) -> Result<Vec<Listed>> {
+        self.request(timeout, LIST_OUTAGE_ODDS, || {
+            let is_late = self.happens(5, "fault: late listing");
+            let lag = if is_late { self.env.below(LATE_MAX) } else { 0 };
+            let mut page =
+                self.env.bucket.lock().list(prefix, after, self.env.now().saturating_sub(lag));
+            page.truncate(PAGE_OBJECTS_MAX);
+            if page.len() > 1 && self.happens(4, "fault: short listing") {
+                page.truncate(1 + self.env.rng.lock().index(page.len() - 1));
+            }
+            self.log(format_args!("list {prefix} after {after:?}: {}", page.len()));
+            page
+        })
+    }
+}
+
+impl Host {
+    /// Applies a write at once.
+    pub(super) fn apply(&self, key: &str, write: &Write) -> Created {
+        let written = self.env.bucket.lock().write(key, write, self.env.now());
+        self.env.trace.numbers(&[hash_of(key.as_bytes())]);
+        self.log(format_args!("{write} {key}: {written:?}"));
+        self.count_write(key, write);
+        self.env.report(written).unwrap_or(Created::Now)
+    }
+
+    pub(super) fn write(&self, key: &str, write: &Write, timeout: Duration) -> Result<Created> {
+        let is_late = self.has_fault("fault: write applied late");
+        if is_late || self.has_fault("fault: write applied twice") {
+            let delay = self.env.below(self.env.pick(&[100 * MS, LATE_MAX]));
+            self.env.bucket.lock().write_late(key, write, self.env.now() + delay);
+        }
+        if is_late {
+            return self.fail(timeout);
+        }
+        let odds = if matches!(write, Write::Create(_)) { CREATE_OUTAGE_ODDS } else { OUTAGE_ODDS };
+        self.request(timeout, odds, || self.apply(key, write))
+    }
+
+    /// Sends a request, which the store handles with `handle`, and waits for the response.
+    fn request<T>(
+        &self,
+        timeout: Duration,
+        outage_odds: u64,
+        handle: impl FnOnce() -> T,
+    ) -> Result<T> {
+        if !self.transmit(outage_odds) || self.has_fault("fault: error") {
+            return self.fail(timeout);
+        }
+        let response = handle();
+        self.die_if_planned();
+        if self.happens(20 * self.env.setup.fault_odds, "fault: slow response") {
+            self.env.sleep_up_to(micros(timeout));
+        }
+        if !self.transmit(outage_odds) || self.has_fault("fault: response lost") {
+            return self.fail(timeout);
+        }
+        Ok(response)
+    }
+
+    /// Waits for one way of a request. Returns false if the process is cut off.
+    fn transmit(&self, outage_odds: u64) -> bool {
+        if self.happens(3 * outage_odds, "node: pause in a request") {
+            self.pause();
+        } else if self.env.has_faults() && self.env.one_in(6 * outage_odds) {
+            self.cut_off();
+        }
+        self.env.sleep_up_to(self.env.setup.latency);
+        self.state.lock().cut_until <= self.env.now()
+    }
+
+    /// Fails a request: mostly soon, sometimes by its timeout.
+    fn fail<T>(&self, timeout: Duration) -> Result<T> {
+        task::sleep(if self.env.one_in(20) { micros(timeout) } else { self.env.below(50 * MS) });
+        Err(Error { kind: ErrorKind::Transient, message: "simulated failure".to_owned() })
+    }
+
+    fn die_if_planned(&self) {
+        let mut state = self.state.lock();
+        state.dies_after = state.dies_after.map(|left| left - 1);
+        if state.dies_after == Some(0) {
+            state.has_ended = true;
+            self.event("node: crash");
+        }
+    }
+
+    /// Decides about one of the about four faults that a request can have.
+    fn has_fault(&self, event: &'static str) -> bool {
+        self.happens(4 * self.env.setup.fault_odds, event)
+    }
+
+    fn happens(&self, odds: u64, event: &'static str) -> bool {
+        let happens = self.env.has_faults() && self.env.one_in(odds);
+        if happens {
+            self.event(event);
+        }
+        happens
+    }
+
+    /// An upload has put the files of the own epoch into the cache.
+    fn count_download(&self, key: &str) {
+        let is_own = || self.epoch().is_some_and(|epoch| layout::epoch_of(key) == Some(epoch));
+        if self.env.setup.settings.cache_bytes > 0 && is_own() && FileName::of_key(key).is_some() {
+            self.env.count("node: evicted block downloaded");
+        }
+    }
+
+    fn count_write(&self, key: &str, write: &Write) {
+        self.env.count(match (write, key.split('/').next().unwrap_or_default()) {
+            (Write::Put(_), "blob") => "uploaded: blob",
+            (Write::Put(_), "body") => "uploaded: manifest body",
+            (Write::Put(_), "checkpoint") => "uploaded: checkpoint",
+            (Write::Put(_), "file") => "uploaded: log file",
+            (Write::Put(_), "segment") => "uploaded: segment",
+            (Write::Delete, "blob") => "deleted: blob",
+            (Write::Delete, "checkpoint") => "deleted: checkpoint",
+            (Write::Delete, "file") => "deleted: log file",
+            (Write::Delete, "segment") => "deleted: segment",
+            (Write::Delete, "log") if layout::epoch_of(key) == self.epoch() => "deleted: slot",
+            (Write::Delete, "log" | "node") => "deleted: leftover, by a sweep",
+            _ => return,
+        });
+    }
+}

@@ -1,0 +1,166 @@
+//! The clients that read from a process, also after another node has taken over.
+
+use std::rc::Rc;
+
+use headwater_core::ids::{Offset, StreamName};
+use headwater_core::refusal::Refusal;
+use headwater_core::stream::read::StreamMetadata;
+use headwater_storage::Error;
+
+use super::Shortcut;
+use super::process::Process;
+use super::task::{self, MS, Micros, SECOND};
+use crate::model::Stream;
+use crate::oracle::{self, Check, Expected, violation};
+
+/// How often a waiting reader checks for its response.
+const POLL_INTERVAL: Micros = 25 * MS;
+
+impl Process {
+    pub(super) fn start_readers(self: &Rc<Self>) {
+        for read in [Self::read_tail, Self::read_range, Self::read_range, Self::read_snapshot] {
+            self.spawn(move |process| {
+                loop {
+                    if !process.shared.has_clients.get() || read(process).is_none() {
+                        process.env().sleep_up_to(500 * MS);
+                    }
+                }
+            });
+        }
+    }
+
+    /// Looks up a stream, and checks the response. `None` if there is none within `timeout`.
+    pub(super) fn look(
+        &self,
+        name: &StreamName,
+        timeout: Micros,
+    ) -> Option<Result<StreamMetadata, Refusal>> {
+        let (term, ledger) = (self.term(), &self.shared.ledger);
+        let sent_at = ledger.borrow_mut().record.moment();
+        let (freshness, shows) = (ledger.borrow().check_fresh(term, name), term.last_change(name));
+        let expected = self.env().report(self.checked_metadata(name))?;
+        let history_id = expected.as_ref().map(|_| term.history_id(name));
+
+        let response = self.wait_for_lookup(name, timeout, expected.as_ref())?;
+        if response.as_ref().ok() != expected.as_ref() {
+            self.env().fail(format!("{response:?} instead of {expected:?}"));
+        }
+        self.env().report(freshness)?;
+        if let (Ok(metadata), Some(id), Some(shown)) = (&response, history_id, shows) {
+            let mut ledger = ledger.borrow_mut();
+            ledger.record.tail(id, sent_at, metadata.tail.0, metadata.closed);
+            self.env().report(ledger.show(term, &shown))?;
+        }
+        Some(response)
+    }
+
+    /// Runs a call that reads files. `None` if it has failed.
+    pub(super) fn read<T>(&self, read: impl FnOnce() -> Result<T, Error>) -> Option<T> {
+        self.reading(read).inspect_err(|error| self.check_read_error(error)).ok()
+    }
+
+    fn wait_for_lookup(
+        &self,
+        name: &StreamName,
+        timeout: Micros,
+        unleased: Option<&StreamMetadata>,
+    ) -> Option<Result<StreamMetadata, Refusal>> {
+        let (mut lookup, lsn) = (self.engine().look(name), self.engine().stream_touched(name));
+        for _ in 0..timeout / POLL_INTERVAL {
+            if self.store.bypasses(self.owner().lease()) && self.engine().positions().0 >= lsn {
+                return Some(unleased.cloned().ok_or(Refusal::StreamNotFound));
+            }
+            if let Some(response) = lookup.poll().ok()? {
+                return Some(response.clone());
+            }
+            task::sleep(POLL_INTERVAL);
+        }
+        None
+    }
+
+    /// The metadata that the engine has for a visible stream, compared with the model.
+    fn checked_metadata(&self, name: &StreamName) -> Check<Option<StreamMetadata>> {
+        let model = self.term().model.borrow();
+        let Some(stream) = model.streams.get(name).filter(|it| !it.hidden) else { return Ok(None) };
+        let Some((metadata, hidden)) = self.engine().facts_now(name) else {
+            return violation!("lost: {} has vanished", name.key());
+        };
+        match oracle::difference(&metadata, hidden, stream) {
+            Some(why) => violation!("{}: {why}", name.key()),
+            None => Ok(Some(metadata)),
+        }
+    }
+
+    /// Asks for the stream that has changed last, on any node. A former owner is asked more often.
+    fn read_tail(&self) -> Option<()> {
+        let is_owner = self.host.is_owner();
+        self.store.before_request(self.owner().lease());
+        self.env().sleep_up_to(if is_owner { 400 * MS } else { 50 * MS });
+        let name = self.shared.ledger.borrow().newest_stream()?;
+        if self.look(&name, 2 * POLL_INTERVAL).is_some() {
+            self.host.event(if is_owner {
+                "client: tail read"
+            } else {
+                "client: tail read from a former owner"
+            });
+        }
+        Some(())
+    }
+
+    /// Reads up to the tail of a stream, with one long pause.
+    fn read_range(&self) -> Option<()> {
+        let (metadata, stream) = self.choose(|stream| stream.first < stream.next())?;
+        let skipped = self.env().rng.lock().index(stream.next() - stream.first);
+        let from = stream.first + self.env().pick(&[0, skipped]);
+        let mut expected = Expected::new(&stream, from, stream.next());
+        let mut reader =
+            self.engine().range(&metadata, Offset(stream.start_of(from)), metadata.tail);
+        let slow_piece = self.env().pick(&[0, 0, 1, 2]);
+        for piece in 0.. {
+            self.env().sleep_up_to(if piece == slow_piece { 4 * SECOND } else { 20 * MS });
+            let taken = expected.take(self.read(|| reader.next())?, metadata.name.key());
+            if !self.env().report(taken.or_else(|why| violation!("missing: {why}")))? {
+                break;
+            }
+        }
+        self.host.event("client: range read");
+        Some(())
+    }
+
+    /// Opens a snapshot, and reads it after a long pause.
+    fn read_snapshot(&self) -> Option<()> {
+        let (metadata, stream) = self.choose(|stream| stream.snapshot.is_some())?;
+        let snapshot = stream.snapshot?;
+        let is_current = || {
+            let current = self.engine().facts_now(&metadata.name).and_then(|it| it.0.snapshot);
+            current.is_some_and(|current| current.blob == snapshot.blob)
+        };
+        let open = || self.engine().blobs().open(snapshot.blob);
+        let blob = self.read(|| is_current().then(open).transpose())??;
+        let held = Some(blob).filter(|_| !self.env().takes(Shortcut::BlobDeletedUnderReader));
+        self.env().sleep_up_to(3 * SECOND);
+        let body = self.read(|| held.map_or_else(open, Ok)?.read(0, snapshot.body.len()))?;
+        if body != snapshot.body {
+            self.env()
+                .fail(format!("missing: the snapshot of {} has other bytes", metadata.name.key()));
+        }
+        self.host.event(if is_current() {
+            "client: snapshot read"
+        } else {
+            "client: snapshot read after it was replaced"
+        });
+        Some(())
+    }
+
+    /// Looks up a random stream. `None` if it has changed before the response.
+    fn choose(&self, is_wanted: fn(&Stream) -> bool) -> Option<(StreamMetadata, Stream)> {
+        let model = self.term().model.borrow();
+        let wanted: Vec<_> =
+            model.streams.iter().filter(|(_, it)| !it.hidden && is_wanted(it)).collect();
+        let name = (!wanted.is_empty()).then(|| self.env().pick(&wanted).0.clone())?;
+        drop(model);
+        let metadata = self.look(&name, 200 * MS)?.ok()?;
+        let stream = self.term().model.borrow().streams.get(&name)?.clone();
+        oracle::difference(&metadata, false, &stream).is_none().then_some((metadata, stream))
+    }
+}

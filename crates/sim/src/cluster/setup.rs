@@ -1,0 +1,80 @@
+//! What a seed decides before a simulation starts. Files, caches and delays are tiny, so that all
+//! kinds of background work happen within seconds.
+
+use std::time::Duration;
+
+use headwater_remote::Settings;
+use headwater_storage::Options;
+
+use super::task::{MS, Micros};
+use crate::rng::Rng;
+
+pub(super) const MACHINES: usize = 3;
+
+/// The constants of one simulation.
+#[derive(Debug)]
+pub(super) struct Setup {
+    /// The seed for all later choices.
+    pub(super) seed: u64,
+    pub(super) options: Options,
+    pub(super) settings: Settings,
+    pub(super) machines: [Machine; MACHINES],
+    /// The longest way of a request to the store, or back, without a fault.
+    pub(super) latency: Micros,
+    /// One request in this many has a fault.
+    pub(super) fault_odds: u64,
+    /// The longest time between two writes of clients.
+    pub(super) write_interval: Micros,
+}
+
+/// The clocks of a machine.
+#[derive(Debug, Clone, Copy, Default)]
+pub(super) struct Machine {
+    pub(super) boot: u128,
+    /// By how many percent its clocks are faster than simulated time.
+    pub(super) drift: u64,
+    pub(super) wall_ahead_hours: i64,
+}
+
+impl Setup {
+    pub(super) fn random(seed: u64) -> Self {
+        let mut rng = Rng::new(seed);
+        let options = Options {
+            log_file_bytes: 16 << 10,
+            disk_reserve: Some(48 << 10),
+            frame_bytes_max: *rng.pick(&[200, 1 << 20]),
+            tail_cache_bytes: *rng.pick(&[0, 0, 2_000]),
+            footer_cache_bytes: *rng.pick(&[0, 500, 1 << 20]),
+            // At this limit, the order of a hash table would decide which file is closed.
+            open_files_max: 10_000,
+            compact_bytes: *rng.pick(&[1, 1, 20_000]),
+            segment_bytes: *rng.pick(&[500, 4_000, 1 << 20]),
+            compact_step_bytes: *rng.pick(&[1_000, 1 << 20]),
+            long_run_bytes: *rng.pick(&[1, 300, 4_000]),
+            replay_bytes_max: *rng.pick(&[1_500, 4_000, 10_000]),
+        };
+        let settings = Settings {
+            timeout: Duration::from_secs(*rng.pick(&[1, 4, 10])),
+            takeover_after: Duration::from_secs(*rng.pick(&[1, 2, 3])),
+            delete_after: Duration::from_millis(*rng.pick(&[0, 0, 500, 4_000])),
+            cache_bytes: *rng.pick(&[0, 128 << 10, 128 << 10, 1 << 20]),
+            free_bytes_min: 0,
+            file_slots_max: *rng.pick(&[2, 5, 12]),
+            concurrency: 1,
+        };
+        let machines = [0, 10, rng.below(11)].map(|drift| Machine {
+            boot: rng.id(),
+            drift,
+            wall_ahead_hours: *rng.pick(&[-1, 0, 1]),
+        });
+        Self {
+            options,
+            settings,
+            machines: if rng.one_in(5) { Default::default() } else { machines },
+            latency: *rng.pick(&[1, 5, 20]) * MS,
+            fault_odds: *rng.pick(&[12, 40, 200]),
+            write_interval: *rng.pick(&[80, 150, 300]) * MS,
+            seed: rng.next(),
+        }
+    }
+}
