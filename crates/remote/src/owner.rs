@@ -133,7 +133,8 @@ impl Owner {
 
     /// Does one step of deleting unused objects. Returns false if there was nothing to do.
     pub fn collect_garbage(&self) -> Result<bool> {
-        self.uploader.collect_garbage()
+        // Until the lease has begun, the previous owner may serve reads from these objects.
+        Ok(self.lease.has_begun() && self.uploader.collect_garbage()?)
     }
 
     /// Gives up the store after the last commit, so that a standby takes over at once.

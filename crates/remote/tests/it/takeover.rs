@@ -90,6 +90,8 @@ fn the_tail_stays_short_and_replaced_objects_are_deleted() {
             history.compact(&store);
             owner.upload().unwrap();
         }
+        assert!(run == 0 || !owner.collect_garbage().unwrap(), "the last owner may still read");
+        world.sleep(Duration::from_secs(3));
         while run == 2 && (owner.upload().unwrap() || owner.collect_garbage().unwrap()) {}
     }
     for key in foreign {
