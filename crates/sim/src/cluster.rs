@@ -13,6 +13,7 @@
 mod bucket;
 mod chaos;
 mod env;
+mod focus;
 mod host;
 mod ledger;
 mod network;
@@ -26,6 +27,7 @@ mod task;
 mod writer;
 
 pub use env::EVENTS;
+pub use focus::Focus;
 pub use scenarios::{Ending, Interrupted, compare_successor, interrupt_takeovers, ttl_lifetimes};
 pub use shortcut::Shortcut;
 

@@ -259,8 +259,8 @@ impl Args {
     fn shortcuts(&self, out: &mut impl Write) -> io::Result<bool> {
         let mut all = true;
         for shortcut in Shortcut::all().filter(|it| self.shortcut.is_none_or(|only| only == *it)) {
-            let mut caught =
-                self.seeds().filter_map(|seed| Some((seed, cluster::harm(seed, shortcut)?)));
+            let seeds = shortcut.seeds(self.start).take(self.seeds().count());
+            let mut caught = seeds.filter_map(|seed| Some((seed, cluster::harm(seed, shortcut)?)));
             if let Some((seed, violation)) = caught.next() {
                 let (times, seeds) = (1 + caught.count(), self.seeds);
                 writeln!(out, "{shortcut}: {times} of {seeds}, seed {seed}: {violation}")?;

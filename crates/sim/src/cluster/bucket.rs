@@ -41,6 +41,11 @@ pub(super) fn is_seal(key: &str, len: u64) -> bool {
     key.starts_with(LogName::PREFIX) && len == Slot::TAG_BYTES
 }
 
+fn blob_keys(model: &Model) -> impl Iterator<Item = String> {
+    let snapshots = model.streams.values().filter_map(|stream| stream.snapshot.as_ref());
+    snapshots.map(|snapshot| FileName::Blob(snapshot.blob).key(0))
+}
+
 impl Bucket {
     pub(super) fn get(&self, key: &str) -> Option<Bytes> {
         self.objects.get(key).cloned()
@@ -87,10 +92,17 @@ impl Bucket {
         self.late.pop_front_if(|(at, ..)| *at <= now).map(|(_, key, write)| (key, write))
     }
 
+    /// Checks that the store has the snapshots of `model`, which no manifest names.
+    pub(super) fn check_blobs(&self, model: &Model) -> Check {
+        match blob_keys(model).find(|key| !self.objects.contains_key(key)) {
+            Some(key) => violation!("missing: the owner has a snapshot without its {key}"),
+            None => Ok(()),
+        }
+    }
+
     /// The keys of all objects that have no purpose while the state is `model`.
     pub(super) fn garbage(&self, model: &Model) -> Vec<String> {
-        let snapshots = model.streams.values().filter_map(|stream| stream.snapshot.as_ref());
-        let mut used: Vec<_> = snapshots.map(|it| FileName::Blob(it.blob).key(0)).collect();
+        let mut used: Vec<_> = blob_keys(model).collect();
         used.extend(self.newest.as_ref().map(|newest| Heartbeat::key(newest.epoch)));
         let garbage = self.objects.iter().filter(|(key, bytes)| {
             let is_permanent = key.starts_with(Version::PREFIX) || is_seal(key, bytes.len() as u64);

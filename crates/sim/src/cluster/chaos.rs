@@ -4,6 +4,7 @@ use std::rc::Rc;
 
 use headwater_storage::MemDisk;
 
+use super::Focus;
 use super::nodes::Nodes;
 use super::process::Process;
 use super::setup::MACHINES;
@@ -11,12 +12,11 @@ use super::task::{MS, Micros, SECOND};
 use crate::oracle::Check;
 use crate::rng::Rng;
 
-const DURATION: Micros = 30 * SECOND;
-const TICK: Micros = 50 * MS;
+const DURATION: Micros = 20 * SECOND;
+const TICK: Micros = 20 * MS;
 
-/// The average numbers of ticks between two incidents, and until an ended process is restarted.
-const INCIDENT_TICKS: u64 = 90;
-const RESTART_TICKS: u64 = 20;
+/// The average number of ticks until an ended process is restarted.
+const RESTART_TICKS: u64 = 50;
 
 struct Chaos<'a> {
     nodes: &'a mut Nodes,
@@ -41,8 +41,8 @@ impl Chaos<'_> {
     fn tick(&mut self) -> Check {
         let owner = self.owner();
         self.nodes.run_for(TICK)?;
-        if let Some(former) = owner.filter(|owner| !owner.host.is_owner())
-            && self.rng.one_in(2)
+        if let Some(former) = owner.filter(|owner| !owner.host.is_owner() && owner.has_lease())
+            && !self.rng.one_in(3)
         {
             // Its lease is as fresh as can be, and it does not learn of the claim.
             former.host.cut_off();
@@ -52,7 +52,7 @@ impl Chaos<'_> {
                 self.restart(machine);
             }
         }
-        if self.rng.one_in(INCIDENT_TICKS) {
+        if self.rng.one_in(self.nodes.env.setup.incident_interval / TICK) {
             self.incident();
         }
         Ok(())
@@ -66,7 +66,8 @@ impl Chaos<'_> {
         let machine = self.rng.index(MACHINES);
         let any = Rc::clone(&self.nodes.processes[&machine]);
         let victim = self.owner().filter(|_| !self.rng.one_in(4)).unwrap_or(any);
-        match self.rng.below(10) {
+        let spares_owner = self.nodes.env.setup.focus == Focus::Takeovers;
+        match self.rng.within(if spares_owner { 5 } else { 0 }, 9) {
             0 => {
                 victim.host.event("node: pause");
                 victim.host.pause();

@@ -31,6 +31,8 @@ pub(super) struct HostState {
     pub(super) has_ended: bool,
     pub(super) paused_until: Micros,
     pub(super) cut_until: Micros,
+    /// The keys that the process cannot reach until then.
+    pub(super) cut_prefix: &'static str,
     /// The process is killed when the store has handled this many further requests.
     pub(super) dies_after: Option<usize>,
     /// The epoch that the process has won.
@@ -69,10 +71,12 @@ impl Host {
         }
     }
 
-    /// Lets all requests fail, perhaps for longer than a take-over.
+    /// Lets requests fail: all of them, or those for one prefix, as when a store throttles it.
     pub(super) fn cut_off(&self) {
         self.event("node: cut off");
-        self.state.lock().cut_until = self.env.now() + self.outage();
+        let mut state = self.state.lock();
+        state.cut_until = self.env.now() + self.outage();
+        state.cut_prefix = self.env.pick(&["", "", "", "", "log/", "manifest/"]);
     }
 
     /// Ends the process. None of its threads continues after it sleeps.

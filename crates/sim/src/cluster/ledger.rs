@@ -124,6 +124,9 @@ impl Ledger {
     pub(super) fn begin_term(&mut self, host: &Host, engine: &Arc<Engine>) -> Check<Rc<Term>> {
         let position = self.terms.partition_point(|term| term.epoch < host.epoch());
         let term = Rc::new(self.continue_one_of(&self.terms[..position], host, engine)?);
+        if host.is_owner() {
+            host.env.bucket.lock().check_blobs(&term.model.borrow())?;
+        }
         self.terms.insert(position, Rc::clone(&term));
         Ok(term)
     }

@@ -15,18 +15,12 @@ use crate::trace::hash_of;
 /// The longest time after which a write is still applied.
 pub(super) const LATE_MAX: Micros = 10 * SECOND;
 
-/// A process is paused or cut off in one of this many requests. Those that decide who owns what
-/// are few, and get more.
-const OUTAGE_ODDS: u64 = 1_000;
-const CREATE_OUTAGE_ODDS: u64 = 120;
-const LIST_OUTAGE_ODDS: u64 = 60;
-
 impl ObjectStore for Host {
     fn create(&self, key: &str, body: Bytes, timeout: Duration) -> Result<Created> {
         if self.env.bucket.lock().get(key).is_none()
             && self.has_fault("fault: 409 without an object")
         {
-            return self.request(timeout, OUTAGE_ODDS, || Created::Exists);
+            return self.request(key, timeout, || Created::Exists);
         }
         self.write(key, &Write::Create(body), timeout)
     }
@@ -44,7 +38,7 @@ impl ObjectStore for Host {
         let read = || self.env.bucket.lock().get(key);
         // Recovery reads log files in a real thread, which cannot be suspended.
         let object = if task::can_sleep() {
-            self.request(timeout, OUTAGE_ODDS, || {
+            self.request(key, timeout, || {
                 let object = read();
                 self.log(format_args!("get {key}: {:?}", object.as_ref().map(Bytes::len)));
                 object.inspect(|_| self.count_download(key))
@@ -63,7 +57,7 @@ impl ObjectStore for Host {
     }
 
     fn list(&self, prefix: &str, after: &str, timeout: Duration) -> Result<Vec<Listed>> {
-        self.request(timeout, LIST_OUTAGE_ODDS, || {
+        self.request(prefix, timeout, || {
             let is_late = self.happens(5, "fault: late listing");
             let lag = if is_late { self.env.below(LATE_MAX) } else { 0 };
             let mut page =
@@ -97,18 +91,13 @@ impl Host {
         if is_late {
             return self.fail(timeout);
         }
-        let odds = if matches!(write, Write::Create(_)) { CREATE_OUTAGE_ODDS } else { OUTAGE_ODDS };
-        self.request(timeout, odds, || self.apply(key, write))
+
+        self.request(key, timeout, || self.apply(key, write))
     }
 
     /// Sends a request, which the store handles with `handle`, and waits for the response.
-    fn request<T>(
-        &self,
-        timeout: Duration,
-        outage_odds: u64,
-        handle: impl FnOnce() -> T,
-    ) -> Result<T> {
-        if !self.transmit(outage_odds) || self.has_fault("fault: error") {
+    fn request<T>(&self, key: &str, timeout: Duration, handle: impl FnOnce() -> T) -> Result<T> {
+        if !self.transmit(key) || self.has_fault("fault: error") {
             return self.fail(timeout);
         }
         let response = handle();
@@ -116,21 +105,27 @@ impl Host {
         if self.happens(20 * self.env.setup.fault_odds, "fault: slow response") {
             self.env.sleep_up_to(micros(timeout));
         }
-        if !self.transmit(outage_odds) || self.has_fault("fault: response lost") {
+        if !self.transmit(key) || self.has_fault("fault: response lost") {
             return self.fail(timeout);
         }
         Ok(response)
     }
 
-    /// Waits for one way of a request. Returns false if the process is cut off.
-    fn transmit(&self, outage_odds: u64) -> bool {
-        if self.happens(3 * outage_odds, "node: pause in a request") {
+    /// Waits for one way of a request. Returns false if the connection is lost.
+    fn transmit(&self, key: &str) -> bool {
+        let outage_odds = self.env.setup.focus.outage_odds(key, self.epoch().is_some());
+        let is_paused = self.happens(4 * outage_odds, "node: pause in a request");
+        if is_paused {
             self.pause();
-        } else if self.env.has_faults() && self.env.one_in(6 * outage_odds) {
+        } else if self.env.has_faults() && self.env.one_in(4 * outage_odds) {
             self.cut_off();
         }
         self.env.sleep_up_to(self.env.setup.latency);
-        self.state.lock().cut_until <= self.env.now()
+        if is_paused && self.env.one_in(2) {
+            return false;
+        }
+        let state = self.state.lock();
+        state.cut_until <= self.env.now() || !key.starts_with(state.cut_prefix)
     }
 
     /// Fails a request: mostly soon, sometimes by its timeout.

@@ -142,7 +142,8 @@ impl Nodes {
         }
         if paused_until > now {
             // The threads continue in any order.
-            self.wake_at(paused_until + self.env.below(50 * MS), process, task);
+            let delay = self.env.below(self.env.pick(&[20 * MS, 500 * MS]));
+            self.wake_at(paused_until + delay, process, task);
         } else if let Some(duration) = task.resume() {
             self.check_only_lease(&process);
             self.wake_at(now + duration, process, task);

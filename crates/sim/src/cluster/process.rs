@@ -212,11 +212,12 @@ impl Process {
         while !self.must_stop.get() {
             if !self.is_serving.get() && self.owner().lease().has_begun() {
                 self.host.event("take-over: serving");
+                drop(self.owner().renew_lease());
                 self.is_serving.set(true);
                 self.spawn(Self::write);
                 self.start_readers();
             }
-            task::sleep(if self.is_serving.get() { 300 * MS } else { 20 * MS });
+            task::sleep(if self.is_serving.get() { 300 * MS } else { 10 * MS });
         }
     }
 

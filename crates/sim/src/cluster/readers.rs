@@ -2,7 +2,7 @@
 
 use std::rc::Rc;
 
-use headwater_core::ids::{Offset, StreamName};
+use headwater_core::ids::{BlobId, Offset, StreamName};
 use headwater_core::refusal::Refusal;
 use headwater_core::stream::read::StreamMetadata;
 use headwater_storage::Error;
@@ -18,7 +18,9 @@ const POLL_INTERVAL: Micros = 25 * MS;
 
 impl Process {
     pub(super) fn start_readers(self: &Rc<Self>) {
-        for read in [Self::read_tail, Self::read_range, Self::read_range, Self::read_snapshot] {
+        let mut readers = vec![Self::read_tail, Self::read_snapshot];
+        readers.resize(2 + self.env().setup.range_readers, Self::read_range);
+        for read in readers {
             self.spawn(move |process| {
                 loop {
                     if !process.shared.has_clients.get() || read(process).is_none() {
@@ -52,6 +54,11 @@ impl Process {
             self.env().report(ledger.show(term, &shown))?;
         }
         Some(response)
+    }
+
+    /// The body of the current snapshot of a stream.
+    pub(super) fn blob_of(&self, name: &StreamName) -> Option<BlobId> {
+        Some(self.engine().facts_now(name)?.0.snapshot?.blob)
     }
 
     /// Runs a call that reads files. `None` if it has failed.
@@ -117,7 +124,7 @@ impl Process {
             self.engine().range(&metadata, Offset(stream.start_of(from)), metadata.tail);
         let slow_piece = self.env().pick(&[0, 0, 1, 2]);
         for piece in 0.. {
-            self.env().sleep_up_to(if piece == slow_piece { 4 * SECOND } else { 20 * MS });
+            self.env().sleep_up_to(if piece == slow_piece { 5 * SECOND } else { 20 * MS });
             let taken = expected.take(self.read(|| reader.next())?, metadata.name.key());
             if !self.env().report(taken.or_else(|why| violation!("missing: {why}")))? {
                 break;
@@ -131,10 +138,7 @@ impl Process {
     fn read_snapshot(&self) -> Option<()> {
         let (metadata, stream) = self.choose(|stream| stream.snapshot.is_some())?;
         let snapshot = stream.snapshot?;
-        let is_current = || {
-            let current = self.engine().facts_now(&metadata.name).and_then(|it| it.0.snapshot);
-            current.is_some_and(|current| current.blob == snapshot.blob)
-        };
+        let is_current = || self.blob_of(&metadata.name) == Some(snapshot.blob);
         let open = || self.engine().blobs().open(snapshot.blob);
         let blob = self.read(|| is_current().then(open).transpose())??;
         let held = Some(blob).filter(|_| !self.env().takes(Shortcut::BlobDeletedUnderReader));

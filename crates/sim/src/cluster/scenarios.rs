@@ -138,7 +138,7 @@ pub fn ttl_lifetimes(
     nodes.run_until_serving(&owner)?;
     for machine in [1, 2] {
         let name = StreamName::on_base(&format!("/ttl/{machine}")).expect("a legal name");
-        owner.submit(create(&name, ttl), false);
+        owner.submit(create(&name, ttl));
         created.push((name, nodes.env.now()));
         let successor = nodes.start(machine, MemDisk::new());
         // Only the heartbeat shows this time to the successor.

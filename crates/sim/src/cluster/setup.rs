@@ -6,6 +6,7 @@ use std::time::Duration;
 use headwater_remote::Settings;
 use headwater_storage::Options;
 
+use super::Focus;
 use super::task::{MS, Micros};
 use crate::rng::Rng;
 
@@ -16,6 +17,7 @@ pub(super) const MACHINES: usize = 3;
 pub(super) struct Setup {
     /// The seed for all later choices.
     pub(super) seed: u64,
+    pub(super) focus: Focus,
     pub(super) options: Options,
     pub(super) settings: Settings,
     pub(super) machines: [Machine; MACHINES],
@@ -25,6 +27,10 @@ pub(super) struct Setup {
     pub(super) fault_odds: u64,
     /// The longest time between two writes of clients.
     pub(super) write_interval: Micros,
+    /// The average time between two crashes, stops, suspicions and the like.
+    pub(super) incident_interval: Micros,
+    /// The number of slow readers of each process.
+    pub(super) range_readers: usize,
 }
 
 /// The clocks of a machine.
@@ -67,14 +73,19 @@ impl Setup {
             drift,
             wall_ahead_hours: *rng.pick(&[-1, 0, 1]),
         });
-        Self {
+        let mut setup = Self {
+            focus: Focus::of(seed),
             options,
             settings,
             machines: if rng.one_in(5) { Default::default() } else { machines },
             latency: *rng.pick(&[1, 5, 20]) * MS,
             fault_odds: *rng.pick(&[12, 40, 200]),
             write_interval: *rng.pick(&[80, 150, 300]) * MS,
+            incident_interval: 5_000 * MS,
+            range_readers: 2,
             seed: rng.next(),
-        }
+        };
+        setup.focus.narrow(&mut setup);
+        setup
     }
 }

@@ -8,6 +8,8 @@ use std::fmt;
 
 pub(super) use store::ShortcutStore;
 
+use super::Focus;
+
 /// A rule of the protocol that is left out.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Shortcut {
@@ -75,43 +77,50 @@ pub enum Shortcut {
     SweepBlobsUnconfirmed,
 }
 
+/// Each shortcut, with the focus in which it does harm most often.
+const SHORTCUTS: [(Shortcut, Focus); 31] = [
+    (Shortcut::SealDeleted, Focus::Commits),
+    (Shortcut::VersionDeleted, Focus::Versions),
+    (Shortcut::VersionOverwritten, Focus::Uploads),
+    (Shortcut::ClaimBeforeSeal, Focus::Takeovers),
+    (Shortcut::DeleteBeforeVersion, Focus::Commits),
+    (Shortcut::ExistsIsSuccess, Focus::Commits),
+    (Shortcut::LogNameReused, Focus::Takeovers),
+    (Shortcut::EpochNotWon, Focus::Takeovers),
+    (Shortcut::LeaseNotChecked, Focus::Commits),
+    (Shortcut::LeaseCheckedEarly, Focus::Commits),
+    (Shortcut::ClockStopsInPause, Focus::Commits),
+    (Shortcut::LeaseFromResponse, Focus::Versions),
+    (Shortcut::LeaseFromLastAttempt, Focus::Commits),
+    (Shortcut::ConfirmReadsTriedSlot, Focus::Commits),
+    (Shortcut::NoWait, Focus::Takeovers),
+    (Shortcut::ShortWait, Focus::Takeovers),
+    (Shortcut::WaitFromBeforeSeal, Focus::Takeovers),
+    (Shortcut::NoWaitInOwnDirectory, Focus::Takeovers),
+    (Shortcut::CleanSealBeforeLastAnswer, Focus::Takeovers),
+    (Shortcut::CleanSealBeforeServing, Focus::Takeovers),
+    (Shortcut::FilesWithoutEpoch, Focus::Uploads),
+    (Shortcut::FileDeletedUnderReader, Focus::Readers),
+    (Shortcut::SweepOwnFiles, Focus::Readers),
+    (Shortcut::SweepLaterFiles, Focus::Sweeps),
+    (Shortcut::SweepLaterSlots, Focus::Sweeps),
+    (Shortcut::SweepInheritedFiles, Focus::Readers),
+    (Shortcut::BlobUploadedAfterCommit, Focus::Commits),
+    (Shortcut::BlobDeletedBeforeCommit, Focus::Commits),
+    (Shortcut::BlobDeletedUnderReader, Focus::Commits),
+    (Shortcut::SweepInheritedBlobs, Focus::Commits),
+    (Shortcut::SweepBlobsUnconfirmed, Focus::Sweeps),
+];
+
 impl Shortcut {
     /// All shortcuts.
     pub fn all() -> impl Iterator<Item = Self> {
-        [
-            Self::SealDeleted,
-            Self::VersionDeleted,
-            Self::VersionOverwritten,
-            Self::ClaimBeforeSeal,
-            Self::DeleteBeforeVersion,
-            Self::ExistsIsSuccess,
-            Self::LogNameReused,
-            Self::EpochNotWon,
-            Self::LeaseNotChecked,
-            Self::LeaseCheckedEarly,
-            Self::ClockStopsInPause,
-            Self::LeaseFromResponse,
-            Self::LeaseFromLastAttempt,
-            Self::ConfirmReadsTriedSlot,
-            Self::NoWait,
-            Self::ShortWait,
-            Self::WaitFromBeforeSeal,
-            Self::NoWaitInOwnDirectory,
-            Self::CleanSealBeforeLastAnswer,
-            Self::CleanSealBeforeServing,
-            Self::FilesWithoutEpoch,
-            Self::FileDeletedUnderReader,
-            Self::SweepOwnFiles,
-            Self::SweepLaterFiles,
-            Self::SweepLaterSlots,
-            Self::SweepInheritedFiles,
-            Self::BlobUploadedAfterCommit,
-            Self::BlobDeletedBeforeCommit,
-            Self::BlobDeletedUnderReader,
-            Self::SweepInheritedBlobs,
-            Self::SweepBlobsUnconfirmed,
-        ]
-        .into_iter()
+        SHORTCUTS.into_iter().map(|(shortcut, _)| shortcut)
+    }
+
+    /// The seeds from `start` on that are most likely to show its harm.
+    pub fn seeds(self, start: u64) -> impl Iterator<Item = u64> {
+        (start..u64::MAX).filter(move |seed| SHORTCUTS.contains(&(self, Focus::of(*seed))))
     }
 
     /// The shortcut that is displayed as `name`.

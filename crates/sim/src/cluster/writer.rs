@@ -4,6 +4,7 @@
 use std::rc::Rc;
 
 use headwater_core::command::Command;
+use headwater_core::ids::{BlobId, Lsn};
 use headwater_core::lifetime::{Lifetime, Ttl};
 use headwater_server::engine::PendingOutcome;
 use headwater_storage::Kind;
@@ -13,7 +14,7 @@ use super::ledger::Applied;
 use super::process::Process;
 use super::task::{self, MS, SECOND};
 use crate::evidence;
-use crate::model::{Action, Age, Answer, Change, Expect};
+use crate::model::{Action, Age, Answer, Expect};
 use crate::oracle::{Check, violation};
 use crate::record::PendingAppend;
 use crate::world::describe;
@@ -37,17 +38,21 @@ impl Process {
     /// Repeats what producers have sent to earlier owners in vain, and then sends new commands.
     pub(super) fn write(self: &Rc<Self>) {
         let mut retries = self.shared.unanswered.take().into_values();
+        // An idle owner learns of its successor later than one whose commit finds the seal.
+        let needs_lease = self.env().one_in(2);
         while !self.must_stop.get() && !self.owner().lease().has_ended() {
-            if self.shared.has_clients.get() {
-                let retry = retries.next();
-                let is_retry = retry.is_some();
+            if self.shared.has_clients.get() && (self.has_lease() || !needs_lease) {
                 self.is_writing.set(true);
-                let action = retry.or_else(|| self.prepare(self.next_action()));
-                let has_changed = action.is_some_and(|action| self.submit(action, is_retry));
-                self.is_writing.set(false);
-                if !has_changed && self.has_lease() && !self.env().one_in(4) {
-                    continue;
+                if let Some(retry) = retries.next() {
+                    if matches!(self.expect(&retry).answer, Answer::Appended { repeated: true, .. })
+                    {
+                        self.host.event("client: retry was a duplicate");
+                    }
+                    self.submit(retry);
+                } else if let Some(action) = self.prepare(self.next_action()) {
+                    self.submit(action);
                 }
+                self.is_writing.set(false);
             }
             self.env().sleep_up_to(if self.has_lease() {
                 self.env().setup.write_interval
@@ -57,18 +62,25 @@ impl Process {
         }
     }
 
+    /// A random command. Most of those that would change nothing are skipped.
     fn next_action(&self) -> Action {
-        let mut action = self
-            .shared
-            .workload
-            .borrow_mut()
-            .next(&self.term().model.borrow(), self.engine().now());
-        if let Command::Create(create) = &mut action.command
-            && let Some(lifetime) = &mut create.lifetime
-        {
-            *lifetime = Lifetime::Ttl(Ttl::from_seconds(TTL_SECONDS).expect("a legal TTL"));
+        loop {
+            let mut workload = self.shared.workload.borrow_mut();
+            let mut action = workload.next(&self.term().model.borrow(), self.engine().now());
+            if let Command::Create(create) = &mut action.command
+                && let Some(lifetime) = &mut create.lifetime
+            {
+                *lifetime = Lifetime::Ttl(Ttl::from_seconds(TTL_SECONDS).expect("a legal TTL"));
+            }
+            if self.expect(&action).change.is_some() || self.env().one_in(10) {
+                return action;
+            }
         }
-        action
+    }
+
+    fn expect(&self, action: &Action) -> Expect {
+        self.term().follow_purges();
+        self.term().model.borrow().expect(action, self.engine().now(), &|_| Age::Alive)
     }
 
     /// Reads the evidence and stores the snapshot of a command. `None` if that has failed.
@@ -91,21 +103,31 @@ impl Process {
         stored.ok().map(|_| action)
     }
 
-    /// Submits a command to the engine and to the model. Returns whether it changes the state.
-    pub(super) fn submit(self: &Rc<Self>, action: Action, is_retry: bool) -> bool {
-        let (term, engine) = (self.term(), self.engine());
-        term.follow_purges();
-        let Expect { answer, change } =
-            term.model.borrow().expect(&action, engine.now(), &|_| Age::Alive);
+    /// Submits a command to the engine and to the model.
+    pub(super) fn submit(self: &Rc<Self>, action: Action) {
+        let (expected, engine) = (self.expect(&action), self.engine());
         let lsn = engine.positions().1.next();
         let submitted = engine.submit(&action.command);
-        let change = change.filter(|_| submitted.is_ok());
-        self.discard_blobs(&action, change.as_ref());
-        let Ok(pending) = submitted else { return false };
-        if self.env().config.lines {
-            self.env().trace.comment(format_args!("{:11}{}: {answer:?}", "", describe(&action)));
+        self.discard_unpublished(&action);
+        let Ok(pending) = submitted else { return };
+        if self.env().takes(Shortcut::BlobDeletedBeforeCommit) {
+            self.discard_dropped();
         }
+        if self.env().config.lines {
+            let (command, answer) = (describe(&action), &expected.answer);
+            self.env().trace.comment(format_args!("{:11}{command}: {answer:?}", ""));
+        }
+        let request = self.record(action, expected, lsn);
+        self.spawn(|process| {
+            if let Some(answer) = response(pending) {
+                process.env().report(process.check_response(request, &answer));
+            }
+        });
+    }
 
+    /// Records a submitted command. If it changes the state, its group is `lsn`.
+    fn record(&self, action: Action, Expect { answer, change }: Expect, lsn: Lsn) -> Request {
+        let term = self.term();
         let (mut ledger, name) = (self.shared.ledger.borrow_mut(), action.command.stream());
         let (sent_at, has_change) = (ledger.record.moment(), change.is_some());
         let freshness = name.map_or(Ok(()), |name| ledger.check_fresh(term, name));
@@ -113,38 +135,29 @@ impl Process {
         let (mut shows, append) = applied.map_or((None, None), |(it, append)| (Some(it), append));
         if matches!(answer, Answer::Appended { repeated: true, .. }) {
             shows = name.and_then(|name| term.last_change(name));
-            if is_retry {
-                self.host.event("client: retry was a duplicate");
-            }
         }
         if has_change && action.append().is_some_and(|append| append.producer.is_some()) {
             self.shared.unanswered.borrow_mut().insert(sent_at, action.clone());
         }
-        let request = Request { sent_at, action, expected: answer, freshness, shows, append };
-        self.spawn(|process| {
-            if let Some(answer) = response(pending) {
-                process.env().report(process.check_response(request, &answer));
-            }
-        });
-        has_change
+        Request { sent_at, action, expected: answer, freshness, shows, append }
     }
 
     /// Discards the body of a snapshot that was not published, like the server.
-    fn discard_blobs(&self, action: &Action, change: Option<&Change>) {
-        let unused = match change {
-            None => action.blob_id(),
-            Some(Change::Published { name, .. } | Change::Ended(name))
-                if self.env().takes(Shortcut::BlobDeletedBeforeCommit) =>
-            {
-                let streams = &self.term().model.borrow().streams;
-                let blobs = streams.values().filter_map(|it| Some(it.snapshot.as_ref()?.blob));
-                let replaced = streams[name].snapshot.as_ref().map(|snapshot| snapshot.blob);
-                replaced.filter(|replaced| blobs.filter(|blob| blob == replaced).count() == 1)
-            }
-            Some(_) => None,
-        };
-        if let Some(id) = unused {
+    fn discard_unpublished(&self, action: &Action) {
+        if let (Some(id), Some(name)) = (action.blob_id(), action.command.stream())
+            && self.blob_of(name) != Some(id)
+        {
             self.engine().blobs().discard(id);
+        }
+    }
+
+    /// Discards the snapshots that the engine has just dropped, and the model not yet.
+    fn discard_dropped(&self) {
+        let streams = &self.term().model.borrow().streams;
+        for snapshot in streams.values().filter_map(|stream| stream.snapshot.as_ref()) {
+            if streams.keys().all(|name| self.blob_of(name) != Some(snapshot.blob)) {
+                self.engine().blobs().discard(snapshot.blob);
+            }
         }
     }
 
@@ -170,7 +183,7 @@ impl Process {
 }
 
 impl Action {
-    fn blob_id(&self) -> Option<headwater_core::ids::BlobId> {
+    fn blob_id(&self) -> Option<BlobId> {
         let Command::Publish(publish) = &self.command else { return None };
         publish.blob.as_ref().map(|stored| stored.blob)
     }

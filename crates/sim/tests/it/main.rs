@@ -1,5 +1,6 @@
 //! Many worlds, each from its seed.
 
+mod cluster;
 mod sweeps;
 
 use headwater_sim::{Bug, Config, run};

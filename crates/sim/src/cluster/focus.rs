@@ -1,0 +1,89 @@
+//! Each seed concentrates its faults on one part of the protocol (swarm testing). With evenly
+//! spread faults, most races would take thousands of seeds.
+
+use std::time::Duration;
+
+use super::setup::Setup;
+use super::task::MS;
+
+/// The part of the protocol that gets most faults.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Focus {
+    /// No part: all faults occur everywhere.
+    Everything,
+    /// Owners are interrupted while they write a slot.
+    Commits,
+    /// Owners are interrupted while they read or write a manifest version.
+    Versions,
+    /// Owners are interrupted while they upload a file.
+    Uploads,
+    /// Owners are interrupted while they list objects.
+    Sweeps,
+    /// Nodes often take over from an owner that works.
+    Takeovers,
+    /// Compaction replaces files under readers that have no cache.
+    Readers,
+}
+
+impl Focus {
+    /// The focus of each seed, in turns.
+    const CYCLE: [Self; 10] = [
+        Self::Everything,
+        Self::Commits,
+        Self::Versions,
+        Self::Everything,
+        Self::Uploads,
+        Self::Sweeps,
+        Self::Everything,
+        Self::Takeovers,
+        Self::Readers,
+        Self::Everything,
+    ];
+
+    /// The focus of a seed.
+    pub fn of(seed: u64) -> Self {
+        Self::CYCLE[usize::try_from(seed % Self::CYCLE.len() as u64).expect("an index")]
+    }
+
+    /// Chooses the settings with which the races of this part are likely.
+    pub(super) fn narrow(self, setup: &mut Setup) {
+        let Setup { options, settings, .. } = setup;
+        match self {
+            Self::Everything => return,
+            Self::Commits | Self::Versions | Self::Uploads | Self::Sweeps => {
+                (settings.takeover_after, settings.delete_after) =
+                    (Duration::from_secs(1), Duration::ZERO);
+            }
+            Self::Takeovers => {
+                (setup.incident_interval, setup.write_interval) = (2_000 * MS, 120 * MS);
+                setup.latency = MS;
+                for (machine, drift) in setup.machines.iter_mut().zip([0, 10, 0]) {
+                    machine.drift = drift;
+                }
+            }
+            Self::Readers => {
+                (settings.cache_bytes, settings.file_slots_max) = (0, 2);
+                (options.tail_cache_bytes, options.compact_bytes) = (0, 1);
+                options.replay_bytes_max = 1_500;
+                settings.delete_after = Duration::from_millis(4_500);
+                (setup.range_readers, setup.write_interval) = (10, 100 * MS);
+            }
+        }
+        (setup.latency, setup.fault_odds) = (setup.latency.min(5 * MS), setup.fault_odds.max(40));
+    }
+
+    /// A process is paused or cut off in one of this many requests for a key or a listed prefix.
+    pub(super) fn outage_odds(self, key: &str, is_owner: bool) -> u64 {
+        match (self, key.split_once('/').unwrap_or_default()) {
+            (Self::Everything, (_, "")) => 60,
+            (Self::Everything, ("log" | "manifest", _)) => 250,
+            (Self::Everything, _) => 1_000,
+            (Self::Takeovers, ("log", _)) if !is_owner => 40,
+            _ if !is_owner => 1_000,
+            (Self::Sweeps, ("blob" | "log" | "file", "")) => 5,
+            (Self::Commits, ("log", _)) => 30,
+            (Self::Versions, ("manifest", _)) | (Self::Uploads, ("file" | "checkpoint", _)) => 15,
+            _ => 5_000,
+        }
+    }
+}
