@@ -72,16 +72,29 @@ impl Focus {
         (setup.latency, setup.fault_odds) = (setup.latency.min(5 * MS), setup.fault_odds.max(40));
     }
 
+    /// One of this many responses is slow.
+    pub(super) fn delay_odds(self, is_owner: bool) -> u64 {
+        if self == Self::Takeovers && !is_owner { 12 } else { 300 }
+    }
+
+    /// The prefixes of which a process loses one when it is cut off.
+    pub(super) fn cut_prefixes(self) -> &'static [&'static str] {
+        match self {
+            Self::Commits => &["", "log/", "manifest/", "manifest/"],
+            _ => &["", "", "", "", "log/", "manifest/"],
+        }
+    }
+
     /// A process is paused or cut off in one of this many requests for a key or a listed prefix.
-    pub(super) fn outage_odds(self, key: &str, is_owner: bool) -> u64 {
+    pub(super) fn outage_odds(self, key: &str, is_owner: bool, is_delete: bool) -> u64 {
         match (self, key.split_once('/').unwrap_or_default()) {
             (Self::Everything, (_, "")) => 60,
             (Self::Everything, ("log" | "manifest", _)) => 250,
             (Self::Everything, _) => 1_000,
-            (Self::Takeovers, ("log", _)) if !is_owner => 40,
+
             _ if !is_owner => 1_000,
             (Self::Sweeps, ("blob" | "log" | "file", "")) => 5,
-            (Self::Commits, ("log", _)) => 30,
+            (Self::Commits, ("log", _)) if !is_delete => 10,
             (Self::Versions, ("manifest", _)) | (Self::Uploads, ("file" | "checkpoint", _)) => 15,
             _ => 5_000,
         }

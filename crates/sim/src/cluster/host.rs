@@ -75,8 +75,8 @@ impl Host {
     pub(super) fn cut_off(&self) {
         self.event("node: cut off");
         let mut state = self.state.lock();
-        state.cut_until = self.env.now() + self.outage();
-        state.cut_prefix = self.env.pick(&["", "", "", "", "log/", "manifest/"]);
+        state.cut_until = state.paused_until.max(self.env.now()) + self.outage();
+        state.cut_prefix = self.env.pick(self.env.setup.focus.cut_prefixes());
     }
 
     /// Ends the process. None of its threads continues after it sleeps.

@@ -20,7 +20,7 @@ impl ObjectStore for Host {
         if self.env.bucket.lock().get(key).is_none()
             && self.has_fault("fault: 409 without an object")
         {
-            return self.request(key, timeout, || Created::Exists);
+            return self.request(key, None, timeout, || Created::Exists);
         }
         self.write(key, &Write::Create(body), timeout)
     }
@@ -38,7 +38,7 @@ impl ObjectStore for Host {
         let read = || self.env.bucket.lock().get(key);
         // Recovery reads log files in a real thread, which cannot be suspended.
         let object = if task::can_sleep() {
-            self.request(key, timeout, || {
+            self.request(key, None, timeout, || {
                 let object = read();
                 self.log(format_args!("get {key}: {:?}", object.as_ref().map(Bytes::len)));
                 object.inspect(|_| self.count_download(key))
@@ -57,7 +57,7 @@ impl ObjectStore for Host {
     }
 
     fn list(&self, prefix: &str, after: &str, timeout: Duration) -> Result<Vec<Listed>> {
-        self.request(prefix, timeout, || {
+        self.request(prefix, None, timeout, || {
             let is_late = self.happens(5, "fault: late listing");
             let lag = if is_late { self.env.below(LATE_MAX) } else { 0 };
             let mut page =
@@ -92,32 +92,40 @@ impl Host {
             return self.fail(timeout);
         }
 
-        self.request(key, timeout, || self.apply(key, write))
+        self.request(key, Some(write), timeout, || self.apply(key, write))
     }
 
     /// Sends a request, which the store handles with `handle`, and waits for the response.
-    fn request<T>(&self, key: &str, timeout: Duration, handle: impl FnOnce() -> T) -> Result<T> {
-        if !self.transmit(key) || self.has_fault("fault: error") {
+    fn request<T>(
+        &self,
+        key: &str,
+        write: Option<&Write>,
+        timeout: Duration,
+        handle: impl FnOnce() -> T,
+    ) -> Result<T> {
+        let (focus, is_owner) = (self.env.setup.focus, self.epoch().is_some());
+        let outage_odds = focus.outage_odds(key, is_owner, matches!(write, Some(Write::Delete)));
+        if !self.transmit(key, outage_odds) || self.has_fault("fault: error") {
             return self.fail(timeout);
         }
         let response = handle();
         self.die_if_planned();
-        if self.happens(20 * self.env.setup.fault_odds, "fault: slow response") {
-            self.env.sleep_up_to(micros(timeout));
+        if self.happens(focus.delay_odds(is_owner), "fault: slow response") {
+            self.env.sleep_up_to(if self.env.one_in(5) { micros(timeout) } else { SECOND });
         }
-        if !self.transmit(key) || self.has_fault("fault: response lost") {
+        if !self.transmit(key, outage_odds) || self.has_fault("fault: response lost") {
             return self.fail(timeout);
         }
         Ok(response)
     }
 
     /// Waits for one way of a request. Returns false if the connection is lost.
-    fn transmit(&self, key: &str) -> bool {
-        let outage_odds = self.env.setup.focus.outage_odds(key, self.epoch().is_some());
+    fn transmit(&self, key: &str, outage_odds: u64) -> bool {
         let is_paused = self.happens(4 * outage_odds, "node: pause in a request");
         if is_paused {
             self.pause();
-        } else if self.env.has_faults() && self.env.one_in(4 * outage_odds) {
+        }
+        if self.env.has_faults() && self.env.one_in(if is_paused { 2 } else { 4 * outage_odds }) {
             self.cut_off();
         }
         self.env.sleep_up_to(self.env.setup.latency);

@@ -1,5 +1,5 @@
 //! One start of a server: it stands by, takes over, serves and stops. It has the threads of
-//! `server/run/`, and makes the same calls in the same order.
+//! `server/run/`, and must follow changes in the order of their calls.
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::BTreeMap;
@@ -161,7 +161,7 @@ impl Process {
         self.repeat(&engine_threads, 150 * MS, |it| it.reading(|| it.engine().maintain()));
 
         self.serve();
-        self.stop(&engine_threads, &store_threads)
+        self.stop(&engine_threads, store_threads)
     }
 
     fn stand_by(&self) -> Result<Arc<Owner>, Error> {
@@ -222,7 +222,11 @@ impl Process {
     }
 
     /// Readers go on meanwhile, so the lease alone must keep them from stale responses.
-    fn stop(&self, engine_threads: &Threads, store_threads: &Threads) -> Result<(), Error> {
+    fn stop(
+        self: &Rc<Self>,
+        engine_threads: &Threads,
+        store_threads: Rc<Threads>,
+    ) -> Result<(), Error> {
         let (owner, engine) = (self.owner(), self.engine());
         owner.client().close_after(self.env().setup.settings.timeout);
         task::wait_until(|| !self.is_writing.get());
@@ -232,8 +236,13 @@ impl Process {
             self.reading(|| engine.begin_checkpoint().and_then(|()| engine.finish_checkpoint()))?;
         }
         engine.seal()?;
-        store_threads.join();
-        owner.upload().and(owner.release(self.now()))?;
+        self.spawn(move |process| {
+            store_threads.join();
+            drop(process.owner().upload());
+        });
+        // The last upload may end before or after the seal.
+        self.env().sleep_up_to(500 * MS);
+        owner.release(self.now())?;
         let has_served = self.is_serving.get();
         self.host.event(if has_served {
             "node: clean stop"
