@@ -147,7 +147,8 @@ impl Reader {
     #[expect(clippy::should_implement_trait, reason = "a failed call does not end the range")]
     pub fn next(&mut self) -> Result<Option<Chunk>> {
         for _ in 1..LOOKS_MAX {
-            let removals = self.removals();
+            // A remembered path is from an earlier call, so any removal may have outdated it.
+            let removals = if self.path.is_empty() { self.removals() } else { 0 };
             match self.look() {
                 // A file that the lookup searched, but that the reader does not need, may have been
                 // removed.

@@ -436,6 +436,30 @@ fn a_pinned_reader_keeps_what_was_compacted_away() {
     assert!(used(&disk, "log/") < before / 3);
 }
 
+/// If a lookup ends exactly with a file, the reader still has that file in its path.
+#[test]
+fn a_reader_goes_on_when_the_file_that_it_has_just_read_is_removed() {
+    for skipped in 0..32 {
+        let options = Options { log_file_bytes: 8 << 10, footer_cache_bytes: 0, ..tiny() };
+        let (store, _) = open_with(&MemDisk::new(), 1, options).unwrap();
+        let (mut world, id) = (World::default(), stream(1, 1));
+        for n in 0..150 {
+            append(&store, &mut world.model, id, &[message(n, 80)]);
+            upkeep(&store);
+        }
+        save(&store);
+        let (before, wanted) = world.model.messages(id).split_at(skipped);
+        let from = Offset(before.concat().len() as u64);
+        let mut reader = store.read(id, None, from, world.model.tail(id));
+        let mut bytes = Vec::new();
+        while let Some(chunk) = reader.next().unwrap() {
+            bytes.extend_from_slice(&chunk.bytes);
+            world.compact(&store);
+        }
+        assert!(bytes == wanted.concat(), "from message {skipped}");
+    }
+}
+
 /// Whoever reads slowly keeps the files of its own stream from where it is, whether these are log
 /// files or segments.
 #[test]
