@@ -67,6 +67,9 @@ impl Chaos<'_> {
         let any = Rc::clone(&self.nodes.processes[&machine]);
         let victim = self.owner().filter(|_| !self.rng.one_in(4)).unwrap_or(any);
         let spares_owner = self.nodes.env.setup.focus == Focus::Takeovers;
+        if spares_owner && !victim.has_lease() {
+            return;
+        }
         match self.rng.within(if spares_owner { 5 } else { 0 }, 9) {
             0 => {
                 victim.host.event("node: pause");
@@ -90,7 +93,7 @@ impl Chaos<'_> {
             if !self.rng.one_in(3) {
                 standby.host.event("node: false suspicion");
                 standby.suspects.set(true);
-                standby.must_stop.set(self.rng.one_in(4));
+                standby.must_stop.set(self.rng.one_in(3));
             }
         }
     }

@@ -75,6 +75,8 @@ pub(super) struct Env {
     pub(super) trace: Trace,
     pub(super) bucket: Mutex<Bucket>,
     pub(super) rng: Mutex<Rng>,
+    /// The end of the last outage that a request has begun.
+    pub(super) outage_until: Mutex<Micros>,
     now: AtomicU64,
     has_faults: AtomicBool,
     counts: Mutex<BTreeMap<&'static str, u64>>,
@@ -91,8 +93,8 @@ impl Env {
         let trace = if config.lines { Trace::with_lines() } else { Trace::default() };
         trace.line(format_args!("{setup:?}"));
         let rng = Mutex::new(Rng::new(setup.seed));
-        let (bucket, now, has_faults, counts, violation) = Default::default();
-        Self { setup, config, trace, bucket, rng, now, has_faults, counts, violation }
+        let (bucket, outage_until, now, has_faults, counts, violation) = Default::default();
+        Self { setup, config, trace, bucket, rng, outage_until, now, has_faults, counts, violation }
     }
 
     pub(super) fn now(&self) -> Micros {

@@ -55,8 +55,8 @@ impl Focus {
                     (Duration::from_secs(1), Duration::ZERO);
             }
             Self::Takeovers => {
-                (setup.incident_interval, setup.write_interval) = (2_000 * MS, 120 * MS);
-                setup.latency = MS;
+                (setup.incident_interval, setup.write_interval) = (800 * MS, 300 * MS);
+                (setup.latency, setup.fault_odds) = (MS, 200);
                 for (machine, drift) in setup.machines.iter_mut().zip([0, 10, 0]) {
                     machine.drift = drift;
                 }
@@ -66,8 +66,12 @@ impl Focus {
                 (options.tail_cache_bytes, options.compact_bytes) = (0, 1);
                 options.replay_bytes_max = 1_500;
                 settings.delete_after = Duration::from_millis(4_500);
-                (setup.range_readers, setup.write_interval) = (10, 100 * MS);
+                (setup.range_readers, setup.write_interval) = (8, 150 * MS);
             }
+        }
+        if self == Self::Versions {
+            // Only an idle owner has to confirm its lease.
+            setup.write_interval = 1_500 * MS;
         }
         (setup.latency, setup.fault_odds) = (setup.latency.min(5 * MS), setup.fault_odds.max(40));
     }
@@ -81,6 +85,7 @@ impl Focus {
     pub(super) fn cut_prefixes(self) -> &'static [&'static str] {
         match self {
             Self::Commits => &["", "log/", "manifest/", "manifest/"],
+            Self::Takeovers => &[""],
             _ => &["", "", "", "", "log/", "manifest/"],
         }
     }
@@ -95,7 +100,8 @@ impl Focus {
             _ if !is_owner => 1_000,
             (Self::Sweeps, ("blob" | "log" | "file", "")) => 5,
             (Self::Commits, ("log", _)) if !is_delete => 10,
-            (Self::Versions, ("manifest", _)) | (Self::Uploads, ("file" | "checkpoint", _)) => 15,
+            (Self::Versions, ("manifest", _)) => 4,
+            (Self::Uploads, ("file" | "checkpoint", _)) => 15,
             _ => 5_000,
         }
     }

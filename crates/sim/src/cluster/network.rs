@@ -7,6 +7,7 @@ use bytes::Bytes;
 use headwater_objects::{Created, Error, ErrorKind, Listed, ObjectStore, PAGE_OBJECTS_MAX, Result};
 use headwater_remote::layout::{self, FileName};
 
+use super::Focus;
 use super::bucket::Write;
 use super::host::{Host, micros};
 use super::task::{self, MS, Micros, SECOND};
@@ -121,19 +122,34 @@ impl Host {
 
     /// Waits for one way of a request. Returns false if the connection is lost.
     fn transmit(&self, key: &str, outage_odds: u64) -> bool {
-        let is_paused = self.happens(4 * outage_odds, "node: pause in a request");
-        if is_paused {
-            self.pause();
-        }
-        if self.env.has_faults() && self.env.one_in(if is_paused { 2 } else { 4 * outage_odds }) {
-            self.cut_off();
-        }
+        let is_paused =
+            self.env.has_faults() && self.env.one_in(2 * outage_odds) && self.begin_outage();
         self.env.sleep_up_to(self.env.setup.latency);
         if is_paused && self.env.one_in(2) {
             return false;
         }
         let state = self.state.lock();
         state.cut_until <= self.env.now() || !key.starts_with(state.cut_prefix)
+    }
+
+    /// Pauses the process, cuts it off, or both. Returns whether it is paused. With a focus, there
+    /// is one outage at a time, so that a successor gets far.
+    fn begin_outage(&self) -> bool {
+        let mut until = self.env.outage_until.lock();
+        if self.env.setup.focus != Focus::Everything && self.env.now() < *until {
+            return false;
+        }
+        let is_paused = !self.env.one_in(3);
+        if is_paused {
+            self.event("node: pause in a request");
+            self.pause();
+        }
+        if !is_paused || self.env.one_in(2) {
+            self.cut_off();
+        }
+        let state = self.state.lock();
+        *until = if is_paused { state.paused_until } else { state.cut_until };
+        is_paused
     }
 
     /// Fails a request: mostly soon, sometimes by its timeout.

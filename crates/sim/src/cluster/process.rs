@@ -241,7 +241,7 @@ impl Process {
             drop(process.owner().upload());
         });
         // The last upload may end before or after the seal.
-        self.env().sleep_up_to(500 * MS);
+        self.env().sleep_up_to(self.env().pick(&[10 * MS, 500 * MS]));
         owner.release(self.now())?;
         let has_served = self.is_serving.get();
         self.host.event(if has_served {

@@ -107,7 +107,7 @@ const SHORTCUTS: [(Shortcut, Focus); 31] = [
     (Shortcut::SweepInheritedFiles, Focus::Readers),
     (Shortcut::BlobUploadedAfterCommit, Focus::Commits),
     (Shortcut::BlobDeletedBeforeCommit, Focus::Commits),
-    (Shortcut::BlobDeletedUnderReader, Focus::Commits),
+    (Shortcut::BlobDeletedUnderReader, Focus::Uploads),
     (Shortcut::SweepInheritedBlobs, Focus::Commits),
     (Shortcut::SweepBlobsUnconfirmed, Focus::Sweeps),
 ];

@@ -6,6 +6,7 @@ use super::{Shortcut, ShortcutStore};
 use crate::cluster::task::{MS, Micros};
 
 const TERM: Micros = 2_000 * MS;
+const RENEW_AFTER: Micros = 500 * MS;
 const SUCCESSOR_WAIT: Micros = 2_200 * MS;
 
 impl ShortcutStore {
@@ -28,19 +29,29 @@ impl ShortcutStore {
 
     /// Whether a read is answered now, whatever the engine says about the lease.
     pub(in crate::cluster) fn bypasses(&self, lease: &Lease) -> bool {
-        let memory = self.memory.lock();
-        let is_recent =
-            |time: Option<Micros>| time.is_some_and(|it| self.host.elapsed() < it + TERM);
+        let is_renewed = self.renewed_at().is_some_and(|at| self.host.elapsed() < at + TERM);
         match self.shortcut {
-            Some(Shortcut::CleanSealBeforeLastAnswer) => {
-                memory.has_released && is_recent(memory.committed_at)
-            }
+            Some(Shortcut::CleanSealBeforeLastAnswer) => is_renewed,
             _ if lease.has_ended() => false,
             Some(Shortcut::LeaseNotChecked) => true,
-            Some(Shortcut::LeaseCheckedEarly) => memory.had_lease,
-            Some(Shortcut::LeaseFromResponse) => is_recent(memory.confirmed_at),
-            Some(Shortcut::LeaseFromLastAttempt) => is_recent(memory.committed_at),
-            _ => false,
+            Some(Shortcut::LeaseCheckedEarly) => self.memory.lock().had_lease,
+            _ => is_renewed,
+        }
+    }
+
+    /// A lease that seems fresh is not confirmed yet.
+    pub(super) fn needs_renewal(&self) -> bool {
+        self.renewed_at().is_none_or(|at| self.host.elapsed() >= at + RENEW_AFTER)
+    }
+
+    /// The time from which the shortcut counts a lease.
+    fn renewed_at(&self) -> Option<Micros> {
+        let memory = self.memory.lock();
+        match self.shortcut? {
+            Shortcut::LeaseFromResponse => memory.confirmed_at,
+            Shortcut::LeaseFromLastAttempt => memory.committed_at,
+            Shortcut::CleanSealBeforeLastAnswer if memory.has_released => memory.committed_at,
+            _ => None,
         }
     }
 }

@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use super::Shortcut;
 use crate::cluster::bucket::{Write, is_seal, version_in};
 use crate::cluster::host::Host;
-use crate::cluster::task::{self, MS, Micros};
+use crate::cluster::task::{self, Micros};
 
 /// The store of a process. Without a shortcut, it passes everything on unchanged.
 pub(in crate::cluster) struct ShortcutStore {
@@ -205,11 +205,7 @@ impl ShortcutStore {
         key: &str,
         timeout: Duration,
     ) -> Result<Option<Bytes>> {
-        let is_renewed = |at| self.host.elapsed() < at + 500 * MS;
-        if shortcut == Shortcut::LeaseFromLastAttempt {
-            // A lease that seems fresh is not confirmed yet.
-            task::wait_until(|| !self.memory.lock().committed_at.is_some_and(is_renewed));
-        }
+        task::wait_until(|| self.needs_renewal());
         let seems_missing = match shortcut {
             Shortcut::SweepBlobsUnconfirmed => {
                 self.memory.lock().listed_blobs_at == Some(self.host.elapsed())
