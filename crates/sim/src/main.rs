@@ -277,7 +277,7 @@ impl Args {
         let seen = cluster::interrupt_takeovers(self.start, self.stride);
         match &seen {
             Ok(seen) => {
-                writeln!(out, "{} requests, {} pairs, no violation", seen.requests, seen.pairs)?
+                writeln!(out, "{} requests, {} pairs, no violation", seen.requests, seen.pairs)?;
             }
             Err(violation) => writeln!(out, "{violation}")?,
         }

@@ -16,6 +16,13 @@ use crate::model::{Age, Change, Life, Model, Stream};
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Violation(pub String);
 
+impl Violation {
+    /// Puts `context` in front of the description.
+    pub(crate) fn prefixed(&self, context: &str) -> Self {
+        Self(format!("{context}: {self}"))
+    }
+}
+
 impl fmt::Display for Violation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.0)

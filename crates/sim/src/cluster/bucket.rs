@@ -132,7 +132,7 @@ impl Bucket {
         }
         if let Some(key) = version.body.map(layout::BodyName::key) {
             if let Some(bytes) = self.get(&key) {
-                let body = Body::decode(&key, &bytes).or_else(|error| violation!("{error}"))?;
+                let body = Body::decode(&key, &bytes).expect("an owner has encoded it");
                 self.named.extend(body.files.iter().map(|file| file.name.key(0)));
             }
             self.named.insert(key);

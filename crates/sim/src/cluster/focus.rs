@@ -71,7 +71,7 @@ impl Focus {
         }
         if self == Self::Versions {
             // Only an idle owner has to confirm its lease.
-            setup.write_interval = 1_500 * MS;
+            setup.write_interval = 1_000 * MS;
         }
         (setup.latency, setup.fault_odds) = (setup.latency.min(5 * MS), setup.fault_odds.max(40));
     }
@@ -100,7 +100,7 @@ impl Focus {
             _ if !is_owner => 1_000,
             (Self::Sweeps, ("blob" | "log" | "file", "")) => 5,
             (Self::Commits, ("log", _)) if !is_delete => 10,
-            (Self::Versions, ("manifest", _)) => 4,
+            (Self::Versions, ("manifest", _)) => 10,
             (Self::Uploads, ("file" | "checkpoint", _)) => 15,
             _ => 5_000,
         }

@@ -104,28 +104,30 @@ impl Host {
         timeout: Duration,
         handle: impl FnOnce() -> T,
     ) -> Result<T> {
-        let (focus, is_owner) = (self.env.setup.focus, self.epoch().is_some());
-        let outage_odds = focus.outage_odds(key, is_owner, matches!(write, Some(Write::Delete)));
-        if !self.transmit(key, outage_odds) || self.has_fault("fault: error") {
+        if !self.transmit(key, write) || self.has_fault("fault: error") {
             return self.fail(timeout);
         }
         let response = handle();
         self.die_if_planned();
-        if self.happens(focus.delay_odds(is_owner), "fault: slow response") {
+        let delay_odds = self.env.setup.focus.delay_odds(self.epoch().is_some());
+        if self.happens(delay_odds, "fault: slow response") {
             self.env.sleep_up_to(if self.env.one_in(5) { micros(timeout) } else { SECOND });
         }
-        if !self.transmit(key, outage_odds) || self.has_fault("fault: response lost") {
+        if !self.transmit(key, write) || self.has_fault("fault: response lost") {
             return self.fail(timeout);
         }
         Ok(response)
     }
 
     /// Waits for one way of a request. Returns false if the connection is lost.
-    fn transmit(&self, key: &str, outage_odds: u64) -> bool {
-        let is_paused =
-            self.env.has_faults() && self.env.one_in(2 * outage_odds) && self.begin_outage();
+    fn transmit(&self, key: &str, write: Option<&Write>) -> bool {
+        let is_delete = matches!(write, Some(Write::Delete));
+        let odds = self.env.setup.focus.outage_odds(key, self.epoch().is_some(), is_delete);
+        let has_outage = self.env.has_faults() && self.env.one_in(2 * odds);
+        let is_paused = has_outage && self.begin_outage(write.is_some());
         self.env.sleep_up_to(self.env.setup.latency);
-        if is_paused && self.env.one_in(2) {
+        // After a pause, the risks are a write that is sent again and a read with an old response.
+        if is_paused && write.is_some() && self.env.one_in(2) {
             return false;
         }
         let state = self.state.lock();
@@ -134,7 +136,7 @@ impl Host {
 
     /// Pauses the process, cuts it off, or both. Returns whether it is paused. With a focus, there
     /// is one outage at a time, so that a successor gets far.
-    fn begin_outage(&self) -> bool {
+    fn begin_outage(&self, is_write: bool) -> bool {
         let mut until = self.env.outage_until.lock();
         if self.env.setup.focus != Focus::Everything && self.env.now() < *until {
             return false;
@@ -144,7 +146,7 @@ impl Host {
             self.event("node: pause in a request");
             self.pause();
         }
-        if !is_paused || self.env.one_in(2) {
+        if !is_paused || (is_write && self.env.one_in(2)) {
             self.cut_off();
         }
         let state = self.state.lock();

@@ -130,7 +130,7 @@ impl Nodes {
         term.follow_purges();
         self.shared.ledger.borrow().check_complete(term)?;
         oracle::check_everything(&term.engine, &term.model.borrow())
-            .or_else(|why| violation!("missing: {why}"))
+            .map_err(|why| why.prefixed("missing"))
     }
 
     fn step(&mut self, process: Rc<Process>, mut task: Task) {

@@ -126,7 +126,7 @@ impl Process {
         for piece in 0.. {
             self.env().sleep_up_to(if piece == slow_piece { 5 * SECOND } else { 20 * MS });
             let taken = expected.take(self.read(|| reader.next())?, metadata.name.key());
-            if !self.env().report(taken.or_else(|why| violation!("missing: {why}")))? {
+            if !self.env().report(taken.map_err(|why| why.prefixed("missing")))? {
                 break;
             }
         }

@@ -16,7 +16,7 @@ use super::process::Process;
 use super::setup::{Machine, Setup};
 use super::task::{MS, Micros, SECOND};
 use crate::model::Action;
-use crate::oracle::{Check, Violation, violation};
+use crate::oracle::{Check, Violation};
 use crate::rng::Rng;
 
 /// How an owner loses the store.
@@ -72,7 +72,7 @@ pub fn interrupt_takeovers(seed: u64, stride: usize) -> Result<Interrupted, Viol
         let first = seen.requests + 1;
         for second in (1 + seen.requests % stride..).step_by(stride) {
             let killed = interrupt_twice(seed, [first, second]);
-            match killed.or_else(|why| violation!("killed after {first} and {second}: {why}"))? {
+            match killed.map_err(|why| why.prefixed(&format!("killed at {first} and {second}")))? {
                 0 => return Ok(seen),
                 1 => break,
                 _ => seen.pairs += 1,
