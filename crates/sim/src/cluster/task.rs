@@ -1,72 +1,77 @@
 //! Coroutines with stacks. They let blocking code wait for simulated time, all on one thread.
 
 use std::cell::{Cell, RefCell};
-use std::ptr::NonNull;
 
-use corosensei::stack::DefaultStack;
-use corosensei::{Coroutine, Yielder};
+use generator::{Generator, Gn};
 
 /// Simulated time.
 pub(super) type Micros = u64;
 pub(super) const MS: Micros = 1_000;
 pub(super) const SECOND: Micros = 1_000 * MS;
 
+/// The size of a stack, in words.
+const STACK_WORDS: usize = 128 << 10;
+
+/// It yields the length of each sleep, and `None` at its end.
+type Coroutine = Generator<'static, (), Option<Micros>>;
+type Work = Box<dyn FnOnce()>;
+
 thread_local! {
-    /// The yielder of the running task.
-    static RUNNING: Cell<Option<NonNull<Yielder<(), Micros>>>> = const { Cell::new(None) };
-    /// The stacks of ended tasks. A new one would cost system calls and page faults.
-    static STACKS: RefCell<Vec<DefaultStack>> = const { RefCell::new(Vec::new()) };
+    /// The work of the task that is starting. It is not `Send`, so the coroutine cannot own it.
+    static STARTING: Cell<Option<Work>> = const { Cell::new(None) };
+    /// The coroutines of ended tasks. A new stack would cost system calls and page faults.
+    static ENDED: RefCell<Vec<Coroutine>> = const { RefCell::new(Vec::new()) };
 }
 
 /// A simulated thread. Dropping it unwinds its stack.
-pub(super) struct Task(Option<Coroutine<(), Micros, ()>>);
-
-/// Clears [`RUNNING`] when a task returns or panics.
-struct Running;
+pub(super) struct Task {
+    /// Until the first resume.
+    work: Option<Work>,
+    coroutine: Option<Coroutine>,
+}
 
 impl Task {
     pub(super) fn new(work: impl FnOnce() + 'static) -> Self {
-        let stack = STACKS.with_borrow_mut(Vec::pop).unwrap_or_default();
-        Self(Some(Coroutine::with_stack(stack, |yielder, ()| {
-            let _running = Running;
-            RUNNING.set(Some(NonNull::from(yielder)));
-            work();
-        })))
+        Self { work: Some(Box::new(work)), coroutine: None }
     }
 
     /// Runs the task until it sleeps, and returns for how long. `None` if it has ended.
     pub(super) fn resume(&mut self) -> Option<Micros> {
-        self.0.as_mut()?.resume(()).as_yield()
+        STARTING.set(self.work.take());
+        self.coroutine.get_or_insert_with(coroutine).resume().flatten()
     }
 }
 
 impl Drop for Task {
     fn drop(&mut self) {
-        if let Some(mut coroutine) = self.0.take() {
-            coroutine.force_unwind();
-            STACKS.with_borrow_mut(|stacks| stacks.push(coroutine.into_stack()));
+        if let Some(mut coroutine) = self.coroutine.take() {
+            coroutine.cancel();
+            ENDED.with_borrow_mut(|ended| ended.push(coroutine));
         }
     }
 }
 
-impl Drop for Running {
-    fn drop(&mut self) {
-        RUNNING.set(None);
-    }
+fn coroutine() -> Coroutine {
+    let run = || {
+        STARTING.take()?();
+        None
+    };
+    let Some(mut ended) = ENDED.with_borrow_mut(Vec::pop) else {
+        return Gn::new_opt(STACK_WORDS, run);
+    };
+    ended.init_code(run);
+    ended
 }
 
 /// Whether the caller is a task. The threads of recovery are none.
 pub(super) fn can_sleep() -> bool {
-    RUNNING.get().is_some()
+    generator::is_generator()
 }
 
 /// Suspends the calling task.
-#[expect(unsafe_code, reason = "the code under test cannot pass the yielder on")]
+#[expect(deprecated, reason = "the code under test cannot pass a scope on")]
 pub(super) fn sleep(duration: Micros) {
-    let yielder = RUNNING.take().expect("only tasks sleep");
-    // SAFETY: The pointer is set only while its task runs, and a yielder lives as long as its task.
-    unsafe { yielder.as_ref() }.suspend(duration);
-    RUNNING.set(Some(yielder));
+    generator::yield_with(Some(duration));
 }
 
 /// Suspends the calling task until `is_done`.
