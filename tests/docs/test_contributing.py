@@ -69,6 +69,11 @@ class Contributing(Terminal):
         table = in_repository(f"HEADWATER_BINARY={BINARY.resolve()} bench/subscriptions {briefly}")
         self.assertRegex(table, r"\| a webhook on all streams \| [\d,]+ \|")
 
+    def test_appends_with_an_object_store_are_measured(self):
+        bench = "bench/object-store --parts durable --rounds 1 --seconds 0.5"
+        table = in_repository(f"HEADWATER_BINARY={BINARY.resolve()} tests/stores/run moto {bench}")
+        self.assertRegex(table, r"\| commits a second, 64 connections \| [\d.]+ \|")
+
 
 if __name__ == "__main__":
     unittest.main()
