@@ -6,7 +6,7 @@ use std::time::Duration;
 use headwater_core::ids::{BlobId, Lsn, NodeTime};
 use headwater_core::state::Now;
 use headwater_format::disk::Disk;
-use headwater_format::error::{Kind, Result};
+use headwater_format::error::{Error, Kind, Result};
 use headwater_format::footer::Summary;
 use headwater_format::log_file::FileNo;
 use headwater_format::manifest::{IndexedFile, Manifest};
@@ -111,7 +111,12 @@ impl Owner {
     }
 
     /// Writes the heartbeat. To be called at each [`crate::Settings::heartbeat_interval`].
+    ///
+    /// # Errors
+    /// Also `Io` if the local disk is gone. This node cannot go on then, and a heartbeat would keep
+    /// the standbys from taking over.
     pub fn heartbeat(&self, now: Now) -> Result<()> {
+        self.disk.local.list("").map_err(|e| Error::io("", "listing the data directory", e))?;
         self.claim.write_heartbeat(now, self.lag(), false)
     }
 
