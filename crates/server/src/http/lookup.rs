@@ -32,8 +32,8 @@ impl App {
         Ok(self.engine.look(name).wait().await??)
     }
 
-    /// Like [`Self::metadata`], to prepare a write. It does not wait for earlier writes, so that all
-    /// can share a commit. The wait for the write itself makes the result durable.
+    /// Like [`Self::metadata`], to prepare a write. It does not wait for earlier writes, so that
+    /// all can share a commit. The wait for the write itself makes the result durable.
     pub(super) async fn metadata_for_write(
         &self,
         name: &StreamName,
@@ -44,8 +44,8 @@ impl App {
         }
     }
 
-    /// Renews a sliding TTL for a read. If the TTL has ended while the read was waiting, the read is
-    /// refused: its success would imply a renewal.
+    /// Renews a sliding TTL for a read. If the TTL has ended while the read was waiting, the read
+    /// is refused: its success would imply a renewal.
     pub(super) async fn renew(&self, metadata: &StreamMetadata) -> Result<(), Failure> {
         let renewed = self.engine.renew(metadata);
         if metadata.life.window_ms().is_some() && !self.engine.exists(&metadata.name) {
