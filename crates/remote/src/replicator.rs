@@ -6,6 +6,7 @@
 mod connect;
 mod shipper;
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -49,6 +50,19 @@ struct Connected {
     claim: Arc<Claim>,
     uploader: Uploader,
     shipper: Shipper,
+    has_failed: AtomicBool,
+}
+
+impl Connected {
+    /// Runs uploads. After a failure, a small request has to succeed first: reading and signing
+    /// megabytes for a store that is away would take processor time from clients.
+    fn attempt<T>(&self, uploads: impl FnOnce() -> Result<T>) -> Result<T> {
+        if self.has_failed.load(Ordering::Relaxed) {
+            self.claim.confirm()?;
+            self.has_failed.store(false, Ordering::Relaxed);
+        }
+        uploads().inspect_err(|_| self.has_failed.store(true, Ordering::Relaxed))
+    }
 }
 
 impl Replicator {
@@ -105,15 +119,17 @@ impl Replicator {
             let claim = connect::claim(&self.client, &self.disk, &self.node, *recovered)?;
             let uploader = Uploader::new(&claim, &self.disk);
             let shipper = Shipper::new(&claim, &self.disk, *recovered);
-            self.connected.get_or_init(|| Connected { claim, uploader, shipper })
+            let has_failed = AtomicBool::new(false);
+            self.connected.get_or_init(|| Connected { claim, uploader, shipper, has_failed })
         };
-        connected.shipper.ship(&connected.uploader.files)
+        connected.attempt(|| connected.shipper.ship(&connected.uploader.files))
     }
 
     /// Uploads complete files, and creates a manifest version for them. Returns false if there was
     /// nothing to do.
     pub fn upload(&self) -> Result<bool> {
-        self.connected.get().map_or(Ok(false), |it| it.uploader.publish(&it.shipper.log()))
+        let Some(connected) = self.connected.get() else { return Ok(false) };
+        connected.attempt(|| connected.uploader.publish(&connected.shipper.log()))
     }
 
     /// Does one step of deleting unused objects. Returns false if there was nothing to do.
