@@ -283,6 +283,14 @@ class Promotion(StandbyTest):
         self.assertEqual(standby.ask("POST", STREAM, b"held").status, 204)
         self.assertEqual(poll.getresponse().read(), b"held")
 
+    def test_a_live_read_is_held_through_a_take_over(self):
+        owner, standby = self.pair("--store-timeout", "3s", "--takeover-after", "3s")
+        owner.ask("POST", STREAM, b"kept")
+        owner.kill()
+        with self.begin(standby, "GET", f"{STREAM}?offset=-1&live=sse").getresponse() as events:
+            self.assertEqual(events.status, 200)
+            read_until(events, b"kept")
+
     def test_a_write_waits_until_an_owner_has_accepted_its_connection(self):
         owner, standby = self.node("a"), self.node("b", "--store-timeout", "100ms")
         pause(owner)

@@ -1,5 +1,5 @@
 //! Passes one request on to the owner. While there is no owner that can be reached, the request is
-//! held for up to `--store-timeout`. A read may be sent several times, a write only once.
+//! held for a limited time. A read may be sent several times, a write only once.
 
 use std::error::Error;
 use std::sync::Arc;
@@ -68,7 +68,7 @@ impl Forwarder<'_> {
                 }
                 Err(Failed::Unsent(reason) | Failed::Unanswered(reason)) => reason,
             };
-            let deadline = *deadline.get_or_insert(Instant::now() + self.app.config.store.timeout);
+            let deadline = *deadline.get_or_insert(Instant::now() + self.hold_time());
             tokio::select! {
                 biased;
                 failure = self.cancelled() => return Err(failure),
@@ -80,6 +80,13 @@ impl Forwarder<'_> {
                 () = sleep(RETRY_PAUSE) => {}
             }
         }
+    }
+
+    /// How long the request waits for an owner. A live read should outlast a take-over, because a
+    /// browser does not reconnect after a 503.
+    fn hold_time(&self) -> Duration {
+        let (timeout, live) = (self.app.config.store.timeout, self.app.config.long_poll_timeout);
+        if self.is_live { timeout.max(live) } else { timeout }
     }
 
     async fn attempt(&self, role: &Role, body: &mut RequestBody) -> Result<Forwarded, Failed> {
