@@ -5,12 +5,13 @@
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use headwater_format::error::{Error, Result};
+use headwater_format::error::{Error, Kind, Result};
 
 /// The log runs until it is stopped, which is final. It may also still wait for its start.
 #[derive(Default)]
 pub(crate) struct Health {
-    reason: OnceLock<String>,
+    /// The kind of all later errors, and why the log has stopped.
+    reason: OnceLock<(Kind, String)>,
     /// Whether the start still has to write something before the log can run.
     waits: AtomicBool,
 }
@@ -19,7 +20,8 @@ impl Health {
     /// # Errors
     /// If the log has stopped.
     pub(crate) fn check(&self) -> Result<()> {
-        self.reason.get().map_or(Ok(()), |reason| Err(Error::stopped(reason)))
+        let Some((kind, reason)) = self.reason.get() else { return Ok(()) };
+        Err(Error { kind: *kind, ..Error::stopped(reason) })
     }
 
     /// # Errors
@@ -44,12 +46,13 @@ impl Health {
 
     /// Stops the log because of `error`, and returns the error.
     pub(crate) fn stop(&self, error: Error) -> Error {
-        self.reason.get_or_init(|| error.to_string());
+        let kind = if error.kind == Kind::Fenced { Kind::Fenced } else { Kind::Io };
+        self.reason.get_or_init(|| (kind, error.to_string()));
         error
     }
 
     /// Stops the log intentionally.
     pub(crate) fn close(&self) {
-        self.reason.get_or_init(|| "it was sealed".to_owned());
+        self.reason.get_or_init(|| (Kind::Io, "it was sealed".to_owned()));
     }
 }

@@ -47,7 +47,7 @@ fn anything_else_in_the_slot_stops_the_log() {
         world.memory.objects().insert(next_slot, content.into());
         assert_eq!(history.append(&store, 0, 10).unwrap_err().kind, kind);
         assert_eq!(store.durable(), history.lsn());
-        assert!(store.check_writable().is_err());
+        assert_eq!(store.maintain().unwrap_err().kind == Kind::Fenced, kind == Kind::Fenced);
         assert_eq!(owner.lease().has_ended(), kind == Kind::Fenced);
     }
 }
