@@ -14,7 +14,9 @@ use parking_lot::Mutex;
 
 use self::blocks::{BlockId, Blocks};
 use crate::client::Client;
-use crate::layout::{BLOCK_BYTES, FileName, PAGE_BYTES, PART_BYTES, Pages, StoredFile, stored_len};
+use crate::layout::{
+    BLOCK_BYTES, FileName, PAGE_BYTES, PART_BYTES, Pages, StoredFile, index, stored_len,
+};
 use crate::parallel;
 
 const BLOCK_PAGES: u64 = BLOCK_BYTES / PAGE_BYTES;
@@ -161,8 +163,4 @@ impl Cache {
         }
         Err(Error::corrupt(&key, start, "the checksum of a page in the store does not match"))
     }
-}
-
-fn index(position: u64) -> usize {
-    usize::try_from(position).expect("a block fits in memory")
 }

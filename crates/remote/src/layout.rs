@@ -21,3 +21,8 @@ pub fn number_of(key: &str) -> Option<u64> {
     let number = headwater_format::codec::digits(key.rsplit(['/', '-']).next()?, 20)?;
     (number <= record::NUMBER_MAX).then_some(number)
 }
+
+/// A position or a length within one object, as an index.
+pub(crate) fn index(position: u64) -> usize {
+    usize::try_from(position).expect("an object fits in memory")
+}

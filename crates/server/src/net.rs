@@ -49,8 +49,8 @@ use self::timeout_socket::TimeoutSocket;
 pub(crate) use self::worker::{Workers, count};
 use crate::certificates::Current;
 use crate::http::{
-    App, CLOSE, ConnectionSignals, DetachedBody, Peer, Reply, SendfileBody, allow_sendfile, health,
-    skip,
+    App, CLOSE, ConnectionSignals, DetachedBody, Peer, Reply, SendfileBody, allow_sendfile,
+    header_elements, health, skip,
 };
 use crate::metrics::OpenGuard;
 
@@ -386,8 +386,7 @@ fn takes_chunks(request: &Request<Incoming>) -> bool {
 
 /// The options of the `Connection` headers.
 fn connection_options(request: &Request<Incoming>) -> impl Iterator<Item = &[u8]> {
-    let fields = request.headers().get_all(header::CONNECTION).iter();
-    fields.flat_map(|field| field.as_bytes().split(|byte| *byte == b',')).map(<[u8]>::trim_ascii)
+    header_elements(request.headers(), header::CONNECTION)
 }
 
 fn builder(app: &App) -> http1::Builder {

@@ -8,9 +8,9 @@ use std::sync::Arc;
 use headwater_format::disk::{Disk, DiskFile};
 use parking_lot::Mutex;
 
-use super::download::{Downloader, index};
+use super::download::Downloader;
 use super::parts::Parts;
-use crate::layout::{FileName, PART_BYTES, StoredFile};
+use crate::layout::{FileName, PART_BYTES, StoredFile, index};
 
 pub(super) struct ViewDisk {
     local: Arc<dyn Disk>,

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use headwater_format::error::{Error, Result};
 
 use crate::client::Client;
-use crate::layout::{Body, BodyName, FileName, PAGE_BYTES, PART_BYTES, Version, stored_len};
+use crate::layout::{Body, BodyName, FileName, PAGE_BYTES, PART_BYTES, Version, index, stored_len};
 use crate::{parallel, versions};
 
 /// A stored file, and the number of a part in it.
@@ -105,8 +105,4 @@ pub(super) fn outdated(key: &str) -> Error {
     let detail = "the server has deleted replaced data while this command was reading it: run the \
                   command again, or raise --store-delete-after of the server";
     Error::unavailable(key, detail)
-}
-
-pub(super) fn index(position: u64) -> usize {
-    usize::try_from(position).expect("a part fits in memory")
 }

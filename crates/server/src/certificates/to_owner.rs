@@ -43,7 +43,8 @@ pub(crate) fn without_certificate() -> ClientConfig {
     ClientConfig::builder().with_root_certificates(public_roots()).with_no_client_auth()
 }
 
-fn public_roots() -> RootCertStore {
+/// The CAs that browsers trust.
+pub(crate) fn public_roots() -> RootCertStore {
     RootCertStore { roots: webpki_roots::TLS_SERVER_ROOTS.to_vec() }
 }
 

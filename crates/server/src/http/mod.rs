@@ -511,6 +511,15 @@ fn no_descriptor(fault: &EngineError) -> Option<Failure> {
     Some(failure)
 }
 
+/// The elements of a header that is a list of tokens.
+pub(crate) fn header_elements(
+    headers: &http::HeaderMap,
+    name: header::HeaderName,
+) -> impl Iterator<Item = &[u8]> {
+    let fields = headers.get_all(name).into_iter().map(HeaderValue::as_bytes);
+    fields.flat_map(|field| field.split(|byte| *byte == b',')).map(<[u8]>::trim_ascii)
+}
+
 fn is_get(method: &Method) -> bool {
     method == Method::GET || method == Method::HEAD
 }

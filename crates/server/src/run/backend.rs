@@ -24,7 +24,7 @@ use crate::{memory, random};
 const LOCK_PATIENCE: Duration = Duration::from_secs(5);
 
 /// How often a start retries the lock.
-const LOCK_LOOK: Duration = Duration::from_millis(50);
+const LOCK_CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The log file of a replicating server ends after this many slots. No take-over waits for them.
 const REPLICA_FILE_SLOTS_MAX: u64 = 4_000;
@@ -189,7 +189,7 @@ pub(super) fn lock(dir: &Path, must_exist: bool) -> Result<OsDisk, RunError> {
                         "the data directory is locked by another process; waiting for it"
                     );
                 }
-                std::thread::sleep(LOCK_LOOK);
+                std::thread::sleep(LOCK_CHECK_INTERVAL);
             }
             taken => return taken.map_err(RunError::open),
         }

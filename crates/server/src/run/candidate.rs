@@ -33,7 +33,7 @@ const FIRST_PROBE_ROUNDS: usize = 20;
 const PROBE_ROUNDS: usize = 4;
 
 /// How often a new owner checks whether its lease has begun.
-const LEASE_LOOK: Duration = Duration::from_millis(5);
+const LEASE_CHECK_INTERVAL: Duration = Duration::from_millis(5);
 
 /// A node that may become the owner of the store.
 pub(super) struct Candidate {
@@ -129,7 +129,7 @@ impl Candidate {
         config.log_file_bytes = config.log_file_bytes.min(LOG_FILE_BYTES_MAX);
         let backend = self.starter.start(disk, Some(tasks), began)?;
         while !owner.lease().has_begun() && !*self.draining.borrow() {
-            thread::sleep(LEASE_LOOK);
+            thread::sleep(LEASE_CHECK_INTERVAL);
         }
         // If this fails, requests wait for the next renewal.
         drop(owner.renew_lease());

@@ -23,11 +23,11 @@ use crate::net::{Acceptor, Workers};
 const LAST_CONNECTIONS: Duration = Duration::from_millis(10);
 
 /// How often the process checks whether it was paused, and the shortest pause that is reported.
-const PAUSE_LOOK: Duration = Duration::from_millis(500);
+const PAUSE_CHECK_INTERVAL: Duration = Duration::from_millis(500);
 const PAUSE_MIN: Duration = Duration::from_secs(1);
 
 /// How often the owner of an object store checks whether its lease has run out.
-const LEASE_LOOK: Duration = Duration::from_millis(200);
+const LEASE_CHECK_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The parts of a server that exist before it listens.
 pub(super) struct Prepared {
@@ -190,8 +190,8 @@ async fn until_drain(app: &Arc<App>, shutdown: &mut ShutdownSignal) -> bool {
 async fn watch_for_pauses(metrics: &Metrics) {
     loop {
         let began = Instant::now();
-        tokio::time::sleep(PAUSE_LOOK).await;
-        let paused = began.elapsed().saturating_sub(PAUSE_LOOK);
+        tokio::time::sleep(PAUSE_CHECK_INTERVAL).await;
+        let paused = began.elapsed().saturating_sub(PAUSE_CHECK_INTERVAL);
         if paused >= PAUSE_MIN {
             let ms = u64::try_from(paused.as_millis()).unwrap_or(u64::MAX);
             metrics.paused_ms.add(ms);
@@ -203,7 +203,7 @@ async fn watch_for_pauses(metrics: &Metrics) {
 /// Wakes the live readers while the lease has run out, so that they end. Never returns.
 async fn watch_lease(app: &Arc<App>, drain: &watch::Sender<bool>) {
     loop {
-        tokio::time::sleep(LEASE_LOOK).await;
+        tokio::time::sleep(LEASE_CHECK_INTERVAL).await;
         drain.send_if_modified(|_| app.current().engine.lacks_lease());
     }
 }

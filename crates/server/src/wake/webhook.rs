@@ -18,12 +18,13 @@ use serde_json::Value;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
+use tokio_rustls::rustls::ClientConfig;
 use tokio_rustls::rustls::pki_types::ServerName;
-use tokio_rustls::rustls::{ClientConfig, RootCertStore};
 
 use super::resolver::Resolver;
 use super::signing::SigningKey;
 use super::{LinkJson, links_json, token};
+use crate::certificates::to_owner::public_roots;
 use crate::certificates::{BadCertificate, certificates};
 use crate::config::Config;
 use crate::engine::{Delivery, Engine};
@@ -59,7 +60,7 @@ pub(crate) struct WebhookSender {
 
 impl WebhookSender {
     pub(crate) fn new(config: &Config) -> Result<Self, BadCertificate> {
-        let mut roots = RootCertStore { roots: webpki_roots::TLS_SERVER_ROOTS.to_vec() };
+        let mut roots = public_roots();
         if let Some(file) = &config.webhooks.ca {
             roots.add_parsable_certificates(certificates(file)?);
         }

@@ -6,6 +6,7 @@ use http::{HeaderMap, HeaderValue, Uri};
 
 use super::super::{App, respond};
 use crate::forwarded::{X_FORWARDED_FOR, X_FORWARDED_HOST, X_FORWARDED_PROTO};
+use crate::http::header_elements;
 use crate::node_url::NodeUrl;
 
 /// The entry in `Via` of a request that a standby has passed on.
@@ -25,7 +26,7 @@ const HOP_BY_HOP: [HeaderName; 8] = [
 
 /// Whether a standby has passed the request on already. Doing that again could make a loop.
 pub(super) fn is_from_standby(head: &Parts) -> bool {
-    elements(&head.headers, header::VIA).any(|hop| hop == VIA.as_bytes())
+    header_elements(&head.headers, header::VIA).any(|hop| hop == VIA.as_bytes())
 }
 
 /// The path and query of a request.
@@ -59,14 +60,8 @@ pub(super) fn for_owner(app: &App, head: &Parts, owner: &NodeUrl) -> HeaderMap {
 }
 
 pub(super) fn remove_hop_by_hop(headers: &mut HeaderMap) {
-    let named = elements(headers, header::CONNECTION).flat_map(HeaderName::from_bytes);
+    let named = header_elements(headers, header::CONNECTION).flat_map(HeaderName::from_bytes);
     for name in named.chain(HOP_BY_HOP).collect::<Vec<_>>() {
         headers.remove(name);
     }
-}
-
-/// The elements of a header that is a list.
-fn elements(headers: &HeaderMap, name: HeaderName) -> impl Iterator<Item = &[u8]> {
-    let fields = headers.get_all(name).into_iter().map(HeaderValue::as_bytes);
-    fields.flat_map(|field| field.split(|byte| *byte == b',')).map(<[u8]>::trim_ascii)
 }
