@@ -8,6 +8,8 @@ use crate::invalid::{Invalid, code, shown};
 pub enum OffsetToken {
     /// `-1`: the beginning of the stream.
     Start,
+    /// `oldest`: the retention boundary at the time when the request is served.
+    Oldest,
     /// `now`: the tail at the time when the request is served.
     Now,
     /// An offset.
@@ -17,14 +19,17 @@ pub enum OffsetToken {
 }
 
 impl OffsetToken {
-    /// Parses `-1`, `now`, 1 to 20 digits, or the form of other servers: 16 digits, `_`, 16 digits.
+    /// Parses `-1`, `oldest`, `now`, 1 to 20 digits, or the form of other servers: 16 digits, `_`,
+    /// 16 digits.
     pub fn parse(text: &str) -> Result<Self, Invalid> {
         match text {
             "-1" => Ok(Self::Start),
+            "oldest" => Ok(Self::Oldest),
             "now" => Ok(Self::Now),
             _ => Self::position(text).ok_or_else(|| {
                 let detail = format!(
-                    "an offset must be -1, now, or the 20 digits of a Stream-Next-Offset, got {}",
+                    "an offset must be -1, oldest, now, or the 20 digits of a Stream-Next-Offset, \
+                     got {}",
                     shown(text)
                 );
                 Invalid::new(code::INVALID_OFFSET, detail)
@@ -32,7 +37,7 @@ impl OffsetToken {
         }
     }
 
-    /// Parses an offset where `-1` and `now` are not allowed.
+    /// Parses an offset where `-1`, `oldest` and `now` are not allowed.
     pub fn parse_position(text: &str) -> Result<Self, Invalid> {
         Self::position(text).ok_or_else(|| {
             let detail = format!(

@@ -122,6 +122,7 @@ impl StreamMetadata {
             None => self.beginning(),
             Some(ReadStart::Offset(token)) => match token {
                 OffsetToken::Start => self.beginning(),
+                OffsetToken::Oldest => Ok(Start::At(self.retained)),
                 OffsetToken::Now => Ok(Start::Now),
                 OffsetToken::At(offset) => self.at(*offset),
                 OffsetToken::Beyond(text) => Ok(Start::Beyond(Beyond::Never(text.clone()))),

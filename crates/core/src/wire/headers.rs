@@ -423,9 +423,9 @@ impl<'a> Fields<'a> {
             OffsetToken::Start => Ok(Some(Offset::ZERO)),
             OffsetToken::At(offset) => Ok(Some(offset)),
             OffsetToken::Beyond(_) => Ok(Some(Offset(u64::MAX))),
-            OffsetToken::Now => {
+            OffsetToken::Oldest | OffsetToken::Now => {
                 let expected = "an offset exactly as the server returned it, or -1";
-                Err(malformed(code::INVALID_OFFSET, &STREAM_EXPECTED_OFFSET, expected, "now"))
+                Err(malformed(code::INVALID_OFFSET, &STREAM_EXPECTED_OFFSET, expected, text))
             }
         }
     }

@@ -11,6 +11,7 @@ pub mod cors;
 pub mod cursor;
 pub mod etag;
 pub mod headers;
+pub mod incarnation;
 mod list;
 pub mod multipart;
 pub mod path;

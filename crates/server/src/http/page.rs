@@ -51,7 +51,7 @@ pub(super) enum ReadKind {
     Page,
     /// A long-poll from an offset.
     LongPoll,
-    /// A read from a position relative to the current tail.
+    /// A read from a position relative to the current tail or retention boundary.
     Relative,
 }
 
@@ -59,7 +59,7 @@ impl ReadKind {
     pub(super) fn by(query: &ReadQuery) -> Self {
         match &query.start {
             Some(
-                ReadStart::Offset(OffsetToken::Now)
+                ReadStart::Offset(OffsetToken::Oldest | OffsetToken::Now)
                 | ReadStart::RecordNow
                 | ReadStart::TailRecords(_),
             ) => Self::Relative,
