@@ -85,7 +85,10 @@ impl Conditional {
     pub(crate) fn decide(&self, view: &View<'_>, now: Now) -> Result<Decision, Undecided> {
         let Self { conditions, command } = self;
         let stream = match command.stream() {
-            Some(name) => view.shard(name.shard())?.live(name, now).ok(),
+            Some(name) => match view.shard(name.shard())?.live(name, now) {
+                Err(gone) if conditions.incarnation.is_some() => return Err(gone.into()),
+                found => found.ok(),
+            },
             None => None,
         };
         if let Some(stream) = stream {

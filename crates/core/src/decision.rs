@@ -9,6 +9,7 @@ use crate::content::{ContentType, Mode};
 use crate::entry::Entry;
 use crate::ids::{BlobId, NodeTime, Offset, Record, ShardNo, StreamId, WallTime};
 use crate::json::{self, JsonError, Messages};
+use crate::position::ReadTag;
 use crate::refusal::{Refusal, SubscriptionRefusal};
 use crate::values::{Digest, Now, Snapshot};
 
@@ -121,6 +122,8 @@ pub struct CreateReceipt {
 /// See [`Receipt::Appended`].
 #[derive(Debug, Clone, PartialEq)]
 pub struct AppendReceipt {
+    /// The state that this append has left, for the `If-Match` of the next one.
+    pub tag: ReadTag,
     /// The end of this append. For a repetition, the tail.
     pub next_offset: Offset,
     /// Whether the stream is closed.

@@ -1,6 +1,6 @@
 //! Positions in a stream, as clients send them.
 
-use crate::ids::Offset;
+use crate::ids::{Offset, StreamId};
 use crate::invalid::{Invalid, code, shown};
 
 /// An offset from a client, or one of the special values (`protocol.md` §3.2).
@@ -76,6 +76,64 @@ pub enum ReadStart {
     /// `tail_records=k`: `k` records before the tail, or at the first retained record if there are
     /// fewer.
     TailRecords(u64),
+}
+
+impl ReadStart {
+    /// Whether the position depends on the tail or the retention boundary at the time of the read.
+    pub fn is_relative(&self) -> bool {
+        use OffsetToken::{Now, Oldest};
+        matches!(self, Self::Offset(Oldest | Now) | Self::RecordNow | Self::TailRecords(_))
+    }
+}
+
+/// The id of a server-sent event (`protocol.md` §11.3).
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct EventId {
+    /// The offset after the event.
+    pub offset: OffsetToken,
+    /// The record before which `max_records` ends a read that has begun at a relative position.
+    pub end_record: Option<u64>,
+}
+
+impl EventId {
+    /// Parses an offset, or its 20 digits, `:` and a record.
+    pub fn parse(text: &str) -> Result<Self, Invalid> {
+        let (offset, end_record) = Self::split(text);
+        Ok(Self { offset: OffsetToken::parse_position(offset)?, end_record })
+    }
+
+    /// Separates the record from an id. Any other text is returned unchanged.
+    pub(crate) fn split(text: &str) -> (&str, Option<u64>) {
+        let parts = text.split_once(':').filter(|(at, end)| at.len() == 20 && is_decimal(end));
+        parts.and_then(|(at, end)| Some((at, Some(end.parse().ok()?)))).unwrap_or((text, None))
+    }
+}
+
+/// The parts of a read's tag that a write can check.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct ReadTag {
+    /// The incarnation that was read.
+    pub stream: StreamId,
+    /// The end of the answer, exclusive.
+    pub end: Offset,
+    /// Whether the answer said that the stream is closed.
+    pub closed: bool,
+}
+
+impl ReadTag {
+    /// Parses the text between the quotes of a read's tag, as the server writes it. `None` for
+    /// other tags, and for tags with another salt: they are from another data directory.
+    pub fn parse(text: &str, salt: u64) -> Option<Self> {
+        let number = |part: &str| u64::from_str_radix(part, 16).ok();
+        // The letters after the last number are the format, two flags and the content coding.
+        let numbers = text.trim_end_matches(['n', 'r', 'l', 's', 'p', 'g', 'z']);
+        let closed = text[numbers.len()..].contains('s');
+        let mut parts = numbers.split('-').map(number);
+        let (own, stream, _start, end) =
+            (parts.next()??, parts.next()??, parts.next()??, parts.next()??);
+        let read = Self { stream: StreamId(stream), end: Offset(end), closed };
+        (own == salt && parts.next().is_none()).then_some(read)
+    }
 }
 
 /// Whether `text` has only decimal digits.

@@ -7,9 +7,10 @@ use std::sync::Arc;
 use bytes::Bytes;
 use http::StatusCode;
 
-use crate::ids::{Offset, Record};
+use crate::ids::{Offset, Record, StreamId};
 use crate::invalid::Invalid;
 use crate::json::{JsonError, MESSAGES_MAX};
+use crate::position::ReadTag;
 use crate::values::Snapshot;
 
 mod detail;
@@ -46,12 +47,12 @@ pub enum Refusal {
         /// The part of the configuration that differs.
         part: &'static str,
     },
-    /// The stream was deleted while the request ran, and another stream has its name.
+    /// Another stream has the name of the incarnation that the request is for.
     StreamReplaced,
     /// `If-Match` does not match the state of the stream, or `If-None-Match` does.
     PreconditionFailed {
-        /// The tail of the stream; `None` when there is no stream.
-        tail: Option<Offset>,
+        /// The state of the stream; `None` when there is no stream.
+        current: Option<ReadTag>,
     },
     /// `Stream-Expected-Offset` is not the tail.
     OffsetMismatch {
@@ -113,6 +114,8 @@ pub enum Refusal {
     },
     /// `Stream-Record-Match` is not the ordinal of the next record.
     RecordMismatch {
+        /// The state of the stream; `None` if the request would have created it.
+        current: Option<ReadTag>,
         /// The ordinal that the next message will have.
         next: Record,
         /// The tail.
@@ -128,12 +131,14 @@ pub enum Refusal {
     },
     /// Retention has discarded the history at this position.
     Trimmed {
+        /// The incarnation that the offsets belong to.
+        stream: StreamId,
         /// The earliest readable offset.
         retained: Offset,
         /// The tail.
         tail: Offset,
         /// The visible snapshot, which covers the discarded history.
-        snapshot: Option<Offset>,
+        snapshot: Option<Arc<Snapshot>>,
     },
     /// The record ordinal is greater than that of the next message.
     RecordOutOfRange {
@@ -383,6 +388,15 @@ impl Refusal {
                 | Self::PreconditionFailed { .. }
                 | Self::OffsetMismatch { .. }
         )
+    }
+
+    /// The state of the stream on which a condition has failed.
+    pub fn current_tag(&self) -> Option<ReadTag> {
+        match self {
+            Self::PreconditionFailed { current } | Self::RecordMismatch { current, .. } => *current,
+            Self::Retention { why, .. } => why.current_tag(),
+            _ => None,
+        }
     }
 
     /// The limit that the request exceeds: on every 413, and where a quota is used up.

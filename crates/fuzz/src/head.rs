@@ -214,6 +214,7 @@ fn conditions(map: &HeaderMap, fields: Fields<'_>) {
         start: Offset(3),
         end: Offset(4),
         closed: true,
+        placeholder: false,
         representation,
         coding: Coding::Identity,
     });

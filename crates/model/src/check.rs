@@ -180,6 +180,7 @@ fn check_events(answer: &Answer, wanted: &[u8], control: &Value) -> Result<(), S
     for block in text.split_terminator("\n\n") {
         let mut lines = block.split('\n');
         let id = lines.next().and_then(|line| line.strip_prefix("id:")).ok_or("no id")?;
+        let id = id.split_once(':').map_or(id, |(offset, _end_record)| offset);
         let event = lines.next().unwrap_or_default();
         let payload = lines.map(|line| {
             let line = line.strip_prefix("data:")?;

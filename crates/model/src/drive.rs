@@ -130,7 +130,8 @@ impl Case {
         let (request, reply) = (ask.to_string(), answer.brief());
         let _cannot_fail =
             writeln!(self.trace, "{step:3} @{now} {request}\n      {reply}").is_err();
-        check(&answer, ask, expect, host)
+        check(&answer, ask, expect, host)?;
+        self.model.learn(ask, &answer)
     }
 
     /// Sends a request for each stream that may have expired, to resolve its state.

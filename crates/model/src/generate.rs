@@ -50,6 +50,25 @@ const TEXT_BODIES: [&str; 9] = [
 
 /// Generates the request of a step.
 pub fn ask(rng: &mut Rng<'_>, model: &Model, tag: &str) -> Ask {
+    let mut ask = stream_or_bucket(rng, model, tag);
+    parameters(rng, &mut ask, model);
+    ask
+}
+
+/// Adds the parameters that every request on a stream can have.
+fn parameters(rng: &mut Rng<'_>, ask: &mut Ask, model: &Model) {
+    let Some(id) = &ask.stream else { return };
+    let stream = model.streams.get(&key(ask.surface, &ask.bucket, id));
+    let earlier: Vec<&str> = model.incarnations.iter().map(String::as_str).chain([""]).collect();
+    match (rng.below(100), stream) {
+        (1, _) => ask.query.push((rng.pick(&["ephemeral", "awareness"]), "p".to_owned())),
+        (2..5, _) => ask.query.push(("incarnation", rng.pick(&earlier).to_owned())),
+        (5..25, Some(stream)) => ask.query.push(("incarnation", stream.incarnation.clone())),
+        _ => {}
+    }
+}
+
+fn stream_or_bucket(rng: &mut Rng<'_>, model: &Model, tag: &str) -> Ask {
     let surface = rng.pick(&[Surface::Root, Surface::Root, Surface::Ds, Surface::Base]);
     let half = if rng.one_in(4) { "b" } else { "a" };
     let id = rng.pick(&["s", "s", "t", "u v"]);
@@ -263,6 +282,7 @@ fn conditions(rng: &mut Rng<'_>, ask: &mut Ask, stream: Option<&Stream>) {
         2 => head(ask, "If-None-Match", format!("\"{place}\"")),
         3 => head(ask, "Stream-Expected-Offset", place),
         4 => head(ask, "Stream-Expected-Offset", "-1".to_owned()),
+        5..8 => ask.headers.extend(stream.and_then(|it| Some(("If-Match", it.tag.clone()?.0)))),
         _ => {}
     }
 }
@@ -347,6 +367,12 @@ fn read(rng: &mut Rng<'_>, ask: &mut Ask, stream: Option<&Stream>) {
             ["application/x-ndjson", "application/vnd.durable-stream-records+ndjson", "*/*", JSON];
         head(ask, "Accept", rng.pick(&kinds).to_owned());
     }
+    // Ids are plain offsets, unless `max_records` counts from the tail.
+    let is_plain = ask.param("max_records").is_none()
+        || ask.param("record").is_some_and(|record| record != "now");
+    if is_plain && rng.one_in(3) {
+        head(ask, "Last-Event-ID", place(rng, stream));
+    }
     if rng.one_in(10) {
         ask.query.push(("foo", "bar".to_owned()));
     }
@@ -425,6 +451,7 @@ fn place_or_word(rng: &mut Rng<'_>, stream: Option<&Stream>) -> String {
     match rng.below(12) {
         0..3 => "-1".to_owned(),
         3 => "now".to_owned(),
+        5 => "oldest".to_owned(),
         4 => rng.pick(&["-2", "0,1", "now\n", "+1", "NOW", "000000000000000000001"]).to_owned(),
         _ => place(rng, stream),
     }

@@ -136,7 +136,7 @@ impl InjectedFault {
             }
             Self::NoDelete if ask.method == "DELETE" && ask.resource.is_empty() => {
                 answer.status = if answer.status == 200 { 204 } else { answer.status };
-                answer.headers.clear();
+                answer.headers.retain(|(name, _)| *name == "stream-incarnation");
             }
             _ => {}
         }

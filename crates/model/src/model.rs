@@ -7,10 +7,12 @@ use std::collections::BTreeMap;
 use serde_json::{Value, json};
 
 use crate::ask::{Ask, Body, Expect, Surface};
+use crate::check;
 
 mod buckets;
 mod create;
 mod extras;
+mod identity;
 mod read;
 mod write;
 
@@ -59,6 +61,8 @@ pub struct Producer {
     /// The highest accepted sequence number in that epoch.
     pub seq: u64,
     records: Option<(u64, u64)>,
+    /// The end of its last batch.
+    end: u64,
 }
 
 /// Source of a fork, the requested offset if any, and the sub-offset.
@@ -69,6 +73,12 @@ pub type ForkedFrom = (Key, Option<u64>, u64);
 #[expect(clippy::struct_excessive_bools, reason = "a model says each fact by itself")]
 pub struct Stream {
     id: u64,
+    /// Its `Stream-Incarnation`. `*` until the server has sent it.
+    pub incarnation: String,
+    /// The last tag for `If-Match`, with the tail and the closed flag that it matches.
+    pub tag: Option<(String, Option<(u64, bool)>)>,
+    /// Whether the expected response repeats an append that other messages follow.
+    sends_outdated_tag: bool,
     content_type: String,
     /// All messages from offset 0 on. JSON messages include their separator.
     messages: Vec<Vec<u8>>,
@@ -99,6 +109,9 @@ impl Stream {
     fn new(content_type: &str) -> Self {
         Self {
             id: 0,
+            incarnation: "*".to_owned(),
+            tag: None,
+            sends_outdated_tag: false,
             content_type: content_type.to_owned(),
             messages: Vec::new(),
             closed: false,
@@ -205,6 +218,7 @@ impl Stream {
         let expect = Expect::empty(200)
             .with("content-type", &self.content_type)
             .with("stream-next-offset", offset(self.tail()))
+            .with("etag", identity::ANY_TAG)
             .flag("stream-closed", self.closed)
             .with_some("stream-ttl", ttl)
             .with_some("stream-expires-at", until)
@@ -227,6 +241,7 @@ impl Stream {
     fn entry(&self, id: &str) -> Value {
         json!({
             "stream_id": id,
+            "incarnation": self.incarnation,
             "status": if self.closed { "Closed" } else { "Open" },
             "content_type": self.content_type,
             "tail_offset": self.tail(),
@@ -254,6 +269,8 @@ pub struct Model {
     /// All streams with a name, including soft-deleted ones.
     pub streams: BTreeMap<Key, Stream>,
     ids: u64,
+    /// The incarnations of all streams so far.
+    pub incarnations: Vec<String>,
     /// Streams removed since this list was last taken. The server may remove them a little later.
     pub purged: Vec<Key>,
 }
@@ -271,7 +288,12 @@ impl Model {
 
     /// Executes a request and returns the expected response.
     pub fn answer(&mut self, ask: &Ask) -> Expect {
-        let mut expect = self.dispatch(ask).unwrap_or_else(|refusal| refusal);
+        let key = ask.stream.as_ref().map(|id| key(ask.surface, &ask.bucket, id));
+        let incarnation =
+            |model: &mut Self| Some(model.stream(key.as_ref()?).ok()?.incarnation.clone());
+        let before = incarnation(self);
+        let expect = self.dispatch(ask).unwrap_or_else(|refusal| refusal);
+        let mut expect = expect.with_some("stream-incarnation", before.or(incarnation(self)));
         if ask.method == "HEAD" && matches!(expect.body, Body::Problem(_)) {
             expect.headers.retain(|(name, _)| *name != "content-type");
         }
@@ -280,6 +302,12 @@ impl Model {
             *value = format!("<{}>; rel=\"bootstrap\"", ask.at("bootstrap"));
         }
         expect
+    }
+
+    /// Takes what the server chooses from a response that was as expected.
+    pub fn learn(&mut self, ask: &Ask, answer: &check::Answer) -> Result<(), String> {
+        let Some(id) = &ask.stream else { return Ok(()) };
+        self.learn_identity(ask, &key(ask.surface, &ask.bucket, id), answer)
     }
 
     fn dispatch(&mut self, ask: &Ask) -> Answer {
@@ -293,6 +321,7 @@ impl Model {
             return Err(Expect::problem(400, "INVALID_STREAM_ID"));
         }
         let key = key(ask.surface, &ask.bucket, id);
+        self.check_query(ask, &key)?;
         let (resource, offset) = match ask.resource.split_once('/') {
             Some((resource, offset)) => (resource, Some(offset)),
             None => (ask.resource.as_str(), None),
@@ -404,6 +433,7 @@ pub fn offset(n: u64) -> String {
 #[derive(Debug, Clone, Copy, PartialEq)]
 enum At {
     Start,
+    Oldest,
     Now,
     Number(u64),
 }
@@ -411,6 +441,7 @@ enum At {
 fn parse_offset(text: &str) -> Result<At, Expect> {
     match text {
         "-1" => Ok(At::Start),
+        "oldest" => Ok(At::Oldest),
         "now" => Ok(At::Now),
         _ => parse_number(text, 20).map(At::Number).ok_or(Expect::problem(400, "INVALID_OFFSET")),
     }

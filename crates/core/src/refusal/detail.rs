@@ -5,6 +5,7 @@ use std::fmt;
 use super::Refusal;
 use crate::ids::Offset;
 use crate::invalid::shown;
+use crate::position::ReadTag;
 
 /// One to three sentences about this occurrence. They never quote a request body.
 impl fmt::Display for Refusal {
@@ -37,15 +38,15 @@ impl fmt::Display for Refusal {
                  configuration, or delete the stream first."
             ),
             Self::StreamReplaced => f.write_str(
-                "The stream was deleted while the request was running, and another one was created \
-                 under the same name. Nothing was changed. Read the new stream first.",
+                "The request is for another incarnation than the stream that has this name \
+                 now. Nothing was changed. Read the new stream first.",
             ),
-            Self::PreconditionFailed { tail: Some(tail) } => write!(
+            Self::PreconditionFailed { current: Some(ReadTag { end: tail, .. }) } => write!(
                 f,
                 "The stream exists and ends at {tail}, which does not satisfy If-Match or \
                  If-None-Match. Nothing was changed. Read the new data, then decide again."
             ),
-            Self::PreconditionFailed { tail: None } => f.write_str(
+            Self::PreconditionFailed { current: None } => f.write_str(
                 "If-Match needs an existing stream, but the stream does not exist. Nothing was \
                  changed.",
             ),
@@ -123,7 +124,8 @@ impl fmt::Display for Refusal {
             }
             Self::Trimmed { retained, .. } => write!(
                 f,
-                "History before {retained} was discarded. Start from {{stream}}/bootstrap."
+                "History before {retained} was discarded. Start from {{stream}}/bootstrap, or \
+                 read the remaining messages with offset=oldest."
             ),
             Self::RecordOutOfRange { next } => {
                 write!(f, "The record does not exist yet. The next record is {next}.")

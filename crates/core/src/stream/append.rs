@@ -9,6 +9,7 @@ use crate::decision::{AppendReceipt, Body, Data, Decision, Logged, Receipt, Unde
 use crate::entry::{Appended, Effects, Entry};
 use crate::ids::{Offset, Record, StreamName};
 use crate::json::Messages;
+use crate::position::ReadTag;
 use crate::refusal::Refusal;
 use crate::state::{Now, ProducerStamp, ProducerState, State, Stream, View};
 use crate::stream::producer::{self, Verdict};
@@ -86,13 +87,18 @@ impl Append {
     fn repeat(&self, stream: &Stream, state: Option<ProducerState>) -> Decision {
         let seq = self.producer.as_ref().map(|stamp| stamp.seq);
         // The records of a batch are known only for the producer's last batch.
-        let last = state.filter(|state| stream.is_json() && seq == Some(state.seq));
+        let last = state.filter(|state| seq == Some(state.seq));
+        // The producer has not seen later messages, so its next `If-Match` must fail. The end of
+        // its batch is not stored: the tag of the empty stream has the same effect.
+        let is_outdated = seq.is_some() && last.is_none_or(|state| state.last.1 != stream.next());
+        let end = if is_outdated { Offset::ZERO } else { stream.tail };
         Decision::Repeat(Receipt::Appended(AppendReceipt {
+            tag: ReadTag { end, ..stream.tag() },
             next_offset: stream.tail,
             closed: stream.closed(),
             producer: state.map(|state| (state.epoch, state.seq)),
             repeated: true,
-            records: last.map(|state| state.last),
+            records: last.filter(|_| stream.is_json()).map(|state| state.last),
         }))
     }
 
@@ -124,7 +130,7 @@ impl Append {
     }
 
     fn check_record(&self, stream: &Stream) -> Result<(), Refusal> {
-        check_record(self.record_match, &stream.content, (stream.tail, stream.next()))
+        check_record(self.record_match, &stream.content, (stream.tail, stream.next()), Some(stream))
     }
 
     fn messages(&self) -> Result<Messages, Refusal> {
@@ -148,6 +154,7 @@ impl Append {
         let next_offset = stream.tail.plus(bytes);
         let next = Record(stream.next().0 + count);
         let receipt = AppendReceipt {
+            tag: ReadTag { stream: stream.id, end: next_offset, closed: self.close },
             next_offset,
             closed: self.close,
             producer: self.producer.as_ref().map(|stamp| (stamp.epoch, stamp.seq)),
@@ -187,11 +194,14 @@ pub(crate) fn check_record(
     expected: Option<u64>,
     content: &ContentType,
     end: (Offset, Record),
+    existing: Option<&Stream>,
 ) -> Result<(), Refusal> {
     let (tail, next) = end;
     match expected {
         Some(_) if content.mode() != Mode::Json => Err(Refusal::RecordsNeedJson),
-        Some(expected) if expected != next.0 => Err(Refusal::RecordMismatch { next, tail }),
+        Some(expected) if expected != next.0 => {
+            Err(Refusal::RecordMismatch { current: existing.map(Stream::tag), next, tail })
+        }
         _ => Ok(()),
     }
 }

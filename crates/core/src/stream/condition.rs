@@ -7,6 +7,7 @@
 //! changes nothing, so it is answered in any case.
 
 use crate::ids::{Offset, StreamId};
+pub use crate::position::ReadTag;
 use crate::refusal::Refusal;
 use crate::state::{Snapshot, Stream};
 use crate::stream::append;
@@ -14,8 +15,8 @@ use crate::stream::append;
 /// The conditions of a write. A request without such headers has none.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Conditions {
-    /// The incarnation that the head of the request was checked against. If the stream is deleted
-    /// and created again meanwhile, the request does not change the new one.
+    /// The incarnation that the request names, or that its head was checked against. The request
+    /// changes no other stream of that name, and creates none.
     pub incarnation: Option<StreamId>,
     /// `If-Match`.
     pub if_match: Option<IfMatch>,
@@ -43,33 +44,6 @@ pub enum Tag {
     Text(Box<str>),
 }
 
-/// The parts of a read's tag that a write can check.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct ReadTag {
-    /// The incarnation that was read.
-    pub stream: StreamId,
-    /// The end of the answer, exclusive.
-    pub end: Offset,
-    /// Whether the answer said that the stream is closed.
-    pub closed: bool,
-}
-
-impl ReadTag {
-    /// Parses the text between the quotes of a read's tag, as the server writes it. `None` for
-    /// other tags, and for tags with another salt: they are from another data directory.
-    pub fn parse(text: &str, salt: u64) -> Option<Self> {
-        let number = |part: &str| u64::from_str_radix(part, 16).ok();
-        // The letters after the last number are the format, the closed flag and the content coding.
-        let numbers = text.trim_end_matches(['n', 'r', 'l', 's', 'g', 'z']);
-        let closed = text[numbers.len()..].contains('s');
-        let mut parts = numbers.split('-').map(number);
-        let (own, stream, _start, end) =
-            (parts.next()??, parts.next()??, parts.next()??, parts.next()??);
-        let read = Self { stream: StreamId(stream), end: Offset(end), closed };
-        (own == salt && parts.next().is_none()).then_some(read)
-    }
-}
-
 impl Conditions {
     /// Whether there are no conditions.
     pub fn is_empty(&self) -> bool {
@@ -95,7 +69,7 @@ impl Conditions {
         let is_as_expected = self.if_match.as_ref().is_none_or(is_named)
             && !self.if_none_match.as_ref().is_some_and(is_named);
         if !is_as_expected {
-            return Err(Refusal::PreconditionFailed { tail: stream.map(|stream| stream.tail) });
+            return Err(Refusal::PreconditionFailed { current: stream.map(Stream::tag) });
         }
         self.check_offset(stream)
     }
@@ -126,15 +100,19 @@ impl Conditions {
     }
 }
 
+impl Stream {
+    /// The tag that names its present state.
+    pub(crate) fn tag(&self) -> ReadTag {
+        ReadTag { stream: self.id, end: self.tail, closed: self.closed() }
+    }
+}
+
 impl Tag {
     /// Whether the tag matches the current state of the stream: either the tag of a read up to its
     /// end, or its tail as an offset.
     fn is_of(&self, stream: &Stream) -> bool {
         match self {
-            Self::Read(read) => {
-                let ReadTag { stream: id, end, closed } = *read;
-                (id, end, closed) == (stream.id, stream.tail, stream.closed())
-            }
+            Self::Read(read) => *read == stream.tag(),
             Self::Text(text) => {
                 let is_number = text.bytes().all(|b| b.is_ascii_digit());
                 is_number && text.parse() == Ok(stream.tail.0)

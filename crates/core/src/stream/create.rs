@@ -97,7 +97,12 @@ impl Create {
         self.check_same(stream)?;
         append::check_offset(*expected_offset, stream.tail)?;
         append::check_order(stream, stream_seq.as_ref())?;
-        append::check_record(*record_match, &stream.content, (stream.tail, stream.next()))?;
+        append::check_record(
+            *record_match,
+            &stream.content,
+            (stream.tail, stream.next()),
+            Some(stream),
+        )?;
         if self.body.stored_bytes() > 0 && self.demands != Demands::default() {
             return Err(Refusal::StreamDiffers { part: "first content" }.into());
         }
@@ -149,7 +154,7 @@ impl Create {
     ) -> Result<([Option<Logged>; 5], CreateReceipt), Refusal> {
         let (start, content) = (inherited.start, &inherited.content);
         append::check_offset(self.demands.expected_offset, start.0)?;
-        append::check_record(self.demands.record_match, content, start)?;
+        append::check_record(self.demands.record_match, content, start, None)?;
         let piece = inherited.piece.clone().map(Messages::one).unwrap_or_default();
         let body = self.messages(content)?;
         // If the append has headers to remember, the first content is an append entry of its own.

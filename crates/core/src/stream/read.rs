@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use crate::content::{ContentType, Mode};
 use crate::ids::{Lineage, Lsn, NodeTime, Offset, Record, StreamId, StreamName};
-use crate::position::{OffsetToken, ReadStart};
+use crate::position::{OffsetToken, ReadStart, ReadTag};
 use crate::refusal::Refusal;
 use crate::retention_rule::RetentionRule;
 use crate::state::{Life, Snapshot, Stream};
@@ -116,6 +116,11 @@ impl StreamMetadata {
         self.content.mode() == Mode::Json
     }
 
+    /// The tag that names this state.
+    pub fn tag(&self) -> ReadTag {
+        ReadTag { stream: self.id, end: self.tail, closed: self.closed }
+    }
+
     /// The position at which a read with `start` begins. Without `start`, it is the beginning.
     pub fn start(&self, start: Option<&ReadStart>) -> Result<Start, Refusal> {
         match start {
@@ -166,9 +171,10 @@ impl StreamMetadata {
     /// The refusal of a position whose history is discarded.
     pub fn trimmed(&self) -> Refusal {
         Refusal::Trimmed {
+            stream: self.id,
             retained: self.retained,
             tail: self.tail,
-            snapshot: self.snapshot.as_ref().map(|snapshot| snapshot.offset),
+            snapshot: self.snapshot.clone(),
         }
     }
 }

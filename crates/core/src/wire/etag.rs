@@ -1,10 +1,13 @@
 //! Entity tags (RFC 9110 §8.8.3; `protocol.md` §9.3).
 
 use std::fmt::{self, Write as _};
+use std::ops::Range;
 
 use crate::ids::{Offset, StreamId};
+use crate::position::ReadTag;
 use crate::wire::accept::Representation;
 use crate::wire::coding::Coding;
+use crate::wire::incarnation::hex;
 
 /// The usual maximum length of a read's tag.
 const USUAL_BYTES: usize = 64;
@@ -29,6 +32,9 @@ pub struct ReadIdentity {
     pub end: Offset,
     /// Whether the answer says that the stream is closed.
     pub closed: bool,
+    /// Whether the answer says that the snapshot is a placeholder. A 304 could not remove that
+    /// header from a cached answer.
+    pub placeholder: bool,
     /// The representation of the body. [`Representation::Array`] on streams that have only one.
     pub representation: Representation,
     /// The content coding of the body.
@@ -45,6 +51,7 @@ impl ETag {
             Representation::Frames => "l",
         };
         let closed = if read.closed { "s" } else { "" };
+        let placeholder = if read.placeholder { "p" } else { "" };
         let coding = match read.coding {
             Coding::Identity => "",
             Coding::Gzip => "g",
@@ -55,7 +62,7 @@ impl ETag {
         // The letters are not hexadecimal digits, so different reads have different tags.
         let _it_takes_all = write!(
             tag,
-            "\"{salt:x}-{:x}-{:x}-{:x}{form}{closed}{coding}\"",
+            "\"{salt:x}-{:x}-{:x}-{:x}{form}{closed}{placeholder}{coding}\"",
             stream.0, start.0, end.0
         )
         .is_ok();
@@ -78,6 +85,50 @@ impl ETag {
         let own = self.0.trim_matches('"');
         if_none_match.trim_matches([' ', '\t']) == "*"
             || listed(if_none_match).any(|tag| tag.opaque == own)
+    }
+}
+
+/// The text of the tag for `If-Match`: that of a plain read of the whole stream. It contains the
+/// incarnation. Each append sends both, so they are written once and without formatting.
+#[derive(Debug, Clone, Copy)]
+pub struct StateTag {
+    bytes: [u8; USUAL_BYTES],
+    len: usize,
+    incarnation_end: usize,
+}
+
+impl StateTag {
+    /// `salt` is that of the data directory.
+    pub fn new(salt: u64, state: ReadTag) -> Self {
+        let mut tag = Self { bytes: [b'"'; USUAL_BYTES], len: 1, incarnation_end: 0 };
+        tag.push(hex(salt));
+        tag.push(*b"-");
+        tag.push(hex(state.stream.0));
+        tag.incarnation_end = tag.len;
+        tag.push(*b"-0-");
+        tag.push(hex(state.end.0));
+        tag.push(state.closed.then_some(b's'));
+        tag.push(*b"\"");
+        tag
+    }
+
+    /// The position of the incarnation in the text.
+    pub fn incarnation(&self) -> Range<usize> {
+        1..self.incarnation_end
+    }
+
+    fn push(&mut self, text: impl IntoIterator<Item = u8, IntoIter: ExactSizeIterator>) {
+        let (text, free) = (text.into_iter(), &mut self.bytes[self.len..]);
+        self.len += text.len();
+        for (place, byte) in free.iter_mut().zip(text) {
+            *place = byte;
+        }
+    }
+}
+
+impl AsRef<[u8]> for StateTag {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes[..self.len]
     }
 }
 
@@ -111,7 +162,7 @@ impl fmt::Display for ETag {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::stream::condition::ReadTag;
+    use crate::wire::incarnation::Incarnation;
     use proptest::prelude::*;
 
     fn forms() -> impl Iterator<Item = (Representation, Coding)> {
@@ -125,7 +176,7 @@ mod tests {
         let numbers = [0, 1, 0xa, 0xc, 0x1c, 0xac, 0xca, 0xaca];
         for (salt, stream, start) in [(0, 0, 0), (0, 0, 1), (0, 1, 0), (1, 0, 0), (0, 0x10, 0)] {
             for end in numbers {
-                for closed in [false, true] {
+                for (closed, placeholder) in [(false, false), (true, false), (true, true)] {
                     for (representation, coding) in forms() {
                         let (stream, start) = (StreamId(stream), Offset(start));
                         let end = Offset(end);
@@ -135,6 +186,7 @@ mod tests {
                             start,
                             end,
                             closed,
+                            placeholder,
                             representation,
                             coding,
                         };
@@ -152,6 +204,21 @@ mod tests {
     }
 
     proptest! {
+        #[test]
+        fn a_state_tag_names_its_state_and_contains_the_incarnation(
+            numbers: [u64; 3], shift in 0..64, closed: bool
+        ) {
+            let [salt, stream, end] = numbers.map(|number| number >> shift);
+            let state = ReadTag { stream: StreamId(stream), end: Offset(end), closed };
+            let tag = StateTag::new(salt, state);
+            let text = str::from_utf8(tag.as_ref()).unwrap();
+            prop_assert_eq!(ReadTag::parse(listed(text).next().unwrap().opaque, salt), Some(state));
+            let incarnation = Incarnation { salt, stream: state.stream };
+            prop_assert_eq!(&text[tag.incarnation()], incarnation.to_string());
+            prop_assert!(incarnation.matches(&incarnation.to_string()));
+            prop_assert!(!incarnation.matches(&(incarnation.to_string() + "0")));
+        }
+
         #[test]
         fn any_text_can_be_asked_for(text in ".*") {
             ETag::of_digest("ab").is_named_by(&text);

@@ -14,6 +14,7 @@ use crate::ids::{Offset, StreamName};
 use crate::invalid::{Invalid, code, shown};
 use crate::json;
 use crate::lifetime::{ExpiresAt, Lifetime, Ttl};
+use crate::position::EventId;
 use crate::retention_rule::RetentionRule;
 use crate::stream::condition::{Conditions, IfMatch, ReadTag, Tag};
 use crate::wire::accept::Representation;
@@ -95,6 +96,9 @@ names! {
     RESPONSE:
     /// Offset at which to continue reading.
     STREAM_NEXT_OFFSET = "stream-next-offset";
+    /// Identity of the stream, for the query parameter incarnation. A later stream of the same
+    /// name has another one.
+    STREAM_INCARNATION = "stream-incarnation";
     /// Value for the query parameter cursor of the next live read.
     STREAM_CURSOR = "stream-cursor";
     /// true: this response reaches the end of the stream.
@@ -109,6 +113,8 @@ names! {
     STREAM_SNAPSHOT_OFFSET = "stream-snapshot-offset";
     /// Digest of the visible snapshot.
     STREAM_SNAPSHOT_DIGEST = "stream-snapshot-digest";
+    /// true: a retention rule has published this empty snapshot. It holds no state.
+    STREAM_SNAPSHOT_PLACEHOLDER = "stream-snapshot-placeholder";
     /// Content type of the snapshot in the first frame of a bootstrap.
     STREAM_SNAPSHOT_CONTENT_TYPE = "stream-snapshot-content-type";
     /// Earliest readable offset. Reads have it only if history was discarded.
@@ -292,9 +298,9 @@ impl<'a> Fields<'a> {
 
     /// `Last-Event-ID`: the offset at which a reconnecting browser continues. `None` if it is
     /// empty.
-    pub fn last_event_id(self) -> Result<Option<OffsetToken>, Invalid> {
+    pub fn last_event_id(self) -> Result<Option<EventId>, Invalid> {
         let last = self.one(&LAST_EVENT_ID)?.filter(|last| !last.is_empty());
-        last.map(OffsetToken::parse_position).transpose()
+        last.map(EventId::parse).transpose()
     }
 
     /// `Stream-Retention`.

@@ -1,8 +1,14 @@
 //! The identity of a stream, as opposed to its name (`protocol.md` §7.1).
 
+use std::borrow::Cow;
 use std::fmt;
 
 use crate::ids::StreamId;
+use crate::invalid::{Invalid, code};
+use crate::wire::query::repeated;
+
+/// The query parameter that restricts a request to one incarnation.
+pub const PARAMETER: &str = "incarnation";
 
 /// The value of `Stream-Incarnation`. Clients treat its text as opaque.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -11,6 +17,32 @@ pub struct Incarnation {
     pub salt: u64,
     /// The stream in that directory.
     pub stream: StreamId,
+}
+
+/// The parameter `incarnation` of a query. Any text is valid except the empty one, which a client
+/// sends if it has lost the value.
+pub fn requested(query: Option<&str>) -> Result<Option<Cow<'_, str>>, Invalid> {
+    let mut values = repeated(query, PARAMETER);
+    let value = values.next().transpose()?;
+    if values.next().is_some() || value.as_deref() == Some("") {
+        let detail = "the parameter incarnation must be the Stream-Incarnation of one response";
+        return Err(Invalid::new(code::INVALID_QUERY, detail));
+    }
+    Ok(value)
+}
+
+impl Incarnation {
+    /// Whether `text` is exactly the text of this incarnation.
+    pub fn matches(self, text: &str) -> bool {
+        let is = |digits: &str, number| hex(number).eq(digits.bytes());
+        text.split_once('-').is_some_and(|(salt, id)| is(salt, self.salt) && is(id, self.stream.0))
+    }
+}
+
+/// The digits of `{number:x}`, at a fraction of the cost of formatting.
+pub(super) fn hex(number: u64) -> impl ExactSizeIterator<Item = u8> {
+    let count = (number | 1).ilog2() / 4 + 1;
+    (0..count).rev().map(move |place| b"0123456789abcdef"[(number >> (4 * place) & 0xf) as usize])
 }
 
 impl fmt::Display for Incarnation {

@@ -18,5 +18,6 @@ pub mod path;
 pub mod problem;
 pub mod query;
 pub mod range;
+pub mod resume;
 pub mod sse;
 pub mod subscription;

@@ -8,7 +8,7 @@ use std::borrow::Cow;
 use percent_encoding::percent_decode;
 
 use crate::invalid::{Invalid, code, shown};
-use crate::position::is_decimal;
+use crate::position::{EventId, is_decimal};
 pub use crate::position::{OffsetToken, ReadStart};
 use crate::wire::path::has_only_whole_escapes;
 
@@ -57,7 +57,9 @@ impl ReadQuery {
             parameters(raw, ["offset", "record", "tail_records", "max_records", "live", "cursor"])?;
         let start = match (offset, record, tail_records) {
             (None, None, None) => None,
-            (Some(offset), None, None) => Some(ReadStart::Offset(OffsetToken::parse(&offset)?)),
+            (Some(offset), None, None) => {
+                Some(ReadStart::Offset(OffsetToken::parse(EventId::split(&offset).0)?))
+            }
             (None, Some(record), None) if record == "now" => Some(ReadStart::RecordNow),
             (None, Some(record), None) => Some(ReadStart::Record(count("record", &record)?)),
             (None, None, Some(k)) => Some(ReadStart::TailRecords(count("tail_records", &k)?)),
@@ -185,6 +187,17 @@ pub fn refuse_live(raw: Option<&str>) -> Result<(), Invalid> {
             Err(together("a bootstrap ends at the tail and does not support the live parameter"))
         }
     }
+}
+
+/// Refuses the parameters by which CRDT clients of other servers address a presence channel.
+/// Ignoring them would apply the request to the document.
+pub fn refuse_presence(raw: Option<&str>) -> Result<(), Invalid> {
+    if ["ephemeral", "awareness"].iter().any(|name| repeated(raw, name).next().is_some()) {
+        let detail = "the parameters ephemeral and awareness are not supported: send presence to \
+            a separate stream, for example one with Stream-Retention: max-age=1m";
+        return Err(Invalid::new(code::INVALID_QUERY, detail));
+    }
+    Ok(())
 }
 
 /// Whether a read with this query waits for new data, if it is valid.

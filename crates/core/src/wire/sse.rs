@@ -55,9 +55,22 @@ pub fn id(out: &mut BytesMut, next_offset: &str) {
     out.put_u8(b'\n');
 }
 
+/// Like [`id`], with the end of the read if there is one: see [`crate::position::EventId`].
+pub fn id_with_end(out: &mut BytesMut, next_offset: &str, end_record: Option<u64>) {
+    match end_record {
+        None => id(out, next_offset),
+        Some(end) => out.put_slice(format!("id:{next_offset}:{end}\n").as_bytes()),
+    }
+}
+
 /// Writes the `control` event with its id: one JSON object on one line.
 pub fn control(out: &mut BytesMut, control: &Control<'_>) {
     id(out, control.next_offset);
+    control_without_id(out, control);
+}
+
+/// Like [`control`], after the id was written.
+pub fn control_without_id(out: &mut BytesMut, control: &Control<'_>) {
     // An offset needs no escapes, see `id`.
     out.put_slice(b"event: control\ndata:{\"streamNextOffset\":\"");
     out.put_slice(control.next_offset.as_bytes());

@@ -2,6 +2,7 @@
 
 use serde_json::{Value, json};
 
+use super::identity::ANY_TAG;
 use super::write::Conditions;
 use super::{
     Answer, At, ForkedFrom, Key, Life, Model, Stream, asks_to_close, check_content_type, key,
@@ -230,6 +231,7 @@ fn created(stream: &Stream, status: u16, (start, next): (u64, u64)) -> Expect {
     Expect::empty(status)
         .with("content-type", &stream.content_type)
         .with("stream-next-offset", offset(stream.tail()))
+        .with("etag", ANY_TAG)
         .flag("stream-closed", stream.closed)
         .with_some("stream-record-start", json.then_some(start))
         .with_some("stream-record-next", json.then_some(next))

@@ -78,7 +78,8 @@ impl Model {
         if ask.method == "GET" {
             stream.renew(now, true);
         }
-        let location = ask.at(&format!("snapshot/{}", offset(snapshot.offset)));
+        let mut location = ask.at(&format!("snapshot/{}", offset(snapshot.offset)));
+        location.extend(ask.param("incarnation").map(|it| format!("?incarnation={it}")));
         Ok(stream.name_snapshot(Expect::empty(307).with("location", location)))
     }
 

@@ -29,9 +29,17 @@ impl Model {
         let now = self.now;
         let live = ask.param("live");
         let stream = self.stream(key)?;
-        let (start, max) = start(ask)?;
+        let (mut start, mut max) = start(ask)?;
+        let last = ask.header("last-event-id").filter(|_| live == Some("sse"));
+        let last = last.and_then(|id| parse_number(id, 20));
+        if last.is_some_and(|last| last < stream.retained) {
+            return Err(stream.trimmed());
+        }
         if !stream.is_json() && (max.is_some() || !matches!(start, Start::Offset(_))) {
             return Err(Expect::problem(400, "RECORDS_NEED_JSON"));
+        }
+        if let Some(last) = last {
+            (start, max) = stream.reconnect(ask, last, (start, max))?;
         }
         let from = stream.locate(&start)?;
         stream.renew(now, live.is_none());
@@ -45,11 +53,42 @@ impl Model {
 }
 
 impl Stream {
+    /// The rest of an SSE read after the event `last`, or the 204 if there is none.
+    fn reconnect(
+        &self,
+        ask: &Ask,
+        last: u64,
+        (start, max): (Start, Option<u64>),
+    ) -> Result<(Start, Option<u64>), Expect> {
+        let record = self.record_at(last);
+        if record.is_none() && ask.param("incarnation").is_none() {
+            match start {
+                Start::Offset(At::Number(at)) if at == last => {}
+                Start::Offset(At::Number(_)) => return Ok((Start::Offset(At::Start), max)),
+                _ => return Ok((start, max)),
+            }
+        }
+        let sent = match (start, record) {
+            (Start::Record(first), Some(record)) => record.saturating_sub(first),
+            _ => 0,
+        };
+        let left = max.map(|max| max.saturating_sub(sent));
+        let is_closed = self.closed && last >= self.tail();
+        if is_closed || left == Some(0) {
+            let next = offset(last.min(self.tail()));
+            return Err(Expect::empty(204)
+                .with("stream-next-offset", next)
+                .flag("stream-closed", is_closed));
+        }
+        Ok((Start::Offset(At::Number(last)), left))
+    }
+
     /// Converts the start position to an offset.
     fn locate(&self, start: &Start) -> Result<u64, Expect> {
         match *start {
             Start::Offset(At::Start) if self.is_trimmed() => Err(self.trimmed()),
             Start::Offset(At::Start) => Ok(0),
+            Start::Offset(At::Oldest) => Ok(self.retained),
             Start::Offset(At::Now) => Ok(self.tail()),
             Start::Offset(At::Number(at)) if at < self.retained => Err(self.trimmed()),
             Start::Offset(At::Number(at)) if at < self.tail() && self.record_at(at).is_none() => {
@@ -106,7 +145,7 @@ impl Stream {
         let kind = accept.filter(|kind| self.is_json() && [NDJSON, RECORDS].contains(kind));
         let mut expect = Expect::empty(if nothing { 204 } else { 200 })
             .with_some("content-type", (!nothing).then_some(kind.unwrap_or(&self.content_type)))
-            .with("stream-next-offset", offset(end))
+            .with("stream-next-offset", offset(if nothing { self.tail() } else { end }))
             .flag("stream-up-to-date", up_to_date)
             .flag("stream-closed", up_to_date && self.closed)
             .with_some("stream-cursor", (live && !(nothing && self.closed)).then_some("*"))

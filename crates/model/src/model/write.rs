@@ -2,6 +2,7 @@
 
 use serde_json::{Value, json};
 
+use super::identity::ANY_TAG;
 use super::{
     Answer, Key, Model, Producer, Stream, asks_to_close, check_content_type, media_type, offset,
     parse_number,
@@ -26,7 +27,7 @@ struct Append<'a> {
     conditions: Conditions<'a>,
 }
 
-/// Preconditions of a write. The generator uses at most one entity tag: an offset.
+/// Preconditions of a write. The generator uses at most one entity tag.
 #[derive(Default)]
 pub(super) struct Conditions<'a> {
     if_match: Option<&'a str>,
@@ -45,10 +46,10 @@ impl<'a> Conditions<'a> {
 
     pub(super) fn check(&self, stream: &Stream) -> Result<(), Expect> {
         let here = offset(stream.tail());
-        let names = |tag: &str| tag == "*" || tag == format!("\"{here}\"");
+        let names = |tag: &str| tag == "*" || stream.has_tag(tag) || tag == format!("\"{here}\"");
         let holds = self.if_match.is_none_or(names) && !self.if_none_match.is_some_and(names);
         if !holds {
-            let failed = Expect::problem(412, "PRECONDITION_FAILED");
+            let failed = Expect::problem(412, "PRECONDITION_FAILED").with("etag", ANY_TAG);
             return Err(failed.with("stream-next-offset", here));
         }
         self.check_offset(stream)
@@ -113,13 +114,16 @@ impl Model {
             let append = Append { content_type, body, stamp, seq, close, record_match, conditions };
             reports.push(report(&stream.append(&append, now)));
         }
+        let tag = reports.iter().any(|report| report["status"] == 204).then_some(ANY_TAG);
         let all_well = reports.iter().all(|report| report["status"] == 204);
         if all_well && ask.header("prefer") == Some("return=minimal") {
-            return Ok(Expect::empty(204).with("preference-applied", "return=minimal"));
+            return Ok(Expect::empty(204)
+                .with_some("etag", tag)
+                .with("preference-applied", "return=minimal"));
         }
         let mut expect = Expect::empty(200).with("content-type", "application/json");
         expect.body = Body::Json(Value::Array(reports));
-        Ok(expect)
+        Ok(expect.with_some("etag", tag))
     }
 }
 
@@ -145,6 +149,8 @@ impl Stream {
         if let Some(stamp) = &append.stamp
             && let Some(repeated) = self.check_producer(stamp)?
         {
+            let known = &self.producers[&stamp.0];
+            self.sends_outdated_tag = (known.seq, known.end) != (stamp.2, self.tail());
             return Ok(repeated);
         }
         let last = self.seq.as_deref();
@@ -173,6 +179,7 @@ impl Stream {
             return Ok(());
         }
         Err(Expect::problem(412, "RECORD_MISMATCH")
+            .with("etag", ANY_TAG)
             .with("stream-record-next", self.next())
             .with("stream-next-offset", offset(self.tail())))
     }
@@ -194,7 +201,7 @@ impl Stream {
         }
         let records = self.is_json().then_some((start, self.next()));
         if let Some((id, epoch, seq)) = append.stamp.clone() {
-            self.producers.insert(id, Producer { epoch, seq, records });
+            self.producers.insert(id, Producer { epoch, seq, records, end: self.tail() });
         }
         if let Some(seq) = append.seq {
             self.seq = Some(seq.to_owned());
@@ -202,6 +209,7 @@ impl Stream {
         if append.close {
             (self.closed, self.closed_by) = (true, append.stamp.clone());
         }
+        self.sends_outdated_tag = false;
         self.written_at = now;
         self.renew(now, true);
         let status = if append.stamp.is_some() && !close_only { 200 } else { 204 };
@@ -260,6 +268,7 @@ impl Stream {
 
     fn done(&self, status: u16, stamp: Option<(u64, u64)>, records: Option<(u64, u64)>) -> Expect {
         Expect::empty(status)
+            .with("etag", ANY_TAG)
             .with("stream-next-offset", offset(self.tail()))
             .flag("stream-closed", self.closed)
             .with_some("producer-epoch", stamp.map(|stamp| stamp.0))

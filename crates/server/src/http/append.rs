@@ -25,6 +25,9 @@ use crate::engine_threads::submit_and_commit;
 /// too.
 const JSON_BYTES_ON_WORKER_MAX: usize = 128 * 1024;
 
+/// About how many headers a response with records or a producer has. Others fit into a new map.
+const HEADERS_EXPECTED: usize = 12;
+
 /// The protocol headers of an append.
 #[derive(Default)]
 struct AppendHeaders {
@@ -65,7 +68,7 @@ pub(super) async fn append(
     app.worker_metrics.ack.took(submitted.elapsed());
     app.count_append(&stream_ref, &outcome, bytes);
     match outcome.decided()? {
-        Receipt::Appended(receipt) => Ok(reply(&receipt, bytes > 0)),
+        Receipt::Appended(receipt) => Ok(reply(app, &receipt, bytes > 0)),
         _ => unreachable!("an append returns an append receipt"),
     }
 }
@@ -111,7 +114,7 @@ async fn read(
         close: false,
         record_match: None,
     };
-    let command = match (headers, incarnation) {
+    let command = match (headers, stream_ref.incarnation.or(incarnation)) {
         (None, None) => Command::Append(append),
         (headers, incarnation) => {
             headers.map_or_else(AppendHeaders::default, |headers| *headers).of(append, incarnation)
@@ -169,12 +172,16 @@ pub(super) fn producer(fields: Fields<'_>) -> Result<Option<ProducerStamp>, Fail
     }))
 }
 
-fn reply(receipt: &AppendReceipt, has_messages: bool) -> Reply {
+fn reply(app: &App, receipt: &AppendReceipt, has_messages: bool) -> Reply {
     // A new batch of a producer gets 200, so that it can be distinguished from a repetition.
     let fresh_batch = receipt.producer.is_some() && !receipt.repeated && has_messages;
     let mut reply =
         respond::status(if fresh_batch { StatusCode::OK } else { StatusCode::NO_CONTENT });
     let headers: &mut HeaderMap = reply.headers_mut();
+    if receipt.records.is_some() || receipt.producer.is_some() {
+        headers.reserve(HEADERS_EXPECTED);
+    }
+    app.set_state_tag(headers, receipt.tag);
     respond::next_offset(headers, receipt.next_offset);
     if receipt.closed {
         headers.insert(h::STREAM_CLOSED, respond::TRUE);

@@ -18,12 +18,13 @@ use super::respond::{self, Answer, Failure};
 use super::{App, StreamRef, check_encoding};
 
 pub(super) async fn get(app: &Arc<App>, stream_ref: StreamRef) -> Answer {
-    let metadata = app.metadata(&stream_ref.name).await?;
+    let metadata = app.requested_stream(&stream_ref).await?;
     let json = metadata.attributes.unwrap_or(Bytes::from_static(b"{}"));
     let mut reply = Response::new(Body::Full(json));
     let headers = reply.headers_mut();
     headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
     headers.insert(header::CACHE_CONTROL, respond::NO_STORE);
+    app.set_incarnation(headers, metadata.id);
     Ok(reply)
 }
 
@@ -55,7 +56,5 @@ pub(super) async fn put(
     let empty = text[1..text.len() - 1].trim().is_empty();
     let json = (!empty).then(|| Bytes::copy_from_slice(text.as_bytes()));
     let command = Command::SetAttributes(SetAttributes { name: stream_ref.name.clone(), json });
-    app.must_exist(&stream_ref).await?;
-    app.engine.submit(&command.only_if(conditions))?.wait().await?.decided()?;
-    Ok(respond::status(StatusCode::NO_CONTENT))
+    app.submit_to_stream(&stream_ref, command, conditions).await
 }

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use bytes::{Buf, Bytes};
-use headwater_core::command::Receipt;
+use headwater_core::command::{AppendReceipt, Receipt};
 use headwater_core::ids::Offset;
 use headwater_core::invalid::{Invalid, code};
 use headwater_core::refusal::Refusal;
@@ -19,7 +19,7 @@ use tokio::time::Instant;
 
 use super::append::{producer, read_body};
 use super::request_body::{BufferedBody, RequestBody};
-use super::respond::{self, Answer, Failure};
+use super::respond::{self, Answer, Failure, Reply};
 use super::{App, StreamRef, check_encoding};
 use crate::engine::{Effect, EngineError, Outcome};
 
@@ -46,7 +46,7 @@ pub(super) async fn append(
     check_encoding(fields)?;
     if !metadata.closed && !content.same_media_type(&metadata.content) {
         // The refusal shows the metadata, which has to be durable for that.
-        app.metadata(&stream_ref.name).await?;
+        app.requested_stream(&stream_ref).await?;
         return Err(Refusal::ContentTypeMismatch {
             expected: metadata.content.media_type(),
             got: content.media_type(),
@@ -54,7 +54,8 @@ pub(super) async fn append(
         .into());
     }
     let conditions = fields.conditions(app.engine.salt())?;
-    let conditions = Conditions { incarnation: Some(metadata.id), ..conditions };
+    let stream = stream_ref.incarnation.unwrap_or(metadata.id);
+    let conditions = Conditions { incarnation: Some(stream), ..conditions };
     let BufferedBody { bytes, share } = app.take_body(body, app.longest_append()).await?;
     let mut appends = Vec::new();
     for (payload, index) in frames(bytes)?.into_iter().zip(0_u64..) {
@@ -91,6 +92,19 @@ pub(super) async fn append(
             Err(_full) => break,
         }
     }
+    let last = outcomes.iter().rev().find_map(receipt);
+    let (tag, tail) =
+        (last.map(|last| last.tag), last.map_or(metadata.tail, |last| last.next_offset));
+    let mut reply = reply(outcomes, asked, tail, fields);
+    match tag {
+        Some(tag) => app.set_state_tag(reply.headers_mut(), tag),
+        None => app.set_incarnation(reply.headers_mut(), stream),
+    }
+    Ok(reply)
+}
+
+/// The response to a batch of `asked` frames, after which the stream ends at `tail`.
+fn reply(outcomes: Vec<Outcome>, asked: usize, tail: Offset, fields: Fields<'_>) -> Reply {
     let all_well = outcomes.len() == asked
         && outcomes.iter().all(|outcome| matches!(outcome, Outcome::Accepted(_)));
     if all_well && fields.prefers_minimal() {
@@ -98,13 +112,12 @@ pub(super) async fn append(
         reply
             .headers_mut()
             .insert(h::PREFERENCE_APPLIED, HeaderValue::from_static("return=minimal"));
-        return Ok(reply);
+        return reply;
     }
-    let tail = outcomes.iter().rev().find_map(end).unwrap_or(metadata.tail);
     let mut reports: Vec<Report> =
         outcomes.into_iter().map(|outcome| Report::of(outcome, tail)).collect();
     reports.resize_with(asked, || Report::no_room(tail));
-    Ok(respond::json(StatusCode::OK, &reports))
+    respond::json(StatusCode::OK, &reports)
 }
 
 /// The result of one frame.
@@ -177,9 +190,9 @@ fn frames(mut body: Bytes) -> Result<Vec<Bytes>, Failure> {
     Ok(frames)
 }
 
-fn end(outcome: &Outcome) -> Option<Offset> {
+fn receipt(outcome: &Outcome) -> Option<&AppendReceipt> {
     match outcome {
-        Outcome::Accepted(Receipt::Appended(receipt)) => Some(receipt.next_offset),
+        Outcome::Accepted(Receipt::Appended(receipt)) => Some(receipt),
         _ => None,
     }
 }

@@ -32,7 +32,7 @@ const NO_SNAPSHOT_TYPE: &str = "application/octet-stream";
 
 pub(super) async fn get(app: &Arc<App>, head: &Parts, stream_ref: StreamRef) -> Answer {
     for _ in 0..ATTEMPTS_MAX {
-        let metadata = app.metadata(&stream_ref.name).await?;
+        let metadata = app.requested_stream(&stream_ref).await?;
         refuse_live(head.uri.query())?;
         if let Some(reply) = view(app, head, metadata).await? {
             return Ok(reply);
@@ -50,6 +50,7 @@ async fn view(
     let framing = Framing::choose(head, &metadata);
     let mut reply = Response::new(Body::empty());
     let headers = reply.headers_mut();
+    app.set_incarnation(headers, metadata.id);
     stream_headers(headers, &metadata);
     let candidate = candidate(&metadata);
     app.vary_by(headers, candidate.compressible);

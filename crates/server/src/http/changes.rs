@@ -101,7 +101,7 @@ impl Changes {
                     self.text.push(',');
                 }
                 let entry = match item {
-                    FeedItem::Live(stream) => metadata::entry(&stream, "stream_id", &steps),
+                    FeedItem::Live(stream) => metadata::entry(app, &stream, "stream_id", &steps),
                     FeedItem::Deleted(name) => {
                         json!({ "stream_id": name.local(), "status": "Deleted" })
                     }

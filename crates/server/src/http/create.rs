@@ -7,6 +7,7 @@ use headwater_core::access::{Action, Subject};
 use headwater_core::command::{Command, Evidence, Receipt};
 use headwater_core::content::Mode;
 use headwater_core::ids::{Offset, Record};
+use headwater_core::position::ReadTag;
 use headwater_core::refusal::Refusal;
 use headwater_core::stream::create::{Create, Demands};
 use headwater_core::stream::fork::{Anchor, Cut, Fork, ForkEvidence};
@@ -48,6 +49,7 @@ pub(super) async fn create(
     let attributes = fields.attributes()?.map(|json| Bytes::copy_from_slice(json.as_bytes()));
     check_encoding(fields)?;
     let mut conditions = fields.conditions(app.engine.salt())?;
+    conditions.incarnation = stream_ref.incarnation;
     let demands = Demands {
         producer: producer(fields)?,
         stream_seq: stream_seq(fields)?,
@@ -106,6 +108,10 @@ async fn reply(app: &App, head: &Parts, stream_ref: &StreamRef, receipt: Receipt
     let mut reply = respond::status(status);
     let headers = reply.headers_mut();
     respond::insert(headers, header::CONTENT_TYPE, created.content.as_str());
+    app.set_state_tag(
+        headers,
+        ReadTag { stream: created.id, end: created.tail, closed: created.closed },
+    );
     respond::next_offset(headers, created.tail);
     headers.insert(header::CACHE_CONTROL, respond::NO_STORE);
     if created.closed {

@@ -4,16 +4,13 @@ use std::sync::Arc;
 
 use headwater_core::command::Command;
 use headwater_core::wire::headers::Fields;
-use http::StatusCode;
 use http::request::Parts;
 
-use super::respond::{self, Answer};
+use super::respond::Answer;
 use super::{App, StreamRef};
 
 pub(super) async fn delete(app: &Arc<App>, head: &Parts, stream_ref: StreamRef) -> Answer {
     app.must_exist(&stream_ref).await?;
     let conditions = Fields::of(&head.headers).conditions(app.engine.salt())?;
-    let command = Command::Delete(stream_ref.name).only_if(conditions);
-    app.engine.submit(&command)?.wait().await?.decided()?;
-    Ok(respond::status(StatusCode::NO_CONTENT))
+    app.submit_to_stream(&stream_ref, Command::Delete(stream_ref.name.clone()), conditions).await
 }

@@ -46,7 +46,7 @@ pub(super) async fn list(app: &App, head: &Parts, bucket: BucketId) -> Answer {
     let steps = app.clock_steps().await?;
     let name = if bucket.is_base() { "path" } else { "stream_id" };
     let entries = streams.iter().map(|stream| {
-        let entry = metadata::entry(stream, name, &steps);
+        let entry = metadata::entry(app, stream, name, &steps);
         if !options.with_attributes {
             return entry.to_string();
         }

@@ -6,12 +6,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::OptionFuture;
-use headwater_core::ids::Record;
 use headwater_core::refusal::Refusal;
 use headwater_core::stream::read::{Start, StreamMetadata};
 use headwater_core::wire::cursor;
 use headwater_core::wire::headers::{self as h, Fields};
-use headwater_core::wire::query::ReadQuery;
+use headwater_core::wire::query::{OffsetToken, ReadQuery, ReadStart};
 use http::request::Parts;
 use http::{StatusCode, header};
 use tokio::time::Instant;
@@ -62,6 +61,10 @@ pub(super) async fn read(
             from = Some(app.place(&metadata, &reached).await?);
             start = reached;
         }
+        // This client has no position yet, so a trim makes it miss nothing that it asked for.
+        if query.start == Some(ReadStart::Offset(OffsetToken::Oldest)) {
+            from = Some((metadata.retained, metadata.first));
+        }
         if let Some(from) = from {
             if from.0 < metadata.retained {
                 return Err(metadata.trimmed().into());
@@ -99,13 +102,7 @@ pub(super) async fn read(
         };
         app.engine.check_lease()?;
         if timeout && (over || !grew(app, &metadata).await?) {
-            let next = match (&start, from) {
-                (Start::Beyond(beyond), _) => beyond.to_string(),
-                (_, Some(from)) => from.0.to_string(),
-                (_, None) => metadata.tail.to_string(),
-            };
-            let record = from.map_or(metadata.next, |from| from.1);
-            let mut reply = nothing(app, &metadata, &query, &next, record);
+            let mut reply = nothing(app, &metadata, &query);
             confirm_wait(&mut reply, wait);
             return Ok(reply);
         }
@@ -142,23 +139,18 @@ async fn again(app: &App, metadata: &StreamMetadata) -> Result<StreamMetadata, F
     }
 }
 
-fn nothing(
-    app: &App,
-    metadata: &StreamMetadata,
-    query: &ReadQuery,
-    next: &str,
-    record: Record,
-) -> Reply {
+/// The response without data. It names the tail, also to a client that has waited beyond it.
+fn nothing(app: &App, metadata: &StreamMetadata, query: &ReadQuery) -> Reply {
     let mut reply = respond::status(StatusCode::NO_CONTENT);
     let headers = reply.headers_mut();
-    respond::insert(headers, h::STREAM_NEXT_OFFSET, next);
+    respond::next_offset(headers, metadata.tail);
     headers.insert(h::STREAM_UP_TO_DATE, respond::TRUE);
     headers.insert(header::CACHE_CONTROL, respond::NO_STORE);
     stream_headers(headers, metadata);
     app.vary(headers, metadata);
     if metadata.is_json() {
-        respond::insert(headers, h::STREAM_RECORD_START, record);
-        respond::insert(headers, h::STREAM_RECORD_NEXT, record);
+        respond::insert(headers, h::STREAM_RECORD_START, metadata.next);
+        respond::insert(headers, h::STREAM_RECORD_NEXT, metadata.next);
     }
     if metadata.closed {
         headers.insert(h::STREAM_CLOSED, respond::TRUE);

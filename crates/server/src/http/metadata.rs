@@ -9,13 +9,13 @@ use headwater_core::wire::path::encode_segment;
 use http::{HeaderMap, HeaderValue, header};
 use serde_json::{Value, json};
 
-use super::respond;
+use super::{App, respond};
 
 /// The headers of [`head_headers`].
 pub(super) const HEAD: &str = "stream-closed stream-expires-at stream-extensions \
     stream-next-offset stream-record-first stream-record-next stream-retained-offset \
     stream-retention stream-retention-waits-for stream-snapshot-digest stream-snapshot-offset \
-    stream-ttl";
+    stream-ttl etag";
 
 /// Sets the headers of `HEAD {stream}`.
 pub(super) fn head_headers(headers: &mut HeaderMap, metadata: &StreamMetadata) {
@@ -56,9 +56,15 @@ pub(super) fn stream_headers(headers: &mut HeaderMap, metadata: &StreamMetadata)
 }
 
 /// An entry of a listing. `name` is the member that holds the stream's name.
-pub(super) fn entry(metadata: &StreamMetadata, name: &str, steps: &[ClockStep]) -> Value {
+pub(super) fn entry(
+    app: &App,
+    metadata: &StreamMetadata,
+    name: &str,
+    steps: &[ClockStep],
+) -> Value {
     let mut entry = json!({
         name: metadata.name.local(),
+        "incarnation": app.incarnation(metadata.id).to_string(),
         "status": if metadata.closed { "Closed" } else { "Open" },
         "content_type": metadata.content.as_str(),
         "tail_offset": metadata.tail.0,

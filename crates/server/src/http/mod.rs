@@ -16,6 +16,7 @@ mod create;
 mod delete;
 mod encode;
 pub(crate) mod health;
+mod incarnation;
 mod keys;
 mod limit;
 mod links;
@@ -53,7 +54,7 @@ use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use headwater_core::access::KeyId;
-use headwater_core::ids::{BucketId, StreamName};
+use headwater_core::ids::{BucketId, StreamId, StreamName};
 use headwater_core::stream::read::StreamMetadata;
 use headwater_core::wire::headers::Fields;
 use headwater_core::wire::path::{self, Surface};
@@ -138,6 +139,8 @@ pub(crate) struct App {
 pub(crate) struct StreamRef {
     pub(crate) surface: Surface,
     pub(crate) name: StreamName,
+    /// The only stream of this name that the request may read or change.
+    pub(crate) incarnation: Option<StreamId>,
 }
 
 impl App {
@@ -369,14 +372,15 @@ impl App {
             head.extensions.insert(principal);
         }
         self.check_write_origin(head, &target)?;
-        let answer = route.answer(Call { app: self, head, body }, target).await;
-        if cfg!(debug_assertions)
-            && let Ok(reply) = &answer
-        {
-            let name = openapi::undescribed(Some(route), reply.headers());
-            assert_eq!(name, None, "OpenAPI lacks a response header of {}", route.name);
-        }
-        answer
+        let refused = match route.answer(Call { app: self, head, body }, target).await {
+            Ok(reply) => {
+                let missing = || openapi::undescribed(Some(route), reply.headers());
+                debug_assert_eq!(missing(), None, "OpenAPI lacks a header of {}", route.name);
+                return Ok(reply);
+            }
+            Err(failure) => Box::pin(self.identify_refusal(head, failure)),
+        };
+        Err(refused.await)
     }
 
     /// Turns a failure into a response and counts it. Internal errors are also logged.

@@ -5,6 +5,7 @@ use std::sync::LazyLock;
 
 use bytes::Bytes;
 use headwater_core::wire::headers::{self, Described};
+use headwater_core::wire::incarnation;
 use headwater_core::wire::path::Surface;
 use http::{HeaderMap, HeaderName, Method, StatusCode, header};
 use serde_json::{Map, Value, json};
@@ -12,7 +13,7 @@ use serde_json::{Map, Value, json};
 use super::body::Body;
 use super::respond::{self, Reply};
 use super::router::Permission;
-use super::routes::{ROUTES, Route};
+use super::routes::{Handler, ROUTES, Route};
 use super::snapshot::discards;
 
 static DOCUMENT: LazyLock<Bytes> = LazyLock::new(|| document().to_string().into());
@@ -164,7 +165,7 @@ pub(super) const LISTINGS: &[(&str, &str)] = &[
     ("order", "name (default), or last_write: the newest first."),
 ];
 pub(super) const READS: &[(&str, &str)] = &[
-    ("offset", "Offset at which to begin: -1, now, or a Stream-Next-Offset."),
+    ("offset", "Offset at which to begin: -1, oldest, now, or a Stream-Next-Offset."),
     ("record", "JSON streams: record number at which to begin, or now."),
     ("tail_records", "JSON streams: begin this many records before the end."),
     ("max_records", "JSON streams: maximum number of records."),
@@ -240,19 +241,31 @@ pub(super) const READ: &str = "etag preference-applied stream-closed stream-curs
 /// The headers that error responses may have, for all routes.
 const REFUSALS: &str = "accept-ranges content-range link producer-epoch producer-expected-seq \
     producer-received-seq retry-after stream-closed stream-next-offset stream-record-next \
-    stream-retained-offset stream-snapshot-digest stream-snapshot-offset stream-up-to-date";
+    stream-retained-offset stream-snapshot-digest stream-snapshot-offset stream-up-to-date etag";
+
+/// The headers of a route's successful responses, or those of error responses.
+fn header_names(route: Option<&Route>) -> impl Iterator<Item = &'static str> {
+    let names = route.map_or(REFUSALS, |route| route.docs.response_headers);
+    let incarnation = route.is_none_or(is_of_stream).then_some("stream-incarnation");
+    let placeholder =
+        names.contains("stream-snapshot-offset").then_some("stream-snapshot-placeholder");
+    names.split_whitespace().chain(incarnation).chain(placeholder)
+}
+
+fn is_of_stream(route: &Route) -> bool {
+    matches!(route.handler, Handler::Stream(_))
+}
 
 /// The first header of a response that has a description, but is missing in the document for this
 /// route. Debug builds check each response.
 pub(super) fn undescribed<'a>(route: Option<&Route>, headers: &'a HeaderMap) -> Option<&'a str> {
-    let names = route.map_or(REFUSALS, |route| route.docs.response_headers);
     let mut all = headers.keys().map(HeaderName::as_str);
-    all.find(|name| description(name).is_some() && !names.split(' ').any(|known| known == *name))
+    all.find(|name| description(name).is_some() && !header_names(route).any(|known| known == *name))
 }
 
 /// The `headers` member of a response.
-fn response_headers(names: &str) -> Value {
-    let described = names.split_whitespace().map(|name| {
+fn response_headers(route: Option<&Route>) -> Value {
+    let described = header_names(route).map(|name| {
         let header = json!({ "description": description(name), "schema": { "type": "string" } });
         (name.to_owned(), header)
     });
@@ -267,18 +280,22 @@ fn operation(route: &Route, template: &Template) -> Value {
         json!({ "name": name, "in": place, "description": description, "schema": schema })
     };
     parameters.extend(docs.query.iter().map(|(name, says)| optional("query", name, says)));
+    if is_of_stream(route) {
+        let text = "Stream-Incarnation of an earlier response: 409 if another stream has the name.";
+        parameters.push(optional("query", incarnation::PARAMETER, text));
+    }
     let headers =
         docs.request_headers.split(' ').filter_map(|name| Some((name, description(name)?)));
     parameters.extend(headers.map(|(name, text)| optional("header", name, text)));
     let mut responses = Map::new();
     for (status, media) in docs.success {
         let mut answer = answer(*status, *media);
-        answer["headers"] = response_headers(docs.response_headers);
+        answer["headers"] = response_headers(Some(route));
         responses.insert(status.to_string(), answer);
     }
     let problem = json!({
         "description": "Refused or failed; `code` says why.",
-        "headers": response_headers(REFUSALS),
+        "headers": response_headers(None),
         "content": {
             "application/problem+json": { "schema": { "$ref": "#/components/schemas/Problem" } },
         },

@@ -12,7 +12,7 @@ use headwater_core::wire::accept::Representation;
 use headwater_core::wire::coding::Coding;
 use headwater_core::wire::etag::{ETag, ReadIdentity};
 use headwater_core::wire::headers::{self as h, Fields};
-use headwater_core::wire::query::{OffsetToken, ReadQuery, ReadStart, wants_times};
+use headwater_core::wire::query::{ReadQuery, wants_times};
 use headwater_storage::{Chunk, Reader};
 use http::request::Parts;
 use http::{HeaderMap, HeaderValue, StatusCode, header};
@@ -58,11 +58,7 @@ pub(super) enum ReadKind {
 impl ReadKind {
     pub(super) fn by(query: &ReadQuery) -> Self {
         match &query.start {
-            Some(
-                ReadStart::Offset(OffsetToken::Oldest | OffsetToken::Now)
-                | ReadStart::RecordNow
-                | ReadStart::TailRecords(_),
-            ) => Self::Relative,
+            Some(start) if start.is_relative() => Self::Relative,
             _ if query.live.is_some() => Self::LongPoll,
             _ => Self::Page,
         }
@@ -127,6 +123,7 @@ impl App {
             start,
             end,
             closed: metadata.closed && end >= metadata.tail,
+            placeholder: metadata.snapshot.as_ref().is_some_and(|it| it.is_placeholder()),
             representation,
             coding,
         })

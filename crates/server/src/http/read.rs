@@ -4,58 +4,77 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use headwater_core::ids::Offset;
-use headwater_core::refusal::Refusal;
+use headwater_core::position::EventId;
 use headwater_core::stream::read::{Beyond, Start, StreamMetadata};
 use headwater_core::wire::accept::Representation;
 use headwater_core::wire::coding::Coding;
 use headwater_core::wire::headers::{self as h, Fields};
-use headwater_core::wire::query::{Live, OffsetToken, ReadQuery, ReadStart};
+use headwater_core::wire::query::{Live, ReadQuery, ReadStart};
+use headwater_core::wire::resume::Reconnect;
 use http::request::Parts;
 use http::{StatusCode, header};
 
 use super::body::Body;
+use super::lookup::ATTEMPTS_MAX;
 use super::metadata::head_headers;
 use super::page::{Page, ReadKind, page_headers, representation};
 use super::respond::{self, Answer, Failure, Reply};
 use super::{App, StreamRef, long_poll, sse};
 
 pub(super) async fn read(app: &Arc<App>, head: &Parts, stream_ref: StreamRef) -> Answer {
-    let metadata = app.metadata(&stream_ref.name).await?;
-    let mut query = ReadQuery::parse(head.uri.query())?;
-    if query.live == Some(Live::Sse)
-        && let Some(last) = Fields::of(&head.headers).last_event_id()?
-    {
-        // `EventSource` reconnects with its original URL; the last event id says how far it has
-        // read.
-        if metadata.closed && last == OffsetToken::At(metadata.tail) {
-            return Ok(sse::over(&metadata));
+    for _ in 0..ATTEMPTS_MAX {
+        let metadata = app.requested_stream(&stream_ref).await?;
+        let mut query = ReadQuery::parse(head.uri.query())?;
+        let is_relative = query.start.as_ref().is_some_and(ReadStart::is_relative);
+        if query.live == Some(Live::Sse)
+            && let Some(last) = Fields::of(&head.headers).last_event_id()?
+        {
+            let reconnect = Box::pin(reconnect(app, &stream_ref, &metadata, last)).await?;
+            match reconnect.rest(query, &metadata)? {
+                Some(rest) => query = rest,
+                None => return Ok(sse::over(app, &metadata, &reconnect.last.offset)),
+            }
         }
-        // An event id that this stream never issued belongs to an earlier stream of the same name.
-        let is_known = match metadata.start(Some(&ReadStart::Offset(last.clone())))? {
-            Start::Beyond(_) => false,
-            start => !matches!(
-                app.place(&metadata, &start).await,
-                Err(Failure::Refused(Refusal::NotABoundary { .. }))
-            ),
+        let start = metadata.start(query.start.as_ref())?;
+        let (asked, stream, retained) = (query.start.clone(), metadata.id, metadata.retained);
+        let answer = match query.live {
+            None => catch_up(app, head, &metadata, &start, &query).await,
+            Some(Live::LongPoll) => long_poll::read(app, head, metadata, start, query).await,
+            Some(Live::Sse) => sse::read(app, head, metadata, start, query, is_relative).await,
         };
-        let from = if is_known { last } else { OffsetToken::Start };
-        query.start = Some(ReadStart::Offset(from));
+        if let Err(Failure::Problem(..) | Failure::Broken(_)) = &answer {
+            // Data discarded during the read is no damage: the read is refused, or begins anew.
+            let now = app.requested_stream(&stream_ref).await?;
+            let start = now.start(asked.as_ref())?;
+            if now.retained != retained && start != Start::Now {
+                continue;
+            }
+        }
+        let mut reply = answer?;
+        app.set_incarnation(reply.headers_mut(), stream);
+        return Ok(reply);
     }
-    let start = metadata.start(query.start.as_ref())?;
-    if query.max_records.is_some() && !metadata.is_json() {
-        return Err(Refusal::RecordsNeedJson.into());
-    }
-    let asked = query.start.clone();
-    let answer = match query.live {
-        None => catch_up(app, head, &metadata, &start, &query).await,
-        Some(Live::LongPoll) => long_poll::read(app, head, metadata, start, query).await,
-        Some(Live::Sse) => sse::read(app, head, metadata, start, query).await,
+    Err(Failure::unsettled())
+}
+
+/// Finds the position of a `Last-Event-ID` in the stream.
+async fn reconnect(
+    app: &App,
+    stream_ref: &StreamRef,
+    metadata: &StreamMetadata,
+    last: EventId,
+) -> Result<Reconnect, Failure> {
+    let record = match metadata.start(Some(&ReadStart::Offset(last.offset.clone())))? {
+        Start::At(offset) => {
+            let found = app.boundary(metadata, offset).await;
+            if found.is_err() {
+                app.requested_stream(stream_ref).await?.at(offset)?;
+            }
+            found?
+        }
+        _ => None,
     };
-    if let Err(Failure::Problem(..) | Failure::Broken(_)) = &answer {
-        // Data discarded during the read is no damage: this returns the right refusal.
-        app.metadata(&stream_ref.name).await?.start(asked.as_ref())?;
-    }
-    answer
+    Ok(Reconnect { last, record, names_incarnation: stream_ref.incarnation.is_some() })
 }
 
 async fn catch_up(
@@ -121,9 +140,10 @@ fn nothing_yet(app: &App, head: &Parts, metadata: &StreamMetadata, beyond: &Beyo
 
 /// `HEAD {stream}`: metadata. It does not extend a sliding TTL.
 pub(super) async fn head(app: &Arc<App>, stream_ref: StreamRef) -> Answer {
-    let metadata = app.metadata(&stream_ref.name).await?;
+    let metadata = app.requested_stream(&stream_ref).await?;
     let mut reply = http::Response::new(Body::empty());
     let headers = reply.headers_mut();
+    app.set_state_tag(headers, metadata.tag());
     head_headers(headers, &metadata);
     headers.insert(header::CACHE_CONTROL, respond::NO_STORE);
     app.vary(headers, &metadata);

@@ -7,9 +7,11 @@ use std::time::Duration;
 
 use headwater_core::ids::Offset;
 use headwater_core::invalid::Invalid;
+use headwater_core::position::ReadTag;
 use headwater_core::refusal::{Refusal, SubscriptionRefusal};
 use headwater_core::state::Snapshot;
 use headwater_core::wire::cors;
+use headwater_core::wire::etag::ETag;
 use headwater_core::wire::headers as h;
 use headwater_core::wire::path::{self, PathError, Resource, Target};
 use headwater_core::wire::problem::{self, Effect, Problem};
@@ -368,21 +370,23 @@ fn metadata(refusal: &Refusal) -> HeaderMap {
         Refusal::ProducerLimit { .. } => {
             headers.insert(header::RETRY_AFTER, HeaderValue::from_static("3600"));
         }
-        Refusal::RecordMismatch { next, tail } => {
+        Refusal::RecordMismatch { next, tail, .. } => {
             insert(&mut headers, h::STREAM_RECORD_NEXT, next);
             next_offset(&mut headers, *tail);
         }
-        Refusal::Trimmed { retained, tail, snapshot } => {
+        Refusal::Trimmed { retained, tail, snapshot, .. } => {
             insert(&mut headers, h::STREAM_RETAINED_OFFSET, retained);
             next_offset(&mut headers, *tail);
             if let Some(snapshot) = snapshot {
-                insert(&mut headers, h::STREAM_SNAPSHOT_OFFSET, snapshot);
+                snapshot_offset(&mut headers, snapshot);
             }
         }
         Refusal::BeyondTail { tail }
         | Refusal::OffsetMismatch { tail }
         | Refusal::StreamSeq { tail, .. }
-        | Refusal::PreconditionFailed { tail: Some(tail) } => next_offset(&mut headers, *tail),
+        | Refusal::PreconditionFailed { current: Some(ReadTag { end: tail, .. }) } => {
+            next_offset(&mut headers, *tail);
+        }
         Refusal::RetentionBackwards { retained } => {
             insert(&mut headers, h::STREAM_RETAINED_OFFSET, retained);
         }
@@ -395,8 +399,11 @@ fn metadata(refusal: &Refusal) -> HeaderMap {
             insert(&mut headers, h::STREAM_RETAINED_OFFSET, retained);
             next_offset(&mut headers, *tail);
         }
+        Refusal::SnapshotPrecondition(Some(visible)) => {
+            snapshot(&mut headers, visible);
+            insert(&mut headers, header::ETAG, ETag::of_digest(&visible.digest.to_string()));
+        }
         Refusal::SnapshotMatchFailed(Some(visible))
-        | Refusal::SnapshotPrecondition(Some(visible))
         | Refusal::SnapshotStale(visible)
         | Refusal::SnapshotConflict(visible) => snapshot(&mut headers, visible),
         Refusal::Subscription(_) if refusal.code().status == StatusCode::UNAUTHORIZED => {
@@ -437,8 +444,15 @@ pub(crate) fn next_offset(headers: &mut HeaderMap, offset: Offset) {
 
 /// Sets the headers with the offset and the digest of the visible snapshot.
 pub(crate) fn snapshot(headers: &mut HeaderMap, visible: &Snapshot) {
-    insert(headers, h::STREAM_SNAPSHOT_OFFSET, visible.offset);
+    snapshot_offset(headers, visible);
     insert(headers, h::STREAM_SNAPSHOT_DIGEST, visible.digest);
+}
+
+fn snapshot_offset(headers: &mut HeaderMap, visible: &Snapshot) {
+    insert(headers, h::STREAM_SNAPSHOT_OFFSET, visible.offset);
+    if visible.is_placeholder() {
+        headers.insert(h::STREAM_SNAPSHOT_PLACEHOLDER, TRUE);
+    }
 }
 
 /// A response without a body.

@@ -34,7 +34,7 @@ pub(super) async fn retain(
     };
     let mut retain = Retain { name: stream_ref.name.clone(), target, evidence: None, conditions };
     for _ in 0..ATTEMPTS_MAX {
-        let metadata = app.metadata(&stream_ref.name).await?;
+        let metadata = app.requested_stream(&stream_ref).await?;
         retain.conditions.incarnation.get_or_insert(metadata.id);
         retain.evidence = app.evidence(&metadata, target).await?;
         match app.engine.submit(&Command::Retain(retain.clone()))?.wait().await? {
@@ -43,6 +43,7 @@ pub(super) async fn retain(
             Outcome::Accepted(Receipt::Retained { retained }) => {
                 let mut reply = respond::status(StatusCode::NO_CONTENT);
                 respond::insert(reply.headers_mut(), h::STREAM_RETAINED_OFFSET, retained);
+                app.set_incarnation(reply.headers_mut(), metadata.id);
                 return Ok(reply);
             }
             Outcome::Accepted(_) => unreachable!("a retention returns a retention receipt"),

@@ -206,7 +206,12 @@ impl Route {
                     Resource::SnapshotAt(at) | Resource::RetentionAt(at) => Some(at),
                     _ => None,
                 };
-                handle(call, StreamRef { surface, name }, at)
+                let checked =
+                    call.head.uri.query().map(|it| call.app.check_stream_query(&name, it));
+                match checked.unwrap_or(Ok(None)) {
+                    Ok(incarnation) => handle(call, StreamRef { surface, name, incarnation }, at),
+                    Err(refusal) => Box::pin(call.app.refuse_stream_query(name, refusal)),
+                }
             }
             (
                 Handler::Bucket(handle),

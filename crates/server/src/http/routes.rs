@@ -68,7 +68,7 @@ pub(super) static ROUTES: &[Route] = &[
             body: Some(ANY),
             success: &[(200, None), (204, None)],
             response_headers: "producer-epoch producer-seq stream-closed stream-next-offset \
-                stream-record-next stream-record-start",
+                stream-record-next stream-record-start etag",
             ..NO_DOCS
         },
     },
@@ -122,7 +122,7 @@ pub(super) static ROUTES: &[Route] = &[
             body: Some(ANY),
             success: &[(200, None), (201, None)],
             response_headers: "location producer-epoch producer-seq stream-closed \
-                stream-next-offset stream-record-next stream-record-start",
+                stream-next-offset stream-record-next stream-record-start etag",
             ..NO_DOCS
         },
     },
@@ -158,7 +158,7 @@ pub(super) static ROUTES: &[Route] = &[
                 producer-seq",
             body: Some(ANY),
             success: &[(200, Some(JSON)), (204, None)],
-            response_headers: "preference-applied",
+            response_headers: "etag preference-applied",
             ..NO_DOCS
         },
     },

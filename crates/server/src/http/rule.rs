@@ -9,7 +9,7 @@ use headwater_core::wire::headers::{self as h, Fields};
 use http::StatusCode;
 use http::request::Parts;
 
-use super::respond::{self, Answer};
+use super::respond::{self, Answer, Reply};
 use super::{App, StreamRef};
 
 /// `PUT {stream}/retention-rule`.
@@ -20,13 +20,15 @@ pub(super) async fn set(app: &App, head: &Parts, stream_ref: StreamRef) -> Answe
         app.check(head, Action::Delete, Subject::Stream(&stream_ref.name))?;
     }
     let conditions = Fields::of(&head.headers).conditions(app.engine.salt())?;
-    submit(app, &Command::SetRule(stream_ref.name, rule).only_if(conditions), rule).await
+    let command = Command::SetRule(stream_ref.name.clone(), rule);
+    Ok(with_rule(app.submit_to_stream(&stream_ref, command, conditions).await?, rule))
 }
 
 /// `PUT /-/retention-rule/{bucket}`.
 pub(super) async fn set_default(app: &App, head: &Parts, bucket: BucketId) -> Answer {
     let rule = requested(head)?;
-    submit(app, &Command::SetDefaultRule(bucket, rule), rule).await
+    app.engine.submit(&Command::SetDefaultRule(bucket, rule))?.wait().await?.decided()?;
+    Ok(with_rule(respond::status(StatusCode::NO_CONTENT), rule))
 }
 
 fn requested(head: &Parts) -> Result<RetentionRule, Invalid> {
@@ -37,9 +39,7 @@ fn requested(head: &Parts) -> Result<RetentionRule, Invalid> {
     })
 }
 
-async fn submit(app: &App, command: &Command, rule: RetentionRule) -> Answer {
-    app.engine.submit(command)?.wait().await?.decided()?;
-    let mut reply = respond::status(StatusCode::NO_CONTENT);
+fn with_rule(mut reply: Reply, rule: RetentionRule) -> Reply {
     respond::insert(reply.headers_mut(), h::STREAM_RETENTION, rule);
-    Ok(reply)
+    reply
 }

@@ -15,6 +15,7 @@ use headwater_core::stream::read::StreamMetadata;
 use headwater_core::stream::snapshot::Publish;
 use headwater_core::wire::etag::ETag;
 use headwater_core::wire::headers::{self as h, Fields};
+use headwater_core::wire::incarnation;
 use headwater_core::wire::path::{self, Resource, Surface};
 use headwater_core::wire::query::OffsetToken;
 use headwater_core::wire::range::ByteRange;
@@ -66,9 +67,10 @@ pub(super) async fn publish(
         blob: None,
         retain: discards(stream_ref.surface),
     };
+    publish.conditions.incarnation = stream_ref.incarnation;
     decide(app, &mut publish).await?;
     if let Some(len) = body.declared_len() {
-        let metadata = app.metadata(&stream_ref.name).await?;
+        let metadata = app.requested_stream(&stream_ref).await?;
         app.engine.refuse_snapshot(&metadata, len).map_or(Ok(()), Err)?;
     }
     let (stored, body) = store(app, &publish.content, body).await?;
@@ -76,7 +78,7 @@ pub(super) async fn publish(
     let decided = decide(app, &mut publish).await;
     body.settle().await;
     let Some(receipt) = decided? else { unreachable!("a publish with a body returns a receipt") };
-    Ok(reply(&receipt))
+    Ok(reply(app, &receipt))
 }
 
 /// Decides the publish with current evidence. Without a body, it checks whether the headers alone
@@ -163,9 +165,10 @@ async fn write(
     .await
 }
 
-fn reply(receipt: &PublishReceipt) -> Reply {
+fn reply(app: &App, receipt: &PublishReceipt) -> Reply {
     let mut reply = respond::status(StatusCode::NO_CONTENT);
     let headers = reply.headers_mut();
+    app.set_incarnation(headers, receipt.stream);
     respond::next_offset(headers, receipt.tail);
     respond::snapshot(headers, &receipt.snapshot);
     respond::insert(headers, h::STREAM_RETAINED_OFFSET, receipt.retained);
@@ -174,7 +177,7 @@ fn reply(receipt: &PublishReceipt) -> Reply {
 
 /// `GET {stream}/snapshot`: redirects to the visible snapshot.
 pub(super) async fn redirect(app: &Arc<App>, head: &Parts, stream_ref: StreamRef) -> Answer {
-    let metadata = app.metadata(&stream_ref.name).await?;
+    let metadata = app.requested_stream(&stream_ref).await?;
     let snapshot = metadata.visible_snapshot()?;
     let to = Resource::SnapshotAt(snapshot.offset.to_string());
     let mut reply = respond::status(StatusCode::TEMPORARY_REDIRECT);
@@ -186,6 +189,16 @@ pub(super) async fn redirect(app: &Arc<App>, head: &Parts, stream_ref: StreamRef
     if let Some(token) = link::of_query(head.uri.query()).filter(|_| linked) {
         let _infallible = write!(location, "?{}={token}", link::PARAMETER).is_ok();
     }
+    if let Some(stream) = stream_ref.incarnation {
+        let separator = if location.contains('?') { "&" } else { "?" };
+        location.extend([
+            separator,
+            incarnation::PARAMETER,
+            "=",
+            &app.incarnation(stream).to_string(),
+        ]);
+    }
+    app.set_incarnation(headers, metadata.id);
     respond::insert(headers, header::LOCATION, location);
     respond::snapshot(headers, snapshot);
     headers.insert(header::CACHE_CONTROL, respond::NO_STORE);
@@ -198,7 +211,7 @@ pub(super) async fn redirect(app: &Arc<App>, head: &Parts, stream_ref: StreamRef
 /// `GET {stream}/snapshot/{offset}`.
 pub(super) async fn get(app: &Arc<App>, head: &Parts, stream_ref: StreamRef, at: String) -> Answer {
     for _ in 0..ATTEMPTS_MAX {
-        let metadata = app.metadata(&stream_ref.name).await?;
+        let metadata = app.requested_stream(&stream_ref).await?;
         let token = OffsetToken::parse_position(&at)?;
         if let Some(reply) = view(app, head, &metadata, metadata.snapshot_at(&token)?).await? {
             return Ok(reply);
@@ -222,7 +235,10 @@ async fn view(
     respond::insert(headers, header::CONTENT_TYPE, snapshot.content.as_str());
     respond::insert(headers, header::ETAG, &etag);
     headers.insert(header::ACCEPT_RANGES, HeaderValue::from_static("bytes"));
-    headers.insert(header::CACHE_CONTROL, respond::NO_CACHE);
+    // An empty snapshot of the application can replace a placeholder, and have the same `ETag`.
+    let cache = if snapshot.is_placeholder() { respond::NO_STORE } else { respond::NO_CACHE };
+    headers.insert(header::CACHE_CONTROL, cache);
+    app.set_incarnation(headers, metadata.id);
     respond::sandbox(headers);
     respond::snapshot(headers, snapshot);
     respond::next_offset(headers, snapshot.offset);
@@ -281,7 +297,7 @@ fn unsatisfiable(mut reply: Reply, len: u64) -> Failure {
 /// `DELETE {stream}/snapshot/{offset}`: always refused. The visible snapshot is needed, and no
 /// other exists.
 pub(super) async fn delete(app: &Arc<App>, stream_ref: StreamRef, at: String) -> Answer {
-    let metadata = app.metadata(&stream_ref.name).await?;
+    let metadata = app.requested_stream(&stream_ref).await?;
     let token = OffsetToken::parse_position(&at)?;
     Err(metadata.snapshot_delete(&token).into())
 }

@@ -16,7 +16,7 @@ use headwater_core::ids::{Offset, Record};
 use headwater_core::stream::read::{Beyond, Start, StreamMetadata};
 use headwater_core::wire::cursor;
 use headwater_core::wire::headers as h;
-use headwater_core::wire::query::ReadQuery;
+use headwater_core::wire::query::{OffsetToken, ReadQuery};
 use headwater_core::wire::sse::{self, Control, LOOK_BACK_BYTES, TextEvents};
 use http::request::Parts;
 use http::{HeaderName, HeaderValue, Response, StatusCode, header};
@@ -37,12 +37,15 @@ use crate::random;
 
 pub(crate) use self::shared::Events;
 
+/// `is_relative`: whether the URL names a relative start. A reconnect cannot find that again, so the
+/// event ids then have the end of `max_records`.
 pub(super) async fn read(
     app: &Arc<App>,
     head: &Parts,
     metadata: StreamMetadata,
     start: Start,
     query: ReadQuery,
+    is_relative: bool,
 ) -> Answer {
     let position = match &start {
         Start::Beyond(beyond) => Position::Beyond(beyond.clone()),
@@ -71,6 +74,9 @@ pub(super) async fn read(
     }
     stream_headers(headers, &metadata);
     let mut reader = LiveReader::new(app, (watch, permit), metadata, position, query);
+    if is_relative && let Position::At(_, first) = reader.position {
+        reader.end_in_id = reader.records_left.map(|count| first.0.saturating_add(count));
+    }
     reader.text = text;
     reader.credential_watch = app.credential_watch(head);
     *reply.body_mut() = Body::Live(Box::pin(events(reader)));
@@ -99,13 +105,20 @@ pub(super) fn deadline(app: &App) -> Instant {
     Instant::now() + longest.saturating_sub(less)
 }
 
-/// The response to a browser that has read a closed stream to its end. `EventSource` does not
-/// reconnect after a 204.
-pub(super) fn over(metadata: &StreamMetadata) -> Reply {
+/// The response to a browser that has read a closed stream to its end, or all of `max_records`.
+/// `EventSource` does not reconnect after a 204.
+pub(super) fn over(app: &App, metadata: &StreamMetadata, last: &OffsetToken) -> Reply {
     let mut reply = respond::status(StatusCode::NO_CONTENT);
     let headers = reply.headers_mut();
-    respond::next_offset(headers, metadata.tail);
-    headers.insert(h::STREAM_CLOSED, respond::TRUE);
+    let next = match last {
+        OffsetToken::At(offset) => metadata.tail.min(*offset),
+        _ => metadata.tail,
+    };
+    app.set_incarnation(headers, metadata.id);
+    respond::next_offset(headers, next);
+    if metadata.closed && next == metadata.tail {
+        headers.insert(h::STREAM_CLOSED, respond::TRUE);
+    }
     headers.insert(header::CACHE_CONTROL, respond::NO_STORE);
     reply
 }
@@ -139,6 +152,8 @@ struct LiveReader {
     position: Position,
     /// The number of records that may still be sent, if the client set a limit.
     records_left: Option<u64>,
+    /// The record before which the read ends, if event ids have it.
+    end_in_id: Option<u64>,
     text: TextEvents,
     /// The number of publications after which everything was sent.
     seen: Option<u64>,
@@ -205,6 +220,7 @@ impl LiveReader {
             metadata,
             position,
             records_left: query.max_records,
+            end_in_id: None,
             text: TextEvents::default(),
             seen: None,
             client_cursor: query.cursor,
@@ -362,7 +378,7 @@ impl LiveReader {
     ) {
         let next_offset = to.0.to_string();
         // With its own id: a reader that is disconnected right after it gets no data twice.
-        sse::id(out, &next_offset);
+        sse::id_with_end(out, &next_offset, self.end_in_id);
         data(out);
         self.position = Position::At(to.0, to.1);
         self.control(out, &next_offset, cursor);
@@ -431,7 +447,8 @@ impl LiveReader {
             Position::Beyond(_) => self.metadata.next.0,
         };
         let json = self.metadata.is_json();
-        sse::control(
+        sse::id_with_end(out, next_offset, self.end_in_id);
+        sse::control_without_id(
             out,
             &Control {
                 next_offset,

@@ -129,7 +129,7 @@ fn an_entry_tells_all_there_is_to_know() {
     for (member, value) in expected {
         assert_eq!(before[member], value);
     }
-    assert_eq!(before.as_object().unwrap().len(), 9, "and the two times");
+    assert_eq!(before.as_object().unwrap().len(), 10, "and the incarnation and the two times");
     server.send(put("/demo/s/retention/4")).expect(204);
     server.send(post("/demo/s").header("Stream-Closed", "true")).expect(204);
     let after = entry("/ds/demo/streams");

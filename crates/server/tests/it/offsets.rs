@@ -169,7 +169,10 @@ fn beyond_the_end_of_a_closed_stream_every_read_ends_at_once() {
         let read = server.send(get(format!("/demo/s?offset={asked}"))).expect(200);
         assert_eq!(read.has(&expected).text(), "");
         let polled = server.send(get(format!("/demo/s?offset={asked}&live=long-poll")));
-        polled.expect(204).has(&expected).has(&[("stream-up-to-date", "true")]);
+        polled
+            .expect(204)
+            .has(&[("stream-next-offset", &offset(3)), expected[1]])
+            .has(&[("stream-up-to-date", "true")]);
         let mut sse = server.sse(&format!("/demo/s?offset={asked}&live=sse"));
         let control = sse.control();
         assert_eq!(control["streamNextOffset"], named);
@@ -194,14 +197,14 @@ fn a_long_poll_beyond_the_tail_waits_for_its_offset() {
 }
 
 #[test]
-fn a_long_poll_beyond_the_tail_times_out_with_that_offset() {
+fn a_long_poll_beyond_the_tail_times_out_with_the_tail() {
     let server = Headwater::start();
     server.text_stream("/demo/s", &["abc"]);
-    for (asked, named) in BEYOND {
+    for (asked, _) in BEYOND {
         let begun = Instant::now();
         let answer = server.send(get(format!("/demo/s?offset={asked}&live=long-poll"))).expect(204);
         assert!(begun.elapsed() >= LONG_POLL, "a client would spin");
-        answer.has(&[("stream-next-offset", named), ("stream-up-to-date", "true")]);
+        answer.has(&[("stream-next-offset", &offset(3)), ("stream-up-to-date", "true")]);
     }
 }
 

@@ -101,10 +101,15 @@ pub(super) fn snapshot(snapshot: &Snapshot) -> String {
 pub(super) fn refusal(refusal: &Refusal) -> String {
     let code = refusal.code();
     let metadata = match refusal {
-        Refusal::Trimmed { retained, tail, snapshot } => {
-            format!(" retained={} tail={} {}", retained.0, tail.0, place(*snapshot))
+        Refusal::Trimmed { retained, tail, snapshot, .. } => {
+            format!(
+                " retained={} tail={} {}",
+                retained.0,
+                tail.0,
+                place(snapshot.as_ref().map(|it| it.offset))
+            )
         }
-        Refusal::RecordMismatch { next, tail } => format!(" next={next} tail={}", tail.0),
+        Refusal::RecordMismatch { next, tail, .. } => format!(" next={next} tail={}", tail.0),
         Refusal::Retention { retained, .. } => format!(" retained={}", retained.0),
         Refusal::SnapshotSuperseded { visible, retained, tail } => {
             format!(" retained={} tail={} snapshot={}", retained.0, tail.0, visible.offset.0)

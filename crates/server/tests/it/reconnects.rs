@@ -1,0 +1,69 @@
+//! SSE reads that are sent again with `Last-Event-ID`.
+
+use crate::support::{Headwater, Request, Sse, get, head, offset, post};
+
+const JSON: &str = "application/json";
+
+fn again(query: &str, last: &str) -> Request {
+    get(format!("/demo/s?live=sse&{query}")).header("Last-Event-ID", last)
+}
+
+fn open(server: &Headwater, query: &str, last: &str) -> Sse {
+    Sse::open_with(server.connect(), &again(query, last))
+}
+
+fn last_id(sse: &Sse) -> String {
+    let text = str::from_utf8(&sse.raw).unwrap();
+    text.lines().rev().find_map(|line| line.strip_prefix("id:")).unwrap().to_owned()
+}
+
+#[test]
+fn max_records_counts_across_reconnects() {
+    for start in ["record=1", "record=now", "tail_records=1"] {
+        let server = Headwater::start();
+        let is_behind = start == "tail_records=1";
+        server.create("/demo/s", JSON, if is_behind { "[0,1]" } else { "0" });
+        let query = format!("{start}&max_records=3");
+        let mut first = open(&server, &query, "");
+        if !is_behind {
+            first.control();
+            server.append("/demo/s", JSON, "1");
+        }
+        assert_eq!(first.pair().0, "[1]");
+        server.append("/demo/s", JSON, "[2,3,4,5]");
+        let mut second = open(&server, &query, &last_id(&first));
+        assert_eq!(second.pair().0, "[2,3]", "{start}");
+        let last = last_id(&second);
+        let over = server.send(again(&query, &last)).expect(204).lacks(&["stream-closed"]);
+        assert_eq!(over.next_offset(), offset(8));
+        assert_eq!(server.send(get(format!("/demo/s?offset={last}"))).text(), "[4,5]");
+    }
+}
+
+#[test]
+fn a_reader_beyond_the_tail_keeps_waiting_until_the_stream_is_closed() {
+    let server = Headwater::start();
+    server.write("s", "ab");
+    assert_eq!(open(&server, "offset=9", &offset(9)).control()["streamNextOffset"], offset(9));
+    server.send(again("record=0", &offset(2))).problem(400, "RECORDS_NEED_JSON");
+    server.send(post("/demo/s").header("Stream-Closed", "true")).expect(204);
+    server.send(again("offset=9", &offset(9))).expect(204);
+}
+
+#[test]
+fn an_unknown_id_starts_the_request_anew_and_a_discarded_one_is_refused() {
+    let server = Headwater::start();
+    server.create("/demo/s", JSON, "[0,1,2]");
+    assert_eq!(open(&server, "offset=4", "99").pair().0, "[0,1,2]");
+    server.publish("/ds/demo/s/snapshot/2", "state");
+    for (query, data) in
+        [("offset=oldest", "[1,2]"), ("tail_records=1", "[2]"), ("record=2", "[2]")]
+    {
+        assert_eq!(open(&server, query, "99").pair().0, data);
+        server.send(again(query, "0")).problem(410, "OFFSET_TRIMMED");
+    }
+    assert_eq!(open(&server, "offset=now", "99").control()["streamNextOffset"], offset(6));
+    let stream = server.send(head("/demo/s"));
+    let query = format!("offset=oldest&incarnation={}", stream.need("stream-incarnation"));
+    server.send(again(&query, "3")).problem(400, "OFFSET_NOT_A_BOUNDARY");
+}
