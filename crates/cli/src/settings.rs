@@ -70,6 +70,7 @@ pub(crate) struct LocationArgs {
 
 /// Settings of `serve` other than [`LocationArgs`].
 #[derive(Debug, clap::Args)]
+#[expect(clippy::struct_excessive_bools, reason = "each is a flag")]
 pub(crate) struct Settings {
     /// Base of absolute URLs in responses [default: the Host of the request].
     #[arg(long, env = "HEADWATER_PUBLIC_URL", value_name = "URL")]
@@ -87,6 +88,10 @@ pub(crate) struct Settings {
     /// Bucket to create at startup if missing.
     #[arg(long, env = "HEADWATER_BUCKET", value_name = "BUCKET")]
     bucket: Option<String>,
+
+    /// Run no webhook, wake, retention rule or expiry, for example to inspect a restored copy.
+    #[arg(long, env = "HEADWATER_PAUSED")]
+    paused: bool,
 
     #[command(flatten)]
     access: Access,
@@ -360,6 +365,7 @@ impl Settings {
             encoders_max: self.max_encoders,
             limits: self.limits.into_limits(),
             webhooks: self.webhooks.into_settings(),
+            paused: self.paused,
             dev: None,
             log_file_bytes: self.log_file_size.0,
             disk_reserve: self.disk_reserve.map(|size| size.0),
@@ -459,6 +465,7 @@ mod tests {
             encoders_max: 23,
             limits: Limits { requests_max: 24, ..Limits::default() },
             webhooks: Webhooks { loopback: Some(true), timeout: seconds(29), ca: Some("w".into()) },
+            paused: true,
             dev: None,
             log_file_bytes: 15,
             disk_reserve: Some(16),
@@ -482,7 +489,7 @@ mod tests {
             --idle-timeout 27s --shutdown-delay 28s \
             --body-timeout 7s --drain-timeout 8s --max-append-size 9 --max-snapshot-size 10 \
             --max-header-size 11 --read-page-size 12 --max-body-memory 13 --max-connections 14 \
-            --log-file-size 15 --disk-reserve 16 --must-exist --replay-max 17 --auth --conceal \
+            --log-file-size 15 --disk-reserve 16 --must-exist --paused --replay-max 17 --auth --conceal \
             --insecure --jwt-keys https://x/keys --jwt-audience a --jwt-issuer i \
             --tls-cert c --tls-key k --tls-client-ca a --tls-client-crl r \
             --http2-max-connection-streams 18 \

@@ -80,7 +80,7 @@ mod tests {
     use crate::command::Command;
     use crate::ids::{NodeTime, WallTime};
 
-    const NOW: Now = Now { node: NodeTime(5), wall: WallTime(5) };
+    const NOW: Now = Now::new(NodeTime(5), WallTime(5));
 
     fn key(id: u64) -> Key {
         Key {

@@ -216,7 +216,7 @@ impl Stream {
 
     /// Whether its lifetime is over.
     pub fn expired(&self, now: Now) -> bool {
-        self.deadline().is_some_and(|deadline| deadline.in_ms(now) == 0)
+        self.deadline().is_some_and(|deadline| deadline.in_ms(now) == 0 && !now.is_paused)
     }
 
     /// The current deadline. Later reads may extend it.

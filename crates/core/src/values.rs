@@ -27,6 +27,15 @@ pub struct Now {
     pub node: NodeTime,
     /// The wall clock, which is only compared with expiry times.
     pub wall: WallTime,
+    /// Whether the server runs with `--paused`: no stream expires, and no rule or wake is due.
+    pub is_paused: bool,
+}
+
+impl Now {
+    /// The time of a server that is not paused.
+    pub const fn new(node: NodeTime, wall: WallTime) -> Self {
+        Self { node, wall, is_paused: false }
+    }
 }
 
 /// A value that replay does not restore. It is equal to any other, so that a replayed state can be

@@ -45,7 +45,7 @@ pub(crate) fn whole(state: &State) {
     let image = state.image();
     let again = State::from_image(&image).expect("an image that was taken of a state");
     assert_eq!(again.image(), image, "an image of the image");
-    let now = Now { wall: WallTime(1), node: NodeTime(1) };
+    let now = Now::new(NodeTime(1), WallTime(1));
     for stream in state.streams() {
         let metadata = stream.metadata();
         assert!(stream.expired(now) || stream.deadline().is_none_or(|_| true));

@@ -92,6 +92,7 @@ struct Base {
     monotonic: u64,
     /// Wall clock minus node time, according to the newest step; modulo 2^64.
     ahead: u64,
+    is_paused: bool,
 }
 
 /// The clock steps: times at which wall clock and node time diverged.
@@ -115,7 +116,8 @@ impl Steps {
 impl Base {
     fn now(&self, clock: &dyn Clock) -> Now {
         let since = clock.monotonic_ms().saturating_sub(self.monotonic);
-        Now { node: NodeTime(self.node.saturating_add(since)), wall: clock.wall() }
+        let node = NodeTime(self.node.saturating_add(since));
+        Now { node, wall: clock.wall(), is_paused: self.is_paused }
     }
 
     /// Whether the wall clock still has the expected distance from node time.
@@ -126,7 +128,8 @@ impl Base {
 
 impl NodeClock {
     pub(crate) fn new(clock: Box<dyn Clock>) -> Self {
-        let base = Base { node: clock.wall().0, monotonic: clock.monotonic_ms(), ahead: 0 };
+        let (node, monotonic) = (clock.wall().0, clock.monotonic_ms());
+        let base = Base { node, monotonic, ahead: 0, is_paused: false };
         Self { clock, base: Mutex::new(base), steps: Mutex::default(), recording: Mutex::default() }
     }
 
@@ -156,7 +159,13 @@ impl NodeClock {
             self.steps.lock().add(here);
         }
         let ahead = if is_known { known } else { here }.ahead();
-        *self.base.lock() = Base { node: node.0, monotonic: self.clock.monotonic_ms(), ahead };
+        let mut base = self.base.lock();
+        *base = Base { node: node.0, monotonic: self.clock.monotonic_ms(), ahead, ..*base };
+    }
+
+    /// Sets [`Now::is_paused`]. Both clocks keep running.
+    pub(crate) fn pause(&self) {
+        self.base.lock().is_paused = true;
     }
 
     pub(crate) fn now(&self) -> Now {

@@ -110,6 +110,8 @@ pub struct Config {
     pub limits: Limits,
     /// How webhooks are sent.
     pub webhooks: Webhooks,
+    /// Runs no webhook, wake event, retention rule or expiry.
+    pub paused: bool,
     /// What only `headwater dev` does.
     pub dev: Option<Dev>,
 
@@ -290,6 +292,7 @@ impl Default for Config {
             encoders_max: 128,
             limits: Limits::default(),
             webhooks: Webhooks::default(),
+            paused: false,
             dev: None,
             log_file_bytes: 64 * MIB,
             disk_reserve: None,

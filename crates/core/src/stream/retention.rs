@@ -124,7 +124,7 @@ mod tests {
         let retain = |incarnation| {
             let conditions = Conditions { incarnation: Some(incarnation), ..Conditions::default() };
             let (name, target) = (name.clone(), Target::Offset(Offset(9)));
-            let now = Now { node: NodeTime(1), wall: WallTime(1) };
+            let now = Now::new(NodeTime(1), WallTime(1));
             let retain = Retain { name, target, evidence: None, conditions };
             retain.decide(&View(&[(shard, &state)]), now)
         };

@@ -111,7 +111,7 @@ impl World {
     pub(crate) fn new() -> Self {
         let shards = || ShardNo::all().map(State::new).collect();
         Self {
-            now: Now { node: NodeTime(0), wall: WallTime(0) },
+            now: Now::new(NodeTime(0), WallTime(0)),
             states: shards(),
             replicas: shards(),
             copied: BTreeMap::new(),

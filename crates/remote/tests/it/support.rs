@@ -17,7 +17,7 @@ use headwater_storage::{
 };
 use parking_lot::Mutex;
 
-pub(crate) const NOW: Now = Now { node: NodeTime(1_000), wall: WallTime(1_000) };
+pub(crate) const NOW: Now = Now::new(NodeTime(1_000), WallTime(1_000));
 pub(crate) const STREAMS: usize = 3;
 
 /// What happens to a request.

@@ -85,7 +85,7 @@ fn welch(times: &Times, slowest: f64) -> f64 {
 #[test]
 #[ignore = "a measurement, for an optimised build: docs/testing.md has the command"]
 fn the_time_of_a_refusal_tells_nothing_of_a_secret() {
-    let now = Now { node: NodeTime(1), wall: WallTime(1) };
+    let now = Now::new(NodeTime(1), WallTime(1));
     let (key, root) = (Token::random(), random_bytes());
     let as_text = |bytes: &[u8; 32]| URL_SAFE_NO_PAD.encode(bytes);
     let rules = Rules { root: RootKey::new(&as_text(&root)), ..Rules::default() };

@@ -80,7 +80,7 @@ impl Engine {
     pub fn note_expired(&self) -> bool {
         let mut next_shard = self.expiry.sweep.lock();
         let now = self.now();
-        if !self.expiry.is_due(now) {
+        if now.is_paused || !self.expiry.is_due(now) {
             return false;
         }
         for next in &self.expiry.next {

@@ -149,6 +149,11 @@ impl Engine {
         self.clock.now()
     }
 
+    /// Turns off expiry, retention rules and wakes. Must be called before the first request.
+    pub fn pause(&self) {
+        self.clock.pause();
+    }
+
     /// The result of the recovery at the start.
     pub fn recovered(&self) -> &Recovery {
         self.store.recovered()

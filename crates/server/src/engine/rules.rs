@@ -74,7 +74,7 @@ impl Engine {
     /// Schedules the checks of changed streams.
     pub(super) fn schedule_rules(&self, changes: &ChangeSet) {
         let mut with_rule = changes.values().filter(|change| change.has_rule).peekable();
-        if with_rule.peek().is_some() {
+        if with_rule.peek().is_some() && !self.now().is_paused {
             let (at, mut rules) = (self.now().node.plus(CHECK_DELAY_MS), self.rules.lock());
             with_rule.for_each(|change| rules.schedule(change.id, at));
         }
@@ -82,6 +82,9 @@ impl Engine {
 
     /// Does one step. Returns false if there was nothing to do.
     pub(super) fn apply_rules(&self) -> bool {
+        if self.now().is_paused {
+            return false;
+        }
         let prepared = (0..STREAMS_A_STEP).take_while(|_| self.prepare_rule_check()).count();
         let until = self.now().node.plus(STEP_MS_MAX);
         let checked = (0..STREAMS_A_STEP)

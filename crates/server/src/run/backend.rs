@@ -95,6 +95,12 @@ impl Starter {
         let engine = engine.map_err(RunError::Open)?;
         metrics.recovered(began.elapsed());
         report(engine.recovered());
+        if config.paused {
+            engine.pause();
+            tracing::warn!(
+                "started with --paused: no webhook, wake, retention rule or expiry runs"
+            );
+        }
         engine.set_quotas(config.limits.quotas);
         let mut limits = config.limits.subscriptions;
         limits.deliveries_max = limits.deliveries_max.min(shares.webhooks);

@@ -160,7 +160,7 @@ impl Shared {
     }
 
     fn now(&self) -> Now {
-        let before_recovery = |node| Now { node, wall: SystemClock::new().wall() };
+        let before_recovery = |node| Now::new(node, SystemClock::new().wall());
         match (self.engine.get(), &self.remote) {
             (Some(engine), _) => engine.now(),
             (None, Remote::Owner(owner)) => before_recovery(owner.inherited_time()),

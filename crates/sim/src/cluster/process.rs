@@ -294,7 +294,7 @@ impl Process {
     fn now(&self) -> Now {
         match self.term.get() {
             Some(term) => term.engine.now(),
-            None => Now { node: self.owner().inherited_time(), wall: self.host.wall() },
+            None => Now::new(self.owner().inherited_time(), self.host.wall()),
         }
     }
 }

@@ -38,7 +38,7 @@ fn data(app: &App) -> Vec<Family> {
     families.extend(storage(app));
     families.extend(contents(app));
     families.extend(subscriptions(app));
-    families.push(waiting_rules(app));
+    families.extend([waiting_rules(app), paused_mode(app)]);
     let buckets = app.metrics.buckets.as_ref();
     families.extend(buckets.into_iter().flat_map(|buckets| buckets.families(&app.engine)));
     families.push(damage(&app.metrics));
@@ -437,6 +437,11 @@ fn waiting_rules(app: &App) -> Family {
         "Streams whose retention rule waits for a snapshot or a subscription.",
     )
     .each(counts.map(|(reason, count)| (vec![("reason", reason)], level(count as u64))))
+}
+
+fn paused_mode(app: &App) -> Family {
+    Family::gauge("headwater_paused_mode", None, "1 if the server runs with --paused.")
+        .only(level(u64::from(app.config.paused)))
 }
 
 fn pauses(metrics: &Metrics) -> Family {
