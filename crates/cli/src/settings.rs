@@ -299,6 +299,13 @@ pub(crate) struct Settings {
     #[arg(long, env = "HEADWATER_DISK_RESERVE", value_name = "SIZE", help_heading = STORAGE)]
     disk_reserve: Option<SizeArg>,
 
+    /// Time to verify a new snapshot before a retention rule discards the messages that it covers.
+    #[arg(
+        long, env = "HEADWATER_SNAPSHOT_GRACE", value_name = "DURATION",
+        default_value_t = DurationArg(DEFAULTS.snapshot_grace), help_heading = STORAGE
+    )]
+    snapshot_grace: DurationArg,
+
     /// Refuse to start without existing data, for example if the disk is not mounted.
     #[arg(long, env = "HEADWATER_MUST_EXIST", help_heading = STORAGE)]
     must_exist: bool,
@@ -369,6 +376,7 @@ impl Settings {
             dev: None,
             log_file_bytes: self.log_file_size.0,
             disk_reserve: self.disk_reserve.map(|size| size.0),
+            snapshot_grace: self.snapshot_grace.0,
             must_exist: self.must_exist,
             replay_bytes_max: self.replay_max.0,
             store: self.store.into_settings(),
@@ -469,6 +477,7 @@ mod tests {
             dev: None,
             log_file_bytes: 15,
             disk_reserve: Some(16),
+            snapshot_grace: seconds(35),
             must_exist: true,
             replay_bytes_max: 17,
             store: ObjectStore {
@@ -489,7 +498,8 @@ mod tests {
             --idle-timeout 27s --shutdown-delay 28s \
             --body-timeout 7s --drain-timeout 8s --max-append-size 9 --max-snapshot-size 10 \
             --max-header-size 11 --read-page-size 12 --max-body-memory 13 --max-connections 14 \
-            --log-file-size 15 --disk-reserve 16 --must-exist --paused --replay-max 17 --auth --conceal \
+            --log-file-size 15 --disk-reserve 16 --must-exist \
+             --paused --snapshot-grace 35s --replay-max 17 --auth --conceal \
             --insecure --jwt-keys https://x/keys --jwt-audience a --jwt-issuer i \
             --tls-cert c --tls-key k --tls-client-ca a --tls-client-crl r \
             --http2-max-connection-streams 18 \

@@ -14,7 +14,7 @@ use crate::content::{ContentType, Mode};
 use crate::ids::{BucketId, Lineage, Lsn, NodeTime, Offset, Record, ShardNo, StreamId, StreamName};
 use crate::refusal::Refusal;
 use crate::retention_rule::RetentionRule;
-use crate::values::{RuleState, Subscription, WebhookKey};
+use crate::values::{PublishTimes, RuleState, Subscription, WebhookKey};
 
 mod boundary;
 mod clock;
@@ -147,6 +147,7 @@ pub(crate) struct Extra {
     pub(crate) life: Life,
     pub(crate) producers: BTreeMap<Arc<str>, ProducerState>,
     pub(crate) snapshot: Option<Arc<Snapshot>>,
+    pub(crate) publish_times: PublishTimes,
     /// The retention boundary: the earliest readable offset, and the ordinal of its message.
     pub(crate) retained: (Offset, Record),
     /// Whether history was discarded. This includes history that a snapshot at offset 0 stands for.
@@ -375,7 +376,9 @@ impl Stream {
     pub(crate) fn retain(&mut self, boundary: (Offset, Record)) {
         // Most streams never discard anything, and need no memory for the boundary.
         if boundary != (Offset::ZERO, Record(0)) || self.extra.is_some() {
-            self.extra_mut().retained = boundary;
+            let extra = self.extra_mut();
+            extra.retained = boundary;
+            extra.publish_times.drop_through(boundary.0);
         }
         if boundary.0 > Offset::ZERO {
             self.trim();

@@ -11,6 +11,7 @@ use crate::content::ContentType;
 use crate::ids::{BlobId, Lineage, NodeTime, Offset, Record, StreamId, StreamName, WallTime};
 pub use clock::{ClockStep, Uptime, wall_at};
 pub use life::{Deadline, Grace, Life};
+pub(crate) use rule::PublishTimes;
 pub use rule::{RuleState, TimeMark, WaitsFor};
 pub use subscription::{
     Definition, Destination, Progress, Secret, Subscription, SubscriptionConfig, Tail, Wake,

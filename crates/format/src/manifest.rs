@@ -17,9 +17,8 @@ pub const PATH: &str = names::MANIFEST;
 pub const NEXT_PATH: &str = names::NEXT_MANIFEST;
 
 const MAGIC: [u8; 8] = *b"HWATRMAN";
-/// The version that is written. Since this version, the log may contain subscriptions and
-/// retention rules, data heads may have times, and images have version 4.
-pub const VERSION: u32 = 5;
+/// The version that is written. `docs/format.md` says what each version has added.
+pub const VERSION: u32 = 6;
 /// The version without segments, which can still be read.
 const VERSION_WITHOUT_SEGMENTS: u32 = 1;
 

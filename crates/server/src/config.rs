@@ -120,6 +120,8 @@ pub struct Config {
     /// Free disk space that creates, appends, snapshots and attributes may not use, in bytes: 507.
     /// `None` is the smaller of 256 MiB and 5 % of the disk.
     pub disk_reserve: Option<u64>,
+    /// How long retention rules keep the messages that a new snapshot covers.
+    pub snapshot_grace: Duration,
     /// Refuses to start if the data directory is new.
     pub must_exist: bool,
     /// A checkpoint is due when a restart would replay this many bytes of log.
@@ -296,6 +298,7 @@ impl Default for Config {
             dev: None,
             log_file_bytes: 64 * MIB,
             disk_reserve: None,
+            snapshot_grace: Duration::from_mins(10),
             must_exist: false,
             replay_bytes_max: 256 * MIB,
             store: ObjectStore::default(),

@@ -24,7 +24,7 @@ use crate::ids::{Offset, Record, ShardNo, StreamId};
 use crate::values::{RuleState, TimeMark};
 
 /// The version of this encoding, which is its first byte.
-pub const VERSION: u8 = 4;
+pub const VERSION: u8 = 5;
 
 /// The version without subscriptions and retention rules, which is otherwise the same.
 const VERSION_WITHOUT_SUBSCRIPTIONS: u8 = 3;
@@ -42,6 +42,8 @@ const EXTRA: u8 = 8;
 const EXPIRED: u8 = 16;
 /// The stream has a retention rule, which follows the `Extra` fields.
 const RULE: u8 = 32;
+/// The stream has publish times, which follow the rule.
+const PUBLISH_TIMES: u8 = 64;
 
 impl State {
     /// Encodes the shard.
@@ -75,7 +77,7 @@ impl State {
         let mut state = Self::new(ShardNo(d.byte("shard")?));
         state.next_stream = take_counter(&mut d)?;
         match version {
-            VERSION | VERSION_WITHOUT_SUBSCRIPTIONS => state.read(&mut d, version)?,
+            VERSION_WITHOUT_SUBSCRIPTIONS..=VERSION => state.read(&mut d, version)?,
             _ => older::read(&mut state, &mut d, version)?,
         }
         d.end("image")?;
@@ -165,6 +167,7 @@ fn put_stream(e: &mut Encoder, stream: &Stream) {
     e.number(stream.created_at.0).number(stream.written_at.0);
     e.number(stream.tail.0).number(stream.next().0);
     let extra = stream.extra.as_deref();
+    let publish_times = extra.map_or(&[][..], |extra| &extra.publish_times.0);
     let flags = [
         (CLOSED, stream.closed()),
         (SOFT_DELETED, stream.is_soft_deleted()),
@@ -172,6 +175,7 @@ fn put_stream(e: &mut Encoder, stream: &Stream) {
         (EXTRA, extra.is_some()),
         (EXPIRED, stream.rare().is_some_and(|rare| rare.expired)),
         (RULE, stream.rule_state().is_some()),
+        (PUBLISH_TIMES, !publish_times.is_empty()),
     ];
     e.byte(flags.into_iter().filter(|(_, is_set)| *is_set).map(|(flag, _)| flag).sum());
     if let Some(extra) = extra {
@@ -181,10 +185,19 @@ fn put_stream(e: &mut Encoder, stream: &Stream) {
     }
     if let Some(RuleState { rule, marks, .. }) = stream.rule_state() {
         put_rule(e, *rule);
-        e.list(marks.iter(), |e, TimeMark { at, end }| {
-            e.number(at.0).number(end.0.0).number(end.1.0);
-        });
+        e.list(marks.iter(), put_mark);
     }
+    if !publish_times.is_empty() {
+        e.list(publish_times.iter(), put_mark);
+    }
+}
+
+fn put_mark(e: &mut Encoder, TimeMark { at, end }: &TimeMark) {
+    e.number(at.0).number(end.0.0).number(end.1.0);
+}
+
+fn take_mark(d: &mut Decoder<'_>) -> Result<TimeMark, Damaged> {
+    Ok(TimeMark { at: take_time(d)?, end: take_retained(d)? })
 }
 
 /// Reads the fields that follow the time of a stream's creation.
@@ -193,9 +206,9 @@ fn take_stream(d: &mut Decoder<'_>, stream: &mut Stream) -> Result<(), Damaged> 
     take_end(d, stream)?;
     let flags = d.byte("flags")?;
     let is = |flag| flags & flag != 0;
-    let known = CLOSED | SOFT_DELETED | TRIMMED | EXTRA | EXPIRED | RULE;
+    let known = CLOSED | SOFT_DELETED | TRIMMED | EXTRA | EXPIRED | RULE | PUBLISH_TIMES;
     if flags > known
-        || (is(SOFT_DELETED | TRIMMED | RULE) && !is(EXTRA))
+        || (is(SOFT_DELETED | TRIMMED | RULE | PUBLISH_TIMES) && !is(EXTRA))
         || (is(EXPIRED) && !is(SOFT_DELETED))
     {
         return Err(Damaged { what: "flags" });
@@ -216,10 +229,11 @@ fn take_stream(d: &mut Decoder<'_>, stream: &mut Stream) -> Result<(), Damaged> 
     }
     if is(RULE) {
         let rule = take_rule(d)?;
-        let marks = d.collect("time marks", |d| {
-            Ok(TimeMark { at: take_time(d)?, end: take_retained(d)? })
-        })?;
+        let marks = d.collect("time marks", take_mark)?;
         stream.extra_mut().rule = Some(Box::new(RuleState { rule, marks, ..RuleState::default() }));
+    }
+    if is(PUBLISH_TIMES) {
+        stream.extra_mut().publish_times.0 = d.collect("publish times", take_mark)?;
     }
     if is(CLOSED) {
         stream.close();

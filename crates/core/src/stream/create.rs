@@ -1,8 +1,6 @@
 //! `PUT {stream}`: create a stream, or confirm that it exists with the same configuration
 //! (`protocol.md` §5).
 
-use std::sync::Arc;
-
 use bytes::Bytes;
 
 use crate::content::{ContentType, Mode};
@@ -304,7 +302,7 @@ impl State {
         }
         stream.live_for(created.life.clone());
         if let Some(snapshot) = &created.snapshot {
-            stream.extra_mut().snapshot = Some(Arc::new((**snapshot).clone()));
+            stream.set_snapshot(snapshot, at);
         }
         if created.attributes.is_some() || created.origin.is_some() {
             stream.change_rare(|rare| {

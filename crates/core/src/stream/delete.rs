@@ -82,7 +82,7 @@ impl State {
         });
         let extra = stream.extra_mut();
         extra.producers.clear();
-        extra.rule = None;
+        (extra.rule, extra.publish_times) = Default::default();
         let dropped = extra.snapshot.take();
         Effects {
             changed: Some(id),

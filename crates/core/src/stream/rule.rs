@@ -55,7 +55,7 @@ pub struct ApplyRule {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum RuleAction {
     /// Discard the messages before this boundary.
-    Trim((Offset, Record)),
+    Trim { boundary: (Offset, Record), had_snapshot: bool },
     /// Delete the stream, whose last write was at this time.
     Delete(NodeTime),
 }
@@ -64,11 +64,11 @@ impl ApplyRule {
     pub(crate) fn decide(&self, view: &View<'_>) -> Result<Decision, Undecided> {
         let stream = view.shard(self.id.shard())?.stream(self.id);
         match (stream.filter(|stream| stream.rule() == self.rule), self.action) {
-            (Some(stream), RuleAction::Trim((offset, record))) => {
-                let is_covered =
-                    stream.application_snapshot().is_none_or(|own| offset <= own.offset);
+            (Some(stream), RuleAction::Trim { boundary: (offset, record), had_snapshot }) => {
+                // A first snapshot lowers the boundary that is due. Later ones only raise it.
+                let is_due = had_snapshot || stream.application_snapshot().is_none();
                 let entry = Entry::Trimmed { id: self.id, offset, record };
-                Ok(write_if(is_covered && offset > stream.retained(), entry))
+                Ok(write_if(is_due && offset > stream.retained(), entry))
             }
             (Some(stream), RuleAction::Delete(written_at)) if written_at == stream.written_at => {
                 expiry::end(view, stream)

@@ -13,6 +13,7 @@ use crate::state::{Now, Snapshot, State, Stream, View};
 use crate::stream::append;
 use crate::stream::condition::Conditions;
 use crate::stream::read::StreamMetadata;
+use crate::values::TimeMark;
 
 /// The command.
 #[derive(Debug, Clone)]
@@ -147,6 +148,19 @@ impl StreamMetadata {
 }
 
 impl Stream {
+    /// Makes a snapshot visible, and returns the one that it replaces.
+    pub(crate) fn set_snapshot(
+        &mut self,
+        snapshot: &Snapshot,
+        at: NodeTime,
+    ) -> Option<Arc<Snapshot>> {
+        let previous = self.application_snapshot().map(|old| (old.offset, old.record));
+        let extra = self.extra_mut();
+        extra.publish_times.add(TimeMark { at, end: (snapshot.offset, snapshot.record) }, previous);
+        extra.publish_times.drop_through(extra.retained.0);
+        extra.snapshot.replace(Arc::new(snapshot.clone()))
+    }
+
     /// Finds the message boundary at which a snapshot is to be published.
     fn locate_snapshot(
         &self,
@@ -194,7 +208,7 @@ impl State {
             return Effects::default();
         };
         stream.renew(at);
-        let superseded = stream.extra_mut().snapshot.replace(Arc::new(snapshot.clone()));
+        let superseded = stream.set_snapshot(snapshot, at);
         let mut freed = 0;
         if retain {
             freed = snapshot.offset.0.saturating_sub(stream.retained().0);

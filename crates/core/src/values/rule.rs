@@ -12,6 +12,9 @@ const MARKS_AN_AGE: u64 = 64;
 /// The most marks of a stream. They add up while its rule waits.
 const MARKS_MAX: usize = 128;
 
+/// The most publish times of a stream.
+const PUBLISH_TIMES_MAX: usize = 32;
+
 /// The rule of a stream, and what is needed to apply it.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct RuleState {
@@ -23,12 +26,12 @@ pub struct RuleState {
     pub waits_for: Volatile<Option<WaitsFor>>,
 }
 
-/// All messages before `end` were written at `at` or earlier.
+/// All messages before `end` were written, or covered by a snapshot, at `at` or earlier.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct TimeMark {
-    /// The time of a write.
+    /// The time of a write or a publish.
     pub at: NodeTime,
-    /// The end of the stream after that write.
+    /// The end of the stream after that write, or the position of the snapshot.
     pub end: (Offset, Record),
 }
 
@@ -37,6 +40,8 @@ pub struct TimeMark {
 pub enum WaitsFor {
     /// The application's snapshot does not cover them.
     Snapshot,
+    /// The snapshot that covers them is so new that its publisher may still verify it.
+    SnapshotGrace,
     /// This subscription has not acknowledged them.
     Subscription(SubscriptionName),
 }
@@ -51,18 +56,48 @@ impl RuleState {
         if previous.at.0 / interval == now.0 / interval {
             return;
         }
-        if self.marks.len() >= MARKS_MAX {
-            // Without its mark, a message counts as being as young as the next mark. This removes
-            // the mark with the smallest such error, relative to its age.
-            let ratio = |at: &usize| {
-                let (before, after) = (self.marks[at - 1].at.0, self.marks[at + 1].at.0);
-                now.0.saturating_sub(before) / after.saturating_sub(before).max(1)
-            };
-            let least_needed = (1..self.marks.len() - 1).max_by_key(ratio).unwrap_or(0);
-            self.marks.remove(least_needed);
-        }
+        thin(&mut self.marks, MARKS_MAX, now);
         self.marks.push(previous);
     }
+}
+
+/// When a stream's snapshots were published, oldest first: each mark has the offset of one. A rule
+/// discards messages only some time after a snapshot has covered them. Without marks, the visible
+/// snapshot counts as old.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub(crate) struct PublishTimes(pub(crate) Box<[TimeMark]>);
+
+impl PublishTimes {
+    /// Records a snapshot. `previous` is the position of the one that it replaces.
+    pub(crate) fn add(&mut self, published: TimeMark, previous: Option<(Offset, Record)>) {
+        let mut marks = std::mem::take(&mut self.0).into_vec();
+        if marks.is_empty() {
+            marks.extend(previous.map(|end| TimeMark { at: NodeTime(0), end }));
+        }
+        thin(&mut marks, PUBLISH_TIMES_MAX, published.at);
+        marks.push(published);
+        self.0 = marks.into();
+    }
+
+    /// Drops the snapshots that cover no message from `retained` on.
+    pub(crate) fn drop_through(&mut self, retained: Offset) {
+        self.0 = self.0.iter().copied().filter(|mark| mark.end.0 > retained).collect();
+    }
+}
+
+/// Makes room for another mark if there are `max`. Without its mark, a message counts as being as
+/// young as the next mark. This removes the mark with the smallest such error, relative to its age.
+fn thin(marks: &mut Vec<TimeMark>, max: usize, now: NodeTime) {
+    if marks.len() < max {
+        return;
+    }
+    let ratio = |at: &usize| {
+        let (before, after) = (marks[at - 1].at.0, marks[at + 1].at.0);
+        (u128::from(now.0.saturating_sub(before)) << 8)
+            / u128::from(after.saturating_sub(before).max(1))
+    };
+    let least_needed = (1..marks.len() - 1).max_by_key(ratio).unwrap_or(0);
+    marks.remove(least_needed);
 }
 
 #[cfg(test)]

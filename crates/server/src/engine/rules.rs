@@ -41,6 +41,7 @@ pub(super) struct Rules {
     prepared: VecDeque<RuleCheck>,
     /// The streams whose rule waits for a snapshot, and for a subscription, each since when.
     waiting: [HashMap<StreamId, NodeTime>; 2],
+    snapshot_grace_ms: u64,
 }
 
 impl Rules {
@@ -54,7 +55,7 @@ impl Rules {
         let [for_snapshot, for_subscription] = &mut self.waiting;
         let since = for_snapshot.remove(&id).or(for_subscription.remove(&id)).unwrap_or(now);
         match waits_for {
-            None => {}
+            None | Some(WaitsFor::SnapshotGrace) => {}
             Some(WaitsFor::Snapshot) => drop(for_snapshot.insert(id, since)),
             Some(WaitsFor::Subscription(_)) => {
                 for_subscription.insert(id, since);
@@ -66,6 +67,11 @@ impl Rules {
 }
 
 impl Engine {
+    /// Sets how long rules keep the messages that a new snapshot covers.
+    pub fn set_snapshot_grace(&self, ms: u64) {
+        self.rules.lock().snapshot_grace_ms = ms;
+    }
+
     /// The number of streams whose rule waits for a snapshot, and for a subscription.
     pub(crate) fn waiting_rules(&self) -> [usize; 2] {
         self.rules.lock().waiting.each_ref().map(HashMap::len)
@@ -104,7 +110,7 @@ impl Engine {
             .lock()
             .state
             .stream(id)
-            .and_then(|stream| stream.rule_check(now))
+            .and_then(|stream| stream.rule_check(now, rules.snapshot_grace_ms))
         {
             Some(check) => rules.prepared.push_back(check),
             None => rules.note_wait(id, None, now),

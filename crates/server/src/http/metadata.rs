@@ -84,6 +84,7 @@ pub(super) fn entry(
 fn wait_text(waits_for: &WaitsFor) -> String {
     match waits_for {
         WaitsFor::Snapshot => "snapshot".into(),
+        WaitsFor::SnapshotGrace => "snapshot-grace".into(),
         WaitsFor::Subscription(name) => format!("subscription={}", encode_segment(name.id())),
     }
 }

@@ -101,6 +101,7 @@ impl Starter {
                 "started with --paused: no webhook, wake, retention rule or expiry runs"
             );
         }
+        engine.set_snapshot_grace(config.snapshot_grace.as_millis().try_into().unwrap_or(u64::MAX));
         engine.set_quotas(config.limits.quotas);
         let mut limits = config.limits.subscriptions;
         limits.deliveries_max = limits.deliveries_max.min(shares.webhooks);

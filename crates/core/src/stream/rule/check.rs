@@ -29,7 +29,18 @@ pub struct RuleCheck {
     pub rule: RetentionRule,
     /// Including that of the last write.
     marks: Vec<TimeMark>,
+    /// `None` if the application has no snapshot.
+    coverage: Option<Coverage>,
     now: NodeTime,
+}
+
+/// What the application's snapshots allow a rule to discard.
+#[derive(Debug, Clone, Copy)]
+struct Coverage {
+    /// The newest snapshot whose grace is over, or else the retention boundary.
+    end: (Offset, Record),
+    /// When the grace of the next snapshot is over, if there is one.
+    grows_at: Option<NodeTime>,
 }
 
 /// The result of a [`RuleCheck`].
@@ -45,10 +56,24 @@ pub struct RuleVerdict {
 
 impl Stream {
     /// The check of its rule at `now`, if it has one.
-    pub fn rule_check(&self, now: NodeTime) -> Option<RuleCheck> {
+    pub fn rule_check(&self, now: NodeTime, snapshot_grace_ms: u64) -> Option<RuleCheck> {
         let state = self.rule_state()?;
         let marks = state.marks.iter().copied().chain([self.last_write()]).collect();
-        Some(RuleCheck { metadata: self.metadata(), rule: state.rule, marks, now })
+        let coverage = self.coverage(now, snapshot_grace_ms);
+        Some(RuleCheck { metadata: self.metadata(), rule: state.rule, marks, coverage, now })
+    }
+
+    fn coverage(&self, now: NodeTime, grace_ms: u64) -> Option<Coverage> {
+        let snapshot = self.application_snapshot()?;
+        let mut end = (self.retained(), self.first());
+        for published in &self.extra.as_ref()?.publish_times.0 {
+            let grace_ends = published.at.plus(grace_ms);
+            if now < grace_ends {
+                return Some(Coverage { end, grows_at: Some(grace_ends) });
+            }
+            end = published.end;
+        }
+        Some(Coverage { end: (snapshot.offset, snapshot.record), grows_at: None })
     }
 }
 
@@ -75,23 +100,26 @@ impl RuleCheck {
         }
 
         let (mut boundary, mut waits_for) = (self.due(storage)?, None);
-        let snapshot = metadata.snapshot.as_ref().filter(|snapshot| !snapshot.is_placeholder());
-        if let Some(snapshot) = snapshot.filter(|snapshot| snapshot.offset < boundary.0) {
-            (boundary, waits_for) = ((snapshot.offset, snapshot.record), Some(WaitsFor::Snapshot));
+        let mut grace_ends = None;
+        if let Some(Coverage { end, grows_at }) = self.coverage.filter(|it| it.end < boundary) {
+            let reason = grows_at.map_or(WaitsFor::Snapshot, |_| WaitsFor::SnapshotGrace);
+            (boundary, waits_for, grace_ends) = (end, Some(reason), grows_at);
         }
         let mut wait_ends = None;
         if let Some((from, subscription)) =
             unacked.filter(|(from, _)| is_idle || *from < boundary.0)
         {
-            // A worker may acknowledge an offset inside a message.
+            // Older versions have stored cursors inside messages.
             let kept =
                 if from == too_old_to_wait.0 { too_old_to_wait } else { storage.floor(from)? };
             (boundary, waits_for) = (boundary.min(kept), Some(subscription));
             wait_ends = self.next_to_reach(rule.max_unacked_age);
         }
-        let times = [self.next_to_reach(rule.max_age), delete_at.filter(|_| !is_idle), wait_ends];
+        let delete_at = delete_at.filter(|_| !is_idle);
+        let times = [self.next_to_reach(rule.max_age), delete_at, grace_ends, wait_ends];
+        let trim = RuleAction::Trim { boundary, had_snapshot: self.coverage.is_some() };
         Ok(RuleVerdict {
-            apply: apply(RuleAction::Trim(boundary)).filter(|_| boundary.0 > metadata.retained),
+            apply: apply(trim).filter(|_| boundary.0 > metadata.retained),
             waits_for,
             next_check: times.into_iter().flatten().min(),
         })

@@ -84,7 +84,7 @@ proptest! {
             world.advance(wait);
             acked = tail.min(acked + ack);
             let slowest = Some((Offset(acked), subscription.clone()));
-            if let Some((Some(due), _)) = world.check_rule(&name, slowest) {
+            if let Some((Some(due), _)) = world.check_rule(&name, slowest, 0) {
                 world.submit(&due);
             }
             let (now, retained) = (world.now.node.0, world.stream(&name).unwrap().retained().0);

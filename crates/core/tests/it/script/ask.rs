@@ -97,7 +97,7 @@ impl Session {
             "producers" => self.producers(&mut words),
             "chain" => self.chain(&mut words),
             "keys" => self.keys(),
-            "check-rule" => self.check_rule(&words.stream()),
+            "check-rule" => self.check_rule(&words.stream(), words.number("grace").unwrap_or(0)),
             "subscription" => self.subscription(&mut words),
             "keys-to" => self.keys_to(words.next()),
             _ => {
@@ -163,13 +163,15 @@ impl Session {
         }
     }
 
-    fn check_rule(&mut self, name: &StreamName) -> String {
-        let Some((due, verdict)) = self.world.check_rule(name, self.world.slowest(name)) else {
+    fn check_rule(&mut self, name: &StreamName, grace_ms: u64) -> String {
+        let slowest = self.world.slowest(name);
+        let Some((due, verdict)) = self.world.check_rule(name, slowest, grace_ms) else {
             return "no rule".into();
         };
         self.due = due;
         let waits = verdict.waits_for.map(|waits_for| match waits_for {
             WaitsFor::Snapshot => "waits for a snapshot".into(),
+            WaitsFor::SnapshotGrace => "waits for the grace of a snapshot".into(),
             WaitsFor::Subscription(name) => format!("waits for {}", name.id()),
         });
         let due = if self.due.is_some() { "due" } else { "nothing due" };

@@ -37,8 +37,9 @@ impl World {
         &self,
         name: &StreamName,
         slowest: Option<(Offset, SubscriptionName)>,
+        snapshot_grace_ms: u64,
     ) -> Option<(Option<Command>, RuleVerdict)> {
-        let check = self.stream(name)?.rule_check(self.now.node)?;
+        let check = self.stream(name)?.rule_check(self.now.node, snapshot_grace_ms)?;
         let retained = Retained(self.messages(check.metadata.id, check.metadata.retained));
         let Ok(mut verdict) = check.run(slowest, &retained);
         Some((verdict.apply.take().map(Command::ApplyRule), verdict))
