@@ -64,14 +64,14 @@ pub(crate) struct LimitArgs {
     #[arg(long, env = "HEADWATER_MAX_BUCKET_SIZE", value_name = "SIZE", help_heading = LIMITS)]
     max_bucket_size: Option<SizeArg>,
 
-    /// Maximum subscriptions on the server (else 409).
+    /// Maximum subscriptions per bucket (else 409).
     #[arg(
         long, env = "HEADWATER_MAX_SUBSCRIPTIONS", value_name = "COUNT",
         default_value_t = DEFAULTS.subscriptions.subscriptions_max, help_heading = LIMITS
     )]
     max_subscriptions: usize,
 
-    /// Maximum linked streams of all subscriptions (else 409, and new streams cause no wake).
+    /// Maximum links of a bucket's subscriptions (else 409, and new streams cause no wake).
     #[arg(
         long, env = "HEADWATER_MAX_SUBSCRIPTION_LINKS", value_name = "COUNT",
         default_value_t = DEFAULTS.subscriptions.links_max, help_heading = LIMITS

@@ -2,7 +2,7 @@
 //! react to them.
 
 use crate::entry::Entry;
-use crate::ids::{StreamId, StreamName};
+use crate::ids::{Offset, StreamId, StreamName};
 use crate::state::State;
 
 /// A stream that an entry creates, changes or ends.
@@ -16,6 +16,25 @@ pub struct StreamChange {
     pub ends: bool,
     /// Whether the stream had a retention rule, or gets one.
     pub has_rule: bool,
+    /// Whether its retention boundary moves.
+    pub trims: bool,
+    /// Its tail before the entry.
+    pub tail: Offset,
+}
+
+impl StreamChange {
+    /// A stream that is created.
+    pub fn created(id: StreamId, name: StreamName) -> Self {
+        Self { id, name, ends: false, has_rule: false, trims: false, tail: Offset::ZERO }
+    }
+
+    /// Adds a later change of the same stream.
+    pub fn merge(&mut self, later: &Self) {
+        self.ends |= later.ends;
+        self.has_rule |= later.has_rule;
+        self.trims |= later.trims;
+        self.tail = later.tail;
+    }
 }
 
 impl Entry {
@@ -31,16 +50,21 @@ impl State {
     pub fn change_by(&self, entry: &Entry) -> Option<StreamChange> {
         let (id, ends) = (entry.stream()?, entry.ends_stream());
         match entry {
-            Entry::Created(created) => {
-                Some(StreamChange { id, name: created.name.clone(), ends, has_rule: false })
-            }
+            Entry::Created(created) => Some(StreamChange::created(id, created.name.clone())),
             Entry::Renewed { .. } | Entry::ForkAdded { .. } | Entry::ForkReleased { .. } => None,
             _ => {
                 // For clients, a soft-deleted stream has ended already.
                 let stream = self.stream(id).filter(|stream| !stream.is_soft_deleted())?;
                 let has_rule =
                     stream.rule_state().is_some() || matches!(entry, Entry::RuleSet { .. });
-                Some(StreamChange { id, name: stream.name.clone(), ends, has_rule })
+                let trims = matches!(
+                    entry,
+                    Entry::Trimmed { .. }
+                        | Entry::Retained { .. }
+                        | Entry::Published { retain: true, .. }
+                );
+                let (name, tail) = (stream.name.clone(), stream.tail);
+                Some(StreamChange { id, name, ends, has_rule, trims, tail })
             }
         }
     }

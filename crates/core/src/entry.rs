@@ -172,6 +172,8 @@ pub enum Entry {
 pub enum SubscriptionChange {
     /// It was created.
     Created(Arc<Definition>),
+    /// Its configuration was changed.
+    Updated(Arc<Definition>),
     /// It was deleted.
     Deleted,
     /// Explicit links were added.

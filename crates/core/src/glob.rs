@@ -36,8 +36,27 @@ impl Glob {
         if may_end { literal.trim_end_matches('/') } else { literal }
     }
 
+    /// The texts between the wildcards. All matching names have them in this order after
+    /// [`Self::prefix`].
+    pub fn infixes(&self) -> impl Iterator<Item = &str> {
+        let before_last = self.0.rsplit_once('*').map_or("", |(before, _)| before);
+        let texts = before_last.split('*').skip(1).map(|text| text.trim_matches('/'));
+        texts.filter(|text| !text.is_empty())
+    }
+
+    /// The text after the last wildcard, with which all matching names end.
+    pub fn suffix(&self) -> &str {
+        // `**/a` also matches `a`.
+        self.0.rsplit_once('*').map_or("", |(_, after)| after.trim_start_matches('/'))
+    }
+
     /// Whether the pattern matches a stream id, or a path without its leading slash.
     pub fn matches(&self, name: &str) -> bool {
+        // This rejects most other names at a small part of the cost.
+        let ends = self.0.bytes().rev().take_while(|byte| !matches!(byte, b'*' | b'/'));
+        if ends.zip(name.bytes().rev()).any(|(one, other)| one != other) {
+            return false;
+        }
         let segment = |pattern: &str, text: &str| {
             wildcard_match(pattern.bytes(), text.bytes(), b'*', |one, other| one == other)
         };

@@ -4,27 +4,33 @@
 //!        pending            claim (pull-wake only)
 //! idle ──────────► woken ──────────► claimed
 //!   ▲                │                  │
-//!   └────────────────┴──────────────────┘ done, release, or the lease ends
+//!   └────────────────┴──────────────────┘ done, release, or a deadline passes
 //! ```
 //! What is pending is not stored: it follows from tails and cursors, so a crash loses no wake.
 
 mod keys;
 mod links;
+mod position;
+mod progress;
+mod update;
 mod wake;
 mod worker;
 
 use std::sync::Arc;
 
 pub(crate) use self::keys::add as add_webhook_key;
-pub use self::links::{Link, LinkPage, LinkType};
-pub use self::wake::{Due, WebhookResult};
+pub use self::links::{Link, LinkPage, LinkType, PageSize};
+pub use self::position::Position;
+pub use self::progress::{Backlog, Due};
+pub use self::update::Update;
+pub use self::wake::{Attempt, WebhookResult};
 pub use self::worker::{Ack, Fence};
 use crate::decision::{Decision, Logged, Receipt, Undecided};
 use crate::entry::{Effects, Entry, SubscriptionChange as Change};
 use crate::ids::{Offset, StreamId, StreamName, SubscriptionName};
 use crate::refusal::{Refusal, SubscriptionRefusal};
 use crate::state::{Bucket, Now, State, View};
-use crate::values::{Definition, Subscription, Tail};
+use crate::values::{Definition, Stall, Subscription, Tail};
 
 /// A command on one subscription.
 #[derive(Debug, Clone)]
@@ -35,13 +41,13 @@ pub struct SubscriptionCommand {
     pub verb: Verb,
     /// Random bits, for the id of a new wake and the jitter of a retry.
     pub random: u64,
-    /// How many subscriptions the server has.
+    /// How many subscriptions the bucket has.
     pub subscriptions: Quota,
     /// How many links they have.
     pub links: Quota,
 }
 
-/// The use of something that is limited across all shards.
+/// The use of something that is limited for each bucket.
 #[derive(Debug, Clone, Copy)]
 pub struct Quota {
     /// The current number.
@@ -55,6 +61,10 @@ pub struct Quota {
 pub enum Verb {
     /// `PUT`, with the tails of the linked streams that exist.
     Create(Arc<Definition>, Vec<(StreamId, Offset)>),
+    /// `PATCH`.
+    Update(Update),
+    /// `POST …/seek`.
+    Seek(Vec<Position>),
     /// `DELETE`.
     Delete,
     /// `POST …/streams`, with the tails of those streams that exist.
@@ -63,10 +73,16 @@ pub enum Verb {
     Unlink(StreamName),
     /// Removes the cursor of a stream that has ended.
     RemoveCursor(StreamId),
-    /// Begins a wake for these pending streams, or tries again to append its event.
-    Wake(Vec<Tail>),
-    /// Records the result of a webhook request.
-    Delivered(Fence, WebhookResult),
+    /// Begins a wake, or tries again to append its event.
+    Wake(Attempt),
+    /// Records the result of a webhook request, or why it has failed.
+    Delivered(Fence, Result<WebhookResult, String>),
+    /// Ends a wake that was not delivered and whose streams can no longer be read as announced.
+    Cancel,
+    /// See [`Due::EndUnclaimed`].
+    EndUnclaimed(Stall),
+    /// See [`Due::Reset`].
+    Reset,
     /// Ends a wake whose lease is over.
     ExpireLease {
         /// Whether a webhook request of this wake still waits for its response.
@@ -74,8 +90,8 @@ pub enum Verb {
     },
     /// `POST …/claim` by a worker, with the pending streams.
     Claim(String, Vec<Tail>),
-    /// `POST …/callback` and `POST …/ack`, with the tails of the acknowledged streams that exist.
-    Ack(Ack, Vec<Tail>),
+    /// `POST …/callback` and `POST …/ack`.
+    Ack(Ack<Position>),
     /// `POST …/release`.
     Release(Fence),
 }
@@ -95,21 +111,26 @@ impl SubscriptionCommand {
             Verb::Create(asked, _) if asked.config == subscription.definition.config => Vec::new(),
             Verb::Create(..) => return Err(SubscriptionRefusal::Differs.into()),
             Verb::Delete => vec![Change::Deleted],
+            Verb::Update(update) => subscription.update(update)?,
+            Verb::Seek(positions) => subscription.seek(positions, self.links)?,
             Verb::Link(names, tails) => subscription.link(names, tails, self.links)?,
             Verb::Unlink(name) => subscription.unlink(name, view.shard(name.shard())?.find(name)),
             Verb::RemoveCursor(stream) => vec![Change::CursorRemoved(*stream)],
-            Verb::Wake(pending) => subscription.wake(self, pending, view, now, &mut event)?,
+            Verb::Wake(attempt) => subscription.wake(self, attempt, view, now, &mut event)?,
             Verb::Delivered(fence, result) => {
-                subscription.delivered(fence, *result, self.random, now.node)?
+                subscription.delivered(fence, result, self.random, now.node)?
             }
+            Verb::Cancel => vec![subscription.progressed(|progress| progress.wake = None)],
+            Verb::EndUnclaimed(stall) => vec![subscription.end_wake(*stall, self.random, now.node)],
+            Verb::Reset => vec![subscription.reset()],
             Verb::ExpireLease { is_unanswered } => {
                 subscription.expire_lease(*is_unanswered, self.random, now.node)
             }
             Verb::Claim(worker, pending) => {
-                subscription.claim(worker, pending, self.random, now.node)?
+                subscription.claim(worker, pending, self.random, now)?
             }
-            Verb::Ack(ack, tails) => subscription.ack(ack, tails, self.links, now.node)?,
-            Verb::Release(fence) => subscription.release(fence, now.node)?,
+            Verb::Ack(ack) => subscription.ack(ack, self.links, self.random, now.node)?,
+            Verb::Release(fence) => subscription.release(fence, self.random, now.node)?,
         };
         Ok(self.write(changes, event))
     }
@@ -174,6 +195,7 @@ impl State {
                 subscriptions.insert(name.id().into(), Subscription::new(Arc::clone(definition)));
             }
             (_, None) => {}
+            (Change::Updated(definition), Some(found)) => found.definition = Arc::clone(definition),
             (Change::Deleted, _) => drop(subscriptions.remove(name.id())),
             (Change::Linked(names), Some(found)) => found.explicit.extend(names.iter().cloned()),
             (Change::Unlinked(name), Some(found)) => drop(found.explicit.remove(name)),

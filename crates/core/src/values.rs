@@ -14,8 +14,8 @@ pub use life::{Deadline, Grace, Life};
 pub(crate) use rule::PublishTimes;
 pub use rule::{RuleState, TimeMark, WaitsFor};
 pub use subscription::{
-    Definition, Destination, Progress, Secret, Subscription, SubscriptionConfig, Tail, Wake,
-    WakeId, WebhookKey,
+    Definition, Destination, Progress, Secret, Stall, Subscription, SubscriptionConfig, Tail, Wake,
+    WakeEvent, WakeId, WebhookKey,
 };
 
 /// The maximum number of streams in a chain of forks.

@@ -8,6 +8,7 @@ pub(crate) mod webhook;
 
 use headwater_core::ids::Offset;
 use headwater_core::subscription::{Link, LinkType};
+use headwater_core::wire::incarnation::Incarnation;
 use serde::Serialize;
 
 /// An element of the member `streams`.
@@ -18,10 +19,20 @@ pub(crate) struct LinkJson<'a> {
     acked_offset: String,
     tail_offset: String,
     has_pending: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    incarnation: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    discarded: Option<DiscardedJson>,
+}
+
+#[derive(Debug, Serialize)]
+struct DiscardedJson {
+    from_offset: String,
+    to_offset: String,
 }
 
 /// The member `streams` of a subscription, a claim or a webhook.
-pub(crate) fn links_json(links: &[Link]) -> Vec<LinkJson<'_>> {
+pub(crate) fn links_json(links: &[Link], salt: u64) -> Vec<LinkJson<'_>> {
     let all = links.iter().map(|link| {
         let (link_type, start) = match link.kind {
             LinkType::Explicit => ("explicit", Some(Offset::ZERO)),
@@ -30,9 +41,17 @@ pub(crate) fn links_json(links: &[Link]) -> Vec<LinkJson<'_>> {
         LinkJson {
             path: link.name.local(),
             link_type,
-            acked_offset: link.acked.or(start).map_or_else(|| "-1".into(), |at| at.to_string()),
+            acked_offset: link
+                .read_from()
+                .or(start)
+                .map_or_else(|| "-1".into(), |at| at.to_string()),
             tail_offset: link.tail.to_string(),
             has_pending: link.has_pending(),
+            incarnation: link.stream.map(|stream| Incarnation { salt, stream }.to_string()),
+            discarded: link.discarded().map(|range| DiscardedJson {
+                from_offset: range.start.to_string(),
+                to_offset: range.end.to_string(),
+            }),
         }
     });
     all.collect()

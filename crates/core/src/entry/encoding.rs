@@ -48,14 +48,17 @@ const LINKED: u8 = 23;
 const UNLINKED: u8 = 24;
 const CURSORS_SET: u8 = 25;
 const CURSOR_REMOVED: u8 = 26;
-const PROGRESSED: u8 = 27;
+/// Only read: progress without the parts of manifest 6.
+const SHORT_PROGRESSED: u8 = 27;
 const ANNOUNCED: u8 = 28;
 const RULE_SET: u8 = 29;
 const DEFAULT_RULE_SET: u8 = 30;
 const TRIMMED: u8 = 31;
+const PROGRESSED: u8 = 32;
+const SUBSCRIPTION_UPDATED: u8 = 33;
 
 /// The newest kind of entry.
-pub const KIND_MAX: u8 = TRIMMED;
+pub const KIND_MAX: u8 = SUBSCRIPTION_UPDATED;
 
 impl Entry {
     /// Encodes the entry.
@@ -192,7 +195,9 @@ impl Entry {
             KEY_REVOKED => Self::KeyRevoked { id: KeyId(d.number("key id")?) },
             CLOCK_STEPPED => Self::ClockStepped(take_clock_step(&mut d)?),
             WEBHOOK_KEY_ADDED => Self::WebhookKeyAdded(subscription::take_webhook_key(&mut d)?),
-            kind @ SUBSCRIPTION_CREATED..=ANNOUNCED => subscription::take_entry(&mut d, kind)?,
+            kind @ (SUBSCRIPTION_CREATED..=ANNOUNCED | PROGRESSED | SUBSCRIPTION_UPDATED) => {
+                subscription::take_entry(&mut d, kind)?
+            }
             RULE_SET => Self::RuleSet { id: take_id(&mut d)?, rule: take_rule(&mut d)? },
             DEFAULT_RULE_SET => {
                 Self::DefaultRuleSet { bucket: take_bucket(&mut d)?, rule: take_rule(&mut d)? }

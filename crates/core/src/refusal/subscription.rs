@@ -15,6 +15,10 @@ pub enum SubscriptionRefusal {
     Differs,
     /// The webhook URL violates this rule.
     UrlRejected(&'static str),
+    /// `PATCH` cannot change this member.
+    Immutable(&'static str),
+    /// The subscription or the server is paused.
+    Paused,
     /// The wake stream would be linked.
     OwnWakeStream,
     /// A request for pull-wake subscriptions was sent to a webhook subscription.
@@ -34,19 +38,19 @@ pub enum SubscriptionRefusal {
     },
     /// No linked stream has messages after its cursor.
     NoPendingWork,
-    /// An offset cannot be acknowledged.
+    /// A cursor cannot move to an offset.
     Offset {
         /// The stream, as the client named it.
         stream: String,
         /// The reason, as a clause.
         why: &'static str,
     },
-    /// The server has the maximum number of subscriptions.
+    /// The bucket has the maximum number of subscriptions.
     Limit {
         /// The maximum.
         limit: usize,
     },
-    /// The subscriptions of the server would have too many links.
+    /// The subscriptions of the bucket would have too many links.
     LinkLimit {
         /// The maximum.
         limit: usize,
@@ -65,7 +69,8 @@ impl SubscriptionRefusal {
             Self::NotFound => (404, "SUBSCRIPTION_NOT_FOUND", "No such subscription"),
             Self::Differs => (409, "SUBSCRIPTION_ALREADY_EXISTS", "The subscription exists"),
             Self::UrlRejected(_) => (400, "WEBHOOK_URL_REJECTED", "The URL is not allowed"),
-            Self::OwnWakeStream | Self::NotPullWake => {
+            Self::Paused => (409, "SUBSCRIPTION_PAUSED", "The subscription is paused"),
+            Self::OwnWakeStream | Self::NotPullWake | Self::Immutable(_) => {
                 (400, code::INVALID_REQUEST, "Invalid request")
             }
             Self::TokenInvalid => (401, "TOKEN_INVALID", "The token is invalid"),
@@ -95,10 +100,19 @@ impl fmt::Display for SubscriptionRefusal {
         match self {
             Self::NotFound => f.write_str("The subscription was never created, or was deleted."),
             Self::Differs => f.write_str(
-                "The subscription exists with another configuration. Delete it first, or choose \
-                 another id.",
+                "The subscription exists with another configuration. Change it with PATCH, delete \
+                 it first, or choose another id.",
             ),
             Self::UrlRejected(rule) => write!(f, "The webhook URL is not allowed: {rule}."),
+            Self::Immutable(member) => write!(
+                f,
+                "PATCH cannot change the member {member}. It changes webhook.url, paused, \
+                 lease_ttl_ms and description."
+            ),
+            Self::Paused => f.write_str(
+                "The subscription is paused, or the server runs with --paused. Wait for the next \
+                 wake.",
+            ),
             Self::OwnWakeStream => f.write_str(
                 "A subscription cannot link its wake_stream: each wake would cause the next one.",
             ),
@@ -108,7 +122,7 @@ impl fmt::Display for SubscriptionRefusal {
             ),
             Self::TokenInvalid => f.write_str(
                 "Send Authorization: Bearer and the token of a webhook or claim of this \
-                 subscription.",
+                 subscription. The token of a claim ends with the credential of that claim.",
             ),
             Self::TokenExpired | Self::Fenced => f.write_str(
                 "This wake was finished or released, or its lease has ended. No cursor was moved. \
@@ -119,14 +133,18 @@ impl fmt::Display for SubscriptionRefusal {
             }
             Self::NoPendingWork => f.write_str("No linked stream has messages after its cursor."),
             Self::Offset { stream, why } => {
-                write!(f, "Cannot acknowledge {}: {why}. No cursor was moved.", shown(stream))
+                write!(
+                    f,
+                    "Cannot move the cursor of {}: {why}. No cursor was moved.",
+                    shown(stream)
+                )
             }
             Self::Limit { limit } => {
-                write!(f, "The server has {limit} subscriptions, the maximum. Delete some first.")
+                write!(f, "The bucket has {limit} subscriptions, the maximum. Delete some first.")
             }
             Self::LinkLimit { limit } => write!(
                 f,
-                "All subscriptions together may link {limit} streams. Delete subscriptions or \
+                "The subscriptions of a bucket may link {limit} streams. Delete subscriptions or \
                  streams first."
             ),
             Self::KeyLimit { limit } => {

@@ -26,6 +26,9 @@ use crate::values::{RuleState, TimeMark};
 /// The version of this encoding, which is its first byte.
 pub const VERSION: u8 = 5;
 
+/// The version whose subscriptions have no stalls, errors, pauses and wake events.
+const VERSION_WITH_SHORT_PROGRESS: u8 = 4;
+
 /// The version without subscriptions and retention rules, which is otherwise the same.
 const VERSION_WITHOUT_SUBSCRIPTIONS: u8 = 3;
 
@@ -89,7 +92,9 @@ impl State {
             let (id, created_at) = (take_bucket(d)?, take_time(d)?);
             let mut bucket = Bucket { created_at, ..Bucket::default() };
             if version > VERSION_WITHOUT_SUBSCRIPTIONS {
-                bucket.subscriptions = d.collect("subscriptions", take_subscription)?;
+                bucket.subscriptions = d.collect("subscriptions", |d| {
+                    take_subscription(d, version == VERSION_WITH_SHORT_PROGRESS)
+                })?;
                 bucket.default_rule = take_rule(d)?;
             }
             self.buckets.insert(id, bucket);

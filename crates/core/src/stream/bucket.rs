@@ -119,20 +119,24 @@ impl Bucket {
         self.expired.0.iter()
     }
 
-    /// The names that start with `prefix`, from `after` (exclusive) on. The cost depends on the
-    /// size of the page only.
-    pub fn page(&self, id: &BucketId, prefix: &str, after: &str, limit: usize) -> Page {
+    /// The names that start with `prefix`, from `after` (exclusive) on.
+    pub fn names<'a>(
+        &'a self,
+        id: &BucketId,
+        prefix: &str,
+        after: &str,
+    ) -> impl Iterator<Item = &'a StreamName> + use<'a> {
         let key = |local: &str| format!("{}/{local}", id.as_str());
         let (prefix, after) = (key(prefix), key(after));
-        let start = prefix.as_str().max(after.as_str());
-        let mut names: Vec<_> = self
-            .listed
-            .range::<str, _>((Bound::Included(start), Bound::Unbounded))
-            .skip_while(|name| name.key() <= after.as_str())
-            .take_while(|name| name.key().starts_with(&prefix))
-            .take(limit + 1)
-            .cloned()
-            .collect();
+        let start =
+            if prefix > after { Bound::Included(&*prefix) } else { Bound::Excluded(&*after) };
+        let names = self.listed.range::<str, _>((start, Bound::Unbounded));
+        names.take_while(move |name| name.key().starts_with(&prefix))
+    }
+
+    /// The first of [`Self::names`]. The cost depends on the size of the page only.
+    pub fn page(&self, id: &BucketId, prefix: &str, after: &str, limit: usize) -> Page {
+        let mut names: Vec<_> = self.names(id, prefix, after).take(limit + 1).cloned().collect();
         let has_more = names.len() > limit;
         names.truncate(limit);
         Page { names, has_more }

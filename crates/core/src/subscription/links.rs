@@ -1,12 +1,12 @@
 //! Links: which streams belong to a subscription, and their cursors (`protocol.md` §25.2).
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Bound;
+use std::collections::BTreeMap;
+use std::ops::{Bound, Range};
 use std::sync::Arc;
 
 use super::Quota;
 use crate::entry::SubscriptionChange as Change;
-use crate::ids::{BucketId, Offset, StreamName};
+use crate::ids::{BucketId, Offset, StreamId, StreamName};
 use crate::refusal::SubscriptionRefusal;
 use crate::state::{Bucket, Stream};
 use crate::values::{Definition, Destination, Progress, Subscription, SubscriptionConfig, Tail};
@@ -25,19 +25,49 @@ pub enum LinkType {
 pub struct Link {
     /// The stream.
     pub name: StreamName,
+    /// Its incarnation, if it exists.
+    pub stream: Option<StreamId>,
     /// Why it is linked.
     pub kind: LinkType,
     /// Its cursor. `None` is the start of the stream.
     pub acked: Option<Offset>,
     /// Its tail. Zero if the stream does not exist.
     pub tail: Offset,
+    /// Its retention boundary, if it is trimmed. Only [`Link::with_retention`] sets it.
+    pub retained: Option<Offset>,
 }
 
 impl Link {
-    /// Whether the stream has messages after the cursor.
+    /// The same link with the present retention boundary, which may be beyond an earlier tail.
+    #[must_use]
+    pub fn with_retention(self, stream: &Stream) -> Self {
+        let retained = stream.is_trimmed().then_some(stream.retained());
+        Self { retained, tail: self.tail.max(stream.retained()), ..self }
+    }
+
+    /// The offset from which a worker reads. `None` is the start of the stream.
+    pub fn read_from(&self) -> Option<Offset> {
+        self.acked.max(self.retained)
+    }
+
+    /// The messages after the cursor that can no longer be read.
+    pub fn discarded(&self) -> Option<Range<Offset>> {
+        Some(self.acked.unwrap_or_default()..self.retained?).filter(|range| !range.is_empty())
+    }
+
+    /// Whether the stream has messages after the cursor, discarded ones included.
     pub fn has_pending(&self) -> bool {
         self.tail > self.acked.unwrap_or_default()
     }
+}
+
+/// The limits of a [`LinkPage`].
+#[derive(Debug, Clone, Copy)]
+pub struct PageSize {
+    /// The most names on it.
+    pub links: usize,
+    /// The most names that are examined: explicit links, and those that begin like the pattern.
+    pub candidates: usize,
 }
 
 /// Some of the linked streams.
@@ -70,7 +100,7 @@ impl SubscriptionConfig {
 
     /// Whether the pattern links a stream. The wake stream is never linked, since each wake would
     /// cause the next one.
-    fn matches(&self, name: &StreamName) -> bool {
+    pub fn matches(&self, name: &StreamName) -> bool {
         self.pattern.as_ref().is_some_and(|pattern| pattern.matches(name.local()))
             && self.wake_stream() != Some(name)
     }
@@ -88,7 +118,7 @@ impl Subscription {
         }
     }
 
-    /// The number of links that count towards the limit of the server.
+    /// The number of links that count towards the limit of the bucket.
     pub fn link_count(&self) -> usize {
         self.cursors.len().max(self.explicit.len()).max(self.definition.config.streams.len())
     }
@@ -103,9 +133,10 @@ impl Subscription {
         } else {
             return None;
         };
-        let acked = tail.and_then(|tail| self.cursors.get(&tail.stream)).copied();
+        let stream = tail.map(|tail| tail.stream);
+        let acked = stream.and_then(|stream| self.cursors.get(&stream)).copied();
         let tail = tail.map_or(Offset::ZERO, |tail| tail.offset);
-        Some(Link { name: name.clone(), kind, acked, tail })
+        Some(Link { name: name.clone(), stream, kind, acked, tail, retained: None })
     }
 
     /// The link of a stream that exists.
@@ -113,20 +144,36 @@ impl Subscription {
         self.link_of(&tail.name, Some(tail))
     }
 
-    /// The linked streams among the next `limit` candidates after the name `after`.
-    pub fn link_page(&self, id: &BucketId, bucket: &Bucket, after: &str, limit: usize) -> LinkPage {
+    /// The next linked streams after the name `after`.
+    pub fn link_page(
+        &self,
+        id: &BucketId,
+        bucket: &Bucket,
+        after: &str,
+        size: PageSize,
+    ) -> LinkPage {
         let config = &self.definition.config;
         let start = [id.as_str(), after].join("/");
         let explicit = self.explicit.range::<str, _>((Bound::Excluded(&*start), Bound::Unbounded));
-        let mut candidates: BTreeSet<_> = explicit.take(limit + 1).cloned().collect();
-        if let Some(pattern) = &config.pattern {
-            candidates.extend(bucket.page(id, pattern.prefix(), after, limit + 1).names);
+        let listed = config.pattern.iter().flat_map(|glob| bucket.names(id, glob.prefix(), after));
+        let (mut explicit, mut listed) = (explicit.peekable(), listed.peekable());
+        let (mut names, mut last) = (Vec::new(), None);
+        for _ in 0..size.candidates {
+            if names.len() == size.links {
+                break;
+            }
+            last = explicit.next_if(|name| listed.peek().is_none_or(|other| name <= other));
+            if let Some(name) = last {
+                listed.next_if_eq(&name);
+                names.push(name.clone());
+            } else {
+                last = listed.next();
+                let Some(name) = last else { break };
+                names.extend(config.matches(name).then(|| name.clone()));
+            }
         }
-        let has_more = candidates.len() > limit;
-        let mut names: Vec<_> = candidates.into_iter().take(limit).collect();
-        let next = names.last().filter(|_| has_more).map(|last| last.local().to_owned());
-        names.retain(|name| self.explicit.contains(name) || config.matches(name));
-        LinkPage { names, next }
+        let has_more = explicit.peek().or(listed.peek()).is_some();
+        LinkPage { names, next: last.filter(|_| has_more).map(|last| last.local().to_owned()) }
     }
 
     /// Links streams at their tails. Those that are linked already keep their cursors.

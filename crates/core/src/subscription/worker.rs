@@ -2,11 +2,12 @@
 
 use std::collections::HashMap;
 
-use super::{LinkType, Quota};
+use super::{LinkType, Position, Quota};
 use crate::entry::SubscriptionChange as Change;
 use crate::ids::{NodeTime, Offset, StreamName};
-use crate::refusal::SubscriptionRefusal;
-use crate::values::{Subscription, Tail, Wake};
+use crate::refusal::{Refusal, SubscriptionRefusal};
+use crate::state::Now;
+use crate::values::{Stall, Subscription, Tail, Wake};
 
 /// The wake that a request belongs to. The request is refused unless that wake is the current one.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -17,13 +18,13 @@ pub struct Fence {
     pub generation: u64,
 }
 
-/// The body of a callback or an ack.
+/// The body of a callback or an ack: as it was parsed, or with [`Position`]s.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Ack {
+pub struct Ack<P = (StreamName, Offset)> {
     /// The wake.
     pub fence: Fence,
     /// The offsets up to which streams are processed.
-    pub offsets: Vec<(StreamName, Offset)>,
+    pub offsets: Vec<P>,
     /// Whether the wake ends. Otherwise its lease is extended.
     pub done: bool,
 }
@@ -50,50 +51,72 @@ impl Subscription {
         worker: &str,
         pending: &[Tail],
         random: u64,
-        now: NodeTime,
+        Now { node: now, is_paused, .. }: Now,
     ) -> Result<Vec<Change>, SubscriptionRefusal> {
         self.definition.config.wake_stream().ok_or(SubscriptionRefusal::NotPullWake)?;
+        if is_paused || self.progress.is_paused {
+            return Err(SubscriptionRefusal::Paused);
+        }
         let mut progress = self.progress.clone();
         if let Some(holder) = progress.current(now).and_then(|wake| wake.holder.clone()) {
             return Err(SubscriptionRefusal::Claimed { holder, generation: progress.generation });
         }
         if pending.is_empty() {
-            return Ok(progress.wake.iter().map(|_| self.end_wake()).collect());
+            return Ok(progress.wake.iter().map(|_| self.reset()).collect());
         }
         let wake = progress.woken(random, now);
         (wake.holder, wake.lease_until) = (Some(worker.into()), Some(self.lease_from(now)));
+        wake.event = None;
         progress.succeed();
         Ok(vec![Change::Progressed(progress), Change::Announced(pending.to_vec())])
     }
 
-    /// Moves all cursors of an ack, or none.
+    /// The positions of an ack that have no effect, because their stream or link has ended since the
+    /// wake began. The worker could not know that, so its other positions still apply.
+    pub fn skipped<'a>(&self, positions: &'a [Position]) -> impl Iterator<Item = &'a Position> {
+        let announced = by_name(&self.announced);
+        positions.iter().filter(move |at| self.skips(at, announced.get(&at.name).copied()))
+    }
+
+    fn skips(&self, position: &Position, announced: Option<&Tail>) -> bool {
+        let Position { name, offset, tail, .. } = position;
+        match (self.link_of(name, tail.as_ref()), announced) {
+            (Some(link), Some(announced)) => {
+                let is_passed = *offset == announced.offset && Some(*offset) < link.acked;
+                link.stream != Some(announced.stream) || is_passed
+            }
+            (None, Some(_)) => true,
+            (Some(_), None) => tail.is_none() && *offset > Offset::ZERO,
+            // A wake lists empty streams without announcing them.
+            (None, None) => *offset == Offset::ZERO || self.definition.config.matches(name),
+        }
+    }
+
+    /// Moves all cursors of an ack, except the skipped ones, or none.
     pub(super) fn ack(
         &self,
-        ack: &Ack,
-        tails: &[Tail],
+        ack: &Ack<Position>,
         quota: Quota,
+        random: u64,
         now: NodeTime,
-    ) -> Result<Vec<Change>, SubscriptionRefusal> {
+    ) -> Result<Vec<Change>, Refusal> {
         self.check_fence(&ack.fence, now)?;
-        let (tails, announced) = (by_name(tails), by_name(&self.announced));
+        let announced = by_name(&self.announced);
         let (mut cursors, mut new_links) = (Vec::new(), 0);
-        for (name, offset) in &ack.offsets {
-            let refuse = |why| SubscriptionRefusal::Offset { stream: name.local().into(), why };
-            let tail = tails.get(name).copied();
-            let link =
-                self.link_of(name, tail).ok_or_else(|| refuse("the stream is not linked"))?;
-            let stream = tail.map(|tail| tail.stream);
-            if announced.get(name).is_some_and(|announced| Some(announced.stream) != stream) {
-                return Err(refuse("the stream was deleted during this wake"));
+        for position in &ack.offsets {
+            let announced = announced.get(&position.name).copied();
+            if self.skips(position, announced) {
+                continue;
             }
+            let link = self.link_for(position)?;
             let acked = link.acked.unwrap_or_default();
-            if !(acked..=link.tail).contains(offset) {
-                return Err(refuse("the offset is not between the cursor and the tail"));
+            if position.offset < acked {
+                return Err(position.refusal("the offset is before the cursor"));
             }
-            if let Some(stream) = stream.filter(|_| *offset > acked) {
-                cursors.push((stream, *offset));
+            if let Some(stream) = link.stream.filter(|_| position.offset > acked) {
+                cursors.push((stream, position.offset));
                 // An announced stream was counted when it became pending.
-                let is_counted = link.acked.is_some() || announced.contains_key(name);
+                let is_counted = link.acked.is_some() || announced.is_some();
                 new_links += usize::from(link.kind == LinkType::Glob && !is_counted);
             }
         }
@@ -102,8 +125,14 @@ impl Subscription {
         cursors.sort_unstable();
         let mut progress = self.progress.clone();
         progress.succeed();
-        let extend = |wake| Wake { lease_until: Some(self.lease_from(now)), ..wake };
-        progress.wake = progress.wake.filter(|_| !ack.done).map(extend);
+        if !cursors.is_empty() {
+            progress.acknowledge();
+        }
+        if ack.done {
+            progress.end_wake(Stall::Released, random, now);
+        } else if let Some(wake) = &mut progress.wake {
+            wake.lease_until = Some(self.lease_from(now));
+        }
         Ok(vec![Change::CursorsSet(cursors), Change::Progressed(progress)])
     }
 
@@ -111,10 +140,11 @@ impl Subscription {
     pub(super) fn release(
         &self,
         fence: &Fence,
+        random: u64,
         now: NodeTime,
     ) -> Result<Vec<Change>, SubscriptionRefusal> {
         self.check_fence(fence, now)?;
-        Ok(vec![self.end_wake()])
+        Ok(vec![self.end_wake(Stall::Released, random, now)])
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
+use std::ops::Range;
 use std::sync::Arc;
 
 use crate::glob::Glob;
@@ -11,7 +12,7 @@ use crate::webhook_url::WebhookUrl;
 /// A durable set of cursors. It wakes a worker when a linked stream has grown past its cursor.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Subscription {
-    /// The parts that never change.
+    /// What was set at its creation, or by `PATCH`.
     pub definition: Arc<Definition>,
     /// The streams that are linked by name. They need not exist.
     pub explicit: BTreeSet<StreamName>,
@@ -24,7 +25,7 @@ pub struct Subscription {
     pub announced: Vec<Tail>,
 }
 
-/// The parts of a subscription that are set at its creation.
+/// The parts of a subscription that no wake changes.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Definition {
     /// What the client has requested.
@@ -70,8 +71,30 @@ pub struct Progress {
     pub wake: Option<Wake>,
     /// Deliveries that have failed in a row, across wakes.
     pub failures: u64,
-    /// No delivery is attempted before this time, not even that of a new wake.
+    /// Why the last of them has failed.
+    pub error: Option<String>,
+    /// Delivered wakes in a row that have moved no cursor.
+    pub stalls: u64,
+    /// How the last of them has ended.
+    pub last_stall: Stall,
+    /// The end of the delay after a failure or a stall. It also holds for a new wake.
     pub retry_at: NodeTime,
+    /// Whether a client has paused the subscription.
+    pub is_paused: bool,
+}
+
+/// How a delivered wake ends without having moved a cursor. The numbers are stored.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub enum Stall {
+    /// The worker has released it, or sent `done`.
+    #[default]
+    Released = 0,
+    /// Its lease has ended.
+    LeaseExpired = 1,
+    /// No worker has claimed it in time.
+    Unclaimed = 2,
+    /// Its event was discarded before a claim.
+    EventLost = 3,
 }
 
 /// One request to a worker to process what is pending.
@@ -85,6 +108,21 @@ pub struct Wake {
     pub lease_until: Option<NodeTime>,
     /// The worker that has claimed it.
     pub holder: Option<String>,
+    /// Whether its worker has moved a cursor.
+    pub has_acks: bool,
+    /// The event of a pull-wake, until it is claimed.
+    pub event: Option<WakeEvent>,
+}
+
+/// The message in a wake stream that announces a wake.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct WakeEvent {
+    /// The incarnation of the wake stream.
+    pub stream: StreamId,
+    /// The position of the message.
+    pub range: Range<Offset>,
+    /// When it was appended.
+    pub at: NodeTime,
 }
 
 /// The id of a wake.

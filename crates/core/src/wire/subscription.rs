@@ -1,5 +1,5 @@
 //! Parses the JSON bodies of requests on subscriptions (`protocol.md` §25). Unknown members are
-//! ignored, and `null` counts as missing.
+//! ignored except by `PATCH`, and `null` counts as missing.
 
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
@@ -11,7 +11,7 @@ use crate::ids::{BucketId, StreamName};
 use crate::invalid::{Invalid, code, shown};
 use crate::position::OffsetToken;
 use crate::refusal::{Refusal, SubscriptionRefusal};
-use crate::subscription::{Ack, Fence};
+use crate::subscription::{Ack, Fence, Update};
 use crate::values::{Destination, SubscriptionConfig};
 use crate::webhook_url::WebhookUrl;
 
@@ -22,6 +22,18 @@ const LEASE_MS: RangeInclusive<u64> = 1_000..=600_000;
 const LEASE_MS_DEFAULT: u64 = 30_000;
 const DESCRIPTION_BYTES_MAX: usize = 1024;
 const WORKER_BYTES_MAX: usize = 256;
+
+/// The members of the body of `PATCH`.
+const UPDATE_MEMBERS: [&str; 8] = [
+    "webhook",
+    "paused",
+    "lease_ttl_ms",
+    "description",
+    "type",
+    "pattern",
+    "streams",
+    "wake_stream",
+];
 
 /// The body of a request on a subscription.
 #[derive(Debug)]
@@ -42,49 +54,80 @@ impl SubscriptionBody {
 
     /// The body of `PUT`.
     pub fn config(&self) -> Result<SubscriptionConfig, Refusal> {
-        let pattern = self.optional("pattern", "a string", Value::as_str)?;
-        let pattern = pattern.filter(|text| !text.is_empty()).map(Glob::parse).transpose();
-        let pattern = pattern.map_err(|bad| invalid(bad.rule))?;
-        if !self.bucket.is_base()
-            && pattern.as_ref().is_some_and(|glob| glob.as_str().contains('/'))
-        {
-            return Err(
-                invalid("a pattern in a bucket matches stream ids, which have no '/'").into()
-            );
-        }
-        let streams =
-            if self.object["streams"].is_null() { BTreeSet::new() } else { self.streams()? };
+        let pattern = self.pattern()?;
+        let streams = self.if_present("streams", Self::streams)?.unwrap_or_default();
         if pattern.is_none() && streams.is_empty() {
             return Err(invalid("a subscription needs a pattern or streams").into());
         }
-        let lease = self.optional("lease_ttl_ms", "a whole number of 1000 to 600000", |value| {
-            value.as_u64().filter(|ms| LEASE_MS.contains(ms))
-        })?;
-        let description =
-            self.optional("description", "a string of at most 1024 bytes", |value| {
-                value.as_str().filter(|text| text.len() <= DESCRIPTION_BYTES_MAX).map(str::to_owned)
-            })?;
-        let (destination, lease_ttl_ms) = (self.destination()?, lease.unwrap_or(LEASE_MS_DEFAULT));
+        let lease_ttl_ms = self.lease_ttl_ms()?.unwrap_or(LEASE_MS_DEFAULT);
+        let description = self.description()?;
+        let destination = if self.is_webhook()? {
+            Destination::Webhook(self.url()?)
+        } else {
+            Destination::WakeStream(self.wake_stream()?)
+        };
         if matches!(&destination, Destination::WakeStream(own) if streams.contains(own)) {
             return Err(SubscriptionRefusal::OwnWakeStream.into());
         }
         Ok(SubscriptionConfig { destination, pattern, streams, lease_ttl_ms, description })
     }
 
-    fn destination(&self) -> Result<Destination, Refusal> {
-        match self.object["type"].as_str() {
-            Some("webhook") => {
-                let url =
-                    self.required("webhook", "an object with a url", |hook| hook["url"].as_str())?;
-                let url = WebhookUrl::parse(url).map_err(SubscriptionRefusal::UrlRejected)?;
-                Ok(Destination::Webhook(url))
-            }
-            Some("pull-wake") => {
-                let path = self.required("wake_stream", "a string", Value::as_str)?;
-                Ok(Destination::WakeStream(stream_name(&self.bucket, path)?))
-            }
-            _ => Err(invalid("the member type must be webhook or pull-wake").into()),
+    /// The body of `PATCH`. A misspelled member is refused, since success would suggest a change.
+    pub fn update(&self) -> Result<Update, Refusal> {
+        let mut members = self.object.as_object().into_iter().flat_map(|object| object.keys());
+        if let Some(unknown) = members.find(|name| !UPDATE_MEMBERS.contains(&name.as_str())) {
+            let (known, got) = (UPDATE_MEMBERS[..4].join(", "), shown(unknown));
+            return Err(invalid(format!("PATCH changes the members {known}; got {got}")).into());
         }
+        Ok(Update {
+            url: self.if_present("webhook", Self::url)?,
+            paused: self.optional("paused", "true or false", Value::as_bool)?,
+            lease_ttl_ms: self.lease_ttl_ms()?,
+            description: self.description()?,
+            is_webhook: self.if_present("type", Self::is_webhook)?,
+            pattern: self.pattern()?,
+            streams: self.if_present("streams", Self::streams)?,
+            wake_stream: self.if_present("wake_stream", Self::wake_stream)?,
+        })
+    }
+
+    fn pattern(&self) -> Result<Option<Glob>, Invalid> {
+        let text = self.optional("pattern", "a string", Value::as_str)?;
+        let Some(text) = text.filter(|text| !text.is_empty()) else { return Ok(None) };
+        let glob = Glob::parse(text).map_err(|bad| invalid(bad.rule))?;
+        if !self.bucket.is_base() && glob.as_str().contains('/') {
+            return Err(invalid("a pattern in a bucket matches stream ids, which have no '/'"));
+        }
+        Ok(Some(glob))
+    }
+
+    fn lease_ttl_ms(&self) -> Result<Option<u64>, Invalid> {
+        self.optional("lease_ttl_ms", "a whole number of 1000 to 600000", |value| {
+            value.as_u64().filter(|ms| LEASE_MS.contains(ms))
+        })
+    }
+
+    fn description(&self) -> Result<Option<String>, Invalid> {
+        self.optional("description", "a string of at most 1024 bytes", |value| {
+            value.as_str().filter(|text| text.len() <= DESCRIPTION_BYTES_MAX).map(str::to_owned)
+        })
+    }
+
+    fn is_webhook(&self) -> Result<bool, Invalid> {
+        self.required("type", "webhook or pull-wake", |value| match value.as_str()? {
+            "webhook" => Some(true),
+            "pull-wake" => Some(false),
+            _ => None,
+        })
+    }
+
+    fn url(&self) -> Result<WebhookUrl, Refusal> {
+        let url = self.required("webhook", "an object with a url", |hook| hook["url"].as_str())?;
+        Ok(WebhookUrl::parse(url).map_err(SubscriptionRefusal::UrlRejected)?)
+    }
+
+    fn wake_stream(&self) -> Result<StreamName, Invalid> {
+        stream_name(&self.bucket, self.required("wake_stream", "a string", Value::as_str)?)
     }
 
     /// The member `streams`.
@@ -114,9 +157,7 @@ impl SubscriptionBody {
         let fence = self.fence()?;
         let done = self.optional("done", "true or false", Value::as_bool)?.unwrap_or(false);
         let expected = "a list of at most 1000 objects with the strings stream and offset";
-        let acks = self.optional("acks", expected, |value| {
-            list(value, |ack| ack["stream"].as_str().zip(ack["offset"].as_str()))
-        })?;
+        let acks = self.optional("acks", expected, positions)?;
         let mut offsets = Vec::new();
         for (stream, offset) in acks.unwrap_or_default() {
             let Ok(OffsetToken::At(offset)) = OffsetToken::parse_position(offset) else {
@@ -126,6 +167,26 @@ impl SubscriptionBody {
             offsets.push((stream_name(&self.bucket, stream)?, offset));
         }
         Ok(Ack { fence, offsets, done })
+    }
+
+    /// The body of a seek.
+    pub fn cursors(&self) -> Result<Vec<(StreamName, OffsetToken)>, Invalid> {
+        let expected = "a list of 1 to 1000 objects with the strings stream and offset";
+        let cursors = self.required("cursors", expected, |value| {
+            positions(value).filter(|cursors| !cursors.is_empty())
+        })?;
+        let parse = |(stream, offset)| {
+            Ok((stream_name(&self.bucket, stream)?, OffsetToken::parse(offset)?))
+        };
+        cursors.into_iter().map(parse).collect()
+    }
+
+    fn if_present<T, E>(
+        &self,
+        name: &str,
+        read: fn(&Self) -> Result<T, E>,
+    ) -> Result<Option<T>, E> {
+        (!self.object[name].is_null()).then(|| read(self)).transpose()
     }
 
     fn required<'v, T>(
@@ -157,6 +218,11 @@ pub fn stream_name(bucket: &BucketId, path: &str) -> Result<StreamName, Invalid>
         StreamName::in_bucket(bucket, local)
     };
     name.map_err(|bad| invalid(format!("{}, got {}", bad.rule, shown(path))))
+}
+
+/// The members `stream` and `offset` of each object in a list.
+fn positions(value: &Value) -> Option<Vec<(&str, &str)>> {
+    list(value, |item| item["stream"].as_str().zip(item["offset"].as_str()))
 }
 
 fn list<'v, T>(value: &'v Value, item: impl Fn(&'v Value) -> Option<T>) -> Option<Vec<T>> {

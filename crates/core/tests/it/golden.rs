@@ -22,7 +22,9 @@ use headwater_core::state::{
     ClockStep, Digest, IMAGE_VERSION, Life, Origin, ProducerStamp, Snapshot, State, Uptime,
     Volatile,
 };
-use headwater_core::values::{Definition, Progress, Secret, Tail, Wake, WakeId, WebhookKey};
+use headwater_core::values::{
+    Definition, Progress, Secret, Stall, Tail, Wake, WakeEvent, WakeId, WebhookKey,
+};
 use headwater_core::wire::subscription::SubscriptionBody;
 
 fn bucket() -> BucketId {
@@ -163,10 +165,10 @@ fn entries() -> Vec<(&'static str, Entry)> {
 
 fn subscription_entries() -> impl Iterator<Item = (&'static str, Entry)> {
     let at = NodeTime(1_700_000_000_900);
-    let created = |body: &str| {
+    let definition = |body: &str| {
         let config = SubscriptionBody::parse(&bucket(), body.as_bytes()).unwrap().config().unwrap();
         let (secret, server_url) = (Secret([0x5e; 32]), "https://streams.example".into());
-        Change::Created(Arc::new(Definition { config, created_at: at, secret, server_url }))
+        Arc::new(Definition { config, created_at: at, secret, server_url })
     };
     let webhook = r#"{"type":"webhook","webhook":{"url":"https://a.example/b"},"pattern":"h*"}"#;
     let pull = r#"{"type":"pull-wake","wake_stream":"w","streams":["a"],"description":"mail"}"#;
@@ -175,19 +177,37 @@ fn subscription_entries() -> impl Iterator<Item = (&'static str, Entry)> {
         is_delivered: true,
         lease_until: Some(at),
         holder: Some("one".into()),
+        has_acks: false,
+        event: None,
     };
-    let progress =
-        Progress { generation: 300, wake: Some(wake), failures: 2, retry_at: NodeTime(70_000) };
+    let progress = Progress {
+        generation: 300,
+        wake: Some(wake.clone()),
+        failures: 2,
+        retry_at: NodeTime(70_000),
+        ..Progress::default()
+    };
+    let event = Some(WakeEvent { stream: id(2), range: Offset(300)..Offset(380), at });
+    let stalled = Progress {
+        wake: Some(Wake { has_acks: true, event, ..wake }),
+        error: Some("the receiver answered 500".into()),
+        stalls: 5,
+        last_stall: Stall::EventLost,
+        is_paused: true,
+        ..progress
+    };
     let tail = Tail { name: name(), stream: id(1), offset: Offset(312) };
     let changes = [
-        ("subscription-created", created(webhook)),
-        ("subscription-created-pull", created(pull)),
+        ("subscription-created", Change::Created(definition(webhook))),
+        ("subscription-updated", Change::Updated(definition(webhook))),
+        ("subscription-created-pull", Change::Created(definition(pull))),
         ("subscription-deleted", Change::Deleted),
         ("linked", Change::Linked(vec![name()])),
         ("unlinked", Change::Unlinked(name())),
         ("cursors-set", Change::CursorsSet(vec![(id(1), Offset(300)), (id(2), Offset(0))])),
         ("cursor-removed", Change::CursorRemoved(id(2))),
-        ("progressed", Change::Progressed(progress)),
+        ("progressed-6", Change::Progressed(progress)),
+        ("progressed-6-stalled", Change::Progressed(stalled)),
         ("announced", Change::Announced(vec![tail])),
     ];
     let name = SubscriptionName::new(bucket(), "mail").unwrap();
@@ -257,7 +277,7 @@ fn stored_bytes_are_what_they_were_and_read_back_equal() {
     let mut now: Vec<(&str, Vec<u8>)> =
         entries().iter().map(|(kind, entry)| (*kind, entry.encode().into_vec())).collect();
     let subscribed = "bucket-created default-rule-set subscription-created-pull linked cursors-set \
-        progressed announced";
+        progressed-6 announced";
     let states = [
         ("", state()),
         ("-bucket", after("bucket-created")),
@@ -267,6 +287,8 @@ fn stored_bytes_are_what_they_were_and_read_back_equal() {
         ("-webhook-keys", after("webhook-key-added")),
         ("-rule", after("created-endless rule-set appended trimmed")),
         ("-subscription", after(subscribed)),
+        ("-stalled", after("bucket-created subscription-created progressed-6-stalled")),
+        ("-publish-times", after("created")),
     ];
     let images = states
         .each_ref()
@@ -292,6 +314,8 @@ fn stored_bytes_are_what_they_were_and_read_back_equal() {
         let (_, state) = states.iter().find(|(name, _)| name.trim_matches('-') == part).unwrap();
         assert_eq!(State::from_image(&unhex(&bytes)).as_ref(), Ok(state), "{kind}");
     }
+    let [short, long] = [golden.remove("progressed").unwrap(), golden["progressed-6"].clone()];
+    assert_eq!(Entry::decode(&unhex(&short)).unwrap(), Entry::decode(&unhex(&long)).unwrap());
     assert_eq!(golden.len(), now.len(), "a golden line for each kind, and no other");
     for (kind, bytes) in now {
         assert_eq!(golden[kind], hex(&bytes), "{kind}");

@@ -15,6 +15,13 @@ use super::feed::Feeds;
 /// The changes of each stream, merged into one.
 pub(super) type ChangeSet = HashMap<StreamId, StreamChange, IdHash>;
 
+/// Adds later changes to a set.
+pub(super) fn merge(set: &mut ChangeSet, changes: impl Iterator<Item = StreamChange>) {
+    for change in changes {
+        set.entry(change.id).and_modify(|earlier| earlier.merge(&change)).or_insert(change);
+    }
+}
+
 /// Durable changes that were not distributed yet.
 pub(super) struct RecentChanges {
     /// The changes, and the log position up to which none is missing.
@@ -32,12 +39,7 @@ impl RecentChanges {
     pub(super) fn add(&self, changes: impl Iterator<Item = StreamChange>, durable: Lsn) {
         let mut inner = self.inner.lock();
         let was_empty = inner.0.is_empty();
-        for change in changes {
-            let StreamChange { ends, has_rule, .. } = change;
-            let merged = inner.0.entry(change.id).or_insert(change);
-            merged.ends |= ends;
-            merged.has_rule |= has_rule;
-        }
+        merge(&mut inner.0, changes);
         inner.1 = durable;
         if was_empty && !inner.0.is_empty() {
             self.signal.notify_one();
@@ -59,7 +61,7 @@ impl Engine {
     }
 
     /// Distributes the changes of all commits so far.
-    pub(crate) fn distribute_changes(&self) {
+    pub fn distribute_changes(&self) {
         drop(self.current_feeds());
     }
 

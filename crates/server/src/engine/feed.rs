@@ -51,10 +51,10 @@ impl Feeds {
 }
 
 /// The state of one response of the feed. [`Engine::scan_feed`] returns its streams in steps.
-#[derive(Debug)]
-pub(crate) struct FeedScan {
+#[derive(Debug, Clone)]
+pub struct FeedScan {
     /// The token for the next poll.
-    pub(crate) next: ChangeToken,
+    pub next: ChangeToken,
     /// The position of the client. `None` if the response is the whole listing.
     since: Option<Lsn>,
     bucket: BucketId,
@@ -68,26 +68,28 @@ pub(crate) struct FeedScan {
 
 /// A stream in a response of the feed.
 #[derive(Debug)]
-pub(crate) enum FeedItem {
+pub enum FeedItem {
+    /// It exists.
     Live(Box<StreamMetadata>),
+    /// It was deleted, or has expired.
     Deleted(StreamName),
 }
 
 impl FeedScan {
     /// Whether the response has all selected streams, not only the changed ones.
-    pub(crate) fn is_whole_listing(&self) -> bool {
+    pub fn is_whole_listing(&self) -> bool {
         self.since.is_none()
     }
 
     /// Whether all streams were returned.
-    pub(crate) fn is_finished(&self) -> bool {
+    pub fn is_finished(&self) -> bool {
         self.changed.1 == self.changed.0.len() && self.unchecked.is_none()
     }
 }
 
 impl Engine {
     /// Begins a response of the feed.
-    pub(crate) fn poll_feed(
+    pub fn poll_feed(
         &self,
         bucket: &BucketId,
         selection: &Selection,
@@ -131,7 +133,7 @@ impl Engine {
     }
 
     /// The next streams of a response. There may be none although the scan is not finished.
-    pub(crate) fn scan_feed(&self, scan: &mut FeedScan) -> DurableResult<Vec<FeedItem>> {
+    pub fn scan_feed(&self, scan: &mut FeedScan) -> DurableResult<Vec<FeedItem>> {
         let (changed, returned) = &mut scan.changed;
         let known: Vec<_> = changed[*returned..].iter().take(STREAMS_A_STEP).cloned().collect();
         *returned += known.len();

@@ -41,7 +41,8 @@ use headwater_storage::{CheckpointWriter, Disk, Options, Recovery, Store};
 use parking_lot::Mutex;
 
 pub use error::{Effect, EngineError};
-pub(crate) use feed::{FeedItem, FeedScan, FeedWatch};
+pub(crate) use feed::FeedWatch;
+pub use feed::{FeedItem, FeedScan};
 pub use inspect::{BucketNow, BucketSize, Contents};
 pub use listing::{BucketMetadata, DurableResult, Listing};
 pub use publish::{Durable, PendingOutcome};
@@ -50,8 +51,10 @@ pub use reader::{StreamLookup, StreamWatch};
 pub use recovery::OpenError;
 pub use remote::{LeaseWaiter, Remote};
 pub use submit::Outcome;
-pub use subscriptions::SubscriptionLimits;
-pub(crate) use subscriptions::{Delivery, Lease, SubscriptionStatus};
+pub use subscriptions::{
+    Acknowledged, Delivery, DeliveryCounts, Lease, SubscriptionCounts, SubscriptionLimits,
+    SubscriptionStats, SubscriptionStatus, Unlocated,
+};
 pub use watermark::CommitWaiter;
 pub(crate) use watermark::WAKE_QUEUES_MAX;
 

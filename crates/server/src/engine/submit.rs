@@ -83,7 +83,7 @@ impl Engine {
     }
 
     /// Submits the deletion of a bucket, and frees what the engine keeps for it outside the shards.
-    pub(crate) fn delete_bucket(&self, bucket: &BucketId) -> Result<PendingOutcome, EngineError> {
+    pub fn delete_bucket(&self, bucket: &BucketId) -> Result<PendingOutcome, EngineError> {
         let pending = self.submit(&Command::DeleteBucket(bucket.clone()))?;
         if matches!(pending.outcome, Outcome::Accepted(_)) {
             self.feeds.lock().remove_bucket(bucket);

@@ -8,31 +8,39 @@
 //! ```
 
 mod delivery;
+mod patterns;
 mod pending;
+mod positions;
 mod queue;
 mod requests;
+mod scan;
 mod views;
+mod wake_streams;
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
 use headwater_core::command::Command;
-use headwater_core::ids::{BucketId, NodeTime, StreamName, SubscriptionName};
+use headwater_core::ids::{BucketId, NodeTime, Offset, StreamId, StreamName, SubscriptionName};
 use headwater_core::refusal::Refusal;
 use headwater_core::subscription::{Due, Quota, SubscriptionCommand, Verb};
-use headwater_core::values::{Definition, Destination, Subscription};
+use headwater_core::values::{Definition, Destination, Progress, Subscription};
 use headwater_format::hash::IdHash;
 use parking_lot::Mutex;
 
-pub(crate) use self::delivery::Delivery;
-use self::pending::{FanOut, Pending, Scan};
+pub use self::delivery::Delivery;
+use self::patterns::PatternIndex;
+use self::pending::{FanOut, Pending};
+pub use self::positions::Unlocated;
 use self::queue::DeliveryQueue;
-pub(crate) use self::views::{Lease, SubscriptionStatus};
-use super::changes::ChangeSet;
+pub use self::requests::Acknowledged;
+use self::scan::Scans;
+pub use self::views::{Lease, SubscriptionStats, SubscriptionStatus};
+use self::wake_streams::WakeStreams;
+use super::changes::{self, ChangeSet};
 use super::name_index::NameIndex;
 use super::timers::Timers;
 use super::{Engine, EngineError};
-use crate::random;
 
 /// How many due subscriptions one step advances.
 const TIMERS_A_STEP: usize = 64;
@@ -43,10 +51,10 @@ const FAILED_WRITE_REST_MS: u64 = 1_000;
 /// The limits for the subscriptions of a server.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct SubscriptionLimits {
-    /// The most subscriptions: 409.
+    /// The most subscriptions of a bucket: 409.
     pub subscriptions_max: usize,
-    /// The most links of all subscriptions: 409. At the limit, new streams that only match a
-    /// pattern cause no wake until links are removed.
+    /// The most links of a bucket's subscriptions: 409. At the limit, new streams that only match
+    /// a pattern cause no wake until links are removed.
     pub links_max: usize,
     /// The most webhook requests at a time. Further ones wait. One receiver gets at most half.
     pub deliveries_max: usize,
@@ -59,7 +67,6 @@ impl Default for SubscriptionLimits {
 }
 
 /// The engine's state for subscriptions.
-#[derive(Default)]
 pub(super) struct Subscriptions {
     tracker: Mutex<Tracker>,
     /// Changed streams that the tracker has not taken yet. `None` while there is no subscription.
@@ -67,10 +74,18 @@ pub(super) struct Subscriptions {
 }
 
 impl Subscriptions {
+    /// Wake ids and jitter are derived from `seed`, so that a simulation can be repeated.
+    pub(super) fn new(seed: u128) -> Self {
+        Self {
+            tracker: Mutex::new(Tracker { seed, ..Tracker::default() }),
+            incoming: Mutex::default(),
+        }
+    }
+
     pub(super) fn add(&self, changes: ChangeSet) {
         match &mut *self.incoming.lock() {
             Some(incoming) if incoming.is_empty() => *incoming = changes,
-            Some(incoming) => incoming.extend(changes),
+            Some(incoming) => changes::merge(incoming, changes.into_values()),
             None => {}
         }
     }
@@ -83,63 +98,91 @@ struct SubscriptionNo(u64);
 #[derive(Default)]
 struct Tracker {
     limits: SubscriptionLimits,
-    numbers: HashMap<BucketId, HashMap<SubscriptionName, SubscriptionNo>>,
+    /// Changes with each random number.
+    seed: u128,
+    buckets: HashMap<BucketId, TrackedBucket>,
     tracked: HashMap<SubscriptionNo, Tracked, IdHash>,
     last_no: SubscriptionNo,
-    /// Subscriptions by their explicit links, and by the prefixes of their patterns.
-    index: NameIndex<SubscriptionNo>,
+    /// Subscriptions by their explicit links.
+    explicit: NameIndex<SubscriptionNo>,
+    wake_streams: WakeStreams,
     fan_out: FanOut,
-    /// Subscriptions whose links all have to be checked.
-    scans: BTreeMap<SubscriptionNo, Scan>,
+    scans: Scans,
     /// Subscriptions that have skipped a stream at the limit of links.
     over_limit: Timers<SubscriptionNo, NodeTime>,
     /// When [`Tracker::advance`] is due.
     timers: Timers<SubscriptionNo, NodeTime>,
     queue: DeliveryQueue<SubscriptionNo>,
-    /// The stored links of all subscriptions, and their pending streams that have no cursor yet.
+    counts: SubscriptionCounts,
+}
+
+/// The subscriptions of one bucket.
+#[derive(Default)]
+struct TrackedBucket {
+    numbers: HashMap<SubscriptionName, SubscriptionNo>,
+    patterns: PatternIndex<SubscriptionNo>,
+    /// Their stored links, and their pending streams that have no cursor yet.
     links: usize,
-    webhooks: DeliveryCounts,
-    wake_events: DeliveryCounts,
 }
 
 /// The derived state of one subscription.
 struct Tracked {
     name: SubscriptionName,
     definition: Arc<Definition>,
-    /// The names under which it is in the index.
+    is_paused: bool,
+    /// The names under which it is in [`Tracker::explicit`].
     indexed: BTreeSet<StreamName>,
     stored_links: usize,
     pending: Pending,
     /// The generation of the newest webhook request, while that waits for its response.
     in_flight: Option<u64>,
-    /// Why the last delivery has failed.
-    last_error: Option<String>,
+    /// The start of the event of its wake, while that is unclaimed.
+    unclaimed: Option<(StreamId, Offset)>,
+    /// Whether its last entry could not be written.
+    has_write_error: bool,
 }
 
-/// Deliveries since the start.
+/// What has happened since the start.
 #[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct DeliveryCounts {
-    pub(crate) attempted: u64,
-    pub(crate) failed: u64,
+pub struct SubscriptionCounts {
+    /// Webhook requests.
+    pub webhooks: DeliveryCounts,
+    /// Appends to wake streams.
+    pub wake_events: DeliveryCounts,
+    /// Pending bytes that retention has discarded, once for each subscription.
+    pub trimmed_bytes: u64,
+    /// The same for streams that were deleted or have expired.
+    pub deleted_bytes: u64,
+}
+
+/// Deliveries of one type.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct DeliveryCounts {
+    /// All of them.
+    pub attempted: u64,
+    /// Those that have failed.
+    pub failed: u64,
 }
 
 impl Engine {
     /// Begins to drive the stored subscriptions.
-    pub(crate) fn start_subscriptions(&self, limits: SubscriptionLimits) {
+    pub fn start_subscriptions(&self, limits: SubscriptionLimits) {
         let mut tracker = self.subscriptions.tracker.lock();
         tracker.limits = limits;
         for shard in &self.shards {
             let names: Vec<_> = shard.lock().state.subscription_names().collect();
             for name in &names {
-                tracker.track(self, name);
+                let no = tracker.track(self, name);
+                tracker.scans.after_start(name.bucket(), no);
             }
         }
     }
 
     /// Does one step of the background work of subscriptions. Returns whether more is left.
-    pub(crate) fn drive_subscriptions(&self) -> bool {
+    pub fn drive_subscriptions(&self) -> bool {
         let mut tracker = self.subscriptions.tracker.lock();
-        let is_busy = tracker.find_pending(self);
+        tracker.match_changes(self);
+        let is_busy = tracker.scan_any(self) || !tracker.fan_out.is_finished();
         let now = self.now().node;
         for _ in 0..TIMERS_A_STEP {
             let Some(no) = tracker.timers.pop(now) else { return is_busy };
@@ -151,7 +194,8 @@ impl Engine {
     /// Stops driving the subscriptions that were deleted with their bucket.
     pub(super) fn untrack_subscriptions(&self, bucket: &BucketId) {
         let mut tracker = self.subscriptions.tracker.lock();
-        for name in tracker.numbers.get(bucket).cloned().unwrap_or_default().keys() {
+        let numbers = tracker.buckets.get(bucket).map(|found| found.numbers.clone());
+        for name in numbers.unwrap_or_default().keys() {
             // Bucket and subscription may have been created again meanwhile.
             if self.with_subscription(name, |_| ()).is_err() {
                 tracker.untrack(self, name);
@@ -159,8 +203,8 @@ impl Engine {
         }
     }
 
-    /// Reads a subscription under the lock of its shard.
-    fn with_subscription<T>(
+    /// Reads a subscription under the lock of its shard. It may not be durable.
+    pub fn with_subscription<T>(
         &self,
         name: &SubscriptionName,
         read: impl FnOnce(&Subscription) -> T,
@@ -171,65 +215,124 @@ impl Engine {
 
 impl Tracker {
     fn number(&self, name: &SubscriptionName) -> Option<SubscriptionNo> {
-        self.numbers.get(name.bucket())?.get(name).copied()
+        self.buckets.get(name.bucket())?.numbers.get(name).copied()
     }
 
-    fn link_quota(&self) -> Quota {
-        Quota { used: self.links, limit: self.limits.links_max }
+    /// The use of the limits for subscriptions and for links.
+    fn quotas(&self, bucket: &BucketId) -> [Quota; 2] {
+        let found = self.buckets.get(bucket);
+        let (subscriptions, links) =
+            found.map_or((0, 0), |found| (found.numbers.len(), found.links));
+        [
+            Quota { used: subscriptions, limit: self.limits.subscriptions_max },
+            Quota { used: links, limit: self.limits.links_max },
+        ]
     }
 
-    /// Adds a stored subscription. Its scan finds what was appended before it was in the index.
-    fn track(&mut self, engine: &Engine, name: &SubscriptionName) {
+    /// Adds the subscriptions that may link a stream to `found`, each once.
+    fn linking(&self, name: &StreamName, found: &mut Vec<SubscriptionNo>) {
+        let Some(bucket) = self.buckets.get(name.bucket_str()) else { return };
+        found.extend(self.explicit.matching(name).flatten());
+        bucket.patterns.candidates(name.local().as_bytes(), &mut |no| {
+            if self.tracked.get(&no).is_some_and(|tracked| !tracked.indexed.contains(name)) {
+                found.push(no);
+            }
+        });
+    }
+
+    /// Adds a stored subscription. A scan has to find what was appended before.
+    fn track(&mut self, engine: &Engine, name: &SubscriptionName) -> SubscriptionNo {
         self.untrack(engine, name);
+        self.last_no.0 += 1;
+        let no = self.last_no;
         let tracked = engine.with_subscription(name, |subscription| Tracked {
             name: name.clone(),
             definition: Arc::clone(&subscription.definition),
+            is_paused: false,
             indexed: subscription.explicit.clone(),
-            stored_links: subscription.link_count(),
+            stored_links: 0,
             pending: Pending::default(),
             in_flight: None,
-            last_error: None,
+            unclaimed: None,
+            has_write_error: false,
         });
-        let Ok(tracked) = tracked else { return };
+        let Ok(tracked) = tracked else { return no };
         engine.subscriptions.incoming.lock().get_or_insert_default();
-        self.last_no.0 += 1;
-        let no = self.last_no;
+        let bucket = self.buckets.entry(name.bucket().clone()).or_default();
+        bucket.numbers.insert(name.clone(), no);
         if let Some(pattern) = &tracked.definition.config.pattern {
-            self.index.insert_prefix(name.bucket(), pattern.prefix(), no);
+            bucket.patterns.insert(pattern, no);
         }
         for stream in &tracked.indexed {
-            self.index.insert_name(stream, no);
+            self.explicit.insert_name(stream, no);
         }
-        self.links += tracked.stored_links;
-        self.numbers.entry(name.bucket().clone()).or_default().insert(name.clone(), no);
+        if let Some(stream) = tracked.definition.config.wake_stream() {
+            self.wake_streams.add(stream);
+        }
         self.tracked.insert(no, tracked);
-        self.scans.insert(no, Scan::default());
+        self.refresh(engine, name);
+        no
     }
 
     fn untrack(&mut self, engine: &Engine, name: &SubscriptionName) {
-        let Some(numbers) = self.numbers.get_mut(name.bucket()) else { return };
-        let found = numbers.remove(name).and_then(|no| self.tracked.remove_entry(&no));
+        let Some(bucket) = self.buckets.get_mut(name.bucket()) else { return };
+        let found = bucket.numbers.remove(name).and_then(|no| self.tracked.remove_entry(&no));
         let Some((no, tracked)) = found else { return };
-        if numbers.is_empty() {
-            self.numbers.remove(name.bucket());
-        }
         let config = &tracked.definition.config;
         if let Some(pattern) = &config.pattern {
-            self.index.remove_prefix(name.bucket(), pattern.prefix(), no);
+            bucket.patterns.remove(pattern, no);
+        }
+        bucket.links -= tracked.stored_links + tracked.pending.new_links();
+        if bucket.numbers.is_empty() {
+            self.buckets.remove(name.bucket());
         }
         for stream in &tracked.indexed {
-            self.index.remove_name(stream, no);
+            self.explicit.remove_name(stream, no);
         }
-        if let Destination::Webhook(url) = &config.destination {
-            self.queue.remove(url, no);
+        match &config.destination {
+            Destination::Webhook(url) => self.queue.remove(url, no),
+            Destination::WakeStream(stream) => self.wake_streams.remove(stream),
         }
-        self.links -= tracked.stored_links + tracked.pending.new_links();
-        self.scans.remove(&no);
+        if let Some(event) = tracked.unclaimed {
+            self.wake_streams.unclaimed.remove(&event);
+        }
         self.over_limit.cancel(no);
         self.timers.cancel(no);
         if self.tracked.is_empty() {
             *engine.subscriptions.incoming.lock() = None;
         }
+    }
+
+    /// Updates what is derived from the stored state of a subscription.
+    fn refresh(&mut self, engine: &Engine, name: &SubscriptionName) -> Option<()> {
+        let bucket = self.buckets.get_mut(name.bucket())?;
+        let no = *bucket.numbers.get(name)?;
+        let tracked = self.tracked.get_mut(&no)?;
+        let refreshed = engine.with_subscription(name, |found| {
+            let before = std::mem::replace(&mut tracked.stored_links, found.link_count());
+            bucket.links = bucket.links + tracked.stored_links - before;
+            (tracked.is_paused, tracked.has_write_error) = (found.progress.is_paused, false);
+            let before = std::mem::replace(&mut tracked.definition, Arc::clone(&found.definition));
+            if let Destination::Webhook(url) = &before.config.destination
+                && !Arc::ptr_eq(&before, &found.definition)
+            {
+                self.queue.remove(url, no);
+            }
+            let event = found.progress.wake.as_ref().and_then(|wake| wake.event.as_ref());
+            let event = event.map(|event| (event.stream, event.range.start));
+            if let Some(before) = std::mem::replace(&mut tracked.unclaimed, event) {
+                self.wake_streams.unclaimed.remove(&before);
+            }
+            self.wake_streams.unclaimed.extend(event.map(|event| (event, no)));
+        });
+        refreshed.ok()
+    }
+
+    fn random(&mut self) -> u64 {
+        self.seed = self.seed.wrapping_add(1 << 64);
+        let mut bytes = [0; 8];
+        blake3::Hasher::new().update(&self.seed.to_le_bytes()).finalize_xof().fill(&mut bytes);
+        u64::from_le_bytes(bytes)
     }
 
     /// Submits a command. Its result is not durable yet.
@@ -239,75 +342,87 @@ impl Tracker {
         name: &SubscriptionName,
         verb: Verb,
     ) -> Result<Result<(), Refusal>, EngineError> {
-        let command = SubscriptionCommand {
-            name: name.clone(),
-            verb,
-            random: random::number(),
-            subscriptions: Quota { used: self.tracked.len(), limit: self.limits.subscriptions_max },
-            links: self.link_quota(),
-        };
-        let outcome = engine.submit(&Command::Subscription(Box::new(command)))?.outcome;
-        if let Some(tracked) = self.number(name).and_then(|no| self.tracked.get_mut(&no)) {
-            let links = engine.with_subscription(name, Subscription::link_count).unwrap_or(0);
-            self.links = self.links + links - std::mem::replace(&mut tracked.stored_links, links);
+        let [subscriptions, mut links] = self.quotas(name.bucket());
+        if let Verb::Seek(positions) = &verb
+            && let Some(tracked) = self.number(name).and_then(|no| self.tracked.get(&no))
+        {
+            // These streams count already, although they have no cursor yet.
+            let streams = positions.iter().filter_map(|position| position.tail.as_ref());
+            let counted = streams.filter(|tail| tracked.pending.is_new_link(tail.stream)).count();
+            links.used = links.used.saturating_sub(counted);
         }
+        let random = self.random();
+        let command =
+            SubscriptionCommand { name: name.clone(), verb, random, subscriptions, links };
+        let outcome = engine.submit(&Command::Subscription(Box::new(command)))?.outcome;
+        self.refresh(engine, name);
         Ok(outcome.decided().map(drop))
     }
 
     /// Submits a command for which no client waits, and sets the timer for the step after it.
-    /// Returns whether the command was accepted.
-    fn submit_own(&mut self, engine: &Engine, no: SubscriptionNo, verb: Verb) -> bool {
-        let Some(name) = self.tracked.get(&no).map(|tracked| tracked.name.clone()) else {
-            return false;
-        };
-        let submitted = self.submit(engine, &name, verb);
-        let mut next = NodeTime(0);
-        if let Err(fault) = &submitted {
-            tracing::warn!(
-                fault = fault.message(),
-                "a subscription is paused after a failed write"
-            );
-            next = engine.now().node.plus(FAILED_WRITE_REST_MS);
+    /// Returns the progress after the command, if that was accepted.
+    fn submit_own(&mut self, engine: &Engine, no: SubscriptionNo, verb: Verb) -> Option<Progress> {
+        let name = self.tracked.get(&no)?.name.clone();
+        let failures = engine.with_subscription(&name, |found| found.progress.failures).ok()?;
+        self.timers.set(no, NodeTime(0));
+        match self.submit(engine, &name, verb) {
+            Ok(decided) => decided.ok()?,
+            Err(fault) => {
+                let fault = fault.message();
+                tracing::warn!(fault, "a subscription waits after a failed write");
+                self.timers.set(no, engine.now().node.plus(FAILED_WRITE_REST_MS));
+                self.tracked.get_mut(&no)?.has_write_error = true;
+                return None;
+            }
         }
-        self.timers.set(no, next);
-        matches!(submitted, Ok(Ok(())))
+        let progress = engine.with_subscription(&name, |found| found.progress.clone()).ok()?;
+        if progress.failures > failures {
+            self.count_failure(no, progress.problem());
+        }
+        Some(progress)
     }
 
     /// Does what is due for a subscription, or sets its timer.
     fn advance(&mut self, engine: &Engine, no: SubscriptionNo) {
         let Some(tracked) = self.tracked.get(&no) else { return };
-        let progress = engine.with_subscription(&tracked.name, |found| found.progress.clone());
-        let Ok(progress) = progress else { return };
-        let is_unanswered =
-            progress.wake.is_some() && tracked.in_flight == Some(progress.generation);
-        let due = progress.due(!tracked.pending.is_empty(), engine.now().node);
-        let next = match (due, &tracked.definition.config.destination) {
-            (Due::Wait(until), _) => until,
-            (Due::ExpireLease, _) => {
-                let has_failed =
-                    is_unanswered && progress.wake.is_some_and(|wake| !wake.is_delivered);
-                if !self.submit_own(engine, no, Verb::ExpireLease { is_unanswered }) {
-                    return;
-                }
-                if has_failed {
-                    self.count_failure(no, "no response before the end of the lease".into());
-                }
-                // The next wake begins now, or a claim could begin it without its event.
-                return self.advance(engine, no);
-            }
+        let is_event_lost = tracked.unclaimed.is_some_and(|(id, at)| at < engine.readable_from(id));
+        let found = engine.with_subscription(&tracked.name, |found| {
+            let Progress { wake, generation, .. } = &found.progress;
+            let is_unanswered = wake.is_some() && tracked.in_flight == Some(*generation);
+            let due = found.due(tracked.pending.backlog(), is_event_lost, engine.now());
+            (due, is_unanswered, found.progress.lease_until())
+        });
+        let Ok((due, is_unanswered, lease_until)) = found else { return };
+        // The end of the scan advances the subscription again.
+        let is_unknown = tracked.pending.is_empty() && self.scans.is_running(no);
+        let end = match (due, &tracked.definition.config.destination) {
+            (Due::ExpireLease, _) => Verb::ExpireLease { is_unanswered },
+            _ if is_unknown => return,
+            (Due::EndUnclaimed(stall), _) => Verb::EndUnclaimed(stall),
+            (Due::Reset, _) => Verb::Reset,
+            (Due::Wait(until), _) => return self.wait(no, until),
             (Due::Deliver, Destination::WakeStream(_)) => {
-                return self.append_wake_event(engine, no);
+                self.append_wake_event(engine, no);
+                return;
             }
             (Due::Deliver, Destination::Webhook(url)) => {
                 // The wake begins when it leaves the queue, so that its lease does not run there.
                 if !is_unanswered {
                     self.queue.push(url, no);
                 }
-                progress.lease_until()
+                return self.wait(no, lease_until);
             }
         };
-        if let Some(next) = next {
-            self.timers.set(no, next);
+        if self.submit_own(engine, no, end).is_some() {
+            // The next wake begins now, or a claim could begin it without its event.
+            self.advance(engine, no);
+        }
+    }
+
+    fn wait(&mut self, no: SubscriptionNo, until: Option<NodeTime>) {
+        match until {
+            Some(until) => self.timers.set(no, until),
+            None => self.timers.cancel(no),
         }
     }
 }

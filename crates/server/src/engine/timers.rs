@@ -58,7 +58,10 @@ impl<K: Copy + Ord + Hash, T: Copy + Ord> Timers<K, T> {
         Some(key)
     }
 
-    #[cfg(test)]
+    pub(super) fn contains(&self, key: K) -> bool {
+        self.by_key.contains_key(&key)
+    }
+
     pub(super) fn len(&self) -> usize {
         self.by_key.len()
     }

@@ -1,8 +1,8 @@
 //! Creates, shows, lists and deletes subscriptions, and changes their links (`protocol.md` §25).
-//! The routes require the action `subscribe`. A subscription reveals the names and tails of its
-//! streams, so the handlers also require `read` on those.
 
+mod access;
 pub(super) mod keys;
+pub(super) mod update;
 pub(super) mod worker;
 
 use std::sync::Arc;
@@ -14,21 +14,23 @@ use headwater_core::invalid::{Invalid, code};
 use headwater_core::lifetime::rfc3339;
 use headwater_core::refusal::{Refusal, SubscriptionRefusal};
 use headwater_core::state::{ClockStep, wall_at};
-use headwater_core::values::{Definition, Destination, Secret, Subscription, SubscriptionConfig};
+use headwater_core::subscription::Position;
+use headwater_core::values::{Definition, Destination, Secret, Subscription};
 use headwater_core::webhook_url::URL_BYTES_MAX;
 use headwater_core::wire::path;
 use headwater_core::wire::problem::Problem;
 use headwater_core::wire::query::ListingQuery;
-use headwater_core::wire::subscription::{STREAMS_MAX, SubscriptionBody};
+use headwater_core::wire::subscription::SubscriptionBody;
 use http::request::Parts;
 use http::{StatusCode, header};
 use serde_json::{Value, json};
 
 use super::App;
+use super::lookup::blocking;
 use super::request_body::SizeLimit;
 use super::respond::{self, Answer, Failure};
 use super::router::Call;
-use crate::engine::SubscriptionStatus;
+use crate::engine::{DurableResult, SubscriptionStatus, Unlocated};
 use crate::random;
 use crate::wake::links_json;
 use crate::wake::signing::SigningKey;
@@ -116,21 +118,21 @@ async fn with_links(
     name: &SubscriptionName,
     query: ListingQuery,
 ) -> Result<Value, Failure> {
-    let status = app.or_refuse(app.engine.subscription_now(name)).await?;
-    app.check_config(head, name, &status.definition.config)?;
+    let status = app.visible_subscription(head, name).await?;
     let limit = query.limit as usize;
     let (mut links, mut next) = (Vec::new(), Some(query.after.unwrap_or_default()));
     while let Some(after) = next.as_ref().filter(|_| links.len() <= limit) {
-        let (more, last) = app.or_refuse(app.engine.links_now(name, after, STREAMS_MAX)).await?;
+        let (more, last) = app.or_refuse(app.engine.links_now(name, after)).await?;
         links.extend(more);
         next = last;
         tokio::task::yield_now().await;
     }
     let has_more = links.len() > limit;
     links.truncate(limit);
+    // Links may have been added since the check above.
     app.check_streams(head, links.iter().map(|link| &link.name))?;
     let mut shown = Describer::new(app, head).await?.describe(&status);
-    shown["streams"] = json!(links_json(&links));
+    shown["streams"] = json!(links_json(&links, app.engine.salt()));
     shown["next_cursor"] = links.last().filter(|_| has_more).map(|link| link.name.local()).into();
     shown["has_more"] = has_more.into();
     Ok(app.engine.after_whole_log(Ok(shown)).wait().await??)
@@ -145,14 +147,23 @@ pub(super) async fn list(Call { app, head, .. }: Call<'_>, bucket: BucketId) -> 
     let has_more = names.len() > limit;
     names.truncate(limit);
     let describer = Describer::new(app, head).await?;
-    let found = names.iter().filter_map(|name| app.engine.subscription_now(name).ok());
-    let entries: Vec<_> = found.map(|status| describer.describe(&status)).collect();
+    let mut entries = Vec::new();
+    for name in &names {
+        if let Ok(status) = app.engine.subscription_now(name)
+            && app.may_see(head, &status).await
+        {
+            entries.push(describer.describe(&status));
+        }
+    }
+    let quotas = app.engine.subscription_quotas(&bucket);
+    let [subscriptions, links] = quotas.map(|it| json!({ "used": it.used, "max": it.limit }));
     let page = json!({
         "prefix": prefix,
         "subscription_count": entries.len(),
         "subscriptions": entries,
         "next_cursor": names.last().filter(|_| has_more).map(SubscriptionName::id),
         "has_more": has_more,
+        "limits": { "subscriptions": subscriptions, "links": links },
     });
     Ok(app.engine.after_whole_log(Ok(respond::json(StatusCode::OK, &page))).wait().await??)
 }
@@ -223,25 +234,13 @@ impl App {
         }
     }
 
-    /// Checks that the credential may read all streams that a configuration can link.
-    fn check_config(
-        &self,
-        head: &Parts,
-        name: &SubscriptionName,
-        config: &SubscriptionConfig,
-    ) -> Result<(), Failure> {
-        if let Some(pattern) = &config.pattern {
-            self.check(head, Action::Read, Subject::Listing(name.bucket(), pattern.prefix()))?;
+    /// The positions of an ack or a seek.
+    async fn locate(&self, prepared: DurableResult<Unlocated>) -> Result<Vec<Position>, Failure> {
+        let (unlocated, engine) = (prepared.wait().await??, Arc::clone(&self.engine));
+        if unlocated.needs_storage() {
+            return blocking(move || engine.locate(unlocated)).await;
         }
-        self.check_streams(head, &config.streams)
-    }
-
-    fn check_streams<'a>(
-        &self,
-        head: &Parts,
-        names: impl IntoIterator<Item = &'a StreamName>,
-    ) -> Result<(), Failure> {
-        names.into_iter().try_for_each(|name| self.check(head, Action::Read, Subject::Stream(name)))
+        Ok(engine.locate(unlocated)?)
     }
 }
 
@@ -250,6 +249,7 @@ struct Describer {
     steps: Vec<ClockStep>,
     /// The member `signing` of webhooks.
     signing: Value,
+    is_server_paused: bool,
 }
 
 impl Describer {
@@ -258,7 +258,7 @@ impl Describer {
         let kid = keys.last().map(|key| SigningKey::new(key).id());
         let signing =
             json!({ "alg": "ed25519", "kid": kid, "jwks_url": app.absolute(head, path::JWKS) });
-        Ok(Self { steps: app.clock_steps().await?, signing })
+        Ok(Self { steps: app.clock_steps().await?, signing, is_server_paused: app.config.paused })
     }
 
     fn describe(&self, status: &SubscriptionStatus) -> Value {
@@ -270,7 +270,13 @@ impl Describer {
             }
             Destination::WakeStream(_) => ("pull-wake", Value::Null),
         };
-        let will_retry = progress.failures > 0 && *pending_streams > 0;
+        let is_paused = progress.is_paused || self.is_server_paused;
+        let state = match last_error {
+            _ if is_paused => "paused",
+            Some(_) => "failed",
+            None => "active",
+        };
+        let will_retry = !is_paused && *pending_streams > 0 && progress.problem().is_some();
         let time = |at| rfc3339(wall_at(&self.steps, at));
         json!({
             "id": name.id(),
@@ -282,12 +288,13 @@ impl Describer {
             "lease_ttl_ms": config.lease_ttl_ms,
             "description": config.description,
             "created_at": time(definition.created_at),
-            "status": if will_retry { "failed" } else { "active" },
+            "status": state,
+            "paused": progress.is_paused,
             "generation": progress.generation,
             "holder": progress.wake.as_ref().and_then(|wake| wake.holder.as_ref()),
             "pending_streams": pending_streams,
-            "next_attempt_at": will_retry.then(|| time(progress.retry_at)),
-            "last_error": last_error.as_ref().filter(|_| will_retry),
+            "next_attempt_at": progress.next_attempt().filter(|_| will_retry).map(time),
+            "last_error": last_error,
         })
     }
 }

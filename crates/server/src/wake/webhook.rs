@@ -134,7 +134,7 @@ impl WebhookSender {
             bucket_id: lease.name.bucket().as_str(),
             wake_id: &lease.fence.wake_id,
             generation: lease.fence.generation,
-            streams: links_json(&lease.links),
+            streams: links_json(&lease.links, engine.salt()),
             callback_url: format!("{}{path}/callback", server.trim_end_matches('/')),
             callback_token: token::issue(lease, now.node),
         })?;

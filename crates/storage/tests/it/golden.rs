@@ -102,8 +102,8 @@ fn version_1_opens() {
 }
 
 #[test]
-fn versions_2_to_5_open() {
-    for version in [2, 3, 4, 5] {
+fn versions_2_to_6_open() {
+    for version in 2..=6 {
         opens_with_segments(version);
     }
 }
@@ -125,7 +125,7 @@ fn an_older_directory_is_of_the_newest_version_once_it_was_opened() {
     drop(open_with(&disk, 3, options()).unwrap());
     let mut version = [0; 4];
     disk.open("MANIFEST").unwrap().read_at(&mut version, 8).unwrap();
-    assert_eq!(u32::from_le_bytes(version), 5);
+    assert_eq!(u32::from_le_bytes(version), 6);
 }
 
 fn opens(version: u32) -> (Arc<TestStore>, Recorder) {
@@ -142,21 +142,21 @@ fn opens(version: u32) -> (Arc<TestStore>, Recorder) {
 }
 
 #[test]
-fn the_writer_still_writes_version_5() {
-    let written = example(5).0.contents();
+fn the_writer_still_writes_version_6() {
+    let written = example(6).0.contents();
     if std::env::var("GOLDEN").is_ok_and(|value| value == "write") {
         for dir in DIRS {
-            fs::create_dir_all(path(5).join(dir)).unwrap();
+            fs::create_dir_all(path(6).join(dir)).unwrap();
         }
         for (name, bytes) in &written {
-            fs::write(path(5).join(name), bytes).unwrap();
+            fs::write(path(6).join(name), bytes).unwrap();
         }
     }
-    for ((name, golden), (other, bytes)) in load(5).contents().iter().zip(&written) {
+    for ((name, golden), (other, bytes)) in load(6).contents().iter().zip(&written) {
         assert_eq!(name, other);
         assert!(golden == bytes, "{name} is written differently");
     }
-    assert_eq!(load(5).contents().len(), written.len());
+    assert_eq!(load(6).contents().len(), written.len());
 }
 
 /// Changes one byte; the checksum over the `covered` bytes that end just before the last four is
@@ -184,7 +184,7 @@ fn refused(disk: &MemDisk) -> Error {
 
 #[test]
 fn a_newer_version_is_refused_and_left_untouched() {
-    let golden = load(5);
+    let golden = load(6);
     let newest = format!("log/{}", golden.list("log").unwrap().last().unwrap());
     let versions = golden.contents().into_iter().filter_map(|(name, bytes)| {
         let dir = name.split('/').next().unwrap().to_owned();

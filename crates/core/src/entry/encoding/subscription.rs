@@ -3,16 +3,17 @@
 use std::sync::Arc;
 
 use super::{
-    ANNOUNCED, CURSOR_REMOVED, CURSORS_SET, LINKED, PROGRESSED, SUBSCRIPTION_CREATED,
-    SUBSCRIPTION_DELETED, UNLINKED, put_id, take_array, take_bucket, take_id, take_name, take_time,
+    ANNOUNCED, CURSOR_REMOVED, CURSORS_SET, LINKED, PROGRESSED, SHORT_PROGRESSED,
+    SUBSCRIPTION_CREATED, SUBSCRIPTION_DELETED, SUBSCRIPTION_UPDATED, UNLINKED, put_id, put_range,
+    take_array, take_bucket, take_id, take_name, take_range, take_time,
 };
 use crate::codec::{Damaged, Decoder, Encoder};
 use crate::entry::{Entry, SubscriptionChange as Change};
 use crate::glob::Glob;
 use crate::ids::{Offset, StreamId, StreamName, SubscriptionName};
 use crate::values::{
-    Definition, Destination, Progress, Secret, Subscription, SubscriptionConfig, Tail, Wake,
-    WakeId, WebhookKey,
+    Definition, Destination, Progress, Secret, Stall, Subscription, SubscriptionConfig, Tail, Wake,
+    WakeEvent, WakeId, WebhookKey,
 };
 use crate::webhook_url::WebhookUrl;
 
@@ -23,6 +24,9 @@ pub(super) fn put_entry(e: &mut Encoder, name: &SubscriptionName, change: &Chang
     match change {
         Change::Created(definition) => {
             put_definition(start(e, SUBSCRIPTION_CREATED, name), definition);
+        }
+        Change::Updated(definition) => {
+            put_definition(start(e, SUBSCRIPTION_UPDATED, name), definition);
         }
         Change::Deleted => {
             start(e, SUBSCRIPTION_DELETED, name);
@@ -47,11 +51,13 @@ pub(super) fn take_entry(d: &mut Decoder<'_>, kind: u8) -> Result<Entry, Damaged
     let name = take_parsed(d, "subscription id", |id| SubscriptionName::new(bucket, id))?;
     let change = match kind {
         SUBSCRIPTION_CREATED => Change::Created(take_definition(d)?),
+        SUBSCRIPTION_UPDATED => Change::Updated(take_definition(d)?),
         SUBSCRIPTION_DELETED => Change::Deleted,
         LINKED => Change::Linked(d.collect("links", take_name)?),
         UNLINKED => Change::Unlinked(take_name(d)?),
         CURSORS_SET => Change::CursorsSet(d.collect("cursors", take_cursor)?),
         CURSOR_REMOVED => Change::CursorRemoved(take_id(d)?),
+        SHORT_PROGRESSED => Change::Progressed(take_short_progress(d)?),
         PROGRESSED => Change::Progressed(take_progress(d)?),
         ANNOUNCED => Change::Announced(d.collect("tails", take_tail)?),
         _ => return Err(Damaged { what: "entry kind" }),
@@ -67,13 +73,16 @@ pub(crate) fn put_subscription(e: &mut Encoder, (id, subscription): (&String, &S
     e.list(subscription.announced.iter(), put_tail);
 }
 
-pub(crate) fn take_subscription(d: &mut Decoder<'_>) -> Result<(String, Subscription), Damaged> {
+pub(crate) fn take_subscription(
+    d: &mut Decoder<'_>,
+    has_short_progress: bool,
+) -> Result<(String, Subscription), Damaged> {
     let id = d.text("subscription id")?.to_owned();
     let subscription = Subscription {
         definition: take_definition(d)?,
         explicit: d.collect("links", take_name)?,
         cursors: d.collect("cursors", take_cursor)?,
-        progress: take_progress(d)?,
+        progress: if has_short_progress { take_short_progress(d)? } else { take_progress(d)? },
         announced: d.collect("tails", take_tail)?,
     };
     Ok((id, subscription))
@@ -129,9 +138,39 @@ fn put_progress(e: &mut Encoder, progress: &Progress) {
         });
         e.option(wake.holder.as_deref(), put_text);
     });
+    e.option(progress.error.as_deref(), put_text);
+    e.number(progress.stalls).byte(progress.last_stall as u8).flag(progress.is_paused);
+    if let Some(wake) = &progress.wake {
+        e.flag(wake.has_acks).option(wake.event.as_ref(), |e, event| {
+            put_id(e, event.stream);
+            put_range(e, &event.range);
+            e.number(event.at.0);
+        });
+    }
 }
 
 fn take_progress(d: &mut Decoder<'_>) -> Result<Progress, Damaged> {
+    let mut progress = take_short_progress(d)?;
+    progress.error = d.option("error", |d| d.text("error").map(str::to_owned))?;
+    progress.stalls = d.number("stalls")?;
+    progress.last_stall = match d.byte("stall")? {
+        0 => Stall::Released,
+        1 => Stall::LeaseExpired,
+        2 => Stall::Unclaimed,
+        3 => Stall::EventLost,
+        _ => return Err(Damaged { what: "stall" }),
+    };
+    progress.is_paused = d.flag("paused")?;
+    if let Some(wake) = &mut progress.wake {
+        wake.has_acks = d.flag("has acks")?;
+        wake.event = d.option("wake event", |d| {
+            Ok(WakeEvent { stream: take_id(d)?, range: take_range(d)?, at: take_time(d)? })
+        })?;
+    }
+    Ok(progress)
+}
+
+fn take_short_progress(d: &mut Decoder<'_>) -> Result<Progress, Damaged> {
     Ok(Progress {
         generation: d.number("generation")?,
         failures: d.number("failures")?,
@@ -142,8 +181,11 @@ fn take_progress(d: &mut Decoder<'_>) -> Result<Progress, Damaged> {
                 is_delivered: d.flag("delivered")?,
                 lease_until: d.option("lease", take_time)?,
                 holder: d.option("holder", |d| d.text("holder").map(str::to_owned))?,
+                has_acks: false,
+                event: None,
             })
         })?,
+        ..Progress::default()
     })
 }
 

@@ -70,6 +70,7 @@ fn subscriptions(bucket: BucketId, rest: Option<&str>) -> Result<Option<Target<'
         Some(("callback", None)) => "{subscriptions}/{id}/callback",
         Some(("claim", None)) => "{subscriptions}/{id}/claim",
         Some(("release", None)) => "{subscriptions}/{id}/release",
+        Some(("seek", None)) => "{subscriptions}/{id}/seek",
         Some(("streams", None)) => "{subscriptions}/{id}/streams",
         Some(("streams", Some(path))) => {
             link = Some(linked_stream(&bucket, path)?);

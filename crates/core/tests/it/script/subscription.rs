@@ -3,13 +3,14 @@
 use std::sync::Arc;
 
 use headwater_core::command::Command;
-use headwater_core::ids::{Offset, SubscriptionName};
+use headwater_core::ids::{BucketId, Offset, SubscriptionName};
 use headwater_core::refusal::Refusal;
 use headwater_core::state::State;
 use headwater_core::subscription::{
-    Ack, Due, Fence, Link, Quota, SubscriptionCommand, Verb, WebhookResult,
+    Ack, Attempt, Backlog, Due, Fence, Link, Position, Quota, SubscriptionCommand, Verb,
+    WebhookResult,
 };
-use headwater_core::values::{Definition, Secret, Subscription, Tail, WakeId};
+use headwater_core::values::{Definition, Secret, Stall, Subscription, Tail, WakeId};
 use headwater_core::wire::subscription::{SubscriptionBody, stream_name};
 
 use super::words::Words;
@@ -27,7 +28,7 @@ pub(super) fn command(
     let (bucket, tails) = (name.bucket(), world.tails(name.bucket()));
     let link = |tail: &Tail| world.subscription(name)?.link_at(tail);
     let pending = tails.iter().filter(|tail| link(tail).is_some_and(|link| link.has_pending()));
-    let pending = pending.cloned().collect();
+    let pending: Vec<_> = pending.cloned().collect();
     let generation = words.number("generation").unwrap_or_default();
     let fence = Fence { wake_id: WakeId(RANDOM).to_string(), generation };
     let verb = match words.next() {
@@ -47,18 +48,23 @@ pub(super) fn command(
             Verb::Link(vec![stream], tail)
         }
         "unlink" => Verb::Unlink(stream_name(bucket, words.next())?),
-        "wake" => Verb::Wake(pending),
-        "done" => Verb::Delivered(fence, WebhookResult::Done),
-        "accepted" => Verb::Delivered(fence, WebhookResult::Accepted),
-        "failed" => Verb::Delivered(fence, WebhookResult::Failed),
+        "update" => Verb::Update(SubscriptionBody::parse(bucket, &words.body())?.update()?),
+        "seek" => Verb::Seek(positions(bucket, &tails, words)),
+        "wake" => {
+            let is_new = words.flag("new-stream");
+            let backlog = if is_new { Backlog::NewStream } else { backlog(!pending.is_empty()) };
+            Verb::Wake(Attempt { pending, backlog, is_over_quota: false })
+        }
+        "unclaimed" => Verb::EndUnclaimed(Stall::Unclaimed),
+        "done" => Verb::Delivered(fence, Ok(WebhookResult::Done)),
+        "accepted" => Verb::Delivered(fence, Ok(WebhookResult::Accepted)),
+        "failed" => Verb::Delivered(fence, Err("the receiver answered 500".into())),
         "expire" => Verb::ExpireLease { is_unanswered: words.flag("unanswered") },
         "claim" => Verb::Claim(words.next().into(), pending),
         "release" => Verb::Release(fence),
         "ack" => {
-            let offsets = ["a", "b"].into_iter().filter_map(|id| {
-                Some((stream_name(bucket, id).unwrap(), Offset(words.number(id)?)))
-            });
-            Verb::Ack(Ack { fence, offsets: offsets.collect(), done: words.flag("done") }, tails)
+            let offsets = positions(bucket, &tails, words);
+            Verb::Ack(Ack { fence, offsets, done: words.flag("done") })
         }
         verb => panic!("{}: no such verb: {verb}", words.place),
     };
@@ -73,17 +79,34 @@ pub(super) fn command(
     })))
 }
 
+/// The offsets in the words `a=` and `b=`. All messages of these scripts have two bytes.
+fn positions(bucket: &BucketId, tails: &[Tail], words: &mut Words<'_>) -> Vec<Position> {
+    let position = |id| {
+        let (name, offset) = (stream_name(bucket, id).unwrap(), Offset(words.number(id)?));
+        let tail = tails.iter().find(|tail| tail.name == name).cloned();
+        Some(Position { name, offset, tail, is_inside_message: offset.0 % 2 == 1 })
+    };
+    ["a", "b"].into_iter().filter_map(position).collect()
+}
+
+fn backlog(has_pending: bool) -> Backlog {
+    if has_pending { Backlog::Unchanged } else { Backlog::Empty }
+}
+
 /// The generation, what is due next, and the cursor and tail of each linked stream.
 pub(super) fn state(world: &World, name: &SubscriptionName) -> String {
     let Some(subscription) = world.subscription(name) else { return "none".into() };
     let tails = world.tails(name.bucket());
     let links: Vec<_> = tails.iter().filter_map(|tail| subscription.link_at(tail)).collect();
     let progress = &subscription.progress;
-    let due = match progress.due(links.iter().any(Link::has_pending), world.now.node) {
+    let due = match subscription.due(backlog(links.iter().any(Link::has_pending)), false, world.now)
+    {
         Due::Wait(Some(at)) => format!("wait until {}", at.0),
         Due::Wait(None) => "wait".into(),
         Due::Deliver => "deliver".into(),
         Due::ExpireLease => "expire".into(),
+        Due::EndUnclaimed(_) => "end unclaimed".into(),
+        Due::Reset => "reset".into(),
     };
     let links = links.iter().map(|link| {
         format!("{}={}..{}", link.name.local(), link.acked.unwrap_or_default().0, link.tail.0)

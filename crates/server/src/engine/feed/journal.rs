@@ -93,8 +93,7 @@ mod tests {
 
     fn changes(bucket: &BucketId, count: usize) -> ChangeSet {
         let name = StreamName::in_bucket(bucket, "a").unwrap();
-        let change =
-            |id| (id, StreamChange { id, name: name.clone(), ends: false, has_rule: false });
+        let change = |id| (id, StreamChange::created(id, name.clone()));
         (0..count as u64).map(StreamId).map(change).collect()
     }
 

@@ -1,27 +1,29 @@
 //! Delivers wakes: appends their events, or hands them to the sender of webhooks and records the
 //! result.
 
-use headwater_core::subscription::{Due, Verb, WebhookResult};
-use headwater_core::values::Destination;
+use headwater_core::subscription::{Attempt, Backlog, Due, Verb, WebhookResult};
+use headwater_core::values::{Destination, Progress, Tail};
 use headwater_core::webhook_url::WebhookUrl;
 
 use super::queue::Slot;
-use super::{FAILED_WRITE_REST_MS, Lease, SubscriptionNo, Tracker};
+use super::{Lease, SubscriptionNo, Tracker};
 use crate::engine::{Durable, Engine};
 
 /// A webhook request to send. It must be returned by [`Engine::finish_delivery`].
-pub(crate) struct Delivery {
-    pub(crate) url: WebhookUrl,
-    pub(crate) lease: Lease,
+pub struct Delivery {
+    /// The receiver.
+    pub url: WebhookUrl,
+    /// The wake.
+    pub lease: Lease,
     /// The request may leave when the wake and all its tails are durable.
-    pub(crate) durable: Durable,
+    pub durable: Durable,
     no: SubscriptionNo,
     slot: Slot,
 }
 
 impl Engine {
     /// The next webhook request, if one is due and has a free slot.
-    pub(crate) fn next_delivery(&self) -> Option<Delivery> {
+    pub fn next_delivery(&self) -> Option<Delivery> {
         loop {
             let mut tracker = self.subscriptions.tracker.lock();
             let slots = tracker.limits.deliveries_max;
@@ -35,11 +37,7 @@ impl Engine {
     }
 
     /// Records the result of a webhook request. An error says why it has failed.
-    pub(crate) fn finish_delivery(
-        &self,
-        delivery: Delivery,
-        result: Result<WebhookResult, String>,
-    ) {
+    pub fn finish_delivery(&self, delivery: Delivery, result: Result<WebhookResult, String>) {
         let Delivery { lease, no, slot, .. } = delivery;
         let tracker = &mut *self.subscriptions.tracker.lock();
         self.recent_changes.signal.notify_one();
@@ -48,21 +46,12 @@ impl Engine {
         tracker.advance(self, no);
         let Some(tracked) = tracker.tracked.get_mut(&no) else { return };
         tracked.in_flight.take_if(|sent| *sent == lease.fence.generation);
-        let before = self.with_subscription(&lease.name, |found| {
-            let announced: Vec<_> = found.announced.iter().map(|tail| tail.stream).collect();
-            (announced, found.progress.wake.as_ref().is_some_and(|wake| wake.is_delivered))
+        let announced = self.with_subscription(&lease.name, |found| {
+            found.announced.iter().map(|tail| tail.stream).collect::<Vec<_>>()
         });
-        let (announced, had_callback) = before.unwrap_or_default();
-        let outcome = *result.as_ref().unwrap_or(&WebhookResult::Failed);
-        let is_current = tracker.submit_own(self, no, Verb::Delivered(lease.fence, outcome));
-        if is_current && outcome == WebhookResult::Done {
-            tracker.acknowledged(self, no, &announced);
-        }
-        if is_current
-            && !had_callback
-            && let Err(error) = result
-        {
-            tracker.count_failure(no, error);
+        let is_done = result == Ok(WebhookResult::Done);
+        if tracker.submit_own(self, no, Verb::Delivered(lease.fence, result)).is_some() && is_done {
+            tracker.acknowledged(self, no, &announced.unwrap_or_default());
         }
     }
 }
@@ -75,59 +64,84 @@ impl Tracker {
         engine: &Engine,
         no: SubscriptionNo,
     ) -> Option<(WebhookUrl, Lease)> {
-        let tracked = self.tracked.get_mut(&no)?;
-        let is_retry =
-            engine.with_subscription(&tracked.name, |found| found.progress.wake.is_some());
-        // A retry repeats its streams, so it must not use up the turn of others.
-        let pending = if is_retry.ok()? {
-            Vec::from_iter(tracked.pending.any(engine))
-        } else {
-            engine.announcement(&tracked.name, tracked.pending.next_wake(engine))
+        let name = self.tracked.get(&no)?.name.clone();
+        let undelivered = engine.with_subscription(&name, |found| {
+            found.progress.wake.as_ref().filter(|wake| !wake.is_delivered)?;
+            Some(found.announced.clone())
+        });
+        let mut retried = undelivered.ok()?;
+        let is_outdated = |tail: &Tail| tail.offset < engine.readable_from(tail.stream);
+        if retried.take_if(|announced| announced.iter().any(is_outdated)).is_some() {
+            self.submit_own(engine, no, Verb::Cancel)?;
+        }
+        let pending = &mut self.tracked.get_mut(&no)?.pending;
+        let pending = match retried {
+            // A retry repeats its streams, so it must not use up the turn of others.
+            Some(_) => pending.tails(engine).take(1).collect(),
+            None => engine.announcement(&name, pending.next_wake(engine)),
         };
-        if pending.is_empty() {
-            self.forget_ended(engine, no);
-        }
-        if !self.submit_own(engine, no, Verb::Wake(pending)) {
-            return None;
-        }
-        let (tracked, now) = (self.tracked.get_mut(&no)?, engine.now().node);
-        let due = engine.with_subscription(&tracked.name, |found| found.progress.due(false, now));
-        let lease = engine.lease(&tracked.name).filter(|_| due == Ok(Due::Deliver))?;
+        self.attempt(engine, no, pending, false)?;
+        let due = engine.with_subscription(&name, |it| it.due(Backlog::Empty, false, engine.now()));
+        let lease = self.lease(engine, no).filter(|_| due == Ok(Due::Deliver))?;
+        let tracked = self.tracked.get_mut(&no)?;
         let Destination::Webhook(url) = &tracked.definition.config.destination else { return None };
+        if retried.is_none() {
+            tracked.pending.note_wake();
+        }
         tracked.in_flight = Some(lease.fence.generation);
-        self.webhooks.attempted += 1;
+        self.counts.webhooks.attempted += 1;
         Some((url.clone(), lease))
     }
 
     /// Begins a pull-wake, and appends its event in the same group of entries.
-    pub(super) fn append_wake_event(&mut self, engine: &Engine, no: SubscriptionNo) {
-        let Some(tracked) = self.tracked.get(&no) else { return };
-        let (name, trigger) = (tracked.name.clone(), tracked.pending.any(engine));
-        if trigger.is_none() {
+    pub(super) fn append_wake_event(&mut self, engine: &Engine, no: SubscriptionNo) -> Option<()> {
+        let tracked = self.tracked.get(&no)?;
+        let tails = || tracked.pending.tails(engine);
+        let primary = tails().find(|tail| !self.wake_streams.contains(&tail.name));
+        let is_secondary = primary.is_none();
+        let trigger = Vec::from_iter(primary.or_else(|| tails().next()));
+        let is_over_quota = !engine.allows_wake_event(tracked.name.bucket());
+        let wake = self.attempt(engine, no, trigger, is_over_quota)?.wake?;
+        self.counts.wake_events.attempted += 1;
+        let tracked = self.tracked.get_mut(&no)?;
+        tracked.pending.note_wake();
+        if is_secondary {
+            self.wake_streams.add_secondary(tracked.definition.config.wake_stream()?, wake.event?);
+        }
+        Some(())
+    }
+
+    fn attempt(
+        &mut self,
+        engine: &Engine,
+        no: SubscriptionNo,
+        pending: Vec<Tail>,
+        is_over_quota: bool,
+    ) -> Option<Progress> {
+        let mut backlog = self.tracked.get(&no)?.pending.backlog();
+        if pending.is_empty() {
             self.forget_ended(engine, no);
-        } else if !engine.allows_wake_event(name.bucket()) {
-            self.wake_events.attempted += 1;
-            self.count_failure(no, "the bucket is over its quota".into());
-            self.timers.set(no, engine.now().node.plus(FAILED_WRITE_REST_MS));
-            return;
+            backlog = Backlog::Empty;
         }
-        if self.submit_own(engine, no, Verb::Wake(Vec::from_iter(trigger)))
-            && let Ok(Some(wake)) =
-                engine.with_subscription(&name, |found| found.progress.wake.clone())
-        {
-            self.wake_events.attempted += 1;
-            if !wake.is_delivered {
-                self.count_failure(no, "the wake stream does not exist or is closed".into());
-            }
+        self.submit_own(engine, no, Verb::Wake(Attempt { pending, backlog, is_over_quota }))
+    }
+
+    /// The wake for the worker that has its lease. What it reports as discarded is counted now,
+    /// since the ack can arrive before the change of the trim.
+    pub(super) fn lease(&mut self, engine: &Engine, no: SubscriptionNo) -> Option<Lease> {
+        let lease = engine.lease(&self.tracked.get(&no)?.name)?;
+        for id in lease.links.iter().filter_map(|link| link.discarded().and(link.stream)) {
+            self.check(engine, no, id);
         }
+        Some(lease)
     }
 
     /// Counts and logs a failed delivery.
-    pub(super) fn count_failure(&mut self, no: SubscriptionNo, error: String) {
-        let Some(tracked) = self.tracked.get_mut(&no) else { return };
+    pub(super) fn count_failure(&mut self, no: SubscriptionNo, error: Option<&str>) {
+        let Some(tracked) = self.tracked.get(&no) else { return };
         match tracked.definition.config.destination {
-            Destination::Webhook(_) => self.webhooks.failed += 1,
-            Destination::WakeStream(_) => self.wake_events.failed += 1,
+            Destination::Webhook(_) => self.counts.webhooks.failed += 1,
+            Destination::WakeStream(_) => self.counts.wake_events.failed += 1,
         }
         let subscription = tracked.name.to_string();
         tracing::warn!(
@@ -135,6 +149,5 @@ impl Tracker {
             error,
             "the delivery of a wake has failed and will be retried"
         );
-        tracked.last_error = Some(error);
     }
 }

@@ -1,15 +1,15 @@
-//! Finds the pending streams of each subscription, in bounded steps: from the changes of commits,
-//! and by a scan of all links after a start or a creation.
+//! Keeps the pending streams of each subscription up to date with the changes of commits, in
+//! bounded steps, and counts the pending messages that are discarded.
 
 use std::collections::BTreeMap;
 use std::ops::Bound;
 
 use headwater_core::change::StreamChange;
-use headwater_core::ids::{NodeTime, StreamId};
-use headwater_core::subscription::{Link, LinkType, Verb};
+use headwater_core::ids::{NodeTime, Offset, StreamId};
+use headwater_core::subscription::{Backlog, Link, LinkType, Verb};
 use headwater_core::values::Tail;
 
-use super::{SubscriptionNo, Tracker};
+use super::{SubscriptionNo, Tracked, Tracker};
 use crate::engine::Engine;
 
 /// How many links one step checks.
@@ -21,13 +21,14 @@ const WAKE_STREAMS_MAX: usize = 500;
 const WAKE_NAME_BYTES: usize = 16 * 1024;
 
 /// How long a subscription waits for its next scan after it has hit the limit of links.
-const OVER_LIMIT_REST_MS: u64 = 10_000;
+pub(super) const OVER_LIMIT_REST_MS: u64 = 10_000;
 
 /// The pending streams of one subscription.
 #[derive(Default)]
 pub(super) struct Pending {
-    /// For each stream, whether its link is not stored yet.
-    streams: BTreeMap<StreamId, bool>,
+    streams: BTreeMap<StreamId, PendingStream>,
+    /// What has changed since the last wake began.
+    change: Backlog,
     /// The last stream of the previous wake. The next wake continues after it, so that busy streams
     /// cannot keep others out.
     last_announced: Option<StreamId>,
@@ -35,7 +36,24 @@ pub(super) struct Pending {
     pub(super) since: Option<NodeTime>,
 }
 
+#[derive(Clone, Copy)]
+struct PendingStream {
+    /// Whether its link is not stored yet.
+    is_new_link: bool,
+    /// The messages before this offset are acknowledged, or were counted as discarded.
+    from: Offset,
+}
+
 impl Pending {
+    pub(super) fn backlog(&self) -> Backlog {
+        if self.is_empty() { Backlog::Empty } else { self.change.max(Backlog::Unchanged) }
+    }
+
+    /// Records that a wake has begun, or was claimed.
+    pub(super) fn note_wake(&mut self) {
+        self.change = Backlog::Unchanged;
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.streams.is_empty()
     }
@@ -45,7 +63,11 @@ impl Pending {
     }
 
     pub(super) fn new_links(&self) -> usize {
-        self.streams.values().filter(|is_new| **is_new).count()
+        self.streams.values().filter(|stream| stream.is_new_link).count()
+    }
+
+    pub(super) fn is_new_link(&self, id: StreamId) -> bool {
+        self.streams.get(&id).is_some_and(|stream| stream.is_new_link)
     }
 
     /// The streams for the next wake.
@@ -64,9 +86,9 @@ impl Pending {
         tails
     }
 
-    /// Any pending stream.
-    pub(super) fn any(&self, engine: &Engine) -> Option<Tail> {
-        self.streams.keys().find_map(|id| engine.tail_of(*id))
+    /// The pending streams that still exist.
+    pub(super) fn tails(&self, engine: &Engine) -> impl Iterator<Item = Tail> {
+        self.streams.keys().filter_map(|id| engine.tail_of(*id))
     }
 }
 
@@ -74,141 +96,154 @@ impl Pending {
 #[derive(Default)]
 pub(super) struct FanOut {
     changes: Vec<StreamChange>,
-    /// The subscriptions that one of the changes may concern, each with its stream and whether that
-    /// has ended.
-    checks: Vec<(SubscriptionNo, StreamId, bool)>,
+    /// The change that is being matched, and the subscriptions that it may still concern.
+    current: Option<StreamChange>,
+    subscriptions: Vec<SubscriptionNo>,
     /// The number of batches that were begun.
     pub(super) batches: u64,
 }
 
 impl FanOut {
     pub(super) fn is_finished(&self) -> bool {
-        self.changes.is_empty() && self.checks.is_empty()
-    }
-}
-
-/// The position in the scan of a subscription.
-pub(super) enum Scan {
-    /// Linked streams after this name may be pending.
-    Links(String),
-    /// Cursors after this one may belong to streams that have ended.
-    Cursors(Option<StreamId>),
-}
-
-impl Default for Scan {
-    fn default() -> Self {
-        Self::Links(String::new())
+        self.changes.is_empty() && self.subscriptions.is_empty()
     }
 }
 
 impl Tracker {
-    /// Does one step. Returns whether more is left.
-    pub(super) fn find_pending(&mut self, engine: &Engine) -> bool {
-        self.match_changes(engine);
-        if self.links < self.limits.links_max
-            && let Some(no) = self.over_limit.pop(engine.now().node)
-        {
-            self.scans.insert(no, Scan::default());
-        }
-        if let Some(no) = self.scans.keys().next_back() {
-            self.scan(engine, *no);
-        }
-        !self.fan_out.is_finished() || !self.scans.is_empty()
-    }
-
     /// Continues the current batch of changes, or begins the next one.
     pub(super) fn match_changes(&mut self, engine: &Engine) {
-        if self.fan_out.is_finished() {
+        let mut batch = std::mem::take(&mut self.fan_out);
+        if batch.is_finished() {
             let incoming = engine.subscriptions.incoming.lock().as_mut().map(std::mem::take);
-            self.fan_out.changes = incoming.unwrap_or_default().into_values().collect();
-            self.fan_out.batches += 1;
+            batch.changes = incoming.unwrap_or_default().into_values().collect();
+            batch.batches += 1;
         }
         for _ in 0..LINKS_A_STEP {
-            if let Some((no, id, ends)) = self.fan_out.checks.pop() {
-                let tracked = self.tracked.get(&no);
-                if ends || tracked.is_some_and(|found| !found.pending.streams.contains_key(&id)) {
-                    self.check(engine, no, id);
+            if let Some((no, change)) = batch.subscriptions.pop().zip(batch.current.as_ref()) {
+                self.note_change(engine, no, change);
+                continue;
+            }
+            batch.current = batch.changes.pop();
+            let Some(change) = &batch.current else { break };
+            self.linking(&change.name, &mut batch.subscriptions);
+            if change.ends || change.trims {
+                let end = engine.readable_from(change.id);
+                for no in self.wake_streams.take_unclaimed(change.id, end) {
+                    self.timers.set(no, NodeTime(0));
                 }
-            } else if let Some(StreamChange { id, name, ends, .. }) = self.fan_out.changes.pop() {
-                let matching = self.index.matching(&name).flatten();
-                self.fan_out.checks.extend(matching.map(|no| (*no, id, ends)));
-            } else {
-                break;
             }
         }
+        self.fan_out = batch;
     }
 
-    /// Does one step of the scan of a subscription. Returns false if it has none.
-    pub(super) fn scan(&mut self, engine: &Engine, no: SubscriptionNo) -> bool {
-        let Some((scan, tracked)) = self.scans.remove(&no).zip(self.tracked.get(&no)) else {
-            return false;
-        };
-        let (streams, next): (Vec<_>, _) = match scan {
-            Scan::Links(last) => {
-                let page = engine.link_page(&tracked.name, &last, LINKS_A_STEP).unwrap_or_default();
-                let tails = page.names.iter().filter_map(|name| engine.tail_named(name));
-                let next = page.next.map_or(Scan::Cursors(None), Scan::Links);
-                (tails.map(|tail| tail.stream).collect(), Some(next))
-            }
-            Scan::Cursors(last) => {
-                let streams = engine.with_subscription(&tracked.name, |found| {
-                    found.cursors.range(after(last)).take(LINKS_A_STEP).map(|(id, _)| *id).collect()
-                });
-                let mut streams: Vec<_> = streams.unwrap_or_default();
-                let next = streams.get(LINKS_A_STEP - 1).map(|last| Scan::Cursors(Some(*last)));
-                streams.retain(|id| engine.tail_of(*id).is_none());
-                (streams, next)
-            }
-        };
-        for id in streams {
+    /// Updates a subscription after the change of a stream that it may link.
+    fn note_change(
+        &mut self,
+        engine: &Engine,
+        no: SubscriptionNo,
+        change: &StreamChange,
+    ) -> Option<()> {
+        let StreamChange { id, ends, trims, tail, .. } = *change;
+        let tracked = self.tracked.get(&no)?;
+        let before = tracked.pending.streams.get(&id).map(|stream| stream.from);
+        if ends {
+            let cursor = engine.with_subscription(&tracked.name, |it| it.cursors.get(&id).copied());
+            let from = before.or(cursor.ok()?).unwrap_or(tail);
+            self.counts.deleted_bytes += tail.0.saturating_sub(from.0);
+        }
+        if ends || trims || before.is_none() {
             self.check(engine, no, id);
         }
-        match next {
-            Some(next) => drop(self.scans.insert(no, next)),
-            // A stored lease or retry needs its timer.
-            None => self.timers.set(no, NodeTime(0)),
+        let pending = &mut self.tracked.get_mut(&no)?.pending;
+        let backlog = match before {
+            None if pending.streams.contains_key(&id) => Backlog::NewStream,
+            Some(_) if !(ends || trims || self.wake_streams.contains(&change.name)) => {
+                Backlog::Grown
+            }
+            _ => Backlog::Unchanged,
+        };
+        if backlog > pending.change.max(Backlog::Unchanged) {
+            pending.change = backlog;
+            self.timers.set(no, NodeTime(0));
         }
-        true
+        Some(())
     }
 
     /// Compares the tail of a stream with its cursor, and updates the pending streams.
     pub(super) fn check(&mut self, engine: &Engine, no: SubscriptionNo, id: StreamId) {
-        let Some(tracked) = self.tracked.get_mut(&no) else { return };
-        let shard = engine.shard(id.shard()).lock();
-        let stream = shard.state.stream(id);
-        let (tail, written_at) =
-            stream.and_then(|stream| Some((stream.current_tail()?, stream.written_at))).unzip();
-        drop(shard);
-        let found = engine.with_subscription(&tracked.name, |found| match &tail {
-            Some(tail) => (found.link_at(tail), false),
-            None => (None, found.cursors.contains_key(&id)),
-        });
-        let (link, has_stale_cursor) = found.unwrap_or_default();
-        let pending = &mut tracked.pending;
-        let was_new = pending.streams.remove(&id) == Some(true);
-        self.links -= usize::from(was_new);
-        if let Some(link) = link.filter(Link::has_pending) {
-            let is_new = link.kind == LinkType::Glob && link.acked.is_none();
-            if is_new && !was_new && self.links >= self.limits.links_max {
-                let subscription = tracked.name.to_string();
-                tracing::warn!(
-                    subscription,
-                    "a new stream causes no wake: raise --max-subscription-links"
-                );
-                self.over_limit.set_earlier(no, engine.now().node.plus(OVER_LIMIT_REST_MS));
-            } else {
-                self.links += usize::from(is_new);
-                pending.streams.insert(id, is_new);
-                if pending.since.is_none() {
-                    self.timers.set(no, NodeTime(0));
-                }
-                pending.since = pending.since.into_iter().chain(written_at).min();
+        let Some(tracked) = self.tracked.get(&no) else { return };
+        let stream =
+            engine.with_stream(id, |it| Some((it.current_tail()?, it.retained(), it.written_at)));
+        let Some((tail, retained, written_at)) = stream.flatten() else {
+            let has_cursor =
+                engine.with_subscription(&tracked.name, |it| it.cursors.contains_key(&id));
+            self.remove_pending(no, id);
+            if has_cursor == Ok(true) {
+                self.submit_own(engine, no, Verb::RemoveCursor(id));
             }
+            return;
+        };
+        let is_pull_wake = tracked.definition.config.wake_stream().is_some();
+        let causes_wake = |link: &Link| {
+            let cursor = link.acked.unwrap_or_default();
+            link.has_pending()
+                && !(is_pull_wake && self.wake_streams.has_only_secondary(&tail, cursor))
+        };
+        let link = engine.with_subscription(&tracked.name, |found| found.link_at(&tail));
+        match link.unwrap_or_default().filter(causes_wake) {
+            Some(link) => self.add_pending(engine, no, &link, retained, written_at),
+            None => self.remove_pending(no, id),
+        };
+    }
+
+    /// Adds or updates a pending stream, unless that would exceed the limit of links.
+    fn add_pending(
+        &mut self,
+        engine: &Engine,
+        no: SubscriptionNo,
+        link: &Link,
+        retained: Offset,
+        written_at: NodeTime,
+    ) -> Option<()> {
+        let Tracked { name, pending, .. } = self.tracked.get_mut(&no)?;
+        let (id, links) = (link.stream?, &mut self.buckets.get_mut(name.bucket())?.links);
+        let is_new_link = link.kind == LinkType::Glob && link.acked.is_none();
+        let was_new_link = pending.is_new_link(id);
+        if is_new_link && !was_new_link && *links >= self.limits.links_max {
+            let subscription = name.to_string();
+            tracing::warn!(
+                subscription,
+                "a new stream causes no wake: raise --max-subscription-links"
+            );
+            self.over_limit.set_earlier(no, engine.now().node.plus(OVER_LIMIT_REST_MS));
+            return None;
         }
-        pending.since.take_if(|_| pending.streams.is_empty());
-        if has_stale_cursor {
-            self.submit_own(engine, no, Verb::RemoveCursor(id));
+        *links = *links + usize::from(is_new_link) - usize::from(was_new_link);
+        let cursor = link.acked.unwrap_or_default();
+        let before =
+            pending.streams.insert(id, PendingStream { is_new_link, from: cursor.max(retained) });
+        let bytes = retained.0.saturating_sub(before.map_or(cursor, |it| it.from.max(cursor)).0);
+        if bytes > 0 {
+            let (subscription, stream) = (name.to_string(), link.name.key());
+            tracing::warn!(subscription, stream, bytes, "retention has discarded pending messages");
+            self.counts.trimmed_bytes += bytes;
         }
+        if pending.since.is_none() {
+            self.timers.set(no, NodeTime(0));
+        }
+        pending.since = pending.since.into_iter().chain([written_at]).min();
+        Some(())
+    }
+
+    fn remove_pending(&mut self, no: SubscriptionNo, id: StreamId) -> Option<()> {
+        let Tracked { name, pending, .. } = self.tracked.get_mut(&no)?;
+        let removed = pending.streams.remove(&id)?;
+        self.buckets.get_mut(name.bucket())?.links -= usize::from(removed.is_new_link);
+        if pending.is_empty() {
+            pending.since = None;
+            self.timers.set(no, NodeTime(0));
+        }
+        Some(())
     }
 
     /// Drops pending streams after all of them have ended, without waiting for their changes.
@@ -220,7 +255,7 @@ impl Tracker {
         }
     }
 
-    /// Updates the pending streams after the cursors of `streams` were acknowledged.
+    /// Updates the pending streams after the cursors of `streams` have moved.
     pub(super) fn acknowledged(
         &mut self,
         engine: &Engine,
@@ -237,6 +272,6 @@ impl Tracker {
 }
 
 /// The range of all streams after `last`.
-fn after(last: Option<StreamId>) -> (Bound<StreamId>, Bound<StreamId>) {
+pub(super) fn after(last: Option<StreamId>) -> (Bound<StreamId>, Bound<StreamId>) {
     (last.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded)
 }

@@ -6,15 +6,24 @@ use std::sync::Arc;
 use headwater_core::command::Command;
 use headwater_core::ids::{Offset, StreamId, StreamName, SubscriptionName};
 use headwater_core::refusal::{Refusal, SubscriptionRefusal};
-use headwater_core::subscription::{Ack, Fence, Verb};
+use headwater_core::subscription::{Ack, Fence, Position, Update, Verb};
 use headwater_core::values::{Definition, Secret, Subscription, Tail};
 
-use super::pending::LINKS_A_STEP;
+use super::scan::SCAN_PAGE;
 use super::{Lease, SubscriptionNo, Tracker};
 use crate::engine::{DurableResult, Engine, EngineError, PendingOutcome};
 use crate::random;
 
 type Submitted<T> = Result<DurableResult<T>, EngineError>;
+
+/// The result of an ack.
+#[derive(Debug, Clone)]
+pub struct Acknowledged {
+    /// Whether the wake has ended and another one follows.
+    pub next_wake: bool,
+    /// The streams whose offsets had no effect.
+    pub skipped: Vec<StreamName>,
+}
 
 impl Engine {
     /// Creates a key that signs webhooks. Without `rotate`, only if there is none.
@@ -24,7 +33,7 @@ impl Engine {
 
     /// Adds some of the first cursors of a new subscription to `cursors`. Returns the name after
     /// which to continue, if there are more.
-    pub(crate) fn collect_cursors(
+    pub fn collect_cursors(
         &self,
         (name, new): (&SubscriptionName, &Subscription),
         after: &str,
@@ -32,14 +41,14 @@ impl Engine {
     ) -> Option<String> {
         let shard = self.shard(name.bucket().shard()).lock();
         let bucket = shard.state.bucket(name.bucket()).ok()?;
-        let page = new.link_page(name.bucket(), bucket, after, LINKS_A_STEP);
+        let page = new.link_page(name.bucket(), bucket, after, SCAN_PAGE);
         drop(shard);
         cursors.extend(self.tails(&page.names).iter().map(|tail| (tail.stream, tail.offset)));
         page.next
     }
 
     /// Creates a subscription, or confirms its configuration. Returns whether it is new.
-    pub(crate) fn create_subscription(
+    pub fn create_subscription(
         &self,
         name: &SubscriptionName,
         definition: Arc<Definition>,
@@ -49,28 +58,42 @@ impl Engine {
         let is_new = self.with_subscription(name, |_| ()).is_err();
         let created = tracker.submit(self, name, Verb::Create(definition, cursors))?;
         if is_new && created.is_ok() {
-            tracker.track(self, name);
+            let no = tracker.track(self, name);
+            tracker.scans.begin(no);
         }
         Ok(self.after_whole_log(created.map(|()| is_new)))
     }
 
-    pub(crate) fn delete_subscription(&self, name: &SubscriptionName) -> Submitted<()> {
+    /// Changes, pauses or resumes a subscription.
+    pub fn update_subscription(&self, name: &SubscriptionName, update: Update) -> Submitted<()> {
+        self.change_subscription(name, |_, _| Verb::Update(update), |_, _| Ok(()))
+    }
+
+    /// Sets cursors. The positions come from [`Self::prepare_seek`].
+    pub fn seek(&self, name: &SubscriptionName, positions: Vec<Position>) -> Submitted<()> {
+        let streams: Vec<_> = streams_of(&positions).collect();
+        let verb = |_: &mut Tracker, _| Verb::Seek(positions);
+        self.change_subscription(name, verb, |tracker, no| {
+            tracker.acknowledged(self, no, &streams);
+            Ok(())
+        })
+    }
+
+    /// Deletes a subscription, if it exists.
+    pub fn delete_subscription(&self, name: &SubscriptionName) -> Submitted<()> {
         let mut tracker = self.subscriptions.tracker.lock();
         let deleted = tracker.submit(self, name, Verb::Delete)?;
         tracker.untrack(self, name);
         Ok(self.after_whole_log(deleted))
     }
 
-    pub(crate) fn link_streams(
-        &self,
-        name: &SubscriptionName,
-        streams: &[StreamName],
-    ) -> Submitted<()> {
+    /// Adds explicit links.
+    pub fn link_streams(&self, name: &SubscriptionName, streams: &[StreamName]) -> Submitted<()> {
         let tails = self.tails(streams);
         let verb = |_: &mut Tracker, _| Verb::Link(streams.to_vec(), tails.clone());
         self.change_subscription(name, verb, |tracker, no| {
             for stream in streams {
-                tracker.index.insert_name(stream, no);
+                tracker.explicit.insert_name(stream, no);
             }
             if let Some(tracked) = tracker.tracked.get_mut(&no) {
                 tracked.indexed.extend(streams.iter().cloned());
@@ -83,14 +106,11 @@ impl Engine {
         })
     }
 
-    pub(crate) fn unlink_stream(
-        &self,
-        name: &SubscriptionName,
-        stream: &StreamName,
-    ) -> Submitted<()> {
+    /// Removes an explicit link.
+    pub fn unlink_stream(&self, name: &SubscriptionName, stream: &StreamName) -> Submitted<()> {
         let verb = |_: &mut Tracker, _| Verb::Unlink(stream.clone());
         self.change_subscription(name, verb, |tracker, no| {
-            tracker.index.remove_name(stream, no);
+            tracker.explicit.remove_name(stream, no);
             if let Some(tracked) = tracker.tracked.get_mut(&no) {
                 tracked.indexed.remove(stream);
             }
@@ -101,7 +121,8 @@ impl Engine {
         })
     }
 
-    pub(crate) fn claim(&self, name: &SubscriptionName, worker: &str) -> Submitted<Lease> {
+    /// Gives the lease of a pull-wake to a worker.
+    pub fn claim(&self, name: &SubscriptionName, worker: &str) -> Submitted<Lease> {
         let verb = |tracker: &mut Tracker, no| {
             // Each wake has its event, even if a worker claims it first.
             tracker.advance(self, no);
@@ -111,31 +132,43 @@ impl Engine {
             let pending = tracked.map(|tracked| tracked.pending.next_wake(self));
             Verb::Claim(worker.into(), self.announcement(name, pending.unwrap_or_default()))
         };
-        self.change_subscription(name, verb, |_, _| {
-            self.lease(name).ok_or(SubscriptionRefusal::NoPendingWork.into())
+        self.change_subscription(name, verb, |tracker, no| {
+            if let Some(tracked) = tracker.tracked.get_mut(&no) {
+                tracked.pending.note_wake();
+            }
+            tracker.lease(self, no).ok_or(SubscriptionRefusal::NoPendingWork.into())
         })
     }
 
-    /// Returns whether the wake has ended and another one follows.
-    pub(crate) fn acknowledge(&self, name: &SubscriptionName, ack: Ack) -> Submitted<bool> {
-        let (tails, done) = (self.tails(ack.offsets.iter().map(|(stream, _)| stream)), ack.done);
+    /// Moves cursors for a worker. The positions come from [`Self::prepare_ack`].
+    pub fn acknowledge(
+        &self,
+        name: &SubscriptionName,
+        ack: Ack<Position>,
+    ) -> Submitted<Acknowledged> {
         let cursor = |id| self.with_subscription(name, |found| found.cursors.get(&id).copied());
-        let before: Vec<_> = tails.iter().map(|tail| (tail.stream, cursor(tail.stream))).collect();
-        let verb = |_: &mut Tracker, _| Verb::Ack(ack, tails);
+        let before: Vec<_> = streams_of(&ack.offsets).map(|id| (id, cursor(id))).collect();
+        let skipped = self.with_subscription(name, |found| {
+            found.skipped(&ack.offsets).map(|position| position.name.clone()).collect()
+        });
+        let done = ack.done;
+        let verb = |_: &mut Tracker, _| Verb::Ack(ack);
         self.change_subscription(name, verb, |tracker, no| {
             let moved = before.iter().filter(|(id, old)| cursor(*id) != *old);
             tracker.acknowledged(self, no, &moved.map(|(id, _)| *id).collect::<Vec<_>>());
-            Ok(done && tracker.tracked.get(&no).is_some_and(|found| !found.pending.is_empty()))
+            let has_pending = tracker.tracked.get(&no).is_some_and(|it| !it.pending.is_empty());
+            Ok(Acknowledged { next_wake: done && has_pending, skipped: skipped? })
         })
     }
 
-    pub(crate) fn release(&self, name: &SubscriptionName, fence: Fence) -> Submitted<()> {
+    /// Ends a wake without moving a cursor.
+    pub fn release(&self, name: &SubscriptionName, fence: Fence) -> Submitted<()> {
         self.change_subscription(name, |_, _| Verb::Release(fence), |_, _| Ok(()))
     }
 
     /// Returns a step to repeat until it returns false. The pending streams of the subscription
     /// then include all appends that were acknowledged before this call.
-    pub(crate) fn settle_pending(&self, name: &SubscriptionName) -> impl FnMut() -> bool {
+    pub fn settle_pending(&self, name: &SubscriptionName) -> impl FnMut() -> bool {
         self.distribute_changes();
         let batch = self.subscriptions.tracker.lock().fan_out.batches + 1;
         move || {
@@ -172,4 +205,8 @@ impl Engine {
     fn tails<'a>(&self, names: impl IntoIterator<Item = &'a StreamName>) -> Vec<Tail> {
         names.into_iter().filter_map(|name| self.tail_named(name)).collect()
     }
+}
+
+fn streams_of(positions: &[Position]) -> impl Iterator<Item = StreamId> {
+    positions.iter().filter_map(|position| Some(position.tail.as_ref()?.stream))
 }

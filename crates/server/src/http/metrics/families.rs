@@ -393,19 +393,29 @@ fn lost_lines() -> Family {
         .only(Value::Count(crate::log::dropped()))
 }
 
-fn subscriptions(app: &App) -> [Family; 6] {
+fn subscriptions(app: &App) -> [Family; 8] {
     let stats = app.engine.subscription_stats();
-    let types = [("webhook", stats.webhooks), ("pull-wake", stats.wake_events)];
+    let types = [("webhook", stats.counts.webhooks), ("pull-wake", stats.counts.wake_events)];
+    let causes =
+        [("retention", stats.counts.trimmed_bytes), ("deletion", stats.counts.deleted_bytes)];
     let by_type = |name: &'static str, count| (vec![("type", name)], Value::Count(count));
     [
         Family::gauge("headwater_subscriptions", None, "Subscriptions.")
             .only(level(stats.subscriptions as u64)),
+        Family::gauge("headwater_subscription_links", None, "Links of all subscriptions.")
+            .only(level(stats.links as u64)),
         Family::gauge(
-            "headwater_subscription_links",
+            "headwater_subscriptions_at_link_limit",
             None,
-            "Links of all subscriptions, which --max-subscription-links limits.",
+            "Subscriptions that skip new streams, because their bucket has no room for links.",
         )
-        .only(level(stats.links as u64)),
+        .only(level(stats.over_limit as u64)),
+        Family::counter(
+            "headwater_subscription_discarded",
+            Some(Unit::Bytes),
+            "Messages that were discarded before a subscription acknowledged them, by cause.",
+        )
+        .each(causes.map(|(cause, bytes)| (vec![("cause", cause)], Value::Count(bytes)))),
         Family::counter(
             "headwater_subscription_deliveries",
             None,

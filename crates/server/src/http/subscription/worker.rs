@@ -1,11 +1,10 @@
 //! The requests of workers (`protocol.md` §25.5, §25.6). A claim needs a credential. The others
 //! need only the token of their wake.
 
-use headwater_core::access::{Action, Subject};
-use headwater_core::ids::SubscriptionName;
+use headwater_core::ids::{StreamName, SubscriptionName};
 use headwater_core::refusal::SubscriptionRefusal;
-use headwater_core::subscription::Fence;
-use headwater_core::wire::subscription::{STREAMS_MAX, SubscriptionBody};
+use headwater_core::subscription::{Ack, Fence};
+use headwater_core::wire::subscription::SubscriptionBody;
 use http::request::Parts;
 use http::{StatusCode, header};
 use serde_json::json;
@@ -13,7 +12,6 @@ use serde_json::json;
 use super::read_body;
 use crate::auth::bearer;
 use crate::http::App;
-use crate::http::admission::principal;
 use crate::http::respond::{self, Answer, Failure};
 use crate::http::router::Call;
 use crate::wake::{links_json, token};
@@ -22,17 +20,7 @@ use crate::wake::{links_json, token};
 pub(in crate::http) async fn claim(mut call: Call<'_>, name: SubscriptionName) -> Answer {
     let Call { app, head, .. } = call;
     let worker = read_body(&mut call, &name, |body| Ok(body.worker()?.to_owned())).await?;
-    let status = app.or_refuse(app.engine.subscription_now(&name)).await?;
-    let bucket = Subject::Listing(name.bucket(), "");
-    if principal(head).is_some_and(|principal| principal.check(Action::Read, bucket).is_err()) {
-        app.check_config(head, &name, &status.definition.config)?;
-        let mut links = app.engine.explicit_links_now(&name, None, STREAMS_MAX);
-        while !links.is_empty() {
-            app.check_streams(head, &links)?;
-            links = app.engine.explicit_links_now(&name, links.last(), STREAMS_MAX);
-            tokio::task::yield_now().await;
-        }
-    }
+    app.visible_subscription(head, &name).await?;
     app.settle_pending(&name).await;
     let lease = app.engine.claim(&name, &worker)?.wait().await??;
     // Links may have been added since the check above.
@@ -41,7 +29,7 @@ pub(in crate::http) async fn claim(mut call: Call<'_>, name: SubscriptionName) -
         "wake_id": lease.fence.wake_id,
         "generation": lease.fence.generation,
         "token": token::issue(&lease, app.engine.now().node),
-        "streams": links_json(&lease.links),
+        "streams": links_json(&lease.links, app.engine.salt()),
         "lease_ttl_ms": lease.definition.config.lease_ttl_ms,
     });
     Ok(respond::json(StatusCode::OK, &claimed))
@@ -60,13 +48,19 @@ pub(in crate::http) async fn ack(call: Call<'_>, name: SubscriptionName) -> Answ
 }
 
 async fn acknowledge(mut call: Call<'_>, name: &SubscriptionName, token: WakeToken) -> Answer {
-    let ack = read_body(&mut call, name, SubscriptionBody::ack).await?;
-    token.check(&ack.fence)?;
-    if ack.done {
-        call.app.settle_pending(name).await;
+    let app = call.app;
+    let Ack { fence, offsets, done } = read_body(&mut call, name, SubscriptionBody::ack).await?;
+    token.check(&fence)?;
+    let offsets = app.locate(app.engine.prepare_ack(name, &offsets)).await?;
+    if done {
+        app.settle_pending(name).await;
     }
-    let next_wake = call.app.engine.acknowledge(name, ack)?.wait().await??;
-    Ok(respond::json(StatusCode::OK, &json!({ "ok": true, "next_wake": next_wake })))
+    let acked = app.engine.acknowledge(name, Ack { fence, offsets, done })?.wait().await??;
+    let mut answer = json!({ "ok": true, "next_wake": acked.next_wake });
+    if !acked.skipped.is_empty() {
+        answer["skipped"] = acked.skipped.iter().map(StreamName::local).collect();
+    }
+    Ok(respond::json(StatusCode::OK, &answer))
 }
 
 /// `POST {subscriptions}/{id}/release`.

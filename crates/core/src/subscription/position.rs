@@ -1,0 +1,57 @@
+//! The offsets to which clients move cursors, and `POST …/seek` (`protocol.md` §25.8).
+
+use super::{Link, LinkType, Quota};
+use crate::entry::SubscriptionChange as Change;
+use crate::ids::{Offset, StreamName};
+use crate::refusal::{Refusal, SubscriptionRefusal};
+use crate::values::{Subscription, Tail};
+
+/// An offset in an ack or a seek, with the facts about it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Position {
+    /// The stream, as the client named it.
+    pub name: StreamName,
+    /// The offset.
+    pub offset: Offset,
+    /// The tail of the stream, if it exists.
+    pub tail: Option<Tail>,
+    /// Whether the offset is inside a retained message of that stream.
+    pub is_inside_message: bool,
+}
+
+impl Position {
+    pub(super) fn refusal(&self, why: &'static str) -> Refusal {
+        SubscriptionRefusal::Offset { stream: self.name.local().into(), why }.into()
+    }
+}
+
+impl Subscription {
+    /// The link of a stream, if its cursor can be at `position`.
+    pub(super) fn link_for(&self, position: &Position) -> Result<Link, Refusal> {
+        let link = self.link_of(&position.name, position.tail.as_ref());
+        let link = link.ok_or_else(|| position.refusal("the stream is not linked"))?;
+        if position.offset > link.tail {
+            return Err(position.refusal("the offset is beyond the tail"));
+        }
+        if position.is_inside_message {
+            return Err(Refusal::NotABoundary { offset: position.offset });
+        }
+        Ok(link)
+    }
+
+    /// Sets all cursors, or none. The current wake ends, so that its acks cannot undo this.
+    pub(super) fn seek(
+        &self,
+        positions: &[Position],
+        quota: Quota,
+    ) -> Result<Vec<Change>, Refusal> {
+        let (mut cursors, mut new_links) = (Vec::new(), 0);
+        for position in positions {
+            let link = self.link_for(position)?;
+            cursors.extend(link.stream.map(|stream| (stream, position.offset)));
+            new_links += usize::from(link.kind == LinkType::Glob && link.acked.is_none());
+        }
+        quota.check_links(new_links)?;
+        Ok(vec![Change::CursorsSet(cursors), self.reset()])
+    }
+}

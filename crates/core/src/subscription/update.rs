@@ -1,0 +1,82 @@
+//! `PATCH {subscriptions}/{id}`: changes a subscription, and keeps its cursors (`protocol.md`
+//! §25.8).
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use crate::entry::SubscriptionChange as Change;
+use crate::glob::Glob;
+use crate::ids::StreamName;
+use crate::refusal::SubscriptionRefusal;
+use crate::values::{Definition, Destination, Subscription};
+use crate::webhook_url::WebhookUrl;
+
+/// The body of the request. What is `None` stays as it is.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Update {
+    /// The new URL of a webhook.
+    pub url: Option<WebhookUrl>,
+    /// Pauses or resumes.
+    pub paused: Option<bool>,
+    /// The duration of later leases.
+    pub lease_ttl_ms: Option<u64>,
+    /// The new description.
+    pub description: Option<String>,
+    /// `type`. This and the following members cannot change. They are accepted so that a client can
+    /// send its whole configuration.
+    pub is_webhook: Option<bool>,
+    /// `pattern`.
+    pub pattern: Option<Glob>,
+    /// `streams`.
+    pub streams: Option<BTreeSet<StreamName>>,
+    /// `wake_stream`.
+    pub wake_stream: Option<StreamName>,
+}
+
+impl Subscription {
+    pub(super) fn update(&self, update: &Update) -> Result<Vec<Change>, SubscriptionRefusal> {
+        self.check_unchanged(update)?;
+        let (old, mut config) = (&self.definition.config, self.definition.config.clone());
+        config.destination = update.url.clone().map_or(config.destination, Destination::Webhook);
+        config.lease_ttl_ms = update.lease_ttl_ms.unwrap_or(config.lease_ttl_ms);
+        config.description = update.description.clone().or(config.description);
+
+        let mut progress = self.progress.clone();
+        progress.is_paused = update.paused.unwrap_or(progress.is_paused);
+        if config.destination != old.destination {
+            progress.reset();
+        } else if self.progress.is_paused && !progress.is_paused {
+            let leased = progress.wake.take_if(|wake| wake.lease_until.is_some());
+            progress.reset();
+            progress.wake = leased;
+        }
+
+        let mut changes = Vec::new();
+        if config != *old {
+            let definition = Definition { config, ..(*self.definition).clone() };
+            changes.push(Change::Updated(Arc::new(definition)));
+        }
+        if progress != self.progress {
+            changes.push(Change::Progressed(progress));
+        }
+        Ok(changes)
+    }
+
+    fn check_unchanged(&self, update: &Update) -> Result<(), SubscriptionRefusal> {
+        let Update { url, is_webhook, pattern, streams, wake_stream, .. } = update;
+        let config = &self.definition.config;
+        let is_pull_wake = config.wake_stream().is_some();
+        let member = if *is_webhook == Some(is_pull_wake) || (is_pull_wake && url.is_some()) {
+            "type"
+        } else if pattern.is_some() && *pattern != config.pattern {
+            "pattern"
+        } else if streams.as_ref().is_some_and(|streams| *streams != config.streams) {
+            "streams"
+        } else if wake_stream.is_some() && wake_stream.as_ref() != config.wake_stream() {
+            "wake_stream"
+        } else {
+            return Ok(());
+        };
+        Err(SubscriptionRefusal::Immutable(member))
+    }
+}
