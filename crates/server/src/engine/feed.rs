@@ -17,7 +17,7 @@ use headwater_core::refusal::Refusal;
 use headwater_core::stream::read::StreamMetadata;
 use headwater_core::wire::changes::{After, ChangeToken, FeedId, Selection};
 
-pub(crate) use self::followers::FeedWatch;
+pub use self::followers::FeedWatch;
 use self::followers::Followers;
 use self::journal::Journals;
 pub(super) use self::tombstones::Tombstones;

@@ -2,14 +2,18 @@
 //! methods do not wait for durability, so their results must not be sent to clients.
 
 use headwater_core::access::{Key, KeyId};
+use headwater_core::command::Logged;
 use headwater_core::ids::{
     BucketId, Lsn, NodeTime, Offset, Record, ShardNo, StreamId, StreamName, WallTime,
 };
-use headwater_core::state::{Bucket, ClockStep, wall_at};
+use headwater_core::state::{Bucket, ClockStep, State, wall_at};
 use headwater_core::stream::read::StreamMetadata;
 use headwater_storage::{Blobs, Error, Reader};
 
 use super::Engine;
+
+/// See [`Engine::observe_log`].
+pub(super) type LogObserver = Box<dyn Fn(Lsn, &[Logged]) + Send + Sync>;
 
 /// The current state of a bucket.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -43,6 +47,17 @@ pub struct Contents {
 }
 
 impl Engine {
+    /// Calls `observer` with each later group of entries when it is queued, under the locks of its
+    /// shards. The simulator checks the entries of background work with it.
+    pub fn observe_log(&self, observer: impl Fn(Lsn, &[Logged]) + Send + Sync + 'static) {
+        let _set_already = self.log_observer.set(Box::new(observer)).is_err();
+    }
+
+    /// Reads a shard under its lock.
+    pub fn with_state<T>(&self, shard: ShardNo, read: impl FnOnce(&State) -> T) -> T {
+        read(&self.shard(shard).lock().state)
+    }
+
     /// Counts the contents, shard by shard.
     pub fn contents(&self) -> Contents {
         let mut contents = Contents::default();

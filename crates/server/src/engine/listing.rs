@@ -70,6 +70,11 @@ impl<T> DurableResult<T> {
         Ok(self.value)
     }
 
+    /// The result without a wait. It may not be durable, so it must not be sent to clients.
+    pub fn decided(&self) -> &Result<T, Refusal> {
+        &self.value
+    }
+
     /// Like [`Self::wait`], for callers that drive the engine themselves.
     pub fn poll(&mut self) -> Result<Option<&Result<T, Refusal>>, EngineError> {
         Ok(self.durable.poll()?.then_some(&self.value))

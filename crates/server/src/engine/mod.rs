@@ -41,8 +41,7 @@ use headwater_storage::{CheckpointWriter, Disk, Options, Recovery, Store};
 use parking_lot::Mutex;
 
 pub use error::{Effect, EngineError};
-pub(crate) use feed::FeedWatch;
-pub use feed::{FeedItem, FeedScan};
+pub use feed::{FeedItem, FeedScan, FeedWatch};
 pub use inspect::{BucketNow, BucketSize, Contents};
 pub use listing::{BucketMetadata, DurableResult, Listing};
 pub use publish::{Durable, PendingOutcome};
@@ -111,6 +110,7 @@ pub struct Engine {
     subscriptions: Subscriptions,
     /// Locked after `feeds`, and before any shard.
     rules: Mutex<Rules>,
+    log_observer: OnceLock<inspect::LogObserver>,
 }
 
 /// Background work for [`Engine::maintain`] that was found at a commit.

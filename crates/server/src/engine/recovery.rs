@@ -90,6 +90,7 @@ pub(super) fn open(
         committing: Mutex::default(),
         feeds: Mutex::default(),
         rules: Mutex::default(),
+        log_observer: OnceLock::new(),
         subscriptions: Subscriptions::new(dependencies.log_id),
     };
     engine.resume(names);

@@ -322,6 +322,9 @@ impl Engine {
         #[cfg(test)]
         crate::abort::provoke::panic_at("write");
         let lsn = self.store.enqueue(reservation, &entries, done);
+        if let Some(observer) = self.log_observer.get() {
+            observer(lsn, group);
+        }
         for logged in group {
             let shard = locked.shard(logged.entry.shard());
             shard.state.mark(&logged.entry, lsn);

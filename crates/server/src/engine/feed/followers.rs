@@ -40,7 +40,7 @@ impl Followers {
 }
 
 /// The registration of a follower, which ends when it is dropped.
-pub(crate) struct FeedWatch {
+pub struct FeedWatch {
     engine: Arc<Engine>,
     number: u64,
     signal: Arc<Notify>,
@@ -50,11 +50,7 @@ pub(crate) struct FeedWatch {
 
 impl Engine {
     /// Registers a follower. To miss nothing, call this before the first poll.
-    pub(crate) fn watch_feed(
-        self: &Arc<Self>,
-        bucket: BucketId,
-        selection: Selection,
-    ) -> FeedWatch {
+    pub fn watch_feed(self: &Arc<Self>, bucket: BucketId, selection: Selection) -> FeedWatch {
         let followers = &mut self.feeds.lock().followers;
         followers.last_number += 1;
         let (number, signal) = (followers.last_number, Arc::new(Notify::new()));
@@ -73,7 +69,7 @@ impl Engine {
 
 impl FeedWatch {
     /// Resolves when a selected stream has changed since this last resolved.
-    pub(crate) async fn changed(&self) {
+    pub async fn changed(&self) {
         self.signal.notified().await;
     }
 }
