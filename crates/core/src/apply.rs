@@ -38,6 +38,7 @@ impl State {
             Entry::ClockStepped(step) => self.apply_clock_stepped(*step),
             Entry::Subscription(name, change) => self.apply_subscription(name, change),
             Entry::WebhookKeyAdded(key) => self.apply_webhook_key_added(*key),
+            Entry::ProvenanceSet { id, provenance } => self.apply_provenance_set(*id, provenance),
             Entry::RuleSet { id, rule } => self.apply_rule_set(*id, *rule),
             Entry::DefaultRuleSet { bucket, rule } => self.apply_default_rule_set(bucket, *rule),
             Entry::Trimmed { id, offset, record } => self.apply_trimmed(*id, (*offset, *record)),
@@ -67,6 +68,7 @@ impl State {
             | Entry::Published { id, .. }
             | Entry::Retained { id, .. }
             | Entry::Renewed { id, .. }
+            | Entry::ProvenanceSet { id, .. }
             | Entry::RuleSet { id, .. }
             | Entry::Trimmed { id, .. }
             | Entry::AttributesSet { id, .. } => self.mark_stream(*id, lsn),

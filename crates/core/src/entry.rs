@@ -14,7 +14,8 @@ use crate::ids::{
 };
 use crate::retention_rule::RetentionRule;
 use crate::values::{
-    ClockStep, Definition, Life, Origin, ProducerStamp, Progress, Snapshot, Tail, WebhookKey,
+    ClockStep, Definition, Life, Origin, ProducerStamp, Progress, Provenance, Snapshot, Tail,
+    WebhookKey,
 };
 
 pub(crate) mod encoding;
@@ -141,6 +142,13 @@ pub enum Entry {
     Subscription(SubscriptionName, Box<SubscriptionChange>),
     /// A new key signs webhooks.
     WebhookKeyAdded(WebhookKey),
+    /// A new stream is a copy.
+    ProvenanceSet {
+        /// The incarnation.
+        id: StreamId,
+        /// Its source.
+        provenance: Arc<Provenance>,
+    },
     /// The retention rule of a stream was replaced.
     RuleSet {
         /// The incarnation.
@@ -311,6 +319,7 @@ impl Entry {
             | Self::Retained { id, .. }
             | Self::Renewed { id, .. }
             | Self::RuleSet { id, .. }
+            | Self::ProvenanceSet { id, .. }
             | Self::Trimmed { id, .. }
             | Self::AttributesSet { id, .. } => id.shard(),
             Self::ForkAdded { source, .. } | Self::ForkReleased { source, .. } => source.shard(),
@@ -336,6 +345,7 @@ impl Entry {
             | Self::Retained { id, .. }
             | Self::Renewed { id, .. }
             | Self::RuleSet { id, .. }
+            | Self::ProvenanceSet { id, .. }
             | Self::Trimmed { id, .. }
             | Self::AttributesSet { id, .. } => Some(*id),
             Self::ForkAdded { source, .. } | Self::ForkReleased { source, .. } => Some(*source),

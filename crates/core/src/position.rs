@@ -48,6 +48,19 @@ impl OffsetToken {
         })
     }
 
+    /// Refuses an offset in the form of other servers, unless it is the beginning.
+    pub fn check_own_form(text: &str) -> Result<(), Invalid> {
+        if text.contains('_') && Self::position(text).is_some_and(|at| at != Self::At(Offset::ZERO))
+        {
+            let detail = format!(
+                "the offset {text} is from another server, and means another message here: \
+                 read from -1 again"
+            );
+            return Err(Invalid::new(code::INVALID_OFFSET, detail));
+        }
+        Ok(())
+    }
+
     fn position(text: &str) -> Option<Self> {
         let digits = match (text.len(), text.split_once('_')) {
             (33, Some((high, low))) if high.len() == 16 && is_decimal(high) && is_decimal(low) => {

@@ -14,7 +14,7 @@ use crate::content::{ContentType, Mode};
 use crate::ids::{BucketId, Lineage, Lsn, NodeTime, Offset, Record, ShardNo, StreamId, StreamName};
 use crate::refusal::Refusal;
 use crate::retention_rule::RetentionRule;
-use crate::values::{PublishTimes, RuleState, Subscription, WebhookKey};
+use crate::values::{Provenance, PublishTimes, RuleState, Subscription, WebhookKey};
 
 mod boundary;
 mod clock;
@@ -170,6 +170,7 @@ pub(crate) struct Rare {
     /// The application's JSON object, exactly as sent.
     pub(crate) attributes: Option<Bytes>,
     pub(crate) origin: Option<Origin>,
+    pub(crate) provenance: Option<Arc<Provenance>>,
     /// The live forks of this stream, and the offsets that each inherits.
     pub(crate) forks: BTreeMap<StreamId, Range<Offset>>,
 }
@@ -287,6 +288,11 @@ impl Stream {
     /// The source of a fork.
     pub fn origin(&self) -> Option<&Origin> {
         self.rare()?.origin.as_ref()
+    }
+
+    /// The source of a copy.
+    pub fn provenance(&self) -> Option<&Arc<Provenance>> {
+        self.rare()?.provenance.as_ref()
     }
 
     /// The streams that hold the inherited bytes.

@@ -5,6 +5,7 @@ pub mod append;
 pub mod attributes;
 pub mod bucket;
 pub mod condition;
+pub mod copy;
 pub mod create;
 pub mod delete;
 pub mod expiry;

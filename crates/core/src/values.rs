@@ -66,6 +66,15 @@ pub struct Origin {
     pub lineage: Option<Arc<Lineage>>,
 }
 
+/// Where the messages of a copy come from (`protocol.md` §5).
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Provenance {
+    /// `Stream-Imported`: from a server whose offsets mean something else.
+    pub is_imported: bool,
+    /// `Stream-Copy-Of`: a text that identifies the source.
+    pub copy_of: Option<Box<str>>,
+}
+
 /// The `Producer-*` headers of one request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ProducerStamp {

@@ -12,6 +12,7 @@ use headwater_core::state::{Digest, Now, ProducerStamp};
 use headwater_core::stream::append::Append;
 use headwater_core::stream::attributes::SetAttributes;
 use headwater_core::stream::condition::Conditions;
+use headwater_core::stream::copy::CopyOptions;
 use headwater_core::stream::create::{Create, Demands};
 use headwater_core::stream::fork::{Anchor, Fork};
 use headwater_core::stream::retention::Retain;
@@ -173,6 +174,7 @@ impl Workload {
             attributes: self.rng.one_in(8).then(|| self.object()),
             fork: None,
             rule: None,
+            copy: CopyOptions::default(),
             demands: Demands::default(),
         };
         Action { messages, ..Action::plain(Command::Create(Box::new(create))) }

@@ -19,7 +19,7 @@ use crate::ids::{
 use crate::lifetime::{ExpiresAt, Ttl};
 use crate::retention_rule::RetentionRule;
 use crate::values::{
-    ClockStep, Digest, FORK_DEPTH_MAX, Life, Origin, ProducerStamp, Snapshot, Uptime,
+    ClockStep, Digest, FORK_DEPTH_MAX, Life, Origin, ProducerStamp, Provenance, Snapshot, Uptime,
 };
 
 const BUCKET_CREATED: u8 = 1;
@@ -56,9 +56,10 @@ const DEFAULT_RULE_SET: u8 = 30;
 const TRIMMED: u8 = 31;
 const PROGRESSED: u8 = 32;
 const SUBSCRIPTION_UPDATED: u8 = 33;
+const PROVENANCE_SET: u8 = 34;
 
 /// The newest kind of entry.
-pub const KIND_MAX: u8 = SUBSCRIPTION_UPDATED;
+pub const KIND_MAX: u8 = PROVENANCE_SET;
 
 impl Entry {
     /// Encodes the entry.
@@ -132,6 +133,10 @@ impl Entry {
                 subscription::put_webhook_key(e.byte(WEBHOOK_KEY_ADDED), key);
             }
             Self::Subscription(name, change) => subscription::put_entry(&mut e, name, change),
+            Self::ProvenanceSet { id, provenance } => {
+                put_id(e.byte(PROVENANCE_SET), *id);
+                put_provenance(&mut e, provenance);
+            }
             Self::RuleSet { id, rule } => {
                 put_id(e.byte(RULE_SET), *id);
                 put_rule(&mut e, *rule);
@@ -197,6 +202,9 @@ impl Entry {
             WEBHOOK_KEY_ADDED => Self::WebhookKeyAdded(subscription::take_webhook_key(&mut d)?),
             kind @ (SUBSCRIPTION_CREATED..=ANNOUNCED | PROGRESSED | SUBSCRIPTION_UPDATED) => {
                 subscription::take_entry(&mut d, kind)?
+            }
+            PROVENANCE_SET => {
+                Self::ProvenanceSet { id: take_id(&mut d)?, provenance: take_provenance(&mut d)? }
             }
             RULE_SET => Self::RuleSet { id: take_id(&mut d)?, rule: take_rule(&mut d)? },
             DEFAULT_RULE_SET => {
@@ -432,6 +440,18 @@ pub(crate) fn take_rule(d: &mut Decoder<'_>) -> Result<RetentionRule, Damaged> {
         *value = d.number("retention rule")?;
     }
     Ok(RetentionRule::from_values(values))
+}
+
+pub(crate) fn put_provenance(e: &mut Encoder, provenance: &Provenance) {
+    e.flag(provenance.is_imported).option(provenance.copy_of.as_deref(), |e, source| {
+        e.text(source);
+    });
+}
+
+pub(crate) fn take_provenance(d: &mut Decoder<'_>) -> Result<Arc<Provenance>, Damaged> {
+    let is_imported = d.flag("imported")?;
+    let copy_of = d.option("copy of", |d| d.text("copy of").map(Box::from))?;
+    Ok(Arc::new(Provenance { is_imported, copy_of }))
 }
 
 pub(crate) fn put_origin(e: &mut Encoder, origin: &Origin) {

@@ -15,10 +15,10 @@ use crate::entry::encoding::subscription::{
     put_subscription, put_webhook_key, take_subscription, take_webhook_key,
 };
 use crate::entry::encoding::{
-    put_clock_step, put_id, put_key, put_life, put_origin, put_range, put_rule, put_snapshot,
-    put_stamp, take_attributes, take_bucket, take_clock_step, take_content, take_counter, take_id,
-    take_key, take_life, take_name, take_origin, take_range, take_rule, take_seq, take_snapshot,
-    take_stamp, take_time,
+    put_clock_step, put_id, put_key, put_life, put_origin, put_provenance, put_range, put_rule,
+    put_snapshot, put_stamp, take_attributes, take_bucket, take_clock_step, take_content,
+    take_counter, take_id, take_key, take_life, take_name, take_origin, take_provenance,
+    take_range, take_rule, take_seq, take_snapshot, take_stamp, take_time,
 };
 use crate::ids::{Offset, Record, ShardNo, StreamId};
 use crate::values::{RuleState, TimeMark};
@@ -47,6 +47,8 @@ const EXPIRED: u8 = 16;
 const RULE: u8 = 32;
 /// The stream has publish times, which follow the rule.
 const PUBLISH_TIMES: u8 = 64;
+/// The stream is a copy. Its provenance comes last.
+const PROVENANCE: u8 = 128;
 
 impl State {
     /// Encodes the shard.
@@ -181,6 +183,7 @@ fn put_stream(e: &mut Encoder, stream: &Stream) {
         (EXPIRED, stream.rare().is_some_and(|rare| rare.expired)),
         (RULE, stream.rule_state().is_some()),
         (PUBLISH_TIMES, !publish_times.is_empty()),
+        (PROVENANCE, stream.provenance().is_some()),
     ];
     e.byte(flags.into_iter().filter(|(_, is_set)| *is_set).map(|(flag, _)| flag).sum());
     if let Some(extra) = extra {
@@ -194,6 +197,9 @@ fn put_stream(e: &mut Encoder, stream: &Stream) {
     }
     if !publish_times.is_empty() {
         e.list(publish_times.iter(), put_mark);
+    }
+    if let Some(provenance) = stream.provenance() {
+        put_provenance(e, provenance);
     }
 }
 
@@ -211,9 +217,7 @@ fn take_stream(d: &mut Decoder<'_>, stream: &mut Stream) -> Result<(), Damaged> 
     take_end(d, stream)?;
     let flags = d.byte("flags")?;
     let is = |flag| flags & flag != 0;
-    let known = CLOSED | SOFT_DELETED | TRIMMED | EXTRA | EXPIRED | RULE | PUBLISH_TIMES;
-    if flags > known
-        || (is(SOFT_DELETED | TRIMMED | RULE | PUBLISH_TIMES) && !is(EXTRA))
+    if (is(SOFT_DELETED | TRIMMED | RULE | PUBLISH_TIMES | PROVENANCE) && !is(EXTRA))
         || (is(EXPIRED) && !is(SOFT_DELETED))
     {
         return Err(Damaged { what: "flags" });
@@ -239,6 +243,10 @@ fn take_stream(d: &mut Decoder<'_>, stream: &mut Stream) -> Result<(), Damaged> 
     }
     if is(PUBLISH_TIMES) {
         stream.extra_mut().publish_times.0 = d.collect("publish times", take_mark)?;
+    }
+    if is(PROVENANCE) {
+        let provenance = take_provenance(d)?;
+        stream.change_rare(|rare| rare.provenance = Some(provenance));
     }
     if is(CLOSED) {
         stream.close();

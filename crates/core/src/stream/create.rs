@@ -13,6 +13,7 @@ use crate::refusal::Refusal;
 use crate::retention_rule::RetentionRule;
 use crate::state::{Life, Now, ProducerStamp, State, Stream, View};
 use crate::stream::append;
+use crate::stream::copy::CopyOptions;
 use crate::stream::fork::{Fork, Inherited};
 use crate::stream::producer::{self, Verdict};
 use crate::stream::{attributes, delete};
@@ -36,6 +37,8 @@ pub struct Create {
     pub attributes: Option<Bytes>,
     /// The `Stream-Fork…` headers.
     pub fork: Option<Fork>,
+    /// The headers of a copy.
+    pub copy: CopyOptions,
     /// The headers that an append can have.
     pub demands: Demands,
 }
@@ -69,11 +72,13 @@ impl Create {
         let default_rule = view.shard(bucket.shard())?.bucket(&bucket)?.default_rule;
         let inherited = match &self.fork {
             Some(fork) => fork.inherit(view, self.content.as_ref(), now)?,
-            None => Inherited::nothing(self.content.clone().unwrap_or_default()),
+            None => self.copy.beginning(self.content.clone().unwrap_or_default()),
         };
         let id = StreamId::new(shard.shard, shard.next_stream);
+        let provenance = self.copy.entry(id, &inherited);
         let (begun, receipt) = self.begin(id, inherited, now)?;
         group.extend(begun.into_iter().flatten());
+        group.extend(provenance.map(Logged::from));
         let rule = self.rule.unwrap_or(default_rule).non_empty();
         group.extend(rule.map(|rule| Entry::RuleSet { id, rule }.into()));
         Ok(Decision::Write(group, Receipt::Created(receipt)))

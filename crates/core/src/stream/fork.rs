@@ -68,6 +68,7 @@ pub(crate) struct Inherited {
     pub(crate) retained: (Offset, Record),
     /// Whether readers must begin with the inherited snapshot.
     pub(crate) is_trimmed: bool,
+    pub(crate) is_imported: bool,
     pub(crate) piece: Option<Bytes>,
     pub(crate) origin: Option<Origin>,
     pub(crate) snapshot: Option<Box<Snapshot>>,
@@ -81,6 +82,7 @@ impl Inherited {
             start: (Offset::ZERO, Record(0)),
             retained: (Offset::ZERO, Record(0)),
             is_trimmed: false,
+            is_imported: false,
             piece: None,
             origin: None,
             snapshot: None,
@@ -139,6 +141,7 @@ impl Fork {
             snapshot: inherited_snapshot(source, start.0)?,
             retained: (source.retained(), source.first()),
             is_trimmed: source.is_trimmed(),
+            is_imported: source.provenance().is_some_and(|provenance| provenance.is_imported),
             start,
             piece,
             origin: Some(origin),

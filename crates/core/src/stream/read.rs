@@ -11,7 +11,7 @@ use crate::position::{OffsetToken, ReadStart, ReadTag};
 use crate::refusal::Refusal;
 use crate::retention_rule::RetentionRule;
 use crate::state::{Life, Snapshot, Stream};
-use crate::values::WaitsFor;
+use crate::values::{Provenance, WaitsFor};
 
 /// A consistent copy of the metadata that a reader needs.
 #[derive(Debug, Clone, PartialEq)]
@@ -47,6 +47,8 @@ pub struct StreamMetadata {
     pub snapshot: Option<Arc<Snapshot>>,
     /// The application's attributes.
     pub attributes: Option<Bytes>,
+    /// Its source, if it is a copy.
+    pub provenance: Option<Arc<Provenance>>,
     /// The streams that hold the inherited bytes.
     pub lineage: Option<Arc<Lineage>>,
     /// The newest entry that these metadata depend on. They may be sent only once the log is
@@ -104,6 +106,7 @@ impl Stream {
             rule: self.rule_state().map(|state| Box::new((state.rule, state.waits_for.0.clone()))),
             snapshot: self.snapshot().cloned(),
             attributes: self.attributes().cloned(),
+            provenance: self.provenance().cloned(),
             lineage: self.lineage().cloned(),
             lsn: self.touched(),
         }
@@ -119,6 +122,11 @@ impl StreamMetadata {
     /// The tag that names this state.
     pub fn tag(&self) -> ReadTag {
         ReadTag { stream: self.id, end: self.tail, closed: self.closed }
+    }
+
+    /// Whether it is a copy from a server whose offsets mean something else.
+    pub fn is_imported(&self) -> bool {
+        self.provenance.as_ref().is_some_and(|provenance| provenance.is_imported)
     }
 
     /// The position at which a read with `start` begins. Without `start`, it is the beginning.

@@ -24,6 +24,7 @@ use crate::wire::query::{OffsetToken, decimal};
 use crate::wire::range::{ByteRange, if_range_holds};
 use crate::wire::{list, path};
 
+mod copy;
 #[cfg(test)]
 mod tests;
 
@@ -70,6 +71,10 @@ names! {
     STREAM_SNAPSHOT_MATCH = "stream-snapshot-match";
     /// Attributes of the new stream: a JSON object.
     STREAM_ATTRS = "stream-attrs";
+    /// Offset at which a copy begins. Earlier messages count as discarded.
+    STREAM_START_OFFSET = "stream-start-offset";
+    /// Record number of the message at Stream-Start-Offset. Default: 0.
+    STREAM_START_RECORD = "stream-start-record";
 }
 
 names! {
@@ -85,6 +90,10 @@ names! {
     /// Retention rule: none, or some of max-age=7d, max-bytes=1GiB, max-messages=1000,
     /// delete-after=30d, max-unacked-age=14d.
     STREAM_RETENTION = "stream-retention";
+    /// true: the stream is a copy from another kind of server, whose offsets it refuses.
+    STREAM_IMPORTED = "stream-imported";
+    /// Text that identifies the source of a copy.
+    STREAM_COPY_OF = "stream-copy-of";
     /// Epoch of the producer. A restarted producer uses a greater one.
     PRODUCER_EPOCH = "producer-epoch";
     /// Sequence number of the append, from 0 in each epoch.
@@ -119,7 +128,8 @@ names! {
     STREAM_SNAPSHOT_CONTENT_TYPE = "stream-snapshot-content-type";
     /// Earliest readable offset. Reads have it only if history was discarded.
     STREAM_RETAINED_OFFSET = "stream-retained-offset";
-    /// Why the retention rule keeps more than its limits: snapshot, or subscription={id}.
+    /// Why the retention rule keeps more than its limits: snapshot, snapshot-grace, subscription,
+    /// or subscription={id}.
     STREAM_RETENTION_WAITS_FOR = "stream-retention-waits-for";
     /// Record number of the earliest readable message.
     STREAM_RECORD_FIRST = "stream-record-first";

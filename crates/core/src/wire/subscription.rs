@@ -176,6 +176,7 @@ impl SubscriptionBody {
             positions(value).filter(|cursors| !cursors.is_empty())
         })?;
         let parse = |(stream, offset)| {
+            OffsetToken::check_own_form(offset)?;
             Ok((stream_name(&self.bucket, stream)?, OffsetToken::parse(offset)?))
         };
         cursors.into_iter().map(parse).collect()

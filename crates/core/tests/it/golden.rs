@@ -23,7 +23,7 @@ use headwater_core::state::{
     Volatile,
 };
 use headwater_core::values::{
-    Definition, Progress, Secret, Stall, Tail, Wake, WakeEvent, WakeId, WebhookKey,
+    Definition, Progress, Provenance, Secret, Stall, Tail, Wake, WakeEvent, WakeId, WebhookKey,
 };
 use headwater_core::wire::subscription::SubscriptionBody;
 
@@ -118,6 +118,7 @@ fn entries() -> Vec<(&'static str, Entry)> {
     let endless = Created { life: Life::Endless, origin: None, snapshot: None, ..created() };
     let rule = "max-age=7s, max-bytes=1GiB, max-messages=9, delete-after=1d, max-unacked-age=1h";
     let rule = RetentionRule::parse(rule).unwrap();
+    let provenance = Arc::new(Provenance { is_imported: true, copy_of: Some("a-7".into()) });
     [
         ("bucket-created", Entry::BucketCreated { bucket: bucket(), at }),
         ("bucket-deleted", Entry::BucketDeleted { bucket: bucket() }),
@@ -154,6 +155,7 @@ fn entries() -> Vec<(&'static str, Entry)> {
             "webhook-key-added",
             Entry::WebhookKeyAdded(WebhookKey { seed: Secret([0xef; 32]), created_at: at }),
         ),
+        ("provenance-set", Entry::ProvenanceSet { id: id(1), provenance }),
         ("rule-set", Entry::RuleSet { id: id(1), rule }),
         ("default-rule-set", Entry::DefaultRuleSet { bucket: bucket(), rule }),
         ("trimmed", Entry::Trimmed { id: id(1), offset: Offset(306), record: Record(8) }),
@@ -288,6 +290,7 @@ fn stored_bytes_are_what_they_were_and_read_back_equal() {
         ("-rule", after("created-endless rule-set appended trimmed")),
         ("-subscription", after(subscribed)),
         ("-stalled", after("bucket-created subscription-created progressed-6-stalled")),
+        ("-copy", after("created provenance-set")),
         ("-publish-times", after("created")),
     ];
     let images = states

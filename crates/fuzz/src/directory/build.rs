@@ -11,6 +11,7 @@ use headwater_core::lifetime::{Lifetime, Ttl};
 use headwater_core::state::{Digest, ProducerStamp};
 use headwater_core::stream::append::Append;
 use headwater_core::stream::condition::Conditions;
+use headwater_core::stream::copy::CopyOptions;
 use headwater_core::stream::create::{Create, Demands};
 use headwater_core::stream::fork::{Anchor, Fork};
 use headwater_core::stream::snapshot::Publish;
@@ -162,6 +163,7 @@ impl Maker {
             attributes: Some(Bytes::from_static(b"{\"a\":1}")),
             fork,
             rule: None,
+            copy: CopyOptions::default(),
             demands: Demands::default(),
         })));
     }

@@ -29,7 +29,7 @@ use crate::clock::NodeClock;
 /// The version of the manifest, the newest kind of entry and the version of images that such a data
 /// directory may have. A new kind or image needs a new version of the manifest: earlier programs
 /// then refuse the directory instead of reporting damage.
-const FORMAT: (u32, u8, u8) = (6, 33, 5);
+const FORMAT: (u32, u8, u8) = (6, 34, 5);
 const _: () = assert!(
     FORMAT.0 == manifest::VERSION && FORMAT.1 == KIND_MAX && FORMAT.2 == IMAGE_VERSION,
     "a new kind of entry or version of images needs a new version of the manifest"

@@ -35,6 +35,7 @@ pub(super) async fn create(
     let mut content = fields.content_type()?;
     let lifetime = fields.lifetime()?;
     let rule = fields.retention_rule()?;
+    let copy = fields.copy_options()?;
     let closed = fields.closed()?;
     let fork = fields.fork(app.config.public_url.as_deref())?;
     if let Some(fork) = &fork {
@@ -45,6 +46,7 @@ pub(super) async fn create(
             Failure::Refused(Refusal::StreamNotFound) => Refusal::ForkSourceNotFound.into(),
             other => other,
         })?;
+        app.check_offset_form(&fork.source, fields.one(&h::STREAM_FORK_OFFSET)?)?;
     }
     let attributes = fields.attributes()?.map(|json| Bytes::copy_from_slice(json.as_bytes()));
     check_encoding(fields)?;
@@ -72,6 +74,7 @@ pub(super) async fn create(
         body,
         lifetime,
         rule,
+        copy,
         closed,
         attributes,
         fork: fork.map(request),

@@ -6,6 +6,8 @@ use std::sync::Arc;
 use bytes::{Bytes, BytesMut};
 use headwater_core::command::{Evidence, Target};
 use headwater_core::ids::{Offset, Record, StreamName};
+use headwater_core::invalid::Invalid;
+use headwater_core::position::OffsetToken;
 use headwater_core::refusal::Refusal;
 use headwater_core::stream::read::{Start, StreamMetadata};
 use headwater_storage::{Chunk, Error, Extent, Reader};
@@ -42,6 +44,18 @@ impl App {
             Some(metadata) => Ok(metadata),
             None => self.metadata(name).await,
         }
+    }
+
+    /// Refuses an offset of the server from which the stream `name` was imported.
+    pub(super) fn check_offset_form(
+        &self,
+        name: &StreamName,
+        offset: Option<&str>,
+    ) -> Result<(), Invalid> {
+        offset.map_or(Ok(()), OffsetToken::check_own_form).or_else(|foreign| {
+            let is_imported = self.engine.look(name).peek().is_some_and(|it| it.is_imported());
+            if is_imported { Err(foreign) } else { Ok(()) }
+        })
     }
 
     /// Renews a sliding TTL for a read. If the TTL has ended while the read was waiting, the read

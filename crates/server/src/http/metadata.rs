@@ -15,7 +15,7 @@ use super::{App, respond};
 pub(super) const HEAD: &str = "stream-closed stream-expires-at stream-extensions \
     stream-next-offset stream-record-first stream-record-next stream-retained-offset \
     stream-retention stream-retention-waits-for stream-snapshot-digest stream-snapshot-offset \
-    stream-ttl etag";
+    stream-ttl etag stream-imported stream-copy-of";
 
 /// Sets the headers of `HEAD {stream}`.
 pub(super) fn head_headers(headers: &mut HeaderMap, metadata: &StreamMetadata) {
@@ -34,6 +34,12 @@ pub(super) fn head_headers(headers: &mut HeaderMap, metadata: &StreamMetadata) {
         if let Some(waits_for) = waits_for {
             respond::insert(headers, h::STREAM_RETENTION_WAITS_FOR, wait_text(waits_for));
         }
+    }
+    if metadata.is_imported() {
+        headers.insert(h::STREAM_IMPORTED, respond::TRUE);
+    }
+    if let Some(source) = metadata.provenance.as_ref().and_then(|it| it.copy_of.as_ref()) {
+        respond::insert(headers, h::STREAM_COPY_OF, source);
     }
     stream_headers(headers, metadata);
     if metadata.is_json() {

@@ -217,7 +217,7 @@ pub(super) const CONDITIONS: &str = "if-match stream-expected-offset";
 pub(super) const CREATES: &str = "stream-ttl stream-expires-at stream-closed stream-seq \
     stream-forked-from stream-fork-offset stream-fork-sub-offset stream-attrs if-none-match \
     if-match stream-expected-offset stream-record-match producer-id producer-epoch producer-seq \
-    stream-retention";
+    stream-retention stream-start-offset stream-start-record stream-imported stream-copy-of";
 
 /// The description of both routes that publish a snapshot: with the offset in the path, and with
 /// `?record=`.

@@ -206,6 +206,9 @@ impl Route {
                     Resource::SnapshotAt(at) | Resource::RetentionAt(at) => Some(at),
                     _ => None,
                 };
+                if let Err(foreign) = call.app.check_offset_form(&name, at.as_deref()) {
+                    return Box::pin(std::future::ready(Err(foreign.into())));
+                }
                 let checked =
                     call.head.uri.query().map(|it| call.app.check_stream_query(&name, it));
                 match checked.unwrap_or(Ok(None)) {

@@ -271,6 +271,7 @@ fn entry_fact(entry: &Entry, seen: &FoundEntry<'_>) -> Fact {
         | Entry::Published { id, .. }
         | Entry::Retained { id, .. }
         | Entry::Renewed { id, .. }
+        | Entry::ProvenanceSet { id, .. }
         | Entry::RuleSet { id, .. }
         | Entry::Trimmed { id, .. }
         | Entry::AttributesSet { id, .. } => fields.push(("stream", Value::Stream(*id))),
@@ -328,12 +329,14 @@ fn kind(entry: &Entry) -> &'static str {
         Entry::KeyCreated(_) => "key created",
         Entry::KeyRevoked { .. } => "key revoked",
         Entry::ClockStepped(_) => "clock stepped",
+        Entry::ProvenanceSet { .. } => "provenance set",
         Entry::RuleSet { .. } => "rule set",
         Entry::DefaultRuleSet { .. } => "default rule set",
         Entry::Trimmed { .. } => "trimmed",
         Entry::WebhookKeyAdded(_) => "webhook key added",
         Entry::Subscription(_, change) => match **change {
             SubscriptionChange::Created(_) => "subscription created",
+            SubscriptionChange::Updated(_) => "subscription updated",
             SubscriptionChange::Deleted => "subscription deleted",
             SubscriptionChange::Linked(_) => "linked",
             SubscriptionChange::Unlinked(_) => "unlinked",

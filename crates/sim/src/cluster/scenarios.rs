@@ -6,6 +6,7 @@ use std::time::Duration;
 use headwater_core::command::{Body, Command};
 use headwater_core::ids::StreamName;
 use headwater_core::lifetime::{Lifetime, Ttl};
+use headwater_core::stream::copy::CopyOptions;
 use headwater_core::stream::create::{Create, Demands};
 use headwater_storage::MemDisk;
 
@@ -170,6 +171,7 @@ fn create(name: &StreamName, ttl: Duration) -> Action {
         attributes: None,
         fork: None,
         rule: None,
+        copy: CopyOptions::default(),
         demands: Demands::default(),
     })))
 }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use headwater_core::command::Command;
 use headwater_core::ids::StreamName;
 use headwater_core::state::Life;
+use headwater_core::stream::copy::CopyOptions;
 use headwater_server::engine::{Dependencies, Engine};
 use headwater_storage::{Disk, Kind};
 
@@ -346,6 +347,7 @@ impl World {
                 attributes: None,
                 fork: None,
                 rule: None,
+                copy: CopyOptions::default(),
                 demands: headwater_core::stream::create::Demands::default(),
             };
             let _back = engine.submit(&Command::Create(Box::new(create))).is_ok();

@@ -8,6 +8,7 @@ use headwater_core::lifetime::{Lifetime, Ttl};
 use headwater_core::state::{Digest, ProducerStamp};
 use headwater_core::stream::append::Append;
 use headwater_core::stream::condition::Conditions;
+use headwater_core::stream::copy::CopyOptions;
 use headwater_core::stream::create::{Create, Demands};
 use headwater_core::stream::fork::{Anchor, Fork};
 use headwater_core::stream::retention::Retain;
@@ -239,6 +240,7 @@ fn create(no: u8, lifetime: Option<Lifetime>) -> Command {
         attributes: None,
         fork: None,
         rule: None,
+        copy: CopyOptions::default(),
         demands: Demands::default(),
     }))
 }

@@ -7,6 +7,7 @@ use headwater_core::content::ContentType;
 use headwater_core::ids::{BucketId, Offset, StreamName, SubscriptionName};
 use headwater_core::retention_rule::RetentionRule;
 use headwater_core::stream::append::Append;
+use headwater_core::stream::copy::CopyOptions;
 use headwater_core::stream::create::{Create, Demands};
 use proptest::prelude::*;
 
@@ -33,6 +34,7 @@ fn world_with(name: &StreamName, rule: RetentionRule) -> World {
         body: Body::Empty,
         lifetime: None,
         rule: Some(rule),
+        copy: CopyOptions::default(),
         closed: false,
         attributes: None,
         fork: None,

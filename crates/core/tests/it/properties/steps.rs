@@ -9,6 +9,7 @@ use headwater_core::state::{Digest, ProducerStamp, Stream};
 use headwater_core::stream::append::Append;
 use headwater_core::stream::attributes::SetAttributes;
 use headwater_core::stream::condition::Conditions;
+use headwater_core::stream::copy::CopyOptions;
 use headwater_core::stream::create::{Create, Demands};
 use headwater_core::stream::fork::{Anchor, Fork};
 use headwater_core::stream::retention::Retain;
@@ -180,6 +181,7 @@ fn create(name: StreamName, body: Body, ttl: Option<u8>) -> Create {
         attributes: None,
         fork: None,
         rule: None,
+        copy: CopyOptions::default(),
         demands: Demands::default(),
     }
 }

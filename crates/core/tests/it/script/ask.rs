@@ -14,6 +14,7 @@ use headwater_core::state::{Digest, ProducerStamp, State};
 use headwater_core::stream::append::Append;
 use headwater_core::stream::attributes::SetAttributes;
 use headwater_core::stream::condition::Conditions;
+use headwater_core::stream::copy::CopyOptions;
 use headwater_core::stream::create::{Create, Demands};
 use headwater_core::stream::fork::{Anchor, Fork};
 use headwater_core::stream::read::Start;
@@ -235,6 +236,7 @@ impl Session {
             attributes,
             fork: words.fork(),
             rule: words.rule(),
+            copy: CopyOptions::default(),
             demands: Demands {
                 producer: words.producer(),
                 stream_seq: words.take("seq").map(|seq| Bytes::copy_from_slice(seq.as_bytes())),
@@ -456,6 +458,7 @@ impl Session {
                     evidence: None,
                 }),
                 rule: None,
+                copy: CopyOptions::default(),
                 demands: Demands::default(),
             };
             let outcome = self.submit(&Command::Create(Box::new(create)));

@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use headwater_core::command::{Body, Command};
 use headwater_core::ids::{ShardNo, WallTime};
 use headwater_core::lifetime::{ExpiresAt, Lifetime, Ttl};
+use headwater_core::stream::copy::CopyOptions;
 use headwater_core::stream::create::{Create, Demands};
 use headwater_storage::{MemDisk, Options};
 
@@ -77,6 +78,7 @@ fn create(engine: &Engine, id: &str, lifetime: Option<Lifetime>) -> StreamId {
         attributes: None,
         fork: None,
         rule: None,
+        copy: CopyOptions::default(),
         demands: Demands::default(),
     };
     engine.submit(&Command::Create(Box::new(create))).unwrap();

@@ -1,6 +1,7 @@
 //! These tests commit by hand, so they see what waits for the disk. They send no request.
 
 use headwater_core::command::Body;
+use headwater_core::stream::copy::CopyOptions;
 use headwater_core::stream::create::{Create, Demands};
 use headwater_core::values::Secret;
 use headwater_core::wire::subscription::SubscriptionBody;
@@ -37,6 +38,7 @@ fn subscribe_and_write(engine: &Engine) {
         content: None,
         lifetime: None,
         rule: None,
+        copy: CopyOptions::default(),
         closed: false,
         attributes: None,
         fork: None,

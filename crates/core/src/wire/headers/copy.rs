@@ -1,0 +1,57 @@
+//! The headers with which `PUT` creates a copy (`protocol.md` §5).
+
+use http::HeaderName;
+
+use super::{
+    Fields, NUMBER_MAX, STREAM_COPY_OF, STREAM_FORKED_FROM, STREAM_IMPORTED, STREAM_START_OFFSET,
+    STREAM_START_RECORD, malformed,
+};
+use crate::ids::{Offset, Record};
+use crate::invalid::{Invalid, code, shown};
+use crate::stream::copy::CopyOptions;
+use crate::values::Provenance;
+use crate::wire::query::decimal;
+
+/// The maximum length of `Stream-Copy-Of`, in bytes.
+const COPY_OF_BYTES_MAX: usize = 64;
+
+impl Fields<'_> {
+    /// `Stream-Start-Offset`, `Stream-Start-Record`, `Stream-Imported` and `Stream-Copy-Of`.
+    pub fn copy_options(self) -> Result<CopyOptions, Invalid> {
+        let is_imported =
+            self.own(&STREAM_IMPORTED)?.is_some_and(|value| value.eq_ignore_ascii_case("true"));
+        let copy_of = self.own(&STREAM_COPY_OF)?;
+        if let Some(text) = copy_of.filter(|text| !(1..=COPY_OF_BYTES_MAX).contains(&text.len())) {
+            let expected = format!("1 to {COPY_OF_BYTES_MAX} bytes");
+            return Err(malformed(code::INVALID_HEADER, &STREAM_COPY_OF, expected, &shown(text)));
+        }
+        let provenance = Provenance { is_imported, copy_of: copy_of.map(Box::from) };
+        Ok(CopyOptions { start: self.start()?, provenance })
+    }
+
+    fn start(self) -> Result<Option<(Offset, Record)>, Invalid> {
+        let offset = self.number_up_to(&STREAM_START_OFFSET, NUMBER_MAX)?;
+        // Each message has at least one byte.
+        let record = self.number_up_to(&STREAM_START_RECORD, offset.unwrap_or(NUMBER_MAX))?;
+        let detail = match offset {
+            None if record.is_some() => "stream-start-record needs stream-start-offset",
+            Some(_) if self.map.contains_key(STREAM_FORKED_FROM) => {
+                "a fork has no stream-start-offset"
+            }
+            _ => return Ok(offset.map(|offset| (Offset(offset), Record(record.unwrap_or(0))))),
+        };
+        Err(Invalid::new(code::INVALID_HEADER, detail))
+    }
+
+    fn number_up_to(self, name: &HeaderName, max: u64) -> Result<Option<u64>, Invalid> {
+        let Some(text) = self.own(name)? else { return Ok(None) };
+        decimal(text).filter(|number| *number <= max).map(Some).ok_or_else(|| {
+            malformed(
+                code::INVALID_HEADER,
+                name,
+                format!("a decimal number up to {max}"),
+                &shown(text),
+            )
+        })
+    }
+}
