@@ -8,7 +8,7 @@ use http::HeaderValue;
 use super::headers::{self, Described};
 
 /// `Access-Control-Allow-Methods`
-pub const ALLOW_METHODS: &str = "GET, POST, PUT, DELETE, HEAD, OPTIONS";
+pub const ALLOW_METHODS: &str = "GET, POST, PUT, PATCH, DELETE, HEAD, OPTIONS";
 
 /// Request headers of other standards that the server reads, and those of a browser's reload.
 const ALLOW_OTHERS: &str = "content-type, authorization, if-match, if-none-match, prefer, accept, \

@@ -84,7 +84,8 @@ pub(crate) fn names() -> Vec<&'static str> {
 }
 
 /// The methods, in the order of the `Allow` header.
-const METHODS: [Method; 5] = [Method::GET, Method::HEAD, Method::PUT, Method::POST, Method::DELETE];
+const METHODS: [Method; 6] =
+    [Method::GET, Method::HEAD, Method::PUT, Method::POST, Method::PATCH, Method::DELETE];
 
 /// The route of a request. 404 if the path does not exist, 405 if it has other methods only.
 pub(super) fn find(method: &Method, target: &Target<'_>) -> Result<RouteNo, Failure> {

@@ -14,7 +14,7 @@ use super::openapi::{
 };
 use super::router::{Answering, Call, Permission, with_file};
 use super::subscription::keys::JWK_SET;
-use super::subscription::worker;
+use super::subscription::{update, worker};
 use super::{
     StreamRef, append, attributes, batch, bootstrap, bucket, changes, create, delete, health, keys,
     links, listing, metadata, metrics, openapi, read, retention, rule, snapshot, static_files,
@@ -453,6 +453,24 @@ pub(super) static ROUTES: &[Route] = &[
             success: JSON_PAGE,
             ..NO_DOCS
         },
+    },
+    Route {
+        method: Method::PATCH,
+        path: "{subscriptions}/{id}",
+        name: "update_subscription",
+        permission: Permission::Subscribe,
+        latency: LatencyClass::Other,
+        handler: Handler::Subscription(|call, name, _| Box::pin(update::update(call, name))),
+        docs: Docs { id: "Subscription", summary: "Change the URL, pause or resume", ..JSON_CALL },
+    },
+    Route {
+        method: Method::POST,
+        path: "{subscriptions}/{id}/seek",
+        name: "seek",
+        permission: Permission::Subscribe,
+        latency: LatencyClass::Other,
+        handler: Handler::Subscription(|call, name, _| Box::pin(update::seek(call, name))),
+        docs: Docs { id: "Seek", summary: "Set cursors", body: Some(JSON), ..NO_CONTENT },
     },
     Route {
         method: Method::DELETE,
