@@ -19,7 +19,8 @@ class Operator(Terminal):
         self.assert_all_blocks_are("docs/access.md", ["headwater key create"])
         self.assert_all_blocks_are(
             "docs/operations.md", ["headwater key create", "headwater serve"])
-        self.assert_all_blocks_are("docs/recovery.md", ["headwater backup", "split "])
+        self.assert_all_blocks_are(
+            "docs/recovery.md", ["headwater backup", "headwater serve --paused", "split "])
         self.assert_all_blocks_are("docs/metrics.md", ["OTEL_"])
         self.assert_all_blocks_are("docs/cli.md", [
             "headwater dev", "headwater create demo/events", "echo ", "headwater bucket create",
@@ -53,6 +54,10 @@ class Operator(Terminal):
             self.type(command)
         self.assertTrue((self.home / "var/lib/headwater.new/MANIFEST").is_file())
         self.assertEqual(self.type("headwater read demo/hello-before"), "hi")
+
+        trial, read = block("docs/recovery.md", "headwater serve --paused")
+        self.leave_open(trial, "listening on")
+        self.assertEqual(self.type(read), "hi")
 
         self.stop(server)
         self.type("headwater inspect export /var/lib/headwater /tmp/saved")

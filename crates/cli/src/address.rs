@@ -78,6 +78,12 @@ impl StreamAddress {
         format!("{}{stream}{mark}{resource}", Surface::Base.prefix())
     }
 
+    /// The same stream on `/ds` if a publish `trims`, else on the root surface. It must be in a
+    /// bucket.
+    pub(crate) fn for_publish(&self, trims: bool) -> Self {
+        Self { surface: if trims { Surface::Ds } else { Surface::Root }, ..self.clone() }
+    }
+
     /// The name without its bucket or `/v1/stream/`.
     pub(crate) fn relative_name(&self) -> String {
         self.names[usize::from(self.bucket().is_some())..].join("/")

@@ -1,5 +1,6 @@
 //! `headwater append`: appends data as one message, line by line, or in batches.
 
+use std::borrow::Cow;
 use std::fs::File;
 
 use serde_json::Value;
@@ -9,6 +10,7 @@ use crate::address::StreamAddress;
 use crate::client::{Answer, Call, Client, Payload};
 use crate::failure::{Exit, Failure, Outcome};
 use crate::hint::Subject;
+use crate::incarnation::Pin;
 use crate::input::Lines;
 use crate::screen::{Field, Screen, say};
 use crate::server_args::ServerArgs;
@@ -17,7 +19,7 @@ use crate::{batch, input, json, receipt};
 /// Append to a stream.
 ///
 /// Without --lines or --batch, all input is one append. On a JSON stream, an append is one JSON
-/// value, and each element of an array becomes a message.
+/// value, and each element of an array becomes a message, unless --keep-arrays is given.
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Args {
@@ -31,6 +33,11 @@ pub(crate) struct Args {
 
     #[command(flatten)]
     pieces: Pieces,
+
+    /// On a JSON stream, store an array as one message. Use it for lines from `read --json`, `tail`
+    /// or `export`.
+    #[arg(long)]
+    keep_arrays: bool,
 
     /// Content type. Must equal the stream's, which is the default.
     #[arg(long, value_name = "TYPE")]
@@ -64,6 +71,9 @@ pub(crate) struct Args {
     /// Print one JSON object per append.
     #[arg(long)]
     json: bool,
+
+    #[command(flatten)]
+    pin: Pin,
 
     #[command(flatten)]
     server: ServerArgs,
@@ -120,7 +130,7 @@ pub(crate) fn run(args: &Args, screen: Screen) -> Outcome {
     let content_type = if let Some(content_type) = &args.content_type {
         content_type.clone()
     } else {
-        let head = client.head(&args.stream, &args.stream.path(), &what)?;
+        let head = client.head(&args.stream, &args.pin, &args.stream.path(), &what)?;
         head.promised("content-type")?.to_owned()
     };
     let mut appender = Appender {
@@ -136,23 +146,32 @@ pub(crate) fn run(args: &Args, screen: Screen) -> Outcome {
     if !args.pieces.lines && !args.pieces.batch {
         let data = input::whole(args.data.as_deref())?;
         let data = if is_json { json::without_mark(&data) } else { &data };
-        appender.one(data, args.close)?;
+        // The server refuses invalid JSON, which more brackets could make valid.
+        let is_kept = is_json && args.keep_arrays && headwater_server::json_messages(data).is_ok();
+        appender
+            .one(&if is_kept { json::as_one_message(data) } else { data.into() }, args.close)?;
         return appender.finish();
     }
     let reads_stdin = args.data.as_deref().is_none_or(|data| data == "-");
     if is_json && reads_stdin {
         // A file is checked as a whole before anything is sent.
-        input::look_ahead(|lines| check(lines, &what))?;
+        input::look_ahead(|lines| check(lines, Checked::new(&what, args.keep_arrays)))?;
     }
-    let mut checked = Checked::new(&what);
+    let mut checked = Checked::new(&what, args.keep_arrays);
+    let mut warns_of_arrays = is_json && !args.keep_arrays;
     let mut lines = input::lines(args.data.as_deref());
     while let Some(block) = lines.next_block()? {
         // Data from a pipe is sent up to the first invalid line.
         let (lines, wrong) = if is_json {
             checked.messages(&block)
         } else {
-            (block.split_inclusive(|&byte| byte == b'\n').collect(), None)
+            (block.split_inclusive(|&byte| byte == b'\n').map(Cow::from).collect(), None)
         };
+        let lines: Vec<&[u8]> = lines.iter().map(AsRef::as_ref).collect();
+        if warns_of_arrays && lines.iter().copied().any(json::is_array) {
+            say("each element of an array becomes a message; --keep-arrays stores lines unchanged");
+            warns_of_arrays = false;
+        }
         if args.pieces.batch {
             for batch in batch::split(&lines) {
                 appender.batch(batch)?;
@@ -173,8 +192,7 @@ pub(crate) fn run(args: &Args, screen: Screen) -> Outcome {
 }
 
 /// Checks that all `lines` are JSON.
-fn check(lines: &mut Lines<File>, what: &str) -> Outcome {
-    let mut checked = Checked::new(what);
+fn check(lines: &mut Lines<File>, mut checked: Checked<'_>) -> Outcome {
     while let Some(block) = lines.next_block()? {
         if let (_, Some(wrong)) = checked.messages(&block) {
             return Err(wrong);
@@ -186,18 +204,19 @@ fn check(lines: &mut Lines<File>, what: &str) -> Outcome {
 /// Checks and counts the lines for a JSON stream.
 struct Checked<'a> {
     what: &'a str,
+    keep_arrays: bool,
     /// Number of lines checked so far.
     count: u64,
 }
 
 impl<'a> Checked<'a> {
-    fn new(what: &'a str) -> Self {
-        Self { what, count: 0 }
+    fn new(what: &'a str, keep_arrays: bool) -> Self {
+        Self { what, keep_arrays, count: 0 }
     }
 
     /// Returns the messages up to the first line that is not JSON, without blank lines, and the
     /// error for that line.
-    fn messages<'b>(&mut self, block: &'b [u8]) -> (Vec<&'b [u8]>, Option<Failure>) {
+    fn messages<'b>(&mut self, block: &'b [u8]) -> (Vec<Cow<'b, [u8]>>, Option<Failure>) {
         let mut messages = Vec::new();
         for line in block.split_inclusive(|&byte| byte == b'\n') {
             self.count += 1;
@@ -207,11 +226,15 @@ impl<'a> Checked<'a> {
             }
             let wrong = match headwater_server::json_messages(line) {
                 Err(error) => Failure::because(Exit::Failed, self.at("is not JSON"), &error),
-                Ok(none) if none.lens.is_empty() => {
+                Ok(none) if none.lens.is_empty() && !self.keep_arrays => {
                     Failure::new(Exit::Failed, self.at("is an empty array, without a message"))
                 }
                 Ok(_) => {
-                    messages.push(line);
+                    messages.push(if self.keep_arrays {
+                        json::as_one_message(line)
+                    } else {
+                        line.into()
+                    });
                     continue;
                 }
             };
@@ -298,6 +321,7 @@ impl Appender<'_> {
                 &self.args.stream,
                 format_args!("close {}", self.args.stream),
             )
+            .pinned(&self.args.pin)
             .header("stream-closed", "true")
             .send(Payload::none())
             .map_err(|failure| self.progress(failure))?;
@@ -319,6 +343,7 @@ impl Appender<'_> {
         let seq = args.producer.seq.map(|first| first.saturating_add(self.sent));
         self.client
             .stream_call(Method::POST, path, &args.stream, &self.what)
+            .pinned(&args.pin)
             .header("content-type", &self.content_type)
             .header_if("producer-id", args.producer.id.as_deref())
             .header_if("producer-epoch", seq.map(|_| args.producer.epoch))

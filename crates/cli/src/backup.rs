@@ -1,10 +1,13 @@
 //! `headwater backup` and `headwater restore`.
 
-use std::path::PathBuf;
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
 
-use headwater_server::offline::{self, Copied, Key, Restored};
+use headwater_server::offline::{self, Activity, Copied, Key, Restored};
 
+use crate::differences::Names;
 use crate::failure::{Exit, Failure, Outcome};
+use crate::hint::shell;
 use crate::screen::{Field, Screen, printable, say};
 use crate::source::StoreArgs;
 use crate::verify;
@@ -48,6 +51,9 @@ pub(crate) struct BackupArgs {
 /// Every checksum is verified. API keys revoked after the backup are valid again, so all keys of
 /// the backup are listed. After an interruption no server opens the directory, and a repeated run
 /// starts over. The new directory gets a new id. A store may be in use, and is not changed.
+///
+/// A server on the new directory sends webhooks, applies retention rules and expires streams at
+/// once. The command counts these; `headwater serve --paused` runs none of them.
 #[derive(Debug, clap::Args)]
 #[command(after_help = RESTORE_EXAMPLES)]
 pub(crate) struct RestoreArgs {
@@ -106,18 +112,51 @@ pub(crate) fn backup(args: &BackupArgs, screen: Screen) -> Outcome {
 pub(crate) fn restore(args: &RestoreArgs, screen: Screen) -> Outcome {
     let from = args.store.source(&args.backup);
     let done = from.and_then(|from| offline::restore(from, &args.dir, !args.without_keys));
-    let Restored { copied, keys } = done.map_err(|error| verify::failed(&error))?;
+    let Restored { copied, keys, activity } = done.map_err(|error| verify::failed(&error))?;
     let mut fields = self::copied(&copied);
     let what = if args.without_keys { "keys_left_out" } else { "keys" };
     let ids: Vec<String> = keys.iter().map(|key| key.id.to_string()).collect();
     fields.push((what, ids.into()));
+    fields.extend([
+        ("webhooks", activity.webhooks.len().into()),
+        ("pull_wakes", activity.pull_wakes.into()),
+        ("retention_rules", activity.retention_rules.into()),
+        ("expiries", activity.expiries.into()),
+        ("expired", activity.expired.into()),
+    ]);
     screen.record(&fields, args.json)?;
     if !args.without_keys && !args.json {
         for Key { id, label, scopes, .. } in &keys {
             say(format_args!("key {id} is valid again: {scopes} {}", printable(label)));
         }
     }
+    warn_of(&activity, &args.dir);
     Ok(())
+}
+
+/// Says what a server on `dir` would do without a request.
+fn warn_of(activity: &Activity, dir: &Path) {
+    let Activity { webhooks, pull_wakes, retention_rules, expiries, expired } = activity;
+    let hosts = Names::from_iter(BTreeSet::from_iter(webhooks)).text();
+    let effects = [
+        (
+            webhooks.len() as u64,
+            "subscription",
+            format!("sends webhooks to {hosts}, with the signing key of the original"),
+        ),
+        (*pull_wakes, "subscription", "appends pull-wake events, and gives out work".to_owned()),
+        (*retention_rules, "stream", "discards data by retention rules".to_owned()),
+        (*expiries, "stream", format!("deletes streams when they expire, {expired} at its start")),
+    ];
+    if effects.iter().all(|(count, ..)| *count == 0) {
+        return;
+    }
+    say("warning: a server on this directory acts at once:");
+    for (count, noun, effect) in effects.iter().filter(|(count, ..)| *count > 0) {
+        say(format_args!("  it {effect} ({count} {noun}{})", if *count == 1 { "" } else { "s" }));
+    }
+    let dir = shell(&dir.to_string_lossy());
+    say(format_args!("hint: `headwater serve --paused --data-dir {dir}` does none of this"));
 }
 
 fn copied(copied: &Copied) -> Vec<Field> {

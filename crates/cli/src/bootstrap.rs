@@ -9,10 +9,12 @@ use ureq::http::Method;
 use crate::address::StreamAddress;
 use crate::client::{Client, Payload};
 use crate::failure::{Failure, Outcome};
+use crate::incarnation::Pin;
 use crate::json::is_json;
 use crate::multipart::Parts;
 use crate::screen::{Field, json_line, print};
 use crate::server_args::ServerArgs;
+use crate::snapshot;
 
 /// Print the snapshot of a stream and all later messages.
 ///
@@ -31,6 +33,9 @@ pub(crate) struct Args {
     json: bool,
 
     #[command(flatten)]
+    pin: Pin,
+
+    #[command(flatten)]
     server: ServerArgs,
 }
 
@@ -47,15 +52,21 @@ pub(crate) fn run(args: &Args) -> Outcome {
     let client = Client::new(&args.server)?;
     let path = args.stream.sub_path("bootstrap");
     let what = format!("bootstrap {}", args.stream);
-    let answer = client.stream_call(Method::GET, path, &args.stream, what).send(Payload::none())?;
+    let answer = client
+        .stream_call(Method::GET, path, &args.stream, what)
+        .pinned(&args.pin)
+        .send(Payload::none())?;
+    snapshot::report_placeholder(&answer);
 
-    let head: [Field; 6] = [
+    let head: [Field; 8] = [
         ("part", "head".into()),
         ("snapshot_offset", answer.text("stream-snapshot-offset")),
         ("snapshot_digest", answer.text("stream-snapshot-digest")),
         ("next_offset", answer.text("stream-next-offset")),
         ("up_to_date", answer.flag("stream-up-to-date").into()),
         ("closed", answer.flag("stream-closed").into()),
+        ("snapshot_placeholder", snapshot::is_placeholder(&answer).into()),
+        ("incarnation", answer.text("stream-incarnation")),
     ];
     let has_snapshot = answer.header("stream-snapshot-offset") != Some("-1");
     let content_type = answer.promised("content-type")?.to_owned();
@@ -67,21 +78,19 @@ pub(crate) fn run(args: &Args) -> Outcome {
         print(json_line(&head).as_bytes())?;
         print_objects(&mut parts, has_snapshot, &lost)
     } else {
-        print_bytes(&mut parts, has_snapshot, &lost)
+        print_bytes(&mut parts, &lost)
     }
 }
 
 /// Converts an error while reading the response.
 type Lost<'a> = &'a dyn Fn(&io::Error) -> Failure;
 
-fn print_bytes(parts: &mut Parts<impl io::Read>, has_snapshot: bool, lost: Lost<'_>) -> Outcome {
-    let mut placeholder = !has_snapshot;
+fn print_bytes(parts: &mut Parts<impl io::Read>, lost: Lost<'_>) -> Outcome {
     while let Some(content_type) = parts.next_part().map_err(|e| lost(&e))? {
         while let Some(piece) = parts.next_piece().map_err(|e| lost(&e))? {
             print(piece)?;
         }
-        // The empty placeholder for a missing snapshot gets no newline.
-        if is_json(&content_type) && !std::mem::take(&mut placeholder) {
+        if is_json(&content_type) {
             print(b"\n")?;
         }
     }

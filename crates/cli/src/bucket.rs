@@ -140,6 +140,22 @@ pub(crate) fn create(client: &Client, bucket: &str, rule: Option<&str>) -> Resul
     call.send(Payload::none())?.into_json()
 }
 
+/// Creates a bucket with the default retention rule that `rule` returns, unless it exists.
+pub(crate) fn create_if_missing(
+    client: &Client,
+    bucket: &str,
+    rule: impl Fn() -> Result<Option<String>, Failure>,
+) -> Outcome {
+    retry::while_rate_limited(|| match get(client, bucket) {
+        Err(failure) if failure.code() == Some("BUCKET_NOT_FOUND") => {
+            create(client, bucket, rule()?.as_deref()).map(drop)
+        }
+        Err(failure) if failure.is_transient() => Err(failure),
+        // A credential for its streams need not be allowed to read the bucket.
+        _ => Ok(()),
+    })
+}
+
 pub(crate) fn get(client: &Client, bucket: &str) -> Result<Value, Failure> {
     call(client, Method::GET, bucket, "show").send(Payload::none())?.into_json()
 }

@@ -12,6 +12,7 @@ use ureq::{Agent, Body, SendBody};
 use crate::address::{BaseUrl, StreamAddress, encode};
 use crate::failure::{Exit, Failure};
 use crate::hint::Subject;
+use crate::incarnation::{self, Pin};
 use crate::problem::Problem;
 use crate::server_args::{Authorities, ServerArgs};
 use crate::text::printable;
@@ -35,6 +36,7 @@ pub(crate) struct Call<'a> {
     path: String,
     what: String,
     subject: Subject,
+    pin: Option<Pin>,
 }
 
 /// The body of a request.
@@ -125,7 +127,7 @@ impl Client {
             builder = builder.header("authorization", value);
         }
         let what = printable(&format!("cannot {what}"));
-        Call { client: self, builder, method, path, what, subject }
+        Call { client: self, builder, method, path, what, subject, pin: None }
     }
 
     /// Sends HEAD for `path`, the stream or a sub-resource. Error responses to HEAD have no body,
@@ -134,10 +136,11 @@ impl Client {
     pub(crate) fn head(
         &self,
         stream: &StreamAddress,
+        pin: &Pin,
         path: &str,
         what: &str,
     ) -> Result<Answer, Failure> {
-        let call = |method| self.stream_call(method, path.to_owned(), stream, what);
+        let call = |method| self.stream_call(method, path.to_owned(), stream, what).pinned(pin);
         match call(Method::HEAD).send(Payload::none()) {
             Ok(answer) => Ok(answer),
             Err(failure) if failure.is_transient() => Err(failure),
@@ -180,6 +183,11 @@ impl Call<'_> {
         }
     }
 
+    /// Makes the request fail if the stream is another one than that of `pin`.
+    pub(crate) fn pinned(self, pin: &Pin) -> Self {
+        Self { pin: Some(pin.clone()), ..self }.query_if("incarnation", pin.incarnation())
+    }
+
     /// Sends the request. A response without a success status is a [`Failure`].
     pub(crate) fn send(mut self, payload: Payload<'_>) -> Result<Answer, Failure> {
         if !self.client.is_source {
@@ -187,7 +195,9 @@ impl Call<'_> {
         }
         self.what.push_str(" at the source");
         let hint = "check the URL of the source; --source-auth and --source-ca apply to it";
-        self.exchange(payload).map_err(|failure| failure.hint(hint.to_owned()))
+        self.exchange(payload).map_err(|failure| {
+            if failure.is_conflict() { failure } else { failure.hint(hint.to_owned()) }
+        })
     }
 
     fn exchange(mut self, payload: Payload<'_>) -> Result<Answer, Failure> {
@@ -197,7 +207,7 @@ impl Call<'_> {
         }
         let agent = &self.client.agent;
         let builder = self.builder.uri(self.client.base.join(&self.path));
-        let has_body = matches!(self.method, Method::PUT | Method::POST);
+        let has_body = matches!(self.method, Method::PUT | Method::POST | Method::PATCH);
         let request = builder.body(()).map_err(|error| {
             let what = format!("{}: a value does not fit into a header", self.what);
             Failure::because(Exit::Usage, what, &error)
@@ -215,8 +225,15 @@ impl Call<'_> {
             Err(error) => return Err(no_answer(&self.what, &self.client.base, error)),
         };
         let status = response.status();
+        if self.pin.is_some() && self.method == Method::HEAD && status == StatusCode::CONFLICT {
+            // The response has no body to say so.
+            return Err(incarnation::replaced(&self.what));
+        }
         let answer = Answer { response, what: self.what };
         if status.is_success() {
+            if let Some(pin) = &self.pin {
+                pin.check(answer.response.headers(), &answer.what)?;
+            }
             Ok(answer)
         } else {
             Err(answer.into_failure(status, &self.subject))
@@ -266,6 +283,11 @@ impl Answer {
     pub(crate) fn promised(&self, name: &str) -> Result<&str, Failure> {
         self.header(name)
             .ok_or_else(|| self.nonsense(format_args!("the response has no {name} header")))
+    }
+
+    /// Fails if the response ends before `offset`, which the stream had already reached.
+    pub(crate) fn check_reaches(&self, offset: &str) -> Result<(), Failure> {
+        incarnation::check_not_shorter(offset, self.promised("stream-next-offset")?, &self.what)
     }
 
     /// The body as a stream.

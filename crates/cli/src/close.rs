@@ -5,6 +5,7 @@ use ureq::http::Method;
 use crate::address::StreamAddress;
 use crate::client::{Client, Payload};
 use crate::failure::Outcome;
+use crate::incarnation::Pin;
 use crate::receipt;
 use crate::screen::{Screen, say};
 use crate::server_args::ServerArgs;
@@ -24,6 +25,9 @@ pub(crate) struct Args {
     json: bool,
 
     #[command(flatten)]
+    pin: Pin,
+
+    #[command(flatten)]
     server: ServerArgs,
 }
 
@@ -36,6 +40,7 @@ pub(crate) fn run(args: &Args, screen: Screen) -> Outcome {
     let what = format!("close {}", args.stream);
     let answer = client
         .stream_call(Method::POST, args.stream.path(), &args.stream, what)
+        .pinned(&args.pin)
         .header("stream-closed", "true")
         .send(Payload::none())?;
     say(format_args!("closed {}", args.stream));

@@ -9,6 +9,7 @@ use crate::address::StreamAddress;
 use crate::client::{CONNECTIONS_MAX, Client, Payload};
 use crate::confirm;
 use crate::failure::{Exit, Failure, Outcome, unless_missing};
+use crate::incarnation::Pin;
 use crate::retry;
 use crate::screen::say;
 use crate::selection::{Name, Selection, prefix_needs_bucket};
@@ -26,11 +27,15 @@ pub(crate) struct Args {
 
     /// Delete all streams whose names have this prefix.
     #[arg(long, value_name = "TEXT", value_parser = NonEmptyStringValueParser::new())]
+    #[arg(conflicts_with = "incarnation")]
     prefix: Option<String>,
 
     /// Do not ask for confirmation.
     #[arg(long, short)]
     yes: bool,
+
+    #[command(flatten)]
+    pin: Pin,
 
     #[command(flatten)]
     server: ServerArgs,
@@ -45,8 +50,9 @@ pub(crate) fn run(args: &Args) -> Outcome {
     let client = Client::new(&args.server)?;
     match (&args.name, &args.prefix) {
         (Name::Stream(stream), None) => {
-            confirm::ask(&format!("delete {stream} and its data?"), args.yes)?;
-            one(&client, stream)?;
+            let question = format!("delete {stream} and its data?");
+            confirm::ask_about(&client, stream, &args.pin, &question, args.yes)?;
+            one(&client, stream, &args.pin)?;
             say(format_args!("deleted {stream}"));
             Ok(())
         }
@@ -63,15 +69,19 @@ pub(crate) fn run(args: &Args) -> Outcome {
     }
 }
 
-pub(crate) fn one(client: &Client, stream: &StreamAddress) -> Outcome {
+pub(crate) fn one(client: &Client, stream: &StreamAddress, pin: &Pin) -> Outcome {
     let what = format!("delete {stream}");
-    client.stream_call(Method::DELETE, stream.path(), stream, what).send(Payload::none()).map(drop)
+    client
+        .stream_call(Method::DELETE, stream.path(), stream, what)
+        .pinned(pin)
+        .send(Payload::none())
+        .map(drop)
 }
 
 /// Deletes the selected streams, several at a time, so that they share the server's commits.
 pub(crate) fn all(client: &Client, selection: &Selection) -> Outcome {
     let delete = |stream: &StreamAddress| {
-        unless_missing(retry::while_rate_limited(|| one(client, stream))).map(drop)
+        unless_missing(retry::while_rate_limited(|| one(client, stream, &Pin::default()))).map(drop)
     };
     let mut count = 0;
     selection.each_page(client, |streams| {

@@ -9,11 +9,14 @@ use serde_json::{Value, json};
 use self::files::Output;
 use crate::address::StreamAddress;
 use crate::client::Client;
+use crate::differences::namespace::NamespaceSettings;
+use crate::differences::{Difference, Differences};
 use crate::failure::{Failure, Outcome};
 use crate::json::push_line;
 use crate::screen::Screen;
-use crate::selection::{Name, Selection, prefix_needs_bucket};
+use crate::selection::{Name, Namespace, Selection, prefix_needs_bucket};
 use crate::server_args::ServerArgs;
+use crate::snapshot::has_placeholder;
 use crate::stream_reader::{Location, StreamReader};
 use crate::table::{Column, Kind};
 use crate::transfer::{Results, progress};
@@ -48,7 +51,7 @@ pub(crate) struct Args {
 const EXAMPLES: &str = "\
 Files:
   index.ndjson           metadata and file names of each complete stream
-  streams/NAME.ndjson    a JSON stream, one message per line
+  streams/NAME.ndjson    a JSON stream, one message per line, for `append --batch --keep-arrays`
   streams/NAME.bin       the bytes of any other stream
   streams/NAME.offsets   offset, position in NAME.bin and length of each message
   streams/NAME.snapshot  the snapshot
@@ -63,24 +66,31 @@ const COLUMNS: &[Column] = &[
     Column::new("messages", Kind::Number),
     Column::new("bytes", Kind::Number),
     Column::new("file", Kind::Text).optional(1),
+    Column::new("differences", Kind::JsonOnly),
 ];
 
 pub(crate) fn run(args: &Args, screen: Screen) -> Outcome {
     let client = Client::new(&args.server)?;
     files::require_empty(&args.out)?;
     let mut results = Results::new(COLUMNS, screen, args.json);
+    let mut namespace = None;
     let mut export = |stream: &StreamAddress| {
         let entry = StreamReader::open(&client, Location::Headwater(stream))
             .and_then(|reader| Export { reader, stream, out: &args.out }.run());
+        if entry.is_ok() {
+            namespace = Some(Namespace::of(&client, stream));
+        }
         results.add(stream, entry)
     };
-    match (&args.name, args.prefix.as_deref()) {
-        (Name::Stream(stream), None) => export(stream)?,
+    let outcome = match (&args.name, args.prefix.as_deref()) {
+        (Name::Stream(stream), None) => export(stream),
         (Name::Stream(_), Some(_)) => return Err(prefix_needs_bucket()),
         (Name::Namespace(namespace), prefix) => Selection::new(namespace, prefix, &args.server.url)
-            .each_page(&client, |streams| streams.iter().try_for_each(&mut export))?,
-    }
-    results.finish()
+            .each_page(&client, |streams| streams.iter().try_for_each(&mut export)),
+    };
+    let settings = namespace.map(|namespace| NamespaceSettings::read(&client, namespace));
+    results.summary.compare(settings.as_ref(), None);
+    results.finish(outcome)
 }
 
 /// Exports one stream.
@@ -92,14 +102,19 @@ struct Export<'a> {
 
 impl Export<'_> {
     /// Returns the stream's entry in the index.
-    fn run(&self) -> Result<Value, Failure> {
+    fn run(&self) -> Result<(Value, Differences), Failure> {
         // The snapshot comes first, since the server removes it when it is replaced.
         let snapshot = self.snapshot()?;
         let attrs = self.reader.attributes()?.map(|text| self.file("attrs")?.fill(&text[..]));
         let is_json = self.reader.is_json();
         let mut data = self.file(if is_json { "ndjson" } else { "bin" })?;
         let mut offsets = (!is_json).then(|| self.file("offsets")).transpose()?;
-        let (messages, bytes) = self.messages(&mut data, offsets.as_mut())?;
+        let mut differences = Differences::default();
+        differences.add_if(
+            self.reader.retained() > 0 && snapshot.is_null(),
+            Difference::BeginningDiscarded,
+        );
+        let (messages, bytes) = self.messages(&mut data, offsets.as_mut(), &mut differences)?;
         let (head, retained) = (&self.reader.head, self.reader.retained());
         let entry = json!({
             "stream": self.stream.to_string(),
@@ -117,9 +132,14 @@ impl Export<'_> {
             "offsets_file": offsets.map(Output::finish).transpose()?,
             "attrs_file": attrs.transpose()?,
             "snapshot": snapshot,
+            "snapshot_placeholder": has_placeholder(head),
+            "trimmed": self.reader.is_trimmed(),
+            "retention_waits_for": head.text("stream-retention-waits-for"),
+            "incarnation": self.reader.pin.identity(),
+            "imported": self.reader.is_imported(),
         });
         Output::index(self.out)?.fill(format!("{entry}\n").as_bytes())?;
-        Ok(entry)
+        Ok((entry, differences))
     }
 
     /// Writes bytes and their `offsets`, or else lines. Returns the number of messages and bytes.
@@ -127,6 +147,7 @@ impl Export<'_> {
         &self,
         data: &mut Output,
         mut offsets: Option<&mut Output>,
+        differences: &mut Differences,
     ) -> Result<(u64, u64), Failure> {
         let bar = progress("exporting", self.stream, self.reader.len());
         let retained = self.reader.retained();
@@ -139,6 +160,7 @@ impl Export<'_> {
             } else {
                 line.clear();
                 push_line(message, &mut line);
+                differences.add_if(!line.starts_with(message), Difference::LineBreaksReplaced);
                 &line
             };
             (count, position) = (count + 1, position + bytes.len() as u64);

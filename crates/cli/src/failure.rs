@@ -50,6 +50,7 @@ pub(crate) struct Report {
     /// The server answered 429: this request had no effect.
     is_rate_limited: bool,
     retained_offset: Option<String>,
+    code: Option<String>,
 }
 
 impl Failure {
@@ -63,6 +64,7 @@ impl Failure {
             exit,
             is_rate_limited: false,
             retained_offset: None,
+            code: None,
         }))
     }
 
@@ -103,6 +105,7 @@ impl Failure {
             .hint(hint::for_refusal(status, problem, subject));
         if let Self::Reported(report) = &mut failure {
             report.is_rate_limited = status == StatusCode::TOO_MANY_REQUESTS;
+            report.code.clone_from(&problem.code);
             report.retained_offset.clone_from(&problem.retained_offset);
         }
         failure
@@ -157,6 +160,12 @@ impl Failure {
     pub(crate) fn retained_offset(&self) -> Option<&str> {
         let Self::Reported(report) = self else { return None };
         report.retained_offset.as_deref()
+    }
+
+    /// The error code of the server.
+    pub(crate) fn code(&self) -> Option<&str> {
+        let Self::Reported(report) = self else { return None };
+        report.code.as_deref()
     }
 
     /// Whether a retry can succeed.

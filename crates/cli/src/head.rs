@@ -3,8 +3,10 @@
 use crate::address::StreamAddress;
 use crate::client::Client;
 use crate::failure::Outcome;
+use crate::incarnation::Pin;
 use crate::screen::{Field, Screen};
 use crate::server_args::ServerArgs;
+use crate::snapshot;
 
 /// Show the metadata of a stream: offsets, type, expiry, snapshot and retention.
 #[derive(Debug, clap::Args)]
@@ -30,8 +32,8 @@ Examples:
 pub(crate) fn run(args: &Args, screen: Screen) -> Outcome {
     let client = Client::new(&args.server)?;
     let what = format!("look at {}", args.stream);
-    let answer = client.head(&args.stream, &args.stream.path(), &what)?;
-    let fields: [Field; 13] = [
+    let answer = client.head(&args.stream, &Pin::default(), &args.stream.path(), &what)?;
+    let fields: [Field; 16] = [
         ("stream", args.stream.to_string().into()),
         ("content_type", answer.text("content-type")),
         ("next_offset", answer.text("stream-next-offset")),
@@ -45,6 +47,9 @@ pub(crate) fn run(args: &Args, screen: Screen) -> Outcome {
         ("snapshot_digest", answer.text("stream-snapshot-digest")),
         ("retention_rule", answer.text("stream-retention")),
         ("retention_waits_for", answer.text("stream-retention-waits-for")),
+        ("incarnation", answer.text("stream-incarnation")),
+        ("snapshot_placeholder", snapshot::has_placeholder(&answer).into()),
+        ("imported", answer.flag("stream-imported").into()),
     ];
     screen.record(&fields, args.json)
 }

@@ -24,6 +24,10 @@ impl Subject {
     }
 }
 
+/// The hint for a stream that is not the expected incarnation.
+pub(crate) const REPLACED: &str = "the stream was deleted and created again, or restored from a \
+    backup; saved offsets do not apply to it, so check it with `headwater head` and start again";
+
 /// The hint for an error response, if there is one.
 pub(crate) fn for_refusal(
     status: StatusCode,
@@ -56,7 +60,10 @@ fn next_command(code: &str, subject: &Subject) -> Option<String> {
         "STREAM_EXISTS" => format!("`headwater head {stream}` shows how it was created"),
         "STREAM_CLOSED" => format!("`headwater fork {stream} NEW` continues it under another name"),
         "OFFSET_TRIMMED" => {
-            format!("`headwater bootstrap {stream}` reads the snapshot and all later messages")
+            format!(
+                "`headwater bootstrap {stream}` reads the snapshot and all later messages; \
+                 --offset oldest reads the messages that are left"
+            )
         }
         "OFFSET_NOT_A_BOUNDARY" => format!(
             "use an offset that the server returned; `headwater head {stream}` shows the newest"
@@ -95,6 +102,14 @@ fn advice(code: &str) -> Option<&'static str> {
         "STREAM_DELETED" | "STREAM_HELD" | "FORK_SOURCE_DELETED" => {
             "the name is free again once the last fork of that stream is deleted"
         }
+        "STREAM_REPLACED" => REPLACED,
+        "INVALID_OFFSET" => "use an offset that this server has returned for this stream",
+        "SUBSCRIPTION_PAUSED" => {
+            "`headwater subscription resume` resumes it, unless the server runs with --paused"
+        }
+        "METHOD_NOT_ALLOWED" | "NOT_FOUND" => {
+            "check --url; the server may also be too old for this"
+        }
         "CONTENT_TYPE_MISMATCH" => "omit --content-type to use the stream's content type",
         "RECORDS_NEED_JSON" => "only application/json streams have records; use --offset",
         "PRODUCER_FENCED" => {
@@ -123,15 +138,16 @@ fn advice(code: &str) -> Option<&'static str> {
         }
         "INVALID_RETENTION_RULE" => "`headwater retention-rule --help` lists the directives",
         "SUBSCRIPTION_ALREADY_EXISTS" => {
-            "settings cannot be changed; `headwater subscription link` adds streams, and \
-             `headwater subscription rm` removes it with its cursors"
+            "`headwater subscription update` changes settings, `headwater subscription link` adds \
+             streams, and `headwater subscription rm` removes it with its cursors"
         }
         "SUBSCRIPTION_LIMIT" | "SUBSCRIPTION_LINK_LIMIT" => {
-            "--max-subscriptions and --max-subscription-links of `headwater serve` set the limits"
+            "--max-subscriptions and --max-subscription-links of `headwater serve` set the limits \
+             of each bucket; `headwater subscription ls` shows their use"
         }
         "WEBHOOK_URL_REJECTED" => {
-            "use https and a public address; --webhook-loopback of `headwater serve` allows the \
-             server's own machine"
+            "use https and a public address; --webhook-allow of `headwater serve` allows private \
+             networks and hosts, --webhook-loopback the server's own machine"
         }
         "WEBHOOK_KEY_LIMIT" => "try again in 10 minutes, when old keys are no longer published",
         "ALREADY_CLAIMED" => "try again when that worker is done, or its lease is over",
@@ -139,7 +155,9 @@ fn advice(code: &str) -> Option<&'static str> {
         "FENCED" | "TOKEN_EXPIRED" => {
             "claim again; `headwater subscription ack --extend` keeps a lease during long work"
         }
-        "TOKEN_INVALID" => "use a wake of this subscription",
+        "TOKEN_INVALID" => {
+            "use a wake of this subscription, claimed with a key that is still valid"
+        }
         "UNAVAILABLE" => "try again later; the server's log has the reason",
         "disk_full" => "the server's disk is full; reads and deletes still work",
         "disk_failed" => "the server cannot write to its disk; its log has the reason",
@@ -198,7 +216,8 @@ mod tests {
         );
         assert_eq!(
             hint(410, "OFFSET_TRIMMED", &subject).unwrap(),
-            "`headwater bootstrap 'demo/a b'` reads the snapshot and all later messages"
+            "`headwater bootstrap 'demo/a b'` reads the snapshot and all later messages; --offset \
+             oldest reads the messages that are left"
         );
     }
 

@@ -1,13 +1,21 @@
 //! `headwater import`: copies streams from another server.
 
 mod copy;
+mod messages;
 mod source;
+mod text;
+
+use std::collections::{HashMap, HashSet};
 
 use self::source::{Source, SourceUrl};
 use crate::address::StreamAddress;
 use crate::client::Client;
+use crate::differences::Difference;
+use crate::differences::namespace::NamespaceSettings;
 use crate::failure::{Exit, Failure, Outcome, unless_missing};
-use crate::screen::Screen;
+use crate::incarnation::Pin;
+use crate::original::Rules;
+use crate::screen::{Screen, say};
 use crate::selection::{Name, Namespace, Selection, prefix_needs_bucket};
 use crate::server_args::{Authorities, ServerArgs};
 use crate::stream_reader::{Location, StreamReader};
@@ -17,7 +25,8 @@ use crate::{bucket, retry};
 /// Copy streams from any server of the Durable Streams protocol.
 ///
 /// Copies content, content type and lifetime, and closes the copy if the source is closed. From
-/// Headwater, also copies snapshots, attributes and retention rules. Offsets start at 0 again.
+/// Headwater, also copies offsets, snapshots, attributes and retention rules. Notes on stderr say
+/// how the copies differ from their sources.
 ///
 /// Each copy is read back and compared. A repeated run compares an existing copy with its source,
 /// and appends the rest. A stream with other content is not changed.
@@ -45,6 +54,9 @@ pub(crate) struct Args {
     #[arg(long, value_name = "FILE")]
     source_ca: Option<Authorities>,
 
+    #[command(flatten)]
+    rules: Rules,
+
     /// Print one JSON object per stream.
     #[arg(long)]
     json: bool,
@@ -54,7 +66,7 @@ pub(crate) struct Args {
 }
 
 const EXAMPLES: &str = "\
-Columns: stream, bytes, appended_bytes, offsets_less, closed
+Columns: stream, bytes, appended_bytes, offsets_less, closed, and with --json differences
 
 Examples:
   headwater import https://old.example.com/v1/stream/chat/7 --as demo/chat-7
@@ -66,9 +78,11 @@ pub(crate) fn run(args: &Args, screen: Screen) -> Outcome {
         return Err(one_name_for_many());
     }
     let results = Results::new(copy::COLUMNS, screen, args.json);
-    let mut import = Import { args, client: Client::new(&args.server)?, results };
-    args.sources.iter().try_for_each(|url| import.url(url))?;
-    import.results.finish()
+    let client = Client::new(&args.server)?;
+    let mut import =
+        Import { args, client, results, sources: HashMap::new(), compared: HashSet::new() };
+    let outcome = args.sources.iter().try_for_each(|url| import.url(url));
+    import.results.finish(outcome)
 }
 
 fn one_name_for_many() -> Failure {
@@ -79,6 +93,10 @@ struct Import<'a> {
     args: &'a Args,
     client: Client,
     results: Results,
+    /// The path on another server for each name of a copy.
+    sources: HashMap<String, String>,
+    /// The namespaces of sources that the summary has.
+    compared: HashSet<String>,
 }
 
 impl Import<'_> {
@@ -105,20 +123,62 @@ impl Import<'_> {
         if let (Namespace::Bucket(from), Namespace::Bucket(to), None) = (namespace, target, prefix)
             && !self.args.server.url.is_of_base()
         {
-            retry::while_rate_limited(|| self.bucket(source, from, to))?;
+            bucket::create_if_missing(&self.client, to, || {
+                Ok(bucket::get(&source.client, from)?["retention_rule"].as_str().map(str::to_owned))
+            })?;
+            self.compare(source, namespace.clone(), target.clone());
         }
+        let mut names = HashSet::new();
         Selection::new(namespace, prefix, &source.base).each_page(&source.client, |streams| {
+            names.extend(streams.iter().map(StreamAddress::relative_name));
             streams.iter().try_for_each(|stream| self.stream(source, stream))
-        })
+        })?;
+        self.note_other_streams(target, &names);
+        Ok(())
     }
 
-    /// Creates the bucket `to` with the default retention rule of `from`, unless it exists.
-    fn bucket(&self, source: &Source, from: &str, to: &str) -> Outcome {
-        if unless_missing(bucket::get(&self.client, to))?.is_none() {
-            let original = bucket::get(&source.client, from)?;
-            bucket::create(&self.client, to, original["retention_rule"].as_str())?;
+    /// Notes the streams of `target` that are not among `names`, such as copies of deleted ones.
+    fn note_other_streams(&mut self, target: &Namespace, names: &HashSet<String>) {
+        let Args { prefix, server, .. } = self.args;
+        let is_folder = server.url.is_of_base() && *target != Namespace::Base;
+        let skip = if is_folder { format!("{target}/").len() } else { 0 };
+        let is_other = |stream: &&StreamAddress| {
+            stream.relative_name().get(skip..).is_some_and(|name| !names.contains(name))
+        };
+        let selection = Selection::new(target, prefix.as_deref(), &server.url);
+        let listed = selection.each_page(&self.client, |streams| {
+            for stream in streams.iter().filter(is_other) {
+                self.results.summary.add_one(stream, Difference::NotInSource);
+            }
+            Ok(())
+        });
+        if let Err(failure) = unless_missing(listed) {
+            say(format_args!("cannot look for other streams in {target}: {}", failure.reason()));
         }
-        Ok(())
+    }
+
+    /// Adds the differences of two namespaces to the summary, once.
+    fn compare(&mut self, source: &Source, from: Namespace, to: Namespace) {
+        if self.compared.insert(format!("{} {from}", source.base)) {
+            let from = source.path.is_none().then(|| NamespaceSettings::read(&source.client, from));
+            let to = NamespaceSettings::read(&self.client, to);
+            self.results.summary.compare(from.as_ref(), Some(&to));
+        }
+    }
+
+    /// Refuses to rename a stream of another server unasked, or to give two of them one name.
+    fn check_name(&mut self, source: &Source, target: &StreamAddress) -> Outcome {
+        let Some(path) = &source.path else { return Ok(()) };
+        let why = if source.needs_new_name && !matches!(self.args.new_name, Some(Name::Stream(_))) {
+            "Headwater cannot serve a stream under this name"
+        } else if self.sources.entry(target.path()).or_insert_with(|| path.clone()) != path {
+            "on Headwater, an earlier source has the same name"
+        } else {
+            return Ok(());
+        };
+        Err(Failure::new(Exit::Conflict, format!("cannot import {}", source.base.join(path)))
+            .causes([why])
+            .hint("import it alone, and name the copy with --as".to_owned()))
     }
 
     fn stream(&mut self, source: &Source, stream: &StreamAddress) -> Outcome {
@@ -128,8 +188,17 @@ impl Import<'_> {
             None => stream.clone(),
         };
         let location = source.path.as_deref().map_or(Location::Headwater(stream), Location::Other);
-        let row = StreamReader::open(&source.client, location)
-            .and_then(|reader| copy::run(&reader, &self.client, &target));
-        self.results.add(stream, row)
+        let row = self.check_name(source, &target).and_then(|()| {
+            let pin = Pin::default();
+            retry::while_trimmed(|| {
+                let reader = StreamReader::open_pinned(&source.client, location, pin.clone())?;
+                copy::run(&reader, &self.client, &target, self.args.rules)
+            })
+        });
+        if row.is_ok() {
+            let to = Namespace::of(&self.client, &target);
+            self.compare(source, Namespace::of(&source.client, stream), to);
+        }
+        self.results.add(if row.is_ok() { &target } else { stream }, row)
     }
 }

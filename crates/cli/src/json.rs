@@ -1,6 +1,7 @@
 //! JSON helpers of the client: detects JSON streams, and splits arrays into messages without
 //! changing their bytes.
 
+use std::borrow::Cow;
 use std::fmt::Write as _;
 
 use headwater_server::text_file;
@@ -19,6 +20,17 @@ pub(crate) fn media_type(content_type: &str) -> &str {
 /// Removes a byte order mark, which some editors write.
 pub(crate) fn without_mark(text: &[u8]) -> &[u8] {
     text.strip_prefix(text_file::BYTE_ORDER_MARK).unwrap_or(text)
+}
+
+/// Whether the JSON value `text` is an array.
+pub(crate) fn is_array(text: &[u8]) -> bool {
+    text.trim_ascii_start().starts_with(b"[")
+}
+
+/// The body that appends the JSON value `text` as one message. The server splits an array into
+/// messages, so an array gets another pair of brackets.
+pub(crate) fn as_one_message(text: &[u8]) -> Cow<'_, [u8]> {
+    if is_array(text) { [b"[", text, b"]"].concat().into() } else { text.into() }
 }
 
 /// Appends each element of the JSON array `text` to `out`, one per line.

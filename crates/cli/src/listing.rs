@@ -37,6 +37,15 @@ impl Listing<'_> {
         client: &Client,
         mut each: impl FnMut(&[Value]) -> Outcome,
     ) -> Outcome {
+        self.each_response(client, |_, entries| each(entries))
+    }
+
+    /// Calls `each` with each page and its entries.
+    pub(crate) fn each_response(
+        &self,
+        client: &Client,
+        mut each: impl FnMut(&Value, &[Value]) -> Outcome,
+    ) -> Outcome {
         let mut after: Option<String> = None;
         loop {
             let answer = retry::while_rate_limited(|| {
@@ -47,7 +56,7 @@ impl Listing<'_> {
                     .send(Payload::none())
             })?;
             let mut page = answer.into_json()?;
-            each(page[self.entries].as_array().map_or(&[], Vec::as_slice))?;
+            each(&page, page[self.entries].as_array().map_or(&[], Vec::as_slice))?;
             match page["next_cursor"].take() {
                 // A server that repeats a cursor would cause an endless loop.
                 Value::String(next) if after.as_ref() != Some(&next) => after = Some(next),

@@ -38,7 +38,7 @@ pub(crate) struct Args {
 const EXAMPLES: &str = "\
 Columns of streams: stream_id (path with --base), status, content_type, tail_offset,
 snapshot_offset, retained_offset, created_at_ms, last_write_at_ms, next_record, retention_rule,
-retention_waits_for
+retention_waits_for, and with --json incarnation
 
 Columns of buckets: bucket_id, streams, created_at_ms, retention_rule
 

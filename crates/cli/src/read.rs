@@ -6,9 +6,11 @@ use crate::address::StreamAddress;
 use crate::client::{Answer, Call, Client, Payload};
 use crate::failure::{Exit, Failure, Outcome};
 use crate::hint::shell;
+use crate::incarnation::Pin;
 use crate::json::{is_json, media_type};
 use crate::screen::{print, pump, say};
 use crate::server_args::ServerArgs;
+use crate::snapshot;
 
 /// Read a stream up to its current end.
 ///
@@ -29,6 +31,9 @@ pub(crate) struct Args {
     json: bool,
 
     #[command(flatten)]
+    pin: Pin,
+
+    #[command(flatten)]
     server: ServerArgs,
 }
 
@@ -36,7 +41,7 @@ pub(crate) struct Args {
 #[derive(Debug, clap::Args)]
 #[group(multiple = false)]
 struct Start {
-    /// Start at this offset.
+    /// Start at this offset. `oldest` is the earliest available.
     #[arg(long, value_name = "OFFSET", allow_hyphen_values = true)]
     offset: Option<String>,
 
@@ -60,13 +65,15 @@ pub(crate) const PAGE_BYTES_MAX: u64 = 1 << 30;
 
 /// The offset that stands for the beginning of a stream.
 pub(crate) const EARLIEST: &str = "-1";
+/// The offset that stands for the retained offset. [`earliest_page`] resolves it on any server.
+pub(crate) const OLDEST: &str = "oldest";
 
 pub(crate) fn run(args: &Args) -> Outcome {
     let client = Client::new(&args.server)?;
     let page_at = |offset: Option<&str>| page(&client, args, offset).send(Payload::none());
     let mut answer = match &args.start {
         Start { offset, record: None, tail_records: None }
-            if offset.as_deref().is_none_or(|offset| offset == EARLIEST) =>
+            if offset.as_deref().is_none_or(|offset| [EARLIEST, OLDEST].contains(&offset)) =>
         {
             earliest_page(&args.stream, |offset| page_at(Some(offset)))?
         }
@@ -90,6 +97,7 @@ pub(crate) fn run(args: &Args) -> Outcome {
             break;
         }
         answer = page_at(Some(&next))?;
+        answer.check_reaches(&next)?;
         if answer.header("stream-next-offset") == Some(&next) && !answer.flag("stream-up-to-date") {
             return Err(
                 answer.nonsense(format_args!("the server returned no progress at offset {next}"))
@@ -118,7 +126,11 @@ pub(crate) fn earliest_page(
             },
         }
     };
-    if offset != EARLIEST {
+    if offset != EARLIEST && snapshot::is_placeholder(&answer) {
+        say(format_args!(
+            "starting at offset {offset}, since a retention rule has discarded earlier messages"
+        ));
+    } else if offset != EARLIEST {
         say(format_args!(
             "starting at offset {offset}, since earlier messages were discarded; `headwater \
              bootstrap {}` includes the snapshot",
@@ -142,6 +154,7 @@ fn page<'a>(client: &'a Client, args: &Args, offset: Option<&str>) -> Call<'a> {
     let what = format!("read {}", args.stream);
     let call = client
         .stream_call(Method::GET, args.stream.path(), &args.stream, what)
+        .pinned(&args.pin)
         .header_if("accept", args.json.then_some(NDJSON));
     match (offset, &args.start) {
         (Some(offset), _) => call.query("offset", offset),

@@ -3,25 +3,29 @@
 use std::path::PathBuf;
 
 use headwater_server::offline::{Archive, ArchivedStream, Error};
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
+use serde_json::json;
 
 use crate::address::StreamAddress;
 use crate::client::{Client, Payload};
+use crate::differences::Summary;
+use crate::differences::namespace::NamespaceSettings;
 use crate::failure::{Exit, Failure, Outcome};
+use crate::original::{Original, Rules};
 use crate::screen::{Field, Screen, say};
+use crate::selection::Namespace;
 use crate::server_args::ServerArgs;
 use crate::source::StoreArgs;
-use crate::stream_writer::{Settings, StreamWriter};
+use crate::stream_reader::{Location, StreamReader};
+use crate::stream_writer::StreamWriter;
 use crate::verify::failed;
-use crate::{delete, interrupt, snapshot};
+use crate::{bucket, interrupt};
 
 /// Restore a stream, or all streams of a bucket, from a backup to a running server.
 ///
-/// Streams are created with their messages, snapshots, attributes, TTL and retention rule. Offsets,
-/// ages of messages and producers' sequence numbers start at 0 again. For a bucket, existing
-/// streams are skipped, and damaged ones are listed and skipped. So a repeated run continues. The
-/// backup is not changed.
+/// Streams are created with their messages, offsets, snapshots, attributes, TTL and retention rule.
+/// Notes on stderr say how they differ from the originals. For a bucket, existing streams are
+/// skipped, and damaged ones are listed and skipped. So a repeated run continues. The backup is not
+/// changed.
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Args {
@@ -37,6 +41,9 @@ pub(crate) struct Args {
     #[arg(long = "as", value_name = "NAME")]
     new_name: Option<String>,
 
+    #[command(flatten)]
+    rules: Rules,
+
     /// Print one JSON object per stream.
     #[arg(long)]
     json: bool,
@@ -49,14 +56,14 @@ pub(crate) struct Args {
 }
 
 const EXAMPLES: &str = "\
-Fields: stream, messages, offsets_less, snapshot
+Fields: stream, messages, offsets_less, snapshot, differences
 
 Examples:
   headwater restore-stream /backup/headwater demo/hello --as demo/hello-before
   headwater restore-stream /backup/headwater demo";
 
 pub(crate) fn run(args: &Args, screen: Screen) -> Outcome {
-    let Args { backup, name: only, new_name, json, store, server } = args;
+    let Args { backup, name: only, store, server, .. } = args;
     let archive = store.source(backup).and_then(|from| Archive::open(&from));
     let archive = archive.map_err(|error| failed(&error))?;
     let key = key_of(only);
@@ -68,17 +75,37 @@ pub(crate) fn run(args: &Args, screen: Screen) -> Outcome {
     }
     let client = Client::new(server)?;
     interrupt::defer()?;
+    let source = namespace_of(&archive, &streams[0]);
+    let target = Namespace::of(&client, &args.address_of(&streams[0])?);
+    if let (false, Namespace::Bucket(name)) = (key.contains('/'), &target) {
+        bucket::create_if_missing(&client, name, || Ok(archive.default_rule(&streams[0])))?;
+    }
+    let mut summary = Summary::default();
+    let left_out = restore_all(args, (&archive, &streams), &client, screen, &mut summary);
+    if left_out.is_ok() {
+        summary.compare(Some(&source), Some(&NamespaceSettings::read(&client, target)));
+    }
+    summary.print();
+    fail_for(&left_out?, streams.len())
+}
+
+/// Returns the failures of the skipped streams.
+fn restore_all(
+    args: &Args,
+    (archive, streams): (&Archive, &[ArchivedStream]),
+    client: &Client,
+    screen: Screen,
+    summary: &mut Summary,
+) -> Result<Vec<Failure>, Failure> {
     let mut left_out = Vec::new();
-    for stream in &streams {
-        let rest = stream.name().strip_prefix(key).unwrap_or_default();
-        let name = format!("{}{rest}", new_name.as_deref().map_or(key, key_of));
-        let text = if name.starts_with('/') { format!("/v1/stream{name}") } else { name };
-        let address: StreamAddress = text.parse().map_err(|error| {
-            Failure::because(Exit::Usage, format!("{text} is not a stream name"), &error)
-        })?;
-        let copy = Copy { client: &client, archive: &archive, stream, address };
-        match copy.run() {
-            Ok(messages) => screen.record(&copy.fields(messages), *json)?,
+    for stream in streams {
+        let (address, original) = (args.address_of(stream)?, original(archive, stream));
+        let copy = Copy { client, archive, stream, original, rules: args.rules, address };
+        match copy.run(summary) {
+            Ok(fields) => screen.record(&fields, args.json)?,
+            Err(failure) if failure.is_conflict() && copy.set_omitted_rule()? => {
+                say(format_args!("{} already exists, and has its rule now", copy.address));
+            }
             Err(failure) if streams.len() == 1 => return Err(failure),
             Err(failure) if failure.is_conflict() && copy.is_there()? => {
                 say(format_args!("{} already exists", copy.address));
@@ -90,12 +117,17 @@ pub(crate) fn run(args: &Args, screen: Screen) -> Outcome {
             Err(failure) => return Err(failure),
         }
     }
+    Ok(left_out)
+}
+
+/// Fails if any of `all` streams was left out.
+fn fail_for(left_out: &[Failure], all: usize) -> Outcome {
     if left_out.is_empty() {
         return Ok(());
     }
     let is_damage = left_out.iter().all(Failure::is_damage);
     let exit = if is_damage { Exit::ButDamaged } else { Exit::Conflict };
-    let what = format!("{} of {} streams were not restored", left_out.len(), streams.len());
+    let what = format!("{} of {all} streams were not restored", left_out.len());
     let hint = if is_damage {
         "`headwater inspect export` saves what is intact of a damaged stream"
     } else {
@@ -110,8 +142,39 @@ fn key_of(name: &str) -> &str {
     base.or_else(|| name.strip_prefix("/ds/")).unwrap_or(name)
 }
 
-fn is_to_come(at: &str) -> bool {
-    OffsetDateTime::parse(at, &Rfc3339).is_ok_and(|at| at > OffsetDateTime::now_utc())
+impl Args {
+    /// The name of the copy of `stream`.
+    fn address_of(&self, stream: &ArchivedStream) -> Result<StreamAddress, Failure> {
+        let key = key_of(&self.name);
+        let rest = stream.name().strip_prefix(key).unwrap_or_default();
+        let name = format!("{}{rest}", self.new_name.as_deref().map_or(key, key_of));
+        let text = if name.starts_with('/') { format!("/v1/stream{name}") } else { name };
+        text.parse().map_err(|error| {
+            Failure::because(Exit::Usage, format!("{text} is not a stream name"), &error)
+        })
+    }
+}
+
+fn namespace_of(archive: &Archive, stream: &ArchivedStream) -> NamespaceSettings {
+    let bucket = stream.name().split('/').next().unwrap_or_default();
+    NamespaceSettings {
+        namespace: bucket.parse().unwrap_or(Namespace::Base),
+        default_rule: archive.default_rule(stream),
+        subscriptions: Some(archive.subscriptions(stream)),
+    }
+}
+
+fn original(archive: &Archive, stream: &ArchivedStream) -> Original {
+    Original {
+        content_type: stream.content_type().to_owned(),
+        incarnation: Some(archive.incarnation(stream)),
+        trimmed_at: stream.trimmed_at(),
+        has_snapshot: stream.snapshot().is_some(),
+        is_imported: stream.is_imported(),
+        ttl: stream.ttl(),
+        expires_at: stream.expires_at().map(str::to_owned),
+        rule: stream.retention_rule(),
+    }
 }
 
 /// Copies one stream.
@@ -119,60 +182,94 @@ struct Copy<'a> {
     client: &'a Client,
     archive: &'a Archive,
     stream: &'a ArchivedStream,
+    original: Original,
+    rules: Rules,
     address: StreamAddress,
 }
 
 impl Copy<'_> {
-    /// Copies the stream, and returns the number of messages. After an error, removes the
-    /// incomplete copy.
-    fn run(&self) -> Result<u64, Failure> {
-        let messages = self.fill(self.create()?).inspect_err(|_| {
-            if let Err(left) = delete::one(self.client, &self.address) {
-                let (name, why) = (&self.address, left.reason());
-                say(format_args!("{name} is incomplete and could not be removed: {why}"));
-            }
-        })?;
-        self.tell_losses();
-        Ok(messages)
+    /// Copies the stream, and returns the result. After an error, removes the incomplete copy.
+    fn run(&self, summary: &mut Summary) -> Result<[Field; 5], Failure> {
+        let mut writer = self.create()?;
+        let shift = self.original.retained().saturating_sub(writer.tail());
+        let messages = self.fill(&mut writer, shift).inspect_err(|_| writer.remove())?;
+        let differences = self.original.differences(self.rules, shift);
+        summary.add(&self.address, &differences);
+        Ok([
+            ("stream", self.address.to_string().into()),
+            ("messages", messages.into()),
+            ("offsets_less", shift.into()),
+            ("snapshot", self.original.has_snapshot.into()),
+            ("differences", json!(differences)),
+        ])
     }
 
-    /// Reports what differs from the original stream.
-    fn tell_losses(&self) {
-        let (name, retained) = (&self.address, self.stream.retained().0);
-        if retained > 0 {
-            let cover = self.stream.snapshot().map_or("", |_| ": only its snapshot covers them");
-            say(format_args!(
-                "{name} lacks the first {retained} bytes, which the original had discarded{cover}"
-            ));
-        }
-        if let Some(at) = self.stream.expires_at().filter(|at| !is_to_come(at)) {
-            say(format_args!("{name} has no expiry, since the original one, {at}, has passed"));
-        }
+    /// The stream on the server, if it has the same end and the same kind of snapshot.
+    fn complete_copy(&self) -> Result<Option<StreamReader<'_>>, Failure> {
+        let copy = match StreamReader::open(self.client, Location::Headwater(&self.address)) {
+            Err(failure) if failure.is_transient() => return Err(failure),
+            copy => copy.ok(),
+        };
+        Ok(copy.filter(|copy| {
+            // With older versions of Headwater, the copy of a trimmed stream starts at offset 0.
+            let shift = if copy.is_trimmed() { 0 } else { self.original.retained() };
+            copy.tail() == Some(self.stream.tail().0 - shift)
+                && copy.is_closed() == self.stream.is_closed()
+                && copy.snapshot_offset().is_some() == self.original.has_snapshot
+        }))
     }
 
     /// Whether the server already has an equal stream.
     fn is_there(&self) -> Result<bool, Failure> {
-        let path = self.address.path();
-        let head = self.client.head(&self.address, &path, &format!("look at {}", self.address))?;
-        let len = self.stream.tail().0 - self.stream.retained().0;
-        let is_snapshot_alike = match self.stream.snapshot() {
-            Some(_) => head.header("stream-snapshot-offset").is_some(),
-            None => snapshot::application_digest(&head).is_none(),
-        };
-        Ok(head.number("stream-next-offset") == len
-            && head.flag("stream-closed") == self.stream.is_closed()
-            && head.header("stream-retention") == self.stream.retention_rule().as_deref()
-            && is_snapshot_alike)
+        let rules = [self.original.rule.as_deref(), self.original.rule_of_copy(self.rules)];
+        let copy = self.complete_copy()?.filter(|copy| rules.contains(&copy.retention_rule()));
+        let Some(copy) = copy else { return Ok(false) };
+        let incarnations = [copy.source_incarnation(), copy.pin.identity()];
+        Ok(incarnations.contains(&self.original.incarnation.as_deref())
+            || self.has_messages(&copy)?)
     }
 
-    fn fields(&self, messages: u64) -> [Field; 4] {
-        [
-            ("stream", self.address.to_string().into()),
-            ("messages", messages.into()),
-            // New offsets are smaller by this number, since they start at 0.
-            ("offsets_less", self.stream.retained().0.into()),
-            ("snapshot", self.stream.snapshot().is_some().into()),
-        ]
+    /// Whether the messages that `copy` retains are the last ones of the stream in the backup.
+    fn has_messages(&self, copy: &StreamReader<'_>) -> Result<bool, Failure> {
+        let start = self.stream.tail().0.saturating_sub(copy.len().unwrap_or(0));
+        let (mut found, mut expected) = (blake3::Hasher::new(), blake3::Hasher::new());
+        copy.each_message(None, |message| {
+            found.update(message).update(b"\0");
+            interrupt::check()
+        })?;
+        let read = self.each_message(|offset, message| {
+            if offset >= start {
+                expected.update(message).update(b"\0");
+            }
+            interrupt::check()
+        });
+        match read {
+            Err(failure) if failure.is_damage() => Ok(false),
+            read => read.map(|()| found.finalize() == expected.finalize()),
+        }
+    }
+
+    /// Sets the rule if an earlier run has made the copy without it. Returns whether it did.
+    fn set_omitted_rule(&self) -> Result<bool, Failure> {
+        let Some(rule) = self.original.rule_of_copy(self.rules) else { return Ok(false) };
+        let copy = self.complete_copy()?.filter(|copy| {
+            copy.retention_rule().is_none()
+                && copy.source_incarnation() == self.original.incarnation.as_deref()
+        });
+        let Some(copy) = copy else { return Ok(false) };
+        StreamWriter::resume(self.client, &self.address, &copy).set_rule(Some(rule)).map(|()| true)
+    }
+
+    /// Calls `each` with the offset and the text of each message in the backup.
+    fn each_message(&self, mut each: impl FnMut(u64, &[u8]) -> Outcome) -> Outcome {
+        let mut messages = self.archive.messages(self.stream);
+        while let Some((offset, message)) = messages.next().map_err(|error| self.damaged(&error))? {
+            match message.split_last() {
+                Some((_separator, text)) if self.stream.is_json() => each(offset, text)?,
+                _ => each(offset, &message)?,
+            }
+        }
+        Ok(())
     }
 
     /// Converts an error of the backup into a failure for this stream.
@@ -181,39 +278,35 @@ impl Copy<'_> {
     }
 
     fn create(&self) -> Result<StreamWriter<'_>, Failure> {
-        let writer = StreamWriter::new(self.client, &self.address, self.stream.content_type(), 0);
         let attributes = self.stream.attributes().map(|text| String::from_utf8_lossy(text));
-        let created = writer.create(&Settings {
-            ttl: self.stream.ttl().as_deref(),
-            // An expiry in the past is omitted, so that the stream is still restored.
-            expires_at: self.stream.expires_at().filter(|at| is_to_come(at)),
-            attributes: attributes.as_deref(),
-        });
-        match created {
+        match StreamWriter::create(
+            self.client,
+            &self.address,
+            &self.original,
+            attributes.as_deref(),
+        ) {
             Err(failure) if failure.is_conflict() => Err(failure.hint(
                 "delete the stream first, or restore under another name with --as".to_owned(),
             )),
-            created => created.map(|()| writer),
+            created => created,
         }
     }
 
-    fn fill(&self, mut writer: StreamWriter<'_>) -> Result<u64, Failure> {
+    fn fill(&self, writer: &mut StreamWriter<'_>, shift: u64) -> Result<u64, Failure> {
         let (archive, stream) = (self.archive, self.stream);
-        let (mut messages, mut count) = (archive.messages(stream), 0);
-        while let Some((_, message)) = messages.next().map_err(|error| self.damaged(&error))? {
-            writer.push(match message.split_last() {
-                Some((_separator, text)) if stream.is_json() => text,
-                _ => &message,
-            })?;
+        let mut count = 0;
+        self.each_message(|_, message| {
             count += 1;
-        }
+            writer.push(message)
+        })?;
         writer.flush()?;
         if let Some(snapshot) = stream.snapshot() {
             let body = archive.snapshot(snapshot).map_err(|error| self.damaged(&error))?;
-            let offset = snapshot.offset.0.saturating_sub(stream.retained().0);
-            writer.publish(offset, snapshot.content.as_str(), || Ok(Payload::Bytes(&body)))?;
+            let offset = snapshot.offset.0.saturating_sub(shift);
+            writer
+                .publish(offset, snapshot.content.as_str(), false, || Ok(Payload::Bytes(&body)))?;
         }
-        writer.finish(stream.retention_rule().as_deref(), stream.is_closed())?;
+        writer.finish(self.original.rule_of_copy(self.rules), stream.is_closed())?;
         Ok(count)
     }
 }

@@ -6,6 +6,7 @@ use crate::address::StreamAddress;
 use crate::client::{Client, Payload};
 use crate::confirm;
 use crate::failure::Outcome;
+use crate::incarnation::Pin;
 use crate::screen::Screen;
 use crate::server_args::ServerArgs;
 
@@ -37,6 +38,9 @@ pub(crate) struct Args {
     json: bool,
 
     #[command(flatten)]
+    pin: Pin,
+
+    #[command(flatten)]
     server: ServerArgs,
 }
 
@@ -54,12 +58,14 @@ pub(crate) fn run(args: &Args, screen: Screen) -> Outcome {
             ("retention".to_owned(), format!("record {}", record.unwrap_or_default()))
         }
     };
-    confirm::ask(&format!("discard all data of {} before {boundary}?", args.stream), args.yes)?;
     let client = Client::new(&args.server)?;
+    let question = format!("discard all data of {} before {boundary}?", args.stream);
+    confirm::ask_about(&client, &args.stream, &args.pin, &question, args.yes)?;
     let path = args.stream.sub_path(&resource);
     let what = format!("discard the beginning of {}", args.stream);
     let answer = client
         .stream_call(Method::PUT, path, &args.stream, what)
+        .pinned(&args.pin)
         .query_if("record", args.record)
         .send(Payload::none())?;
     let fields = [("retained_offset", answer.text("stream-retained-offset"))];

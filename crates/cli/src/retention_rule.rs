@@ -7,6 +7,7 @@ use crate::client::{Client, Payload};
 use crate::confirm;
 use crate::failure::{Exit, Failure, Outcome};
 use crate::hint::Subject;
+use crate::incarnation::Pin;
 use crate::screen::Screen;
 use crate::selection::{Name, Namespace};
 use crate::server_args::ServerArgs;
@@ -59,9 +60,12 @@ pub(crate) fn run(args: &Args, screen: Screen) -> Outcome {
     let call = match &args.name {
         Name::Stream(stream) => {
             let question = format!("discard data of {stream} by the rule {}?", args.rule);
-            confirm::ask(&question, args.yes || args.rule == NONE)?;
+            let pin = Pin::default();
+            confirm::ask_about(&client, stream, &pin, &question, args.yes || args.rule == NONE)?;
             let what = format!("set the retention rule of {stream}");
-            client.stream_call(Method::PUT, stream.sub_path("retention-rule"), stream, what)
+            client
+                .stream_call(Method::PUT, stream.sub_path("retention-rule"), stream, what)
+                .pinned(&pin)
         }
         Name::Namespace(Namespace::Bucket(bucket)) => {
             let path = format!("/-/retention-rule/{}", encode(bucket));

@@ -16,6 +16,20 @@ const BACKOFF_MAX: Duration = Duration::from_secs(5);
 /// A request that lasted this long had reached a working server, so its end resets the backoff.
 const LIFE_MIN: Duration = Duration::from_secs(1);
 
+/// Retries of a copy whose start a retention rule has discarded meanwhile.
+const TRIMMED_RETRIES_MAX: usize = 3;
+
+/// Repeats `copy` if a retained offset has moved between two of its requests.
+pub(crate) fn while_trimmed<T>(copy: impl Fn() -> Result<T, Failure>) -> Result<T, Failure> {
+    for _ in 0..TRIMMED_RETRIES_MAX {
+        match copy() {
+            Err(failure) if failure.retained_offset().is_some() => thread::sleep(BACKOFF_MIN),
+            done => return done,
+        }
+    }
+    copy()
+}
+
 /// Sends a request, and repeats it after 429 responses, which have no effect.
 pub(crate) fn while_rate_limited<T>(send: impl Fn() -> Result<T, Failure>) -> Result<T, Failure> {
     for _ in 0..REPEATS_MAX {

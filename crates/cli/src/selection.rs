@@ -34,6 +34,11 @@ pub(crate) struct Selection {
 }
 
 impl Namespace {
+    /// The namespace that `stream` has on the server of `client`.
+    pub(crate) fn of(client: &Client, stream: &StreamAddress) -> Self {
+        client.bucket(stream).map_or(Self::Base, |name| Self::Bucket(name.to_owned()))
+    }
+
     /// The address of the stream `name` in it.
     pub(crate) fn stream(&self, name: &str) -> Result<StreamAddress, Failure> {
         let text = format!("{self}/{name}");
@@ -41,6 +46,21 @@ impl Namespace {
             let what = format!("{} is not a stream name", printable(&text));
             Failure::because(Exit::Usage, what, &error)
         })
+    }
+
+    /// The listing of its subscriptions, without columns.
+    pub(crate) fn subscriptions(&self) -> Listing<'static> {
+        Listing {
+            path: match self {
+                Self::Bucket(name) => format!("/-/subscriptions/{}", encode(name)),
+                Self::Base => "/v1/stream/__ds/subscriptions".to_owned(),
+            },
+            entries: "subscriptions",
+            columns: &[],
+            prefix: None,
+            subject: self.subject(),
+            what: format!("list the subscriptions of {self}"),
+        }
     }
 
     pub(crate) fn subject(&self) -> Subject {
@@ -128,7 +148,7 @@ pub(crate) fn prefix_needs_bucket() -> Failure {
 pub(crate) const STREAMS: &[Column] = &stream_columns("stream_id");
 const BASE_STREAMS: &[Column] = &stream_columns("path");
 
-const fn stream_columns(name: &'static str) -> [Column; 11] {
+const fn stream_columns(name: &'static str) -> [Column; 12] {
     [
         Column::new(name, Kind::Text),
         Column::new("status", Kind::Status),
@@ -141,5 +161,6 @@ const fn stream_columns(name: &'static str) -> [Column; 11] {
         Column::new("next_record", Kind::Number).optional(4),
         Column::new("retention_rule", Kind::Text).optional(1),
         Column::new("retention_waits_for", Kind::Text).optional(1),
+        Column::new("incarnation", Kind::JsonOnly),
     ]
 }

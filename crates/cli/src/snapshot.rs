@@ -8,7 +8,8 @@ use ureq::http::Method;
 use crate::address::{StreamAddress, encode};
 use crate::client::{Answer, Client, Payload};
 use crate::failure::{Exit, Failure, Outcome};
-use crate::screen::{Field, Screen, pump};
+use crate::incarnation::Pin;
+use crate::screen::{Field, Screen, pump, say};
 use crate::server_args::ServerArgs;
 
 /// Publish, get or show the snapshot of a stream.
@@ -68,6 +69,9 @@ struct Put {
     json: bool,
 
     #[command(flatten)]
+    pin: Pin,
+
+    #[command(flatten)]
     server: ServerArgs,
 }
 
@@ -80,6 +84,9 @@ struct Get {
     /// Offset of the snapshot [default: the current one].
     #[arg(long, value_name = "OFFSET")]
     offset: Option<String>,
+
+    #[command(flatten)]
+    pin: Pin,
 
     #[command(flatten)]
     server: ServerArgs,
@@ -123,6 +130,7 @@ fn put(args: &Put, screen: Screen) -> Outcome {
     let client = Client::new(&args.server)?;
     let answer = client
         .stream_call(Method::PUT, path, &args.stream, what)
+        .pinned(&args.pin)
         .query_if("record", args.record)
         .header_if("content-type", args.content_type.as_deref())
         .header_if("stream-snapshot-match", args.expected.as_deref())
@@ -159,7 +167,11 @@ fn get(args: &Get) -> Outcome {
     let path = args.stream.sub_path(&resource);
     let what = format!("get the snapshot of {}", args.stream);
     let client = Client::new(&args.server)?;
-    let answer = client.stream_call(Method::GET, path, &args.stream, what).send(Payload::none())?;
+    let answer = client
+        .stream_call(Method::GET, path, &args.stream, what)
+        .pinned(&args.pin)
+        .send(Payload::none())?;
+    report_placeholder(&answer);
     let lost = answer.on_lost();
     pump(&mut answer.into_reader(), lost)
 }
@@ -168,22 +180,52 @@ fn show(args: &Show, screen: Screen) -> Outcome {
     let client = Client::new(&args.server)?;
     let path = args.stream.sub_path("snapshot");
     let what = format!("look at the snapshot of {}", args.stream);
-    let answer = client.head(&args.stream, &path, &what)?;
-    let fields: [Field; 5] = [
+    let answer = client.head(&args.stream, &Pin::default(), &path, &what)?;
+    let fields: [Field; 7] = [
         ("offset", answer.text("stream-snapshot-offset")),
         ("digest", answer.text("stream-snapshot-digest")),
         ("content_type", answer.text("content-type")),
         ("bytes", answer.number("content-length")),
         ("up_to_date", answer.flag("stream-up-to-date").into()),
+        ("placeholder", is_placeholder(&answer).into()),
+        ("incarnation", answer.text("stream-incarnation")),
     ];
     screen.record(&fields, args.json)
 }
 
-/// The digest of the snapshot in the response to a HEAD, unless it is the empty one that a
-/// retention rule publishes (`protocol.md` §16.1, §26).
+/// The digest of the snapshot in the response to a HEAD, unless it is a placeholder.
 pub(crate) fn application_digest(head: &Answer) -> Option<&str> {
+    head.header("stream-snapshot-digest").filter(|_| !has_placeholder(head))
+}
+
+/// Like [`is_placeholder`] for the HEAD of a stream, which also shows whether it is trimmed.
+pub(crate) fn has_placeholder(head: &Answer) -> bool {
+    head.header("stream-retained-offset").is_some() && is_placeholder(head)
+}
+
+/// Whether the response describes the empty snapshot of a retention rule (`protocol.md` §26).
+pub(crate) fn is_placeholder(answer: &Answer) -> bool {
+    if answer.header("stream-incarnation").is_some() {
+        return answer.flag("stream-snapshot-placeholder");
+    }
+    // Older servers have neither header. There, an empty snapshot counts unless it is known to be
+    // the application's: a placeholder is at the retained offset, and no rule waits for it.
     let content_type = b"application/octet-stream";
     let len = (content_type.len() as u64).to_le_bytes();
     let empty = blake3::Hasher::new().update(&len).update(content_type).finalize().to_hex();
-    head.header("stream-snapshot-digest").filter(|digest| *digest != empty.as_str())
+    let offset = answer.header("stream-snapshot-offset");
+    answer.header("stream-snapshot-digest") == Some(empty.as_str())
+        && answer.header("stream-retained-offset").is_none_or(|retained| Some(retained) == offset)
+        && answer.header("stream-retention-waits-for") != Some("snapshot")
+}
+
+/// Prints a note on stderr if the response has a placeholder.
+pub(crate) fn report_placeholder(answer: &Answer) {
+    if let Some(offset) = answer.header("stream-snapshot-offset").filter(|_| is_placeholder(answer))
+    {
+        say(format_args!(
+            "the snapshot is an empty placeholder: a retention rule has discarded the messages \
+             before offset {offset}"
+        ));
+    }
 }

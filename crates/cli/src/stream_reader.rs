@@ -6,10 +6,13 @@ use std::io::Read;
 
 use ureq::http::Method;
 
+pub(crate) use self::page::PIECE_BYTES_MAX;
 use crate::address::StreamAddress;
 use crate::client::{Answer, Call, Client, Payload};
-use crate::failure::{Failure, Outcome};
+use crate::failure::{Exit, Failure, Outcome};
 use crate::hint::Subject;
+use crate::incarnation::Pin;
+use crate::original::Original;
 use crate::read::EARLIEST;
 use crate::{json, retry, snapshot};
 
@@ -25,6 +28,7 @@ pub(crate) enum Location<'a> {
 pub(crate) struct StreamReader<'a> {
     client: &'a Client,
     location: Location<'a>,
+    pub(crate) pin: Pin,
     pub(crate) head: Answer,
     pub(crate) content_type: String,
 }
@@ -38,16 +42,87 @@ pub(crate) struct Snapshot {
 
 /// Retries of a page while the server is unavailable: about half a minute.
 const RETRIES_MAX: u64 = 10;
+/// The length of Headwater's offsets.
+const OFFSET_DIGITS: usize = 20;
 /// Maximum attributes, far above the server's limit.
 const ATTRIBUTES_BYTES_MAX: u64 = 1 << 20;
 
 impl<'a> StreamReader<'a> {
     pub(crate) fn open(client: &'a Client, location: Location<'a>) -> Result<Self, Failure> {
-        let head = retry::while_rate_limited(|| {
-            location.call(client, Method::HEAD, None).send(Payload::none())
-        })?;
+        Self::open_pinned(client, location, Pin::default())
+    }
+
+    pub(crate) fn open_pinned(
+        client: &'a Client,
+        location: Location<'a>,
+        pin: Pin,
+    ) -> Result<Self, Failure> {
+        let call = |method| location.call(client, method, None).pinned(&pin);
+        let head = retry::while_rate_limited(|| call(Method::HEAD).send(Payload::none()))?;
         let content_type = head.promised("content-type")?.to_owned();
-        Ok(Self { client, location, head, content_type })
+        let tail = head.promised("stream-next-offset")?;
+        if matches!(location, Location::Headwater(_))
+            && pin.identity().is_none()
+            && tail.len() == OFFSET_DIGITS
+        {
+            // Older versions identify the stream only in the ETag of a page.
+            let page = || call(Method::GET).query("offset", tail).send(Payload::none());
+            retry::while_rate_limited(page)?;
+        }
+        Ok(Self { client, location, pin, head, content_type })
+    }
+
+    /// Its settings, as the source of a copy.
+    pub(crate) fn original(&self) -> Original {
+        let header = |name| self.head.header(name).map(str::to_owned);
+        let record = self.position("stream-record-first").unwrap_or(0);
+        Original {
+            content_type: self.content_type.clone(),
+            incarnation: self.pin.identity().map(str::to_owned),
+            trimmed_at: self.is_trimmed().then(|| (self.retained(), record)),
+            has_snapshot: self.snapshot_offset().is_some(),
+            is_imported: !self.is_headwater() || self.is_imported(),
+            ttl: header("stream-ttl"),
+            expires_at: header("stream-expires-at"),
+            rule: self.retention_rule().map(str::to_owned),
+        }
+    }
+
+    pub(crate) fn is_headwater(&self) -> bool {
+        matches!(self.location, Location::Headwater(_))
+    }
+
+    /// Whether reads show where its messages end.
+    pub(crate) fn has_boundaries(&self) -> bool {
+        self.is_headwater() || self.is_json()
+    }
+
+    pub(crate) fn is_closed(&self) -> bool {
+        self.head.flag("stream-closed")
+    }
+
+    pub(crate) fn is_imported(&self) -> bool {
+        self.head.flag("stream-imported")
+    }
+
+    /// Whether readers cannot start at `-1`. This includes a template at offset 0.
+    pub(crate) fn is_trimmed(&self) -> bool {
+        self.extension("stream-retained-offset").is_some()
+    }
+
+    /// The incarnation of the stream that this is a copy of.
+    pub(crate) fn source_incarnation(&self) -> Option<&str> {
+        self.extension("stream-copy-of")
+    }
+
+    /// The offset of the application's snapshot.
+    pub(crate) fn snapshot_offset(&self) -> Option<u64> {
+        snapshot::application_digest(&self.head).and(self.position("stream-snapshot-offset"))
+    }
+
+    /// Its end, if the offsets of the server count bytes.
+    pub(crate) fn tail(&self) -> Option<u64> {
+        self.position("stream-next-offset")
     }
 
     pub(crate) fn is_json(&self) -> bool {
@@ -61,7 +136,7 @@ impl<'a> StreamReader<'a> {
 
     /// The number of readable bytes, if the offsets of the server show it.
     pub(crate) fn len(&self) -> Option<u64> {
-        self.position("stream-next-offset")?.checked_sub(self.retained())
+        self.tail()?.checked_sub(self.retained())
     }
 
     pub(crate) fn retention_rule(&self) -> Option<&str> {
@@ -87,6 +162,10 @@ impl<'a> StreamReader<'a> {
 
     pub(crate) fn snapshot_body(&self, snapshot: &Snapshot) -> Result<Box<dyn Read>, Failure> {
         let answer = self.resource(&Method::GET, &format!("snapshot/{}", snapshot.offset))?;
+        if answer.promised("stream-snapshot-digest")? != snapshot.digest {
+            return Err(Failure::new(Exit::Conflict, "the snapshot was replaced during the copy")
+                .hint("run the command again".to_owned()));
+        }
         Ok(Box::new(answer.into_reader()))
     }
 
@@ -126,10 +205,12 @@ impl<'a> StreamReader<'a> {
 
     /// Reads the page at `offset`. Returns the offset of the next page, if one is needed.
     fn page(&self, offset: &str, each: page::Each<'_>) -> Result<Option<String>, Failure> {
-        let has_frames = matches!(self.location, Location::Headwater(_));
+        let has_frames = self.is_headwater();
         let answer = retry::while_rate_limited(|| {
             let call = self.location.call(self.client, Method::GET, None).query("offset", offset);
-            call.header_if("accept", has_frames.then_some(page::FRAMES)).send(Payload::none())
+            call.pinned(&self.pin)
+                .header_if("accept", has_frames.then_some(page::FRAMES))
+                .send(Payload::none())
         })?;
         let next = answer.promised("stream-next-offset")?.to_owned();
         let end = self.head.promised("stream-next-offset")?;
@@ -139,6 +220,9 @@ impl<'a> StreamReader<'a> {
         if next == offset && !is_last {
             let why = format_args!("the server returned no progress at offset {next}");
             return Err(answer.nonsense(why));
+        }
+        if is_last {
+            answer.check_reaches(end)?;
         }
         match (has_frames, self.is_json()) {
             (true, _) => page::frames(answer, each)?,
@@ -150,13 +234,16 @@ impl<'a> StreamReader<'a> {
 
     fn resource(&self, method: &Method, name: &str) -> Result<Answer, Failure> {
         retry::while_rate_limited(|| {
-            self.location.call(self.client, method.clone(), Some(name)).send(Payload::none())
+            self.location
+                .call(self.client, method.clone(), Some(name))
+                .pinned(&self.pin)
+                .send(Payload::none())
         })
     }
 
     /// A header whose meaning is known for Headwater only.
     fn extension(&self, name: &str) -> Option<&str> {
-        self.head.header(name).filter(|_| matches!(self.location, Location::Headwater(_)))
+        self.head.header(name).filter(|_| self.is_headwater())
     }
 
     fn position(&self, name: &str) -> Option<u64> {

@@ -6,13 +6,24 @@ use crate::address::StreamAddress;
 use crate::client::{Answer, Call, Client, Payload};
 use crate::failure::{Failure, Outcome};
 use crate::hint::Subject;
-use crate::{batch, bucket, interrupt, json, retention_rule, retry};
+use crate::incarnation::Pin;
+use crate::original::Original;
+use crate::screen::say;
+use crate::stream_reader::{Location, StreamReader};
+use crate::{batch, bucket, delete, interrupt, json, retention_rule, retry};
 
-/// Appends messages in batches, and keeps their boundaries.
+/// Appends messages in batches, and keeps their boundaries. It fails if another client appends.
+///
+/// The stream has no retention rule from the first append until [`StreamWriter::finish`]. A rule
+/// would discard messages before they are verified, and before their snapshot is published.
 pub(crate) struct StreamWriter<'a> {
     client: &'a Client,
     address: &'a StreamAddress,
     content_type: &'a str,
+    pin: Pin,
+    /// The retention rule on the server.
+    rule: Option<String>,
+    has_pushed: bool,
     /// The end of the stream on the server.
     tail: u64,
     unsent: Vec<Vec<u8>>,
@@ -20,61 +31,113 @@ pub(crate) struct StreamWriter<'a> {
     unsent_len: usize,
 }
 
-/// What a stream is created with.
-pub(crate) struct Settings<'a> {
-    pub(crate) ttl: Option<&'a str>,
-    pub(crate) expires_at: Option<&'a str>,
-    pub(crate) attributes: Option<&'a str>,
-}
-
 /// Batches are sent as a producer, so that the server appends no message after a refused one.
 const PRODUCER: &str = "headwater-copy";
 
 impl<'a> StreamWriter<'a> {
-    /// A writer for a stream that ends at `tail`. It fails if another client appends.
-    pub(crate) fn new(
-        client: &'a Client,
-        address: &'a StreamAddress,
-        content_type: &'a str,
-        tail: u64,
-    ) -> Self {
-        Self { client, address, content_type, tail, unsent: Vec::new(), unsent_len: 0 }
+    fn new(client: &'a Client, address: &'a StreamAddress, content_type: &'a str) -> Self {
+        Self {
+            client,
+            address,
+            content_type,
+            pin: Pin::default(),
+            rule: None,
+            has_pushed: false,
+            tail: 0,
+            unsent: Vec::new(),
+            unsent_len: 0,
+        }
     }
 
-    /// Creates the stream, and its bucket if missing. The stream has no retention rule yet, which
-    /// would discard messages before their snapshot is published.
-    pub(crate) fn create(&self, settings: &Settings<'_>) -> Outcome {
+    /// A writer for the existing stream `copy`.
+    pub(crate) fn resume(
+        client: &'a Client,
+        address: &'a StreamAddress,
+        copy: &'a StreamReader<'_>,
+    ) -> Self {
+        Self {
+            pin: copy.pin.clone(),
+            rule: copy.retention_rule().map(str::to_owned),
+            tail: copy.tail().unwrap_or(0),
+            ..Self::new(client, address, &copy.content_type)
+        }
+    }
+
+    /// Creates the stream, and its bucket if missing. The stream starts at the retained offset of
+    /// `original`; on older servers, at 0.
+    pub(crate) fn create(
+        client: &'a Client,
+        address: &'a StreamAddress,
+        original: &'a Original,
+        attributes: Option<&str>,
+    ) -> Result<Self, Failure> {
+        let writer = Self::new(client, address, &original.content_type);
+        let (offset, record) = original.trimmed_at.unzip();
         let create = || {
-            self.call(Method::PUT, None, "create")
-                .header("content-type", self.content_type)
+            writer
+                .call(Method::PUT, None, "create")
+                .header("content-type", writer.content_type)
                 .header("if-none-match", "*")
                 .header("stream-retention", retention_rule::NONE)
-                .header_if("stream-ttl", settings.ttl)
-                .header_if("stream-expires-at", settings.expires_at)
-                .header_if("stream-attrs", settings.attributes.map(json::for_header))
+                .header_if("stream-ttl", original.ttl.as_deref())
+                .header_if("stream-expires-at", original.expiry_of_copy())
+                .header_if("stream-attrs", attributes.map(json::for_header))
+                .header_if("stream-start-offset", offset)
+                .header_if("stream-start-record", record.filter(|record| *record > 0))
+                .header_if("stream-copy-of", original.incarnation.as_deref())
+                .header_if("stream-imported", original.is_imported.then_some("true"))
                 .send(Payload::none())
-                .map(drop)
         };
-        match (send(create), self.client.bucket(self.address)) {
+        let answer = match (send(create), client.bucket(address)) {
             (Err(failure), Some(name)) if failure.is_missing() => {
-                send(|| bucket::create(self.client, name, None))?;
-                send(create)
+                send(|| bucket::create(client, name, None))?;
+                send(create)?
             }
-            (created, _) => created,
+            (created, _) => created?,
+        };
+        Ok(Self { tail: answer.number("stream-next-offset").as_u64().unwrap_or(0), ..writer })
+    }
+
+    /// The end of the stream on the server.
+    pub(crate) fn tail(&self) -> u64 {
+        self.tail
+    }
+
+    pub(crate) fn has_pushed(&self) -> bool {
+        self.has_pushed
+    }
+
+    /// A reader of the same incarnation.
+    pub(crate) fn reader(&self) -> Result<StreamReader<'a>, Failure> {
+        StreamReader::open_pinned(self.client, Location::Headwater(self.address), self.pin.clone())
+    }
+
+    /// Deletes the incomplete stream, or says that it stays.
+    pub(crate) fn remove(&self) {
+        match retry::while_rate_limited(|| delete::one(self.client, self.address, &self.pin)) {
+            Err(left) if !left.is_conflict() => {
+                let (name, why) = (self.address.printable(), left.reason());
+                say(format_args!("{name} is incomplete and could not be removed: {why}"));
+            }
+            _removed_or_replaced => {}
         }
     }
 
     /// Adds a message to the next batch. A JSON message has no separator.
     pub(crate) fn push(&mut self, message: &[u8]) -> Outcome {
+        self.has_pushed = true;
+        self.set_rule(None)?;
         let is_full = self.unsent_len + message.len() > batch::BYTES_MAX;
         if is_full || self.unsent.len() == batch::FRAMES_MAX {
             self.flush()?;
         }
         let is_json = json::is_json(self.content_type);
         self.unsent_len += message.len() + usize::from(is_json);
-        // The server splits an array into messages. An extra pair of brackets keeps this one whole.
-        let is_array = is_json && message.starts_with(b"[");
-        self.unsent.push(if is_array { [b"[", message, b"]"].concat() } else { message.to_vec() });
+        self.unsent.push(if is_json {
+            json::as_one_message(message).into()
+        } else {
+            message.into()
+        });
         Ok(())
     }
 
@@ -91,16 +154,24 @@ impl<'a> StreamWriter<'a> {
         Ok(())
     }
 
-    /// Publishes a snapshot. `body` is called for each attempt.
+    /// Publishes a snapshot, on `/ds` only if it `trims`. `body` is called for each attempt.
     pub(crate) fn publish<'b>(
         &self,
         offset: u64,
         content_type: &str,
+        trims: bool,
         body: impl Fn() -> Result<Payload<'b>, Failure>,
     ) -> Result<Answer, Failure> {
         let resource = format!("snapshot/{offset:020}");
+        let in_bucket = self.client.bucket(self.address).map(|_| self.address.for_publish(trims));
+        let address = in_bucket.as_ref().unwrap_or(self.address);
+        let (path, what) =
+            (address.sub_path(&resource), format!("publish the snapshot of {address}"));
         send(|| {
-            let call = self.call(Method::PUT, Some(&resource), "publish the snapshot of");
+            let call = self
+                .client
+                .stream_call(Method::PUT, path.clone(), address, &what)
+                .pinned(&self.pin);
             call.header("content-type", content_type).send(body()?)
         })
     }
@@ -110,12 +181,23 @@ impl<'a> StreamWriter<'a> {
         send(|| call().send(Payload::Bytes(attributes))).map(drop)
     }
 
-    /// Sets the retention rule, if there is one, and closes the stream if `is_closed`.
-    pub(crate) fn finish(self, rule: Option<&str>, is_closed: bool) -> Outcome {
-        if let Some(rule) = rule {
+    pub(crate) fn set_rule(&mut self, rule: Option<&str>) -> Outcome {
+        if self.rule.as_deref() != rule {
             let call = || self.call(Method::PUT, Some("retention-rule"), "set the rule of");
-            send(|| call().header("stream-retention", rule).send(Payload::none()))?;
+            let value = rule.unwrap_or(retention_rule::NONE);
+            send(|| call().header("stream-retention", value).send(Payload::none()))?;
+            self.rule = rule.map(str::to_owned);
         }
+        Ok(())
+    }
+
+    pub(crate) fn has_rule(&self) -> bool {
+        self.rule.is_some()
+    }
+
+    /// Sets the retention rule, and closes the stream if `is_closed`.
+    pub(crate) fn finish(&mut self, rule: Option<&str>, is_closed: bool) -> Outcome {
+        self.set_rule(rule)?;
         if is_closed {
             let call = || self.call(Method::POST, None, "close");
             send(|| call().header("stream-closed", "true").send(Payload::none()))?;
@@ -156,7 +238,9 @@ impl<'a> StreamWriter<'a> {
     fn call(&self, method: Method, resource: Option<&str>, verb: &str) -> Call<'_> {
         let address = self.address;
         let path = resource.map_or_else(|| address.path(), |resource| address.sub_path(resource));
-        self.client.stream_call(method, path, address, format_args!("{verb} {address}"))
+        self.client
+            .stream_call(method, path, address, format_args!("{verb} {address}"))
+            .pinned(&self.pin)
     }
 }
 

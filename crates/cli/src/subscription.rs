@@ -1,8 +1,10 @@
 //! `headwater subscription`: manages subscriptions (`protocol.md` §25).
 
 mod create;
+mod seek;
 mod show;
 mod target;
+mod update;
 mod wake;
 
 use serde_json::json;
@@ -34,6 +36,14 @@ enum Verb {
     Create(create::Args),
     Ls(show::List),
     Show(show::Show),
+    Update(update::Args),
+    /// Stop wakes and claims. Cursors stay, and retention rules keep waiting for them.
+    #[command(after_help = "Example:\n  headwater subscription pause demo/mail")]
+    Pause(update::Patch),
+    /// Continue a paused subscription at its cursors.
+    #[command(after_help = "Example:\n  headwater subscription resume demo/mail")]
+    Resume(update::Patch),
+    Seek(seek::Args),
     /// Remove a subscription and its cursors.
     #[command(after_help = "Example:\n  headwater subscription rm demo/mail --yes")]
     Rm(Remove),
@@ -94,6 +104,10 @@ pub(crate) fn run(args: Args, screen: Screen) -> Outcome {
         Verb::Create(args) => create::run(&args, screen),
         Verb::Ls(args) => show::list(&args, screen),
         Verb::Show(args) => show::show(&args, screen),
+        Verb::Update(args) => update::run(&args, screen),
+        Verb::Pause(patch) => patch.send(json!({ "paused": true }), "pause", screen),
+        Verb::Resume(patch) => patch.send(json!({ "paused": false }), "resume", screen),
+        Verb::Seek(args) => seek::run(&args, screen),
         Verb::Rm(args) => remove(&args),
         Verb::Link(args) => link(&args),
         Verb::Unlink(args) => unlink(&args),

@@ -29,6 +29,8 @@ pub(crate) enum Kind {
     Status,
     /// Milliseconds since the Unix epoch; shown as RFC 3339.
     Time,
+    /// Any value. It is printed with `--json` only, and follows the other columns.
+    JsonOnly,
 }
 
 /// A table that is printed in pages.
@@ -67,7 +69,11 @@ impl Table {
     }
 
     fn cells(&self, entry: &Value) -> Vec<String> {
-        self.columns.iter().map(|column| column.cell(entry)).collect()
+        self.text_columns().map(|column| column.cell(entry)).collect()
+    }
+
+    fn text_columns(&self) -> impl Iterator<Item = &Column> {
+        self.columns.iter().take_while(|column| column.kind != Kind::JsonOnly)
     }
 
     /// The rows for a terminal, after a heading if they have other columns than those before.
@@ -91,7 +97,7 @@ impl Table {
 
     /// The indexes of the columns to show on a terminal that is `room` characters wide.
     fn fitting(&self, room: usize) -> Vec<usize> {
-        let mut indexes: Vec<usize> = (0..self.columns.len()).collect();
+        let mut indexes: Vec<usize> = (0..self.text_columns().count()).collect();
         indexes.sort_by_key(|&index| self.columns[index].rank);
         let mut used = 0;
         indexes.retain(|&index| {
@@ -147,7 +153,7 @@ impl Column {
         let value = &entry[self.member];
         match self.kind {
             Kind::Time => time(value).unwrap_or_else(|| cell(value)),
-            Kind::Text | Kind::Number | Kind::Status => cell(value),
+            Kind::Text | Kind::Number | Kind::Status | Kind::JsonOnly => cell(value),
             Kind::Texts => {
                 let texts = value.as_array().into_iter().flatten().filter_map(Value::as_str);
                 texts.collect::<Vec<_>>().join(" ")

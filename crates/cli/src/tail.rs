@@ -15,12 +15,14 @@ use crate::address::StreamAddress;
 use crate::client::{Answer, Client, Payload};
 use crate::failure::{Failure, Outcome, unless_missing};
 use crate::hint::shell;
+use crate::incarnation::Pin;
 use crate::interrupt;
 use crate::json::{array_to_lines, is_json, push_line};
-use crate::read::{EARLIEST, NDJSON, PAGE_BYTES_MAX, earliest_page, no_json_lines};
+use crate::read::{EARLIEST, NDJSON, OLDEST, PAGE_BYTES_MAX, earliest_page, no_json_lines};
 use crate::retry;
 use crate::screen::{end_line, print, say};
 use crate::server_args::ServerArgs;
+use crate::snapshot;
 
 /// Follow a stream: print what is appended, as it is appended.
 ///
@@ -47,6 +49,9 @@ pub(crate) struct Args {
     json: bool,
 
     #[command(flatten)]
+    pin: Pin,
+
+    #[command(flatten)]
     server: ServerArgs,
 }
 
@@ -54,7 +59,7 @@ pub(crate) struct Args {
 #[derive(Debug, Clone, clap::Args)]
 #[group(multiple = false)]
 struct Start {
-    /// Start at this offset. -1 is the earliest available.
+    /// Start at this offset. `oldest` is the earliest available.
     #[arg(long, value_name = "OFFSET", allow_hyphen_values = true)]
     offset: Option<String>,
 
@@ -70,7 +75,7 @@ struct Start {
 const EXAMPLES: &str = "\
 Examples:
   headwater tail demo/hello
-  headwater tail demo/hello --offset -1
+  headwater tail demo/hello --offset oldest
   headwater tail demo/doc --bootstrap
   headwater tail demo/events -n 100 | jq .kind";
 
@@ -82,7 +87,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 pub(crate) fn run(args: Args) -> Outcome {
     let client = Client::new(&args.server)?;
     let what = format!("follow {}", args.stream);
-    let head = client.head(&args.stream, &args.stream.path(), &what)?;
+    let head = client.head(&args.stream, &args.pin, &args.stream.path(), &what)?;
     let content_type = head.promised("content-type")?;
     let json = is_json(content_type);
     if !json && (args.json || args.start.record.is_some() || args.start.tail_records.is_some()) {
@@ -103,6 +108,7 @@ pub(crate) fn run(args: Args) -> Outcome {
     let mut follower = Follower {
         client,
         stream: args.stream,
+        pin: args.pin,
         what,
         json,
         bootstrap: args.bootstrap,
@@ -133,6 +139,7 @@ struct Shared(Arc<Mutex<Position>>);
 struct Follower {
     client: Client,
     stream: StreamAddress,
+    pin: Pin,
     what: String,
     json: bool,
     bootstrap: bool,
@@ -185,6 +192,7 @@ impl Follower {
         let page = |name, value: &str| {
             self.client
                 .stream_call(Method::GET, self.stream.path(), &self.stream, &self.what)
+                .pinned(&self.pin)
                 .header_if("accept", self.json.then_some(NDJSON))
                 .query(name, value)
         };
@@ -193,7 +201,9 @@ impl Follower {
                 .query("live", "long-poll")
                 .query_if("cursor", self.cursor.as_deref())
                 .send(Payload::none()),
-            Position::Start(name, value) if value == EARLIEST && !self.bootstrap => {
+            Position::Start(name, value)
+                if value == OLDEST || (value == EARLIEST && !self.bootstrap) =>
+            {
                 earliest_page(&self.stream, |offset| page(name, offset).send(Payload::none()))
             }
             // The server responds at once, with the next offset.
@@ -205,12 +215,14 @@ impl Follower {
     /// replaced during the request.
     fn print_snapshot(&self) -> Outcome {
         let path = self.stream.sub_path("snapshot");
-        let call = self.client.stream_call(Method::GET, path, &self.stream, &self.what);
+        let call =
+            self.client.stream_call(Method::GET, path, &self.stream, &self.what).pinned(&self.pin);
         let Some(answer) = unless_missing(call.send(Payload::none()))? else { return Ok(()) };
         let offset = answer.promised("stream-snapshot-offset")?.to_owned();
         let is_json = is_json(answer.promised("content-type")?);
-        let body = answer.into_bytes(PAGE_BYTES_MAX)?;
         end_line()?;
+        snapshot::report_placeholder(&answer);
+        let body = answer.into_bytes(PAGE_BYTES_MAX)?;
         if body.is_empty() {
             say(format_args!("skipping to offset {offset}, where the snapshot is empty"));
         } else {
@@ -224,7 +236,16 @@ impl Follower {
     /// Prints a response after it was received completely. A response that was cut off is not
     /// printed but requested again.
     fn print(&mut self, answer: Answer) -> Result<Printed, Failure> {
-        let next = answer.promised("stream-next-offset")?.to_owned();
+        let mut next = answer.promised("stream-next-offset")?.to_owned();
+        if let Position::Next(offset) = self.position.get()
+            && let Err(replaced) = answer.check_reaches(&offset)
+        {
+            if self.pin.incarnation().is_none() {
+                return Err(replaced);
+            }
+            // It is the same stream, so the user waits for an offset beyond its end.
+            next = offset;
+        }
         let cursor = answer.header("stream-cursor").map(str::to_owned);
         let at_end = answer.flag("stream-up-to-date");
         let closed = at_end && answer.flag("stream-closed");
@@ -254,9 +275,11 @@ impl Follower {
     fn say_where_to_go_on_when_interrupted(&self) -> Outcome {
         let position = self.position.clone();
         let stream = shell(&self.stream.to_string());
+        let pin = self.pin.incarnation().map(|id| format!(" --incarnation {}", shell(id)));
+        let pin = pin.unwrap_or_default();
         interrupt::exit_on_sigint(move || {
             if let Position::Next(offset) = position.get() {
-                say(format_args!("\nnext: headwater tail {stream} --offset {offset}"));
+                say(format_args!("\nnext: headwater tail {stream} --offset {offset}{pin}"));
             }
         })
     }

@@ -1,9 +1,10 @@
 //! Progress and results of a command that copies streams one after the other.
 
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::address::StreamAddress;
+use crate::differences::{Differences, Summary};
 use crate::failure::{Failure, Outcome};
 use crate::screen::{Screen, say};
 use crate::table::{Column, Table};
@@ -11,6 +12,7 @@ use crate::text::escape_bidi;
 
 /// Prints a row for each copied stream, and counts the skipped ones.
 pub(crate) struct Results {
+    pub(crate) summary: Summary,
     table: Table,
     copied: u64,
     skipped: u64,
@@ -21,6 +23,7 @@ impl Results {
     pub(crate) fn new(columns: &'static [Column], screen: Screen, json: bool) -> Self {
         Self {
             table: Table::new(columns, screen, json),
+            summary: Summary::default(),
             copied: 0,
             skipped: 0,
             first_failure: None,
@@ -28,9 +31,15 @@ impl Results {
     }
 
     /// Adds the result of `stream`. Returns only failures that would also hit the next streams.
-    pub(crate) fn add(&mut self, stream: &StreamAddress, row: Result<Value, Failure>) -> Outcome {
+    pub(crate) fn add(
+        &mut self,
+        stream: &StreamAddress,
+        row: Result<(Value, Differences), Failure>,
+    ) -> Outcome {
         match row {
-            Ok(row) => {
+            Ok((mut row, differences)) => {
+                self.summary.add(stream, &differences);
+                row["differences"] = json!(differences);
                 self.copied += 1;
                 self.table.print(&[row])
             }
@@ -46,8 +55,10 @@ impl Results {
         }
     }
 
-    /// Fails like the first skipped stream, if there is one.
-    pub(crate) fn finish(self) -> Outcome {
+    /// Prints the differences. Fails like `outcome`, or else like the first skipped stream.
+    pub(crate) fn finish(self, outcome: Outcome) -> Outcome {
+        self.summary.print();
+        outcome?;
         match (self.first_failure, self.copied + self.skipped) {
             (None, 0) => {
                 say("there are no such streams");

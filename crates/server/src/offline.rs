@@ -2,6 +2,7 @@
 //! and creation of the first API key. They combine the file scans of `headwater-tools` with the
 //! meaning of entries and images in `headwater-core`.
 
+mod activity;
 mod archive;
 mod backup;
 mod catalog;
@@ -24,6 +25,7 @@ pub use headwater_storage::{Error, Kind};
 use headwater_tools::Backup;
 pub use headwater_tools::{Copied, Fact, Finding, Part, Scanned, Value, Verdict};
 
+pub use activity::Activity;
 pub use archive::{Archive, ArchivedStream, Messages};
 pub use backup::{Saved, backup};
 pub use catalog::Streams;

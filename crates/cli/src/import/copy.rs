@@ -1,19 +1,19 @@
-//! Copies one stream, or the part that its copy lacks, and verifies the result.
-//!
-//! No state is saved between runs. An existing copy is continued if it has the same hash as the
-//! beginning of the source. So the source can have any form of offsets and any size of pages.
+//! Creates or continues the copy of one stream, with its snapshot and settings.
 
-use blake3::Hasher;
 use serde_json::{Value, json};
 
+use super::messages::{Messages, conflict, failure};
 use crate::address::StreamAddress;
 use crate::client::{Client, Payload};
+use crate::differences::{Difference, Differences};
 use crate::failure::{Exit, Failure, Outcome, unless_missing};
 use crate::json::media_type;
+use crate::original::{Original, Rules};
+use crate::screen::say;
+use crate::snapshot::application_digest;
 use crate::stream_reader::{Location, StreamReader};
-use crate::stream_writer::{Settings, StreamWriter};
+use crate::stream_writer::StreamWriter;
 use crate::table::{Column, Kind};
-use crate::transfer::progress;
 
 pub(super) const COLUMNS: &[Column] = &[
     Column::new("stream", Kind::Text),
@@ -21,6 +21,7 @@ pub(super) const COLUMNS: &[Column] = &[
     Column::new("appended_bytes", Kind::Number),
     Column::new("offsets_less", Kind::Number),
     Column::new("closed", Kind::Text),
+    Column::new("differences", Kind::JsonOnly),
 ];
 
 /// Returns a row with [`COLUMNS`].
@@ -28,128 +29,183 @@ pub(super) fn run(
     source: &StreamReader<'_>,
     client: &Client,
     target: &StreamAddress,
-) -> Result<Value, Failure> {
-    let copy = Copy { source, client, target };
-    let mut stored = copy.open_or_create()?;
-    let before = stored.count();
-    let mut writer = StreamWriter::new(client, target, &source.content_type, before);
-    let original = copy.append_rest(&stored, &mut writer)?;
-    copy.read_back(&copy.open()?, &mut stored)?;
-    if stored.finalize() != original.finalize() {
-        return Err(copy.failure(Exit::Corrupt, "the copy differs from what was written"));
-    }
-    copy.snapshot(&writer)?;
-    if let Some(attributes) = source.attributes()? {
-        writer.set_attributes(&attributes)?;
-    }
-    let is_closed = source.head.flag("stream-closed");
-    writer.finish(source.retention_rule(), is_closed)?;
-    Ok(json!({
+    rules: Rules,
+) -> Result<(Value, Differences), Failure> {
+    let existing = unless_missing(StreamReader::open(client, Location::Headwater(target)))?;
+    let original = source.original();
+    let copy = Copy { source, original: &original, existing: existing.as_ref(), target, rules };
+    let mut writer = match &existing {
+        Some(existing) => StreamWriter::resume(client, target, existing),
+        None => StreamWriter::create(client, target, &original, None)?,
+    };
+    let before = writer.tail();
+    let shift = copy.write(&mut writer).inspect_err(|_| {
+        let rule = existing.as_ref().and_then(StreamReader::retention_rule);
+        if let Some(rule) = rule.filter(|_| !writer.has_rule()) {
+            say(format_args!("{} is left without its retention rule: {rule}", target.printable()));
+        }
+    })?;
+    let row = json!({
         "stream": target.to_string(),
-        "bytes": stored.count(),
-        "appended_bytes": stored.count() - before,
-        "offsets_less": source.retained(),
-        "closed": is_closed,
-    }))
+        "bytes": writer.tail() - existing.as_ref().map_or(before, StreamReader::retained),
+        "appended_bytes": writer.tail() - before,
+        "offsets_less": shift,
+        "closed": source.is_closed(),
+    });
+    Ok((row, copy.differences(&writer, shift)?))
 }
 
 struct Copy<'a> {
     source: &'a StreamReader<'a>,
-    client: &'a Client,
+    original: &'a Original,
+    /// The copy, if it existed before this run.
+    existing: Option<&'a StreamReader<'a>>,
     target: &'a StreamAddress,
+    rules: Rules,
 }
 
 impl Copy<'_> {
-    fn open(&self) -> Result<StreamReader<'_>, Failure> {
-        StreamReader::open(self.client, Location::Headwater(self.target))
-    }
-
-    /// Returns the hash of the content that the copy already has.
-    fn open_or_create(&self) -> Result<Hasher, Failure> {
-        let StreamReader { head, content_type, .. } = self.source;
-        let mut stored = Hasher::new();
-        let Some(existing) = unless_missing(self.open())? else {
-            let ttl = head.header("stream-ttl");
-            StreamWriter::new(self.client, self.target, content_type, 0).create(&Settings {
-                // Only one is allowed. A TTL never ends the copy before its source.
-                ttl,
-                expires_at: head.header("stream-expires-at").filter(|_| ttl.is_none()),
-                attributes: None,
-            })?;
-            return Ok(stored);
+    /// Returns the shift of the copy's offsets.
+    fn write(&self, writer: &mut StreamWriter<'_>) -> Result<u64, Failure> {
+        let shift = match self.existing {
+            Some(copy) => self.resume(copy, writer)?,
+            None => self.fill(writer)?,
         };
-        if !media_type(&existing.content_type).eq_ignore_ascii_case(media_type(content_type)) {
-            return Err(self.failure(Exit::Conflict, "it exists with another content type"));
-        }
-        if existing.retained() > 0 {
-            let why = "it exists and has discarded messages, so it cannot be compared";
-            return Err(self.failure(Exit::Conflict, why));
-        }
-        self.read_back(&existing, &mut stored)?;
-        Ok(stored)
+        self.snapshot(writer, shift)?;
+        self.settings(writer).map(|()| shift)
     }
 
-    /// Adds the content of `copy` to `stored` that it has not hashed yet.
-    fn read_back(&self, copy: &StreamReader<'_>, stored: &mut Hasher) -> Outcome {
-        let bar = progress("verifying", self.target, copy.len());
-        copy.each_message(Some(stored.count()), |message| {
-            bar.set_position(self.hash(stored, message));
-            Ok(())
-        })
+    fn messages(&self, shift: u64) -> Messages<'_> {
+        Messages { source: self.source, existing: self.existing, target: self.target, shift }
     }
 
-    /// Checks that the source begins with the content of `stored`, and appends what follows.
-    /// Returns the hash of the whole source.
-    fn append_rest(
-        &self,
-        stored: &Hasher,
-        writer: &mut StreamWriter<'_>,
-    ) -> Result<Hasher, Failure> {
-        let bar = progress("copying", self.target, self.source.len());
-        let differs = || self.failure(Exit::Conflict, "it exists with other content");
-        let mut original = Hasher::new();
-        self.source.each_message(None, |message| {
-            // Bytes without boundaries can have been cut elsewhere in the run before.
-            let known = usize::try_from(stored.count().saturating_sub(original.count()));
-            let (old, new) = message.split_at(known.unwrap_or(usize::MAX).min(message.len()));
-            let is_at_end = !old.is_empty() && self.hash(&mut original, old) >= stored.count();
-            if is_at_end && original.finalize() != stored.finalize() {
-                return Err(differs());
+    /// Fills a new copy. Returns the shift of its offsets.
+    fn fill(&self, writer: &mut StreamWriter<'_>) -> Result<u64, Failure> {
+        let start = writer.tail();
+        let shift = self.source.retained().saturating_sub(start);
+        self.messages(shift).copy(writer).inspect_err(|failure| {
+            // The source has discarded the start of the empty copy, so no run could continue it.
+            if failure.retained_offset().is_some() && writer.tail() == start {
+                writer.remove();
             }
-            if !new.is_empty() {
-                self.hash(&mut original, new);
-                writer.push(new)?;
-            }
-            bar.set_position(original.count());
-            Ok(())
         })?;
-        if original.count() < stored.count() {
-            return Err(differs());
+        Ok(shift)
+    }
+
+    /// Continues `copy`. Returns the shift of its offsets.
+    fn resume(
+        &self,
+        copy: &StreamReader<'_>,
+        writer: &mut StreamWriter<'_>,
+    ) -> Result<u64, Failure> {
+        let Self { source, target, .. } = *self;
+        if !media_type(&copy.content_type).eq_ignore_ascii_case(media_type(&source.content_type)) {
+            return Err(conflict(target, "it exists with another content type"));
         }
-        writer.flush()?;
-        Ok(original)
+        if copy.pin.identity() == source.pin.identity() && source.pin.identity().is_some() {
+            let hint = "--url names the server of the copy, and --as its name";
+            return Err(conflict(target, "it is the source itself").hint(hint.to_owned()));
+        }
+        match copy.source_incarnation() {
+            None => self.resume_by_content(copy, writer),
+            known if known == source.pin.identity() => self.messages(0).copy(writer).map(|()| 0),
+            known if known == source.source_incarnation() => self.resume_by_content(copy, writer),
+            Some(_) => Err(conflict(
+                target,
+                "it is the copy of another stream, or the source was re-created or restored since",
+            )),
+        }
     }
 
-    /// Adds a message to `content`, and returns its end. Like an offset, that counts a separator
-    /// behind each JSON message.
-    fn hash(&self, content: &mut Hasher, message: &[u8]) -> u64 {
-        content.update(message).update(if self.source.is_json() { b"\0" } else { b"" }).count()
+    /// Continues a copy that does not name its source.
+    fn resume_by_content(
+        &self,
+        copy: &StreamReader<'_>,
+        writer: &mut StreamWriter<'_>,
+    ) -> Result<u64, Failure> {
+        let (retained, tail) = (self.source.retained(), writer.tail());
+        // With older versions of Headwater, the copy of a trimmed stream starts at offset 0.
+        if retained > 0 && copy.retained() == 0 && (tail > 0 || self.source.len() == Some(0)) {
+            match self.messages(retained).copy(writer) {
+                Err(failure) if failure.is_conflict() && !writer.has_pushed() => {}
+                done => return done.map(|()| retained),
+            }
+        }
+        let is_from_other_server = copy.is_imported() && !self.source.is_headwater();
+        if tail > 0 && self.messages(0).common_start() >= tail && !is_from_other_server {
+            let why = "it could have a gap: it shares no retained message with the source";
+            return Err(conflict(self.target, why));
+        }
+        self.messages(0).copy(writer).map(|()| 0)
     }
 
-    fn snapshot(&self, writer: &StreamWriter<'_>) -> Outcome {
+    fn snapshot(&self, writer: &StreamWriter<'_>, shift: u64) -> Outcome {
         let Some(snapshot) = self.source.snapshot()? else { return Ok(()) };
-        let offset = snapshot.offset.saturating_sub(self.source.retained());
+        let offset = snapshot.offset.saturating_sub(shift);
+        let visible = self.existing.and_then(StreamReader::snapshot_offset);
+        if visible > Some(offset) {
+            return Ok(());
+        }
+        // Only `/ds` replaces a snapshot at its offset, or makes one at offset 0 a template.
+        let needs_ds = self.existing.is_some_and(|copy| {
+            let is_other = application_digest(&copy.head) != Some(&snapshot.digest);
+            (visible == Some(offset) && is_other) || (snapshot.offset == 0 && !copy.is_trimmed())
+        });
+        let trims =
+            needs_ds && self.source.is_trimmed() && snapshot.offset == self.source.retained();
         let body = || self.source.snapshot_body(&snapshot).map(Payload::Reader);
-        let answer = writer.publish(offset, &snapshot.content_type, body)?;
+        let answer = writer.publish(offset, &snapshot.content_type, trims, body)?;
         if answer.promised("stream-snapshot-digest")? != snapshot.digest {
-            return Err(self.failure(Exit::Corrupt, "the copy of the snapshot has another digest"));
+            let why = "the copy of the snapshot has another digest";
+            return Err(failure(self.target, Exit::Corrupt, why));
         }
         Ok(())
     }
 
-    fn failure(&self, exit: Exit, why: &str) -> Failure {
-        Failure::new(exit, format!("cannot import {}", self.target.printable()))
-            .causes([why])
-            .hint("delete that stream, or import under another name with --as".to_owned())
+    fn settings(&self, writer: &mut StreamWriter<'_>) -> Outcome {
+        if self.source.is_headwater() {
+            let attributes = self.source.attributes()?;
+            if attributes != self.existing.map_or(Ok(None), StreamReader::attributes)? {
+                writer.set_attributes(attributes.as_deref().unwrap_or(b"{}"))?;
+            }
+        }
+        writer.finish(self.rule(), self.source.is_closed())
+    }
+
+    /// Other servers have no rules, so the copy keeps one that its user has set.
+    fn rule(&self) -> Option<&str> {
+        if self.source.is_headwater() {
+            self.original.rule_of_copy(self.rules)
+        } else {
+            self.existing?.retention_rule()
+        }
+    }
+
+    fn differences(&self, writer: &StreamWriter<'_>, shift: u64) -> Result<Differences, Failure> {
+        let Self { source, original, .. } = *self;
+        let (mut found, is_other) =
+            (original.differences(self.rules, shift), !source.is_headwater());
+        found.add_if(is_other, Difference::OffsetsNew);
+        found.add_if(!source.has_boundaries(), Difference::BoundariesNew);
+        let lacks_mark = original.is_imported && !writer.reader()?.is_imported();
+        found.add_if(lacks_mark, Difference::OldOffsetsAccepted);
+        let Some(copy) = self.existing else { return Ok(found) };
+        let (rule, snapshot) = (copy.retention_rule(), copy.snapshot_offset().map(|at| at + shift));
+        let lifetime = ["stream-ttl", "stream-expires-at"].map(|name| copy.head.header(name));
+        let expected = [original.ttl.as_deref(), original.expiry_of_copy()];
+        found.add_if(rule.is_some() && is_other, Difference::OwnRule);
+        found.add_if(rule.is_some() && rule != self.rule(), Difference::RuleReplaced);
+        found.add_if(lifetime != expected, Difference::OwnLifetime);
+        found.add_if(snapshot > source.snapshot_offset(), Difference::OwnSnapshot);
+        found.add_if(copy.is_closed() && !source.is_closed(), Difference::OwnClose);
+        // A copy that has discarded less catches up by its rule.
+        let retained = (copy.retained() + shift).cmp(&source.retained());
+        let stays = retained.is_gt() || (retained.is_lt() && self.rule().is_none());
+        found.add_if(stays, Difference::OwnRetention);
+        found.add_if(
+            is_other && copy.retained() > 0 && copy.len() == Some(0),
+            Difference::NotCompared,
+        );
+        Ok(found)
     }
 }

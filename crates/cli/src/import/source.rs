@@ -27,6 +27,8 @@ pub(super) struct Source {
     pub(super) name: Name,
     /// The path of the stream, if the server is not Headwater.
     pub(super) path: Option<String>,
+    /// Whether Headwater refuses that path. Then `name` is only for messages.
+    pub(super) needs_new_name: bool,
 }
 
 const BASE: &str = "/v1/stream";
@@ -46,8 +48,15 @@ impl SourceUrl {
                 let base: BaseUrl = self.origin.join(root).parse().expect("a part of a valid URL");
                 // Not on /ds, where publishing the snapshot would discard messages of the copy.
                 let in_bucket = rest.strip_prefix("/ds/").unwrap_or(&rest[1..]);
-                let name = self.name(if base_at.is_some() { rest } else { in_bucket })?;
-                return Ok(Source { client: client_for(base.clone())?, base, name, path: None });
+                let name = name_of(if base_at.is_some() { rest } else { in_bucket });
+                let name = name.ok_or_else(|| self.names_nothing())?;
+                return Ok(Source {
+                    client: client_for(base.clone())?,
+                    base,
+                    name,
+                    path: None,
+                    needs_new_name: false,
+                });
             }
         }
         let rest = &self.path[base_at.map_or(0, |at| at + BASE.len())..];
@@ -55,16 +64,36 @@ impl SourceUrl {
             let what = format!("{} is not Headwater, and cannot list its streams", self.origin);
             return Err(Failure::new(Exit::Usage, what).hint("give each stream's URL".to_owned()));
         }
-        let name = self.name(&format!("{BASE}{rest}"))?;
-        Ok(Source { base: self.origin.clone(), client, name, path: Some(self.path.clone()) })
-    }
-
-    fn name(&self, encoded: &str) -> Result<Name, Failure> {
-        percent_decode_str(encoded).decode_utf8_lossy().parse().map_err(|error| {
-            let what = format!("{} names no stream or bucket", self.origin.join(&self.path));
-            Failure::because(Exit::Usage, what, &error)
+        let name = name_of(&format!("{BASE}{rest}"));
+        let undecoded = || format!("{BASE}{}", rest.replace("//", "/%2F")).parse().ok();
+        Ok(Source {
+            base: self.origin.clone(),
+            client,
+            needs_new_name: name.is_none(),
+            name: name.or_else(undecoded).ok_or_else(|| self.names_nothing())?,
+            path: Some(self.path.clone()),
         })
     }
+
+    fn names_nothing(&self) -> Failure {
+        Failure::new(
+            Exit::Usage,
+            format!("{} names no stream or bucket", self.origin.join(&self.path)),
+        )
+    }
+}
+
+/// The name that Headwater serves at the path `encoded`, if any (`protocol.md` §1.2, §1.3).
+fn name_of(encoded: &str) -> Option<Name> {
+    let is_base = encoded.starts_with(BASE);
+    let decode = |segment| {
+        let text = percent_decode_str(segment).decode_utf8().ok()?;
+        let is_reserved = is_base && [".", "..", "~"].contains(&&*text);
+        (!text.contains(['/', '\0']) && !is_reserved).then_some(text)
+    };
+    let is_escape = |rest: &str| rest.bytes().take(2).filter(u8::is_ascii_hexdigit).count() == 2;
+    let segments: Vec<_> = encoded.split('/').map(decode).collect::<Option<_>>()?;
+    segments.join("/").parse().ok().filter(|_| encoded.split('%').skip(1).all(is_escape))
 }
 
 fn is_headwater(client: &Client, root: &str) -> Result<bool, Failure> {

@@ -15,7 +15,7 @@ pub(super) type Each<'a> = &'a mut dyn FnMut(&[u8]) -> Outcome;
 pub(super) const FRAMES: &str = "application/vnd.headwater.frames";
 
 /// Maximum message that is made from bytes without boundaries.
-const PIECE_BYTES_MAX: u64 = 1 << 20;
+pub(crate) const PIECE_BYTES_MAX: usize = 1 << 20;
 
 pub(super) fn frames(answer: Answer, each: Each<'_>) -> Outcome {
     if media_type(answer.promised("content-type")?) != FRAMES {
@@ -38,7 +38,8 @@ pub(super) fn array(answer: Answer, each: Each<'_>) -> Outcome {
 pub(super) fn pieces(answer: Answer, each: Each<'_>) -> Outcome {
     let lost = answer.on_lost();
     let (mut body, mut piece) = (answer.into_reader(), Vec::new());
-    while body.by_ref().take(PIECE_BYTES_MAX).read_to_end(&mut piece).map_err(|e| lost(&e))? > 0 {
+    let limit = PIECE_BYTES_MAX as u64;
+    while body.by_ref().take(limit).read_to_end(&mut piece).map_err(|e| lost(&e))? > 0 {
         each(&piece)?;
         piece.clear();
     }

@@ -3,14 +3,14 @@
 use serde_json::Value;
 use ureq::http::Method;
 
-use super::target::{Target, collection};
+use super::target::Target;
 use crate::client::Client;
 use crate::failure::Outcome;
 use crate::listing::Listing;
-use crate::screen::{Field, Screen};
+use crate::screen::{Field, Screen, cell, say};
 use crate::selection::Namespace;
 use crate::server_args::ServerArgs;
-use crate::table::{Column, Kind};
+use crate::table::{Column, Kind, Table};
 
 /// List the subscriptions of a bucket.
 #[derive(Debug, clap::Args)]
@@ -56,6 +56,7 @@ const SUBSCRIPTIONS: &[Column] = &[
     Column::new("pattern", Kind::Text).optional(1),
     Column::new("holder", Kind::Text).optional(2),
     Column::new("last_error", Kind::Text).optional(3),
+    Column::new("paused", Kind::JsonOnly),
 ];
 
 const LINKS: &[Column] = &[
@@ -64,18 +65,22 @@ const LINKS: &[Column] = &[
     Column::new("acked_offset", Kind::Number),
     Column::new("tail_offset", Kind::Number),
     Column::new("has_pending", Kind::Text).optional(1),
+    Column::new("discarded", Kind::JsonOnly),
+    Column::new("incarnation", Kind::JsonOnly),
 ];
 
 pub(super) fn list(args: &List, screen: Screen) -> Outcome {
-    let listing = Listing {
-        path: collection(&args.namespace),
-        entries: "subscriptions",
-        columns: SUBSCRIPTIONS,
-        prefix: args.prefix.as_deref(),
-        subject: args.namespace.subject(),
-        what: format!("list the subscriptions of {}", args.namespace),
-    };
-    listing.print(&Client::new(&args.server)?, screen, args.json)
+    let listing = Listing { prefix: args.prefix.as_deref(), ..args.namespace.subscriptions() };
+    let (mut table, mut limits) = (Table::new(SUBSCRIPTIONS, screen, args.json), Value::Null);
+    listing.each_response(&Client::new(&args.server)?, |page, subscriptions| {
+        limits = page["limits"].clone();
+        table.print(subscriptions)
+    })?;
+    if limits.is_object() {
+        let usage = |name| format!("{} of {} {name}", limits[name]["used"], limits[name]["max"]);
+        say(format_args!("in use: {}, {}", usage("subscriptions"), usage("links")));
+    }
+    Ok(())
 }
 
 pub(super) fn show(Show { streams, json, target }: &Show, screen: Screen) -> Outcome {
@@ -83,18 +88,37 @@ pub(super) fn show(Show { streams, json, target }: &Show, screen: Screen) -> Out
         let subscription = target.send(Method::GET, "?limit=1", None, "show")?.into_json()?;
         return screen.record(&fields(&subscription), *json);
     }
-    let listing = Listing {
+    let mut table = Table::new(LINKS, screen, *json);
+    links(target).each_page(&Client::new(&target.server)?, |links| {
+        table.print(links)?;
+        links.iter().for_each(report_discarded);
+        Ok(())
+    })
+}
+
+/// Prints a note on stderr if retention has passed the cursor of `link`.
+pub(super) fn report_discarded(link: &Value) {
+    let range = &link["discarded"];
+    if range.is_object() {
+        let [path, from, to] =
+            [&link["path"], &range["from_offset"], &range["to_offset"]].map(cell);
+        say(format_args!("{path}: unacknowledged messages from {from} to {to} were discarded"));
+    }
+}
+
+/// The listing of the linked streams.
+pub(super) fn links(target: &Target) -> Listing<'static> {
+    Listing {
         path: target.path(),
         entries: "streams",
         columns: LINKS,
         prefix: None,
         subject: target.subject(),
         what: format!("list the streams of {target}"),
-    };
-    listing.print(&Client::new(&target.server)?, screen, *json)
+    }
 }
 
-pub(super) fn fields(subscription: &Value) -> [Field; 15] {
+pub(super) fn fields(subscription: &Value) -> [Field; 16] {
     let field = |name| (name, subscription[name].clone());
     [
         field("subscription_id"),
@@ -112,5 +136,6 @@ pub(super) fn fields(subscription: &Value) -> [Field; 15] {
         field("holder"),
         field("next_attempt_at"),
         field("last_error"),
+        field("paused"),
     ]
 }

@@ -30,17 +30,9 @@ struct Address {
     id: String,
 }
 
-/// The path of all subscriptions of `namespace`.
-pub(super) fn collection(namespace: &Namespace) -> String {
-    match namespace {
-        Namespace::Bucket(name) => format!("/-/subscriptions/{}", encode(name)),
-        Namespace::Base => "/v1/stream/__ds/subscriptions".to_owned(),
-    }
-}
-
 impl Target {
     pub(super) fn path(&self) -> String {
-        format!("{}/{}", collection(&self.address.namespace), encode(&self.address.id))
+        format!("{}/{}", self.address.namespace.subscriptions().path, encode(&self.address.id))
     }
 
     pub(super) fn subject(&self) -> Subject {

@@ -10,9 +10,10 @@ use serde::Deserialize;
 use serde_json::json;
 use ureq::http::Method;
 
+use super::show::report_discarded;
 use super::target::Target;
 use crate::failure::{Exit, Failure, Outcome};
-use crate::screen::{Screen, print, say};
+use crate::screen::{Screen, cell, print, say};
 use crate::text::escape_bidi;
 
 /// Claim the pending streams of a subscription with a wake stream.
@@ -97,6 +98,7 @@ struct Link {
 pub(super) fn claim(args: &Claim, screen: Screen) -> Outcome {
     let body = json!({ "worker": args.worker });
     let wake = args.target.send(Method::POST, "/claim", Some(body), "claim")?.into_json()?;
+    wake["streams"].as_array().into_iter().flatten().for_each(report_discarded);
     if screen.stdout_is_terminal() && !args.json {
         return print(escape_bidi(&format!("{wake:#}\n")).as_bytes());
     }
@@ -119,8 +121,17 @@ pub(super) fn ack(args: Ack, screen: Screen) -> Outcome {
     });
     let resource = if wake.callback_url.is_some() { "/callback" } else { "/ack" };
     let answer = target.send(Method::POST, resource, Some(body), "acknowledge the wake of")?;
-    let next_wake = answer.into_json()?["next_wake"].clone();
-    screen.record(&[("acks", offsets.len().into()), ("next_wake", next_wake)], args.json)
+    let result = answer.into_json()?;
+    let skipped = result["skipped"].as_array().cloned().unwrap_or_default();
+    for stream in &skipped {
+        say(format_args!("skipped {}: it was deleted, replaced or unlinked", cell(stream)));
+    }
+    let fields = [
+        ("acks", offsets.len().saturating_sub(skipped.len()).into()),
+        ("next_wake", result["next_wake"].clone()),
+        ("skipped", skipped.into()),
+    ];
+    screen.record(&fields, args.json)
 }
 
 pub(super) fn release(args: Saved) -> Outcome {

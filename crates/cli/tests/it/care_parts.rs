@@ -6,7 +6,8 @@ use std::path::Path;
 use serde_json::{Value, json};
 
 use crate::care::{example, files, find_in_segments, flip, regrouped, two, verify};
-use crate::support::{Directory, Run, Server, finish, headwater};
+use crate::import::settings;
+use crate::support::{Directory, Run, Server, finish, headwater, lines};
 use crate::wire::Wire;
 
 fn headwater_on(verb: &[&str], dir: &Path) -> Run {
@@ -185,14 +186,17 @@ fn a_stream_or_a_bucket_comes_out_of_a_backup_into_a_running_server() {
     let read = |name: &str| server.run(&["read", name, "--json"]).ok();
     assert_eq!(read("demo/old"), "{\"a\":1}\n[2,3]\n[[]]\n\"x\"\n");
     assert_eq!(read("again/json"), read("demo/json"));
-    let head = |name: &str| server.run(&["head", name, "--json"]).ok();
-    assert_eq!(head("demo/bytes").replace("demo/", "again/"), head("again/bytes"));
+    assert_eq!(settings(&server, "demo/bytes"), settings(&server, "again/bytes"));
     assert_eq!(server.run(&["snapshot", "get", "again/bytes"]).ok(), "folded");
     assert_eq!(
         server.run(&["attrs", "get", "again/bytes"]).ok(),
         server.run(&["attrs", "get", "demo/bytes"]).ok()
     );
     // Each message is still one.
-    let events = |name: &str| server.run(&["bootstrap", name, "--json"]).ok();
+    let events = |name: &str| {
+        let mut parts = lines(&server.run(&["bootstrap", name, "--json"]).ok());
+        parts[0]["incarnation"].take();
+        parts
+    };
     assert_eq!(events("again/bytes"), events("demo/bytes"));
 }

@@ -179,3 +179,20 @@ fn a_tail_that_falls_behind_retention_continues_through_the_snapshot() {
     let requests = serving.join().expect("it served");
     assert_eq!(requests[6], "GET /demo/x?offset=25&live=long-poll HTTP/1.1");
 }
+
+#[test]
+fn empty_snapshot_of_an_older_server_is_a_placeholder_only_at_the_retained_offset() {
+    let digest = blake3::hash(b"\x18\0\0\0\0\0\0\0application/octet-stream");
+    let snapshot = format!("Stream-Snapshot-Offset: 4\r\nStream-Snapshot-Digest: {digest}\r\n");
+    for (more, expected) in [
+        ("", false),
+        ("Stream-Retained-Offset: 2\r\n", false),
+        ("Stream-Retained-Offset: 4\r\n", true),
+        ("Stream-Retained-Offset: 4\r\nStream-Retention-Waits-For: snapshot\r\n", false),
+    ] {
+        let (url, serving) = serve(vec![answer("200 OK", &format!("{HEAD}{snapshot}{more}"), "")]);
+        let head = run(&url, &["head", "demo/x"]).ok();
+        assert!(head.contains(&format!("snapshot_placeholder\t{expected}")), "{more}");
+        serving.join().expect("it served");
+    }
+}

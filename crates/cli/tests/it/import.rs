@@ -1,6 +1,6 @@
 //! `headwater import`, from Headwater and from a fake server with other offsets.
 
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::fake::{answer, cut_off, serve};
 use crate::retention::trimmed_log;
@@ -13,6 +13,13 @@ pub(crate) fn document(server: &Server) {
     let put = ["snapshot", "put", "demo/doc", "-", "--offset=5", "--content-type=text/x"];
     server.run_with(&put, b"state").ok();
     server.run(&["retain", "demo/doc", "2"]).ok();
+}
+
+/// The output of `head`, without name and incarnation.
+pub(crate) fn settings(server: &Server, stream: &str) -> Value {
+    let mut head = server.json(&["head", stream]);
+    (head["stream"], head["incarnation"]) = (Value::Null, Value::Null);
+    head
 }
 
 #[test]
@@ -30,7 +37,8 @@ fn a_bucket_is_copied_with_all_that_its_streams_have() {
 
     let import = || lines(&target.run(&["import", &format!("{}/demo", source.url), "--json"]).ok());
     let doc = json!({
-        "stream": "demo/doc", "bytes": 6, "appended_bytes": 6, "offsets_less": 2, "closed": true,
+        "stream": "demo/doc", "bytes": 6, "appended_bytes": 6, "offsets_less": 0, "closed": true,
+        "differences": ["ttl_restarts"],
     });
     assert_eq!(import()[1], doc);
     source.run(&["append", "demo/100% ü", "42"]).ok();
@@ -38,8 +46,6 @@ fn a_bucket_is_copied_with_all_that_its_streams_have() {
     assert_eq!(appended, [3, 0, 0, 0]);
     for args in [
         &["read", "demo/100% ü"][..],
-        &["head", "demo/100% ü"],
-        &["head", "demo/empty"],
         &["read", "demo/doc"],
         &["bootstrap", "demo/doc"],
         &["attrs", "get", "demo/doc"],
@@ -47,10 +53,13 @@ fn a_bucket_is_copied_with_all_that_its_streams_have() {
     ] {
         assert_eq!(target.run(args).ok(), source.run(args).ok(), "{args:?}");
     }
-    let (doc, log) = (target.json(&["head", "demo/doc"]), target.json(&["head", "demo/log"]));
-    assert!(doc["closed"] == true && doc["ttl_seconds"] == 3_600, "{doc}");
-    assert!(log["retention_rule"] == "max-messages=2" && log["snapshot_offset"].is_null(), "{log}");
+    for name in ["demo/100% ü", "demo/empty", "demo/doc", "demo/log"] {
+        assert_eq!(settings(&target, name), settings(&source, name));
+    }
     assert_eq!(target.json(&["ls"])["retention_rule"], "max-messages=1");
+    source.run(&["delete", "demo/empty"]).ok();
+    let told = target.run(&["import", &format!("{}/demo", source.url)]).stderr;
+    assert!(told.contains("note: demo/empty: only on the target"), "{told}");
 }
 
 #[test]

@@ -6,12 +6,14 @@ mod care;
 mod care_parts;
 mod changes;
 mod config;
+mod copies;
 mod export;
 mod fake;
 mod follow;
 mod golden;
 mod help;
 mod import;
+mod incarnation;
 mod modules;
 #[cfg(feature = "otel")]
 mod otel;

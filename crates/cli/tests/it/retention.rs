@@ -56,12 +56,19 @@ fn read_and_tail_begin_at_the_retained_offset_or_the_snapshot() {
     let tail = |flags: &[&str]| server.run(&[&["tail", "demo/log"], flags].concat());
     assert_eq!([tail(&["--offset=-1"]).ok(), tail(&["--bootstrap"]).ok()], ["4\n5\n"; 2]);
     assert!(tail(&["--offset=2"]).fails_with(3).contains("`headwater tail demo/log --bootstrap`"));
+    assert_eq!(server.run(&["read", "demo/log", "--offset=oldest"]).ok(), "[4,5]");
+    for command in [&["bootstrap"][..], &["snapshot", "get"], &["tail", "--bootstrap"]] {
+        let told = server.run(&[command, &["demo/log"]].concat()).stderr;
+        assert!(told.contains("placeholder"), "{command:?}: {told}");
+    }
+    assert_eq!(server.json(&["snapshot", "show", "demo/log"])["placeholder"], true);
 
     let put = ["snapshot", "put", "demo/log", "-", "--record=4", "--content-type=application/json"];
     server.run_with(&put, b"{\n\"sum\":10}\n").ok();
     for start in ["--offset=2", "--record=0", "--json"] {
         assert_eq!(tail(&[start, "--bootstrap"]).ok(), "{ \"sum\":10}\n5\n");
     }
+    assert_eq!(tail(&["--offset=oldest", "--bootstrap"]).ok(), "4\n5\n");
     assert_eq!(tail(&["--record=3", "--bootstrap"]).ok(), "4\n5\n");
     server.run_with(&["snapshot", "put", "demo/log", "-", "--record=5"], b"\xff\0").ok();
     assert_eq!(tail(&["--bootstrap"]).ok(), "\"/wA=\"\n");
@@ -77,8 +84,8 @@ fn a_restored_stream_has_its_own_rule_which_keeps_trimming() {
     server.run(&["bucket", "create", "again", "--retention", "max-messages=1"]).ok();
 
     let restore = || server.run(&["restore-stream", backup.text(), "demo", "--as", "again"]);
-    let lacks = "again/log lacks the first 6 bytes, which the original had discarded\n";
-    assert_eq!(restore().stderr, lacks);
+    let told = restore().stderr;
+    assert!(told.contains("again/log: the source had discarded its first messages"), "{told}");
     assert_eq!(restore().ok(), "", "both exist");
     assert_eq!(server.json(&["head", "again/all"])["retention_rule"], Value::Null);
     assert_eq!(server.run(&["read", "again/log"]).ok(), "[4,5]");

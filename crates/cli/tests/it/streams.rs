@@ -60,7 +60,8 @@ fn a_text_stream_from_create_to_delete() {
             "next_offset": "00000000000000000006", "ttl_seconds": null, "expires_at": null,
             "record_first": null, "record_next": null, "retained_offset": null,
             "snapshot_offset": null, "snapshot_digest": null, "retention_rule": null,
-            "retention_waits_for": null,
+            "retention_waits_for": null, "snapshot_placeholder": false, "imported": false,
+            "incarnation": server.json(&["ls", "demo"])["incarnation"],
         })
     );
     assert_eq!(server.run(&["delete", "demo/hello", "--yes"]).ok(), "");
@@ -361,7 +362,8 @@ fn snapshots_retention_and_bootstrap_fit_together() {
             json!({
                 "part": "head", "snapshot_offset": "00000000000000000004",
                 "snapshot_digest": shown["digest"], "next_offset": "00000000000000000006",
-                "up_to_date": true, "closed": false,
+                "up_to_date": true, "closed": false, "snapshot_placeholder": false,
+                "incarnation": shown["incarnation"],
             }),
             json!({"part": "snapshot", "content_type": "text/x", "text": "one two"}),
             json!({"part": "message", "content_type": "application/json", "text": "3"}),

@@ -85,7 +85,7 @@ fn a_worker_acknowledges_only_what_it_has_claimed() {
     mail.with_wake("ack", &wake, &["--extend", "--offset", "order-a=b=1"]).ok();
     assert_eq!(mail.streams("acked_offset"), ["00000000000000000001"]);
     append();
-    assert_eq!(mail.with_wake("ack", &wake, &[]).ok(), "acks\t1\nnext_wake\ttrue\n");
+    assert_eq!(mail.with_wake("ack", &wake, &[]).ok(), "acks\t1\nnext_wake\ttrue\nskipped\t[]\n");
     assert_eq!(mail.streams("acked_offset"), ["00000000000000000002"]);
 }
 
@@ -113,4 +113,52 @@ fn a_webhook_has_the_rotated_key_and_its_body_can_be_acknowledged() {
     request.get_mut().write_all(answer("202 Accepted", "", "").as_bytes()).expect("a socket");
     hook.with_wake("ack", &wake, &[]).ok();
     assert_eq!(hook.streams("has_pending"), [false]);
+}
+
+#[test]
+fn update_pause_and_resume_change_only_their_settings() {
+    let directory = Directory::new();
+    let server = Server::start(&directory, DEMO);
+    let (hook, mail) =
+        (Subscription(&server, &["demo/hook"]), Subscription(&server, &["demo/mail"]));
+    let [old, new] = ["old", "new"].map(|path| format!("{}/{path}", server.url));
+    hook.run("create", &["--stream=none", "--webhook", &old, "--description=kept"]).ok();
+    hook.run("update", &[]).fails_with(2);
+    let updated = json(&hook.run("update", &["--webhook", &new, "--lease=2s", "--json"]).ok());
+    assert!(updated["webhook_url"] == new && updated["lease_ttl_ms"] == 2_000, "{updated}");
+    assert_eq!(updated["description"], "kept");
+
+    mail.run("create", PULL).ok();
+    server.create_json("demo/order-1", "1");
+    assert_eq!(json(&mail.run("pause", &["--json"]).ok())["status"], "paused");
+    assert!(mail.run("claim", &[]).fails_with(4).contains("`headwater subscription resume`"));
+    let listed = server.run(&["subscription", "ls", "demo", "--json"]);
+    assert!(listed.stderr.starts_with("in use: 2 of "), "{listed:?}");
+    assert_eq!(lines(&listed.ok())[1]["paused"], true);
+    mail.run("resume", &[]).ok();
+    mail.run("claim", &[]).ok();
+}
+
+#[test]
+fn seek_moves_one_or_all_cursors_and_workers_see_discarded_and_skipped_streams() {
+    let directory = Directory::new();
+    let server = Server::start(&directory, DEMO);
+    let mail = Subscription(&server, &["demo/mail"]);
+    server.create_json("demo/order-1", "[1,2]");
+    server.create_json("demo/order-2", "[1,2]");
+    mail.run("create", PULL).ok();
+    mail.run("link", &["unborn"]).ok();
+    assert_eq!(mail.run("seek", &["--all", "--offset=oldest"]).ok(), "cursors\t2\n");
+    mail.run("seek", &["--stream=order-2", "--offset=2"]).ok();
+    assert_eq!(mail.streams("acked_offset"), [0, 2, 0].map(|offset| format!("{offset:020}")));
+
+    server.run_with(&["snapshot", "put", "/ds/demo/order-1", "-", "--offset=2"], b"s").ok();
+    let told = mail.run("seek", &["--all", "--offset", "-1"]).fails_with(3);
+    assert!(told.contains("--offset oldest replays"), "{told}");
+    assert_eq!(mail.streams("discarded")[0]["to_offset"], "00000000000000000002");
+    let claim = mail.run("claim", &[]);
+    assert!(claim.stderr.contains("order-1: unacknowledged messages from"), "{claim:?}");
+    server.run(&["delete", "demo/order-2"]).ok();
+    let acked = json(&mail.with_wake("ack", &claim.ok(), &["--json"]).ok());
+    assert!(acked["acks"] == 1 && acked["skipped"][0] == "order-2", "{acked}");
 }

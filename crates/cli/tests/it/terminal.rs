@@ -6,11 +6,17 @@ use crate::support::{DEMO, Directory, Server, finish};
 
 /// What a terminal of `width` shows of a client command.
 fn shown(server: &Server, width: usize, args: &str) -> String {
+    finish(&mut on_terminal(server, width, args)).ok().replace("\r\n", "\n")
+}
+
+/// A client command on a terminal of `width`.
+pub(crate) fn on_terminal(server: &Server, width: usize, args: &str) -> Command {
     let line = format!("stty cols {width} rows 24; \"$BINARY\" --color never {args}");
     let mut script = Command::new("script");
     script.args(["--quiet", "--return", "--command", &line, "/dev/null"]);
     script.envs([("SHELL", "/bin/sh"), ("TERM", "xterm"), ("STREAM_URL", &server.url)]);
-    finish(script.env("BINARY", env!("CARGO_BIN_EXE_headwater"))).ok().replace("\r\n", "\n")
+    script.env("BINARY", env!("CARGO_BIN_EXE_headwater"));
+    script
 }
 
 #[test]

@@ -8,8 +8,9 @@ use std::sync::Arc;
 use bytes::Bytes;
 use headwater_core::ids::{Offset, WallTime};
 use headwater_core::lifetime::ExpiresAt;
-use headwater_core::state::Snapshot;
+use headwater_core::state::{Bucket, Snapshot};
 use headwater_core::stream::read::StreamMetadata;
+use headwater_core::wire::incarnation::Incarnation;
 use headwater_storage::{Disk, Error, Options, OsDisk, Reader, is_data_directory};
 use headwater_tools::Backup;
 
@@ -116,6 +117,28 @@ impl Archive {
             .collect()
     }
 
+    /// The `Stream-Incarnation` that the stream had on its server.
+    pub fn incarnation(&self, stream: &ArchivedStream) -> String {
+        Incarnation { salt: self.engine.salt(), stream: stream.metadata.id }.to_string()
+    }
+
+    /// The default retention rule of the stream's bucket.
+    pub fn default_rule(&self, stream: &ArchivedStream) -> Option<String> {
+        self.with_bucket(stream, |bucket| Some(bucket.default_rule.non_empty()?.to_string()))
+    }
+
+    /// The ids of the subscriptions of the stream's bucket.
+    pub fn subscriptions(&self, stream: &ArchivedStream) -> Vec<String> {
+        self.with_bucket(stream, |bucket| {
+            bucket.subscription_ids_from("").map(str::to_owned).collect()
+        })
+    }
+
+    fn with_bucket<T: Default>(&self, stream: &ArchivedStream, look: impl Fn(&Bucket) -> T) -> T {
+        let id = stream.metadata.name.bucket();
+        self.engine.with_state(id.shard(), |state| state.bucket(&id).map(look).unwrap_or_default())
+    }
+
     /// All retained messages of a stream.
     pub fn messages(&self, stream: &ArchivedStream) -> Messages<'_> {
         let StreamMetadata { retained, tail, .. } = stream.metadata;
@@ -203,6 +226,17 @@ impl ArchivedStream {
     /// The first retained offset.
     pub fn retained(&self) -> Offset {
         self.metadata.retained
+    }
+
+    /// The retained offset and its record, if readers cannot start at `-1`.
+    pub fn trimmed_at(&self) -> Option<(u64, u64)> {
+        let StreamMetadata { is_trimmed, retained, first, .. } = self.metadata;
+        is_trimmed.then_some((retained.0, if self.is_json() { first.0 } else { 0 }))
+    }
+
+    /// Whether it was created with `Stream-Imported`.
+    pub fn is_imported(&self) -> bool {
+        self.metadata.provenance.as_ref().is_some_and(|provenance| provenance.is_imported)
     }
 
     /// The attributes, a JSON object.

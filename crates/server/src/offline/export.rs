@@ -189,6 +189,7 @@ impl Raw<'_> {
             "ranges": parts,
             "gaps": gaps,
             "snapshot": snapshot.map(|snapshot| self.describe(snapshot)),
+            "snapshot_placeholder": stream.and_then(Stream::snapshot) != snapshot,
             "attributes": stream.and_then(attributes),
             "ttl": life.and_then(Life::window).map(|window| window.to_string()),
             "expires_at": life.and_then(Life::ends_at).map(ExpiresAt::as_str),

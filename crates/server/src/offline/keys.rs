@@ -54,29 +54,25 @@ pub fn create_key(
     Ok(token)
 }
 
-/// The valid API keys in the data directory at `dir`.
-pub(super) fn list(dir: &Path) -> Result<Vec<Key>, Error> {
-    let engine = open(dir)?;
+/// The valid API keys.
+pub(super) fn list(engine: &Engine) -> Vec<Key> {
     let (mut keys, wall) = (engine.keys_now(), engine.now().wall);
     keys.retain(|key| !is_over(key.expires_at, wall));
-    engine.seal()?;
-    Ok(keys)
+    keys
 }
 
-/// Revokes all API keys, and returns them.
-pub(super) fn revoke_all(dir: &Path) -> Result<Vec<Key>, Error> {
-    let engine = open(dir)?;
+/// Revokes all API keys of the data directory at `dir`, and returns them.
+pub(super) fn revoke_all(engine: &Arc<Engine>, dir: &Path) -> Result<Vec<Key>, Error> {
     let keys = engine.keys_now();
     for key in &keys {
         let _soon_durable =
             engine.submit(&Command::RevokeKey(key.id)).map_err(|f| cause(dir, f))?;
     }
     engine.commit()?;
-    engine.seal()?;
     Ok(keys)
 }
 
-fn open(dir: &Path) -> Result<Arc<Engine>, Error> {
+pub(super) fn open(dir: &Path) -> Result<Arc<Engine>, Error> {
     let disk = Arc::new(OsDisk::open(dir)?);
     let clock = Box::new(SystemClock::new());
     let dependencies =

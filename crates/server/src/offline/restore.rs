@@ -6,7 +6,7 @@ use headwater_core::access::Key;
 use headwater_storage::{Disk, Error, OsDisk};
 use headwater_tools::{Backup, Copied, Finding, Restore, Verdict};
 
-use super::{OpenStore, Source, judge, keys, refused};
+use super::{Activity, OpenStore, Source, judge, keys, refused};
 use crate::random;
 
 /// The result of a restore.
@@ -16,6 +16,8 @@ pub struct Restored {
     /// The API keys of the backup. Keys that were revoked after the backup are valid again, unless
     /// all keys were left out.
     pub keys: Vec<Key>,
+    /// What a server on the new directory would do by itself.
+    pub activity: Activity,
 }
 
 /// Restores a backup or a store into the empty or missing directory `to`, which gets its own id.
@@ -32,8 +34,11 @@ pub fn restore(from: impl Into<Source>, to: &Path, with_keys: bool) -> Result<Re
         Source::Directory(dir) => from_backup(dir, to)?,
         Source::Store(address) => from_store(&OpenStore::with_blobs(address)?, to)?,
     };
-    let keys = if with_keys { keys::list(to)? } else { keys::revoke_all(to)? };
-    Ok(Restored { copied, keys })
+    let engine = keys::open(to)?;
+    let keys = if with_keys { keys::list(&engine) } else { keys::revoke_all(&engine, to)? };
+    let activity = Activity::of(&engine);
+    engine.seal()?;
+    Ok(Restored { copied, keys, activity })
 }
 
 fn from_backup(from: &Path, to: &Path) -> Result<Copied, Error> {
