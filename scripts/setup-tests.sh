@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Installs what the out-of-process tests need: four folders of npm packages and a Python
+# Installs what the out-of-process tests need: five folders of npm packages and a Python
 # environment in .venv. Does nothing where all is there already. On a Debian machine it also
 # installs Node and Python themselves if they are missing.
 set -euo pipefail
@@ -64,7 +64,7 @@ install_or_warn mmdebstrap mmdebstrap tests/packages
 # A copy of the list that was installed tells whether it has changed since.
 up_to_date() { cmp -s "$1" "$2"; }
 
-for folder in conformance tests/editing tests/injection tests/stores; do
+for folder in conformance tests/editing tests/import tests/injection tests/stores; do
   lock=$folder/package-lock.json
   stamp=$folder/node_modules/.installed-lock.json
   if ! up_to_date "$lock" "$stamp"; then
