@@ -5,6 +5,11 @@ use std::fmt;
 use headwater_core::wire::headers::{BOTH, RESPONSE};
 use headwater_torture::http::Request;
 
+/// In an expected JSON body: any value but `null`.
+pub const ANY: &str = "<any>";
+/// In an expected JSON body: any value.
+pub const UNCHECKED: &str = "<unchecked>";
+
 /// One of the three URL surfaces.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Surface {
@@ -53,6 +58,22 @@ impl Ask {
         }
     }
 
+    /// A GET of the stream with this key of the model.
+    pub fn of_key((bucket, id): &(String, String)) -> Self {
+        match id.split_once('/') {
+            Some((first, second)) => Self::about(Surface::Base, first, second),
+            None => Self::about(Surface::Root, bucket, id),
+        }
+    }
+
+    /// The key of the subscription that the request is about, and the rest of the path.
+    pub fn subscription(&self) -> Option<((String, String), &str)> {
+        let rest = self.resource.strip_prefix("subscriptions/")?;
+        let (id, verb) = rest.split_once('/').unwrap_or((rest, ""));
+        let bucket = if self.surface == Surface::Base { "" } else { &self.bucket };
+        Some(((bucket.to_owned(), id.to_owned()), verb))
+    }
+
     /// The value of a header.
     pub fn header(&self, name: &str) -> Option<&str> {
         self.headers
@@ -83,6 +104,12 @@ impl Ask {
         let segments = resource.split('/').filter(|segment| !segment.is_empty());
         let escaped: Vec<String> = segments.flat_map(|it| ["/".to_owned(), escape(it)]).collect();
         let resource = escaped.concat();
+        if self.stream.is_none() && !matches!(resource.as_str(), "" | "/streams") {
+            return match self.surface {
+                Surface::Base => format!("/v1/stream/__ds{resource}"),
+                _ => format!("/-/{}/{}{}", escaped[1], self.bucket, escaped[2..].concat()),
+            };
+        }
         let tilde = if resource.is_empty() { "" } else { tilde };
         format!("{}{tilde}{resource}", self.home())
     }
@@ -117,14 +144,14 @@ impl fmt::Display for Ask {
     }
 }
 
+/// Enough for a subscription with its streams.
+const EXCERPT_BYTES: usize = 1200;
+
 /// The beginning of some bytes, in printable form.
 pub fn excerpt(bytes: &[u8]) -> String {
-    let shown = bytes[..bytes.len().min(160)].escape_ascii();
-    if bytes.len() > 160 {
-        format!("{shown}… ({} bytes)", bytes.len())
-    } else {
-        shown.to_string()
-    }
+    let shown =
+        bytes[..bytes.len().min(EXCERPT_BYTES)].escape_ascii().to_string().replace("\\\"", "\"");
+    if bytes.len() > EXCERPT_BYTES { format!("{shown}… ({} bytes)", bytes.len()) } else { shown }
 }
 
 fn escape(text: &str) -> String {
@@ -141,7 +168,7 @@ pub enum Body {
     Exact(Vec<u8>),
     /// A problem with this code.
     Problem(&'static str),
-    /// JSON that equals this value, except where this value is `null`.
+    /// JSON that equals this value, except where this value is [`ANY`] or [`UNCHECKED`].
     Json(serde_json::Value),
     /// The parts of a multipart body: content type and bytes.
     Parts(Vec<(String, Vec<u8>)>),
@@ -164,6 +191,12 @@ impl Expect {
     /// A success without a body.
     pub fn empty(status: u16) -> Self {
         Self { status, headers: Vec::new(), body: Body::Exact(Vec::new()) }
+    }
+
+    /// A success with a JSON body.
+    pub fn json(status: u16, body: serde_json::Value) -> Self {
+        Self { body: Body::Json(body), ..Self::empty(status) }
+            .with("content-type", "application/json")
     }
 
     /// An error response.

@@ -8,7 +8,7 @@ use base64::engine::general_purpose::STANDARD;
 use headwater_torture::http::{Connection, Response};
 use serde_json::Value;
 
-use crate::ask::{Ask, Body, Expect, checked, excerpt};
+use crate::ask::{ANY, Ask, Body, Expect, UNCHECKED, checked, excerpt};
 
 /// First line of every SSE response.
 const RETRY: &str = "retry:1000\n";
@@ -140,15 +140,16 @@ pub fn check(answer: &Answer, ask: &Ask, expect: &Expect, host: SocketAddr) -> R
 }
 
 /// Whether `got` equals `wanted`. Error objects may have more members.
-fn covers(got: &Value, wanted: &Value) -> bool {
+pub fn covers(got: &Value, wanted: &Value) -> bool {
     match (got, wanted) {
         (Value::Array(got), Value::Array(wanted)) => {
             got.len() == wanted.len() && got.iter().zip(wanted).all(|(got, it)| covers(got, it))
         }
-        (Value::Object(got), Value::Object(wanted)) if got.contains_key("error") => {
-            wanted.iter().all(|(name, it)| got.get(name) == Some(it))
+        (Value::Object(got), Value::Object(wanted)) => {
+            (got.len() == wanted.len() || got.contains_key("error"))
+                && wanted.iter().all(|(name, it)| got.get(name).is_some_and(|got| covers(got, it)))
         }
-        _ => got == wanted,
+        _ => got == wanted || wanted == UNCHECKED || (wanted == ANY && !got.is_null()),
     }
 }
 

@@ -13,12 +13,12 @@ use std::time::{Duration, Instant};
 
 use headwater_torture::http::{Connection, Request};
 
-use crate::ask::{Ask, Body, Expect, Surface};
+use crate::ask::{Ask, Body, Expect};
 use crate::check::{self, check};
 use crate::generate;
 use crate::host::Host;
 use crate::injected_fault::InjectedFault;
-use crate::model::{Key, Model};
+use crate::model::Model;
 use crate::rng::Rng;
 
 /// Number of cases that run at the same time.
@@ -138,7 +138,7 @@ impl Case {
     fn settle(&mut self, host: SocketAddr) -> io::Result<()> {
         for key in self.model.doubtful() {
             let connection = self.connect(host)?;
-            connection.send(&Request::new("HEAD", path(&key)))?;
+            connection.send(&Request::new("HEAD", Ask::of_key(&key).target()))?;
             let answer = connection.receive("HEAD")?;
             let (status, now) = (answer.status, self.model.now % 1_000_000_000);
             let _cannot_fail = writeln!(self.trace, "    @{now} {key:?}: {status}").is_err();
@@ -151,7 +151,7 @@ impl Case {
             let deadline = Instant::now() + PURGE_MAX;
             loop {
                 let connection = self.connect(host)?;
-                connection.send(&Request::new("HEAD", path(&key)))?;
+                connection.send(&Request::new("HEAD", Ask::of_key(&key).target()))?;
                 match connection.receive("HEAD")?.status {
                     // The name may be in use again.
                     200 | 404 => break,
@@ -164,15 +164,6 @@ impl Case {
         }
         Ok(())
     }
-}
-
-fn path((bucket, id): &Key) -> String {
-    let (surface, (bucket, id)) = if bucket.is_empty() {
-        (Surface::Base, id.split_once('/').expect("it is made of two segments"))
-    } else {
-        (Surface::Root, (bucket.as_str(), id.as_str()))
-    };
-    Ask::about(surface, bucket, id).target()
 }
 
 /// Runs cases from `first` on. Returns the reduced failures and the number of requests. Stops after

@@ -5,6 +5,9 @@ use crate::ask::{Ask, Surface};
 use crate::model::{EPOCH_MS, Model, Stream, key, offset};
 use crate::rng::Rng;
 
+pub mod mixed;
+pub mod subscription;
+
 const JSON: &str = "application/json";
 
 const JSON_BODIES: [&str; 24] = [
@@ -182,6 +185,9 @@ fn create(rng: &mut Rng<'_>, ask: &mut Ask, there: Option<&Stream>, model: &Mode
     if rng.one_in(10) || (there.is_some_and(|it| it.closed) && rng.one_in(2)) {
         head(ask, "Stream-Closed", rng.pick(&["true", "TRUE", "false"]).to_owned());
     }
+    if rng.one_in(6) {
+        head(ask, "Stream-Imported", "true".to_owned());
+    }
     if rng.one_in(8) {
         head(ask, "If-None-Match", "*".to_owned());
     }
@@ -354,7 +360,9 @@ fn read(rng: &mut Rng<'_>, ask: &mut Ask, stream: Option<&Stream>) {
         }
     }
     if (ask.query.is_empty() && !rng.one_in(5)) || rng.one_in(40) {
-        ask.query.push(("offset", place_or_word(rng, stream)));
+        let at = place_or_word(rng, stream);
+        let foreign = at.parse::<u64>().ok().filter(|_| rng.one_in(4));
+        ask.query.push(("offset", foreign.map_or(at, |at| format!("{:016}_{at:016}", 0))));
     }
     match rng.below(12) {
         0..2 => ask.query.push(("live", "long-poll".to_owned())),

@@ -21,7 +21,7 @@ const SSE_MAX: Duration = Duration::from_secs(2);
 
 /// The clock that the test controls.
 #[derive(Debug, Clone)]
-struct TestClock(Arc<AtomicU64>);
+pub(crate) struct TestClock(pub(crate) Arc<AtomicU64>);
 
 impl Clock for TestClock {
     fn wall(&self) -> WallTime {
@@ -48,19 +48,7 @@ impl Host {
         static DIRECTORIES: AtomicU32 = AtomicU32::new(0);
         let number = DIRECTORIES.fetch_add(1, Ordering::Relaxed);
         let name = format!("headwater-model-{}-{number}", std::process::id());
-        let config = Config {
-            listen: SocketAddr::from(([127, 0, 0, 1], 0)),
-            data_dir: directory().join(name),
-            long_poll_timeout: LONG_POLL,
-            sse_max_duration: SSE_MAX,
-            drain_timeout: Duration::from_millis(5),
-            header_timeout: Duration::from_mins(5),
-            read_page_bytes: PAGE_BYTES,
-            log_file_bytes: 4 * 1024 * 1024,
-            replay_bytes_max: 2 * 1024 * 1024,
-            disk_reserve: Some(0),
-            ..Config::default()
-        };
+        let config = Config { data_dir: directory().join(name), ..config() };
         let clock = TestClock(Arc::new(AtomicU64::new(EPOCH_MS)));
         let server = serve(&config, &clock);
         Self { server: Some(server), clock, config, tags: 0 }
@@ -105,6 +93,22 @@ impl Drop for Host {
         self.stop();
         // Leftover files of a failed run do no harm.
         let _left_over = std::fs::remove_dir_all(&self.config.data_dir).is_err();
+    }
+}
+
+/// The settings of all servers under test.
+pub(crate) fn config() -> Config {
+    Config {
+        listen: SocketAddr::from(([127, 0, 0, 1], 0)),
+        long_poll_timeout: LONG_POLL,
+        sse_max_duration: SSE_MAX,
+        drain_timeout: Duration::from_millis(5),
+        header_timeout: Duration::from_mins(5),
+        read_page_bytes: PAGE_BYTES,
+        log_file_bytes: 4 * 1024 * 1024,
+        replay_bytes_max: 2 * 1024 * 1024,
+        disk_reserve: Some(0),
+        ..Config::default()
     }
 }
 

@@ -1,8 +1,12 @@
 //! Injects faults: changes requests before the server gets them, or responses before the check. The
 //! check must detect each fault, otherwise it does not work.
 
+use serde_json::{Value, json};
+
 use crate::ask::Ask;
 use crate::check::Answer;
+use crate::json::elements;
+use crate::model::{Deliveries, Settings};
 
 /// The fault.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -47,11 +51,41 @@ pub enum InjectedFault {
     BootstrapType,
     /// A delete has no effect.
     NoDelete,
+    /// `incarnation` is ignored.
+    NoIncarnation,
+    /// `Stream-Imported` is ignored.
+    NoImported,
+    /// `Last-Event-ID` is ignored.
+    NoLastEventId,
+    /// Rules never act.
+    NoRules,
+    /// Rules do not wait for the grace of a snapshot.
+    NoGrace,
+    /// Buckets have no quota of bytes.
+    NoQuota,
+    /// A placeholder is not marked.
+    NoPlaceholder,
+    /// A claim does not report discarded messages.
+    NoGapReport,
+    /// Acks move no cursor.
+    NoAcks,
+    /// A seek to the oldest message goes to the tail.
+    SeekToTail,
+    /// A failed subscription is shown as active.
+    AlwaysActive,
+    /// The change feed omits deleted streams.
+    NoDeletionInFeed,
+    /// Wake events after the first are lost.
+    LostEvent,
+    /// A wake event is appended twice.
+    RepeatedEvent,
+    /// Webhooks after the first are lost.
+    LostWebhook,
 }
 
 impl InjectedFault {
-    /// All faults.
-    pub const ALL: [Self; 20] = [
+    /// The faults that cases on streams alone detect.
+    pub const ALL: [Self; 23] = [
         Self::OffsetByOne,
         Self::NoDeduplication,
         Self::NoSequence,
@@ -72,7 +106,45 @@ impl InjectedFault {
         Self::ListingFromCursor,
         Self::BootstrapType,
         Self::NoDelete,
+        Self::NoIncarnation,
+        Self::NoImported,
+        Self::NoLastEventId,
     ];
+
+    /// The faults that need mixed cases.
+    pub const MIXED: [Self; 12] = [
+        Self::NoRules,
+        Self::NoGrace,
+        Self::NoQuota,
+        Self::NoPlaceholder,
+        Self::NoGapReport,
+        Self::NoAcks,
+        Self::SeekToTail,
+        Self::AlwaysActive,
+        Self::NoDeletionInFeed,
+        Self::LostEvent,
+        Self::RepeatedEvent,
+        Self::LostWebhook,
+    ];
+
+    /// Returns the settings that the server gets instead of the model's.
+    pub fn settings(self, settings: Settings) -> Settings {
+        match self {
+            Self::NoGrace => Settings { snapshot_grace_ms: 0, ..settings },
+            Self::NoQuota => Settings { bucket_bytes: None, ..settings },
+            _ => settings,
+        }
+    }
+
+    /// Changes the wakes before the check gets them.
+    pub fn deliveries(self, sent: &mut Deliveries) {
+        match self {
+            Self::LostEvent => sent.events.retain(|(_, line)| line.contains("\"generation\":1,")),
+            Self::RepeatedEvent => sent.events.extend(sent.events.last().cloned()),
+            Self::LostWebhook => sent.webhooks.retain(|webhook| webhook.body["generation"] == 1),
+            _ => {}
+        }
+    }
 
     /// Returns the request that the server gets instead of `ask`.
     pub fn request(self, ask: &Ask) -> Ask {
@@ -82,6 +154,15 @@ impl InjectedFault {
         };
         match self {
             Self::NoDeduplication => without(&mut ask, "Producer-"),
+            Self::NoIncarnation => ask.query.retain(|(name, _)| *name != "incarnation"),
+            Self::NoImported => without(&mut ask, "Stream-Imported"),
+            Self::NoLastEventId => without(&mut ask, "Last-Event-ID"),
+            Self::NoAcks => edit(&mut ask.body, "/acks", |acks| *acks = json!([])),
+            Self::SeekToTail => edit(&mut ask.body, "/cursors/0/offset", |at| {
+                if at == "oldest" {
+                    *at = json!("now");
+                }
+            }),
             Self::NoSequence => without(&mut ask, "Stream-Seq"),
             Self::NoRecordMatch => without(&mut ask, "Stream-Record-Match"),
             Self::NoIfMatch => without(&mut ask, "If-Match"),
@@ -122,6 +203,22 @@ impl InjectedFault {
                 }
             }
             Self::WrongStatus if answer.header("producer-seq").is_some() => answer.status = 200,
+            Self::NoPlaceholder => {
+                answer.headers.retain(|(name, _)| !name.ends_with("placeholder"));
+            }
+            Self::NoGapReport if ask.resource.ends_with("/claim") => {
+                edit(&mut answer.body, "/streams/0/discarded", |gap| *gap = Value::Null);
+            }
+            Self::AlwaysActive => edit(&mut answer.body, "/status", |status| {
+                if status == "failed" {
+                    *status = json!("active");
+                }
+            }),
+            Self::NoDeletionInFeed if ask.resource == "changes" => {
+                edit(&mut answer.body, "/streams", |all| {
+                    *all = elements(all).filter(|it| it["status"] != "Deleted").cloned().collect();
+                });
+            }
             Self::WrongCode => {
                 let text = String::from_utf8_lossy(&answer.body).into_owned();
                 answer.body = text.replace("STREAM_CLOSED", "STREAM_GONE").into_bytes();
@@ -141,6 +238,15 @@ impl InjectedFault {
             _ => {}
         }
         answer
+    }
+}
+
+/// Changes a member of a JSON body, if there is one.
+fn edit(body: &mut Vec<u8>, pointer: &str, change: impl FnOnce(&mut Value)) {
+    let mut json: Value = serde_json::from_slice(body).unwrap_or_default();
+    if let Some(member) = json.pointer_mut(pointer) {
+        change(member);
+        *body = json.to_string().into_bytes();
     }
 }
 

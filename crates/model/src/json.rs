@@ -51,6 +51,16 @@ fn scan(text: &[u8]) -> (Vec<usize>, usize) {
     (commas, deepest)
 }
 
+/// The elements of a JSON array; none for other values.
+pub fn elements(array: &serde_json::Value) -> impl Iterator<Item = &serde_json::Value> {
+    array.as_array().into_iter().flatten()
+}
+
+/// A JSON string; empty for other values.
+pub fn text(value: &serde_json::Value) -> &str {
+    value.as_str().unwrap_or_default()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -4,14 +4,18 @@
 //! [`model`] implements the specification and shares no code with the server. [`drive`] sends
 //! random requests ([`generate`]) over real connections, and compares each response with the
 //! model's ([`check`]). The test controls the clock and sometimes restarts the server. Everything
-//! follows from a seed and a case number, so these two replay a case.
+//! follows from a seed and a case number, so these two replay a case. [`mixed`] cases add the
+//! features with background work.
 
 pub mod ask;
 pub mod check;
+pub mod coverage;
 pub mod drive;
 pub mod generate;
 pub mod host;
 pub mod injected_fault;
 pub mod json;
+pub mod mixed;
 pub mod model;
+pub mod receiver;
 pub mod rng;

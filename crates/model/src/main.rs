@@ -6,6 +6,7 @@ use std::time::Instant;
 
 use clap::Parser;
 use headwater_model::drive::{Failure, Plan, replay, run};
+use headwater_model::mixed::{self, Report};
 
 /// Compares the real server with a small model of its HTTP interface.
 #[derive(Debug, Parser)]
@@ -21,9 +22,8 @@ enum Args {
         /// Number of the first case.
         #[arg(long, default_value_t = 0)]
         first: u64,
-        /// Requests in a case.
-        #[arg(long, default_value_t = 40)]
-        steps: u64,
+        #[command(flatten)]
+        kind: Kind,
         /// Stop after this many failures.
         #[arg(long, default_value_t = 5)]
         failures: usize,
@@ -36,20 +36,46 @@ enum Args {
         /// Number of the case.
         #[arg(long)]
         case: u64,
-        /// Requests in a case.
-        #[arg(long, default_value_t = 40)]
-        steps: u64,
+        #[command(flatten)]
+        kind: Kind,
     },
+}
+
+/// The kind of the cases.
+#[derive(Debug, clap::Args)]
+struct Kind {
+    /// Add subscriptions, retention rules, the change feed and quotas.
+    #[arg(long)]
+    mixed: bool,
+    /// Random requests in a case [default: 40, or 100 with --mixed].
+    #[arg(long)]
+    steps: Option<u64>,
+}
+
+impl Kind {
+    fn steps(&self) -> u64 {
+        self.steps.unwrap_or(if self.mixed { mixed::STEPS } else { 40 })
+    }
 }
 
 fn main() -> ExitCode {
     match Args::parse() {
-        Args::Run { cases, seed, first, steps, failures } => {
+        Args::Run { cases, seed, first, kind, failures } => {
+            let steps = kind.steps();
             let seed = seed.unwrap_or_else(|| getrandom::u64().expect("the system has randomness"));
             println!("seed {seed}: {cases} cases of {steps} requests");
             let start = Instant::now();
             let plan = Plan { seed, steps, fault: None };
-            let (failures, requests) = run(&plan, first, cases, failures);
+            let (failures, requests) = if kind.mixed {
+                let Report { failures, requests, coverage } =
+                    mixed::run(&plan, first, cases, failures);
+                for (situation, count) in coverage.0 {
+                    println!("{count:7} cases: {situation}");
+                }
+                (failures, requests)
+            } else {
+                run(&plan, first, cases, failures)
+            };
             for failure in &failures {
                 show(seed, failure);
             }
@@ -57,7 +83,9 @@ fn main() -> ExitCode {
             println!("{requests} requests in {seconds} s, {} failures", failures.len());
             if failures.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
         }
-        Args::Replay { seed, case, steps } => {
+        Args::Replay { seed, case, kind } => {
+            let steps = kind.steps();
+            let replay = if kind.mixed { mixed::replay } else { replay };
             match replay(&Plan { seed, steps, fault: None }, case) {
                 Ok(trace) => {
                     println!("{trace}");

@@ -3,23 +3,40 @@
 //! nothing is shared, paged, indexed or stored.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 
 use serde_json::{Value, json};
 
 use crate::ask::{Ask, Body, Expect, Surface};
 use crate::check;
+use crate::coverage::Coverage;
 
 mod buckets;
 mod create;
 mod extras;
+mod feed;
 mod identity;
+mod quota;
 mod read;
+mod rule;
+mod subscription;
 mod write;
 
 pub use create::EPOCH_MS;
+pub use quota::Settings;
+pub use subscription::{Deliveries, Subscription};
+pub use write::frames;
 
 /// Bucket and name of a stream. The bucket is empty for base-protocol streams.
 pub type Key = (String, String);
+
+/// The streams of one bucket that have not ended, by name.
+type Live<'a> = BTreeMap<&'a str, &'a Stream>;
+
+fn live<'a>(streams: &'a BTreeMap<Key, Stream>, bucket: &str) -> Live<'a> {
+    let found = streams.iter().filter(|(key, stream)| key.0 == bucket && !stream.deleted);
+    found.map(|(key, stream)| (key.1.as_str(), stream)).collect()
+}
 
 /// Expected response. Error responses return early.
 type Answer = Result<Expect, Expect>;
@@ -49,6 +66,8 @@ pub struct Snapshot {
     pub digest: String,
     /// Whether earlier history was discarded, so that readers must start with it.
     is_needed: bool,
+    /// Whether a rule has published it.
+    is_placeholder: bool,
     content_type: String,
     body: Vec<u8>,
 }
@@ -103,6 +122,14 @@ pub struct Stream {
     expired: bool,
     created_at: u64,
     written_at: u64,
+    /// The number of changes by clients, except trims.
+    writes: u64,
+    /// The end of the messages that it shares with its source.
+    inherited: u64,
+    imported: bool,
+    retention: rule::Retention,
+    /// The last run of wake events that only other wake events have caused.
+    secondary: Range<u64>,
 }
 
 impl Stream {
@@ -129,6 +156,11 @@ impl Stream {
             expired: false,
             created_at: 0,
             written_at: 0,
+            writes: 0,
+            inherited: 0,
+            imported: false,
+            retention: rule::Retention::default(),
+            secondary: 0..0,
         }
     }
 
@@ -145,6 +177,11 @@ impl Stream {
     /// Source and offsets, if it is a fork.
     pub fn forked_from(&self) -> Option<&ForkedFrom> {
         self.forked_from.as_ref()
+    }
+
+    /// Whether it was deleted or has expired.
+    pub fn has_ended(&self) -> bool {
+        self.deleted
     }
 
     /// Whether it is a fork.
@@ -220,6 +257,9 @@ impl Stream {
             .with("stream-next-offset", offset(self.tail()))
             .with("etag", identity::ANY_TAG)
             .flag("stream-closed", self.closed)
+            .flag("stream-imported", self.imported)
+            .with_some("stream-retention", self.retention.rule.text())
+            .with_some("stream-retention-waits-for", self.retention.waits_for.as_ref())
             .with_some("stream-ttl", ttl)
             .with_some("stream-expires-at", until)
             .with_some("stream-record-next", self.is_json().then(|| self.next()));
@@ -239,7 +279,7 @@ impl Stream {
 
     /// Its entry in the listing of its bucket.
     fn entry(&self, id: &str) -> Value {
-        json!({
+        let mut entry = json!({
             "stream_id": id,
             "incarnation": self.incarnation,
             "status": if self.closed { "Closed" } else { "Open" },
@@ -250,7 +290,12 @@ impl Stream {
             "last_write_at_ms": self.written_at,
             "snapshot_offset": self.snapshot.as_ref().map(|snapshot| snapshot.offset),
             "retained_offset": self.retained,
-        })
+        });
+        if let Some(rule) = self.retention.rule.text() {
+            entry["retention_rule"] = rule.into();
+            entry["retention_waits_for"] = json!(self.retention.waits_for);
+        }
+        entry
     }
 }
 
@@ -265,7 +310,16 @@ pub const PAGE_BYTES: u64 = 200;
 pub struct Model {
     /// The server's clock, in milliseconds.
     pub now: u64,
-    buckets: BTreeMap<String, u64>,
+    /// The settings of the server.
+    pub settings: Settings,
+    /// The situations that have occurred.
+    pub coverage: Coverage,
+    /// Subscriptions by bucket and id.
+    pub subscriptions: BTreeMap<Key, Subscription>,
+    /// The tokens of the change feed, each with the state that it stands for.
+    pub feed_tokens: Vec<(String, feed::BucketCopy)>,
+    /// The time of creation and the default rule of each bucket.
+    buckets: BTreeMap<String, (u64, rule::Rule)>,
     /// All streams with a name, including soft-deleted ones.
     pub streams: BTreeMap<Key, Stream>,
     ids: u64,
@@ -306,8 +360,23 @@ impl Model {
 
     /// Takes what the server chooses from a response that was as expected.
     pub fn learn(&mut self, ask: &Ask, answer: &check::Answer) -> Result<(), String> {
-        let Some(id) = &ask.stream else { return Ok(()) };
-        self.learn_identity(ask, &key(ask.surface, &ask.bucket, id), answer)
+        self.coverage.count("quota refuses a write", answer.status == 507);
+        self.coverage.count(
+            "response has a placeholder",
+            answer.header("stream-snapshot-placeholder").is_some(),
+        );
+        if let Some(id) = &ask.stream {
+            return self.learn_identity(ask, &key(ask.surface, &ask.bucket, id), answer);
+        }
+        if answer.status != 200 || ask.method == "PATCH" {
+            return Ok(());
+        }
+        let body = serde_json::from_slice(&answer.body).unwrap_or_default();
+        match ask.subscription().and_then(|(key, _)| self.subscriptions.get_mut(&key)) {
+            Some(subscription) => subscription.learn(body),
+            None if ask.resource == "changes" => self.learn_changes(ask, &body),
+            None => Ok(()),
+        }
     }
 
     fn dispatch(&mut self, ask: &Ask) -> Answer {
@@ -315,6 +384,9 @@ impl Model {
         let fits = (4..=64).contains(&ask.bucket.len()) && ask.bucket.chars().all(is_id);
         if ask.surface != Surface::Base && !fits {
             return Err(Expect::problem(400, "INVALID_BUCKET_ID"));
+        }
+        if let Some((key, verb)) = ask.subscription() {
+            return self.subscription(ask, &key, verb);
         }
         let Some(id) = &ask.stream else { return self.bucket(ask) };
         if ask.surface != Surface::Base && id.contains("..") {
@@ -339,6 +411,7 @@ impl Model {
             ("DELETE", "snapshot", Some(at)) => self.delete_snapshot(&key, at),
             ("PUT", "retention", _) => self.retain(ask, &key, offset),
             ("GET" | "HEAD", "bootstrap", None) => self.bootstrap(ask, &key),
+            ("PUT", "retention-rule", None) => self.set_rule(ask, &key),
             ("GET", "attrs", None) => self.attributes(&key),
             ("PUT", "attrs", None) => self.set_attributes(ask, &key),
             _ => unreachable!("nobody asks {ask}"),
@@ -368,6 +441,10 @@ impl Model {
     /// Deletes a stream. It is removed if no fork needs it, and so is its source if this was its
     /// last fork.
     fn bury(&mut self, key: &Key) {
+        let stream = &self.streams[key];
+        let is_pending = self.slowest(key).is_some_and(|(cursor, _)| cursor < stream.tail());
+        self.coverage.count("pending stream expires", is_pending && stream.expired);
+        self.coverage.count("pending stream is deleted", is_pending && !stream.expired);
         self.streams.get_mut(key).expect("the caller has it").deleted = true;
         while let Some(key) = self.streams.iter().find_map(|(key, stream)| {
             let held = self.streams.values().any(|fork| fork.parent == Some(stream.id));
@@ -380,6 +457,9 @@ impl Model {
 
     /// Advances the clock.
     pub fn pass(&mut self, ms: u64) {
+        for stream in self.streams.values_mut() {
+            stream.retention.times.resize(stream.messages.len(), self.now);
+        }
         self.now += ms;
     }
 
@@ -389,6 +469,11 @@ impl Model {
             if let Life::Ttl { seconds, late, .. } = &mut stream.life {
                 *late += *seconds * 125;
             }
+            (stream.secondary, stream.retention.overdue) = (0..0, None);
+        }
+        for (key, subscription) in &mut self.subscriptions {
+            self.coverage.count("restart during a lease", subscription.is_leased());
+            subscription.restart(&live(&self.streams, &key.0));
         }
     }
 

@@ -9,7 +9,7 @@ use tokio::sync::oneshot;
 
 use crate::clock::{Clock, SystemClock};
 use crate::config::Config;
-use crate::run::{RunError, ShutdownSignal, run_until};
+use crate::run::{RunError, ShutdownSignal, join, run_until};
 
 /// A running server. Dropping it starts a drain, without waiting for its end.
 ///
@@ -62,9 +62,4 @@ impl Server {
         drop(self.stop);
         join(self.thread)
     }
-}
-
-/// Waits for the thread and resumes its panic, if any, in the caller.
-fn join(thread: JoinHandle<Result<(), RunError>>) -> Result<(), RunError> {
-    thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
 }

@@ -34,4 +34,4 @@ pub use certificates::{BadCertificate, acme, beside, check_certificate, self_sig
 pub use embed::Server;
 pub use headwater_core::json::split as json_messages;
 pub use headwater_core::units;
-pub use run::{RunError, run, upgraded_from};
+pub use run::{RunError, SteppedServer, run, upgraded_from};

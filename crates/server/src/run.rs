@@ -12,12 +12,14 @@ mod error;
 mod frontend;
 mod signals;
 mod sockets;
+mod stepped;
 mod store_tasks;
 
 use std::io;
 use std::net::{SocketAddr, TcpListener};
 use std::path::Path;
 use std::sync::Arc;
+use std::thread::JoinHandle;
 
 use headwater_core::command::Command;
 use headwater_core::ids::BucketId;
@@ -32,6 +34,7 @@ use self::frontend::{Frontend, Prepared};
 pub(crate) use self::signals::ShutdownSignal;
 use self::signals::{Signals, outlive_signals};
 use self::sockets::{Sockets, passed_sockets};
+pub use self::stepped::SteppedServer;
 use crate::abort::AbortOnPanic;
 use crate::certificates::{Certificates, check_as_client};
 use crate::clock::{Clock, SystemClock};
@@ -108,6 +111,11 @@ pub(crate) fn run_until(
     // Last, since no client waits for traces.
     traces.finish();
     served
+}
+
+/// Waits for the thread and resumes its panic, if any, in the caller.
+pub(crate) fn join(thread: JoinHandle<Result<(), RunError>>) -> Result<(), RunError> {
+    thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
 }
 
 /// Checks the settings, and loads the certificates.

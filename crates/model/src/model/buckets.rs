@@ -2,7 +2,8 @@
 
 use serde_json::json;
 
-use super::{Answer, Model, parse_number};
+use super::rule::Rule;
+use super::{Answer, Model, feed, parse_number};
 use crate::ask::{Ask, Body, Expect};
 
 const LIMIT_MAX: u64 = 1000;
@@ -10,21 +11,28 @@ const LIMIT_MAX: u64 = 1000;
 impl Model {
     pub(super) fn bucket(&mut self, ask: &Ask) -> Answer {
         let id = &ask.bucket;
-        let there = self.buckets.get(id).copied();
+        let there = self.buckets.get(id).cloned();
+        let rule = Rule::of(ask)?.unwrap_or_default();
         match (ask.method, ask.resource.as_str(), there) {
             ("PUT", "", Some(_)) => Err(Expect::problem(409, "BUCKET_EXISTS")),
             ("PUT", "", None) => {
-                self.buckets.insert(id.clone(), self.now);
-                let expect = bucket(201, id, 0, self.now);
+                self.buckets.insert(id.clone(), (self.now, rule));
+                let expect = bucket(201, id, 0, &self.buckets[id]);
                 Ok(expect.with("location", format!("http://HOST{}", ask.home())))
             }
             (_, _, None) => Err(Expect::problem(404, "BUCKET_NOT_FOUND")),
-            ("GET" | "HEAD", "", Some(created)) => Ok(bucket(200, id, self.count(id), created)),
+            ("GET" | "HEAD", "", Some(found)) => Ok(bucket(200, id, self.count(id), &found)),
+            ("GET", "changes", Some(_)) => Ok(feed::changes(ask)),
+            ("PUT", "retention-rule", Some((created, _))) => {
+                self.buckets.insert(id.clone(), (created, rule.clone()));
+                Ok(Expect::empty(204).with("stream-retention", rule.0))
+            }
             ("DELETE", "", Some(_)) if self.count(id) > 0 => {
                 Err(Expect::problem(409, "BUCKET_NOT_EMPTY"))
             }
             ("DELETE", "", Some(_)) => {
                 self.buckets.remove(id);
+                self.subscriptions.retain(|key, _| key.0 != *id);
                 Ok(Expect::empty(204))
             }
             ("GET", "streams", Some(_)) => self.list(ask),
@@ -33,7 +41,7 @@ impl Model {
     }
 
     /// Number of streams, including soft-deleted ones.
-    fn count(&self, id: &str) -> usize {
+    pub(super) fn count(&self, id: &str) -> usize {
         self.streams.keys().filter(|(bucket, _)| bucket == id).count()
     }
 
@@ -70,9 +78,10 @@ impl Model {
     }
 }
 
-fn bucket(status: u16, id: &str, streams: usize, created: u64) -> Expect {
-    let mut expect = Expect::empty(status).with("content-type", "application/json");
-    let body = json!({ "bucket_id": id, "streams": streams, "created_at_ms": created });
-    expect.body = Body::Json(body);
-    expect
+fn bucket(status: u16, id: &str, streams: usize, (created, rule): &(u64, Rule)) -> Expect {
+    let mut body = json!({ "bucket_id": id, "streams": streams, "created_at_ms": created });
+    if let Some(rule) = rule.text() {
+        body["retention_rule"] = rule.into();
+    }
+    Expect::json(status, body)
 }

@@ -3,6 +3,7 @@
 use serde_json::{Value, json};
 
 use super::identity::ANY_TAG;
+use super::rule::Rule;
 use super::write::Conditions;
 use super::{
     Answer, At, ForkedFrom, Key, Life, Model, Stream, asks_to_close, check_content_type, key,
@@ -15,6 +16,7 @@ use crate::json;
 struct CreateRequest {
     content_type: Option<String>,
     life: Life,
+    rule: Option<Rule>,
     closed: bool,
     attributes: Option<Value>,
     fork: Option<ForkedFrom>,
@@ -48,6 +50,10 @@ impl Model {
         for message in initial(&stream, &ask.body)? {
             stream.push(message);
         }
+        self.check_create_quota(&key.0)?;
+        let default = self.buckets.get(&key.0).map(|(_, rule)| rule.clone());
+        stream.retention.rule = wish.rule.or(default).unwrap_or_default();
+        stream.imported |= ask.header("stream-imported") == Some("true");
         if wish.life != Life::Endless {
             (stream.life, stream.inherited_life) = (wish.life, false);
         }
@@ -69,13 +75,14 @@ impl Model {
             check_content_type(content_type)?;
         }
         let life = self.lifetime(ask.header("stream-ttl"), ask.header("stream-expires-at"))?;
+        let rule = Rule::of(ask)?;
         let fork = forked_from(ask)?;
         let attributes = match ask.header("stream-attrs").map(serde_json::from_str::<Value>) {
             None => None,
             Some(Ok(attributes)) if attributes.is_object() => Some(attributes),
             Some(_) => return Err(Expect::problem(400, "INVALID_ATTRIBUTES")),
         };
-        Ok(CreateRequest { content_type, life, closed: asks_to_close(ask), attributes, fork })
+        Ok(CreateRequest { content_type, life, rule, closed: asks_to_close(ask), attributes, fork })
     }
 
     fn lifetime(&self, ttl: Option<&str>, until: Option<&str>) -> Result<Life, Expect> {
@@ -142,6 +149,10 @@ impl Model {
             return Err(Expect::problem(409, "FORK_UNCOVERED"));
         }
         (fork.life, fork.inherited_life) = (source.life.clone(), source.life != Life::Endless);
+        fork.inherited = if source.record_at(fork.tail()).is_some() { fork.tail() } else { at };
+        fork.imported = source.imported;
+        fork.retention.publishes =
+            Vec::from_iter(fork.own_snapshot().map(|it| (self.now, it.offset)));
         fork.parent = Some(source.id);
         // A later PUT may specify the offset that this one omitted.
         fork.forked_from = Some((from.0.clone(), Some(at), *sub));
@@ -215,7 +226,13 @@ fn matches(there: &Stream, wish: &CreateRequest) -> bool {
         _ => false,
     };
     let same_attributes = wish.attributes.as_ref().is_none_or(|it| *it == there.attributes);
-    same_type && same_life && same_fork && same_attributes && wish.closed == there.closed
+    let same_rule = wish.rule.as_ref().is_none_or(|it| *it == there.retention.rule);
+    same_type
+        && same_rule
+        && same_life
+        && same_fork
+        && same_attributes
+        && wish.closed == there.closed
 }
 
 fn initial(stream: &Stream, body: &[u8]) -> Result<Vec<Vec<u8>>, Expect> {

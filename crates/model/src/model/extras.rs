@@ -22,7 +22,7 @@ impl Model {
         let named = named(ask, at)?;
         let content_type = ask.header("content-type").unwrap_or("application/octet-stream");
         check_content_type(content_type)?;
-        let now = self.now;
+        let (now, free) = (self.now, self.free_bytes(&key.0));
         let stream = self.stream(key)?;
         let at = stream.place(&named)?;
         if at < stream.retained {
@@ -37,24 +37,22 @@ impl Model {
         stream.record_at(at).ok_or(Expect::problem(400, "OFFSET_NOT_A_BOUNDARY"))?;
         let digest = digest(content_type, &ask.body);
         let trims = ask.surface == Surface::Ds;
-        let visible = stream.snapshot.as_ref();
-        let repeated = visible.is_some_and(|it| it.offset == at && it.digest == digest);
+        let repeated =
+            stream.own_snapshot().is_some_and(|it| it.offset == at && it.digest == digest);
         if !repeated {
-            let refused = |code| Err(stream.name_snapshot(Expect::problem(409, code)));
-            let wanted = ask.header("stream-snapshot-match");
-            if wanted.is_some_and(|wanted| visible.is_none_or(|it| it.digest != wanted)) {
-                return refused("SNAPSHOT_MATCH_FAILED");
-            }
-            match visible {
-                Some(visible) if at < visible.offset => return refused("SNAPSHOT_STALE"),
-                Some(visible) if at == visible.offset && !trims => {
-                    return refused("SNAPSHOT_CONFLICT");
-                }
-                _ => {}
-            }
+            stream.check_publish(ask, at, free)?;
+            stream.retention.publishes.push((now, at));
+            stream.writes += u64::from(!trims);
             let (content_type, body) = (content_type.to_owned(), ask.body.clone());
             let is_needed = stream.is_trimmed();
-            stream.snapshot = Some(Snapshot { offset: at, digest, is_needed, content_type, body });
+            stream.snapshot = Some(Snapshot {
+                offset: at,
+                digest,
+                is_needed,
+                is_placeholder: false,
+                content_type,
+                body,
+            });
         }
         let advances = trims && (at > stream.retained || !stream.is_trimmed());
         if advances {
@@ -199,12 +197,34 @@ impl Model {
         let now = self.now;
         let stream = self.stream(key)?;
         stream.attributes = attributes;
+        stream.writes += 1;
         stream.renew(now, true);
         Ok(Expect::empty(204))
     }
 }
 
 impl Stream {
+    /// Checks a new snapshot against the visible one, and against the `free` bytes of the bucket.
+    fn check_publish(&self, ask: &Ask, at: u64, free: u64) -> Result<(), Expect> {
+        let refused = |code| Err(self.name_snapshot(Expect::problem(409, code)));
+        let is_taken = self.own_snapshot().is_some_and(|it| it.offset == at);
+        if is_taken {
+            // Only the body shows that this is no repetition, and its length is checked first.
+            self.check_snapshot_quota(&ask.body, free.max(self.tail() - self.retained))?;
+        }
+        let (visible, wanted) = (self.snapshot.as_ref(), ask.header("stream-snapshot-match"));
+        if wanted.is_some_and(|wanted| visible.is_none_or(|it| it.digest != wanted)) {
+            return refused("SNAPSHOT_MATCH_FAILED");
+        }
+        if visible.is_some_and(|visible| at < visible.offset) {
+            return refused("SNAPSHOT_STALE");
+        }
+        if is_taken && ask.surface != Surface::Ds {
+            return refused("SNAPSHOT_CONFLICT");
+        }
+        self.check_snapshot_quota(&ask.body, free.max(self.own_bytes().min(at - self.retained)))
+    }
+
     /// Converts a position to an offset.
     fn place(&self, named: &Named) -> Result<u64, Expect> {
         match *named {
@@ -216,7 +236,7 @@ impl Stream {
     }
 
     /// Discards data below an offset that the snapshot covers.
-    fn trim(&mut self, at: u64) {
+    pub(super) fn trim(&mut self, at: u64) {
         self.retained = at;
         if let Some(snapshot) = &mut self.snapshot {
             snapshot.is_needed = true;
@@ -246,7 +266,7 @@ fn named(ask: &Ask, at: Option<&str>) -> Result<Named, Expect> {
     }
 }
 
-fn digest(content_type: &str, body: &[u8]) -> String {
+pub(super) fn digest(content_type: &str, body: &[u8]) -> String {
     let mut hasher = blake3::Hasher::new();
     hasher.update(&(content_type.len() as u64).to_le_bytes());
     hasher.update(content_type.as_bytes());

@@ -9,6 +9,9 @@ use super::{
 };
 use crate::ask::{Ask, Body, Expect};
 
+/// The beginning of an offset in the form of other servers.
+const FOREIGN: &str = "0000000000000000_";
+
 const NDJSON: &str = "application/x-ndjson";
 const RECORDS: &str = "application/vnd.durable-stream-records+ndjson";
 
@@ -30,6 +33,10 @@ impl Model {
         let live = ask.param("live");
         let stream = self.stream(key)?;
         let (mut start, mut max) = start(ask)?;
+        let foreign = ask.param("offset").and_then(|at| at.strip_prefix(FOREIGN));
+        if stream.imported && foreign.is_some_and(|at| at.parse() != Ok(0)) {
+            return Err(Expect::problem(400, "INVALID_OFFSET"));
+        }
         let last = ask.header("last-event-id").filter(|_| live == Some("sse"));
         let last = last.and_then(|id| parse_number(id, 20));
         if last.is_some_and(|last| last < stream.retained) {
@@ -111,6 +118,7 @@ impl Stream {
             .with("stream-retained-offset", offset(self.retained))
             .with("stream-next-offset", offset(self.tail()))
             .with_some("stream-snapshot-offset", snapshot.map(|it| offset(it.offset)))
+            .flag("stream-snapshot-placeholder", snapshot.is_some_and(|it| it.is_placeholder))
             .with("link", "bootstrap")
     }
 
@@ -118,6 +126,7 @@ impl Stream {
         let snapshot = self.snapshot.as_ref();
         expect
             .with_some("stream-snapshot-offset", snapshot.map(|it| offset(it.offset)))
+            .flag("stream-snapshot-placeholder", snapshot.is_some_and(|it| it.is_placeholder))
             .with_some("stream-snapshot-digest", snapshot.map(|it| &it.digest))
     }
 
@@ -228,6 +237,7 @@ fn start(ask: &Ask) -> Result<(Start, Option<u64>), Expect> {
             if max.is_some() || (at.is_none() && ask.param("live").is_some()) {
                 return Err(invalid());
             }
+            let at = at.map(|at| at.trim_start_matches(FOREIGN));
             Start::Offset(at.map_or(Ok(At::Start), parse_offset)?)
         }
         (None, Some("now"), None) => Start::Offset(At::Now),

@@ -3,6 +3,7 @@
 use serde_json::{Value, json};
 
 use super::identity::ANY_TAG;
+use super::quota::bucket_full;
 use super::{
     Answer, Key, Model, Producer, Stream, asks_to_close, check_content_type, media_type, offset,
     parse_number,
@@ -25,6 +26,8 @@ struct Append<'a> {
     close: bool,
     record_match: Option<u64>,
     conditions: Conditions<'a>,
+    /// The bytes up to the quota of the bucket.
+    free: u64,
 }
 
 /// Preconditions of a write. The generator uses at most one entity tag.
@@ -67,7 +70,7 @@ impl<'a> Conditions<'a> {
 
 impl Model {
     pub(super) fn append(&mut self, ask: &Ask, key: &Key) -> Answer {
-        let now = self.now;
+        let (now, free) = (self.now, self.free_bytes(&key.0));
         let stream = self.stream(key)?;
         let stamp = stamp(ask)?;
         let record_match = match ask.header("stream-record-match") {
@@ -82,12 +85,13 @@ impl Model {
         }
         let (seq, close) = (ask.header("stream-seq"), asks_to_close(ask));
         let (body, conditions) = (&ask.body, Conditions::of(ask));
-        let append = Append { content_type, body, stamp, seq, close, record_match, conditions };
+        let append =
+            Append { content_type, body, stamp, seq, close, record_match, conditions, free };
         stream.append(&append, now)
     }
 
     pub(super) fn batch(&mut self, ask: &Ask, key: &Key) -> Answer {
-        let now = self.now;
+        let (now, free) = (self.now, self.free_bytes(&key.0));
         let stream = self.stream(key)?;
         for header in ["stream-seq", "stream-closed", "stream-record-match"] {
             if ask.header(header).is_some() {
@@ -105,13 +109,15 @@ impl Model {
             return Err(Expect::problem(409, expected));
         }
         let frames = frames(&ask.body).ok_or(Expect::problem(400, "INVALID_BATCH"))?;
-        let mut reports = Vec::new();
+        let (mut reports, start) = (Vec::new(), stream.tail());
         for (body, number) in frames.into_iter().zip(0..) {
             let stamp = stamp.clone().map(|(id, epoch, seq)| (id, epoch, seq + number));
             let content_type = Some(content_type);
             let (seq, close, record_match) = (None, false, None);
-            let conditions = Conditions::default();
-            let append = Append { content_type, body, stamp, seq, close, record_match, conditions };
+            let (conditions, free) =
+                (Conditions::default(), free.saturating_sub(stream.tail() - start));
+            let append =
+                Append { content_type, body, stamp, seq, close, record_match, conditions, free };
             reports.push(report(&stream.append(&append, now)));
         }
         let tag = reports.iter().any(|report| report["status"] == 204).then_some(ANY_TAG);
@@ -196,6 +202,10 @@ impl Stream {
             },
             body => vec![body.to_vec()],
         };
+        if append.free == 0 && !close_only {
+            return Err(bucket_full());
+        }
+        self.writes += 1;
         for message in messages {
             self.push(message);
         }
@@ -293,7 +303,7 @@ fn stamp(ask: &Ask) -> Result<Option<Stamp>, Expect> {
 }
 
 /// The payloads of a batch.
-fn frames(mut body: &[u8]) -> Option<Vec<&[u8]>> {
+pub fn frames(mut body: &[u8]) -> Option<Vec<&[u8]>> {
     let mut frames = Vec::new();
     while !body.is_empty() {
         let (len, rest) = body.split_first_chunk()?;

@@ -1,7 +1,9 @@
 //! The real server against the model, and the model against servers with a fault.
 
+use headwater_model::coverage::Coverage;
 use headwater_model::drive::{Plan, run};
 use headwater_model::injected_fault::InjectedFault;
+use headwater_model::mixed;
 
 const STEPS: u64 = 40;
 const CASES: u64 = 1000;
@@ -43,4 +45,32 @@ fn server_and_model_agree_on_a_close_with_two_failed_conditions() {
     let plan = Plan { seed: 10_179_606_192_078_036_863, steps: STEPS, fault: None };
     let (failures, _requests) = run(&plan, 445, 1, 1);
     assert_eq!(failures.first().map(|failure| &failure.what), None);
+}
+
+fn agree_on_mixed_cases(seed: u64, cases: u64) -> Coverage {
+    let report = mixed::run(&Plan { seed, steps: mixed::STEPS, fault: None }, 0, cases, 1);
+    if let Some(failure) = report.failures.first() {
+        panic!("{}--mixed, seed {seed}, case {}: {}", failure.trace, failure.case, failure.what);
+    }
+    report.coverage
+}
+
+#[test]
+fn mixed_cases_agree_on_the_fixed_seed_and_reach_every_counted_situation() {
+    let Coverage(counts) = agree_on_mixed_cases(1, 50);
+    assert_eq!(counts.values().filter(|cases| **cases > 0).count(), 24, "{counts:#?}");
+}
+
+#[test]
+fn mixed_cases_agree_on_a_new_seed() {
+    agree_on_mixed_cases(getrandom::u64().unwrap(), 10);
+}
+
+/// The same cases pass without a fault.
+#[test]
+fn mixed_cases_detect_every_injected_fault() {
+    for fault in InjectedFault::MIXED {
+        let plan = Plan { seed: 1, steps: mixed::STEPS, fault: Some(fault) };
+        assert!(!mixed::run(&plan, 0, 50, 1).failures.is_empty(), "{fault:?} was not found");
+    }
 }

@@ -1,0 +1,138 @@
+//! Generates the requests of mixed cases. They use few streams of one bucket, so features meet.
+
+use serde_json::Value;
+
+use super::{any, append, bucket, create, head, named, parameters, publish, subscription};
+use crate::ask::{Ask, Surface};
+use crate::model::{Key, Model, Stream, key};
+use crate::rng::Rng;
+
+const TAG: &str = "mixed";
+const BUCKET: &str = "mixed-a";
+
+/// Names that begin with `w` are wake streams.
+pub(super) const STREAMS: [&str; 9] = ["s1", "s1", "s1", "s2", "s2", "s2", "t u", "w1", "w2"];
+
+const RULES: [&str; 11] = [
+    "max-messages=1",
+    "max-messages=3",
+    "max-bytes=40",
+    "max-age=2s",
+    "max-age=5s, max-bytes=200",
+    "delete-after=9s",
+    "max-messages=1, max-unacked-age=20s",
+    "max-age=1s, max-unacked-age=8s",
+    "max-bytes=20, delete-after=4s, max-unacked-age=15s",
+    "none",
+    "max-age=0s",
+];
+
+/// Where the requests of a case go.
+#[derive(Debug)]
+pub struct Scope {
+    /// Whether it uses the base surface instead of a bucket.
+    pub is_base: bool,
+    /// The receivers of webhooks.
+    pub urls: [String; 3],
+}
+
+impl Scope {
+    fn surface(&self) -> Surface {
+        if self.is_base { Surface::Base } else { Surface::Root }
+    }
+
+    pub(super) fn key(&self, id: &str) -> Key {
+        key(self.surface(), BUCKET, id)
+    }
+
+    fn on_bucket(&self, method: &'static str, resource: &str) -> Ask {
+        Ask {
+            method,
+            stream: None,
+            resource: resource.to_owned(),
+            ..Ask::about(self.surface(), BUCKET, "")
+        }
+    }
+
+    /// A request on `{subscriptions}/{path}`.
+    pub fn request(&self, method: &'static str, path: &str, body: &Value) -> Ask {
+        let mut ask = self.on_bucket(method, &format!("subscriptions/{path}"));
+        if !body.is_null() {
+            ask.body = body.to_string().into_bytes();
+        }
+        ask
+    }
+}
+
+/// Generates the request of a step.
+pub fn ask(rng: &mut Rng<'_>, model: &Model, scope: &Scope) -> Ask {
+    if !scope.is_base && !model.has_bucket(BUCKET) {
+        let ask = scope.on_bucket("PUT", "");
+        return if rng.one_in(2) { with_rule(rng, ask) } else { ask };
+    }
+    match rng.below(100) {
+        0..33 => subscription::ask(rng, model, scope),
+        33..39 if !scope.is_base => changes(rng, model, scope.on_bucket("GET", "changes")),
+        39 if !scope.is_base => with_rule(rng, scope.on_bucket("PUT", "retention-rule")),
+        40..42 if !scope.is_base => {
+            let mut ask = scope.on_bucket("GET", "");
+            bucket(rng, &mut ask);
+            ask
+        }
+        _ => {
+            let id = rng.pick(&STREAMS);
+            let mut missing =
+                model.wake_streams().into_iter().filter(|it| !model.streams.contains_key(it));
+            let key = missing.next().filter(|_| rng.one_in(3)).unwrap_or(scope.key(id));
+            let mut ask = Ask::of_key(&key);
+            if !scope.is_base && rng.one_in(3) {
+                ask.surface = Surface::Ds;
+            }
+            let mut ask = on_stream(rng, ask, model.streams.get(&key), model);
+            parameters(rng, &mut ask, model);
+            ask
+        }
+    }
+}
+
+fn on_stream(rng: &mut Rng<'_>, mut ask: Ask, stream: Option<&Stream>, model: &Model) -> Ask {
+    match stream.map_or(0, |_| rng.below(30)) {
+        0 => {
+            create(rng, &mut ask, stream, model, TAG);
+            if rng.one_in(3) {
+                return with_rule(rng, ask);
+            }
+        }
+        1 => ask.method = "DELETE",
+        2..4 => {
+            return with_rule(
+                rng,
+                Ask { method: "PUT", resource: "retention-rule".to_owned(), ..ask },
+            );
+        }
+        4..8 => publish(rng, &mut ask, stream),
+        8 => named(rng, &mut ask, stream, "retention"),
+        9..20 => append(rng, &mut ask, stream),
+        _ => any(rng, &mut ask, stream),
+    }
+    ask
+}
+
+fn with_rule(rng: &mut Rng<'_>, mut ask: Ask) -> Ask {
+    head(&mut ask, "Stream-Retention", rng.pick(&RULES).to_owned());
+    ask
+}
+
+fn changes(rng: &mut Rng<'_>, model: &Model, mut ask: Ask) -> Ask {
+    let tokens: Vec<_> = model.feed_tokens.iter().map(|it| it.0.as_str()).chain(["now"]).collect();
+    if !rng.one_in(8) {
+        ask.query.push(("after", rng.pick(&tokens).to_owned()));
+    }
+    match rng.below(8) {
+        0 => ask.query.push(("prefix", "s".to_owned())),
+        1 => ask.query.push(("stream", rng.pick(&STREAMS).to_owned())),
+        2 => ask.query.push(("live", "long-poll".to_owned())),
+        _ => {}
+    }
+    ask
+}

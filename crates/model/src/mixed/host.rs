@@ -1,0 +1,128 @@
+//! The server of one mixed case. It does background work only when the case asks for it.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+
+use headwater_server::SteppedServer;
+use headwater_server::engine::{Dependencies, Engine, Quotas, SubscriptionLimits};
+use headwater_storage::{MemDisk, Options};
+
+use crate::host::{TestClock, config};
+use crate::model::{EPOCH_MS, Settings};
+
+/// Background work that takes more steps at one instant is an endless loop.
+const STEPS_MAX: usize = 2_000;
+
+/// How a server ends before the next one starts.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Stop {
+    Clean,
+    /// The log is not sealed.
+    Crash,
+}
+
+/// What outlasts a restart.
+struct Machine {
+    disk: Arc<MemDisk>,
+    clock: TestClock,
+    settings: Settings,
+    /// Also the seed of the server's jitter.
+    log_id: u128,
+    replay_bytes_max: u64,
+}
+
+impl Machine {
+    fn start(&mut self) -> (Arc<Engine>, Option<SteppedServer>) {
+        self.log_id += 1;
+        let Self { settings, log_id, replay_bytes_max, .. } = *self;
+        let (disk, clock) = (Arc::clone(&self.disk), Box::new(self.clock.clone()));
+        let options = Options {
+            log_file_bytes: 256 << 10,
+            disk_reserve: Some(0),
+            replay_bytes_max,
+            ..Options::default()
+        };
+        let engine =
+            Engine::open(Dependencies { disk, clock, log_id, directory_id: u128::MAX }, options);
+        let engine = engine.expect("the engine recovers");
+        engine.set_snapshot_grace(settings.snapshot_grace_ms);
+        engine.set_quotas(Quotas {
+            streams_max: None,
+            bucket_streams_max: settings.bucket_streams,
+            bucket_bytes_max: settings.bucket_bytes,
+        });
+        let subscriptions_max = settings.subscriptions;
+        engine.start_subscriptions(SubscriptionLimits {
+            subscriptions_max,
+            ..SubscriptionLimits::default()
+        });
+        let server = SteppedServer::start(&config(), &engine).expect("a server starts");
+        (engine, Some(server))
+    }
+}
+
+/// A server on a disk in memory. Dropping it stops it.
+pub(super) struct SteppedHost {
+    machine: Machine,
+    engine: Arc<Engine>,
+    server: Option<SteppedServer>,
+}
+
+impl SteppedHost {
+    /// A checkpoint is written after each `replay_bytes_max` of the log.
+    pub(super) fn start(settings: Settings, seed: u64, replay_bytes_max: u64) -> Self {
+        let (disk, clock) = (Arc::new(MemDisk::new()), TestClock(Arc::new(EPOCH_MS.into())));
+        let mut machine = Machine { disk, clock, settings, log_id: seed.into(), replay_bytes_max };
+        let (engine, server) = machine.start();
+        Self { machine, engine, server }
+    }
+
+    pub(super) fn restart(&mut self, stop: Stop) {
+        self.server.take().expect("it runs").stop().expect("the server stops");
+        if stop == Stop::Clean {
+            self.engine.seal().expect("the server can seal its log");
+        }
+        (self.engine, self.server) = self.machine.start();
+    }
+
+    fn server(&self) -> &SteppedServer {
+        self.server.as_ref().expect("it runs while it is not restarted")
+    }
+
+    pub(super) fn address(&self) -> SocketAddr {
+        self.server().address()
+    }
+
+    pub(super) fn pass(&self, ms: u64) {
+        self.machine.clock.0.fetch_add(ms, Ordering::SeqCst);
+    }
+
+    /// The number of groups in the log.
+    pub(super) fn writes(&self) -> u64 {
+        self.engine.positions().1.0
+    }
+
+    /// Applies the rules that are due, and does all other maintenance.
+    pub(super) fn maintain(&self) -> Result<(), String> {
+        self.until_idle(|| self.engine.maintain().expect("the disk does not fail"))
+    }
+
+    /// Appends the wake events that are due, then sends the webhooks.
+    pub(super) fn deliver(&self) -> Result<(), String> {
+        self.until_idle(|| {
+            let before = self.writes();
+            let is_busy = (0..STEPS_MAX).all(|_| self.engine.drive_subscriptions());
+            is_busy || self.writes() > before || self.server().send_webhook()
+        })
+    }
+
+    fn until_idle(&self, step: impl Fn() -> bool) -> Result<(), String> {
+        let is_endless = (0..STEPS_MAX).all(|_| {
+            while self.engine.commit().expect("the disk does not fail") {}
+            self.engine.distribute_changes();
+            step()
+        });
+        if is_endless { Err("the background work does not end".to_owned()) } else { Ok(()) }
+    }
+}

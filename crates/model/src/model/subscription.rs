@@ -1,0 +1,173 @@
+//! Subscriptions: their state, their links, and how responses show them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
+
+use serde_json::{Value, json};
+
+use super::{EPOCH_MS, Key, Live, Model, Stream, offset};
+use crate::ask::ANY;
+
+mod delivery;
+mod requests;
+mod wake;
+mod worker;
+
+pub use delivery::Deliveries;
+
+/// A subscription.
+#[derive(Debug, Clone, Default)]
+pub struct Subscription {
+    /// The body of its PUT, with the changes by PATCH.
+    pub config: Value,
+    /// The last claim or webhook, as the server has sent it.
+    pub lease: Value,
+    created_at: u64,
+    explicit: BTreeSet<String>,
+    /// Cursors by the id of their stream.
+    cursors: BTreeMap<u64, u64>,
+    paused: bool,
+    generation: u64,
+    wake: Option<wake::Wake>,
+    failures: u32,
+    stalls: u32,
+    /// When the delay ends. A response narrows this to one instant.
+    retry: Option<RangeInclusive<u64>>,
+    /// The ids of the pending streams, each with its number of writes.
+    pending: BTreeMap<u64, u64>,
+    news: wake::News,
+}
+
+impl Subscription {
+    /// Its wake stream, unless it sends webhooks.
+    pub fn wake_stream(&self) -> Option<&str> {
+        self.config["wake_stream"].as_str()
+    }
+
+    /// Whether messages wait for a worker.
+    pub fn has_pending(&self) -> bool {
+        !self.pending.is_empty()
+    }
+
+    /// Patterns are a prefix and `*`.
+    fn matches(&self, name: &str) -> bool {
+        let prefix = self.config["pattern"].as_str().map(|pattern| pattern.trim_end_matches('*'));
+        prefix.is_some_and(|prefix| name.starts_with(prefix)) && self.wake_stream() != Some(name)
+    }
+
+    fn links(&self, name: &str) -> bool {
+        self.explicit.contains(name) || self.matches(name)
+    }
+
+    fn cursor(&self, stream: &Stream) -> u64 {
+        self.cursors.get(&stream.id).copied().unwrap_or(0)
+    }
+
+    /// The linked streams that cause a wake.
+    fn pending_streams<'a>(&self, live: &Live<'a>) -> Live<'a> {
+        let mut pending = live.clone();
+        pending.retain(|name, stream| {
+            let ignores_end = self.wake_stream().is_some() && stream.secondary.end == stream.tail();
+            let end = if ignores_end { stream.secondary.start } else { stream.tail() };
+            self.links(name) && self.cursor(stream) < end
+        });
+        pending
+    }
+
+    /// The member `streams`. `tail` gives the tail to show for a stream, or omits it.
+    fn streams_json(&self, live: &Live<'_>, tail: impl Fn(&str, &Stream) -> Option<u64>) -> Value {
+        let matching = live.keys().copied().filter(|name| self.matches(name));
+        let names: BTreeSet<_> = self.explicit.iter().map(String::as_str).chain(matching).collect();
+        let links = names.into_iter().filter_map(|name| match live.get(name) {
+            Some(stream) => {
+                let mut link = self.link_json(name, stream, tail(name, stream)?);
+                link["incarnation"] = stream.incarnation.as_str().into();
+                Some(link)
+            }
+            None => Some(self.link_json(name, &Stream::new(""), 0)),
+        });
+        links.collect()
+    }
+
+    fn link_json(&self, name: &str, stream: &Stream, tail: u64) -> Value {
+        let (is_explicit, cursor) = (self.explicit.contains(name), self.cursor(stream));
+        let has_offset =
+            is_explicit || stream.is_trimmed() || self.cursors.contains_key(&stream.id);
+        let acked = if has_offset { offset(cursor.max(stream.retained)) } else { "-1".into() };
+        let mut link = json!({
+            "path": name,
+            "link_type": if is_explicit { "explicit" } else { "glob" },
+            "acked_offset": acked,
+            "tail_offset": offset(tail),
+            "has_pending": cursor < tail,
+        });
+        if cursor < stream.retained {
+            link["discarded"] =
+                json!({ "from_offset": offset(cursor), "to_offset": offset(stream.retained) });
+        }
+        link
+    }
+
+    /// Its entry in the listing.
+    fn entry(&self, id: &str) -> Value {
+        let config = &self.config;
+        let is_failed = self.has_pending() && (self.failures > 0 || self.stalls >= 2);
+        json!({
+            "id": id,
+            "subscription_id": id,
+            "type": config["type"],
+            "pattern": config["pattern"],
+            "webhook": config.get("webhook").map(|it| json!({ "url": it["url"], "signing": ANY })),
+            "wake_stream": config["wake_stream"],
+            "lease_ttl_ms": config["lease_ttl_ms"],
+            "description": config["description"],
+            "created_at": time(self.created_at),
+            "status": if self.paused { "paused" } else if is_failed { "failed" } else { "active" },
+            "paused": self.paused,
+            "generation": self.generation,
+            "holder": self.wake.as_ref().and_then(|wake| wake.holder.as_ref()),
+            "pending_streams": self.pending.len(),
+            "next_attempt_at": (is_failed && !self.paused && self.retry.is_some()).then_some(ANY),
+            "last_error": is_failed.then_some(ANY),
+        })
+    }
+
+    /// Takes the token of a claim, and the jitter of a delay, from a response.
+    pub(super) fn learn(&mut self, body: Value) -> Result<(), String> {
+        if let Some((text, window)) = body["next_attempt_at"].as_str().zip(self.retry.clone()) {
+            let at = parse_time(text).filter(|at| window.contains(at));
+            let at = at.ok_or_else(|| format!("the next attempt is not within {window:?}"))?;
+            self.retry = Some(at..=at);
+        }
+        if body["token"].is_string() {
+            self.lease = body;
+        }
+        Ok(())
+    }
+}
+
+impl Model {
+    /// The lowest cursor on a stream, and its subscription.
+    pub(super) fn slowest(&self, key: &Key) -> Option<(u64, &str)> {
+        let linking =
+            self.subscriptions.iter().filter(|(at, it)| at.0 == key.0 && it.links(&key.1));
+        linking.map(|(at, it)| (it.cursor(&self.streams[key]), at.1.as_str())).min()
+    }
+}
+
+/// A time of the first day, as RFC 3339.
+fn time(at: u64) -> String {
+    let (seconds, ms) = ((at - EPOCH_MS) / 1000, at % 1000);
+    format!(
+        "2030-01-01T{:02}:{:02}:{:02}.{ms:03}Z",
+        seconds / 3600,
+        seconds / 60 % 60,
+        seconds % 60
+    )
+}
+
+fn parse_time(text: &str) -> Option<u64> {
+    let parts = text.strip_prefix("2030-01-01T")?.split([':', '.', 'Z']);
+    let mut parts = parts.zip([3_600_000, 60_000, 1000, 1]);
+    parts.try_fold(EPOCH_MS, |sum, (part, unit)| Some(sum + part.parse::<u64>().ok()? * unit))
+}

@@ -1,0 +1,174 @@
+//! The requests that manage subscriptions.
+
+use serde_json::{Value, json};
+
+use super::Subscription;
+use crate::ask::{ANY, Ask, Expect, UNCHECKED};
+use crate::json::{elements, text};
+use crate::model::{Answer, Key, Live, Model, live};
+
+pub(super) fn invalid() -> Expect {
+    Expect::problem(400, "INVALID_REQUEST")
+}
+
+impl Model {
+    /// A request on `{subscriptions}/{id}/{verb}`.
+    pub(in crate::model) fn subscription(&mut self, ask: &Ask, key: &Key, verb: &str) -> Answer {
+        let body: Value = serde_json::from_slice(&ask.body).unwrap_or_default();
+        match (ask.method, verb) {
+            ("GET", "") if key.1.is_empty() => return Ok(self.list_subscriptions(&key.0)),
+            ("PUT", "") => return self.subscribe(ask, key, body),
+            ("DELETE", "") => {
+                self.subscriptions.remove(key);
+                return Ok(Expect::empty(204));
+            }
+            _ => {}
+        }
+        let cursors = self.seek_offsets(&key.0, &body);
+        let (live, now) = (live(&self.streams, &key.0), self.now);
+        let found = self.subscriptions.get_mut(key);
+        let found = found.ok_or(Expect::problem(404, "SUBSCRIPTION_NOT_FOUND"))?;
+        let answer = match (ask.method, verb) {
+            ("GET", "") => Ok(Expect::json(200, found.show(&key.1, &live))),
+            ("PATCH", "") => found.update(&key.1, &body, &live),
+            ("POST", "streams") => found.link(&body, &live),
+            ("POST", "seek") => found.seek(&cursors?, &live),
+            ("POST", "claim") => found.claim(&body, &live, now, &mut self.coverage),
+            ("POST", _) => {
+                found.check_token(ask, verb, &body)?;
+                found.acknowledge(verb, &body, &live, now, &mut self.coverage)
+            }
+            _ => Ok(found.unlink(verb.trim_start_matches("streams/"), &live)),
+        };
+        found.find_pending(&live);
+        self.coverage
+            .count("seek replays", verb == "seek" && answer.is_ok() && found.has_pending());
+        answer
+    }
+
+    fn subscribe(&mut self, ask: &Ask, key: &Key, config: Value) -> Answer {
+        let live = live(&self.streams, &key.0);
+        let mut new = Subscription { config, created_at: self.now, ..Subscription::default() };
+        new.link(&new.config.clone(), &live)?;
+        match self.subscriptions.get(key) {
+            Some(old) if old.config == new.config => {
+                return Ok(Expect::json(200, old.show(&key.1, &live)));
+            }
+            Some(_) => return Err(Expect::problem(409, "SUBSCRIPTION_ALREADY_EXISTS")),
+            None => {}
+        }
+        if self.subscriptions.keys().filter(|it| it.0 == key.0).count()
+            >= self.settings.subscriptions
+        {
+            return Err(Expect::problem(409, "SUBSCRIPTION_LIMIT"));
+        }
+        let linked = live.iter().filter(|(name, _)| new.links(name));
+        new.cursors = linked.map(|(_, stream)| (stream.id, stream.tail())).collect();
+        let expect = Expect::json(201, new.show(&key.1, &live));
+        self.subscriptions.insert(key.clone(), new);
+        Ok(expect.with("location", format!("http://HOST{}", ask.target())))
+    }
+
+    fn list_subscriptions(&self, bucket: &str) -> Expect {
+        let all = self.subscriptions.iter().filter(|(key, _)| key.0 == bucket);
+        let entries: Vec<_> = all.map(|(key, it)| it.entry(&key.1)).collect();
+        let quota = json!({ "used": entries.len(), "max": self.settings.subscriptions });
+        let page = json!({
+            "prefix": "",
+            "subscription_count": entries.len(),
+            "subscriptions": entries,
+            "next_cursor": null,
+            "has_more": false,
+            "limits": { "subscriptions": quota, "links": ANY },
+        });
+        Expect::json(200, page)
+    }
+
+    fn seek_offsets<'a>(
+        &mut self,
+        bucket: &str,
+        body: &'a Value,
+    ) -> Result<Vec<(&'a str, u64)>, Expect> {
+        let offsets = elements(&body["cursors"]).map(|cursor| {
+            let name = text(&cursor["stream"]);
+            let stream = self.stream(&(bucket.to_owned(), name.to_owned()))?;
+            let at = match text(&cursor["offset"]) {
+                "now" => Some(stream.tail()),
+                "oldest" => Some(stream.retained),
+                "-1" => (!stream.is_trimmed()).then_some(0),
+                digits => digits.parse().ok().filter(|at| *at >= stream.retained),
+            };
+            let mut trimmed = stream.trimmed();
+            trimmed.headers.retain(|(name, _)| *name != "link");
+            Ok((name, at.ok_or(trimmed)?))
+        });
+        offsets.collect()
+    }
+}
+
+impl Subscription {
+    fn show(&self, id: &str, live: &Live<'_>) -> Value {
+        let mut shown = self.entry(id);
+        shown["streams"] = self.streams_json(live, |_, stream| Some(stream.tail()));
+        shown["next_cursor"] = Value::Null;
+        shown["has_more"] = false.into();
+        shown
+    }
+
+    fn update(&mut self, id: &str, body: &Value, live: &Live<'_>) -> Answer {
+        let changes = |name: &str| body.get(name).is_some_and(|new| *new != self.config[name]);
+        if changes("type")
+            || changes("pattern")
+            || (changes("webhook") && self.wake_stream().is_some())
+        {
+            return Err(invalid());
+        }
+        if changes("webhook") {
+            self.reset();
+        } else if self.paused && body["paused"] == false {
+            let leased = self.wake.clone().filter(|_| self.is_leased());
+            self.reset();
+            self.wake = leased;
+        }
+        self.paused = body["paused"].as_bool().unwrap_or(self.paused);
+        for name in ["webhook", "lease_ttl_ms", "description"] {
+            if let Some(value) = body.get(name) {
+                self.config[name] = value.clone();
+            }
+        }
+        // The next wake may begin before or after the response.
+        let mut shown = self.show(id, live);
+        for name in ["generation", "status", "next_attempt_at", "last_error"] {
+            shown[name] = UNCHECKED.into();
+        }
+        Ok(Expect::json(200, shown))
+    }
+
+    fn link(&mut self, body: &Value, live: &Live<'_>) -> Answer {
+        let names = || elements(&body["streams"]).map(text);
+        if names().any(|name| self.wake_stream() == Some(name)) {
+            return Err(invalid());
+        }
+        for name in names() {
+            let new = live.get(name).filter(|_| !self.links(name));
+            self.cursors.extend(new.map(|stream| (stream.id, stream.tail())));
+            self.explicit.insert(name.to_owned());
+        }
+        Ok(Expect::empty(204))
+    }
+
+    fn unlink(&mut self, name: &str, live: &Live<'_>) -> Expect {
+        self.explicit.remove(name);
+        if let Some(stream) = live.get(name).filter(|_| !self.matches(name)) {
+            self.cursors.remove(&stream.id);
+        }
+        Expect::empty(204)
+    }
+
+    fn seek(&mut self, cursors: &[(&str, u64)], live: &Live<'_>) -> Answer {
+        cursors.iter().try_for_each(|(name, at)| self.check_position(name, live[name], *at))?;
+        self.cursors.extend(cursors.iter().map(|(name, at)| (live[name].id, *at)));
+        self.reset();
+        Ok(Expect::empty(204))
+    }
+}
