@@ -52,12 +52,12 @@ byId("ask").onsubmit = async (event) => {
   const question = byId<HTMLInputElement>("question").value
   byId<HTMLFormElement>("ask").reset()
   if (!openId()) {
-    await chat.create({ attrs: { title: question } })
+    await chat.create({ attrs: { title: question }, inheritRule: false })
     history.replaceState(null, "", `?id=${chatId}`)
     showChat()
   }
   const answerId = `answer-${crypto.randomUUID()}`
-  await bucket.stream(answerId).create({ attrs: { question } })
+  await bucket.stream(answerId).create({ attrs: { question }, inheritRule: false })
   await chat.append([{ question, answerId }])
 }
 document.addEventListener("visibilitychange", showList)

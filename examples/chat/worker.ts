@@ -6,7 +6,7 @@ import { standInModel } from "./model"
 const bucket = new Headwater(process.env.STREAM_URL ?? "http://127.0.0.1:4437").bucket("demo")
 
 async function answer(id: string) {
-  const stream = bucket.stream<AnswerEvent>(id)
+  const stream = bucket.stream<AnswerEvent>(id).withIncarnation()
   const { question } = await stream.attrs()
   console.log(id, await writeAnswer(stream, standInModel(String(question))))
 }

@@ -13,7 +13,7 @@ const id = new URLSearchParams(location.search).get("id") ?? "notes"
 
 const bucket = new Headwater(location.origin).bucket("demo")
 const binary = { contentType: "application/octet-stream" }
-const updates = await bucket.stream<Uint8Array>(`doc-${id}`, binary).create()
+const updates = await bucket.stream<Uint8Array>(`doc-${id}`, binary).create({ inheritRule: false })
 const presence = await bucket.stream<Uint8Array>(`presence-${id}`, binary).create()
 
 const doc = new Doc()

@@ -14,7 +14,7 @@ export const NEXT_STEPS: Record<Status, Step[]> = {
 }
 
 export async function place(order: Stream<OrderEvent>, item: string, cents: number) {
-  await order.create()
+  await order.create({ inheritRule: false })
   await order.append([{ type: "placed", item, cents }], { expectRecord: 0, key: "placed" })
 }
 

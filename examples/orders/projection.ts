@@ -1,13 +1,13 @@
 // The read side: a table of all orders, and the offsets up to which it is complete.
 
-import type { Bucket, ConnectionState } from "headwater-client"
+import type { Bucket, ConnectionState, Position } from "headwater-client"
 import type { OrderEvent, Status } from "./orders"
 
 export type Row = { item: string; cents: number; status: Status }
 export type View = {
   orders: Record<string, Row>
   revenue: number
-  positions: Record<string, string>
+  positions: Record<string, Position>
 }
 
 export const emptyView = (): View => ({ orders: {}, revenue: 0, positions: {} })
@@ -22,6 +22,12 @@ function apply(view: View, id: string, event: OrderEvent) {
   }
 }
 
+function remove(view: View, id: string) {
+  const row = view.orders[id]
+  if (row?.status === "paid" || row?.status === "shipped") view.revenue -= row.cents
+  delete view.orders[id]
+}
+
 /** `save` must store the view in one transaction. Each event then counts once. */
 export async function project(
   bucket: Bucket,
@@ -29,10 +35,12 @@ export async function project(
   save: (view: View) => void | Promise<void>,
   onState?: (state: ConnectionState) => void,
 ) {
-  const options = { prefix: "order-", positions: view.positions, onState }
-  for await (const { id, messages, offset } of bucket.follow<OrderEvent>(options)) {
+  const options = { prefix: "order-", positions: view.positions, skipGaps: false, onState }
+  for await (const batch of bucket.follow<OrderEvent>(options)) {
+    const { id, messages, offset, incarnation, replaced } = batch
+    if (replaced) remove(view, id)
     for (const event of messages) apply(view, id, event)
-    view.positions[id] = offset
+    view.positions[id] = { offset, incarnation }
     await save(view)
   }
 }

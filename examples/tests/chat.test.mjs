@@ -111,6 +111,23 @@ test("the guide's EventSource resumes after a refusal and kill -9", async (t) =>
   await shows(page, "body", "one twoone two")
 })
 
+test("EventSource starts on a trimmed log at oldest, and resumes after kill -9", async (t) => {
+  const { server, open, bucket } = await setUp(t)
+  const log = await bucket.stream("log").create({ retentionRule: "max-messages=2" })
+  await log.append([1, 2, 3, 4])
+  await until(async () => (await log.head()).snapshotIsPlaceholder)
+  const page = await open("")
+  await page.setContent("<body></body>")
+  await page.evaluate(() => {
+    const events = new EventSource("/demo/log?offset=oldest&live=sse")
+    events.addEventListener("data", ({ data }) => document.body.append(...JSON.parse(data)))
+  })
+  await shows(page, "body", "34")
+  await server.crash()
+  await log.append([5])
+  await shows(page, "body", "345")
+})
+
 test("the README's EventSource resumes after kill -9", async (t) => {
   const { server, open, bucket } = await setUp(t)
   const readme = readFileSync(new URL("../../README.md", import.meta.url), "utf8")

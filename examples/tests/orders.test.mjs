@@ -54,3 +54,16 @@ test("a restarted projection reads only new events, and equals a rebuilt one", a
   assert.deepEqual(fromStart, [true, true, true])
   await screenshot(restarted, "orders")
 })
+
+test("a restarted projection replaces an order that was created again", async (t) => {
+  const { open, bucket } = await setUp(t)
+  const order = await bucket.stream("order-1").create()
+  await order.append([{ type: "placed", item: "Lamp", cents: 100 }, { type: "paid" }])
+  const office = await open("orders/")
+  await shows(office, "#totals", "Orders: 1 · Revenue: €1.00")
+  await office.close()
+  await order.delete()
+  await order.create()
+  await order.append([{ type: "placed", item: "Desk", cents: 200 }, { type: "paid" }])
+  await shows(await open("orders/", office.context()), "#totals", "Orders: 1 · Revenue: €2.00")
+})

@@ -3,7 +3,7 @@
 use crate::error::Result;
 use crate::message::{Message, encode};
 use crate::producer::Producer;
-use crate::session::next_offset;
+use crate::session::{incarnation, next_offset};
 use crate::stream::Stream;
 
 /// Conditions and effects of an append.
@@ -25,6 +25,8 @@ pub struct Appended {
     pub offset: String,
     /// Whether an earlier attempt, or an append with the same key, had stored the messages.
     pub duplicate: bool,
+    /// Identifies the stream: see [`Stream::with_incarnation`].
+    pub incarnation: Option<String>,
 }
 
 impl Stream {
@@ -47,7 +49,8 @@ impl Stream {
             .header("stream-closed", options.close.then_some("true"))
             .send_as(options.key.map(|key| Producer::new(key, 0)).as_ref())?;
         let offset = next_offset(response.headers())?;
-        Ok(Appended { offset, duplicate: response.status() == 204 })
+        let incarnation = incarnation(response.headers());
+        Ok(Appended { offset, incarnation, duplicate: response.status() == 204 })
     }
 
     /// Ends the stream for all writers and readers.

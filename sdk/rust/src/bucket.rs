@@ -46,6 +46,8 @@ pub struct StreamEntry {
     pub last_write_at_ms: u64,
     /// Its attributes, if they were asked for.
     pub attrs: Option<Value>,
+    /// Identifies the stream: see [`Stream::with_incarnation`].
+    pub incarnation: Option<String>,
 }
 
 /// One answer of the change feed.

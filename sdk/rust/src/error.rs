@@ -4,6 +4,7 @@ use std::time::Duration;
 use std::{fmt, io};
 
 pub(crate) const CONFLICT_CODE: &str = "OFFSET_MISMATCH";
+pub(crate) const TRIMMED_CODE: &str = "OFFSET_TRIMMED";
 
 /// The result of an operation.
 pub type Result<T, E = HeadwaterError> = std::result::Result<T, E>;
@@ -60,6 +61,22 @@ impl HeadwaterError {
             }
             _ => None,
         }
+    }
+
+    pub(crate) fn replaced() -> Self {
+        Self::refused(409, "STREAM_REPLACED", "another stream has this name now".to_owned())
+    }
+
+    pub(crate) fn history_lost(offset: &str) -> Self {
+        let detail = format!(
+            "the state cannot be loaded: retention has discarded the messages before {offset}, \
+             and no snapshot covers them"
+        );
+        Self::refused(410, TRIMMED_CODE, detail)
+    }
+
+    fn refused(status: u16, code: &str, detail: String) -> Self {
+        Self::Refused { status, code: Some(code.to_owned()), detail, retry_after: None }
     }
 
     pub(crate) fn invalid(cause: impl fmt::Display) -> Self {

@@ -11,6 +11,7 @@ use ureq::{Agent, AsSendBody, Body};
 
 use crate::error::{CONFLICT_CODE, HeadwaterError, Result};
 use crate::path::escape;
+use crate::pin::Pin;
 use crate::producer::{Producer, ProducerPool};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -49,7 +50,15 @@ impl Session {
 
     pub(crate) fn request(&self, method: &'static str, path: &str) -> Request<'_> {
         let url = format!("{}{path}", self.url);
-        Request { session: self, method, url, headers: vec![], body: &[], timeout: REQUEST_TIMEOUT }
+        Request {
+            session: self,
+            method,
+            url,
+            headers: vec![],
+            body: &[],
+            timeout: REQUEST_TIMEOUT,
+            pin: None,
+        }
     }
 
     /// Repeats an idempotent request for `retry_for` from its first failure.
@@ -85,6 +94,7 @@ pub(crate) struct Request<'a> {
     headers: Vec<(&'static str, String)>,
     body: &'a [u8],
     timeout: Duration,
+    pin: Option<&'a Pin>,
 }
 
 impl<'a> Request<'a> {
@@ -107,6 +117,10 @@ impl<'a> Request<'a> {
 
     pub(crate) fn body(self, content_type: &str, body: &'a [u8]) -> Self {
         Self { body, ..self }.header("content-type", content_type)
+    }
+
+    pub(crate) fn pinned(self, pin: Option<&'a Pin>) -> Self {
+        Self { pin, ..self }.query("incarnation", pin.and_then(Pin::get))
     }
 
     /// The wait ends before the timeout, whatever the server's setting.
@@ -148,7 +162,17 @@ impl<'a> Request<'a> {
     pub(crate) fn open(&self) -> Result<Response<Body>> {
         let has_body = matches!(self.method, "POST" | "PUT");
         let response = if has_body { self.run(self.body) } else { self.run(()) }?;
-        if response.status().is_success() { Ok(response) } else { Err(refusal(response)?) }
+        // A response to HEAD has no body with an error code.
+        if self.method == "HEAD" && response.status() == 409 {
+            return Err(HeadwaterError::replaced());
+        }
+        if !response.status().is_success() {
+            return Err(refusal(response)?);
+        }
+        if let Some((pin, received)) = self.pin.zip(incarnation(response.headers())) {
+            pin.check(&received)?;
+        }
+        Ok(response)
     }
 
     fn run(&self, body: impl AsSendBody) -> Result<Response<Body>> {
@@ -192,6 +216,15 @@ fn refusal(mut response: Response<Body>) -> Result<HeadwaterError> {
 
 pub(crate) fn header<T: std::str::FromStr>(headers: &HeaderMap, name: &str) -> Option<T> {
     headers.get(name)?.to_str().ok()?.parse().ok()
+}
+
+/// Older servers send none.
+pub(crate) fn incarnation(headers: &HeaderMap) -> Option<String> {
+    header(headers, "stream-incarnation")
+}
+
+pub(crate) fn has_placeholder(headers: &HeaderMap) -> bool {
+    headers.contains_key("stream-snapshot-placeholder")
 }
 
 pub(crate) fn next_offset(headers: &HeaderMap) -> Result<String> {

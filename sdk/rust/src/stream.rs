@@ -8,7 +8,8 @@ use serde_json::{Value, json};
 use crate::error::{Result, ignoring};
 use crate::message::JSON;
 use crate::path::{self, escape};
-use crate::session::{Request, Session, header, next_offset};
+use crate::pin::Pin;
+use crate::session::{Request, Session, has_placeholder, header, incarnation, next_offset};
 
 /// A stream. Its content type is JSON unless [`Stream::with_content_type`] sets another.
 #[derive(Debug, Clone)]
@@ -16,6 +17,7 @@ pub struct Stream {
     pub(crate) session: Session,
     pub(crate) content_type: String,
     path: String,
+    pin: Option<Pin>,
 }
 
 /// The configuration of a new stream.
@@ -45,6 +47,10 @@ pub struct Head {
     pub snapshot_offset: Option<String>,
     /// Its retention rule.
     pub retention_rule: Option<String>,
+    /// Whether the snapshot is the empty one of a retention rule, which holds no state.
+    pub snapshot_is_placeholder: bool,
+    /// Identifies the stream: see [`Stream::with_incarnation`].
+    pub incarnation: Option<String>,
 }
 
 /// A URL that reads one stream.
@@ -61,13 +67,22 @@ pub struct Link {
 
 impl Stream {
     pub(crate) fn new(session: Session, path: &str) -> Result<Self> {
-        Ok(Self { session, content_type: JSON.to_owned(), path: path::of_stream(path)? })
+        Ok(Self { session, content_type: JSON.to_owned(), path: path::of_stream(path)?, pin: None })
     }
 
     /// Sets the type for creating and appending, such as `text/plain; charset=utf-8`.
     #[must_use]
     pub fn with_content_type(self, content_type: &str) -> Self {
         Self { content_type: content_type.to_owned(), ..self }
+    }
+
+    /// A handle whose requests fail with `STREAM_REPLACED` once another stream has the name.
+    ///
+    /// With `None`, it keeps this handle's incarnation, or takes that of its first response.
+    #[must_use]
+    pub fn with_incarnation(&self, incarnation: Option<&str>) -> Self {
+        let pin = incarnation.map(Pin::new).or_else(|| self.pin.clone()).unwrap_or_default();
+        Self { pin: Some(pin), ..self.clone() }
     }
 
     /// Creates the stream, unless it exists with the same configuration.
@@ -77,13 +92,28 @@ impl Stream {
 
     /// Like [`Stream::create`], with options.
     pub fn create_with(&self, options: CreateOptions<'_>) -> Result<()> {
+        self.creation(options).send().map(drop)
+    }
+
+    /// Like [`Stream::create_with`], but a new stream does not get the retention rule of its
+    /// bucket. An existing stream keeps its rule.
+    pub fn create_without_inherited_rule(&self, options: CreateOptions<'_>) -> Result<()> {
+        let retention_rule = options.retention_rule.or(Some("none"));
+        match self.create_with(CreateOptions { retention_rule, ..options }) {
+            // Compares the configuration as the caller gave it, and never creates.
+            Err(error) if error.code() == Some("STREAM_EXISTS") => {
+                self.creation(options).header("if-match", "*").send().map(drop)
+            }
+            result => result,
+        }
+    }
+
+    fn creation(&self, options: CreateOptions<'_>) -> Request<'_> {
         self.request("PUT")
             .body(&self.content_type, &[])
             .header("stream-attrs", options.attrs.map(ascii_json).as_deref())
             .header("stream-ttl", options.ttl_seconds.map(|ttl| ttl.to_string()).as_deref())
             .header("stream-retention", options.retention_rule)
-            .send()
-            .map(drop)
     }
 
     /// The state of the stream.
@@ -97,6 +127,8 @@ impl Stream {
             next_record: header(headers, "stream-record-next"),
             snapshot_offset: header(headers, "stream-snapshot-offset"),
             retention_rule: header(headers, "stream-retention"),
+            snapshot_is_placeholder: has_placeholder(headers),
+            incarnation: incarnation(headers),
         })
     }
 
@@ -132,13 +164,26 @@ impl Stream {
         ignoring(&["STREAM_NOT_FOUND", "STREAM_DELETED"], self.request("DELETE").send())
     }
 
+    /// Sets the pin, unless it is set or the credential cannot read.
+    pub(crate) fn fetch_incarnation(&self) -> Result<()> {
+        if self.pin.as_ref().and_then(Pin::get).is_some() {
+            return Ok(());
+        }
+        match self.head() {
+            Err(error) if !matches!(error.status(), Some(401 | 403..=405 | 410)) => Err(error),
+            _ => Ok(()),
+        }
+    }
+
     pub(crate) fn request(&self, method: &'static str) -> Request<'_> {
-        self.session.request(method, &self.path)
+        self.session.request(method, &self.path).pinned(self.pin.as_ref())
     }
 
     pub(crate) fn resource(&self, method: &'static str, name: &str) -> Request<'_> {
         let separator = if self.path.starts_with("/v1/") { "/~/" } else { "/" };
-        self.session.request(method, &[&self.path, separator, name].concat())
+        self.session
+            .request(method, &[&self.path, separator, name].concat())
+            .pinned(self.pin.as_ref())
     }
 }
 

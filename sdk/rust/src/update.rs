@@ -6,7 +6,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use crate::append::AppendOptions;
-use crate::error::{HeadwaterError, Result};
+use crate::error::{HeadwaterError, Result, TRIMMED_CODE};
 use crate::message::Message;
 use crate::session::backoff;
 use crate::stream::Stream;
@@ -31,25 +31,27 @@ impl Stream {
     /// Loads the state and appends the events that `decide` returns for it.
     ///
     /// Decides again if another writer came first, up to 100 times. Returns the state after the
-    /// append. `key` is an [idempotency key](AppendOptions::key).
+    /// append. `key` is an [idempotency key](AppendOptions::key). Fails with `OFFSET_TRIMMED` if
+    /// messages are missing from the state.
     pub fn update<S: State, E: From<HeadwaterError>>(
         &self,
         key: Option<&str>,
         mut decide: impl FnMut(&S) -> Result<Vec<S::Event>, E>,
     ) -> Result<S, E> {
-        let (mut state, mut offset) = self.load()?;
+        let stream = self.with_incarnation(None);
+        let (mut state, mut offset) = stream.load()?;
         for delay in backoff().take(MAX_ATTEMPTS) {
             let events = decide(&state)?.iter().map(Message::json).collect::<Result<Vec<_>>>()?;
             if events.is_empty() {
                 return Ok(state);
             }
             let options = AppendOptions { expect_offset: Some(&offset), key, close: false };
-            match self.append_with(events, options) {
-                Ok(_) => return Ok(self.catch_up(state, offset)?.0),
+            match stream.append_with(events, options) {
+                Ok(_) => return Ok(stream.catch_up(state, offset)?.0),
                 Err(HeadwaterError::Conflict) => thread::sleep(delay),
                 Err(error) => return Err(error.into()),
             }
-            (state, offset) = self.catch_up(state, offset)?;
+            (state, offset) = stream.catch_up(state, offset)?;
         }
         Err(HeadwaterError::Conflict.into())
     }
@@ -63,7 +65,7 @@ impl Stream {
 
     fn catch_up<S: State>(&self, state: S, offset: String) -> Result<(S, String)> {
         match self.fold_from(state, offset) {
-            Err(error) if error.code() == Some("OFFSET_TRIMMED") => self.load(),
+            Err(error) if error.code() == Some(TRIMMED_CODE) => self.load(),
             result => result,
         }
     }
@@ -71,6 +73,9 @@ impl Stream {
     /// `None` if the snapshot cannot be restored.
     fn fold_bootstrap<S: State>(&self) -> Result<Option<(S, String)>> {
         let mut bootstrap = self.open_bootstrap()?;
+        if let Some(gap) = &bootstrap.gap {
+            return Err(HeadwaterError::history_lost(&gap.to_offset));
+        }
         let state = bootstrap.snapshot.as_deref().map_or_else(|| Some(S::default()), S::restore);
         let Some(mut state) = state else { return Ok(None) };
         for message in &mut bootstrap {

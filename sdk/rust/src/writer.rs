@@ -2,6 +2,7 @@
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::{mem, thread};
 
 use parking_lot::{Condvar, Mutex, MutexGuard};
@@ -27,6 +28,7 @@ struct Shared {
     producer: Mutex<Option<Producer>>,
     queue: Mutex<Queue>,
     changed: Condvar,
+    has_started: AtomicBool,
 }
 
 #[derive(Debug, Default)]
@@ -47,19 +49,20 @@ struct FrameResult {
 impl Stream {
     /// A writer that sends in the background.
     pub fn writer(&self) -> Writer {
-        Writer::new(self.clone(), None)
+        Writer::new(self.with_incarnation(None), None)
     }
 
     /// A writer that fences those with the same id and a lower epoch. Use each epoch only once.
     pub fn writer_as(&self, producer_id: &str, epoch: u64) -> Writer {
-        Writer::new(self.clone(), Some(Producer::new(producer_id, epoch)))
+        Writer::new(self.with_incarnation(None), Some(Producer::new(producer_id, epoch)))
     }
 }
 
 impl Writer {
     fn new(stream: Stream, producer: Option<Producer>) -> Self {
-        let (queue, changed) = Default::default();
-        Self(Arc::new(Shared { stream, producer: Mutex::new(producer), queue, changed }))
+        let (queue, changed, has_started) = Default::default();
+        let producer = Mutex::new(producer);
+        Self(Arc::new(Shared { stream, producer, queue, changed, has_started }))
     }
 
     /// Queues a message. Blocks while 4,096 messages or 1 MiB are queued.
@@ -115,6 +118,10 @@ impl Shared {
     }
 
     fn send(&self, frames: &[u8], count: u64) -> Result<()> {
+        // The retries of the first append are pinned too.
+        if !self.has_started.swap(true, Ordering::Relaxed) {
+            self.stream.fetch_incarnation()?;
+        }
         let mut producer = self.producer.lock();
         let request = self.stream.resource("POST", "append-batch");
         let response =

@@ -1,7 +1,7 @@
 /** The answer of a language model as one JSON stream: a start, tokens, and an end. */
 
 import type { Bucket } from "./bucket.js"
-import { hasCode, ignore } from "./errors.js"
+import { hasCode, ignore, STREAM_ENDED } from "./errors.js"
 import type { Stream } from "./stream.js"
 
 export type EndReason = "complete" | "stopped" | "error" | "interrupted"
@@ -18,9 +18,10 @@ export async function writeAnswer(
   tokens: AsyncIterable<string> | Iterable<string>,
   { signal }: { signal?: AbortSignal } = {},
 ): Promise<"complete" | "stopped"> {
+  const answer = stream.withIncarnation()
   try {
-    await stream.append([{ type: "start" }], { expectOffset: "-1" })
-    return await writeTokens(stream, tokens, signal)
+    await answer.append([{ type: "start" }], { expectOffset: "-1" })
+    return await writeTokens(answer, tokens, signal)
   } catch (error) {
     if (hasCode(error, "STREAM_CLOSED")) return "stopped"
     throw error
@@ -60,8 +61,9 @@ export async function stopAnswer(stream: Stream<AnswerEvent>): Promise<void> {
 export async function finishInterrupted(bucket: Bucket, prefix: string): Promise<void> {
   if (typeof prefix !== "string") throw new TypeError("finishInterrupted needs a prefix")
   const end: AnswerEvent = { type: "end", reason: "interrupted" }
-  for await (const { id, closed, offset } of bucket.list({ prefix })) {
+  for await (const { id, closed, offset, incarnation } of bucket.list({ prefix })) {
     if (closed || Number(offset) === 0) continue
-    await bucket.stream(id).close(end).catch(ignore("STREAM_CLOSED", "STREAM_NOT_FOUND"))
+    const answer = bucket.stream(id).withIncarnation(incarnation)
+    await answer.close(end).catch(ignore("STREAM_CLOSED", ...STREAM_ENDED))
   }
 }

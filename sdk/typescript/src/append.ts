@@ -30,7 +30,7 @@ export async function append<T>(
   request: Request,
   producer?: Producer | null,
 ): Promise<string> {
-  const { connection, path, codec } = endpoint
+  const { connection, path, codec, pin } = endpoint
   if (producer === undefined) {
     return connection.producers.use((pooled) => append(endpoint, messages, request, pooled))
   }
@@ -41,7 +41,7 @@ export async function append<T>(
     [PRODUCER_EPOCH_HEADER]: producer?.epoch,
     [PRODUCER_SEQ_HEADER]: producer?.sequence,
   }
-  const post = { ...request, method: "POST", headers }
+  const post = { ...request, method: "POST", headers, pin }
   const isBatch = !codec.isJson && messages.length > 1
   if (producer) producer.sequence += isBatch ? messages.length : 1
   if (isBatch) {

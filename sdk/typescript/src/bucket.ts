@@ -1,16 +1,18 @@
 import { formatOffset } from "./codec.js"
 import type { Connection, Request } from "./connection.js"
-import { hasCode, ignore } from "./errors.js"
+import { hasCode, ignore, STREAM_ENDED } from "./errors.js"
 import { readJson } from "./exchange.js"
 import { type LiveOptions, live } from "./live.js"
 import { encodeSegment } from "./path.js"
-import type { Batch, ReadOptions } from "./reader.js"
+import { type Position, Positions } from "./positions.js"
+import type { Batch } from "./reader.js"
 import { Stream, type StreamOptions } from "./stream.js"
 
 export interface StreamEntry {
   id: string
   /** The tail. */
   offset: string
+  incarnation?: string
   closed: boolean
   contentType: string
   createdAtMs: number
@@ -26,6 +28,12 @@ export interface Changes {
   complete: boolean
   /** Pass it as `after` to continue. */
   next: string
+}
+
+export interface BucketBatch<T> extends Batch<T> {
+  id: string
+  /** The first batch of a new stream with this id: drop the results of the earlier one. */
+  replaced?: boolean
 }
 
 interface ListOptions {
@@ -44,14 +52,17 @@ interface ChangesOptions extends LiveOptions {
 
 interface FollowOptions extends LiveOptions {
   prefix?: string
-  /** By stream id, the `offset` of the last batch that was processed. */
-  positions?: Record<string, string>
+  /** By stream id, `offset` and `incarnation` of the last batch that was processed. */
+  positions?: Record<string, string | Position>
   /** Begins each stream with its snapshot, as in `Stream.follow`. */
   bootstrap?: boolean
+  /** With false, throws `OFFSET_TRIMMED` instead of yielding a `gap`. */
+  skipGaps?: boolean
 }
 
 interface WireEntry {
   stream_id: string
+  incarnation?: string
   status: "Open" | "Closed" | "Deleted"
   content_type: string
   tail_offset: number
@@ -106,32 +117,33 @@ export class Bucket {
   }
 
   /** Yields the new messages of many streams, over one connection. For projections. */
-  async *follow<T = unknown>(
-    options: FollowOptions = {},
-  ): AsyncGenerator<Batch<T> & { id: string }, void> {
-    const { signal, bootstrap } = options
-    const positions = new Map(Object.entries(options.positions ?? {}))
-    for await (const { streams, deleted } of this.changes(options)) {
+  async *follow<T = unknown>(options: FollowOptions = {}): AsyncGenerator<BucketBatch<T>, void> {
+    const positions = new Positions(options.positions)
+    for await (const { streams, deleted, complete } of this.changes(options)) {
       for (const id of deleted) positions.delete(id)
-      for (const entry of streams) {
-        const offset = positions.get(entry.id)
-        for await (const batch of this.#catchUp<T>(entry, { offset, signal, bootstrap })) {
-          positions.set(entry.id, batch.offset)
-          yield { ...batch, id: entry.id }
-        }
-      }
+      if (complete) positions.keepOnly(new Set(streams.map(({ id }) => id)))
+      for (const entry of streams) yield* this.#catchUp<T>(entry, positions, options)
     }
   }
 
-  async *#catchUp<T>(entry: StreamEntry, options: ReadOptions) {
-    if (Number(options.offset ?? 0) === Number(entry.offset)) return
+  async *#catchUp<T>(entry: StreamEntry, positions: Positions, options: FollowOptions) {
+    const { id, incarnation } = entry
+    // A server without incarnations does not know the offset `oldest` either.
+    const { signal, bootstrap, skipGaps = bootstrap || Boolean(incarnation) } = options
+    let { offset, replaced } = positions.resume(id, entry)
+    if (!replaced && Number(offset ?? 0) === Number(entry.offset)) return
+    const stream = this.stream<T>(id, entry).withIncarnation(incarnation)
     try {
-      for await (const batch of this.stream<T>(entry.id, entry).follow(options)) {
-        yield batch
+      for await (const batch of stream.follow({ offset, signal, bootstrap, skipGaps })) {
+        positions.set(id, batch)
+        yield { ...batch, id, replaced }
+        replaced = false
         if (batch.upToDate) return
       }
     } catch (error) {
-      if (!hasCode(error, "STREAM_NOT_FOUND", "STREAM_DELETED")) throw error
+      if (!hasCode(error, ...STREAM_ENDED)) throw error
+      // The next changes have the new stream, if there is one.
+      positions.delete(id)
     }
   }
 
@@ -154,6 +166,7 @@ function toEntry(entry: WireEntry): StreamEntry {
   return {
     id: entry.stream_id,
     offset: formatOffset(entry.tail_offset),
+    incarnation: entry.incarnation,
     closed: entry.status === "Closed",
     contentType: entry.content_type,
     createdAtMs: entry.created_at_ms,

@@ -5,6 +5,7 @@ import { HeadwaterError, unreachable } from "./errors.js"
 import { childController, exchange, type Incoming, readAll } from "./exchange.js"
 import type { Bytes } from "./frames.js"
 import { LINK_PREFIX } from "./link.js"
+import type { Pin } from "./pin.js"
 import { ProducerPool } from "./producer.js"
 
 const BACKOFF = { initialDelay: 100, maxDelay: 2000, multiplier: 2 }
@@ -30,6 +31,7 @@ export interface Request {
   query?: Fields
   headers?: Fields
   body?: Bytes
+  pin?: Pin
   keepalive?: boolean
   signal?: AbortSignal
   retryForMs?: number
@@ -121,12 +123,13 @@ export class Connection {
     return this.#exchange(path, request)
   }
 
-  #exchange(path: string, { method, body, keepalive, signal, ...request }: Request) {
+  #exchange(path: string, { method, body, keepalive, signal, pin, ...request }: Request) {
     const url = new URL(`${this.url}${path}?${new URLSearchParams(present(request.query))}`)
+    if (pin?.incarnation) url.searchParams.set("incarnation", pin.incarnation)
     const headers = new Headers(present(request.headers))
     if (this.#token?.startsWith(LINK_PREFIX)) url.searchParams.set("token", this.#token)
     else if (this.#token) headers.set("authorization", `Bearer ${this.#token}`)
-    return exchange(url, { method, headers, body, keepalive, signal }, this.#timeoutMs)
+    return exchange(url, { method, headers, body, keepalive, signal }, this.#timeoutMs, pin)
   }
 }
 

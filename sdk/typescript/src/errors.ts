@@ -1,5 +1,8 @@
 import { FetchError } from "@durable-streams/client"
 
+/** The codes for a stream that no longer exists. */
+export const STREAM_ENDED = ["STREAM_NOT_FOUND", "STREAM_DELETED", "STREAM_REPLACED"]
+
 /** A failed request. `code` is the server's error code; `status` is 0 if there was no answer. */
 export class HeadwaterError extends FetchError {
   override name = "HeadwaterError"
@@ -28,6 +31,10 @@ export function unreachable(cause: unknown): HeadwaterError {
 
 export function hasCode(error: unknown, ...codes: string[]): boolean {
   return error instanceof HeadwaterError && codes.includes(error.code)
+}
+
+export function hasStatus(error: unknown, ...statuses: number[]): boolean {
+  return error instanceof HeadwaterError && statuses.includes(error.status)
 }
 
 /** For `catch`: throws all errors again but those with these codes. */

@@ -3,6 +3,7 @@
 import { parseJson } from "./codec.js"
 import { refusal, unreachable } from "./errors.js"
 import { type Bytes, concat } from "./frames.js"
+import { type Pin, replaced } from "./pin.js"
 
 /** `fetch` reports no upload progress, so a body lengthens the timeout at this rate. */
 const SLOWEST_UPLOAD_BYTES_PER_MS = 16
@@ -22,17 +23,28 @@ export function childController(parent?: AbortSignal | null): AbortController {
   return child
 }
 
+/** In Node.js 20, a read of a body can stay pending for ever after an abort. */
+function unlessAborted<T>(step: Promise<T>, signal: AbortSignal): Promise<T> {
+  return new Promise((resolve, reject) => {
+    const abort = () => reject(signal.reason)
+    signal.addEventListener("abort", abort)
+    if (signal.aborted) abort()
+    step.then(resolve, reject).finally(() => signal.removeEventListener("abort", abort))
+  })
+}
+
 export async function exchange(
   url: URL,
   init: RequestInit & { body?: Bytes },
   timeoutMs: number,
+  pin?: Pin,
 ): Promise<Incoming> {
   const controller = childController(init.signal)
 
   async function timed<T>(step: Promise<T>, extraMs = 0): Promise<T> {
     const timer = setTimeout(() => controller.abort(new Error("timed out")), timeoutMs + extraMs)
     try {
-      return await step
+      return await unlessAborted(step, controller.signal)
     } catch (cause) {
       controller.abort()
       throw unreachable(cause)
@@ -56,6 +68,10 @@ export async function exchange(
   // With their cache, browsers make a second reader of the same URL wait for the first.
   const sent = fetch(url, { ...init, cache: "no-store", signal: controller.signal })
   const response = await timed(sent, (init.body?.length ?? 0) / SLOWEST_UPLOAD_BYTES_PER_MS)
+  if (pin && !pin.accept(response, init.method)) {
+    controller.abort()
+    throw replaced()
+  }
   const { status, headers } = response
   if (response.ok) return { headers, chunks: chunks(response.body?.getReader()) }
   const hasProblem = init.method !== "HEAD" && headers.get("content-type")?.includes("problem+json")

@@ -1,10 +1,10 @@
 import type { ConnectionState, Request } from "./connection.js"
-import { HeadwaterError } from "./errors.js"
+import { hasCode, hasStatus } from "./errors.js"
 
 export interface LiveOptions {
   /** Ends the loop, without an error. */
   signal?: AbortSignal
-  /** Called when the state changes. After `gone`, the loop throws the 404 or 410. */
+  /** Called on each change. After `gone`, the loop throws 404, 410 or `STREAM_REPLACED`. */
   onState?: (state: ConnectionState) => void
 }
 
@@ -27,7 +27,7 @@ export async function* live<R>(
     }
   } catch (error) {
     if (signal?.aborted) return
-    if (error instanceof HeadwaterError && [404, 410].includes(error.status)) report("gone")
+    if (hasStatus(error, 404, 410) || hasCode(error, "STREAM_REPLACED")) report("gone")
     throw error
   }
 }

@@ -1,9 +1,10 @@
 /** Keeps a replica, such as a CRDT document, in sync through one stream with snapshots. */
 
 import type { ConnectionState } from "./connection.js"
-import { ignore } from "./errors.js"
+import { hasCode, ignore } from "./errors.js"
+import { protectFromRule } from "./retention.js"
 import type { Stream } from "./stream.js"
-import type { Writer } from "./writer.js"
+import type { Writer, WriterOptions } from "./writer.js"
 
 const SNAPSHOT_EVERY_BYTES = 256 << 10
 
@@ -23,6 +24,8 @@ export interface SharedLogOptions {
   snapshotEvery?: number
   /** History to keep behind a new snapshot. Default: back to the `previous` snapshot. */
   keep?: "all" | "previous" | "none"
+  /** For state that needs no history, such as presence: a rule may discard its updates. */
+  skipGaps?: boolean
   onStatus?: (status: Status) => void
   /** Failures that retries cannot fix. All close the log, except those of snapshots. */
   onError?: (error: unknown) => void
@@ -40,6 +43,7 @@ export class SharedLog<T> {
   readonly #closed = new AbortController()
   #status: Status = "connecting"
   #offset = "0"
+  #incarnation?: string
   /** The offset from which `snapshotEvery` counts. */
   #countFrom = "0"
   #hasSent = false
@@ -47,15 +51,25 @@ export class SharedLog<T> {
 
   /** @internal */
   constructor(stream: Stream<T>, options: Replica<T> & SharedLogOptions) {
-    this.#stream = stream
+    this.#stream = stream.withIncarnation()
     this.#options = options
     // Repeated updates are harmless, and a producer for each page load would reach their limit.
-    this.#writer = stream.writer({ producerId: null, retryForMs: Infinity, signal: this.signal })
+    this.#writer = this.#stream.writer({
+      producerId: null,
+      retryForMs: Infinity,
+      signal: this.signal,
+      prepare: options.skipGaps ? undefined : this.#protect,
+    })
     this.#follow().catch(this.#fail)
   }
 
   get status(): Status {
     return this.#status
+  }
+
+  /** Known once the log has loaded. Save it with a local copy: see `Stream.withIncarnation`. */
+  get incarnation(): string | undefined {
+    return this.#incarnation
   }
 
   get unsent(): number {
@@ -100,8 +114,11 @@ export class SharedLog<T> {
   }
 
   async #follow() {
-    const options = { bootstrap: true, signal: this.signal, onState: this.#setStatus }
-    for await (const { snapshot, messages, offset, upToDate } of this.#stream.follow(options)) {
+    const { skipGaps = false } = this.#options
+    const options = { bootstrap: true, skipGaps, signal: this.signal, onState: this.#setStatus }
+    for await (const batch of this.#stream.follow(options)) {
+      const { snapshot, messages, offset, upToDate } = batch
+      this.#incarnation = batch.incarnation
       if (snapshot?.length) this.#options.load(snapshot)
       if (messages.length > 0) this.#options.apply(messages)
       this.#offset = offset
@@ -122,7 +139,9 @@ export class SharedLog<T> {
   }
 
   async #publishAfter(bytes: number) {
-    const previous = (await this.#stream.head()).snapshotOffset
+    const { snapshotOffset, snapshotIsPlaceholder } = await this.#stream.head()
+    // The replica has all updates before its offset, so its snapshot may replace a placeholder.
+    const previous = snapshotIsPlaceholder || Number(snapshotOffset) === 0 ? null : snapshotOffset
     this.#countFrom = previous ?? "0"
     if (this.#bytesSince(this.#countFrom) < bytes) return
     const offset = this.#offset
@@ -140,6 +159,15 @@ export class SharedLog<T> {
 
   #bytesSince(offset: string): number {
     return Number(this.#offset) - Number(offset)
+  }
+
+  readonly #protect: WriterOptions["prepare"] = async (endpoint, request) => {
+    try {
+      await protectFromRule(endpoint, request)
+    } catch (error) {
+      // The append and the reader report a stream that is gone, and with a precise code.
+      if (!hasCode(error, "HTTP_404", "HTTP_410", "STREAM_REPLACED")) this.#report(error)
+    }
   }
 
   readonly #setStatus = (status: Status) => {

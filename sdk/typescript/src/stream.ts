@@ -2,12 +2,14 @@ import { STREAM_CLOSED_HEADER, STREAM_TTL_HEADER } from "@durable-streams/client
 import { append } from "./append.js"
 import { asciiJson, Codec, JSON_TYPE, parseJson } from "./codec.js"
 import type { Connection, Request } from "./connection.js"
-import { type Endpoint, nextOffset } from "./endpoint.js"
-import { Conflict, HeadwaterError, ignore } from "./errors.js"
+import { type Endpoint, nextOffset, pinned } from "./endpoint.js"
+import { Conflict, HeadwaterError, hasCode, ignore } from "./errors.js"
 import { LINK_SECONDS } from "./link.js"
 import { live } from "./live.js"
 import { encodeSegment, parsePath } from "./path.js"
+import { incarnationOf, Pin } from "./pin.js"
 import { type Batch, batches, type FollowOptions, type ReadOptions } from "./reader.js"
+import { hasPlaceholder } from "./retention.js"
 import { Writer, type WriterOptions } from "./writer.js"
 
 const UPDATE_ATTEMPTS = 1000
@@ -22,6 +24,8 @@ export interface CreateOptions {
   ttlSeconds?: number
   /** For example `max-age=7d, max-bytes=1GiB`. */
   retentionRule?: string
+  /** With false, a new stream does not get its bucket's rule. An existing one keeps its rule. */
+  inheritRule?: boolean
 }
 
 export interface AppendOptions {
@@ -45,9 +49,12 @@ export interface Update<T, S> extends Pick<AppendOptions, "key" | "signal"> {
 export interface StreamHead {
   /** The tail. */
   offset: string
+  incarnation?: string
   closed: boolean
   contentType: string | null
   snapshotOffset: string | null
+  /** The snapshot is the empty one of a retention rule, and holds no state. */
+  snapshotIsPlaceholder?: boolean
   retainedOffset: string | null
   retentionRule: string | null
 }
@@ -62,23 +69,48 @@ export interface Link {
 /** A stream with messages of type `T`. Received messages are not validated against `T`. */
 export class Stream<T = unknown> {
   readonly url: string
+  readonly #path: string
   readonly #endpoint: Endpoint<T>
 
   /** @internal */
-  constructor(connection: Connection, path: string, { contentType = JSON_TYPE }: StreamOptions) {
-    this.#endpoint = { connection, path: parsePath(path), codec: new Codec(contentType) }
+  constructor(
+    connection: Connection,
+    path: string,
+    { contentType = JSON_TYPE }: StreamOptions,
+    pin?: Pin,
+  ) {
+    this.#path = path
+    this.#endpoint = { connection, path: parsePath(path), codec: new Codec(contentType), pin }
     this.url = connection.url + this.#endpoint.path.encoded
   }
 
+  /**
+   * A handle whose requests throw `STREAM_REPLACED` once another stream has the name.
+   * Without an `incarnation`, it keeps this handle's, or takes that of its first response.
+   */
+  withIncarnation(incarnation?: string | null): Stream<T> {
+    const { connection, codec, pin } = pinned(this.#endpoint)
+    return new Stream(connection, this.#path, codec, incarnation ? new Pin(incarnation) : pin)
+  }
+
   /** Also succeeds if the stream exists with the same configuration. */
-  async create({ attrs, ttlSeconds, retentionRule }: CreateOptions = {}): Promise<this> {
+  async create(options: CreateOptions = {}): Promise<this> {
+    const { attrs, ttlSeconds, retentionRule, inheritRule = true } = options
     const headers = {
       "content-type": this.#endpoint.codec.contentType,
       "stream-attrs": attrs && asciiJson(attrs),
       "stream-retention": retentionRule,
       [STREAM_TTL_HEADER]: ttlSeconds,
     }
-    await this.#send("PUT", "", { headers })
+    const put = (more = {}) => this.#send("PUT", "", { headers: { ...headers, ...more } })
+    const declinesRule = !inheritRule && retentionRule === undefined
+    try {
+      await put(declinesRule ? { "stream-retention": "none" } : {})
+    } catch (error) {
+      if (!(declinesRule && hasCode(error, "STREAM_EXISTS"))) throw error
+      // Compares the configuration without the rule, and never creates.
+      await put({ "if-match": "*" })
+    }
     return this
   }
 
@@ -86,9 +118,11 @@ export class Stream<T = unknown> {
     const { headers } = await this.#send("HEAD")
     return {
       offset: nextOffset(headers),
+      incarnation: incarnationOf(headers),
       closed: headers.has(STREAM_CLOSED_HEADER),
       contentType: headers.get("content-type"),
       snapshotOffset: headers.get("stream-snapshot-offset"),
+      snapshotIsPlaceholder: hasPlaceholder(headers),
       retainedOffset: headers.get("stream-retained-offset"),
       retentionRule: headers.get("stream-retention"),
     }
@@ -115,17 +149,19 @@ export class Stream<T = unknown> {
 
   /** Reads, decides, and appends unless another writer came first. Returns the last decision. */
   async update<S>({ initial, fold, decide, key, signal }: Update<T, S>): Promise<T[]> {
+    const stream = this.withIncarnation()
     let state = initial
     let offset: string | undefined
     for (let attempt = 1; ; attempt++) {
-      for await (const batch of this.read({ offset, bootstrap: true, signal })) {
+      for await (const batch of stream.read({ offset, bootstrap: true, skipGaps: false, signal })) {
         if (batch.snapshot) state = parseState(batch.snapshot)
         for (const message of batch.messages) state = fold(state, message)
         offset = batch.offset
       }
       const messages = await decide(state)
       try {
-        if (messages.length > 0) await this.append(messages, { expectOffset: offset, key, signal })
+        if (messages.length === 0) return messages
+        await stream.append(messages, { expectOffset: offset, key, signal })
         return messages
       } catch (error) {
         if (!(error instanceof Conflict) || attempt === UPDATE_ATTEMPTS) throw error
@@ -146,8 +182,11 @@ export class Stream<T = unknown> {
   }
 
   /** Reads the snapshot and the messages behind it, as they arrive. */
-  bootstrap({ signal }: { signal?: AbortSignal } = {}): AsyncGenerator<Batch<T>, void> {
-    return this.read({ bootstrap: true, signal })
+  bootstrap({
+    signal,
+    skipGaps,
+  }: Pick<ReadOptions, "signal" | "skipGaps"> = {}): AsyncGenerator<Batch<T>, void> {
+    return this.read({ bootstrap: true, skipGaps, signal })
   }
 
   /** Reads and waits for new messages, until the stream is closed. Reconnects by itself. */
@@ -199,9 +238,9 @@ export class Stream<T = unknown> {
   }
 
   #send(method: string, resource = "", request: Request = {}) {
-    const { connection, path } = this.#endpoint
+    const { connection, path, pin } = this.#endpoint
     const target = resource ? path.resources + resource : path.encoded
-    return connection.send(target, { method, ...request })
+    return connection.send(target, { method, pin, ...request })
   }
 }
 

@@ -1,6 +1,7 @@
 import { append } from "./append.js"
-import type { Endpoint } from "./endpoint.js"
-import { HeadwaterError } from "./errors.js"
+import type { Request } from "./connection.js"
+import { type Endpoint, pinned } from "./endpoint.js"
+import { HeadwaterError, hasStatus } from "./errors.js"
 import type { Bytes } from "./frames.js"
 import type { Producer } from "./producer.js"
 
@@ -19,6 +20,8 @@ export interface WriterOptions {
   keepalive?: boolean
   retryForMs?: number
   signal?: AbortSignal
+  /** @internal Runs before the first append. */
+  prepare?: <T>(endpoint: Endpoint<T>, request: Request) => Promise<void>
 }
 
 /** Appends messages in the background, in order. After a failure, every call throws it. */
@@ -28,13 +31,14 @@ export class Writer<T> {
   readonly #producer?: Producer | null
   readonly #queue: Bytes[] = []
   #queueBytes = 0
+  #isPrepared = false
   #sending?: Promise<void>
   #failure?: { error: unknown }
 
   /** @internal */
   constructor(endpoint: Endpoint<T>, options: WriterOptions) {
     const { producerId: id, epoch = Date.now() } = options
-    this.#endpoint = endpoint
+    this.#endpoint = pinned(endpoint)
     this.#options = options
     this.#producer = typeof id === "string" ? { id, epoch, sequence: 0 } : id
   }
@@ -62,8 +66,11 @@ export class Writer<T> {
   }
 
   async #sendAll() {
-    const { signal, retryForMs, keepalive } = this.#options
+    const { signal, retryForMs, keepalive, prepare = fetchIncarnation } = this.#options
     try {
+      // A page that is closing has time for one request only.
+      if (!this.#isPrepared && !keepalive) await prepare(this.#endpoint, { signal, retryForMs })
+      this.#isPrepared = true
       while (this.#queue.length > 0) {
         const batch = this.#nextBatch()
         await append(this.#endpoint, batch, { signal, retryForMs, keepalive }, this.#producer)
@@ -81,5 +88,15 @@ export class Writer<T> {
       size += bytes.length
       return index === 0 || size <= BATCH_BYTES
     })
+  }
+}
+
+/** Pins the retries of the first append too. A credential that cannot read goes on without. */
+async function fetchIncarnation<T>({ connection, path, pin }: Endpoint<T>, request: Request) {
+  if (pin?.incarnation) return
+  try {
+    await connection.send(path.encoded, { ...request, method: "HEAD", pin })
+  } catch (error) {
+    if (!hasStatus(error, 401, 403, 404, 405, 410)) throw error
   }
 }

@@ -36,6 +36,8 @@ export function syncPresence(
   const load = (update: Uint8Array) => applyAwarenessUpdate(awareness, update, log)
   const log: SharedLog<Uint8Array> = openSharedLog(stream, {
     snapshotEvery: PRESENCE_SNAPSHOT_BYTES,
+    // Each client repeats its state every 15 seconds.
+    skipGaps: true,
     ...options,
     load,
     apply: (updates) => updates.forEach(load),

@@ -1,18 +1,21 @@
 import assert from "node:assert/strict"
 import { randomBytes } from "node:crypto"
 import { test } from "node:test"
-import { Headwater, signLink } from "headwater-client"
-import { messagesOf, newPath, SURFACES, setUp, until } from "./support.mjs"
+import { Headwater, openSharedLog, signLink } from "headwater-client"
+import { messagesOf, newPath, SURFACES, setUp, until, watched } from "./support.mjs"
 
 const rootKey = randomBytes(32).toString("hex")
 process.env.HEADWATER_ROOT_KEY = rootKey
 const { server } = await setUp("--auth")
-const created = await fetch(`${server.url}/-/keys`, {
-  method: "POST",
-  headers: { authorization: `Bearer ${rootKey}`, "content-type": "application/json" },
-  body: JSON.stringify({ scopes: ["*:read,create,append"] }),
-})
-const { token: key } = await created.json()
+async function createKey(scope) {
+  const created = await fetch(`${server.url}/-/keys`, {
+    method: "POST",
+    headers: { authorization: `Bearer ${rootKey}`, "content-type": "application/json" },
+    body: JSON.stringify({ scopes: [scope] }),
+  })
+  return (await created.json()).token
+}
+const key = await createKey("*:read,create,append")
 const open = (path, token) => new Headwater(server.url, token).stream(path)
 
 for (const surface of SURFACES) {
@@ -51,4 +54,22 @@ test("a missing or wrong credential is not retried", async () => {
   }
   assert.throws(() => signLink(rootKey, "/demo/a"), TypeError)
   assert.throws(() => signLink(key, "/demo/a", { expiresInSeconds: 0 }), RangeError)
+})
+
+test("a shared log under a rule reports that its key cannot publish, and syncs", async (t) => {
+  const stream = await open(newPath(), key).create({ retentionRule: "max-age=1d" })
+  const { log, events } = watched(t, (options) => openSharedLog(stream, { ...options, apply() {} }))
+  await until(() => log.status === "live")
+  log.send(1)
+  await log.flush()
+  assert.deepEqual([events, await messagesOf(stream.read())], [["live", "FORBIDDEN"], [1]])
+})
+
+test("a writer that cannot read appends", async () => {
+  const path = newPath()
+  const stream = await open(path, key).create()
+  const writer = open(path, await createKey("*:append")).writer()
+  writer.append(1)
+  await writer.flush()
+  assert.deepEqual(await messagesOf(stream.read()), [1])
 })

@@ -73,6 +73,13 @@ test("a bootstrap yields messages before its response has ended", async (t) => {
   await until(() => proxy.requests.at(-1).socket.destroyed)
 })
 
+test("follow ends on abort, also if the body ignores it", { timeout: 30_000 }, async (t) => {
+  const stop = new AbortController()
+  const body = new ReadableStream({ pull: () => stop.abort() }, { highWaterMark: 0 })
+  t.mock.method(globalThis, "fetch", async () => new Response(body))
+  assert.deepEqual(await all(client.stream(newPath()).follow(stop)), [])
+})
+
 test("retries end after retryForMs, or when Retry-After is beyond it", async (t) => {
   const { proxy, stream } = await proxied(t, { retryForMs: 200 })
   proxy.faults.push((response) => response.writeHead(429, { "retry-after": "3600" }).end())

@@ -30,6 +30,17 @@ export async function all(iterable) {
 
 export const messagesOf = async (batches) => (await all(batches)).flatMap((batch) => batch.messages)
 
+/** Opens a shared log, and collects its states and error codes. */
+export function watched(t, open) {
+  const events = []
+  const log = open({
+    onStatus: (status) => events.push(status),
+    onError: ({ code }) => events.push(code),
+  })
+  t.after(() => log.close())
+  return { log, events }
+}
+
 /** What the proxy can do with the server's response. */
 export const FAULTS = {
   "is lost": (response) => response.destroy(),

@@ -3,7 +3,7 @@
 from ._bucket import Bucket
 from ._client import Headwater
 from ._errors import Conflict, HeadwaterError
-from ._results import Appended, Batch, Bootstrap, Changes, Head, Link, StreamEntry
+from ._results import Appended, Batch, Bootstrap, Changes, Gap, Head, Link, StreamEntry
 from ._stream import Stream
 from ._writer import Writer
 
@@ -14,6 +14,7 @@ __all__ = [
     "Bucket",
     "Changes",
     "Conflict",
+    "Gap",
     "Head",
     "Headwater",
     "HeadwaterError",

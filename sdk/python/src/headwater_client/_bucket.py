@@ -75,4 +75,5 @@ def _entry(entry: dict[str, Any]) -> StreamEntry:
         created_at_ms=entry["created_at_ms"],
         last_write_at_ms=entry["last_write_at_ms"],
         attrs=entry.get("attrs"),
+        incarnation=entry.get("incarnation"),
     )

@@ -20,10 +20,21 @@ class Conflict(HeadwaterError):
     """The stream does not end at the expected offset. Nothing was appended."""
 
 
+def replaced() -> HeadwaterError:
+    return HeadwaterError("another stream has this name now", 409, "STREAM_REPLACED")
+
+
+def history_lost(offset: str) -> HeadwaterError:
+    detail = f"retention has discarded the messages before {offset}, and no snapshot covers them"
+    return HeadwaterError(f"the state cannot be loaded: {detail}", 410, "OFFSET_TRIMMED")
+
+
 def raise_for_status(response: httpx.Response) -> None:
     if response.is_success:
         return
     response.read()
+    if (response.request.method, response.status_code) == ("HEAD", 409):
+        raise replaced()
     try:
         problem = response.json()
         code, detail = problem["code"], problem["detail"]

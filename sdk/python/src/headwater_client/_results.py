@@ -1,8 +1,16 @@
-"""What requests return."""
+"""What requests return. `incarnation` is for `Stream.with_incarnation`; `==` ignores it."""
 
 from collections.abc import Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any
+
+
+@dataclass(frozen=True)
+class Gap:
+    """The messages between these offsets were discarded before the reader got them."""
+
+    from_offset: str
+    to_offset: str
 
 
 @dataclass(frozen=True)
@@ -15,6 +23,8 @@ class Head:
     next_record: int | None
     snapshot_offset: str | None
     retention_rule: str | None
+    incarnation: str | None = field(default=None, compare=False)
+    snapshot_is_placeholder: bool = False
 
 
 @dataclass(frozen=True)
@@ -23,26 +33,34 @@ class Appended:
 
     offset: str
     duplicate: bool
+    incarnation: str | None = field(default=None, compare=False)
 
 
 @dataclass(frozen=True)
 class Batch:
-    """Messages, and the offset behind them."""
+    """Messages, and the offset behind them. A `gap` lies before the messages."""
 
     messages: list[Any]
     offset: str
     up_to_date: bool
     closed: bool
+    incarnation: str | None = field(default=None, compare=False)
+    gap: Gap | None = None
 
 
 @dataclass(frozen=True)
 class Bootstrap:
-    """The snapshot, the later messages as they arrive, and the offset behind them."""
+    """The snapshot, the later messages as they arrive, and the offset behind them.
+
+    With a `gap`, earlier messages are missing, and no snapshot stands for them.
+    """
 
     snapshot: bytes | None
     messages: Iterator[Any]
     offset: str
     closed: bool
+    incarnation: str | None = field(default=None, compare=False)
+    gap: Gap | None = None
 
 
 @dataclass(frozen=True)
@@ -65,6 +83,7 @@ class StreamEntry:
     created_at_ms: int
     last_write_at_ms: int
     attrs: dict[str, Any] | None
+    incarnation: str | None = field(default=None, compare=False)
 
 
 @dataclass(frozen=True)

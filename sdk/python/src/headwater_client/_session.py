@@ -9,6 +9,7 @@ from typing import Any, TypeVar
 import httpx
 
 from ._errors import HeadwaterError, network_errors, raise_for_status
+from ._pin import Pin
 from ._producers import ProducerPool
 
 T = TypeVar("T")
@@ -55,6 +56,11 @@ class Session:
 
     def request(self, method: str, path: str, **options: Any) -> httpx.Response:
         return self.retry(lambda: self.http.request(method, path, **options))
+
+    def pinned_request(self, pin: Pin, method: str, path: str, **options: Any) -> httpx.Response:
+        response = self.request(method, path, params=pin.query(), **options)
+        pin.check(response.headers)
+        return response
 
     def retry(self, attempt: Callable[[], T]) -> T:
         """Repeats an idempotent request for `retry_for` seconds from its first failure."""

@@ -1,9 +1,11 @@
 """Appends in the background, in batches."""
 
 import threading
+from collections.abc import Callable
 
 from ._errors import HeadwaterError
 from ._messages import encode, frame
+from ._pin import Pin
 from ._producers import Producer
 from ._session import Session
 
@@ -18,8 +20,16 @@ class Writer:
     """
 
     def __init__(
-        self, session: Session, path: str, content_type: str, producer: Producer | None
+        self,
+        session: Session,
+        path: str,
+        content_type: str,
+        producer: Producer | None,
+        pin: Pin | None = None,
+        head: Callable[[], object] | None = None,
     ) -> None:
+        self._pin = pin or Pin()
+        self._head = head
         self._session = session
         self._path = path
         self._content_type = content_type
@@ -62,12 +72,23 @@ class Writer:
 
     def _drain(self) -> None:
         try:
+            self._fetch_incarnation()
             while frames := self._take():
                 self._send(frames)
         except Exception as error:
             with self._changed:
                 self._error = error
                 self._changed.notify_all()
+
+    def _fetch_incarnation(self) -> None:
+        """Pins the retries of the first append too, if the credential can read."""
+        head, self._head = self._head, None
+        try:
+            if head and not self._pin.incarnation:
+                head()
+        except HeadwaterError as error:
+            if error.status not in (401, 403, 404, 405, 410):
+                raise
 
     def _take(self) -> list[bytes]:
         with self._changed:
@@ -80,7 +101,9 @@ class Writer:
         body = b"".join(frames)
         with self._session.producers.borrow() as pooled:
             headers = {"Content-Type": self._content_type, **(self._producer or pooled).headers()}
-            response = self._session.request("POST", self._path, content=body, headers=headers)
+            response = self._session.pinned_request(
+                self._pin, "POST", self._path, content=body, headers=headers
+            )
         for result in response.json():
             if "code" in result:
                 raise HeadwaterError(result["error"], result["status"], result["code"])

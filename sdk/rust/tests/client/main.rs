@@ -2,6 +2,8 @@
 
 mod bucket;
 mod failures;
+mod incarnation;
 mod readme;
+mod retention;
 mod server;
 mod stream;

@@ -8,7 +8,7 @@ use headwater_client::{AppendOptions, CreateOptions, HeadwaterError, Result, Sta
 use crate::server::{code, on_each_surface, texts};
 
 #[derive(Default)]
-struct Sum(u64);
+pub(crate) struct Sum(pub(crate) u64);
 
 impl State for Sum {
     type Event = u64;

@@ -1,0 +1,75 @@
+//! Streams that are deleted and created again.
+
+use headwater_client::{HeadwaterError, ListOptions, Result, Stream};
+use ureq::http::Request;
+use ureq::middleware::MiddlewareNext;
+use ureq::{Agent, SendBody};
+
+use crate::server::{Server, code, on_each_surface, texts};
+use crate::stream::Sum;
+
+fn recreate(stream: &Stream) -> Result<()> {
+    stream.delete()?;
+    stream.create()?;
+    stream.append("7").map(drop)
+}
+
+#[test]
+fn operations_fail_after_a_recreation_and_the_handle_works() -> Result<()> {
+    on_each_surface(|_, stream| {
+        let (writer, mut live) = (stream.writer(), stream.follow("-1"));
+        let write = |text| writer.append(text).and_then(|()| writer.flush());
+        write("1")?;
+        let batch = live.next().unwrap()?;
+        let saved = stream.with_incarnation(batch.incarnation.as_deref());
+        let codes = [
+            code(stream.update(None, |_: &Sum| recreate(stream).map(|()| vec![1]))),
+            code(live.next().unwrap()),
+            code(write("2")),
+            code(saved.read(&batch.offset).next().unwrap()),
+            code(saved.publish_snapshot(&batch.offset, b"1", "application/json")),
+            code(saved.head()),
+            code(saved.delete()),
+        ];
+        assert_eq!(codes, ["STREAM_REPLACED"; 7]);
+        assert_eq!(stream.update::<Sum, HeadwaterError>(None, |sum| Ok(vec![sum.0]))?.0, 14);
+        Ok(())
+    })
+}
+
+#[test]
+fn a_writer_does_not_repeat_its_first_append_on_a_new_stream() -> Result<()> {
+    let server = Server::new();
+    let stream = server.client().stream("demo/a")?;
+    stream.create()?;
+    let direct = stream.clone();
+    let lossy = move |request: Request<SendBody<'_>>, next: MiddlewareNext<'_>| {
+        let is_append = request.method() == "POST";
+        let response = next.handle(request)?;
+        if is_append && response.status().is_success() {
+            recreate(&direct).unwrap();
+            return Err(ureq::Error::ConnectionFailed);
+        }
+        Ok(response)
+    };
+    let agent = Agent::config_builder().middleware(lossy).build().into();
+    let writer = server.client().with_agent(agent).stream("demo/a")?.writer();
+    writer.append("1")?;
+    assert_eq!(code(writer.flush()), "STREAM_REPLACED");
+    assert_eq!(texts(stream.read("-1")), ["7"]);
+    Ok(())
+}
+
+#[test]
+fn all_results_have_the_same_incarnation() -> Result<()> {
+    let server = Server::new();
+    let bucket = server.client().bucket("demo")?;
+    let stream = bucket.stream("a")?;
+    stream.create()?;
+    let expected = stream.append("1")?.incarnation.unwrap();
+    let listed = bucket.list(ListOptions::default()).next().unwrap()?;
+    for found in [stream.head()?.incarnation, stream.bootstrap()?.incarnation, listed.incarnation] {
+        assert_eq!(found.as_ref(), Some(&expected));
+    }
+    Ok(())
+}

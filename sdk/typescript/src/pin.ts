@@ -1,0 +1,26 @@
+/** Keeps the requests of an operation on one stream, although its name can be used again. */
+
+import { HeadwaterError } from "./errors.js"
+
+/** Older servers do not send it. */
+export function incarnationOf(headers: Headers): string | undefined {
+  return headers.get("stream-incarnation") ?? undefined
+}
+
+export class Pin {
+  /** Without an `incarnation`, the first successful response sets it. */
+  constructor(public incarnation?: string) {}
+
+  /** Returns false if the response is about another stream. */
+  accept({ ok, status, headers }: Response, method?: string): boolean {
+    // A response to HEAD has no body with an error code.
+    if (!ok) return !(method === "HEAD" && status === 409)
+    const received = incarnationOf(headers)
+    this.incarnation ??= received
+    return received === undefined || received === this.incarnation
+  }
+}
+
+export function replaced(): HeadwaterError {
+  return new HeadwaterError(409, "STREAM_REPLACED", "another stream has this name now")
+}

@@ -1,0 +1,39 @@
+/** Messages that retention has discarded, and how state is protected from that. */
+
+import { formatOffset } from "./codec.js"
+import type { Request } from "./connection.js"
+import type { Endpoint } from "./endpoint.js"
+import { HeadwaterError, ignore } from "./errors.js"
+
+/** The messages between these offsets were discarded before the reader got them. */
+export interface Gap {
+  from: string
+  to: string
+}
+
+/** `wanted` is the reader's offset, and `start` is where the response begins. */
+export function gapBetween(wanted: string | undefined, start: number): Gap | undefined {
+  const from = Math.max(Number(wanted) || 0, 0)
+  return from < start ? { from: formatOffset(from), to: formatOffset(start) } : undefined
+}
+
+export const retainedOffset = (headers: Headers) => Number(headers.get("stream-retained-offset"))
+export const hasPlaceholder = (headers: Headers) => headers.has("stream-snapshot-placeholder")
+
+export function historyLost({ to }: Gap): HeadwaterError {
+  const detail = `retention has discarded the messages before ${to}, and no snapshot covers them`
+  return new HeadwaterError(410, "OFFSET_TRIMMED", `the state cannot be loaded: ${detail}`)
+}
+
+/** A rule never passes the application's snapshot, so an empty one at offset 0 makes it wait. */
+export async function protectFromRule<T>({ connection, path, pin }: Endpoint<T>, base: Request) {
+  const request = { ...base, pin }
+  const { headers } = await connection.send(path.encoded, { ...request, method: "HEAD" })
+  const discards = /max-(age|bytes|messages)/.test(headers.get("stream-retention") ?? "")
+  if (!discards || headers.has("stream-snapshot-offset")) return
+  // Below `/ds`, this would replace a concurrent snapshot, and end reads from `-1`.
+  const target = `${path.resources.replace(/^\/ds\//, "/")}/snapshot/${formatOffset(0)}`
+  await connection
+    .send(target, { ...request, method: "PUT" })
+    .catch(ignore("SNAPSHOT_STALE", "SNAPSHOT_CONFLICT"))
+}
