@@ -15,6 +15,7 @@ import { LoroDoc } from "loro-crdt"
 import { bootstrap } from "./bootstrap.mjs"
 import { frame, Unframer } from "./framing.mjs"
 import { loadTrace } from "./trace.mjs"
+import { edit, textOf, whatWasSeen } from "./updates.mjs"
 import { createStream, Writer } from "./writer.mjs"
 
 const SNAPSHOT_EVERY = 5000
@@ -47,17 +48,6 @@ export async function replayConcurrent(bucketUrl) {
   for (const [who, text] of Object.entries(replicas)) assert.equal(text, trace.endContent, who)
   return `${updates} appends by 2 writers, ${archivist.published} snapshots, `
     + `${Object.keys(replicas).length} equal replicas`
-}
-
-/** For each transaction, how many transactions of each agent its author had seen. */
-function whatWasSeen(txns) {
-  const after = []
-  const before = txns.map(({ parents, agent }) => {
-    const seen = [0, 1].map((a) => Math.max(0, ...parents.map((parent) => after[parent][a])))
-    after.push(seen.map((count, a) => (a === agent ? count + 1 : count)))
-    return seen
-  })
-  return before
 }
 
 /** Message: the transaction's number (u32 big-endian), then the Loro update, in one frame. */
@@ -111,7 +101,7 @@ class Author {
     for (const [number, { agent, patches }] of this.txns.entries()) {
       if (agent !== this.agent) continue
       await this.#see(this.seen[number][this.other])
-      this.writer.append(encode(number, this.#edit(patches)))
+      this.writer.append(encode(number, edit(this.#doc, patches)))
     }
     await this.writer.flush()
   }
@@ -133,20 +123,6 @@ class Author {
   #import(count) {
     if (count > this.#imported) this.#doc.importBatch(this.#fromOther.slice(this.#imported, count))
     this.#imported = count
-  }
-
-  #edit(patches) {
-    const from = this.#doc.version()
-    const text = textOf(this.#doc)
-    for (const [at, deleted, inserted] of patches) {
-      // Loro counts UTF-16 units here, the recording counts code points.
-      const start = text.convertPos(at, "unicode", "utf16")
-      const end = text.convertPos(at + deleted, "unicode", "utf16")
-      if (end > start) text.delete(start, end - start)
-      if (inserted) text.insert(start, inserted)
-    }
-    this.#doc.commit()
-    return this.#doc.export({ mode: "update", from })
   }
 }
 
@@ -216,10 +192,6 @@ async function readFromSnapshot(url) {
   const doc = new LoroDoc()
   doc.importBatch([start.snapshot, ...updates])
   return textOf(doc).toString()
-}
-
-function textOf(doc) {
-  return doc.getText("text")
 }
 
 /** Rejects as soon as one of the promises does; never resolves. */

@@ -7,7 +7,11 @@ const DATA = new URL("../data/", import.meta.url)
 
 /** Reads a recording; its shape is described beside the files. */
 export function loadTrace(name) {
-  return JSON.parse(gunzipSync(readFileSync(new URL(`${name}.json.gz`, DATA))).toString("utf8"))
+  return readTrace(new URL(`${name}.json.gz`, DATA))
+}
+
+export function readTrace(file) {
+  return JSON.parse(gunzipSync(readFileSync(file)).toString("utf8"))
 }
 
 /** A text whose positions count code points, as the recordings do. */
