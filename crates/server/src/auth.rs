@@ -11,6 +11,7 @@
 
 mod jwt;
 pub(crate) mod link;
+mod parent;
 #[cfg(test)]
 mod tests;
 mod token;
@@ -332,6 +333,7 @@ impl Principal {
                     && self.holder.scopes.touch(subject)
             }
         };
+        let is_known = is_known || self.auth.anonymous.scopes.touch(subject);
         Err(match self.auth.rules.conceal && !is_known {
             true if is_successor => Denied::ConcealedBucket,
             true => Denied::Concealed,
@@ -395,6 +397,11 @@ impl Principal {
         let end = now.0.div_ceil(1_000) + seconds;
         let token = link::sign_with((id, &self.holder.hash), name, &format!("{}-{end}", now.0));
         Some((token, self.ends_at.into_iter().fold(WallTime(end * 1_000), Ord::min)))
+    }
+
+    /// Whether the request has no credential.
+    pub(crate) fn is_anonymous(&self) -> bool {
+        self.who == CredentialKind::Anonymous
     }
 
     /// Whether the credential is a signed link.

@@ -68,7 +68,7 @@ struct VerificationKey {
 
 /// The fingerprint of a key that signs tokens.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Signer([u8; 32]);
+pub(super) struct Signer(pub(super) [u8; 32]);
 
 /// The data of a JWT besides its scopes.
 #[derive(Debug)]

@@ -20,11 +20,12 @@ use http::{Method, StatusCode};
 use serde_json::json;
 use tokio::time::Instant;
 
+use super::admission::principal;
 use super::body::{Body, PIECE_BYTES_MAX};
 use super::respond::{self, Answer, Failure, Reply};
 use super::signals::ConnectionSignals;
 use super::{App, long_poll, metadata, sse};
-use crate::auth::CredentialWatch;
+use crate::auth::{CredentialWatch, Principal};
 use crate::engine::{FeedItem, FeedScan, FeedWatch};
 use crate::limits::{LiveReaderPermit, MemoryPermit, SMALL_BYTES};
 use crate::metrics::{LiveKind, OpenGuard};
@@ -41,7 +42,7 @@ pub(super) async fn get(app: &Arc<App>, head: &Parts, bucket: BucketId) -> Answe
         None => {
             let scan =
                 app.engine.poll_feed(&bucket, &query.selection, query.after).wait().await??;
-            Ok(Changes::begin(app, &bucket, scan).await?.into_reply(app))
+            Ok(Changes::begin(app, principal(head).cloned(), &bucket, scan).await?.into_reply(app))
         }
         Some(Live::LongPoll) => {
             let follower = Follower::new(app, head, bucket, query, LiveKind::LongPoll)?;
@@ -60,6 +61,7 @@ pub(super) async fn get(app: &Arc<App>, head: &Parts, bucket: BucketId) -> Answe
 /// The JSON object of one response or event. It is encoded in pieces, since it may have all streams
 /// of a bucket.
 struct Changes {
+    principal: Option<Principal>,
     scan: FeedScan,
     /// Encoded text that was not sent yet. It is empty after the last piece.
     text: String,
@@ -70,12 +72,18 @@ struct Changes {
 
 impl Changes {
     /// Encodes the first piece.
-    async fn begin(app: &App, bucket: &BucketId, scan: FeedScan) -> Result<Self, Failure> {
+    async fn begin(
+        app: &App,
+        principal: Option<Principal>,
+        bucket: &BucketId,
+        scan: FeedScan,
+    ) -> Result<Self, Failure> {
         let (bucket, next, complete) = (bucket.as_str(), scan.next, scan.is_whole_listing());
         let text = format!(
             r#"{{"bucket_id":"{bucket}","next":"{next}","complete":{complete},"streams":["#
         );
-        let mut changes = Self { scan, text, has_streams: false, memory: MemoryPermit::default() };
+        let mut changes =
+            Self { principal, scan, text, has_streams: false, memory: MemoryPermit::default() };
         changes.encode(app).await?;
         if !changes.scan.is_finished() {
             changes.memory = app.room(PIECE_BYTES_MAX as u64).await?;
@@ -101,7 +109,9 @@ impl Changes {
                     self.text.push(',');
                 }
                 let entry = match item {
-                    FeedItem::Live(stream) => metadata::entry(app, &stream, "stream_id", &steps),
+                    FeedItem::Live(stream) => {
+                        metadata::entry(app, self.principal.as_ref(), &stream, "stream_id", &steps)
+                    }
                     FeedItem::Deleted(name) => {
                         json!({ "stream_id": name.local(), "status": "Deleted" })
                     }
@@ -138,6 +148,7 @@ impl Changes {
 /// A client that waits for changes.
 struct Follower {
     app: Arc<App>,
+    principal: Option<Principal>,
     watch: FeedWatch,
     after: After,
     /// The feed of the first poll, and the time of the last one.
@@ -159,6 +170,7 @@ impl Follower {
             _permit: app.live_permit(head)?,
             _counted: OpenGuard::reader(&app.worker_metrics, kind, None),
             watch: app.engine.watch_feed(bucket, query.selection),
+            principal: principal(head).cloned(),
             after: query.after,
             polled: None,
             credential_watch: app.credential_watch(head),
@@ -176,7 +188,7 @@ impl Follower {
         }
         self.polled = Some((scan.next.feed, Instant::now()));
         self.after = After::Token(scan.next);
-        Changes::begin(&self.app, bucket, scan).await
+        Changes::begin(&self.app, self.principal.clone(), bucket, scan).await
     }
 
     /// Waits for changes. At `deadline`, returns only a new token. Returns `None` when the server

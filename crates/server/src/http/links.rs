@@ -11,6 +11,7 @@ use serde_json::json;
 use super::request_body::SizeLimit;
 use super::respond::{self, Answer, Failure};
 use super::router::Call;
+use crate::auth::Denied;
 use crate::auth::link::PARAMETER;
 
 const BODY_MAX: SizeLimit = SizeLimit::fixed(8 * 1024);
@@ -47,6 +48,9 @@ pub(super) async fn sign(Call { app, head, body }: Call<'_>) -> Answer {
         let (now, subject) = (app.engine.now().wall, Subject::Stream(&name));
         let principal = auth.admit(head, now, Action::Read, subject);
         let principal = principal.map_err(|denied| app.deny(denied, subject))?;
+        if principal.is_anonymous() {
+            return Err(app.deny(Denied::Missing, subject));
+        }
         let (signed, ends_at) = principal.sign_link(&name, now, seconds).ok_or_else(|| {
             let detail = "Only an API key or the root key can sign a link.";
             Failure::problem(StatusCode::FORBIDDEN, "FORBIDDEN", "Not allowed", detail)

@@ -11,6 +11,7 @@ use http::StatusCode;
 use http::request::Parts;
 use serde_json::{Value, json};
 
+use super::admission::principal;
 use super::body::Body;
 use super::respond::{self, Answer, Failure};
 use super::{App, metadata};
@@ -46,7 +47,7 @@ pub(super) async fn list(app: &App, head: &Parts, bucket: BucketId) -> Answer {
     let steps = app.clock_steps().await?;
     let name = if bucket.is_base() { "path" } else { "stream_id" };
     let entries = streams.iter().map(|stream| {
-        let entry = metadata::entry(app, stream, name, &steps);
+        let entry = metadata::entry(app, principal(head), stream, name, &steps);
         if !options.with_attributes {
             return entry.to_string();
         }

@@ -10,6 +10,7 @@ use http::{HeaderMap, HeaderValue, header};
 use serde_json::{Value, json};
 
 use super::{App, respond};
+use crate::auth::Principal;
 
 /// The headers of [`head_headers`].
 pub(super) const HEAD: &str = "stream-closed stream-expires-at stream-extensions \
@@ -18,7 +19,12 @@ pub(super) const HEAD: &str = "stream-closed stream-expires-at stream-extensions
     stream-ttl etag stream-imported stream-copy-of";
 
 /// Sets the headers of `HEAD {stream}`.
-pub(super) fn head_headers(headers: &mut HeaderMap, metadata: &StreamMetadata) {
+pub(super) fn head_headers(
+    app: &App,
+    principal: Option<&Principal>,
+    headers: &mut HeaderMap,
+    metadata: &StreamMetadata,
+) {
     respond::insert(headers, header::CONTENT_TYPE, metadata.content.as_str());
     respond::next_offset(headers, metadata.tail);
     if metadata.closed {
@@ -32,7 +38,8 @@ pub(super) fn head_headers(headers: &mut HeaderMap, metadata: &StreamMetadata) {
     if let Some((rule, waits_for)) = metadata.rule.as_deref() {
         respond::insert(headers, h::STREAM_RETENTION, rule);
         if let Some(waits_for) = waits_for {
-            respond::insert(headers, h::STREAM_RETENTION_WAITS_FOR, wait_text(waits_for));
+            let text = wait_text(app, principal, waits_for);
+            respond::insert(headers, h::STREAM_RETENTION_WAITS_FOR, text);
         }
     }
     if metadata.is_imported() {
@@ -64,6 +71,7 @@ pub(super) fn stream_headers(headers: &mut HeaderMap, metadata: &StreamMetadata)
 /// An entry of a listing. `name` is the member that holds the stream's name.
 pub(super) fn entry(
     app: &App,
+    principal: Option<&Principal>,
     metadata: &StreamMetadata,
     name: &str,
     steps: &[ClockStep],
@@ -82,15 +90,17 @@ pub(super) fn entry(
     });
     if let Some((rule, waits_for)) = metadata.rule.as_deref() {
         entry["retention_rule"] = rule.to_string().into();
-        entry["retention_waits_for"] = waits_for.as_ref().map(wait_text).into();
+        entry["retention_waits_for"] =
+            waits_for.as_ref().map(|it| wait_text(app, principal, it)).into();
     }
     entry
 }
 
-fn wait_text(waits_for: &WaitsFor) -> String {
+fn wait_text(app: &App, principal: Option<&Principal>, waits_for: &WaitsFor) -> String {
     match waits_for {
         WaitsFor::Snapshot => "snapshot".into(),
         WaitsFor::SnapshotGrace => "snapshot-grace".into(),
+        WaitsFor::Subscription(name) if !app.may_name(principal, name) => "subscription".into(),
         WaitsFor::Subscription(name) => format!("subscription={}", encode_segment(name.id())),
     }
 }

@@ -14,6 +14,7 @@ use headwater_core::wire::resume::Reconnect;
 use http::request::Parts;
 use http::{StatusCode, header};
 
+use super::admission::principal;
 use super::body::Body;
 use super::lookup::ATTEMPTS_MAX;
 use super::metadata::head_headers;
@@ -149,12 +150,12 @@ fn nothing_yet(app: &App, head: &Parts, metadata: &StreamMetadata, beyond: &Beyo
 }
 
 /// `HEAD {stream}`: metadata. It does not extend a sliding TTL.
-pub(super) async fn head(app: &Arc<App>, stream_ref: StreamRef) -> Answer {
+pub(super) async fn head(app: &Arc<App>, head: &Parts, stream_ref: StreamRef) -> Answer {
     let metadata = app.requested_stream(&stream_ref).await?;
     let mut reply = http::Response::new(Body::empty());
     let headers = reply.headers_mut();
     app.set_state_tag(headers, metadata.tag());
-    head_headers(headers, &metadata);
+    head_headers(app, principal(head), headers, &metadata);
     headers.insert(header::CACHE_CONTROL, respond::NO_STORE);
     app.vary(headers, &metadata);
     Ok(reply)

@@ -97,7 +97,9 @@ pub(super) static ROUTES: &[Route] = &[
         name: "head",
         permission: Permission::Stream(Action::Read),
         latency: LatencyClass::Other,
-        handler: Handler::Stream(|call, stream, _| Box::pin(read::head(call.app, stream))),
+        handler: Handler::Stream(|call, stream, _| {
+            Box::pin(read::head(call.app, call.head, stream))
+        }),
         docs: Docs {
             id: "Stream",
             summary: "Get the metadata of a stream",

@@ -1,5 +1,6 @@
-//! The token of a wake: `hww_{generation}_{expiry}_{signature}`. It authorizes callbacks, acks and
-//! releases. Each subscription signs with its own secret, so its tokens end with it.
+//! The token of a wake: `hww_{generation}_{expiry}[_{parent}]_{signature}`. It authorizes callbacks,
+//! acks and releases. Each subscription signs with its own secret, so its tokens end with it.
+//! `parent` refers to the credential of a claim.
 
 use headwater_core::ids::NodeTime;
 use headwater_core::refusal::SubscriptionRefusal;
@@ -12,31 +13,43 @@ const VALID_MS: u64 = 3_600_000;
 
 const PREFIX: &str = "hww_";
 
-pub(crate) fn issue(lease: &Lease, now: NodeTime) -> String {
-    let claims = format!("{}_{}", lease.fence.generation, now.0.saturating_add(VALID_MS));
+/// What a valid token says.
+pub(crate) struct Claims<'a> {
+    pub(crate) generation: u64,
+    pub(crate) expiry: NodeTime,
+    pub(crate) parent: Option<&'a str>,
+}
+
+pub(crate) fn issue(lease: &Lease, parent: Option<&str>, now: NodeTime) -> String {
+    let mut claims = format!("{}_{}", lease.fence.generation, now.0.saturating_add(VALID_MS));
+    claims.extend(parent.into_iter().flat_map(|parent| ["_", parent]));
     format!("{PREFIX}{claims}_{}", signature(&lease.definition.secret, &claims))
 }
 
-/// Returns the generation for which `token` was issued.
-pub(crate) fn verify(
-    token: &str,
+/// Checks signature and expiry. The caller checks the parent.
+pub(crate) fn verify<'a>(
+    token: &'a str,
     subscription: &SubscriptionStatus,
     now: NodeTime,
-) -> Result<u64, SubscriptionRefusal> {
+) -> Result<Claims<'a>, SubscriptionRefusal> {
     let SubscriptionStatus { definition, progress, .. } = subscription;
-    let (generation, expiry) =
-        claims(token, &definition.secret).ok_or(SubscriptionRefusal::TokenInvalid)?;
-    let is_current = generation == progress.generation && progress.current(now).is_some();
-    if now < expiry || is_current { Ok(generation) } else { Err(SubscriptionRefusal::TokenExpired) }
+    let claims = claims(token, &definition.secret).ok_or(SubscriptionRefusal::TokenInvalid)?;
+    let is_current = claims.generation == progress.generation && progress.current(now).is_some();
+    if now < claims.expiry || is_current {
+        Ok(claims)
+    } else {
+        Err(SubscriptionRefusal::TokenExpired)
+    }
 }
 
-/// Generation and expiry, if the signature is right.
-fn claims(token: &str, secret: &Secret) -> Option<(u64, NodeTime)> {
+/// The claims of a token, if its signature is right.
+fn claims<'a>(token: &'a str, secret: &Secret) -> Option<Claims<'a>> {
     let (claims, given) = token.strip_prefix(PREFIX)?.rsplit_once('_')?;
     // `blake3::Hash` compares in constant time.
     let is_signed = blake3::Hash::from_hex(given).ok()? == signature(secret, claims);
-    let (generation, expiry) = claims.split_once('_').filter(|_| is_signed)?;
-    Some((generation.parse().ok()?, NodeTime(expiry.parse().ok()?)))
+    let mut parts = is_signed.then(|| claims.splitn(3, '_'))?;
+    let (generation, expiry) = (parts.next()?.parse().ok()?, parts.next()?.parse().ok()?);
+    Some(Claims { generation, expiry: NodeTime(expiry), parent: parts.next() })
 }
 
 fn signature(secret: &Secret, claims: &str) -> blake3::Hash {

@@ -136,7 +136,7 @@ impl WebhookSender {
             generation: lease.fence.generation,
             streams: links_json(&lease.links, engine.salt()),
             callback_url: format!("{}{path}/callback", server.trim_end_matches('/')),
-            callback_token: token::issue(lease, now.node),
+            callback_token: token::issue(lease, None, now.node),
         })?;
         let request = Request::post(url.target())
             .header(header::HOST, url.authority())

@@ -7,6 +7,7 @@ use headwater_core::values::SubscriptionConfig;
 use headwater_core::wire::subscription::STREAMS_MAX;
 use http::request::Parts;
 
+use crate::auth::Principal;
 use crate::engine::SubscriptionStatus;
 use crate::http::App;
 use crate::http::admission::principal;
@@ -28,6 +29,20 @@ impl App {
     pub(super) async fn may_see(&self, head: &Parts, status: &SubscriptionStatus) -> bool {
         let Some(principal) = principal(head) else { return true };
         self.check_all(head, status, |subject| principal.check(Action::Read, subject)).await.is_ok()
+    }
+
+    /// Whether the metadata of a stream may name a subscription. This omits links that were added
+    /// later, which may be millions: the id reveals nothing about them.
+    pub(in crate::http) fn may_name(
+        &self,
+        principal: Option<&Principal>,
+        name: &SubscriptionName,
+    ) -> bool {
+        let Some(principal) = principal else { return true };
+        let may = |action, subject: Subject<'_>| principal.check(action, subject).is_ok();
+        let definition = self.engine.with_subscription(name, |found| found.definition.clone());
+        may(Action::Subscribe, Subject::Listing(name.bucket(), name.id()))
+            && definition.is_ok_and(|it| subjects(name, &it.config).all(|it| may(Action::Read, it)))
     }
 
     /// Calls `check` for all that a subscription links or can link.

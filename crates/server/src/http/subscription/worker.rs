@@ -1,6 +1,7 @@
 //! The requests of workers (`protocol.md` §25.5, §25.6). A claim needs a credential. The others
 //! need only the token of their wake.
 
+use headwater_core::access::{Action, Subject};
 use headwater_core::ids::{StreamName, SubscriptionName};
 use headwater_core::refusal::SubscriptionRefusal;
 use headwater_core::subscription::{Ack, Fence};
@@ -10,8 +11,10 @@ use http::{StatusCode, header};
 use serde_json::json;
 
 use super::read_body;
-use crate::auth::bearer;
+use crate::auth::{Principal, bearer};
+use crate::engine::SubscriptionStatus;
 use crate::http::App;
+use crate::http::admission::principal;
 use crate::http::respond::{self, Answer, Failure};
 use crate::http::router::Call;
 use crate::wake::{links_json, token};
@@ -25,10 +28,11 @@ pub(in crate::http) async fn claim(mut call: Call<'_>, name: SubscriptionName) -
     let lease = app.engine.claim(&name, &worker)?.wait().await??;
     // Links may have been added since the check above.
     app.check_streams(head, lease.links.iter().map(|link| &link.name))?;
+    let parent = principal(head).map(Principal::reference);
     let claimed = json!({
         "wake_id": lease.fence.wake_id,
         "generation": lease.fence.generation,
-        "token": token::issue(&lease, app.engine.now().node),
+        "token": token::issue(&lease, parent.as_deref(), app.engine.now().node),
         "streams": links_json(&lease.links, app.engine.salt()),
         "lease_ttl_ms": lease.definition.config.lease_ttl_ms,
     });
@@ -89,7 +93,7 @@ impl WakeToken {
         let text = field.and_then(bearer).unwrap_or_default();
         let verified = match app.engine.subscription_now(name) {
             Ok(status) => {
-                let verified = token::verify(text, &status, app.engine.now().node);
+                let verified = generation_of(app, text, &status);
                 let is_wrong_type =
                     needs_pull_wake && status.definition.config.wake_stream().is_none();
                 if is_wrong_type && (verified.is_ok() || app.auth.is_none()) {
@@ -109,4 +113,26 @@ impl WakeToken {
     fn check(&self, fence: &Fence) -> Result<(), SubscriptionRefusal> {
         if self.generation == fence.generation { Ok(()) } else { Err(SubscriptionRefusal::Fenced) }
     }
+}
+
+/// The generation for which a token was issued, if the token and its parent are valid.
+fn generation_of(
+    app: &App,
+    token: &str,
+    status: &SubscriptionStatus,
+) -> Result<u64, SubscriptionRefusal> {
+    let (now, name) = (app.engine.now(), &status.name);
+    let claims = token::verify(token, status, now.node)?;
+    let is_valid = match (&app.auth, claims.parent) {
+        (None, _) => true,
+        (Some(auth), Some(parent)) => {
+            let subject = Subject::Listing(name.bucket(), name.id());
+            auth.is_parent_valid(parent, now.wall, Action::Subscribe, subject)
+        }
+        // A claim without a parent is from before `--auth` or an upgrade. Heartbeats do not extend it.
+        (Some(_), None) => {
+            status.definition.config.wake_stream().is_none() || now.node < claims.expiry
+        }
+    };
+    if is_valid { Ok(claims.generation) } else { Err(SubscriptionRefusal::TokenInvalid) }
 }
