@@ -393,7 +393,7 @@ mod tests {
     use super::*;
     use clap::Parser;
     use headwater_server::auth::{JwtRules, RootKey, Rules, Scopes, Source};
-    use headwater_server::config::{ObjectStore, Tls, Webhooks};
+    use headwater_server::config::{Allowed, ObjectStore, Tls, Webhooks};
     use headwater_server::cors::{Cors, Rule};
     use headwater_server::hosts::{Host, Hosts};
     use headwater_server::limits::Limits;
@@ -472,7 +472,12 @@ mod tests {
             http2_ping_interval: seconds(22),
             encoders_max: 23,
             limits: Limits { requests_max: 24, ..Limits::default() },
-            webhooks: Webhooks { loopback: Some(true), timeout: seconds(29), ca: Some("w".into()) },
+            webhooks: Webhooks {
+                loopback: Some(true),
+                allowed: vec![Allowed::Host("h".into())],
+                timeout: seconds(29),
+                ca: Some("w".into()),
+            },
             paused: true,
             dev: None,
             log_file_bytes: 15,
@@ -499,7 +504,8 @@ mod tests {
             --body-timeout 7s --drain-timeout 8s --max-append-size 9 --max-snapshot-size 10 \
             --max-header-size 11 --read-page-size 12 --max-body-memory 13 --max-connections 14 \
             --log-file-size 15 --disk-reserve 16 --must-exist \
-             --paused --snapshot-grace 35s --replay-max 17 --auth --conceal \
+             --paused --snapshot-grace 35s --webhook-allow h \
+             --replay-max 17 --auth --conceal \
             --insecure --jwt-keys https://x/keys --jwt-audience a --jwt-issuer i \
             --tls-cert c --tls-key k --tls-client-ca a --tls-client-crl r \
             --http2-max-connection-streams 18 \

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use headwater_server::config::Webhooks;
+use headwater_server::config::{Allowed, Webhooks};
 
 use crate::units::DurationArg;
 
@@ -21,6 +21,14 @@ pub(crate) struct WebhookArgs {
     )]
     webhook_loopback: Option<bool>,
 
+    /// Receivers that may be private and use http: networks, host names or *.DOMAIN,
+    /// comma-separated. Link-local and metadata addresses stay refused.
+    #[arg(
+        long, env = "HEADWATER_WEBHOOK_ALLOW", value_name = "CIDR|HOST,…", value_delimiter = ',',
+        value_parser = Allowed::parse, help_heading = WEBHOOKS
+    )]
+    webhook_allow: Vec<Allowed>,
+
     /// Time for a webhook request and its response.
     #[arg(
         long, env = "HEADWATER_WEBHOOK_TIMEOUT", value_name = "DURATION",
@@ -37,6 +45,7 @@ impl WebhookArgs {
     pub(crate) fn into_settings(self) -> Webhooks {
         Webhooks {
             loopback: self.webhook_loopback,
+            allowed: self.webhook_allow,
             timeout: self.webhook_timeout.0,
             ca: self.webhook_ca,
         }

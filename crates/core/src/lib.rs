@@ -26,5 +26,6 @@ pub mod stream;
 pub mod subscription;
 pub mod units;
 pub mod values;
+pub mod webhook_policy;
 pub mod webhook_url;
 pub mod wire;

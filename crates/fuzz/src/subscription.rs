@@ -7,6 +7,7 @@ use headwater_core::glob::Glob;
 use headwater_core::ids::{BucketId, NodeTime, SubscriptionName};
 use headwater_core::retention_rule::RetentionRule;
 use headwater_core::values::{Definition, Secret};
+use headwater_core::webhook_policy::{Allowed, WebhookPolicy};
 use headwater_core::webhook_url::WebhookUrl;
 use headwater_core::wire::changes::{After, ChangeToken, ChangesQuery};
 use headwater_core::wire::path::{self, Target};
@@ -23,10 +24,13 @@ pub(crate) fn run(data: &[u8]) {
             assert_eq!(RetentionRule::parse(&rule.to_string()), Ok(rule));
         }
         if let Ok(glob) = Glob::parse(line) {
-            assert!(!glob.matches(next) || next.starts_with(glob.prefix()), "the index finds it");
+            assert!(!glob.matches(next) || has_literal_parts(&glob, next), "the index finds it");
         }
         if let Ok(url) = WebhookUrl::parse(line) {
-            assert!(url.is_https() || url.check(false).is_err());
+            assert!(url.is_https() || WebhookPolicy::default().check(&url).is_err());
+            let policy =
+                WebhookPolicy { loopback: true, allowed: Vec::from_iter(Allowed::parse(next)) };
+            assert!(policy.check_address(&url, [169, 254, 0, 1].into()).is_err(), "link-local");
             let request = http::Request::post(url.target()).header("host", url.authority());
             assert!(request.body(()).is_ok(), "it can be sent");
         }
@@ -43,11 +47,20 @@ pub(crate) fn run(data: &[u8]) {
     }
 }
 
+fn has_literal_parts(glob: &Glob, name: &str) -> bool {
+    let rest = name.strip_prefix(glob.prefix()).and_then(|rest| {
+        glob.infixes().try_fold(rest, |rest, infix| Some(rest.split_once(infix)?.1))
+    });
+    rest.is_some_and(|rest| rest.ends_with(glob.suffix()))
+}
+
 /// Recovery must be able to read each configuration that is accepted.
 fn body(bucket: &BucketId, data: &[u8]) {
     let Ok(body) = SubscriptionBody::parse(bucket, data) else { return };
     assert!(body.ack().map_or(0, |ack| ack.offsets.len()) <= STREAMS_MAX);
-    let Ok(config) = body.config() else { return };
+    assert!(body.cursors().map_or(0, |cursors| cursors.len()) <= STREAMS_MAX);
+    let (update, Ok(config)) = (body.update(), body.config()) else { return };
+    assert!(update.ok().is_none_or(|update| update.pattern == config.pattern));
     let (created_at, secret, server_url) = (NodeTime(0), Secret([0; 32]), String::new());
     let created = SubscriptionChange::Created(Arc::new(Definition {
         config,

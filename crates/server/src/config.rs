@@ -5,6 +5,8 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use crate::auth::Rules;
+pub use headwater_core::webhook_policy::Allowed;
+use headwater_core::webhook_policy::WebhookPolicy;
 pub use headwater_objects::StoreUrl;
 
 pub use crate::certificates::Tls;
@@ -219,6 +221,8 @@ pub struct Webhooks {
     /// Whether receivers may be on the server's own machine. `None` allows it for a server that is
     /// set up for development: on loopback, without credentials, public URL or proxies.
     pub loopback: Option<bool>,
+    /// Networks and hosts that may be private, and may use `http`.
+    pub allowed: Vec<Allowed>,
     /// How long a request may take, from the lookup of the host to the end of the response.
     pub timeout: Duration,
     /// A PEM file with CA certificates to trust, besides those that browsers trust.
@@ -227,7 +231,7 @@ pub struct Webhooks {
 
 impl Default for Webhooks {
     fn default() -> Self {
-        Self { loopback: None, timeout: Duration::from_secs(30), ca: None }
+        Self { loopback: None, allowed: Vec::new(), timeout: Duration::from_secs(30), ca: None }
     }
 }
 
@@ -237,14 +241,15 @@ impl Config {
         if self.tls.is_some() { "https" } else { "http" }
     }
 
-    /// See [`Webhooks::loopback`].
-    pub(crate) fn allows_loopback_webhooks(&self) -> bool {
-        self.webhooks.loopback.unwrap_or(
+    /// Where webhooks may be sent.
+    pub(crate) fn webhook_policy(&self) -> WebhookPolicy {
+        let loopback = self.webhooks.loopback.unwrap_or(
             self.listen.ip().is_loopback()
                 && self.auth.is_none()
                 && self.public_url.is_none()
                 && self.trusted_proxies.is_empty(),
-        )
+        );
+        WebhookPolicy { loopback, allowed: self.webhooks.allowed.clone() }
     }
 
     /// The longest allowed request body, in bytes.

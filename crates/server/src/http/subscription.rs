@@ -49,8 +49,7 @@ pub(super) async fn create(mut call: Call<'_>, name: SubscriptionName) -> Answer
             app.check(head, Action::Append, Subject::Stream(stream))?;
         }
         Destination::Webhook(url) => {
-            let checked = url.check(app.config.allows_loopback_webhooks());
-            checked.map_err(SubscriptionRefusal::UrlRejected)?;
+            app.config.webhook_policy().check(url).map_err(SubscriptionRefusal::UrlRejected)?;
             app.engine.add_webhook_key(false)?.wait().await?;
         }
     }

@@ -8,6 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use headwater_core::refusal::SubscriptionRefusal;
 use headwater_core::subscription::WebhookResult;
+use headwater_core::webhook_policy::WebhookPolicy;
 use headwater_core::webhook_url::WebhookUrl;
 use headwater_core::wire::path;
 use http::{Request, header};
@@ -53,7 +54,7 @@ struct Notification<'a> {
 pub(crate) struct WebhookSender {
     resolver: Resolver,
     tls: TlsConnector,
-    allows_loopback: bool,
+    policy: WebhookPolicy,
     timeout: Duration,
     public_url: Option<String>,
 }
@@ -68,7 +69,7 @@ impl WebhookSender {
         Ok(Self {
             resolver: Resolver::default(),
             tls: Arc::new(tls).into(),
-            allows_loopback: config.allows_loopback_webhooks(),
+            policy: config.webhook_policy(),
             timeout: config.webhooks.timeout,
             public_url: config.public_url.clone(),
         })
@@ -102,14 +103,14 @@ impl WebhookSender {
         }
     }
 
-    /// Connects to the first address of the host that answers. All its addresses must be allowed.
+    /// Connects to the first allowed address of the host that answers.
     async fn connect(&self, url: &WebhookUrl) -> Result<TcpStream, Failed> {
-        let addresses = self.resolver.resolve(url.host()).await?;
-        for address in &addresses {
-            let checked = url.check_address(*address, self.allows_loopback);
-            checked.map_err(|rule| SubscriptionRefusal::UrlRejected(rule).to_string())?;
-        }
-        let (last, others) = addresses.split_last().ok_or("the host has no address")?;
+        let mut addresses = self.resolver.resolve(url.host()).await?;
+        let mut rule = "its host has no address";
+        addresses
+            .retain(|it| self.policy.check_address(url, *it).map_err(|why| rule = why).is_ok());
+        let rejected = || SubscriptionRefusal::UrlRejected(rule).to_string();
+        let (last, others) = addresses.split_last().ok_or_else(rejected)?;
         let connect = |address| TcpStream::connect((address, url.port()));
         for address in others {
             if let Ok(Ok(socket)) = tokio::time::timeout(CONNECT_TIMEOUT, connect(*address)).await {

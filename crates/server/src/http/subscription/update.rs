@@ -16,8 +16,7 @@ pub(in crate::http) async fn update(mut call: Call<'_>, name: SubscriptionName) 
     let update = read_body(&mut call, &name, SubscriptionBody::update).await?;
     app.visible_subscription(head, &name).await?;
     if let Some(url) = &update.url {
-        let checked = url.check(app.config.allows_loopback_webhooks());
-        checked.map_err(SubscriptionRefusal::UrlRejected)?;
+        app.config.webhook_policy().check(url).map_err(SubscriptionRefusal::UrlRejected)?;
     }
     app.engine.update_subscription(&name, update)?.wait().await??;
     app.settle_pending(&name).await;
