@@ -59,6 +59,7 @@ async fn run(engine: Arc<Engine>, sender: Arc<WebhookSender>) {
     let mut next_round = Instant::now();
     loop {
         let batch_ends = Instant::now() + BATCH_INTERVAL;
+        sender.close_idle_connections();
         engine.distribute_changes();
         while engine.drive_subscriptions() && Instant::now() < batch_ends {
             tokio::task::yield_now().await;

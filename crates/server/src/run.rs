@@ -92,7 +92,8 @@ pub(crate) fn run_until(
         None => None,
     };
     let prepared = prepare(config.clone())?;
-    let webhooks = WebhookSender::new(&config).map_err(RunError::Certificate)?;
+    let webhooks =
+        WebhookSender::new(&config, prepared.shares.webhooks).map_err(RunError::Certificate)?;
     let (traces, store) = (prepared.traces.clone(), config.store.durable_in.clone());
     let (metrics, shares) = (Arc::clone(&prepared.metrics), prepared.shares);
     let starter = Starter { config, clock, metrics, shares };

@@ -1,6 +1,7 @@
 //! Wakes as workers get them (`protocol.md` §25): their JSON, their tokens, and the signed webhook
 //! requests that carry them.
 
+mod pool;
 mod resolver;
 pub(crate) mod signing;
 pub(crate) mod token;

@@ -56,7 +56,7 @@ impl SteppedServer {
             }
             join(frontend)
         });
-        let webhooks = WebhookSender::new(config).map_err(RunError::Certificate)?;
+        let webhooks = WebhookSender::new(config, 1).map_err(RunError::Certificate)?;
         Ok(Self { address, engine, webhooks, runtime: runtime()?, stop, log_writer })
     }
 

@@ -1,5 +1,5 @@
-//! Sends webhook requests. The host is resolved for each request, and the connection goes to the
-//! very address that was checked. Redirects and proxies are not used.
+//! Sends webhook requests. The host is resolved for each connection, which goes to the very
+//! address that was checked. Redirects and proxies are not used.
 
 use std::error::Error;
 use std::sync::Arc;
@@ -11,17 +11,17 @@ use headwater_core::subscription::WebhookResult;
 use headwater_core::webhook_policy::WebhookPolicy;
 use headwater_core::webhook_url::WebhookUrl;
 use headwater_core::wire::path;
-use http::{Request, header};
+use http::{Request, Response, header};
 use http_body_util::{BodyExt as _, Full, LengthLimitError, Limited};
-use hyper_util::rt::TokioIo;
+use hyper::body::Incoming;
 use serde::Serialize;
 use serde_json::Value;
-use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::rustls::ClientConfig;
 use tokio_rustls::rustls::pki_types::ServerName;
 
+use super::pool::{Connection, Pool, RESPONSE_BYTES_MAX};
 use super::resolver::Resolver;
 use super::signing::SigningKey;
 use super::{LinkJson, links_json, token};
@@ -29,9 +29,6 @@ use crate::certificates::to_owner::public_roots;
 use crate::certificates::{BadCertificate, certificates};
 use crate::config::Config;
 use crate::engine::{Delivery, Engine};
-
-/// The longest head and the longest body of a response that are read, in bytes.
-const RESPONSE_BYTES_MAX: usize = 32 * 1024;
 
 /// How long a connection may take before the next address of the host is tried.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
@@ -52,6 +49,7 @@ struct Notification<'a> {
 }
 
 pub(crate) struct WebhookSender {
+    pool: Pool,
     resolver: Resolver,
     tls: TlsConnector,
     policy: WebhookPolicy,
@@ -60,19 +58,24 @@ pub(crate) struct WebhookSender {
 }
 
 impl WebhookSender {
-    pub(crate) fn new(config: &Config) -> Result<Self, BadCertificate> {
+    pub(crate) fn new(config: &Config, descriptors: usize) -> Result<Self, BadCertificate> {
         let mut roots = public_roots();
         if let Some(file) = &config.webhooks.ca {
             roots.add_parsable_certificates(certificates(file)?);
         }
         let tls = ClientConfig::builder().with_root_certificates(roots).with_no_client_auth();
         Ok(Self {
+            pool: Pool::new(descriptors.min(config.limits.subscriptions.deliveries_max)),
             resolver: Resolver::default(),
             tls: Arc::new(tls).into(),
             policy: config.webhook_policy(),
             timeout: config.webhooks.timeout,
             public_url: config.public_url.clone(),
         })
+    }
+
+    pub(crate) fn close_idle_connections(&self) {
+        self.pool.close_idle();
     }
 
     /// Sends one request, and records its result.
@@ -91,16 +94,47 @@ impl WebhookSender {
         delivery: &mut Delivery,
     ) -> Result<WebhookResult, Failed> {
         (&mut delivery.durable).await?;
-        let socket = self.connect(&delivery.url).await?;
-        socket.set_nodelay(true)?;
         let request = self.request(engine, delivery).await?;
-        if delivery.url.is_https() {
-            let name = ServerName::try_from(delivery.url.host().to_owned())?;
-            let socket = Box::new(Box::pin(self.tls.connect(name, socket)).await?);
-            exchange(socket, request).await
-        } else {
-            exchange(socket, request).await
+        // The receiver may have closed an unused connection just now. That is no failed delivery.
+        if let Some(mut used) = self.pool.take(&delivery.url)
+            && let Ok(response) = used.sender.send_request(request.clone()).await
+        {
+            return self.result(used, response).await;
         }
+        let mut new = self.open(&delivery.url).await?;
+        let response = new.sender.send_request(request).await?;
+        self.result(new, response).await
+    }
+
+    /// Reads a response, and keeps its connection if the response was complete.
+    async fn result(
+        &self,
+        connection: Connection,
+        response: Response<Incoming>,
+    ) -> Result<WebhookResult, Failed> {
+        if !response.status().is_success() {
+            return Err(format!("the receiver answered {}", response.status().as_u16()).into());
+        }
+        let body: Value =
+            match Limited::new(response.into_body(), RESPONSE_BYTES_MAX).collect().await {
+                Ok(body) => serde_json::from_slice(&body.to_bytes()).unwrap_or_default(),
+                Err(error) if error.is::<LengthLimitError>() => return Ok(WebhookResult::Accepted),
+                Err(error) => return Err(error),
+            };
+        self.pool.put(connection);
+        Ok(if body["done"] == true { WebhookResult::Done } else { WebhookResult::Accepted })
+    }
+
+    async fn open(&self, url: &WebhookUrl) -> Result<Connection, Failed> {
+        let permit = self.pool.permit().ok_or("all connections for webhooks are in use")?;
+        let socket = self.connect(url).await?;
+        socket.set_nodelay(true)?;
+        if !url.is_https() {
+            return Ok(Connection::start(socket, url, permit).await?);
+        }
+        let name = ServerName::try_from(url.host().to_owned())?;
+        let socket = Box::new(Box::pin(self.tls.connect(name, socket)).await?);
+        Ok(Connection::start(socket, url, permit).await?)
     }
 
     /// Connects to the first allowed address of the host that answers.
@@ -142,40 +176,8 @@ impl WebhookSender {
         let request = Request::post(url.target())
             .header(header::HOST, url.authority())
             .header(header::USER_AGENT, concat!("headwater/", env!("CARGO_PKG_VERSION")))
-            .header(header::CONNECTION, "close")
             .header(header::CONTENT_TYPE, "application/json")
             .header("webhook-signature", key.sign(&body, now.wall));
         Ok(request.body(body.into())?)
-    }
-}
-
-/// Sends a request over a new connection, and reads its response.
-async fn exchange(
-    socket: impl AsyncRead + AsyncWrite + Unpin,
-    request: Request<Full<Bytes>>,
-) -> Result<WebhookResult, Failed> {
-    let mut http1 = hyper::client::conn::http1::Builder::new();
-    let (mut sender, connection) =
-        http1.max_buf_size(RESPONSE_BYTES_MAX).handshake(TokioIo::new(socket)).await?;
-    let response = async {
-        let response = sender.send_request(request).await?;
-        if !response.status().is_success() {
-            return Err(format!("the receiver answered {}", response.status().as_u16()).into());
-        }
-        let body = match Limited::new(response.into_body(), RESPONSE_BYTES_MAX).collect().await {
-            Ok(body) => serde_json::from_slice(&body.to_bytes()).unwrap_or_default(),
-            Err(error) if error.is::<LengthLimitError>() => Value::Null,
-            Err(error) => return Err(error),
-        };
-        Ok(if body["done"] == true { WebhookResult::Done } else { WebhookResult::Accepted })
-    };
-    // An error of the connection also ends the response, unless that is complete already.
-    let connection = async {
-        let _reported_by_the_response = connection.await.is_err();
-        std::future::pending().await
-    };
-    tokio::select! {
-        result = response => result,
-        never = connection => never,
     }
 }
