@@ -140,6 +140,10 @@ struct Tracked {
     unclaimed: Option<(StreamId, Offset)>,
     /// Whether its last entry could not be written.
     has_write_error: bool,
+    /// Streams that have ended, and whose cursors could not be removed yet.
+    stale_cursors: Vec<StreamId>,
+    /// The last stream that it has skipped at the limit of links.
+    skipped: Option<StreamId>,
 }
 
 /// What has happened since the start.
@@ -255,6 +259,8 @@ impl Tracker {
             in_flight: None,
             unclaimed: None,
             has_write_error: false,
+            stale_cursors: Vec::new(),
+            skipped: None,
         });
         let Ok(tracked) = tracked else { return no };
         engine.subscriptions.incoming.lock().get_or_insert_default();
@@ -384,7 +390,8 @@ impl Tracker {
 
     /// Does what is due for a subscription, or sets its timer.
     fn advance(&mut self, engine: &Engine, no: SubscriptionNo) {
-        let Some(tracked) = self.tracked.get(&no) else { return };
+        let removed = self.remove_stale_cursors(engine, no);
+        let Some(tracked) = removed.and(self.tracked.get(&no)) else { return };
         let is_event_lost = tracked.unclaimed.is_some_and(|(id, at)| at < engine.readable_from(id));
         let found = engine.with_subscription(&tracked.name, |found| {
             let Progress { wake, generation, .. } = &found.progress;

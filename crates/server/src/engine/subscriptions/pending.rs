@@ -21,7 +21,7 @@ const WAKE_STREAMS_MAX: usize = 500;
 const WAKE_NAME_BYTES: usize = 16 * 1024;
 
 /// How long a subscription waits for its next scan after it has hit the limit of links.
-pub(super) const OVER_LIMIT_REST_MS: u64 = 10_000;
+const OVER_LIMIT_REST_MS: u64 = 10_000;
 
 /// The pending streams of one subscription.
 #[derive(Default)]
@@ -178,8 +178,9 @@ impl Tracker {
             let has_cursor =
                 engine.with_subscription(&tracked.name, |it| it.cursors.contains_key(&id));
             self.remove_pending(no, id);
-            if has_cursor == Ok(true) {
-                self.submit_own(engine, no, Verb::RemoveCursor(id));
+            if let Some(tracked) = self.tracked.get_mut(&no).filter(|_| has_cursor == Ok(true)) {
+                tracked.stale_cursors.push(id);
+                self.remove_stale_cursors(engine, no);
             }
             return;
         };
@@ -205,7 +206,7 @@ impl Tracker {
         retained: Offset,
         written_at: NodeTime,
     ) -> Option<()> {
-        let Tracked { name, pending, .. } = self.tracked.get_mut(&no)?;
+        let Tracked { name, pending, skipped, .. } = self.tracked.get_mut(&no)?;
         let (id, links) = (link.stream?, &mut self.buckets.get_mut(name.bucket())?.links);
         let is_new_link = link.kind == LinkType::Glob && link.acked.is_none();
         let was_new_link = pending.is_new_link(id);
@@ -215,6 +216,7 @@ impl Tracker {
                 subscription,
                 "a new stream causes no wake: raise --max-subscription-links"
             );
+            *skipped = Some(id);
             self.over_limit.set_earlier(no, engine.now().node.plus(OVER_LIMIT_REST_MS));
             return None;
         }
@@ -242,6 +244,19 @@ impl Tracker {
         if pending.is_empty() {
             pending.since = None;
             self.timers.set(no, NodeTime(0));
+        }
+        Some(())
+    }
+
+    /// `None` after a failed write. The timer of the subscription then leads to the next attempt.
+    pub(super) fn remove_stale_cursors(
+        &mut self,
+        engine: &Engine,
+        no: SubscriptionNo,
+    ) -> Option<()> {
+        while let Some(id) = self.tracked.get(&no)?.stale_cursors.last().copied() {
+            self.submit_own(engine, no, Verb::RemoveCursor(id))?;
+            self.tracked.get_mut(&no)?.stale_cursors.pop();
         }
         Some(())
     }

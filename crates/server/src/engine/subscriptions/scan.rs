@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use headwater_core::ids::{BucketId, NodeTime, StreamId};
 use headwater_core::subscription::PageSize;
 
-use super::pending::{LINKS_A_STEP, OVER_LIMIT_REST_MS, after};
+use super::pending::{LINKS_A_STEP, after};
 use super::{SubscriptionNo, Tracker};
 use crate::engine::Engine;
 
@@ -16,8 +16,8 @@ pub(super) const SCAN_PAGE: PageSize = PageSize { links: LINKS_A_STEP, candidate
 /// The scans in progress.
 #[derive(Default)]
 pub(super) struct Scans {
-    /// After a start, each stream of a bucket is examined once, for all its subscriptions. The value
-    /// is the last name that was examined.
+    /// After a start, each stream of a bucket is examined once, for all its subscriptions. The
+    /// value is the last name that was examined.
     buckets: BTreeMap<BucketId, String>,
     subscriptions: BTreeMap<SubscriptionNo, Scan>,
 }
@@ -49,13 +49,13 @@ impl Scans {
 impl Tracker {
     /// Does one step of any scan. Returns false if there is none.
     pub(super) fn scan_any(&mut self, engine: &Engine) -> bool {
-        let now = engine.now().node;
-        let waited = self.over_limit.pop(now).and_then(|no| self.tracked.get_key_value(&no));
-        if let Some((no, tracked)) = waited {
-            let [_, links] = self.quotas(tracked.name.bucket());
-            match links.check_links(1) {
-                Ok(()) => self.scans.begin(*no),
-                Err(_full) => self.over_limit.set(*no, now.plus(OVER_LIMIT_REST_MS)),
+        if let Some(no) = self.over_limit.pop(engine.now().node) {
+            // A scan is of use only if the last stream is not skipped again.
+            if let Some(id) = self.tracked.get(&no).and_then(|tracked| tracked.skipped) {
+                self.check(engine, no, id);
+            }
+            if !self.over_limit.contains(no) {
+                self.scans.begin(no);
             }
             return true;
         }
