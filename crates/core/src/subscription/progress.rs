@@ -123,7 +123,7 @@ impl Progress {
         (self.stalls >= STALLS_DELAYED).then_some(match self.last_stall {
             Stall::Released => "the worker has ended its wake without acknowledging a message",
             Stall::LeaseExpired => "the lease has ended without an acknowledged message",
-            Stall::Unclaimed => "no worker has claimed the wake",
+            Stall::Unclaimed => "no worker has claimed the previous wake",
             Stall::EventLost => "the wake event was discarded before a worker claimed the wake",
         })
     }

@@ -71,8 +71,8 @@ impl Subscription {
         Ok(vec![Change::Progressed(progress), Change::Announced(pending.to_vec())])
     }
 
-    /// The positions of an ack that have no effect, because their stream or link has ended since the
-    /// wake began. The worker could not know that, so its other positions still apply.
+    /// The positions of an ack that have no effect, because their stream or link has ended since
+    /// the wake began. The worker could not know that, so its other positions still apply.
     pub fn skipped<'a>(&self, positions: &'a [Position]) -> impl Iterator<Item = &'a Position> {
         let announced = by_name(&self.announced);
         positions.iter().filter(move |at| self.skips(at, announced.get(&at.name).copied()))

@@ -1,8 +1,8 @@
 //! Credentials that are derived from another one, such as the token of a claim. They carry a
 //! reference to their parent, and end with it.
 //!
-//! A reference is `anonymous`, `key.{id}.{fingerprint}` or `jwt.{expiry}.{signer}`. It is no secret,
-//! and the derived credential must sign it.
+//! A reference is `anonymous`, `key.{id}.{fingerprint}` or `jwt.{expiry}.{signer}`. It is no
+//! secret, and the derived credential must sign it.
 
 use headwater_core::access::{Action, KeyHash, KeyId, Subject};
 use headwater_core::ids::WallTime;

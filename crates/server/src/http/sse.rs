@@ -37,8 +37,8 @@ use crate::random;
 
 pub(crate) use self::shared::Events;
 
-/// `is_relative`: whether the URL names a relative start. A reconnect cannot find that again, so the
-/// event ids then have the end of `max_records`.
+/// `is_relative`: whether the URL names a relative start. A reconnect cannot find that again, so
+/// the event ids then have the end of `max_records`.
 pub(super) async fn read(
     app: &Arc<App>,
     head: &Parts,

@@ -1,6 +1,6 @@
-//! The token of a wake: `hww_{generation}_{expiry}[_{parent}]_{signature}`. It authorizes callbacks,
-//! acks and releases. Each subscription signs with its own secret, so its tokens end with it.
-//! `parent` refers to the credential of a claim.
+//! The token of a wake: `hww_{generation}_{expiry}[_{parent}]_{signature}`. It authorizes
+//! callbacks, acks and releases. Each subscription signs with its own secret, so its tokens end
+//! with it. `parent` refers to the credential of a claim.
 
 use headwater_core::ids::NodeTime;
 use headwater_core::refusal::SubscriptionRefusal;

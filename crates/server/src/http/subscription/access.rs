@@ -1,5 +1,5 @@
-//! Who may see a subscription. The routes require the action `subscribe`. A subscription reveals the
-//! names and tails of its streams, so each route that shows one also requires `read` on those.
+//! Who may see a subscription. The routes require the action `subscribe`. A subscription reveals
+//! the names and tails of its streams, so each route that shows one also requires `read` on those.
 
 use headwater_core::access::{Action, Subject};
 use headwater_core::ids::{StreamName, SubscriptionName};

@@ -129,7 +129,8 @@ fn generation_of(
             let subject = Subject::Listing(name.bucket(), name.id());
             auth.is_parent_valid(parent, now.wall, Action::Subscribe, subject)
         }
-        // A claim without a parent is from before `--auth` or an upgrade. Heartbeats do not extend it.
+        // A claim without a parent is from before `--auth` or an upgrade. Heartbeats do not extend
+        // it.
         (Some(_), None) => {
             status.definition.config.wake_stream().is_none() || now.node < claims.expiry
         }
