@@ -129,6 +129,18 @@ class Alerts(unittest.TestCase):
         self.assertEqual(self.fires(series, 30), set())
         self.assertEqual(self.fires(series, 36), {("HeadwaterSubscriptionBehind", "a:4437")})
 
+    def test_discarded_pending_messages_fire_for_retention_only(self):
+        alert = ("HeadwaterPendingMessagesDiscarded", "a:4437")
+        for cause, expected in [("retention", {alert}), ("deletion", set())]:
+            name = f'headwater_subscription_discarded_bytes_total{{cause="{cause}",{A}}}'
+            series = {**SERVERS, name: "0x20 70x180"}
+            self.assertEqual(self.fires(series, 10), expected)
+            self.assertEqual(self.fires(series, 30), set())
+
+    def test_a_subscription_at_the_link_limit_fires(self):
+        series = {**SERVERS, f"headwater_subscriptions_at_link_limit{{{A}}}": "1x200"}
+        self.assertEqual(self.fires(series, 10), {("HeadwaterSubscriptionLinkLimit", "a:4437")})
+
     def test_a_cluster_needs_one_owner_and_a_replica_must_follow(self):
         standby = {**SERVERS, f"headwater_cluster_owner{{{A}}}": line(0, 0, 200)}
         owner = {f"headwater_cluster_owner{{{B}}}": line(1, 0, 200)}

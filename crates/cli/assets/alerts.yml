@@ -241,3 +241,24 @@ groups:
           description: >-
             Messages are pending. `headwater subscription ls BUCKET` shows for which subscriptions.
             Start their workers, or remove unused ones. Retention rules can discard pending messages.
+
+      - alert: HeadwaterPendingMessagesDiscarded
+        expr: increase(headwater_subscription_discarded_bytes_total{cause="retention"}[15m]) > 0
+        labels:
+          severity: ticket
+        annotations:
+          summary: "{{ $labels.instance }} has discarded messages before a subscriber had them"
+          description: >-
+            The server's log names the subscriptions and streams, and the next wakes report the
+            gaps. With max-unacked-age, a retention rule waits for subscribers.
+
+      - alert: HeadwaterSubscriptionLinkLimit
+        expr: headwater_subscriptions_at_link_limit > 0
+        for: 5m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "New streams of {{ $labels.instance }} cause no wakes"
+          description: >-
+            `headwater subscription ls BUCKET` shows the links of a bucket. Delete streams or
+            subscriptions, or raise --max-subscription-links.
