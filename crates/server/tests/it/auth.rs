@@ -408,3 +408,17 @@ fn a_browser_that_comes_back_reads_on_where_it_was() {
     let request = get("/demo/s?offset=-1").header("Last-Event-ID", offset(3));
     assert_eq!(server.send(request).expect(200).text(), "onetwo");
 }
+
+#[test]
+fn a_stream_that_anonymous_scopes_show_is_not_concealed() {
+    let rules =
+        Rules { anonymous: Scopes::parse("demo/open:read").unwrap(), conceal: true, ..rules() };
+    let server = Headwater::with(|config| config.auth = Some(rules));
+    let token = token(&server, &["demo/other:read"]);
+    for (path, status) in [("/demo/open", 403), ("/demo/closed", 404)] {
+        stream(&server, path);
+        server.send(bearer(post(path).text("x"), &token)).expect(status);
+        let link = post("/-/links").json(json!({ "path": path }).to_string());
+        server.send(link).problem(401, "UNAUTHORIZED");
+    }
+}

@@ -13,6 +13,7 @@ mod clients;
 mod clock;
 mod compression;
 mod conditions;
+mod copies;
 mod cors;
 mod damage;
 mod forks;

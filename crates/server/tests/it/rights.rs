@@ -52,16 +52,17 @@ enum End {
     Forbidden,
 }
 
-/// The table turned round, by path: what GET and HEAD, PUT, POST and DELETE need.
-fn table() -> BTreeMap<String, [String; 4]> {
+/// The table turned round, by path: what GET and HEAD, PUT, POST, DELETE and PATCH need.
+fn table() -> BTreeMap<String, [String; 5]> {
     let page = include_str!("../../../../docs/access.md");
     let (_, rows) = page.split_once("| action | allows |").unwrap();
-    let mut table = BTreeMap::<String, [String; 4]>::new();
+    let mut table = BTreeMap::<String, [String; 5]>::new();
     for row in rows.lines().skip(2).take_while(|line| line.starts_with('|')) {
         let (action, requests) = row.trim_matches(['|', ' ']).split_once(" | ").unwrap();
         let mut column = None;
         for word in requests.split_whitespace().map(|word| word.trim_end_matches([',', ';'])) {
-            let method = ["GET", "PUT", "POST", "DELETE"].iter().position(|name| *name == word);
+            let method =
+                ["GET", "PUT", "POST", "DELETE", "PATCH"].iter().position(|name| *name == word);
             column = method.or(column);
             if let (Some(at), true) = (column, word.starts_with('`')) {
                 let row = table.entry(word.trim_matches('`').to_owned()).or_default();
@@ -112,6 +113,7 @@ fn operations(server: &Headwater) -> Vec<Operation> {
                 "put" => 1,
                 "post" => 2,
                 "delete" => 3,
+                "patch" => 4,
                 other => panic!("no column for {other}"),
             };
             let mut needs = rows.into_iter().flatten().map(|row| &row[at]);
@@ -123,7 +125,7 @@ fn operations(server: &Headwater) -> Vec<Operation> {
         }
     }
     let named = |at: usize| table.values().filter(|row| !row[at].is_empty()).count();
-    assert!(all.len() > (0..4).map(named).sum::<usize>(), "only {}", all.len());
+    assert!(all.len() > (0..5).map(named).sum::<usize>(), "only {}", all.len());
     all
 }
 

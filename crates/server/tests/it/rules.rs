@@ -89,7 +89,7 @@ impl Log {
         assert_eq!(listing["streams"][0]["retention_waits_for"], json!(expected));
         for reason in ["snapshot", "subscription"] {
             let series = format!("headwater_retention_waiting_streams{{reason=\"{reason}\"}}");
-            let waits = expected.is_some_and(|text| text.starts_with(reason));
+            let waits = expected.is_some_and(|text| text.split('=').next() == Some(reason));
             check(&self.server, &[(&series, waits.into())]);
         }
     }

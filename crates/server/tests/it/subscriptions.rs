@@ -4,14 +4,18 @@
 mod acks;
 mod capacity;
 mod destinations;
+mod gaps;
 mod keys;
 mod links;
+mod paused;
 mod pull;
 mod receiver;
 mod requests;
 mod restarts;
 mod retries;
 mod scopes;
+mod stalls;
+mod updates;
 mod webhooks;
 
 use std::time::Duration;
@@ -22,7 +26,9 @@ use serde_json::{Value, json};
 use self::receiver::Receiver;
 use crate::auth::bearer;
 use crate::clock::{Jumping, SECOND};
-use crate::support::{Answer, Headwater, Request, delete, eventually, get, offset, post, put};
+use crate::support::{
+    Answer, Headwater, Request, delete, eventually, get, offset, post, put, request,
+};
 
 /// The subscription of most tests.
 pub(crate) const SUB: Subscription = Subscription("/-/subscriptions/demo/sub");
@@ -99,7 +105,11 @@ fn ranges(object: &Value) -> Vec<String> {
     let range = |link: &Value| {
         let number = |name: &str| link[name].as_str().unwrap().parse::<i64>().unwrap();
         let (cursor, tail) = (number("acked_offset"), number("tail_offset"));
-        assert_eq!(link["has_pending"], tail > cursor.max(0), "{link}");
+        assert_eq!(
+            link["has_pending"],
+            tail > cursor.max(0) || link["discarded"].is_object(),
+            "{link}"
+        );
         format!("{} {cursor}..{tail}", link["path"].as_str().unwrap())
     };
     object["streams"].as_array().unwrap().iter().map(range).collect()
@@ -110,7 +120,7 @@ fn ranges(object: &Value) -> Vec<String> {
 pub(crate) struct Subscription(pub(crate) &'static str);
 
 impl Subscription {
-    fn put(self, config: &Value) -> Request {
+    pub(crate) fn put(self, config: &Value) -> Request {
         put(self.0).json(config.to_string())
     }
 
@@ -139,6 +149,20 @@ impl Subscription {
         self.show(server)["last_error"].as_str().unwrap().to_owned()
     }
 
+    fn patch(self, body: &Value) -> Request {
+        request("PATCH", self.0).json(body.to_string())
+    }
+
+    #[track_caller]
+    fn send_patch(self, server: &Headwater, body: &Value) -> Value {
+        server.send(self.patch(body)).expect(200).value()
+    }
+
+    fn seek(self, cursors: &[(&str, &str)]) -> Request {
+        let cursors = cursors.iter().map(|(path, at)| json!({ "stream": path, "offset": at }));
+        self.post("seek", &json!({ "cursors": cursors.collect::<Value>() }))
+    }
+
     fn link(self, streams: &[&str]) -> Request {
         self.post("streams", &json!({ "streams": streams }))
     }
@@ -147,7 +171,7 @@ impl Subscription {
         delete(format!("{}/streams/{stream}", self.0))
     }
 
-    fn claim_by(self, worker: &str) -> Request {
+    pub(crate) fn claim_by(self, worker: &str) -> Request {
         self.post("claim", &json!({ "worker": worker }))
     }
 
@@ -172,7 +196,7 @@ impl Subscription {
         self.as_worker(verb, wake, json!({ "acks": acks.collect::<Value>(), "done": done }))
     }
 
-    fn heartbeat(self, server: &Headwater, wake: &Value) -> Answer {
+    pub(crate) fn heartbeat(self, server: &Headwater, wake: &Value) -> Answer {
         server.send(self.ack(wake, &[], false))
     }
 

@@ -7,7 +7,7 @@ use headwater_core::access::{Key, KeyHash, KeyId, Scopes};
 use headwater_core::command::{Body, Command, StoredBlob};
 use headwater_core::content::ContentType;
 use headwater_core::ids::{
-    BlobId, NodeTime, Offset, ShardNo, StreamId, StreamName, SubscriptionName,
+    BlobId, NodeTime, Offset, Record, ShardNo, StreamId, StreamName, SubscriptionName,
 };
 use headwater_core::refusal::Refusal;
 use headwater_core::state::{Digest, ProducerStamp, State};
@@ -236,7 +236,10 @@ impl Session {
             attributes,
             fork: words.fork(),
             rule: words.rule(),
-            copy: CopyOptions::default(),
+            copy: CopyOptions {
+                start: words.number("start").map(|at| (Offset(at), Record(at / 2))),
+                ..CopyOptions::default()
+            },
             demands: Demands {
                 producer: words.producer(),
                 stream_seq: words.take("seq").map(|seq| Bytes::copy_from_slice(seq.as_bytes())),

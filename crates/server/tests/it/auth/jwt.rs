@@ -21,7 +21,8 @@ use ring::signature::{
 use serde_json::{Value, json};
 
 use super::{bearer, rules, stream};
-use crate::support::{Headwater, Sse, eventually, get, post, put};
+use crate::subscriptions::{SUB, pull};
+use crate::support::{Headwater, Sse, directory, eventually, get, post, put};
 
 const AUDIENCE: &str = "headwater-tests";
 
@@ -487,4 +488,19 @@ fn whoever_a_token_is_for_is_counted_whatever_token_it_is() {
     let ask = |subject, number| server.send(bearer(get("/demo"), &token(subject, number))).status;
     assert!((0..50).any(|number| ask("one", number) == 429));
     assert_eq!(ask("another", 0), 200);
+}
+
+#[test]
+fn the_token_of_a_claim_ends_with_the_key_that_signed_its_jwt() {
+    let (signer, file) = (Signer::ed(), directory().with_extension("jwks"));
+    fs::write(&file, set(&[signer.jwk("a")])).unwrap();
+    let mut server = server(Source::File(file.clone()));
+    let jwt = signer.token("a", "demo:admin");
+    server.send(bearer(SUB.put(&pull("*")), &jwt)).expect(201);
+    stream(&server, "/demo/a");
+    let wake = server.send(bearer(SUB.claim_by("w"), &jwt)).expect(200).value();
+    SUB.heartbeat(&server, &wake).expect(200);
+    server.restart_after(|| fs::write(&file, set(&[Signer::ed().jwk("a")])).unwrap());
+    SUB.heartbeat(&server, &wake).problem(401, "TOKEN_INVALID");
+    fs::remove_file(file).unwrap();
 }

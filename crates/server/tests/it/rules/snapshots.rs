@@ -1,7 +1,7 @@
 //! A snapshot always covers the boundary: the application's, or an empty one.
 
 use super::{Log, set_rule};
-use crate::clock::{DAY, HOUR};
+use crate::clock::{DAY, HOUR, MINUTE};
 use crate::support::{Headwater, Part, RESTARTS, delete, get, offset, parts, put};
 
 /// A stream of which the rule has discarded `a` and `b`, and has kept `c`.
@@ -87,9 +87,23 @@ fn the_boundary_follows_the_snapshots_of_the_application() {
     log.after(0).waits_for(Some("snapshot"));
     log.append(&["d"]);
     log.server.publish(&snapshot_at(4), "abcd");
-    log.after(0).keeps("d").waits_for(None);
+    log.after(0).keeps("bcd").waits_for(Some("snapshot-grace"));
+    log.after(10 * MINUTE).keeps("d").waits_for(None);
     assert_eq!(
         parts(&log.server.send(get("/demo/log/bootstrap"))),
         [Part::new("text/plain", "abcd")]
     );
+}
+
+#[test]
+fn frequent_publishes_are_trimmed_after_their_grace_and_not_before() {
+    let mut log = Log::new("none", &[]);
+    for minute in 1..=40_u64 {
+        log.append(&["x"]);
+        log.server.publish(&snapshot_at(minute), "state");
+        log.clock.pass(MINUTE);
+    }
+    log.server.restart_from_checkpoint();
+    log.server.send(set_rule("/demo/log", "max-messages=1")).expect(204);
+    log.after(0).keeps(&"x".repeat(9)).waits_for(Some("snapshot-grace"));
 }

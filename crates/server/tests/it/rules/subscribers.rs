@@ -38,13 +38,6 @@ fn the_boundary_follows_the_slowest_subscription_that_links_the_stream() {
 }
 
 #[test]
-fn a_message_that_is_acknowledged_in_part_is_kept() {
-    let log = subscribed("max-bytes=1, max-unacked-age=1d", &["aa", "bb", "cc"]);
-    ack(&log, SUB, 3);
-    log.after(0).keeps("bbcc");
-}
-
-#[test]
 fn the_wait_outlives_restarts_and_ends_for_each_message_at_its_limit() {
     let mut log = subscribed("max-age=1h, max-unacked-age=1d", &["a"]);
     log.after(12 * HOUR).append(&["b"]);

@@ -5,7 +5,7 @@ use serde_json::json;
 use super::{LEASE, SUB, Subscription, pending_pull, pull, ranges, start, with};
 use crate::clock::{HOUR, MINUTE};
 use crate::metrics::{check, measured};
-use crate::support::delete;
+use crate::support::{delete, put};
 
 #[test]
 fn wakes_follow_each_other_until_all_is_acknowledged() {
@@ -29,7 +29,7 @@ fn one_bad_offset_refuses_the_whole_ack() {
     server.write("b", "x");
     let wake = SUB.claim(&server);
     server.send(SUB.ack(&wake, &[("a", 3)], false)).expect(200);
-    for bad in [("a", 0), ("a", 4), ("missing", 0), ("wakes", 0)] {
+    for bad in [("a", 0), ("a", 4), ("wakes", 1)] {
         server.send(SUB.ack(&wake, &[("b", 1), bad], true)).problem(409, "INVALID_OFFSET");
     }
     for offset in ["-1", "now", ""] {
@@ -55,7 +55,8 @@ fn an_offset_of_a_deleted_stream_skips_nothing_of_its_successor() {
         server.send(delete(format!("/demo/{id}"))).expect(204);
         server.write(id, "new");
         server.restart();
-        server.send(SUB.ack(&wake, &[(id, 3)], false)).problem(409, "INVALID_OFFSET");
+        let answer = server.send(SUB.ack(&wake, &[(id, 3)], false)).expect(200);
+        assert_eq!(answer.value()["skipped"], json!([id]));
     }
     assert_eq!(SUB.ranges(&server), ["idle -1..3", "pending -1..3"]);
 }
@@ -126,4 +127,32 @@ fn the_oldest_pending_time_grows_until_a_cursor_moves() {
     clock.pass(HOUR);
     assert_eq!(oldest(), Some(0.0));
     check(&server, &[("headwater_subscriptions", 1.0), ("headwater_subscription_links", 1.0)]);
+}
+
+#[test]
+fn a_deleted_or_unlinked_stream_does_not_block_the_acks_of_others() {
+    let (server, _) = start();
+    SUB.create(&server, &with(pull("a*"), "streams", ["b"]));
+    for id in ["a1", "a2", "b"] {
+        server.write(id, "one");
+    }
+    let wake = SUB.claim(&server);
+    server.send(delete("/demo/a1")).expect(204);
+    server.send(SUB.unlink("b")).expect(204);
+    let answer = server.send(SUB.ack(&wake, &[("a1", 3), ("a2", 3), ("b", 3)], true)).expect(200);
+    assert_eq!(answer.value(), json!({ "ok": true, "next_wake": false, "skipped": ["a1", "b"] }));
+    assert_eq!(SUB.ranges(&server), ["a2 3..3"]);
+}
+
+#[test]
+fn an_ack_inside_a_message_is_refused_and_one_between_messages_is_accepted() {
+    let (server, _) = pending_pull();
+    server.write("a", "two");
+    server.send(put("/demo/fork").header("Stream-Forked-From", "/demo/a")).expect(201);
+    let wake = SUB.claim(&server);
+    for id in ["a", "fork"] {
+        server.send(SUB.ack(&wake, &[(id, 4)], false)).problem(400, "OFFSET_NOT_A_BOUNDARY");
+        server.send(SUB.ack(&wake, &[(id, 3)], false)).expect(200);
+    }
+    assert_eq!(SUB.ranges(&server), ["a 3..6", "fork 3..6"]);
 }

@@ -3,16 +3,16 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::receiver::{Receiver, in_flight};
 use super::{
-    BASE_SUB, FIRST_RETRY, LEASE, SUB, pending_webhook, pull, ranges, start, start_with,
-    wake_events, webhook, with,
+    BASE_SUB, FIRST_RETRY, LEASE, SUB, Subscription, pending_webhook, pull, ranges, start,
+    start_with, wake_events, webhook, with,
 };
 use crate::clock::MINUTE;
 use crate::metrics::check;
-use crate::support::{Headwater, column, delete, get, put};
+use crate::support::{Headwater, column, delete, eventually, get, put};
 
 /// Creates subscriptions with numbers as ids.
 fn subscribe(server: &Headwater, ids: Range<usize>, config: impl Fn(usize) -> Value) {
@@ -122,15 +122,36 @@ fn a_wake_names_streams_that_are_not_pending_only_among_at_most_100() {
 }
 
 #[test]
-fn the_number_of_subscriptions_is_limited_across_buckets() {
+fn the_number_of_subscriptions_is_limited_in_each_bucket() {
     let (mut server, _) = start_with(|config| config.limits.subscriptions.subscriptions_max = 1);
     SUB.create(&server, &pull("*"));
     server.restart();
-    let refused = server.send(BASE_SUB.put(&pull("*"))).problem(409, "SUBSCRIPTION_LIMIT");
+    BASE_SUB.create(&server, &pull("*"));
+    let second = Subscription("/-/subscriptions/demo/second");
+    let refused = server.send(second.put(&pull("*"))).problem(409, "SUBSCRIPTION_LIMIT");
     assert_eq!(refused.value()["limit"], 1);
     server.send(SUB.put(&pull("*"))).expect(200);
     server.send(delete(SUB.0)).expect(204);
+    second.create(&server, &pull("*"));
+}
+
+#[test]
+fn a_bucket_at_its_link_limit_shows_that_and_stops_no_other_bucket() {
+    let (server, clock) = start_with(|config| config.limits.subscriptions.links_max = 1);
+    SUB.create(&server, &pull("*"));
+    server.write("a", "one");
+    SUB.finish(&server, &SUB.claim(&server), &[("a", 3)]);
+    server.write("b", "one");
+    assert!(SUB.failure(&server).contains("--max-subscription-links"));
+    check(&server, &[("headwater_subscriptions_at_link_limit", 1.0)]);
+    let listing = server.send(get("/-/subscriptions/demo")).value();
+    assert_eq!(listing["limits"]["links"], json!({ "used": 1, "max": 1 }));
     BASE_SUB.create(&server, &pull("*"));
+    server.create("/v1/stream/a", "text/plain", "one");
+    assert_eq!(ranges(&BASE_SUB.claim(&server)), ["a -1..3"]);
+    server.send(delete("/demo/b")).expect(204);
+    clock.pass(LEASE);
+    eventually("the end of the failure", || SUB.show(&server)["status"] == "active");
 }
 
 #[test]

@@ -1,10 +1,10 @@
 //! Where webhooks may go (§25.7). All URLs here are those of the tests' own receivers. The unit
-//! tests of `webhook_url` cover other addresses.
+//! tests of `webhook_policy` cover other addresses.
 
 use std::net::{Ipv4Addr, TcpStream};
 use std::sync::Arc;
 
-use headwater_server::config::{Config, Tls};
+use headwater_server::config::{Allowed, Config, Tls};
 use headwater_server::self_signed;
 use tokio_rustls::rustls::pki_types::pem::PemObject as _;
 use tokio_rustls::rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -101,4 +101,18 @@ fn an_https_receiver_needs_a_trusted_certificate() {
     in_flight(&server, 0);
     assert_eq!(SUB.ranges(&server)[0], "a 3..3");
     std::fs::remove_dir_all(folder).unwrap();
+}
+
+#[test]
+fn the_allow_list_permits_http_to_its_networks_and_names() {
+    for (allowed, host) in [("127.0.0.0/8", "127.0.0.1"), ("localhost", "localhost")] {
+        let receiver = Receiver::new();
+        let config = webhook(&receiver.url().replace("127.0.0.1", host));
+        let mut server = Headwater::with(|config| config.webhooks.loopback = Some(false));
+        server.send(SUB.put(&config)).problem(400, "WEBHOOK_URL_REJECTED");
+        server.restart_with(|config| config.webhooks.allowed.extend(Allowed::parse(allowed)));
+        SUB.create(&server, &config);
+        server.write("a", "one");
+        assert_eq!(receiver.next().done()["generation"], 1);
+    }
 }

@@ -6,19 +6,19 @@ use headwater_server::clock::Clock as _;
 use serde_json::json;
 
 use super::{FIRST_RETRY, LEASE, SUB, pending_pull, pull, ranges, start, start_with, wake_events};
-use crate::clock::{DAY, SECOND};
+use crate::clock::SECOND;
 use crate::metrics::check;
 use crate::support::{delete, eventually, has_members, post};
 
 #[test]
-fn a_wake_has_one_event_however_long_it_is_unclaimed() {
+fn a_wake_has_one_event_until_its_deadline() {
     let (server, clock) = pending_pull();
     let event = json!({
         "type": "wake", "subscription_id": "sub", "stream": "a", "generation": 1,
         "ts": clock.wall().0,
     });
     assert_eq!(wake_events(&server, 1), [event]);
-    clock.pass(DAY);
+    clock.pass(LEASE - 1);
     server.write("a", "two");
     server.write("b", "x");
     let wake = SUB.claim(&server);
@@ -90,10 +90,13 @@ fn heartbeats_extend_a_lease_and_its_end_begins_the_next_wake() {
 fn a_wake_that_is_claimed_right_after_a_lease_has_its_event() {
     let (server, clock) = pending_pull();
     for generation in 1..=10 {
+        let wake = SUB.claim(&server);
+        assert_eq!(wake["generation"], generation);
+        server.write("a", "one");
+        server.send(SUB.ack(&wake, &[("a", 3 * generation)], false)).expect(200);
         clock.pass(LEASE);
-        assert_eq!(SUB.claim(&server)["generation"], generation);
     }
-    wake_events(&server, 10);
+    wake_events(&server, 11);
 }
 
 #[test]
@@ -170,9 +173,9 @@ fn events_pause_at_twice_the_quota_of_the_bucket() {
     server.write("big", &"x".repeat(870));
     server.send(SUB.release(&SUB.claim(&server))).expect(204);
     wake_events(&server, 2);
-    for _ in 0..5 {
-        server.send(SUB.release(&SUB.claim(&server))).expect(204);
-    }
+    server.send(SUB.release(&SUB.claim(&server))).expect(204);
+    clock.pass(FIRST_RETRY);
+    eventually("a refused event", || SUB.failure(&server) == "the bucket is over its quota");
     wake_events(&server, 2);
     server.send(delete("/demo/big")).expect(204);
     clock.pass(FIRST_RETRY);

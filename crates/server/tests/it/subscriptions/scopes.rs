@@ -1,9 +1,13 @@
 //! The permissions that depend on the content of a subscription (`docs/access.md`). Those of the
 //! routes themselves are in `rights.rs`.
 
+use headwater_server::auth::{RootKey, Rules, hash};
+use serde_json::json;
+
 use super::{BASE_SUB, SUB, pull, with};
-use crate::auth::{ROOT, bearer, key, server, stream, token};
-use crate::support::{column, delete, get};
+use crate::auth::{ROOT, bearer, key, rules, server, stream, token};
+use crate::clock::{Jumping, SECOND};
+use crate::support::{Headwater, column, delete, eventually, get, head, post, put};
 
 #[test]
 fn a_subscription_needs_to_read_its_streams_and_to_append_its_wakes() {
@@ -44,20 +48,24 @@ fn a_link_that_a_credential_may_not_read_is_neither_added_nor_shown() {
         let refused = send(request).expect(403);
         assert!(!refused.text().contains("secret"), "{}", refused.text());
     }
+    let listed = || send(get("/-/subscriptions/demo")).value()["subscription_count"].clone();
+    assert_eq!(listed(), 0);
     server.send(bearer(SUB.unlink("secret"), ROOT)).expect(204);
+    assert_eq!(listed(), 1);
     send(SUB.claim_by("w")).expect(200);
 }
 
 #[test]
-fn subscribe_alone_lists_its_own_ids_and_reveals_no_stream() {
+fn subscribe_without_read_shows_and_changes_no_subscription() {
     let server = server();
     server.send(bearer(SUB.put(&with(pull(""), "streams", ["secret"])), ROOT)).expect(201);
     let token = token(&server, &["demo/su*:subscribe"]);
-    for request in [get(SUB.0), SUB.claim_by("w"), get("/-/subscriptions/demo")] {
+    let (pause, seek) = (SUB.patch(&json!({ "paused": true })), SUB.seek(&[("a", "now")]));
+    for request in [get(SUB.0), SUB.claim_by("w"), pause, seek, get("/-/subscriptions/demo")] {
         assert!(!server.send(bearer(request, &token)).expect(403).text().contains("secret"));
     }
     let listed = server.send(bearer(get("/-/subscriptions/demo?prefix=su"), &token)).expect(200);
-    assert_eq!(column(&listed.value()["subscriptions"], "id"), ["sub"]);
+    assert_eq!(column(&listed.value()["subscriptions"], "id"), [""; 0]);
 }
 
 #[test]
@@ -75,4 +83,55 @@ fn the_token_of_a_wake_is_all_that_an_ack_needs_and_allows_nothing_else() {
     SUB.heartbeat(&server, &with(wake.clone(), "token", ROOT)).problem(401, "TOKEN_INVALID");
     BASE_SUB.heartbeat(&server, &wake).problem(401, "TOKEN_INVALID");
     assert!(!SUB.finish(&server, &wake, &[("a", 5)]));
+}
+
+#[test]
+fn the_token_of_a_claim_ends_when_its_key_is_revoked_expires_or_is_replaced() {
+    for end in ["revoked", "expired", "root key replaced"] {
+        let clock = Jumping::new();
+        let mut server = Headwater::at_with(clock.clone(), |config| config.auth = Some(rules()));
+        server.send(bearer(SUB.put(&pull("*")), ROOT)).expect(201);
+        stream(&server, "/demo/a");
+        let body = json!({ "scopes": ["demo:read,subscribe"], "expires_in_seconds": 10 });
+        let key = server.send(bearer(post("/-/keys").json(body.to_string()), ROOT)).value();
+        let credential =
+            if end.starts_with("root") { ROOT } else { key["token"].as_str().unwrap() };
+        let wake = server.send(bearer(SUB.claim_by("w"), credential)).expect(200).value();
+        server.restart();
+        SUB.heartbeat(&server, &wake).expect(200);
+        let revoke = bearer(delete(format!("/-/keys/{}", key["key_id"].as_str().unwrap())), ROOT);
+        let replaced = Rules { root: Some(RootKey(hash("another root key"))), ..rules() };
+        match end {
+            "revoked" => drop(server.send(revoke).expect(204)),
+            "expired" => clock.pass(11 * SECOND),
+            _ => server.restart_with(|config| config.auth = Some(replaced)),
+        }
+        SUB.heartbeat(&server, &wake).problem(401, "TOKEN_INVALID");
+        server.send(SUB.release(&wake)).problem(401, "TOKEN_INVALID");
+    }
+}
+
+#[test]
+fn metadata_names_the_awaited_subscription_only_to_credentials_that_may_see_it() {
+    let server = server();
+    server.send(bearer(SUB.put(&pull("*")), ROOT)).expect(201);
+    let rule = "max-messages=1, max-unacked-age=1d";
+    server.send(bearer(put("/demo/a").header("Stream-Retention", rule).json("[1,2]"), ROOT));
+    let in_head = |token: &str| {
+        let answer = server.send(bearer(head("/demo/a"), token));
+        answer.header("stream-retention-waits-for").map(str::to_owned)
+    };
+    eventually("the check of the rule", || in_head(ROOT).is_some());
+    for (scopes, expected) in [
+        (&["demo:read,subscribe"][..], "subscription=sub"),
+        (&["demo:read"], "subscription"),
+        (&["demo:subscribe", "demo/a*:read"], "subscription"),
+    ] {
+        let token = token(&server, scopes);
+        assert_eq!(in_head(&token).unwrap(), expected);
+        for path in ["/demo/streams?prefix=a", "/-/changes/demo?prefix=a"] {
+            let page = server.send(bearer(get(path), &token)).expect(200).value();
+            assert_eq!(page["streams"][0]["retention_waits_for"], expected, "{path}");
+        }
+    }
 }

@@ -5,7 +5,7 @@ use std::thread;
 
 use serde_json::json;
 
-use super::receiver::{DONE, Receiver, in_flight};
+use super::receiver::{DONE, Receiver, Webhook, in_flight};
 use super::{BASE_SUB, LEASE, SUB, Subscription, pending_webhook, ranges, start, webhook};
 use crate::clock::SECOND;
 use crate::metrics::check;
@@ -70,7 +70,10 @@ fn a_success_without_a_real_done_moves_no_cursor() {
         receiver.next().answer(200, body);
         in_flight(&server, 0);
         has_members(&SUB.show(&server), &json!({ "status": "active", "pending_streams": 1 }));
+        SUB.send_patch(&server, &json!({ "paused": true }));
         clock.pass(LEASE);
+        // Resuming ends the delay after wakes without an ack.
+        SUB.send_patch(&server, &json!({ "paused": false }));
     }
     assert_eq!(receiver.next().wake["generation"], 7);
 }
@@ -158,4 +161,18 @@ fn no_append_stays_unannounced_while_writers_and_wakes_race() {
     });
     in_flight(server, 0);
     assert_eq!(SUB.ranges(server), ["a 3..3", "b 100..100", "c 100..100", "d 100..100"]);
+}
+
+#[test]
+fn deliveries_share_a_connection_and_replace_it_without_a_failure() {
+    let (server, _, receiver) = pending_webhook();
+    let mut socket = receiver.next().socket;
+    for _ in 0..3 {
+        server.write("a", "more");
+        write!(socket, "HTTP/1.1 200 OK\r\nContent-Length: {}\r\n\r\n{DONE}", DONE.len()).unwrap();
+        socket = Webhook::read(socket).socket;
+    }
+    drop(socket);
+    assert_eq!(receiver.next().done()["generation"], 4);
+    check(&server, &[("headwater_subscription_delivery_failures_total{type=\"webhook\"}", 0.0)]);
 }

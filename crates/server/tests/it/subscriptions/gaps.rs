@@ -1,0 +1,77 @@
+//! Pending messages that are discarded (§25.2).
+
+use serde_json::{Value, json};
+
+use super::{FIRST_RETRY, SUB, pending_pull, pending_webhook, ranges};
+use crate::metrics::{check, reaches};
+use crate::rules::apply_rules;
+use crate::support::{delete, get, offset, put};
+
+const TRIMMED: &str = r#"headwater_subscription_discarded_bytes_total{cause="retention"}"#;
+const DELETED: &str = r#"headwater_subscription_discarded_bytes_total{cause="deletion"}"#;
+
+fn discarded(from: u64, to: u64) -> Value {
+    json!({ "from_offset": offset(from), "to_offset": offset(to) })
+}
+
+#[test]
+fn a_wake_names_a_readable_offset_and_the_gap_whatever_moved_the_boundary() {
+    for requests in [
+        vec![put("/ds/demo/a/snapshot/3").text("one")],
+        vec![put("/demo/a/snapshot/3").text("one"), put("/demo/a/retention/3")],
+        vec![put("/demo/a/retention-rule").header("Stream-Retention", "max-messages=1")],
+    ] {
+        let (server, clock) = pending_pull();
+        server.write("a", "two");
+        for request in requests {
+            server.send(request).expect(204);
+        }
+        apply_rules(&server, &clock, 0);
+        reaches(&server, TRIMMED, 3.0);
+        let wake = SUB.claim(&server);
+        let link = &wake["streams"][0];
+        assert_eq!(link["discarded"], discarded(0, 3));
+        let [from, incarnation] =
+            ["acked_offset", "incarnation"].map(|it| link[it].as_str().unwrap());
+        let page = server.send(get(format!("/demo/a?offset={from}&incarnation={incarnation}")));
+        assert_eq!(page.text(), "two");
+        SUB.finish(&server, &wake, &[("a", 6)]);
+        assert!(SUB.show(&server)["streams"][0]["discarded"].is_null());
+        check(&server, &[(TRIMMED, 3.0)]);
+    }
+}
+
+#[test]
+fn a_stream_with_a_template_starts_at_offset_0_without_a_gap() {
+    let (server, _) = pending_pull();
+    server.publish("/ds/demo/a/snapshot/0", "template");
+    let wake = SUB.claim(&server);
+    assert_eq!(ranges(&wake), ["a 0..3"]);
+    assert!(wake["streams"][0]["discarded"].is_null());
+}
+
+#[test]
+fn a_retry_after_a_trim_beyond_its_tail_is_a_new_wake_that_reports_the_gap() {
+    let (server, clock, receiver) = pending_webhook();
+    receiver.next().answer(500, "");
+    SUB.failure(&server);
+    server.write("a", "two");
+    server.publish("/ds/demo/a/snapshot/6", "all");
+    clock.pass(FIRST_RETRY);
+    let wake = receiver.next().done();
+    assert_eq!((ranges(&wake), &wake["generation"]), (vec!["a 6..6".into()], &json!(2)));
+    assert_eq!(wake["streams"][0]["discarded"], discarded(0, 6));
+    receiver.gets_no_connection();
+}
+
+#[test]
+fn a_retry_omits_a_stream_that_was_deleted_and_the_metric_counts_it() {
+    let (server, clock, receiver) = pending_webhook();
+    receiver.next().answer(500, "");
+    SUB.failure(&server);
+    server.write("b", "x");
+    server.send(delete("/demo/a")).expect(204);
+    reaches(&server, DELETED, 3.0);
+    clock.pass(FIRST_RETRY);
+    assert_eq!(ranges(&receiver.next().done()), ["b -1..1"]);
+}

@@ -1,0 +1,91 @@
+//! Wakes that move no cursor: their deadlines and delays (§25.3, §25.5).
+
+use serde_json::json;
+
+use super::{FIRST_RETRY, LEASE, SUB, Subscription, pending_pull, pull, start, wake_events, with};
+use crate::support::{delete, eventually, get, has_members, head};
+
+#[test]
+fn repeated_releases_delay_the_next_event_until_a_cursor_moves() {
+    let (mut server, clock) = pending_pull();
+    let release = |server: &_| SUB.release(&SUB.claim(server));
+    server.send(release(&server)).expect(204);
+    assert_eq!(SUB.show(&server)["status"], "active");
+    for (events, delay) in [(2, FIRST_RETRY), (3, 2 * FIRST_RETRY), (4, 4 * FIRST_RETRY)] {
+        server.send(release(&server)).expect(204);
+        server.restart();
+        clock.pass(delay / 2);
+        assert!(SUB.failure(&server).contains("without acknowledging"));
+        wake_events(&server, events);
+        clock.pass(delay / 2);
+        wake_events(&server, events + 1);
+    }
+    server.write("a", "two");
+    SUB.finish(&server, &SUB.claim(&server), &[("a", 3)]);
+    has_members(&SUB.show(&server), &json!({ "status": "active", "last_error": null }));
+    wake_events(&server, 6);
+}
+
+#[test]
+fn a_new_pending_stream_does_not_wait_for_the_delay_of_a_stalled_one() {
+    let (server, _) = pending_pull();
+    for _ in 0..5 {
+        SUB.finish(&server, &SUB.claim(&server), &[]);
+    }
+    wake_events(&server, 2);
+    server.write("b", "x");
+    wake_events(&server, 3);
+}
+
+#[test]
+fn an_unclaimed_wake_is_repeated_after_a_deadline_that_doubles() {
+    let (server, clock) = pending_pull();
+    wake_events(&server, 1);
+    clock.pass(LEASE);
+    wake_events(&server, 2);
+    clock.pass(2 * LEASE - 1);
+    assert_eq!(SUB.send_patch(&server, &json!({}))["status"], "active");
+    clock.pass(1);
+    assert!(SUB.failure(&server).starts_with("no worker has claimed"));
+    clock.pass(FIRST_RETRY);
+    wake_events(&server, 3);
+}
+
+#[test]
+fn an_event_that_is_trimmed_or_deleted_is_appended_again() {
+    let (mut server, clock) = pending_pull();
+    wake_events(&server, 1);
+    server.restart_from_checkpoint();
+    let end = server.send(head("/demo/wakes")).next_offset().to_owned();
+    server.publish(&format!("/ds/demo/wakes/snapshot/{end}"), "");
+    let events = || server.send(get("/demo/wakes?offset=oldest")).value();
+    eventually("another event", || events()[0]["generation"] == 2);
+    server.send(delete("/demo/wakes")).expect(204);
+    server.create("/demo/wakes", "application/json", "");
+    assert!(SUB.failure(&server).contains("discarded"));
+    clock.pass(FIRST_RETRY);
+    assert_eq!(wake_events(&server, 1)[0]["generation"], 3);
+}
+
+#[test]
+fn subscriptions_that_link_each_others_wake_streams_come_to_rest() {
+    let (server, _) = start();
+    let other = Subscription("/-/subscriptions/demo/other");
+    server.create("/demo/wakes-2", "application/json", "");
+    SUB.create(&server, &pull("*"));
+    other.create(&server, &with(pull("*"), "wake_stream", "wakes-2"));
+    server.write("a", "one");
+    let has_worked = |sub: Subscription| {
+        let wake = server.send(sub.claim_by("w")).value();
+        let Some(links) = wake["streams"].as_array() else { return false };
+        let acks = links.iter().map(|link| {
+            (link["path"].as_str().unwrap(), link["tail_offset"].as_str().unwrap().parse().unwrap())
+        });
+        sub.finish(&server, &wake, &acks.collect::<Vec<_>>());
+        true
+    };
+    let rounds = (0..20).take_while(|_| [SUB, other].map(has_worked).contains(&true)).count();
+    assert!((1..=3).contains(&rounds), "{rounds}");
+    server.append("/demo/wakes-2", "application/json", r#""of the application""#);
+    assert!(has_worked(SUB));
+}

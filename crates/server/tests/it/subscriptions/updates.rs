@@ -1,0 +1,96 @@
+//! `PATCH` and `seek` (§25.8).
+
+use serde_json::json;
+
+use super::receiver::Receiver;
+use super::{BASE_SUB, SUB, pending_pull, pending_webhook, ranges, wake_events, webhook};
+use crate::support::{RESTARTS, has_members};
+
+#[test]
+fn a_new_url_gets_the_pending_messages_at_once_and_fences_the_old_receiver() {
+    let ((mut server, _, old), new) = (pending_webhook(), Receiver::new());
+    let failed = old.next().answer(500, "");
+    SUB.failure(&server);
+    server.restart();
+    assert_eq!(SUB.failure(&server), "the receiver answered 500");
+    assert_eq!(SUB.send_patch(&server, &webhook(&new.url()))["status"], "active");
+    assert_eq!(ranges(&new.next().done()), ["a -1..3"]);
+    SUB.heartbeat(&server, &failed).problem(409, "FENCED");
+    for restart in RESTARTS {
+        restart(&mut server);
+        server.send(SUB.put(&webhook(&new.url()))).expect(200);
+    }
+    old.gets_no_connection();
+}
+
+#[test]
+fn a_paused_subscription_finishes_its_lease_and_begins_no_wake() {
+    let (mut server, _) = pending_pull();
+    let wake = SUB.claim(&server);
+    SUB.send_patch(&server, &json!({ "paused": true }));
+    server.write("a", "two");
+    SUB.finish(&server, &wake, &[("a", 3)]);
+    for restart in RESTARTS {
+        restart(&mut server);
+        has_members(&SUB.show(&server), &json!({ "status": "paused", "pending_streams": 1 }));
+        server.send(SUB.claim_by("w")).problem(409, "SUBSCRIPTION_PAUSED");
+    }
+    wake_events(&server, 1);
+    SUB.send_patch(&server, &json!({ "paused": false }));
+    wake_events(&server, 2);
+    assert_eq!(ranges(&SUB.claim(&server)), ["a 3..6"]);
+}
+
+#[test]
+fn a_refused_patch_changes_nothing() {
+    let (server, _, receiver) = pending_webhook();
+    let _unanswered = receiver.next();
+    let before = SUB.show(&server);
+    for (member, value, code) in [
+        ("pause", json!(true), "INVALID_REQUEST"),
+        ("type", json!("pull-wake"), "INVALID_REQUEST"),
+        ("pattern", json!("b*"), "INVALID_REQUEST"),
+        ("streams", json!(["b"]), "INVALID_REQUEST"),
+        ("wake_stream", json!("wakes"), "INVALID_REQUEST"),
+        ("lease_ttl_ms", json!(1), "INVALID_REQUEST"),
+        ("webhook", json!({ "url": "http://receiver.invalid" }), "WEBHOOK_URL_REJECTED"),
+    ] {
+        server.send(SUB.patch(&json!({ "paused": true, member: value }))).problem(400, code);
+    }
+    assert_eq!(SUB.show(&server), before);
+    server.send(BASE_SUB.patch(&json!({}))).problem(404, "SUBSCRIPTION_NOT_FOUND");
+}
+
+#[test]
+fn a_seek_replays_or_skips_messages_and_fences_the_current_wake() {
+    let (server, _) = pending_pull();
+    server.write("a", "two");
+    SUB.finish(&server, &SUB.claim(&server), &[("a", 6)]);
+    for (events, to, expected) in [(2, "3", "a 3..6"), (3, "oldest", "a 0..6")] {
+        server.send(SUB.seek(&[("a", to)])).expect(204);
+        wake_events(&server, events);
+        let wake = SUB.claim(&server);
+        assert_eq!(ranges(&wake), [expected]);
+        server.send(SUB.seek(&[("a", "now")])).expect(204);
+        SUB.heartbeat(&server, &wake).problem(409, "FENCED");
+        assert_eq!(SUB.show(&server)["pending_streams"], 0);
+    }
+}
+
+#[test]
+fn a_seek_with_one_unreadable_offset_moves_no_cursor() {
+    let (server, _) = pending_pull();
+    server.text_stream("/demo/b", &["one", "two"]);
+    server.publish("/ds/demo/b/snapshot/3", "one");
+    for (bad, status, code) in [
+        (("b", "-1"), 410, "OFFSET_TRIMMED"),
+        (("b", "4"), 400, "OFFSET_NOT_A_BOUNDARY"),
+        (("b", "7"), 409, "INVALID_OFFSET"),
+        (("b", "0000000000000000_0000000000000003"), 400, "INVALID_OFFSET"),
+        (("wakes", "now"), 409, "INVALID_OFFSET"),
+        (("missing", "0"), 404, "STREAM_NOT_FOUND"),
+    ] {
+        server.send(SUB.seek(&[("a", "now"), bad])).problem(status, code);
+    }
+    assert_eq!(SUB.ranges(&server), ["a -1..3", "b 3..6"]);
+}
