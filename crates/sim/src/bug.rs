@@ -31,11 +31,27 @@ pub enum Bug {
     OldestLogFileReclaimed,
     SegmentNotSynced,
     SegmentReclaimed,
+    ImportedFlagForgotten,
+    DefaultRuleIgnored,
+    SnapshotGraceIgnored,
+    RuleIgnoresCursors,
+    RuleTimerLost,
+    DiscardNotReported,
+    AckSkipsMessages,
+    AckInsideMessageAccepted,
+    CursorLostAtRestart,
+    WebhookBeforeDurable,
+    StaleWakeAccepted,
+    StallDelaySkipped,
+    WakeTimerLost,
+    LogGrowsAtRest,
+    FeedOmitsDeletion,
+    FeedResumesAtTheEnd,
 }
 
 impl Bug {
     /// All bugs.
-    pub const ALL: [Self; 22] = [
+    pub const ALL: [Self; 38] = [
         Self::SyncDoesNothing,
         Self::DirectorySyncDoesNothing,
         Self::LengthNotSynced,
@@ -58,6 +74,22 @@ impl Bug {
         Self::OldestLogFileReclaimed,
         Self::SegmentNotSynced,
         Self::SegmentReclaimed,
+        Self::ImportedFlagForgotten,
+        Self::DefaultRuleIgnored,
+        Self::SnapshotGraceIgnored,
+        Self::RuleIgnoresCursors,
+        Self::RuleTimerLost,
+        Self::DiscardNotReported,
+        Self::AckSkipsMessages,
+        Self::AckInsideMessageAccepted,
+        Self::CursorLostAtRestart,
+        Self::WebhookBeforeDurable,
+        Self::StaleWakeAccepted,
+        Self::StallDelaySkipped,
+        Self::WakeTimerLost,
+        Self::LogGrowsAtRest,
+        Self::FeedOmitsDeletion,
+        Self::FeedResumesAtTheEnd,
     ];
 
     /// Maximum number of seeds until it must be detected.

@@ -4,9 +4,8 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
-use headwater_core::ids::{BucketId, Lsn, StreamId, StreamName};
+use headwater_core::ids::{BucketId, Lsn, StreamId, StreamName, SubscriptionName};
 use headwater_core::state::Now;
-use headwater_server::engine::Engine;
 
 use crate::model::{Age, Change, Life, Model, Stream};
 
@@ -15,8 +14,6 @@ use crate::model::{Age, Change, Life, Model, Stream};
 struct Op {
     change: Change,
     lsn: Lsn,
-    /// Whether the engine made the change in the background.
-    own: bool,
 }
 
 /// A resource on which a result can depend.
@@ -24,6 +21,7 @@ struct Op {
 pub(crate) enum Key {
     Stream(StreamName),
     Bucket(BucketId),
+    Subscription(SubscriptionName),
 }
 
 /// The expected state of one server.
@@ -32,11 +30,9 @@ pub(crate) struct History {
     /// The state with all submitted changes.
     pub(crate) live: Model,
     /// The state with the durable changes only.
-    base: Model,
+    pub(crate) base: Model,
     ops: VecDeque<Op>,
     touched: BTreeMap<Key, Lsn>,
-    /// Log position of the newest submitted change.
-    newest: Lsn,
     /// Node time of the newest renewal by a read.
     pub(crate) reads: BTreeMap<StreamId, u64>,
     /// Node time of the newest read with a response. A crash must not shorten its renewal.
@@ -55,27 +51,8 @@ impl History {
         for key in Self::keys(&change) {
             self.touched.insert(key, lsn);
         }
-        self.newest = lsn;
         self.live.apply(&change);
-        self.ops.push_back(Op { change, lsn, own: false });
-    }
-
-    /// Records a background change of the engine since the newest submitted change.
-    ///
-    /// A sweep ends many streams with one entry each, which can become durable one after the other.
-    /// All are known to be durable when the newest one is. Each can be visible from its own
-    /// position on. The position is taken from the engine if it is possible.
-    pub(crate) fn push_own(&mut self, engine: &Engine, change: Change) {
-        let (first, last) = (Lsn(self.newest.0 + 1), engine.positions().1);
-        for key in Self::keys(&change) {
-            let said = match &key {
-                Key::Stream(name) => engine.stream_touched(name),
-                Key::Bucket(id) => engine.bucket_touched(id),
-            };
-            self.touched.insert(key, said.max(first).min(last));
-        }
-        self.live.apply(&change);
-        self.ops.push_back(Op { change, lsn: last, own: true });
+        self.ops.push_back(Op { change, lsn });
     }
 
     /// Records that the log is durable up to `lsn`.
@@ -117,40 +94,22 @@ impl History {
         }
     }
 
-    /// Possible states after a restart, the most likely first: all changes, all but the last one,
-    /// down to the durable ones. Background changes can be missing in each. Each state comes with
-    /// the numbers of kept and lost changes.
-    pub(crate) fn candidates(&self) -> impl Iterator<Item = (Model, usize, usize)> + '_ {
-        let total = self.ops.iter().filter(|op| !op.own).count();
-        (0..=self.ops.len()).rev().flat_map(move |end| {
-            let happened: Vec<&Op> = self.ops.iter().take(end).collect();
-            let asked = happened.iter().filter(|op| !op.own).count();
-            [true, false].map(|with_own| {
-                let mut model = self.base.clone();
-                let mut ops = happened.iter().filter(|op| with_own || !op.own);
-                ops.by_ref().for_each(|op| model.apply(&op.change));
-                (model, asked, total - asked)
-            })
-        })
-    }
-
-    /// Streams that the engine ended in the background, durable or not.
-    pub(crate) fn ended(&self) -> BTreeSet<StreamName> {
-        let own = self.ops.iter().filter(|op| op.own);
-        own.filter_map(|op| match &op.change {
-            Change::Expired(name) | Change::Purged(name) => Some(name.clone()),
-            _ => None,
-        })
-        .collect()
+    /// The state after a restart whose log ends at `end`, with the numbers of kept and lost changes
+    /// in flight. It has all durable changes, wherever the log ends.
+    pub(crate) fn recovered(&self, end: Lsn) -> (Model, usize, usize) {
+        let mut model = self.base.clone();
+        let kept = self.ops.iter().take_while(|op| op.lsn <= end).count();
+        self.ops.iter().take(kept).for_each(|op| model.apply(&op.change));
+        (model, kept, self.ops.len() - kept)
     }
 
     /// Continues with the state found after a restart. `reads` has the TTLs that recovery extended.
-    pub(crate) fn restart(&mut self, model: Model) {
+    pub(crate) fn restart(&mut self, mut model: Model) {
+        model.subscriptions.values_mut().for_each(|it| it.wakes.is_starting = true);
         self.base.clone_from(&model);
         self.live = model;
         self.ops.clear();
         self.touched.clear();
-        self.newest = Lsn::ZERO;
         self.shown.clear();
         self.watched.clear();
         self.changed.clear();
@@ -159,7 +118,10 @@ impl History {
     fn keys(change: &Change) -> Vec<Key> {
         let stream = |name: &StreamName| Key::Stream(name.clone());
         match change {
-            Change::BucketCreated(bucket) | Change::BucketDeleted(bucket) => {
+            Change::Subscription(name, _) => vec![Key::Subscription(name.clone())],
+            Change::BucketCreated(bucket, _)
+            | Change::DefaultRuleSet(bucket, _)
+            | Change::BucketDeleted(bucket) => {
                 vec![Key::Bucket(bucket.clone())]
             }
             // The number of forks is not visible in the source.
@@ -168,6 +130,8 @@ impl History {
             | Change::Expired(name)
             | Change::Purged(name) => vec![stream(name), Key::Bucket(name.bucket())],
             Change::Appended { name, .. }
+            | Change::RuleSet(name, _)
+            | Change::Trimmed(name, _)
             | Change::Published { name, .. }
             | Change::Retained { name, .. }
             | Change::AttributesSet { name, .. } => vec![stream(name)],

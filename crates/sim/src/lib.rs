@@ -5,8 +5,9 @@
 //! recovers is compared with a simple model. The same seed repeats the same events.
 //!
 //! Start reading at [`run`], then `world.rs`. `history.rs` defines the states that a crash can
-//! leave, `oracle.rs` the comparisons, and `disk.rs` the power cuts. [`cluster`] simulates several
-//! nodes on one object store.
+//! leave, `oracle.rs` the comparisons, and `disk.rs` the power cuts. `world/features.rs` adds
+//! retention rules, subscriptions and the change feed, and `world/progress.rs` checks that they
+//! finish their work. [`cluster`] simulates several nodes on one object store.
 
 mod bug;
 mod clock;

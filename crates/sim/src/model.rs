@@ -2,17 +2,29 @@
 //! and nothing is compacted. [`Model::expect`] computes the expected results of the engine.
 
 mod expect;
+mod quota;
+mod request;
+mod rule;
+mod subscription;
+mod wake;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use headwater_core::content::ContentType;
-use headwater_core::ids::{BlobId, BucketId, StreamId, StreamName};
+use headwater_core::ids::{BlobId, BucketId, StreamId, StreamName, SubscriptionName};
 use headwater_core::lifetime::Lifetime;
+use headwater_core::retention_rule::RetentionRule;
 use headwater_core::state::{Digest, Now, ProducerStamp};
+use headwater_core::values::Provenance;
+use headwater_server::engine::Quotas;
 
 pub(crate) use expect::{Action, Answer, Expect};
+pub(crate) use request::Request;
+pub(crate) use rule::{Kept, Times};
+pub(crate) use subscription::Subscription;
+pub(crate) use wake::{Event, Wake};
 
 /// The state of one server.
 #[derive(Debug, Clone, Default)]
@@ -20,6 +32,13 @@ pub(crate) struct Model {
     pub(crate) streams: BTreeMap<StreamName, Stream>,
     /// Without the base protocol's namespace, which always exists.
     pub(crate) buckets: Vec<BucketId>,
+    pub(crate) default_rules: BTreeMap<BucketId, RetentionRule>,
+    pub(crate) subscriptions: BTreeMap<SubscriptionName, Subscription>,
+    pub(crate) quotas: Quotas,
+    pub(crate) snapshot_grace_ms: u64,
+    /// The limits of each bucket.
+    pub(crate) subscriptions_max: usize,
+    pub(crate) links_max: Option<usize>,
 }
 
 /// A stream. A later stream can reuse its name.
@@ -49,6 +68,13 @@ pub(crate) struct Stream {
     /// Node time of the newest write.
     pub(crate) renewed: u64,
     pub(crate) origin: Option<Origin>,
+    /// The number of whole messages that it has from its source.
+    pub(crate) inherited: usize,
+    pub(crate) provenance: Provenance,
+    pub(crate) rule: RetentionRule,
+    pub(crate) times: Times,
+    /// The number of messages at its end that may be secondary wake events.
+    pub(crate) secondary_events: usize,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -87,7 +113,13 @@ pub(crate) struct Origin {
 /// One atomic change.
 #[derive(Debug, Clone)]
 pub(crate) enum Change {
-    BucketCreated(BucketId),
+    BucketCreated(BucketId, RetentionRule),
+    DefaultRuleSet(BucketId, RetentionRule),
+    RuleSet(StreamName, RetentionRule),
+    /// A rule discards the messages before this record.
+    Trimmed(StreamName, usize),
+    /// The new state of a subscription. `None` deletes it.
+    Subscription(SubscriptionName, Option<Box<Subscription>>),
     BucketDeleted(BucketId),
     Created(StreamName, Box<Stream>),
     Appended {
@@ -126,6 +158,7 @@ pub(crate) struct Appended {
     pub(crate) stamp: Option<ProducerStamp>,
     pub(crate) stream_seq: Option<Bytes>,
     pub(crate) close: bool,
+    pub(crate) is_secondary_event: bool,
 }
 
 /// Whether a stream has expired.
@@ -138,15 +171,27 @@ pub(crate) enum Age {
 }
 
 impl Change {
+    /// The existing stream that clients see changed.
+    fn stream(&self) -> Option<&StreamName> {
+        match self {
+            Self::RuleSet(name, _) | Self::AttributesSet { name, .. } => Some(name),
+            _ => self.wakes(),
+        }
+    }
+
     /// The stream whose live readers must be woken.
     pub(crate) fn wakes(&self) -> Option<&StreamName> {
         match self {
             Self::Appended { name, .. }
             | Self::Ended(name)
             | Self::Expired(name)
+            | Self::Trimmed(name, _)
             | Self::Published { name, .. }
             | Self::Retained { name, .. } => Some(name),
-            Self::BucketCreated(_)
+            Self::BucketCreated(..)
+            | Self::DefaultRuleSet(..)
+            | Self::RuleSet(..)
+            | Self::Subscription(..)
             | Self::BucketDeleted(_)
             | Self::Created(..)
             | Self::Purged(_)
@@ -158,11 +203,24 @@ impl Change {
 impl Model {
     pub(crate) fn apply(&mut self, change: &Change) {
         match change {
-            Change::BucketCreated(bucket) => self.buckets.push(bucket.clone()),
+            Change::BucketCreated(bucket, rule) => {
+                self.buckets.push(bucket.clone());
+                self.default_rules.insert(bucket.clone(), *rule);
+            }
+            Change::DefaultRuleSet(bucket, rule) => {
+                self.default_rules.insert(bucket.clone(), *rule);
+            }
+            Change::RuleSet(name, rule) => self.with(name, |stream| stream.set_rule(*rule)),
+            Change::Trimmed(name, first) => self.with(name, |stream| stream.trim(*first)),
+            Change::Subscription(name, Some(subscription)) => {
+                self.subscriptions.insert(name.clone(), (**subscription).clone());
+            }
+            Change::Subscription(name, None) => drop(self.subscriptions.remove(name)),
             Change::BucketDeleted(bucket) => {
                 self.buckets.retain(|kept| kept != bucket);
                 // Expired streams in the bucket ended before.
                 self.streams.retain(|name, _| name.bucket() != *bucket);
+                self.subscriptions.retain(|name, _| name.bucket() != bucket);
             }
             Change::Created(name, stream) => {
                 self.streams.insert(name.clone(), (**stream).clone());
@@ -174,6 +232,7 @@ impl Model {
             }
             Change::Appended { name, appended, at } => self.with(name, |stream| {
                 stream.append(appended);
+                stream.note_write(*at);
                 stream.renew(*at);
             }),
             Change::Published { name, snapshot, retain, at } => self.with(name, |stream| {
@@ -181,6 +240,7 @@ impl Model {
                     (stream.first, stream.is_trimmed) = (snapshot.record, true);
                 }
                 stream.snapshot = Some(snapshot.clone());
+                stream.note_snapshot(*at);
                 stream.renew(*at);
             }),
             Change::Retained { name, first, at } => self.with(name, |stream| {
@@ -192,6 +252,16 @@ impl Model {
                 stream.renew(*at);
             }),
         }
+        self.update_subscriptions(change.stream());
+    }
+
+    /// The stream with this name, unless it has ended.
+    pub(crate) fn visible(&self, name: &StreamName) -> Option<&Stream> {
+        self.streams.get(name).filter(|stream| !stream.hidden)
+    }
+
+    pub(crate) fn by_id(&self, id: StreamId) -> Option<(&StreamName, &Stream)> {
+        self.streams.iter().find(|(_, stream)| stream.id == id)
     }
 
     fn end(&mut self, name: &StreamName, expired: bool) {
@@ -275,9 +345,22 @@ impl Stream {
         self.start_of(self.first)
     }
 
+    /// Begins a copy with discarded messages of equal length. Returns their number.
+    fn start_at(&mut self, offset: u64, records: u64) -> u64 {
+        let message: Bytes = (0..offset / records).map(|_| 0).collect();
+        self.messages = (0..records).map(|_| message.clone()).collect();
+        self.trim(self.next());
+        records
+    }
+
     fn append(&mut self, appended: &Appended) {
         let first = self.messages.len() as u64;
         self.messages.extend(appended.messages.iter().cloned());
+        if appended.is_secondary_event {
+            self.secondary_events += 1;
+        } else if !appended.messages.is_empty() {
+            self.secondary_events = 0;
+        }
         if let Some(stamp) = &appended.stamp {
             let last = (first, self.messages.len() as u64);
             let known = Producer { epoch: stamp.epoch, seq: stamp.seq, last };
@@ -301,6 +384,7 @@ impl Stream {
         self.snapshot = None;
         self.attributes = None;
         self.producers.clear();
+        self.rule = RetentionRule::default();
     }
 
     /// Whether it has expired. `read` is the node time of the last renewal by a read.

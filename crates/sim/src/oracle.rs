@@ -1,6 +1,7 @@
 //! The oracle: compares the engine with the model.
 
-use std::collections::BTreeSet;
+pub(crate) mod subscription;
+
 use std::fmt;
 
 use headwater_core::ids::{BucketId, Offset, StreamName};
@@ -10,7 +11,7 @@ use headwater_server::engine::Engine;
 use headwater_storage::{Chunk, Kind, Reader};
 
 use crate::history::History;
-use crate::model::{Age, Change, Life, Model, Stream};
+use crate::model::{Life, Model, Stream};
 
 /// A violated guarantee.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -80,6 +81,14 @@ pub(crate) fn difference(
     if got != expected {
         return differs("the snapshot", &got, &expected);
     }
+    let rule = metadata.rule.as_ref().map(|rule| rule.0).unwrap_or_default();
+    if rule != stream.rule {
+        return differs("the retention rule", &rule, &stream.rule);
+    }
+    let provenance = metadata.provenance.as_deref().cloned().unwrap_or_default();
+    if !hidden && provenance != stream.provenance {
+        return differs("the provenance", &provenance, &stream.provenance);
+    }
     let life = match &metadata.life {
         state::Life::Endless => Life::Endless,
         state::Life::Ttl { window, .. } => Life::Window(window.millis()),
@@ -109,130 +118,34 @@ pub(crate) fn difference_after_restart(
     difference(metadata, hidden, stream)
 }
 
-/// Determines which pending changes survived a restart. Also returns the streams that the engine
-/// ended in the background.
+/// Checks that a restart has kept exactly the changes up to the end of its log. Returns that state,
+/// with the numbers of kept and lost changes in flight.
 pub(crate) fn resolve(
     engine: &Engine,
     history: &History,
     buckets: &[BucketId],
-) -> Check<(Model, Vec<StreamName>, usize, usize)> {
-    let ended = history.ended();
-    let mut reasons = Vec::new();
-    for (model, happened, lost) in history.candidates() {
-        match fits(engine, history, (&model, buckets), &ended) {
-            Ok(gone) => return Ok((model, gone, happened, lost)),
-            Err(why) => reasons.push(why),
-        }
-    }
-    violation!(
-        "after the restart no order of events fits; \
-         from all {} in flight down to none: {reasons:#?}",
-        reasons.len() - 1
-    )
-}
-
-fn fits(
-    engine: &Engine,
-    history: &History,
-    (model, buckets): (&Model, &[BucketId]),
-    ended: &BTreeSet<StreamName>,
-) -> Result<Vec<StreamName>, String> {
-    let mut gone = Vec::new();
-    for name in engine.names() {
-        if !model.streams.contains_key(&name) {
-            return Err(format!("{} exists and should not", name.key()));
-        }
-    }
+) -> Check<(Model, usize, usize)> {
+    let (model, kept, lost) = history.recovered(engine.positions().0);
+    let context = format!("after a restart that kept {kept} changes in flight and lost {lost}");
     for (name, stream) in &model.streams {
-        let over = ended.contains(name) || history.age(stream, engine.now()) != Age::Alive;
         let Some((metadata, hidden)) = engine.facts_now(name) else {
-            if model.purgeable(stream) || over {
-                gone.push(name.clone());
-                continue;
-            }
-            return Err(format!("{} is missing", name.key()));
+            return violation!("{context}: {} is missing", name.key());
         };
-        if hidden && !stream.hidden && over && metadata.id == stream.id {
-            gone.push(name.clone());
-            continue;
-        }
         let read = match history.reads.get(&stream.id) {
             _ if history.watched.contains(&stream.id) => engine.now().node.0,
             read => read.copied().unwrap_or(0),
         };
         if let Some(why) = difference_after_restart(&metadata, hidden, stream, read) {
-            return Err(format!("{}: {why}", name.key()));
+            return violation!("{context}: {}: {why}", name.key());
         }
     }
     for bucket in buckets {
         let (exists, expected) = (engine.bucket_now(bucket).is_some(), model.has_bucket(bucket));
         if exists != expected {
-            return Err(format!("bucket {} exists: {exists}, not {expected}", bucket.as_str()));
+            return violation!("{context}: bucket {} exists: {exists}", bucket.as_str());
         }
     }
-    Ok(gone)
-}
-
-/// Records the streams that the engine ended in the background, in a possible order.
-pub(crate) fn absorb(
-    engine: &Engine,
-    history: &mut History,
-    expired: &mut u64,
-    purged: &mut u64,
-) -> Check {
-    loop {
-        let Some(change) = next_own(engine, history)? else { return Ok(()) };
-        match change {
-            Change::Purged(_) => *purged += 1,
-            _ => *expired += 1,
-        }
-        history.push_own(engine, change);
-    }
-}
-
-fn next_own(engine: &Engine, history: &History) -> Check<Option<Change>> {
-    let now = engine.now();
-    // If a source and its fork have both ended, the source was hidden first.
-    for (name, stream) in &history.live.streams {
-        let over = !stream.hidden && history.age(stream, now) != Age::Alive;
-        let held = over && history.live.has_forks(stream.id);
-        if held && engine.peek(name) == Some((stream.id, true)) {
-            return Ok(Some(Change::Expired(name.clone())));
-        }
-    }
-    let mut wrong = None;
-    for (name, stream) in &history.live.streams {
-        let seen = engine.peek(name);
-        if seen == Some((stream.id, stream.hidden)) {
-            continue;
-        }
-        let change = if stream.hidden {
-            Change::Purged(name.clone())
-        } else {
-            Change::Expired(name.clone())
-        };
-        if history.live.purgeable(stream) && seen.is_none() {
-            return Ok(Some(change));
-        }
-        let over = !stream.hidden && history.age(stream, now) != Age::Alive;
-        let held = history.live.has_forks(stream.id);
-        match seen {
-            None if over && !held => return Ok(Some(change)),
-            // Its forks may have ended in the same step. They are processed first.
-            None if held => wrong = Some((name, seen)),
-            _ => {
-                return violation!(
-                    "{} ended by itself before its time: the engine has {seen:?}, expected {:?}",
-                    name.key(),
-                    (stream.id, stream.hidden)
-                );
-            }
-        }
-    }
-    match wrong {
-        Some((name, _)) => violation!("{} was purged while forks need it", name.key()),
-        None => Ok(None),
-    }
+    Ok((model, kept, lost))
 }
 
 /// Compares all streams and buckets. No change may be in flight.
@@ -275,7 +188,7 @@ pub(crate) fn check_metadata(engine: &Engine, model: &Model) -> Check {
             );
         }
     }
-    Ok(())
+    subscription::check_all(engine, model)
 }
 
 /// Reads a range of records, and compares bytes, boundaries and record numbers.
@@ -294,7 +207,7 @@ pub(crate) fn check_range(
 }
 
 fn check_snapshot(engine: &Engine, name: &StreamName, stream: &Stream) -> Check {
-    let Some(snapshot) = &stream.snapshot else { return Ok(()) };
+    let Some(snapshot) = stream.application_snapshot() else { return Ok(()) };
     let mut got = Vec::new();
     let mut read = || -> Result<(), headwater_storage::Error> {
         let blob = engine.blobs().open(snapshot.blob)?;

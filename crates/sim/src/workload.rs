@@ -1,12 +1,15 @@
 //! Generates the commands of clients: random, mostly valid, and with few names, so that commands
 //! interact.
 
+mod rules;
+mod subscriptions;
+
 use std::sync::Arc;
 
 use bytes::Bytes;
 use headwater_core::command::{Body, Command, StoredBlob, Target};
 use headwater_core::content::ContentType;
-use headwater_core::ids::{BlobId, BucketId, Offset, StreamName, WallTime};
+use headwater_core::ids::{BlobId, BucketId, Offset, Record, StreamName, WallTime};
 use headwater_core::lifetime::{ExpiresAt, Lifetime, Ttl};
 use headwater_core::state::{Digest, Now, ProducerStamp};
 use headwater_core::stream::append::Append;
@@ -17,6 +20,7 @@ use headwater_core::stream::create::{Create, Demands};
 use headwater_core::stream::fork::{Anchor, Fork};
 use headwater_core::stream::retention::Retain;
 use headwater_core::stream::snapshot::Publish;
+use headwater_core::values::Provenance;
 
 use crate::clock::EPOCH_MS;
 use crate::model::{Action, Model, Stream};
@@ -59,6 +63,8 @@ pub(crate) struct Workload {
     weights: Vec<(Kind, u64)>,
     /// The largest message.
     message_bytes_max: u64,
+    /// Whether streams and buckets get retention rules, and streams are copies.
+    has_features: bool,
     rng: Rng,
 }
 
@@ -78,7 +84,14 @@ impl Workload {
         // Each simulation has different weights.
         let weights = KINDS.map(|(kind, weight)| (kind, weight * *rng.pick(&[1, 3, 3, 9])));
         let message_bytes_max = *rng.pick(&[40, 300, 3_000, 12_000]);
-        Self { buckets, names, weights: weights.to_vec(), message_bytes_max, rng }
+        Self {
+            buckets,
+            names,
+            weights: weights.to_vec(),
+            message_bytes_max,
+            has_features: false,
+            rng,
+        }
     }
 
     /// Generates the next command. The body of a snapshot must still be stored.
@@ -95,7 +108,7 @@ impl Workload {
         match kind {
             Kind::CreateBucket => {
                 let bucket = missing.unwrap_or(&self.buckets[0]).clone();
-                Action::plain(Command::CreateBucket(bucket, None))
+                Action::plain(Command::CreateBucket(bucket, self.initial_rule()))
             }
             Kind::DeleteBucket => {
                 Action::plain(Command::DeleteBucket(self.rng.pick(&self.buckets).clone()))
@@ -173,11 +186,22 @@ impl Workload {
             closed: self.rng.one_in(12),
             attributes: self.rng.one_in(8).then(|| self.object()),
             fork: None,
-            rule: None,
-            copy: CopyOptions::default(),
+            rule: self.initial_rule(),
+            copy: self.copy_options(),
             demands: Demands::default(),
         };
         Action { messages, ..Action::plain(Command::Create(Box::new(create))) }
+    }
+
+    fn copy_options(&mut self) -> CopyOptions {
+        if !self.has_features || !self.rng.one_in(4) {
+            return CopyOptions::default();
+        }
+        let records = self.rng.within(1, 5);
+        let start = (Offset(records * self.rng.within(2, 900)), Record(records));
+        let copy_of = self.rng.one_in(2).then(|| "source".into());
+        let provenance = Provenance { is_imported: self.rng.one_in(2), copy_of };
+        CopyOptions { start: self.rng.one_in(2).then_some(start), provenance }
     }
 
     fn fork(&mut self, model: &Model, now: Now) -> Action {
@@ -207,6 +231,7 @@ impl Workload {
         if self.rng.one_in(2) {
             create.lifetime = None;
         }
+        create.copy.start = None;
         create.fork = Some(Fork { source, anchor, sub_offset, evidence: None });
         action
     }

@@ -1,14 +1,25 @@
 //! A simulation: one server with clients and faults, driven by a seed.
 
 mod act;
+mod background;
 mod crash;
 mod damage;
+mod deadlines;
 mod exhaustive;
+mod features;
+mod feed;
 mod look;
 mod nth;
+mod perturb;
+mod progress;
 mod reads;
+mod requests;
 mod rot;
 mod script;
+mod sometimes;
+mod wakes;
+mod webhooks;
+mod workers;
 
 use std::any::Any;
 use std::collections::BTreeMap;
@@ -17,7 +28,9 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use headwater_core::ids::{Lsn, StreamId};
-use headwater_server::engine::{Durable, Engine, PendingOutcome, StreamWatch};
+use headwater_server::engine::{
+    Durable, Engine, EngineError, PendingOutcome, StreamWatch, SubscriptionLimits,
+};
 use headwater_storage::{Error, Kind, Options, Reader};
 
 use crate::bug::Bug;
@@ -36,6 +49,7 @@ pub use damage::{Damage, damage};
 pub use exhaustive::{Explored, Start, explore};
 pub use nth::{Points, SCENARIOS, fail_each};
 pub use reads::fail_each_read;
+pub use sometimes::SOMETIMES;
 
 /// Settings of a simulation.
 #[derive(Debug, Clone)]
@@ -85,56 +99,11 @@ pub struct Report {
     pub violation: Option<Violation>,
 }
 
-/// Rare events that a large number of seeds must reach. Without them, a run proves little.
-pub const SOMETIMES: [&str; 44] = [
-    "answered after several in one frame",
-    "batch appended",
-    "bucket deleted",
-    "checkpoint finished with changes in flight",
-    "clean stop",
-    "cold read",
-    "died in a call",
-    "died in recovery",
-    "disk full",
-    "disk full over",
-    "duplicate after a crash",
-    "expired at an access",
-    "expired in the background",
-    "footer rebuilt at the start",
-    "fork chain of three",
-    "fork cut inside a message",
-    "kill",
-    "kill, then power cut",
-    "live reader kept a stream",
-    "live reader woken",
-    "log file reclaimed",
-    "power cut",
-    "producer fenced",
-    "purged in the background",
-    "purged with the last fork",
-    "read across other work",
-    "replayed state compared",
-    "restarted after the clock was set",
-    "retained",
-    "rot harmless",
-    "rot noticed in a read",
-    "rot noticed at the start",
-    "segment replaced",
-    "segment written",
-    "segments merged",
-    "segments replaced under a reader",
-    "snapshot repeated",
-    "snapshot replaced",
-    "snapshot visible",
-    "sync failed",
-    "torn tail cut",
-    "unknown outcome: happened",
-    "unknown outcome: lost",
-    "write failed",
-];
-
 /// Space for a snapshot's body is allocated in pieces of this size.
 const SNAPSHOT_PIECE_BYTES: u64 = 4 << 20;
+
+/// The longest pause of storage before it repeats a failed task.
+const REPAIR_RETRY_MS_MAX: u64 = 300_000;
 
 /// Runs the simulation of `seed`.
 pub fn run(seed: u64, config: &Config) -> Report {
@@ -201,6 +170,11 @@ struct World {
     engine: Option<Arc<Engine>>,
     workload: Workload,
     history: History,
+    /// The groups that the engine has queued, until they are in the history.
+    log: background::Log,
+    /// `None` in a simulation of streams alone.
+    features: Option<SubscriptionLimits>,
+    clients: features::Clients,
     record: Record,
     flights: Vec<Flight>,
     slow: Vec<SlowRead>,
@@ -219,6 +193,10 @@ struct World {
     clock_was_set: bool,
     roomy: u64,
     tight: bool,
+    /// Whether the disk was nearly full at some time in this run.
+    was_tight: bool,
+    /// Whether it was at the start of this run, and has been since.
+    started_tight: bool,
     /// Whether the requested fault occurred.
     happened: bool,
     /// Whether commands without a result before the crash are being repeated.
@@ -262,6 +240,9 @@ impl World {
             engine: None,
             workload,
             history: History::default(),
+            log: background::Log::default(),
+            features: None,
+            clients: features::Clients::default(),
             record: Record::default(),
             flights: Vec::new(),
             slow: Vec::new(),
@@ -274,6 +255,8 @@ impl World {
             clock_was_set: false,
             roomy,
             tight: false,
+            was_tight: false,
+            started_tight: false,
             happened: false,
             retrying: false,
             scripted: false,
@@ -282,6 +265,7 @@ impl World {
     }
 
     fn live(&mut self, config: &Config) -> Check {
+        self.choose_features();
         self.recover()?;
         for generation in 0..config.generations {
             self.trace.line(format_args!("generation {generation}"));
@@ -305,6 +289,13 @@ impl World {
                 self.happened = config.accident.is_some() && !waiting;
             }
             self.end_of_life()?;
+        }
+        if self.features.is_some() {
+            // A start rebuilds all timers, and would hide a lost one from the check of progress.
+            for _ in 0..self.rng.below(u64::from(config.steps) + 1) {
+                self.step()?;
+                self.poll()?;
+            }
         }
         self.wind_down()?;
         self.record.check()?;
@@ -332,6 +323,13 @@ impl World {
     }
 
     fn step(&mut self) -> Check {
+        if self.features.is_some() && self.rng.one_in(2) {
+            self.step_features()?;
+            self.poll()?;
+            if self.down || self.disk.with(|medium| medium.dead) {
+                return Ok(());
+            }
+        }
         match self.rng.below(100) {
             0..=49 => self.submit_next(),
             50..=52 => self.submit_batch(),
@@ -344,10 +342,7 @@ impl World {
             89..=90 => self.watch(),
             91..=94 => self.let_time_pass(),
             95 => self.abandon_blob(),
-            96 => {
-                self.change_capacity();
-                Ok(())
-            }
+            96 => self.change_capacity(),
             97 => self.compare_replay(),
             _ => self.check(),
         }
@@ -365,8 +360,7 @@ impl World {
     /// Handles a failed engine call. It is allowed if the disk failed or was full.
     fn failed(&mut self, doing: &str, error: &Error) -> Check {
         self.trace.line(format_args!("{doing}: {error}"));
-        let (dead, broken) = self.disk.with(|medium| (medium.dead, medium.failed));
-        if dead || broken.is_some() {
+        if self.has_disk_failed() {
             self.down = true;
             return Ok(());
         }
@@ -375,6 +369,17 @@ impl World {
             return Ok(());
         }
         violation!("{doing} failed on a healthy disk: {error}")
+    }
+
+    /// Handles a write that was not queued: the disk is full or has failed.
+    fn refused_write(&mut self, doing: &str, fault: &EngineError) -> Check {
+        self.absorb()?;
+        self.down |= fault.cause.is_none();
+        fault.cause.as_ref().map_or(Ok(()), |cause| self.failed(doing, cause))
+    }
+
+    fn has_disk_failed(&self) -> bool {
+        self.disk.with(|medium| medium.dead || medium.failed.is_some())
     }
 
     /// Whether "disk full" errors are allowed.
@@ -457,7 +462,7 @@ impl World {
         }
         self.note_reclaim(&files);
         self.note_segments(&segments);
-        self.absorb()
+        self.absorb_maintenance()
     }
 
     fn begin_checkpoint(&mut self) -> Check {
@@ -529,24 +534,19 @@ impl World {
         }
     }
 
-    /// Records the streams that the engine ended in the background.
-    fn absorb(&mut self) -> Check {
-        let (mut expired, mut purged) = (0, 0);
-        let engine = self.engine();
-        oracle::absorb(&engine, &mut self.history, &mut expired, &mut purged)?;
-        for _ in 0..expired {
-            self.sometimes("expired in the background");
-        }
-        for _ in 0..purged {
-            self.sometimes("purged in the background");
-        }
-        Ok(())
+    /// The node time.
+    fn now(&self) -> u64 {
+        self.engine().now().node.0
+    }
+
+    fn pass(&mut self, ms: u64) {
+        self.clock.advance(ms);
+        self.elapsed += ms;
     }
 
     fn let_time_pass(&mut self) -> Check {
         let ms = *self.rng.pick(&[1, 20, 200, 1_000, 4_000]);
-        self.clock.advance(ms);
-        self.elapsed += ms;
+        self.pass(ms);
         if self.rng.one_in(8) {
             let jump = i64::try_from(self.rng.below(7_200_000)).expect("below two hours");
             self.clock.jump_wall(jump - 3_600_000);
@@ -564,16 +564,27 @@ impl World {
     }
 
     /// Other processes use or free disk space.
-    fn change_capacity(&mut self) {
+    fn change_capacity(&mut self) -> Check {
         if !self.tight {
-            return;
+            return Ok(());
         }
         let spare = self.rng.below(8 * self.options.log_file_bytes);
         let roomy = self.rng.one_in(3).then_some(self.roomy);
         self.disk.with(|medium| {
             medium.capacity = roomy.unwrap_or_else(|| medium.used() + spare);
         });
+        self.was_tight = true;
         self.trace.line(format_args!("{spare} bytes are free; {roomy:?}"));
+        self.finish_start()
+    }
+
+    /// After a start on a full disk, writes fail until the maintenance thread has found space.
+    fn finish_start(&mut self) -> Check {
+        if self.is_tight() || !std::mem::take(&mut self.started_tight) {
+            return Ok(());
+        }
+        self.pass(REPAIR_RETRY_MS_MAX);
+        self.maintain()
     }
 
     /// Commits everything and compares it with the model.
@@ -588,7 +599,7 @@ impl World {
         if self.down {
             return Ok(());
         }
-        self.uptime_logged |= !self.tight && steps.poll().is_ok_and(|steps| steps.is_some());
+        self.uptime_logged |= !self.was_tight && steps.poll().is_ok_and(|steps| steps.is_some());
         oracle::check_everything(&self.engine(), &self.history.live)
     }
 }

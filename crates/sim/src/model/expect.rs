@@ -14,7 +14,7 @@ use headwater_core::stream::retention::Retain;
 use headwater_core::stream::snapshot::Publish;
 use headwater_server::engine::Outcome;
 
-use super::{Age, Appended, Change, Life, Model, Origin, Snapshot, Stream};
+use super::{Age, Appended, Change, Life, Model, Origin, Snapshot, Stream, Times};
 
 /// A command, with its parsed body for the model.
 #[derive(Debug, Clone)]
@@ -117,10 +117,24 @@ impl Model {
         let at = now.node.0;
         let said = match &action.command {
             Command::CreateBucket(bucket, _) if self.has_bucket(bucket) => Err("BUCKET_EXISTS"),
-            Command::CreateBucket(bucket, _) => {
-                Ok((Answer::BucketCreated, Change::BucketCreated(bucket.clone())).into())
+            Command::CreateBucket(bucket, rule) => {
+                let created = Change::BucketCreated(bucket.clone(), rule.unwrap_or_default());
+                Ok((Answer::BucketCreated, created).into())
             }
-            Command::DeleteBucket(bucket) if !self.has_bucket(bucket) => Err("BUCKET_NOT_FOUND"),
+            Command::DeleteBucket(bucket) | Command::SetDefaultRule(bucket, _)
+                if !self.has_bucket(bucket) =>
+            {
+                Err("BUCKET_NOT_FOUND")
+            }
+            Command::SetDefaultRule(bucket, rule) => {
+                let change = Change::DefaultRuleSet(bucket.clone(), *rule);
+                let change = (self.default_rule(bucket) != *rule).then_some(change);
+                Ok(Expect { answer: Answer::Done, change })
+            }
+            Command::SetRule(name, rule) => self.live(name, age).map(|stream| {
+                let change = (stream.rule != *rule).then(|| Change::RuleSet(name.clone(), *rule));
+                Expect { answer: Answer::Done, change }
+            }),
             Command::DeleteBucket(bucket) if self.bucket(bucket).0 > 0 => Err("BUCKET_NOT_EMPTY"),
             Command::DeleteBucket(bucket) => {
                 Ok((Answer::Done, Change::BucketDeleted(bucket.clone())).into())
@@ -149,17 +163,19 @@ impl Model {
             | Command::CreateKey(_)
             | Command::RevokeKey(_)
             | Command::Subscription(_)
-            | Command::SetRule(..)
-            | Command::SetDefaultRule(..)
             | Command::ApplyRule(_)
             | Command::AddWebhookKey { .. } => {
                 unreachable!("a workload is about streams, without conditions")
             }
         };
+        let said = said.and_then(|expect| {
+            let refusal = expect.change.as_ref().and_then(|change| self.over_quota(change));
+            refusal.map_or(Ok(expect), Err)
+        });
         said.unwrap_or_else(|code| Expect { answer: Answer::Refused(code), change: None })
     }
 
-    fn live(
+    pub(crate) fn live(
         &self,
         name: &StreamName,
         age: &dyn Fn(&Stream) -> Age,
@@ -190,6 +206,8 @@ impl Model {
         }
         let (mut stream, start) = self.begin(create, at, age)?;
         stream.messages.extend(action.messages.iter().cloned());
+        stream.note_write(at);
+        stream.note_snapshot(at);
         let answer = Answer::Created {
             fresh: true,
             tail: stream.tail(),
@@ -225,10 +243,17 @@ impl Model {
             life: Life::Endless,
             renewed: at,
             origin: None,
+            inherited: 0,
+            provenance: create.copy.provenance.clone(),
+            rule: create.rule.unwrap_or_else(|| self.default_rule(&create.name.bucket())),
+            times: Times::default(),
+            secondary_events: 0,
         };
         let start = match &create.fork {
             Some(fork) => self.inherit(&mut stream, fork, create.content.as_ref(), age)?,
-            None => 0,
+            None => {
+                create.copy.start.map_or(0, |(offset, record)| stream.start_at(offset.0, record.0))
+            }
         };
         match &create.lifetime {
             Some(Lifetime::Ttl(ttl)) => stream.life = Life::Window(ttl.millis()),
@@ -287,6 +312,8 @@ impl Model {
         };
         stream.content = source.content.clone();
         stream.life = source.life;
+        stream.inherited = cut;
+        stream.provenance.is_imported |= source.provenance.is_imported;
         stream.messages = source.messages[..cut].to_vec();
         stream.origin = Some(Origin {
             source: fork.source.clone(),
@@ -321,6 +348,7 @@ fn expect_same(stream: &Stream, create: &Create) -> Said {
         && create.lifetime == stream.asked
         && create.closed == stream.closed
         && same_origin
+        && create.rule.is_none_or(|rule| rule == stream.rule)
         && create.attributes.as_ref().is_none_or(|asked| {
             asked == stream.attributes.as_ref().unwrap_or(&Bytes::from_static(b"{}"))
         });
@@ -396,6 +424,7 @@ fn expect_append(stream: &Stream, append: &Append, messages: &[Bytes], at: u64) 
         stamp: append.producer.clone(),
         stream_seq: append.stream_seq.clone(),
         close: append.close,
+        is_secondary_event: false,
     });
     Ok((answer, Change::Appended { name, appended, at }).into())
 }
@@ -434,7 +463,7 @@ fn expect_publish(stream: &Stream, publish: &Publish, body: &Bytes, at: u64) -> 
     if publish.expected.is_some() && publish.expected != digest {
         return Err("SNAPSHOT_MATCH_FAILED");
     }
-    match visible {
+    match stream.application_snapshot() {
         Some(seen) if offset < seen.offset => return Err("SNAPSHOT_STALE"),
         Some(seen) if offset == seen.offset && !publish.retain => return Err("SNAPSHOT_CONFLICT"),
         _ => {}

@@ -26,7 +26,7 @@ impl World {
 
     pub(super) fn submit(&mut self, mut action: Action) -> Check {
         for name in names(&action.command) {
-            self.decide_age(&name);
+            self.decide_age(&name)?;
         }
         if !self.gather_evidence(&mut action.command)? || !self.store_blob(&action)? {
             return Ok(());
@@ -34,21 +34,18 @@ impl World {
         let engine = self.engine();
         let now = engine.now();
         let sent = self.perturb(&action, now);
-        let submitted = engine.submit(&sent);
+        self.absorb()?;
+        let submitted = match &sent {
+            Command::DeleteBucket(bucket) => engine.delete_bucket(bucket),
+            _ => engine.submit(&sent),
+        };
         if self.bug == Some(Bug::AppendedTwice)
             && matches!(sent, Command::Append(_))
             && self.rng.one_in(8)
         {
             let _again = engine.submit(&sent).is_ok();
         }
-        let seen = names(&action.command);
-        // A source that is hidden for its fork ends before the fork.
-        for name in seen.iter().rev().filter(|name| engine.peek(name).is_some_and(|it| it.1)) {
-            self.note_expired(name, now);
-        }
-        for name in &seen {
-            self.note_expired(name, now);
-        }
+        self.absorb_expiries()?;
         let pending = match submitted {
             Ok(pending) => pending,
             Err(fault) => return self.refused_by_disk(&action, &fault),
@@ -66,7 +63,7 @@ impl World {
             (self.history.touched(&keys), None)
         };
         self.flights.push(Flight { pending, action, expected: answer, asked, needs });
-        self.note_purged();
+        self.absorb()?;
         if self.bug == Some(Bug::AnswerBeforeDurable) {
             self.history.settle(engine.positions().1);
         }
@@ -77,7 +74,7 @@ impl World {
         let actions = self.workload.batch(&self.history.live);
         let appends: Vec<Append> = actions.iter().filter_map(Action::append).cloned().collect();
         let name = appends[0].name.clone();
-        self.decide_age(&name);
+        self.decide_age(&name)?;
         let engine = self.engine();
         let now = engine.now();
         let (outcomes, mut durable) = engine.submit_batch(appends, Conditions::default());
@@ -85,7 +82,6 @@ impl World {
         let outcomes = outcomes.unwrap_or_else(|refusal| {
             actions.iter().map(|_| Ok(Outcome::Refused(refusal.clone()))).collect()
         });
-        self.note_expired(&name, now);
         for (action, outcome) in actions.iter().zip(&outcomes) {
             let outcome = match outcome {
                 Ok(outcome) => outcome,
@@ -116,7 +112,7 @@ impl World {
         {
             stream.id = id;
         }
-        let lsn = engine.positions().1;
+        let lsn = self.next_group().map_or(engine.positions().1, |group| group.lsn);
         self.trace.line(format_args!("  queued as {}", lsn.0));
         let asked = self.note_asked(&change);
         self.history.push(change, lsn);
@@ -143,56 +139,25 @@ impl World {
     }
 
     /// Asks the engine whether a stream has expired, if recovery has left that undecided.
-    fn decide_age(&mut self, name: &StreamName) {
+    pub(super) fn decide_age(&mut self, name: &StreamName) -> Check {
         let engine = self.engine();
         let now = engine.now();
         let age = self.history.live.streams.get(name).map(|it| self.history.age(it, now));
         if age != Some(Age::Either) {
-            return;
+            return Ok(());
         }
         let _released_later = engine.look(name);
-        self.note_expired(name, now);
-        self.note_purged();
-        let stream = self.history.live.streams.get(name);
-        if let Some(stream) = stream.filter(|stream| !stream.hidden) {
+        self.absorb()?;
+        if let Some(stream) = self.history.live.visible(name) {
             self.history.shown.insert(stream.id, now.node.0);
         }
-    }
-
-    /// Records a stream that expired at an access.
-    fn note_expired(&mut self, name: &StreamName, now: Now) {
-        let Some(stream) = self.history.live.streams.get(name) else { return };
-        let over = self.history.age(stream, now) != Age::Alive;
-        let engine = self.engine();
-        let still = engine.peek(name) == Some((stream.id, stream.hidden));
-        if over && !stream.hidden && !still {
-            self.history.push_own(&engine, Change::Expired(name.clone()));
-            self.sometimes("expired at an access");
-        }
-    }
-
-    /// Records soft-deleted streams that were purged with their last fork.
-    pub(super) fn note_purged(&mut self) {
-        let engine = self.engine();
-        loop {
-            let live = &self.history.live;
-            let gone = |(name, stream): &(&StreamName, &Stream)| {
-                live.purgeable(stream) && engine.peek(name) != Some((stream.id, true))
-            };
-            let Some((name, _)) = live.streams.iter().find(gone) else { return };
-            let purged = Change::Purged(name.clone());
-            self.history.push_own(&engine, purged);
-            self.sometimes("purged with the last fork");
-        }
+        Ok(())
     }
 
     /// Handles a failed submission: the disk is full or has failed.
     fn refused_by_disk(&mut self, action: &Action, fault: &EngineError) -> Check {
         self.trace.line(format_args!("{}: fault {fault}", describe(action)));
-        match &fault.cause {
-            Some(cause) => self.failed(&describe(action), cause)?,
-            None => self.down = true,
-        }
+        self.refused_write(&describe(action), fault)?;
         if !self.down
             && let Command::Publish(publish) = &action.command
             && let Some(blob) = &publish.blob
@@ -207,8 +172,10 @@ impl World {
     pub(super) fn poll(&mut self) -> Check {
         let engine = self.engine();
         let durable = engine.positions().0;
+        self.absorb()?;
         self.history.settle(durable);
         self.answer_reads();
+        self.poll_replies()?;
         let mut waiting = Vec::new();
         for mut flight in std::mem::take(&mut self.flights) {
             let outcome = match flight.pending.poll() {
@@ -217,7 +184,7 @@ impl World {
                     waiting.push(flight);
                     continue;
                 }
-                Err(_) if self.disk.with(|medium| medium.dead || medium.failed.is_some()) => {
+                Err(_) if self.has_disk_failed() => {
                     self.down = true;
                     waiting.push(flight);
                     continue;
@@ -325,6 +292,12 @@ impl World {
                 }
             }
             (Some(Bug::AttributesForgotten), Command::SetAttributes(set)) => set.json = None,
+            (Some(Bug::ImportedFlagForgotten), Command::Create(create)) => {
+                create.copy.provenance.is_imported = false;
+            }
+            (Some(Bug::DefaultRuleIgnored), Command::Create(create)) => {
+                create.rule.get_or_insert_default();
+            }
             _ => {}
         }
         sent
@@ -342,6 +315,24 @@ impl World {
                 "duplicate after a crash"
             }
             (Answer::Refused("PRODUCER_FENCED"), _) => "producer fenced",
+            (Answer::Refused(code), _) if code.ends_with("_LIMIT") => "quota reached",
+            (_, Some(Change::BucketDeleted(bucket)))
+                if self.history.live.subscriptions_in(bucket).next().is_some() =>
+            {
+                "bucket deleted with subscriptions"
+            }
+            (_, Some(Change::Published { name, .. }))
+                if self.history.live.streams[name].has_placeholder() =>
+            {
+                "placeholder replaced"
+            }
+            (_, Some(Change::Created(_, fork))) if fork.has_placeholder() => {
+                if fork.origin.is_some() {
+                    "placeholder inherited"
+                } else {
+                    "copy created with a start"
+                }
+            }
             (_, Some(Change::Published { name, .. })) => {
                 let replaced = self.history.live.streams[name].snapshot.is_some();
                 if replaced { "snapshot replaced" } else { "snapshot visible" }
@@ -381,7 +372,12 @@ impl Action {
 fn depends_on(model: &Model, command: &Command, answer: &Answer) -> Vec<Key> {
     let stream = |name: &StreamName| Key::Stream(name.clone());
     match (command, answer) {
-        (Command::CreateBucket(bucket, _) | Command::DeleteBucket(bucket), _) => {
+        (
+            Command::CreateBucket(bucket, _)
+            | Command::SetDefaultRule(bucket, _)
+            | Command::DeleteBucket(bucket),
+            _,
+        ) => {
             vec![Key::Bucket(bucket.clone())]
         }
         (Command::Create(create), Answer::Refused(code)) => match (&create.fork, *code) {
@@ -412,8 +408,9 @@ pub(crate) fn describe(action: &Action) -> String {
             let fork = it.fork.as_ref().map(|fork| {
                 format!(" from {} {:?}+{}", fork.source.key(), fork.anchor, fork.sub_offset)
             });
+            let rule = it.rule.map(|rule| format!(" {rule}")).unwrap_or_default();
             let (name, life) = (it.name.key(), &it.lifetime);
-            format!("create {name}{} {life:?}", fork.unwrap_or_default())
+            format!("create {name}{} {life:?}{rule}", fork.unwrap_or_default())
         }
         Command::Append(it) => format!(
             "append {} {} messages, {:?}, close {}",
@@ -428,6 +425,7 @@ pub(crate) fn describe(action: &Action) -> String {
         Command::Retain(it) => format!("retain {} {:?}", it.name.key(), it.target),
         Command::SetAttributes(it) => format!("set attributes of {}", it.name.key()),
         Command::Delete(name) => format!("delete {}", name.key()),
+        Command::SetRule(name, rule) => format!("set the rule of {} to {rule}", name.key()),
         other => format!("{other:?}"),
     }
 }

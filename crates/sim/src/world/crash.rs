@@ -1,10 +1,8 @@
 //! Ends runs of the process, and recovers.
 
-use std::cmp::Reverse;
 use std::sync::Arc;
 
 use headwater_core::command::Command;
-use headwater_core::ids::StreamName;
 use headwater_core::state::Life;
 use headwater_core::stream::copy::CopyOptions;
 use headwater_server::engine::{Dependencies, Engine};
@@ -13,7 +11,7 @@ use headwater_storage::{Disk, Kind};
 use super::World;
 use crate::bug::Bug;
 use crate::clock::SimClock;
-use crate::model::{Action, Change};
+use crate::model::Action;
 use crate::oracle::{self, Check, violation};
 
 /// Maximum number of kills during one recovery.
@@ -122,6 +120,8 @@ impl World {
         self.disk.with(|medium| medium.dead = true);
         self.slow.clear();
         self.renewals.clear();
+        self.clients
+            .disconnect(self.engine.as_ref().map(|it| it.positions().0).unwrap_or_default());
         for watched in std::mem::take(&mut self.watched) {
             let read = self.history.reads.entry(watched.id).or_insert(0);
             *read = watched.since.max(*read);
@@ -190,23 +190,14 @@ impl World {
         }
         self.elapsed = 0;
         self.born = now;
-        let (mut model, mut gone, happened, lost) =
+        let (model, happened, lost) =
             oracle::resolve(&engine, &self.history, &self.workload.buckets)?;
-        self.trace.line(format_args!("recovered: {happened} happened, {lost} lost, {gone:?} gone"));
+        self.trace.line(format_args!("recovered: {happened} happened, {lost} lost"));
         if happened > 0 {
             self.sometimes("unknown outcome: happened");
         }
         if lost > 0 {
             self.sometimes("unknown outcome: lost");
-        }
-        // Streams that are only hidden come first, then forks before their sources.
-        let order = |name: &StreamName| (engine.peek(name).is_none(), Reverse(model.depth(name)));
-        gone.sort_by_cached_key(order);
-        for name in gone {
-            model.apply(&Change::Expired(name.clone()));
-            if engine.peek(&name).is_none() {
-                model.apply(&Change::Purged(name));
-            }
         }
         for name in model.streams.keys() {
             // Renewals by reads may have been recorded at any time. Recovery adds an eighth of the
@@ -226,6 +217,9 @@ impl World {
             self.trace.line(format_args!("  {} {life:?}, {renewed}, {read:?}", name.key()));
         }
         self.history.restart(model);
+        (self.was_tight, self.started_tight) = (self.is_tight(), self.is_tight());
+        self.observe_log();
+        self.start_features()?;
         self.trace.line(format_args!("  it is {}", self.born));
         if self.bug == Some(Bug::DeletedComesBack) {
             self.resurrect(&engine);
@@ -251,8 +245,7 @@ impl World {
     pub(super) fn compare_replay(&mut self) -> Check {
         // The copy would detect and record a change of the wall clock. If the disk was full, the
         // engine retries after a second.
-        self.clock.advance(1_000);
-        self.elapsed += 1_000;
+        self.pass(1_000);
         let _recorded = self.engine().clock_steps();
         self.commit_all()?;
         if self.down || self.is_tight() || self.bug.is_some_and(|bug| bug.lie().is_some()) {
@@ -287,11 +280,15 @@ impl World {
             medium.capacity = self.roomy;
             medium.faults = crate::disk::Faults { lie: medium.faults.lie, ..Default::default() };
         });
+        self.finish_start()?;
+        self.check_progress()?;
         self.check()?;
         self.compare_replay()?;
         if self.rng.one_in(2) {
             return Ok(());
         }
+        // Readers keep the files that they need.
+        self.slow.clear();
         let names: Vec<_> = self.history.live.streams.keys().cloned().collect();
         for name in names {
             self.submit(Action::plain(Command::Delete(name)))?;

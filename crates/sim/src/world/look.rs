@@ -7,7 +7,7 @@ use headwater_core::stream::read::StreamMetadata;
 
 use super::act::code;
 use super::{SlowRead, Watched, World};
-use crate::model::{Age, Change, Life};
+use crate::model::{Age, Life};
 use crate::oracle::{self, Check, Expected, violation};
 
 /// Maximum number of slow readers.
@@ -29,7 +29,7 @@ impl World {
         let invoked = self.record.moment();
         let mut look = engine.look(name);
         self.trace.line(format_args!("look at {}", name.key()));
-        self.note_look(name);
+        self.absorb()?;
         let live = self.history.live.streams.get(name).cloned();
         let needs = self.history.touched(&[crate::history::Key::Stream(name.clone())]);
         let metadata = loop {
@@ -67,18 +67,6 @@ impl World {
                 let expected = expected.map(|stream| stream.id);
                 violation!("looking at {}: {got:?} instead of {expected:?}", name.key())
             }
-        }
-    }
-
-    /// Records a stream that expired at this access.
-    fn note_look(&mut self, name: &StreamName) {
-        let engine = self.engine();
-        let Some(stream) = self.history.live.streams.get(name) else { return };
-        let over = self.history.age(stream, engine.now()) != Age::Alive;
-        if over && !stream.hidden && engine.peek(name) != Some((stream.id, false)) {
-            self.history.push_own(&engine, Change::Expired(name.clone()));
-            self.sometimes("expired at an access");
-            self.note_purged();
         }
     }
 
@@ -179,13 +167,7 @@ impl World {
         let engine = self.engine();
         if !self.watched.is_empty() && self.rng.one_in(2) {
             let at = self.rng.index(self.watched.len());
-            let Watched { watch, id, .. } = self.watched.remove(at);
-            drop(watch);
-            if !self.watched.iter().any(|other| other.id == id) {
-                self.history.watched.remove(&id);
-            }
-            self.history.note_read(id, engine.now().node.0);
-            self.sometimes("live reader kept a stream");
+            self.unwatch(at);
             return Ok(());
         }
         let name = self.rng.pick(&self.workload.names).clone();
@@ -202,6 +184,16 @@ impl World {
         self.history.changed.remove(&metadata.id);
         self.watched.push(watched);
         Ok(())
+    }
+
+    pub(super) fn unwatch(&mut self, at: usize) {
+        let Watched { watch, id, .. } = self.watched.remove(at);
+        drop(watch);
+        if !self.watched.iter().any(|other| other.id == id) {
+            self.history.watched.remove(&id);
+        }
+        self.history.note_read(id, self.now());
+        self.sometimes("live reader kept a stream");
     }
 
     /// Checks that live readers of changed streams were woken.

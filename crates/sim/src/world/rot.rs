@@ -16,6 +16,7 @@ impl World {
         if let Err(error) = engine.seal() {
             return violation!("the last stop failed: {error}");
         }
+        self.clients.disconnect(engine.positions().0);
         drop(engine);
         self.engine = None;
         self.slow.clear();

@@ -89,8 +89,7 @@ impl World {
             }
             Op::Upkeep => self.upkeep(),
             Op::Pass(ms) => {
-                self.clock.advance(ms);
-                self.elapsed += ms;
+                self.pass(ms);
                 Ok(())
             }
             Op::Stop => {

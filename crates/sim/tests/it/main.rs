@@ -3,13 +3,17 @@
 mod cluster;
 mod sweeps;
 
-use headwater_sim::{Bug, Config, run};
+use std::collections::BTreeSet;
+
+use headwater_sim::{Bug, Config, SOMETIMES, run};
 
 #[test]
 fn five_hundred_worlds_keep_every_promise() {
     let config = Config::default();
+    let mut missing = BTreeSet::from(SOMETIMES);
     for seed in 0..500 {
         let report = run(seed, &config);
+        missing.retain(|event| !report.coverage.contains_key(event));
         assert!(
             report.violation.is_none(),
             "seed {seed}: {}\n\
@@ -17,6 +21,8 @@ fn five_hundred_worlds_keep_every_promise() {
             report.violation.expect("there is one"),
         );
     }
+    // The rarest ones need more seeds. `headwater-sim run` requires all.
+    assert!(missing.len() <= 3, "these rare events never occurred: {missing:?}");
 }
 
 #[test]

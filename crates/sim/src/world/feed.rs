@@ -1,0 +1,180 @@
+//! Followers of the change feed (`protocol.md` §24). Each builds a listing from responses alone, and
+//! keeps it and its token across crashes and deletions of the bucket.
+
+use std::collections::BTreeMap;
+use std::pin::pin;
+use std::task::{Context, Waker};
+
+use headwater_core::ids::{BucketId, Lsn, StreamName};
+use headwater_core::stream::read::StreamMetadata;
+use headwater_core::wire::changes::{After, Selection};
+use headwater_server::engine::{FeedItem, FeedScan, FeedWatch};
+
+use super::World;
+use crate::bug::Bug;
+use crate::history::Key;
+use crate::oracle::{self, Check, violation};
+
+pub(super) struct Follower {
+    bucket: BucketId,
+    selection: Selection,
+    after: After,
+    listing: BTreeMap<StreamName, StreamMetadata>,
+    /// While it is connected, it polls only after a signal.
+    watch: Option<FeedWatch>,
+    response: Option<Response>,
+}
+
+/// A response that has arrived in part.
+struct Response {
+    scan: FeedScan,
+    /// The durable position at the time of the request.
+    durable: Lsn,
+    items: Vec<FeedItem>,
+}
+
+impl Follower {
+    pub(super) fn new(bucket: BucketId, selection: Selection) -> Self {
+        let listing = BTreeMap::new();
+        Self { bucket, selection, after: After::Nothing, listing, watch: None, response: None }
+    }
+
+    pub(super) fn disconnect(&mut self) {
+        (self.watch, self.response) = (None, None);
+    }
+
+    fn selects(&self, name: &StreamName) -> bool {
+        match &self.selection {
+            Selection::Prefix(prefix) => {
+                name.bucket() == self.bucket && name.local().starts_with(prefix)
+            }
+            Selection::Streams(names) => names.contains(name),
+        }
+    }
+
+    fn is_waiting(&self) -> bool {
+        let mut context = Context::from_waker(Waker::noop());
+        self.watch
+            .as_ref()
+            .is_some_and(|watch| pin!(watch.changed()).poll(&mut context).is_pending())
+    }
+}
+
+impl World {
+    /// Lets a follower poll. Other work can come between the parts of a response, unless
+    /// `to_the_end` is set.
+    pub(super) fn follow_feed(&mut self, at: usize, to_the_end: bool) -> Check {
+        loop {
+            match self.clients.followers[at].response.take() {
+                None => self.poll_feed(at)?,
+                Some(response) if response.scan.is_finished() => {
+                    self.apply_changes(at, response)?;
+                }
+                Some(response) => self.scan_feed(at, response)?,
+            }
+            let is_over = self.down || self.clients.followers[at].response.is_none();
+            if is_over || (!to_the_end && self.rng.one_in(4)) {
+                return Ok(());
+            }
+        }
+    }
+
+    fn poll_feed(&mut self, at: usize) -> Check {
+        let engine = self.engine();
+        let durable = engine.positions().0;
+        engine.distribute_changes();
+        let follower = &mut self.clients.followers[at];
+        if follower.is_waiting() {
+            return self.check_listing(at, durable);
+        }
+        let Follower { bucket, selection, after, watch, .. } = follower;
+        let is_resumed = watch.is_none() && *after != After::Nothing;
+        watch.get_or_insert_with(|| engine.watch_feed(bucket.clone(), selection.clone()));
+        if is_resumed && self.bug == Some(Bug::FeedResumesAtTheEnd) {
+            *after = After::Now;
+        }
+        let exists = self.history.live.has_bucket(bucket);
+        let result = engine.poll_feed(bucket, selection, *after);
+        self.trace.line(format_args!("follower {at} polls {selection:?} after {after:?}"));
+        match self.commit_until(result)? {
+            Some(Ok(scan)) if exists => {
+                match (is_resumed, scan.is_whole_listing()) {
+                    (true, true) => self.sometimes("feed resumed with the whole listing"),
+                    (true, false) => self.sometimes("feed resumed with changes"),
+                    (false, _) => {}
+                }
+                self.clients.followers[at].response =
+                    Some(Response { scan, durable, items: Vec::new() });
+            }
+            Some(Err(_)) if !exists => self.clients.followers[at].disconnect(),
+            Some(wrong) => {
+                return violation!("the feed answers {wrong:?}; bucket exists: {exists}");
+            }
+            None => {}
+        }
+        Ok(())
+    }
+
+    fn scan_feed(&mut self, at: usize, mut response: Response) -> Check {
+        let engine = self.engine();
+        let Some(Ok(items)) = self.commit_until(engine.scan_feed(&mut response.scan))? else {
+            self.clients.followers[at].disconnect();
+            return Ok(());
+        };
+        for item in &items {
+            let (name, metadata) = match item {
+                FeedItem::Live(metadata) => (&metadata.name, Some(&**metadata)),
+                FeedItem::Deleted(name) => (name, None),
+            };
+            self.trace.line(format_args!("follower {at} gets {}", name.key()));
+            if !self.clients.followers[at].selects(name) {
+                return violation!("the feed has {}, which is not selected", name.key());
+            }
+            if self.history.touched(&[Key::Stream(name.clone())]) > engine.positions().0 {
+                return violation!("the feed has shown {} before it was durable", name.key());
+            }
+            self.check_feed_entry(name, metadata)?;
+        }
+        response.items.extend(items);
+        self.clients.followers[at].response = Some(response);
+        Ok(())
+    }
+
+    fn apply_changes(&mut self, at: usize, response: Response) -> Check {
+        let Follower { after, listing, .. } = &mut self.clients.followers[at];
+        *after = After::Token(response.scan.next);
+        if response.scan.is_whole_listing() {
+            listing.clear();
+        }
+        for item in response.items {
+            match item {
+                FeedItem::Live(metadata) => listing.insert(metadata.name.clone(), *metadata),
+                FeedItem::Deleted(_) if self.bug == Some(Bug::FeedOmitsDeletion) => None,
+                FeedItem::Deleted(name) => listing.remove(&name),
+            };
+        }
+        self.check_listing(at, response.durable)
+    }
+
+    /// Compares the follower's listing with all streams that have not changed after `durable`.
+    fn check_listing(&self, at: usize, durable: Lsn) -> Check {
+        let follower = &self.clients.followers[at];
+        for name in self.workload.names.iter().filter(|name| follower.selects(name)) {
+            if self.history.touched(&[Key::Stream(name.clone())]) <= durable {
+                self.check_feed_entry(name, follower.listing.get(name))?;
+            }
+        }
+        Ok(())
+    }
+
+    fn check_feed_entry(&self, name: &StreamName, entry: Option<&StreamMetadata>) -> Check {
+        let difference = match (entry, self.history.live.visible(name)) {
+            (Some(metadata), Some(stream)) => oracle::difference(metadata, false, stream),
+            (Some(_), None) => Some("it still exists".into()),
+            (None, Some(_)) => Some("it is missing".into()),
+            (None, None) => None,
+        };
+        difference
+            .map_or(Ok(()), |why| violation!("{} at a follower of the feed: {why}", name.key()))
+    }
+}
