@@ -3,11 +3,11 @@
 //!
 //! Each folder of `tests/golden` is what `kill -9` has left of a data directory, and `index.json`:
 //! the length of each file (zeros at the ends are not kept), and requests with what the server that
-//! wrote it answered to them. `v1` to `v5` are named for the version of the manifest, `9068ca9` for
+//! wrote it answered to them. `v1` to `v6` are named for the version of the manifest, `9068ca9` for
 //! the commit since which every directory keeps working.
 //!
 //! ```text
-//! GOLDEN=v6 cargo test -p headwater --test it golden::each     # writes a folder, if there is none
+//! GOLDEN=v7 cargo test -p headwater --test it golden::each     # writes a folder, if there is none
 //! ```
 //!
 //! `GOLDEN_BINARY=PATH` has another binary write it. A folder of a format that was released stays
@@ -77,7 +77,7 @@ fn each_directory_opens_with_all_that_was_in_it() {
         opens(&entry.expect("an entry").file_name().into_string().expect("UTF-8"));
         opened += 1;
     }
-    assert!(opened >= 6, "{opened} golden directories");
+    assert!(opened >= 7, "{opened} golden directories");
 }
 
 fn opens(name: &str) {
@@ -87,7 +87,9 @@ fn opens(name: &str) {
     let verified = run(&["verify", &directory.path().display().to_string()]).ok();
     assert!(verified.contains("damage\t0\n"), "{name}: {verified}");
 
-    let server = Server::start(&directory, &SMALL);
+    // Otherwise the server would repeat unclaimed wakes during the comparison.
+    let paused = [&SMALL[..], &["--paused"]].concat();
+    let server = Server::start(&directory, &paused);
     compare(name, &ask_again(&server, &answers), &answers);
     let mut wire = Wire::open(&server);
     assert_eq!(produce(&mut wire, PRODUCED - 1).status, 204, "{name}: it is a repetition");
@@ -99,8 +101,15 @@ fn opens(name: &str) {
     }
     let after = ask_again(&server, &answers);
     drop(server);
-    let server = Server::start(&directory, &SMALL);
+    let server = Server::start(&directory, &paused);
     assert_eq!(ask_again(&server, &answers), after, "{name}, after a kill");
+    server.stop().ok();
+
+    let server = Server::start(&directory, &SMALL);
+    if let Some(was) = answers.get("GET /gold/wakes?offset=-1") {
+        let (mut wire, len) = (Wire::open(&server), was["body"].as_str().expect("a text").len());
+        eventually("another event for the unclaimed wake", || wire.read("/gold/wakes").len() > len);
+    }
     server.stop().ok();
 
     if let Some(token) = index["token"].as_str() {
@@ -161,12 +170,24 @@ fn compare(name: &str, is: &Answers, was: &Answers) {
             if !body(was).is_empty() {
                 assert_eq!(parsed(is)["code"], parsed(was)["code"], "{told}");
             }
+        } else if request.starts_with("GET /-/subscriptions/") {
+            assert!(includes(&stored_parts(parsed(is)), &stored_parts(parsed(was))), "{told}");
         } else if is_listing {
             assert!(includes(&parsed(is), &parsed(was)), "{told}");
         } else {
             assert_eq!(body(is), body(was), "{told}");
         }
     }
+}
+
+/// A subscription without its status, and with its cursors in place of the offsets to read from.
+fn stored_parts(mut subscription: Value) -> Value {
+    subscription["status"].take();
+    for link in subscription["streams"].as_array_mut().expect("a list") {
+        let cursor = link["discarded"]["from_offset"].as_str().or(link["acked_offset"].as_str());
+        link["acked_offset"] = cursor.expect("an offset").parse::<u64>().unwrap_or(0).into();
+    }
+    subscription
 }
 
 /// Whether `is` has every member that `was` has, with the same value.
@@ -390,6 +411,15 @@ fn fill(wire: &mut Wire, bucket: &str, count: u32) {
     made("POST", &format!("{subscription}/streams"), &[JSON], r#"{"streams":["closed","none"]}"#);
     made("PUT", &at("ruled"), &[JSON, rule], "[1,2,3]");
     made("GET", "/v1/stream/__ds/jwks.json", &[], "");
+    made("PUT", &format!("{subscription}-paused"), &[JSON], config);
+    made(
+        "PATCH",
+        &format!("{subscription}-paused"),
+        &[JSON],
+        r#"{"paused":true,"description":"a"}"#,
+    );
+    let copy = [("Stream-Start-Offset", "7"), ("Stream-Imported", "true"), ("Stream-Copy-Of", "a")];
+    made("PUT", &at("copy"), &copy, "the rest");
 
     // A window that is renewed, and over. Its fork has what it had.
     let (source, heir) = (format!("/{bucket}-heirs/source"), format!("/{bucket}-heirs/heir"));
@@ -452,6 +482,7 @@ fn requests() -> Vec<String> {
             "released",
             "ruled",
             "wakes",
+            "copy",
         ];
         let streams = streams.map(|name| (format!("/{bucket}/{name}"), ""));
         let base = (format!("/v1/stream/deep/{base}"), "/~");
@@ -474,6 +505,7 @@ fn requests() -> Vec<String> {
         all.push(format!("GET /{bucket}/records?record=2&max_records=2 -H Accept: {lines}"));
         all.push(format!("GET /{bucket}/json?times=true -H Accept: {lines}"));
         all.push(format!("GET /-/subscriptions/{bucket}/mail"));
+        all.push(format!("GET /-/subscriptions/{bucket}/mail-paused"));
         // Repetitions, whose answers are as those of the first time.
         for (stream, id, epoch, seq) in [
             ("produced", "a", 0, 1),
