@@ -35,7 +35,7 @@ export async function project(
   save: (view: View) => void | Promise<void>,
   onState?: (state: ConnectionState) => void,
 ) {
-  const options = { prefix: "order-", positions: view.positions, skipGaps: false, onState }
+  const options = { prefix: "order-", positions: view.positions, onState }
   for await (const batch of bucket.follow<OrderEvent>(options)) {
     const { id, messages, offset, incarnation, replaced } = batch
     if (replaced) remove(view, id)

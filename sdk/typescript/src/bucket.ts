@@ -56,7 +56,7 @@ interface FollowOptions extends LiveOptions {
   positions?: Record<string, string | Position>
   /** Begins each stream with its snapshot, as in `Stream.follow`. */
   bootstrap?: boolean
-  /** With false, throws `OFFSET_TRIMMED` instead of yielding a `gap`. */
+  /** Yields a `gap` instead of throwing `OFFSET_TRIMMED`. The default is as in `Stream.follow`. */
   skipGaps?: boolean
 }
 
@@ -128,8 +128,7 @@ export class Bucket {
 
   async *#catchUp<T>(entry: StreamEntry, positions: Positions, options: FollowOptions) {
     const { id, incarnation } = entry
-    // A server without incarnations does not know the offset `oldest` either.
-    const { signal, bootstrap, skipGaps = bootstrap || Boolean(incarnation) } = options
+    const { signal, bootstrap, skipGaps } = options
     let { offset, replaced } = positions.resume(id, entry)
     if (!replaced && Number(offset ?? 0) === Number(entry.offset)) return
     const stream = this.stream<T>(id, entry).withIncarnation(incarnation)

@@ -29,7 +29,7 @@ test("after a trim, readers of a log get what is left and a gap", async () => {
   const open = () => [
     stream.follow({ offset: "oldest" }),
     stream.follow({ bootstrap: true }),
-    follow(),
+    follow({ skipGaps: true }),
     follow({ bootstrap: true }),
   ]
   const early = open()
@@ -37,7 +37,7 @@ test("after a trim, readers of a log get what is left and a gap", async () => {
   const to = await trim(stream)
   const resumed = [
     stream.read({ offset: seen, skipGaps: true }),
-    follow({ positions: { log: seen } }),
+    follow({ positions: { log: seen }, skipGaps: true }),
   ]
   for (const [from, readers] of [
     [seen, [...early, ...resumed]],
@@ -52,8 +52,25 @@ test("after a trim, readers of a log get what is left and a gap", async () => {
   }
   assert.equal((await stream.head()).snapshotIsPlaceholder, true)
   const strict = { skipGaps: false }
-  for (const reader of [stream.follow(), stream.bootstrap(strict), follow(strict)]) {
+  for (const reader of [stream.follow(), stream.bootstrap(strict), follow()]) {
     await assert.rejects(reader.next(), { code: "OFFSET_TRIMMED" })
+  }
+})
+
+test("a running or resumed projection fails if it falls behind a trim", async () => {
+  const stream = await client.stream("/ruled/projected").create()
+  await stream.append([1])
+  const follow = (options) => client.bucket("ruled").follow({ prefix: "projected", ...options })
+  const running = follow()
+  const { offset, incarnation } = (await running.next()).value
+  await trim(stream)
+  for (const projection of [
+    running,
+    follow({ positions: { projected: offset } }),
+    follow({ positions: { projected: { offset, incarnation } } }),
+    follow({ bootstrap: true, skipGaps: false }),
+  ]) {
+    await assert.rejects(projection.next(), { code: "OFFSET_TRIMMED" })
   }
 })
 
