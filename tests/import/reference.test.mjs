@@ -95,6 +95,17 @@ test("a name that Headwater cannot serve needs --as", async () => {
   assert.equal((await run("ls", "--base", "--prefix", "a")).stdout, "")
 })
 
+test("a slash at the end belongs to the name if the source has that stream", async () => {
+  const url = `${source}/slash`
+  await ok(url, { method: "PUT", headers: TEXT, body: "without" })
+  await run("import", `${url}/`)
+  await ok(`${url}/`, { method: "PUT", headers: TEXT, body: "with" })
+  await assert.rejects(run("import", `${url}/`), { code: 4, stderr: /cannot serve/ })
+  await run("import", `${url}/`, "--as", "/v1/stream/slash-2")
+  assert.deepEqual(await messages(`${target}/slash`), ["without"])
+  assert.deepEqual(await messages(`${target}/slash-2`), ["with"])
+})
+
 test("two sources whose names differ only in their encoding are not merged", async () => {
   const urls = [`${source}/user:1`, `${source}/user%3A1`]
   for (const url of urls) await ok(url, { method: "PUT", headers: TEXT })

@@ -31,6 +31,7 @@ pub(crate) enum Difference {
     ExpiryOmitted,
     LineBreaksReplaced,
     NotInSource,
+    OnlyInBackup,
 }
 
 /// The differences of one stream.
@@ -97,6 +98,10 @@ impl Difference {
             }
             Self::ExpiryOmitted => "the copy has no expiry, since the original one has passed",
             Self::NotInSource => "only on the target; import does not copy deletions",
+            Self::OnlyInBackup => {
+                "the existing stream has discarded messages that the backup has; to get them, \
+                 restore it with --as, to a server with --paused if it has a rule"
+            }
             Self::LineBreaksReplaced => "line breaks between JSON tokens have become spaces",
         }
     }

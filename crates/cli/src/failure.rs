@@ -49,6 +49,7 @@ pub(crate) struct Report {
     pub(crate) exit: Exit,
     /// The server answered 429: this request had no effect.
     is_rate_limited: bool,
+    is_snapshot_replaced: bool,
     retained_offset: Option<String>,
     code: Option<String>,
 }
@@ -63,6 +64,7 @@ impl Failure {
             hint: None,
             exit,
             is_rate_limited: false,
+            is_snapshot_replaced: false,
             retained_offset: None,
             code: None,
         }))
@@ -109,6 +111,15 @@ impl Failure {
             report.retained_offset.clone_from(&problem.retained_offset);
         }
         failure
+    }
+
+    /// The snapshot that a copy needs is no longer the visible one.
+    pub(crate) fn snapshot_replaced() -> Self {
+        let mut failure = Self::new(Exit::Conflict, "the snapshot was replaced during the copy");
+        if let Self::Reported(report) = &mut failure {
+            report.is_snapshot_replaced = true;
+        }
+        failure.hint("run the command again".to_owned())
     }
 
     /// Makes this failure the cause of `what`.
@@ -160,6 +171,12 @@ impl Failure {
     pub(crate) fn retained_offset(&self) -> Option<&str> {
         let Self::Reported(report) = self else { return None };
         report.retained_offset.as_deref()
+    }
+
+    /// Whether the stream was trimmed or got another snapshot after it was opened.
+    pub(crate) fn is_stale(&self) -> bool {
+        self.retained_offset().is_some()
+            || matches!(self, Self::Reported(report) if report.is_snapshot_replaced)
     }
 
     /// The error code of the server.

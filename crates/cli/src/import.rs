@@ -190,7 +190,7 @@ impl Import<'_> {
         let location = source.path.as_deref().map_or(Location::Headwater(stream), Location::Other);
         let row = self.check_name(source, &target).and_then(|()| {
             let pin = Pin::default();
-            retry::while_trimmed(|| {
+            retry::while_stale(|| {
                 let reader = StreamReader::open_pinned(&source.client, location, pin.clone())?;
                 copy::run(&reader, &self.client, &target, self.args.rules)
             })

@@ -46,7 +46,12 @@ impl Original {
     /// A rule that can wait for a subscription is omitted even if none is known: a credential may
     /// not see all of them, and the server notices a wait only some time after a write.
     pub(crate) fn rule_of_copy(&self, rules: Rules) -> Option<&str> {
-        self.rule.as_deref().filter(|rule| rules.all_rules || !rule.contains("max-unacked-age="))
+        self.rule.as_deref().filter(|rule| rules.all_rules || !waits_for_subscriptions(rule))
+    }
+
+    /// The rule, if a copy gets it only because of `--all-rules`.
+    pub(crate) fn requested_rule(&self, rules: Rules) -> Option<&str> {
+        self.rule_of_copy(rules).filter(|rule| waits_for_subscriptions(rule))
     }
 
     /// The differences of a copy whose offsets are smaller by `shift`.
@@ -62,4 +67,8 @@ impl Original {
         found.add_if(self.expires_at.is_some() && is_endless, Difference::ExpiryOmitted);
         found
     }
+}
+
+fn waits_for_subscriptions(rule: &str) -> bool {
+    rule.contains("max-unacked-age=")
 }

@@ -7,8 +7,8 @@ use serde_json::json;
 
 use crate::address::StreamAddress;
 use crate::client::{Client, Payload};
-use crate::differences::Summary;
 use crate::differences::namespace::NamespaceSettings;
+use crate::differences::{Difference, Summary};
 use crate::failure::{Exit, Failure, Outcome};
 use crate::original::{Original, Rules};
 use crate::screen::{Field, Screen, say};
@@ -107,7 +107,7 @@ fn restore_all(
                 say(format_args!("{} already exists, and has its rule now", copy.address));
             }
             Err(failure) if streams.len() == 1 => return Err(failure),
-            Err(failure) if failure.is_conflict() && copy.is_there()? => {
+            Err(failure) if failure.is_conflict() && copy.is_there(summary)? => {
                 say(format_args!("{} already exists", copy.address));
             }
             Err(failure) if failure.is_conflict() || failure.is_damage() => {
@@ -193,7 +193,9 @@ impl Copy<'_> {
         let mut writer = self.create()?;
         let shift = self.original.retained().saturating_sub(writer.tail());
         let messages = self.fill(&mut writer, shift).inspect_err(|_| writer.remove())?;
-        let differences = self.original.differences(self.rules, shift);
+        let mut differences = self.original.differences(self.rules, shift);
+        let lacks_mark = self.original.is_imported && writer.is_on_older_server();
+        differences.add_if(lacks_mark, Difference::OldOffsetsAccepted);
         summary.add(&self.address, &differences);
         Ok([
             ("stream", self.address.to_string().into()),
@@ -219,14 +221,18 @@ impl Copy<'_> {
         }))
     }
 
-    /// Whether the server already has an equal stream.
-    fn is_there(&self) -> Result<bool, Failure> {
+    /// Whether the server already has an equal stream. Notes if that has discarded more.
+    fn is_there(&self, summary: &mut Summary) -> Result<bool, Failure> {
         let rules = [self.original.rule.as_deref(), self.original.rule_of_copy(self.rules)];
         let copy = self.complete_copy()?.filter(|copy| rules.contains(&copy.retention_rule()));
         let Some(copy) = copy else { return Ok(false) };
         let incarnations = [copy.source_incarnation(), copy.pin.identity()];
-        Ok(incarnations.contains(&self.original.incarnation.as_deref())
-            || self.has_messages(&copy)?)
+        let is_equal = incarnations.contains(&self.original.incarnation.as_deref())
+            || self.has_messages(&copy)?;
+        if is_equal && copy.retained() > self.original.retained() {
+            summary.add_one(&self.address, Difference::OnlyInBackup);
+        }
+        Ok(is_equal)
     }
 
     /// Whether the messages that `copy` retains are the last ones of the stream in the backup.
@@ -249,9 +255,10 @@ impl Copy<'_> {
         }
     }
 
-    /// Sets the rule if an earlier run has made the copy without it. Returns whether it did.
+    /// Sets the rule that a run without `--all-rules` has omitted. Returns whether it did.
+    /// Any other rule can be missing because the user has removed it to keep the messages.
     fn set_omitted_rule(&self) -> Result<bool, Failure> {
-        let Some(rule) = self.original.rule_of_copy(self.rules) else { return Ok(false) };
+        let Some(rule) = self.original.requested_rule(self.rules) else { return Ok(false) };
         let copy = self.complete_copy()?.filter(|copy| {
             copy.retention_rule().is_none()
                 && copy.source_incarnation() == self.original.incarnation.as_deref()

@@ -16,14 +16,14 @@ const BACKOFF_MAX: Duration = Duration::from_secs(5);
 /// A request that lasted this long had reached a working server, so its end resets the backoff.
 const LIFE_MIN: Duration = Duration::from_secs(1);
 
-/// Retries of a copy whose start a retention rule has discarded meanwhile.
-const TRIMMED_RETRIES_MAX: usize = 3;
+/// Retries of a copy whose source was trimmed or got another snapshot meanwhile.
+const STALE_RETRIES_MAX: usize = 3;
 
-/// Repeats `copy` if a retained offset has moved between two of its requests.
-pub(crate) fn while_trimmed<T>(copy: impl Fn() -> Result<T, Failure>) -> Result<T, Failure> {
-    for _ in 0..TRIMMED_RETRIES_MAX {
+/// Repeats `copy` if a retained offset or a snapshot has changed between two of its requests.
+pub(crate) fn while_stale<T>(copy: impl Fn() -> Result<T, Failure>) -> Result<T, Failure> {
+    for _ in 0..STALE_RETRIES_MAX {
         match copy() {
-            Err(failure) if failure.retained_offset().is_some() => thread::sleep(BACKOFF_MIN),
+            Err(failure) if failure.is_stale() => thread::sleep(BACKOFF_MIN),
             done => return done,
         }
     }

@@ -9,7 +9,7 @@ use ureq::http::Method;
 pub(crate) use self::page::PIECE_BYTES_MAX;
 use crate::address::StreamAddress;
 use crate::client::{Answer, Call, Client, Payload};
-use crate::failure::{Exit, Failure, Outcome};
+use crate::failure::{Failure, Outcome, unless_missing};
 use crate::hint::Subject;
 use crate::incarnation::Pin;
 use crate::original::Original;
@@ -155,18 +155,27 @@ impl<'a> StreamReader<'a> {
         let Some((offset, digest)) = offset.zip(snapshot::application_digest(&self.head)) else {
             return Ok(None);
         };
-        let head = self.resource(&Method::HEAD, &format!("snapshot/{offset}"))?;
+        let head = self.snapshot_at(&Method::HEAD, offset)?;
         let content_type = head.promised("content-type")?.to_owned();
         Ok(Some(Snapshot { offset, digest: digest.to_owned(), content_type }))
     }
 
     pub(crate) fn snapshot_body(&self, snapshot: &Snapshot) -> Result<Box<dyn Read>, Failure> {
-        let answer = self.resource(&Method::GET, &format!("snapshot/{}", snapshot.offset))?;
+        let answer = self.snapshot_at(&Method::GET, snapshot.offset)?;
         if answer.promised("stream-snapshot-digest")? != snapshot.digest {
-            return Err(Failure::new(Exit::Conflict, "the snapshot was replaced during the copy")
-                .hint("run the command again".to_owned()));
+            return Err(Failure::snapshot_replaced());
         }
         Ok(Box::new(answer.into_reader()))
+    }
+
+    fn snapshot_at(&self, method: &Method, offset: u64) -> Result<Answer, Failure> {
+        if let Some(answer) = unless_missing(self.resource(method, &format!("snapshot/{offset}")))?
+        {
+            return Ok(answer);
+        }
+        // Fails if the whole stream is gone.
+        Self::open_pinned(self.client, self.location, self.pin.clone())?;
+        Err(Failure::snapshot_replaced())
     }
 
     /// Calls `each` once for each message from `offset` on, by default from the first readable

@@ -103,6 +103,11 @@ impl<'a> StreamWriter<'a> {
         self.tail
     }
 
+    /// A server without incarnations also ignores `Stream-Imported`.
+    pub(crate) fn is_on_older_server(&self) -> bool {
+        self.pin.incarnation().is_none()
+    }
+
     pub(crate) fn has_pushed(&self) -> bool {
         self.has_pushed
     }

@@ -110,6 +110,10 @@ impl Copy<'_> {
             None => self.resume_by_content(copy, writer),
             known if known == source.pin.identity() => self.messages(0).copy(writer).map(|()| 0),
             known if known == source.source_incarnation() => self.resume_by_content(copy, writer),
+            // The source is a copy of the target, which gets the later messages back.
+            _ if source.source_incarnation() == copy.pin.identity() => {
+                self.resume_by_content(copy, writer)
+            }
             Some(_) => Err(conflict(
                 target,
                 "it is the copy of another stream, or the source was re-created or restored since",
@@ -198,9 +202,12 @@ impl Copy<'_> {
         found.add_if(lifetime != expected, Difference::OwnLifetime);
         found.add_if(snapshot > source.snapshot_offset(), Difference::OwnSnapshot);
         found.add_if(copy.is_closed() && !source.is_closed(), Difference::OwnClose);
-        // A copy that has discarded less catches up by its rule.
+        // A copy that has discarded less catches up by its rule. With a snapshot, the application
+        // can have discarded more than the rule would.
+        let catches_up =
+            !original.has_snapshot && self.rule().is_some_and(|rule| rule.contains("max-"));
         let retained = (copy.retained() + shift).cmp(&source.retained());
-        let stays = retained.is_gt() || (retained.is_lt() && self.rule().is_none());
+        let stays = retained.is_gt() || (retained.is_lt() && !catches_up);
         found.add_if(stays, Difference::OwnRetention);
         found.add_if(
             is_other && copy.retained() > 0 && copy.len() == Some(0),

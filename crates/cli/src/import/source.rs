@@ -7,10 +7,11 @@ use ureq::http::{Method, Uri};
 
 use crate::address::BaseUrl;
 use crate::client::{Answer, Client, Payload};
-use crate::failure::{Exit, Failure};
+use crate::failure::{Exit, Failure, unless_missing};
 use crate::hint::Subject;
 use crate::retry;
 use crate::selection::Name;
+use crate::stream_reader::{Location, StreamReader};
 
 /// The URL of a stream or a namespace.
 #[derive(Debug, Clone)]
@@ -18,6 +19,8 @@ pub(super) struct SourceUrl {
     origin: BaseUrl,
     /// Percent-encoded, without a slash at the end.
     path: String,
+    /// With the slashes at its end.
+    exact_path: String,
 }
 
 /// What to copy, and its server.
@@ -66,13 +69,23 @@ impl SourceUrl {
         }
         let name = name_of(&format!("{BASE}{rest}"));
         let undecoded = || format!("{BASE}{}", rest.replace("//", "/%2F")).parse().ok();
+        let path = self.path_on_other_server(&client)?;
         Ok(Source {
             base: self.origin.clone(),
             client,
-            needs_new_name: name.is_none(),
+            needs_new_name: name.is_none() || path != self.path,
             name: name.or_else(undecoded).ok_or_else(|| self.names_nothing())?,
-            path: Some(self.path.clone()),
+            path: Some(path.to_owned()),
         })
+    }
+
+    /// On other servers, `a/` and `a` can be two streams.
+    fn path_on_other_server(&self, client: &Client) -> Result<&str, Failure> {
+        if self.exact_path == self.path {
+            return Ok(&self.path);
+        }
+        let exact = unless_missing(StreamReader::open(client, Location::Other(&self.exact_path)))?;
+        Ok(if exact.is_some() { &self.exact_path } else { &self.path })
     }
 
     fn names_nothing(&self) -> Failure {
@@ -121,7 +134,7 @@ impl FromStr for SourceUrl {
         let origin = format!("{scheme}://{authority}").parse().ok().ok_or(expected)?;
         match uri.path().trim_end_matches('/') {
             "" => Err(expected),
-            path => Ok(Self { origin, path: path.to_owned() }),
+            path => Ok(Self { origin, path: path.to_owned(), exact_path: uri.path().to_owned() }),
         }
     }
 }

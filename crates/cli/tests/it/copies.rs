@@ -2,6 +2,7 @@
 
 use serde_json::{Value, json};
 
+use crate::fake::{answer, serve};
 use crate::import::{document, settings};
 use crate::retention::trimmed_log;
 use crate::support::{DEMO, Directory, Run, Server, eventually, json, lines, run};
@@ -150,6 +151,88 @@ fn restore_stream_reports_an_existing_stream_with_other_content_of_the_same_leng
         .run(&["restore-stream", backup(&directory).text(), "demo", "--as=copy"])
         .fails_with(4);
     assert!(told.contains("copy/a already exists") && told.contains("skipped copy/b"), "{told}");
+}
+
+#[test]
+fn repeated_restore_stream_sets_no_removed_rule_and_notes_discarded_messages() {
+    let directory = Directory::new();
+    let server = Server::start(&directory, DEMO);
+    server.create_json("demo/a", "[1,2]");
+    server.create_json("demo/b", "[1,2]");
+    server.run(&["retention-rule", "demo/a", "max-age=1d"]).ok();
+    publish(&server, "demo/b", "2", "state");
+    let saved = backup(&directory);
+    let restore = |name| server.run(&["restore-stream", saved.text(), "demo", "--as", name]);
+    restore("copy").ok();
+    server.run(&["retention-rule", "copy/a", "none"]).ok();
+    assert!(!restore("copy").fails_with(4).contains("has discarded"));
+    assert_eq!(server.json(&["head", "copy/a"])["retention_rule"], Value::Null);
+    server.run(&["retain", "demo/b", "2"]).ok();
+    let told = restore("demo").stderr;
+    assert!(told.contains("note: demo/b: the existing stream has discarded"), "{told}");
+}
+
+#[test]
+fn restore_stream_to_an_older_server_reports_the_lost_import_mark() {
+    let directory = Directory::new();
+    let server = Server::start(&directory, DEMO);
+    Wire::open(&server).send("PUT", "/demo/a", &[("stream-imported", "true")], b"");
+    let (saved, missing) = (backup(&directory), answer("404 Not Found", "", ""));
+    let (url, _serving) = serve(vec![answer("201 Created", "", ""), missing.clone(), missing]);
+    let row = run(&["restore-stream", saved.text(), "demo/a", "--json", "--url", &url]).ok();
+    assert_eq!(json(&row)["differences"], json!(["old_offsets_accepted"]));
+}
+
+#[test]
+fn import_returns_later_messages_to_a_stream_that_is_itself_a_copy() {
+    let directory = Directory::new();
+    let server = Server::start(&directory, DEMO);
+    let copy = |from, to| server.run(&["import", &format!("{}/{from}", server.url), "--as", to]);
+    server.create_json("demo/a", "[1]");
+    copy("demo/a", "demo/b").ok();
+    copy("demo/b", "demo/c").ok();
+    server.run(&["append", "demo/c", "2"]).ok();
+    copy("demo/c", "demo/b").ok();
+    assert_eq!(server.run(&["read", "demo/b"]).ok(), "[1,2]");
+}
+
+#[test]
+fn repeated_import_reports_a_trim_that_the_rule_of_the_copy_does_not_repeat() {
+    let directory = Directory::new();
+    let server = Server::start(&directory, DEMO);
+    server.create_json("demo/log", "[1,2]");
+    server.run(&["retention-rule", "demo/log", "max-messages=9"]).ok();
+    import(&server).ok();
+    publish(&server, "/ds/demo/log", "2", "state");
+    assert_eq!(json(&import(&server).ok())["differences"], json!(["own_retention"]));
+}
+
+#[test]
+fn import_starts_again_if_the_snapshot_is_replaced_meanwhile() {
+    let directory = Directory::new();
+    let server = Server::start(&directory, DEMO);
+    server.create_json("demo/log", "[1,2]");
+    publish(&server, "demo/log", "4", "new");
+    let digest = server.json(&["head", "demo/log"])["snapshot_digest"].clone();
+    let ok = |kind: &str, snapshot: u64, body| {
+        let headers = format!(
+            "Content-Type: application/{kind}\r\nStream-Incarnation: a-1\r\n\
+             Stream-Next-Offset: 4\r\nStream-Snapshot-Offset: {snapshot}\r\n\
+             Stream-Snapshot-Digest: {}\r\n",
+            digest.as_str().expect("a text")
+        );
+        answer("200 OK", &headers, body)
+    };
+    let page = ok("vnd.headwater.frames", 4, "\0\0\0\x011\0\0\0\x012");
+    let (head, missing) = (ok("json", 4, ""), answer("404 Not Found", "", ""));
+    let version = answer("200 OK", "", r#"{"name":"headwater"}"#);
+    let first = [version, ok("json", 2, ""), page.clone(), missing.clone(), head.clone()];
+    let second = [head, page, ok("octet-stream", 4, ""), ok("octet-stream", 4, "new")];
+    let settings = [ok("json", 4, "{}"), missing.clone(), missing];
+    let (url, _serving) = serve([&first[..], &second, &settings].concat());
+    server.run(&["import", &format!("{url}/demo/copy")]).ok();
+    assert_eq!(server.run(&["snapshot", "get", "demo/copy"]).ok(), "new");
+    assert_eq!(server.run(&["read", "demo/copy"]).ok(), "[1,2]");
 }
 
 #[test]
