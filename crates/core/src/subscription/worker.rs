@@ -87,7 +87,7 @@ impl Subscription {
             }
             (None, Some(_)) => true,
             (Some(_), None) => tail.is_none() && *offset > Offset::ZERO,
-            // A wake lists empty streams without announcing them.
+            // A wake lists missing streams without announcing them.
             (None, None) => *offset == Offset::ZERO || self.definition.config.matches(name),
         }
     }
@@ -115,8 +115,9 @@ impl Subscription {
             }
             if let Some(stream) = link.stream.filter(|_| position.offset > acked) {
                 cursors.push((stream, position.offset));
-                // An announced stream was counted when it became pending.
-                let is_counted = link.acked.is_some() || announced.is_some();
+                // An announced stream was counted when it became pending, unless it was empty.
+                let is_counted =
+                    link.acked.is_some() || announced.is_some_and(|it| it.offset > Offset::ZERO);
                 new_links += usize::from(link.kind == LinkType::Glob && !is_counted);
             }
         }

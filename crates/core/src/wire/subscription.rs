@@ -182,6 +182,16 @@ impl SubscriptionBody {
         cursors.into_iter().map(parse).collect()
     }
 
+    /// The optional member `incarnation` of each object in the list `name`.
+    pub fn incarnations(&self, name: &str) -> Result<Vec<Option<String>>, Invalid> {
+        let of = |item: &Value| match &item["incarnation"] {
+            Value::Null => Some(None),
+            value => value.as_str().filter(|text| !text.is_empty()).map(|text| Some(text.into())),
+        };
+        let expected = "a list in which each incarnation is a Stream-Incarnation";
+        Ok(self.optional(name, expected, |value| list(value, of))?.unwrap_or_default())
+    }
+
     fn if_present<T, E>(
         &self,
         name: &str,

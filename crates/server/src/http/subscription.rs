@@ -233,13 +233,29 @@ impl App {
         }
     }
 
-    /// The positions of an ack or a seek.
-    async fn locate(&self, prepared: DurableResult<Unlocated>) -> Result<Vec<Position>, Failure> {
+    /// The positions of an ack or a seek, and apart from them the streams that have another
+    /// incarnation than the client has named.
+    async fn locate(
+        &self,
+        prepared: DurableResult<Unlocated>,
+        incarnations: Vec<Option<String>>,
+    ) -> Result<(Vec<Position>, Vec<StreamName>), Failure> {
         let (unlocated, engine) = (prepared.wait().await??, Arc::clone(&self.engine));
-        if unlocated.needs_storage() {
-            return blocking(move || engine.locate(unlocated)).await;
+        let all = if unlocated.needs_storage() {
+            blocking(move || engine.locate(unlocated)).await?
+        } else {
+            engine.locate(unlocated)?
+        };
+        let (mut positions, mut replaced) = (Vec::new(), Vec::new());
+        for (position, named) in all.into_iter().zip(incarnations) {
+            let present = position.tail.as_ref().map(|tail| self.incarnation(tail.stream));
+            if named.is_none_or(|named| present.is_some_and(|it| it.matches(&named))) {
+                positions.push(position);
+            } else {
+                replaced.push(position.name);
+            }
         }
-        Ok(engine.locate(unlocated)?)
+        Ok((positions, replaced))
     }
 }
 

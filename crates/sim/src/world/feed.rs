@@ -1,5 +1,5 @@
-//! Followers of the change feed (`protocol.md` §24). Each builds a listing from responses alone, and
-//! keeps it and its token across crashes and deletions of the bucket.
+//! Followers of the change feed (`protocol.md` §24). Each builds a listing from responses alone,
+//! and keeps it and its token across crashes and deletions of the bucket.
 
 use std::collections::BTreeMap;
 use std::pin::pin;

@@ -77,8 +77,13 @@ impl World {
             return (after.stored_links(), after.stored_links());
         };
         let named = after.explicit.difference(&before.explicit).count();
-        let is_announced =
-            |name| after.wakes.current.iter().any(|it| it.announced.contains_key(name));
+        let is_announced = |name| {
+            after
+                .wakes
+                .current
+                .iter()
+                .any(|it| it.announced.get(name).is_some_and(|(_, tail)| *tail > 0))
+        };
         let matched = self.history.live.linked(after).filter(|(name, stream)| {
             before.is_new_link(name, stream)
                 && !after.is_new_link(name, stream)

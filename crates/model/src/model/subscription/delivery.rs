@@ -201,7 +201,7 @@ impl Subscription {
             Reply::Failed => self.fail(now),
             Reply::Done => {
                 for (name, (id, tail)) in self.wake.take().unwrap_or_default().announced {
-                    if self.links(&name) && self.cursors.get(&id) < Some(&tail) {
+                    if self.links(&name) && *self.cursors.get(&id).unwrap_or(&0) < tail {
                         self.cursors.insert(id, tail);
                     }
                 }

@@ -120,7 +120,7 @@ impl Subscription {
     pub(super) fn begin_lease(&mut self, live: &Live<'_>, holder: Option<String>, now: u64) {
         let mut streams = live.clone();
         streams.retain(|name, it| {
-            let is_idle = it.tail() > 0 && self.cursor(it) == it.tail();
+            let is_idle = self.cursor(it) == it.tail();
             self.links(name) && (is_idle || self.pending.contains_key(&it.id))
         });
         let announced =

@@ -239,7 +239,7 @@ impl Engine {
         mut pending: Vec<Tail>,
     ) -> Vec<Tail> {
         if !pending.is_empty() {
-            let idle = self.idle_links(name).into_iter().filter(|link| link.tail > Offset::ZERO);
+            let idle = self.idle_links(name).into_iter();
             pending.extend(idle.filter_map(|link| self.tail_named(&link.name)));
         }
         pending

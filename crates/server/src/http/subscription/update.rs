@@ -1,7 +1,7 @@
 //! Changes a subscription, or sets its cursors (`protocol.md` §25.8).
 
 use headwater_core::ids::SubscriptionName;
-use headwater_core::refusal::SubscriptionRefusal;
+use headwater_core::refusal::{Refusal, SubscriptionRefusal};
 use headwater_core::wire::query::ListingQuery;
 use headwater_core::wire::subscription::SubscriptionBody;
 use http::StatusCode;
@@ -27,11 +27,16 @@ pub(in crate::http) async fn update(mut call: Call<'_>, name: SubscriptionName) 
 /// `POST {subscriptions}/{id}/seek`.
 pub(in crate::http) async fn seek(mut call: Call<'_>, name: SubscriptionName) -> Answer {
     let Call { app, head, .. } = call;
-    let cursors = read_body(&mut call, &name, |body| Ok(body.cursors()?)).await?;
+    let (cursors, incarnations) =
+        read_body(&mut call, &name, |body| Ok((body.cursors()?, body.incarnations("cursors")?)))
+            .await?;
     let check_bucket = app.same_bucket(name.bucket());
     app.visible_subscription(head, &name).await?;
     app.check_streams(head, cursors.iter().map(|(stream, _)| stream))?;
-    let positions = app.locate(app.engine.prepare_seek(&cursors)).await?;
+    let (positions, replaced) = app.locate(app.engine.prepare_seek(&cursors), incarnations).await?;
+    if !replaced.is_empty() {
+        return app.or_refuse(Err(Refusal::StreamReplaced)).await;
+    }
     check_bucket()?;
     app.engine.seek(&name, positions)?.wait().await??;
     Ok(respond::status(StatusCode::NO_CONTENT))

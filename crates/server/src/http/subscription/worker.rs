@@ -5,7 +5,6 @@ use headwater_core::access::{Action, Subject};
 use headwater_core::ids::{StreamName, SubscriptionName};
 use headwater_core::refusal::SubscriptionRefusal;
 use headwater_core::subscription::{Ack, Fence};
-use headwater_core::wire::subscription::SubscriptionBody;
 use http::request::Parts;
 use http::{StatusCode, header};
 use serde_json::json;
@@ -53,16 +52,19 @@ pub(in crate::http) async fn ack(call: Call<'_>, name: SubscriptionName) -> Answ
 
 async fn acknowledge(mut call: Call<'_>, name: &SubscriptionName, token: WakeToken) -> Answer {
     let app = call.app;
-    let Ack { fence, offsets, done } = read_body(&mut call, name, SubscriptionBody::ack).await?;
+    let (Ack { fence, offsets, done }, incarnations) =
+        read_body(&mut call, name, |body| Ok((body.ack()?, body.incarnations("acks")?))).await?;
     token.check(&fence)?;
-    let offsets = app.locate(app.engine.prepare_ack(name, &offsets)).await?;
+    let (offsets, mut skipped) =
+        app.locate(app.engine.prepare_ack(name, &offsets), incarnations).await?;
     if done {
         app.settle_pending(name).await;
     }
     let acked = app.engine.acknowledge(name, Ack { fence, offsets, done })?.wait().await??;
     let mut answer = json!({ "ok": true, "next_wake": acked.next_wake });
-    if !acked.skipped.is_empty() {
-        answer["skipped"] = acked.skipped.iter().map(StreamName::local).collect();
+    skipped.extend(acked.skipped);
+    if !skipped.is_empty() {
+        answer["skipped"] = skipped.iter().map(StreamName::local).collect();
     }
     Ok(respond::json(StatusCode::OK, &answer))
 }

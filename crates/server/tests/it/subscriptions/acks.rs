@@ -156,3 +156,23 @@ fn an_ack_inside_a_message_is_refused_and_one_between_messages_is_accepted() {
     }
     assert_eq!(SUB.ranges(&server), ["a 3..6", "fork 3..6"]);
 }
+
+#[test]
+fn an_offset_of_a_stream_that_was_empty_or_missing_at_the_claim_skips_nothing_of_its_successor() {
+    let (server, _) = pending_pull();
+    server.write("empty", "");
+    let wake = SUB.claim(&server);
+    server.write("empty", "old");
+    let later = server.create("/demo/later", "text/plain", "old");
+    for id in ["empty", "later"] {
+        server.send(delete(format!("/demo/{id}"))).expect(204);
+        server.write(id, "new");
+    }
+    let incarnation = later.need("stream-incarnation");
+    let pinned = json!({ "stream": "later", "offset": "3", "incarnation": incarnation });
+    let acks = json!({ "acks": [pinned, { "stream": "empty", "offset": "3" }] });
+    let answer = server.send(SUB.as_worker("ack", &wake, acks)).expect(200);
+    assert_eq!(answer.value()["skipped"], json!(["later", "empty"]));
+    server.send(SUB.post("seek", &json!({ "cursors": [pinned] }))).problem(409, "STREAM_REPLACED");
+    assert_eq!(SUB.ranges(&server), ["a -1..3", "empty -1..3", "later -1..3"]);
+}
