@@ -16,6 +16,7 @@ mod update;
 mod wake;
 mod worker;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 pub(crate) use self::keys::add as add_webhook_key;
@@ -90,8 +91,8 @@ pub enum Verb {
     },
     /// `POST …/claim` by a worker, with the pending streams.
     Claim(String, Vec<Tail>),
-    /// `POST …/callback` and `POST …/ack`.
-    Ack(Ack<Position>),
+    /// `POST …/callback` and `POST …/ack`, with the streams whose acks do not prevent a stall.
+    Ack(Ack<Position>, BTreeSet<StreamId>),
     /// `POST …/release`.
     Release(Fence),
 }
@@ -129,7 +130,9 @@ impl SubscriptionCommand {
             Verb::Claim(worker, pending) => {
                 subscription.claim(worker, pending, self.random, now)?
             }
-            Verb::Ack(ack) => subscription.ack(ack, self.links, self.random, now.node)?,
+            Verb::Ack(ack, incidental) => {
+                subscription.ack(ack, incidental, self.links, self.random, now.node)?
+            }
             Verb::Release(fence) => subscription.release(fence, self.random, now.node)?,
         };
         Ok(self.write(changes, event))

@@ -1,10 +1,10 @@
 //! The requests of workers: claim, acknowledge, release (`protocol.md` §25.5, §25.6).
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 
 use super::{LinkType, Position, Quota};
 use crate::entry::SubscriptionChange as Change;
-use crate::ids::{NodeTime, Offset, StreamName};
+use crate::ids::{NodeTime, Offset, StreamId, StreamName};
 use crate::refusal::{Refusal, SubscriptionRefusal};
 use crate::state::Now;
 use crate::values::{Stall, Subscription, Tail, Wake};
@@ -96,6 +96,7 @@ impl Subscription {
     pub(super) fn ack(
         &self,
         ack: &Ack<Position>,
+        incidental: &BTreeSet<StreamId>,
         quota: Quota,
         random: u64,
         now: NodeTime,
@@ -126,7 +127,7 @@ impl Subscription {
         cursors.sort_unstable();
         let mut progress = self.progress.clone();
         progress.succeed();
-        if !cursors.is_empty() {
+        if cursors.iter().any(|(stream, _)| !incidental.contains(stream)) {
             progress.acknowledge();
         }
         if ack.done {

@@ -36,6 +36,8 @@ pub struct Subscription {
     /// The ids of the pending streams, each with its number of writes.
     pending: BTreeMap<u64, u64>,
     news: wake::News,
+    /// The wake streams of its bucket.
+    wake_streams: Vec<String>,
 }
 
 impl Subscription {

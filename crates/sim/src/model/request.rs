@@ -136,6 +136,11 @@ impl Model {
     fn ack(&self, it: &mut Subscription, ack: &Ack, now: u64) -> Coded<Vec<StreamName>> {
         let mut wake = it.wakes.current.take().ok_or("FENCED")?;
         let mut skipped = Vec::new();
+        let is_stuck = it.wake_stream().is_some()
+            && self.linked(it).any(|(name, stream)| {
+                let announced = wake.announced.get(name).filter(|_| !self.is_wake_stream(name));
+                announced.is_some_and(|(id, tail)| *id == stream.id && it.cursor(stream) < *tail)
+            });
         for (name, offset) in &ack.offsets {
             if self.skips(it, &wake, name, offset.0) {
                 skipped.push(name.clone());
@@ -148,7 +153,9 @@ impl Model {
             }
             if offset.0 > it.cursor(stream) {
                 it.cursors.insert(stream.id, offset.0);
-                (wake.has_moved_cursor, it.wakes.stalls) = (true, 0);
+                if !(is_stuck && self.is_wake_stream(name)) {
+                    (wake.has_moved_cursor, it.wakes.stalls) = (true, 0);
+                }
             }
         }
         it.wakes.current = Some(Wake { lease_until: Some(now + it.config.lease_ttl_ms), ..wake });

@@ -64,7 +64,7 @@ pub(super) fn command(
         "release" => Verb::Release(fence),
         "ack" => {
             let offsets = positions(bucket, &tails, words);
-            Verb::Ack(Ack { fence, offsets, done: words.flag("done") })
+            Verb::Ack(Ack { fence, offsets, done: words.flag("done") }, [].into())
         }
         verb => panic!("{}: no such verb: {verb}", words.place),
     };

@@ -70,12 +70,13 @@ impl Subscription {
     }
 
     pub(super) fn note_changes(&mut self, live: &Live<'_>, wake_streams: &[String]) {
+        self.wake_streams = wake_streams.to_vec();
         for (name, stream) in self.pending_streams(live) {
             let is_wake_stream = wake_streams.iter().any(|it| it == name);
             self.news = self.news.max(match self.pending.get(&stream.id) {
-                None => News::PendingStream,
+                None if !is_wake_stream || self.wake_stream().is_none() => News::PendingStream,
                 Some(writes) if *writes < stream.writes && !is_wake_stream => News::Write,
-                Some(_) => News::Nothing,
+                _ => News::Nothing,
             });
         }
         self.find_pending(live);

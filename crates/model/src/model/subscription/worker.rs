@@ -95,7 +95,7 @@ impl Subscription {
             }
             moved.extend((at > self.cursor(stream)).then_some((stream.id, at)));
         }
-        self.extend_lease(moved, now);
+        self.extend_lease(moved, live, now);
         self.find_pending(live);
         let is_done = body["done"] == true;
         if is_done {
@@ -109,15 +109,28 @@ impl Subscription {
         Ok(Expect::json(200, reply))
     }
 
-    fn extend_lease(&mut self, moved: Vec<(u64, u64)>, now: u64) {
+    fn extend_lease(&mut self, moved: Vec<(u64, u64)>, live: &Live<'_>, now: u64) {
+        let is_progress = self.is_progress(&moved, live);
         self.succeed();
         let until = now + self.lease_ms();
         let wake = self.wake.as_mut().expect("the token was checked");
         wake.lease_until = Some(until);
-        if !moved.is_empty() {
+        if is_progress {
             (wake.has_moved_a_cursor, self.stalls) = (true, 0);
         }
         self.cursors.extend(moved);
+    }
+
+    /// For a pull-wake, the cursors of wake streams count only if no other stream is left.
+    fn is_progress(&self, moved: &[(u64, u64)], live: &Live<'_>) -> bool {
+        let mut others = live.clone();
+        others.retain(|name, _| self.links(name) && !self.wake_streams.iter().any(|it| it == name));
+        let mut announced = self.wake.iter().flat_map(|wake| wake.announced.values());
+        let is_stuck = self.wake_stream().is_some()
+            && announced.any(|(id, tail)| {
+                others.values().any(|it| it.id == *id && self.cursor(it) < *tail)
+            });
+        moved.iter().any(|(id, _)| !is_stuck || others.values().any(|it| it.id == *id))
     }
 
     /// Whether an ack has no effect because of a change that the worker cannot know.

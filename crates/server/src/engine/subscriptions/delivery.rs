@@ -86,7 +86,7 @@ impl Tracker {
         let tracked = self.tracked.get_mut(&no)?;
         let Destination::Webhook(url) = &tracked.definition.config.destination else { return None };
         if retried.is_none() {
-            tracked.pending.note_wake();
+            tracked.pending.note_lease();
         }
         tracked.in_flight = Some(lease.fence.generation);
         self.counts.webhooks.attempted += 1;
@@ -104,7 +104,7 @@ impl Tracker {
         let wake = self.attempt(engine, no, trigger, is_over_quota)?.wake?;
         self.counts.wake_events.attempted += 1;
         let tracked = self.tracked.get_mut(&no)?;
-        tracked.pending.note_wake();
+        tracked.pending.note_event();
         if is_secondary {
             self.wake_streams.add_secondary(tracked.definition.config.wake_stream()?, wake.event?);
         }

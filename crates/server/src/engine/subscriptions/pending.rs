@@ -1,7 +1,7 @@
 //! Keeps the pending streams of each subscription up to date with the changes of commits, in
 //! bounded steps, and counts the pending messages that are discarded.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
 use headwater_core::change::StreamChange;
@@ -27,6 +27,8 @@ const OVER_LIMIT_REST_MS: u64 = 10_000;
 #[derive(Default)]
 pub(super) struct Pending {
     streams: BTreeMap<StreamId, PendingStream>,
+    /// Those that no wake has announced yet. They do not wait for the delay after stalls.
+    unannounced: BTreeSet<StreamId>,
     /// What has changed since the last wake began.
     change: Backlog,
     /// The last stream of the previous wake. The next wake continues after it, so that busy streams
@@ -49,9 +51,15 @@ impl Pending {
         if self.is_empty() { Backlog::Empty } else { self.change.max(Backlog::Unchanged) }
     }
 
-    /// Records that a wake has begun, or was claimed.
-    pub(super) fn note_wake(&mut self) {
+    /// Records that a wake event was appended.
+    pub(super) fn note_event(&mut self) {
         self.change = Backlog::Unchanged;
+    }
+
+    /// Records that a worker has got the streams of [`Self::next_wake`].
+    pub(super) fn note_lease(&mut self) {
+        self.change =
+            if self.unannounced.is_empty() { Backlog::Unchanged } else { Backlog::NewStream };
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -75,11 +83,13 @@ impl Pending {
         let later = self.streams.range(after(self.last_announced));
         let in_turn = later.chain(&self.streams).take(self.streams.len());
         let (mut tails, mut name_bytes) = (Vec::new(), 0);
-        for tail in in_turn.filter_map(|(id, _)| engine.tail_of(*id)).take(WAKE_STREAMS_MAX) {
+        for (id, _) in in_turn {
+            self.unannounced.remove(id);
+            let Some(tail) = engine.tail_of(*id) else { continue };
             name_bytes += tail.name.local().len();
             self.last_announced = Some(tail.stream);
             tails.push(tail);
-            if name_bytes >= WAKE_NAME_BYTES {
+            if name_bytes >= WAKE_NAME_BYTES || tails.len() == WAKE_STREAMS_MAX {
                 break;
             }
         }
@@ -156,7 +166,7 @@ impl Tracker {
         }
         let pending = &mut self.tracked.get_mut(&no)?.pending;
         let backlog = match before {
-            None if pending.streams.contains_key(&id) => Backlog::NewStream,
+            None if pending.unannounced.contains(&id) => Backlog::NewStream,
             Some(_) if !(ends || trims || self.wake_streams.contains(&change.name)) => {
                 Backlog::Grown
             }
@@ -206,7 +216,7 @@ impl Tracker {
         retained: Offset,
         written_at: NodeTime,
     ) -> Option<()> {
-        let Tracked { name, pending, skipped, .. } = self.tracked.get_mut(&no)?;
+        let Tracked { name, definition, pending, skipped, .. } = self.tracked.get_mut(&no)?;
         let (id, links) = (link.stream?, &mut self.buckets.get_mut(name.bucket())?.links);
         let is_new_link = link.kind == LinkType::Glob && link.acked.is_none();
         let was_new_link = pending.is_new_link(id);
@@ -224,6 +234,10 @@ impl Tracker {
         let cursor = link.acked.unwrap_or_default();
         let before =
             pending.streams.insert(id, PendingStream { is_new_link, from: cursor.max(retained) });
+        let is_pull_wake = definition.config.wake_stream().is_some();
+        if before.is_none() && !(is_pull_wake && self.wake_streams.contains(&link.name)) {
+            pending.unannounced.insert(id);
+        }
         let bytes = retained.0.saturating_sub(before.map_or(cursor, |it| it.from.max(cursor)).0);
         if bytes > 0 {
             let (subscription, stream) = (name.to_string(), link.name.key());
@@ -240,6 +254,7 @@ impl Tracker {
     fn remove_pending(&mut self, no: SubscriptionNo, id: StreamId) -> Option<()> {
         let Tracked { name, pending, .. } = self.tracked.get_mut(&no)?;
         let removed = pending.streams.remove(&id)?;
+        pending.unannounced.remove(&id);
         self.buckets.get_mut(name.bucket())?.links -= usize::from(removed.is_new_link);
         if pending.is_empty() {
             pending.since = None;

@@ -134,7 +134,7 @@ impl Engine {
         };
         self.change_subscription(name, verb, |tracker, no| {
             if let Some(tracked) = tracker.tracked.get_mut(&no) {
-                tracked.pending.note_wake();
+                tracked.pending.note_lease();
             }
             tracker.lease(self, no).ok_or(SubscriptionRefusal::NoPendingWork.into())
         })
@@ -152,7 +152,10 @@ impl Engine {
             found.skipped(&ack.offsets).map(|position| position.name.clone()).collect()
         });
         let done = ack.done;
-        let verb = |_: &mut Tracker, _| Verb::Ack(ack);
+        let verb = |tracker: &mut Tracker, _| {
+            let incidental = tracker.wake_streams.incidental(self, name, &ack.offsets);
+            Verb::Ack(ack, incidental)
+        };
         self.change_subscription(name, verb, |tracker, no| {
             let moved = before.iter().filter(|(id, old)| cursor(*id) != *old);
             tracker.acknowledged(self, no, &moved.map(|(id, _)| *id).collect::<Vec<_>>());

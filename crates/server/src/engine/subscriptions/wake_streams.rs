@@ -1,13 +1,15 @@
 //! What the tracker knows about wake streams: where the events of unclaimed wakes are, and which
 //! events cause no further one (`protocol.md` §25.5).
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ops::Range;
 
-use headwater_core::ids::{Offset, StreamId, StreamName};
+use headwater_core::ids::{Offset, StreamId, StreamName, SubscriptionName};
+use headwater_core::subscription::Position;
 use headwater_core::values::{Tail, WakeEvent};
 
 use super::SubscriptionNo;
+use crate::engine::Engine;
 
 #[derive(Default)]
 pub(super) struct WakeStreams {
@@ -57,6 +59,27 @@ impl WakeStreams {
         secondary.is_some_and(|(id, run)| {
             *id == tail.stream && run.start <= cursor && run.end == tail.offset
         })
+    }
+
+    /// The wake streams in the ack of a pull-wake, while another of its streams is still pending.
+    /// Workers that fail on that stream would otherwise wake each other without a delay.
+    pub(super) fn incidental(
+        &self,
+        engine: &Engine,
+        name: &SubscriptionName,
+        positions: &[Position],
+    ) -> BTreeSet<StreamId> {
+        let tails = positions.iter().filter_map(|position| position.tail.as_ref());
+        let acked: BTreeSet<_> =
+            tails.filter(|it| self.contains(&it.name)).map(|it| it.stream).collect();
+        let others = engine.with_subscription(name, |found| {
+            found.definition.config.wake_stream().filter(|_| !acked.is_empty())?;
+            let links = found.announced.iter().filter_map(|tail| found.link_at(tail));
+            let others = links.filter(|link| link.has_pending() && !self.contains(&link.name));
+            others.map(|link| link.stream).collect::<Option<Vec<_>>>()
+        });
+        let mut others = others.unwrap_or_default().into_iter().flatten();
+        if others.any(|id| engine.tail_of(id).is_some()) { acked } else { BTreeSet::new() }
     }
 
     /// Removes and returns the subscriptions whose unclaimed events in `stream` begin before `end`.

@@ -3,7 +3,7 @@
 use serde_json::json;
 
 use super::{FIRST_RETRY, LEASE, SUB, Subscription, pending_pull, pull, start, wake_events, with};
-use crate::support::{delete, eventually, get, has_members, head};
+use crate::support::{Headwater, delete, eventually, get, has_members, head, put};
 
 #[test]
 fn repeated_releases_delay_the_next_event_until_a_cursor_moves() {
@@ -67,25 +67,60 @@ fn an_event_that_is_trimmed_or_deleted_is_appended_again() {
     assert_eq!(wake_events(&server, 1)[0]["generation"], 3);
 }
 
-#[test]
-fn subscriptions_that_link_each_others_wake_streams_come_to_rest() {
+const OTHER: Subscription = Subscription("/-/subscriptions/demo/other");
+
+/// Two pull-wakes that link each other's wake streams, and the pending stream `a`.
+fn linked_to_each_other() -> Headwater {
     let (server, _) = start();
-    let other = Subscription("/-/subscriptions/demo/other");
     server.create("/demo/wakes-2", "application/json", "");
     SUB.create(&server, &pull("*"));
-    other.create(&server, &with(pull("*"), "wake_stream", "wakes-2"));
+    OTHER.create(&server, &with(pull("*"), "wake_stream", "wakes-2"));
     server.write("a", "one");
-    let has_worked = |sub: Subscription| {
-        let wake = server.send(sub.claim_by("w")).value();
-        let Some(links) = wake["streams"].as_array() else { return false };
-        let acks = links.iter().map(|link| {
-            (link["path"].as_str().unwrap(), link["tail_offset"].as_str().unwrap().parse().unwrap())
-        });
-        sub.finish(&server, &wake, &acks.collect::<Vec<_>>());
-        true
-    };
-    let rounds = (0..20).take_while(|_| [SUB, other].map(has_worked).contains(&true)).count();
-    assert!((1..=3).contains(&rounds), "{rounds}");
+    server
+}
+
+/// Claims a wake, and acknowledges the streams whose names begin with `prefix`. Returns their
+/// number.
+fn work(server: &Headwater, sub: Subscription, prefix: &str) -> usize {
+    let wake = server.send(sub.claim_by("w")).value();
+    let Some(links) = wake["streams"].as_array() else { return 0 };
+    let acks = links.iter().map(|link| {
+        (link["path"].as_str().unwrap(), link["tail_offset"].as_str().unwrap().parse().unwrap())
+    });
+    let acks: Vec<_> = acks.filter(|(path, _)| path.starts_with(prefix)).collect();
+    sub.finish(server, &wake, &acks);
+    acks.len()
+}
+
+#[test]
+fn subscriptions_that_link_each_others_wake_streams_come_to_rest() {
+    let server = linked_to_each_other();
+    let rounds = (0..20).take_while(|_| work(&server, SUB, "") + work(&server, OTHER, "") > 0);
+    assert!((1..=3).contains(&rounds.count()));
     server.append("/demo/wakes-2", "application/json", r#""of the application""#);
-    assert!(has_worked(SUB));
+    assert_ne!(work(&server, SUB, ""), 0);
+}
+
+#[test]
+fn workers_that_acknowledge_only_each_others_events_are_delayed() {
+    let server = linked_to_each_other();
+    for sub in [SUB, OTHER].repeat(5) {
+        work(&server, sub, "wakes");
+    }
+    wake_events(&server, 2);
+    assert!(SUB.failure(&server).contains("without acknowledging"));
+}
+
+#[test]
+fn each_stream_is_announced_without_a_delay_although_workers_stall_on_all_others() {
+    let (server, _) = start();
+    SUB.create(&server, &pull("*"));
+    // A wake has room for 164 of these names.
+    server.create_all((0..600).map(|no| put(format!("/demo/{no:0100}")).text("x")));
+    for events in 1..=4 {
+        wake_events(&server, events);
+        work(&server, SUB, "none");
+    }
+    assert!(SUB.show(&server)["next_attempt_at"].is_string());
+    wake_events(&server, 4);
 }
