@@ -1,6 +1,8 @@
 //! Changes of streams that clients can observe. The change feed, subscriptions and retention rules
 //! react to them.
 
+use std::ops::Range;
+
 use crate::entry::Entry;
 use crate::ids::{Offset, StreamId, StreamName};
 use crate::state::State;
@@ -18,14 +20,14 @@ pub struct StreamChange {
     pub has_rule: bool,
     /// Whether its retention boundary moves.
     pub trims: bool,
-    /// Its tail before the entry.
-    pub tail: Offset,
+    /// If it ends, the offsets that could still be read.
+    pub lost: Range<Offset>,
 }
 
 impl StreamChange {
     /// A stream that is created.
     pub fn created(id: StreamId, name: StreamName) -> Self {
-        Self { id, name, ends: false, has_rule: false, trims: false, tail: Offset::ZERO }
+        Self { id, name, ends: false, has_rule: false, trims: false, lost: Range::default() }
     }
 
     /// Adds a later change of the same stream.
@@ -33,7 +35,7 @@ impl StreamChange {
         self.ends |= later.ends;
         self.has_rule |= later.has_rule;
         self.trims |= later.trims;
-        self.tail = later.tail;
+        self.lost = later.lost.clone();
     }
 }
 
@@ -63,8 +65,8 @@ impl State {
                         | Entry::Retained { .. }
                         | Entry::Published { retain: true, .. }
                 );
-                let (name, tail) = (stream.name.clone(), stream.tail);
-                Some(StreamChange { id, name, ends, has_rule, trims, tail })
+                let lost = if ends { stream.retained()..stream.tail } else { Range::default() };
+                Some(StreamChange { id, name: stream.name.clone(), ends, has_rule, trims, lost })
             }
         }
     }

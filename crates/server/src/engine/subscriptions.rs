@@ -8,6 +8,7 @@
 //! ```
 
 mod delivery;
+mod discarded;
 mod patterns;
 mod pending;
 mod positions;
@@ -29,6 +30,7 @@ use headwater_format::hash::IdHash;
 use parking_lot::Mutex;
 
 pub use self::delivery::Delivery;
+use self::discarded::EndedCursors;
 use self::patterns::PatternIndex;
 use self::pending::{FanOut, Pending};
 pub use self::positions::Unlocated;
@@ -113,6 +115,7 @@ struct Tracker {
     /// When [`Tracker::advance`] is due.
     timers: Timers<SubscriptionNo, NodeTime>,
     queue: DeliveryQueue<SubscriptionNo>,
+    ended_cursors: EndedCursors,
     counts: SubscriptionCounts,
 }
 

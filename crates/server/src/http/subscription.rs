@@ -63,6 +63,8 @@ pub(super) async fn create(mut call: Call<'_>, name: SubscriptionName) -> Answer
         secret: Secret(random::bytes()),
         server_url: server_url(app, head)?,
     }));
+    // Streams that were just deleted must not count as its losses.
+    app.settle_pending(&name).await;
     let cursors = first_cursors(app, &name, &new).await;
     check_bucket()?;
     let is_new = app.engine.create_subscription(&name, new.definition, cursors)?.wait().await??;
@@ -177,6 +179,7 @@ pub(super) async fn delete(call: Call<'_>, name: SubscriptionName) -> Answer {
 pub(super) async fn link(mut call: Call<'_>, name: SubscriptionName) -> Answer {
     let streams = read_body(&mut call, &name, |body| Ok(body.streams()?)).await?;
     call.app.check_streams(call.head, &streams)?;
+    call.app.settle_pending(&name).await;
     call.app.engine.link_streams(&name, &Vec::from_iter(streams))?.wait().await??;
     Ok(respond::status(StatusCode::NO_CONTENT))
 }

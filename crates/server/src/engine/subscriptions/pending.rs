@@ -1,14 +1,15 @@
 //! Keeps the pending streams of each subscription up to date with the changes of commits, in
-//! bounded steps, and counts the pending messages that are discarded.
+//! bounded steps.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Bound;
+use std::ops::{Bound, Range};
 
 use headwater_core::change::StreamChange;
 use headwater_core::ids::{NodeTime, Offset, StreamId};
 use headwater_core::subscription::{Backlog, Link, LinkType, Verb};
 use headwater_core::values::Tail;
 
+use super::discarded::first_counted;
 use super::{SubscriptionNo, Tracked, Tracker};
 use crate::engine::Engine;
 
@@ -153,23 +154,18 @@ impl Tracker {
         no: SubscriptionNo,
         change: &StreamChange,
     ) -> Option<()> {
-        let StreamChange { id, ends, trims, tail, .. } = *change;
-        let tracked = self.tracked.get(&no)?;
-        let before = tracked.pending.streams.get(&id).map(|stream| stream.from);
-        if ends {
-            let cursor = engine.with_subscription(&tracked.name, |it| it.cursors.get(&id).copied());
-            let from = before.or(cursor.ok()?).unwrap_or(tail);
-            self.counts.deleted_bytes += tail.0.saturating_sub(from.0);
-        }
+        let StreamChange { id, ends, trims, .. } = *change;
+        let before = self.tracked.get(&no)?.pending.streams.get(&id).copied();
         if ends || trims || before.is_none() {
             self.check(engine, no, id);
+        }
+        if ends {
+            return self.count_deleted(engine, no, change);
         }
         let pending = &mut self.tracked.get_mut(&no)?.pending;
         let backlog = match before {
             None if pending.unannounced.contains(&id) => Backlog::NewStream,
-            Some(_) if !(ends || trims || self.wake_streams.contains(&change.name)) => {
-                Backlog::Grown
-            }
+            Some(_) if !(trims || self.wake_streams.contains(&change.name)) => Backlog::Grown,
             _ => Backlog::Unchanged,
         };
         if backlog > pending.change.max(Backlog::Unchanged) {
@@ -182,16 +178,11 @@ impl Tracker {
     /// Compares the tail of a stream with its cursor, and updates the pending streams.
     pub(super) fn check(&mut self, engine: &Engine, no: SubscriptionNo, id: StreamId) {
         let Some(tracked) = self.tracked.get(&no) else { return };
-        let stream =
-            engine.with_stream(id, |it| Some((it.current_tail()?, it.retained(), it.written_at)));
-        let Some((tail, retained, written_at)) = stream.flatten() else {
-            let has_cursor =
-                engine.with_subscription(&tracked.name, |it| it.cursors.contains_key(&id));
-            self.remove_pending(no, id);
-            if let Some(tracked) = self.tracked.get_mut(&no).filter(|_| has_cursor == Ok(true)) {
-                tracked.stale_cursors.push(id);
-                self.remove_stale_cursors(engine, no);
-            }
+        let stream = engine.with_stream(id, |it| {
+            Some((it.current_tail()?, first_counted(it)..it.retained(), it.written_at))
+        });
+        let Some((tail, trimmed, written_at)) = stream.flatten() else {
+            self.remove_ended(engine, no, id);
             return;
         };
         let is_pull_wake = tracked.definition.config.wake_stream().is_some();
@@ -202,7 +193,7 @@ impl Tracker {
         };
         let link = engine.with_subscription(&tracked.name, |found| found.link_at(&tail));
         match link.unwrap_or_default().filter(causes_wake) {
-            Some(link) => self.add_pending(engine, no, &link, retained, written_at),
+            Some(link) => self.add_pending(engine, no, &link, trimmed, written_at),
             None => self.remove_pending(no, id),
         };
     }
@@ -213,7 +204,7 @@ impl Tracker {
         engine: &Engine,
         no: SubscriptionNo,
         link: &Link,
-        retained: Offset,
+        trimmed: Range<Offset>,
         written_at: NodeTime,
     ) -> Option<()> {
         let Tracked { name, definition, pending, skipped, .. } = self.tracked.get_mut(&no)?;
@@ -231,14 +222,15 @@ impl Tracker {
             return None;
         }
         *links = *links + usize::from(is_new_link) - usize::from(was_new_link);
-        let cursor = link.acked.unwrap_or_default();
+        let (cursor, retained) = (link.acked.unwrap_or(trimmed.start), trimmed.end);
         let before =
             pending.streams.insert(id, PendingStream { is_new_link, from: cursor.max(retained) });
         let is_pull_wake = definition.config.wake_stream().is_some();
         if before.is_none() && !(is_pull_wake && self.wake_streams.contains(&link.name)) {
             pending.unannounced.insert(id);
         }
-        let bytes = retained.0.saturating_sub(before.map_or(cursor, |it| it.from.max(cursor)).0);
+        let bytes =
+            retained.0.saturating_sub(before.map(|it| it.from).max(link.acked).unwrap_or(cursor).0);
         if bytes > 0 {
             let (subscription, stream) = (name.to_string(), link.name.key());
             tracing::warn!(subscription, stream, bytes, "retention has discarded pending messages");
@@ -261,6 +253,19 @@ impl Tracker {
             self.timers.set(no, NodeTime(0));
         }
         Some(())
+    }
+
+    /// Removes the cursor of a stream that has ended, and the stream from the pending ones.
+    fn remove_ended(&mut self, engine: &Engine, no: SubscriptionNo, id: StreamId) -> Option<()> {
+        let tracked = self.tracked.get_mut(&no)?;
+        let cursor = engine.with_subscription(&tracked.name, |it| it.cursors.get(&id).copied());
+        let cursor = cursor.unwrap_or_default();
+        tracked.stale_cursors.extend(cursor.map(|_| id));
+        if let Some(from) = cursor.max(tracked.pending.streams.get(&id).map(|it| it.from)) {
+            self.ended_cursors.keep((no, id), from, engine.now().node);
+        }
+        self.remove_pending(no, id);
+        self.remove_stale_cursors(engine, no)
     }
 
     /// `None` after a failed write. The timer of the subscription then leads to the next attempt.

@@ -3,6 +3,7 @@
 use serde_json::{Value, json};
 
 use super::{FIRST_RETRY, SUB, pending_pull, pending_webhook, ranges};
+use crate::clock::HOUR;
 use crate::metrics::{check, reaches};
 use crate::rules::apply_rules;
 use crate::support::{delete, get, offset, put};
@@ -74,4 +75,29 @@ fn a_retry_omits_a_stream_that_was_deleted_and_the_metric_counts_it() {
     reaches(&server, DELETED, 3.0);
     clock.pass(FIRST_RETRY);
     assert_eq!(ranges(&receiver.next().done()), ["b -1..1"]);
+}
+
+#[test]
+fn pending_messages_that_expire_while_the_server_is_down_are_counted() {
+    let (mut server, clock) = pending_pull();
+    for id in ["acked", "unseen"] {
+        server.send(put(format!("/demo/{id}")).header("Stream-TTL", 60).text("one")).expect(201);
+    }
+    SUB.finish(&server, &SUB.claim(&server), &[("acked", 3)]);
+    server.append("/demo/acked", "text/plain", "x");
+    server.restart_after(|| clock.pass(HOUR));
+    reaches(&server, DELETED, 4.0);
+}
+
+#[test]
+fn a_fork_or_a_copy_that_begins_trimmed_reports_its_gap_and_counts_no_loss() {
+    let (server, _) = pending_pull();
+    SUB.finish(&server, &SUB.claim(&server), &[("a", 3)]);
+    server.publish("/ds/demo/a/snapshot/3", "one");
+    server.send(put("/demo/fork").header("Stream-Forked-From", "/demo/a")).expect(201);
+    let copy = put("/demo/copy").header("Stream-Start-Offset", 3).header("Stream-Copy-Of", "a");
+    server.send(copy).expect(201);
+    let wake = SUB.claim(&server);
+    assert_eq!([1, 2].map(|at| &wake["streams"][at]["discarded"]), [&discarded(0, 3); 2]);
+    check(&server, &[(TRIMMED, 0.0)]);
 }
