@@ -142,27 +142,28 @@ async fn with_links(
 /// `GET {subscriptions}`.
 pub(super) async fn list(Call { app, head, .. }: Call<'_>, bucket: BucketId) -> Answer {
     let ListingQuery { prefix, after, limit } = ListingQuery::parse(head.uri.query())?;
-    let (after, limit) = (after.unwrap_or_default(), limit as usize);
-    let names = app.engine.subscription_names_now(&bucket, &prefix, &after, limit + 1);
-    let mut names = app.or_refuse(names).await?;
-    let has_more = names.len() > limit;
-    names.truncate(limit);
-    let describer = Describer::new(app, head).await?;
-    let mut entries = Vec::new();
-    for name in &names {
-        if let Ok(status) = app.engine.subscription_now(name)
-            && app.may_see(head, &status).await
-        {
-            entries.push(describer.describe(&status));
+    let (mut after, limit, mut found) = (after.unwrap_or_default(), limit as usize, Vec::new());
+    while found.len() <= limit {
+        let names = app.engine.subscription_names_now(&bucket, &prefix, &after, limit + 1);
+        let names = app.or_refuse(names).await?;
+        let Some(last) = names.last() else { break };
+        last.id().clone_into(&mut after);
+        for status in names.iter().filter_map(|name| app.engine.subscription_now(name).ok()) {
+            found.extend(app.may_see(head, &status).await.then_some(status));
         }
+        tokio::task::yield_now().await;
     }
+    let has_more = found.len() > limit;
+    found.truncate(limit);
+    let describer = Describer::new(app, head).await?;
+    let entries: Vec<_> = found.iter().map(|status| describer.describe(status)).collect();
     let quotas = app.engine.subscription_quotas(&bucket);
     let [subscriptions, links] = quotas.map(|it| json!({ "used": it.used, "max": it.limit }));
     let page = json!({
         "prefix": prefix,
         "subscription_count": entries.len(),
         "subscriptions": entries,
-        "next_cursor": names.last().filter(|_| has_more).map(SubscriptionName::id),
+        "next_cursor": found.last().filter(|_| has_more).map(|last| last.name.id()),
         "has_more": has_more,
         "limits": { "subscriptions": subscriptions, "links": links },
     });

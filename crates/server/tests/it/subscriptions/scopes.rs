@@ -135,3 +135,18 @@ fn metadata_names_the_awaited_subscription_only_to_credentials_that_may_see_it()
         }
     }
 }
+
+#[test]
+fn pages_of_a_listing_skip_hidden_subscriptions_without_naming_them() {
+    let server = server();
+    for (id, pattern) in [("a", "*"), ("b", "*"), ("c", "open"), ("d", "*"), ("e", "open")] {
+        let create = put(format!("/-/subscriptions/demo/{id}")).json(pull(pattern).to_string());
+        server.send(bearer(create, ROOT)).expect(201);
+    }
+    let token = token(&server, &["demo:subscribe", "demo/open*:read"]);
+    let page = server.send(bearer(get("/-/subscriptions/demo?limit=1"), &token)).value();
+    assert_eq!(
+        (column(&page["subscriptions"], "id"), &page["next_cursor"]),
+        (vec!["c"], &json!("c"))
+    );
+}
