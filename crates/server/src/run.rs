@@ -91,6 +91,9 @@ pub(crate) fn run_until(
         Some(id) => Some(BucketId::parse(id).map_err(|bad| RunError::Config(bad.rule.into()))?),
         None => None,
     };
+    if config.paused {
+        tracing::warn!("started with --paused: no webhook, wake, retention rule or expiry runs");
+    }
     let prepared = prepare(config.clone())?;
     let webhooks =
         WebhookSender::new(&config, prepared.shares.webhooks).map_err(RunError::Certificate)?;

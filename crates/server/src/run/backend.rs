@@ -97,9 +97,6 @@ impl Starter {
         report(engine.recovered());
         if config.paused {
             engine.pause();
-            tracing::warn!(
-                "started with --paused: no webhook, wake, retention rule or expiry runs"
-            );
         }
         engine.set_snapshot_grace(config.snapshot_grace.as_millis().try_into().unwrap_or(u64::MAX));
         engine.set_quotas(config.limits.quotas);

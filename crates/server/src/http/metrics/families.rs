@@ -26,7 +26,7 @@ pub(super) fn gather(app: &App) -> Vec<Family> {
     if !app.is_standby() {
         families.extend(data(app));
     }
-    families.extend([build_info(), lost_lines(), pauses(&app.metrics)]);
+    families.extend([build_info(), lost_lines(), pauses(&app.metrics), paused_mode(app)]);
     families.extend(process(&app.metrics));
     families
 }
@@ -38,7 +38,7 @@ fn data(app: &App) -> Vec<Family> {
     families.extend(storage(app));
     families.extend(contents(app));
     families.extend(subscriptions(app));
-    families.extend([waiting_rules(app), paused_mode(app)]);
+    families.push(waiting_rules(app));
     let buckets = app.metrics.buckets.as_ref();
     families.extend(buckets.into_iter().flat_map(|buckets| buckets.families(&app.engine)));
     families.push(damage(&app.metrics));
