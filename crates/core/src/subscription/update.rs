@@ -66,8 +66,10 @@ impl Subscription {
         let Update { url, is_webhook, pattern, streams, wake_stream, .. } = update;
         let config = &self.definition.config;
         let is_pull_wake = config.wake_stream().is_some();
-        let member = if *is_webhook == Some(is_pull_wake) || (is_pull_wake && url.is_some()) {
+        let member = if *is_webhook == Some(is_pull_wake) {
             "type"
+        } else if is_pull_wake && url.is_some() {
+            "webhook of a pull-wake subscription"
         } else if pattern.is_some() && *pattern != config.pattern {
             "pattern"
         } else if streams.as_ref().is_some_and(|streams| *streams != config.streams) {
