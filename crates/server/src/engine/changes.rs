@@ -71,7 +71,7 @@ impl Engine {
         let (changes, position) = self.recent_changes.take();
         feeds.add(&changes, position);
         self.schedule_rules(&changes);
-        self.subscriptions.add(changes);
+        self.subscriptions.add(changes, position);
         feeds
     }
 }

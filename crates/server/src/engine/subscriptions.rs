@@ -18,11 +18,13 @@ mod scan;
 mod views;
 mod wake_streams;
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use headwater_core::command::Command;
-use headwater_core::ids::{BucketId, NodeTime, Offset, StreamId, StreamName, SubscriptionName};
+use headwater_core::ids::{
+    BucketId, Lsn, NodeTime, Offset, StreamId, StreamName, SubscriptionName,
+};
 use headwater_core::refusal::Refusal;
 use headwater_core::subscription::{Due, Quota, SubscriptionCommand, Verb};
 use headwater_core::values::{Definition, Destination, Progress, Subscription};
@@ -71,8 +73,9 @@ impl Default for SubscriptionLimits {
 /// The engine's state for subscriptions.
 pub(super) struct Subscriptions {
     tracker: Mutex<Tracker>,
-    /// Changed streams that the tracker has not taken yet. `None` while there is no subscription.
-    incoming: Mutex<Option<ChangeSet>>,
+    /// Changed streams that the tracker has not taken yet, and the log position up to which none is
+    /// missing. `None` while there is no subscription.
+    incoming: Mutex<Option<(ChangeSet, Lsn)>>,
 }
 
 impl Subscriptions {
@@ -84,11 +87,13 @@ impl Subscriptions {
         }
     }
 
-    pub(super) fn add(&self, changes: ChangeSet) {
-        match &mut *self.incoming.lock() {
-            Some(incoming) if incoming.is_empty() => *incoming = changes,
-            Some(incoming) => changes::merge(incoming, changes.into_values()),
-            None => {}
+    pub(super) fn add(&self, changes: ChangeSet, position: Lsn) {
+        let Some((incoming, complete_to)) = &mut *self.incoming.lock() else { return };
+        *complete_to = position;
+        if incoming.is_empty() {
+            *incoming = changes;
+        } else {
+            changes::merge(incoming, changes.into_values());
         }
     }
 }
@@ -107,6 +112,9 @@ struct Tracker {
     last_no: SubscriptionNo,
     /// Subscriptions by their explicit links.
     explicit: NameIndex<SubscriptionNo>,
+    /// Removed links stay in `explicit` until the changes up to this position are matched. One of
+    /// those may end a stream that still has a cursor.
+    unlinked: BTreeMap<(SubscriptionNo, StreamName), Lsn>,
     wake_streams: WakeStreams,
     fan_out: FanOut,
     scans: Scans,

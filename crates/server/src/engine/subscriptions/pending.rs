@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::{Bound, Range};
 
 use headwater_core::change::StreamChange;
-use headwater_core::ids::{NodeTime, Offset, StreamId};
+use headwater_core::ids::{Lsn, NodeTime, Offset, StreamId};
 use headwater_core::subscription::{Backlog, Link, LinkType, Verb};
 use headwater_core::values::Tail;
 
@@ -107,6 +107,8 @@ impl Pending {
 #[derive(Default)]
 pub(super) struct FanOut {
     changes: Vec<StreamChange>,
+    /// No change up to this log position is in a later batch.
+    position: Lsn,
     /// The change that is being matched, and the subscriptions that it may still concern.
     current: Option<StreamChange>,
     subscriptions: Vec<SubscriptionNo>,
@@ -126,7 +128,8 @@ impl Tracker {
         let mut batch = std::mem::take(&mut self.fan_out);
         if batch.is_finished() {
             let incoming = engine.subscriptions.incoming.lock().as_mut().map(std::mem::take);
-            batch.changes = incoming.unwrap_or_default().into_values().collect();
+            let (changes, position) = incoming.unwrap_or_default();
+            (batch.changes, batch.position) = (changes.into_values().collect(), position);
             batch.batches += 1;
         }
         for _ in 0..LINKS_A_STEP {
@@ -144,7 +147,19 @@ impl Tracker {
                 }
             }
         }
+        if batch.is_finished() {
+            self.forget_unlinked(batch.position);
+        }
         self.fan_out = batch;
+    }
+
+    fn forget_unlinked(&mut self, matched: Lsn) {
+        for ((no, name), _) in self.unlinked.extract_if(.., |_, position| *position <= matched) {
+            self.explicit.remove_name(&name, no);
+            if let Some(tracked) = self.tracked.get_mut(&no) {
+                tracked.indexed.remove(&name);
+            }
+        }
     }
 
     /// Updates a subscription after the change of a stream that it may link.

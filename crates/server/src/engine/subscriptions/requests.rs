@@ -94,6 +94,7 @@ impl Engine {
         self.change_subscription(name, verb, |tracker, no| {
             for stream in streams {
                 tracker.explicit.insert_name(stream, no);
+                tracker.unlinked.remove(&(no, stream.clone()));
             }
             if let Some(tracked) = tracker.tracked.get_mut(&no) {
                 tracked.indexed.extend(streams.iter().cloned());
@@ -110,12 +111,11 @@ impl Engine {
     pub fn unlink_stream(&self, name: &SubscriptionName, stream: &StreamName) -> Submitted<()> {
         let verb = |_: &mut Tracker, _| Verb::Unlink(stream.clone());
         self.change_subscription(name, verb, |tracker, no| {
-            tracker.explicit.remove_name(stream, no);
-            if let Some(tracked) = tracker.tracked.get_mut(&no) {
-                tracked.indexed.remove(stream);
-            }
             if let Some(tail) = self.tail_named(stream) {
                 tracker.check(self, no, tail.stream);
+            }
+            if tracker.tracked.get(&no).is_some_and(|tracked| tracked.indexed.contains(stream)) {
+                tracker.unlinked.insert((no, stream.clone()), self.store.enqueued());
             }
             Ok(())
         })
