@@ -228,6 +228,7 @@ fn launch(args: &Args, dir: &Path) -> Result<Launch, Failure> {
         ("--sse-max-duration", if args.durable_in.is_some() { "1s" } else { "2s" }),
         ("--drain-timeout", "2s"),
         ("--disk-reserve", "1MiB"),
+        ("--snapshot-grace", "500ms"),
         ("--webhook-loopback", "true"),
     ];
     let flags = flags.iter().map(|(flag, value)| format!("{flag}={value}")).collect();

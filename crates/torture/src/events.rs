@@ -60,6 +60,8 @@ impl EventStreams {
 struct Link {
     name: String,
     cursor: u64,
+    /// The end of a reported gap, or else the cursor.
+    readable_from: u64,
     tail: u64,
 }
 
@@ -70,12 +72,14 @@ impl Link {
     }
 
     fn of(link: &Value) -> Option<Self> {
-        let offset = |member: &str| match link[member].as_str()? {
+        let offset = |member: &Value| match member.as_str()? {
             "-1" => Some(0),
             digits => digits.parse().ok(),
         };
         let name = link["path"].as_str()?.to_owned();
-        Some(Self { name, cursor: offset("acked_offset")?, tail: offset("tail_offset")? })
+        let readable_from = offset(&link["acked_offset"])?;
+        let cursor = offset(&link["discarded"]["from_offset"]).unwrap_or(readable_from);
+        Some(Self { name, cursor, readable_from, tail: offset(&link["tail_offset"])? })
     }
 }
 

@@ -158,6 +158,11 @@ impl EventStream {
         Ok(())
     }
 
+    /// The start of the message that contains `offset`, or `offset` itself at the end of one.
+    pub(super) fn round_down(&self, offset: u64) -> u64 {
+        self.sent.iter().map(|message| message.end).rfind(|end| *end <= offset).unwrap_or(0)
+    }
+
     fn is_boundary(&self, offset: u64) -> bool {
         offset == 0 || self.sent.iter().any(|message| message.end == offset)
     }

@@ -112,7 +112,7 @@ impl<'a> Subscriber<'a> {
             0 => connection.respond("500 Internal Server Error", DONE),
             1 => self.late = Some((wake, Some(connection))),
             _ if rng.one_in(2) => {
-                self.record(&wake, Cursor::sending);
+                self.record(&wake.pending, Cursor::sending);
                 connection.respond("200 OK", DONE);
             }
             _ => {
@@ -190,24 +190,30 @@ impl<'a> Subscriber<'a> {
         }
         if rng.one_in(4) {
             for link in &mut wake.pending {
-                link.tail = rng.within(link.cursor, link.tail);
+                let offset = rng.within(link.readable_from, link.tail);
+                self.streams.update(&link.name, |stream| link.tail = stream.round_down(offset));
             }
         }
         let done = !rng.one_in(4);
-        self.record(&wake, Cursor::sending);
-        // The lease may have ended, or a rule may have deleted a stream.
-        let is_applied = expect(client, &self.ack(&wake, done), &[200, 409])?.status == 200;
-        self.record(&wake, if is_applied { Cursor::confirmed } else { Cursor::refused });
+        self.record(&wake.pending, Cursor::sending);
+        // The lease may have ended. A stream that a rule has deleted is skipped.
+        let answer = expect(client, &self.ack(&wake, done), &[200, 409])?;
+        let is_applied = answer.status == 200;
+        let skipped = answer.json()["skipped"].as_array().cloned().unwrap_or_default();
+        let (applied, refused): (Vec<_>, _) = std::mem::take(&mut wake.pending)
+            .into_iter()
+            .partition(|link| is_applied && !skipped.iter().any(|name| *name == link.name));
+        self.record(&applied, Cursor::confirmed);
+        self.record(&refused, Cursor::refused);
         if !(done && is_applied) {
-            wake.pending.clear();
             expect(client, &self.ack(&wake, true), &[200, 409])?;
         }
         Ok(())
     }
 
-    /// Records something about the acks of all pending streams.
-    fn record(&self, wake: &Wake, record: fn(&mut Cursor, u64)) {
-        for Link { name, tail, .. } in &wake.pending {
+    /// Records something about the acks of these streams.
+    fn record(&self, links: &[Link], record: fn(&mut Cursor, u64)) {
+        for Link { name, tail, .. } in links {
             self.streams.update(name, |stream| record(&mut stream.cursors[self.no], *tail));
         }
     }
