@@ -9,7 +9,7 @@ use headwater_core::stream::read::{Beyond, Start, StreamMetadata};
 use headwater_core::wire::accept::Representation;
 use headwater_core::wire::coding::Coding;
 use headwater_core::wire::headers::{self as h, Fields};
-use headwater_core::wire::query::{self, Live, ReadQuery, ReadStart};
+use headwater_core::wire::query::{self, Live, OffsetToken, ReadQuery, ReadStart};
 use headwater_core::wire::resume::Reconnect;
 use http::request::Parts;
 use http::{StatusCode, header};
@@ -27,14 +27,10 @@ pub(super) async fn read(app: &Arc<App>, head: &Parts, stream_ref: StreamRef) ->
         let metadata = app.requested_stream(&stream_ref).await?;
         let mut query = ReadQuery::parse(head.uri.query())?;
         if metadata.is_imported() {
-            app.check_offset_form(
-                &metadata.name,
-                query::first(head.uri.query(), "offset").as_deref(),
-            )?;
-            app.check_offset_form(
-                &metadata.name,
-                Fields::of(&head.headers).one(&h::LAST_EVENT_ID)?,
-            )?;
+            let offset = query::first(head.uri.query(), "offset");
+            offset.as_deref().map_or(Ok(()), OffsetToken::check_own_form)?;
+            let event_id = Fields::of(&head.headers).one(&h::LAST_EVENT_ID)?;
+            event_id.map_or(Ok(()), OffsetToken::check_own_form)?;
         }
         let is_relative = query.start.as_ref().is_some_and(ReadStart::is_relative);
         if query.live == Some(Live::Sse)
