@@ -21,20 +21,23 @@ const STALE_RETRIES_MAX: usize = 3;
 
 /// Repeats `copy` if a retained offset or a snapshot has changed between two of its requests.
 pub(crate) fn while_stale<T>(copy: impl Fn() -> Result<T, Failure>) -> Result<T, Failure> {
-    for _ in 0..STALE_RETRIES_MAX {
-        match copy() {
-            Err(failure) if failure.is_stale() => thread::sleep(BACKOFF_MIN),
-            done => return done,
-        }
-    }
-    copy()
+    repeat(copy, Failure::is_stale, STALE_RETRIES_MAX, BACKOFF_MIN)
 }
 
 /// Sends a request, and repeats it after 429 responses, which have no effect.
 pub(crate) fn while_rate_limited<T>(send: impl Fn() -> Result<T, Failure>) -> Result<T, Failure> {
-    for _ in 0..REPEATS_MAX {
+    repeat(send, Failure::is_rate_limited, REPEATS_MAX, REPEAT_AFTER)
+}
+
+fn repeat<T>(
+    send: impl Fn() -> Result<T, Failure>,
+    is_retryable: fn(&Failure) -> bool,
+    retries_max: usize,
+    delay: Duration,
+) -> Result<T, Failure> {
+    for _ in 0..retries_max {
         match send() {
-            Err(failure) if failure.is_rate_limited() => thread::sleep(REPEAT_AFTER),
+            Err(failure) if is_retryable(&failure) => thread::sleep(delay),
             sent => return sent,
         }
     }
