@@ -34,4 +34,5 @@ pub use certificates::{BadCertificate, acme, beside, check_certificate, self_sig
 pub use embed::Server;
 pub use headwater_core::json::split as json_messages;
 pub use headwater_core::units;
+pub use headwater_core::wire::path::decode as decode_path;
 pub use run::{RunError, SteppedServer, run, upgraded_from};

@@ -2,7 +2,7 @@
 
 use std::str::FromStr;
 
-use percent_encoding::percent_decode_str;
+use headwater_server::decode_path;
 use ureq::http::{Method, Uri};
 
 use crate::address::BaseUrl;
@@ -98,15 +98,10 @@ impl SourceUrl {
 
 /// The name that Headwater serves at the path `encoded`, if any (`protocol.md` §1.2, §1.3).
 fn name_of(encoded: &str) -> Option<Name> {
-    let is_base = encoded.starts_with(BASE);
-    let decode = |segment| {
-        let text = percent_decode_str(segment).decode_utf8().ok()?;
-        let is_reserved = is_base && [".", "..", "~"].contains(&&*text);
-        (!text.contains(['/', '\0']) && !is_reserved).then_some(text)
-    };
-    let is_escape = |rest: &str| rest.bytes().take(2).filter(u8::is_ascii_hexdigit).count() == 2;
-    let segments: Vec<_> = encoded.split('/').map(decode).collect::<Option<_>>()?;
-    segments.join("/").parse().ok().filter(|_| encoded.split('%').skip(1).all(is_escape))
+    let path = decode_path(encoded).ok()?;
+    let is_reserved = encoded.starts_with(BASE)
+        && path.split('/').any(|segment| [".", "..", "~"].contains(&segment));
+    path.parse().ok().filter(|_| !is_reserved && !path.contains('\0'))
 }
 
 fn is_headwater(client: &Client, root: &str) -> Result<bool, Failure> {

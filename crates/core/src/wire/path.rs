@@ -334,7 +334,7 @@ fn has_escapes(text: &str) -> bool {
 }
 
 /// Decodes a path segment by segment. No segment contains a slash afterwards.
-fn decode(path: &str) -> Result<String, Invalid> {
+pub fn decode(path: &str) -> Result<String, Invalid> {
     let segments = split(path).map(segment).collect::<Result<Vec<_>, _>>()?;
     Ok(segments.join("/"))
 }
