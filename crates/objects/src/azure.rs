@@ -10,6 +10,7 @@ use object_store::client::{HttpRequestBody, HttpService};
 use object_store::path::Path;
 
 use crate::backend::{Backend, Objects};
+use crate::connector::Pool;
 use crate::failure::refused;
 use crate::store::Result;
 use crate::transport::{Transport, no_retries};
@@ -45,7 +46,7 @@ pub(crate) fn open(container: &str, variables: Variables<'_>) -> Result<Azure> {
         .ok_or_else(|| refused(format!("no storage account: set {ACCOUNT}")))?;
     let endpoint = (variables.endpoint(ENDPOINT)?)
         .unwrap_or_else(|| format!("https://{account}.blob.core.windows.net"));
-    let transport = Transport::new(variables, "AZURE_STORAGE_CA_BUNDLE")?;
+    let transport = Transport::new(Pool::new(variables, "AZURE_STORAGE_CA_BUNDLE")?);
     let mut builder = MicrosoftAzureBuilder::new()
         .with_account(&account)
         .with_endpoint(endpoint.clone())

@@ -5,6 +5,7 @@ mod azure;
 mod backend;
 mod call;
 mod client;
+mod connector;
 mod failure;
 mod memory;
 mod probe;

@@ -6,6 +6,7 @@ use object_store::aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey as Key, S3C
 use object_store::path::Path;
 
 use crate::backend::{Backend, Objects};
+use crate::connector::Pool;
 use crate::failure::refused;
 use crate::store::Result;
 use crate::transport::{Transport, no_retries};
@@ -21,7 +22,7 @@ const CONTAINER_TOKEN: &str = "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE";
 
 pub(crate) fn open(bucket: &str, variables: Variables<'_>) -> Result<AmazonS3> {
     check_credentials(variables)?;
-    let transport = Transport::new(variables, "AWS_CA_BUNDLE")?;
+    let transport = Transport::new(Pool::new(variables, "AWS_CA_BUNDLE")?);
     let mut builder = AmazonS3Builder::new()
         .with_bucket_name(bucket)
         .with_retry(no_retries())

@@ -1,35 +1,20 @@
 //! Sends the HTTP requests of `object_store` through a connection pool.
 
-use std::time::Duration;
-
 use async_trait::async_trait;
 use http::StatusCode;
 use http::header::RANGE;
 use http_body_util::BodyExt;
 use hyper::body::{Body, Incoming};
-use hyper_rustls::HttpsConnector;
-use hyper_util::client::legacy::Client;
-use hyper_util::client::legacy::connect::HttpConnector as TcpConnector;
-use hyper_util::rt::{TokioExecutor, TokioTimer};
 use object_store::client::{
-    HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpRequestBody,
-    HttpResponse, HttpService,
+    HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService,
 };
 use object_store::{ClientOptions, RetryConfig};
-use tokio_rustls::rustls::pki_types::CertificateDer;
-use tokio_rustls::rustls::pki_types::pem::PemObject;
-use tokio_rustls::rustls::{ClientConfig, RootCertStore};
 
 use crate::call::{CALL, Outcome};
+use crate::connector::Pool;
 use crate::failure::{Failure, error, refused, root_cause, transient};
 use crate::store::{Error, ErrorKind};
-use crate::variables::Variables;
 
-const IDLE_CONNECTIONS_MAX: usize = 64;
-/// Shorter than the time after which common servers close an idle connection, which is 5 s.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(4);
-/// Ends connection attempts and blocked writes that outlive their call.
-const SOCKET_TIMEOUT: Duration = Duration::from_secs(30);
 /// The longest response that is neither an object nor a listing.
 pub(crate) const SMALL_RESPONSE_BYTES_MAX: u64 = 256 << 10;
 
@@ -43,32 +28,13 @@ pub(crate) struct ExpectListing;
 
 #[derive(Debug, Clone)]
 pub(crate) struct Transport {
-    pool: Client<HttpsConnector<TcpConnector>, HttpRequestBody>,
+    pool: Pool,
     is_for_credentials: bool,
 }
 
 impl Transport {
-    /// Trusts the public authorities, and those in the file that `bundle_variable` names.
-    pub(crate) fn new(variables: Variables<'_>, bundle_variable: &str) -> Result<Self, Error> {
-        let mut roots = RootCertStore { roots: webpki_roots::TLS_SERVER_ROOTS.to_vec() };
-        if let Some(file) = variables.text(bundle_variable)? {
-            add_authorities(&mut roots, &file)
-                .map_err(|reason| refused(format!("{bundle_variable}: {file}: {reason}")))?;
-        }
-        let tls = ClientConfig::builder().with_root_certificates(roots).with_no_client_auth();
-        let mut tcp = TcpConnector::new();
-        tcp.enforce_http(false);
-        tcp.set_nodelay(true);
-        tcp.set_connect_timeout(Some(SOCKET_TIMEOUT));
-        tcp.set_keepalive(Some(SOCKET_TIMEOUT));
-        #[cfg(target_os = "linux")]
-        tcp.set_tcp_user_timeout(Some(SOCKET_TIMEOUT));
-        let pool = Client::builder(TokioExecutor::new())
-            .pool_max_idle_per_host(IDLE_CONNECTIONS_MAX)
-            .pool_idle_timeout(IDLE_TIMEOUT)
-            .pool_timer(TokioTimer::new())
-            .build((tcp, tls).into());
-        Ok(Self { pool, is_for_credentials: false })
+    pub(crate) fn new(pool: Pool) -> Self {
+        Self { pool, is_for_credentials: false }
     }
 
     /// A transport whose responses are never taken for statements about a key.
@@ -142,16 +108,6 @@ impl HttpService for Transport {
 impl HttpConnector for Transport {
     fn connect(&self, _: &ClientOptions) -> object_store::Result<HttpClient> {
         Ok(HttpClient::new(self.clone()))
-    }
-}
-
-fn add_authorities(roots: &mut RootCertStore, file: &str) -> Result<(), String> {
-    let certificates: Vec<_> = CertificateDer::pem_file_iter(file)
-        .and_then(Iterator::collect)
-        .map_err(|error| error.to_string())?;
-    match roots.add_parsable_certificates(certificates) {
-        (0, _) => Err("the file has no certificate in PEM format".into()),
-        _ => Ok(()),
     }
 }
 
