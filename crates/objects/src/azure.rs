@@ -9,9 +9,10 @@ use object_store::azure::{
 use object_store::client::{HttpRequestBody, HttpService};
 use object_store::path::Path;
 
-use crate::backend::{Backend, Objects};
-use crate::connector::Pool;
+use crate::backend::{Backend, Objects, generic};
+use crate::connector::{Bundle, Pool};
 use crate::failure::refused;
+use crate::refresh::{self, EXPIRY_MARGIN};
 use crate::store::Result;
 use crate::transport::{Transport, no_retries};
 use crate::variables::Variables;
@@ -46,7 +47,8 @@ pub(crate) fn open(container: &str, variables: Variables<'_>) -> Result<Azure> {
         .ok_or_else(|| refused(format!("no storage account: set {ACCOUNT}")))?;
     let endpoint = (variables.endpoint(ENDPOINT)?)
         .unwrap_or_else(|| format!("https://{account}.blob.core.windows.net"));
-    let transport = Transport::new(Pool::new(variables, "AZURE_STORAGE_CA_BUNDLE")?);
+    let pool = Pool::new(variables, &endpoint, Bundle::of(variables, "AZURE_STORAGE_CA_BUNDLE")?)?;
+    let transport = Transport::new(pool.clone());
     let mut builder = MicrosoftAzureBuilder::new()
         .with_account(&account)
         .with_endpoint(endpoint.clone())
@@ -57,10 +59,13 @@ pub(crate) fn open(container: &str, variables: Variables<'_>) -> Result<Azure> {
             builder = builder.with_config(key, value);
         }
     }
-    let source = builder.clone().with_http_connector(transport.for_credentials()).build();
+    let is_managed = !variables.is_set(CLIENT_SECRET) && !variables.is_set(FEDERATED_TOKEN);
+    let tokens = Transport::new(if is_managed { pool.without_proxy() } else { pool });
+    let source = builder.clone().with_http_connector(tokens.for_credentials()).build();
     let source = source
         .map_err(|_quotes_secret| refused(format!("invalid {ACCOUNT_KEY} or {SAS_TOKEN}")))?;
-    let builder = builder.with_credentials(source.credentials().clone());
+    let credentials = refresh::in_background(source.credentials().clone(), EXPIRY_MARGIN);
+    let builder = builder.with_credentials(credentials);
     let objects = builder.with_http_connector(transport.clone()).build().map_err(refused)?;
     let container = format!("{endpoint}/{container}").parse().map_err(refused)?;
     Ok(Azure { objects, transport, account, container })
@@ -114,8 +119,4 @@ impl Backend for Azure {
         AzureAuthorizer::new(&credential, &self.account).try_authorize(&mut request)?;
         self.transport.call(request).await.map(drop).map_err(generic)
     }
-}
-
-fn generic(error: impl std::error::Error + Send + Sync + 'static) -> object_store::Error {
-    object_store::Error::Generic { store: "Azure", source: Box::new(error) }
 }

@@ -1,4 +1,4 @@
-//! What S3 and Azure have in common.
+//! What all kinds of store have in common.
 
 use async_trait::async_trait;
 use object_store::list::PaginatedListStore;
@@ -17,3 +17,10 @@ pub(crate) trait Backend: Send + Sync {
 pub(crate) trait Objects: object_store::ObjectStore + PaginatedListStore {}
 
 impl<T: object_store::ObjectStore + PaginatedListStore> Objects for T {}
+
+/// Passes an error of ours through the library.
+pub(crate) fn generic(
+    error: impl std::error::Error + Send + Sync + 'static,
+) -> object_store::Error {
+    object_store::Error::Generic { store: "headwater", source: Box::new(error) }
+}

@@ -76,7 +76,7 @@ impl Call {
         })
     }
 
-    fn explain(&self, error: &object_store::Error) -> Failure {
+    pub(crate) fn explain(&self, error: &object_store::Error) -> Failure {
         match self.last_request.take() {
             Outcome::NotSent => refused(root_cause(error)).into(),
             Outcome::Waiting(name) | Outcome::Succeeded(name) => {

@@ -1,18 +1,26 @@
-//! The connection pool, with its TCP and TLS settings.
+//! The connection pool, with its TCP, TLS and proxy settings.
 
+mod proxy;
+mod trust;
+mod tunnel;
+
+use std::sync::Arc;
 use std::time::Duration;
 
+use http::header::PROXY_AUTHORIZATION;
+use http::uri::Scheme;
 use hyper_rustls::HttpsConnector;
 use hyper_util::client::legacy::connect::HttpConnector as TcpConnector;
 use hyper_util::client::legacy::{Client, ResponseFuture};
 use hyper_util::rt::{TokioExecutor, TokioTimer};
 use object_store::client::{HttpRequest, HttpRequestBody};
-use tokio_rustls::rustls::pki_types::CertificateDer;
-use tokio_rustls::rustls::pki_types::pem::PemObject;
-use tokio_rustls::rustls::{ClientConfig, RootCertStore};
+use tokio_rustls::rustls::ClientConfig;
 
+use self::proxy::Proxies;
+pub(crate) use self::trust::Bundle;
+use self::tunnel::ProxyConnector;
 use crate::failure::refused;
-use crate::store::Error;
+use crate::store::Result;
 use crate::variables::Variables;
 
 const IDLE_CONNECTIONS_MAX: usize = 64;
@@ -22,43 +30,59 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(4);
 const SOCKET_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Debug, Clone)]
-pub(crate) struct Pool(Client<HttpsConnector<TcpConnector>, HttpRequestBody>);
+pub(crate) struct Pool {
+    client: Client<HttpsConnector<ProxyConnector>, HttpRequestBody>,
+    tls: Arc<ClientConfig>,
+    proxies: Arc<Proxies>,
+}
 
 impl Pool {
-    /// Trusts the public authorities, and those in the file that `bundle_variable` names.
-    pub(crate) fn new(variables: Variables<'_>, bundle_variable: &str) -> Result<Self, Error> {
-        let mut roots = RootCertStore { roots: webpki_roots::TLS_SERVER_ROOTS.to_vec() };
-        if let Some(file) = variables.text(bundle_variable)? {
-            add_authorities(&mut roots, &file)
-                .map_err(|reason| refused(format!("{bundle_variable}: {file}: {reason}")))?;
-        }
-        let tls = ClientConfig::builder().with_root_certificates(roots).with_no_client_auth();
-        let mut tcp = TcpConnector::new();
-        tcp.enforce_http(false);
-        tcp.set_nodelay(true);
-        tcp.set_connect_timeout(Some(SOCKET_TIMEOUT));
-        tcp.set_keepalive(Some(SOCKET_TIMEOUT));
-        #[cfg(target_os = "linux")]
-        tcp.set_tcp_user_timeout(Some(SOCKET_TIMEOUT));
-        let pool = Client::builder(TokioExecutor::new())
+    /// A pool for the store at `endpoint`, which also trusts the certificates in `bundle`.
+    pub(crate) fn new(
+        variables: Variables<'_>,
+        endpoint: &str,
+        bundle: Option<Bundle>,
+    ) -> Result<Self> {
+        let proxies = Proxies::new(variables)?;
+        // A proxy that is unusable is an error of the settings, not of a request.
+        proxies.for_url(&endpoint.parse().map_err(refused)?)?;
+        Ok(Self::with(Arc::new(trust::config(variables, bundle)?), Arc::new(proxies)))
+    }
+
+    /// For metadata services. They are local, and a proxy would see their credentials.
+    pub(crate) fn without_proxy(&self) -> Self {
+        Self::with(self.tls.clone(), Arc::default())
+    }
+
+    fn with(tls: Arc<ClientConfig>, proxies: Arc<Proxies>) -> Self {
+        let connector = ProxyConnector { tcp: tcp(), tls: tls.clone(), proxies: proxies.clone() };
+        let client = Client::builder(TokioExecutor::new())
             .pool_max_idle_per_host(IDLE_CONNECTIONS_MAX)
             .pool_idle_timeout(IDLE_TIMEOUT)
             .pool_timer(TokioTimer::new())
-            .build((tcp, tls).into());
-        Ok(Self(pool))
+            .build((connector, tls.clone()).into());
+        Self { client, tls, proxies }
     }
 
-    pub(crate) fn request(&self, request: HttpRequest) -> ResponseFuture {
-        self.0.request(request)
+    pub(crate) fn request(&self, mut request: HttpRequest) -> ResponseFuture {
+        // With HTTPS, only the CONNECT request has the credentials: this one reaches the store.
+        if request.uri().scheme() == Some(&Scheme::HTTP)
+            && let Ok(Some(proxy)) = self.proxies.for_url(request.uri())
+            && let Some(credentials) = proxy.basic_auth()
+        {
+            request.headers_mut().insert(PROXY_AUTHORIZATION, credentials.clone());
+        }
+        self.client.request(request)
     }
 }
 
-fn add_authorities(roots: &mut RootCertStore, file: &str) -> Result<(), String> {
-    let certificates: Vec<_> = CertificateDer::pem_file_iter(file)
-        .and_then(Iterator::collect)
-        .map_err(|error| error.to_string())?;
-    match roots.add_parsable_certificates(certificates) {
-        (0, _) => Err("the file has no certificate in PEM format".into()),
-        _ => Ok(()),
-    }
+fn tcp() -> TcpConnector {
+    let mut tcp = TcpConnector::new();
+    tcp.enforce_http(false);
+    tcp.set_nodelay(true);
+    tcp.set_connect_timeout(Some(SOCKET_TIMEOUT));
+    tcp.set_keepalive(Some(SOCKET_TIMEOUT));
+    #[cfg(target_os = "linux")]
+    tcp.set_tcp_user_timeout(Some(SOCKET_TIMEOUT));
+    tcp
 }

@@ -9,6 +9,7 @@ mod connector;
 mod failure;
 mod memory;
 mod probe;
+mod refresh;
 mod s3;
 mod store;
 mod transport;

@@ -1,86 +1,92 @@
 //! Amazon S3 and compatible stores.
 
+mod checksum;
+mod credentials;
+mod encryption;
+mod profile;
+
+use ::url::Url;
 use async_trait::async_trait;
 use object_store::ObjectStoreExt;
-use object_store::aws::{AmazonS3, AmazonS3Builder, AmazonS3ConfigKey as Key, S3ConditionalPut};
+use object_store::aws::{AmazonS3, AmazonS3Builder, S3ConditionalPut};
 use object_store::path::Path;
 
+use self::checksum::ContentMd5;
+use self::profile::Profile;
 use crate::backend::{Backend, Objects};
-use crate::connector::Pool;
+use crate::connector::{Bundle, Pool};
 use crate::failure::refused;
+use crate::refresh::{self, EXPIRY_MARGIN};
 use crate::store::Result;
 use crate::transport::{Transport, no_retries};
 use crate::variables::Variables;
 
-const KEY_ID: &str = "AWS_ACCESS_KEY_ID";
-const SECRET: &str = "AWS_SECRET_ACCESS_KEY";
-const ROLE: &str = "AWS_ROLE_ARN";
-const WEB_TOKEN: &str = "AWS_WEB_IDENTITY_TOKEN_FILE";
-const CONTAINER_PATH: &str = "AWS_CONTAINER_CREDENTIALS_RELATIVE_URI";
-const CONTAINER_URL: &str = "AWS_CONTAINER_CREDENTIALS_FULL_URI";
-const CONTAINER_TOKEN: &str = "AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE";
-
+/// Only the variables that this module names reach the library. They count before the profile.
 pub(crate) fn open(bucket: &str, variables: Variables<'_>) -> Result<AmazonS3> {
-    check_credentials(variables)?;
-    let transport = Transport::new(Pool::new(variables, "AWS_CA_BUNDLE")?);
-    let mut builder = AmazonS3Builder::new()
+    let profile = Profile::load(variables)?;
+    let region = (variables.label("AWS_REGION")?)
+        .or(variables.label("AWS_DEFAULT_REGION")?)
+        .or(profile.read(|settings| settings.label("region"))?)
+        .unwrap_or_else(|| "us-east-1".to_owned());
+    let url = bucket_url(bucket, &region, variables, &profile)?;
+    let bundle = Bundle::of(variables, "AWS_CA_BUNDLE")?
+        .or(profile.read(|settings| Bundle::of(settings, "ca_bundle"))?);
+    let pool = Pool::new(variables, &url, bundle)?;
+    let builder = AmazonS3Builder::new()
         .with_bucket_name(bucket)
+        .with_region(&region)
+        .with_endpoint(url)
+        // Stops the library from adding the bucket to the URL.
+        .with_virtual_hosted_style_request(true)
         .with_retry(no_retries())
         .with_conditional_put(S3ConditionalPut::ETagMatch)
         .with_disable_bulk_delete(true);
-    for (key, value) in settings(variables)? {
-        if let Some(value) = value {
-            builder = builder.with_config(key, value);
+    let source = credentials::provider(builder.clone(), variables, profile, &pool)?;
+    let credentials = refresh::in_background(source, EXPIRY_MARGIN);
+    let builder = encryption::configure(builder, variables)?.with_credentials(credentials.clone());
+    let transport = Transport::new(pool);
+    let builder = match checksum::algorithm(variables)? {
+        Some(algorithm) => {
+            builder.with_checksum_algorithm(algorithm).with_http_connector(transport)
         }
-    }
-    if builder.get_config_value(&Key::Endpoint).is_none() {
-        // Amazon's certificate does not cover bucket names with dots.
-        let is_host = bucket.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-'));
-        builder = builder.with_virtual_hosted_style_request(is_host && !bucket.starts_with("xn--"));
-    }
-    let source = builder.clone().with_http_connector(transport.for_credentials());
-    let credentials = source.build().map_err(refused)?.credentials().clone();
-    builder.with_credentials(credentials).with_http_connector(transport).build().map_err(refused)
+        None => builder.with_http_connector(ContentMd5 { transport, credentials, region }),
+    };
+    builder.build().map_err(refused)
 }
 
-/// Only these variables reach the library. Of two with the same key, the later one counts.
-fn settings(variables: Variables<'_>) -> Result<Vec<(Key, Option<String>)>> {
-    Ok(vec![
-        (Key::Region, variables.label("AWS_DEFAULT_REGION")?),
-        (Key::Region, variables.label("AWS_REGION")?),
-        (Key::Endpoint, variables.endpoint("AWS_ENDPOINT_URL")?),
-        (Key::Endpoint, variables.endpoint("AWS_ENDPOINT_URL_S3")?),
-        (Key::AccessKeyId, variables.text(KEY_ID)?),
-        (Key::SecretAccessKey, variables.text(SECRET)?),
-        (Key::Token, variables.text("AWS_SESSION_TOKEN")?),
-        (Key::WebIdentityTokenFile, variables.text(WEB_TOKEN)?),
-        (Key::RoleArn, variables.text(ROLE)?),
-        (Key::RoleSessionName, variables.text("AWS_ROLE_SESSION_NAME")?),
-        (Key::StsEndpoint, variables.endpoint("AWS_ENDPOINT_URL")?),
-        (Key::StsEndpoint, variables.endpoint("AWS_ENDPOINT_URL_STS")?),
-        (Key::ContainerCredentialsRelativeUri, variables.text(CONTAINER_PATH)?),
-        (Key::ContainerCredentialsFullUri, variables.endpoint(CONTAINER_URL)?),
-        (Key::ContainerAuthorizationTokenFile, variables.text(CONTAINER_TOKEN)?),
-        (Key::MetadataEndpoint, variables.endpoint("AWS_EC2_METADATA_SERVICE_ENDPOINT")?),
-    ])
+/// The URL to which keys are appended.
+fn bucket_url(
+    bucket: &str,
+    region: &str,
+    variables: Variables<'_>,
+    profile: &Profile,
+) -> Result<String> {
+    let endpoint = (variables.endpoint("AWS_ENDPOINT_URL_S3")?)
+        .or(variables.endpoint("AWS_ENDPOINT_URL")?)
+        .or(profile.read(|settings| settings.endpoint("s3.endpoint_url"))?)
+        .or(profile.read(|settings| settings.endpoint("endpoint_url"))?);
+    let styles = &["auto", "path", "virtual"];
+    let style = profile.read(|settings| settings.choice("s3.addressing_style", styles))?;
+    let is_virtual_hosted = variables.flag("AWS_VIRTUAL_HOSTED_STYLE_REQUEST")?;
+    if let (Some(endpoint), Some(true)) = (&endpoint, is_virtual_hosted) {
+        return Ok(endpoint.clone());
+    }
+    let prefers_host = is_virtual_hosted.unwrap_or(match style {
+        Some("virtual") => true,
+        Some("path") => false,
+        _ => endpoint.is_none(),
+    });
+    let endpoint = endpoint.unwrap_or_else(|| format!("https://s3.{region}.amazonaws.com"));
+    let in_host = if prefers_host { with_bucket_in_host(&endpoint, bucket) } else { None };
+    Ok(in_host.unwrap_or_else(|| format!("{endpoint}/{bucket}")))
 }
 
-/// Checks the source of credentials that the library will choose.
-fn check_credentials(variables: Variables<'_>) -> Result<()> {
-    let sources = [
-        (KEY_ID, SECRET),
-        (SECRET, KEY_ID),
-        (WEB_TOKEN, ROLE),
-        (CONTAINER_PATH, CONTAINER_PATH),
-        (CONTAINER_URL, CONTAINER_TOKEN),
-    ];
-    match sources.into_iter().find(|(name, _)| variables.is_set(name)) {
-        Some((name, required)) => variables.require_with(name, required),
-        None if variables.is_true("AWS_EC2_METADATA_DISABLED")? => {
-            Err(refused(format!("no credentials: set {KEY_ID} and {SECRET}")))
-        }
-        None => Ok(()),
-    }
+/// `None` for an IP address, and for a bucket name that a wildcard certificate does not cover.
+fn with_bucket_in_host(endpoint: &str, bucket: &str) -> Option<String> {
+    let is_label = bucket.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-'));
+    let mut url = Url::parse(endpoint).ok().filter(|_| is_label && !bucket.starts_with("xn--"))?;
+    url.set_host(Some(&format!("{bucket}.{}", url.domain()?))).ok()?;
+    Some(url.as_str().trim_end_matches('/').to_owned())
 }
 
 #[async_trait]

@@ -36,18 +36,22 @@ impl Variables<'_> {
 
     /// A URL, without a trailing slash.
     pub(crate) fn endpoint(self, name: &str) -> Result<Option<String>> {
-        self.parse(name, "have the form http[s]://HOST[:PORT][/PATH]", |value| {
-            let url = Url::parse(value).ok()?;
-            let is_valid = matches!(url.scheme(), "http" | "https")
-                && !value.contains(['@', '?', '#'])
-                && url.as_str().parse::<Uri>().is_ok();
-            is_valid.then(|| url.as_str().trim_end_matches('/').to_owned())
+        self.parse(name, "have the form http[s]://HOST[:PORT][/PATH]", parse_endpoint)
+    }
+
+    pub(crate) fn flag(self, name: &str) -> Result<Option<bool>> {
+        self.parse(name, "be true or false", |value| match value.to_lowercase().as_str() {
+            "true" | "1" | "yes" | "on" => Some(true),
+            "false" | "0" | "no" | "off" => Some(false),
+            _ => None,
         })
     }
 
-    pub(crate) fn is_true(self, name: &str) -> Result<bool> {
-        let value = self.parse(name, "be true or false", |value| value.to_lowercase().parse().ok());
-        Ok(value?.unwrap_or(false))
+    /// One of `choices`, in upper or lower case.
+    pub(crate) fn choice<'c>(self, name: &str, choices: &[&'c str]) -> Result<Option<&'c str>> {
+        self.parse(name, &format!("be one of {}", choices.join(", ")), |value| {
+            choices.iter().copied().find(|choice| choice.eq_ignore_ascii_case(value))
+        })
     }
 
     /// Refuses half a set of credentials, which would silently select another identity.
@@ -58,8 +62,21 @@ impl Variables<'_> {
         Ok(())
     }
 
-    fn parse<T>(self, name: &str, rule: &str, parse: fn(&str) -> Option<T>) -> Result<Option<T>> {
+    pub(crate) fn parse<T>(
+        self,
+        name: &str,
+        rule: &str,
+        parse: impl Fn(&str) -> Option<T>,
+    ) -> Result<Option<T>> {
         let invalid = || refused(format!("{name} must {rule}"));
         self.text(name)?.map(|value| parse(&value).ok_or_else(invalid)).transpose()
     }
+}
+
+fn parse_endpoint(value: &str) -> Option<String> {
+    let url = Url::parse(value).ok()?;
+    let is_valid = matches!(url.scheme(), "http" | "https")
+        && !value.contains(['@', '?', '#'])
+        && url.as_str().parse::<Uri>().is_ok();
+    is_valid.then(|| url.as_str().trim_end_matches('/').to_owned())
 }

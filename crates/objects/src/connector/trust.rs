@@ -1,0 +1,135 @@
+//! The certificates that a store may present.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::{env, fs};
+
+use tokio_rustls::rustls::client::danger::{
+    HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier,
+};
+use tokio_rustls::rustls::client::{WebPkiServerVerifier, verify_server_name};
+use tokio_rustls::rustls::pki_types::pem::{self, PemObject};
+use tokio_rustls::rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use tokio_rustls::rustls::server::ParsedCertificate;
+use tokio_rustls::rustls::{
+    CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme,
+};
+
+use crate::failure::refused;
+use crate::store::Result;
+use crate::variables::Variables;
+
+type Verified<T> = std::result::Result<T, Error>;
+
+/// A file of trusted certificates.
+pub(crate) struct Bundle {
+    /// The setting that names the file.
+    setting: &'static str,
+    file: String,
+}
+
+impl Bundle {
+    pub(crate) fn of(variables: Variables<'_>, setting: &'static str) -> Result<Option<Self>> {
+        Ok(variables.text(setting)?.map(|file| Self { setting, file }))
+    }
+}
+
+/// Trusts the public authorities, `bundle`, `SSL_CERT_FILE` and `SSL_CERT_DIR`.
+pub(super) fn config(variables: Variables<'_>, bundle: Option<Bundle>) -> Result<ClientConfig> {
+    let mut roots = RootCertStore { roots: webpki_roots::TLS_SERVER_ROOTS.to_vec() };
+    let mut listed = Vec::new();
+    for Bundle { setting, file } in
+        bundle.into_iter().chain(Bundle::of(variables, "SSL_CERT_FILE")?)
+    {
+        let invalid = |reason: &str| refused(format!("{setting}: {file}: {reason}"));
+        let certificates = read(file.as_ref()).map_err(|error| invalid(&error.to_string()))?;
+        if roots.add_parsable_certificates(certificates.iter().cloned()).0 == 0 {
+            return Err(invalid("the file has no certificate in PEM format"));
+        }
+        listed.extend(certificates);
+    }
+    if let Some(directories) = variables.text("SSL_CERT_DIR")? {
+        let certificates = read_directories(&directories);
+        roots.add_parsable_certificates(certificates.iter().cloned());
+        listed.extend(certificates);
+    }
+    let chains = WebPkiServerVerifier::builder(Arc::new(roots)).build().map_err(refused)?;
+    let verifier = Arc::new(Verifier { chains, listed });
+    Ok(ClientConfig::builder()
+        .dangerous()
+        .with_custom_certificate_verifier(verifier)
+        .with_no_client_auth())
+}
+
+fn read(file: &Path) -> std::result::Result<Vec<CertificateDer<'static>>, pem::Error> {
+    CertificateDer::pem_file_iter(file)?.collect()
+}
+
+/// Like OpenSSL, skips missing directories and files that are not certificates.
+fn read_directories(directories: &str) -> Vec<CertificateDer<'static>> {
+    let entries = env::split_paths(directories).flat_map(fs::read_dir).flatten().flatten();
+    let files = entries.map(|entry| entry.path()).filter(|path| path.is_file());
+    files.flat_map(|file| read(&file)).flatten().collect()
+}
+
+/// Also accepts a certificate that is itself listed. `openssl req -x509` marks a self-signed
+/// certificate as an authority, and webpki refuses those as a server's certificate.
+#[derive(Debug)]
+struct Verifier {
+    chains: Arc<WebPkiServerVerifier>,
+    listed: Vec<CertificateDer<'static>>,
+}
+
+/// Whether a certificate only lacks a chain. webpki checks the validity period before that.
+fn has_no_chain(error: &CertificateError) -> bool {
+    match error {
+        CertificateError::Other(other) => {
+            matches!(other.0.downcast_ref(), Some(webpki::Error::CaUsedAsEndEntity))
+        }
+        _ => *error == CertificateError::UnknownIssuer,
+    }
+}
+
+impl ServerCertVerifier for Verifier {
+    fn verify_server_cert(
+        &self,
+        certificate: &CertificateDer<'_>,
+        issuers: &[CertificateDer<'_>],
+        host: &ServerName<'_>,
+        ocsp_response: &[u8],
+        now: UnixTime,
+    ) -> Verified<ServerCertVerified> {
+        match self.chains.verify_server_cert(certificate, issuers, host, ocsp_response, now) {
+            Err(Error::InvalidCertificate(error)) if has_no_chain(&error) => {
+                if !self.listed.contains(certificate) {
+                    return Err(CertificateError::UnknownIssuer.into());
+                }
+                verify_server_name(&ParsedCertificate::try_from(certificate)?, host)?;
+                Ok(ServerCertVerified::assertion())
+            }
+            result => result,
+        }
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Verified<HandshakeSignatureValid> {
+        self.chains.verify_tls12_signature(message, certificate, signature)
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signature: &DigitallySignedStruct,
+    ) -> Verified<HandshakeSignatureValid> {
+        self.chains.verify_tls13_signature(message, certificate, signature)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.chains.supported_verify_schemes()
+    }
+}
