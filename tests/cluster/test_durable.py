@@ -211,7 +211,7 @@ class Durable(StoreTest):
         gateway.fail_with(IGNORE_CONDITION)
         refusals = {
             "put-if-absent": self.headwater(*serve, self.url, gateway=gateway),
-            "gs://": self.headwater(*serve, "gs://bucket/prefix"),
+            "oss://": self.headwater(*serve, "oss://bucket/prefix"),
             "NoSuchBucket": self.headwater(*serve, "s3://no-such-bucket"),
             "existing data is required": self.headwater(*serve, self.url, "--must-exist"),
         }

@@ -310,13 +310,13 @@ class Faults(ToolsTest):
 class Refusals(ToolsTest):
     def test_wrong_urls_create_no_folder(self):
         for command, says in [
-            ("verify gs://b/p", "gs:// is not supported"),
-            ("restore gs://b/p out", "gs:// is not supported"),
-            ("backup --data-dir gs://b/p out", "gs:// is not supported"),
-            ("inspect log gs://b/log/1.log", "gs:// is not supported"),
-            ("cluster status gs://b/p", "gs:// is not supported"),
+            ("verify oss://b/p", "oss:// is not supported"),
+            ("restore oss://b/p out", "oss:// is not supported"),
+            ("backup --data-dir oss://b/p out", "oss:// is not supported"),
+            ("inspect log oss://b/log/1.log", "oss:// is not supported"),
+            ("cluster status oss://b/p", "oss:// is not supported"),
             ("backup s3://b/p", "local directory, not s3://"),
-            ("restore URL gs://b/p", "local directory, not gs://"),
+            ("restore URL oss://b/p", "local directory, not oss://"),
             ("inspect export URL az://b/p", "local directory, not az://"),
             ("key create --scope *:read --data-dir s3://b/p", "local directory, not s3://"),
             ("restore URL out", "no Headwater data"),

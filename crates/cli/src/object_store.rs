@@ -11,8 +11,8 @@ const STORE: &str = "Object store";
 /// How the server uses an object store.
 #[derive(Debug, clap::Args)]
 pub(crate) struct ObjectStoreArgs {
-    /// Keep a replica in `s3://BUCKET/PREFIX` or `az://CONTAINER/PREFIX`. Writes wait only for the
-    /// disk.
+    /// Keep a replica in `s3://BUCKET/PREFIX`, `gs://BUCKET/PREFIX` or `az://CONTAINER/PREFIX`.
+    /// Writes wait only for the disk.
     #[arg(long, env = "HEADWATER_REPLICATE", value_name = "URL", help_heading = STORE)]
     replicate: Option<StoreUrl>,
 

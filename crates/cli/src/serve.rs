@@ -110,7 +110,7 @@ fn hint(error: &RunError, config: &Config) -> Option<String> {
     }
     if error.is_store_unavailable() {
         let hint = "check that the store runs, and its endpoint and credentials in the variables \
-                    AWS_* or AZURE_*";
+                    AWS_*, GOOGLE_* or AZURE_*";
         return Some(hint.to_owned());
     }
     // The hints below are about addresses only. A directory can be denied, too.

@@ -16,7 +16,7 @@ use crate::store::{Created, Listed, ObjectStore, PAGE_OBJECTS_MAX, Result};
 use crate::transport::{ExpectListing, SMALL_RESPONSE_BYTES_MAX};
 use crate::url::{Scheme, StoreUrl};
 use crate::variables::Variables;
-use crate::{azure, s3};
+use crate::{azure, gcs, s3};
 
 /// The most that one `get` returns. Longer objects must be read in ranges.
 const READ_BYTES_MAX: u64 = 1 << 30;
@@ -37,6 +37,7 @@ pub fn connect_with(
 ) -> Result<Arc<dyn ObjectStore>> {
     let backend: Box<dyn Backend> = match url.scheme {
         Scheme::S3 => Box::new(s3::open(&url.bucket, Variables(variable))?),
+        Scheme::Gcs => Box::new(gcs::open(&url.bucket, Variables(variable))?),
         Scheme::Azure => Box::new(azure::open(&url.bucket, Variables(variable))?),
     };
     Ok(Arc::new(Client { backend, prefix: url.prefix.clone(), executor: Executor::new()? }))

@@ -7,6 +7,7 @@ mod call;
 mod client;
 mod connector;
 mod failure;
+mod gcs;
 mod memory;
 mod probe;
 mod refresh;

@@ -3,11 +3,12 @@
 use std::fmt;
 use std::str::FromStr;
 
-const FORMS: &str = "use s3://BUCKET[/PREFIX] or az://CONTAINER[/PREFIX]";
+const FORMS: &str = "use s3://BUCKET[/PREFIX], gs://BUCKET[/PREFIX] or az://CONTAINER[/PREFIX]";
 /// Half of the longest key that the stores accept.
 const PREFIX_BYTES_MAX: usize = 512;
 
-/// `s3://BUCKET[/PREFIX]` or `az://CONTAINER[/PREFIX]`. A trailing slash is ignored.
+/// `s3://BUCKET[/PREFIX]`, `gs://BUCKET[/PREFIX]` or `az://CONTAINER[/PREFIX]`. A trailing slash is
+/// ignored.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StoreUrl {
     pub(crate) scheme: Scheme,
@@ -19,6 +20,7 @@ pub struct StoreUrl {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Scheme {
     S3,
+    Gcs,
     Azure,
 }
 
@@ -28,6 +30,7 @@ impl FromStr for StoreUrl {
     fn from_str(text: &str) -> Result<Self, String> {
         let (scheme, rest) = match text.split_once("://") {
             Some(("s3", rest)) => (Scheme::S3, rest),
+            Some(("gs", rest)) => (Scheme::Gcs, rest),
             Some(("az", rest)) => (Scheme::Azure, rest),
             Some((name @ ("http" | "https"), _)) => {
                 return Err(format!(
@@ -75,6 +78,7 @@ impl fmt::Display for StoreUrl {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let scheme = match self.scheme {
             Scheme::S3 => "s3",
+            Scheme::Gcs => "gs",
             Scheme::Azure => "az",
         };
         write!(f, "{scheme}://{}", self.bucket)?;

@@ -39,6 +39,14 @@ impl Variables<'_> {
         self.parse(name, "have the form http[s]://HOST[:PORT][/PATH]", parse_endpoint)
     }
 
+    /// Like [`Self::endpoint`], with `http://` as the default.
+    pub(crate) fn host(self, name: &str) -> Result<Option<String>> {
+        self.parse(name, "have the form [http[s]://]HOST[:PORT]", |value| {
+            let scheme = if value.contains("://") { "" } else { "http://" };
+            parse_endpoint(&[scheme, value].concat())
+        })
+    }
+
     pub(crate) fn flag(self, name: &str) -> Result<Option<bool>> {
         self.parse(name, "be true or false", |value| match value.to_lowercase().as_str() {
             "true" | "1" | "yes" | "on" => Some(true),

@@ -74,7 +74,7 @@ fn invalid_settings_for_two_nodes_are_refused() {
     for (flags, reason) in [
         (&["--takeover-after", "2s"][..], "--durable-in"),
         (&["--takeover-after", "10ms"], "at least 1s"),
-        (&["--durable-in", "gs://bucket"], "not supported"),
+        (&["--durable-in", "oss://bucket"], "not supported"),
     ] {
         let stderr = run(&[&["torture"], flags].concat()).fails_with(2);
         assert!(stderr.contains(reason), "{stderr}");

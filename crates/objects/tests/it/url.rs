@@ -4,7 +4,7 @@ use headwater_objects::StoreUrl;
 
 #[test]
 fn a_trailing_slash_is_ignored() {
-    for text in ["s3://bucket", "s3://my.bucket/a/B_c-1.2", "az://container/a"] {
+    for text in ["s3://bucket", "s3://my.bucket/a/B_c-1.2", "gs://b/a", "az://container/a"] {
         let url: StoreUrl = text.parse().unwrap();
         assert_eq!(url.to_string(), text);
         assert_eq!(format!("{text}/").parse(), Ok(url));
@@ -14,7 +14,7 @@ fn a_trailing_slash_is_ignored() {
 #[test]
 fn an_invalid_url_is_explained() {
     for (text, part) in [
-        ("gs://b", "gs:// is not supported"),
+        ("oss://b", "oss:// is not supported"),
         ("file:///b", "file:// is not supported"),
         ("https://b", "AWS_ENDPOINT_URL"),
         ("b/a", "no scheme"),
