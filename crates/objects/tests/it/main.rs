@@ -2,15 +2,31 @@
 
 #![cfg(test)]
 
+mod buckets;
+mod certificates;
 mod connections;
 mod contract;
+mod gcs;
 mod mock;
 mod probe;
+mod profiles;
+mod proxies;
+mod refresh;
 mod responses;
 mod settings;
 mod url;
 
-use std::time::Duration;
+use std::thread;
+use std::time::{Duration, Instant};
 
 /// A timeout that only guards against hanging.
 const LONG: Duration = Duration::from_mins(1);
+
+#[track_caller]
+fn wait_until(is_done: impl Fn() -> bool) {
+    let start = Instant::now();
+    while !is_done() {
+        assert!(start.elapsed() < LONG, "timed out");
+        thread::sleep(Duration::from_millis(50));
+    }
+}

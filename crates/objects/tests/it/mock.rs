@@ -70,6 +70,10 @@ impl Mock {
         self.heads.lock().len()
     }
 
+    pub(crate) fn heads(&self) -> Vec<String> {
+        self.heads.lock().clone()
+    }
+
     #[track_caller]
     pub(crate) fn assert_last_has(&self, part: &str) {
         let head = self.heads.lock().last().cloned().unwrap();
@@ -92,6 +96,9 @@ impl Mock {
             ("AZURE_STORAGE_ENDPOINT", &self.url),
             ("AZURE_AUTHORITY_HOST", &self.url),
             ("IDENTITY_ENDPOINT", &self.url),
+            ("STORAGE_EMULATOR_HOST", &self.url),
+            ("GOOGLE_BASE_URL", &self.url),
+            ("GCE_METADATA_HOST", &self.url),
         ];
         connect_with(&format!("{scheme}://bucket/a").parse().unwrap(), &|wanted| {
             let (_, value) = overrides.iter().chain(&defaults).find(|(name, _)| *name == wanted)?;

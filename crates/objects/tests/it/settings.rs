@@ -1,5 +1,7 @@
 //! Variables and sources of credentials.
 
+use std::sync::Arc;
+
 use headwater_objects::ErrorKind::{Refused, Transient};
 use headwater_objects::Result;
 
@@ -12,9 +14,26 @@ const ROLE_XML: &str = "<Response><AssumeRoleWithWebIdentityResult><Credentials>
     <AccessKeyId>role-id</AccessKeyId><SecretAccessKey>hidden</SecretAccessKey>\
     <SessionToken>role-token</SessionToken><Expiration>2100-01-01T00:00:00Z</Expiration>\
     </Credentials></AssumeRoleWithWebIdentityResult></Response>";
+const TOKEN_JSON: &str =
+    r#"{"access_token": "role-token", "expires_in": 3600, "expires_on": "4000000000"}"#;
 
-fn without_keys(mock: &Mock, scheme: &str, variables: &[(&str, &str)]) -> Result<Store> {
-    let keys = ["AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY", "AZURE_STORAGE_KEY"];
+/// A store that is also each service for credentials.
+pub(crate) fn role_service() -> Arc<Mock> {
+    Mock::with(|head| match head.split(' ').nth(1).unwrap() {
+        "/latest/meta-data/iam/security-credentials/name" | "/pod" => response(200, ROLE_JSON),
+        path if path.contains("WebIdentityToken=jwt") => response(200, ROLE_XML),
+        path if path.starts_with("/latest/") => response(200, "name"),
+        _ => response(200, TOKEN_JSON),
+    })
+}
+
+pub(crate) fn without_keys(mock: &Mock, scheme: &str, variables: &[(&str, &str)]) -> Result<Store> {
+    let keys = [
+        "AWS_ACCESS_KEY_ID",
+        "AWS_SECRET_ACCESS_KEY",
+        "AZURE_STORAGE_KEY",
+        "STORAGE_EMULATOR_HOST",
+    ];
     mock.connect(scheme, &[variables, &keys.map(|name| (name, ""))].concat())
 }
 
@@ -46,6 +65,7 @@ fn an_invalid_variable_is_named_but_not_shown() {
         ("s3", "AWS_ENDPOINT_URL", "localhost:9000"),
         ("s3", "AWS_ENDPOINT_URL", &mock.url.replace("//", "//user:hidden@")),
         ("s3", "AWS_CA_BUNDLE", &file("empty", "")),
+        ("s3", "SSL_CERT_FILE", &file("empty", "")),
         ("s3", "AWS_EC2_METADATA_DISABLED", "perhaps"),
         ("s3", "AWS_CONTAINER_CREDENTIALS_FULL_URI", &mock.url),
         ("az", "AZURE_STORAGE_ACCOUNT", ""),
@@ -67,11 +87,7 @@ fn instance_metadata_can_be_disabled() {
 
 #[test]
 fn the_credentials_of_a_role_are_fetched_once_by_the_first_call() {
-    let mock = Mock::with(|head| match head.split(' ').nth(1).unwrap() {
-        "/latest/meta-data/iam/security-credentials/name" | "/pod" => response(200, ROLE_JSON),
-        path if path.contains("WebIdentityToken=jwt") => response(200, ROLE_XML),
-        _ => response(200, "name"),
-    });
+    let mock = role_service();
     let (token, pod) = (file("token", "jwt"), format!("{}/pod", mock.url));
     let web = [("AWS_WEB_IDENTITY_TOKEN_FILE", &*token), ("AWS_ROLE_ARN", "arn")];
     let container = [
