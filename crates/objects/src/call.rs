@@ -5,18 +5,18 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, Wake, Waker};
 use std::thread::{self, Thread};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use tokio::runtime::{Builder, Handle, Runtime};
 use tokio::task::unconstrained;
 
+use crate::deadline::Deadline;
 use crate::failure::{Failure, refused, root_cause, transient};
+use crate::request::Request;
 use crate::store::Error;
 
 /// The threads that read, write and encrypt for all connections.
 const IO_THREADS: usize = 2;
-/// The additional time for bodies, which allows for a rate of 1 MB/s.
-const TIME_PER_BYTE: Duration = Duration::from_micros(1);
 
 tokio::task_local! {
     /// The running call. `object_store` passes no context to its requests for credentials.
@@ -25,11 +25,8 @@ tokio::task_local! {
 
 /// The state that a call shares with its HTTP requests.
 pub(crate) struct Call {
-    start: Instant,
-    timeout: Duration,
-    /// The time from `start` to the deadline.
-    allowed: Cell<Duration>,
-    pub(crate) response_bytes_max: u64,
+    pub(crate) request: Request,
+    pub(crate) deadline: Arc<Deadline>,
     pub(crate) last_request: Cell<Outcome>,
 }
 
@@ -37,42 +34,25 @@ pub(crate) struct Call {
 pub(crate) enum Outcome {
     #[default]
     NotSent,
-    /// Waits for the service with this name.
-    Waiting(&'static str),
-    /// The service with this name has responded with a success.
-    Succeeded(&'static str),
+    /// Waits for a response. The text names the service and the request.
+    Waiting(String),
+    /// The request with this name has succeeded.
+    Succeeded(String),
     Failed(Failure),
 }
 
 impl Call {
-    pub(crate) fn new(timeout: Duration, response_bytes_max: u64) -> Self {
-        Self {
-            start: Instant::now(),
-            timeout,
-            allowed: timeout.into(),
-            response_bytes_max,
-            last_request: Cell::default(),
-        }
-    }
-
-    /// Extends the deadline for a body that is about to be sent.
-    pub(crate) fn allow_for(&self, bytes: usize) {
-        let time = TIME_PER_BYTE * u32::try_from(bytes).unwrap_or(u32::MAX);
-        self.allowed.update(|allowed| allowed.saturating_add(time));
-    }
-
-    /// Extends the deadline for a part of a response. The next part is due within the timeout.
-    pub(crate) fn received(&self, bytes: usize) {
-        self.allow_for(bytes);
-        let next_part = self.start.elapsed().saturating_add(self.timeout);
-        self.allowed.update(|allowed| allowed.min(next_part));
+    pub(crate) fn new(request: Request, timeout: Duration) -> Self {
+        Self { request, deadline: Arc::new(Deadline::new(timeout)), last_request: Cell::default() }
     }
 
     fn time_left(&self) -> Result<Duration, Error> {
-        let allowed = self.allowed.get();
-        allowed.checked_sub(self.start.elapsed()).ok_or_else(|| match self.last_request.take() {
-            Outcome::Waiting(name) => transient(format!("{name}: timed out after {allowed:.1?}")),
-            _ => transient(format!("timed out after {allowed:.1?} waiting for credentials")),
+        self.deadline.time_left().ok_or_else(|| {
+            let time = self.deadline.elapsed();
+            transient(match self.last_request.take() {
+                Outcome::Waiting(name) => format!("{name}: timed out after {time:.1?}"),
+                _ => format!("timed out after {time:.1?} waiting for credentials"),
+            })
         })
     }
 

@@ -12,15 +12,12 @@ use object_store::{GetOptions, ObjectMeta, PutMode};
 use crate::backend::Backend;
 use crate::call::{Call, Executor};
 use crate::failure::{Failure, refused, transient};
+use crate::request::{READ_BYTES_MAX, Request};
 use crate::store::{Created, Listed, ObjectStore, PAGE_OBJECTS_MAX, Result};
-use crate::transport::{ExpectListing, SMALL_RESPONSE_BYTES_MAX};
 use crate::url::{Scheme, StoreUrl};
 use crate::variables::Variables;
 use crate::{azure, gcs, s3};
 
-/// The most that one `get` returns. Longer objects must be read in ranges.
-const READ_BYTES_MAX: u64 = 1 << 30;
-const PAGE_BYTES_MAX: u64 = 8 << 20;
 /// The most pages that one `list` reads in search of its first object.
 const EMPTY_PAGES_MAX: usize = 1_000;
 const KEY_BYTES_MAX: usize = 1_024;
@@ -69,8 +66,12 @@ impl Client {
         timeout: Duration,
     ) -> std::result::Result<(), Failure> {
         let path = self.path(key)?;
+        let request = match mode {
+            PutMode::Create => Request::Create(body.len()),
+            _ => Request::Put(body.len()),
+        };
         let put = self.backend.objects().put_opts(&path, body.into(), mode.into());
-        self.executor.run(Call::new(timeout, SMALL_RESPONSE_BYTES_MAX), put).map(drop)
+        self.executor.run(Call::new(request, timeout), put).map(drop)
     }
 
     fn listed(&self, object: &ObjectMeta) -> Option<Listed> {
@@ -90,7 +91,6 @@ impl Client {
             max_keys: Some(PAGE_OBJECTS_MAX),
             ..PaginatedListOptions::default()
         };
-        options.extensions.insert(ExpectListing);
         for _ in 0..EMPTY_PAGES_MAX {
             let objects = self.backend.objects();
             let page = objects.list_paginated(Some(&absolute), options.clone()).await?;
@@ -132,9 +132,10 @@ impl ObjectStore for Client {
         // HTTP has no empty ranges, and stores misread very large numbers.
         let len = wanted.clamp(1, READ_BYTES_MAX + 1);
         let range = range.map(|range| range.start..range.start.saturating_add(len));
+        let request = if range.is_some() { Request::RangedGet(len) } else { Request::Get };
         let options = GetOptions::new().with_range(range);
         let get = async { self.backend.objects().get_opts(&path, options).await?.bytes().await };
-        match self.executor.run(Call::new(timeout, len.min(READ_BYTES_MAX)), get) {
+        match self.executor.run(Call::new(request, timeout), get) {
             Ok(_) if wanted == 0 => Ok(Some(Bytes::new())),
             Ok(body) => Ok(Some(body)),
             Err(Failure::NoSuchKey(_)) => Ok(None),
@@ -144,7 +145,7 @@ impl ObjectStore for Client {
 
     fn delete(&self, key: &str, timeout: Duration) -> Result<()> {
         let path = self.path(key)?;
-        let call = Call::new(timeout, SMALL_RESPONSE_BYTES_MAX);
+        let call = Call::new(Request::Delete, timeout);
         match self.executor.run(call, self.backend.delete_one(&path)) {
             Ok(()) | Err(Failure::NoSuchKey(_)) => Ok(()),
             Err(failure) => Err(failure.into()),
@@ -152,8 +153,10 @@ impl ObjectStore for Client {
     }
 
     fn list(&self, prefix: &str, after: &str, timeout: Duration) -> Result<Vec<Listed>> {
-        let call = Call::new(timeout, PAGE_BYTES_MAX);
+        let call = Call::new(Request::List, timeout);
         let page = self.executor.run(call, self.first_page(prefix, after))?;
-        page.ok_or_else(|| transient(format!("the listing has {EMPTY_PAGES_MAX} empty pages")))
+        page.ok_or_else(|| {
+            transient(format!("LIST: the listing has {EMPTY_PAGES_MAX} empty pages"))
+        })
     }
 }

@@ -1,26 +1,29 @@
 //! The connection pool, with its TCP, TLS and proxy settings.
 
 mod proxy;
+mod socket;
 mod trust;
 mod tunnel;
 
 use std::sync::Arc;
 use std::time::Duration;
 
+use http::Request;
 use http::header::PROXY_AUTHORIZATION;
 use http::uri::Scheme;
 use hyper_rustls::HttpsConnector;
 use hyper_util::client::legacy::connect::HttpConnector as TcpConnector;
 use hyper_util::client::legacy::{Client, ResponseFuture};
 use hyper_util::rt::{TokioExecutor, TokioTimer};
-use object_store::client::{HttpRequest, HttpRequestBody};
 use tokio_rustls::rustls::ClientConfig;
 
 use self::proxy::Proxies;
+use self::socket::Sockets;
 pub(crate) use self::trust::Bundle;
 use self::tunnel::ProxyConnector;
 use crate::failure::refused;
 use crate::store::Result;
+use crate::upload::Upload;
 use crate::variables::Variables;
 
 const IDLE_CONNECTIONS_MAX: usize = 64;
@@ -31,7 +34,7 @@ const SOCKET_TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Debug, Clone)]
 pub(crate) struct Pool {
-    client: Client<HttpsConnector<ProxyConnector>, HttpRequestBody>,
+    client: Client<HttpsConnector<ProxyConnector>, Upload>,
     tls: Arc<ClientConfig>,
     proxies: Arc<Proxies>,
 }
@@ -55,7 +58,8 @@ impl Pool {
     }
 
     fn with(tls: Arc<ClientConfig>, proxies: Arc<Proxies>) -> Self {
-        let connector = ProxyConnector { tcp: tcp(), tls: tls.clone(), proxies: proxies.clone() };
+        let connector =
+            ProxyConnector { tcp: Sockets(tcp()), tls: tls.clone(), proxies: proxies.clone() };
         let client = Client::builder(TokioExecutor::new())
             .pool_max_idle_per_host(IDLE_CONNECTIONS_MAX)
             .pool_idle_timeout(IDLE_TIMEOUT)
@@ -64,7 +68,7 @@ impl Pool {
         Self { client, tls, proxies }
     }
 
-    pub(crate) fn request(&self, mut request: HttpRequest) -> ResponseFuture {
+    pub(crate) fn request(&self, mut request: Request<Upload>) -> ResponseFuture {
         // With HTTPS, only the CONNECT request has the credentials: this one reaches the store.
         if request.uri().scheme() == Some(&Scheme::HTTP)
             && let Ok(Some(proxy)) = self.proxies.for_url(request.uri())

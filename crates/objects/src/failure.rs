@@ -2,13 +2,17 @@
 
 use std::fmt::Display;
 
-use http::{HeaderMap, StatusCode};
-
+use crate::request::Request;
+use crate::response::{Api, Response};
 use crate::store::{Error, ErrorKind};
-use crate::url::is_name;
 
-const MESSAGE_CHARS_MAX: usize = 300;
-const CODE_BYTES_MAX: usize = 64;
+const MESSAGE_CHARS_MAX: usize = 400;
+
+const THROTTLED: &str = "the service limits the rate of requests";
+const PROXY: &str = "check the endpoint and any proxy before it";
+const ENCRYPTION: &str = "check AWS_SERVER_SIDE_ENCRYPTION, AWS_SSE_KMS_KEY_ID and the key";
+const NO_CONDITIONS: &str = "the store seems to have no conditional writes (If-None-Match)";
+const TOO_LARGE: &str = "raise the size limit of the store or proxy, such as client_max_body_size";
 
 /// A failed request. For some calls it is a regular result.
 #[derive(Debug)]
@@ -21,19 +25,37 @@ pub(crate) enum Failure {
 }
 
 impl Failure {
-    /// Only the status and the code reach the message: error bodies can repeat credentials.
-    pub(crate) fn of_response(status: StatusCode, headers: &HeaderMap, body: &[u8]) -> Self {
-        let body = String::from_utf8_lossy(body);
-        let code = code(headers, &body).unwrap_or_default();
-        let (kind, advice) = classify(status.as_u16(), code);
-        let name = if code.is_empty() { status.canonical_reason().unwrap_or("") } else { code };
-        let error = error(kind, format!("status {} {name}: {advice}", status.as_u16()));
-        match (status.as_u16(), code) {
-            // A 404 without a code can come from a proxy, and proves nothing.
-            (404, "NoSuchKey" | "BlobNotFound") => Self::NoSuchKey(error),
-            (304 | 409 | 412, _) if kind == ErrorKind::Transient => Self::Conflict(error),
+    /// Only the status, the code and the region reach the message: error bodies can repeat
+    /// credentials.
+    pub(crate) fn of_response(request: Request, response: &Response<'_>) -> Self {
+        let (status, code) = (response.status.as_u16(), response.code(request));
+        let (kind, advice) = match code {
+            Some(code) => with_code(request, response, code),
+            None => without_code(request, response),
+        };
+        let name = code.or(response.status.canonical_reason()).unwrap_or("");
+        let error = error(kind, format!("status {status} {name}: {advice}"));
+        match (status, code) {
+            _ if request == Request::Credentials => Self::Other(error),
+            (404, Some("NoSuchKey" | "BlobNotFound")) => Self::NoSuchKey(error),
+            (409 | 412, Some(code)) if is_conflict(code) => Self::Conflict(error),
+            (304 | 412, None) if response.api().is_some() && response.is_empty() => {
+                Self::Conflict(error)
+            }
             _ => Self::Other(error),
         }
+    }
+
+    /// A response with a status of 2xx that does not answer the request.
+    pub(crate) fn of_foreign(response: &Response<'_>, defect: &str) -> Self {
+        transient(format!("status {}, but {defect}: {PROXY}", response.status.as_u16())).into()
+    }
+
+    /// Puts `context` before the message.
+    pub(crate) fn within(mut self, context: &str) -> Self {
+        let (Self::NoSuchKey(inner) | Self::Conflict(inner) | Self::Other(inner)) = &mut self;
+        *inner = error(inner.kind, format!("{context}: {inner}"));
+        self
     }
 }
 
@@ -51,40 +73,167 @@ impl From<Failure> for Error {
     }
 }
 
-fn code<'a>(headers: &'a HeaderMap, body: &'a str) -> Option<&'a str> {
-    let code = match headers.get("x-ms-error-code") {
-        Some(code) => code.to_str().ok()?,
-        None => body.split_once("<Code>")?.1.split_once("</Code>")?.0,
+/// The errors of S3, Azure, Google Cloud Storage and compatible stores. The first match counts.
+/// An error is transient if it can pass without a change of the server's settings.
+#[rustfmt::skip]
+fn with_code(request: Request, response: &Response<'_>, code: &str) -> (ErrorKind, String) {
+    use ErrorKind::{Refused, Transient, Unsupported};
+    let is_create = matches!(request, Request::Create(_));
+    let mentions = |phrases| response.mentions(phrases);
+    let is_kms = ["KMS.", "CloudKms", "KeyVault"].iter().any(|it| code.starts_with(it));
+    let (kind, advice) = match (response.status.as_u16(), code) {
+        // Load and outages
+        (429, _) | (_, "SlowDown" | "SlowDownRead" | "SlowDownWrite" | "ServerBusy"
+            | "TooManyRequests" | "RequestLimitExceeded")
+            => (Transient, THROTTLED),
+        _ if code.contains("Throttl")
+            => (Transient, THROTTLED),
+        (507, _) | (_, "QuotaExceeded" | "XMinioAdminBucketQuotaExceeded")
+            => (Transient, "the store is full, or a quota is used up"),
+        (403, _) if mentions(&["cap exceeded"])
+            => (Transient, "a spending cap of the account is reached"),
+        (408 | 499 | 500 | 502.., _) | (_, "RequestTimeout" | "IDPCommunicationError"
+            | "KMS.KMSInternalException" | "KMS.DependencyTimeoutException"
+            | "KMS.KeyUnavailableException" | "AccountBeingCreated" | "temporarily_unavailable")
+            => (Transient, "the service is busy or unavailable"),
+        (307, _)
+            => (Transient, "a new bucket is not yet known in all regions: check AWS_REGION"),
+
+        // Damage on the way
+        (_, "BadDigest" | "XAmzContentSHA256Mismatch" | "XAmzContentChecksumMismatch"
+            | "Md5Mismatch" | "Crc64Mismatch" | "CrcMismatch" | "IncompleteBody"
+            | "ClientDisconnect")
+            => (Transient, "the body was damaged on its way: check the network and any proxy"),
+
+        // Time
+        (_, "RequestTimeTooSkewed" | "RequestExpired" | "ExpiredRequest")
+            => (Transient, "check the clock of this machine"),
+        (_, "AuthenticationFailed") if mentions(&["date header", "time frame"])
+            => (Transient, "check the clock of this machine, and the expiry of a SAS token"),
+        (_, "ExpiredToken" | "ExpiredTokenException" | "TokenRefreshRequired")
+            => (Transient, "the credentials have expired: renew them, and check the clock"),
+
+        // Other requests for the same key
+        _ if is_conflict(code) || matches!(code, "OperationAborted" | "ConcurrentModification")
+            => (Transient, "the request conflicts with another one"),
+
+        // The address
+        (_, "NoSuchBucket")
+            => (Refused, "create the bucket, or check its name and the endpoint"),
+        (_, "ContainerNotFound" | "ContainerBeingDeleted")
+            => (Refused, "create the container, or check its name"),
+        (_, "NoSuchKey" | "BlobNotFound")
+            => (Transient, "check the endpoint and AWS_VIRTUAL_HOSTED_STYLE_REQUEST"),
+        _ if mentions(&["virtual host", "virtual-host"]) || matches!(code,
+            "SecondLevelDomainForbidden" | "PathStyleDomainForbidden" | "VirtualHostDomainRequired")
+            => (Refused, "set AWS_VIRTUAL_HOSTED_STYLE_REQUEST=true, and use the bucket's host"),
+        (300..400, _) | (_, "AuthorizationHeaderMalformed" | "InvalidRegion" | "InvalidRegionName"
+            | "IllegalLocationConstraintException")
+            => return (Refused, region_advice(response)),
+
+        // Sizes
+        (413, _) | (_, "EntityTooLarge" | "MaxMessageLengthExceeded")
+            => (Refused, TOO_LARGE),
+        (411, _)
+            => (Refused, "a proxy must pass the Content-Length header on"),
+        (416, _)
+            => (Refused, "the range starts after the end of the object"),
+
+        // The rules of the bucket
+        (403, _) if mentions(&["kms:"])
+            => (Refused, "allow kms:GenerateDataKey and kms:Decrypt for the bucket's key"),
+        (400 | 403 | 409 | 501, _) if is_kms
+            => (Refused, "check that the bucket's encryption key is enabled, and allow \
+                          kms:GenerateDataKey and kms:Decrypt or their like"),
+        (400 | 501, _) if mentions(&["encryption", "kms"])
+            => (Refused, ENCRYPTION),
+        (_, "BlobImmutableDueToPolicy" | "BlobImmutableDueToLegalHold" | "RetentionPolicyNotMet"
+            | "ObjectUnderActiveHold" | "ObjectLockedByBucketPolicy")
+            => (Refused, "a retention rule forbids replacing and deleting objects: remove it"),
+        (400, _) if code == "MissingContentMD5" || mentions(&["object lock", "content-md5"])
+            => (Refused, "Object Lock needs a checksum: set AWS_CHECKSUM_ALGORITHM=sha256"),
+        (_, "InvalidObjectState" | "BlobArchived" | "BlobBeingRehydrated")
+            => (Refused, "the object is archived: restore it, and remove the lifecycle rule"),
+
+        // Credentials and permissions
+        (_, "AccessDenied" | "AuthorizationPermissionMismatch" | "InsufficientAccountPermissions")
+            if request != Request::Credentials
+            => return (Refused, permission_advice(request, response.api())),
+        (_, "SignatureDoesNotMatch")
+            => (Refused, "check the secret key, and that no proxy changes the host or the path"),
+        (_, "AuthorizationFailure" | "AuthorizationSourceIPMismatch")
+            => (Refused, "check the credentials, and the network rules of the storage account"),
+        (401 | 403, _) | (_, "InvalidToken" | "InvalidIdentityToken" | "InvalidSecurity")
+            => (Refused, "check the credentials and their permissions"),
+        _ if request == Request::Credentials
+            => (Refused, "check the settings of the role or identity"),
+
+        // Missing features
+        (405 | 501, _) | (_, "NotImplemented" | "UnsupportedHeader" | "InvalidArgument"
+            | "InvalidRequest" | "ConditionHeadersNotSupported") if is_create
+            => (Unsupported, NO_CONDITIONS),
+        (400, _) if is_create && mentions(&["if-none-match", "conditional"])
+            => (Unsupported, NO_CONDITIONS),
+        (405 | 501, _) | (_, "NotImplemented" | "UnsupportedHeader")
+            => (Unsupported, "the store does not implement this request"),
+
+        _ => (Refused, "check the endpoint and the settings"),
     };
-    (code.len() <= CODE_BYTES_MAX && is_name(code)).then_some(code)
+    (kind, advice.to_owned())
 }
 
-fn classify(status: u16, code: &str) -> (ErrorKind, &'static str) {
+/// A response without a code can come from a proxy whose store is away, and proves little.
+fn without_code(request: Request, response: &Response<'_>) -> (ErrorKind, String) {
     use ErrorKind::{Refused, Transient, Unsupported};
-    match (status, code) {
-        (405 | 501, _) | (_, "NotImplemented" | "UnsupportedHeader") => {
-            (Unsupported, "the store does not implement this request")
-        }
-        (408 | 429 | 499.., _)
-        | (_, "RequestTimeout" | "IncompleteBody" | "IDPCommunicationError" | "Throttling")
-        | (400, "KMS.ThrottlingException" | "ThrottlingException") => {
-            (Transient, "the service is busy or unavailable")
-        }
-        (_, "NoSuchBucket") => (Refused, "create the bucket, or check its name"),
-        (_, "ContainerNotFound" | "ContainerBeingDeleted") => {
-            (Refused, "create the container, or check its name")
-        }
-        (304 | 409 | 412, _) => (Transient, "the request conflicts with another one"),
-        (300..400, _) | (_, "AuthorizationHeaderMalformed") => {
-            (Refused, "check the region and the endpoint")
-        }
-        (_, "RequestTimeTooSkewed") => (Refused, "check the clock of this machine"),
-        (401 | 403, _) | (_, "ExpiredToken" | "InvalidToken" | "InvalidIdentityToken") => {
-            (Refused, "check the credentials and their permissions")
-        }
-        (416, _) => (Refused, "the range starts after the end of the object"),
-        _ => (Refused, "check the endpoint and the settings"),
+    let (kind, advice) = match response.status.as_u16() {
+        301 | 400 if response.region().is_some() => return (Refused, region_advice(response)),
+        405 | 501 if matches!(request, Request::Create(_)) => (Unsupported, NO_CONDITIONS),
+        411 => (Refused, "a proxy must pass the Content-Length header on"),
+        413 => (Refused, TOO_LARGE),
+        429 => (Transient, THROTTLED),
+        408 | 499.. => (Transient, "the service is busy or unavailable"),
+        401 | 403 | 407 => (Transient, "check the credentials, the endpoint and any proxy"),
+        _ => (Transient, PROXY),
+    };
+    (kind, advice.to_owned())
+}
+
+fn is_conflict(code: &str) -> bool {
+    ["PreconditionFailed", "ConditionalRequestConflict", "BlobAlreadyExists", "ConditionNotMet"]
+        .contains(&code)
+}
+
+fn region_advice(response: &Response<'_>) -> String {
+    match response.region() {
+        Some(region) => format!("set AWS_REGION={region}, and check the endpoint"),
+        None => "check AWS_REGION, the endpoint and AWS_VIRTUAL_HOSTED_STYLE_REQUEST".to_owned(),
     }
+}
+
+fn permission_advice(request: Request, api: Option<Api>) -> String {
+    let [s3, azure, google] = match request {
+        Request::Put(_) | Request::Create(_) => [
+            "s3:PutObject; a bucket policy may also demand AWS_SERVER_SIDE_ENCRYPTION",
+            "blobs/write",
+            "storage.objects.create and storage.objects.delete",
+        ],
+        Request::Delete => ["s3:DeleteObject", "blobs/delete", "storage.objects.delete"],
+        Request::List => ["s3:ListBucket", "blobs/read and listing", "storage.objects.list"],
+        _ => [
+            "s3:GetObject, and s3:ListBucket for missing keys",
+            "blobs/read",
+            "storage.objects.get",
+        ],
+    };
+    match api {
+        Some(Api::Azure) => format!("allow {azure}, as in the role Storage Blob Data Contributor"),
+        Some(Api::Google) => format!("allow {google}"),
+        Some(Api::S3) | None => format!("allow {s3}"),
+    }
+}
+
+pub(crate) fn is_throttling(error: &Error) -> bool {
+    error.message.ends_with(THROTTLED)
 }
 
 /// An error whose message is one short line.

@@ -1,146 +1,80 @@
-//! Tests whether a store's put-if-absent is atomic.
+//! Tests a store before a server relies on it. This file has what both probes share.
 
+mod fencing;
+mod requests;
+
+use std::ops::Range;
 use std::panic::resume_unwind;
-use std::sync::Barrier;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
-use parking_lot::Mutex;
+pub use self::fencing::probe;
+pub use self::requests::probe_requests;
+use crate::store::{ErrorKind, ObjectStore, Result};
 
-use crate::failure::{error, transient};
-use crate::store::{Created, Error, ErrorKind, ObjectStore, Result};
-
-const CONCURRENT_ROUNDS: usize = 4;
-const WRITERS: usize = 16;
 const TIMEOUT: Duration = Duration::from_secs(3);
-const ATTEMPTS_MAX: usize = 40;
-const RETRY_DELAY: Duration = Duration::from_millis(100);
-/// The store is unavailable after this many failures in a row, if they took at least `TIMEOUT`.
-const FAILURES_MAX: usize = 12;
+/// The timeout of the only attempt to delete an object after a failure.
+const CLEANUP_TIMEOUT: Duration = Duration::from_secs(1);
+/// The first delay between attempts, which doubles, and the longest.
+const RETRY_DELAY: Range<Duration> = Duration::from_millis(100)..Duration::from_millis(400);
+/// A refusal is final after this time and this many repetitions.
+const REFUSED_MAX: Duration = Duration::from_secs(2);
+const REFUSALS_MIN: usize = 3;
+/// How long a request is repeated while it fails with transient errors.
+const TRANSIENT_MAX: Duration = Duration::from_secs(5);
 
-/// Checks that only one of several concurrent creates of a key succeeds. Returns `Unsupported` if
-/// the store fails the check, and `Transient` if it is unavailable.
-///
-/// Each round writes and deletes an object below `probe/`. Each call needs a new `id`.
-pub fn probe(store: &dyn ObjectStore, id: u128, rounds: usize) -> Result<()> {
-    let probe = Probe { store, id, next_round: 0.into(), outage: Mutex::new(Outage::none()) };
-    let results = concurrently(CONCURRENT_ROUNDS, |_| {
-        (0..rounds.div_ceil(CONCURRENT_ROUNDS)).try_for_each(|_| probe.retry(|| probe.round()))
-    });
-    most_definite(results.into_iter().filter_map(Result::err)).map_or(Ok(()), Err)
-}
-
-struct Probe<'a> {
-    store: &'a dyn ObjectStore,
-    id: u128,
-    next_round: AtomicUsize,
-    outage: Mutex<Outage>,
-}
-
-/// The failures since the last successful request.
-struct Outage {
-    since: Instant,
-    failures: usize,
-}
-
-impl Outage {
-    fn none() -> Self {
-        Self { since: Instant::now(), failures: 0 }
-    }
-
-    fn is_lasting(&self) -> bool {
-        self.failures >= FAILURES_MAX && self.since.elapsed() >= TIMEOUT
-    }
-}
-
-impl Probe<'_> {
-    /// A repeated round has a new key, since failed requests may still change the old one.
-    fn round(&self) -> Result<()> {
-        let round = self.next_round.fetch_add(1, Ordering::Relaxed);
-        let key = format!("probe/{:032x}-{round}", self.id);
-        let verdict = self.race(&key).and_then(|winner| self.verify(&key, winner));
-        verdict.and(self.request(|| self.store.delete(&key, TIMEOUT)))
-    }
-
-    /// Returns the winner. A race with too few responses proves nothing, and is `Transient`.
-    fn race(&self, key: &str) -> Result<usize> {
-        let start = Barrier::new(WRITERS);
-        let results = concurrently(WRITERS, |writer| {
-            start.wait();
-            self.record(self.store.create(key, body(writer), TIMEOUT))
-        });
-        let winners: Vec<_> = (0..WRITERS).filter(|&at| results[at] == Ok(Created::Now)).collect();
-        let responses = results.iter().flatten().count();
-        match (&winners[..], most_definite(results.into_iter().filter_map(Result::err))) {
-            ([_, _, ..], _) => Err(not_atomic(&format!(
-                "{} of {WRITERS} concurrent creates of one key succeeded",
-                winners.len()
-            ))),
-            (_, Some(error)) if error.kind != ErrorKind::Transient => Err(error),
-            (&[winner], _) if responses >= WRITERS / 2 => Ok(winner),
-            (_, Some(error)) => Err(error),
-            (_, None) => {
-                Err(transient("the store reports a conflict for each create of a new key"))
-            }
+/// Repeats `attempt` until it succeeds or its failure has lasted.
+fn retry<T>(mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
+    let (start, mut delay) = (Instant::now(), RETRY_DELAY.start);
+    let (mut first_refusal, mut refusals) = (None, 0);
+    loop {
+        let error = match attempt() {
+            Ok(value) => return Ok(value),
+            Err(error) => error,
+        };
+        let has_lasted = if error.kind == ErrorKind::Transient {
+            start.elapsed() >= TRANSIENT_MAX
+        } else {
+            refusals += 1;
+            let since = first_refusal.get_or_insert_with(Instant::now);
+            since.elapsed() >= REFUSED_MAX && refusals >= REFUSALS_MIN
+        };
+        if has_lasted {
+            return Err(error);
         }
-    }
-
-    fn verify(&self, key: &str, winner: usize) -> Result<()> {
-        if self.request(|| self.store.create(key, body(WRITERS), TIMEOUT))? == Created::Now {
-            return Err(not_atomic("a create of an existing key succeeded"));
-        }
-        match self.request(|| self.store.get(key, None, TIMEOUT))? {
-            Some(stored) if stored == body(winner) => Ok(()),
-            Some(_) => Err(not_atomic("a failed create replaced an object")),
-            None => Err(not_atomic("an object is missing after its create succeeded")),
-        }
-    }
-
-    fn request<T>(&self, send: impl Fn() -> Result<T>) -> Result<T> {
-        self.retry(|| self.record(send()))
-    }
-
-    fn record<T>(&self, result: Result<T>) -> Result<T> {
-        match result {
-            Ok(_) => *self.outage.lock() = Outage::none(),
-            Err(_) => self.outage.lock().failures += 1,
-        }
-        result
-    }
-
-    fn retry<T>(&self, attempt: impl Fn() -> Result<T>) -> Result<T> {
-        for _ in 1..ATTEMPTS_MAX {
-            match attempt() {
-                Err(Error { kind: ErrorKind::Transient, .. })
-                    if !self.outage.lock().is_lasting() => {}
-                result => return result,
-            }
-            thread::sleep(RETRY_DELAY);
-        }
-        attempt()
+        thread::sleep(delay);
+        delay = (delay * 2).min(RETRY_DELAY.end);
     }
 }
 
-fn body(writer: usize) -> Bytes {
-    format!("writer {writer}").into()
+/// Runs a check that writes `key`, and deletes the object afterwards.
+fn with_object<T>(
+    store: &dyn ObjectStore,
+    key: &str,
+    check: impl FnOnce() -> Result<T>,
+) -> Result<T> {
+    let result = check();
+    let deleted = match &result {
+        Err(error) if error.kind != ErrorKind::Unsupported => store.delete(key, CLEANUP_TIMEOUT),
+        _ => retry(|| store.delete(key, TIMEOUT)),
+    };
+    result.and_then(|value| deleted.map(|()| value))
 }
 
-fn not_atomic(reason: &str) -> Error {
-    let message = format!("the store has no atomic put-if-absent (If-None-Match: *): {reason}");
-    error(ErrorKind::Unsupported, message)
-}
-
-fn most_definite(errors: impl Iterator<Item = Error>) -> Option<Error> {
-    errors.min_by_key(|error| error.kind == ErrorKind::Transient)
-}
-
-fn concurrently<T: Send>(count: usize, work: impl Fn(usize) -> T + Sync) -> Vec<T> {
-    let work = &work;
-    thread::scope(|scope| {
-        let threads: Vec<_> = (0..count).map(|index| scope.spawn(move || work(index))).collect();
+/// Runs `count` checks side by side. Of their errors, a transient one is returned last.
+fn concurrently<T: Send>(
+    count: usize,
+    check: impl Fn(usize) -> Result<T> + Sync,
+) -> Result<Vec<T>> {
+    let check = &check;
+    let results: Vec<_> = thread::scope(|scope| {
+        let threads: Vec<_> = (0..count).map(|index| scope.spawn(move || check(index))).collect();
         let results = threads.into_iter().map(thread::ScopedJoinHandle::join);
         results.map(|result| result.unwrap_or_else(|panic| resume_unwind(panic))).collect()
-    })
+    });
+    let errors = results.iter().filter_map(|result| result.as_ref().err());
+    match errors.min_by_key(|error| error.kind == ErrorKind::Transient) {
+        Some(error) => Err(error.clone()),
+        None => results.into_iter().collect(),
+    }
 }

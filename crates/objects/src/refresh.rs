@@ -14,8 +14,8 @@ use tokio::time::{sleep, timeout};
 
 use crate::call::{CALL, Call};
 use crate::failure::transient;
+use crate::request::Request;
 use crate::store::{Error, Result};
-use crate::transport::SMALL_RESPONSE_BYTES_MAX;
 
 /// How long before its expiry the library replaces a credential of AWS or Azure.
 pub(crate) const EXPIRY_MARGIN: Duration = Duration::from_mins(5);
@@ -97,5 +97,5 @@ async fn fetch<T>(source: &Provider<T>) -> Result<Arc<T>> {
             Err(_) => Err(transient(format!("timed out after {REFRESH_TIMEOUT:?}"))),
         }
     };
-    CALL.scope(Call::new(REFRESH_TIMEOUT, SMALL_RESPONSE_BYTES_MAX), fetch).await
+    CALL.scope(Call::new(Request::Credentials, REFRESH_TIMEOUT), fetch).await
 }

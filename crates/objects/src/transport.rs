@@ -1,8 +1,8 @@
 //! Sends the HTTP requests of `object_store` through a connection pool.
 
+use std::sync::Arc;
+
 use async_trait::async_trait;
-use http::StatusCode;
-use http::header::RANGE;
 use http_body_util::BodyExt;
 use hyper::body::{Body, Incoming};
 use object_store::client::{
@@ -12,19 +12,16 @@ use object_store::{ClientOptions, RetryConfig};
 
 use crate::call::{CALL, Outcome};
 use crate::connector::Pool;
-use crate::failure::{Failure, error, refused, root_cause, transient};
-use crate::store::{Error, ErrorKind};
-
-/// The longest response that is neither an object nor a listing.
-pub(crate) const SMALL_RESPONSE_BYTES_MAX: u64 = 256 << 10;
+use crate::deadline::Deadline;
+use crate::failure::{Failure, refused, root_cause, transient};
+use crate::request::{Request, SMALL_RESPONSE_BYTES_MAX};
+use crate::response::Response;
+use crate::store::Error;
+use crate::upload::Upload;
 
 pub(crate) fn no_retries() -> RetryConfig {
     RetryConfig { max_retries: 0, ..RetryConfig::default() }
 }
-
-/// Marks the request for a listing. The library takes any other XML or HTML for an empty one.
-#[derive(Clone)]
-pub(crate) struct ExpectListing;
 
 #[derive(Debug, Clone)]
 pub(crate) struct Transport {
@@ -42,46 +39,30 @@ impl Transport {
         Self { pool: self.pool.clone(), is_for_credentials: true }
     }
 
-    fn name(&self) -> &'static str {
-        if self.is_for_credentials { "credentials service" } else { "object store" }
-    }
-
-    async fn send(&self, request: HttpRequest) -> Result<HttpResponse, Failure> {
-        let has_range = request.headers().contains_key(RANGE);
-        let expects_listing = request.extensions().get::<ExpectListing>().is_some();
-        CALL.with(|call| call.allow_for(request.body().content_length()));
+    async fn send(&self, kind: Request, request: HttpRequest) -> Result<HttpResponse, Failure> {
+        let deadline = CALL.with(|call| Arc::clone(&call.deadline));
+        let request = request.map(|body| Upload::new(body, Arc::clone(&deadline)));
         let response = self.pool.request(request).await.map_err(|error| broken(&error))?;
+        deadline.advance(0);
         let (head, body) = response.into_parts();
         if !head.status.is_success() {
-            let body = read(body, SMALL_RESPONSE_BYTES_MAX).await?;
-            return Err(Failure::of_response(
-                head.status,
-                &head.headers,
-                &body.unwrap_or_default(),
-            ));
+            // The status counts even if the connection breaks after it.
+            let body = read(body, SMALL_RESPONSE_BYTES_MAX, &deadline).await;
+            let body = body.ok().flatten().unwrap_or_default();
+            let response = Response::new(head.status, &head.headers, &body);
+            return Err(Failure::of_response(kind, &response));
         }
-        if has_range && head.status != StatusCode::PARTIAL_CONTENT {
-            return Err(error(ErrorKind::Unsupported, "the Range header was ignored").into());
+        let limit = kind.response_bytes_max();
+        let body = read(body, limit, &deadline).await?;
+        let response = Response::new(head.status, &head.headers, body.as_deref().unwrap_or(&[]));
+        if body.is_none() {
+            let defect = format!("the response is longer than {limit} bytes");
+            return Err(Failure::of_foreign(&response, &defect));
         }
-        let limit = if self.is_for_credentials {
-            SMALL_RESPONSE_BYTES_MAX
-        } else {
-            CALL.with(|call| call.response_bytes_max)
-        };
-        let too_long = || refused(format!("the response is longer than {limit} bytes"));
-        let body = read(body, limit).await?.ok_or_else(too_long)?;
-        if expects_listing && !is_listing(&body) {
-            return Err(transient("the response is not a listing: check the endpoint").into());
+        if let Some(defect) = response.defect(kind) {
+            return Err(Failure::of_foreign(&response, defect));
         }
-        Ok(HttpResponse::from_parts(head, body.into()))
-    }
-
-    fn attribute(&self, failure: Failure, host: &str) -> Failure {
-        if !self.is_for_credentials && !matches!(failure, Failure::Other(_)) {
-            return failure;
-        }
-        let Error { kind, message } = failure.into();
-        error(kind, format!("{} at {host}: {message}", self.name())).into()
+        Ok(HttpResponse::from_parts(head, body.unwrap_or_default().into()))
     }
 }
 
@@ -89,16 +70,17 @@ impl Transport {
 impl HttpService for Transport {
     async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
         let record = |outcome| CALL.with(|call| call.last_request.set(outcome));
-        let host = request.uri().authority().cloned();
-        record(Outcome::Waiting(self.name()));
-        match self.send(request).await {
+        let kind =
+            if self.is_for_credentials { Request::Credentials } else { CALL.with(|it| it.request) };
+        let name = kind.at(request.uri().authority().map_or("", |host| host.as_str()));
+        record(Outcome::Waiting(name.clone()));
+        match self.send(kind, request).await {
             Ok(response) => {
-                record(Outcome::Succeeded(self.name()));
+                record(Outcome::Succeeded(name));
                 Ok(response)
             }
             Err(failure) => {
-                let host = host.as_ref().map_or("", |host| host.as_str());
-                record(Outcome::Failed(self.attribute(failure, host)));
+                record(Outcome::Failed(failure.within(&name)));
                 Err(HttpError::new_boxed(HttpErrorKind::Unknown, "the request failed".into()))
             }
         }
@@ -112,7 +94,11 @@ impl HttpConnector for Transport {
 }
 
 /// Reads a whole body. `None` if it is longer than `limit`.
-async fn read(mut body: Incoming, limit: u64) -> Result<Option<Vec<u8>>, Error> {
+async fn read(
+    mut body: Incoming,
+    limit: u64,
+    deadline: &Deadline,
+) -> Result<Option<Vec<u8>>, Error> {
     let announced = body.size_hint().lower();
     if announced > limit {
         return Ok(None);
@@ -124,14 +110,9 @@ async fn read(mut body: Incoming, limit: u64) -> Result<Option<Vec<u8>>, Error> 
             return Ok(None);
         }
         bytes.extend_from_slice(&data);
-        CALL.with(|call| call.received(data.len()));
+        deadline.advance(data.len());
     }
     Ok(Some(bytes))
-}
-
-fn is_listing(body: &[u8]) -> bool {
-    let text = String::from_utf8_lossy(body);
-    ["<ListBucket", "<ListObjects", "<EnumerationResults"].iter().any(|root| text.contains(root))
 }
 
 fn broken(error: &dyn std::error::Error) -> Error {

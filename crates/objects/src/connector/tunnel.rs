@@ -10,23 +10,22 @@ use http::uri::Scheme;
 use hyper::rt::{Read, ReadBufCursor, Write};
 use hyper_rustls::{HttpsConnector, MaybeHttpsStream};
 use hyper_util::client::legacy::connect::proxy::Tunnel;
-use hyper_util::client::legacy::connect::{Connected, Connection, HttpConnector as TcpConnector};
+use hyper_util::client::legacy::connect::{Connected, Connection};
 use hyper_util::client::proxy::matcher::Intercept;
-use hyper_util::rt::TokioIo;
-use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_rustls::rustls::ClientConfig;
 use tower_service::Service;
 
 use super::SOCKET_TIMEOUT;
 use super::proxy::Proxies;
+use super::socket::{Socket, Sockets};
 use crate::failure::root_cause;
 
 type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
 #[derive(Clone)]
 pub(super) struct ProxyConnector {
-    pub(super) tcp: TcpConnector,
+    pub(super) tcp: Sockets,
     /// For a proxy with an `https://` URL.
     pub(super) tls: Arc<ClientConfig>,
     pub(super) proxies: Arc<Proxies>,
@@ -77,7 +76,7 @@ impl Service<Uri> for ProxyConnector {
 }
 
 pub(super) struct Stream {
-    io: MaybeHttpsStream<TokioIo<TcpStream>>,
+    io: MaybeHttpsStream<Socket>,
     /// Whether request lines need the whole URL.
     is_forwarded: bool,
 }

@@ -100,7 +100,9 @@ fn invalid_bucket_settings_are_refused() {
 
 #[test]
 fn a_virtual_hosted_endpoint_gets_no_bucket_in_the_path() {
-    let mock = Mock::always(response(200, "<ListBucketResult/>"));
+    let mock = Mock::with(|head| {
+        response(200, if head.starts_with("GET") { "<ListBucketResult/>" } else { "" })
+    });
     let store = mock.connect("s3", &[("AWS_VIRTUAL_HOSTED_STYLE_REQUEST", "true")]).unwrap();
     store.put("k", "x".into(), LONG).unwrap();
     mock.assert_last_has("PUT /a/k ");

@@ -15,12 +15,13 @@ const SHORT: Duration = Duration::from_millis(100);
 const PARTIAL: &str = "HTTP/1.1 200 \r\ncontent-length: 100000000\r\n\r\nx";
 
 #[test]
-fn a_stalled_or_slow_response_times_out() {
+fn a_stalled_or_trickling_response_times_out() {
     let slow = Mock::start(
         None,
         Box::new(|_, out| {
+            out.write_all(PARTIAL.as_bytes())?;
             for _ in 0..1_000 {
-                out.write_all(PARTIAL.as_bytes())?;
+                out.write_all(b"x")?;
                 thread::sleep(SHORT / 5);
             }
             Err(io::ErrorKind::Other.into())
@@ -73,7 +74,7 @@ fn a_hundred_calls_run_at_once_and_reuse_connections() {
 
 #[tokio::test]
 async fn async_code_may_call_and_drop_the_client() {
-    let mock = Mock::always(response(200, "x"));
+    let mock = Mock::with(|head| response(200, if head.starts_with("GET") { "x" } else { "" }));
     let store = mock.s3();
     let shared = store.clone();
     tokio::task::spawn_blocking(move || shared.delete("k", LONG)).await.unwrap().unwrap();

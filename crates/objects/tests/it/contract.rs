@@ -1,12 +1,12 @@
 //! The contract of `ObjectStore`. To check a real store:
-//! `tests/stores/run moto cargo test -p headwater-objects --test it -- --ignored`
+//! `tests/stores/run minio cargo test -p headwater-objects --test it -- --ignored`
 
 use std::thread;
 
 use bytes::Bytes;
 use headwater_objects::ErrorKind::Refused;
 use headwater_objects::{
-    Created, Listed, MemoryStore, ObjectStore, PAGE_OBJECTS_MAX, connect, probe,
+    Created, Listed, MemoryStore, ObjectStore, PAGE_OBJECTS_MAX, connect, probe, probe_requests,
 };
 
 use crate::LONG;
@@ -115,6 +115,10 @@ fn a_missing_bucket_is_refused() {
 
 #[test]
 #[ignore = "needs STORE_URL"]
-fn the_probe_passes() {
-    assert_eq!(probe(&*real("/fence"), 1, 20), Ok(()));
+fn the_probes_pass() {
+    let store = real("/probes");
+    assert_eq!(probe(&*store, 1, 0), Ok(()));
+    assert_eq!(probe(&*store, 2, 20), Ok(()));
+    assert_eq!(probe_requests(&*store, 3, 4 << 20), Ok(()));
+    assert_eq!(store.list("probe/", "", LONG), Ok(vec![]));
 }

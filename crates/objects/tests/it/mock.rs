@@ -107,8 +107,13 @@ impl Mock {
     }
 }
 
+/// A response of a store.
 pub(crate) fn response(status: u16, body: &str) -> String {
-    format!("HTTP/1.1 {status} \r\netag: \"1\"\r\ncontent-length: {}\r\n\r\n{body}", body.len())
+    with_headers(status, "etag: \"1\"\r\nx-amz-request-id: 1\r\n", body)
+}
+
+pub(crate) fn with_headers(status: u16, headers: &str, body: &str) -> String {
+    format!("HTTP/1.1 {status} \r\n{headers}content-length: {}\r\n\r\n{body}", body.len())
 }
 
 pub(crate) fn failure(status: u16, code: &str) -> String {

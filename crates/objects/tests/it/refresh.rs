@@ -43,7 +43,10 @@ fn check_outage(scheme: &str, variables: &[(&str, &str)]) {
     let mock = Mock::with({
         let (fetches, gate) = (fetches.clone(), gate.clone());
         move |head| {
-            if ["/bucket/", "/api/token ", "-credentials/ "].iter().any(|it| head.contains(it)) {
+            if head.contains("/bucket/") {
+                return response(200, "");
+            }
+            if ["/api/token ", "-credentials/ "].iter().any(|it| head.contains(it)) {
                 return response(200, "name");
             }
             match fetches.fetch_add(1, Ordering::SeqCst) {

@@ -23,6 +23,7 @@ pub(crate) fn role_service() -> Arc<Mock> {
         "/latest/meta-data/iam/security-credentials/name" | "/pod" => response(200, ROLE_JSON),
         path if path.contains("WebIdentityToken=jwt") => response(200, ROLE_XML),
         path if path.starts_with("/latest/") => response(200, "name"),
+        path if path.contains("/bucket/") => response(200, ""),
         _ => response(200, TOKEN_JSON),
     })
 }
@@ -109,7 +110,8 @@ fn the_credentials_of_a_role_are_fetched_once_by_the_first_call() {
 #[test]
 fn azure_accepts_tokens_and_identities() {
     let json = r#"{"access_token": "t", "expires_in": 3600, "expires_on": "4000000000"}"#;
-    let mock = Mock::always(response(200, json));
+    let mock =
+        Mock::with(move |head| response(200, if head.starts_with("DELETE") { "" } else { json }));
     let (client, tenant) = (("AZURE_CLIENT_ID", "c"), ("AZURE_TENANT_ID", "t"));
     for (variables, part) in [
         (&[("AZURE_STORAGE_SAS_TOKEN", "?sv=1&sig=s")][..], "/bucket/a/k?sv=1&sig=s "),
@@ -126,8 +128,14 @@ fn azure_accepts_tokens_and_identities() {
 #[test]
 fn a_failed_request_for_credentials_says_nothing_about_the_key() {
     let web = [("AWS_WEB_IDENTITY_TOKEN_FILE", &*file("secret", "hidden")), ("AWS_ROLE_ARN", "a")];
-    for (status, kind) in [(404, Refused), (412, Transient), (503, Transient), (200, Transient)] {
-        let store = without_keys(&Mock::always(failure(status, "NoSuchKey")), "s3", &web).unwrap();
+    for (status, code, kind) in [
+        (403, "AccessDenied", Refused),
+        (404, "NoSuchKey", Transient),
+        (412, "PreconditionFailed", Transient),
+        (503, "", Transient),
+        (200, "", Transient),
+    ] {
+        let store = without_keys(&Mock::always(failure(status, code)), "s3", &web).unwrap();
         let error = store.get("k", None, LONG).unwrap_err();
         assert_eq!(error.kind, kind);
         assert!(error.message.starts_with("credentials") && !error.message.contains("hidden"));

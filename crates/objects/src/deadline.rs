@@ -1,0 +1,97 @@
+//! The deadline of a call, which moves while bytes do.
+
+use std::cell::Cell;
+use std::time::{Duration, Instant};
+
+use parking_lot::Mutex;
+
+/// The time that a store gets for each byte of an upload, after the last one.
+const PROCESSING_PER_BYTE: Duration = Duration::from_micros(1);
+/// Ends trickles: a call may take `TIMEOUTS_MAX` timeouts, and this long for each byte (1 kB/s).
+const TRANSFER_PER_BYTE_MAX: Duration = Duration::from_millis(1);
+const TIMEOUTS_MAX: u32 = 4;
+/// How much of an upload may still be in the buffers of TLS, kernels and routers after its last
+/// byte was written. Those bytes get time at the rate so far.
+const BUFFERED_BYTES_MAX: u32 = 1 << 20;
+/// Shorter uploads count as this long, since their rate says little.
+const MEASURED_BYTES_MIN: u32 = 256 << 10;
+
+thread_local! {
+    static CUTOFF: Cell<Option<Instant>> = const { Cell::new(None) };
+}
+
+/// Runs `calls`, which time out at `cutoff` even if they make progress.
+pub(crate) fn with_cutoff<T>(cutoff: Instant, calls: impl FnOnce() -> T) -> T {
+    let outer = CUTOFF.replace(Some(cutoff));
+    let result = calls();
+    CUTOFF.set(outer);
+    result
+}
+
+/// Shared by the calling thread and the thread that writes the request.
+pub(crate) struct Deadline {
+    timeout: Duration,
+    cutoff: Option<Instant>,
+    progress: Mutex<Progress>,
+}
+
+struct Progress {
+    start: Instant,
+    first: Option<Instant>,
+    last: Instant,
+    bytes: u32,
+    /// What the next step may take in addition to the timeout.
+    extra: Duration,
+}
+
+impl Progress {
+    fn none() -> Self {
+        let now = Instant::now();
+        Self { start: now, first: None, last: now, bytes: 0, extra: Duration::ZERO }
+    }
+}
+
+impl Deadline {
+    pub(crate) fn new(timeout: Duration) -> Self {
+        Self { timeout, cutoff: CUTOFF.get(), progress: Mutex::new(Progress::none()) }
+    }
+
+    /// Starts again, since hashing a large body takes time.
+    pub(crate) fn begin_upload(&self) {
+        *self.progress.lock() = Progress::none();
+    }
+
+    /// Records bytes that were sent or received. The next ones are due within the timeout.
+    pub(crate) fn advance(&self, bytes: usize) {
+        let (mut progress, now) = (self.progress.lock(), Instant::now());
+        progress.bytes = progress.bytes.saturating_add(u32::try_from(bytes).unwrap_or(u32::MAX));
+        progress.first.get_or_insert(now);
+        (progress.last, progress.extra) = (now, Duration::ZERO);
+    }
+
+    /// Allows for the bytes that are still under way, and for the store's work on all of them.
+    pub(crate) fn end_upload(&self) {
+        let mut progress = self.progress.lock();
+        let time = progress.first.map_or(Duration::ZERO, |first| first.elapsed());
+        let draining = time * BUFFERED_BYTES_MAX / progress.bytes.max(MEASURED_BYTES_MIN);
+        progress.extra = draining + PROCESSING_PER_BYTE * progress.bytes;
+    }
+
+    /// The time until the deadline. `None` if it has passed.
+    pub(crate) fn time_left(&self) -> Option<Duration> {
+        let progress = self.progress.lock();
+        let step = self.timeout.saturating_add(progress.extra);
+        let total = (self.timeout.saturating_mul(TIMEOUTS_MAX))
+            .saturating_add(TRANSFER_PER_BYTE_MAX * progress.bytes);
+        let left = (step.checked_sub(progress.last.elapsed())?)
+            .min(total.checked_sub(progress.start.elapsed())?);
+        match self.cutoff {
+            Some(cutoff) => Some(left.min(cutoff.checked_duration_since(Instant::now())?)),
+            None => Some(left),
+        }
+    }
+
+    pub(crate) fn elapsed(&self) -> Duration {
+        self.progress.lock().start.elapsed()
+    }
+}

@@ -1,0 +1,153 @@
+//! Tries each kind and size of request that a server needs.
+
+use std::hash::{BuildHasher, RandomState};
+use std::ops::Range;
+use std::time::{Duration, Instant};
+
+use bytes::Bytes;
+
+use super::{TIMEOUT, concurrently, retry, with_object};
+use crate::deadline::with_cutoff;
+use crate::failure::{is_throttling, refused, transient};
+use crate::store::{Error, ErrorKind, ObjectStore, Result};
+
+const OLD: Bytes = Bytes::from_static(b"the first version");
+const NEW: Bytes = Bytes::from_static(b"its replacement");
+/// The time for the upload and the download of the large object together. A slower transfer is
+/// abandoned, and is no failure.
+const TRANSFER_TIME_MAX: Duration = Duration::from_secs(3);
+
+/// Tries PUT, conditional PUT, GET, ranged GET, LIST and DELETE, and an object of `largest` bytes.
+/// A store without conditional writes passes.
+///
+/// Returns the error of a request that keeps failing. Writes and deletes objects below `probe/`.
+/// Each call needs a new `id`.
+pub fn probe_requests(store: &dyn ObjectStore, id: u128, largest: usize) -> Result<()> {
+    let checks: [&(dyn Fn(&str) -> Result<()> + Sync); 5] = [
+        &|key| overwrite(store, key),
+        &|key| create(store, key),
+        &|key| read_ranges(store, key),
+        &|key| list(store, key),
+        &|key| transfer(store, key, largest),
+    ];
+    let checked = concurrently(checks.len(), |index| {
+        let key = format!("probe/{id:032x}-request-{index}");
+        with_object(store, &key, || checks[index](&key))
+    });
+    checked.map(drop)
+}
+
+/// Reads before each write, so that a caching proxy shows.
+fn overwrite(store: &dyn ObjectStore, key: &str) -> Result<()> {
+    retry(|| match store.get(key, None, TIMEOUT)? {
+        Some(_) => Err(transient("GET of a missing key: the response has content")),
+        None => Ok(()),
+    })?;
+    retry(|| store.put(key, OLD, TIMEOUT))?;
+    retry(|| compare("GET", store.get(key, None, TIMEOUT)?, &OLD))?;
+    retry(|| store.put(key, NEW, TIMEOUT))?;
+    retry(|| match store.get(key, None, TIMEOUT)? {
+        Some(body) if body == OLD => {
+            Err(refused("GET: a replaced object has its old content: turn off the proxy's cache"))
+        }
+        body => compare("GET", body, &NEW),
+    })
+}
+
+fn create(store: &dyn ObjectStore, key: &str) -> Result<()> {
+    retry(|| match store.create(key, OLD, TIMEOUT) {
+        Ok(_) => compare("GET", store.get(key, None, TIMEOUT)?, &OLD),
+        Err(error) if error.kind == ErrorKind::Unsupported => Ok(()),
+        Err(error) => Err(error),
+    })
+}
+
+fn read_ranges(store: &dyn ObjectStore, key: &str) -> Result<()> {
+    let read = |range: Range<u64>, expected: &[u8]| {
+        retry(|| compare("ranged GET", store.get(key, Some(range.clone()), TIMEOUT)?, expected))
+    };
+    retry(|| store.put(key, OLD, TIMEOUT))?;
+    read(4..9, &OLD[4..9])?;
+    read(10..1 << 20, &OLD[10..])
+}
+
+/// Listings may be out of date, so the object may be absent.
+fn list(store: &dyn ObjectStore, key: &str) -> Result<()> {
+    retry(|| store.put(key, OLD, TIMEOUT))?;
+    retry(|| {
+        let page = store.list("probe/", &key[..key.len() - 1], TIMEOUT)?;
+        match page.iter().find(|object| object.key == key) {
+            Some(object) if object.len != OLD.len() as u64 => {
+                Err(transient("LIST: the size of an object differs from what was written"))
+            }
+            _ => Ok(()),
+        }
+    })
+}
+
+fn transfer(store: &dyn ObjectStore, key: &str, len: usize) -> Result<()> {
+    let body = random_bytes(len);
+    let small_put = || store.put(key, OLD, TIMEOUT);
+    let put = || store.put(key, body.clone(), TIMEOUT);
+    let Some(time_left) = large_request("PUT", len, TRANSFER_TIME_MAX, put, small_put)? else {
+        return Ok(());
+    };
+    let small_get = || store.get(key, Some(0..1), TIMEOUT).map(drop);
+    let get = || compare("GET", store.get(key, None, TIMEOUT)?, &body);
+    large_request("GET", len, time_left, get, small_get).map(drop)
+}
+
+/// Returns what is left of `time`, or `None` if the request is too slow. A transient error becomes
+/// a refusal if it lasts while the `small` request works.
+fn large_request(
+    name: &str,
+    len: usize,
+    time: Duration,
+    large: impl Fn() -> Result<()>,
+    small: impl Fn() -> Result<()>,
+) -> Result<Option<Duration>> {
+    let attempt = || {
+        let start = Instant::now();
+        let result = with_cutoff(start + time, &large);
+        match time.checked_sub(start.elapsed()) {
+            None if result.as_ref().is_err_and(is_unexplained) => Ok(None),
+            time_left => result.map(|()| time_left),
+        }
+    };
+    match retry(attempt) {
+        Err(error) if is_unexplained(&error) && small().is_ok() => attempt().map_err(|error| {
+            if !is_unexplained(&error) {
+                return error;
+            }
+            refused(format!(
+                "a {name} of {len} bytes fails while small ones work: raise the proxy's size \
+                 limit, such as client_max_body_size: {error}"
+            ))
+        }),
+        result => result,
+    }
+}
+
+fn is_unexplained(error: &Error) -> bool {
+    error.kind == ErrorKind::Transient && !is_throttling(error)
+}
+
+fn compare(request: &str, body: Option<Bytes>, expected: &[u8]) -> Result<()> {
+    match body {
+        Some(body) if body == expected => Ok(()),
+        Some(_) => Err(transient(format!("{request}: the content differs from what was written"))),
+        None => Err(refused(format!(
+            "{request}: an object is missing after its PUT: check the endpoint, and turn off the \
+             proxy's cache"
+        ))),
+    }
+}
+
+/// Bytes that no proxy can compress.
+fn random_bytes(len: usize) -> Bytes {
+    let (hasher, mut bytes) = (RandomState::new(), Vec::with_capacity(len));
+    while bytes.len() < len {
+        bytes.extend_from_slice(&hasher.hash_one(bytes.len()).to_le_bytes());
+    }
+    Bytes::from(bytes).slice(..len)
+}
