@@ -6,6 +6,7 @@ with stores.moto() as store:
 
 import base64
 import hmac
+import json
 import os
 import shutil
 import socket
@@ -14,7 +15,7 @@ import tempfile
 import time
 import uuid
 from collections.abc import Callable, Iterator
-from contextlib import AbstractContextManager, closing, contextmanager
+from contextlib import AbstractContextManager, ExitStack, closing, contextmanager
 from dataclasses import dataclass
 from email.utils import formatdate
 from http.client import HTTPConnection
@@ -22,6 +23,7 @@ from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
 VENV = HERE.parents[1] / ".venv"
+CONDA = HERE.parents[1] / ".cache/stores"
 HOST = "127.0.0.1"
 BUCKET = "headwater"
 ACCOUNT = "test"
@@ -102,10 +104,61 @@ def ceph() -> Iterator[Store]:
         yield _create_bucket(port)
 
 
+@contextmanager
+def minio() -> Iterator[Store]:
+    """MinIO with one drive."""
+    program = CONDA / "bin/minio"
+    _require(program)
+    switches = {f"MINIO_{name}": "off" for name in ("BROWSER", "CALLHOME_ENABLE", "UPDATE")}
+    with _processes(MINIO_ROOT_USER=ACCOUNT, MINIO_ROOT_PASSWORD=SECRET, **switches) as processes:
+        port = _free_port()
+        flags = ["--quiet", "--address", f"{HOST}:{port}", "--certs-dir", "certs"]
+        processes.start(program, "server", *flags, "data")
+        processes.wait_until(lambda: _is_listening(port) and _is_ok(port, "/minio/health/cluster"))
+        yield _create_bucket(port)
+
+
+@contextmanager
+def seaweedfs() -> Iterator[Store]:
+    """SeaweedFS: its master, volume server, filer and S3 gateway in one process."""
+    program = CONDA / "bin/weed"
+    _require(program)
+    # A new master waits 15 s before it adds a second volume, and blocks writes meanwhile.
+    with ExitStack() as cleanup, _processes(WEED_MASTER_VOLUME_GROWTH_COPY_1="1") as processes:
+        keys = [{"accessKey": ACCOUNT, "secretKey": SECRET}]
+        identity = {"name": ACCOUNT, "credentials": keys, "actions": ["Admin"]}
+        (processes.folder / "s3.json").write_text(json.dumps({"identities": [identity]}))
+        servers = ("master", "volume", "filer", "s3")
+        names = [f"{server}.{port}" for server in servers for port in ("port", "port.grpc")]
+        ports = dict(zip(names, _free_ports(len(names)), strict=True))
+        for server in servers:
+            # No flag moves these sockets.
+            left = Path(f"/tmp/seaweedfs-{server}-grpc-{ports[f'{server}.port.grpc']}.sock")
+            cleanup.callback(left.unlink, missing_ok=True)
+        flags = {
+            **ports,
+            "dir": ".",
+            "ip": HOST,
+            "master.telemetry": "false",
+            "master.volumeSizeLimitMB": 1024,
+            "volume.max": 32,
+            "volume.minFreeSpace": "100MiB",
+            "filer.localSocket": "filer.sock",
+            "s3.localSocket": "s3.sock",
+            "s3.config": "s3.json",
+            "s3.port.iceberg": 0,
+        }
+        processes.start(program, "server", "-s3", *(f"-{k}={v}" for k, v in flags.items()))
+        processes.wait_for(ports["s3.port"])
+        yield _create_bucket(ports["s3.port"])
+
+
 STORES: dict[str, Callable[[], AbstractContextManager[Store]]] = {
     "moto": moto,
     "azurite": azurite,
     "ceph": ceph,
+    "minio": minio,
+    "seaweedfs": seaweedfs,
 }
 
 
@@ -126,12 +179,12 @@ class _Processes:
 
     def run(self, *command: str) -> None:
         self.start(*command)
-        self._wait_until(lambda: self.started[-1].poll() == 0)
+        self.wait_until(lambda: self.started[-1].poll() == 0)
 
     def wait_for(self, port: int) -> None:
-        self._wait_until(lambda: _is_listening(port))
+        self.wait_until(lambda: _is_listening(port))
 
-    def _wait_until(self, is_done: Callable[[], bool]) -> None:
+    def wait_until(self, is_done: Callable[[], bool]) -> None:
         deadline = time.monotonic() + START_SECONDS_MAX
         while not is_done():
             if time.monotonic() > deadline or any(process.poll() for process in self.started):
@@ -153,7 +206,7 @@ def _processes(**env: str) -> Iterator[_Processes]:
 
 
 def _environ_without_clouds() -> dict[str, str]:
-    clouds = ("AWS_", "AZURE_", "AZURITE_", "CEPH_", "IDENTITY_", "MOTO_")
+    clouds = ("AWS_", "AZURE_", "AZURITE_", "CEPH_", "IDENTITY_", "MINIO_", "MOTO_", "WEED_")
     kept = {name: value for name, value in os.environ.items() if not name.startswith(clouds)}
     return {**kept, "AWS_EC2_METADATA_DISABLED": "true"}
 
@@ -165,13 +218,24 @@ def _require(*programs: str | Path) -> None:
 
 
 def _free_port() -> int:
-    with socket.create_server((HOST, 0)) as listener:
-        return int(listener.getsockname()[1])
+    return _free_ports(1)[0]
+
+
+def _free_ports(count: int) -> list[int]:
+    with ExitStack() as stack:
+        listeners = [stack.enter_context(socket.create_server((HOST, 0))) for _ in range(count)]
+        return [int(listener.getsockname()[1]) for listener in listeners]
 
 
 def _is_listening(port: int) -> bool:
     with socket.socket() as client:
         return client.connect_ex((HOST, port)) == 0
+
+
+def _is_ok(port: int, path: str) -> bool:
+    with closing(HTTPConnection(HOST, port, timeout=START_SECONDS_MAX)) as connection:
+        connection.request("GET", path)
+        return connection.getresponse().status == 200
 
 
 def _create_bucket(port: int) -> Store:
