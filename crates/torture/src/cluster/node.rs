@@ -48,6 +48,8 @@ impl Node {
         launch.data_dir.push(name);
         launch.log.set_file_name(format!("{name}.log"));
         launch.env.extend(relay.iter().map(|relay| (ENDPOINT_VARIABLES[0], relay.url())));
+        // A proxy on another machine cannot reach the relay.
+        launch.env.extend(relay.iter().map(|_| ("no_proxy", "127.0.0.1".to_owned())));
         std::fs::write(&launch.log, "")?;
         Ok(Self { name, launch, addresses, relay, server: None, signal: None, log_start: 0 })
     }
