@@ -22,14 +22,16 @@ fn credential(head: &str, id: &str) -> String {
         (LIFE.as_secs(), end.duration_since(SystemTime::UNIX_EPOCH).unwrap().as_secs());
     let body = if head.contains("WebIdentityToken") {
         format!(
-            "<Response><AssumeRoleWithWebIdentityResult><Credentials><AccessKeyId>{id}</AccessKeyId>\
-             <SecretAccessKey>s</SecretAccessKey><SessionToken>t</SessionToken><Expiration>{date}\
-             </Expiration></Credentials></AssumeRoleWithWebIdentityResult></Response>"
+            "<Response><AssumeRoleWithWebIdentityResult><Credentials>\
+             <AccessKeyId>{id}</AccessKeyId><SecretAccessKey>s</SecretAccessKey>\
+             <SessionToken>t</SessionToken><Expiration>{date}</Expiration>\
+             </Credentials></AssumeRoleWithWebIdentityResult></Response>"
         )
     } else {
         format!(
-            r#"{{"AccessKeyId": "{id}", "SecretAccessKey": "s", "Token": "t", "Expiration": "{date}",
-            "access_token": "{id}", "expires_in": {life}, "expires_on": "{end}"}}"#
+            r#"{{"AccessKeyId": "{id}", "SecretAccessKey": "s", "Token": "t",
+            "Expiration": "{date}", "access_token": "{id}", "expires_in": {life},
+            "expires_on": "{end}"}}"#
         )
     };
     response(200, &body)
