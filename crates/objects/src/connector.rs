@@ -58,8 +58,8 @@ impl Pool {
     }
 
     fn with(tls: Arc<ClientConfig>, proxies: Arc<Proxies>) -> Self {
-        let connector =
-            ProxyConnector { tcp: Sockets(tcp()), tls: tls.clone(), proxies: proxies.clone() };
+        let tcp = Sockets { tcp: tcp(), is_forwarded: false };
+        let connector = ProxyConnector { tcp, tls: tls.clone(), proxies: proxies.clone() };
         let client = Client::builder(TokioExecutor::new())
             .pool_max_idle_per_host(IDLE_CONNECTIONS_MAX)
             .pool_idle_timeout(IDLE_TIMEOUT)

@@ -18,7 +18,11 @@ const UNSENT_BYTES_MAX: u32 = 32 << 10;
 
 /// Opens [`Socket`]s.
 #[derive(Debug, Clone)]
-pub(super) struct Sockets(pub(super) HttpConnector);
+pub(super) struct Sockets {
+    pub(super) tcp: HttpConnector,
+    /// Whether the peer is a proxy that needs the whole URL in request lines.
+    pub(super) is_forwarded: bool,
+}
 
 impl Service<Uri> for Sockets {
     type Response = Socket;
@@ -26,17 +30,17 @@ impl Service<Uri> for Sockets {
     type Future = Pin<Box<dyn Future<Output = Result<Socket, Self::Error>> + Send>>;
 
     fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
-        self.0.poll_ready(context)
+        self.tcp.poll_ready(context)
     }
 
     fn call(&mut self, uri: Uri) -> Self::Future {
-        let connecting = self.0.call(uri);
+        let (connecting, is_forwarded) = (self.tcp.call(uri), self.is_forwarded);
         Box::pin(async move {
             let stream = connecting.await?;
             // Some sandboxes lack the option. Only very slow uploads need it.
             #[cfg(target_os = "linux")]
             socket2::SockRef::from(stream.inner()).set_tcp_notsent_lowat(UNSENT_BYTES_MAX).ok();
-            Ok(Socket(stream))
+            Ok(Socket { io: stream, is_forwarded })
         })
     }
 }
@@ -44,11 +48,14 @@ impl Service<Uri> for Sockets {
 /// A connection that discards writes after the peer has closed it. A proxy may answer 413 and
 /// close during an upload, and hyper reads no response after a failed write. Without a response,
 /// the next read fails.
-pub(super) struct Socket(TokioIo<TcpStream>);
+pub(super) struct Socket {
+    io: TokioIo<TcpStream>,
+    is_forwarded: bool,
+}
 
 impl Connection for Socket {
     fn connected(&self) -> Connected {
-        self.0.connected()
+        self.io.connected().proxy(self.is_forwarded)
     }
 }
 
@@ -58,7 +65,7 @@ impl Read for Socket {
         context: &mut Context<'_>,
         buffer: ReadBufCursor<'_>,
     ) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.0).poll_read(context, buffer)
+        Pin::new(&mut self.io).poll_read(context, buffer)
     }
 }
 
@@ -76,7 +83,7 @@ impl Write for Socket {
         context: &mut Context<'_>,
         slices: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        Pin::new(&mut self.0).poll_write_vectored(context, slices).map(|written| match written {
+        Pin::new(&mut self.io).poll_write_vectored(context, slices).map(|written| match written {
             Err(error) if is_closed(&error) => Ok(slices.iter().map(|slice| slice.len()).sum()),
             written => written,
         })
@@ -87,11 +94,11 @@ impl Write for Socket {
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.0).poll_flush(context)
+        Pin::new(&mut self.io).poll_flush(context)
     }
 
     fn poll_shutdown(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.0).poll_shutdown(context)
+        Pin::new(&mut self.io).poll_shutdown(context)
     }
 }
 
