@@ -8,12 +8,13 @@ mod tunnel;
 use std::sync::Arc;
 use std::time::Duration;
 
-use http::Request;
 use http::header::PROXY_AUTHORIZATION;
 use http::uri::Scheme;
+use http::{Request, Response, StatusCode};
+use hyper::body::Incoming;
 use hyper_rustls::HttpsConnector;
-use hyper_util::client::legacy::connect::HttpConnector as TcpConnector;
-use hyper_util::client::legacy::{Client, ResponseFuture};
+use hyper_util::client::legacy::connect::{HttpConnector as TcpConnector, capture_connection};
+use hyper_util::client::legacy::{self, Client};
 use hyper_util::rt::{TokioExecutor, TokioTimer};
 use tokio_rustls::rustls::ClientConfig;
 
@@ -68,7 +69,10 @@ impl Pool {
         Self { client, tls, proxies }
     }
 
-    pub(crate) fn request(&self, mut request: Request<Upload>) -> ResponseFuture {
+    pub(crate) async fn request(
+        &self,
+        mut request: Request<Upload>,
+    ) -> std::result::Result<Response<Incoming>, legacy::Error> {
         // With HTTPS, only the CONNECT request has the credentials: this one reaches the store.
         if request.uri().scheme() == Some(&Scheme::HTTP)
             && let Ok(Some(proxy)) = self.proxies.for_url(request.uri())
@@ -76,7 +80,15 @@ impl Pool {
         {
             request.headers_mut().insert(PROXY_AUTHORIZATION, credentials.clone());
         }
-        self.client.request(request)
+        let connection = capture_connection(&mut request);
+        let response = self.client.request(request).await?;
+        // MinIO closes the connection after a 412, without `Connection: close`.
+        if response.status() == StatusCode::PRECONDITION_FAILED
+            && let Some(connection) = connection.connection_metadata().as_ref()
+        {
+            connection.poison();
+        }
+        Ok(response)
     }
 }
 

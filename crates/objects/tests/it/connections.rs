@@ -9,7 +9,7 @@ use headwater_objects::ErrorKind::{Refused, Transient};
 use tokio_rustls::rustls::ServerConfig;
 
 use crate::LONG;
-use crate::mock::{Mock, file, response};
+use crate::mock::{Mock, failure, file, response};
 
 const SHORT: Duration = Duration::from_millis(100);
 const PARTIAL: &str = "HTTP/1.1 200 \r\ncontent-length: 100000000\r\n\r\nx";
@@ -51,6 +51,16 @@ fn a_closed_connection_is_transient() {
         assert_eq!(mock.s3().get("k", None, Duration::MAX).unwrap_err().kind, Transient);
         assert_eq!(mock.requests(), 1);
     }
+}
+
+#[test]
+fn a_connection_is_not_reused_after_a_failed_condition() {
+    let mock = Mock::always(failure(412, "PreconditionFailed"));
+    let store = mock.s3();
+    for _ in 0..5 {
+        store.create("k", "x".into(), LONG).unwrap();
+    }
+    assert_eq!(mock.connections.load(Ordering::Relaxed), 5);
 }
 
 #[test]
