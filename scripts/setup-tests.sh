@@ -57,7 +57,7 @@ install_or_warn Xvfb xvfb tests/browsers
 install_or_warn promtool prometheus tests/alerts
 install_or_warn faketime faketime tests/machine/test_clock.py
 install_or_warn pebble pebble tests/acme
-install_or_warn openssl openssl "tests/acme and tests/tls"
+install_or_warn openssl openssl "tests/acme, tests/tls and crates/objects"
 install_or_warn testssl testssl.sh tests/tls
 install_or_warn mmdebstrap mmdebstrap tests/packages
 

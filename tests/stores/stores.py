@@ -208,7 +208,8 @@ def _processes(**env: str) -> Iterator[_Processes]:
 def _environ_without_clouds() -> dict[str, str]:
     clouds = ("AWS_", "AZURE_", "AZURITE_", "CEPH_", "IDENTITY_", "MINIO_", "MOTO_", "WEED_")
     kept = {name: value for name, value in os.environ.items() if not name.startswith(clouds)}
-    return {**kept, "AWS_EC2_METADATA_DISABLED": "true"}
+    files = {"AWS_CONFIG_FILE": os.devnull, "AWS_SHARED_CREDENTIALS_FILE": os.devnull}
+    return {**kept, **files, "AWS_EC2_METADATA_DISABLED": "true", "no_proxy": "*"}
 
 
 def _require(*programs: str | Path) -> None:
