@@ -89,6 +89,25 @@ class Durable(StoreTest):
             batch.request("POST", "/demo/a/append-batch", None, head)
             self.assertIn(b" 100 ", batch.sock.recv(99))
 
+    def test_large_appends_that_wait_share_a_put(self):
+        gateway, released = self.gateway(), threading.Event()
+        self.addCleanup(released.set)
+        node = self.durable("a", "--store-timeout", "1h", gateway=gateway)
+        gateway.fault = lambda _method, path: ("/log/" in path and not released.wait()) or None
+        bodies = {f"/demo/{no}": random.randbytes(300_000 if no % 4 else 9) for no in range(12)}
+        gateway.requests.clear()
+        with concurrent.futures.ThreadPoolExecutor(len(bodies)) as pool:
+            puts = [pool.submit(node.ask, "PUT", *it, BINARY_TYPE) for it in bodies.items()]
+            wait_until("all are queued", lambda: metric(node, "headwater_streams") == len(bodies))
+            released.set()
+            self.assertEqual({put.result().status for put in puts}, {201})
+        written = {path for method, path, _ in gateway.requests if method == "PUT"}
+        commits = [path for path in written if "/log/" in path]
+        self.assertLessEqual(len(commits), 2)
+        self.assertEqual({path: read_all(node, path) for path in bodies}, bodies)
+        node.restart()
+        self.assertEqual({path: read_all(node, path) for path in bodies}, bodies)
+
     def test_a_key_loses_its_rights_though_the_delete_has_timed_out(self):
         gateway, root_key = self.gateway(), "k" * 32
         node = self.durable("a", "--auth", "--root-key", root_key, "--store-timeout", "2s",

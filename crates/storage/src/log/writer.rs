@@ -27,9 +27,9 @@ use super::file::LogFile;
 use crate::buffer_pool::FrameBuffers;
 use crate::health::Health;
 
-/// A group of at least this length starts a new frame. It is encoded before the queue is locked, so
-/// that commits do not wait for it.
-const ALONE_BYTES: u64 = 256 << 10;
+/// A group of at least this length is encoded before the queue is locked, so that commits do not
+/// wait for it.
+const LARGE_BYTES: u64 = 256 << 10;
 
 /// The maximum memory that is reserved for a frame before its size is known: bytes and groups.
 const FRAME_BYTES_EXPECTED_MAX: usize = 1 << 20;
@@ -39,6 +39,16 @@ const FRAME_GROUPS_EXPECTED_MAX: usize = 1 << 10;
 /// thread waits between the attempts, see [`LogWriter::wait_for_work`]. A clean stop does not wait.
 const ATTEMPTS_MAX: u32 = 50;
 
+/// Which groups share a frame.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Framing {
+    /// The length of a frame, unless a single group is longer.
+    pub(crate) bytes_max: u64,
+    /// Whether a large group is copied into the open frame. That saves a request to an object
+    /// store. On a disk it starts a new frame, which saves the copy.
+    pub(crate) joins_large_groups: bool,
+}
+
 /// The writer of one log. `T` is a value that the engine gets back when a group is durable.
 pub(crate) struct LogWriter<T> {
     queue: Mutex<Queue<T>>,
@@ -46,7 +56,7 @@ pub(crate) struct LogWriter<T> {
     end: Mutex<LogEnd>,
     enqueued: AtomicU64,
     durable: AtomicU64,
-    frame_bytes_max: u64,
+    framing: Framing,
     frame_buffers: FrameBuffers,
     allocator: Arc<Allocator>,
     health: Arc<Health>,
@@ -106,7 +116,7 @@ impl<T> LogWriter<T> {
     pub(crate) fn new(
         allocator: Arc<Allocator>,
         health: Arc<Health>,
-        frame_bytes_max: u64,
+        framing: Framing,
         log_id: u128,
         last: Lsn,
         time: NodeTime,
@@ -128,7 +138,7 @@ impl<T> LogWriter<T> {
             end: Mutex::new(LogEnd { log_id, slot: 0, prev_crc: 0, time }),
             enqueued: AtomicU64::new(last.0),
             durable: AtomicU64::new(last.0),
-            frame_bytes_max,
+            framing,
             frame_buffers: FrameBuffers::default(),
             allocator,
             health,
@@ -157,7 +167,7 @@ impl<T> LogWriter<T> {
     pub(crate) fn enqueue(&self, reservation: Reservation, entries: &[Entry], done: T) -> Lsn {
         group::check(entries);
         let Size { body, footer } = group::measure(entries);
-        let alone = (body >= ALONE_BYTES).then(|| {
+        let large = (body >= LARGE_BYTES).then(|| {
             let (mut buffer, mut placed) = (self.frame_buffer(body, 0), Vec::new());
             group::encode(entries, &mut buffer, &mut placed);
             (buffer, placed)
@@ -165,8 +175,8 @@ impl<T> LogWriter<T> {
         let mut queue = self.queue.lock();
         let lsn = queue.enqueued.next();
         let join = queue.frames.back().is_some_and(|frame| {
-            let fits = frame.buffer.len() as u64 + body <= self.frame_bytes_max;
-            alone.is_none() && fits
+            let fits = frame.buffer.len() as u64 + body <= self.framing.bytes_max;
+            fits && (large.is_none() || self.framing.joins_large_groups)
         });
         let place = self.allocator.capacity().lock().place(reservation, body, footer, join);
         if let Placement::NewFrame { file, position } = place {
@@ -175,8 +185,8 @@ impl<T> LogWriter<T> {
         }
         let expected = queue.frame_bytes;
         let frame = queue.frames.back_mut().expect("a frame was open or has just been added");
-        if let Some((buffer, placed)) = alone {
-            (frame.buffer, frame.placed) = (buffer, placed);
+        if let Some((buffer, placed)) = large {
+            frame.add_encoded(buffer, placed);
         } else {
             if frame.buffer.is_empty() {
                 frame.buffer = self.frame_buffer(body, expected);
@@ -342,6 +352,19 @@ impl<T> QueuedFrame<T> {
         let (placed, done) = (Vec::with_capacity(groups), Vec::with_capacity(groups));
         let buffer = Vec::new();
         Self { file, position, first_lsn: lsn, groups: 0, buffer, placed, done }
+    }
+
+    /// Adds a group that was encoded as the first one of a frame.
+    fn add_encoded(&mut self, buffer: Vec<u8>, mut placed: Vec<Placed>) {
+        if self.buffer.is_empty() {
+            (self.buffer, self.placed) = (buffer, placed);
+            return;
+        }
+        for placed in &mut placed {
+            placed.shift((self.buffer.len() - HEADER_LEN) as u64);
+        }
+        self.placed.append(&mut placed);
+        self.buffer.extend_from_slice(&buffer[HEADER_LEN..]);
     }
 }
 

@@ -19,7 +19,7 @@ use crate::epochs::EpochGuards;
 use crate::health::Health;
 use crate::location::Location;
 use crate::log::allocator::Allocator;
-use crate::log::writer::LogWriter;
+use crate::log::writer::{Framing, LogWriter};
 use crate::mirror::Mirror;
 use crate::read::ReadContext;
 use crate::recovery::{Recover, Recovered, Repair, Visitor};
@@ -169,12 +169,13 @@ impl<T: Send> Store<T> {
         ));
         let (writes_to, stops) = (Arc::clone(&allocator), Arc::clone(&health));
         let time = newest_time.max(start.now);
-        let frame_bytes_max = options.frame_bytes_max;
+        let joins_large_groups = mirror.as_ref().is_some_and(|mirror| mirror.is_primary());
+        let framing = Framing { bytes_max: options.frame_bytes_max, joins_large_groups };
         Self {
             log_writer: LogWriter::new(
                 writes_to,
                 stops,
-                frame_bytes_max,
+                framing,
                 start.log_id,
                 last,
                 time,
