@@ -6,8 +6,10 @@ All tests share one store: moto, or the one of `tests/stores/run`. Each test has
 import atexit
 import contextlib
 import functools
+import json
 import os
 import pathlib
+import signal
 import subprocess
 import sys
 import tempfile
@@ -48,6 +50,15 @@ def wait_until(what, done):
 
 def is_ready(node):
     return node.ask("GET", "/-/readyz").status == 200
+
+
+def readiness(node, query=""):
+    return json.loads(node.ask("GET", "/-/readyz" + query).body)
+
+
+def pause(node):
+    os.kill(node.pid, signal.SIGSTOP)
+    os.waitid(os.P_PID, node.pid, os.WSTOPPED)
 
 
 def metric(node, name):

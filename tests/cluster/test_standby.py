@@ -1,7 +1,9 @@
 """A standby as a server: what it answers itself, what it passes on, and its promotion."""
 
+import concurrent.futures
 import gzip
 import http.client
+import http.server
 import json
 import os
 import signal
@@ -11,7 +13,17 @@ import subprocess
 import threading
 
 from gateway import CUT
-from nodes import GUARD_SECONDS, StoreTest, environ, is_ready, metric, read_all, wait_until
+from nodes import (
+    GUARD_SECONDS,
+    StoreTest,
+    environ,
+    is_ready,
+    metric,
+    pause,
+    read_all,
+    readiness,
+    wait_until,
+)
 from server import BINARY, Answer, free_port
 
 MIB = 1 << 20
@@ -23,18 +35,9 @@ NO_TAKEOVER = {"HEADWATER_TAKEOVER_AFTER": "1h"}
 LONG_HOLD = ("--store-timeout", "1m")
 
 
-def readiness(node):
-    return json.loads(node.ask("GET", "/-/readyz").body)
-
-
 def live_readers(node):
     lines = node.ask("GET", "/-/metrics").body.splitlines()
     return sum(int(it.split()[1]) for it in lines if it.startswith(b"headwater_live_readers{"))
-
-
-def pause(node):
-    os.kill(node.pid, signal.SIGSTOP)
-    os.waitid(os.P_PID, node.pid, os.WSTOPPED)
 
 
 def read_until(response, text):
@@ -105,6 +108,29 @@ class OwnAnswers(StandbyTest):
         text = standby.ask("GET", "/-/metrics").body.decode()
         self.assertIn("headwater_build_info", text)
         self.assertNotRegex(text, "headwater_(disk|streams)")
+
+    def test_readiness_by_role(self):
+        def statuses(node):
+            queries = ("", "?role=any", "?role=standby", "?role=leader")
+            return [node.ask("GET", "/-/readyz" + query).status for query in queries]
+
+        owner, standby = self.pair("--shutdown-delay", "1h")
+        wait_until("contact", lambda: statuses(standby) == [503, 200, 200, 400])
+        self.assertEqual(statuses(owner), [200, 200, 503, 400])
+        self.assertEqual(readiness(owner, "?role=standby")["status"], "owner")
+        self.assertIn("any or standby", readiness(owner, "?role=")["detail"])
+
+        standby.terminate()
+        wait_until("the delay", lambda: readiness(standby, "?role=any")["status"] == "draining")
+        self.assertEqual(standby.ask("GET", STREAM).status, 200)
+
+        other = self.node("c")
+        wait_until("contact", lambda: statuses(other)[1] == 200)
+        owner.kill()
+        self.assertEqual(statuses(other), [503, 200, 200, 400])
+        late = self.node("d")
+        self.assertEqual(statuses(late), [503, 503, 503, 400])
+        self.assertEqual(readiness(late, "?role=any")["status"], "owner_unreachable")
 
     def test_api_keys_work_before_and_after_the_promotion(self):
         def bearer(token):
@@ -246,7 +272,142 @@ class Forwarding(StandbyTest):
         self.assert_unavailable(other.ask("PUT", STREAM, b"x"), "not-applied", "cannot connect")
         same_url = self.node("c", *flags, port=port)
         self.assert_unavailable(same_url.ask("GET", STREAM), "not-applied", "this node's")
-        self.assert_unavailable(other.ask("GET", STREAM), "not-applied", "leads to a standby")
+        self.assert_unavailable(other.ask("GET", STREAM), "not-applied", "is not the owner")
+        looped = other.ask("GET", STREAM, headers={"Via": "1.1 headwater-standby"})
+        self.assert_unavailable(looped, "not-applied", "leads to a standby")
+
+
+class Peer(http.server.BaseHTTPRequestHandler):
+    """An owner that does not know the check of standbys. It answers writes from `server.script`."""
+
+    protocol_version = "HTTP/1.1"
+
+    def respond(self, status, value=None):
+        body = b"" if value is None else json.dumps(value).encode()
+        self.send_response_only(status)
+        self.send_header("Content-Length", len(body))
+        self.end_headers()
+        self.wfile.write(body)
+
+    def do_OPTIONS(self):
+        self.respond(204)
+
+    def do_GET(self):
+        self.respond(200, {"recovered": self.server.is_owner})
+
+    def do_POST(self):
+        self.server.bodies.append(self.rfile.read(int(self.headers["Content-Length"])))
+        self.respond(*self.server.script.pop(0))
+
+
+class Identity(StandbyTest):
+    def test_restarts_of_the_owner_fail_no_write_and_repeat_none(self):
+        flags, stopped = (*LONG_HOLD, "--shutdown-delay", "0s"), threading.Event()
+        nodes = [self.node(name, *flags, "--store-window", "0", port=free_port()) for name in "ab"]
+        nodes[0].ask("PUT", STREAM, b"")
+
+        def write(node, name):
+            lines = []
+            while not stopped.is_set():
+                lines.append(b"%s %d\n" % (name, len(lines)))
+                answer = node.ask("POST", STREAM, lines[-1])
+                self.assertEqual(answer.status, 204, answer.body)
+            return lines
+
+        written = []
+        for turn in range(3):
+            standby, owner = sorted(nodes, key=is_ready)
+            with concurrent.futures.ThreadPoolExecutor() as pool:
+                stopped.clear()
+                writers = [pool.submit(write, standby, b"%d.%d" % (turn, no)) for no in range(4)]
+                try:
+                    size = len(b"".join(written)) + 100
+                    wait_until("writes", lambda n=owner, at=size: len(read_all(n, STREAM)) > at)
+                    self.assertEqual(owner.stop(), 0)
+                    owner.start()
+                    wait_until("an owner", lambda: any(map(is_ready, nodes)))
+                finally:
+                    stopped.set()
+            written += [line for writer in writers for line in writer.result()]
+        self.assertCountEqual(read_all(nodes[0], STREAM).splitlines(keepends=True), written)
+
+    def test_another_server_at_the_address_of_the_owner_gets_no_request(self):
+        owner = self.node("a", "--access-log")
+        redirecting = self.node("b", "--store-timeout", "300ms", "--redirect")
+        wait_until("its first check", lambda: "OPTIONS" in owner.log())
+        standby = self.node("c", "--store-timeout", "300ms")
+        self.assertEqual(standby.ask("PUT", STREAM).status, 201)
+        owner.kill()
+        for name, flags in [("alone", ()), ("cluster", ("--durable-in", self.url + "-other"))]:
+            stranger = self.serve(name, *flags, port=owner.port)
+            for node, method in [(standby, "PUT"), (standby, "GET"), (redirecting, "PUT")]:
+                self.assert_unavailable(node.ask(method, STREAM), "not-applied", "not the owner")
+            self.assertEqual(stranger.ask("GET", STREAM).status, 404)
+            stranger.kill()
+
+    def test_a_draining_owner_answers_on_an_idle_connection_of_a_standby(self):
+        owner = self.node("a")
+        standby = self.begin(owner, "OPTIONS", "/", {"Headwater-Store": "0"})
+        client = self.begin(owner, "OPTIONS", "/")
+        epochs = [Answer(it.getresponse())["headwater-epoch"] for it in (standby, client)]
+        self.assertEqual(epochs, ["0", None])
+        owner.terminate()
+        self.assertRegex(standby.sock.recv(999), rb'(?s)^HTTP/1.1 503 .*"effect":"not-applied"')
+        self.assertEqual(client.sock.recv(999), b"")
+
+    def test_only_a_write_that_was_not_applied_is_sent_again_also_to_an_older_release(self):
+        peer = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Peer)
+        peer.is_owner, peer.bodies, peer.block_on_close = False, [], False
+        threading.Thread(target=peer.serve_forever, args=[0.05], daemon=True).start()
+        self.addCleanup(peer.server_close)
+        self.addCleanup(peer.shutdown)
+        self.node("a", "--advertise-url", f"http://127.0.0.1:{peer.server_port}").kill()
+        hasty, standby = self.node("b", "--store-timeout", "300ms"), self.node("c", *LONG_HOLD)
+        self.assert_unavailable(hasty.ask("POST", STREAM, b"x"), "not-applied", "not the owner")
+        self.assertEqual(peer.bodies, [])
+
+        peer.is_owner = True
+        for code, effect, size, status, attempts in [
+            ("UNAVAILABLE", "not-applied", 0, 204, 2),
+            ("UNAVAILABLE", "not-applied", MIB, 204, 2),
+            ("UNAVAILABLE", "not-applied", 5 * MIB, 503, 1),
+            ("UNAVAILABLE", "unknown", 1, 503, 1),
+            ("OVERLOADED", "not-applied", 1, 503, 1),
+        ]:
+            peer.script = [(503, {"code": code, "effect": effect, "title": ""}), (204,)]
+            peer.bodies, body = [], os.urandom(size)
+            self.assertEqual(standby.ask("POST", STREAM, body).status, status)
+            self.assertTrue(peer.bodies == [body] * attempts, (code, effect, size))
+
+
+class Limits(StandbyTest):
+    def follow(self, node):
+        """Opens live reads until one is refused. Returns them, and the refusal."""
+        paths = [f"{STREAM}?offset=now&live=sse", "/-/changes/demo?after=now&live=sse"]
+        readers = []
+        for no in range(200):
+            response = self.begin(node, "GET", paths[no % 2]).getresponse()
+            self.addCleanup(response.close)
+            if response.status != 200:
+                return readers, json.loads(response.read())
+            readers.append(response)
+        self.fail("no reader was refused")
+
+    def test_live_readers_leave_connections_for_other_requests(self):
+        self.node("a").ask("PUT", STREAM, b"")
+        for standby, setting in [
+            (self.node("b", open_files=400), "ulimit -n"),
+            (self.node("c", "--max-connections", "16"), "max-live-readers"),
+        ]:
+            readers, refusal = self.follow(standby)
+            self.assertEqual((refusal["code"], refusal["limit_name"]), ("OVERLOADED", setting))
+            self.assertEqual(refusal["limit"], len(readers))
+            poll = f"{STREAM}?offset=-1&live=long-poll"
+            self.assertEqual(standby.ask("GET", poll).status, 503)
+            self.assertEqual(standby.ask("POST", STREAM, b"x").status, 204)
+            self.assertEqual(standby.ask("GET", STREAM).status, 200)
+            readers[0].close()
+            wait_until("room", lambda node=standby, path=poll: node.ask("GET", path).status == 200)
 
 
 class Promotion(StandbyTest):

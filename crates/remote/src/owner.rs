@@ -73,6 +73,11 @@ impl Owner {
         self.claim.version.epoch
     }
 
+    /// The id of the store.
+    pub fn store_id(&self) -> u128 {
+        self.claim.version.store_id
+    }
+
     /// The permission to answer requests.
     pub fn lease(&self) -> &Lease {
         &self.lease

@@ -8,12 +8,18 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
+use std::time::{Duration, Instant};
 
 use headwater_remote::Client;
-use tokio::sync::watch;
+use parking_lot::Mutex;
+use tokio::sync::{SetOnce, watch};
 
 use crate::engine::Engine;
 use crate::node_url::NodeUrl;
+
+/// A standby counts as connected to the cluster for this long after it has reached an owner. That
+/// outlasts a take-over.
+pub(crate) const CONTACT_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// This node's view of its cluster.
 pub(crate) struct Cluster {
@@ -21,9 +27,21 @@ pub(crate) struct Cluster {
     pub(crate) url: NodeUrl,
     /// Set when the store has passed its probe.
     pub(crate) client: OnceLock<Arc<Client>>,
+    /// Set when this node has first tried to reach an owner.
+    pub(crate) first_check: SetOnce<()>,
+    /// Whether this node has answered a readiness check with 200 as a standby.
+    pub(crate) was_ready: AtomicBool,
     role: watch::Sender<Role>,
+    owner_reached_at: Mutex<Option<Instant>>,
     reaches_store: AtomicBool,
     engine: OnceLock<Arc<Engine>>,
+}
+
+/// An epoch of a store. It has one owner.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) struct Claim {
+    pub(crate) store: u128,
+    pub(crate) epoch: u64,
 }
 
 /// The role of this node.
@@ -31,8 +49,8 @@ pub(crate) struct Cluster {
 pub(crate) enum Role {
     /// It has not read the store yet.
     Starting,
-    /// Another node has claimed `epoch`. `owner` is `None` if there is no valid URL.
-    Standby { epoch: u64, owner: Option<NodeUrl> },
+    /// Another node has made `claim`. `owner` is `None` if there is no valid URL.
+    Standby { claim: Claim, owner: Option<NodeUrl> },
     /// It has claimed `epoch`, and restores the state.
     TakingOver { epoch: u64 },
     /// It serves. This is final.
@@ -43,7 +61,8 @@ impl Role {
     /// The newest epoch that a node knows before it serves.
     pub(crate) fn epoch(&self) -> Option<u64> {
         match self {
-            Self::Standby { epoch, .. } | Self::TakingOver { epoch } => Some(*epoch),
+            Self::Standby { claim, .. } => Some(claim.epoch),
+            Self::TakingOver { epoch } => Some(*epoch),
             Self::Starting | Self::Owner => None,
         }
     }
@@ -52,8 +71,17 @@ impl Role {
 impl Cluster {
     pub(crate) fn new(url: NodeUrl) -> Arc<Self> {
         let (role, reaches_store) = (watch::Sender::new(Role::Starting), AtomicBool::new(true));
-        let (client, engine) = Default::default();
-        Arc::new(Self { url, client, role, reaches_store, engine })
+        let (client, first_check, was_ready, owner_reached_at, engine) = Default::default();
+        Arc::new(Self {
+            url,
+            client,
+            first_check,
+            was_ready,
+            role,
+            owner_reached_at,
+            reaches_store,
+            engine,
+        })
     }
 
     pub(crate) fn role(&self) -> Role {
@@ -77,6 +105,15 @@ impl Cluster {
 
     pub(crate) fn set_reaches_store(&self, reaches: bool) {
         self.reaches_store.store(reaches, Ordering::Relaxed);
+    }
+
+    /// Whether an owner has answered this node within the last `period`.
+    pub(crate) fn has_reached_owner(&self, period: Duration) -> bool {
+        self.owner_reached_at.lock().is_some_and(|at| at.elapsed() < period)
+    }
+
+    pub(crate) fn note_owner_reached(&self) {
+        *self.owner_reached_at.lock() = Some(Instant::now());
     }
 
     /// The engine, once this node is the owner.

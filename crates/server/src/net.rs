@@ -20,7 +20,7 @@ use std::convert::Infallible;
 use std::future::poll_fn;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::Poll;
 use std::time::Duration;
 
@@ -50,7 +50,7 @@ pub(crate) use self::worker::{Workers, count};
 use crate::certificates::Current;
 use crate::http::{
     App, CLOSE, ConnectionSignals, DetachedBody, Peer, Reply, SendfileBody, allow_sendfile,
-    header_elements, health, skip,
+    closing_response, header_elements, health, is_owner_check, skip,
 };
 use crate::metrics::OpenGuard;
 
@@ -178,10 +178,10 @@ async fn speak(
                 http2::Ended::Cut => ConnectionOutcome::Cut(io),
             }
         }
-        Opened::Probe(socket, probe) => {
+        Opened::Probe(socket, probe, query) => {
             let has_certificate = tls.is_none_or(|tls| tls.borrow().is_ready());
             ConnectionOutcome::Over(
-                answer_probe(app.current(), socket, probe, has_certificate).await,
+                Box::pin(answer_probe(app.current(), socket, probe, &query, has_certificate)).await,
             )
         }
         Opened::Refused(io) => ConnectionOutcome::Over(io),
@@ -194,11 +194,15 @@ async fn answer_probe(
     app: &App,
     mut socket: TimeoutSocket,
     probe: Probe,
+    query: &str,
     has_certificate: bool,
 ) -> Io {
     let ((status, message), has_body) = match probe {
         Probe::Health { has_body } => (health::alive_state(), has_body),
-        Probe::Readiness { has_body } => (health::ready_state(app, has_certificate), has_body),
+        Probe::Readiness { has_body } => {
+            let state = health::ready_state(app, Some(query), has_certificate).await;
+            (state.unwrap_or_else(health::refusal_state), has_body)
+        }
     };
     let message = message.to_string();
     let body = if has_body { &*message } else { "" };
@@ -262,7 +266,7 @@ async fn requests(
     peer: Option<Peer>,
     connection_permit: &ConnectionPermit,
 ) -> Http1Outcome {
-    let rest = Mutex::new(None);
+    let (rest, is_of_standby) = (Mutex::new(None), AtomicBool::new(false));
     // A file in an object store could block the worker in `sendfile`.
     let may_sendfile = io.is_plain() && app.config.store.durable_in.is_none();
     let service = service_fn(|mut request: Request<Incoming>| {
@@ -275,6 +279,9 @@ async fn requests(
         }
         // The real request follows a preflight or the ping of a standby, on the same connection.
         let stays_open = is_closing && request.method() == Method::OPTIONS;
+        if is_owner_check(&request) {
+            is_of_standby.store(true, Ordering::Relaxed);
+        }
         let is_live = is_live(&request);
         let in_chunks = !is_live || takes_chunks(&request);
         if is_live {
@@ -298,7 +305,7 @@ async fn requests(
         })
     });
     let mut connection = builder(app).serve_connection(TokioIo::new(io), service);
-    let mut shutting_down = false;
+    let (mut shutting_down, mut is_drained) = (false, false);
     poll_fn(|cx| {
         if state.is_overdue() {
             return Poll::Ready(());
@@ -321,7 +328,8 @@ async fn requests(
                 return Poll::Pending;
             }
             Poll::Ready(Err(error)) => tracing::debug!(%error, "a connection failed"),
-            Poll::Pending | Poll::Ready(Ok(())) => {}
+            Poll::Ready(Ok(())) => is_drained = *app.draining.borrow() && !signals.is_done(),
+            Poll::Pending => {}
         }
         Poll::Ready(())
     })
@@ -336,6 +344,10 @@ async fn requests(
         }
         (Some((DetachedBody::Lent(page), _)), Io::Plain(socket)) => {
             return Http1Outcome::Lent(socket, page, read_buf);
+        }
+        (_, mut io) if is_drained && is_of_standby.into_inner() && state.has_answered() => {
+            drop(tokio::time::timeout(SHUTDOWN, io.write_all(&closing_response())).await);
+            ConnectionOutcome::Done(io)
         }
         (_, io) => ConnectionOutcome::Done(io),
     })

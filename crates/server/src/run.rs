@@ -112,6 +112,8 @@ pub(crate) fn run_until(
         None => start.run_local(&runtime, ready, shutdown),
         Some(url) => start.run_in_cluster(url, &runtime, ready, shutdown()?),
     };
+    // A standby's lookup of the owner's host cannot be cancelled.
+    runtime.shutdown_background();
     // Last, since no client waits for traces.
     traces.finish();
     served

@@ -173,6 +173,28 @@ pub fn busiest(raw: Option<&str>) -> Result<(BusyBy, u32), Invalid> {
     Ok((by, limit.map_or(Ok(BUSIEST), |text| page_limit(&text))?))
 }
 
+/// The nodes of a cluster that a readiness check accepts.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ReadyRole {
+    /// The node that serves from its own state.
+    Owner,
+    /// Nodes that pass requests on.
+    Standby,
+    /// Both.
+    Any,
+}
+
+/// Parses the `role` of a readiness check.
+pub fn ready_role(raw: Option<&str>) -> Result<ReadyRole, Invalid> {
+    let [role] = parameters(raw, ["role"])?;
+    match role.as_deref() {
+        None => Ok(ReadyRole::Owner),
+        Some("standby") => Ok(ReadyRole::Standby),
+        Some("any") => Ok(ReadyRole::Any),
+        Some(other) => Err(malformed("role", "any or standby", other)),
+    }
+}
+
 /// The `record` parameter of a publish or a retention, if there is one. It cannot be `now`.
 pub fn boundary_record(raw: Option<&str>) -> Result<Option<u64>, Invalid> {
     let [record] = parameters(raw, ["record"])?;

@@ -1,15 +1,19 @@
 //! Version and health checks, for operators and load balancers.
 
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
+use headwater_core::wire::query::{self, ReadyRole};
 use headwater_storage::Kind;
 use http::StatusCode;
 use serde_json::{Value, json};
 
 use super::App;
-use super::respond::{self, Reply};
-use crate::cluster::{Cluster, Role};
+use super::respond::{self, Answer, Failure, Reply};
+use crate::cluster::{CONTACT_TIMEOUT, Cluster, Role};
+
+/// How long a readiness check waits for a new standby's first attempt to reach the owner.
+const FIRST_CHECK_WAIT: Duration = Duration::from_millis(500);
 
 /// `GET /` and `GET /-/version`.
 pub(super) fn version() -> Reply {
@@ -30,41 +34,71 @@ pub(crate) fn alive_state() -> (StatusCode, Value) {
 
 /// `GET /-/readyz`: 200 if the disk accepts new data and the server is not draining. 503 names the
 /// reason. Only a standby listens before recovery.
-pub(super) fn ready(app: &Arc<App>) -> Reply {
-    let (code, body) = ready_state(app, true);
-    respond::json(code, &body)
+pub(super) async fn ready(app: &App, query: Option<&str>) -> Answer {
+    let (code, body) = ready_state(app, query, true).await?;
+    Ok(respond::json(code, &body))
 }
 
 /// Status and body of `/-/readyz`. A server without its first certificate is not ready.
-pub(crate) fn ready_state(app: &App, has_certificate: bool) -> (StatusCode, Value) {
+pub(crate) async fn ready_state(
+    app: &App,
+    query: Option<&str>,
+    has_certificate: bool,
+) -> Result<(StatusCode, Value), Failure> {
+    let wanted = query::ready_role(query)?;
+    let cluster = app.standby.as_ref().map(|standby| &*standby.cluster);
+    let forwards = match cluster {
+        Some(cluster) if wanted != ReadyRole::Owner => forwards(app, cluster).await,
+        _ => false,
+    };
     let draining = app.is_stopping.load(Ordering::Relaxed) || *app.draining.borrow();
     let (disk, disk_status) = match app.engine.store().check_writable() {
         Ok(()) => ("writable", "ready"),
         Err(error) if error.kind == Kind::Full => ("full", "disk_full"),
         Err(_) => ("failed", "disk_failed"),
     };
-    let status = if draining {
-        "draining"
-    } else if !has_certificate {
-        "no_certificate"
-    } else if let Some(standby) = &app.standby {
-        standby_status(&standby.cluster)
-    } else if !app.engine.reaches_store() {
-        "store_unavailable"
-    } else {
-        disk_status
+    let (status, is_ready) = match cluster {
+        _ if draining => ("draining", false),
+        _ if !has_certificate => ("no_certificate", false),
+        Some(cluster) => match standby_status(cluster) {
+            "standby" if wanted != ReadyRole::Owner && !forwards => ("owner_unreachable", false),
+            status => (status, forwards),
+        },
+        None if wanted == ReadyRole::Standby => ("owner", false),
+        None if !app.engine.reaches_store() => ("store_unavailable", false),
+        None => (disk_status, disk_status == "ready"),
     };
-    let code = if status == "ready" { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
-    let recovered = !app.is_standby();
+    let code = if is_ready { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
+    let recovered = cluster.is_none();
     let mut body =
         json!({ "status": status, "recovered": recovered, "disk": disk, "draining": draining });
-    if let Some(role) = app.standby.as_ref().map(|standby| standby.cluster.role()) {
+    if let Some(cluster) = cluster {
+        cluster.was_ready.fetch_or(is_ready, Ordering::Relaxed);
+        let role = cluster.role();
         body["epoch"] = role.epoch().into();
         if let Role::Standby { owner: Some(owner), .. } = role {
             body["owner"] = owner.to_string().into();
         }
     }
-    (code, body)
+    Ok((code, body))
+}
+
+/// Status and body for a health check that is refused.
+pub(crate) fn refusal_state(failure: Failure) -> (StatusCode, Value) {
+    let (problem, _headers) = failure.into_problem(None);
+    (problem.status, serde_json::from_slice(&problem.to_json()).unwrap_or_default())
+}
+
+/// Whether a standby gets requests to an owner, at the latest after a take-over.
+async fn forwards(app: &App, cluster: &Cluster) -> bool {
+    if let Role::Standby { owner, .. } = cluster.role() {
+        // A redirect needs no route from this node to the owner.
+        if app.config.store.redirect && owner.is_some() && cluster.reaches_store() {
+            return true;
+        }
+        drop(tokio::time::timeout(FIRST_CHECK_WAIT, cluster.first_check.wait()).await);
+    }
+    cluster.has_reached_owner(CONTACT_TIMEOUT)
 }
 
 fn standby_status(cluster: &Cluster) -> &'static str {

@@ -86,7 +86,7 @@ pub(crate) use router::names as route_names;
 use router::{Call, Permission, RouteNo};
 pub(crate) use sendfile::{SendfileBody, SendfilePart, allow_sendfile};
 pub(crate) use signals::ConnectionSignals;
-pub(crate) use standby::Standby;
+pub(crate) use standby::{Standby, closing_response, is_owner_check};
 #[cfg(test)]
 pub(crate) use unread::UNREAD_BYTES_MAX;
 pub(crate) use unread::{UnreadBodies, UnreadBody};
@@ -282,9 +282,7 @@ impl App {
         async move {
             let mut route = None;
             let answer = match validation::validate(&mut head) {
-                Ok(()) if head.method == Method::OPTIONS => {
-                    Ok(respond::status(StatusCode::NO_CONTENT))
-                }
+                Ok(()) if head.method == Method::OPTIONS => Ok(self.options(&head.headers)),
                 Ok(()) => self.route(&mut head, &mut body, &mut route).await,
                 Err(failure) => Err(failure),
             };

@@ -143,7 +143,10 @@ impl RequestBody {
     pub(super) fn declared_len(&self) -> Option<u64> {
         match &self.source {
             Source::Empty => Some(0),
-            Source::Http1(body) => body.size_hint().exact(),
+            Source::Http1(body) => {
+                let early = self.early.iter().flatten().next().map_or(0, Bytes::len);
+                body.size_hint().exact().map(|rest| rest + early as u64)
+            }
             Source::Http2(source) => source.declared_len,
         }
     }
@@ -151,6 +154,13 @@ impl RequestBody {
     /// The number of bytes read so far.
     pub(super) fn received(&self) -> u64 {
         self.received
+    }
+
+    /// Returns all bytes that were read so far, so that the body can be read again.
+    pub(super) fn put_back(&mut self, bytes: Bytes) {
+        if !bytes.is_empty() {
+            self.early = Some(Ok(bytes));
+        }
     }
 
     /// Whether the whole body was read.
@@ -181,6 +191,7 @@ impl RequestBody {
         }
         loop {
             let data = match &mut self.source {
+                _ if self.is_over => None,
                 Source::Empty => None,
                 Source::Http1(body) => ready!(poll_http1(body, cx)),
                 Source::Http2(source) => match source.stream.poll_data(cx) {
@@ -467,7 +478,12 @@ impl App {
 
     /// Extends the permit to the bytes that have arrived, not to the declared length. It never
     /// exceeds `limit`.
-    fn widen(&self, share: &mut BodyMemory, arrived: usize, limit: u64) -> Result<(), Failure> {
+    pub(super) fn widen(
+        &self,
+        share: &mut BodyMemory,
+        arrived: usize,
+        limit: u64,
+    ) -> Result<(), Failure> {
         let units = share.as_ref().map_or(0, OwnedSemaphorePermit::num_permits) as u64;
         let held = UNCOUNTED_BYTES + units * BUDGET_UNIT;
         let missing = (arrived as u64).saturating_sub(held);

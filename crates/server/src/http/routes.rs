@@ -595,10 +595,14 @@ pub(super) static ROUTES: &[Route] = &[
         name: "ready",
         permission: Permission::Nothing,
         latency: LatencyClass::Other,
-        handler: Handler::Server(|call| Box::pin(ready(Ok(health::ready(call.app))))),
+        handler: Handler::Server(|call| Box::pin(health::ready(call.app, call.head.uri.query()))),
         docs: Docs {
             id: "Ready",
             summary: "Whether the server takes requests",
+            query: &[(
+                "role",
+                "any: a standby that reaches the owner is ready too. standby: only that.",
+            )],
             success: &[(200, Some(JSON)), (503, Some(JSON))],
             ..NO_DOCS
         },

@@ -5,12 +5,16 @@
 //! [`App::current`] is a second `App` with the real engine. Both share all limits, and connections
 //! stay open.
 
+mod connection;
 mod forward;
 mod headers;
+mod identity;
+mod monitor;
 mod pool;
 mod response;
 mod upload;
 
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 
 use headwater_core::access::{Action, Subject};
@@ -20,6 +24,7 @@ use http::request::Parts;
 use tokio::time::Instant;
 
 use self::forward::{Forwarded, Forwarder};
+pub(crate) use self::identity::{closing_response, is_owner_check};
 use self::pool::Pool;
 use super::respond::Reply;
 use super::router;
@@ -74,6 +79,12 @@ impl App {
         if let Some(standby) = &self.standby {
             standby.cluster.wait_for(condition).await;
         }
+    }
+
+    /// Whether a load balancer may send requests to this node.
+    pub(crate) fn may_have_been_ready(self: &Arc<Self>) -> bool {
+        let standby = self.current().standby.as_ref();
+        standby.is_none_or(|standby| standby.cluster.was_ready.load(Ordering::Relaxed))
     }
 
     /// Closes the connections to the owner that were not used recently.

@@ -70,6 +70,11 @@ impl ConnectionState {
         self.is_at(Stage::Idle) || self.is_at(Stage::ReadingHead)
     }
 
+    /// Whether each request that has reached a handler has a complete response.
+    pub(super) fn has_answered(&self) -> bool {
+        self.is_idle() || self.is_at(Stage::Flushing)
+    }
+
     /// Called when a part of a request head has arrived. An idle connection is then reading.
     pub(super) fn head_begun(&self) {
         if self.is_at(Stage::Idle) {

@@ -20,12 +20,17 @@ const BEGINNING_BYTES_MAX: usize = 16;
 
 /// The health checks that are answered over plain HTTP on a TLS port. Monitoring then needs no
 /// certificate, and works before the server has one. The responses contain no secrets.
-const PROBES: [(&[u8], Probe); 4] = [
+const PROBES: [(&[u8], Probe); 6] = [
     (b"GET /-/healthz ", Probe::Health { has_body: true }),
     (b"GET /-/readyz ", Probe::Readiness { has_body: true }),
+    (b"GET /-/readyz?", Probe::Readiness { has_body: true }),
+    (b"HEAD /-/readyz?", Probe::Readiness { has_body: false }),
     (b"HEAD /-/healthz ", Probe::Health { has_body: false }),
     (b"HEAD /-/readyz ", Probe::Readiness { has_body: false }),
 ];
+
+/// The longest request line of such a check, in bytes.
+const PROBE_LINE_BYTES_MAX: usize = 256;
 
 /// A health check over plain HTTP on a TLS port.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -47,8 +52,8 @@ const PLAIN_HTTP: &str = "HTTP/1.1 400 Bad Request\r\nContent-Type: text/plain\r
 pub(super) enum Opened {
     Http1(Io),
     Http2(Io),
-    /// A plain HTTP health check on a TLS port.
-    Probe(TimeoutSocket, Probe),
+    /// A plain HTTP health check on a TLS port, with its query.
+    Probe(TimeoutSocket, Probe, String),
     /// A client with another protocol, which has got an error response if possible.
     Refused(Io),
     /// The connection has ended.
@@ -93,13 +98,31 @@ async fn begins_with<T: Copy>(
     }
 }
 
+/// The query in the request line with which the input begins. `None` if the line is too long.
+async fn query(socket: &TcpStream) -> std::io::Result<Option<String>> {
+    let mut line = [0; PROBE_LINE_BYTES_MAX];
+    loop {
+        let read = socket.peek(&mut line).await?;
+        let text = String::from_utf8_lossy(&line[..read]);
+        if let [_method, target, _rest] = text.splitn(3, ' ').collect::<Vec<_>>()[..] {
+            return Ok(Some(target.split_once('?').map_or("", |(_, query)| query).to_owned()));
+        }
+        if read == line.len() || socket.ready(Interest::READABLE).await?.is_read_closed() {
+            return Ok(None);
+        }
+        tokio::time::sleep(REST).await;
+    }
+}
+
 async fn secure(mut socket: TimeoutSocket, current: &Current) -> Opened {
     let mut first = [0];
     match socket.socket().peek(&mut first).await {
         // A TLS handshake begins with byte 22, an HTTP request with its method.
         Ok(1) if first[0].is_ascii_uppercase() => {
-            if let Ok(Some(probe)) = begins_with(socket.socket(), &PROBES).await {
-                return Opened::Probe(socket, probe);
+            if let Ok(Some(probe)) = begins_with(socket.socket(), &PROBES).await
+                && let Ok(Some(query)) = query(socket.socket()).await
+            {
+                return Opened::Probe(socket, probe, query);
             }
             let _gone = socket.write_all(PLAIN_HTTP.as_bytes()).await.is_err();
             return Opened::Refused(Io::Plain(socket));

@@ -14,7 +14,7 @@ use tokio::sync::watch;
 use super::backend::{Backend, Starter, lock, unusable};
 use super::error::RunError;
 use super::store_tasks::StoreTasks;
-use crate::cluster::{Cluster, Role};
+use crate::cluster::{Claim, Cluster, Role};
 use crate::engine::Remote;
 use crate::node_url::NodeUrl;
 use crate::random;
@@ -93,7 +93,8 @@ impl Candidate {
     /// Lets requests go to the owner, sleeps for the poll interval, and reads its heartbeat.
     pub(super) fn watch(&mut self) -> Result<(), RunError> {
         let (epoch, owner) = self.standby.newest().map_or((0, ""), |it| (it.epoch, &it.url));
-        if self.cluster.set_role(&Role::Standby { epoch, owner: NodeUrl::parse(owner) }) {
+        let claim = Claim { store: self.standby.newest().map_or(0, |it| it.store_id), epoch };
+        if self.cluster.set_role(&Role::Standby { claim, owner: NodeUrl::parse(owner) }) {
             tracing::info!(owner, epoch, "standing by");
         }
         thread::sleep(self.client.settings().poll_interval());

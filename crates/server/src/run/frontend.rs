@@ -105,6 +105,7 @@ impl Frontend {
                 () = accepting => {}
                 () = follow(self.certificates, self.reload) => {}
                 () = announce(app, tls, ready) => {}
+                () = app.monitor_owner() => {}
                 () = watch_for_pauses(&app.metrics) => {}
                 () = watch_lease(app, &self.drain), if app.config.store.durable_in.is_some() => {}
             }
@@ -168,8 +169,7 @@ async fn announce(app: &App, tls: Option<Current>, ready: impl FnOnce(SocketAddr
 async fn until_drain(app: &Arc<App>, shutdown: &mut ShutdownSignal) -> bool {
     let delay = app.config.shutdown_delay;
     let kind = shutdown.next().await;
-    // A standby has never been ready.
-    if kind != ShutdownKind::Delayed || delay.is_zero() || app.current().is_standby() {
+    if kind != ShutdownKind::Delayed || delay.is_zero() || !app.may_have_been_ready() {
         return false;
     }
     tracing::info!(?delay, "shutdown requested: not ready, requests are still served");

@@ -436,6 +436,9 @@ fn who_watches_over_the_server_needs_no_certificate() {
     for (path, status, text) in [
         ("/-/healthz", 200, r#"{"status":"ok"}"#),
         ("/-/readyz", 200, r#""status":"ready""#),
+        ("/-/readyz?role=any", 200, r#""status":"ready""#),
+        ("/-/readyz?role=standby", 503, r#""status":"owner""#),
+        ("/-/readyz?role=leader", 400, "any or standby"),
         ("/-/version", 400, "https:"),
         ("/-/readyzz", 400, "https:"),
     ] {

@@ -1,5 +1,6 @@
 //! Passes one request on to the owner. While there is no owner that can be reached, the request is
-//! held for a limited time. A read may be sent several times, a write only once.
+//! held for a limited time. A read may be sent several times. A write is sent again only if the
+//! owner has answered that it has not applied it.
 
 use std::error::Error;
 use std::sync::Arc;
@@ -13,9 +14,12 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use super::super::respond::{self, Failure, Reply};
 use super::super::{App, ConnectionSignals, RequestBody, is_get};
-use super::pool::{Connection, Pool};
+use super::connection::Connection;
+use super::pool::{Permit, Pool};
+use super::upload::BodyCopy;
 use super::{headers, response, upload};
-use crate::cluster::{Cluster, Role};
+use crate::cluster::{CONTACT_TIMEOUT, Claim, Cluster, Role};
+use crate::limits::LiveReaderPermit;
 use crate::node_url::NodeUrl;
 
 /// The pause between two attempts with the same owner.
@@ -46,10 +50,20 @@ pub(super) enum Forwarded {
 enum Failed {
     /// The owner has got nothing.
     Unsent(String),
+    /// The owner has answered that it cannot serve, and has applied nothing.
+    Declined(String),
     /// The owner may have got the request.
     Unanswered(String),
     /// This node refuses the request.
     Refused(Failure),
+}
+
+/// What a request keeps from one attempt to the next.
+struct Held<'a> {
+    body: &'a mut RequestBody,
+    copy: BodyCopy,
+    /// A live read also takes a connection of this node's own clients.
+    reader: Option<Arc<LiveReaderPermit>>,
 }
 
 impl Forwarder<'_> {
@@ -57,16 +71,28 @@ impl Forwarder<'_> {
         let is_read = is_get(&self.head.method);
         // The body of a read has no meaning, and could not be sent again.
         let body = if is_read { &mut RequestBody::empty() } else { body };
+        let reader = self.is_live.then(|| self.app.live_permit(self.head).map(Arc::new));
+        let mut held = Held { body, copy: BodyCopy::default(), reader: reader.transpose()? };
         let mut deadline = None;
         loop {
-            let role = self.cluster.role();
-            let reason = match self.attempt(&role, body).await {
+            let (role, began) = (self.cluster.role(), Instant::now());
+            let reason = match self.attempt(&role, &mut held).await {
                 Ok(forwarded) => return Ok(forwarded),
                 Err(Failed::Refused(failure)) => return Err(failure),
                 Err(Failed::Unanswered(reason)) if !is_read => {
                     return Err(unavailable(&reason, Effect::Unknown));
                 }
-                Err(Failed::Unsent(reason) | Failed::Unanswered(reason)) => reason,
+                Err(Failed::Declined(reason)) if !held.copy.rewind(held.body) => {
+                    return Err(unavailable(&reason, Effect::NotApplied));
+                }
+                Err(Failed::Declined(reason)) if !self.is_live => {
+                    // The time that the owner has waited for the store counts.
+                    deadline.get_or_insert(began + self.hold_time());
+                    reason
+                }
+                Err(
+                    Failed::Unsent(reason) | Failed::Declined(reason) | Failed::Unanswered(reason),
+                ) => reason,
             };
             let deadline = *deadline.get_or_insert(Instant::now() + self.hold_time());
             tokio::select! {
@@ -89,14 +115,14 @@ impl Forwarder<'_> {
         if self.is_live { timeout.max(live) } else { timeout }
     }
 
-    async fn attempt(&self, role: &Role, body: &mut RequestBody) -> Result<Forwarded, Failed> {
-        let (epoch, owner) = match role {
+    async fn attempt(&self, role: &Role, held: &mut Held<'_>) -> Result<Forwarded, Failed> {
+        let (claim, owner) = match role {
             Role::Owner => return Ok(Forwarded::Promoted),
             Role::Standby { .. } if headers::is_from_standby(self.head) => {
                 let reason = "the owner's URL leads to a standby";
                 return Err(Failed::Refused(unavailable(reason, Effect::NotApplied)));
             }
-            Role::Standby { epoch, owner: Some(url) } if *url != self.cluster.url => (*epoch, url),
+            Role::Standby { claim, owner: Some(url) } if *url != self.cluster.url => (*claim, url),
             Role::Standby { .. } => {
                 return Err(Failed::Unsent("the owner has no URL other than this node's".into()));
             }
@@ -105,16 +131,18 @@ impl Forwarder<'_> {
             }
         };
         if self.redirects {
+            // Clients may have a route to the owner that this node lacks.
+            if self.cluster.has_reached_owner(CONTACT_TIMEOUT) {
+                self.pool.put(self.connect(claim, owner).await?);
+            }
             return Ok(Forwarded::Redirect(self.redirect(owner)));
         }
-        let connection = tokio::select! {
-            biased;
-            connection = self.connect(epoch, owner) => connection?,
-            reason = self.interrupted(epoch) => return Err(Failed::Unsent(reason.into())),
-        };
+        let permit = self.pool.permit(self.is_live).map_err(Failed::Refused)?;
+        let connection = self.connect(claim, owner).await?;
+        let epoch = connection.claim.epoch;
         tokio::select! {
             biased;
-            reply = self.exchange(connection, owner, body) => reply.map(Forwarded::Response),
+            reply = self.exchange(connection, permit, owner, held) => reply.map(Forwarded::Response),
             failure = self.cancelled(), if self.is_live => Err(Failed::Refused(failure)),
             reason = self.interrupted(epoch) => Err(Failed::Unanswered(reason.into())),
             () = sleep(self.app.config.response_max_duration) => {
@@ -131,26 +159,26 @@ impl Forwarder<'_> {
         reply
     }
 
-    async fn connect(&self, epoch: u64, owner: &NodeUrl) -> Result<Connection, Failed> {
-        if let Some(connection) = self.pool.take(epoch) {
+    /// A connection whose peer was checked to be the owner.
+    async fn connect(&self, claim: Claim, owner: &NodeUrl) -> Result<Connection, Failed> {
+        if let Some(connection) = self.pool.take(claim) {
             return Ok(connection);
         }
-        let permit = self.pool.permit().ok_or_else(|| {
-            let detail = "Connections to the owner use all file descriptors.";
-            let failure = Failure::busy(detail, self.app.shares.to_owner as u64);
-            Failed::Refused(failure.named("ulimit -n"))
-        })?;
-        let is_write = !is_get(&self.head.method);
-        // Boxed, since most requests do not need the memory of a handshake.
-        let connected = Box::pin(self.pool.connect(epoch, owner, is_write, permit)).await;
-        connected.map_err(|error| Failed::Unsent(format!("cannot connect to {owner}: {error}")))
+        tokio::select! {
+            biased;
+            // Boxed, since most requests do not need the memory of a handshake.
+            connected = Box::pin(self.pool.connect(owner, claim)) => connected
+                .map_err(|error| Failed::Unsent(format!("cannot connect to {owner}: {error}"))),
+            reason = self.interrupted(claim.epoch) => Err(Failed::Unsent(reason.into())),
+        }
     }
 
     async fn exchange(
         &self,
         mut connection: Connection,
+        permit: Permit,
         owner: &NodeUrl,
-        body: &mut RequestBody,
+        Held { body, copy, reader }: &mut Held<'_>,
     ) -> Result<Reply, Failed> {
         let mut request = Request::new(());
         *request.method_mut() = self.head.method.clone();
@@ -162,26 +190,35 @@ impl Forwarder<'_> {
         let response = tokio::select! {
             biased;
             response = connection.sender.try_send_request(request) => response,
-            Err(failure) = uploader.run(self.app, body) => return Err(Failed::Refused(failure)),
+            Err(failure) = uploader.run(self.app, body, copy) => {
+                return Err(Failed::Refused(failure));
+            }
         };
         let response = response.map_err(|mut error| match error.take_message() {
             Some(_request) => Failed::Unsent(broken(&error.into_error())),
             None => Failed::Unanswered(broken(&error.into_error())),
         })?;
-        let interrupted = self.interrupted(connection.epoch);
-        let pool = body.is_end().then(|| Arc::clone(self.pool));
-        let response = response.map(|body| response::pieces(body, connection, pool, interrupted));
+        self.cluster.note_owner_reached();
+        let interrupted = self.interrupted(connection.claim.epoch);
+        let (permits, pool) =
+            ((permit, reader.clone()), body.is_end().then(|| Arc::clone(self.pool)));
+        let response =
+            response.map(|body| response::pieces(body, connection, permits, pool, interrupted));
         let reply = response::reply(self.app, response, self.is_live).await;
-        reply.map_err(|error| Failed::Unanswered(broken(&error)))
+        let reply = reply.map_err(|error| Failed::Unanswered(broken(&error)))?;
+        response::declined(&self.head.method, &reply)
+            .map_or(Ok(reply), |it| Err(Failed::Declined(it)))
     }
 
     /// Resolves when the owner of `epoch` must not be waited for any longer, with the reason.
     fn interrupted(&self, epoch: u64) -> impl Future<Output = &'static str> + use<> {
         let (cluster, is_live) = (Arc::clone(self.cluster), self.is_live);
         let mut draining = self.app.draining.clone();
+        // The owner may be newer than this node's last look at the store.
+        let is_replaced = move |role: &Role| role.epoch().is_none_or(|newest| newest > epoch);
         async move {
             tokio::select! {
-                () = cluster.wait_for(|now| now.epoch() != Some(epoch)) => "the owner has changed",
+                () = cluster.wait_for(is_replaced) => "the owner has changed",
                 _ = draining.wait_for(|draining| *draining), if is_live => "this node stops",
             }
         }

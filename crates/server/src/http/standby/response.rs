@@ -6,14 +6,17 @@ use std::sync::Arc;
 use std::task::Poll;
 
 use futures_util::{TryStreamExt as _, stream};
-use http::{Response, header};
+use headwater_core::wire::problem::Effect;
+use http::{Method, Response, StatusCode, header};
 use http_body::Body as _;
 use hyper::body::Incoming;
+use serde_json::Value;
 
 use super::super::body::PIECE_BYTES_MAX;
-use super::super::{App, Body, Reply, Stream};
+use super::super::{App, Body, Reply, Stream, is_get};
+use super::connection::Connection;
 use super::headers::remove_hop_by_hop;
-use super::pool::{Connection, Pool};
+use super::pool::Pool;
 use crate::limits::SMALL_BYTES;
 
 /// The body of the owner's response.
@@ -23,15 +26,17 @@ pub(super) struct Pieces {
 }
 
 /// Reads `body` from `connection`, which goes to `pool` afterwards. The result ends with an error
-/// if the body breaks off, or if `interrupted` resolves while the owner sends nothing.
+/// if the body breaks off, or if `interrupted` resolves while the owner sends nothing. It
+/// keeps `permits` for as long as the connection.
 pub(super) fn pieces(
     mut body: Incoming,
     connection: Connection,
+    permits: impl Send + 'static,
     pool: Option<Arc<Pool>>,
     interrupted: impl Future<Output = &'static str> + Send + 'static,
 ) -> Pieces {
     let len = body.size_hint().exact();
-    let (mut connection, mut interrupted) = (Some(connection), Box::pin(interrupted));
+    let (mut connection, mut interrupted) = (Some((connection, permits)), Box::pin(interrupted));
     let stream = stream::poll_fn(move |cx| {
         if connection.is_none() {
             return Poll::Ready(None);
@@ -42,7 +47,7 @@ pub(super) fn pieces(
         let piece = frame.transpose().map_err(io::Error::other)?.and_then(|it| it.into_data().ok());
         // A body with a length is not polled again after its last byte.
         let unused = connection.take_if(|_| piece.is_none() || body.is_end_stream());
-        if let (Some(connection), Some(pool)) = (unused, &pool) {
+        if let (Some((connection, _permits)), Some(pool)) = (unused, &pool) {
             pool.put(connection);
         }
         Poll::Ready(piece.map(Ok))
@@ -69,4 +74,24 @@ pub(super) async fn reply(
         }
     };
     Ok(Response::from_parts(head, body))
+}
+
+/// The owner's reason, if `reply` shows that it cannot serve and that the request may be sent again.
+/// Refusals under overload are not meant: they must reach the client.
+pub(super) fn declined(method: &Method, reply: &Reply) -> Option<String> {
+    if reply.status() != StatusCode::SERVICE_UNAVAILABLE {
+        return None;
+    }
+    let body = match reply.body() {
+        // Without a body, the reason is unknown.
+        _ if method == Method::HEAD => return Some("it has answered 503".into()),
+        Body::Full(bytes) => bytes.to_vec(),
+        Body::Several(pieces) => pieces.iter().rev().flatten().copied().collect(),
+        _ => return None,
+    };
+    let problem: Value = serde_json::from_slice(&body).ok()?;
+    let is_repeatable = is_get(method) || problem["effect"] == Effect::NotApplied.as_str();
+    let title = problem["title"].as_str()?;
+    (problem["code"] == "UNAVAILABLE" && is_repeatable)
+        .then(|| format!("it has answered 503 ({title})"))
 }

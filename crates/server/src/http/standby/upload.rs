@@ -1,21 +1,25 @@
 //! Streams the body of a request to the owner, one piece at a time.
 //!
 //! The client's body is first read when the head is on its way, so an unsent request stays whole.
-//! With `Expect`, it is first read when the owner has answered `100 Continue`.
+//! With `Expect`, it is first read when the owner has answered `100 Continue`. A copy of the
+//! pieces allows another attempt if the owner has not applied the request.
 
 use std::convert::Infallible;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use http::{HeaderValue, Request, StatusCode, header};
 use http_body::Frame;
 use tokio::sync::{Notify, mpsc};
 
-use super::super::request_body::{BodyChunks, SizeLimit};
+use super::super::request_body::{BodyChunks, BodyMemory, SizeLimit};
 use super::super::respond::Failure;
 use super::super::{App, RequestBody};
+
+/// The longest copy of a body, in bytes.
+const COPY_BYTES_MAX: usize = 4 << 20;
 
 /// The body for the connection to the owner.
 pub(super) struct Upload {
@@ -30,6 +34,35 @@ pub(super) struct Upload {
 pub(super) struct Uploader {
     pieces: mpsc::Sender<Option<Bytes>>,
     wanted: Arc<Notify>,
+}
+
+/// The part of a body that an attempt has read.
+#[derive(Default)]
+pub(super) struct BodyCopy {
+    bytes: BytesMut,
+    memory: BodyMemory,
+    /// The part was too long, or the memory for bodies was used up.
+    is_lost: bool,
+}
+
+impl BodyCopy {
+    fn add(&mut self, app: &App, piece: &[u8]) {
+        let len = self.bytes.len() + piece.len();
+        let fits = !self.is_lost
+            && len <= COPY_BYTES_MAX
+            && app.widen(&mut self.memory, len, COPY_BYTES_MAX as u64).is_ok();
+        if fits {
+            self.bytes.extend_from_slice(piece);
+        } else {
+            *self = Self { is_lost: true, ..Self::default() };
+        }
+    }
+
+    /// Makes `body` unread again. Returns false if that is not possible.
+    pub(super) fn rewind(&mut self, body: &mut RequestBody) -> bool {
+        body.put_back(std::mem::take(&mut self.bytes).freeze());
+        !self.is_lost
+    }
 }
 
 /// Gives `request` a body with the framing of `body`.
@@ -58,12 +91,18 @@ pub(super) fn attach(mut request: Request<()>, body: &RequestBody) -> (Request<U
 
 impl Uploader {
     /// Passes `body` on until it ends, or the connection takes no more. The owner limits its size.
-    pub(super) async fn run(self, app: &App, body: &mut RequestBody) -> Result<(), Failure> {
+    pub(super) async fn run(
+        self,
+        app: &App,
+        body: &mut RequestBody,
+        copy: &mut BodyCopy,
+    ) -> Result<(), Failure> {
         self.wanted.notified().await;
         let mut chunks = BodyChunks::new(app, body, SizeLimit::fixed(u64::MAX));
         loop {
             let piece = chunks.next().await?;
             let is_end = piece.is_none();
+            copy.add(app, piece.as_deref().unwrap_or_default());
             if self.pieces.send(piece).await.is_err() || is_end {
                 return Ok(());
             }

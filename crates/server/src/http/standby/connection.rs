@@ -1,0 +1,114 @@
+//! One HTTP/1.1 connection to the owner.
+
+use std::future::poll_fn;
+use std::io;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::time::Duration;
+
+use http::{Response, request};
+use http_body::Body as _;
+use hyper::client::conn::http1::{Builder, SendRequest};
+use hyper_util::rt::TokioIo;
+use socket2::{SockRef, TcpKeepalive};
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::net::TcpStream;
+use tokio::sync::OwnedSemaphorePermit;
+use tokio::task::AbortHandle;
+use tokio_rustls::TlsConnector;
+use tokio_rustls::rustls::pki_types::ServerName;
+
+use super::super::RequestBody;
+use super::upload::{self, Upload};
+use crate::certificates::{Current, to_owner};
+use crate::cluster::Claim;
+use crate::node_url::NodeUrl;
+
+/// The interval of TCP keep-alive probes, and the time without an acknowledgement after which a
+/// connection fails. The owner does not change if only the network between the nodes is broken.
+const KEEP_ALIVE: Duration = Duration::from_secs(10);
+const SILENCE_MAX: Duration = Duration::from_secs(30);
+
+/// The largest buffer of a connection in each direction, in bytes.
+const BUFFER_BYTES_MAX: usize = 64 * 1024;
+
+/// The longest body of a response to [`Connection::ask`], in bytes.
+const ANSWER_BYTES_MAX: usize = 4 * 1024;
+
+/// A connection to the owner with `claim`. Dropping it closes it, which ends its request.
+pub(super) struct Connection {
+    pub(super) sender: SendRequest<Upload>,
+    pub(super) claim: Claim,
+    task: AbortHandle,
+}
+
+impl Connection {
+    /// Connects to `url`. `descriptor` is returned when the socket is closed.
+    pub(super) async fn open(
+        url: &NodeUrl,
+        claim: Claim,
+        tls: Option<&Current>,
+        descriptor: OwnedSemaphorePermit,
+    ) -> io::Result<Self> {
+        let socket = open_socket(url).await?;
+        if !url.is_https {
+            return Self::start(socket, claim, descriptor).await;
+        }
+        let name = ServerName::try_from(url.host().to_owned()).map_err(io::Error::other)?;
+        let config = tls.and_then(|tls| tls.borrow().to_owner());
+        let config = config.unwrap_or_else(|| Arc::new(to_owner::without_certificate()));
+        let socket = TlsConnector::from(config).connect(name, socket).await?;
+        Self::start(socket, claim, descriptor).await
+    }
+
+    async fn start(
+        socket: impl AsyncRead + AsyncWrite + Send + Unpin + 'static,
+        claim: Claim,
+        descriptor: OwnedSemaphorePermit,
+    ) -> io::Result<Self> {
+        let mut http1 = Builder::new();
+        let handshake = http1.max_buf_size(BUFFER_BYTES_MAX).handshake(TokioIo::new(socket));
+        let (sender, connection) = handshake.await.map_err(io::Error::other)?;
+        let task = tokio::spawn(async move {
+            let _reported_by_the_response = connection.await.is_err();
+            drop(descriptor);
+        });
+        Ok(Self { sender, claim, task: task.abort_handle() })
+    }
+
+    /// Waits until the connection takes a request. Fails if it is closed.
+    pub(super) async fn ready(&mut self) -> io::Result<()> {
+        self.sender.ready().await.map_err(io::Error::other)
+    }
+
+    /// Sends a request of this node, without a body, and reads the short response.
+    pub(super) async fn ask(&mut self, request: request::Builder) -> io::Result<Response<Vec<u8>>> {
+        let request = request.body(()).map_err(io::Error::other)?;
+        let (request, _no_body) = upload::attach(request, &RequestBody::empty());
+        self.ready().await?;
+        let response = self.sender.send_request(request).await.map_err(io::Error::other)?;
+        let ((head, mut body), mut bytes) = (response.into_parts(), Vec::new());
+        while let Some(frame) = poll_fn(|cx| Pin::new(&mut body).poll_frame(cx)).await {
+            bytes.extend(frame.map_err(io::Error::other)?.into_data().unwrap_or_default());
+            if bytes.len() > ANSWER_BYTES_MAX {
+                return Err(io::Error::other("the response is too long for a Headwater server"));
+            }
+        }
+        Ok(Response::from_parts(head, bytes))
+    }
+}
+
+impl Drop for Connection {
+    fn drop(&mut self) {
+        self.task.abort();
+    }
+}
+
+async fn open_socket(url: &NodeUrl) -> io::Result<TcpStream> {
+    let socket = TcpStream::connect((url.host(), url.port())).await?;
+    socket.set_nodelay(true)?;
+    let (options, probes) = (SockRef::from(&socket), TcpKeepalive::new());
+    options.set_tcp_keepalive(&probes.with_time(KEEP_ALIVE).with_interval(KEEP_ALIVE))?;
+    options.set_tcp_user_timeout(Some(SILENCE_MAX))?;
+    Ok(socket)
+}

@@ -1,0 +1,87 @@
+//! The check that a connection leads to the owner. An address proves nothing: the owner may have
+//! restarted as a standby, or another server may listen there.
+//!
+//! ```text
+//! OPTIONS /                      204 No Content
+//! Headwater-Store: <store id>    Headwater-Epoch: <epoch, or 0 if the node does not own that store>
+//! ```
+//! A connection ends with its process, so one check covers all its requests. The answer also shows
+//! that the owner runs: its kernel accepts connections while it is paused.
+
+use std::io;
+
+use headwater_core::wire::problem::MEDIA_TYPE;
+use http::{HeaderMap, HeaderName, Method, Request, StatusCode, header};
+use serde_json::Value;
+
+use super::super::App;
+use super::super::respond::{self, Failure, Reply};
+use super::connection::Connection;
+use crate::cluster::Claim;
+use crate::engine::Remote;
+use crate::node_url::NodeUrl;
+
+const STORE: HeaderName = HeaderName::from_static("headwater-store");
+const EPOCH: HeaderName = HeaderName::from_static("headwater-epoch");
+
+impl App {
+    /// The response to `OPTIONS`: to a preflight, or to the check of a standby.
+    pub(in crate::http) fn options(&self, headers: &HeaderMap) -> Reply {
+        let mut reply = respond::status(StatusCode::NO_CONTENT);
+        if let Some(store) = headers.get(STORE) {
+            let store = store.to_str().ok().and_then(|id| u128::from_str_radix(id, 16).ok());
+            let epoch = match self.engine.remote() {
+                Some(Remote::Owner(owner))
+                    if store == Some(owner.store_id()) && !owner.lease().has_ended() =>
+                {
+                    owner.epoch()
+                }
+                _ => 0,
+            };
+            respond::insert(reply.headers_mut(), EPOCH, epoch);
+        }
+        reply
+    }
+}
+
+/// Whether a request is the check of a standby.
+pub(crate) fn is_owner_check<B>(request: &Request<B>) -> bool {
+    request.method() == Method::OPTIONS && request.headers().contains_key(STORE)
+}
+
+/// The last bytes that a draining server sends on an idle connection of a standby. A request that
+/// crosses the close gets them as its response, which proves that it was not applied.
+pub(crate) fn closing_response() -> Vec<u8> {
+    let (problem, _headers) = Failure::leaving().into_problem(None);
+    let (status, body) = (problem.status, problem.to_json());
+    let head = format!(
+        "HTTP/1.1 {status}\r\nContent-Type: {MEDIA_TYPE}\r\nContent-Length: {}\r\n\
+         Connection: close\r\n\r\n",
+        body.len()
+    );
+    [head.as_bytes(), &body].concat()
+}
+
+/// Checks that the peer owns the store of the connection's claim, in that epoch or a later one.
+/// Returns its claim, or `None` if the peer does not know this check.
+pub(super) async fn check(connection: &mut Connection, url: &NodeUrl) -> io::Result<Option<Claim>> {
+    let expected = connection.claim;
+    let request = Request::options("/").header(header::HOST, url.authority.as_str());
+    let request = request.header(STORE, format!("{:032x}", expected.store));
+    let response = connection.ask(request).await?;
+    let Some(epoch) = response.headers().get(EPOCH) else { return Ok(None) };
+    let epoch = epoch.to_str().ok().and_then(|epoch| epoch.parse().ok());
+    let epoch = epoch.filter(|epoch| *epoch >= expected.epoch).ok_or_else(not_the_owner)?;
+    Ok(Some(Claim { epoch, ..expected }))
+}
+
+/// The check for older releases. They only report that they are no standby.
+pub(super) async fn check_readiness(connection: &mut Connection, url: &NodeUrl) -> io::Result<()> {
+    let request = Request::get("/-/readyz").header(header::HOST, url.authority.as_str());
+    let readiness = serde_json::from_slice::<Value>(connection.ask(request).await?.body());
+    if readiness.is_ok_and(|it| it["recovered"] == true) { Ok(()) } else { Err(not_the_owner()) }
+}
+
+fn not_the_owner() -> io::Error {
+    io::Error::other("the server at this address is not the owner")
+}
