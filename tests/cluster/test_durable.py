@@ -10,7 +10,7 @@ import threading
 import time
 
 from gateway import CUT, IGNORE_CONDITION, LOSE_RESPONSE
-from nodes import GUARD_SECONDS, StoreTest, is_ready, metric, read_all, wait_until
+from nodes import GUARD_SECONDS, StoreTest, is_ready, metric, read_all, readiness, wait_until
 
 BINARY_TYPE = {"Content-Type": "application/octet-stream"}
 
@@ -67,8 +67,7 @@ class Durable(StoreTest):
             gateway.fail_with(CUT)
             self.assertEqual([reader.result().status for reader in readers], [503, 200, 200])
         self.assertEqual(node.ask("HEAD", "/demo/idle").status, 503)
-        readiness = json.loads(node.ask("GET", "/-/readyz").body)
-        self.assertEqual(readiness["status"], "store_unavailable")
+        self.assertEqual(readiness(node)["status"], "store_unavailable")
         self.assertEqual(metric(node, "headwater_cluster_owner"), 0)
 
         gateway.fail_with(None)
@@ -135,8 +134,10 @@ class Durable(StoreTest):
         shutil.copytree(original.data, self.folder / "copy")
         copy = self.durable("copy", "--takeover-after", "1h")
         self.assertEqual(read_all(copy, "/demo/a"), b"kept")
-        self.assertEqual(original.process.wait(GUARD_SECONDS), 6)
+        self.assertIn("listening on", original.process.stdout.readline())
         self.assertIn("fenced", original.log())
+        self.assertEqual(readiness(original)["status"], "standby")
+        self.assertEqual(original.stop(), 0)
 
         local = self.headwater("serve", "--listen", "127.0.0.1:0", "--data-dir", "a")
         self.assertEqual(local.returncode, 2)

@@ -6,11 +6,14 @@ import http.client
 import http.server
 import json
 import os
+import pathlib
+import shutil
 import signal
 import socket
 import ssl
 import subprocess
 import threading
+import unittest.mock
 
 from gateway import CUT
 from nodes import (
@@ -408,6 +411,77 @@ class Limits(StandbyTest):
             self.assertEqual(standby.ask("GET", STREAM).status, 200)
             readers[0].close()
             wait_until("room", lambda node=standby, path=poll: node.ask("GET", path).status == 200)
+
+
+class Restart(StandbyTest):
+    def replace(self, owner, name):
+        """Pauses `owner`, and returns its successor."""
+        pause(owner)
+        successor = self.node(name, "--takeover-after", "1s")
+        wait_until("the take-over", lambda: is_ready(successor))
+        return successor
+
+    def test_a_replaced_owner_becomes_a_standby_after_an_upgrade_of_its_file(self):
+        program = self.folder / "headwater"
+        shutil.copy(BINARY, program)
+        with unittest.mock.patch("server.BINARY", str(program)):
+            owner = self.node("a", *LONG_HOLD)
+        program.unlink()
+        early = owner.connect()
+        self.addCleanup(early.close)
+        owner.ask("PUT", STREAM, b"old ", connection=early)
+        self.replace(owner, "b").ask("POST", STREAM, b"new")
+        early.request("GET", STREAM)
+        os.kill(owner.pid, signal.SIGCONT)
+        self.assertEqual(early.getresponse().status, 503)
+        # No connection is refused meanwhile.
+        wait_until("a standby", lambda: readiness(owner)["status"] == "standby")
+        self.assertEqual(read_all(owner, STREAM), b"old new")
+        self.assertEqual(pathlib.Path(f"/proc/{owner.pid}/comm").read_text(), "headwater\n")
+        self.assertEqual(owner.stop(), 0)
+
+    def test_a_node_with_a_socket_of_systemd_is_replaced_twice_and_owns_the_store_again(self):
+        listener = self.enterContext(socket.create_server(("127.0.0.1", 0)))
+        node = self.node("a", listener=listener)
+        node.ask("PUT", STREAM, b"kept")
+        for name in "bc":
+            successor = self.replace(node, name)
+            os.kill(node.pid, signal.SIGCONT)
+            self.assertIn(f":{node.port}", node.process.stdout.readline())
+            self.assertEqual(successor.stop(), 0)
+            wait_until("the owner again", lambda: is_ready(node))
+        self.assertEqual(read_all(node, STREAM), b"kept")
+
+    def test_a_restarted_node_waits_for_a_store_that_is_away(self):
+        gateway = self.gateway()
+        owner = self.node("a", gateway=gateway)
+        self.replace(owner, "b")
+        gateway.fault = lambda _method, path: CUT if "probe" in path else None
+        os.kill(owner.pid, signal.SIGCONT)
+        wait_until("two attempts", lambda: owner.log().count("restarting as a standby") > 1)
+        gateway.fail_with(None)
+        wait_until("a standby", lambda: readiness(owner)["status"] == "standby")
+
+    def test_a_replaced_owner_with_a_stop_signal_ends(self):
+        owner = self.node("a")
+        self.replace(owner, "b")
+        owner.terminate()
+        os.kill(owner.pid, signal.SIGCONT)
+        # With 0 if its drain ends before it notices the successor.
+        self.assertIn(owner.process.wait(GUARD_SECONDS), (0, 6))
+
+    def test_a_node_that_is_replaced_in_its_take_over_becomes_a_standby(self):
+        owner, gateway, replaced = self.node("a"), self.gateway(), threading.Event()
+        self.addCleanup(replaced.set)
+        owner.ask("PUT", STREAM, b"kept")
+        taker = self.node("b", gateway=gateway)
+        gateway.fault = lambda _method, path: ("/body/" in path and not replaced.wait()) or None
+        owner.stop()
+        wait_until("claimed", lambda: readiness(taker)["status"] == "taking_over")
+        self.replace(taker, "c")
+        os.kill(taker.pid, signal.SIGCONT)
+        wait_until("a standby", lambda: readiness(taker)["status"] == "standby")
+        self.assertEqual(read_all(taker, STREAM), b"kept")
 
 
 class Promotion(StandbyTest):

@@ -10,6 +10,7 @@ mod candidate;
 mod election;
 mod error;
 mod frontend;
+mod restart;
 mod signals;
 mod sockets;
 mod stepped;

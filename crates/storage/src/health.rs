@@ -46,7 +46,8 @@ impl Health {
 
     /// Stops the log because of `error`, and returns the error.
     pub(crate) fn stop(&self, error: Error) -> Error {
-        let kind = if error.kind == Kind::Fenced { Kind::Fenced } else { Kind::Io };
+        let is_of_the_store = matches!(error.kind, Kind::Fenced | Kind::Unavailable);
+        let kind = if is_of_the_store { error.kind } else { Kind::Io };
         self.reason.get_or_init(|| (kind, error.to_string()));
         error
     }

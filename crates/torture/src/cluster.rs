@@ -18,7 +18,7 @@ use rustix::process::Signal;
 pub use self::fault::Fault;
 use self::node::{ENDPOINT_VARIABLES, Node};
 pub use self::prefix::Prefix;
-use self::probe::Probe;
+use self::probe::{LateRequests, Probe};
 use self::relay::{Endpoint, Mode};
 use crate::addresses::Addresses;
 use crate::process::Launch;
@@ -103,13 +103,17 @@ impl Cluster {
         self.await_appends(world, work)?;
         self.find_owner(world)?;
 
+        let is_replaced_alive = matches!(fault, Fault::Pause | Fault::LongCut);
+        let old_owner = self.owner.address().filter(|_| is_replaced_alive);
+        let late = old_owner.map(|address| self.probe.prepare_late(address));
+
         let began = Instant::now();
         self.inject(world, fault, rng)?;
         self.outages.entry(fault).or_default().push(began.elapsed());
 
         match fault {
             Fault::Restart => self.other.signal(Signal::CONT),
-            Fault::Pause | Fault::LongCut => self.resume_old_owner(world, work / 2)?,
+            Fault::Pause | Fault::LongCut => self.resume_old_owner(world, late, work / 2)?,
             Fault::Terminate => self.other.await_exit(world)?,
             Fault::Kill | Fault::KillBoth | Fault::DiskLoss | Fault::ShortCut => {}
         }
@@ -120,7 +124,7 @@ impl Cluster {
     fn inject(&mut self, world: &World, fault: Fault, rng: &mut Rng) -> Result<(), String> {
         match fault {
             Fault::Restart => {
-                // The standby would often take over before the restart has ended.
+                // Otherwise either node could win.
                 self.other.signal(Signal::STOP);
                 self.kill_owner(world)?;
                 self.await_owner(world)
@@ -176,15 +180,24 @@ impl Cluster {
         self.other.stop(world, Signal::KILL)
     }
 
-    /// Ends the pause or the cut of a replaced owner after `delay`. It must only exit.
-    fn resume_old_owner(&mut self, world: &World, delay: Duration) -> Result<(), String> {
-        let Some(address) = self.other.address() else { return Ok(()) };
-        let requests = self.probe.send_late(address);
+    /// Ends the pause or the cut of a replaced owner after `delay`. It must refuse the late
+    /// requests, and then serve as a standby in the same process and at the same address.
+    fn resume_old_owner(
+        &mut self,
+        world: &World,
+        late: Option<LateRequests>,
+        delay: Duration,
+    ) -> Result<(), String> {
+        let Some(mut requests) = late else { return Ok(()) };
+        requests.send();
         thread::sleep(delay);
         self.other.set_relay(Mode::Forward);
         self.other.signal(Signal::CONT);
         requests.check(world);
-        self.other.await_exit(world)
+        self.poll("the replaced owner has not become a standby", |cluster| {
+            let address = cluster.other.ensure_running(world)?;
+            Ok(cluster.probe.is_in_service(address))
+        })
     }
 
     /// Lets the workers run for at least `duration`, and until they have made progress.

@@ -4,6 +4,7 @@
 use std::future::poll_fn;
 use std::io;
 use std::net::TcpStream;
+use std::os::fd::{AsFd, BorrowedFd};
 use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
@@ -78,6 +79,10 @@ impl Acceptor {
         }
         let permits = Arc::new(Semaphore::new(permits.min(Semaphore::MAX_PERMITS)));
         Self { listeners, permits, logged: None }
+    }
+
+    pub(crate) fn sockets(&self) -> Vec<BorrowedFd<'_>> {
+        self.listeners.iter().map(AsFd::as_fd).collect()
     }
 
     /// The next connection, if one is waiting and a permit is free.

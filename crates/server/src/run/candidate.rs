@@ -13,6 +13,7 @@ use tokio::sync::watch;
 
 use super::backend::{Backend, Starter, lock, unusable};
 use super::error::RunError;
+use super::restart;
 use super::store_tasks::StoreTasks;
 use crate::cluster::{Claim, Cluster, Role};
 use crate::engine::Remote;
@@ -104,7 +105,7 @@ impl Candidate {
 
     /// Fences the owner and claims the store, if the owner has stopped.
     pub(super) fn try_claim(&mut self) -> Result<Option<Arc<Owner>>, RunError> {
-        if !self.standby.should_take_over() {
+        if !self.standby.should_take_over() || !restart::may_claim() {
             return Ok(None);
         }
         let claimed = self.standby.take_over();

@@ -6,12 +6,13 @@ use std::{fmt, io};
 use headwater_objects::StoreUrl;
 use headwater_storage::{Error, Kind};
 
+use super::restart;
 use crate::certificates::BadCertificate;
 use crate::engine::{EngineError, OpenError};
 use crate::log;
 
-/// The exit code after a failed write or sync of the log, or a take-over by another node. Only a
-/// new start helps.
+/// The exit code after a failed write or sync of the log, or a take-over by another node that no
+/// restart follows. Only a new start helps.
 const EXIT_STOPPED: u8 = 6;
 
 /// Why a server did not start, or ended other than by a drain.
@@ -47,6 +48,18 @@ impl RunError {
     /// Whether the object store has not answered.
     pub fn is_store_unavailable(&self) -> bool {
         matches!(self, Self::Store(_, error) if error.kind == Kind::Unavailable)
+    }
+
+    /// Requests a restart if that helps against this error of a start or a take-over.
+    pub(super) fn request_restart(&self) -> bool {
+        match self {
+            Self::Open(OpenError(error)) if is_temporary(error) => restart::request(error),
+            Self::Store(_, error) if is_temporary(error) => restart::request(error),
+            Self::Bucket(fault) if !fault.is_full() => {
+                restart::request(&Error::unavailable("", fault.message()))
+            }
+            _ => restart::is_requested(),
+        }
     }
 
     /// The exit code of the process after this error.
@@ -96,17 +109,30 @@ impl std::error::Error for RunError {
     }
 }
 
-/// Ends the process when the log has failed. Applied changes cannot be undone, and after a failed
-/// sync the kernel may have dropped the pages. Only a new process that replays the log has the
-/// durable state.
-#[expect(clippy::exit, reason = "a failed log must take the process with it")]
+/// A first start reports a store that is away. A node that has run before waits for it.
+fn is_temporary(error: &Error) -> bool {
+    error.kind == Kind::Fenced || (error.kind == Kind::Unavailable && restart::is_restarted())
+}
+
+/// Ends this run when the log has failed. Applied changes cannot be undone, and after a failed sync
+/// the kernel may have dropped the pages. Only a new run that replays the log has the durable state.
+///
+/// A node of a cluster restarts as a standby after `Fenced` and `Unavailable`. The thread that
+/// accepts connections does that, so it must use [`RunError::request_restart`] instead.
 pub(super) fn stop_the_process(error: &Error) -> ! {
     let cause = error.source.as_ref().map(tracing::field::display);
-    if error.kind == Kind::Fenced {
-        tracing::error!(%error, "this node is fenced and stops; start it again as a standby");
+    if restart::request(error) {
+        restart::wait();
+    } else if error.kind == Kind::Fenced {
+        tracing::error!(%error, "this node is fenced and stops");
     } else {
         tracing::error!(%error, cause, "the log has failed; the process stops");
     }
+    exit_stopped()
+}
+
+#[expect(clippy::exit, reason = "a failed log must take the process with it")]
+pub(super) fn exit_stopped() -> ! {
     log::last_words("");
     std::process::exit(i32::from(EXIT_STOPPED));
 }

@@ -1,5 +1,7 @@
-//! The part of a server that clients see: it accepts connections, serves them, and drains.
+//! The part of a server that clients see: it accepts connections, serves them, and drains or
+//! restarts.
 
+use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -7,7 +9,8 @@ use std::time::{Duration, Instant};
 
 use tokio::sync::watch;
 
-use super::error::RunError;
+use super::error::{RunError, exit_stopped};
+use super::restart::{self, NextRun};
 use super::signals::{ShutdownKind, ShutdownSignal};
 use super::sockets::Sockets;
 use crate::certificates::{ActiveTls, Certificates, Current, ReloadSignal};
@@ -16,11 +19,15 @@ use crate::config::Config;
 use crate::descriptors::DescriptorLimits;
 use crate::engine::Engine;
 use crate::http::{App, Standby, Traces};
+use crate::log;
 use crate::metrics::Metrics;
 use crate::net::{Acceptor, Workers};
 
 /// How long connections are still accepted after the drain has begun.
 const LAST_CONNECTIONS: Duration = Duration::from_millis(10);
+
+/// How long requests in flight may take to get their responses before a restart.
+const RESTART_DRAIN: Duration = Duration::from_secs(1);
 
 /// How often the process checks whether it was paused, and the shortest pause that is reported.
 const PAUSE_CHECK_INTERVAL: Duration = Duration::from_millis(500);
@@ -62,6 +69,9 @@ impl Frontend {
         let (drain, draining) = watch::channel(false);
         let config = Config { listen: sockets.address, ..config };
         let tls = certificates.as_ref().map(Certificates::current);
+        if cluster.is_some() && shutdown.ends_process() {
+            restart::enable();
+        }
         let standby = cluster.map(|cluster| Standby::new(cluster, tls.clone(), shares.to_owner));
         let app = App::new(engine, standby, config, shares, metrics, traces, draining.clone());
         let app = Arc::new(app.map_err(|bad_keys| RunError::Config(bad_keys.to_string()))?);
@@ -85,7 +95,8 @@ impl Frontend {
         })
     }
 
-    /// Serves until a stop signal comes or `promotion` fails, and then drains.
+    /// Serves until a stop signal comes or `promotion` fails, and then drains. Does not return
+    /// if a restart is requested before that.
     pub(super) async fn serve(
         mut self,
         ready: impl FnOnce(SocketAddr),
@@ -113,8 +124,20 @@ impl Frontend {
         let (is_forced, result) = tokio::select! {
             is_forced = until_drain(app, &mut self.shutdown) => (is_forced, Ok(())),
             Err(error) = promotion => (false, Err(error)),
+            () = restart::requested() => (false, Ok(())),
             () = &mut serving => (false, Ok(())),
         };
+        if result.as_ref().err().map_or_else(restart::is_requested, RunError::request_restart) {
+            drop(serving);
+            self.drain.send_replace(true);
+            let next = NextRun::new(&self.acceptor.sockets(), self.has_passed_sockets);
+            match exec_after_drain(next, self.workers, self.shutdown).await {
+                Ok(()) => tracing::info!("received a stop signal: stopping instead of restarting"),
+                Err(error) => tracing::error!(%error, "cannot restart; the process stops"),
+            }
+            exit_stopped();
+        }
+        restart::disable();
         tracing::info!("draining");
         if !self.has_passed_sockets {
             // Connections that the kernel has accepted already are still served. The runtime
@@ -131,6 +154,27 @@ impl Frontend {
         self.drain.send_replace(true);
         stop_workers(self.workers, self.shutdown, is_forced).await;
         result
+    }
+}
+
+/// Replaces the process after a short drain. Returns `Ok` if a stop signal prevents that.
+async fn exec_after_drain(
+    next: io::Result<NextRun>,
+    mut workers: Workers,
+    mut shutdown: ShutdownSignal,
+) -> io::Result<()> {
+    let next = next?;
+    let draining = async {
+        let _cut_off = tokio::time::timeout(RESTART_DRAIN, workers.drained()).await.is_err();
+        tokio::time::sleep_until(restart::earliest().into()).await;
+        log::flush();
+        // The runtime reports a signal only when it is polled again.
+        tokio::task::yield_now().await;
+    };
+    tokio::select! {
+        biased;
+        _ = shutdown.next() => Ok(()),
+        () = draining => Err(next.exec()),
     }
 }
 
@@ -169,6 +213,7 @@ async fn announce(app: &App, tls: Option<Current>, ready: impl FnOnce(SocketAddr
 async fn until_drain(app: &Arc<App>, shutdown: &mut ShutdownSignal) -> bool {
     let delay = app.config.shutdown_delay;
     let kind = shutdown.next().await;
+    restart::disable();
     if kind != ShutdownKind::Delayed || delay.is_zero() || !app.may_have_been_ready() {
         return false;
     }

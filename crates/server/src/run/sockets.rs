@@ -1,4 +1,4 @@
-//! The listening sockets: passed by systemd, or bound by the server.
+//! The listening sockets: passed by systemd, bound by the server, or inherited in a restart.
 
 use std::io;
 use std::net::{SocketAddr, TcpListener};
@@ -6,6 +6,7 @@ use std::net::{SocketAddr, TcpListener};
 use listenfd::ListenFd;
 
 use super::error::RunError;
+use super::restart;
 
 /// The sockets of a server.
 pub(super) struct Sockets {
@@ -23,7 +24,7 @@ impl Sockets {
         mut address: SocketAddr,
     ) -> Result<Self, RunError> {
         let refused = move |error| RunError::Listen(address, error);
-        let are_passed = !passed.is_empty();
+        let are_passed = !passed.is_empty() && !restart::has_own_sockets();
         let mut listeners = Vec::new();
         for socket in passed {
             socket.set_nonblocking(true).map_err(refused)?;

@@ -13,11 +13,11 @@ pub enum Fault {
     KillBoth,
     /// SIGKILL for both nodes. One restarts after both data directories were deleted.
     DiskLoss,
-    /// SIGSTOP until the standby has taken over, then SIGCONT.
+    /// SIGSTOP until the standby has taken over, then SIGCONT. It becomes a standby.
     Pause,
     /// Its connections to the store are cut for less time than a take-over needs.
     ShortCut,
-    /// Its connections to the store are cut until the standby has taken over.
+    /// Its connections to the store are cut until the standby has taken over. It becomes a standby.
     LongCut,
     /// SIGTERM. The standby takes over.
     Terminate,

@@ -16,12 +16,13 @@ use crate::world::World;
 /// The variables for the endpoint of S3. The first one overrides the second.
 pub(super) const ENDPOINT_VARIABLES: [&str; 2] = ["AWS_ENDPOINT_URL_S3", "AWS_ENDPOINT_URL"];
 
-/// The exit code of a fenced node, and what it logs. A failed log has the same exit code.
+/// The exit code of a fenced node that was told to stop. A failed log has the same exit code.
 const EXIT_FENCED: i32 = 6;
-const FENCED: &str = "another node has taken over";
 
-/// Maximum starts in a row. The other node can fence one that is still in its take-over.
-const STARTS_MAX: usize = 10;
+/// What a node logs when it is fenced, when it restarts, and when it serves.
+const FENCED: &str = "this node is fenced";
+const RESTARTING: &str = "restarting as a standby";
+const LISTENING: &str = "listening";
 
 #[derive(Debug)]
 pub(super) struct Node {
@@ -67,14 +68,11 @@ impl Node {
         if let Some(address) = self.address() {
             return Ok(address);
         }
-        for _ in 0..STARTS_MAX {
-            self.log_start = self.log()?.len();
-            match self.launch.start(&self.addresses).map_err(|what| self.named(&what))? {
-                Start::Listening(server) => return Ok(self.server.insert(server).address),
-                Start::Exited(status) => self.exited(world, status)?,
-            }
+        self.log_start = self.log()?.len();
+        match self.launch.start(&self.addresses).map_err(|what| self.named(&what))? {
+            Start::Listening(server) => Ok(self.server.insert(server).address),
+            Start::Exited(status) => Err(self.exited_unexpectedly(status)),
         }
-        Err(self.named("the server is fenced at each start"))
     }
 
     pub(super) fn signal(&mut self, signal: Signal) {
@@ -113,22 +111,32 @@ impl Node {
         self.set_relay(Mode::Forward);
     }
 
-    /// Checks an exit. Any owner may be fenced, since its heartbeat can be late on a slow machine.
+    /// Checks an exit. Only a signal may cause it: a fenced node restarts in its process. Any owner
+    /// may be fenced, since its heartbeat can be late on a slow machine.
     fn exited(&mut self, world: &World, status: ExitStatus) -> Result<(), String> {
         self.server = None;
+        let log = self.log()?;
+        let log = log.get(self.log_start..).unwrap_or_default();
+        world.count("fenced", log.matches(FENCED).count() as u64);
+        let last_run = log.rsplit(LISTENING).next().unwrap_or_default();
+        let was_replaced = last_run.contains(FENCED) || last_run.contains(RESTARTING);
+        let is_killed_by = |signal: Signal| status.signal() == Some(signal.as_raw());
         match self.signal.take() {
-            Some(Signal::TERM) if status.success() => {}
-            Some(Signal::KILL) if status.signal() == Some(Signal::KILL.as_raw()) => {}
-            _ if status.code() == Some(EXIT_FENCED) && self.has_logged(FENCED)? => {
-                world.count("fenced", 1);
+            Some(Signal::KILL) if is_killed_by(Signal::KILL) => Ok(()),
+            Some(Signal::TERM) if status.success() => Ok(()),
+            // Right after a restart, the process has no signal handlers yet.
+            Some(Signal::TERM)
+                if was_replaced
+                    && (status.code() == Some(EXIT_FENCED) || is_killed_by(Signal::TERM)) =>
+            {
+                Ok(())
             }
-            _ => return Err(self.named(&format!("the server exited unexpectedly: {status}"))),
+            _ => Err(self.exited_unexpectedly(status)),
         }
-        Ok(())
     }
 
-    fn has_logged(&self, text: &str) -> Result<bool, String> {
-        Ok(self.log()?.get(self.log_start..).is_some_and(|log| log.contains(text)))
+    fn exited_unexpectedly(&self, status: ExitStatus) -> String {
+        self.named(&format!("the server exited unexpectedly: {status}"))
     }
 
     fn log(&self) -> Result<String, String> {

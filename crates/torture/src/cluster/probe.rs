@@ -16,7 +16,8 @@ pub(super) struct Probe {
     tail: Option<u64>,
 }
 
-/// Requests that were sent to an owner after its successor had acknowledged a write.
+/// Requests for an owner after its successor has acknowledged a write. Their connections are opened
+/// before the fault, so they cannot reach the standby that the node becomes.
 pub(super) struct LateRequests(Vec<(Request, Connection)>);
 
 impl Probe {
@@ -40,8 +41,13 @@ impl Probe {
         Ok(true)
     }
 
-    /// Sends reads and a write without waiting. The kernel accepts them for a paused node.
-    pub(super) fn send_late(&self, node: SocketAddr) -> LateRequests {
+    /// Whether the node serves clients, as the owner or through it.
+    pub(super) fn is_in_service(&self, node: SocketAddr) -> bool {
+        self.call(node, &Request::new("GET", "/-/readyz?role=any")).is_some()
+    }
+
+    /// Opens connections for reads and a write, on which the node has answered as the owner.
+    pub(super) fn prepare_late(&self, node: SocketAddr) -> LateRequests {
         let reads = [
             STREAM.to_owned(),
             format!("{STREAM}?offset=-1&live=long-poll"),
@@ -50,8 +56,11 @@ impl Probe {
         ];
         let reads = reads.into_iter().map(|path| Request::new("GET", path));
         let requests = reads.chain([Request::new("HEAD", STREAM), write("POST")]);
-        let sent = |request| self.send(node, &request).ok().map(|sent| (request, sent));
-        LateRequests(requests.filter_map(sent).collect())
+        let connected = |request| {
+            let mut connection = self.send(node, &Request::new("GET", "/-/readyz")).ok()?;
+            (connection.receive("GET").ok()?.status == 200).then_some((request, connection))
+        };
+        LateRequests(requests.filter_map(connected).collect())
     }
 
     /// The response, unless the node is unavailable.
@@ -68,6 +77,11 @@ impl Probe {
 }
 
 impl LateRequests {
+    /// Sends them without waiting. The kernel accepts them for a paused node.
+    pub(super) fn send(&mut self) {
+        self.0.retain_mut(|(request, connection)| connection.send(request).is_ok());
+    }
+
     /// Checks that each got 503 or no response.
     pub(super) fn check(self, world: &World) {
         for (request, mut connection) in self.0 {
@@ -94,7 +108,9 @@ mod tests {
     #[test]
     fn each_answer_of_a_fenced_owner_but_503_is_found() {
         let (world, node) = (World::new(0), TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap());
-        let late = Probe::new(Duration::from_mins(1)).send_late(node.local_addr().unwrap());
+        let connect = || Connection::open(node.local_addr().unwrap()).unwrap();
+        let mut late = LateRequests((0..4).map(|_| (write("POST"), connect())).collect());
+        late.send();
         for status in ["200 OK", "503 Service Unavailable", "404 Not Found"] {
             Connection::accept(&node).unwrap().0.respond(status, "");
         }
