@@ -115,7 +115,7 @@ fn is_temporary(error: &Error) -> bool {
 }
 
 /// Ends this run when the log has failed. Applied changes cannot be undone, and after a failed sync
-/// the kernel may have dropped the pages. Only a new run that replays the log has the durable state.
+/// the kernel may have dropped the pages. Only a replay of the log yields the durable state.
 ///
 /// A node of a cluster restarts as a standby after `Fenced` and `Unavailable`. The thread that
 /// accepts connections does that, so it must use [`RunError::request_restart`] instead.

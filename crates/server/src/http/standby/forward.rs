@@ -142,7 +142,9 @@ impl Forwarder<'_> {
         let epoch = connection.claim.epoch;
         tokio::select! {
             biased;
-            reply = self.exchange(connection, permit, owner, held) => reply.map(Forwarded::Response),
+            reply = self.exchange(connection, permit, owner, held) => {
+                reply.map(Forwarded::Response)
+            }
             failure = self.cancelled(), if self.is_live => Err(Failed::Refused(failure)),
             reason = self.interrupted(epoch) => Err(Failed::Unanswered(reason.into())),
             () = sleep(self.app.config.response_max_duration) => {

@@ -3,7 +3,7 @@
 //!
 //! ```text
 //! OPTIONS /                      204 No Content
-//! Headwater-Store: <store id>    Headwater-Epoch: <epoch, or 0 if the node does not own that store>
+//! Headwater-Store: <store id>    Headwater-Epoch: <epoch, or 0 unless it owns that store>
 //! ```
 //! A connection ends with its process, so one check covers all its requests. The answer also shows
 //! that the owner runs: its kernel accepts connections while it is paused.

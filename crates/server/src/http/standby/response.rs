@@ -76,7 +76,7 @@ pub(super) async fn reply(
     Ok(Response::from_parts(head, body))
 }
 
-/// The owner's reason, if `reply` shows that it cannot serve and that the request may be sent again.
+/// The owner's reason, if `reply` shows that it cannot serve and the request may be sent again.
 /// Refusals under overload are not meant: they must reach the client.
 pub(super) fn declined(method: &Method, reply: &Reply) -> Option<String> {
     if reply.status() != StatusCode::SERVICE_UNAVAILABLE {
