@@ -299,8 +299,16 @@ class Peer(http.server.BaseHTTPRequestHandler):
         self.respond(200, {"recovered": self.server.is_owner})
 
     def do_POST(self):
-        self.server.bodies.append(self.rfile.read(int(self.headers["Content-Length"])))
+        body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
+        while self.headers["Transfer-Encoding"]:
+            chunk = self.rfile.read(int(self.rfile.readline(), 16) + 2)[:-2]
+            body += chunk
+            if not chunk:
+                break
+        self.server.bodies.append(body)
         self.respond(*self.server.script.pop(0))
+
+    do_PUT = do_POST
 
 
 class Identity(StandbyTest):
@@ -381,6 +389,18 @@ class Identity(StandbyTest):
             peer.bodies, body = [], os.urandom(size)
             self.assertEqual(standby.ask("POST", STREAM, body).status, status)
             self.assertTrue(peer.bodies == [body] * attempts, (code, effect, size))
+
+        declined = (503, {"code": "UNAVAILABLE", "effect": "not-applied", "title": ""})
+        peer.script, peer.bodies = [declined, declined, (204,)] * 2, []
+        self.assertEqual(standby.ask("POST", STREAM, iter([b"a", b"b"])).status, 204)
+        curl = f"curl -sf --noproxy * --http2-prior-knowledge 127.0.0.1:{standby.port}{STREAM}"
+        self.run_tool(f"{curl} -d ab")
+        self.assertEqual(peer.bodies, [b"ab"] * 6)
+
+        peer.script = [declined] * 1000
+        taker = self.node("d", *LONG_HOLD, "--takeover-after", "1s")
+        self.assertEqual(taker.ask("PUT", STREAM, b"once").status, 201)
+        self.assertEqual((peer.bodies[-1], read_all(taker, STREAM)), (b"once", b"once"))
 
 
 class Limits(StandbyTest):
