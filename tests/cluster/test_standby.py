@@ -482,6 +482,21 @@ class Restart(StandbyTest):
         gateway.fail_with(None)
         wait_until("a standby", lambda: readiness(owner)["status"] == "standby")
 
+    def test_a_restart_that_would_lose_its_settings_is_refused(self):
+        file = self.folder / "c.toml"
+        file.write_text(f'durable-in = "{self.url}"')
+        piped = ("bash", "-c", 'exec "$@" --config <(echo)', "bash")
+        first = self.serve("a", "--config", file)
+        second = self.node("b", "--takeover-after", "1s", wrap=piped)
+        file.write_text("")
+        pause(first)
+        wait_until("the take-over", lambda: is_ready(second))
+        self.replace(second, "c")
+        for node, reason in [(first, "has lost durable-in"), (second, "cannot read a pipe")]:
+            os.kill(node.pid, signal.SIGCONT)
+            self.assertEqual(node.process.wait(GUARD_SECONDS), 2)
+            self.assertIn(reason, node.log())
+
     def test_a_replaced_owner_with_a_stop_signal_ends(self):
         owner = self.node("a")
         self.replace(owner, "b")

@@ -35,4 +35,4 @@ pub use embed::Server;
 pub use headwater_core::json::split as json_messages;
 pub use headwater_core::units;
 pub use headwater_core::wire::path::decode as decode_path;
-pub use run::{RunError, SteppedServer, run, upgraded_from};
+pub use run::{RunError, SteppedServer, is_restarted, run, upgraded_from};

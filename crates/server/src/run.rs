@@ -32,6 +32,7 @@ use self::backend::{Backend, Starter, empty_engine};
 use self::election::Election;
 pub use self::error::RunError;
 use self::frontend::{Frontend, Prepared};
+pub use self::restart::is_restarted;
 pub(crate) use self::signals::ShutdownSignal;
 use self::signals::{Signals, outlive_signals};
 use self::sockets::{Sockets, passed_sockets};
@@ -68,6 +69,10 @@ pub fn upgraded_from(data_dir: &Path) -> Option<u32> {
 /// served in place of `config.listen`.
 pub fn run(config: Config, ready: impl FnOnce(SocketAddr)) -> Result<(), RunError> {
     outlive_signals().map_err(RunError::System)?;
+    if is_restarted() && config.store.durable_in.is_none() {
+        let reason = "cannot restart as a standby: the configuration has lost durable-in";
+        return Err(RunError::Config(reason.into()));
+    }
     let passed = passed_sockets()?;
     let addresses: io::Result<Vec<_>> = passed.iter().map(TcpListener::local_addr).collect();
     let addresses = addresses.map_err(RunError::System)?;

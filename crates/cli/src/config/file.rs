@@ -5,6 +5,7 @@
 use std::error::Error as _;
 use std::fs;
 use std::io::{self, Read as _};
+use std::os::unix::fs::FileTypeExt as _;
 use std::path::{Path, PathBuf};
 
 use clap::error::{ContextKind, ContextValue, ErrorKind};
@@ -69,6 +70,10 @@ impl File {
     }
 
     fn read(path: &Path) -> io::Result<Result<Self, Failure>> {
+        // It would be empty now, and the server would run with the defaults.
+        if headwater_server::is_restarted() && fs::metadata(path)?.file_type().is_fifo() {
+            return Err(io::Error::other("a restart as a standby cannot read a pipe again"));
+        }
         let mut bytes = Vec::new();
         fs::File::open(path)?.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes)?;
         if bytes.len() as u64 > FILE_BYTES_MAX {

@@ -120,8 +120,8 @@ pub(super) fn is_requested() -> bool {
     *STATE.lock() == State::Requested
 }
 
-/// Whether this run began with a restart.
-pub(super) fn is_restarted() -> bool {
+/// Whether this run began with a restart as a standby. It reads its configuration again.
+pub fn is_restarted() -> bool {
     THIS_RUN.restarts > 0
 }
 
