@@ -20,7 +20,7 @@ const RETRY_DELAY: Range<Duration> = Duration::from_millis(100)..Duration::from_
 /// A refusal is final after this time and this many repetitions.
 const REFUSED_MAX: Duration = Duration::from_secs(2);
 const REFUSALS_MIN: usize = 3;
-/// How long a request is repeated while it fails with transient errors.
+/// How long a request is repeated while it fails with transient errors. It is repeated at least once.
 const TRANSIENT_MAX: Duration = Duration::from_secs(5);
 
 /// Repeats `attempt` until it succeeds or its failure has lasted.
@@ -33,7 +33,7 @@ fn retry<T>(mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
             Err(error) => error,
         };
         let has_lasted = if error.kind == ErrorKind::Transient {
-            start.elapsed() >= TRANSIENT_MAX
+            start.elapsed() >= TRANSIENT_MAX && delay > RETRY_DELAY.start
         } else {
             refusals += 1;
             let since = first_refusal.get_or_insert_with(Instant::now);
@@ -51,12 +51,13 @@ fn retry<T>(mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
 fn with_object<T>(
     store: &dyn ObjectStore,
     key: &str,
+    timeout: Duration,
     check: impl FnOnce() -> Result<T>,
 ) -> Result<T> {
     let result = check();
     let deleted = match &result {
         Err(error) if error.kind != ErrorKind::Unsupported => store.delete(key, CLEANUP_TIMEOUT),
-        _ => retry(|| store.delete(key, TIMEOUT)),
+        _ => retry(|| store.delete(key, timeout)),
     };
     result.and_then(|value| deleted.map(|()| value))
 }

@@ -14,6 +14,8 @@ use crate::store::{Created, Error, ErrorKind, ObjectStore, Result};
 const BODIES: [&[u8]; 2] = [b"writer 0", b"writer 1"];
 const RACES_PER_ROUND: usize = 8;
 const CONCURRENT_RACES: usize = 32;
+/// Allows for a small store, whose queue the races fill.
+const RACE_TIMEOUT: Duration = Duration::from_secs(10);
 /// A race that takes this long is the last one of its thread. Stores that lock or throttle a key
 /// delay the loser by at least as much.
 const SLOW_RACE: Duration = Duration::from_secs(1);
@@ -25,12 +27,12 @@ const SLOW_RACE: Duration = Duration::from_secs(1);
 /// keeps failing. Writes and deletes objects below `probe/`. Each call needs a new `id`.
 pub fn probe(store: &dyn ObjectStore, id: u128, rounds: usize) -> Result<()> {
     let key = format!("probe/{id:032x}");
-    with_object(store, &key, || create_twice(store, &key))?;
+    with_object(store, &key, TIMEOUT, || create_twice(store, &key))?;
     let races = rounds.saturating_mul(RACES_PER_ROUND);
     let checked = concurrently(races.min(CONCURRENT_RACES), |first| {
         for number in (first..races).step_by(CONCURRENT_RACES) {
             let key = format!("{key}-{number}");
-            if with_object(store, &key, || race(store, &key))? >= SLOW_RACE {
+            if with_object(store, &key, RACE_TIMEOUT, || race(store, &key))? >= SLOW_RACE {
                 break;
             }
         }
@@ -41,16 +43,16 @@ pub fn probe(store: &dyn ObjectStore, id: u128, rounds: usize) -> Result<()> {
 
 fn create_twice(store: &dyn ObjectStore, key: &str) -> Result<()> {
     // After a lost response, the key exists.
-    retry(|| match create(store, key, 0)? {
+    retry(|| match create(store, key, 0, TIMEOUT)? {
         Created::Exists if store.get(key, None, TIMEOUT)?.is_none() => {
             Err(transient("conditional PUT: the store reports a conflict for a new key"))
         }
         _ => Ok(()),
     })?;
-    if retry(|| create(store, key, 1))? == Created::Now {
+    if retry(|| create(store, key, 1, TIMEOUT))? == Created::Now {
         return Err(not_atomic("a create of an existing key succeeded"));
     }
-    verify(store, key, 0)
+    verify(store, key, 0, TIMEOUT)
 }
 
 /// Returns the time until both writers had their responses.
@@ -58,33 +60,33 @@ fn race(store: &dyn ObjectStore, key: &str) -> Result<Duration> {
     let (start, barrier) = (Instant::now(), Barrier::new(BODIES.len()));
     let results = concurrently(BODIES.len(), |writer| {
         barrier.wait();
-        retry(|| create(store, key, writer))
+        retry(|| create(store, key, writer, RACE_TIMEOUT))
     })?;
     let time = start.elapsed();
     match results[..] {
         [Created::Now, Created::Now] => {
             return Err(not_atomic("two concurrent creates of one key succeeded"));
         }
-        [Created::Now, _] => verify(store, key, 0)?,
-        [_, Created::Now] => verify(store, key, 1)?,
+        [Created::Now, _] => verify(store, key, 0, RACE_TIMEOUT)?,
+        [_, Created::Now] => verify(store, key, 1, RACE_TIMEOUT)?,
         // The winner's response was lost, or the store has rejected both.
         _ => {}
     }
     Ok(time)
 }
 
-fn create(store: &dyn ObjectStore, key: &str, writer: usize) -> Result<Created> {
-    match store.create(key, Bytes::from_static(BODIES[writer]), TIMEOUT) {
+fn create(store: &dyn ObjectStore, key: &str, writer: usize, timeout: Duration) -> Result<Created> {
+    match store.create(key, Bytes::from_static(BODIES[writer]), timeout) {
         // A proxy that serves a maintenance page answers each write with 405.
         Err(error) if error.kind == ErrorKind::Unsupported => {
-            store.delete(&format!("{key}-absent"), TIMEOUT).and(Err(error))
+            store.delete(&format!("{key}-absent"), timeout).and(Err(error))
         }
         result => result,
     }
 }
 
-fn verify(store: &dyn ObjectStore, key: &str, winner: usize) -> Result<()> {
-    retry(|| match store.get(key, None, TIMEOUT)?.as_deref() {
+fn verify(store: &dyn ObjectStore, key: &str, winner: usize, timeout: Duration) -> Result<()> {
+    retry(|| match store.get(key, None, timeout)?.as_deref() {
         Some(body) if body == BODIES[winner] => Ok(()),
         Some(body) if BODIES.contains(&body) => {
             Err(not_atomic("a failed create replaced an object"))

@@ -32,7 +32,7 @@ pub fn probe_requests(store: &dyn ObjectStore, id: u128, largest: usize) -> Resu
     ];
     let checked = concurrently(checks.len(), |index| {
         let key = format!("probe/{id:032x}-request-{index}");
-        with_object(store, &key, || checks[index](&key))
+        with_object(store, &key, TIMEOUT, || checks[index](&key))
     });
     checked.map(drop)
 }
