@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
-# Installs what the out-of-process tests need: five folders of npm packages and a Python
-# environment in .venv. Does nothing where all is there already. On a Debian machine it also
-# installs Node and Python themselves if they are missing.
+# Installs what the out-of-process tests need: five folders of npm packages, a Python environment
+# in .venv, and object stores in .cache/stores. Does nothing where all is there already. On a Debian
+# machine it also installs Node and Python themselves if they are missing.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 
@@ -81,4 +81,17 @@ if ! up_to_date "$requirements" "$stamp"; then
   python3 -m venv .venv
   .venv/bin/pip install --quiet --disable-pip-version-check -r "$requirements"
   cp "$requirements" "$stamp"
+fi
+
+packages=tests/stores/conda-packages.txt
+stamp=.cache/stores/installed-packages.txt
+if ! up_to_date "$packages" "$stamp"; then
+  command -v micromamba >/dev/null || {
+    echo "error: please install micromamba, which installs MinIO and SeaweedFS for the tests" >&2
+    exit 1
+  }
+  rm -rf .cache/stores
+  micromamba create --quiet --yes --prefix "$PWD/.cache/stores" \
+    --override-channels --channel conda-forge --file "$packages"
+  cp "$packages" "$stamp"
 fi

@@ -114,7 +114,8 @@ def minio() -> Iterator[Store]:
         port = _free_port()
         flags = ["--quiet", "--address", f"{HOST}:{port}", "--certs-dir", "certs"]
         processes.start(program, "server", *flags, "data")
-        processes.wait_until(lambda: _is_listening(port) and _is_ok(port, "/minio/health/cluster"))
+        processes.wait_for(port)
+        processes.wait_until(lambda: _ask(port, "GET", "/minio/health/cluster", {}) == 200)
         yield _create_bucket(port)
 
 
@@ -123,11 +124,14 @@ def seaweedfs() -> Iterator[Store]:
     """SeaweedFS: its master, volume server, filer and S3 gateway in one process."""
     program = CONDA / "bin/weed"
     _require(program)
-    # A new master waits 15 s before it adds a second volume, and blocks writes meanwhile.
+    # A new master adds no volume for 15 s, and blocks writes while it wants more of them.
     with ExitStack() as cleanup, _processes(WEED_MASTER_VOLUME_GROWTH_COPY_1="1") as processes:
-        keys = [{"accessKey": ACCOUNT, "secretKey": SECRET}]
-        identity = {"name": ACCOUNT, "credentials": keys, "actions": ["Admin"]}
-        (processes.folder / "s3.json").write_text(json.dumps({"identities": [identity]}))
+        # An administrator's PUT would create a missing bucket.
+        identities = [
+            {"name": name, "credentials": [{"accessKey": name, "secretKey": SECRET}], "actions": it}
+            for name, it in [("admin", ["Admin"]), (ACCOUNT, ["Read", "Write", "List"])]
+        ]
+        (processes.folder / "s3.json").write_text(json.dumps({"identities": identities}))
         servers = ("master", "volume", "filer", "s3")
         names = [f"{server}.{port}" for server in servers for port in ("port", "port.grpc")]
         ports = dict(zip(names, _free_ports(len(names)), strict=True))
@@ -149,8 +153,12 @@ def seaweedfs() -> Iterator[Store]:
             "s3.port.iceberg": 0,
         }
         processes.start(program, "server", "-s3", *(f"-{k}={v}" for k, v in flags.items()))
-        processes.wait_for(ports["s3.port"])
-        yield _create_bucket(ports["s3.port"])
+        port = ports["s3.port"]
+        processes.wait_for(port)
+        store = _create_bucket(port, creator="admin")
+        processes.wait_until(lambda: _ask_s3(port, "PUT", f"/{BUCKET}/first", b"x") == 200)
+        _ask_s3(port, "DELETE", f"/{BUCKET}/first")
+        yield store
 
 
 STORES: dict[str, Callable[[], AbstractContextManager[Store]]] = {
@@ -233,16 +241,9 @@ def _is_listening(port: int) -> bool:
         return client.connect_ex((HOST, port)) == 0
 
 
-def _is_ok(port: int, path: str) -> bool:
-    with closing(HTTPConnection(HOST, port, timeout=START_SECONDS_MAX)) as connection:
-        connection.request("GET", path)
-        return connection.getresponse().status == 200
-
-
-def _create_bucket(port: int) -> Store:
-    date = formatdate(usegmt=True)
-    signature = _sign(f"PUT\n\n\n{date}\n/{BUCKET}", "sha1")
-    _put(port, f"/{BUCKET}", {"Date": date, "Authorization": f"AWS {ACCOUNT}:{signature}"})
+def _create_bucket(port: int, creator: str = ACCOUNT) -> Store:
+    if (status := _ask_s3(port, "PUT", f"/{BUCKET}", account=creator)) != 200:
+        raise RuntimeError(f"cannot create the bucket: status {status}")
     env = {
         "AWS_ACCESS_KEY_ID": ACCOUNT,
         "AWS_SECRET_ACCESS_KEY": SECRET,
@@ -260,16 +261,22 @@ def _create_container(port: int) -> None:
     signed_headers = [f"{name}:{value}" for name, value in headers.items()]
     lines = ["PUT", *absent_headers, *signed_headers, f"/{ACCOUNT}{path}", "restype:container"]
     headers["Authorization"] = f"SharedKey {ACCOUNT}:" + _sign("\n".join(lines), "sha256")
-    _put(port, f"{path}?restype=container", headers)
+    if (status := _ask(port, "PUT", f"{path}?restype=container", headers)) != 201:
+        raise RuntimeError(f"cannot create the container: status {status}")
 
 
 def _sign(text: str, digest: str) -> str:
     return base64.b64encode(hmac.digest(SECRET.encode(), text.encode(), digest)).decode()
 
 
-def _put(port: int, path: str, headers: dict[str, str]) -> None:
+def _ask_s3(port: int, method: str, path: str, body: bytes = b"", account: str = ACCOUNT) -> int:
+    date = formatdate(usegmt=True)
+    signature = _sign(f"{method}\n\n\n{date}\n{path}", "sha1")
+    headers = {"Date": date, "Authorization": f"AWS {account}:{signature}"}
+    return _ask(port, method, path, headers, body)
+
+
+def _ask(port: int, method: str, path: str, headers: dict[str, str], body: bytes = b"") -> int:
     with closing(HTTPConnection(HOST, port, timeout=START_SECONDS_MAX)) as connection:
-        connection.request("PUT", path, headers=headers)
-        response = connection.getresponse()
-        if response.status not in (200, 201):
-            raise RuntimeError(f"PUT {path}: {response.status} {response.read()!r}")
+        connection.request(method, path, body or None, headers)
+        return connection.getresponse().status

@@ -17,13 +17,16 @@ const NEW: Bytes = Bytes::from_static(b"its replacement");
 /// abandoned, and is no failure.
 const TRANSFER_TIME_MAX: Duration = Duration::from_secs(3);
 
+/// Takes the key of its object.
+type Check<'a> = &'a (dyn Fn(&str) -> Result<()> + Sync);
+
 /// Tries PUT, conditional PUT, GET, ranged GET, LIST and DELETE, and an object of `largest` bytes.
 /// A store without conditional writes passes.
 ///
 /// Returns the error of a request that keeps failing. Writes and deletes objects below `probe/`.
 /// Each call needs a new `id`.
 pub fn probe_requests(store: &dyn ObjectStore, id: u128, largest: usize) -> Result<()> {
-    let checks: [&(dyn Fn(&str) -> Result<()> + Sync); 5] = [
+    let checks: [Check<'_>; 5] = [
         &|key| overwrite(store, key),
         &|key| create(store, key),
         &|key| read_ranges(store, key),

@@ -2,11 +2,13 @@
 //! `tests/stores/run minio cargo test -p headwater-objects --test it -- --ignored`
 
 use std::thread;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use headwater_objects::ErrorKind::Refused;
+use headwater_objects::ErrorKind::{Refused, Transient};
 use headwater_objects::{
-    Created, Listed, MemoryStore, ObjectStore, PAGE_OBJECTS_MAX, connect, probe, probe_requests,
+    Created, Listed, MemoryStore, ObjectStore, PAGE_OBJECTS_MAX, Result, connect, probe,
+    probe_requests,
 };
 
 use crate::LONG;
@@ -46,14 +48,21 @@ fn check_pages(store: &dyn ObjectStore) {
     let keys: Vec<_> = (0..PAGE_OBJECTS_MAX + 5).map(|n| format!("l/{n:04}/k")).collect();
     thread::scope(|scope| {
         for keys in keys.chunks(128) {
-            scope.spawn(|| {
-                keys.iter().try_for_each(|key| store.put(key, "x".into(), LONG)).unwrap();
-            });
+            scope.spawn(|| keys.iter().for_each(|key| put_with_retries(store, key)));
         }
     });
     store.put("lm/k", "x".into(), LONG).unwrap();
     for (after, first) in [("", 0), ("l/0999/k", 1_000), ("l/1003", 1_003), ("m", keys.len())] {
         assert_eq!(keys_after(store, after), keys[first..]);
+    }
+}
+
+/// `SeaweedFS` answers some concurrent writes with 500.
+fn put_with_retries(store: &dyn ObjectStore, key: &str) {
+    let start = Instant::now();
+    while let Err(error) = store.put(key, "x".into(), LONG) {
+        assert!(error.kind == Transient && start.elapsed() < LONG, "{error}");
+        thread::sleep(Duration::from_millis(100));
     }
 }
 
@@ -117,8 +126,13 @@ fn a_missing_bucket_is_refused() {
 #[ignore = "needs STORE_URL"]
 fn the_probes_pass() {
     let store = real("/probes");
-    assert_eq!(probe(&*store, 1, 0), Ok(()));
-    assert_eq!(probe(&*store, 2, 20), Ok(()));
-    assert_eq!(probe_requests(&*store, 3, 4 << 20), Ok(()));
+    let timed = |name: &str, probe: &dyn Fn() -> Result<()>| {
+        let start = Instant::now();
+        assert_eq!(probe(), Ok(()), "{name}");
+        println!("{name}: {:.2?}", start.elapsed());
+    };
+    timed("no races", &|| probe(&*store, 1, 0));
+    timed("20 rounds", &|| probe(&*store, 2, 20));
+    timed("requests", &|| probe_requests(&*store, 3, 4 << 20));
     assert_eq!(store.list("probe/", "", LONG), Ok(vec![]));
 }
