@@ -10,11 +10,10 @@ const PROCESSING_PER_BYTE: Duration = Duration::from_micros(1);
 /// Ends trickles: a call may take `TIMEOUTS_MAX` timeouts, and this long for each byte (1 kB/s).
 const TRANSFER_PER_BYTE_MAX: Duration = Duration::from_millis(1);
 const TIMEOUTS_MAX: u32 = 4;
-/// How much of an upload may still be in the buffers of TLS, kernels and routers after its last
-/// byte was written. Those bytes get time at the rate so far.
+/// The kernel takes an upload in steps of up to this size, which get time at the rate so far.
+const STEP_BYTES_MAX: u32 = 128 << 10;
+/// The same for what the buffers of TLS, kernels and routers hold after the last step.
 const BUFFERED_BYTES_MAX: u32 = 1 << 20;
-/// Shorter uploads count as this long, since their rate says little.
-const MEASURED_BYTES_MIN: u32 = 256 << 10;
 
 thread_local! {
     static CUTOFF: Cell<Option<Instant>> = const { Cell::new(None) };
@@ -37,7 +36,7 @@ pub(crate) struct Deadline {
 
 struct Progress {
     start: Instant,
-    first: Option<Instant>,
+    first_sent: Option<Instant>,
     last: Instant,
     bytes: u32,
     /// What the next step may take in addition to the timeout.
@@ -47,7 +46,12 @@ struct Progress {
 impl Progress {
     fn none() -> Self {
         let now = Instant::now();
-        Self { start: now, first: None, last: now, bytes: 0, extra: Duration::ZERO }
+        Self { start: now, first_sent: None, last: now, bytes: 0, extra: Duration::ZERO }
+    }
+
+    fn advance(&mut self, bytes: usize) {
+        self.bytes = self.bytes.saturating_add(u32::try_from(bytes).unwrap_or(u32::MAX));
+        (self.last, self.extra) = (Instant::now(), Duration::ZERO);
     }
 }
 
@@ -61,20 +65,23 @@ impl Deadline {
         *self.progress.lock() = Progress::none();
     }
 
-    /// Records bytes that were sent or received. The next ones are due within the timeout.
-    pub(crate) fn advance(&self, bytes: usize) {
-        let (mut progress, now) = (self.progress.lock(), Instant::now());
-        progress.bytes = progress.bytes.saturating_add(u32::try_from(bytes).unwrap_or(u32::MAX));
-        progress.first.get_or_insert(now);
-        (progress.last, progress.extra) = (now, Duration::ZERO);
+    /// Records a part of the request. The next one, or the response, is due within the timeout.
+    pub(crate) fn sent(&self, bytes: usize, is_last: bool) {
+        let mut progress = self.progress.lock();
+        progress.advance(bytes);
+        let time = progress.first_sent.get_or_insert_with(Instant::now).elapsed();
+        // The rate of less than a step says little.
+        let time_for = |bytes| time * bytes / progress.bytes.max(STEP_BYTES_MAX);
+        progress.extra = if is_last {
+            time_for(BUFFERED_BYTES_MAX) + PROCESSING_PER_BYTE * progress.bytes
+        } else {
+            time_for(STEP_BYTES_MAX)
+        };
     }
 
-    /// Allows for the bytes that are still under way, and for the store's work on all of them.
-    pub(crate) fn end_upload(&self) {
-        let mut progress = self.progress.lock();
-        let time = progress.first.map_or(Duration::ZERO, |first| first.elapsed());
-        let draining = time * BUFFERED_BYTES_MAX / progress.bytes.max(MEASURED_BYTES_MIN);
-        progress.extra = draining + PROCESSING_PER_BYTE * progress.bytes;
+    /// Records a part of the response. The next one is due within the timeout.
+    pub(crate) fn received(&self, bytes: usize) {
+        self.progress.lock().advance(bytes);
     }
 
     /// The time until the deadline. `None` if it has passed.

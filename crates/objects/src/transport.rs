@@ -43,7 +43,7 @@ impl Transport {
         let deadline = CALL.with(|call| Arc::clone(&call.deadline));
         let request = request.map(|body| Upload::new(body, Arc::clone(&deadline)));
         let response = self.pool.request(request).await.map_err(|error| broken(&error))?;
-        deadline.advance(0);
+        deadline.received(0);
         let (head, body) = response.into_parts();
         if !head.status.is_success() {
             // The status counts even if the connection breaks after it.
@@ -110,7 +110,7 @@ async fn read(
             return Ok(None);
         }
         bytes.extend_from_slice(&data);
-        deadline.advance(data.len());
+        deadline.received(data.len());
     }
     Ok(Some(bytes))
 }

@@ -79,9 +79,6 @@ impl AsRef<[u8]> for Piece {
 
 impl Drop for Piece {
     fn drop(&mut self) {
-        self.deadline.advance(self.bytes.len());
-        if self.is_last {
-            self.deadline.end_upload();
-        }
+        self.deadline.sent(self.bytes.len(), self.is_last);
     }
 }

@@ -46,6 +46,17 @@ fn uploads_that_keep_moving_outlast_the_timeout() {
 }
 
 #[test]
+fn an_upload_that_stalls_midway_times_out() {
+    let store = server(|mut stream| {
+        stream.read_exact(&mut vec![0; 1 << 20])?;
+        thread::sleep(LONG);
+        Ok(())
+    });
+    let error = store.put("k", vec![0; 16 << 20].into(), TIMEOUT).unwrap_err();
+    assert!(error.message.contains("PUT of 16777216 bytes: timed out"), "{error}");
+}
+
+#[test]
 fn a_download_that_keeps_moving_outlasts_the_timeout() {
     let store = server(|mut stream| {
         for part in response(200, &"x".repeat(30_000)).as_bytes().chunks(500) {
