@@ -31,6 +31,8 @@ pub trait ObjectStore: Send + Sync {
 
     /// The first objects whose keys begin with `prefix` and sort after `after`, in order. `prefix`
     /// ends with `/`. Only an empty page ends a listing.
+    ///
+    /// `after` must not name a folder without its final `/`: `SeaweedFS` then skips the folder.
     fn list(&self, prefix: &str, after: &str, timeout: Duration) -> Result<Vec<Listed>>;
 }
 

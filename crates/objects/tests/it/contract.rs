@@ -52,7 +52,7 @@ fn check_pages(store: &dyn ObjectStore) {
         }
     });
     store.put("lm/k", "x".into(), LONG).unwrap();
-    for (after, first) in [("", 0), ("l/0999/k", 1_000), ("l/1003", 1_003), ("m", keys.len())] {
+    for (after, first) in [("", 0), ("l/0999/k", 1_000), ("l/1003/", 1_003), ("m", keys.len())] {
         assert_eq!(keys_after(store, after), keys[first..]);
     }
 }
