@@ -74,13 +74,14 @@ fn an_atomic_store_passes() {
 
 #[test]
 fn a_store_that_does_not_fence_is_unsupported() {
+    // With errors, chance decides which of the checks fails first.
     let defects = [
         (QUICK, IGNORES, 0, "existing key"),
         (QUICK, REPLACES, 0, "replaced"),
-        (RACES, IGNORES, 30, "succeeded"),
-        (RACES, REPLACES, 30, "replaced"),
+        (RACES, IGNORES, 30, "no atomic put-if-absent"),
+        (RACES, REPLACES, 30, "no atomic put-if-absent"),
         (RACES, HAS_NO_LOCK, 0, "concurrent"),
-        (RACES, HAS_NO_LOCK, 30, "concurrent"),
+        (RACES, HAS_NO_LOCK, 30, "no atomic put-if-absent"),
     ];
     side_by_side(defects, |(probe, create, error_percent, reason)| {
         let faulty = unreliable(create, error_percent);
