@@ -55,14 +55,15 @@ fn create_twice(store: &dyn ObjectStore, key: &str) -> Result<()> {
     verify(store, key, 0, TIMEOUT)
 }
 
-/// Returns the time until both writers had their responses.
+/// Returns how long the slower writer has waited for the store.
 fn race(store: &dyn ObjectStore, key: &str) -> Result<Duration> {
-    let (start, barrier) = (Instant::now(), Barrier::new(BODIES.len()));
+    let barrier = Barrier::new(BODIES.len());
     let results = concurrently(BODIES.len(), |writer| {
         barrier.wait();
-        retry(|| create(store, key, writer, RACE_TIMEOUT))
+        let start = Instant::now();
+        Ok((retry(|| create(store, key, writer, RACE_TIMEOUT))?, start.elapsed()))
     })?;
-    let time = start.elapsed();
+    let (results, times): (Vec<_>, Vec<_>) = results.into_iter().unzip();
     match results[..] {
         [Created::Now, Created::Now] => {
             return Err(not_atomic("two concurrent creates of one key succeeded"));
@@ -72,7 +73,7 @@ fn race(store: &dyn ObjectStore, key: &str) -> Result<Duration> {
         // The winner's response was lost, or the store has rejected both.
         _ => {}
     }
-    Ok(time)
+    Ok(times.into_iter().max().unwrap_or_default())
 }
 
 fn create(store: &dyn ObjectStore, key: &str, writer: usize, timeout: Duration) -> Result<Created> {

@@ -65,7 +65,7 @@ fn assert_passes(probe: Probe, faulty: &Faulty) {
 #[test]
 fn an_atomic_store_passes() {
     side_by_side([(QUICK, 4), (RACES, 4 + 20 * 8 * 4), (REQUESTS, 19)], |(probe, requests)| {
-        let faulty = unreliable(ATOMIC, 0);
+        let faulty = Faulty::new(|_, _| None);
         assert_passes(probe, &faulty);
         assert_eq!(faulty.requests.into_inner(), requests);
         assert_passes(probe, &unreliable(ATOMIC, 30));
