@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use http::header::{CONTENT_TYPE, ETAG, LAST_MODIFIED};
+use http::header::{ACCEPT_RANGES, CONTENT_TYPE, ETAG, LAST_MODIFIED};
 use http::{HeaderMap, StatusCode};
 
 use crate::request::Request;
@@ -80,7 +80,8 @@ impl<'a> Response<'a> {
         let is_anonymous = self.api().is_none();
         let media_type = self.header(CONTENT_TYPE.as_str()).unwrap_or("").to_ascii_lowercase();
         let is_page = is_anonymous && (media_type.contains("html") || media_type.contains("json"));
-        let is_file = is_anonymous && self.headers.contains_key(LAST_MODIFIED);
+        let is_file = is_anonymous
+            && [LAST_MODIFIED, ACCEPT_RANGES].iter().all(|it| self.headers.contains_key(it));
         Some(match request {
             Credentials => return None,
             List if self.is_listing() => return None,
