@@ -3,7 +3,7 @@
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use headwater_server::config::{ObjectStore, StoreUrl};
-use headwater_server::offline::{self, Heartbeat, Mode, Status};
+use headwater_server::offline::{self, Heartbeat, Mode, Status, rfc3339};
 
 use crate::failure::Outcome;
 use crate::screen::{Field, Screen};
@@ -24,7 +24,7 @@ enum Verb {
     Status(StatusArgs),
 }
 
-/// Show the owner of a store, its heartbeat, and how far the store is behind.
+/// Show the owner of a store, its heartbeat, its lag, and the times that can be restored.
 ///
 /// Only reads the store, and sends no request to a server. The age of the heartbeat compares the
 /// clock of the owner with that of this machine.
@@ -61,8 +61,8 @@ pub(crate) fn run(Args { verb: Verb::Status(args) }: Args, screen: Screen) -> Ou
     screen.record(&fields(status, args.takeover_after.0), args.json)
 }
 
-fn fields(status: Status, takeover_after: Duration) -> [Field; 11] {
-    let Status { version, heartbeat, tail_slots } = status;
+fn fields(status: Status, takeover_after: Duration) -> [Field; 14] {
+    let Status { version, heartbeat, tail_slots, restorable } = status;
     let mode = match version.mode {
         Mode::Durable => "durable",
         Mode::Replica => "replica",
@@ -70,7 +70,7 @@ fn fields(status: Status, takeover_after: Duration) -> [Field; 11] {
     let state = match heartbeat {
         None => "unknown",
         Some(heartbeat) if heartbeat.has_stopped => "stopped",
-        Some(heartbeat) if age(heartbeat) >= takeover_after => "unresponsive",
+        Some(it) if age(it) >= takeover_after.max(2 * it.interval()) => "unresponsive",
         Some(_) => "running",
     };
     [
@@ -85,6 +85,9 @@ fn fields(status: Status, takeover_after: Duration) -> [Field; 11] {
         ("lag_seconds", heartbeat.map(|it| seconds(Duration::from_millis(it.lag.ms))).into()),
         ("lag_bytes", heartbeat.map(|it| it.lag.bytes).into()),
         ("tail_slots", tail_slots.into()),
+        ("missing_objects", heartbeat.map(|it| it.missing_objects).into()),
+        ("restorable_from", restorable.as_ref().map(|range| rfc3339(*range.start())).into()),
+        ("restorable_to", restorable.as_ref().map(|range| rfc3339(*range.end())).into()),
     ]
 }
 

@@ -25,6 +25,6 @@ impl StoreArgs {
     }
 
     pub(crate) fn address(&self, url: StoreUrl) -> StoreAddress {
-        StoreAddress { url, timeout: self.store_timeout.0 }
+        StoreAddress { url, timeout: self.store_timeout.0, at: None }
     }
 }

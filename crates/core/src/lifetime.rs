@@ -89,7 +89,7 @@ impl ExpiresAt {
     /// of a millisecond are rounded up, so a stream never expires early. Times before 1970 count as
     /// 1970.
     pub fn parse(text: &str) -> Result<Self, Invalid> {
-        let at = (text.len() <= EXPIRES_AT_BYTES_MAX).then(|| instant(text)).flatten();
+        let at = (text.len() <= EXPIRES_AT_BYTES_MAX).then(|| parse_rfc3339(text)).flatten();
         at.map(|at| Self { at, text: text.into() }).ok_or_else(|| {
             let detail = format!(
                 "Stream-Expires-At must be an RFC 3339 time like 2031-12-31T23:59:59Z, got {}",
@@ -125,7 +125,7 @@ impl Hash for ExpiresAt {
 }
 
 /// Parses `YYYY-MM-DDTHH:MM:SS[.digits](Z|±HH:MM)` (RFC 3339).
-fn instant(text: &str) -> Option<WallTime> {
+pub fn parse_rfc3339(text: &str) -> Option<WallTime> {
     const DATE_TIME: &str = "dddd-dd-ddTdd:dd:dd";
     const NANOS_PER_MILLI: u128 = 1_000_000;
     let upper = text.to_ascii_uppercase();

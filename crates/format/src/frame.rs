@@ -125,6 +125,11 @@ pub fn peek(bytes: &[u8]) -> Option<(u128, usize)> {
     Some((header.log_id, HEADER_LEN.checked_add(header.body_len as usize)?))
 }
 
+/// The time of a possible frame. Nothing is verified.
+pub fn time(bytes: &[u8]) -> Option<NodeTime> {
+    parse_header(bytes).map(|(_, header, _)| header.time)
+}
+
 fn parse_header(bytes: &[u8]) -> Option<(u8, Header, u32)> {
     let mut cursor = Cursor::new(bytes);
     if cursor.array::<4>()? != MAGIC {

@@ -1,6 +1,8 @@
 //! The target for the objects of a store.
 
-use headwater_remote::layout::{Body, FileName, Heartbeat, PAGE_BYTES, Pages, Slot, Version};
+use headwater_remote::layout::{
+    Body, FileName, Heartbeat, PAGE_BYTES, Pages, Slot, UnusedBlobs, Version,
+};
 
 use crate::mend;
 
@@ -18,8 +20,11 @@ pub(crate) fn run(data: &[u8]) {
     if let Ok(heartbeat) = Heartbeat::decode("", &object) {
         assert_eq!(Heartbeat::decode("", &heartbeat.encode()).ok(), Some(heartbeat));
     }
-    if let Ok(slot) = Slot::decode("", data) {
-        assert_eq!(slot.encode(), data);
+    if let Ok(unused) = UnusedBlobs::decode("", &object) {
+        assert_eq!(UnusedBlobs::decode("", &unused.encode()).ok(), Some(unused));
+    }
+    for bytes in [data, &object] {
+        assert!(Slot::decode("", bytes).ok().is_none_or(|slot| slot.encode() == bytes));
     }
     if let Some((name, part)) = FileName::of_key(&String::from_utf8_lossy(data)) {
         assert_eq!(name.key(part).as_bytes(), data);

@@ -15,18 +15,15 @@ use parking_lot::Mutex;
 use self::blocks::{BlockId, Blocks};
 use crate::client::Client;
 use crate::layout::{
-    BLOCK_BYTES, FileName, PAGE_BYTES, PART_BYTES, Pages, StoredFile, index, stored_len,
+    BLOCK_BYTES, FileName, PAGE_BYTES, PART_BYTES, Pages, StoredFile, Version, index, stored_len,
 };
-use crate::parallel;
+use crate::{parallel, versions};
 
 const BLOCK_PAGES: u64 = BLOCK_BYTES / PAGE_BYTES;
 const PART_BLOCKS: u64 = PART_BYTES / BLOCK_BYTES;
 
 /// The most concurrent downloads for readers.
 const DOWNLOADS_MAX: usize = 32;
-
-/// How often a block is downloaded before it counts as damaged in the store.
-const DOWNLOAD_ATTEMPTS: usize = 2;
 
 /// Whether a read may wait for the disk or the store.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -51,6 +48,19 @@ impl Cache {
     pub(crate) fn open(client: &Arc<Client>, store_id: u128, disk: Arc<dyn Disk>) -> Result<Self> {
         let blocks = Blocks::open(disk, client.settings())?;
         Ok(Self { client: Arc::clone(client), store_id, blocks, downloads: Default::default() })
+    }
+
+    /// Evicts the blocks of earlier runs, unless `claim` continues their history. After a bucket
+    /// was rolled back, its epochs and the names of its files are used again. Owners' ids are not.
+    pub(crate) fn continue_with(&self, claim: &Version) -> Result<()> {
+        let is_continued = match self.blocks.origin() {
+            Some((number, owner)) => {
+                let version = versions::unless_unreadable(versions::read(&self.client, number))?;
+                number <= claim.number && version.flatten().is_some_and(|it| it.owner == owner)
+            }
+            None => false,
+        };
+        self.blocks.set_origin((claim.number, claim.owner), is_continued)
     }
 
     /// The disk space that the cache uses, in bytes.
@@ -98,6 +108,18 @@ impl Cache {
         }
     }
 
+    /// A part as it was in the store, if all its blocks are cached and intact.
+    pub(crate) fn part(&self, name: FileName, part: u64) -> Option<Vec<u8>> {
+        let read =
+            |block| self.blocks.read((name, block), 0, index(stored_len(BLOCK_BYTES)), Wait::Fine);
+        let blocks = part * PART_BLOCKS..(part + 1) * PART_BLOCKS;
+        let stored = blocks.map_while(read).collect::<Vec<_>>().concat();
+        let first = part * PART_BLOCKS * BLOCK_PAGES;
+        let file_len = name.decode(self.store_id, first..first + 1, &stored)?.file_len;
+        let end = file_len.min((part + 1) * PART_BYTES).div_ceil(PAGE_BYTES);
+        name.decode(self.store_id, first..end, &stored).map(|_intact| stored)
+    }
+
     /// Evicts all blocks of a file.
     pub(crate) fn remove(&self, name: FileName) {
         self.blocks.remove_file(name);
@@ -116,7 +138,7 @@ impl Cache {
         parts.dedup();
         let download = |(name, part): &(FileName, u64)| {
             // A missing part is reported by the read that needs it.
-            let stored = self.client.get(&name.key(*part), None)?.unwrap_or_default();
+            let stored = self.client.get(&name.key(*part), Ok)?.unwrap_or_default();
             self.insert_part(*name, *part, &stored);
             Ok(())
         };
@@ -153,14 +175,13 @@ impl Cache {
             return Ok(pages);
         }
         let start = stored_len(block % PART_BLOCKS * BLOCK_BYTES);
-        for _ in 0..DOWNLOAD_ATTEMPTS {
-            let bytes = self.client.require(&key, Some(start..start + stored_len(BLOCK_BYTES)))?;
-            if let Some(pages) = decode(&bytes) {
-                self.blocks.insert(id, &bytes);
-                *last = Some((id, bytes));
-                return Ok(pages);
-            }
-        }
-        Err(Error::corrupt(&key, start, "the checksum of a page in the store does not match"))
+        let damaged =
+            || Error::corrupt(&key, start, "the checksum of a page in the store does not match");
+        let checked = |bytes: Bytes| Ok((decode(&bytes).ok_or_else(damaged)?, bytes));
+        let (pages, bytes) =
+            self.client.require(&key, Some(start..start + stored_len(BLOCK_BYTES)), checked)?;
+        self.blocks.insert(id, &bytes);
+        *last = Some((id, bytes));
+        Ok(pages)
     }
 }

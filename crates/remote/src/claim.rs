@@ -2,28 +2,48 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use headwater_core::state::Now;
 use headwater_format::error::{Error, Result};
+use parking_lot::Mutex;
 
 use crate::client::Client;
-use crate::layout::{Heartbeat, Lag, Mode, Version};
+use crate::clock::millis;
+use crate::layout::{Heartbeat, History, Lag, Mode, Version};
 use crate::settings::Node;
 use crate::versions;
 
 /// An epoch that this process has won.
 pub(crate) struct Claim {
     pub(crate) client: Arc<Client>,
+    pub(crate) node: Node,
     /// The first version of the epoch.
     pub(crate) version: Version,
     /// All versions from the claim up to this one are known to be of this epoch.
     confirmed: AtomicU64,
     heartbeats: AtomicU64,
+    /// When the store has last accepted a heartbeat.
+    heartbeat_at: Mutex<Option<Duration>>,
 }
 
-/// The version with which `node` claims the store after `newest`. It names the same body, so
-/// nothing is uploaded for an epoch that is not won yet.
-pub(crate) fn after(newest: Option<&Version>, node: &Node, mode: Mode) -> Version {
+/// What a heartbeat says about its writer.
+#[derive(Clone, Copy)]
+pub(crate) struct Progress {
+    pub(crate) lag: Lag,
+    pub(crate) serving: Duration,
+    pub(crate) missing_objects: u64,
+}
+
+/// The version with which `node` claims the store after the newest version and its heartbeat. It
+/// names the same body, so nothing is uploaded for an epoch that is not won yet.
+pub(crate) fn after(
+    client: &Client,
+    before: Option<(&Version, Option<Heartbeat>)>,
+    node: &Node,
+    mode: Mode,
+) -> Version {
+    let (newest, heartbeat) = before.unzip();
     Version {
         number: newest.map_or(0, |newest| newest.number + 1),
         store_id: newest.map_or(node.id, |newest| newest.store_id),
@@ -33,16 +53,28 @@ pub(crate) fn after(newest: Option<&Version>, node: &Node, mode: Mode) -> Versio
         url: node.url.clone(),
         body: newest.and_then(|newest| newest.body),
         tail: newest.map(|newest| newest.tail.clone()).unwrap_or_default(),
+        crashes: 0,
+        history: newest.and_then(|newest| newest.history).map(|history| History {
+            // The clock of the last owner may have been ahead.
+            kept_from: history.kept_at(heartbeat.flatten()).min(client.clock().wall_time()),
+            kept_for_ms: millis(client.settings().delete_after),
+            ..history
+        }),
     }
 }
 
 impl Claim {
     /// Creates `version`. `None` if another node has written this number.
-    pub(crate) fn make(client: &Arc<Client>, version: Version) -> Result<Option<Arc<Self>>> {
-        let (confirmed, heartbeats) = (AtomicU64::new(version.number), AtomicU64::new(0));
+    pub(crate) fn make(
+        client: &Arc<Client>,
+        node: &Node,
+        version: Version,
+    ) -> Result<Option<Arc<Self>>> {
         let is_won = versions::create(client, &version)?;
-        let client = Arc::clone(client);
-        Ok(is_won.then(|| Arc::new(Self { client, version, confirmed, heartbeats })))
+        let (client, node, confirmed) = (Arc::clone(client), node.clone(), version.number.into());
+        let (heartbeats, heartbeat_at) = Default::default();
+        let claim = Self { client, node, version, confirmed, heartbeats, heartbeat_at };
+        Ok(is_won.then(|| Arc::new(claim)))
     }
 
     /// Records that this process has created version `number`.
@@ -58,19 +90,34 @@ impl Claim {
     pub(crate) fn confirm(&self) -> Result<()> {
         loop {
             let next = self.confirmed.load(Ordering::Acquire) + 1;
-            let key = Version::key(next);
-            let Some(bytes) = self.client.get(&key, None)? else { return Ok(()) };
             // The claim of a newer program may have a format that this one cannot decode.
-            if !Version::decode(next, &bytes).is_ok_and(|next| next.epoch == self.version.epoch) {
-                return Err(Error::fenced(&key));
+            match versions::unless_unreadable(versions::read(&self.client, next))? {
+                Some(None) => return Ok(()),
+                Some(Some(version)) if version.epoch == self.version.epoch => self.advance(next),
+                _ => return Err(Error::fenced(&Version::key(next))),
             }
-            self.advance(next);
         }
     }
 
-    pub(crate) fn write_heartbeat(&self, now: Now, lag: Lag, has_stopped: bool) -> Result<()> {
-        let count = self.heartbeats.fetch_add(1, Ordering::Relaxed);
-        let heartbeat = Heartbeat { count, time: now.node, wall: now.wall, lag, has_stopped };
-        self.client.put(&Heartbeat::key(self.version.epoch), &heartbeat.encode())
+    pub(crate) fn write_heartbeat(&self, now: Now, of: Progress, has_stopped: bool) -> Result<()> {
+        let heartbeat = Heartbeat {
+            count: self.heartbeats.fetch_add(1, Ordering::Relaxed),
+            time: now.node,
+            wall: now.wall,
+            lag: of.lag,
+            has_stopped,
+            interval_ms: millis(self.client.settings().heartbeat_interval()),
+            serving_ms: millis(of.serving),
+            missing_objects: of.missing_objects,
+        };
+        self.client.put(&Heartbeat::key(self.version.epoch), &heartbeat.encode())?;
+        *self.heartbeat_at.lock() = Some(self.client.now());
+        Ok(())
+    }
+
+    /// Whether the store has accepted one of the last two heartbeats.
+    pub(crate) fn has_recent_heartbeat(&self) -> bool {
+        let recent = self.client.settings().heartbeat_interval() * 2;
+        self.heartbeat_at.lock().is_some_and(|at| self.client.now() <= at + recent)
     }
 }

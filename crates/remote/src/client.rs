@@ -1,4 +1,10 @@
-//! Requests to the object store, with retries and counters.
+//! Requests to the object store, with retries and counters. This is how long a call repeats them:
+//!
+//! | answer | repeated for | then |
+//! | --- | --- | --- |
+//! | a timeout, throttling, or the page of a gateway | [`Settings::timeout`] | `Unavailable` |
+//! | a refusal, such as a missing permission or bucket | [`REFUSAL_PATIENCE`] | `Unavailable` |
+//! | damaged content, or none for an object that must exist | [`DAMAGE_PAUSES`] | `Corrupt` |
 
 mod timeouts;
 
@@ -8,7 +14,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
-use headwater_format::error::{Error, Result};
+use headwater_format::error::{Error, Kind, Result};
 use headwater_objects::{self as objects, Created, ErrorKind, Listed, ObjectStore};
 
 use self::timeouts::{Class, Timeouts};
@@ -18,6 +24,15 @@ use crate::settings::Settings;
 
 /// The first pause between two attempts, and the longest one. It doubles each time.
 const PAUSE: Range<Duration> = Duration::from_millis(10)..Duration::from_millis(500);
+
+/// How long a refusal is repeated. A store that restarts may refuse a few requests.
+const REFUSAL_PATIENCE: Duration = Duration::from_millis(1_500);
+
+/// The pauses between the downloads of an object that seems damaged or missing.
+const DAMAGE_PAUSES: [Duration; 2] = [Duration::from_millis(20), Duration::from_millis(200)];
+
+/// A replica stops sending conditions after the store has refused this many in a row.
+const UNSUPPORTED_CONDITIONS_MAX: u64 = 3;
 
 /// The kinds of requests, as stores bill them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -32,8 +47,7 @@ pub enum Operation {
     List,
 }
 
-/// An object store with retries. A call fails as `Unavailable` after [`Settings::timeout`], or at
-/// once if the store refuses it.
+/// An object store with retries.
 pub struct Client {
     store: Arc<dyn ObjectStore>,
     clock: Arc<dyn Clock>,
@@ -43,6 +57,7 @@ pub struct Client {
     timeouts: Timeouts,
     requests: [AtomicU64; 4],
     failures: AtomicU64,
+    unsupported_conditions: AtomicU64,
 }
 
 impl Client {
@@ -52,8 +67,17 @@ impl Client {
         clock: Arc<dyn Clock>,
         settings: Settings,
     ) -> Arc<Self> {
-        let (deadline, timeouts, requests, failures) = Default::default();
-        Arc::new(Self { store, clock, settings, deadline, timeouts, requests, failures })
+        let (deadline, timeouts, requests, failures, unsupported_conditions) = Default::default();
+        Arc::new(Self {
+            store,
+            clock,
+            settings,
+            deadline,
+            timeouts,
+            requests,
+            failures,
+            unsupported_conditions,
+        })
     }
 
     /// The settings in use.
@@ -88,24 +112,59 @@ impl Client {
         self.clock.now()
     }
 
-    pub(crate) fn get(&self, key: &str, range: Option<Range<u64>>) -> Result<Option<Bytes>> {
+    /// Downloads an object until `decode` accepts it, or its absence.
+    ///
+    /// # Errors
+    /// `Corrupt` from `decode`, only if the store answers a listing. Otherwise the content may be
+    /// the page of a gateway.
+    pub(crate) fn read<T>(
+        &self,
+        key: &str,
+        range: Option<Range<u64>>,
+        decode: impl Fn(Option<Bytes>) -> Result<T>,
+    ) -> Result<T> {
         let class = if range.is_some() { Class::Foreground } else { Class::of(key) };
-        self.retry(key, class, move |timeout| self.try_get(key, range.clone(), timeout))
+        let attempt = move || {
+            decode(self.retry(key, class, |timeout| self.try_get(key, range.clone(), timeout))?)
+        };
+        for pause in DAMAGE_PAUSES {
+            match attempt() {
+                Err(error) if error.kind == Kind::Corrupt => self.note_failure(key, &error),
+                result => return result,
+            }
+            self.clock.sleep(pause);
+        }
+        self.list(&[key, "/"].concat(), "")?;
+        attempt()
     }
 
-    /// Reads an object that must exist.
-    pub(crate) fn require(&self, key: &str, range: Option<Range<u64>>) -> Result<Bytes> {
+    /// Like [`Self::read`], for an object that may be absent.
+    pub(crate) fn get<T>(
+        &self,
+        key: &str,
+        decode: impl Fn(Bytes) -> Result<T>,
+    ) -> Result<Option<T>> {
+        self.read(key, None, |bytes| bytes.map(&decode).transpose())
+    }
+
+    /// Like [`Self::read`], for an object that must exist.
+    pub(crate) fn require<T>(
+        &self,
+        key: &str,
+        range: Option<Range<u64>>,
+        decode: impl Fn(Bytes) -> Result<T>,
+    ) -> Result<T> {
         let missing = || Error::corrupt(key, 0, "the object is missing from the store");
-        self.get(key, range)?.ok_or_else(missing)
+        self.read(key, range, |bytes| decode(bytes.ok_or_else(missing)?))
     }
 
-    /// Reads an object with a single attempt.
-    pub(crate) fn get_once(&self, key: &str) -> objects::Result<Option<Bytes>> {
-        self.try_get(key, None, self.timeouts.get(Class::Foreground))
+    /// Whether the store answers a single attempt to read `key`.
+    pub(crate) fn answers(&self, key: &str) -> bool {
+        self.try_get(key, None, self.timeouts.get(Class::Foreground)).is_ok()
     }
 
     pub(crate) fn put(&self, key: &str, body: &Bytes) -> Result<()> {
-        self.put_as(Class::of(key), key, body)
+        self.put_as(Class::of_upload(key, body.len()), key, body)
     }
 
     /// Like [`Self::put`], while a client waits.
@@ -124,23 +183,55 @@ impl Client {
     }
 
     /// Writes an object unless the key exists. Returns the object that the key has afterwards.
-    /// That is also `body` if an earlier attempt has written it.
-    pub(crate) fn create(&self, key: &str, body: &Bytes, mode: Mode) -> Result<Bytes> {
-        self.retry(key, Class::of(key), |timeout| {
-            match self.count(Operation::Put).create(key, body.clone(), timeout) {
-                Ok(Created::Now) => Ok(body.clone()),
-                Ok(Created::Exists) => self.try_get(key, None, timeout)?.ok_or_else(|| {
+    /// That is also `body` if an earlier attempt has written it. Another object has passed `check`.
+    pub(crate) fn create(
+        &self,
+        key: &str,
+        body: &Bytes,
+        mode: Mode,
+        check: impl Fn(&[u8]) -> Result<()>,
+    ) -> Result<Bytes> {
+        let class = match mode {
+            Mode::Durable => Class::of(key),
+            Mode::Replica => Class::of_upload(key, body.len()),
+        };
+        let stored =
+            self.retry(key, class, |timeout| match self.try_create(key, body, mode, timeout)? {
+                Created::Now => Ok(None),
+                Created::Exists => self.try_get(key, None, timeout)?.map(Some).ok_or_else(|| {
                     let message = "another request is writing the object".to_owned();
                     objects::Error { kind: ErrorKind::Transient, message }
                 }),
-                // A replica has one writer, so any store will do.
-                Err(error) if error.kind == ErrorKind::Unsupported && mode == Mode::Replica => {
-                    self.count(Operation::Put).put(key, body.clone(), timeout)?;
-                    Ok(body.clone())
-                }
-                Err(error) => Err(error),
+            })?;
+        let checked = |stored: Bytes| check(&stored).map(|()| stored);
+        match stored.map(checked) {
+            None => Ok(body.clone()),
+            Some(Err(error)) if error.kind == Kind::Corrupt => {
+                let gone = || Error::unavailable(key, "the object was deleted meanwhile");
+                self.get(key, checked)?.ok_or_else(gone)
             }
-        })
+            Some(stored) => stored,
+        }
+    }
+
+    /// A replica has one writer, so it can do without conditions.
+    fn try_create(
+        &self,
+        key: &str,
+        body: &Bytes,
+        mode: Mode,
+        timeout: Duration,
+    ) -> objects::Result<Created> {
+        let unsupported = &self.unsupported_conditions;
+        if unsupported.load(Ordering::Relaxed) < UNSUPPORTED_CONDITIONS_MAX {
+            match self.count(Operation::Put).create(key, body.clone(), timeout) {
+                Err(error) if error.kind == ErrorKind::Unsupported && mode == Mode::Replica => {}
+                created => return created.inspect(|_| unsupported.store(0, Ordering::Relaxed)),
+            }
+        }
+        self.count(Operation::Put).put(key, body.clone(), timeout)?;
+        unsupported.fetch_add(1, Ordering::Relaxed);
+        Ok(Created::Now)
     }
 
     fn put_as(&self, class: Class, key: &str, body: &Bytes) -> Result<()> {
@@ -162,13 +253,19 @@ impl Client {
         &*self.store
     }
 
+    fn note_failure(&self, key: &str, error: &dyn std::error::Error) {
+        self.failures.fetch_add(1, Ordering::Relaxed);
+        tracing::debug!(key, %error, "a request to the object store has failed");
+    }
+
     fn retry<T>(
         &self,
         key: &str,
         class: Class,
         attempt: impl Fn(Duration) -> objects::Result<T>,
     ) -> Result<T> {
-        let (until, mut pause) = (self.now() + self.settings.timeout, PAUSE.start);
+        let (start, mut pause) = (self.now(), PAUSE.start);
+        let until = start + self.settings.timeout;
         while !self.is_closed() {
             let (began, usual) = (self.now(), self.timeouts.get(class));
             let deadline =
@@ -179,9 +276,12 @@ impl Client {
                 Ok(result) => return Ok(result),
                 Err(error) => error,
             };
-            self.failures.fetch_add(1, Ordering::Relaxed);
-            tracing::debug!(key, %error, "a request to the object store has failed");
-            if error.kind != ErrorKind::Transient || self.now() + pause >= until {
+            self.note_failure(key, &error);
+            let last = match error.kind {
+                ErrorKind::Transient => until,
+                ErrorKind::Refused | ErrorKind::Unsupported => until.min(start + REFUSAL_PATIENCE),
+            };
+            if self.now() + pause >= last {
                 return Err(Error::unavailable(key, error.message));
             }
             self.clock.sleep(pause);

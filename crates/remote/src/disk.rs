@@ -17,7 +17,7 @@ use self::file::{Content, TieredFile};
 use crate::cache::Cache;
 use crate::client::Client;
 use crate::garbage::{Garbage, GarbageQueue};
-use crate::inventory::Inventory;
+use crate::inventory::{Inventory, UploadQueue};
 use crate::layout::{FileName, StoredFile};
 
 /// The smallest number of entries at which closed files are removed from the table of open ones.
@@ -59,7 +59,7 @@ impl TieredDisk {
             cache: cache.map(Arc::new),
             open: Mutex::default(),
             inventory: Mutex::new(Inventory {
-                in_use: Some(BTreeSet::new()),
+                known_blobs: Some(BTreeSet::new()),
                 ..Inventory::default()
             }),
             pins: Mutex::default(),
@@ -89,6 +89,15 @@ impl TieredDisk {
             // If this fails, the file stays until it is unused.
             drop(self.local.remove(&path));
         }
+    }
+
+    /// Removes the held blobs that are uploaded. If the store is away, it removes all of them, and
+    /// no further ones are held.
+    pub(crate) fn release_held(&self, is_store_away: bool) {
+        let next = (!is_store_away).then(UploadQueue::default);
+        let held = std::mem::replace(&mut self.inventory.lock().held, next);
+        // If a removal fails, the next start removes the file.
+        held.iter().flat_map(UploadQueue::paths).for_each(|path| drop(self.remove(path)));
     }
 
     /// Whether a reader has the file open. Unlike a local file, a deleted object is gone for it.
@@ -147,11 +156,18 @@ impl Disk for TieredDisk {
             pin.is_removed = true;
             return Ok(());
         }
+        if inventory.hold(path) {
+            return Ok(());
+        }
         inventory.frames.remove(path);
         let is_unsent = inventory.queued.remove(path);
         let garbage = match FileName::of_blob(path) {
-            Some(name) => (!is_unsent).then_some(Garbage::Blob(name, inventory.end.lsn)),
-            None => inventory.stored.remove(path).map(Garbage::File),
+            Some(name @ FileName::Blob(id)) => {
+                inventory.blobs.remove(&id);
+                inventory.end.skipped_blobs += u64::from(is_unsent);
+                (!is_unsent).then_some(Garbage::Blob(name, inventory.end.lsn))
+            }
+            _ => inventory.stored.remove(path).map(Garbage::File),
         };
         drop(inventory);
         let Some(garbage) = garbage else { return self.local.remove(path) };

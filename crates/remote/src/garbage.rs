@@ -11,7 +11,7 @@ use headwater_format::error::Result;
 use parking_lot::Mutex;
 
 use crate::client::Client;
-use crate::layout::{BodyName, FileName, LogName, PAGE_BYTES, PART_BYTES, StoredFile, stored_len};
+use crate::layout::{BodyName, FileName, LogName, PART_BYTES, StoredFile};
 use crate::parallel;
 
 /// The approximate number of objects that one step deletes.
@@ -89,28 +89,21 @@ impl Garbage {
         }
     }
 
-    fn keys(&self, client: &Client, store_id: u128) -> Result<Vec<String>> {
+    /// The keys of its objects. `measure` finds the length of a blob.
+    pub(crate) fn keys(
+        &self,
+        measure: impl Fn(FileName) -> Result<Option<StoredFile>>,
+    ) -> Result<Vec<String>> {
         let (name, len) = match self {
             Self::Slots(log, slots) => {
                 return Ok(slots.clone().map(|slot| log.key(slot)).collect());
             }
             Self::Body(body) => return Ok(vec![body.key()]),
             Self::File(file) => (file.name, file.len),
-            Self::Blob(name, _) => {
-                let page = client.get(&name.key(0), Some(0..stored_len(PAGE_BYTES)))?;
-                let page = page.and_then(|page| name.decode(store_id, 0..1, &page));
-                (*name, page.map_or(0, |page| page.file_len))
-            }
+            Self::Blob(name, _) => (*name, measure(*name)?.map_or(0, |file| file.len)),
         };
         Ok((0..len.div_ceil(PART_BYTES)).map(|part| name.key(part)).collect())
     }
-}
-
-/// Deletes all objects of `garbage`.
-pub(crate) fn delete(client: &Client, store_id: u128, garbage: &[Garbage]) -> Result<()> {
-    let threads = client.settings().concurrency;
-    let keys = parallel::map(garbage, threads, |garbage| garbage.keys(client, store_id))?;
-    delete_keys(client, &keys.concat())
 }
 
 pub(crate) fn delete_keys(client: &Client, keys: &[String]) -> Result<()> {

@@ -2,10 +2,11 @@
 //! has.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::num::NonZeroU64;
 use std::ops::Range;
 use std::sync::Arc;
 
-use headwater_core::ids::Lsn;
+use headwater_core::ids::{BlobId, Lsn, WallTime};
 use headwater_format::footer::Summary;
 use headwater_format::log_file::{self, FileNo};
 use headwater_format::manifest::{IndexedFile, Manifest};
@@ -14,7 +15,11 @@ use headwater_format::{checkpoint, segment};
 use crate::layout::{FileName, StoredFile};
 use crate::log::LogEnd;
 
-/// All maps are by the path in the data directory.
+/// The most bytes and the most blobs that stay on the disk only for their upload.
+const HELD_BYTES_MAX: u64 = 64 << 20;
+const HELD_BLOBS_MAX: usize = 10_000;
+
+/// Maps with a text as their key are by the path in the data directory.
 #[derive(Default)]
 pub(crate) struct Inventory {
     /// The end of the local log.
@@ -24,10 +29,17 @@ pub(crate) struct Inventory {
     /// The files for the next manifest version. `None` until the data directory is open.
     pub(crate) file_set: Option<Arc<FileSet>>,
     pub(crate) queued: UploadQueue,
-    /// The files in the store, except for blobs, of which there may be millions.
+    /// Queued blobs that the data directory has removed. They stay until their upload, so that each
+    /// moment can be restored. `None` while the store is away.
+    pub(crate) held: Option<UploadQueue>,
+    /// The files in the store, except for blobs.
     pub(crate) stored: BTreeMap<String, StoredFile>,
-    /// The files that this process has inherited or uploaded, until the sweep has ended.
-    pub(crate) in_use: Option<BTreeSet<FileName>>,
+    /// The blobs in use that the store has, with their lengths if those are known.
+    pub(crate) blobs: BTreeMap<BlobId, Option<NonZeroU64>>,
+    /// The files of earlier epochs that this process has used.
+    pub(crate) inherited: BTreeSet<FileName>,
+    /// The blobs that this process has used, until the sweep has listed the others.
+    pub(crate) known_blobs: Option<BTreeSet<BlobId>>,
 }
 
 /// Files that should be uploaded though no manifest names them.
@@ -55,12 +67,14 @@ pub(crate) struct FileSet {
     pub(crate) last_lsn: Lsn,
     /// The files are valid only together with the log up to this group.
     pub(crate) needs: Lsn,
+    /// When that was the last group.
+    pub(crate) at: WallTime,
 }
 
 impl Inventory {
     /// Adds a frame of `len` bytes.
     pub(crate) fn add_frame(&mut self, summary: &Summary, len: u64) {
-        let LogEnd { lsn: after, file, bytes: start, time } = self.end;
+        let LogEnd { lsn: after, file, bytes: start, .. } = self.end;
         if file != summary.no {
             let frames = FrameRange { after, bytes: start..start };
             self.frames.insert(log_file::path(summary.no), frames);
@@ -68,7 +82,8 @@ impl Inventory {
         if let Some(mut newest) = self.frames.last_entry() {
             newest.get_mut().bytes.end += len;
         }
-        self.end = LogEnd { lsn: summary.last_lsn, file: summary.no, bytes: start + len, time };
+        self.end =
+            LogEnd { lsn: summary.last_lsn, file: summary.no, bytes: start + len, ..self.end };
     }
 
     /// See [`headwater_storage::Mirror::files`].
@@ -77,6 +92,7 @@ impl Inventory {
         manifest: &Manifest,
         newer_logs: &[(FileNo, IndexedFile)],
         durable: Lsn,
+        at: WallTime,
     ) {
         let logs = manifest.files.iter().chain(newer_logs);
         let logs = logs.map(|(no, file)| (log_file::path(*no), file.len));
@@ -88,24 +104,54 @@ impl Inventory {
         let before_floor = Lsn(manifest.floor_lsn.0.saturating_sub(1));
         let last_lsn = newer_logs.last().map_or(before_floor, |(_, file)| file.last_lsn);
         self.end.lsn = self.end.lsn.max(durable);
-        let file_set = FileSet { manifest: manifest.clone(), files, last_lsn, needs: self.end.lsn };
+        let file_set =
+            FileSet { manifest: manifest.clone(), files, last_lsn, needs: self.end.lsn, at };
         self.file_set = Some(Arc::new(file_set));
     }
 
     /// Adds a file that the store has.
     pub(crate) fn add_stored(&mut self, file: StoredFile) {
-        self.keep(file.name);
         self.queued.remove(&file.name.path());
-        if !matches!(file.name, FileName::Blob(_)) {
-            self.stored.insert(file.name.path(), file);
+        match file.name {
+            FileName::Blob(id) => drop(self.blobs.insert(id, NonZeroU64::new(file.len))),
+            name => drop(self.stored.insert(name.path(), file)),
         }
     }
 
-    /// Protects a file from the sweep.
-    pub(crate) fn keep(&mut self, name: FileName) {
-        if let Some(in_use) = &mut self.in_use {
-            in_use.insert(name);
+    /// Adds a file that an earlier epoch has stored. The length of a blob may be 0 for unknown.
+    pub(crate) fn inherit(&mut self, file: StoredFile) {
+        self.add_stored(file);
+        match file.name {
+            FileName::Blob(id) => self.keep_blob(id),
+            name => drop(self.inherited.insert(name)),
         }
+    }
+
+    /// Protects a blob from the sweep.
+    pub(crate) fn keep_blob(&mut self, id: BlobId) {
+        if let Some(known) = &mut self.known_blobs {
+            known.insert(id);
+        }
+    }
+
+    /// Whether a file is in use, and was uploaded.
+    pub(crate) fn has_stored(&self, name: FileName) -> bool {
+        match name {
+            FileName::Blob(id) => self.blobs.contains_key(&id),
+            _ => self.stored.get(&name.path()).is_some_and(|file| file.name == name),
+        }
+    }
+
+    /// Holds a queued blob instead of its removal, if the limits allow that.
+    pub(crate) fn hold(&mut self, path: &str) -> bool {
+        let (Some(held), Some(&len)) = (&mut self.held, self.queued.lens.get(path)) else {
+            return false;
+        };
+        let fits = held.bytes + len <= HELD_BYTES_MAX && held.lens.len() < HELD_BLOBS_MAX;
+        if fits {
+            held.insert(path.to_owned(), len);
+        }
+        fits
     }
 
     /// The bytes of the complete files that are not uploaded yet.
@@ -113,6 +159,14 @@ impl Inventory {
         let files = self.file_set.iter().flat_map(|set| &set.files);
         let unsent = files.filter(|(path, _)| !self.stored.contains_key(*path));
         unsent.map(|(_, len)| len).sum::<u64>() + self.queued.bytes
+    }
+}
+
+impl FrameRange {
+    /// The position of `bytes` in the log file.
+    pub(crate) fn in_file(&self, bytes: &Range<u64>) -> Range<u64> {
+        let at = |byte| log_file::HEADER_BYTES + byte - self.bytes.start;
+        at(bytes.start)..at(bytes.end)
     }
 }
 

@@ -5,11 +5,19 @@ mod heartbeat;
 mod manifest;
 mod record;
 mod slot;
+mod unused;
 
-pub use file::{BLOCK_BYTES, FILE_PREFIXES, FileName, PAGE_BYTES, PART_BYTES, Pages, stored_len};
+pub use file::{
+    BLOB_PREFIX, BLOCK_BYTES, FILE_PREFIXES, FileName, PAGE_BYTES, PART_BYTES, Pages, stored_len,
+};
 pub use heartbeat::{Heartbeat, Lag};
-pub use manifest::{Body, BodyName, Mode, StoredFile, TailLog, Version};
-pub use slot::{LogName, Slot};
+pub use manifest::{Body, BodyName, History, Mode, StoredFile, TailLog, Version};
+pub use slot::{Batch, LogName, Slot};
+pub use unused::UnusedBlobs;
+
+/// The length of the longest slot. Parts are shorter, and so are bodies with fewer than 50,000
+/// files.
+pub const OBJECT_BYTES_MAX: u64 = Slot::FRAME_BYTES_MAX + Slot::OVERHEAD_BYTES;
 
 /// The epoch in a key, which has ten digits after the first `/`. Not for manifests and blobs.
 pub fn epoch_of(key: &str) -> Option<u64> {

@@ -62,6 +62,10 @@ impl Lease {
         self.has_ended.load(Ordering::SeqCst)
     }
 
+    pub(crate) fn begins_at(&self) -> Duration {
+        self.from
+    }
+
     /// Records that no later claim existed at `time`.
     pub(crate) fn renew(&self, time: Duration) {
         self.until_ms.fetch_max(millis(time + TERM), Ordering::AcqRel);

@@ -15,6 +15,8 @@
 //! All calls block. The caller provides the clock and the background threads, so the server and
 //! the simulator run the same code. Start with `standby.rs`, `owner.rs` and `uploader.rs`.
 
+mod audit;
+mod auditor;
 mod cache;
 mod claim;
 mod client;
@@ -24,24 +26,29 @@ mod garbage;
 mod inventory;
 pub mod layout;
 mod lease;
+mod local;
 mod log;
 mod owner;
 mod parallel;
 mod position;
+mod repair;
 mod replicator;
 mod restore;
 mod settings;
 mod standby;
 mod sweep;
+mod tail;
 mod upload;
 mod uploader;
 mod versions;
 mod view;
 
+pub use auditor::Health;
 pub use client::{Client, Operation};
 pub use clock::{BootClock, Clock};
 pub use lease::Lease;
 pub use owner::Owner;
+pub use position::Position;
 pub use replicator::Replicator;
 pub use settings::{Node, Settings};
 pub use standby::Standby;

@@ -8,19 +8,23 @@ use headwater_core::state::Now;
 use headwater_format::disk::Disk;
 use headwater_format::error::{Error, Kind, Result};
 use headwater_format::footer::Summary;
+use headwater_format::frame;
 use headwater_format::log_file::FileNo;
 use headwater_format::manifest::{IndexedFile, Manifest};
 use headwater_storage::Mirror;
 
+use crate::auditor::Health;
 use crate::cache::Cache;
-use crate::claim::Claim;
+use crate::claim::{Claim, Progress};
 use crate::client::Client;
 use crate::clock::millis;
 use crate::disk::TieredDisk;
-use crate::layout::{BLOCK_BYTES, Body, FileName, Lag, LogName, Mode, Slot, StoredFile};
+use crate::layout::{
+    BLOCK_BYTES, Batch, Body, FileName, Heartbeat, Lag, LogName, Mode, Slot, StoredFile, index,
+};
 use crate::lease::Lease;
-use crate::log::{LogEnd, RemoteLog};
-use crate::restore::restore;
+use crate::log::{LogEnd, RemoteLog, SlotContent};
+use crate::restore::Restore;
 use crate::uploader::Uploader;
 use crate::versions;
 
@@ -45,8 +49,12 @@ pub struct Owner {
     uploader: Uploader,
     /// Set by the restore.
     log: OnceLock<Arc<RemoteLog>>,
+    /// The end of recovery.
+    opened_at: OnceLock<Duration>,
     /// A node time of an earlier owner, and when it was read.
     node_time: Option<(NodeTime, Duration)>,
+    /// The last heartbeat of the previous owner.
+    last_heartbeat: Option<Heartbeat>,
 }
 
 impl Owner {
@@ -55,12 +63,23 @@ impl Owner {
         local: Arc<dyn Disk>,
         must_wait: bool,
         node_time: Option<(NodeTime, Duration)>,
+        last_heartbeat: Option<Heartbeat>,
     ) -> Result<Arc<Self>> {
         let lease = Lease::new(Arc::clone(claim.client.clock()), must_wait);
         let cache = Cache::open(&claim.client, claim.version.store_id, Arc::clone(&local))?;
         let disk = Arc::new(TieredDisk::new(&claim.client, local, Some(cache)));
         let uploader = Uploader::new(&claim, &disk);
-        Ok(Arc::new(Self { claim, lease, disk, uploader, log: OnceLock::new(), node_time }))
+        let (log, opened_at) = Default::default();
+        Ok(Arc::new(Self {
+            claim,
+            lease,
+            disk,
+            uploader,
+            log,
+            opened_at,
+            node_time,
+            last_heartbeat,
+        }))
     }
 
     /// The client of the store.
@@ -83,6 +102,11 @@ impl Owner {
         &self.lease
     }
 
+    /// What the audits of the store have found.
+    pub fn health(&self) -> Health {
+        *self.uploader.health.lock()
+    }
+
     /// The disk space that cached blocks use, in bytes.
     pub fn cached_bytes(&self) -> u64 {
         self.disk.cache.as_ref().map_or(0, |cache| cache.bytes())
@@ -99,11 +123,15 @@ impl Owner {
     pub fn restore(&self) -> Result<Arc<dyn Disk>> {
         let version = &self.claim.version;
         let body = versions::body(self.client(), version)?;
-        let lsn = restore(self.client(), &self.disk, &body, &version.tail)?;
+        let mut restore = Restore::begin(self.client(), &self.disk, &body, None)?;
+        version.tail.iter().try_for_each(|log| restore.add_log(*log))?;
+        restore.require(self.last_heartbeat)?;
         if let Some(cache) = &self.disk.cache {
+            cache.continue_with(version)?;
             cache.prefetch(body.files.iter().filter(|file| is_needed_soon(&body, file)))?;
         }
-        let log = RemoteLog::new(LogName { epoch: version.epoch, id: version.owner }, lsn);
+        let (name, lsn) = (LogName { epoch: version.epoch, id: version.owner }, restore.last_lsn);
+        let log = RemoteLog::new(name, lsn, Mode::Durable);
         log.end_batch(LogEnd { lsn, ..LogEnd::default() });
         self.log.get_or_init(|| Arc::new(log));
         Ok(Arc::clone(&self.disk) as _)
@@ -112,7 +140,8 @@ impl Owner {
     /// Names the blobs that the restored state refers to. The sweep deletes other old blobs.
     pub fn keep_blobs(&self, blobs: impl Iterator<Item = BlobId>) {
         let mut inventory = self.disk.inventory.lock();
-        blobs.for_each(|id| inventory.keep(FileName::Blob(id)));
+        blobs.for_each(|id| inventory.inherit(StoredFile { name: FileName::Blob(id), len: 0 }));
+        self.opened_at.get_or_init(|| self.client().now());
     }
 
     /// Writes the heartbeat. To be called at each [`crate::Settings::heartbeat_interval`].
@@ -122,7 +151,7 @@ impl Owner {
     /// the standbys from taking over.
     pub fn heartbeat(&self, now: Now) -> Result<()> {
         self.disk.local.list("").map_err(|e| Error::io("", "listing the data directory", e))?;
-        self.claim.write_heartbeat(now, self.lag(), false)
+        self.claim.write_heartbeat(now, self.progress(), false)
     }
 
     /// Renews the lease, unless that was done recently.
@@ -130,38 +159,68 @@ impl Owner {
         if self.lease.needs_renewal() { self.renewing(|| self.claim.confirm()) } else { Ok(()) }
     }
 
-    /// Uploads complete files, and creates a manifest version for them. Returns false if there was
-    /// nothing to do.
+    /// Uploads complete files, creates a manifest version for them, and audits the store. Returns
+    /// false if there was nothing to do.
     ///
     /// # Errors
     /// Also `Corrupt` if a local file is damaged. The store has its data, so a restart repairs it.
-    pub fn upload(&self) -> Result<bool> {
+    pub fn upload(&self, now: Now) -> Result<bool> {
         let segments = self.disk.pin(self.disk.inventory.lock().queued.paths());
         let segments = self.uploader.files.upload_all(segments)?;
-        Ok(self.uploader.publish(self.log())? || !segments.is_empty())
+        Ok(self.uploader.upload(self.log(), now.node)? || !segments.is_empty())
     }
 
     /// Does one step of deleting unused objects. Returns false if there was nothing to do.
-    pub fn collect_garbage(&self) -> Result<bool> {
+    pub fn collect_garbage(&self, now: Now) -> Result<bool> {
         // Until the lease has begun, the previous owner may serve reads from these objects.
-        Ok(self.lease.has_begun() && self.uploader.collect_garbage()?)
+        Ok(self.lease.has_begun() && self.uploader.collect_garbage(now.node)?)
     }
 
     /// Gives up the store after the last commit, so that a standby takes over at once.
     pub fn release(&self, now: Now) -> Result<()> {
         self.lease.end();
         // Before this lease has begun, that of the previous owner may be valid.
-        let seal = Slot::Seal { is_clean: self.lease.has_begun() };
-        self.log().append(self.client(), &seal.encode(), Mode::Durable)?;
-        self.claim.write_heartbeat(now, self.lag(), true)
+        self.log().seal(self.client(), self.lease.has_begun())?;
+        self.claim.write_heartbeat(now, self.progress(), true)
     }
 
     fn log(&self) -> &Arc<RemoteLog> {
         self.log.get().expect("the data directory is restored before it is used")
     }
 
-    fn lag(&self) -> Lag {
-        Lag { stored: self.disk.inventory.lock().end.lsn, ..Lag::default() }
+    fn progress(&self) -> Progress {
+        let since = self.opened_at.get().map(|opened_at| self.lease.begins_at().max(*opened_at));
+        let serving = since.and_then(|since| self.client().now().checked_sub(since));
+        // If this take-over fails because slots are lost, the next one must fail too.
+        let inherited = self.last_heartbeat.map_or(Lsn::ZERO, |heartbeat| heartbeat.lag.stored);
+        let stored = self.disk.inventory.lock().end.lsn.max(inherited);
+        Progress {
+            lag: Lag { stored, ..Lag::default() },
+            serving: serving.map_or(Duration::ZERO, |it| it.max(Duration::from_millis(1))),
+            missing_objects: self.health().missing_objects,
+        }
+    }
+
+    /// Writes the next slot. Its frame is applied already, so this goes on while the store is away.
+    /// If the store accepts heartbeats but not this slot, only a new process can go on without it.
+    fn append(&self, content: &SlotContent, frames: &[u8]) -> Result<()> {
+        let (client, slot, mut refused_since) = (self.client(), content.encode(frames), None);
+        let patience = client.settings().timeout.max(client.settings().takeover_after);
+        loop {
+            let error = match self.log().append(client, content, &slot) {
+                Err(error) if error.kind == Kind::Unavailable && !client.is_closed() => error,
+                result => return result,
+            };
+            refused_since = refused_since.or(Some(client.now()));
+            refused_since.take_if(|_| !self.claim.has_recent_heartbeat());
+            if refused_since.is_some_and(|since| client.now() >= since + patience) {
+                let detail =
+                    format!("the store accepts heartbeats, but not a commit: {}", error.detail);
+                return Err(Error { detail, ..error });
+            }
+            tracing::warn!(%error, "a commit is waiting for the object store");
+            client.clock().sleep(COMMIT_PAUSE);
+        }
     }
 
     /// Runs requests whose success shows that no other node had claimed the store before the first
@@ -198,21 +257,19 @@ impl Mirror for Owner {
         true
     }
 
-    /// The frame is applied already, so this tries until the store has it or the process ends.
+    /// A long frame takes several slots, so that no request is larger than those of the probe.
     fn frame(&self, summary: &Summary, frame: &[u8]) -> Result<()> {
-        let (client, slot) =
-            (self.client(), Slot::Frames { bytes: frame, ends_batch: true }.encode());
-        self.renewing(|| {
-            loop {
-                match self.log().append(client, &slot, Mode::Durable) {
-                    Err(error) if error.kind == Kind::Unavailable && !client.is_closed() => {
-                        tracing::warn!(%error, "a commit is waiting for the object store");
-                        client.clock().sleep(COMMIT_PAUSE);
-                    }
-                    result => return result,
-                }
-            }
-        })?;
+        let (wall, node) =
+            (self.client().clock().wall_time(), frame::time(frame).unwrap_or_default());
+        let batch = Batch { last_lsn: summary.last_lsn, wall, node, is_atomic: false };
+        let mut start = self.disk.inventory.lock().end.bytes;
+        let end = start + frame.len() as u64;
+        for frames in frame.chunks(index(Slot::FRAME_BYTES_MAX)) {
+            let bytes = start..start + frames.len() as u64;
+            start = bytes.end;
+            let content = SlotContent { ends_batch: bytes.end == end, bytes, batch };
+            self.renewing(|| self.append(&content, frames))?;
+        }
         let mut inventory = self.disk.inventory.lock();
         inventory.add_frame(summary, frame.len() as u64);
         self.log().end_batch(inventory.end);
@@ -229,7 +286,8 @@ impl Mirror for Owner {
     }
 
     fn files(&self, manifest: &Manifest, newer_logs: &[(FileNo, IndexedFile)], durable: Lsn) {
-        self.disk.inventory.lock().set_files(manifest, newer_logs, durable);
+        let at = self.client().clock().wall_time();
+        self.disk.inventory.lock().set_files(manifest, newer_logs, durable, at);
     }
 
     fn file_to_end(&self) -> Option<FileNo> {

@@ -3,7 +3,7 @@
 
 use std::io;
 
-use headwater_core::ids::Lsn;
+use headwater_core::ids::{Lsn, WallTime};
 use headwater_format::disk::Disk;
 use headwater_format::error::{Error, Result};
 use headwater_format::frame::{self, Frame};
@@ -12,89 +12,131 @@ use headwater_format::names::DIRS;
 
 use crate::client::Client;
 use crate::disk::TieredDisk;
-use crate::layout::{Body, FileName, Slot, TailLog};
+use crate::layout::{Batch, Body, FileName, Heartbeat, Slot, TailLog};
 use crate::parallel;
 
 /// A log file is written when it has this many bytes.
 const FILE_BYTES: usize = 16 << 20;
 
-/// Replaces the data directory on `disk` by `body` and the logs of `tail` that have an end. Returns
-/// the last group.
-pub(crate) fn restore(
-    client: &Client,
-    disk: &TieredDisk,
-    body: &Body,
-    tail: &[TailLog],
-) -> Result<Lsn> {
-    for dir in DIRS {
-        clear(&*disk.local, dir).map_err(|e| Error::io(dir, "clearing a directory", e))?;
-    }
-    body.manifest.store(disk)?;
-    let mut next_no = body.manifest.floor;
-    for file in &body.files {
-        disk.inventory.lock().add_stored(*file);
-        if let FileName::Log(_, no) = file.name {
-            next_no = next_no.max(no + 1);
-        }
-    }
-    let mut files =
-        LogFiles { disk, body, next_no, frames: Vec::new(), last: None, last_lsn: body.last_lsn };
-    for log in tail {
-        read_batches(client, *log, |key, batch| files.add_batch(key, batch))?;
-        files.seal()?;
-    }
-    Ok(files.last_lsn)
-}
-
-fn clear(disk: &dyn Disk, dir: &str) -> io::Result<()> {
-    disk.create_dir(dir)?;
-    disk.list(dir)?.iter().try_for_each(|name| disk.remove(&format!("{dir}/{name}")))
-}
-
-/// Calls `visit` with each complete batch of `log`, and the key of its last slot.
-fn read_batches(
-    client: &Client,
-    log: TailLog,
-    mut visit: impl FnMut(&str, &[u8]) -> Result<()>,
-) -> Result<()> {
-    let (threads, mut batch) = (client.settings().concurrency, Vec::new());
-    let mut slots = log.first..log.end.unwrap_or(log.first);
-    while !slots.is_empty() {
-        let keys: Vec<_> = slots.by_ref().take(threads).map(|slot| log.name.key(slot)).collect();
-        let objects = parallel::map(&keys, threads, |key| client.require(key, None))?;
-        for (key, object) in keys.iter().zip(objects) {
-            let Slot::Frames { bytes, ends_batch } = Slot::decode(key, &object)? else {
-                return Err(Error::corrupt(key, 0, "the log has frames after this seal"));
-            };
-            batch.extend_from_slice(bytes);
-            if ends_batch {
-                visit(key, &batch)?;
-                batch.clear();
-            }
-        }
-    }
-    Ok(())
-}
-
 /// Writes frames into log files without footers, which recovery adds.
-struct LogFiles<'a> {
+pub(crate) struct Restore<'a> {
+    client: &'a Client,
     disk: &'a dyn Disk,
     body: &'a Body,
+    /// Frames after this time are left out, unless they begin at or before this group.
+    until: Option<(WallTime, Lsn)>,
     next_no: FileNo,
     /// The content of the next file.
     frames: Vec<u8>,
     /// The last of these frames.
     last: Option<Frame>,
-    last_lsn: Lsn,
+    pub(crate) last_lsn: Lsn,
+    /// The time of the last complete batch.
+    pub(crate) complete_until: WallTime,
+    pub(crate) stop: Option<Stop>,
 }
 
-impl LogFiles<'_> {
-    fn add_batch(&mut self, key: &str, mut batch: &[u8]) -> Result<()> {
-        while !batch.is_empty() {
+/// Where frames were left out because of their time.
+#[derive(Clone, Copy)]
+pub(crate) enum Stop {
+    AtFrame,
+    /// Inside a batch that is valid only as a whole: the time before it, and that of its end.
+    InAtomicBatch {
+        before: WallTime,
+        last: WallTime,
+    },
+}
+
+impl<'a> Restore<'a> {
+    /// Replaces the data directory on `disk` by `body`.
+    pub(crate) fn begin(
+        client: &'a Client,
+        disk: &'a TieredDisk,
+        body: &'a Body,
+        until: Option<(WallTime, Lsn)>,
+    ) -> Result<Self> {
+        for dir in DIRS {
+            clear(&*disk.local, dir).map_err(|e| Error::io(dir, "clearing a directory", e))?;
+        }
+        body.manifest.store(disk)?;
+        let mut next_no = body.manifest.floor;
+        for file in &body.files {
+            disk.inventory.lock().inherit(*file);
+            if let FileName::Log(_, no) = file.name {
+                next_no = next_no.max(no + 1);
+            }
+        }
+        let (frames, last, complete_until, stop) = Default::default();
+        let last_lsn = body.last_lsn;
+        Ok(Self {
+            client,
+            disk,
+            body,
+            until,
+            next_no,
+            frames,
+            last,
+            last_lsn,
+            complete_until,
+            stop,
+        })
+    }
+
+    /// Adds the complete batches of `log`, if it has an end.
+    pub(crate) fn add_log(&mut self, log: TailLog) -> Result<()> {
+        let (client, mut frames) = (self.client, Vec::new());
+        let threads = client.settings().concurrency;
+        let download = |key: &String| {
+            client.require(key, None, |object| match Slot::decode(key, &object)? {
+                Slot::Frames { bytes, ends_batch, batch } => {
+                    Ok((object.slice_ref(bytes), ends_batch, batch))
+                }
+                Slot::Seal { .. } => {
+                    Err(Error::corrupt(key, 0, "the log has frames after this seal"))
+                }
+            })
+        };
+        let mut slots = log.first..log.end.unwrap_or(log.first);
+        while !slots.is_empty() && self.stop.is_none() {
+            let keys: Vec<_> = slots.by_ref().take(threads).map(|it| log.name.key(it)).collect();
+            for (key, slot) in keys.iter().zip(parallel::map(&keys, threads, download)?) {
+                let (bytes, ends_batch, batch) = slot;
+                frames.extend_from_slice(&bytes);
+                if ends_batch && self.stop.is_none() {
+                    self.add_batch(key, &frames, batch)?;
+                    frames.clear();
+                }
+            }
+        }
+        self.seal()
+    }
+
+    /// Checks that the groups were restored that the store had at `heartbeat`. Nothing else shows
+    /// that the last slots of a log are lost.
+    pub(crate) fn require(&self, heartbeat: Option<Heartbeat>) -> Result<()> {
+        let (Lsn(last), stored) = (self.last_lsn, heartbeat.map_or(0, |it| it.lag.stored.0));
+        if last < stored {
+            let detail = format!(
+                "slots are missing: the log ends at lsn {last}, not {stored}; to accept that loss, \
+                 stop all servers and delete the objects below {}",
+                Heartbeat::PREFIX
+            );
+            return Err(Error::corrupt("", 0, detail));
+        }
+        Ok(())
+    }
+
+    /// `key` is that of the last slot of the batch.
+    fn add_batch(&mut self, key: &str, mut frames: &[u8], batch: Option<Batch>) -> Result<()> {
+        let mut began = None;
+        while !frames.is_empty() {
             let damaged = |_| Error::corrupt(key, 0, "a frame in the store is damaged");
-            let frame = frame::parse_any(batch).map_err(damaged)?;
-            let (bytes, first) = (&batch[..frame.len], frame.header.first_lsn);
-            batch = &batch[frame.len..];
+            let frame = frame::parse_any(frames).map_err(damaged)?;
+            let (bytes, first) = (&frames[..frame.len], frame.header.first_lsn);
+            frames = &frames[frame.len..];
+            let time = batch.map_or(WallTime(0), |batch| batch.wall_at(frame.header.time));
+            let earlier = began;
+            began.get_or_insert(time);
             // The first batch of a replica may begin in the last stored log file.
             if first <= self.body.last_lsn {
                 continue;
@@ -103,6 +145,14 @@ impl LogFiles<'_> {
                 let detail = format!("lsn {} follows lsn {}", first.0, self.last_lsn.0);
                 return Err(Error::corrupt(key, 0, detail));
             }
+            if self.until.is_some_and(|(until, needed)| time > until && first > needed) {
+                let atomic = earlier.zip(batch.filter(|batch| batch.is_atomic));
+                self.stop = Some(atomic.map_or(Stop::AtFrame, |(began, batch)| {
+                    let before = WallTime(began.0.saturating_sub(1));
+                    Stop::InAtomicBatch { before, last: batch.wall }
+                }));
+                return Ok(());
+            }
             if self.frames.len() >= FILE_BYTES {
                 self.write_file(frame.header.log_id)?;
             }
@@ -110,6 +160,7 @@ impl LogFiles<'_> {
             self.last_lsn = Lsn(self.last_lsn.0 + u64::from(frame.header.groups));
             self.last = Some(frame);
         }
+        self.complete_until = batch.map_or(self.complete_until, |batch| batch.wall);
         Ok(())
     }
 
@@ -143,4 +194,9 @@ impl LogFiles<'_> {
         self.frames.clear();
         written.map_err(|e| Error::io(&path, "restoring the log", e))
     }
+}
+
+fn clear(disk: &dyn Disk, dir: &str) -> io::Result<()> {
+    disk.create_dir(dir)?;
+    disk.list(dir)?.iter().try_for_each(|name| disk.remove(&format!("{dir}/{name}")))
 }

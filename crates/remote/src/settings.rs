@@ -9,6 +9,10 @@ pub struct Node {
     pub id: u128,
     /// The URL at which other nodes reach it.
     pub url: String,
+    /// The URL of the store, which the local directory remembers.
+    pub store_url: String,
+    /// Identifies the local directory until the machine starts again. A copy has another id.
+    pub directory_id: Option<u128>,
 }
 
 /// The times and limits of a node.
@@ -18,7 +22,9 @@ pub struct Settings {
     pub timeout: Duration,
     /// A standby takes over when the heartbeat has not changed for this long.
     pub takeover_after: Duration,
-    /// How long unused objects are kept for readers in other processes, such as a backup.
+    /// The time between two batches of a replica.
+    pub window: Duration,
+    /// How long unused objects are kept for a restore to an earlier time, or a running backup.
     pub delete_after: Duration,
     /// The most bytes of stored files that are cached on the local disk.
     pub cache_bytes: u64,
@@ -36,6 +42,7 @@ impl Default for Settings {
         Self {
             timeout: Duration::from_secs(10),
             takeover_after: Duration::from_secs(8),
+            window: Duration::ZERO,
             delete_after: Duration::from_mins(10),
             cache_bytes: 8 << 30,
             free_bytes_min: 0,
@@ -46,9 +53,10 @@ impl Default for Settings {
 }
 
 impl Settings {
-    /// How often the owner writes its heartbeat.
+    /// How often the owner writes its heartbeat. Each one is billed, so a replica writes at most
+    /// one in each window.
     pub fn heartbeat_interval(&self) -> Duration {
-        self.takeover_after / 4
+        (self.takeover_after / 4).max(self.window)
     }
 
     /// How often a standby reads the heartbeat.

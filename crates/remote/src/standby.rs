@@ -18,11 +18,15 @@ use headwater_format::error::{Error, Result};
 
 use crate::claim::{self, Claim};
 use crate::client::Client;
+use crate::clock::millis;
 use crate::layout::{Heartbeat, LogName, Mode, TailLog, Version};
 use crate::owner::Owner;
 use crate::position::Position;
 use crate::settings::Node;
-use crate::{log, versions};
+use crate::{tail, versions};
+
+/// A standby takes over from a starting owner whose claim has this many [`Version::crashes`].
+const CRASH_LOOP: u64 = 2;
 
 /// A node that does not own the store.
 pub struct Standby {
@@ -38,6 +42,8 @@ pub struct Standby {
     /// For how long the owner has written nothing while the store was answering.
     silence: Duration,
     polled_at: Duration,
+    /// The end of the owner's log. It is read only while heartbeats are missing.
+    log_end: Option<u64>,
 }
 
 impl Standby {
@@ -45,19 +51,21 @@ impl Standby {
     /// locked. A take-over removes the files of a data directory from it.
     ///
     /// # Errors
-    /// Like [`Self::poll`].
+    /// Like [`Self::poll`]. Also `Format` if the directory is the cache of another store.
     pub fn new(client: Arc<Client>, local: Arc<dyn Disk>, node: Node) -> Result<Self> {
         let mut standby = Self {
             position: Position::load(&*local)?,
-            newest: versions::newest(&client)?,
+            newest: None,
             heartbeat: None,
             node_time: None,
             silence: Duration::ZERO,
             polled_at: client.now(),
+            log_end: None,
             client,
             local,
             node,
         };
+        standby.set_newest(versions::newest(&standby.client)?)?;
         standby.read_heartbeat()?;
         Ok(standby)
     }
@@ -71,20 +79,23 @@ impl Standby {
     /// [`crate::Settings::poll_interval`].
     ///
     /// # Errors
-    /// `Unavailable`, which is temporary. `Format` or `Corrupt` if the store cannot be used.
+    /// `Unavailable`, which is temporary. `Corrupt`, which the owner may repair. `Format` if the
+    /// store cannot be used.
     pub fn poll(&mut self) -> Result<()> {
         self.read_newest()?;
-        self.read_heartbeat()
+        self.read_heartbeat()?;
+        self.read_log_end()
     }
 
-    /// Whether the store has no owner that seems to be alive.
+    /// Whether the store has no owner that makes progress.
     pub fn should_take_over(&self) -> bool {
         let Some(newest) = &self.newest else { return true };
         // This process has the lock of the directory, so an owner that ran in it has ended.
         self.position.has_owner_of(newest)
             || newest.mode == Mode::Replica
             || self.heartbeat.is_some_and(|heartbeat| heartbeat.has_stopped)
-            || self.silence >= self.client.settings().takeover_after
+            || self.is_silent()
+            || (newest.crashes >= CRASH_LOOP && self.heartbeat.is_none_or(|it| it.serving_ms == 0))
     }
 
     /// Fences the owner and claims the store. `None` if another node was faster.
@@ -94,6 +105,13 @@ impl Standby {
     pub fn take_over(&mut self) -> Result<Option<Arc<Owner>>> {
         let epoch = |newest: Option<&Version>| newest.map(|newest| newest.epoch);
         let suspected = epoch(self.newest());
+        if self.is_silent() {
+            // The store may have lost the version that this node has been watching.
+            self.set_newest(versions::newest(&self.client)?)?;
+            if !self.should_take_over() {
+                return Ok(None);
+            }
+        }
         // The old owner may create a version after the seal. Its content is still true.
         while epoch(self.newest()) == suspected {
             if let Some(owner) = self.seal_and_claim()? {
@@ -106,22 +124,41 @@ impl Standby {
 
     fn seal_and_claim(&mut self) -> Result<Option<Arc<Owner>>> {
         self.refuse_incomplete_replica()?;
-        let mut version = claim::after(self.newest(), &self.node, Mode::Durable);
-        let own = self.newest().filter(|newest| self.position.has_owner_of(newest));
-        Position::save(&*self.local, own, &version)?;
-        self.position = Position::load(&*self.local)?;
+        let before = self.newest().map(|newest| (newest, self.heartbeat));
+        let mut version = claim::after(&self.client, before, &self.node, Mode::Durable);
+        version.crashes = self.crashes();
+        self.position.advance(&self.node, &version);
+        self.position.save(&*self.local)?;
 
         let mut must_wait = false;
         if let Some(last) = version.tail.last_mut() {
-            let (end, is_clean) = log::seal(&self.client, *last)?;
+            let (end, is_clean) = tail::seal(&self.client, *last)?;
             (last.end, must_wait) = (Some(end), !is_clean);
         }
         version.tail.retain(|log| log.end != Some(log.first));
         let name = LogName { epoch: version.epoch, id: self.node.id };
         version.tail.push(TailLog { name, first: 0, end: None });
 
-        let Some(claim) = Claim::make(&self.client, version)? else { return Ok(None) };
-        Owner::new(claim, Arc::clone(&self.local), must_wait, self.node_time).map(Some)
+        let Some(claim) = Claim::make(&self.client, &self.node, version)? else { return Ok(None) };
+        self.remember_store(&claim.version)?;
+        Owner::new(claim, Arc::clone(&self.local), must_wait, self.node_time, self.heartbeat)
+            .map(Some)
+    }
+
+    /// The [`Version::crashes`] of this node's claim.
+    fn crashes(&self) -> u64 {
+        let Some(own) = self.newest().filter(|it| self.position.has_owner_of(it)) else { return 0 };
+        let lasting = millis(self.client.settings().takeover_after);
+        match self.heartbeat {
+            _ if own.owner == self.node.id => own.crashes,
+            Some(it) if it.has_stopped || it.serving_ms >= lasting => 0,
+            Some(it) if it.serving_ms > 0 => own.crashes + 1,
+            _ => own.crashes + 2,
+        }
+    }
+
+    fn is_silent(&self) -> bool {
+        self.silence >= self.client.settings().takeover_after
     }
 
     /// The disk of a server that replicates may have more than the store, unless it has stopped
@@ -131,7 +168,7 @@ impl Standby {
             return Ok(());
         };
         match replica.tail.last().filter(|last| last.name.epoch == replica.epoch) {
-            Some(last) if log::has_clean_seal(&self.client, *last)? => Ok(()),
+            Some(last) if tail::has_clean_seal(&self.client, *last)? => Ok(()),
             _ => Err(Error::format(
                 "",
                 "the store is the replica of a server that runs or did not stop cleanly: stop that \
@@ -142,23 +179,74 @@ impl Standby {
 
     fn read_newest(&mut self) -> Result<()> {
         let next = self.newest().map_or(0, |newest| newest.number + 1);
-        if let Some(newer) = versions::newest_from(&self.client, next)? {
-            (self.newest, self.heartbeat, self.silence) = (Some(newer), None, Duration::ZERO);
+        let newer = versions::newest_from(&self.client, next)?;
+        if newer.is_some() { self.set_newest(newer) } else { Ok(()) }
+    }
+
+    fn set_newest(&mut self, newest: Option<Version>) -> Result<()> {
+        match &newest {
+            Some(newest) => self.remember_store(newest)?,
+            None if self.newest.is_some() => {
+                return Err(Error::corrupt(Version::PREFIX, 0, "the store has lost its manifest"));
+            }
+            None if self.position.store.is_some() || self.position.next_number() > 1 => {
+                return Err(self.other_store("is empty"));
+            }
+            None => {}
+        }
+        if self.newest != newest {
+            (self.newest, self.heartbeat, self.log_end) = (newest, None, None);
+            self.silence = Duration::ZERO;
         }
         Ok(())
     }
 
+    /// Ties the directory to the store that has `version`.
+    fn remember_store(&mut self, version: &Version) -> Result<()> {
+        match &self.position.store {
+            Some(known) if known.id != version.store_id => Err(self.other_store("has other data")),
+            Some(known) if known.url == self.node.store_url => Ok(()),
+            _ => {
+                self.position.set_store(&self.node, version);
+                self.position.save(&*self.local)
+            }
+        }
+    }
+
+    fn other_store(&self, problem: &str) -> Error {
+        let known = self.position.store_url().unwrap_or("a store");
+        let detail = format!(
+            "the store {problem}, but this data directory has served the data of {known}: check \
+             the URL and the endpoint; to use this store as it is, delete the data directory"
+        );
+        Error::format("", detail)
+    }
+
     fn read_heartbeat(&mut self) -> Result<()> {
         let Some(newest) = &self.newest else { return Ok(()) };
-        let heartbeat = versions::heartbeat(&self.client, newest)?;
+        let heartbeat = versions::heartbeat(&self.client, newest.epoch)?;
         let now = self.client.now();
         let elapsed = now.saturating_sub(std::mem::replace(&mut self.polled_at, now));
-        if heartbeat == self.heartbeat {
+        if heartbeat.is_none() || heartbeat == self.heartbeat {
             // During a long gap between two polls, the store may have been away for the owner too.
             self.silence += elapsed.min(self.client.settings().heartbeat_interval());
         } else {
-            (self.heartbeat, self.silence) = (heartbeat, Duration::ZERO);
-            self.node_time = heartbeat.map(|heartbeat| (heartbeat.time, now)).or(self.node_time);
+            (self.heartbeat, self.silence, self.log_end) = (heartbeat, Duration::ZERO, None);
+            self.node_time = heartbeat.map(|heartbeat| (heartbeat.time, now));
+        }
+        Ok(())
+    }
+
+    /// An owner that commits is alive, also if the store refuses its heartbeats.
+    fn read_log_end(&mut self) -> Result<()> {
+        let is_late = self.silence > self.client.settings().heartbeat_interval() * 3 / 2;
+        let Some(log) = self.newest().and_then(|it| it.tail.last()).filter(|_| is_late) else {
+            return Ok(());
+        };
+        let first = self.log_end.unwrap_or(log.first);
+        let end = tail::find_end(&self.client, TailLog { first, ..*log })?;
+        if self.log_end.replace(end).is_some_and(|before| before < end) {
+            self.silence = Duration::ZERO;
         }
         Ok(())
     }

@@ -4,15 +4,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use headwater_core::ids::ShardNo;
-use headwater_format::disk::{Disk, DiskFile, read_exactly};
+use headwater_format::disk::DiskFile;
 use headwater_format::error::{Error, Result};
-use headwater_tools::{Finding, FoundEntry, Watcher};
 use parking_lot::Mutex;
 
 use crate::claim::Claim;
 use crate::disk::{Pinned, TieredDisk};
-use crate::layout::{FileName, PAGE_BYTES, PART_BYTES, Pages, StoredFile};
+use crate::layout::{FileName, PAGE_BYTES, PART_BYTES, Pages, StoredFile, stored_len};
+use crate::local;
 use crate::parallel::{self, Semaphore};
 
 /// The most parts that are in memory at a time: of blobs, and of other files. They are counted
@@ -49,17 +48,49 @@ impl FileUploads {
     /// Uploads a file. It must not be removed meanwhile.
     ///
     /// # Errors
-    /// `Corrupt` if the store is the primary copy, and the local file is damaged.
+    /// `Corrupt` if the local file is damaged.
     pub(crate) fn upload(&self, path: &str) -> Result<StoredFile> {
         let name = FileName::new(path, self.claim.version.epoch);
         let name = name.ok_or_else(|| Error::format(path, "such a file cannot be stored"))?;
-        self.disk.inventory.lock().keep(name);
+        if let FileName::Blob(id) = name {
+            self.disk.inventory.lock().keep_blob(id);
+        }
+        self.upload_as(name)
+    }
+
+    /// Uploads the lost `parts` of a stored file: from its local file, or else from the cache.
+    ///
+    /// # Errors
+    /// `Corrupt` if there is no intact copy.
+    pub(crate) fn upload_again(&self, name: FileName, parts: &[u64]) -> Result<()> {
+        let Some(cache) = &self.disk.cache else {
+            let inventory = self.disk.inventory.lock();
+            let pinned = inventory.has_stored(name).then(|| self.disk.pin([name.path()].iter()));
+            drop(inventory);
+            return pinned.map_or(Ok(()), |_pinned| self.upload_as(name).map(drop));
+        };
+        parts.iter().try_for_each(|part| {
+            let key = name.key(*part);
+            let no_copy = || Error::corrupt(&key, 0, "the cache has no copy of the object");
+            self.claim.client.put(&key, &cache.part(name, *part).ok_or_else(no_copy)?.into())
+        })
+    }
+
+    /// Reads the length of a stored file from its first page. `None` if that is unreadable.
+    pub(crate) fn measure(&self, name: FileName) -> Result<Option<StoredFile>> {
+        let store_id = self.claim.version.store_id;
+        self.claim.client.read(&name.key(0), Some(0..stored_len(PAGE_BYTES)), |page| {
+            let page = page.and_then(|page| name.decode(store_id, 0..1, &page));
+            Ok(page.map(|page| StoredFile { name, len: page.file_len }))
+        })
+    }
+
+    fn upload_as(&self, name: FileName) -> Result<StoredFile> {
+        let path = &name.path();
         let failed = |source| Error::io(path, "opening a file for its upload", source);
         let file = self.disk.local.open(path).map_err(failed)?;
         let stored = StoredFile { name, len: file.len().map_err(failed)? };
-        if self.disk.cache.is_some() {
-            verify(&*self.disk.local, path)?;
-        }
+        local::verify_file(&*self.disk.local, path)?;
         let upload = |part: &u64| self.upload_part(&*file, &stored, *part);
         let threads = self.claim.client.settings().concurrency.min(FILE_PARTS_MAX);
         let later_parts: Vec<_> = (1..stored.len.div_ceil(PART_BYTES)).collect();
@@ -76,7 +107,7 @@ impl FileUploads {
         let is_blob = matches!(name, FileName::Blob(_));
         let is_awaited = is_blob && self.disk.cache.is_some();
         let upload = || {
-            let data = read(file, &name.path(), start, PART_BYTES.min(file_len - start))?;
+            let data = local::read(file, &name.path(), start..file_len.min(start + PART_BYTES))?;
             let store_id = self.claim.version.store_id;
             let bytes =
                 Bytes::from(name.encode(store_id, start / PAGE_BYTES, &Pages { data, file_len }));
@@ -92,37 +123,5 @@ impl FileUploads {
         let timeout = if is_awaited { client.settings().timeout } else { Duration::MAX };
         let busy = || Error::unavailable(&key, "earlier uploads have not ended in time");
         permits.run(timeout, upload).ok_or_else(busy)?
-    }
-}
-
-/// Reads bytes that the local file at `path` must have.
-pub(crate) fn read(file: &dyn DiskFile, path: &str, start: u64, len: u64) -> Result<Vec<u8>> {
-    let bytes = read_exactly(file, start, len);
-    let bytes = bytes.map_err(|e| Error::io(path, "reading a file for its upload", e))?;
-    bytes.ok_or_else(|| Error::corrupt(path, start, "the file has become shorter"))
-}
-
-/// Checks a local file. Its upload replaces intact objects, so damage must not get into the store.
-fn verify(disk: &dyn Disk, path: &str) -> Result<()> {
-    let mut first = FirstFinding(None);
-    headwater_tools::verify_file(disk, path, &mut first)?;
-    first.0.map_or(Ok(()), |finding| {
-        Err(Error::corrupt(path, finding.at.offset.unwrap_or(0), finding.detail))
-    })
-}
-
-struct FirstFinding(Option<Finding>);
-
-impl Watcher for FirstFinding {
-    fn finding(&mut self, finding: Finding) {
-        self.0.get_or_insert(finding);
-    }
-
-    fn image(&mut self, _: ShardNo, _: bool, _: &[u8]) -> Result<(), String> {
-        Ok(())
-    }
-
-    fn entry(&mut self, _: FoundEntry<'_>) -> Result<(), String> {
-        Ok(())
     }
 }

@@ -1,26 +1,30 @@
 //! Follows the files of the data directory in the store:
 //!
 //! ```text
-//! upload the files ─► wait for the log ─► create the next manifest version ─► delete garbage
+//! upload the files ─► wait for the log ─► create the next manifest version ─► audit, delete garbage
 //! ```
 //! Checkpoints and compaction do not wait for this. Until a version names their results, the store
 //! keeps the objects that these replace.
 
 use std::sync::{Arc, OnceLock};
 
-use headwater_format::error::{Error, Result};
+use headwater_core::ids::NodeTime;
+use headwater_format::error::{Error, Kind, Result};
 use parking_lot::Mutex;
 
+use crate::audit::Subject;
+use crate::auditor::{Auditor, Health};
 use crate::claim::Claim;
+use crate::clock::millis;
 use crate::disk::TieredDisk;
 use crate::garbage::{self, Garbage};
 use crate::inventory::FileSet;
-use crate::layout::{Body, BodyName, Mode, StoredFile, Version};
+use crate::layout::{Body, BodyName, History, Mode, StoredFile, Version};
 use crate::log::{LogEnd, RemoteLog};
 use crate::position::Position;
 use crate::sweep::Sweep;
 use crate::upload::FileUploads;
-use crate::versions;
+use crate::{parallel, repair, versions};
 
 /// Writes the manifest versions of one epoch.
 pub(crate) struct Uploader {
@@ -31,6 +35,7 @@ pub(crate) struct Uploader {
     work: Mutex<Work>,
     /// The newest version after the claim.
     newest: Mutex<Option<Arc<Uploaded>>>,
+    pub(crate) health: Mutex<Health>,
 }
 
 #[derive(Default)]
@@ -38,6 +43,7 @@ struct Work {
     /// The next version. After a failed attempt it may exist, so it is tried again unchanged.
     next: Option<Arc<Uploaded>>,
     sweep: Option<Sweep>,
+    auditor: Auditor,
 }
 
 /// A manifest version whose files are in the store.
@@ -53,7 +59,8 @@ impl Uploader {
     pub(crate) fn new(claim: &Arc<Claim>, disk: &Arc<TieredDisk>) -> Self {
         let (claim, disk) = (Arc::clone(claim), Arc::clone(disk));
         let files = FileUploads::new(Arc::clone(&claim), Arc::clone(&disk));
-        Self { claim, disk, files, work: Mutex::default(), newest: Mutex::default() }
+        let (work, newest, health) = Default::default();
+        Self { claim, disk, files, work, newest, health }
     }
 
     /// The end of the log that a restore gets. `None` before the first version after the claim.
@@ -61,36 +68,46 @@ impl Uploader {
         self.newest.lock().as_ref()?.log.end()
     }
 
-    /// Creates a version for the current files and `log`, if one is needed and possible. Returns
-    /// whether it did.
+    /// Creates a version for the current files and `log`, if one is needed and possible, and does
+    /// a step of the audit. Returns false if there was nothing to do.
     ///
     /// # Errors
-    /// `Fenced` if another node has claimed the store.
-    pub(crate) fn publish(&self, log: &Arc<RemoteLog>) -> Result<bool> {
-        let mut work = self.work.lock();
-        let newest = self.newest.lock().clone();
-        // A log that was replaced gets no further frames.
-        work.next.take_if(|next| !next.has_frames() && !Arc::ptr_eq(&next.log, log));
-        if work.next.is_none() {
-            work.next = self.upload_files(log, newest.as_deref())?.map(Arc::new);
-        }
-        let Some(next) = work.next.as_ref().filter(|next| next.has_frames()) else {
-            return Ok(false);
+    /// `Fenced` if another node has claimed the store. `Corrupt` if a local file is damaged, and
+    /// the store has no copy of the damaged bytes.
+    pub(crate) fn upload(&self, log: &Arc<RemoteLog>, now: NodeTime) -> Result<bool> {
+        let (mut work, client) = (self.work.lock(), &*self.claim.client);
+        let has_published = match self.publish(&mut work, log, now) {
+            Err(damage) if damage.kind == Kind::Corrupt => {
+                self.health.lock().has_damaged_file = true;
+                if !repair::log_file(client, &self.disk, log, &damage.at.path)? {
+                    return Err(damage);
+                }
+                tracing::error!(%damage, "repaired a damaged log file from the object store");
+                self.health.lock().repairs += 1;
+                return Ok(true);
+            }
+            published => published?,
         };
-        let before = newest.as_ref().and_then(|newest| newest.version.get());
-        let before = before.unwrap_or(&self.claim.version);
-        self.drop_replaced(before, self.create_version(before, next)?);
-        let sweep_at = self.claim.client.now() + self.claim.client.settings().delete_after;
-        work.sweep.get_or_insert_with(|| Sweep::new(sweep_at));
-        *self.newest.lock() = work.next.take();
-        Ok(true)
+        self.health.lock().has_damaged_file = false;
+        let newest = self.newest.lock().clone().filter(|_| work.next.is_none());
+        let Some(newest) = newest.filter(|_| !work.auditor.needs_version) else {
+            return Ok(has_published);
+        };
+        let subject = Subject { client, disk: &self.disk, uploads: &self.files, log: &newest.log };
+        Ok(work.auditor.step(subject, newest.version(), &self.health)? || has_published)
+    }
+
+    /// Lets the next uploads check the whole store.
+    pub(crate) fn begin_audit(&self) {
+        self.work.lock().auditor.hurry();
     }
 
     /// Does one step of deleting unused objects. Returns false if there was nothing to do.
-    pub(crate) fn collect_garbage(&self) -> Result<bool> {
+    pub(crate) fn collect_garbage(&self, now: NodeTime) -> Result<bool> {
         let mut work = self.work.lock();
         let newest = self.newest.lock().clone();
-        let (Some(newest), Work { next: None, sweep: Some(sweep) }) = (newest, &mut *work) else {
+        let (Some(newest), Work { next: None, sweep: Some(sweep), .. }) = (newest, &mut *work)
+        else {
             return Ok(false);
         };
         self.disk.garbage.schedule(|garbage| newest.needs(garbage));
@@ -102,7 +119,37 @@ impl Uploader {
             self.disk.garbage.postpone(unused);
             return Err(error);
         }
-        Ok(sweep.step(&self.claim, &self.disk)? || has_garbage)
+        Ok(sweep.step(&self.claim, &self.disk, newest.version(), now)? || has_garbage)
+    }
+
+    /// Returns whether it has created a version.
+    fn publish(&self, work: &mut Work, log: &Arc<RemoteLog>, now: NodeTime) -> Result<bool> {
+        let (client, newest) = (&self.claim.client, self.newest.lock().clone());
+        let (began, is_lost) = (client.now(), work.auditor.needs_version);
+        // A log that was replaced gets no further frames.
+        work.next.take_if(|next| !next.has_frames() && !Arc::ptr_eq(&next.log, log));
+        if work.next.is_none() {
+            let current = newest.as_deref().filter(|_| !is_lost);
+            work.next = self.upload_files(log, current)?.map(Arc::new);
+        }
+        let Some(next) = work.next.as_ref().filter(|next| next.has_frames()) else {
+            return Ok(false);
+        };
+        let before = newest.as_ref().map_or(&self.claim.version, |newest| newest.version());
+        let FileSet { at: state_at, needs: state_lsn, .. } = *next.file_set;
+        let kept_from = before.history.map_or(state_at, |history| history.kept_from);
+        let history = History {
+            state_at,
+            state_lsn,
+            published_at: NodeTime(now.0 + millis(client.now().saturating_sub(began))),
+            kept_from: if is_lost { client.clock().wall_time() } else { kept_from },
+            kept_for_ms: millis(client.settings().delete_after),
+        };
+        self.drop_replaced(before, self.create_version(before, next, history)?);
+        work.sweep.get_or_insert_with(|| Sweep::new(client.now() + client.settings().delete_after));
+        self.health.lock().repairs += u64::from(std::mem::take(&mut work.auditor.needs_version));
+        *self.newest.lock() = work.next.take();
+        Ok(true)
     }
 
     /// Uploads the current files, if `newest` is out of date and they reach the start of `log`.
@@ -127,18 +174,27 @@ impl Uploader {
         Ok(Some(Uploaded { file_set, files, log: Arc::clone(log), version: OnceLock::new() }))
     }
 
-    fn create_version<'a>(&self, before: &Version, next: &'a Uploaded) -> Result<&'a Version> {
+    fn create_version<'a>(
+        &self,
+        before: &Version,
+        next: &'a Uploaded,
+        history: History,
+    ) -> Result<&'a Version> {
         let FileSet { manifest, last_lsn, .. } = &*next.file_set;
         let name = BodyName { epoch: before.epoch, version: before.number + 1 };
         let version = next.version.get_or_init(|| {
             let tail = vec![next.log.tail_after(*last_lsn)];
-            Version { number: name.version, body: Some(name), tail, ..before.clone() }
+            let (body, history) = (Some(name), Some(history));
+            Version { number: name.version, body, tail, history, ..before.clone() }
         });
         let body =
             Body { manifest: manifest.clone(), last_lsn: *last_lsn, files: next.files.clone() };
         self.claim.client.put(&name.key(), &body.encode())?;
         if version.mode == Mode::Replica {
-            Position::save(&*self.disk.local, Some(before), version)?;
+            let mut position = Position::load(&*self.disk.local)?;
+            position.advance(&self.claim.node, version);
+            position.set_store(&self.claim.node, version);
+            position.save(&*self.disk.local)?;
         }
         if !versions::create(&self.claim.client, version)? {
             return Err(Error::fenced(&Version::key(version.number)));
@@ -165,7 +221,10 @@ impl Uploader {
             // The next owner of a replica may have been restored from an older state.
             self.claim.confirm()?;
         }
-        garbage::delete(&self.claim.client, self.claim.version.store_id, unused)?;
+        let client = &*self.claim.client;
+        let keys = |garbage: &Garbage| garbage.keys(|blob| self.files.measure(blob));
+        let keys = parallel::map(unused, client.settings().concurrency, keys)?;
+        garbage::delete_keys(client, &keys.concat())?;
         if let Some(cache) = &self.disk.cache {
             unused.iter().filter_map(Garbage::file).for_each(|name| cache.remove(name));
         }
@@ -174,6 +233,10 @@ impl Uploader {
 }
 
 impl Uploaded {
+    fn version(&self) -> &Version {
+        self.version.get().expect("the newest version was created")
+    }
+
     fn has_frames(&self) -> bool {
         self.log.end().is_some_and(|end| end.lsn >= self.file_set.needs)
     }

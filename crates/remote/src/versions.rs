@@ -1,7 +1,7 @@
-//! The chain of manifest versions. Whoever creates the next version owns the store.
+//! The chain of manifest versions. The node that creates the next version owns the store.
 
 use headwater_core::ids::Lsn;
-use headwater_format::error::{Error, Result};
+use headwater_format::error::{Error, Kind, Result};
 use headwater_format::manifest::Manifest;
 
 use crate::client::Client;
@@ -9,22 +9,50 @@ use crate::layout::{self, Body, BodyName, Heartbeat, Mode, Version};
 use crate::parallel;
 
 pub(crate) fn read(client: &Client, number: u64) -> Result<Option<Version>> {
-    let bytes = client.get(&Version::key(number), None)?;
-    bytes.map(|bytes| Version::decode(number, &bytes)).transpose()
+    client.get(&Version::key(number), |bytes| Version::decode(number, &bytes))
+}
+
+/// Whether the store still has `version`, which it has had.
+pub(crate) fn is_stored(client: &Client, version: &Version) -> Result<bool> {
+    let decode = |bytes: bytes::Bytes| Version::decode(version.number, &bytes);
+    let stored = unless_unreadable(client.require(&Version::key(version.number), None, decode))?;
+    Ok(stored.as_ref() == Some(version))
 }
 
 /// The newest version among those from `first` on.
 pub(crate) fn newest_from(client: &Client, first: u64) -> Result<Option<Version>> {
-    let exists = |number| Ok(client.get(&Version::key(number), None)?.is_some());
+    let exists = |number| Ok(unless_unreadable(read(client, number))? != Some(None));
     let end = parallel::first_missing(first, client.settings().concurrency, exists)?;
-    if end == first { Ok(None) } else { read(client, end - 1) }
+    if end == first {
+        return Ok(None);
+    }
+    let decode = |bytes: bytes::Bytes| Version::decode(end - 1, &bytes);
+    client.require(&Version::key(end - 1), None, decode).map(Some)
 }
 
 /// The newest version. `None` for a store that was never used.
 ///
-/// Listings may be late, so they only guard against versions that somebody has deleted. An old
-/// version must not be taken for the newest one then, nor the store for an unused one.
+/// # Errors
+/// Also `Corrupt` if the store has lost all versions, but has other objects.
 pub(crate) fn newest(client: &Client) -> Result<Option<Version>> {
+    if let Some(newest) = newest_remaining(client)? {
+        return Ok(Some(newest));
+    }
+    let is_heartbeat =
+        |key: &str| layout::epoch_of(key).is_some_and(|it| Heartbeat::key(it) == key);
+    let has_heartbeat = client.list(Heartbeat::PREFIX, "")?.iter().any(|it| is_heartbeat(&it.key));
+    if !has_heartbeat && client.list(BodyName::PREFIX, "")?.is_empty() {
+        return Ok(None);
+    }
+    let missing = || Error::corrupt(Version::PREFIX, 0, "the store has data, but no manifest");
+    newest_from(client, 0)?.ok_or_else(missing).map(Some)
+}
+
+/// The newest version that the store has.
+///
+/// Listings may be late, so they only guard against versions that somebody has deleted. An old
+/// version must not be taken for the newest one then.
+pub(crate) fn newest_remaining(client: &Client) -> Result<Option<Version>> {
     let mut newest = newest_from(client, 0)?;
     loop {
         let after = newest.as_ref().map(|newest| Version::key(newest.number)).unwrap_or_default();
@@ -32,14 +60,25 @@ pub(crate) fn newest(client: &Client) -> Result<Option<Version>> {
         let last = listed.iter().rev().find_map(|object| layout::number_of(&object.key));
         match last.map(|last| newest_from(client, last)).transpose()?.flatten() {
             Some(later) => newest = Some(later),
-            None => break,
+            None => return Ok(newest),
         }
     }
-    if newest.is_some() || client.list(BodyName::PREFIX, "")?.is_empty() {
-        return Ok(newest);
-    }
-    let missing = || Error::corrupt(Version::PREFIX, 0, "the store has data, but no manifest");
-    newest_from(client, 0)?.ok_or_else(missing).map(Some)
+}
+
+/// The last version up to `newest` that `is_early`, which must hold for all versions before it too.
+/// Lost versions count as early ones, but are not returned.
+pub(crate) fn last_early(
+    client: &Client,
+    newest: &Version,
+    is_early: impl Fn(&Version) -> bool + Sync,
+) -> Result<Option<Version>> {
+    let read = |number| Ok(unless_unreadable(read(client, number))?.flatten());
+    let is_late = |back: u64| match newest.number.checked_sub(back) {
+        Some(number) => Ok(read(number)?.is_some_and(|version| !is_early(&version))),
+        None => Ok(false),
+    };
+    let back = parallel::first_missing(0, client.settings().concurrency, is_late)?;
+    Ok(newest.number.checked_sub(back).map(read).transpose()?.flatten().filter(is_early))
 }
 
 /// Adds `version` to the chain. Returns false if another node has written this number.
@@ -47,11 +86,15 @@ pub(crate) fn create(client: &Client, version: &Version) -> Result<bool> {
     let (key, bytes) = (Version::key(version.number), version.encode());
     // The store of a replica may ignore the condition.
     if version.mode == Mode::Replica
-        && let Some(existing) = client.get(&key, None)?
+        && let Some(existing) = read(client, version.number)?
     {
-        return Ok(existing == bytes);
+        return Ok(existing.encode() == bytes);
     }
-    Ok(client.create(&key, &bytes, version.mode)? == bytes)
+    let check = |stored: &[u8]| Version::decode(version.number, stored).map(drop);
+    match client.create(&key, &bytes, version.mode, check) {
+        Err(newer_program) if newer_program.kind == Kind::Format => Ok(false),
+        stored => Ok(stored? == bytes),
+    }
 }
 
 /// The body of a version, or that of a new data directory if it has none.
@@ -60,11 +103,19 @@ pub(crate) fn body(client: &Client, version: &Version) -> Result<Body> {
         let manifest = Manifest::new(version.store_id);
         return Ok(Body { manifest, last_lsn: Lsn::ZERO, files: Vec::new() });
     };
-    Body::decode(&key, &client.require(&key, None)?)
+    client.require(&key, None, |bytes| Body::decode(&key, &bytes))
 }
 
-/// The heartbeat of the owner of a version. `None` if it is missing or damaged.
-pub(crate) fn heartbeat(client: &Client, version: &Version) -> Result<Option<Heartbeat>> {
-    let key = Heartbeat::key(version.epoch);
-    Ok(client.get(&key, None)?.and_then(|bytes| Heartbeat::decode(&key, &bytes).ok()))
+/// The heartbeat of the owner in `epoch`. `None` if it is missing or damaged.
+pub(crate) fn heartbeat(client: &Client, epoch: u64) -> Result<Option<Heartbeat>> {
+    let key = Heartbeat::key(epoch);
+    Ok(unless_unreadable(client.get(&key, |bytes| Heartbeat::decode(&key, &bytes)))?.flatten())
+}
+
+/// `None` for an object that is damaged, that must exist but does not, or that is of a newer format.
+pub(crate) fn unless_unreadable<T>(result: Result<T>) -> Result<Option<T>> {
+    match result {
+        Err(error) if matches!(error.kind, Kind::Corrupt | Kind::Format) => Ok(None),
+        result => result.map(Some),
+    }
 }

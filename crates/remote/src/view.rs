@@ -2,11 +2,13 @@
 
 mod disk;
 mod download;
+mod history;
 mod parts;
 
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
-use headwater_core::ids::{BlobId, Lsn};
+use headwater_core::ids::{BlobId, Lsn, WallTime};
 use headwater_format::blob;
 use headwater_format::disk::{Disk, MemDisk};
 use headwater_format::error::{Error, Kind, Result};
@@ -15,10 +17,10 @@ use self::disk::ViewDisk;
 use self::download::{Downloader, outdated};
 use crate::client::Client;
 use crate::disk::TieredDisk;
-use crate::layout::{FileName, Heartbeat, Mode, StoredFile, TailLog, Version};
+use crate::layout::{Body, FileName, Heartbeat, Mode, StoredFile, TailLog, Version};
 use crate::position::Position;
-use crate::restore::restore;
-use crate::{log, versions};
+use crate::restore::Restore;
+use crate::{tail, versions};
 
 /// How many versions are tried if the owner deletes their tails while they are read.
 const OPEN_ATTEMPTS_MAX: usize = 10;
@@ -32,6 +34,8 @@ pub struct Status {
     pub heartbeat: Option<Heartbeat>,
     /// The number of slots that a take-over or a restore would read.
     pub tail_slots: u64,
+    /// The moments that can be restored. `None` before the first version with a time.
+    pub restorable: Option<RangeInclusive<WallTime>>,
 }
 
 /// The content of a store at one time, as a data directory. It stays readable for the
@@ -42,6 +46,7 @@ pub struct Status {
 pub struct StoreView {
     version: Version,
     last_lsn: Lsn,
+    is_newest: bool,
     disk: Arc<ViewDisk>,
 }
 
@@ -52,9 +57,11 @@ impl Status {
     /// `Format` if the store was never used.
     pub fn read(client: &Client) -> Result<Self> {
         let version = newest(client)?;
-        let tail = tail_with_end(client, &version)?;
+        let tail = tail::with_end(client, &version)?;
         let tail_slots = tail.iter().filter_map(|log| log.end?.checked_sub(log.first)).sum();
-        Ok(Self { heartbeat: versions::heartbeat(client, &version)?, version, tail_slots })
+        let heartbeat = versions::heartbeat(client, version.epoch)?;
+        let restorable = history::range(client, &version, heartbeat);
+        Ok(Self { version, heartbeat, tail_slots, restorable })
     }
 }
 
@@ -67,7 +74,7 @@ impl StoreView {
         let mut version = newest(client)?;
         for _ in 0..OPEN_ATTEMPTS_MAX {
             let next = version.number + 1;
-            match Self::at(client, version) {
+            match Self::newest_of(client, version) {
                 // A newer version may have dropped an object that is missing.
                 Err(error) if error.kind == Kind::Corrupt => {
                     version = versions::newest_from(client, next)?.ok_or(error)?;
@@ -78,24 +85,47 @@ impl StoreView {
         Err(outdated(&Version::key(version.number)))
     }
 
-    fn at(client: &Arc<Client>, version: Version) -> Result<Self> {
+    /// Reads the state at `time`: every commit up to then, and no later one.
+    ///
+    /// # Errors
+    /// Like [`Self::open`]. Also `Format` if the store does not have that state.
+    pub fn open_at(client: &Arc<Client>, time: WallTime) -> Result<Self> {
+        let (version, local) = (history::version_at(client, time)?, empty_disk(client));
+        let explain = |error| history::explain(client, time, error);
+        let body = versions::body(client, &version).map_err(explain)?;
+        let restored =
+            history::restore(client, &local, (&version, &body), time).map_err(explain)?;
+        Ok(Self {
+            is_newest: false,
+            ..Self::new(client, version, &body, &local, restored.last_lsn)
+        })
+    }
+
+    fn newest_of(client: &Arc<Client>, version: Version) -> Result<Self> {
         if version.mode == Mode::Replica && version.body.is_none() {
             return Err(Error::format("", "the first upload of the replica has not ended"));
         }
         let body = versions::body(client, &version)?;
-        let heartbeat = versions::heartbeat(client, &version)?;
-        let tail = tail_with_end(client, &version)?;
+        let heartbeat = versions::heartbeat(client, version.epoch)?;
+        let tail = tail::with_end(client, &version)?;
         check_end(client, &version, &tail)?;
-        let local = TieredDisk::new(client, Arc::new(MemDisk::new()), None);
-        let last_lsn = restore(client, &local, &body, &tail)?;
-        if let Some(Lsn(stored)) = heartbeat.map(|it| it.lag.stored).filter(|lsn| *lsn > last_lsn) {
-            let detail =
-                format!("slots are missing: the log ends at lsn {}, not {stored}", last_lsn.0);
-            return Err(Error::corrupt("", 0, detail));
-        }
+        let local = empty_disk(client);
+        let mut restore = Restore::begin(client, &local, &body, None)?;
+        tail.into_iter().try_for_each(|log| restore.add_log(log))?;
+        restore.require(heartbeat)?;
+        Ok(Self::new(client, version, &body, &local, restore.last_lsn))
+    }
+
+    fn new(
+        client: &Arc<Client>,
+        version: Version,
+        body: &Body,
+        local: &TieredDisk,
+        last_lsn: Lsn,
+    ) -> Self {
         let downloader = Downloader::new(client, &version);
-        let disk = Arc::new(ViewDisk::new(local.local, downloader, &body.files));
-        Ok(Self { version, last_lsn, disk })
+        let disk = Arc::new(ViewDisk::new(Arc::clone(&local.local), downloader, &body.files));
+        Self { version, last_lsn, is_newest: true, disk }
     }
 
     /// The read-only data directory. All blobs can be opened, but only added ones are listed.
@@ -145,8 +175,14 @@ impl StoreView {
     }
 
     /// Marks the directory on `disk` as restored from this view, so that it may continue a replica.
+    /// An earlier state never may.
     pub fn mark_restored(&self, disk: &dyn Disk) -> Result<()> {
-        Position::save(disk, None, &self.version)
+        if !self.is_newest {
+            return Ok(());
+        }
+        let mut position = Position::default();
+        position.add_run(&self.version, Some(self.last_lsn));
+        position.save(disk)
     }
 }
 
@@ -155,13 +191,8 @@ fn newest(client: &Client) -> Result<Version> {
     versions::newest(client)?.ok_or_else(unused)
 }
 
-/// The tail of `version`, with the current end of its last log.
-fn tail_with_end(client: &Client, version: &Version) -> Result<Vec<TailLog>> {
-    let mut tail = version.tail.clone();
-    if let Some(last) = tail.last_mut() {
-        last.end = Some(log::find_end(client, *last)?);
-    }
-    Ok(tail)
+fn empty_disk(client: &Arc<Client>) -> TieredDisk {
+    TieredDisk::new(client, Arc::new(MemDisk::new()), None)
 }
 
 /// Checks that the slot after `tail` was free, and not deleted after a newer version.
@@ -171,5 +202,5 @@ fn check_end(client: &Client, version: &Version, tail: &[TailLog]) -> Result<()>
     if versions::newest_from(client, version.number + 1)?.is_none_or(is_kept) {
         return Ok(());
     }
-    client.require(&name.key(end), Some(0..1)).map(drop)
+    client.require(&name.key(end), Some(0..1), |_| Ok(()))
 }

@@ -17,7 +17,9 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 pub use headwater_core::access::Key;
+pub use headwater_core::ids::WallTime;
 use headwater_core::ids::{BlobId, StreamId};
+pub use headwater_core::lifetime::{parse_rfc3339, rfc3339};
 pub use headwater_remote::Status;
 pub use headwater_remote::layout::{Heartbeat, Mode};
 use headwater_storage::{Disk, OsDisk};

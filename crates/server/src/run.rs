@@ -14,6 +14,7 @@ mod restart;
 mod signals;
 mod sockets;
 mod stepped;
+mod store;
 mod store_tasks;
 
 use std::io;
@@ -185,7 +186,11 @@ impl Start {
             let frontend = Frontend::start(prepared, sockets, engine, None, shutdown)?;
             frontend.serve(ready, std::future::pending()).await
         });
-        backend.stop().and(served)
+        match backend.stop() {
+            // A start that has failed had no time for its replica.
+            Err(RunError::Replica(..)) if served.is_err() => served,
+            stopped => stopped.and(served),
+        }
     }
 
     /// Starts the election last, so that a node that cannot serve fences nobody.

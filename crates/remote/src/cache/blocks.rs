@@ -13,11 +13,17 @@ use crate::settings::Settings;
 
 const DIR: &str = "block";
 
+/// The beginning of the name of an empty file, whose rest is the [`Origin`].
+const ORIGIN: &str = "origin.";
+
 /// Each block counts as at least this many bytes, which limits the number of files.
 const CHARGED_BYTES_MIN: u64 = 64 << 10;
 
 /// A stored file, and the number of a block in it.
 pub(super) type BlockId = (FileName, u64);
+
+/// The number and the owner of the last claim under which blocks were cached.
+pub(super) type Origin = (u64, u128);
 
 /// Blocks on the local disk. Errors of the disk only make a block missing.
 pub(super) struct Blocks {
@@ -33,6 +39,7 @@ struct Index {
     blocks: BTreeMap<BlockId, (u64, u64)>,
     by_use: BTreeMap<u64, BlockId>,
     uses: u64,
+    origin: Option<Origin>,
     bytes: u64,
 }
 
@@ -43,6 +50,9 @@ impl Blocks {
         for name in names.map_err(|e| Error::io(DIR, "opening the cache", e))? {
             match parse_name(&name).filter(|(id, _)| !index.blocks.contains_key(id)) {
                 Some((id, len)) => index.insert(id, len),
+                None if index.origin.is_none() && parse_origin(&name).is_some() => {
+                    index.origin = parse_origin(&name);
+                }
                 None => drop(disk.remove(&format!("{DIR}/{name}"))),
             }
         }
@@ -50,6 +60,32 @@ impl Blocks {
         let blocks = Self { disk, bytes_max, free_bytes_min, index: Mutex::new(index) };
         blocks.make_room(0);
         Ok(blocks)
+    }
+
+    pub(super) fn origin(&self) -> Option<Origin> {
+        self.index.lock().origin
+    }
+
+    /// Replaces the origin. An origin that survives a crash is valid for all blocks that do.
+    pub(super) fn set_origin(&self, origin: Origin, keeps_blocks: bool) -> Result<()> {
+        let failed = |source| Error::io(DIR, "clearing the cache", source);
+        if !keeps_blocks {
+            let blocks = std::mem::take(&mut *self.index.lock()).blocks;
+            let mut names = self.disk.list(DIR).map_err(failed)?.into_iter();
+            names
+                .try_for_each(|name| self.disk.remove(&format!("{DIR}/{name}")))
+                .map_err(failed)?;
+            if !blocks.is_empty() {
+                tracing::info!("cleared the cache, which may be of another history of the store");
+            }
+        }
+        if let Some(old) = self.index.lock().origin.take() {
+            self.disk.remove(&origin_path(old)).map_err(failed)?;
+        }
+        self.disk.sync_dir(DIR).map_err(failed)?;
+        // Without space for it, the next start clears the cache.
+        self.index.lock().origin = self.disk.create(&origin_path(origin)).ok().map(|_| origin);
+        Ok(())
     }
 
     pub(super) fn bytes(&self) -> u64 {
@@ -145,6 +181,15 @@ impl Index {
 /// The name includes the length, so that a start needs only a listing.
 fn path((name, block): BlockId, len: u64) -> String {
     format!("{DIR}/{}.{len}", name.key(block).replace('/', "."))
+}
+
+fn origin_path((number, owner): Origin) -> String {
+    format!("{DIR}/{ORIGIN}{number}.{owner:032x}")
+}
+
+fn parse_origin(name: &str) -> Option<Origin> {
+    let (number, owner) = name.strip_prefix(ORIGIN)?.split_once('.')?;
+    Some((number.parse().ok()?, u128::from_str_radix(owner, 16).ok()?))
 }
 
 fn parse_name(name: &str) -> Option<(BlockId, u64)> {

@@ -7,6 +7,9 @@ use parking_lot::Mutex;
 
 use crate::layout::{Heartbeat, LogName, Version};
 
+/// The shortest upload of [`Class::Bulk`].
+const BULK_BYTES_MIN: usize = 256 << 10;
+
 /// Requests with similar response times.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Class {
@@ -18,11 +21,13 @@ pub(super) enum Class {
     Foreground,
     /// Other parts, and bodies. Several share the network.
     Background,
+    /// Long uploads that no client waits for. A proxy that buffers them hides their progress.
+    Bulk,
 }
 
 /// The current timeout of each class.
 #[derive(Default)]
-pub(super) struct Timeouts(Mutex<[Duration; 4]>);
+pub(super) struct Timeouts(Mutex<[Duration; 5]>);
 
 impl Class {
     /// The class of a request for a whole object.
@@ -34,6 +39,11 @@ impl Class {
         }
     }
 
+    /// The class of an upload that no client waits for.
+    pub(super) fn of_upload(key: &str, len: usize) -> Self {
+        if len >= BULK_BYTES_MIN { Self::Bulk } else { Self::of(key) }
+    }
+
     /// The shortest and the longest timeout.
     fn limits(self) -> [Duration; 2] {
         let ms = match self {
@@ -41,6 +51,7 @@ impl Class {
             Self::Log => [2_000, 20_000],
             Self::Foreground => [3_000, 60_000],
             Self::Background => [5_000, 180_000],
+            Self::Bulk => [10_000, 900_000],
         };
         ms.map(Duration::from_millis)
     }
@@ -52,13 +63,13 @@ impl Timeouts {
         self.0.lock()[class as usize].clamp(min, max)
     }
 
-    /// Doubles the timeout after an attempt that has used it up. After a success, it moves towards
+    /// Raises the timeout after an attempt that has used it up. After a success, it moves towards
     /// three times the response time.
     pub(super) fn adapt(&self, class: Class, timeout: Duration, took: Duration, is_ok: bool) {
         if is_ok {
             self.0.lock()[class as usize] = (timeout * 3 / 4).max(took * 3);
         } else if took >= timeout {
-            self.0.lock()[class as usize] = timeout * 2;
+            self.0.lock()[class as usize] = timeout * if class == Class::Bulk { 4 } else { 2 };
         }
     }
 }

@@ -23,8 +23,10 @@ pub const BLOCK_BYTES: u64 = 1 << 20;
 /// The bytes of a file in one part.
 pub const PART_BYTES: u64 = 4 << 20;
 
-/// The prefixes of all stored files.
-pub const FILE_PREFIXES: [&str; 4] = ["file/", "segment/", "checkpoint/", "blob/"];
+/// The prefixes of the stored files whose names have an epoch.
+pub const FILE_PREFIXES: [&str; 3] = ["file/", "segment/", "checkpoint/"];
+/// The prefix of all blobs.
+pub const BLOB_PREFIX: &str = "blob/";
 
 /// The name of a stored file. Two owners may use the same number, so names include the epoch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]

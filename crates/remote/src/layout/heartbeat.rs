@@ -1,5 +1,7 @@
 //! The heartbeat of an owner: the only object that is overwritten. No acknowledgement rests on it.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use headwater_core::ids::{Lsn, NodeTime, WallTime};
 use headwater_format::error::Result;
@@ -7,6 +9,9 @@ use headwater_format::error::Result;
 use super::record::{self, Writer};
 
 const MAGIC: [u8; 8] = *b"HWATRHBT";
+
+/// The interval of heartbeats in format 1, with default settings.
+const FORMAT_1_INTERVAL_MS: u64 = 2_000;
 
 /// What an owner writes regularly.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -21,6 +26,12 @@ pub struct Heartbeat {
     pub lag: Lag,
     /// Whether the owner has stopped cleanly.
     pub has_stopped: bool,
+    /// The time until the next heartbeat, in milliseconds.
+    pub interval_ms: u64,
+    /// For how long the owner has been serving, in milliseconds. 0 during its take-over.
+    pub serving_ms: u64,
+    /// The number of objects that the store has lost, and that were not uploaded again.
+    pub missing_objects: u64,
 }
 
 /// How far the store is behind the disk of its owner.
@@ -43,13 +54,19 @@ impl Heartbeat {
         format!("{}{epoch:010}", Self::PREFIX)
     }
 
+    /// The time until the next heartbeat.
+    pub fn interval(&self) -> Duration {
+        Duration::from_millis(self.interval_ms)
+    }
+
     /// Encodes the heartbeat.
     pub fn encode(&self) -> Bytes {
-        let Self { count, time, wall, lag, has_stopped } = *self;
+        let Self { count, time, wall, lag, has_stopped, .. } = *self;
         let mut out = Writer::new(MAGIC);
         for field in [count, time.0, wall.0, lag.stored.0, lag.ms, lag.bytes, has_stopped.into()] {
             out.number(field);
         }
+        out.number(self.interval_ms).number(self.serving_ms).number(self.missing_objects);
         out.finish()
     }
 
@@ -59,6 +76,7 @@ impl Heartbeat {
     /// `Corrupt` if it is damaged, `Format` if a newer program wrote it.
     pub fn decode(key: &str, bytes: &[u8]) -> Result<Self> {
         record::decode(key, bytes, MAGIC, |fields| {
+            let is_old = fields.format == 1;
             Some(Self {
                 count: fields.number()?,
                 time: NodeTime(fields.number()?),
@@ -69,6 +87,9 @@ impl Heartbeat {
                     bytes: fields.number()?,
                 },
                 has_stopped: fields.flag()?,
+                interval_ms: if is_old { FORMAT_1_INTERVAL_MS } else { fields.number()? },
+                serving_ms: if is_old { record::NUMBER_MAX } else { fields.number()? },
+                missing_objects: if is_old { 0 } else { fields.number()? },
             })
         })
     }

@@ -1,11 +1,12 @@
 //! Manifest versions, which are small and never deleted, and their bodies.
 
 use bytes::Bytes;
-use headwater_core::ids::Lsn;
+use headwater_core::ids::{Lsn, NodeTime, WallTime};
 use headwater_format::error::{Error, Result};
 use headwater_format::manifest::{self, Manifest};
 
 use super::file::FileName;
+use super::heartbeat::Heartbeat;
 use super::record::{self, Reader, Writer};
 use super::slot::LogName;
 
@@ -31,6 +32,26 @@ pub struct Version {
     pub body: Option<BodyName>,
     /// The slots with the frames after the log files of the body, in order.
     pub tail: Vec<TailLog>,
+    /// How often in a row the owner had started on its directory and ended early. An end before
+    /// it served counts twice.
+    pub crashes: u64,
+    /// `None` before the first body, and for a body of format 1.
+    pub history: Option<History>,
+}
+
+/// The place of a version in time. A claim has the body, and so the place, of the version before.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct History {
+    /// The earliest moment that can be restored from the body and the tail.
+    pub state_at: WallTime,
+    /// The last group at that moment.
+    pub state_lsn: Lsn,
+    /// When the body replaced the one before. The delay of deletions counts from here.
+    pub published_at: NodeTime,
+    /// Objects for moments before this one may have been deleted or lost.
+    pub kept_from: WallTime,
+    /// The owner's [`crate::Settings::delete_after`], in milliseconds.
+    pub kept_for_ms: u64,
 }
 
 /// How an owner uses the store.
@@ -109,6 +130,11 @@ impl Version {
                 out.number(*end);
             }
         }
+        out.number(self.crashes).number(self.history.is_some().into());
+        if let Some(it) = self.history {
+            out.number(it.state_at.0).number(it.state_lsn.0).number(it.published_at.0);
+            out.number(it.kept_from.0).number(it.kept_for_ms);
+        }
         out.finish()
     }
 
@@ -148,7 +174,27 @@ impl Version {
                 let end = if fields.flag()? { Some(fields.number()?) } else { None };
                 Some(TailLog { name, first, end })
             })?,
+            crashes: if fields.format > 1 { fields.number()? } else { 0 },
+            history: if fields.format > 1 && fields.flag()? {
+                Some(History {
+                    state_at: WallTime(fields.number()?),
+                    state_lsn: Lsn(fields.number()?),
+                    published_at: NodeTime(fields.number()?),
+                    kept_from: WallTime(fields.number()?),
+                    kept_for_ms: fields.number()?,
+                })
+            } else {
+                None
+            },
         })
+    }
+}
+
+impl History {
+    /// The earliest moment whose objects were kept at the owner's last `heartbeat`.
+    pub fn kept_at(&self, heartbeat: Option<Heartbeat>) -> WallTime {
+        let deleted_until = heartbeat.map_or(0, |it| it.wall.0.saturating_sub(self.kept_for_ms));
+        self.kept_from.max(WallTime(deleted_until))
     }
 }
 

@@ -4,7 +4,8 @@ use bytes::Bytes;
 use headwater_format::codec::{self, Cursor};
 use headwater_format::error::{Error, Result};
 
-const FORMAT: u32 = 1;
+/// The format that is written. Format 1 is read too.
+const FORMAT: u32 = 2;
 
 /// Larger numbers are damage. So decoded numbers can be added without overflow.
 pub(super) const NUMBER_MAX: u64 = 1 << 60;
@@ -18,7 +19,7 @@ impl Writer {
     }
 
     pub(super) fn number(&mut self, value: u64) -> &mut Self {
-        codec::put_varint(&mut self.0, value);
+        codec::put_varint(&mut self.0, value.min(NUMBER_MAX));
         self
     }
 
@@ -39,11 +40,14 @@ impl Writer {
 }
 
 /// The fields of an object with a valid checksum.
-pub(super) struct Reader<'a>(Cursor<'a>);
+pub(super) struct Reader<'a> {
+    cursor: Cursor<'a>,
+    pub(super) format: u32,
+}
 
 impl<'a> Reader<'a> {
     pub(super) fn number(&mut self) -> Option<u64> {
-        self.0.varint().filter(|number| *number <= NUMBER_MAX)
+        self.cursor.varint().filter(|number| *number <= NUMBER_MAX)
     }
 
     pub(super) fn flag(&mut self) -> Option<bool> {
@@ -51,12 +55,12 @@ impl<'a> Reader<'a> {
     }
 
     pub(super) fn id(&mut self) -> Option<u128> {
-        self.0.u128()
+        self.cursor.u128()
     }
 
     pub(super) fn bytes(&mut self) -> Option<&'a [u8]> {
         let len = self.number()?;
-        self.0.take_long(len)
+        self.cursor.take_long(len)
     }
 
     pub(super) fn text(&mut self) -> Option<String> {
@@ -80,11 +84,12 @@ pub(super) fn decode<'a, T>(
 ) -> Result<T> {
     let damaged = || Error::corrupt(key, 0, "the object is damaged");
     let intact = codec::check_crc(bytes).and_then(|bytes| bytes.strip_prefix(&magic));
-    let mut reader = Reader(Cursor::new(intact.ok_or_else(damaged)?));
-    let format = reader.0.u32().ok_or_else(damaged)?;
-    if format != FORMAT {
-        let detail = format!("object format {format}, this program supports {FORMAT}");
+    let mut cursor = Cursor::new(intact.ok_or_else(damaged)?);
+    let format = cursor.u32().ok_or_else(damaged)?;
+    if !(1..=FORMAT).contains(&format) {
+        let detail = format!("object format {format}, this program supports up to {FORMAT}");
         return Err(Error::format(key, detail));
     }
-    fields(&mut reader).filter(|_| reader.0.is_at_end()).ok_or_else(damaged)
+    let mut reader = Reader { cursor, format };
+    fields(&mut reader).filter(|_| reader.cursor.is_at_end()).ok_or_else(damaged)
 }

@@ -1,67 +1,164 @@
-//! Claims the store for a replica. A directory may continue only the replica that it has written or
-//! was restored from. So a server that starts on an empty or outdated disk never overwrites one.
+//! Claims the store for a replica. A directory may continue a replica only if it descends from the
+//! replica's newest state, and no other server writes to it. So a server on an empty, outdated or
+//! copied disk never overwrites one.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use headwater_core::ids::Lsn;
 use headwater_format::disk::Disk;
-use headwater_format::error::{Error, Result};
-use headwater_objects::ErrorKind;
+use headwater_format::error::{Error, Kind, Result};
 
 use crate::claim::{self, Claim};
 use crate::client::Client;
+use crate::clock::millis;
 use crate::disk::TieredDisk;
-use crate::layout::{Body, Mode, Version};
+use crate::layout::{Body, Heartbeat, Mode, Version};
 use crate::position::Position;
 use crate::settings::Node;
-use crate::versions;
+use crate::{tail, versions};
 
-/// Finds the usual mistakes with a single request, so that they can stop the start.
-pub(super) fn check(client: &Client, local: &dyn Disk) -> Result<()> {
-    let next = Position::load(local)?.next_number();
-    match client.get_once(&Version::key(next)) {
-        Ok(Some(_)) => Err(has_other_data()),
-        Err(error) if error.kind != ErrorKind::Transient && next == 0 => {
-            Err(Error::format("", error.message))
-        }
-        Ok(None) | Err(_) => Ok(()),
-    }
+/// A writer counts as ended when it has missed this many heartbeats.
+const MISSED_HEARTBEATS: u32 = 4;
+
+/// How long a start waits for the next heartbeat of a writer that seems to be alive.
+const START_WAIT_MAX: Duration = Duration::from_secs(3);
+
+/// The steps before the claim.
+pub(super) struct Connector {
+    client: Arc<Client>,
+    node: Node,
+    /// The last writer of the store while it may be alive, and since when it has written nothing.
+    watched: Option<(Writer, Duration)>,
 }
 
-/// Claims the store, and records which files it has already. The local log ended at `recovered`
-/// when it was opened.
-pub(super) fn claim(
-    client: &Arc<Client>,
-    disk: &TieredDisk,
-    node: &Node,
-    recovered: Lsn,
-) -> Result<Arc<Claim>> {
-    let mut position = Position::load(&*disk.local)?;
-    let started_after = position.record_start(&*disk.local, recovered)?;
-    let newest = versions::newest(client)?;
-    if let Some(newest) = &newest {
-        let is_ahead =
-            versions::heartbeat(client, newest)?.is_some_and(|it| it.lag.stored > started_after);
-        if newest.mode == Mode::Durable || is_ahead || !position.is_at(newest) {
-            return Err(has_other_data());
-        }
-    }
-    let version = claim::after(newest.as_ref(), node, Mode::Replica);
-    let (key, body) = (Version::key(version.number), versions::body(client, &version)?);
-    Position::save(&*disk.local, newest.as_ref(), &version)?;
-    // If the claim is lost, the next attempt finds out to whom.
-    let lost = || Error::unavailable(&key, "another request has written this version");
-    let claim = Claim::make(client, version)?.ok_or_else(lost)?;
-    reuse_files(disk, body);
-    Ok(claim)
+/// The newest version and its heartbeat.
+#[derive(Clone, PartialEq, Eq)]
+struct Writer {
+    version: Version,
+    heartbeat: Option<Heartbeat>,
 }
 
-fn has_other_data() -> Error {
-    Error::format(
-        "",
-        "the object store has data that this data directory does not continue: get it with \
-         `headwater restore`, or replicate to another prefix",
-    )
+impl Connector {
+    pub(super) fn new(client: Arc<Client>, node: Node) -> Self {
+        Self { client, node, watched: None }
+    }
+
+    /// Finds the usual mistakes early, so that they can stop the start.
+    ///
+    /// # Errors
+    /// `Format` if the directory may not continue the replica. A store that is away is no error.
+    pub(super) fn check(&mut self, local: &dyn Disk) -> Result<()> {
+        let (client, position) = (Arc::clone(&self.client), Position::load(local)?);
+        if !client.answers(&Version::key(0)) {
+            return Ok(());
+        }
+        let until = client.now() + START_WAIT_MAX;
+        let mut check = || {
+            while let Some(writer) = self.read_writer(&position)? {
+                let is_recent = writer.heartbeat.is_some_and(|it| {
+                    client.clock().wall_time().0
+                        < it.wall.0 + it.interval_ms + millis(START_WAIT_MAX)
+                });
+                if self.has_ended(&position, &writer)? || !is_recent || client.now() >= until {
+                    break;
+                }
+                client.clock().sleep(client.settings().poll_interval());
+            }
+            Ok(())
+        };
+        check().or_else(|error: Error| if error.kind == Kind::Format { Err(error) } else { Ok(()) })
+    }
+
+    /// Claims the store, and records which files it has already. `None` while the last writer may
+    /// be alive. The local log ended at `recovered` when it was opened.
+    pub(super) fn claim(
+        &mut self,
+        disk: &TieredDisk,
+        recovered: Lsn,
+    ) -> Result<Option<Arc<Claim>>> {
+        let mut position = Position::end_run(&*disk.local, recovered)?;
+        // While the store is away, no writer can show that it is alive.
+        let writer = self.read_writer(&position).inspect_err(|_| self.watched = None)?;
+        if let Some(writer) = &writer
+            && !self.has_ended(&position, writer)?
+        {
+            return Ok(None);
+        }
+        let (client, node) = (&self.client, &self.node);
+        let before = writer.as_ref().map(|writer| (&writer.version, writer.heartbeat));
+        let mut version = claim::after(client, before, node, Mode::Replica);
+        let known = position.store.as_ref().filter(|known| known.url == node.store_url);
+        if let (None, Some(known)) = (&writer, known) {
+            tracing::error!("the object store has lost the replica; uploading it again");
+            // Other objects may be left, so their store id stays, and their names are not reused.
+            let (number, store_id, epoch) = (position.next_number(), known.id, known.epoch + 1);
+            version = Version { number, store_id, epoch, ..version };
+        }
+        // The files of a lost body are uploaded again.
+        let body = versions::unless_unreadable(versions::body(client, &version))?;
+        position.advance(node, &version);
+        position.save(&*disk.local)?;
+        // If the claim is lost, the next attempt finds out to whom.
+        let key = Version::key(version.number);
+        let lost = || Error::unavailable(&key, "another request has written this version");
+        let claim = Claim::make(client, node, version)?.ok_or_else(lost)?;
+        body.into_iter().for_each(|body| reuse_files(disk, body));
+        Ok(Some(claim))
+    }
+
+    /// Reads the last writer, and checks that the directory has everything that it has stored.
+    fn read_writer(&self, position: &Position) -> Result<Option<Writer>> {
+        let client = &*self.client;
+        let is_known = position.store_url() == Some(&self.node.store_url);
+        let newest = if is_known { versions::newest_remaining } else { versions::newest }(client)?;
+        let Some(version) = newest else { return Ok(None) };
+        let heartbeat = versions::heartbeat(client, version.epoch)?;
+        let mut stored = heartbeat.map_or(Lsn::ZERO, |it| it.lag.stored);
+        if version.mode == Mode::Replica && position.descends_from(&version, stored) {
+            let last = version.tail.last().map(|log| tail::last_batch(client, *log)).transpose();
+            let last = versions::unless_unreadable(last)?.flatten().flatten();
+            stored = stored.max(last.map_or(Lsn::ZERO, |batch| batch.last_lsn));
+        }
+        if version.mode == Mode::Durable || !position.descends_from(&version, stored) {
+            return Err(Error::format(
+                "",
+                "the object store has data that this data directory does not continue: get it with \
+                 `headwater restore`, or replicate to another prefix",
+            ));
+        }
+        Ok(Some(Writer { version, heartbeat }))
+    }
+
+    /// Whether `writer` is known to have ended.
+    ///
+    /// # Errors
+    /// `Format` if it has written since the last call.
+    fn has_ended(&mut self, position: &Position, writer: &Writer) -> Result<bool> {
+        let (url, now) = (&writer.version.url, self.client.now());
+        // This process has the lock of the directory, so a server that ran in it has ended.
+        if position.was_written_at(&self.node) || writer.version.owner == self.node.id {
+            return Ok(true);
+        }
+        let Some((watched, since)) = &self.watched else {
+            let has_stopped = writer.heartbeat.is_some_and(|heartbeat| heartbeat.has_stopped);
+            if !has_stopped {
+                tracing::info!(url, "checking that the last server of the replica has ended");
+                self.watched = Some((writer.clone(), now));
+            }
+            return Ok(has_stopped);
+        };
+        if watched != writer {
+            let detail = format!(
+                "the server at {url} is replicating to this store: stop it first, or replicate to \
+                 another prefix"
+            );
+            return Err(Error::format("", detail));
+        }
+        let usual = self.client.settings().heartbeat_interval();
+        let interval = writer.heartbeat.map_or(usual, |heartbeat| heartbeat.interval());
+        Ok(now >= *since + interval * MISSED_HEARTBEATS)
+    }
 }
 
 fn reuse_files(disk: &TieredDisk, body: Body) {
@@ -72,6 +169,6 @@ fn reuse_files(disk: &TieredDisk, body: Body) {
         let files = body.files.into_iter();
         files
             .filter(|file| local.files.contains_key(&file.name.path()))
-            .for_each(|file| inventory.add_stored(file));
+            .for_each(|file| inventory.inherit(file));
     }
 }

@@ -1,27 +1,26 @@
 //! Log shipping: copies the new frames from the local log files to the store, in batches.
 //!
-//! The blobs that exist at the end of a batch are uploaded before it. A blob that was added and
-//! removed within the batch is skipped. That is why a restore takes only whole batches.
+//! The blobs of a batch are uploaded before it. After an outage, those that were removed meanwhile
+//! are skipped. A restore then takes only the whole batch.
 
-use std::ops::Range;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
-use headwater_core::ids::Lsn;
+use headwater_core::ids::{Lsn, NodeTime, WallTime};
+use headwater_core::state::Now;
 use headwater_format::error::{Error, Result};
-use headwater_format::log_file;
 use parking_lot::Mutex;
 
 use crate::claim::Claim;
+use crate::clock::millis;
 use crate::disk::TieredDisk;
 use crate::garbage::Garbage;
 use crate::inventory::{FrameRange, Inventory};
-use crate::layout::{FileName, LogName, Mode, Slot};
-use crate::log::{LogEnd, RemoteLog};
-use crate::upload::{self, FileUploads};
-
-/// The most bytes of frames in one slot.
-const SLOT_BYTES_MAX: u64 = 4 << 20;
+use crate::layout::{BLOB_PREFIX, Batch, FileName, LogName, Mode, Slot, StoredFile};
+use crate::local;
+use crate::log::{LogEnd, RemoteLog, SlotContent};
+use crate::upload::FileUploads;
 
 /// If a batch would be longer, its complete log files are uploaded instead.
 const BATCH_BYTES_MAX: u64 = 256 << 20;
@@ -45,15 +44,17 @@ struct Progress {
     is_listed: bool,
     /// The end of the frames that are in slots, as [`LogEnd::bytes`] counts.
     bytes: u64,
-    /// The last slot until the store has confirmed it, and the batch that it ends.
-    unconfirmed: Option<(Bytes, Option<LogEnd>)>,
+    /// The end of the frames whose checksums were verified.
+    verified: u64,
+    /// The last slot until the store has confirmed it, and the end of its batch.
+    unconfirmed: Option<(SlotContent, Bytes, LogEnd)>,
 }
 
 impl Shipper {
     /// A shipper for the groups after `recovered`.
     pub(super) fn new(claim: &Arc<Claim>, disk: &Arc<TieredDisk>, recovered: Lsn) -> Self {
         let name = LogName { epoch: claim.version.epoch, id: claim.version.owner };
-        let log = Mutex::new(Arc::new(RemoteLog::new(name, recovered)));
+        let log = Mutex::new(Arc::new(RemoteLog::new(name, recovered, Mode::Replica)));
         Self { claim: Arc::clone(claim), disk: Arc::clone(disk), progress: Mutex::default(), log }
     }
 
@@ -62,8 +63,11 @@ impl Shipper {
         Arc::clone(&self.log.lock())
     }
 
-    /// Uploads one batch with all new frames.
-    pub(super) fn ship(&self, uploads: &FileUploads) -> Result<()> {
+    /// Uploads one batch with all new frames. `now` and `began` are the same moment.
+    ///
+    /// # Errors
+    /// Also `Corrupt` if one of them is damaged on the disk.
+    pub(super) fn ship(&self, uploads: &FileUploads, now: Now, began: Duration) -> Result<()> {
         let mut progress = self.progress.lock();
         self.send(&mut progress)?;
         self.skip_stored_blobs(&mut progress)?;
@@ -77,8 +81,15 @@ impl Shipper {
         drop(inventory);
 
         uploads.upload_all(blobs)?;
-        for (path, FrameRange { bytes, .. }) in frames {
-            self.ship_file(&mut progress, &path, bytes, end)?;
+        let waited = millis(end.time.saturating_sub(began));
+        let batch = Batch {
+            last_lsn: end.lsn,
+            wall: WallTime(now.wall.0 + waited),
+            node: NodeTime(now.node.0 + waited),
+            is_atomic: end.skipped_blobs > self.log().end().unwrap_or_default().skipped_blobs,
+        };
+        for (path, frames) in frames {
+            self.ship_file(&mut progress, &path, &frames, end, batch)?;
         }
         self.log().end_batch(end);
         Ok(())
@@ -88,11 +99,14 @@ impl Shipper {
     /// uploads.
     fn skip_stored_blobs(&self, progress: &mut Progress) -> Result<()> {
         while !progress.is_listed {
-            let page = self.claim.client.list("blob/", &progress.listed)?;
+            let page = self.claim.client.list(BLOB_PREFIX, &progress.listed)?;
             progress.is_listed = page.is_empty();
             for object in page {
-                if let Some((name, 0)) = FileName::of_key(&object.key) {
-                    self.disk.inventory.lock().queued.remove(&name.path());
+                let mut inventory = self.disk.inventory.lock();
+                if let Some((name, 0)) = FileName::of_key(&object.key)
+                    && inventory.queued.remove(&name.path())
+                {
+                    inventory.inherit(StoredFile { name, len: 0 });
                 }
                 progress.listed = object.key;
             }
@@ -129,31 +143,35 @@ impl Shipper {
             let mut log = self.log.lock();
             self.disk.garbage.push(Garbage::Slots(log.name, log.slots()));
             let name = LogName { id: log.name.id.wrapping_add(1), ..log.name };
-            *log = Arc::new(RemoteLog::new(name, newest.after));
+            *log = Arc::new(RemoteLog::new(name, newest.after, Mode::Replica));
             progress.bytes = newest.bytes.start;
             return vec![(path, newest)];
         }
         unsent
     }
 
-    /// Uploads the rest of the log file that has the frames `bytes`.
+    /// Uploads the rest of the log file that has `frames`.
     fn ship_file(
         &self,
         progress: &mut Progress,
         path: &str,
-        bytes: Range<u64>,
+        frames: &FrameRange,
         end: LogEnd,
+        batch: Batch,
     ) -> Result<()> {
         let file = self.disk.local.open(path);
         let file = file.map_err(|e| Error::io(path, "opening a log file for its upload", e))?;
-        while progress.bytes < bytes.end {
-            let position = log_file::HEADER_BYTES + progress.bytes - bytes.start;
-            let len = SLOT_BYTES_MAX.min(bytes.end - progress.bytes);
-            let frames = upload::read(&*file, path, position, len)?;
-            progress.bytes += len;
-            let ends_batch = progress.bytes == end.bytes;
-            let slot = Slot::Frames { bytes: &frames, ends_batch }.encode();
-            progress.unconfirmed = Some((slot, ends_batch.then_some(end)));
+        let unverified =
+            progress.verified.clamp(frames.bytes.start, frames.bytes.end)..frames.bytes.end;
+        local::verify_frames(&*file, path, frames.in_file(&unverified))?;
+        progress.verified = frames.bytes.end;
+        while progress.bytes < frames.bytes.end {
+            let bytes =
+                progress.bytes..frames.bytes.end.min(progress.bytes + Slot::FRAME_BYTES_MAX);
+            let read = local::read(&*file, path, frames.in_file(&bytes))?;
+            progress.bytes = bytes.end;
+            let content = SlotContent { ends_batch: bytes.end == end.bytes, bytes, batch };
+            progress.unconfirmed = Some((content.clone(), content.encode(&read), end));
             self.send(progress)?;
         }
         Ok(())
@@ -161,10 +179,10 @@ impl Shipper {
 
     /// Sends the unconfirmed slot, if there is one.
     fn send(&self, progress: &mut Progress) -> Result<()> {
-        let Some((slot, end)) = &progress.unconfirmed else { return Ok(()) };
+        let Some((content, slot, end)) = &progress.unconfirmed else { return Ok(()) };
         let log = self.log();
-        log.append(&self.claim.client, slot, Mode::Replica)?;
-        if let Some(end) = end {
+        log.append(&self.claim.client, content, slot)?;
+        if content.ends_batch {
             log.end_batch(*end);
         }
         progress.unconfirmed = None;

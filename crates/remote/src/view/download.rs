@@ -1,5 +1,6 @@
 //! Downloads and checks whole parts of stored files, and keeps what is intact of damaged ones.
 
+use std::cell::Cell;
 use std::sync::Arc;
 
 use headwater_format::error::{Error, Result};
@@ -41,20 +42,25 @@ impl Downloader {
         Self { client: Arc::clone(client), store_id: version.store_id, version: version.number }
     }
 
-    /// Downloads parts side by side. A damaged one is tried twice, since the transfer may be the
-    /// cause.
+    /// Downloads parts side by side.
     pub(super) fn download_all(&self, ids: &[PartId]) -> Result<Vec<Part>> {
-        parallel::map(ids, self.client.settings().concurrency, |id| match self.download(*id)? {
-            Part { damage: Some(Damage::At(_)), .. } => self.download(*id),
-            part => Ok(part),
-        })
+        parallel::map(ids, self.client.settings().concurrency, |id| self.download(*id))
     }
 
     fn download(&self, (name, part): PartId) -> Result<Part> {
-        match self.client.get(&name.key(part), None)? {
-            Some(stored) => Ok(self.decode((name, part), &stored)),
-            None if self.is_dropped(name)? => Err(outdated(&name.key(part))),
-            None => Ok(Part { damage: Some(Damage::Missing), ..Part::default() }),
+        let key = name.key(part);
+        let damaged = Cell::new(Part { damage: Some(Damage::Missing), ..Part::default() });
+        let intact = self.client.require(&key, None, |stored| {
+            let part = self.decode((name, part), &stored);
+            let Some(damage) = part.damage else { return Ok(part) };
+            damaged.set(part);
+            Err(damage.error(&key))
+        });
+        match (versions::unless_unreadable(intact)?, damaged.into_inner()) {
+            (None, Part { damage: Some(Damage::Missing), .. }) if self.is_dropped(name)? => {
+                Err(outdated(&key))
+            }
+            (intact, damaged) => Ok(intact.unwrap_or(damaged)),
         }
     }
 
@@ -67,8 +73,8 @@ impl Downloader {
         let Some(key) = newer.and_then(|newer| newer.body).map(BodyName::key) else {
             return Ok(false);
         };
-        let Some(body) = self.client.get(&key, None)? else { return Ok(true) };
-        Ok(Body::decode(&key, &body)?.files.iter().all(|file| file.name != name))
+        let body = self.client.get(&key, |bytes| Body::decode(&key, &bytes))?;
+        Ok(body.is_none_or(|body| body.files.iter().all(|file| file.name != name)))
     }
 
     fn decode(&self, (name, number): PartId, stored: &[u8]) -> Part {

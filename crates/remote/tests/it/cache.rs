@@ -5,7 +5,7 @@ use std::sync::Arc;
 use headwater_remote::{Operation, Settings};
 use headwater_storage::{Disk, Kind, MemDisk};
 
-use crate::support::{AWAY, History, STREAMS, World, flip_a_bit, settings};
+use crate::support::{AWAY, History, NOW, STREAMS, World, flip_a_bit, flip_a_bit_at, settings};
 
 /// A store with segments, log files, a tail, and a snapshot of two parts.
 fn filled() -> (Arc<World>, History) {
@@ -17,7 +17,7 @@ fn filled() -> (Arc<World>, History) {
         if round % 16 == 15 {
             history.compact(&store);
         }
-        owner.upload().unwrap();
+        owner.upload(NOW).unwrap();
     }
     assert!(!world.keys("segment/").is_empty());
     (world, history)
@@ -51,7 +51,7 @@ fn cached_blocks_survive_a_restart_and_damaged_ones_are_downloaded_again() {
         owner.client().requests(Operation::Get) - before
     };
     assert_eq!(downloads(), 0);
-    for name in disk.list("block").unwrap() {
+    for name in disk.list("block").unwrap().iter().filter(|name| !name.starts_with("origin")) {
         flip_a_bit(&disk, &format!("block/{name}"));
     }
     assert!(downloads() >= 7);
@@ -74,11 +74,33 @@ fn a_cold_read_tells_damage_from_an_outage() {
 
 #[test]
 fn a_damaged_local_file_never_replaces_its_slots() {
-    let (world, disk, mut history) = (World::new(), MemDisk::new(), History::new());
-    let (owner, store) = world.take_over(&disk, settings()).unwrap();
-    (0..10).for_each(|_| history.append(&store, 0, 900).unwrap());
-    flip_a_bit(&disk, "log/0000000001.log");
-    assert_eq!(owner.upload().unwrap_err().kind, Kind::Corrupt);
+    for (position, is_repaired) in [(500, true), (20, false)] {
+        let (world, disk, mut history) = (World::new(), MemDisk::new(), History::new());
+        let (owner, store) = world.take_over(&disk, settings()).unwrap();
+        (0..10).for_each(|_| history.append(&store, 0, 900).unwrap());
+        flip_a_bit_at(&disk, "log/0000000001.log", position);
+        let failure = world.settle(&owner).err().map(|error| error.kind);
+        assert_eq!(failure, (!is_repaired).then_some(Kind::Corrupt));
+        history.assert_complete(&world.take_over(&disk, settings()).unwrap().1);
+    }
+}
+
+#[test]
+fn blocks_of_a_history_that_a_rollback_has_discarded_are_not_served() {
+    let (world, disk) = (World::new(), MemDisk::new());
+    // Both histories have files with the same names and lengths.
+    let run = |disk: &MemDisk, stream| {
+        let ((owner, store), mut history) =
+            (world.take_over(disk, settings()).unwrap(), History::new());
+        (0..10).for_each(|_| history.append(&store, stream, 900).unwrap());
+        world.settle(&owner).unwrap();
+        history
+    };
+    world.owner();
+    let backup = world.memory.objects().clone();
+    run(&disk, 0);
+    *world.memory.objects() = backup;
+    let history = run(&MemDisk::new(), 1);
     history.assert_complete(&world.take_over(&disk, settings()).unwrap().1);
 }
 
@@ -95,7 +117,7 @@ fn a_full_disk_refuses_writes_until_files_are_uploaded_and_evicted() {
         assert!(history.lsn().0 - before.0 > 60);
         assert_eq!(owner.cached_bytes(), 0);
         history.assert_complete(&store);
-        owner.upload().unwrap();
+        owner.upload(NOW).unwrap();
         assert!(owner.cached_bytes() > 0);
     }
 }

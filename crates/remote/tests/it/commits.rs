@@ -1,9 +1,11 @@
 //! A commit against each answer of the store.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use headwater_objects::ErrorKind;
 use headwater_remote::Clock;
+use headwater_remote::layout::OBJECT_BYTES_MAX;
 use headwater_storage::Kind;
 
 use crate::support::Fault::{Conflict, Fail, LoseResponse};
@@ -71,4 +73,35 @@ fn a_stopping_server_gives_up_a_commit() {
     world.inject(|_, _| Some(AWAY));
     owner.client().close_after(Duration::from_secs(10));
     assert_eq!(History::new().append(&store, 0, 10).unwrap_err().kind, Kind::Unavailable);
+}
+
+#[test]
+fn a_long_frame_takes_slots_of_limited_size_and_counts_only_as_a_whole() {
+    for is_complete in [true, false] {
+        let (world, mut history) = (World::new(), History::new());
+        let (owner, store) = world.owner();
+        owner.client().close_after(Duration::from_secs(5));
+        world.inject(move |_, key| (!is_complete && key.ends_with("02")).then_some(AWAY));
+        assert_eq!(history.append(&store, 0, 9 << 20).is_ok(), is_complete);
+        let objects = world.memory.objects().clone();
+        assert!(objects.values().all(|object| object.len() as u64 <= OBJECT_BYTES_MAX));
+        world.calmly(|| history.assert_complete(&world.owner().1));
+    }
+}
+
+#[test]
+fn a_commit_is_given_up_only_while_the_store_accepts_heartbeats() {
+    for has_heartbeats in [true, false] {
+        let world = World::new();
+        let (owner, store) = world.owner();
+        let (clock, mut refusals) = (Arc::clone(&world), 0..1_000);
+        world.inject(move |_, _| {
+            if has_heartbeats {
+                owner.heartbeat(clock.moment()).unwrap();
+            }
+            refusals.next().map(|_| Fail(ErrorKind::Refused))
+        });
+        let failure = History::new().append(&store, 0, 10).err().map(|error| error.kind);
+        assert_eq!(failure, has_heartbeats.then_some(Kind::Unavailable));
+    }
 }

@@ -4,6 +4,9 @@
 use std::fs;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
+
+use headwater_remote::Clock;
 
 use crate::support::{History, NOW, STREAMS, World};
 
@@ -17,16 +20,16 @@ fn write() -> (Arc<World>, History) {
         if has_checkpoint {
             history.compact(&store);
         }
-        while owner.upload().unwrap() || owner.collect_garbage().unwrap() {}
+        while owner.upload(NOW).unwrap() || owner.collect_garbage(NOW).unwrap() {}
         owner.heartbeat(NOW).unwrap();
     }
     world.owner().0.release(NOW).unwrap();
     (world, history)
 }
 
-#[test]
-fn a_store_of_format_1_is_taken_over() {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden/v1");
+/// Loads the golden store of a format.
+fn load(format: &str) -> (Arc<World>, History) {
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden").join(format);
     let (world, history) = write();
     let written = std::mem::take(&mut *world.memory.objects());
     if std::env::var_os("GOLDEN").is_some() && !folder.exists() {
@@ -39,7 +42,23 @@ fn a_store_of_format_1_is_taken_over() {
         let key = file.file_name().to_str().unwrap().replace('.', "/");
         world.memory.objects().insert(key, fs::read(file.path()).unwrap().into());
     }
-    let (owner, store) = world.owner();
-    assert_eq!((owner.epoch(), owner.inherited_time()), (4, NOW.node));
-    history.assert_complete(&store);
+    (world, history)
+}
+
+#[test]
+fn a_store_of_each_format_is_restored_and_taken_over() {
+    for format in ["v1", "v2"] {
+        let (world, mut history) = load(format);
+        history.assert_complete(&world.view().unwrap());
+        let (owner, store) = world.owner();
+        assert_eq!((owner.epoch(), owner.inherited_time()), (4, NOW.node));
+        history.assert_complete(&store);
+
+        owner.keep_blobs(history.blob().into_iter());
+        history.append(&store, 0, 10).unwrap();
+        world.sleep(Duration::from_secs(3));
+        world.settle(&owner).unwrap();
+        assert_eq!((owner.health().missing_objects, world.keys("blob/").len()), (0, 1));
+        history.assert_complete(&world.view().unwrap());
+    }
 }

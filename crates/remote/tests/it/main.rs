@@ -2,9 +2,11 @@
 
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
+mod audit;
 mod cache;
 mod commits;
 mod golden;
+mod point_in_time;
 mod replica;
 mod support;
 mod takeover;

@@ -27,6 +27,12 @@ pub(crate) enum Fault {
     LoseResponse,
     /// A 409: `Exists` without an object.
     Conflict,
+    /// A download with the page of a gateway.
+    Page,
+    /// A download with a wrong bit.
+    Damage,
+    /// A download that is answered as if the object did not exist.
+    NotFound,
 }
 
 pub(crate) const AWAY: Fault = Fault::Fail(ErrorKind::Transient);
@@ -60,12 +66,36 @@ impl World {
         result
     }
 
+    /// The node time and the wall clock, which both follow the simulated time.
+    pub(crate) fn moment(&self) -> Now {
+        let ms = u64::try_from(self.now().as_millis()).unwrap();
+        Now::new(NodeTime(NOW.node.0 + ms), WallTime(NOW.wall.0 + 1_000_000 + ms))
+    }
+
+    /// Deletes the objects whose keys begin with `prefix`.
+    pub(crate) fn lose(&self, prefix: &str) {
+        self.memory.objects().retain(|key, _| !key.starts_with(prefix));
+    }
+
+    /// Does all background work of a replica that is due.
+    pub(crate) fn catch_up(&self, replicator: &Replicator) -> Result<()> {
+        replicator.ship(self.moment())?;
+        while replicator.upload(self.moment())? || replicator.collect_garbage(self.moment())? {}
+        replicator.heartbeat(self.moment())
+    }
+
+    /// Does all background work of an owner that is due.
+    pub(crate) fn settle(&self, owner: &Owner) -> Result<()> {
+        while owner.upload(self.moment())? || owner.collect_garbage(self.moment())? {}
+        owner.heartbeat(self.moment())
+    }
+
     pub(crate) fn keys(&self, prefix: &str) -> Vec<String> {
         self.memory.objects().keys().filter(|key| key.starts_with(prefix)).cloned().collect()
     }
 
     pub(crate) fn standby(self: &Arc<Self>, disk: &MemDisk, settings: Settings) -> Result<Standby> {
-        Standby::new(self.client(settings), Arc::new(disk.clone()), self.node())
+        Standby::new(self.client(settings), Arc::new(disk.clone()), self.node(1))
     }
 
     pub(crate) fn take_over(
@@ -87,8 +117,18 @@ impl World {
         self: &Arc<Self>,
         disk: &MemDisk,
     ) -> Result<(Arc<Replicator>, Store<()>)> {
-        let replicator =
-            Replicator::new(self.client(settings()), Arc::new(disk.clone()), self.node())?;
+        self.replicate_with(disk, 1, settings())
+    }
+
+    /// `directory_id` differs between a directory and its copies.
+    pub(crate) fn replicate_with(
+        self: &Arc<Self>,
+        disk: &MemDisk,
+        directory_id: u128,
+        settings: Settings,
+    ) -> Result<(Arc<Replicator>, Store<()>)> {
+        let (client, node) = (self.client(settings), self.node(directory_id));
+        let replicator = Replicator::new(client, Arc::new(disk.clone()), node)?;
         let store = self.open(replicator.disk(), Some(Arc::clone(&replicator) as _))?;
         Ok((replicator, store))
     }
@@ -98,7 +138,11 @@ impl World {
         self.open(StoreView::open(&self.client(settings()))?.disk(), None)
     }
 
-    fn open(&self, disk: Arc<dyn Disk>, mirror: Option<Arc<dyn Mirror>>) -> Result<Store<()>> {
+    pub(crate) fn open(
+        &self,
+        disk: Arc<dyn Disk>,
+        mirror: Option<Arc<dyn Mirror>>,
+    ) -> Result<Store<()>> {
         let options = Options {
             log_file_bytes: 16 << 10,
             disk_reserve: Some(0),
@@ -110,7 +154,7 @@ impl World {
         Store::open_mirrored(disk, mirror, options, start, &mut AcceptAll)
     }
 
-    fn client(self: &Arc<Self>, settings: Settings) -> Arc<Client> {
+    pub(crate) fn client(self: &Arc<Self>, settings: Settings) -> Arc<Client> {
         Client::new(Arc::clone(self) as _, Arc::clone(self) as _, settings)
     }
 
@@ -118,8 +162,9 @@ impl World {
         u128::from(self.ids.fetch_add(1, Ordering::Relaxed) + 1) << 32
     }
 
-    fn node(&self) -> Node {
-        Node { id: self.id(), url: "http://127.0.0.1:4437".to_owned() }
+    fn node(&self, directory_id: u128) -> Node {
+        let [url, store_url] = ["http://127.0.0.1:4437", "s3://bucket"].map(str::to_owned);
+        Node { id: self.id(), url, store_url, directory_id: Some(directory_id) }
     }
 
     fn fault(&self, method: &str, key: &str) -> Option<Fault> {
@@ -135,7 +180,8 @@ pub(crate) fn settings() -> Settings {
 fn with<T>(fault: Option<Fault>, send: impl FnOnce() -> objects::Result<T>) -> objects::Result<T> {
     let error = |kind| Err(objects::Error { kind, message: "an injected fault".to_owned() });
     match fault {
-        None | Some(Fault::Conflict) => send(),
+        None | Some(Fault::Conflict | Fault::Damage | Fault::NotFound) => send(),
+        Some(Fault::Page) => error(ErrorKind::Transient),
         Some(Fault::Fail(kind)) => error(kind),
         Some(Fault::LoseResponse) => send().and(error(ErrorKind::Transient)),
     }
@@ -159,7 +205,17 @@ impl ObjectStore for World {
         range: Option<Range<u64>>,
         timeout: Duration,
     ) -> objects::Result<Option<Bytes>> {
-        with(self.fault("get", key), || self.memory.get(key, range, timeout))
+        let get = || self.memory.get(key, range, timeout);
+        match self.fault("get", key) {
+            Some(Fault::Page) => Ok(Some("<html>Back in a moment</html>".into())),
+            Some(Fault::NotFound) => Ok(None),
+            Some(Fault::Damage) => Ok(get()?.map(|bytes| {
+                let mut bytes = bytes.to_vec();
+                bytes[0] ^= 1;
+                bytes.into()
+            })),
+            fault => with(fault, get),
+        }
     }
 
     fn delete(&self, key: &str, timeout: Duration) -> objects::Result<()> {
@@ -176,8 +232,28 @@ impl Clock for World {
         *self.time.lock()
     }
 
+    fn wall_time(&self) -> WallTime {
+        self.moment().wall
+    }
+
     fn sleep(&self, duration: Duration) {
         *self.time.lock() += duration;
+    }
+}
+
+pub(crate) struct Random(pub(crate) u64);
+
+impl Random {
+    pub(crate) fn below(&mut self, limit: u32) -> u32 {
+        self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
+        u32::try_from(self.0 >> 33).unwrap() % limit
+    }
+}
+
+/// Runs `test` for the seeds below `SEEDS`, or below `count`.
+pub(crate) fn for_seeds(count: u64, test: fn(u64)) {
+    for seed in 0..std::env::var("SEEDS").map_or(count, |seeds| seeds.parse().unwrap()) {
+        assert!(std::panic::catch_unwind(|| test(seed)).is_ok(), "seed {seed}");
     }
 }
 
@@ -203,11 +279,11 @@ struct State {
 }
 
 /// The state at each lsn.
-pub(crate) struct History(Vec<State>);
+pub(crate) struct History(Vec<State>, NodeTime);
 
 impl History {
     pub(crate) fn new() -> Self {
-        Self(vec![State::default()])
+        Self(vec![State::default()], NOW.node)
     }
 
     pub(crate) fn lsn(&self) -> Lsn {
@@ -233,6 +309,17 @@ impl History {
         let mut state = self.state();
         state.streams[no].0.start = state.streams[no].0.end;
         self.commit(store, state, None)
+    }
+
+    /// Any change of the data directory.
+    pub(crate) fn change(&mut self, store: &Store<()>, random: &mut Random) {
+        let stream = random.below(30) as usize % STREAMS;
+        match random.below(12) {
+            0 => self.trim(store, stream).unwrap(),
+            1 | 2 => self.publish(store, random.below(300).into()).unwrap(),
+            3 => self.compact(store),
+            _ => self.append(store, stream, 1 + random.below(3_000)).unwrap(),
+        }
     }
 
     /// Replaces the snapshot.
@@ -291,10 +378,15 @@ impl History {
         self.0.last().unwrap().clone()
     }
 
+    /// Sets the time of the next commits.
+    pub(crate) fn set_time(&mut self, now: Now) {
+        self.1 = now.node;
+    }
+
     fn commit(&mut self, store: &Store<()>, state: State, data: Option<Data>) -> Result<()> {
         let group = [Entry { shard: ShardNo(0), encoded: b"entry".to_vec().into(), data }];
         store.enqueue(store.reserve(group_bytes(&group), Use::Normal)?, &group, ());
-        store.commit(NOW.node)?;
+        store.commit(self.1)?;
         self.0.push(state);
         while store.maintain()? {}
         Ok(())
@@ -313,8 +405,11 @@ fn content(seed: u64, positions: Range<u64>) -> Vec<u8> {
 }
 
 pub(crate) fn flip_a_bit(disk: &MemDisk, path: &str) {
+    flip_a_bit_at(disk, path, disk.open(path).unwrap().len().unwrap() / 2);
+}
+
+pub(crate) fn flip_a_bit_at(disk: &MemDisk, path: &str, position: u64) {
     let (file, mut byte) = (disk.open(path).unwrap(), [0]);
-    let middle = file.len().unwrap() / 2;
-    file.read_at(&mut byte, middle).unwrap();
-    file.write_at(&[byte[0] ^ 1], middle).unwrap();
+    file.read_at(&mut byte, position).unwrap();
+    file.write_at(&[byte[0] ^ 1], position).unwrap();
 }

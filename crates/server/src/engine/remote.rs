@@ -9,7 +9,8 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use headwater_core::ids::Lsn;
-use headwater_remote::{Client, Owner, Replicator};
+use headwater_core::state::Now;
+use headwater_remote::{Client, Health, Owner, Replicator};
 use headwater_storage::{Error, Mirror};
 use tokio::time::Sleep;
 
@@ -36,17 +37,24 @@ impl Remote {
         }
     }
 
-    pub(crate) fn upload(&self) -> Result<bool, Error> {
+    pub(crate) fn upload(&self, now: Now) -> Result<bool, Error> {
         match self {
-            Self::Owner(owner) => owner.upload(),
-            Self::Replicator(replicator) => replicator.upload(),
+            Self::Owner(owner) => owner.upload(now),
+            Self::Replicator(replicator) => replicator.upload(now),
         }
     }
 
-    pub(crate) fn collect_garbage(&self) -> Result<bool, Error> {
+    pub(crate) fn collect_garbage(&self, now: Now) -> Result<bool, Error> {
         match self {
-            Self::Owner(owner) => owner.collect_garbage(),
-            Self::Replicator(replicator) => replicator.collect_garbage(),
+            Self::Owner(owner) => owner.collect_garbage(now),
+            Self::Replicator(replicator) => replicator.collect_garbage(now),
+        }
+    }
+
+    pub(crate) fn health(&self) -> Health {
+        match self {
+            Self::Owner(owner) => owner.health(),
+            Self::Replicator(replicator) => replicator.health(),
         }
     }
 

@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use headwater_core::access::{Key, LABEL_BYTES_MAX, Scopes, is_over};
 use headwater_core::command::Command;
-use headwater_storage::{Error, Options, OsDisk};
+use headwater_remote::Position;
+use headwater_storage::{Disk, Error, Options, OsDisk};
 
 use super::source::{refuse_cache, refuse_url};
 use crate::auth::Token;
@@ -73,11 +74,13 @@ pub(super) fn revoke_all(engine: &Arc<Engine>, dir: &Path) -> Result<Vec<Key>, E
 }
 
 pub(super) fn open(dir: &Path) -> Result<Arc<Engine>, Error> {
-    let disk = Arc::new(OsDisk::open(dir)?);
+    let disk: Arc<dyn Disk> = Arc::new(OsDisk::open(dir)?);
     let clock = Box::new(SystemClock::new());
-    let dependencies =
-        Dependencies { disk, clock, log_id: random::id(), directory_id: random::id() };
-    Engine::open(dependencies, Options::default()).map_err(|error| error.0)
+    let (log_id, directory_id) = (random::id(), random::id());
+    let dependencies = Dependencies { disk: Arc::clone(&disk), clock, log_id, directory_id };
+    let engine = Engine::open(dependencies, Options::default()).map_err(|error| error.0)?;
+    Position::end_run(&*disk, engine.positions().0)?;
+    Ok(engine)
 }
 
 fn cause(dir: &Path, fault: EngineError) -> Error {

@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use headwater_core::ids::WallTime;
 use headwater_format::names::{MANIFEST, STORE_CACHE};
 use headwater_objects::StoreUrl;
 use headwater_storage::Error;
@@ -25,6 +26,8 @@ pub struct StoreAddress {
     pub url: StoreUrl,
     /// How long a failing request is repeated.
     pub timeout: Duration,
+    /// The moment whose state is read. `None` for the newest state.
+    pub at: Option<WallTime>,
 }
 
 impl Source {
@@ -40,7 +43,21 @@ impl Source {
         }
         let url =
             argument.to_string_lossy().parse().map_err(|why: String| Error::format("", why))?;
-        Ok(Self::Store(StoreAddress { url, timeout }))
+        Ok(Self::Store(StoreAddress { url, timeout, at: None }))
+    }
+
+    /// The state of a store at `time`.
+    ///
+    /// # Errors
+    ///
+    /// `Format` for a directory.
+    pub fn at(self, time: WallTime) -> Result<Self, Error> {
+        match self {
+            Self::Store(address) => Ok(Self::Store(StoreAddress { at: Some(time), ..address })),
+            Self::Directory(dir) => {
+                Err(refused(&dir, "a directory has only one state: --at needs the URL of a store"))
+            }
+        }
     }
 
     /// Refuses a target that is a URL, a cache, or inside this source, which is never written to.

@@ -32,20 +32,24 @@ pub fn status(address: &StoreAddress) -> Result<Status, Error> {
     Status::read(&*connect(address)?)
 }
 
-fn connect(StoreAddress { url, timeout }: &StoreAddress) -> Result<Arc<Client>, Error> {
+fn connect(StoreAddress { url, timeout, .. }: &StoreAddress) -> Result<Arc<Client>, Error> {
     let store = headwater_objects::connect(url).map_err(|e| Error::format("", e.message))?;
     let settings = Settings { timeout: *timeout, ..Settings::default() };
     Ok(Client::new(store, Arc::new(BootClock), settings))
 }
 
 impl OpenStore {
-    /// Opens the newest state. Its blobs are not listed.
+    /// Opens the state. Its blobs are not listed.
     pub(super) fn open(address: &StoreAddress) -> Result<Self, Error> {
         let client = connect(address)?;
-        Ok(Self { view: StoreView::open(&client)?, client, lost_blobs: Mutex::default() })
+        let view = match address.at {
+            Some(time) => StoreView::open_at(&client, time)?,
+            None => StoreView::open(&client)?,
+        };
+        Ok(Self { view, client, lost_blobs: Mutex::default() })
     }
 
-    /// Opens the newest state, and lists the blobs that it refers to.
+    /// Opens the state, and lists the blobs that it refers to.
     pub(super) fn with_blobs(address: &StoreAddress) -> Result<Self, Error> {
         let store = Self::open(address)?;
         for (id, len) in store.checked(snapshots(&*store.view.disk()))? {

@@ -5,11 +5,12 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use headwater_format::disk::MemDisk;
-use headwater_objects::{ErrorKind, StoreUrl};
-use headwater_remote::{BootClock, Client, Node, Replicator, Settings};
-use headwater_storage::{Disk, Error, Kind, Options, OsDisk, Recovery};
+use headwater_format::names::STORE_POSITION;
+use headwater_remote::{BootClock, Client, Node, Position, Replicator, Settings};
+use headwater_storage::{Disk, Kind, Options, OsDisk, Recovery};
 
 use super::error::{RunError, stop_the_process};
+use super::store::{Store, directory_id};
 use super::store_tasks::StoreTasks;
 use crate::clock::{Clock, SystemClock};
 use crate::config::Config;
@@ -53,9 +54,11 @@ impl Starter {
         let began = Instant::now();
         let disk = self.watched(lock(&self.config.data_dir, self.config.must_exist)?);
         let Some(url) = &self.config.store.replicate else { return self.start(disk, None, began) };
-        let store = headwater_objects::connect(url).map_err(unusable(url))?;
-        let settings = Settings { file_slots_max: REPLICA_FILE_SLOTS_MAX, ..self.store_settings() };
-        let client = Client::new(store, Arc::new(BootClock), settings);
+        let store = Store::connect(url, &*disk)?;
+        store.probe_for_replica()?;
+        let (file_slots_max, window) = (REPLICA_FILE_SLOTS_MAX, self.config.store.window());
+        let settings = Settings { file_slots_max, window, ..self.store_settings() };
+        let client = Client::new(store.objects, Arc::new(BootClock), settings);
         let replicator =
             Replicator::new(client, disk, self.node()).map_err(RunError::store(url))?;
         let disk = replicator.disk();
@@ -76,8 +79,8 @@ impl Starter {
             Some(_) => config.store.cache_bytes.min(disk.capacity().unwrap_or(u64::MAX) / 2),
             None => u64::MAX,
         };
-        let dependencies =
-            Dependencies { disk, clock, log_id: random::id(), directory_id: random::id() };
+        let (log_id, directory_id) = (random::id(), random::id());
+        let dependencies = Dependencies { disk: Arc::clone(&disk), clock, log_id, directory_id };
         let defaults = Options::default();
         let options = Options {
             log_file_bytes: config.log_file_bytes,
@@ -89,7 +92,7 @@ impl Starter {
             ..defaults
         };
         let engine = match &store_tasks {
-            None => Engine::open(dependencies, options),
+            None => Engine::open(dependencies, options).inspect(|it| leave_replica(&*disk, it)),
             Some(tasks) => Engine::open_remote(dependencies, tasks.remote().clone(), options),
         };
         let engine = engine.map_err(RunError::Open)?;
@@ -142,21 +145,29 @@ impl Starter {
                 format!("{scheme}://{listen}")
             }
         });
-        Node { id: random::id(), url }
+        Node {
+            id: random::id(),
+            url,
+            store_url: store.url().map(ToString::to_string).unwrap_or_default(),
+            directory_id: directory_id(&self.config.data_dir, &*self.clock),
+        }
     }
 }
 
 impl Backend {
+    /// Writes the next heartbeat at once.
+    pub(super) fn announce(&self) {
+        self.store_tasks.iter().for_each(StoreTasks::hurry);
+    }
+
     /// Stops the threads, seals the log, and releases the object store.
     pub(super) fn stop(self) -> Result<(), RunError> {
         if let Some(client) = self.engine.remote().map(Remote::client) {
             client.close_after(client.settings().timeout);
         }
         self.threads.stop().map_err(RunError::Seal)?;
-        if let Some(tasks) = self.store_tasks {
-            tasks.release();
-        }
-        Ok(())
+        let released = self.store_tasks.map_or(Ok(()), StoreTasks::release);
+        released.map_err(|error| RunError::Replica(Box::new(error)))
     }
 }
 
@@ -169,13 +180,19 @@ pub(super) fn empty_engine() -> Result<Arc<Engine>, RunError> {
     Engine::open(dependencies, options).map_err(RunError::Open)
 }
 
-/// The error of a start whose store is away, or is the wrong one.
-pub(super) fn unusable(url: &StoreUrl) -> impl Fn(headwater_objects::Error) -> RunError {
-    |error| {
-        RunError::store(url)(match error.kind {
-            ErrorKind::Transient => Error::unavailable("", error.message),
-            ErrorKind::Refused | ErrorKind::Unsupported => Error::format("", error.message),
-        })
+/// Records that a directory goes on without its replica, so that its new writes are not taken for
+/// those of the replica.
+fn leave_replica(disk: &dyn Disk, engine: &Engine) {
+    match Position::end_run(disk, engine.positions().0) {
+        Ok(position) => {
+            if let Some(url) = position.store_url() {
+                tracing::warn!(
+                    "this data directory has a replica, which falls behind without --replicate \
+                     {url}; to give it up, delete the file {STORE_POSITION}"
+                );
+            }
+        }
+        Err(error) => tracing::warn!(%error, "cannot record the start without a replica"),
     }
 }
 

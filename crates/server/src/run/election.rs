@@ -34,7 +34,8 @@ impl Election {
         let spawned = thread::Builder::new().name("election".to_owned()).spawn(move || {
             let _needed = AbortOnPanic::new("the election thread");
             let mut guard = None;
-            let result = Candidate::join(starter, &url, cluster, draining).and_then(|mut it| {
+            let result = Candidate::join(starter, &url, cluster, draining).and_then(|joined| {
+                let Some(mut it) = joined else { return Ok(None) };
                 loop {
                     guard = Some(claiming.lock());
                     if it.is_stopping() {

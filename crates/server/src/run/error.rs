@@ -22,6 +22,8 @@ pub enum RunError {
     Open(OpenError),
     /// The object store cannot be used.
     Store(StoreUrl, Box<Error>),
+    /// The server has stopped, and its replica may lack acknowledged writes.
+    Replica(Box<Error>),
     /// The server cannot listen on this address.
     Listen(SocketAddr, io::Error),
     /// A setting is invalid, or contradicts another one.
@@ -71,9 +73,10 @@ impl RunError {
         };
         match self {
             Self::Open(OpenError(error)) => of_kind(error.kind),
+            Self::Store(..) if self.is_store_unavailable() => EXIT_STOPPED,
             Self::Store(_, error) => of_kind(error.kind),
             Self::Config(_) | Self::Certificate(_) => 2,
-            Self::Seal(_) => EXIT_STOPPED,
+            Self::Seal(_) | Self::Replica(_) => EXIT_STOPPED,
             Self::Listen(..) | Self::System(_) | Self::Bucket(_) => 1,
         }
     }
@@ -84,6 +87,10 @@ impl fmt::Display for RunError {
         match self {
             Self::Open(error) => error.fmt(f),
             Self::Store(url, _) => write!(f, "cannot use the object store {url}"),
+            Self::Replica(_) => f.write_str(
+                "the replica is incomplete: keep the data directory, which has all acknowledged \
+                 writes",
+            ),
             Self::Listen(address, _) => write!(f, "cannot listen on {address}"),
             Self::Config(what) => f.write_str(what),
             Self::Certificate(bad) => bad.fmt(f),
@@ -100,7 +107,7 @@ impl std::error::Error for RunError {
     fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
         match self {
             Self::Open(error) => error.source(),
-            Self::Store(_, error) => Some(&**error),
+            Self::Store(_, error) | Self::Replica(error) => Some(&**error),
             Self::Listen(_, error) | Self::System(error) => Some(error),
             Self::Bucket(fault) => Some(fault),
             Self::Seal(error) => Some(error),

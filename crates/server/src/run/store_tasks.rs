@@ -2,7 +2,7 @@
 //! neither the heartbeat nor the lease.
 
 use std::io;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, mpsc};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
@@ -19,11 +19,17 @@ use crate::engine::{Engine, Remote};
 /// How often a task checks whether it has work.
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
+/// How often a replica writes its heartbeat until its first upload is complete.
+const FIRST_HEARTBEAT_INTERVAL: Duration = Duration::from_secs(2);
+
 /// The shortest interval of any task.
 const INTERVAL_MIN: Duration = Duration::from_millis(1);
 
 /// The pause of a task after a failure.
 const FAILURE_PAUSE: Duration = Duration::from_millis(500);
+
+/// The pause after it has found a damaged file, which each attempt reads again.
+const DAMAGE_PAUSE: Duration = Duration::from_secs(10);
 
 /// How long a hand-over waits for the last upload.
 const LAST_UPLOAD_WAIT: Duration = Duration::from_secs(1);
@@ -39,20 +45,27 @@ struct Shared {
     /// Set after recovery.
     engine: OnceLock<Arc<Engine>>,
     is_stopped: AtomicBool,
+    /// Each change makes all tasks due.
+    hurried: AtomicU64,
 }
 
 impl StoreTasks {
     /// Starts the tasks that must already run during recovery.
     pub(super) fn start(remote: Remote) -> io::Result<Self> {
         let interval = remote.client().settings().heartbeat_interval();
-        let shared = Shared { remote, engine: OnceLock::new(), is_stopped: AtomicBool::new(false) };
+        let (engine, is_stopped, hurried) = Default::default();
+        let shared = Shared { remote, engine, is_stopped, hurried };
         let mut tasks = Self { shared: Arc::new(shared), threads: Vec::new() };
+        let interval = move |shared: &Shared| match &shared.remote {
+            Remote::Replicator(it) if !it.is_announced() => interval.min(FIRST_HEARTBEAT_INTERVAL),
+            _ => interval,
+        };
         tasks.spawn("heartbeat", interval, |shared| match &shared.remote {
             Remote::Owner(owner) => owner.heartbeat(shared.now()),
             Remote::Replicator(replicator) => replicator.heartbeat(shared.now()),
         })?;
         if let Remote::Owner(owner) = tasks.remote().clone() {
-            tasks.spawn("lease", CHECK_INTERVAL, move |_| owner.renew_lease())?;
+            tasks.spawn("lease", |_| CHECK_INTERVAL, move |_| owner.renew_lease())?;
         }
         Ok(tasks)
     }
@@ -69,25 +82,41 @@ impl StoreTasks {
     ) -> io::Result<()> {
         self.shared.engine.get_or_init(|| Arc::clone(engine));
         if let Remote::Replicator(replicator) = self.remote().clone() {
-            self.spawn("log_shipping", window, move |_| replicator.ship())?;
+            self.spawn(
+                "log_shipping",
+                move |_| window,
+                move |shared| replicator.ship(shared.now()),
+            )?;
         }
-        self.spawn("upload", CHECK_INTERVAL, |shared| {
-            let began = Instant::now();
-            shared.remote.upload()?;
-            // Deletions get as much time as uploads, so that they keep up under load.
-            let until = Instant::now() + began.elapsed();
-            while !shared.is_stopped() && shared.remote.collect_garbage()? && Instant::now() < until
-            {
-            }
-            Ok(())
-        })
+        self.spawn(
+            "upload",
+            |_| CHECK_INTERVAL,
+            |shared| {
+                let began = Instant::now();
+                shared.remote.upload(shared.now())?;
+                // Deletions get as much time as uploads, so that they keep up under load.
+                let until = Instant::now() + began.elapsed();
+                while !shared.is_stopped()
+                    && shared.remote.collect_garbage(shared.now())?
+                    && Instant::now() < until
+                {}
+                Ok(())
+            },
+        )
     }
 
-    /// Uploads the rest after the log was sealed, and gives up the store.
-    pub(super) fn release(self) {
+    /// Runs each task now.
+    pub(super) fn hurry(&self) {
+        self.shared.hurried.fetch_add(1, Ordering::AcqRel);
+        self.threads.iter().for_each(|thread| thread.thread().unpark());
+    }
+
+    /// Uploads the rest after the log was sealed, and gives up the store. Fails if a replica may
+    /// be incomplete.
+    pub(super) fn release(self) -> Result<(), Error> {
         let shared = Arc::clone(&self.shared);
         if shared.is_stopped() {
-            return;
+            return Err(Error::format("", "the object store belongs to another data directory"));
         }
         match &shared.remote {
             Remote::Owner(owner) => {
@@ -95,13 +124,11 @@ impl StoreTasks {
                 if let Err(error) = owner.release(shared.now()) {
                     tracing::warn!(%error, "the hand-over has failed; a take-over will be slower");
                 }
+                Ok(())
             }
             Remote::Replicator(replicator) => {
                 drop(self);
-                if let Err(error) = replicator.release(shared.now()) {
-                    let bytes = replicator.lag().bytes;
-                    tracing::warn!(%error, bytes, "the replica stays behind until the next start");
-                }
+                replicator.release(shared.now())
             }
         }
     }
@@ -109,10 +136,10 @@ impl StoreTasks {
     /// Stops the tasks and uploads the last files, but waits only for [`LAST_UPLOAD_WAIT`]. The
     /// upload only saves the successor requests, and does no harm if it ends after the seal.
     fn upload_briefly(self) {
-        let (remote, (done, ended)) = (self.remote().clone(), mpsc::channel::<()>());
+        let (shared, (done, ended)) = (Arc::clone(&self.shared), mpsc::channel::<()>());
         drop(thread::Builder::new().name("upload".to_owned()).spawn(move || {
             drop(self);
-            drop((remote.upload(), done));
+            drop((shared.remote.upload(shared.now()), done));
         }));
         let _ended_or_not = ended.recv_timeout(LAST_UPLOAD_WAIT).is_ok();
     }
@@ -121,22 +148,26 @@ impl StoreTasks {
     fn spawn(
         &mut self,
         task: &'static str,
-        interval: Duration,
+        interval: impl Fn(&Shared) -> Duration + Send + 'static,
         step: impl Fn(&Shared) -> Result<(), Error> + Send + 'static,
     ) -> io::Result<()> {
         let shared = Arc::clone(&self.shared);
         self.threads.push(thread::Builder::new().name(task.to_owned()).spawn(move || {
             let _needed = AbortOnPanic::new("a thread for the object store");
-            let mut next = Instant::now();
+            let (mut next, mut seen) = (Instant::now(), 0);
             while !shared.is_stopped() {
-                if let Some(rest) = next.checked_duration_since(Instant::now()) {
+                let hurried = shared.hurried.load(Ordering::Acquire);
+                if std::mem::replace(&mut seen, hurried) == hurried
+                    && let Some(rest) = next.checked_duration_since(Instant::now())
+                {
                     thread::park_timeout(rest);
                     continue;
                 }
-                next = Instant::now() + interval.max(INTERVAL_MIN);
+                next = Instant::now() + interval(&shared).max(INTERVAL_MIN);
                 if let Err(error) = step(&shared) {
                     shared.handle_failure(task, &error);
-                    next = Instant::now() + FAILURE_PAUSE;
+                    let is_damage = error.kind == Kind::Corrupt;
+                    next = Instant::now() + if is_damage { DAMAGE_PAUSE } else { FAILURE_PAUSE };
                 }
             }
         })?);
@@ -179,6 +210,9 @@ impl Shared {
             (Remote::Replicator(_), Kind::Fenced | Kind::Format) => {
                 self.is_stopped.store(true, Ordering::Release);
                 tracing::error!(%error, "replication has stopped; the server goes on without it");
+            }
+            (_, Kind::Corrupt) => {
+                tracing::error!(task, %error, "damaged data holds up the replica, and is not copied");
             }
             _ => tracing::warn!(task, %error, cause, "an object store task will be retried"),
         }

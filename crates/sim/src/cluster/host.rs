@@ -113,6 +113,10 @@ impl headwater_remote::Clock for Host {
         Duration::from_micros((self.elapsed() + state.clock_gain).saturating_sub(state.clock_loss))
     }
 
+    fn wall_time(&self) -> WallTime {
+        headwater_server::clock::Clock::wall(self)
+    }
+
     fn sleep(&self, duration: Duration) {
         task::sleep((micros(duration) * 100).div_ceil(100 + self.machine.drift));
     }

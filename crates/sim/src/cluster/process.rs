@@ -155,7 +155,9 @@ impl Process {
         let Some(term) = self.env().report(term) else { return Ok(()) };
         self.term.get_or_init(|| term);
         self.repeat(&store_threads, 100 * MS, |it| {
-            store_step(it.owner().upload().and_then(|_| it.owner().collect_garbage()))
+            store_step(
+                it.owner().upload(it.now()).and_then(|_| it.owner().collect_garbage(it.now())),
+            )
         });
         self.repeat(&engine_threads, 40 * MS, |it| it.engine().commit());
         self.repeat(&engine_threads, 150 * MS, |it| it.reading(|| it.engine().maintain()));
@@ -171,7 +173,8 @@ impl Process {
             Arc::new(self.host.clone()),
             settings.clone(),
         );
-        let node = Node { id: self.host.id, url: format!("http://node-{}", self.host.id) };
+        let (id, store_url) = (self.host.id, "s3://simulated".to_owned());
+        let node = Node { id, url: format!("http://node-{id}"), store_url, directory_id: None };
         let mut standby = Standby::new(client, Arc::new(self.disk.clone()), node)?;
         let mut is_at_start = standby.should_take_over();
         loop {
@@ -238,7 +241,7 @@ impl Process {
         engine.seal()?;
         self.spawn(move |process| {
             store_threads.join();
-            drop(process.owner().upload());
+            drop(process.owner().upload(process.now()));
         });
         // The last upload may end before or after the seal.
         self.env().sleep_up_to(self.env().pick(&[10 * MS, 500 * MS]));

@@ -62,6 +62,7 @@ impl Setup {
         let settings = Settings {
             timeout: Duration::from_secs(*rng.pick(&[1, 4, 10])),
             takeover_after: Duration::from_secs(*rng.pick(&[1, 2, 3])),
+            window: Duration::ZERO,
             delete_after: Duration::from_millis(*rng.pick(&[0, 0, 500, 4_000])),
             cache_bytes: *rng.pick(&[0, 128 << 10, 128 << 10, 1 << 20]),
             free_bytes_min: 0,

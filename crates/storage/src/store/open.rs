@@ -216,11 +216,12 @@ impl<T: Send> Store<T> {
 /// Refuses directories that are not data directories, such as backups.
 fn refuse_others(disk: &dyn Disk) -> Result<()> {
     let names = disk.list("").map_err(|e| Error::io("", "listing the directory", e))?;
-    if disk
-        .list(names::STORE_CACHE)
-        .is_ok_and(|it| it.iter().any(|name| name == names::STORE_POSITION))
+    let has = |names: &[String], wanted| names.iter().any(|name| name == wanted);
+    if let Ok(cache) = disk.list(names::STORE_CACHE)
+        && (has(&cache, names::STORE_POSITION) || !has(&names, names::MANIFEST))
     {
-        let detail = "this is the cache of an object store: start the server with --durable-in";
+        let detail = "this is the cache of an object store: start the server with --durable-in, or \
+                      delete the directory to begin without data";
         return Err(Error::format(names::STORE_CACHE, detail));
     }
     for name in names {

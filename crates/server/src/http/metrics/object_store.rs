@@ -17,7 +17,7 @@ const OPERATIONS: [(&str, Operation); 4] = [
     ("list", Operation::List),
 ];
 
-pub(super) fn families(app: &App) -> [Family; 7] {
+pub(super) fn families(app: &App) -> [Family; 10] {
     let (remote, cluster) = (app.engine.remote(), app.standby.as_ref().map(|it| &it.cluster));
     let client = remote.map(Remote::client).or_else(|| Some(&**cluster?.client.get()?));
     let (owner, lag) = match remote {
@@ -30,12 +30,31 @@ pub(super) fn families(app: &App) -> [Family; 7] {
     let requests = client.into_iter().flat_map(|client| {
         OPERATIONS.map(|(name, it)| (vec![("operation", name)], Value::Count(client.requests(it))))
     });
+    let health = remote.map(Remote::health);
     let one = |value| (Vec::new(), value);
     [
         Family::counter("headwater_store_requests", None, "Requests to the object store.")
             .each(requests),
         Family::counter("headwater_store_failures", None, "Those requests that have failed.")
             .each(client.map(|client| one(Value::Count(client.failures())))),
+        Family::gauge(
+            "headwater_store_missing_objects",
+            None,
+            "Objects that the store has lost, and that are not uploaded again.",
+        )
+        .each(health.map(|health| one(level(health.missing_objects)))),
+        Family::gauge(
+            "headwater_store_upload_blocked",
+            None,
+            "1 while a damaged local file holds up the uploads.",
+        )
+        .each(health.map(|health| one(level(health.has_damaged_file.into())))),
+        Family::counter(
+            "headwater_store_repairs",
+            None,
+            "Lost objects that were uploaded again, and local files repaired from the store.",
+        )
+        .each(health.map(|health| one(Value::Count(health.repairs)))),
         Family::gauge("headwater_store_cache", Some(Unit::Bytes), "Size of the cache on the disk.")
             .each(owner.map(|owner| one(level(owner.cached_bytes())))),
         Family::gauge("headwater_cluster_owner", None, "1 while this node may serve.")

@@ -1,0 +1,172 @@
+//! The audit: compares listings of the store with what a restore needs, and uploads lost objects
+//! again. A bucket may be emptied, rolled back, or cleaned up by a lifecycle rule.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::ops::Bound;
+
+use headwater_core::ids::BlobId;
+use headwater_format::error::{Kind, Result};
+use headwater_objects::PAGE_OBJECTS_MAX;
+
+use crate::client::Client;
+use crate::disk::TieredDisk;
+use crate::layout::{FileName, PART_BYTES, Slot, StoredFile, stored_len};
+use crate::log::{RemoteLog, SlotContent};
+use crate::upload::FileUploads;
+use crate::{parallel, repair};
+
+/// One pass over the slots, files and blobs in use.
+pub(crate) struct Audit {
+    /// In the order of their keys within each prefix.
+    pending: VecDeque<Expected>,
+    /// The blobs that are not in `pending` yet. There may be millions.
+    blobs_from: Bound<BlobId>,
+    /// The last key of a page that has ended before the first pending key.
+    listed: Option<String>,
+    pub(crate) pages: u32,
+    /// The objects that were missing, and those of them that were uploaded again.
+    pub(crate) lost: u64,
+    pub(crate) repaired: u64,
+}
+
+/// What the audit reads and repairs.
+#[derive(Clone, Copy)]
+pub(crate) struct Subject<'a> {
+    pub(crate) client: &'a Client,
+    pub(crate) disk: &'a TieredDisk,
+    pub(crate) uploads: &'a FileUploads,
+    pub(crate) log: &'a RemoteLog,
+}
+
+/// An object that the store must have.
+struct Expected {
+    key: String,
+    /// Unknown for a blob that another process has uploaded.
+    len: Option<u64>,
+    object: Object,
+}
+
+enum Object {
+    Slot(u64, SlotContent),
+    Part(FileName, u64),
+}
+
+impl Audit {
+    pub(crate) fn new(Subject { disk, log, .. }: Subject<'_>) -> Self {
+        let slots = log.contents().into_iter().map(|(number, slot)| Expected {
+            key: log.name.key(number),
+            len: Some(slot.bytes.end - slot.bytes.start + Slot::OVERHEAD_BYTES),
+            object: Object::Slot(number, slot),
+        });
+        let mut files: Vec<_> = disk.inventory.lock().stored.values().copied().collect();
+        files.sort_unstable_by_key(|file| file.name);
+        let pending = slots.chain(files.into_iter().flat_map(parts)).collect();
+        Self { pending, blobs_from: Bound::Unbounded, listed: None, pages: 0, lost: 0, repaired: 0 }
+    }
+
+    /// Checks one page of a listing. Returns false if the audit has ended.
+    pub(crate) fn step(&mut self, subject: Subject<'_>) -> Result<bool> {
+        if self.pending.is_empty() {
+            self.add_blobs(subject.disk);
+        }
+        let Some(Expected { key: first, .. }) = self.pending.front() else { return Ok(false) };
+        let prefix = first.split_inclusive('/').next().unwrap_or_default();
+        // Without its last digit, a key sorts before itself.
+        let after = self.listed.as_deref().unwrap_or(&first[..first.len() - 1]);
+        let page = subject.client.list(prefix, after)?;
+        let page: BTreeMap<_, _> = page.into_iter().map(|it| (it.key, it.len)).collect();
+        let last = page.keys().next_back();
+        let is_covered =
+            |it: &&Expected| it.key.starts_with(prefix) && last.is_none_or(|last| it.key <= *last);
+        let covered: Vec<_> = self.pending.iter().take_while(is_covered).collect();
+
+        let is_suspect = |it: &&Expected| !page.get(&it.key).is_some_and(|len| it.has_len(*len));
+        let suspects: Vec<_> = covered.iter().copied().filter(is_suspect).collect();
+        let (lost, repaired) = repair_lost(subject, &suspects)?;
+        let mut later_parts = Vec::new();
+        for it in &covered {
+            if let (None, Object::Part(name, _)) = (it.len, &it.object)
+                && page.get(&it.key) == Some(&stored_len(PART_BYTES))
+            {
+                let file = subject.uploads.measure(*name)?;
+                later_parts.extend(file.into_iter().flat_map(parts).skip(1));
+            }
+        }
+
+        self.listed = last.filter(|_| covered.is_empty()).cloned();
+        self.pending.drain(..covered.len());
+        later_parts.into_iter().rev().for_each(|part| self.pending.push_front(part));
+        self.pages += 1;
+        (self.lost, self.repaired) = (self.lost + lost, self.repaired + repaired);
+        Ok(true)
+    }
+
+    fn add_blobs(&mut self, disk: &TieredDisk) {
+        let inventory = disk.inventory.lock();
+        let blobs = inventory.blobs.range((self.blobs_from, Bound::Unbounded));
+        for (id, len) in blobs.take(PAGE_OBJECTS_MAX) {
+            let name = FileName::Blob(*id);
+            match *len {
+                Some(len) => self.pending.extend(parts(StoredFile { name, len: len.get() })),
+                None => self.pending.push_back(Expected::part(name, 0, None)),
+            }
+            self.blobs_from = Bound::Excluded(*id);
+        }
+    }
+}
+
+impl Expected {
+    fn part(name: FileName, part: u64, len: Option<u64>) -> Self {
+        Self { key: name.key(part), len, object: Object::Part(name, part) }
+    }
+
+    fn has_len(&self, len: u64) -> bool {
+        self.len.is_none_or(|expected| expected == len)
+    }
+
+    /// Whether the object has not become garbage since the audit began.
+    fn is_in_use(&self, Subject { disk, log, .. }: Subject<'_>) -> bool {
+        match &self.object {
+            Object::Slot(number, _) => {
+                log.slots().contains(number) && log.name.key(*number) == self.key
+            }
+            Object::Part(name, _) => disk.inventory.lock().has_stored(*name),
+        }
+    }
+}
+
+fn parts(StoredFile { name, len }: StoredFile) -> impl Iterator<Item = Expected> {
+    (0..len.div_ceil(PART_BYTES)).map(move |part| {
+        Expected::part(name, part, Some(stored_len(PART_BYTES.min(len - part * PART_BYTES))))
+    })
+}
+
+/// Uploads those of `suspects` again that are lost. Returns their number, and that of the uploads.
+fn repair_lost(subject: Subject<'_>, suspects: &[&Expected]) -> Result<(u64, u64)> {
+    let Subject { client, disk, uploads, log } = subject;
+    let threads = client.settings().concurrency.div_ceil(4);
+    // The listing may be late.
+    let is_lost = |it: &&Expected| {
+        let is_intact = |bytes: bytes::Bytes| Ok(it.has_len(bytes.len() as u64));
+        Ok(it.is_in_use(subject) && client.get(&it.key, is_intact)? != Some(true))
+    };
+    let verdicts = parallel::map(suspects, threads, is_lost)?;
+    let (mut slots, mut files) = (Vec::new(), BTreeMap::<_, Vec<_>>::new());
+    for (it, _) in suspects.iter().zip(verdicts).filter(|(_, is_lost)| *is_lost) {
+        match &it.object {
+            Object::Slot(number, slot) => slots.push((*number, slot.clone())),
+            Object::Part(name, part) => files.entry(*name).or_default().push(*part),
+        }
+    }
+    let lost = (slots.len() + files.values().map(Vec::len).sum::<usize>()) as u64;
+    let upload = |(name, parts): &(FileName, Vec<u64>)| match uploads.upload_again(*name, parts) {
+        Err(error) if error.kind != Kind::Unavailable => {
+            tracing::error!(key = name.key(parts[0]), %error, "cannot upload a lost object again");
+            Ok(parts.len() as u64)
+        }
+        uploaded => uploaded.map(|()| 0),
+    };
+    let unrepaired = repair::slots(client, disk, log, &slots)?
+        + parallel::map(&Vec::from_iter(files), threads, upload)?.iter().sum::<u64>();
+    Ok((lost, lost - unrepaired))
+}

@@ -1,0 +1,122 @@
+//! Schedules the audits of one epoch, and keeps their results.
+
+use std::time::Duration;
+
+use headwater_format::error::{Error, Result};
+use parking_lot::Mutex;
+
+use crate::audit::{Audit, Subject};
+use crate::client::Client;
+use crate::layout::{Body, Version};
+use crate::versions;
+
+/// The pause after an audit, in heartbeat intervals: at least, and for each page that it has
+/// listed. Stores bill a page like a write.
+const PAUSE_INTERVALS_MIN: u32 = 15;
+const PAUSE_INTERVALS_A_PAGE: u32 = 3;
+
+/// What a node has found out about its objects and files.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct Health {
+    /// The objects that the store has lost, and that are not uploaded again yet.
+    pub missing_objects: u64,
+    /// The objects and local files that were repaired since the start.
+    pub repairs: u64,
+    /// Whether a damaged local file holds up the uploads.
+    pub has_damaged_file: bool,
+    /// Whether the store was checked completely since the start, and since the last loss.
+    pub(crate) is_audited: bool,
+    /// Since when objects are missing.
+    pub(crate) missing_since: Option<Duration>,
+}
+
+/// The schedule.
+#[derive(Default)]
+pub(crate) struct Auditor {
+    version_due: Duration,
+    audit_due: Duration,
+    audit: Option<Audit>,
+    /// Whether the newest version or its body is lost. The next version replaces them.
+    pub(crate) needs_version: bool,
+}
+
+impl Auditor {
+    /// Makes all checks due.
+    pub(crate) fn hurry(&mut self) {
+        (self.version_due, self.audit_due) = (Duration::ZERO, Duration::ZERO);
+    }
+
+    /// Does the next check that is due. Returns false if there is none.
+    ///
+    /// # Errors
+    /// `Fenced` if another node has claimed the store after a loss.
+    pub(crate) fn step(
+        &mut self,
+        subject: Subject<'_>,
+        newest: &Version,
+        health: &Mutex<Health>,
+    ) -> Result<bool> {
+        let client = subject.client;
+        let (now, interval) = (client.now(), client.settings().heartbeat_interval());
+        let begins = self.audit.is_none() && now >= self.audit_due;
+        if now >= self.version_due || begins {
+            if !versions::is_stored(client, newest)? || (begins && !has_body(client, newest)?) {
+                health.lock().note_missing(1, now);
+                health.lock().is_audited = false;
+                refuse_other_owner(client, newest)?;
+                let key = Version::key(newest.number);
+                tracing::error!(key, "the object store has lost its manifest; uploading it again");
+                *self = Self { needs_version: true, ..Self::default() };
+                return Ok(true);
+            }
+            self.version_due = now + interval;
+        }
+        if begins {
+            self.audit = Some(Audit::new(subject));
+        }
+        let Some(audit) = &mut self.audit else { return Ok(false) };
+        let repaired_before = audit.repaired;
+        let goes_on = audit.step(subject)?;
+        let (missing, mut health) = (audit.lost - audit.repaired, health.lock());
+        health.repairs += audit.repaired - repaired_before;
+        if audit.lost > 0 {
+            health.is_audited = false;
+            health.note_missing(missing, now);
+        }
+        if !goes_on {
+            if audit.lost > 0 {
+                let (lost, uploaded_again) = (audit.lost, audit.repaired);
+                tracing::error!(lost, uploaded_again, "the object store has lost objects");
+            }
+            health.missing_since.take_if(|_| missing == 0);
+            (health.missing_objects, health.is_audited) = (missing, true);
+            let pause = PAUSE_INTERVALS_MIN.max(audit.pages.saturating_mul(PAUSE_INTERVALS_A_PAGE));
+            (self.audit, self.audit_due) = (None, client.now() + interval * pause);
+        }
+        Ok(true)
+    }
+}
+
+impl Health {
+    fn note_missing(&mut self, objects: u64, now: Duration) {
+        self.missing_objects = self.missing_objects.max(objects);
+        self.missing_since.get_or_insert(now);
+    }
+}
+
+fn has_body(client: &Client, version: &Version) -> Result<bool> {
+    let body: Option<Body> = versions::unless_unreadable(versions::body(client, version))?;
+    Ok(body.is_some())
+}
+
+/// Fails unless the store is empty, or has an earlier state of the history of `own`.
+fn refuse_other_owner(client: &Client, own: &Version) -> Result<()> {
+    let found = versions::unless_unreadable(versions::newest_remaining(client))?.flatten();
+    let is_earlier = |it: &Version| {
+        it.store_id == own.store_id && (it.owner == own.owner || it.epoch < own.epoch)
+    };
+    match found.filter(|it| !is_earlier(it)) {
+        Some(other) => Err(Error::fenced(&Version::key(other.number))),
+        None => Ok(()),
+    }
+}

@@ -1,0 +1,147 @@
+//! Restores to a point in time.
+//!
+//! Each manifest version has the files of one moment, and its log has the commits after that. Both
+//! stay for [`crate::Settings::delete_after`] after they were replaced. So the state at a time is
+//! the last version from before it, with the frames up to that time.
+
+use std::ops::RangeInclusive;
+use std::time::Duration;
+
+use headwater_core::ids::WallTime;
+use headwater_core::lifetime::rfc3339;
+use headwater_format::error::{Error, Kind, Result};
+
+use crate::client::Client;
+use crate::disk::TieredDisk;
+use crate::layout::{Body, Heartbeat, History, Mode, TailLog, Version};
+use crate::restore::{Restore, Stop};
+use crate::{tail, versions};
+
+/// The pause between two reads of the heartbeat, while a replica is not complete up to a time.
+const PAUSE: Duration = Duration::from_millis(250);
+
+/// The moments that can be restored from a store, according to its newest version and heartbeat.
+pub(super) fn range(
+    client: &Client,
+    newest: &Version,
+    heartbeat: Option<Heartbeat>,
+) -> Option<RangeInclusive<WallTime>> {
+    let history = newest.history?;
+    let (from, now) = (history.kept_at(heartbeat), client.clock().wall_time());
+    let to = match (newest.mode, heartbeat) {
+        (Mode::Replica, Some(Heartbeat { has_stopped: true, wall, .. }))
+        | (Mode::Durable, Some(Heartbeat { wall, .. })) => now.max(wall),
+        (Mode::Durable, None) => now,
+        (Mode::Replica, _) => complete_until(heartbeat).max(history.state_at),
+    };
+    Some(from.min(to)..=to)
+}
+
+/// The moment up to which the log of a replica had all commits at `heartbeat`.
+fn complete_until(heartbeat: Option<Heartbeat>) -> WallTime {
+    let known = heartbeat.filter(|it| it.lag.ms == 0 || it.lag.stored.0 > 0);
+    WallTime(known.map_or(0, |it| it.wall.0.saturating_sub(it.lag.ms)))
+}
+
+/// The version from which the state at `time` is restored.
+///
+/// # Errors
+/// `Format` if the time is outside the range that can be restored.
+pub(super) fn version_at(client: &Client, time: WallTime) -> Result<Version> {
+    let until = client.now() + client.settings().timeout;
+    loop {
+        let newest = super::newest(client)?;
+        let heartbeat = versions::heartbeat(client, newest.epoch)?;
+        let Some(range) = range(client, &newest, heartbeat) else {
+            let detail = "the store has no times yet: only its newest state can be restored";
+            return Err(Error::format("", detail));
+        };
+        let mut to = *range.end();
+        if time > to
+            && let Some(log) = newest.tail.last().filter(|_| newest.mode == Mode::Replica)
+        {
+            to = tail::last_batch(client, *log)?.map_or(to, |batch| batch.wall.max(to));
+        }
+        let range = *range.start()..=to;
+        if range.contains(&time) {
+            let is_early = |it: &Version| it.history.is_none_or(|history| history.state_at <= time);
+            let version = versions::last_early(client, &newest, is_early)?;
+            return version.filter(|it| it.history.is_some()).ok_or_else(|| outside(time, &range));
+        }
+        // The next heartbeat of an idle replica may extend the range.
+        let now = client.clock().wall_time();
+        let is_running = heartbeat.is_some_and(|it| now.0 < it.wall.0 + 2 * it.interval_ms);
+        if !is_running || !(to..=now).contains(&time) || client.now() >= until {
+            return Err(outside(time, &range));
+        }
+        client.clock().sleep(PAUSE);
+    }
+}
+
+/// Makes the data directory of the state at `time` from `version`.
+///
+/// # Errors
+/// Also `Format` if the store never had that state, or has deleted it meanwhile.
+pub(super) fn restore<'a>(
+    client: &'a Client,
+    disk: &'a TieredDisk,
+    (version, body): (&Version, &'a Body),
+    time: WallTime,
+) -> Result<Restore<'a>> {
+    let History { state_at, state_lsn, .. } = version.history.ok_or_else(|| deleted(time))?;
+    // First, so that the log has everything that the next version was made of.
+    let next = versions::read(client, version.number + 1)?;
+    let mut restore = Restore::begin(client, disk, body, Some((time, state_lsn)))?;
+    for log in tail::with_end(client, version)? {
+        restore.add_log(log)?;
+    }
+    let next = next.and_then(|next| Some((next.history?, *next.tail.last()?)));
+    if let (None, Some((next, log))) = (restore.stop, next)
+        && next.state_lsn > restore.last_lsn
+    {
+        let last = version.tail.last().map(|last| last.name).filter(|last| *last != log.name);
+        let last = last.ok_or_else(|| deleted(time))?;
+        // A replica has begun a new log. After an outage or a crash, that one may begin later.
+        let heartbeat = versions::heartbeat(client, last.epoch)?;
+        let until = complete_until(heartbeat.filter(|_| last.epoch < log.name.epoch));
+        let until = until.max(restore.complete_until).max(state_at);
+        let log = TailLog { first: 0, ..log };
+        match restore.add_log(TailLog { end: Some(tail::find_end(client, log)?), ..log }) {
+            Err(error) if error.kind != Kind::Corrupt => return Err(error),
+            _ if restore.stop.is_some() || restore.last_lsn >= next.state_lsn || time <= until => {}
+            _ => return Err(gap(time, until, next.state_at)),
+        }
+    }
+    match restore.stop {
+        Some(Stop::InAtomicBatch { before, last }) => Err(gap(time, before, last)),
+        _ if restore.last_lsn < state_lsn => Err(deleted(time)),
+        _ => Ok(restore),
+    }
+}
+
+fn outside(time: WallTime, range: &RangeInclusive<WallTime>) -> Error {
+    let [time, from, to] = [time, *range.start(), *range.end()].map(rfc3339);
+    Error::format("", format!("cannot restore {time}: the store has the range {from} to {to}"))
+}
+
+fn gap(time: WallTime, before: WallTime, after: WallTime) -> Error {
+    let [time, before, after] = [time, before, after].map(rfc3339);
+    let detail = format!(
+        "cannot restore {time}: after an outage or a crash, the replica has no state between \
+         {before} and {after}; restore one of these two times"
+    );
+    Error::format("", detail)
+}
+
+fn deleted(time: WallTime) -> Error {
+    Error::corrupt("", 0, format!("slots are missing for the state at {}", rfc3339(time)))
+}
+
+/// Replaces the error for a missing object by that for the range, if `time` has left the range.
+pub(super) fn explain(client: &Client, time: WallTime, error: Error) -> Error {
+    if error.kind == Kind::Corrupt {
+        version_at(client, time).err().unwrap_or(error)
+    } else {
+        error
+    }
+}

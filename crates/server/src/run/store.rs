@@ -1,0 +1,107 @@
+//! What a start finds out about its object store before it uses it.
+
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+use std::sync::Arc;
+use std::thread;
+
+use headwater_objects::{self as objects, ErrorKind, ObjectStore, StoreUrl};
+use headwater_remote::Position;
+use headwater_remote::layout::OBJECT_BYTES_MAX;
+use headwater_storage::{Disk, Error};
+
+use super::error::RunError;
+use crate::clock::Clock;
+use crate::random;
+
+/// The rounds of the race for one key: on a node's first start, and in addition before the first
+/// claim of a store.
+const RACES: usize = 4;
+const FIRST_RACES: usize = 16;
+
+/// A store, and whether the local directory has used it.
+pub(super) struct Store {
+    pub(super) url: StoreUrl,
+    pub(super) objects: Arc<dyn ObjectStore>,
+    /// A known store has worked, so its errors will pass. Those of another one are a mistake in the
+    /// settings, and end the start.
+    pub(super) is_known: bool,
+    position: Position,
+}
+
+impl Store {
+    /// Sends no request.
+    pub(super) fn connect(url: &StoreUrl, local: &dyn Disk) -> Result<Self, RunError> {
+        let objects = objects::connect(url).map_err(|it| RunError::store(url)(unusable(it)))?;
+        let position = Position::load(local).map_err(RunError::open)?;
+        let is_same = |known: &str| known == url.to_string();
+        let is_known = position.store_url().map_or(!position.is_empty(), is_same);
+        Ok(Self { url: url.clone(), objects, is_known, position })
+    }
+
+    /// Tries each kind of request on a store that the directory has not replicated to. A store that
+    /// is away is no error.
+    pub(super) fn probe_for_replica(&self) -> Result<(), RunError> {
+        match self.position.store_url() {
+            Some(_) if self.is_known => return Ok(()),
+            Some(before) => tracing::warn!(
+                before,
+                "this data directory has replicated to another URL, which now falls behind; start \
+                 with that URL to continue it"
+            ),
+            None => {}
+        }
+        match self.probe_requests() {
+            Err(error) if error.kind == ErrorKind::Transient || self.is_known => {
+                tracing::warn!(%error, "the object store has failed its check");
+                Ok(())
+            }
+            probed => probed.map_err(|error| RunError::store(&self.url)(unusable(error))),
+        }
+    }
+
+    /// Checks that the store fences. On a store that is not known, tries each kind of request too.
+    pub(super) fn probe_for_owner(&self) -> Result<(), Error> {
+        if self.is_known {
+            // Clients may be waiting for this start.
+            return self.race(0);
+        }
+        thread::scope(|scope| {
+            let requests = scope.spawn(|| self.probe_requests());
+            let race = self.race(RACES);
+            let requests = requests.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
+            requests.map_err(unusable).and(race)
+        })
+    }
+
+    /// Checks more thoroughly that a store fences which has had no owner.
+    pub(super) fn probe_for_first_owner(&self) -> Result<(), Error> {
+        self.race(FIRST_RACES)
+    }
+
+    fn race(&self, rounds: usize) -> Result<(), Error> {
+        objects::probe(&*self.objects, random::id(), rounds).map_err(|error| match error.kind {
+            ErrorKind::Refused if self.is_known => Error::unavailable("", error.message),
+            _ => unusable(error),
+        })
+    }
+
+    fn probe_requests(&self) -> objects::Result<()> {
+        let largest = usize::try_from(OBJECT_BYTES_MAX).expect("an object fits in memory");
+        objects::probe_requests(&*self.objects, random::id(), largest)
+    }
+}
+
+/// The error of a start whose store is away, or is the wrong one.
+fn unusable(error: objects::Error) -> Error {
+    match error.kind {
+        ErrorKind::Transient => Error::unavailable("", error.message),
+        ErrorKind::Refused | ErrorKind::Unsupported => Error::format("", error.message),
+    }
+}
+
+/// See [`headwater_remote::Node::directory_id`].
+pub(super) fn directory_id(dir: &Path, clock: &dyn Clock) -> Option<u128> {
+    let (boot, dir) = (clock.uptime()?.boot, dir.metadata().ok()?);
+    Some(boot ^ (u128::from(dir.dev()) << 64) ^ u128::from(dir.ino()))
+}
