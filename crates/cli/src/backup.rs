@@ -8,6 +8,7 @@ use headwater_server::offline::{self, Activity, Copied, Key, Restored};
 use crate::differences::Names;
 use crate::failure::{Exit, Failure, Outcome};
 use crate::hint::shell;
+use crate::point_in_time::PointInTimeArgs;
 use crate::screen::{Field, Screen, printable, say};
 use crate::source::StoreArgs;
 use crate::verify;
@@ -74,7 +75,7 @@ pub(crate) struct RestoreArgs {
     json: bool,
 
     #[command(flatten)]
-    store: StoreArgs,
+    store: PointInTimeArgs,
 }
 
 const BACKUP_EXAMPLES: &str = "\
@@ -86,6 +87,7 @@ const RESTORE_EXAMPLES: &str = "\
 Examples:
   headwater restore /backup/headwater /var/lib/headwater
   headwater restore s3://streams/production /var/lib/headwater
+  headwater restore s3://streams/production before --at 2026-03-01T14:30:00Z
   headwater restore --without-keys /backup/headwater /var/lib/headwater";
 
 pub(crate) fn backup(args: &BackupArgs, screen: Screen) -> Outcome {

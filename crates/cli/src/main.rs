@@ -51,6 +51,7 @@ mod memory;
 mod multipart;
 mod object_store;
 mod original;
+mod point_in_time;
 mod problem;
 mod read;
 mod receipt;

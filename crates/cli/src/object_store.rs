@@ -45,7 +45,8 @@ pub(crate) struct ObjectStoreArgs {
     )]
     store_cache_size: SizeArg,
 
-    /// How long unused objects are kept for a running backup, restore or verify.
+    /// How long replaced objects are kept: the time that `restore --at` can go back, and that a
+    /// backup, restore or verify may take.
     #[arg(
         long, env = "HEADWATER_STORE_DELETE_AFTER", value_name = "DURATION",
         default_value_t = DurationArg(ObjectStore::default().delete_after), help_heading = STORE

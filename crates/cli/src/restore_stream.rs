@@ -11,16 +11,16 @@ use crate::differences::namespace::NamespaceSettings;
 use crate::differences::{Difference, Summary};
 use crate::failure::{Exit, Failure, Outcome};
 use crate::original::{Original, Rules};
+use crate::point_in_time::PointInTimeArgs;
 use crate::screen::{Field, Screen, say};
 use crate::selection::Namespace;
 use crate::server_args::ServerArgs;
-use crate::source::StoreArgs;
 use crate::stream_reader::{Location, StreamReader};
 use crate::stream_writer::StreamWriter;
 use crate::verify::failed;
 use crate::{bucket, interrupt};
 
-/// Restore a stream, or all streams of a bucket, from a backup to a running server.
+/// Restore a stream, or all streams of a bucket, from a backup or store to a running server.
 ///
 /// Streams are created with their messages, offsets, snapshots, attributes, TTL and retention rule.
 /// Notes on stderr say how they differ from the originals. For a bucket, existing streams are
@@ -49,7 +49,7 @@ pub(crate) struct Args {
     json: bool,
 
     #[command(flatten)]
-    store: StoreArgs,
+    store: PointInTimeArgs,
 
     #[command(flatten)]
     server: ServerArgs,
@@ -60,7 +60,8 @@ Fields: stream, messages, offsets_less, snapshot, differences
 
 Examples:
   headwater restore-stream /backup/headwater demo/hello --as demo/hello-before
-  headwater restore-stream /backup/headwater demo";
+  headwater restore-stream /backup/headwater demo
+  headwater restore-stream s3://streams/production demo/deleted --at 15m";
 
 pub(crate) fn run(args: &Args, screen: Screen) -> Outcome {
     let Args { backup, name: only, store, server, .. } = args;
