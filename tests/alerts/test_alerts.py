@@ -150,6 +150,16 @@ class Alerts(unittest.TestCase):
         self.assertEqual(self.fires(behind, 5), set())
         self.assertEqual(self.fires(behind, 8), {("HeadwaterReplicaBehind", "a:4437")})
 
+    def test_a_store_that_loses_objects_raises_alerts(self):
+        for metric, alert in [
+            ("missing_objects", "HeadwaterStoreIncomplete"),
+            ("upload_blocked", "HeadwaterStoreIncomplete"),
+            ("repairs_total", "HeadwaterStoreRepaired"),
+        ]:
+            series = {**SERVERS, f"headwater_store_{metric}{{{A}}}": "0x20 1x60"}
+            self.assertEqual(self.fires(series, 4), set())
+            self.assertEqual(self.fires(series, 10), {(alert, "a:4437")})
+
     def test_a_server_that_does_nothing_wakes_nobody(self):
         server = Server(str(self.folder / "data"))
         self.addCleanup(server.stop)

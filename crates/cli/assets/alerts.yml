@@ -231,6 +231,27 @@ groups:
             Losing the disk would lose the writes of that time. The server's log has the errors of
             the object store.
 
+      - alert: HeadwaterStoreIncomplete
+        expr: headwater_store_missing_objects > 0 or headwater_store_upload_blocked == 1
+        for: 2m
+        labels:
+          severity: page
+        annotations:
+          summary: "The object store of {{ $labels.instance }} lacks data that the server cannot upload"
+          description: >-
+            The store has lost objects, or a local file is damaged. The server's log names them, and
+            `headwater verify URL` lists the affected streams. See docs/object-store.md.
+
+      - alert: HeadwaterStoreRepaired
+        expr: increase(headwater_store_repairs_total[1h]) > 0
+        labels:
+          severity: ticket
+        annotations:
+          summary: "{{ $labels.instance }} has repaired lost objects or a damaged file"
+          description: >-
+            Something deletes objects in the bucket, such as a lifecycle rule, or the local disk
+            damages data. The server's log says which.
+
       - alert: HeadwaterSubscriptionBehind
         expr: headwater_subscription_oldest_pending_seconds > 1800
         for: 5m
