@@ -1,11 +1,15 @@
 //! The local disk of an owner is only a cache: it may be empty, damaged or full.
 
+use std::time::Duration;
+
 use std::sync::Arc;
 
-use headwater_remote::{Operation, Settings};
+use headwater_remote::{Clock, Operation, Settings};
 use headwater_storage::{Disk, Kind, MemDisk};
 
-use crate::support::{AWAY, History, NOW, STREAMS, World, flip_a_bit, flip_a_bit_at, settings};
+use crate::support::{
+    AWAY, Fault, History, NOW, STREAMS, World, flip_a_bit, flip_a_bit_at, settings,
+};
 
 /// A store with segments, log files, a tail, and a snapshot of two parts.
 fn filled() -> (Arc<World>, History) {
@@ -119,5 +123,23 @@ fn a_full_disk_refuses_writes_until_files_are_uploaded_and_evicted() {
         history.assert_complete(&store);
         owner.upload(NOW).unwrap();
         assert!(owner.cached_bytes() > 0);
+    }
+}
+
+#[test]
+fn a_replaced_snapshot_is_deleted_after_a_wrong_download_of_its_length() {
+    for fault in [Fault::Page, Fault::Damage, Fault::NotFound] {
+        let (world, mut history) = (World::new(), History::new());
+        let (owner, store) = world.owner();
+        history.publish(&store, 100).unwrap();
+        world.sleep(Duration::from_secs(3));
+        world.settle(&owner).unwrap();
+        history.publish(&store, 200).unwrap();
+        let mut fault = Some(fault);
+        world.inject(move |method, key| {
+            fault.take_if(|_| method == "get" && key.starts_with("blob/"))
+        });
+        world.settle(&owner).unwrap();
+        assert_eq!(world.keys("blob/").len(), 1);
     }
 }
