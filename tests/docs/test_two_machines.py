@@ -21,7 +21,7 @@ class TwoMachines(Terminal):
         self.work.mkdir(exist_ok=True)
 
     def test_the_second_machine_serves_what_the_first_has_acknowledged(self):
-        guide = blocks("docs/guides/two-machines.md")
+        *guide, undo = blocks("docs/guides/two-machines.md")
         exports, (serve_a,), (serve_b,), (readiness, status), (write,), (delete,), (read,) = guide
         store = self.enterContext(stores.moto())
         own_values = {
@@ -49,3 +49,7 @@ class TwoMachines(Terminal):
         self.assertEqual(self.type(read), '[{"order":1}]')
         self.leave_open(serve_a, "listening on")
         self.assertIn(own_values["B"], self.type(status))
+
+        for command in undo:
+            self.type(command)
+        self.assertEqual(self.type(read), '[{"order":1}]')
