@@ -1,14 +1,15 @@
 //! Three nodes on one object store, with the real engine, standby and owner.
 //!
 //! ```text
-//! chaos, scenarios ─► nodes ─► process ─► network ─► bucket
-//!                                 └─ writer, readers ─► ledger
+//! chaos, scenarios ─► nodes ─► process ─► network ─► bucket ◄─ restores
+//!                                 └─ writer, readers ─► ledger ◄──┘
 //! ```
 //! Each thread of a server is a coroutine, which is suspended in each request to the store. Time is
 //! simulated, and the seed decides everything.
 //!
 //! Start reading at `chaos.rs` and `process.rs`. `ledger.rs` checks the responses, and `bucket.rs`
-//! the objects. `shortcut.rs` has bugs that these checks must find.
+//! the objects. `shortcut.rs` has bugs that these checks must find. `scenarios.rs`, `progress.rs`
+//! and `loss.rs` have planned faults.
 
 mod bucket;
 mod chaos;
@@ -16,18 +17,24 @@ mod env;
 mod focus;
 mod host;
 mod ledger;
+mod loss;
 mod network;
 mod nodes;
 mod process;
+mod progress;
 mod readers;
+mod restores;
 mod scenarios;
 mod setup;
 mod shortcut;
 mod task;
 mod writer;
+mod wrong_answers;
 
 pub use env::EVENTS;
 pub use focus::Focus;
+pub use loss::{Damaged, flip_local_bit, lose_objects, roll_back_bucket};
+pub use progress::{crash_loop, refuse_commits, refuse_heartbeats, short_runs};
 pub use scenarios::{Ending, Interrupted, compare_successor, interrupt_takeovers, ttl_lifetimes};
 pub use shortcut::Shortcut;
 

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
-use std::ops::Bound;
+use std::ops::{Bound, Range};
 
 use bytes::Bytes;
 use headwater_objects::{Created, Listed};
@@ -30,6 +30,10 @@ pub(super) struct Bucket {
     pub(super) newest: Option<Version>,
     /// The body, the files and the slots of sealed logs that the newest version names.
     pub(super) named: BTreeSet<String>,
+    /// The objects that the store itself has lost. A version may name them until their repair.
+    pub(super) lost: BTreeSet<String>,
+    /// When an object was last deleted.
+    pub(super) deleted_at: Micros,
 }
 
 /// The manifest version in an object, if it is one.
@@ -49,6 +53,30 @@ fn blob_keys(model: &Model) -> impl Iterator<Item = String> {
 impl Bucket {
     pub(super) fn get(&self, key: &str) -> Option<Bytes> {
         self.objects.get(key).cloned()
+    }
+
+    pub(super) fn get_range(&self, key: &str, range: Option<Range<u64>>) -> Option<Bytes> {
+        let bytes = self.get(key)?;
+        let Some(range) = range else { return Some(bytes) };
+        let index = |position| usize::try_from(position).expect("objects here are small");
+        assert!(index(range.start) < bytes.len(), "{range:?} starts outside of {key}");
+        Some(bytes.slice(index(range.start)..bytes.len().min(index(range.end))))
+    }
+
+    pub(super) fn has_seal(&self, log: LogName) -> bool {
+        self.list(&log.prefix(), "", Micros::MAX).iter().any(|it| is_seal(&it.key, it.len))
+    }
+
+    /// Drops all objects with `prefix`, like a lifecycle rule.
+    pub(super) fn lose(&mut self, prefix: &str) {
+        let lost = self.objects.extract_if(.., |key, _| key.starts_with(prefix));
+        self.lost.extend(lost.map(|(key, _)| key));
+    }
+
+    /// Whether a restore of `model` from the newest version reads an object with `prefix`.
+    pub(super) fn needs_any(&self, prefix: &str, model: &Model) -> bool {
+        let garbage = self.garbage(model);
+        self.objects.keys().any(|key| key.starts_with(prefix) && !garbage.contains(key))
     }
 
     /// The listing as it was at `time`.
@@ -77,7 +105,7 @@ impl Bucket {
             Write::Delete if self.is_needed(key) => {
                 return violation!("missing: {key} is deleted, but the newest manifest needs it");
             }
-            Write::Delete => self.objects.remove(key),
+            Write::Delete => self.objects.remove(key).inspect(|_| self.deleted_at = now),
         };
         self.changes.push((now, key.to_owned(), before.map(|bytes| bytes.len())));
         Ok(Created::Now)
@@ -138,7 +166,9 @@ impl Bucket {
             self.named.insert(key);
         }
         let number = self.newest.insert(version).number;
-        match self.named.iter().find(|key| !self.objects.contains_key(*key)) {
+        let is_missing =
+            |key: &&String| !self.objects.contains_key(*key) && !self.lost.contains(*key);
+        match self.named.iter().find(is_missing) {
             Some(key) => violation!("missing: manifest {number} names {key}, which does not exist"),
             None => Ok(()),
         }

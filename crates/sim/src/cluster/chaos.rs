@@ -4,11 +4,11 @@ use std::rc::Rc;
 
 use headwater_storage::MemDisk;
 
-use super::Focus;
 use super::nodes::Nodes;
 use super::process::Process;
 use super::setup::MACHINES;
 use super::task::{MS, Micros, SECOND};
+use super::{Focus, restores};
 use crate::oracle::Check;
 use crate::rng::Rng;
 
@@ -17,6 +17,9 @@ const TICK: Micros = 20 * MS;
 
 /// The average number of ticks until an ended process is restarted.
 const RESTART_TICKS: u64 = 50;
+
+/// The average number of ticks between two restores.
+const RESTORE_TICKS: u64 = 60;
 
 struct Chaos<'a> {
     nodes: &'a mut Nodes,
@@ -54,6 +57,9 @@ impl Chaos<'_> {
         }
         if self.rng.one_in(self.nodes.env.setup.incident_interval / TICK) {
             self.incident();
+        }
+        if self.nodes.env.setup.has_history() && self.rng.one_in(RESTORE_TICKS) {
+            restores::check_random_moment(self.nodes, &mut self.rng)?;
         }
         Ok(())
     }

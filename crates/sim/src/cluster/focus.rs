@@ -23,6 +23,10 @@ pub enum Focus {
     Takeovers,
     /// Compaction replaces files under readers that have no cache.
     Readers,
+    /// Downloads are often wrong, and nodes often take over.
+    WrongAnswers,
+    /// Earlier moments are restored, while nodes often take over.
+    Restores,
 }
 
 impl Focus {
@@ -31,13 +35,13 @@ impl Focus {
         Self::Everything,
         Self::Commits,
         Self::Versions,
-        Self::Everything,
+        Self::WrongAnswers,
         Self::Uploads,
         Self::Sweeps,
         Self::Everything,
         Self::Takeovers,
         Self::Readers,
-        Self::Everything,
+        Self::Restores,
     ];
 
     /// The focus of a seed.
@@ -61,6 +65,11 @@ impl Focus {
                     machine.drift = drift;
                 }
             }
+            Self::WrongAnswers => setup.incident_interval = 2_000 * MS,
+            Self::Restores => {
+                settings.delete_after = settings.delete_after.max(settings.takeover_after * 2);
+                (setup.machines, setup.incident_interval) = (Default::default(), 2_500 * MS);
+            }
             Self::Readers => {
                 (settings.cache_bytes, settings.file_slots_max) = (0, 2);
                 (options.tail_cache_bytes, options.compact_bytes) = (0, 1);
@@ -79,6 +88,15 @@ impl Focus {
     /// One of this many responses is slow.
     pub(super) fn delay_odds(self, is_owner: bool) -> u64 {
         if self == Self::Takeovers && !is_owner { 12 } else { 300 }
+    }
+
+    /// One of this many requests gets a wrong answer, if any does.
+    pub(super) fn wrong_answer_odds(self) -> Option<u64> {
+        match self {
+            Self::WrongAnswers => Some(6),
+            Self::Everything | Self::Restores => Some(50),
+            _ => None,
+        }
     }
 
     /// The prefixes of which a process loses one when it is cut off.

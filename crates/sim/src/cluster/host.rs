@@ -6,12 +6,14 @@ use std::time::Duration;
 
 use headwater_core::ids::WallTime;
 use headwater_core::state::Uptime;
+use headwater_remote::layout::LogName;
 use parking_lot::Mutex;
 
 use super::Shortcut;
 use super::env::Env;
 use super::setup::Machine;
 use super::task::{self, MS, Micros, SECOND};
+use super::wrong_answers::WrongAnswers;
 use crate::clock::EPOCH_MS;
 
 const HOUR_MS: i64 = 3_600_000;
@@ -33,6 +35,9 @@ pub(super) struct HostState {
     pub(super) cut_until: Micros,
     /// The keys that the process cannot reach until then.
     pub(super) cut_prefix: &'static str,
+    /// The store refuses all its writes with this prefix.
+    pub(super) refused_prefix: Option<&'static str>,
+    pub(super) wrong_answers: WrongAnswers,
     /// The process is killed when the store has handled this many further requests.
     pub(super) dies_after: Option<usize>,
     /// The epoch that the process has won.
@@ -97,6 +102,12 @@ impl Host {
         self.env.bucket.lock().newest.as_ref().is_some_and(|newest| newest.owner == self.id)
     }
 
+    /// Whether another process has claimed the store, or has begun to by sealing the log.
+    pub(super) fn is_fenced(&self) -> bool {
+        let log = self.epoch().map(|epoch| LogName { epoch, id: self.id });
+        log.is_some_and(|log| !self.is_owner() || self.env.bucket.lock().has_seal(log))
+    }
+
     /// The time since the start of the machine, on its own clock.
     pub(super) fn elapsed(&self) -> Micros {
         self.env.now() * (100 + self.machine.drift) / 100
@@ -118,7 +129,9 @@ impl headwater_remote::Clock for Host {
     }
 
     fn sleep(&self, duration: Duration) {
-        task::sleep((micros(duration) * 100).div_ceil(100 + self.machine.drift));
+        if task::can_sleep() {
+            task::sleep((micros(duration) * 100).div_ceil(100 + self.machine.drift));
+        }
     }
 }
 

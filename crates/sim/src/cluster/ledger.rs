@@ -17,6 +17,7 @@ use headwater_core::ids::{Lsn, StreamId, StreamName};
 use headwater_server::engine::Engine;
 
 use super::host::Host;
+use super::task::Micros;
 use crate::model::{Change, Model};
 use crate::oracle::{self, Check, violation};
 use crate::record::{PendingAppend, Record};
@@ -28,6 +29,8 @@ pub(super) struct Applied {
     /// The number of changes before it.
     index: usize,
     lsn: Lsn,
+    /// When the command was sent. 0 for a change without one.
+    sent_at: Micros,
     /// The stream of the command.
     stream: Option<StreamName>,
     change: Change,
@@ -50,6 +53,8 @@ pub(super) struct Ledger {
     terms: Vec<Rc<Term>>,
     /// The changes up to the newest one that a response has shown.
     seen: Vec<Rc<Applied>>,
+    /// When each of them was first shown.
+    seen_at: Vec<Micros>,
     pub(super) record: Record,
 }
 
@@ -76,7 +81,7 @@ impl Term {
             purgeable.find(|(name, _)| self.engine.peek(name).is_none()).map(|it| it.0.clone())
         };
         while let Some(name) = purged() {
-            self.push(0, self.engine.positions().1, None, Change::Purged(name));
+            self.push(0, self.engine.positions().1, 0, None, Change::Purged(name));
         }
     }
 
@@ -97,12 +102,14 @@ impl Term {
         &self,
         serial: u64,
         lsn: Lsn,
+        sent_at: Micros,
         stream: Option<StreamName>,
         change: Change,
     ) -> Rc<Applied> {
         self.model.borrow_mut().apply(&change);
         let mut changes = self.changes.borrow_mut();
-        let applied = Rc::new(Applied { serial, index: changes.len(), lsn, stream, change });
+        let index = changes.len();
+        let applied = Rc::new(Applied { serial, index, lsn, sent_at, stream, change });
         changes.push(Rc::clone(&applied));
         applied
     }
@@ -170,6 +177,7 @@ impl Ledger {
         &mut self,
         term: &Term,
         lsn: Lsn,
+        now: Micros,
         stream: Option<StreamName>,
         mut change: Change,
     ) -> (Rc<Applied>, Option<PendingAppend>) {
@@ -184,7 +192,7 @@ impl Ledger {
             }
             _ => {}
         }
-        (term.push(serial, lsn, stream, change), append)
+        (term.push(serial, lsn, now, stream, change), append)
     }
 
     /// The stream that has changed last, as far as clients know.
@@ -203,11 +211,31 @@ impl Ledger {
     }
 
     /// Records that a response of `term` has shown a change.
-    pub(super) fn show(&mut self, term: &Term, shown: &Applied) -> Check {
+    pub(super) fn show(&mut self, term: &Term, shown: &Applied, now: Micros) -> Check {
         term.require(self.seen.get(shown.index).or(self.seen.last()), "lost")?;
         let changes = term.changes.borrow();
         self.seen.extend_from_slice(changes.get(self.seen.len()..=shown.index).unwrap_or_default());
+        self.seen_at.resize(self.seen.len(), now);
         Ok(())
+    }
+
+    /// Checks that a restored engine has all that clients had seen at `time`, and nothing that
+    /// they have sent later.
+    pub(super) fn check_restored(&self, engine: &Arc<Engine>, time: Micros) -> Check {
+        let last_seen = self.seen[..self.seen_at.partition_point(|at| *at <= time)].last();
+        let check = |changes: &[Rc<Applied>]| {
+            let term = Term::new(engine, None, changes)?;
+            term.require(last_seen, "lost")?;
+            if let Some(later) = term.changes.borrow().iter().find(|it| it.sent_at > time) {
+                return violation!("it has write {}, which was sent later", later.lsn.0);
+            }
+            oracle::check_everything(engine, &term.model.borrow())
+        };
+        let mut earlier = self.terms.iter().rev().filter(|it| it.start <= engine.positions().0);
+        let newest = earlier.next().map_or(Ok(()), |term| check(&term.changes.borrow()));
+        newest.or_else(|why| {
+            earlier.any(|term| check(&term.changes.borrow()).is_ok()).then_some(()).ok_or(why)
+        })
     }
 }
 

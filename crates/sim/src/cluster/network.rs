@@ -36,21 +36,21 @@ impl ObjectStore for Host {
         range: Option<Range<u64>>,
         timeout: Duration,
     ) -> Result<Option<Bytes>> {
-        let read = || self.env.bucket.lock().get(key);
+        let read = || self.env.bucket.lock().get_range(key, range.clone());
         // Recovery reads log files in a real thread, which cannot be suspended.
-        let object = if task::can_sleep() {
-            self.request(key, None, timeout, || {
-                let object = read();
-                self.log(format_args!("get {key}: {:?}", object.as_ref().map(Bytes::len)));
-                object.inspect(|_| self.count_download(key))
-            })?
-        } else {
-            read()
-        };
-        let (Some(bytes), Some(range)) = (&object, range) else { return Ok(object) };
-        let index = |position| usize::try_from(position).expect("objects here are small");
-        assert!(index(range.start) < bytes.len(), "{range:?} starts outside of {key}");
-        Ok(Some(bytes.slice(index(range.start)..bytes.len().min(index(range.end)))))
+        if !task::can_sleep() {
+            return Ok(read());
+        }
+        if let Some(page) = self.gateway_page() {
+            self.env.sleep_up_to(self.env.setup.latency);
+            return Ok(Some(page));
+        }
+        self.request(key, None, timeout, || {
+            let object = read();
+            self.log(format_args!("get {key}: {:?}", object.as_ref().map(Bytes::len)));
+            let object = object.inspect(|_| self.count_download(key))?;
+            self.falsify(key, range.is_some(), object)
+        })
     }
 
     fn delete(&self, key: &str, timeout: Duration) -> Result<()> {
@@ -58,6 +58,9 @@ impl ObjectStore for Host {
     }
 
     fn list(&self, prefix: &str, after: &str, timeout: Duration) -> Result<Vec<Listed>> {
+        if !task::can_sleep() {
+            return Ok(self.env.bucket.lock().list(prefix, after, Micros::MAX));
+        }
         self.request(prefix, None, timeout, || {
             let is_late = self.happens(5, "fault: late listing");
             let lag = if is_late { self.env.below(LATE_MAX) } else { 0 };
@@ -84,6 +87,9 @@ impl Host {
     }
 
     pub(super) fn write(&self, key: &str, write: &Write, timeout: Duration) -> Result<Created> {
+        if self.state.lock().refused_prefix.is_some_and(|prefix| key.starts_with(prefix)) {
+            return self.refuse();
+        }
         let is_late = self.has_fault("fault: write applied late");
         if is_late || self.has_fault("fault: write applied twice") {
             let delay = self.env.below(self.env.pick(&[100 * MS, LATE_MAX]));
@@ -104,8 +110,11 @@ impl Host {
         timeout: Duration,
         handle: impl FnOnce() -> T,
     ) -> Result<T> {
-        if !self.transmit(key, write) || self.has_fault("fault: error") {
+        if !self.transmit(key, write) || self.has_fault("fault: error") || self.has_gateway() {
             return self.fail(timeout);
+        }
+        if self.is_refused() {
+            return self.refuse();
         }
         let response = handle();
         self.die_if_planned();
@@ -160,6 +169,11 @@ impl Host {
         Err(Error { kind: ErrorKind::Transient, message: "simulated failure".to_owned() })
     }
 
+    fn refuse<T>(&self) -> Result<T> {
+        self.env.sleep_up_to(self.env.setup.latency);
+        Err(Error { kind: ErrorKind::Refused, message: "simulated refusal".to_owned() })
+    }
+
     fn die_if_planned(&self) {
         let mut state = self.state.lock();
         state.dies_after = state.dies_after.map(|left| left - 1);
@@ -174,7 +188,7 @@ impl Host {
         self.happens(4 * self.env.setup.fault_odds, event)
     }
 
-    fn happens(&self, odds: u64, event: &'static str) -> bool {
+    pub(super) fn happens(&self, odds: u64, event: &'static str) -> bool {
         let happens = self.env.has_faults() && self.env.one_in(odds);
         if happens {
             self.event(event);
@@ -197,6 +211,7 @@ impl Host {
             (Write::Put(_), "checkpoint") => "uploaded: checkpoint",
             (Write::Put(_), "file") => "uploaded: log file",
             (Write::Put(_), "segment") => "uploaded: segment",
+            (Write::Put(_), "unused") => "uploaded: list of unused blobs",
             (Write::Delete, "blob") => "deleted: blob",
             (Write::Delete, "checkpoint") => "deleted: checkpoint",
             (Write::Delete, "file") => "deleted: log file",

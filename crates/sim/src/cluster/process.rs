@@ -7,7 +7,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use headwater_core::state::Now;
-use headwater_remote::{Client, Node, Owner, Standby};
+use headwater_remote::{Client, Node, Owner, Position, Standby};
 use headwater_server::clock::Clock;
 use headwater_server::engine::{Dependencies, Engine, Remote};
 use headwater_storage::{Error, Kind, MemDisk};
@@ -50,6 +50,8 @@ pub(super) struct Process {
     pub(super) is_serving: Cell<bool>,
     pub(super) is_reading: Cell<bool>,
     pub(super) is_writing: Cell<bool>,
+    /// Whether a local file was damaged on purpose.
+    pub(super) has_damage: Cell<bool>,
     has_failed: Cell<bool>,
     owner: OnceCell<Arc<Owner>>,
     term: OnceCell<Rc<Term>>,
@@ -82,6 +84,7 @@ impl Process {
             is_serving: Cell::default(),
             is_reading: Cell::default(),
             is_writing: Cell::default(),
+            has_damage: Cell::default(),
             has_failed: Cell::default(),
             owner: OnceCell::new(),
             term: OnceCell::new(),
@@ -130,7 +133,8 @@ impl Process {
 
     /// Data may be unreadable while the store is away, or after a successor has begun to serve.
     pub(super) fn check_read_error(&self, error: &Error) {
-        if error.kind == Kind::Unavailable {
+        if error.kind == Kind::Unavailable || (error.kind == Kind::Corrupt && self.has_damage.get())
+        {
             return;
         }
         if self.host.is_owner() || self.has_lease() {
@@ -175,12 +179,13 @@ impl Process {
         );
         let (id, store_url) = (self.host.id, "s3://simulated".to_owned());
         let node = Node { id, url: format!("http://node-{id}"), store_url, directory_id: None };
-        let mut standby = Standby::new(client, Arc::new(self.disk.clone()), node)?;
+        let join = || Standby::new(Arc::clone(&client), Arc::new(self.disk.clone()), node.clone());
+        let mut standby = self.start_step(join, !Position::load(&self.disk)?.is_empty())?;
         let mut is_at_start = standby.should_take_over();
         loop {
             if self.suspects.take() || standby.should_take_over() {
                 let began = self.host.elapsed();
-                match unless_unavailable(standby.take_over())? {
+                match self.unless_temporary(standby.take_over())? {
                     Some(Some(owner)) => {
                         self.host.event("take-over: claim won");
                         self.store.after_claim(began, is_at_start);
@@ -192,22 +197,51 @@ impl Process {
             }
             is_at_start = false;
             task::sleep(micros(settings.poll_interval()));
-            unless_unavailable(standby.poll())?;
+            self.unless_temporary(standby.poll())?;
         }
     }
 
     fn open(&self) -> Result<Arc<Engine>, Error> {
         let env = self.env();
-        let disk = loop {
-            match unless_unavailable(self.owner().restore())? {
-                Some(disk) => break disk,
-                None => task::sleep(micros(env.setup.settings.poll_interval())),
-            }
-        };
+        let disk = self.start_step(|| self.owner().restore(), true)?;
         let clock = Box::new(self.host.clone());
         let dependencies = Dependencies { disk, clock, log_id: env.id(), directory_id: env.id() };
         let remote = Remote::Owner(Arc::clone(self.owner()));
         Engine::open_remote(dependencies, remote, env.setup.options.clone()).map_err(|it| it.0)
+    }
+
+    /// Repeats a step of the start for the store's timeout. If it `waits`, it goes on for as long
+    /// as the store is unavailable.
+    fn start_step<T>(&self, step: impl Fn() -> Result<T, Error>, waits: bool) -> Result<T, Error> {
+        let settings = &self.env().setup.settings;
+        let deadline = || self.host.elapsed() + micros(settings.timeout);
+        let mut until = deadline();
+        loop {
+            match step() {
+                Err(error) if waits && error.kind == Kind::Unavailable => until = deadline(),
+                Err(error) if self.is_temporary(&error) && self.host.elapsed() < until => {}
+                result => return result,
+            }
+            self.host.event("node: start step repeated");
+            task::sleep(micros(settings.poll_interval()));
+        }
+    }
+
+    fn unless_temporary<T>(&self, result: Result<T, Error>) -> Result<Option<T>, Error> {
+        match result {
+            Err(error) if self.is_temporary(&error) => Ok(None),
+            result => result.map(Some),
+        }
+    }
+
+    /// A server tries again after any `Corrupt`. Here, one without a cause is a violation.
+    fn is_temporary(&self, error: &Error) -> bool {
+        let has_cause = || self.is_replaced() || !self.env().bucket.lock().lost.is_empty();
+        error.kind == Kind::Unavailable || (error.kind == Kind::Corrupt && has_cause())
+    }
+
+    fn is_replaced(&self) -> bool {
+        self.owner.get().is_some() && !self.host.is_owner()
     }
 
     /// Waits for the beginning of the lease, and then lets clients in.
@@ -282,11 +316,10 @@ impl Process {
             && !self.has_failed.replace(true)
         {
             self.host.log(format_args!("ends: {error}"));
-            let is_replaced = self.owner.get().is_some() && !self.host.is_owner();
             match error.kind {
-                Kind::Fenced => self.host.event("node: fenced"),
+                Kind::Fenced if self.host.is_fenced() => self.host.event("node: fenced"),
                 Kind::Unavailable => {}
-                Kind::Corrupt if is_replaced => {}
+                Kind::Corrupt if self.is_replaced() || self.has_damage.get() => {}
                 _ => self.env().fail(format!("process {} ends: {error}", self.host.id)),
             }
         }
@@ -304,12 +337,8 @@ impl Process {
 
 /// A thread for the store is never busy, and tries again if the store is away.
 fn store_step<T>(result: Result<T, Error>) -> Result<bool, Error> {
-    unless_unavailable(result).map(|_| false)
-}
-
-fn unless_unavailable<T>(result: Result<T, Error>) -> Result<Option<T>, Error> {
     match result {
-        Err(error) if error.kind == Kind::Unavailable => Ok(None),
-        result => result.map(Some),
+        Err(error) if error.kind != Kind::Unavailable => Err(error),
+        _ => Ok(false),
     }
 }

@@ -51,7 +51,7 @@ impl Process {
         if let (Ok(metadata), Some(id), Some(shown)) = (&response, history_id, shows) {
             let mut ledger = ledger.borrow_mut();
             ledger.record.tail(id, sent_at, metadata.tail.0, metadata.closed);
-            self.env().report(ledger.show(term, &shown))?;
+            self.env().report(ledger.show(term, &shown, self.env().now()))?;
         }
         Some(response)
     }

@@ -110,7 +110,7 @@ fn interrupt_twice(seed: u64, requests: [usize; 2]) -> Check<usize> {
 
 /// An idle owner after some use. All machines have the same clocks, since a successor with other
 /// clocks adds that fact to its state.
-fn used_store(setup: Setup, duration: Micros) -> Check<(Nodes, Rc<Process>)> {
+pub(super) fn used_store(setup: Setup, duration: Micros) -> Check<(Nodes, Rc<Process>)> {
     let mut nodes = Nodes::new(Setup { machines: Default::default(), ..setup }, Config::default());
     let owner = nodes.start(0, MemDisk::new());
     nodes.run_until_serving(&owner)?;

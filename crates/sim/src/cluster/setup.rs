@@ -89,4 +89,10 @@ impl Setup {
         setup.focus.narrow(&mut setup);
         setup
     }
+
+    /// Whether earlier moments can be restored, and all wall clocks show the simulated time.
+    pub(super) fn has_history(&self) -> bool {
+        let is_exact = |machine: &Machine| machine.drift == 0 && machine.wall_ahead_hours == 0;
+        !self.settings.delete_after.is_zero() && self.machines.iter().all(is_exact)
+    }
 }

@@ -73,12 +73,14 @@ pub enum Shortcut {
     BlobDeletedUnderReader,
     /// The sweep deletes the blobs of the restored state.
     SweepInheritedBlobs,
-    /// The sweep deletes unknown blobs without checking for a later claim.
+    /// The sweep deletes unknown blobs at once, without checking for a later claim.
     SweepBlobsUnconfirmed,
+    /// The sweep deletes the slots of earlier epochs before their delay has passed.
+    SweepBeforeHorizon,
 }
 
 /// Each shortcut, with the focus in which it does harm most often.
-const SHORTCUTS: [(Shortcut, Focus); 31] = [
+const SHORTCUTS: [(Shortcut, Focus); 32] = [
     (Shortcut::SealDeleted, Focus::Commits),
     (Shortcut::VersionDeleted, Focus::Versions),
     (Shortcut::VersionOverwritten, Focus::Uploads),
@@ -110,6 +112,7 @@ const SHORTCUTS: [(Shortcut, Focus); 31] = [
     (Shortcut::BlobDeletedUnderReader, Focus::Uploads),
     (Shortcut::SweepInheritedBlobs, Focus::Commits),
     (Shortcut::SweepBlobsUnconfirmed, Focus::Sweeps),
+    (Shortcut::SweepBeforeHorizon, Focus::Restores),
 ];
 
 impl Shortcut {

@@ -131,7 +131,8 @@ impl Process {
         let (mut ledger, name) = (self.shared.ledger.borrow_mut(), action.command.stream());
         let (sent_at, has_change) = (ledger.record.moment(), change.is_some());
         let freshness = name.map_or(Ok(()), |name| ledger.check_fresh(term, name));
-        let applied = change.map(|change| ledger.apply(term, lsn, name.cloned(), change));
+        let applied =
+            change.map(|change| ledger.apply(term, lsn, self.env().now(), name.cloned(), change));
         let (mut shows, append) = applied.map_or((None, None), |(it, append)| (Some(it), append));
         if matches!(answer, Answer::Appended { repeated: true, .. }) {
             shows = name.and_then(|name| term.last_change(name));
@@ -178,7 +179,9 @@ impl Process {
         if let (Some(append), Answer::Appended { next, .. }) = (append, answer) {
             ledger.record.acked(append, *next);
         }
-        shows.map_or(Ok(()), |shown| ledger.show(self.term(), &shown)).and(freshness)
+        shows
+            .map_or(Ok(()), |shown| ledger.show(self.term(), &shown, self.env().now()))
+            .and(freshness)
     }
 }
 

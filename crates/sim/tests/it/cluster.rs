@@ -1,21 +1,36 @@
 //! Several nodes on one object store.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 use std::time::Duration;
 
-use headwater_sim::cluster::{self, Config, EVENTS, Ending, Shortcut};
+use headwater_sim::cluster::{self, Config, Damaged, EVENTS, Ending, Shortcut};
 
-/// Each shortcut must do harm within this many seeds of its focus. Most need fewer than five.
+/// Each shortcut must do harm within this many seeds of its focus. Most need fewer than ten.
 const SEEDS_MAX: usize = 500;
 
 /// Where the search begins. A change of the requests may move the harm to later seeds, which only
 /// costs time. `headwater-sim cluster bugs` prints the current ones.
 fn first_seed(shortcut: Shortcut) -> u64 {
     match shortcut {
-        Shortcut::ClaimBeforeSeal => 127,
+        Shortcut::VersionDeleted => 12,
+        Shortcut::LogNameReused => 27,
+        Shortcut::LeaseCheckedEarly | Shortcut::ClockStopsInPause => 21,
+        Shortcut::LeaseFromResponse => 62,
+        Shortcut::LeaseFromLastAttempt => 51,
+        Shortcut::ConfirmReadsTriedSlot => 131,
         Shortcut::ShortWait => 337,
-        Shortcut::WaitFromBeforeSeal => 97,
-        Shortcut::SweepBlobsUnconfirmed => 405,
+        Shortcut::WaitFromBeforeSeal => 717,
+        Shortcut::NoWaitInOwnDirectory => 17,
+        Shortcut::CleanSealBeforeServing => 77,
+        Shortcut::FilesWithoutEpoch | Shortcut::BlobDeletedUnderReader => 34,
+        Shortcut::FileDeletedUnderReader => 18,
+        Shortcut::SweepLaterFiles => 65,
+        Shortcut::SweepInheritedFiles => 48,
+        Shortcut::BlobUploadedAfterCommit => 91,
+        Shortcut::BlobDeletedBeforeCommit => 451,
+        Shortcut::SweepBlobsUnconfirmed => 455,
+        Shortcut::SweepBeforeHorizon => 19,
         _ => 0,
     }
 }
@@ -37,7 +52,7 @@ fn three_nodes_on_a_failing_store_lose_nothing() {
 
 #[test]
 fn a_seed_repeats_its_trace() {
-    for seed in [0, 7, 8] {
+    for seed in [3, 7, 8, 9] {
         let run = |lines| cluster::run(seed, Config { lines, shortcut: None });
         let (plain, traced) = (run(false), run(true));
         assert_eq!((plain.trace, plain.coverage), (traced.trace, traced.coverage), "seed {seed}");
@@ -78,5 +93,63 @@ fn a_wrong_wall_clock_of_a_successor_does_not_change_a_ttl() {
             let is_right = lifetimes.iter().all(|lifetime| allowed.contains(lifetime));
             assert!(is_right, "{ending:?}, {hours} h: {lifetimes:?}");
         }
+    }
+}
+
+/// The seeds of a scenario. `SEEDS=100` runs more of them.
+fn seeds(count: u64) -> Range<u64> {
+    0..std::env::var("SEEDS").map_or(count, |seeds| seeds.parse().unwrap())
+}
+
+#[test]
+fn an_owner_without_heartbeats_keeps_the_store_while_it_commits() {
+    for seed in seeds(2) {
+        assert_eq!(cluster::refuse_heartbeats(seed), Ok(()), "seed {seed}");
+    }
+}
+
+#[test]
+fn an_owner_whose_commits_are_refused_is_replaced() {
+    for seed in seeds(2) {
+        assert_eq!(cluster::refuse_commits(seed), Ok(()), "seed {seed}");
+    }
+}
+
+#[test]
+fn an_owner_in_a_crash_loop_yields_to_a_standby() {
+    for seed in seeds(4) {
+        assert_eq!(cluster::crash_loop(seed, seed % 2 == 1), Ok(()), "seed {seed}");
+    }
+}
+
+#[test]
+fn garbage_is_deleted_although_each_run_is_shorter_than_the_delay() {
+    for seed in seeds(2) {
+        let deleted = cluster::short_runs(seed);
+        assert!(matches!(deleted, Ok(1..)), "seed {seed}: {deleted:?}");
+    }
+}
+
+#[test]
+fn an_owner_uploads_lost_objects_again() {
+    let prefixes =
+        ["", "manifest/", "body/", "log/", "file/", "segment/", "checkpoint/", "blob/", "node/"];
+    for (seed, prefix) in seeds(10).zip(prefixes.into_iter().cycle()) {
+        assert_eq!(cluster::lose_objects(seed, prefix), Ok(()), "seed {seed}, {prefix:?}");
+    }
+}
+
+#[test]
+fn an_old_cache_is_not_used_after_a_bucket_was_rolled_back() {
+    let roll_back = |seed| cluster::roll_back_bucket(seed).map_err(|why| (seed, why)).unwrap();
+    assert!(seeds(3).map(roll_back).sum::<usize>() > 0, "no name was used again");
+}
+
+#[test]
+fn a_flipped_bit_in_a_local_file_does_not_reach_the_store() {
+    for (prefix, expected) in [("file/", Damaged::Repaired), ("segment/", Damaged::Ended)] {
+        let flip = |seed| cluster::flip_local_bit(seed, prefix).map_err(|why| (seed, why)).unwrap();
+        let outcomes: BTreeSet<_> = seeds(4).map(flip).collect();
+        assert!(outcomes.contains(&expected), "{prefix}: {outcomes:?}");
     }
 }

@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use headwater_objects::{Created, Listed, ObjectStore, Result};
-use headwater_remote::layout::{self, FileName, LogName, PAGE_BYTES, Slot, Version, stored_len};
+use headwater_remote::layout::{
+    self, FileName, LogName, PAGE_BYTES, Slot, UnusedBlobs, Version, stored_len,
+};
 use parking_lot::Mutex;
 
 use super::Shortcut;
@@ -59,6 +61,10 @@ impl ObjectStore for ShortcutStore {
                 self.defer(key, Write::Put(body));
                 return Ok(());
             }
+            Some(Shortcut::SweepBlobsUnconfirmed) if key.starts_with(UnusedBlobs::PREFIX) => {
+                let unused = UnusedBlobs::decode(key, &body).expect("an owner has encoded it");
+                return unused.keys().iter().try_for_each(|key| self.host.delete(key, timeout));
+            }
             Some(Shortcut::SweepInheritedBlobs) => {
                 self.memory.lock().uploaded.insert(key.to_owned());
             }
@@ -102,7 +108,7 @@ impl ObjectStore for ShortcutStore {
 
     fn list(&self, prefix: &str, after: &str, timeout: Duration) -> Result<Vec<Listed>> {
         let page = self.host.list(prefix, after, timeout)?;
-        // An owner lists only in its sweep.
+        // An owner lists in its sweep and in its audit.
         if let (Some(shortcut), Some(epoch)) = (self.shortcut, self.host.epoch()) {
             for object in page.iter().filter(|object| self.is_swept_too(shortcut, epoch, object)) {
                 self.host.delete(&object.key, timeout)?;
@@ -139,6 +145,12 @@ impl ShortcutStore {
             (Shortcut::ClaimBeforeSeal, _) => self.send_deferred(timeout)?,
             (Shortcut::VersionDeleted, Created::Now) if version.number > 2 => {
                 self.host.delete(&Version::key(version.number - 2), timeout)?;
+            }
+            (Shortcut::SweepBeforeHorizon, Created::Now) if !is_claim => {
+                let dropped = &named_before - &bucket.lock().named;
+                for key in dropped.iter().filter(|key| key.starts_with(LogName::PREFIX)) {
+                    self.host.delete(key, timeout)?;
+                }
             }
             (Shortcut::LogNameReused, Created::Now) if is_claim => self.inherit_slots(version),
             (Shortcut::EpochNotWon, Created::Exists) if is_claim => {
