@@ -3,21 +3,27 @@
 import contextlib
 import http.client
 import http.server
+import math
 import threading
 
 #: Faults besides a status code.
 CUT, LOSE_RESPONSE, IGNORE_CONDITION = "cut", "lose the response", "ignore the condition"
+DENY = "deny access"
 
 
 class Gateway(http.server.ThreadingHTTPServer):
-    """`fault(method, path)` decides about each request. `None` passes it on."""
+    """`fault(method, path)` decides about each request. `None` passes it on.
+
+    A body above `body_bytes_max` gets 413.
+    """
 
     request_queue_size = 256
     block_on_close = False
+    body_bytes_max = math.inf
 
-    def __init__(self, store_port):
+    def __init__(self, store):
         super().__init__(("127.0.0.1", 0), _Handler)
-        self.store_port, self.port = store_port, self.server_address[1]
+        self.store, self.port = store, self.server_address[1]
         self.requests = []
         self.fail_with(None)
         threading.Thread(target=self.serve_forever, args=[0.05], daemon=True).start()
@@ -44,17 +50,23 @@ class _Handler(http.server.BaseHTTPRequestHandler):
         body = self.rfile.read(length)
         self.server.requests.append((self.command, self.path, self.headers))
         fault = self.server.fault(self.command, self.path) if len(body) == length else CUT
+        if length > self.server.body_bytes_max:
+            fault = 413
         self.close_connection = fault in (CUT, LOSE_RESPONSE)
-        if fault == IGNORE_CONDITION:
-            del self.headers["If-None-Match"]
         if isinstance(fault, int):
             self.respond(fault, [], b"")
+        elif fault == DENY:
+            self.respond(403, [], b"<Error><Code>AccessDenied</Code></Error>")
         elif fault != CUT:
-            store = http.client.HTTPConnection("127.0.0.1", self.server.store_port)
+            store = http.client.HTTPConnection("127.0.0.1", self.server.store.port)
             with contextlib.closing(store):
                 store.request(self.command, self.path, body or None, dict(self.headers))
                 response = store.getresponse()
-                if fault != LOSE_RESPONSE:
+                if fault == IGNORE_CONDITION and response.status == 412:
+                    # The condition is signed, so it cannot be removed from the request.
+                    self.server.store.send("PUT", self.path, body)
+                    self.respond(200, [("ETag", '"replaced"')], b"")
+                elif fault != LOSE_RESPONSE:
                     self.respond(response.status, response.getheaders(), response.read())
 
     def respond(self, status, headers, body):

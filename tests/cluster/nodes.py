@@ -5,6 +5,7 @@ All tests share one store: moto, or the one of `tests/stores/run`. Each test has
 
 import atexit
 import contextlib
+import fcntl
 import functools
 import json
 import os
@@ -25,6 +26,8 @@ from gateway import Gateway  # noqa: E402
 from server import BINARY, Server, eventually  # noqa: E402
 
 GUARD_SECONDS = 120
+USAGE, UNAVAILABLE, DAMAGED, EXCEPT_DAMAGED = 2, 6, 7, 8
+SMALL_FILES = ["--log-file-size", "64KiB", "--replay-max", "64KiB", "--store-window", "1ms"]
 
 
 @functools.cache
@@ -66,6 +69,14 @@ def metric(node, name):
     return next(float(line.split()[-1]) for line in lines if line.startswith(name + " "))
 
 
+def catch_up(node):
+    wait_until("the replica", lambda: metric(node, "headwater_replication_lag_bytes") == 0)
+
+
+def fields(output):
+    return json.loads(output.stdout.splitlines()[-1])
+
+
 def read_all(node, path):
     offset, body = "-1", b""
     while True:
@@ -84,9 +95,10 @@ class StoreTest(unittest.TestCase):
         self.addCleanup(folder.cleanup)
         self.folder = pathlib.Path(folder.name)
         self.url = f"{store().url}/{uuid.uuid4().hex}"
+        self.has_owner = False
 
     def gateway(self):
-        gateway = Gateway(store().port)
+        gateway = Gateway(store())
         self.addCleanup(gateway.close)
         return gateway
 
@@ -98,7 +110,12 @@ class StoreTest(unittest.TestCase):
         return node
 
     def durable(self, name, *flags, **options):
-        return self.serve(name, "--durable-in", self.url, *flags, **options)
+        with open(__file__) as lock:
+            # The probe of a new store sends hundreds of requests. Several at once would time out.
+            if not self.has_owner:
+                fcntl.flock(lock, fcntl.LOCK_EX)
+            self.has_owner = True
+            return self.serve(name, "--durable-in", self.url, *flags, **options)
 
     def replicating(self, name, *flags, **options):
         return self.serve(name, "--replicate", self.url, *flags, **options)
@@ -113,3 +130,17 @@ class StoreTest(unittest.TestCase):
             text=True,
             timeout=GUARD_SECONDS,
         )
+
+    def tool(self, *arguments, code=0, says="", gateway=None):
+        output = self.headwater(*arguments, gateway=gateway)
+        self.assertEqual(output.returncode, code, (arguments, output.stdout[-999:], output.stderr))
+        self.assertIn(says, output.stdout + output.stderr)
+        return output
+
+    def status(self, *flags):
+        return fields(self.tool("cluster", "status", self.url, "--json", *flags))
+
+    def restored(self, source, name):
+        """The data of `demo/a` after a restore."""
+        self.tool("restore", source, name)
+        return read_all(self.serve(name), "/demo/a")

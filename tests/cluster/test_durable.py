@@ -10,7 +10,7 @@ import threading
 import time
 
 from gateway import CUT, IGNORE_CONDITION, LOSE_RESPONSE
-from nodes import GUARD_SECONDS, StoreTest, is_ready, metric, read_all, readiness, wait_until
+from nodes import GUARD_SECONDS, StoreTest, is_ready, metric, pause, read_all, readiness, wait_until
 
 BINARY_TYPE = {"Content-Type": "application/octet-stream"}
 
@@ -170,6 +170,7 @@ class Durable(StoreTest):
         self.assertEqual(node.ask("GET", at_end).body, snapshot)
         ranges = [headers["Range"] for _, path, headers in gateway.requests if "/file/" in path]
         self.assertTrue(ranges and all(ranges), ranges)
+        pause(node)
         on_disk = sum(file.stat().st_size for file in (self.folder / "a").rglob("*"))
         self.assertLess(on_disk, 6 << 20)
 

@@ -5,7 +5,7 @@ import os
 import shutil
 
 from gateway import CUT, IGNORE_CONDITION
-from nodes import ROOT, StoreTest, metric, read_all, wait_until
+from nodes import ROOT, StoreTest, catch_up, metric, read_all, wait_until
 
 GOLDEN = ROOT / "crates/cli/tests/golden/9068ca9"
 INDEX = json.loads((GOLDEN / "index.json").read_text())
@@ -16,10 +16,6 @@ def contents(node):
     paths = [request.split()[1] for request in INDEX["answers"] if request.startswith("GET ")]
     answers = {path: node.ask("GET", path) for path in paths if "/bootstrap" not in path}
     return {path: answer.body for path, answer in answers.items() if answer.status == 200}
-
-
-def catch_up(node):
-    wait_until("the replica", lambda: metric(node, "headwater_replication_lag_bytes") == 0)
 
 
 class Replica(StoreTest):

@@ -478,7 +478,10 @@ class Restart(StandbyTest):
         self.replace(owner, "b")
         gateway.fault = lambda _method, path: CUT if "probe" in path else None
         os.kill(owner.pid, signal.SIGCONT)
-        wait_until("two attempts", lambda: owner.log().count("restarting as a standby") > 1)
+        wait_until("the restart", lambda: "restarting as a standby" in owner.log())
+        before = owner.log().count("store is unavailable")
+        wait_until("two attempts", lambda: owner.log().count("store is unavailable") > before + 1)
+        self.assertFalse(is_ready(owner))
         gateway.fail_with(None)
         wait_until("a standby", lambda: readiness(owner)["status"] == "standby")
 

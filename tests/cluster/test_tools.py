@@ -8,19 +8,26 @@ import threading
 import time
 
 from gateway import CUT
-from nodes import GUARD_SECONDS, ROOT, StoreTest, is_ready, read_all, wait_until
+from nodes import (
+    DAMAGED,
+    EXCEPT_DAMAGED,
+    GUARD_SECONDS,
+    ROOT,
+    SMALL_FILES,
+    UNAVAILABLE,
+    USAGE,
+    StoreTest,
+    fields,
+    is_ready,
+    read_all,
+    wait_until,
+)
 
-USAGE, UNAVAILABLE, DAMAGED, EXCEPT_DAMAGED = 2, 6, 7, 8
-SMALL_FILES = ["--log-file-size", "64KiB", "--replay-max", "64KiB", "--store-window", "1ms"]
 SNAPSHOT = f"/demo/a/snapshot/{0:020}"
 
 
 def noise(length):
     return random.Random(length).randbytes(length)
-
-
-def fields(output):
-    return json.loads(output.stdout.splitlines()[-1])
 
 
 def fail(gateway, keys, fault):
@@ -44,15 +51,6 @@ class ToolsTest(StoreTest):
         gateway.RequestHandlerClass = Handler
         return gateway
 
-    def tool(self, *arguments, code=0, says="", gateway=None):
-        output = self.headwater(*arguments, gateway=gateway)
-        self.assertEqual(output.returncode, code, (arguments, output.stdout[-999:], output.stderr))
-        self.assertIn(says, output.stdout + output.stderr)
-        return output
-
-    def status(self, *flags):
-        return fields(self.tool("cluster", "status", self.url, "--json", *flags))
-
     def fill(self, node, snapshot=b"state"):
         """Creates `demo/a` with several log files of data, and returns the data."""
         self.assertEqual(node.ask("PUT", "/demo/a", b"").status, 201)
@@ -71,11 +69,6 @@ class ToolsTest(StoreTest):
         wait_until("a checkpoint", lambda: "shard" in self.headwater(*manifest).stdout)
         self.assertEqual(node.stop(), 0)
         return data
-
-    def restored(self, source, name):
-        """The data of `demo/a` after a restore."""
-        self.tool("restore", source, name)
-        return read_all(self.serve(name), "/demo/a")
 
     def assert_not_whole(self, name):
         self.assertTrue(
@@ -152,15 +145,17 @@ class Reading(ToolsTest):
         node, gateway = self.durable("a", *SMALL_FILES), self.gateway()
         data, other = self.fill(node), self.serve("other")
         commands = re.findall(r"`headwater (.* URL.*?)`", (ROOT / "docs/recovery.md").read_text())
-        self.assertEqual(len(commands), 5)
-        for command in commands:
+        self.assertEqual(len(commands), 8)
+        for no, command in enumerate(commands):
             server = f"demo --url http://127.0.0.1:{other.port}"
+            if "--at" in command:
+                server += " --as earlier"
             command = command.replace("URL", self.url).replace("NAME", server)
+            command = command.replace("DIR", f"dir{no}").replace("TIME", "1ms")
             self.tool(*command.split(), gateway=gateway)
-        self.tool("cluster", "status", self.url, gateway=gateway)
         self.assertEqual({method for method, _, _ in gateway.requests}, {"GET"})
 
-        self.assertEqual(read_all(other, "/demo/a"), data)
+        self.assertEqual([read_all(other, it) for it in ("/demo/a", "/earlier/a")], [data] * 2)
         self.assertEqual(other.ask("GET", SNAPSHOT).body, b"state")
         (stream,) = json.loads((self.folder / "SAVED/index.json").read_text())
         self.assertEqual((self.folder / "SAVED" / stream["file"]).read_bytes(), data)
@@ -241,14 +236,16 @@ class Faults(ToolsTest):
         saved = (self.folder / "b" / stream["file"]).read_bytes()
         self.assertEqual(saved, data[:start] + data[end:])
 
-    def test_damage_from_before_the_upload_fails_the_restore(self):
+    def test_damage_from_before_the_upload_fails_the_stop_and_the_restore(self):
         node = self.serve("a")
         self.fill(node)
         self.assertEqual(node.stop(), 0)
         (blob,) = (self.folder / "a/blob").iterdir()
         blob.write_bytes(blob.read_bytes().replace(b"state", b"stale"))
-        self.assertEqual(self.replicating("a").stop(), 0)
-        self.tool("restore", self.url, "b", code=DAMAGED, says=blob.name)
+        node = self.replicating("a")
+        self.assertEqual(node.stop(), UNAVAILABLE)
+        self.assertIn(blob.name, node.log())
+        self.assertIn(self.headwater("restore", self.url, "b").returncode, (USAGE, DAMAGED))
         self.assert_not_whole("b")
 
     def test_a_store_that_is_away_or_refuses_is_not_damaged(self):
@@ -356,7 +353,8 @@ class Status(ToolsTest):
         node.ask("PUT", "/demo/a", b"")
         self.assertEqual(self.status()["tail_slots"], first["tail_slots"] + 1)
         node.kill()
-        self.assertEqual(self.status("--takeover-after", "1ms")["owner_state"], "unresponsive")
+        hasty = ("--takeover-after", "1ms")
+        wait_until("two missed beats", lambda: self.status(*hasty)["owner_state"] == "unresponsive")
 
         node.start()
         wait_until("the take-over", lambda: is_ready(node))

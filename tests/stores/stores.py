@@ -47,6 +47,11 @@ class Store:
         """The whole environment for a client process."""
         return {**_environ_without_clouds(), **self.env, "STORE_URL": self.url}
 
+    def send(self, method: str, path: str, body: bytes = b"") -> None:
+        """Puts or deletes the object at `/BUCKET/KEY`. Only for S3."""
+        if (status := _ask_s3(self.port, method, path, body)) not in (200, 204):
+            raise RuntimeError(f"{method} {path}: status {status}")
+
 
 @contextmanager
 def moto() -> Iterator[Store]:
