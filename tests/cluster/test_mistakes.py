@@ -1,0 +1,146 @@
+"""Starts with a wrong flag, URL or directory, and with a store that fails."""
+
+import concurrent.futures
+import contextlib
+import shutil
+
+from gateway import CUT, DENY
+from nodes import (
+    UNAVAILABLE,
+    USAGE,
+    StoreTest,
+    catch_up,
+    is_ready,
+    metric,
+    read_all,
+    wait_until,
+)
+
+SERVE = ("serve", "--listen", "127.0.0.1:0", "--data-dir")
+SHORT_TIMEOUT = ("--store-timeout", "1s")
+FAST_HEARTBEAT = ("--takeover-after", "2s")
+
+
+class FailingStore(StoreTest):
+    def test_a_first_start_ends_if_the_store_refuses_or_limits_sizes(self):
+        refusing, limiting = self.gateway(), self.gateway()
+        refusing.fail_with(DENY)
+        limiting.body_bytes_max = 1 << 20
+        for mode in ["--durable-in", "--replicate"]:
+            for gateway, says in [(refusing, "AccessDenied"), (limiting, "413")]:
+                self.tool(*SERVE, "a", mode, self.url, code=USAGE, says=says, gateway=gateway)
+
+    def test_a_first_start_without_the_store_ends_and_leaves_the_directory_usable(self):
+        gateway = self.gateway()
+        gateway.fail_with(CUT)
+        flags = ("--durable-in", self.url, *SHORT_TIMEOUT)
+        self.tool(*SERVE, "a", *flags, code=UNAVAILABLE, says="object store", gateway=gateway)
+        self.assertTrue(is_ready(self.serve("a")))
+
+    def test_a_later_start_waits_while_the_store_fails_or_refuses(self):
+        gateway = self.gateway()
+        node = self.durable("a", gateway=gateway)
+        self.assertEqual(node.ask("PUT", "/demo/a", b"kept").status, 201)
+        self.assertEqual(node.stop(), 0)
+        gateway.fail_with(DENY)
+        node.flags, node.asked_port = (*node.flags, *SHORT_TIMEOUT), node.port
+
+        def warnings():
+            return node.log().count("the object store is unavailable")
+
+        with concurrent.futures.ThreadPoolExecutor() as pool, contextlib.ExitStack() as stack:
+            stack.callback(gateway.fail_with, None)
+            started = pool.submit(node.start)
+            for fault in [DENY, CUT]:
+                gateway.fail_with(fault)
+                goal = warnings() + 2
+                wait_until("warnings", lambda goal=goal: warnings() >= goal)
+                self.assertFalse(is_ready(node))
+        started.result()
+        wait_until("the start", lambda: is_ready(node))
+        self.assertEqual(read_all(node, "/demo/a"), b"kept")
+
+    def test_a_stop_with_an_incomplete_replica_fails_and_the_next_run_completes_it(self):
+        gateway = self.gateway()
+        node = self.replicating("a", "--store-timeout", "3s", gateway=gateway)
+        catch_up(node)
+        gateway.fail_with(503)
+        self.assertEqual(node.ask("PUT", "/demo/a", b"kept").status, 201)
+        self.assertEqual(node.stop(), UNAVAILABLE)
+        self.assertIn("the replica is incomplete", node.log())
+        self.assertEqual(self.replicating("a").stop(), 0)
+        self.assertEqual(self.restored(self.url, "b"), b"kept")
+
+
+class WrongFlags(StoreTest):
+    def test_a_cache_is_refused_without_its_flag_and_with_another_store(self):
+        owner, standby = (self.durable(name, "--takeover-after", "1h") for name in "ab")
+        self.assertEqual(owner.ask("PUT", "/demo/a", b"kept").status, 201)
+        other = self.serve("other", "--replicate", self.url + "-other")
+        self.assertEqual([node.stop() for node in (standby, owner, other)], [0, 0, 0])
+        for name in "ab":
+            for flags, says in [
+                ((), "--durable-in"),
+                (("--durable-in", self.url + "-empty"), "is empty"),
+                (("--durable-in", self.url + "-other"), "has other data"),
+            ]:
+                self.tool(*SERVE, name, *flags, code=USAGE, says=says)
+        standby.start()
+        self.assertEqual(read_all(standby, "/demo/a"), b"kept")
+
+    def test_a_replica_continues_after_runs_without_its_flag_and_with_another_url(self):
+        node = self.replicating("a")
+        self.assertEqual(node.ask("PUT", "/demo/a", b"").status, 201)
+        self.assertEqual(node.stop(), 0)
+        for flags, warning in [
+            ((), "falls behind without --replicate"),
+            (("--replicate", self.url + "-other"), "has replicated to another URL"),
+        ]:
+            node = self.serve("a", *flags)
+            self.assertIn(warning, node.log())
+            self.assertEqual(node.ask("POST", "/demo/a", b"x").status, 204)
+            self.assertEqual(node.stop(), 0)
+        self.assertEqual(self.replicating("a").stop(), 0)
+        self.assertEqual(self.restored(self.url, "b"), b"xx")
+
+
+class SecondWriter(StoreTest):
+    def original(self):
+        node = self.replicating("a", *FAST_HEARTBEAT)
+        self.assertEqual(node.ask("PUT", "/demo/a", b"one;").status, 201)
+        catch_up(node)
+        return node
+
+    def test_a_restored_or_copied_directory_leaves_the_replica_to_the_running_original(self):
+        original = self.original()
+        self.tool("restore", self.url, "restored")
+        shutil.copytree(original.data, self.folder / "copied")
+        self.tool(*SERVE, "restored", "--replicate", self.url, code=USAGE, says="is replicating")
+
+        # This one cannot find it out at its start.
+        gateway = self.gateway()
+        gateway.fail_with(CUT)
+        copy = self.replicating("copied", *SHORT_TIMEOUT, gateway=gateway)
+        self.assertEqual(copy.ask("POST", "/demo/a", b"wrong;").status, 204)
+        gateway.fail_with(None)
+        wait_until("the refusal", lambda: "replication has stopped" in copy.log())
+        self.assertGreater(metric(copy, "headwater_replication_lag_bytes"), 0)
+
+        self.assertEqual(original.ask("POST", "/demo/a", b"two;").status, 204)
+        self.assertEqual(original.stop(), 0)
+        self.assertEqual(self.restored(self.url, "b"), b"one;two;")
+
+    def test_after_a_crash_only_a_directory_with_the_newest_state_continues(self):
+        original = self.original()
+        self.tool("restore", self.url, "outdated")
+        self.assertEqual(original.ask("POST", "/demo/a", b"two;").status, 204)
+        catch_up(original)
+        original.kill()
+        self.tool(*SERVE, "outdated", "--replicate", self.url, code=USAGE, says="not continue")
+
+        self.tool("restore", self.url, "newest")
+        node = self.replicating("newest")
+        self.assertEqual(node.ask("POST", "/demo/a", b"three;").status, 204)
+        catch_up(node)
+        self.assertIn("checking that the last server of the replica has ended", node.log())
+        self.assertEqual(self.restored(self.url, "b"), b"one;two;three;")
