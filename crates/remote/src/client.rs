@@ -31,6 +31,9 @@ const REFUSAL_PATIENCE: Duration = Duration::from_millis(1_500);
 /// The pauses between the downloads of an object that seems damaged or missing.
 const DAMAGE_PAUSES: [Duration; 2] = [Duration::from_millis(20), Duration::from_millis(200)];
 
+/// Content that differs in each download counts as damaged after this many listings.
+const DAMAGE_LISTINGS_MAX: u32 = 3;
+
 /// A replica stops sending conditions after the store has refused this many in a row.
 const UNSUPPORTED_CONDITIONS_MAX: u64 = 3;
 
@@ -115,8 +118,8 @@ impl Client {
     /// Downloads an object until `decode` accepts it, or its absence.
     ///
     /// # Errors
-    /// `Corrupt` from `decode`, only if the store answers a listing. Otherwise the content may be
-    /// the page of a gateway.
+    /// `Corrupt` from `decode`, only if the content is the same before and after the store has
+    /// answered a listing. Otherwise it may be the page of a gateway.
     pub(crate) fn read<T>(
         &self,
         key: &str,
@@ -124,18 +127,27 @@ impl Client {
         decode: impl Fn(Option<Bytes>) -> Result<T>,
     ) -> Result<T> {
         let class = if range.is_some() { Class::Foreground } else { Class::of(key) };
-        let attempt = move || {
-            decode(self.retry(key, class, |timeout| self.try_get(key, range.clone(), timeout))?)
-        };
-        for pause in DAMAGE_PAUSES {
-            match attempt() {
-                Err(error) if error.kind == Kind::Corrupt => self.note_failure(key, &error),
+        let download =
+            move || self.retry(key, class, |timeout| self.try_get(key, range.clone(), timeout));
+        let (mut pauses, mut before, mut listings) = (DAMAGE_PAUSES.into_iter(), None, 0);
+        loop {
+            let bytes = download()?;
+            let is_final = listings == DAMAGE_LISTINGS_MAX || (listings > 0 && bytes == before);
+            match decode(bytes.clone()) {
+                Err(error) if error.kind == Kind::Corrupt && !is_final => {
+                    self.note_failure(key, &error)
+                }
                 result => return result,
             }
-            self.clock.sleep(pause);
+            before = bytes;
+            if let Some(pause) = pauses.next() {
+                self.clock.sleep(pause);
+            }
+            if pauses.len() == 0 {
+                self.list(&[key, "/"].concat(), "")?;
+                listings += 1;
+            }
         }
-        self.list(&[key, "/"].concat(), "")?;
-        attempt()
     }
 
     /// Like [`Self::read`], for an object that may be absent.

@@ -225,3 +225,20 @@ fn the_page_of_a_gateway_is_no_claim_and_no_damage() {
     owner.renew_lease().unwrap();
     assert!(owner.lease().is_valid() && !watch(&world, &mut standby, Duration::from_secs(1)));
 }
+
+#[test]
+fn wrong_downloads_that_differ_are_no_damage() {
+    use Fault::{Damage, NotFound, Page};
+    for faults in [[Damage, Damage, Page], [Page, Page, NotFound], [NotFound, NotFound, Damage]] {
+        let (world, mut history) = (World::new(), History::new());
+        let (owner, store) = world.owner();
+        history.append(&store, 0, 10).unwrap();
+        world.settle(&owner).unwrap();
+        let mut faults = faults.into_iter();
+        world.inject(move |method, key| {
+            let is_body = method == "get" && key.starts_with("body/");
+            is_body.then(|| faults.next()).flatten()
+        });
+        history.assert_complete(&world.owner().1);
+    }
+}

@@ -1,7 +1,7 @@
 //! Answers that [`headwater_objects::ObjectStore`] forbids, and that must cost only time.
 //!
-//! No client can tell an unbroken series of them from a damaged store. So a process gets at most
-//! two in a row for a key, and one period with a gateway's page, after which all answers are right.
+//! No client can tell an unbroken series of them from a damaged store. So a process gets one
+//! period with a gateway's page, and at most two wrong downloads of a key in a row.
 
 use std::collections::BTreeMap;
 
@@ -13,7 +13,7 @@ use super::task::{MS, Micros, SECOND};
 
 const PAGE: &[u8] = b"<html><body><h1>We will be back soon</h1></body></html>";
 
-/// The most wrong downloads of one key in a row.
+/// The most wrong downloads of one key in a row. A gateway's page counts as one of them.
 const REPEATS_MAX: u32 = 2;
 
 /// A gateway fails this many times less often than a download.
@@ -51,7 +51,7 @@ impl Host {
     pub(super) fn falsify(&self, key: &str, is_range: bool, bytes: Bytes) -> Option<Bytes> {
         let mut state = self.state.lock();
         let repeats = state.wrong_answers.repeats.remove(key).unwrap_or(0);
-        if repeats == REPEATS_MAX || state.wrong_answers.gateway_until.is_some() {
+        if repeats + u32::from(state.wrong_answers.gateway_until.is_some()) >= REPEATS_MAX {
             return Some(bytes);
         }
         // The absence of a version, or of the first bytes of a slot, is how a chain ends.
