@@ -45,12 +45,12 @@ impl ObjectStore for Host {
             self.env.sleep_up_to(self.env.setup.latency);
             return Ok(Some(page));
         }
-        self.request(key, None, timeout, || {
+        let object = self.request(key, None, timeout, || {
             let object = read();
             self.log(format_args!("get {key}: {:?}", object.as_ref().map(Bytes::len)));
-            let object = object.inspect(|_| self.count_download(key))?;
-            self.falsify(key, range.is_some(), object)
-        })
+            object.inspect(|_| self.count_download(key))
+        })?;
+        Ok(object.and_then(|bytes| self.falsify(key, range.is_some(), bytes)))
     }
 
     fn delete(&self, key: &str, timeout: Duration) -> Result<()> {

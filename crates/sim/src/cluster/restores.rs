@@ -42,14 +42,12 @@ pub(super) fn check_random_moment(nodes: &Nodes, rng: &mut Rng) -> Check {
         Err(error) => error.to_string(),
         Ok((view, engine)) => {
             let checked = nodes.shared.ledger.borrow().check_restored(&engine, end_of_ms);
-            match view.check().err().or(view.damage().pop().map(|(_, error)| error)) {
-                Some(error) => error.to_string(),
-                None => {
-                    checked.map_err(|why| why.prefixed(&format!("restore of {end_of_ms}")))?;
-                    count(&host, &status.version, WallTime(time));
-                    return Ok(());
-                }
-            }
+            let damage = view.damage().pop().map(|(_, error)| error);
+            let Some(error) = view.check().err().or(damage) else {
+                count(&host, &status.version, WallTime(time));
+                return checked.map_err(|why| why.prefixed(&format!("restore of {end_of_ms}")));
+            };
+            error.to_string()
         }
     };
     if time >= kept_from {

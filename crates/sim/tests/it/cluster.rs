@@ -98,7 +98,7 @@ fn a_wrong_wall_clock_of_a_successor_does_not_change_a_ttl() {
 
 /// The seeds of a scenario. `SEEDS=100` runs more of them.
 fn seeds(count: u64) -> Range<u64> {
-    0..std::env::var("SEEDS").map_or(count, |seeds| seeds.parse().unwrap())
+    0..std::env::var("SEEDS").map_or(count, |seeds| seeds.parse().expect("a number"))
 }
 
 #[test]
