@@ -135,7 +135,7 @@ impl Client {
             let is_final = listings == DAMAGE_LISTINGS_MAX || (listings > 0 && bytes == before);
             match decode(bytes.clone()) {
                 Err(error) if error.kind == Kind::Corrupt && !is_final => {
-                    self.note_failure(key, &error)
+                    self.note_failure(key, &error);
                 }
                 result => return result,
             }
