@@ -239,7 +239,7 @@ groups:
         annotations:
           summary: "The object store of {{ $labels.instance }} lacks data that the server cannot upload"
           description: >-
-            The store has lost objects, or a local file is damaged. The server's log names them, and
+            The store has lost objects, or a file is damaged or refused. The server's log names them, and
             `headwater verify URL` lists the affected streams. See docs/object-store.md.
 
       - alert: HeadwaterStoreRepaired

@@ -1,5 +1,7 @@
 //! The names of files and directories in a data directory and in a backup.
 
+/// The file that the process which uses a directory has locked.
+pub const LOCK: &str = "LOCK";
 /// The manifest.
 pub const MANIFEST: &str = "MANIFEST";
 /// The next manifest, while it is written.

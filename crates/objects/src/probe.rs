@@ -20,7 +20,7 @@ const RETRY_DELAY: Range<Duration> = Duration::from_millis(100)..Duration::from_
 /// A refusal is final after this time and this many repetitions.
 const REFUSED_MAX: Duration = Duration::from_secs(2);
 const REFUSALS_MIN: usize = 3;
-/// How long a request is repeated while it fails with transient errors. It is repeated at least once.
+/// How long a request is repeated after transient errors. It is repeated at least once.
 const TRANSIENT_MAX: Duration = Duration::from_secs(5);
 
 /// Repeats `attempt` until it succeeds or its failure has lasted.

@@ -12,8 +12,8 @@ pub const PAGE_OBJECTS_MAX: usize = 1_000;
 /// The objects below one prefix of a bucket. Keys are relative to that prefix.
 ///
 /// Writes are atomic, and `get` sees each write that has been answered. Listings may be out of
-/// date. A write that fails may still be applied, also much later. A call times out when it has made
-/// no progress for `timeout`. After a large upload, the response gets additional time.
+/// date. A write that fails may still be applied, also much later. A call times out when it has
+/// made no progress for `timeout`. After a large upload, the response gets additional time.
 pub trait ObjectStore: Send + Sync {
     /// Writes an object unless the key exists (put-if-absent).
     fn create(&self, key: &str, body: Bytes, timeout: Duration) -> Result<Created>;

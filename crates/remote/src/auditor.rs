@@ -22,8 +22,9 @@ pub struct Health {
     pub missing_objects: u64,
     /// The objects and local files that were repaired since the start.
     pub repairs: u64,
-    /// Whether a damaged local file holds up the uploads.
-    pub has_damaged_file: bool,
+    /// Whether uploads fail although the store accepts heartbeats: a local file is damaged, or
+    /// the store refuses it.
+    pub is_blocked: bool,
     /// Whether the store was checked completely since the start, and since the last loss.
     pub(crate) is_audited: bool,
     /// Since when objects are missing.

@@ -114,10 +114,7 @@ impl Cache {
             |block| self.blocks.read((name, block), 0, index(stored_len(BLOCK_BYTES)), Wait::Fine);
         let blocks = part * PART_BLOCKS..(part + 1) * PART_BLOCKS;
         let stored = blocks.map_while(read).collect::<Vec<_>>().concat();
-        let first = part * PART_BLOCKS * BLOCK_PAGES;
-        let file_len = name.decode(self.store_id, first..first + 1, &stored)?.file_len;
-        let end = file_len.min((part + 1) * PART_BYTES).div_ceil(PAGE_BYTES);
-        name.decode(self.store_id, first..end, &stored).map(|_intact| stored)
+        self.is_intact(name, part, &stored).then_some(stored)
     }
 
     /// Evicts all blocks of a file.
@@ -137,12 +134,30 @@ impl Cache {
         }
         parts.dedup();
         let download = |(name, part): &(FileName, u64)| {
-            // A missing part is reported by the read that needs it.
-            let stored = self.client.get(&name.key(*part), Ok)?.unwrap_or_default();
-            self.insert_part(*name, *part, &stored);
+            let key = name.key(*part);
+            let check = |stored: Bytes| {
+                let damaged = || Error::corrupt(&key, 0, "the object is damaged");
+                self.is_intact(*name, *part, &stored).then_some(stored).ok_or_else(damaged)
+            };
+            // A missing or damaged part is reported by the read that needs it.
+            if let Some(stored) =
+                versions::unless_unreadable(self.client.require(&key, None, check))?
+            {
+                self.insert_part(*name, *part, &stored);
+            }
             Ok(())
         };
         parallel::map(&parts, self.client.settings().concurrency.div_ceil(2), download).map(drop)
+    }
+
+    fn is_intact(&self, name: FileName, part: u64, stored: &[u8]) -> bool {
+        let first = part * PART_BLOCKS * BLOCK_PAGES;
+        name.decode(self.store_id, first..first + 1, stored).is_some_and(
+            |Pages { file_len, .. }| {
+                let end = file_len.min((part + 1) * PART_BYTES).div_ceil(PAGE_BYTES);
+                name.decode(self.store_id, first..end, stored).is_some()
+            },
+        )
     }
 
     /// Checked pages of one block.

@@ -29,7 +29,7 @@ const PAUSE: Range<Duration> = Duration::from_millis(10)..Duration::from_millis(
 const REFUSAL_PATIENCE: Duration = Duration::from_millis(1_500);
 
 /// The pauses between the downloads of an object that seems damaged or missing.
-const DAMAGE_PAUSES: [Duration; 2] = [Duration::from_millis(20), Duration::from_millis(200)];
+const DAMAGE_PAUSES: [Duration; 2] = [Duration::from_millis(50), Duration::from_millis(700)];
 
 /// Content that differs in each download counts as damaged after this many listings.
 const DAMAGE_LISTINGS_MAX: u32 = 3;
@@ -144,7 +144,7 @@ impl Client {
                 self.clock.sleep(pause);
             }
             if pauses.len() == 0 {
-                self.list(&[key, "/"].concat(), "")?;
+                self.list(key.split_inclusive('/').next().unwrap_or(key), key)?;
                 listings += 1;
             }
         }

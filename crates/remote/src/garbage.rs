@@ -17,6 +17,9 @@ use crate::parallel;
 /// The approximate number of objects that one step deletes.
 const STEP_OBJECTS: u64 = 256;
 
+/// Beyond this length of the queue, blobs are left to the sweep of the next owner.
+const QUEUE_MAX: usize = 1_000_000;
+
 /// The shortest time after which postponed garbage is checked again.
 const RECHECK_AFTER: Duration = Duration::from_secs(1);
 
@@ -52,7 +55,10 @@ impl GarbageQueue {
     pub(crate) fn schedule(&self, is_needed: impl Fn(&Garbage) -> bool) {
         let due = self.client.now() + self.client.settings().delete_after;
         while let Some(garbage) = self.new.lock().pop_front_if(|garbage| !is_needed(garbage)) {
-            self.queue.lock().push_back((due, garbage));
+            let mut queue = self.queue.lock();
+            if queue.len() < QUEUE_MAX || !matches!(garbage, Garbage::Blob(..)) {
+                queue.push_back((due, garbage));
+            }
         }
     }
 

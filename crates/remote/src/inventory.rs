@@ -109,6 +109,11 @@ impl Inventory {
         self.file_set = Some(Arc::new(file_set));
     }
 
+    /// The position of the first frame in the log file that begins after group `lsn`.
+    pub(crate) fn file_after(&self, lsn: Lsn) -> Option<u64> {
+        self.frames.values().find(|frames| frames.after == lsn).map(|frames| frames.bytes.start)
+    }
+
     /// Adds a file that the store has.
     pub(crate) fn add_stored(&mut self, file: StoredFile) {
         self.queued.remove(&file.name.path());

@@ -45,7 +45,7 @@ mod view;
 
 pub use auditor::Health;
 pub use client::{Client, Operation};
-pub use clock::{BootClock, Clock};
+pub use clock::Clock;
 pub use lease::Lease;
 pub use owner::Owner;
 pub use position::Position;

@@ -125,11 +125,14 @@ impl RemoteLog {
         state.slots().zip(state.written.iter().cloned()).collect()
     }
 
-    /// The slots with the groups after `lsn`, which must not decrease from call to call.
-    pub(crate) fn tail_after(&self, lsn: Lsn) -> TailLog {
+    /// The slots with the groups after `lsn`, which must not decrease from call to call. If a log
+    /// file begins with the next group, `next_file` is the position of that frame.
+    pub(crate) fn tail_after(&self, lsn: Lsn, next_file: Option<u64>) -> TailLog {
         let mut state = self.state.lock();
-        let batch_ends = (1..).zip(&state.written).filter(|(_, slot)| slot.ends_batch);
-        let replaced = batch_ends.take_while(|(_, slot)| slot.batch.last_lsn <= lsn).last();
+        let is_last_replaced = |slot: &SlotContent| {
+            (slot.ends_batch && slot.batch.last_lsn <= lsn) || Some(slot.bytes.end) == next_file
+        };
+        let replaced = (1..).zip(&state.written).filter(|(_, slot)| is_last_replaced(slot)).last();
         let count: usize = replaced.map_or(0, |(count, _)| count);
         state.written.drain(..count);
         state.first += count as u64;

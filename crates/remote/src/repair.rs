@@ -56,7 +56,7 @@ pub(crate) fn slots(
         let mut files = inventory.frames.iter();
         files.find(|(_, frames)| frames.bytes.contains(&slot.bytes.start)).map(|(path, _)| path)
     };
-    let paths = BTreeSet::from_iter(lost.iter().filter_map(path_of));
+    let paths: BTreeSet<_> = lost.iter().filter_map(path_of).collect();
     let frames: Vec<_> = paths.iter().map(|path| inventory.frames[*path].clone()).collect();
     let pinned = disk.pin(paths.into_iter());
     drop(inventory);
@@ -75,7 +75,7 @@ pub(crate) fn slots(
         };
         let threads = client.settings().concurrency.div_ceil(4);
         written +=
-            parallel::map(&Vec::from_iter(in_file), threads, write)?.iter().flatten().count();
+            parallel::map(&in_file.collect::<Vec<_>>(), threads, write)?.iter().flatten().count();
     }
     Ok((lost.len() - written) as u64)
 }

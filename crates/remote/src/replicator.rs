@@ -120,7 +120,7 @@ impl Replicator {
     pub fn health(&self) -> Health {
         let Some(connected) = self.connected.get() else { return Health::default() };
         let mut health = *connected.uploader.health.lock();
-        health.has_damaged_file |= connected.has_damaged_frame.load(Ordering::Relaxed);
+        health.is_blocked |= connected.has_damaged_frame.load(Ordering::Relaxed);
         health
     }
 

@@ -137,7 +137,7 @@ impl<'a> Restore<'a> {
             let time = batch.map_or(WallTime(0), |batch| batch.wall_at(frame.header.time));
             let earlier = began;
             began.get_or_insert(time);
-            // The first batch of a replica may begin in the last stored log file.
+            // In format 1, the first batch of a replica may begin in the last stored log file.
             if first <= self.body.last_lsn {
                 continue;
             }

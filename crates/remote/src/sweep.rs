@@ -1,8 +1,8 @@
 //! The sweep: finds and deletes the objects that earlier owners have left behind.
 //!
-//! Its *horizon* is the newest manifest version that is older than the delay of deletions. No reader
-//! needs an object from before the horizon's epoch, unless the horizon names it. So garbage is
-//! deleted even if no single run lasts as long as the delay.
+//! Its *horizon* is the newest manifest version that is older than the delay of deletions. No
+//! reader needs an object from before the horizon's epoch, unless the horizon names it. So garbage
+//! is deleted even if no single run lasts as long as the delay.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

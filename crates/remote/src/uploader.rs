@@ -1,7 +1,7 @@
 //! Follows the files of the data directory in the store:
 //!
 //! ```text
-//! upload the files ─► wait for the log ─► create the next manifest version ─► audit, delete garbage
+//! upload the files ─► wait for the log ─► create the next version ─► audit ─► delete garbage
 //! ```
 //! Checkpoints and compaction do not wait for this. Until a version names their results, the store
 //! keeps the objects that these replace.
@@ -78,7 +78,7 @@ impl Uploader {
         let (mut work, client) = (self.work.lock(), &*self.claim.client);
         let has_published = match self.publish(&mut work, log, now) {
             Err(damage) if damage.kind == Kind::Corrupt => {
-                self.health.lock().has_damaged_file = true;
+                self.health.lock().is_blocked = true;
                 if !repair::log_file(client, &self.disk, log, &damage.at.path)? {
                     return Err(damage);
                 }
@@ -86,9 +86,11 @@ impl Uploader {
                 self.health.lock().repairs += 1;
                 return Ok(true);
             }
-            published => published?,
+            published => published.inspect_err(|_| {
+                self.health.lock().is_blocked = self.claim.has_recent_heartbeat();
+            })?,
         };
-        self.health.lock().has_damaged_file = false;
+        self.health.lock().is_blocked = false;
         let newest = self.newest.lock().clone().filter(|_| work.next.is_none());
         let Some(newest) = newest.filter(|_| !work.auditor.needs_version) else {
             return Ok(has_published);
@@ -183,7 +185,8 @@ impl Uploader {
         let FileSet { manifest, last_lsn, .. } = &*next.file_set;
         let name = BodyName { epoch: before.epoch, version: before.number + 1 };
         let version = next.version.get_or_init(|| {
-            let tail = vec![next.log.tail_after(*last_lsn)];
+            let next_file = self.disk.inventory.lock().file_after(*last_lsn);
+            let tail = vec![next.log.tail_after(*last_lsn, next_file)];
             let (body, history) = (Some(name), Some(history));
             Version { number: name.version, body, tail, history, ..before.clone() }
         });

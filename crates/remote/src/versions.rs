@@ -112,7 +112,7 @@ pub(crate) fn heartbeat(client: &Client, epoch: u64) -> Result<Option<Heartbeat>
     Ok(unless_unreadable(client.get(&key, |bytes| Heartbeat::decode(&key, &bytes)))?.flatten())
 }
 
-/// `None` for an object that is damaged, that must exist but does not, or that is of a newer format.
+/// `None` for an object that is damaged, missing though required, or of a newer format.
 pub(crate) fn unless_unreadable<T>(result: Result<T>) -> Result<Option<T>> {
     match result {
         Err(error) if matches!(error.kind, Kind::Corrupt | Kind::Format) => Ok(None),

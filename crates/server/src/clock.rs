@@ -2,11 +2,12 @@
 //! clock is set.
 
 use std::collections::VecDeque;
-use std::time::{Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use headwater_core::ids::{Lsn, NodeTime, WallTime};
 use headwater_core::state::{CLOCK_TOLERANCE_MS, ClockStep, Now, Uptime};
 use parking_lot::Mutex;
+use rustix::time::{ClockId, clock_gettime};
 
 /// The source of time. Production uses [`SystemClock`], the simulator its own clock.
 pub trait Clock: Send + Sync {
@@ -53,8 +54,7 @@ impl SystemClock {
 
 impl Clock for SystemClock {
     fn wall(&self) -> WallTime {
-        let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        WallTime(u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
+        wall_ms()
     }
 
     fn monotonic_ms(&self) -> u64 {
@@ -67,6 +67,29 @@ impl Clock for SystemClock {
         let (seconds, hundredths): (u64, u64) = (seconds.parse().ok()?, hundredths.parse().ok()?);
         Some(Uptime { boot: self.boot?, ms: seconds.checked_mul(1_000)? + hundredths * 10 })
     }
+}
+
+/// The clock for an object store: `CLOCK_BOOTTIME`. An `Instant` stands still during a suspend, and
+/// would extend a lease.
+pub(crate) struct BootClock;
+
+impl headwater_remote::Clock for BootClock {
+    fn now(&self) -> Duration {
+        clock_gettime(ClockId::Boottime).try_into().expect("the time since boot is not negative")
+    }
+
+    fn wall_time(&self) -> WallTime {
+        wall_ms()
+    }
+
+    fn sleep(&self, duration: Duration) {
+        std::thread::sleep(duration);
+    }
+}
+
+fn wall_ms() -> WallTime {
+    let since = wall_time().duration_since(UNIX_EPOCH).unwrap_or_default();
+    WallTime(u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
 }
 
 /// The wall clock at full resolution, for times that other machines see. The data directory has

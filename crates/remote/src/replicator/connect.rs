@@ -103,7 +103,9 @@ impl Connector {
         let key = Version::key(version.number);
         let lost = || Error::unavailable(&key, "another request has written this version");
         let claim = Claim::make(client, node, version)?.ok_or_else(lost)?;
-        body.into_iter().for_each(|body| reuse_files(disk, body));
+        if let Some(body) = body {
+            reuse_files(disk, body);
+        }
         Ok(Some(claim))
     }
 

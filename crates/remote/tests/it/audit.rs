@@ -139,3 +139,17 @@ fn a_writer_is_fenced_if_another_has_begun_a_store_after_the_loss() {
     assert_eq!(old.upload(world.moment()).unwrap_err().kind, Kind::Fenced);
     assert!(*world.memory.objects() == objects);
 }
+
+#[test]
+fn a_replica_is_repaired_after_a_batch_whose_first_log_file_is_compacted() {
+    let (world, mut history) = (World::new(), History::new());
+    let (replicator, store) = world.replicate(&MemDisk::new()).unwrap();
+    (0..20).for_each(|_| history.append(&store, 0, 1_000).unwrap());
+    world.catch_up(&replicator).unwrap();
+    history.compact(&store);
+    world.catch_up(&replicator).unwrap();
+    assert!(world.keys("file/").is_empty());
+    lose(&world, "");
+    replicator.release(world.moment()).unwrap();
+    history.assert_complete(&world.view().unwrap());
+}

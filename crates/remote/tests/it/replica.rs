@@ -240,7 +240,7 @@ fn damage_without_a_copy_is_not_uploaded_and_shows_as_lag() {
 
         assert_eq!(world.catch_up(&replicator).unwrap_err().kind, Kind::Corrupt, "{dir}");
         while replicator.collect_garbage(world.moment()).unwrap() {}
-        assert!(replicator.lag().bytes > 0 && replicator.health().has_damaged_file, "{dir}");
+        assert!(replicator.lag().bytes > 0 && replicator.health().is_blocked, "{dir}");
         assert!(replicator.release(world.moment()).is_err(), "{dir}");
         assert_eq!(history.check(&world.view().unwrap()).unwrap(), stored, "{dir}");
     }
@@ -262,7 +262,7 @@ fn garbage_is_deleted_after_its_delay_although_each_run_is_shorter() {
         history.compact(&store);
         world.catch_up(&replicator).unwrap();
         let is_new = |key: &String| !before.contains(key) && !key.starts_with("manifest/");
-        created.push(Vec::from_iter(world.keys("").into_iter().filter(is_new)));
+        created.push(world.keys("").into_iter().filter(is_new).collect::<Vec<_>>());
 
         let left =
             |run: usize| created[run].iter().filter(|key| !world.keys(key).is_empty()).count();

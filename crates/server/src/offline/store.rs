@@ -7,13 +7,14 @@ use std::sync::Arc;
 use headwater_core::ids::BlobId;
 use headwater_format::names::DIRS;
 use headwater_remote::layout::FileName;
-use headwater_remote::{BootClock, Client, Settings, Status, StoreView};
+use headwater_remote::{Client, Settings, Status, StoreView};
 use headwater_storage::{Disk, Error, Kind};
 use headwater_tools::{Finding, Part, Verdict};
 use parking_lot::Mutex;
 
 use super::catalog::FINDINGS_MAX;
 use super::{Report, StoreAddress, snapshots};
+use crate::clock::BootClock;
 
 /// The content of a store at one time.
 pub(super) struct OpenStore {

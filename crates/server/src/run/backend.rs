@@ -6,13 +6,13 @@ use std::time::{Duration, Instant};
 
 use headwater_format::disk::MemDisk;
 use headwater_format::names::STORE_POSITION;
-use headwater_remote::{BootClock, Client, Node, Position, Replicator, Settings};
+use headwater_remote::{Client, Node, Position, Replicator, Settings};
 use headwater_storage::{Disk, Kind, Options, OsDisk, Recovery};
 
 use super::error::{RunError, stop_the_process};
 use super::store::{Store, directory_id};
 use super::store_tasks::StoreTasks;
-use crate::clock::{Clock, SystemClock};
+use crate::clock::{BootClock, Clock, SystemClock};
 use crate::config::Config;
 use crate::descriptors::DescriptorLimits;
 use crate::engine::{Dependencies, Engine, Remote};
@@ -79,8 +79,8 @@ impl Starter {
             Some(_) => config.store.cache_bytes.min(disk.capacity().unwrap_or(u64::MAX) / 2),
             None => u64::MAX,
         };
-        let (log_id, directory_id) = (random::id(), random::id());
-        let dependencies = Dependencies { disk: Arc::clone(&disk), clock, log_id, directory_id };
+        let (local, log_id, directory_id) = (Arc::clone(&disk), random::id(), random::id());
+        let dependencies = Dependencies { disk, clock, log_id, directory_id };
         let defaults = Options::default();
         let options = Options {
             log_file_bytes: config.log_file_bytes,
@@ -92,7 +92,7 @@ impl Starter {
             ..defaults
         };
         let engine = match &store_tasks {
-            None => Engine::open(dependencies, options).inspect(|it| leave_replica(&*disk, it)),
+            None => Engine::open(dependencies, options).inspect(|it| leave_replica(&*local, it)),
             Some(tasks) => Engine::open_remote(dependencies, tasks.remote().clone(), options),
         };
         let engine = engine.map_err(RunError::Open)?;

@@ -4,10 +4,10 @@ use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use headwater_format::names::STORE_CACHE;
+use headwater_format::names::{LOCK, STORE_CACHE};
 use headwater_objects::StoreUrl;
 use headwater_remote::layout::Mode;
-use headwater_remote::{BootClock, Client, Owner, Settings, Standby};
+use headwater_remote::{Client, Owner, Settings, Standby};
 use headwater_storage::{Disk, Error, Kind, is_data_directory};
 use tokio::sync::watch;
 
@@ -16,6 +16,7 @@ use super::error::{RunError, stop_the_process};
 use super::restart;
 use super::store::Store;
 use super::store_tasks::StoreTasks;
+use crate::clock::BootClock;
 use crate::cluster::{Claim, Cluster, Role};
 use crate::engine::{OpenError, Remote};
 use crate::node_url::NodeUrl;
@@ -60,7 +61,7 @@ impl Candidate {
             )));
         }
         let cache = config.data_dir.join(STORE_CACHE);
-        let is_new = !cache.exists();
+        let is_new = !cache.join(LOCK).exists();
         let local = starter.watched(lock(&cache, false)?);
         let free_bytes = FREE_BYTES.min(local.capacity().unwrap_or(u64::MAX) / FREE_SHARE);
         let free_bytes_min = free_bytes.saturating_add(config.disk_reserve.unwrap_or(0));
@@ -75,8 +76,8 @@ impl Candidate {
             Ok(standby.map_err(RunError::store(url))?.map(|standby| (client, standby)))
         });
         if joined.is_err() && is_new {
-            // The directory has not been a cache, so it may be used in any mode.
-            drop(std::fs::remove_dir_all(&cache));
+            // With an empty cache, the directory may still be used in any mode.
+            drop(local.remove(LOCK));
         }
         let url = url.clone();
         Ok(joined?.map(|(client, standby)| Self {

@@ -212,7 +212,7 @@ impl Shared {
                 tracing::error!(%error, "replication has stopped; the server goes on without it");
             }
             (_, Kind::Corrupt) => {
-                tracing::error!(task, %error, "damaged data holds up the replica, and is not copied");
+                tracing::error!(task, %error, "damaged data holds up the replica");
             }
             _ => tracing::warn!(task, %error, cause, "an object store task will be retried"),
         }

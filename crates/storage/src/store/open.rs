@@ -218,6 +218,7 @@ fn refuse_others(disk: &dyn Disk) -> Result<()> {
     let names = disk.list("").map_err(|e| Error::io("", "listing the directory", e))?;
     let has = |names: &[String], wanted| names.iter().any(|name| name == wanted);
     if let Ok(cache) = disk.list(names::STORE_CACHE)
+        && !cache.is_empty()
         && (has(&cache, names::STORE_POSITION) || !has(&names, names::MANIFEST))
     {
         let detail = "this is the cache of an object store: start the server with --durable-in, or \

@@ -8,7 +8,7 @@ use super::file_system::FileSystem;
 use crate::error::{Error, FileLocation, Kind, Result, is_full};
 
 /// The name of the lock file.
-pub(super) const NAME: &str = "LOCK";
+pub(super) const NAME: &str = crate::names::LOCK;
 
 /// Locked files. The operating system releases the locks when the process ends for any reason.
 pub(super) type Lock = Vec<File>;

@@ -46,9 +46,9 @@ pub(super) fn families(app: &App) -> [Family; 10] {
         Family::gauge(
             "headwater_store_upload_blocked",
             None,
-            "1 while a damaged local file holds up the uploads.",
+            "1 while a file cannot be uploaded, because it is damaged or refused.",
         )
-        .each(health.map(|health| one(level(health.has_damaged_file.into())))),
+        .each(health.map(|health| one(level(health.is_blocked.into())))),
         Family::counter(
             "headwater_store_repairs",
             None,
