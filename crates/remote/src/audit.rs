@@ -7,9 +7,11 @@ use std::ops::Bound;
 use headwater_core::ids::BlobId;
 use headwater_format::error::{Kind, Result};
 use headwater_objects::PAGE_OBJECTS_MAX;
+use parking_lot::Mutex;
 
 use crate::client::Client;
 use crate::disk::TieredDisk;
+use crate::health::Health;
 use crate::layout::{FileName, PART_BYTES, Slot, StoredFile, stored_len};
 use crate::log::{RemoteLog, SlotContent};
 use crate::upload::FileUploads;
@@ -36,6 +38,7 @@ pub(crate) struct Subject<'a> {
     pub(crate) disk: &'a TieredDisk,
     pub(crate) uploads: &'a FileUploads,
     pub(crate) log: &'a RemoteLog,
+    pub(crate) health: &'a Mutex<Health>,
 }
 
 /// An object that the store must have.
@@ -82,7 +85,13 @@ impl Audit {
 
         let is_suspect = |it: &&Expected| !page.get(&it.key).is_some_and(|len| it.has_len(*len));
         let suspects: Vec<_> = covered.iter().copied().filter(is_suspect).collect();
-        let (lost, repaired) = repair_lost(subject, &suspects)?;
+        let lost = confirm_loss(subject, &suspects)?;
+        if !lost.is_empty() {
+            let missing = self.lost - self.repaired + lost.len() as u64;
+            subject.health.lock().note_missing(missing, subject.client.now());
+        }
+        let (lost, repaired) = (lost.len() as u64, upload_again(subject, &lost)?);
+        subject.health.lock().repairs += repaired;
         let mut later_parts = Vec::new();
         for it in &covered {
             if let (None, Object::Part(name, _)) = (it.len, &it.object)
@@ -141,24 +150,27 @@ fn parts(StoredFile { name, len }: StoredFile) -> impl Iterator<Item = Expected>
     })
 }
 
-/// Uploads those of `suspects` again that are lost. Returns their number, and that of the uploads.
-fn repair_lost(subject: Subject<'_>, suspects: &[&Expected]) -> Result<(u64, u64)> {
-    let Subject { client, disk, uploads, log } = subject;
-    let threads = client.settings().concurrency.div_ceil(4);
-    // The listing may be late.
-    let is_lost = |it: &&Expected| {
+/// Those of `suspects` that are lost. The listing may have been late.
+fn confirm_loss<'a>(subject: Subject<'_>, suspects: &[&'a Expected]) -> Result<Vec<&'a Expected>> {
+    let lost = parallel::map(suspects, threads(subject.client), |it| {
         let is_intact = |bytes: bytes::Bytes| Ok(it.has_len(bytes.len() as u64));
-        Ok(it.is_in_use(subject) && client.get(&it.key, is_intact)? != Some(true))
-    };
-    let verdicts = parallel::map(suspects, threads, is_lost)?;
+        let is_lost =
+            it.is_in_use(subject) && subject.client.get(&it.key, is_intact)? != Some(true);
+        Ok(is_lost.then_some(*it))
+    })?;
+    Ok(lost.into_iter().flatten().collect())
+}
+
+/// Returns the number of the `lost` objects that it could upload.
+fn upload_again(subject: Subject<'_>, lost: &[&Expected]) -> Result<u64> {
+    let Subject { client, disk, uploads, log, .. } = subject;
     let (mut slots, mut files) = (Vec::new(), BTreeMap::<_, Vec<_>>::new());
-    for (it, _) in suspects.iter().zip(verdicts).filter(|(_, is_lost)| *is_lost) {
+    for it in lost {
         match &it.object {
             Object::Slot(number, slot) => slots.push((*number, slot.clone())),
             Object::Part(name, part) => files.entry(*name).or_default().push(*part),
         }
     }
-    let lost = (slots.len() + files.values().map(Vec::len).sum::<usize>()) as u64;
     let upload = |(name, parts): &(FileName, Vec<u64>)| match uploads.upload_again(*name, parts) {
         Err(error) if error.kind != Kind::Unavailable => {
             tracing::error!(key = name.key(parts[0]), %error, "cannot upload a lost object again");
@@ -167,6 +179,11 @@ fn repair_lost(subject: Subject<'_>, suspects: &[&Expected]) -> Result<(u64, u64
         uploaded => uploaded.map(|()| 0),
     };
     let unrepaired = repair::slots(client, disk, log, &slots)?
-        + parallel::map(&Vec::from_iter(files), threads, upload)?.iter().sum::<u64>();
-    Ok((lost, lost - unrepaired))
+        + parallel::map(&Vec::from_iter(files), threads(client), upload)?.iter().sum::<u64>();
+    Ok(lost.len() as u64 - unrepaired)
+}
+
+/// Each thread has a whole object in memory.
+fn threads(client: &Client) -> usize {
+    client.settings().concurrency.div_ceil(4)
 }

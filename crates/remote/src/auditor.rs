@@ -1,9 +1,8 @@
-//! Schedules the audits of one epoch, and keeps their results.
+//! Schedules the audits of one epoch, and checks the newest manifest version in between.
 
 use std::time::Duration;
 
 use headwater_format::error::{Error, Result};
-use parking_lot::Mutex;
 
 use crate::audit::{Audit, Subject};
 use crate::client::Client;
@@ -14,22 +13,6 @@ use crate::versions;
 /// listed. Stores bill a page like a write.
 const PAUSE_INTERVALS_MIN: u32 = 15;
 const PAUSE_INTERVALS_A_PAGE: u32 = 3;
-
-/// What a node has found out about its objects and files.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub struct Health {
-    /// The objects that the store has lost, and that are not uploaded again yet.
-    pub missing_objects: u64,
-    /// The objects and local files that were repaired since the start.
-    pub repairs: u64,
-    /// Whether uploads fail although the store accepts heartbeats: a local file is damaged, or
-    /// the store refuses it.
-    pub is_blocked: bool,
-    /// Whether the store was checked completely since the start, and since the last loss.
-    pub(crate) is_audited: bool,
-    /// Since when objects are missing.
-    pub(crate) missing_since: Option<Duration>,
-}
 
 /// The schedule.
 #[derive(Default)]
@@ -51,19 +34,13 @@ impl Auditor {
     ///
     /// # Errors
     /// `Fenced` if another node has claimed the store after a loss.
-    pub(crate) fn step(
-        &mut self,
-        subject: Subject<'_>,
-        newest: &Version,
-        health: &Mutex<Health>,
-    ) -> Result<bool> {
-        let client = subject.client;
+    pub(crate) fn step(&mut self, subject: Subject<'_>, newest: &Version) -> Result<bool> {
+        let Subject { client, health, .. } = subject;
         let (now, interval) = (client.now(), client.settings().heartbeat_interval());
         let begins = self.audit.is_none() && now >= self.audit_due;
         if now >= self.version_due || begins {
             if !versions::is_stored(client, newest)? || (begins && !has_body(client, newest)?) {
                 health.lock().note_missing(1, now);
-                health.lock().is_audited = false;
                 refuse_other_owner(client, newest)?;
                 let key = Version::key(newest.number);
                 tracing::error!(key, "the object store has lost its manifest; uploading it again");
@@ -76,15 +53,8 @@ impl Auditor {
             self.audit = Some(Audit::new(subject));
         }
         let Some(audit) = &mut self.audit else { return Ok(false) };
-        let repaired_before = audit.repaired;
-        let goes_on = audit.step(subject)?;
-        let (missing, mut health) = (audit.lost - audit.repaired, health.lock());
-        health.repairs += audit.repaired - repaired_before;
-        if audit.lost > 0 {
-            health.is_audited = false;
-            health.note_missing(missing, now);
-        }
-        if !goes_on {
+        if !audit.step(subject)? {
+            let (missing, mut health) = (audit.lost - audit.repaired, health.lock());
             if audit.lost > 0 {
                 let (lost, uploaded_again) = (audit.lost, audit.repaired);
                 tracing::error!(lost, uploaded_again, "the object store has lost objects");
@@ -95,13 +65,6 @@ impl Auditor {
             (self.audit, self.audit_due) = (None, client.now() + interval * pause);
         }
         Ok(true)
-    }
-}
-
-impl Health {
-    fn note_missing(&mut self, objects: u64, now: Duration) {
-        self.missing_objects = self.missing_objects.max(objects);
-        self.missing_since.get_or_insert(now);
     }
 }
 

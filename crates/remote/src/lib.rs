@@ -23,6 +23,7 @@ mod client;
 mod clock;
 mod disk;
 mod garbage;
+mod health;
 mod inventory;
 pub mod layout;
 mod lease;
@@ -43,9 +44,9 @@ mod uploader;
 mod versions;
 mod view;
 
-pub use auditor::Health;
 pub use client::{Client, Operation};
 pub use clock::Clock;
+pub use health::Health;
 pub use lease::Lease;
 pub use owner::Owner;
 pub use position::Position;

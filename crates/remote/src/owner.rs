@@ -13,12 +13,12 @@ use headwater_format::log_file::FileNo;
 use headwater_format::manifest::{IndexedFile, Manifest};
 use headwater_storage::Mirror;
 
-use crate::auditor::Health;
 use crate::cache::Cache;
 use crate::claim::{Claim, Progress};
 use crate::client::Client;
 use crate::clock::millis;
 use crate::disk::TieredDisk;
+use crate::health::Health;
 use crate::layout::{
     BLOCK_BYTES, Batch, Body, FileName, Heartbeat, Lag, LogName, Mode, Slot, StoredFile, index,
 };

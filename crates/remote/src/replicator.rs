@@ -23,11 +23,11 @@ use parking_lot::Mutex;
 
 use self::connect::Connector;
 use self::shipper::Shipper;
-use crate::auditor::Health;
 use crate::claim::{Claim, Progress};
 use crate::client::Client;
 use crate::clock::millis;
 use crate::disk::TieredDisk;
+use crate::health::Health;
 use crate::layout::Lag;
 use crate::position::Position;
 use crate::settings::Node;

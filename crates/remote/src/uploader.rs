@@ -13,11 +13,12 @@ use headwater_format::error::{Error, Kind, Result};
 use parking_lot::Mutex;
 
 use crate::audit::Subject;
-use crate::auditor::{Auditor, Health};
+use crate::auditor::Auditor;
 use crate::claim::Claim;
 use crate::clock::millis;
 use crate::disk::TieredDisk;
 use crate::garbage::{self, Garbage};
+use crate::health::Health;
 use crate::inventory::FileSet;
 use crate::layout::{Body, BodyName, History, Mode, StoredFile, Version};
 use crate::log::{LogEnd, RemoteLog};
@@ -95,8 +96,9 @@ impl Uploader {
         let Some(newest) = newest.filter(|_| !work.auditor.needs_version) else {
             return Ok(has_published);
         };
-        let subject = Subject { client, disk: &self.disk, uploads: &self.files, log: &newest.log };
-        Ok(work.auditor.step(subject, newest.version(), &self.health)? || has_published)
+        let Self { disk, files: uploads, health, .. } = self;
+        let subject = Subject { client, disk, uploads, log: &newest.log, health };
+        Ok(work.auditor.step(subject, newest.version())? || has_published)
     }
 
     /// Lets the next uploads check the whole store.

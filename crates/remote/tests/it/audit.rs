@@ -5,7 +5,7 @@ use std::time::Duration;
 use headwater_remote::{Clock, Settings};
 use headwater_storage::{Kind, MemDisk, Store};
 
-use crate::support::{History, STREAMS, World, settings};
+use crate::support::{AWAY, History, STREAMS, World, settings};
 
 /// Everything, and each kind of object.
 const LOSSES: [&str; 8] =
@@ -152,4 +152,16 @@ fn a_replica_is_repaired_after_a_batch_whose_first_log_file_is_compacted() {
     lose(&world, "");
     replicator.release(world.moment()).unwrap();
     history.assert_complete(&world.view().unwrap());
+}
+
+#[test]
+fn a_loss_is_reported_while_its_repair_fails() {
+    let (world, mut history) = (World::new(), History::new());
+    let (replicator, store) = world.replicate(&MemDisk::new()).unwrap();
+    fill(&mut history, &store, || world.catch_up(&replicator).unwrap());
+    lose(&world, "blob/");
+    world.inject(|method, key| (method == "put" && key.starts_with("blob/")).then_some(AWAY));
+    world.sleep(AUDIT_PAUSE);
+    assert_eq!(world.catch_up(&replicator).unwrap_err().kind, Kind::Unavailable);
+    assert!(replicator.lag().bytes > 0 && replicator.health().missing_objects == 1);
 }
