@@ -91,7 +91,7 @@ impl TieredDisk {
         }
     }
 
-    /// Removes the held blobs that are uploaded. If the store is away, it removes all of them, and
+    /// Removes the held files that are uploaded. If the store is away, it removes all of them, and
     /// no further ones are held.
     pub(crate) fn release_held(&self, is_store_away: bool) {
         let next = (!is_store_away).then(UploadQueue::default);

@@ -15,9 +15,9 @@ use headwater_format::{checkpoint, segment};
 use crate::layout::{FileName, StoredFile};
 use crate::log::LogEnd;
 
-/// The most bytes and the most blobs that stay on the disk only for their upload.
-const HELD_BYTES_MAX: u64 = 64 << 20;
-const HELD_BLOBS_MAX: usize = 10_000;
+/// The most bytes and the most files that stay on the disk only for their upload.
+const HELD_BYTES_MAX: u64 = 256 << 20;
+const HELD_FILES_MAX: usize = 10_000;
 
 /// Maps with a text as their key are by the path in the data directory.
 #[derive(Default)]
@@ -29,8 +29,10 @@ pub(crate) struct Inventory {
     /// The files for the next manifest version. `None` until the data directory is open.
     pub(crate) file_set: Option<Arc<FileSet>>,
     pub(crate) queued: UploadQueue,
-    /// Queued blobs that the data directory has removed. They stay until their upload, so that each
-    /// moment can be restored. `None` while the store is away.
+    /// The end of the frames that a replica has, as [`LogEnd::bytes`] counts.
+    pub(crate) shipped: u64,
+    /// Blobs and log files that the data directory has removed before their batch. They stay until
+    /// then, so that each moment can be restored. `None` for an owner, and while the store is away.
     pub(crate) held: Option<UploadQueue>,
     /// The files in the store, except for blobs.
     pub(crate) stored: BTreeMap<String, StoredFile>,
@@ -147,12 +149,14 @@ impl Inventory {
         }
     }
 
-    /// Holds a queued blob instead of its removal, if the limits allow that.
+    /// Holds a file for the next batch instead of its removal, if the limits allow that. Blobs of
+    /// earlier runs are queued without a length, and may be incomplete.
     pub(crate) fn hold(&mut self, path: &str) -> bool {
-        let (Some(held), Some(&len)) = (&mut self.held, self.queued.lens.get(path)) else {
-            return false;
-        };
-        let fits = held.bytes + len <= HELD_BYTES_MAX && held.lens.len() < HELD_BLOBS_MAX;
+        let frames = self.frames.get(path).map(|frames| &frames.bytes);
+        let unsent = frames.filter(|it| it.end > self.shipped).map(|it| it.end - it.start);
+        let len = unsent.or(self.queued.lens.get(path).copied()).filter(|len| *len > 0);
+        let (Some(held), Some(len)) = (&mut self.held, len) else { return false };
+        let fits = held.bytes + len <= HELD_BYTES_MAX && held.lens.len() < HELD_FILES_MAX;
         if fits {
             held.insert(path.to_owned(), len);
         }

@@ -76,6 +76,7 @@ impl Replicator {
             names => names.map_err(|e| Error::io(blob::DIR, "listing blobs", e))?,
         };
         let disk = Arc::new(TieredDisk::new(&client, local, None));
+        disk.release_held(false);
         for id in blobs.iter().filter_map(|name| blob::parse_name(name)) {
             let mut inventory = disk.inventory.lock();
             inventory.queued.insert(blob::path(id), 0);

@@ -92,6 +92,7 @@ impl Shipper {
             self.ship_file(&mut progress, &path, &frames, end, batch)?;
         }
         self.log().end_batch(end);
+        self.disk.inventory.lock().shipped = end.bytes;
         Ok(())
     }
 

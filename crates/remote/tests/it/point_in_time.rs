@@ -6,7 +6,7 @@ use std::time::Duration;
 use headwater_core::ids::{Lsn, WallTime};
 use headwater_core::lifetime::rfc3339;
 use headwater_remote::{Clock, Owner, Replicator, Settings, Status, StoreView};
-use headwater_storage::{Kind, MemDisk, Result, Store};
+use headwater_storage::{Disk, Kind, MemDisk, Result, Store};
 
 use crate::support::{AWAY, History, Random, World, for_seeds, settings};
 
@@ -162,4 +162,18 @@ fn a_time_outside_the_range_gets_an_error_with_the_range() {
             );
         }
     }
+}
+
+#[test]
+fn a_replica_has_the_moments_of_log_files_that_are_compacted_within_one_batch() {
+    let mut timeline = Timeline::new(3);
+    let (server, store) = timeline.start(true);
+    timeline.settle(&server).unwrap();
+    (0..60).for_each(|_| timeline.change(&store));
+    timeline.history.compact(&store);
+    timeline.settle(&server).unwrap();
+    for (time, _) in &timeline.commits {
+        timeline.check(*time).unwrap();
+    }
+    assert!(timeline.disk.open("log/0000000001.log").is_err());
 }
