@@ -8,7 +8,8 @@ import re
 import threading
 import time
 
-from nodes import USAGE, StoreTest, catch_up, is_ready, read_all, wait_until
+from gateway import DENY
+from nodes import SMALL_FILES, USAGE, StoreTest, catch_up, is_ready, read_all, wait_until
 from workload import AUTH, Writer, now_ms
 
 EPOCH = datetime.datetime.fromtimestamp(0, datetime.timezone.utc)
@@ -126,6 +127,45 @@ class RandomMoments(StoreTest):
             self.settle(owner)
         self.check_restores()
 
+    def test_replica_restores_have_what_was_acknowledged_across_crashes_and_outages(self):
+        gateway = self.gateway()
+        times = ("--store-window", "100ms", "--store-timeout", "25s")
+        node = self.replicating("0", *FLAGS, *times, gateway=gateway)
+        catch_up(node)
+        self.start_writers(node)
+
+        def stop(_more):
+            self.assertEqual(node.stop(), 0, node.log()[-2000:])
+
+        def kill(_more):
+            began.append(now_ms())
+            node.kill()
+
+        def outage(more):
+            began.append(now_ms())
+            failures = node.log().count("log_shipping")
+            gateway.fail_with(DENY)
+            wait_until("a failed batch", lambda: node.log().count("log_shipping") > failures)
+            more()
+            gateway.fail_with(None)
+
+        def move(more):
+            stop(more)
+
+        for no, fault in enumerate(self.random.sample([stop, stop, kill, kill, outage, move], 6)):
+            began = []
+            print(f"{rfc3339(now_ms())}: writes until {fault.__name__}")
+            self.write_until(node, fault)
+            if fault is move:
+                node.data = str(self.folder / f"moved-{no}")
+                self.tool("restore", self.url, node.data)
+            if not node.is_running():
+                node.start()
+            catch_up(node)
+            self.outages += [(start, now_ms()) for start in began]
+            self.settle(node)
+        self.check_restores()
+
 
 class WrongDelete(StoreTest):
     def undo_deletes(self, node):
@@ -156,6 +196,21 @@ class WrongDelete(StoreTest):
         node = self.replicating("a")
         catch_up(node)
         self.undo_deletes(node)
+
+    def test_a_replica_has_a_stream_that_was_written_and_deleted_within_one_window(self):
+        node, data = self.replicating("a", *SMALL_FILES[:4], "--store-window", "2s"), bytes(60_000)
+        catch_up(node)
+        moments = []
+        for _ in range(10):
+            self.assertEqual(node.ask("PUT", "/demo/a", data).status, 201)
+            self.assertEqual(node.ask("POST", "/demo/a", data).status, 204)
+            moments.append(moment())
+            self.assertEqual(node.ask("DELETE", "/demo/a").status, 204)
+            time.sleep(0.1)
+        catch_up(node)
+        for at_ms in moments[::4]:
+            self.tool("restore", self.url, str(at_ms), "--at", rfc3339(at_ms))
+            self.assertEqual(read_all(self.serve(str(at_ms)), "/demo/a"), data * 2)
 
 
 class Range(StoreTest):

@@ -71,6 +71,21 @@ class LostObjects(StoreTest):
         catch_up(node)
         self.assertEqual(self.restored(self.url, "b"), data)
 
+    def test_a_loss_is_reported_until_it_is_repaired(self):
+        gateway = self.gateway()
+        node = self.replicating("a", *FAST_HEARTBEAT, "--store-window", "1ms", gateway=gateway)
+        self.fill(node)
+        catch_up(node)
+        gateway.fault = lambda method, path: 503 if method == "PUT" and "/blob/" in path else None
+        lose(gateway, "/blob/")
+        wait_until("the audit", lambda: metric(node, "headwater_store_missing_objects") == 1)
+        self.assertGreater(metric(node, "headwater_replication_lag_bytes"), 0)
+        wait_until("the heartbeat", lambda: self.status()["missing_objects"] == 1)
+        gateway.fail_with(None)
+        self.wait_for_repair(node)
+        catch_up(node)
+        self.tool("verify", self.url)
+
     def test_an_owner_uploads_lost_slots_again(self):
         gateway = self.gateway()
         node = self.durable("a", "--takeover-after", "2s", gateway=gateway)
