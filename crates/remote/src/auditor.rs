@@ -6,7 +6,7 @@ use headwater_format::error::{Error, Result};
 
 use crate::audit::{Audit, Subject};
 use crate::client::Client;
-use crate::layout::{Body, Version};
+use crate::layout::{Body, LogName, Version};
 use crate::versions;
 
 /// The pause after an audit, in heartbeat intervals: at least, and for each page that it has
@@ -20,6 +20,8 @@ pub(crate) struct Auditor {
     version_due: Duration,
     audit_due: Duration,
     audit: Option<Audit>,
+    /// The last slot at the last check. A rollback that keeps the newest version loses it.
+    last_slot: Option<(LogName, u64)>,
     /// Whether the newest version or its body is lost. The next version replaces them.
     pub(crate) needs_version: bool,
 }
@@ -37,6 +39,9 @@ impl Auditor {
     pub(crate) fn step(&mut self, subject: Subject<'_>, newest: &Version) -> Result<bool> {
         let Subject { client, health, .. } = subject;
         let (now, interval) = (client.now(), client.settings().heartbeat_interval());
+        if now >= self.version_due && self.has_lost_last_slot(subject)? {
+            (self.audit, self.audit_due) = (None, now);
+        }
         let begins = self.audit.is_none() && now >= self.audit_due;
         if now >= self.version_due || begins {
             if !versions::is_stored(client, newest)? || (begins && !has_body(client, newest)?) {
@@ -65,6 +70,18 @@ impl Auditor {
             (self.audit, self.audit_due) = (None, client.now() + interval * pause);
         }
         Ok(true)
+    }
+
+    fn has_lost_last_slot(&mut self, Subject { client, log, .. }: Subject<'_>) -> Result<bool> {
+        let slots = log.slots();
+        let checked =
+            self.last_slot.filter(|(name, slot)| *name == log.name && slots.contains(slot));
+        let is_missing = |(name, slot): (LogName, u64)| {
+            client.read(&name.key(slot), Some(0..1), |start| Ok(start.is_none()))
+        };
+        let is_lost = checked.map_or(Ok(false), is_missing)?;
+        self.last_slot = slots.last().filter(|_| !is_lost).map(|slot| (log.name, slot));
+        Ok(is_lost)
     }
 }
 

@@ -165,3 +165,21 @@ fn a_loss_is_reported_while_its_repair_fails() {
     assert_eq!(world.catch_up(&replicator).unwrap_err().kind, Kind::Unavailable);
     assert!(replicator.lag().bytes > 0 && replicator.health().missing_objects == 1);
 }
+
+#[test]
+fn a_rollback_of_the_last_slots_is_repaired_within_one_heartbeat() {
+    let (world, mut history) = (World::new(), History::new());
+    let (owner, store) = world.owner();
+    let mut backups = Vec::new();
+    for _ in 0..3 {
+        history.append(&store, 0, 10).unwrap();
+        world.sleep(settings().heartbeat_interval());
+        world.settle(&owner).unwrap();
+        backups.push(world.memory.objects().clone());
+    }
+    *world.memory.objects() = backups.remove(0);
+    history.append(&store, 0, 10).unwrap();
+    world.sleep(settings().heartbeat_interval());
+    world.settle(&owner).unwrap();
+    history.assert_complete(&world.owner().1);
+}
