@@ -170,6 +170,13 @@ impl Owner {
         Ok(self.uploader.upload(self.log(), now.node)? || !segments.is_empty())
     }
 
+    /// Uploads the last files and audits the store, until that is done or the store is released.
+    pub fn upload_rest(&self, now: Now) -> Result<()> {
+        self.uploader.begin_audit();
+        while self.upload(now)? && !self.lease.has_ended() {}
+        Ok(())
+    }
+
     /// Does one step of deleting unused objects. Returns false if there was nothing to do.
     pub fn collect_garbage(&self, now: Now) -> Result<bool> {
         // Until the lease has begun, the previous owner may serve reads from these objects.

@@ -217,7 +217,8 @@ impl Standby {
         let known = self.position.store_url().unwrap_or("a store");
         let detail = format!(
             "the store {problem}, but this data directory has served the data of {known}: check \
-             the URL and the endpoint; to use this store as it is, delete the data directory"
+             the URL and the endpoint, or put the lost objects back; to give up that data and use \
+             this store as it is, move the data directory away"
         );
         Error::format("", detail)
     }

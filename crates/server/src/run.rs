@@ -188,7 +188,7 @@ impl Start {
         });
         match backend.stop() {
             // A start that has failed had no time for its replica.
-            Err(RunError::Replica(..)) if served.is_err() => served,
+            Err(RunError::Incomplete(..)) if served.is_err() => served,
             stopped => stopped.and(served),
         }
     }

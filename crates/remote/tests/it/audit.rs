@@ -183,3 +183,16 @@ fn a_rollback_of_the_last_slots_is_repaired_within_one_heartbeat() {
     world.settle(&owner).unwrap();
     history.assert_complete(&world.owner().1);
 }
+
+#[test]
+fn an_owner_repairs_a_loss_at_its_stop() {
+    for prefix in LOSSES {
+        let (world, mut history) = (World::new(), History::new());
+        let (owner, store) = world.owner();
+        fill(&mut history, &store, || world.settle(&owner).unwrap());
+        lose(&world, prefix);
+        owner.upload_rest(world.moment()).unwrap();
+        owner.release(world.moment()).unwrap();
+        history.assert_complete(&world.owner().1);
+    }
+}

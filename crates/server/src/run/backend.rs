@@ -167,7 +167,7 @@ impl Backend {
         }
         self.threads.stop().map_err(RunError::Seal)?;
         let released = self.store_tasks.map_or(Ok(()), StoreTasks::release);
-        released.map_err(|error| RunError::Replica(Box::new(error)))
+        released.map_err(|error| RunError::Incomplete(Box::new(error)))
     }
 }
 

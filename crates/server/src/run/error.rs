@@ -22,8 +22,8 @@ pub enum RunError {
     Open(OpenError),
     /// The object store cannot be used.
     Store(StoreUrl, Box<Error>),
-    /// The server has stopped, and its replica may lack acknowledged writes.
-    Replica(Box<Error>),
+    /// The server has stopped, and its object store may lack acknowledged writes.
+    Incomplete(Box<Error>),
     /// The server cannot listen on this address.
     Listen(SocketAddr, io::Error),
     /// A setting is invalid, or contradicts another one.
@@ -76,7 +76,7 @@ impl RunError {
             Self::Store(..) if self.is_store_unavailable() => EXIT_STOPPED,
             Self::Store(_, error) => of_kind(error.kind),
             Self::Config(_) | Self::Certificate(_) => 2,
-            Self::Seal(_) | Self::Replica(_) => EXIT_STOPPED,
+            Self::Seal(_) | Self::Incomplete(_) => EXIT_STOPPED,
             Self::Listen(..) | Self::System(_) | Self::Bucket(_) => 1,
         }
     }
@@ -87,9 +87,9 @@ impl fmt::Display for RunError {
         match self {
             Self::Open(error) => error.fmt(f),
             Self::Store(url, _) => write!(f, "cannot use the object store {url}"),
-            Self::Replica(_) => f.write_str(
-                "the replica is incomplete: keep the data directory, which has all acknowledged \
-                 writes",
+            Self::Incomplete(_) => f.write_str(
+                "the object store is incomplete: keep the data directory, which may have the only \
+                 copy of acknowledged writes",
             ),
             Self::Listen(address, _) => write!(f, "cannot listen on {address}"),
             Self::Config(what) => f.write_str(what),
@@ -107,7 +107,7 @@ impl std::error::Error for RunError {
     fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
         match self {
             Self::Open(error) => error.source(),
-            Self::Store(_, error) | Self::Replica(error) => Some(&**error),
+            Self::Store(_, error) | Self::Incomplete(error) => Some(&**error),
             Self::Listen(_, error) | Self::System(error) => Some(error),
             Self::Bucket(fault) => Some(fault),
             Self::Seal(error) => Some(error),

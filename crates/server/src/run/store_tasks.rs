@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use headwater_core::ids::NodeTime;
 use headwater_core::state::Now;
+use headwater_remote::Owner;
 use headwater_storage::{Error, Kind};
 
 use super::error::stop_the_process;
@@ -31,7 +32,7 @@ const FAILURE_PAUSE: Duration = Duration::from_millis(500);
 /// The pause after it has found a damaged file, which each attempt reads again.
 const DAMAGE_PAUSE: Duration = Duration::from_secs(10);
 
-/// How long a hand-over waits for the last upload.
+/// How long a hand-over waits for the last upload and audit.
 const LAST_UPLOAD_WAIT: Duration = Duration::from_secs(1);
 
 /// The running tasks. Dropping this stops them.
@@ -111,8 +112,8 @@ impl StoreTasks {
         self.threads.iter().for_each(|thread| thread.thread().unpark());
     }
 
-    /// Uploads the rest after the log was sealed, and gives up the store. Fails if a replica may
-    /// be incomplete.
+    /// Uploads the rest after the log was sealed, and gives up the store. Fails if the store
+    /// may be incomplete.
     pub(super) fn release(self) -> Result<(), Error> {
         let shared = Arc::clone(&self.shared);
         if shared.is_stopped() {
@@ -120,9 +121,13 @@ impl StoreTasks {
         }
         match &shared.remote {
             Remote::Owner(owner) => {
-                self.upload_briefly();
+                self.upload_rest(owner);
+                let missing = owner.health().missing_objects;
                 if let Err(error) = owner.release(shared.now()) {
                     tracing::warn!(%error, "the hand-over has failed; a take-over will be slower");
+                }
+                if missing > 0 {
+                    return Err(Error::corrupt("", 0, format!("missing objects: {missing}")));
                 }
                 Ok(())
             }
@@ -133,15 +138,20 @@ impl StoreTasks {
         }
     }
 
-    /// Stops the tasks and uploads the last files, but waits only for [`LAST_UPLOAD_WAIT`]. The
-    /// upload only saves the successor requests, and does no harm if it ends after the seal.
-    fn upload_briefly(self) {
-        let (shared, (done, ended)) = (Arc::clone(&self.shared), mpsc::channel::<()>());
+    /// Stops the tasks, uploads the last files and audits the store. Unless objects are missing, it
+    /// waits only for [`LAST_UPLOAD_WAIT`]: the upload only saves the successor requests, and does
+    /// no harm if it ends after the seal.
+    fn upload_rest(self, owner: &Arc<Owner>) {
+        let (uploader, now, (done, ended)) =
+            (Arc::clone(owner), self.shared.now(), mpsc::channel::<()>());
         drop(thread::Builder::new().name("upload".to_owned()).spawn(move || {
             drop(self);
-            drop((shared.remote.upload(shared.now()), done));
+            drop((uploader.upload_rest(now), done));
         }));
         let _ended_or_not = ended.recv_timeout(LAST_UPLOAD_WAIT).is_ok();
+        if owner.health().missing_objects > 0 {
+            let _ended_or_not = ended.recv_timeout(owner.client().settings().timeout).is_ok();
+        }
     }
 
     /// Runs `step` once in each `interval`.
