@@ -128,6 +128,11 @@ impl Position {
         self.directory_id.is_some() && self.directory_id == node.directory_id
     }
 
+    /// Whether the directory of `node` may be a copy of the one in which the last run was.
+    pub(crate) fn may_be_copy(&self, node: &Node) -> bool {
+        self.directory_id.is_some_and(|id| Some(id) != node.directory_id)
+    }
+
     /// Whether the directory has the files of `version`, and its groups up to `stored`. Groups are
     /// not compared while the end of the run is unknown.
     pub(crate) fn descends_from(&self, version: &Version, stored: Lsn) -> bool {

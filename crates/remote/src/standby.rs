@@ -90,8 +90,10 @@ impl Standby {
     /// Whether the store has no owner that makes progress.
     pub fn should_take_over(&self) -> bool {
         let Some(newest) = &self.newest else { return true };
-        // This process has the lock of the directory, so an owner that ran in it has ended.
-        self.position.has_owner_of(newest)
+        // This process has the lock of the directory, so an owner that ran in it has ended. After a
+        // reboot, only its URL tells the directory from a copy.
+        let is_same_node = !self.position.may_be_copy(&self.node) || newest.url == self.node.url;
+        (self.position.has_owner_of(newest) && is_same_node)
             || newest.mode == Mode::Replica
             || self.heartbeat.is_some_and(|heartbeat| heartbeat.has_stopped)
             || self.is_silent()

@@ -162,7 +162,7 @@ impl World {
         u128::from(self.ids.fetch_add(1, Ordering::Relaxed) + 1) << 32
     }
 
-    fn node(&self, directory_id: u128) -> Node {
+    pub(crate) fn node(&self, directory_id: u128) -> Node {
         let [url, store_url] = ["http://127.0.0.1:4437", "s3://bucket"].map(str::to_owned);
         Node { id: self.id(), url, store_url, directory_id: Some(directory_id) }
     }
