@@ -4,8 +4,9 @@
 use std::io;
 
 use headwater_core::ids::{Lsn, WallTime};
+use headwater_core::lifetime::rfc3339;
 use headwater_format::disk::Disk;
-use headwater_format::error::{Error, Result};
+use headwater_format::error::{Error, Kind, Result};
 use headwater_format::frame::{self, Frame};
 use headwater_format::log_file::{self, FileNo};
 use headwater_format::names::DIRS;
@@ -99,16 +100,39 @@ impl<'a> Restore<'a> {
         let mut slots = log.first..log.end.unwrap_or(log.first);
         while !slots.is_empty() && self.stop.is_none() {
             let keys: Vec<_> = slots.by_ref().take(threads).map(|it| log.name.key(it)).collect();
-            for (key, slot) in keys.iter().zip(parallel::map(&keys, threads, download)?) {
-                let (bytes, ends_batch, batch) = slot;
+            // Damage counts only when it is reached.
+            let downloads = parallel::map(&keys, threads, |key| match download(key) {
+                Err(error) if error.kind != Kind::Corrupt => Err(error),
+                slot => Ok(slot),
+            })?;
+            for (key, slot) in keys.iter().zip(downloads) {
+                let (bytes, ends_batch, batch) = match slot {
+                    Ok(slot) if self.stop.is_none() => slot,
+                    Err(damage) if self.stop.is_none() => return self.stop_before(damage),
+                    _ => break,
+                };
                 frames.extend_from_slice(&bytes);
-                if ends_batch && self.stop.is_none() {
+                if ends_batch {
                     self.add_batch(key, &frames, batch)?;
                     frames.clear();
                 }
             }
         }
         self.seal()
+    }
+
+    /// Ends the log before a lost slot, if the wanted time is before it too.
+    fn stop_before(&mut self, mut damage: Error) -> Result<()> {
+        if self.until.is_some_and(|(until, _)| until <= self.complete_until) {
+            self.stop = Some(Stop::AtFrame);
+            return self.seal();
+        }
+        if self.complete_until > WallTime(0) {
+            let time = rfc3339(self.complete_until);
+            damage.detail =
+                format!("{}; `restore --at {time}` gets the state before", damage.detail);
+        }
+        Err(damage)
     }
 
     /// Checks that the groups were restored that the store had at `heartbeat`. Nothing else shows

@@ -177,3 +177,21 @@ fn a_replica_has_the_moments_of_log_files_that_are_compacted_within_one_batch() 
     }
     assert!(timeline.disk.open("log/0000000001.log").is_err());
 }
+
+#[test]
+fn the_error_for_a_lost_slot_names_the_last_time_that_can_be_restored() {
+    let mut timeline = Timeline::new(0);
+    let (server, store) = timeline.start(false);
+    timeline.settle(&server).unwrap();
+    for _ in 0..4 {
+        timeline.world.sleep(Duration::from_secs(1));
+        timeline.history.set_time(timeline.world.moment());
+        timeline.history.append(&store, 0, 10).unwrap();
+        timeline.commits.push((timeline.world.wall_time(), timeline.history.lsn()));
+    }
+    timeline.world.lose(&timeline.world.keys("log/")[2]);
+    let (before, error) = (timeline.commits[1].0, timeline.world.view().err().unwrap());
+    assert!(error.detail.contains(&format!("--at {}", rfc3339(before))), "{error}");
+    timeline.check(before).unwrap();
+    assert_eq!(timeline.check(timeline.commits[2].0).unwrap_err().kind, Kind::Corrupt);
+}
