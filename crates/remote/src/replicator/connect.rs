@@ -113,7 +113,16 @@ impl Connector {
     fn read_writer(&self, position: &Position) -> Result<Option<Writer>> {
         let client = &*self.client;
         let is_known = position.store_url() == Some(&self.node.store_url);
-        let newest = if is_known { versions::newest_remaining } else { versions::newest }(client)?;
+        let own_key = Version::key(position.next_number().saturating_sub(1));
+        let newest =
+            match if is_known { versions::newest_remaining } else { versions::newest }(client) {
+                Err(damage)
+                    if is_known && damage.kind == Kind::Corrupt && damage.at.path == own_key =>
+                {
+                    None
+                }
+                newest => newest?,
+            };
         let Some(version) = newest else { return Ok(None) };
         let heartbeat = versions::heartbeat(client, version.epoch)?;
         let mut stored = heartbeat.map_or(Lsn::ZERO, |it| it.lag.stored);

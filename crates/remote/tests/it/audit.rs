@@ -196,3 +196,14 @@ fn an_owner_repairs_a_loss_at_its_stop() {
         history.assert_complete(&world.owner().1);
     }
 }
+
+#[test]
+fn a_replica_whose_newest_version_is_damaged_is_uploaded_again_at_the_start() {
+    let (world, disk, mut history) = (World::new(), MemDisk::new(), History::new());
+    let (replicator, store) = world.replicate(&disk).unwrap();
+    fill(&mut history, &store, || world.catch_up(&replicator).unwrap());
+    let newest = world.keys("manifest/").pop().unwrap();
+    world.memory.objects().insert(newest, "damage".into());
+    world.catch_up(&world.replicate(&disk).unwrap().0).unwrap();
+    history.assert_complete(&world.view().unwrap());
+}
