@@ -44,6 +44,15 @@ pub(crate) fn after(
     mode: Mode,
 ) -> Version {
     let (newest, heartbeat) = before.unzip();
+    let kept_for = newest.and_then(|it| Some(Duration::from_millis(it.history?.kept_for_ms)));
+    if let Some(before) = kept_for.filter(|before| *before > client.settings().delete_after) {
+        tracing::warn!(
+            ?before,
+            now = ?client.settings().delete_after,
+            "--store-delete-after is shorter than that of the last server; older states will \
+             be deleted"
+        );
+    }
     Version {
         number: newest.map_or(0, |newest| newest.number + 1),
         store_id: newest.map_or(node.id, |newest| newest.store_id),
