@@ -107,7 +107,9 @@ fn restore_all(
             Err(failure) if failure.is_conflict() && copy.set_omitted_rule()? => {
                 say(format_args!("{} already exists, and has its rule now", copy.address));
             }
-            Err(failure) if streams.len() == 1 => return Err(failure),
+            Err(failure) if streams.len() == 1 && stream.name() == key_of(&args.name) => {
+                return Err(failure);
+            }
             Err(failure) if failure.is_conflict() && copy.is_there(summary)? => {
                 say(format_args!("{} already exists", copy.address));
             }
@@ -294,7 +296,8 @@ impl Copy<'_> {
             attributes.as_deref(),
         ) {
             Err(failure) if failure.is_conflict() => Err(failure.hint(
-                "delete the stream first, or restore under another name with --as".to_owned(),
+                "restore under another name with --as, or delete the stream and its forks first"
+                    .to_owned(),
             )),
             created => created,
         }
