@@ -67,7 +67,7 @@ class FailingStore(StoreTest):
         gateway.fail_with(503)
         self.assertEqual(node.ask("PUT", "/demo/a", b"kept").status, 201)
         self.assertEqual(node.stop(), UNAVAILABLE)
-        self.assertIn("the replica is incomplete", node.log())
+        self.assertIn("the object store is incomplete", node.log())
         self.assertEqual(self.replicating("a").stop(), 0)
         self.assertEqual(self.restored(self.url, "b"), b"kept")
 

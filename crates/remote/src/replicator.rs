@@ -175,14 +175,16 @@ impl Replicator {
     /// Any error means that the replica may lack acknowledged writes.
     pub fn release(&self, now: Now) -> Result<()> {
         self.ship(now)?;
-        let incomplete = || Error::unavailable("", "the replica is not complete");
-        let connected = self.connected.get().ok_or_else(incomplete)?;
+        let waits =
+            || Error::unavailable("", "the last server of the replica may still be running");
+        let connected = self.connected.get().ok_or_else(waits)?;
         connected.uploader.begin_audit();
         // A store with millions of objects takes longer than a stop. Its last audit counts then.
         let audit_until = self.client.now() + self.client.settings().timeout / 2;
         while self.upload(now)? && (self.client.now() < audit_until || self.lag().bytes > 0) {}
         if self.lag().bytes > 0 {
-            return Err(incomplete());
+            let detail = format!("{} bytes are not uploaded", self.lag().bytes);
+            return Err(Error::unavailable("", detail));
         }
         connected.claim.confirm()?;
         connected.shipper.log().seal(&self.client, true)?;
