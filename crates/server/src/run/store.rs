@@ -63,8 +63,14 @@ impl Store {
     /// Checks that the store fences. On a store that is not known, tries each kind of request too.
     pub(super) fn probe_for_owner(&self) -> Result<(), Error> {
         if self.is_known {
-            // Clients may be waiting for this start.
-            return self.race(0);
+            // Clients may be waiting for this start, and a take-over needs no DELETE.
+            return match objects::probe(&*self.objects, random::id(), 0) {
+                Err(error) if error.kind != ErrorKind::Unsupported => {
+                    tracing::warn!(%error, "the object store has failed its check");
+                    Ok(())
+                }
+                probed => probed.map_err(unusable),
+            };
         }
         thread::scope(|scope| {
             let requests = scope.spawn(|| self.probe_requests());
