@@ -37,6 +37,15 @@ class FailingStore(StoreTest):
         self.tool(*SERVE, "a", *flags, code=UNAVAILABLE, says="object store", gateway=gateway)
         self.assertTrue(is_ready(self.serve("a")))
 
+    def test_a_later_start_serves_although_deletes_are_denied(self):
+        gateway = self.gateway()
+        node = self.durable("a", gateway=gateway)
+        self.assertEqual(node.ask("PUT", "/demo/a", b"kept").status, 201)
+        node.kill()
+        gateway.fault = lambda method, _path: DENY if method == "DELETE" else None
+        node.start()
+        self.assertEqual(read_all(node, "/demo/a"), b"kept")
+
     def test_a_later_start_waits_while_the_store_fails_or_refuses(self):
         gateway = self.gateway()
         node = self.durable("a", gateway=gateway)
