@@ -20,7 +20,7 @@ use crate::stream_writer::StreamWriter;
 use crate::verify::failed;
 use crate::{bucket, interrupt};
 
-/// Restore a stream, or all streams of a bucket, from a backup or store to a running server.
+/// Restore a stream or bucket from a backup or store to a running server.
 ///
 /// Streams are created with their messages, offsets, snapshots, attributes, TTL and retention rule.
 /// Notes on stderr say how they differ from the originals. For a bucket, existing streams are

@@ -56,8 +56,8 @@ pub fn lose_objects(seed: u64, prefix: &str) -> Result<(), Violation> {
     nodes.check_fresh_node()
 }
 
-/// The bucket is rolled back while all nodes are stopped, and another node continues it. Then a node
-/// takes over whose cache has the discarded files. Returns how many of their names are in use again.
+/// The bucket is rolled back while all nodes are stopped, and another node continues it. Then a
+/// node takes over whose cache has the discarded files. Returns how many of their names are reused.
 pub fn roll_back_bucket(seed: u64) -> Result<usize, Violation> {
     // The same seed gives the same bucket a second time.
     let copied = || -> Check<_> {
