@@ -128,11 +128,17 @@ class Durable(StoreTest):
             bearer = {"Authorization": f"Bearer {key['token']}"}
             self.assertEqual(node.ask("GET", "/demo/a", None, bearer).status, status)
 
-    def test_a_copy_of_the_directory_fences_the_original(self):
+    def test_a_copy_of_the_directory_fences_the_original_only_with_its_url(self):
         original = self.durable("a")
         self.assertEqual(original.ask("PUT", "/demo/a", b"kept").status, 201)
-        shutil.copytree(original.data, self.folder / "copy")
-        copy = self.durable("copy", "--takeover-after", "1h")
+        for name in ["clone", "copy"]:
+            shutil.copytree(original.data, self.folder / name)
+        clone = self.durable("clone", "--takeover-after", "1h")
+        self.assertEqual(readiness(clone)["status"], "standby")
+        self.assertEqual(clone.stop(), 0)
+        url = f"http://127.0.0.1:{original.port}"
+        copy = self.durable("copy", "--takeover-after", "1h", "--advertise-url", url)
+        self.assertTrue(is_ready(copy))
         self.assertEqual(read_all(copy, "/demo/a"), b"kept")
         self.assertIn("listening on", original.process.stdout.readline())
         self.assertIn("fenced", original.log())

@@ -476,7 +476,8 @@ class Restart(StandbyTest):
         gateway = self.gateway()
         owner = self.node("a", gateway=gateway)
         self.replace(owner, "b")
-        gateway.fault = lambda _method, path: CUT if "probe" in path else None
+        # Only a start reads the first version.
+        gateway.fault = lambda _method, path: CUT if path.endswith(f"/manifest/{0:020}") else None
         os.kill(owner.pid, signal.SIGCONT)
         wait_until("the restart", lambda: "restarting as a standby" in owner.log())
         before = owner.log().count("store is unavailable")
