@@ -292,11 +292,15 @@ class Faults(ToolsTest):
         def replace_snapshot():
             node.ask("PUT", f"/demo/a/snapshot/{tail:020}", b"newer")
 
-        def free_the_first_log_file():
+        def is_first_log_file_freed():
+            # One delete may come at a time at which compaction finds too little to free.
             node.ask("DELETE", "/demo/a")
             self.fill(node)
             first = ["inspect", "log", f"{self.url}/log/{1:010}.log"]
-            wait_until("the removal", lambda: self.headwater(*first).returncode == USAGE)
+            return self.headwater(*first).returncode == USAGE
+
+        def free_the_first_log_file():
+            wait_until("the removal", is_first_log_file_freed)
 
         outdated = {"code": UNAVAILABLE, "says": "--store-delete-after"}
         verify("/body/", replace_body)
