@@ -28,7 +28,7 @@ pub(crate) struct Auditor {
 
 impl Auditor {
     /// Makes all checks due.
-    pub(crate) fn hurry(&mut self) {
+    pub(crate) fn make_due(&mut self) {
         (self.version_due, self.audit_due) = (Duration::ZERO, Duration::ZERO);
     }
 

@@ -1,11 +1,5 @@
 //! The file that ties a local directory to a store: which store, and which part of its history the
-//! directory has.
-//!
-//! ```text
-//! store {store id} {epoch} {URL}      the store that the directory has used last
-//! directory {id}                      where the last run was; a copy of the file is elsewhere
-//! run {owner} {version} {lsn}         oldest first; the lsn is added by the next start
-//! ```
+//! directory has. `docs/format.md` describes its lines.
 
 use std::fmt::Write as _;
 use std::io;

@@ -103,7 +103,7 @@ impl Uploader {
 
     /// Lets the next uploads check the whole store.
     pub(crate) fn begin_audit(&self) {
-        self.work.lock().auditor.hurry();
+        self.work.lock().auditor.make_due();
     }
 
     /// Does one step of deleting unused objects. Returns false if there was nothing to do.

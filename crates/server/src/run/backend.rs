@@ -157,7 +157,7 @@ impl Starter {
 impl Backend {
     /// Writes the next heartbeat at once.
     pub(super) fn announce(&self) {
-        self.store_tasks.iter().for_each(StoreTasks::hurry);
+        self.store_tasks.iter().for_each(StoreTasks::run_now);
     }
 
     /// Stops the threads, seals the log, and releases the object store.

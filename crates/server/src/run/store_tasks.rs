@@ -47,15 +47,15 @@ struct Shared {
     engine: OnceLock<Arc<Engine>>,
     is_stopped: AtomicBool,
     /// Each change makes all tasks due.
-    hurried: AtomicU64,
+    wake_ups: AtomicU64,
 }
 
 impl StoreTasks {
     /// Starts the tasks that must already run during recovery.
     pub(super) fn start(remote: Remote) -> io::Result<Self> {
         let interval = remote.client().settings().heartbeat_interval();
-        let (engine, is_stopped, hurried) = Default::default();
-        let shared = Shared { remote, engine, is_stopped, hurried };
+        let (engine, is_stopped, wake_ups) = Default::default();
+        let shared = Shared { remote, engine, is_stopped, wake_ups };
         let mut tasks = Self { shared: Arc::new(shared), threads: Vec::new() };
         let interval = move |shared: &Shared| match &shared.remote {
             Remote::Replicator(it) if !it.is_announced() => interval.min(FIRST_HEARTBEAT_INTERVAL),
@@ -107,8 +107,8 @@ impl StoreTasks {
     }
 
     /// Runs each task now.
-    pub(super) fn hurry(&self) {
-        self.shared.hurried.fetch_add(1, Ordering::AcqRel);
+    pub(super) fn run_now(&self) {
+        self.shared.wake_ups.fetch_add(1, Ordering::AcqRel);
         self.threads.iter().for_each(|thread| thread.thread().unpark());
     }
 
@@ -166,8 +166,8 @@ impl StoreTasks {
             let _needed = AbortOnPanic::new("a thread for the object store");
             let (mut next, mut seen) = (Instant::now(), 0);
             while !shared.is_stopped() {
-                let hurried = shared.hurried.load(Ordering::Acquire);
-                if std::mem::replace(&mut seen, hurried) == hurried
+                let wake_ups = shared.wake_ups.load(Ordering::Acquire);
+                if std::mem::replace(&mut seen, wake_ups) == wake_ups
                     && let Some(rest) = next.checked_duration_since(Instant::now())
                 {
                     thread::park_timeout(rest);
