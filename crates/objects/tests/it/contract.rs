@@ -1,6 +1,8 @@
 //! The contract of `ObjectStore`. To check a real store:
 //! `tests/stores/run minio cargo test -p headwater-objects --test it -- --ignored`
 
+use std::ops::Range;
+use std::sync::Mutex;
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -125,14 +127,50 @@ fn a_missing_bucket_is_refused() {
 #[test]
 #[ignore = "needs STORE_URL"]
 fn the_probes_pass() {
-    let store = real("/probes");
+    let store = &FailedWrites { store: real("/probes"), keys: Mutex::default() };
     let timed = |name: &str, probe: &dyn Fn() -> Result<()>| {
         let start = Instant::now();
         assert_eq!(probe(), Ok(()), "{name}");
         println!("{name}: {:.2?}", start.elapsed());
     };
-    timed("no races", &|| probe(&*store, 1, 0));
-    timed("20 rounds", &|| probe(&*store, 2, 20));
-    timed("requests", &|| probe_requests(&*store, 3, 4 << 20));
-    assert_eq!(store.list("probe/", "", LONG), Ok(vec![]));
+    timed("no races", &|| probe(store, 1, 0));
+    timed("20 rounds", &|| probe(store, 2, 20));
+    timed("requests", &|| probe_requests(store, 3, 4 << 20));
+    let (mut left, failed) = (store.list("probe/", "", LONG).unwrap(), store.keys.lock().unwrap());
+    left.retain(|object| !failed.contains(&object.key));
+    assert_eq!(left, []);
+}
+
+/// Records the keys of failed writes. A busy store may apply one after the delete of its key.
+struct FailedWrites {
+    store: Store,
+    keys: Mutex<Vec<String>>,
+}
+
+impl FailedWrites {
+    fn record<T>(&self, key: &str, result: Result<T>) -> Result<T> {
+        result.inspect_err(|_| self.keys.lock().unwrap().push(key.to_owned()))
+    }
+}
+
+impl ObjectStore for FailedWrites {
+    fn create(&self, key: &str, body: Bytes, timeout: Duration) -> Result<Created> {
+        self.record(key, self.store.create(key, body, timeout))
+    }
+
+    fn put(&self, key: &str, body: Bytes, timeout: Duration) -> Result<()> {
+        self.record(key, self.store.put(key, body, timeout))
+    }
+
+    fn get(&self, key: &str, part: Option<Range<u64>>, timeout: Duration) -> Result<Option<Bytes>> {
+        self.store.get(key, part, timeout)
+    }
+
+    fn delete(&self, key: &str, timeout: Duration) -> Result<()> {
+        self.store.delete(key, timeout)
+    }
+
+    fn list(&self, prefix: &str, after: &str, timeout: Duration) -> Result<Vec<Listed>> {
+        self.store.list(prefix, after, timeout)
+    }
 }
