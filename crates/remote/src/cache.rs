@@ -27,10 +27,10 @@ const DOWNLOADS_MAX: usize = 32;
 
 /// Whether a read may wait for the disk or the store.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Wait {
-    Fine,
+pub(crate) enum Blocking {
+    Allowed,
     /// Instead of waiting, the read fails with `WouldWait`.
-    No,
+    Forbidden,
 }
 
 /// The reader of all stored files.
@@ -75,7 +75,7 @@ impl Cache {
 
     /// The length of a stored file.
     pub(crate) fn file_len(&self, name: FileName) -> Result<u64> {
-        Ok(self.pages(name, 0..1, Wait::Fine)?.file_len)
+        Ok(self.pages(name, 0..1, Blocking::Allowed)?.file_len)
     }
 
     /// Fills `buf` from `position` of a stored file, which must have these bytes.
@@ -84,12 +84,12 @@ impl Cache {
         name: FileName,
         mut buf: &mut [u8],
         mut position: u64,
-        wait: Wait,
+        blocking: Blocking,
     ) -> Result<()> {
         while !buf.is_empty() {
             let len = (buf.len() as u64).min(BLOCK_BYTES - position % BLOCK_BYTES);
             let pages = position / PAGE_BYTES..(position + len).div_ceil(PAGE_BYTES);
-            let Pages { data, .. } = self.pages(name, pages, wait)?;
+            let Pages { data, .. } = self.pages(name, pages, blocking)?;
             let start = position % PAGE_BYTES;
             let wanted = data.get(index(start)..index(start + len));
             let short = || Error::corrupt(&name.key(0), position, "the stored file is too short");
@@ -110,8 +110,9 @@ impl Cache {
 
     /// A part as it was in the store, if all its blocks are cached and intact.
     pub(crate) fn part(&self, name: FileName, part: u64) -> Option<Vec<u8>> {
-        let read =
-            |block| self.blocks.read((name, block), 0, index(stored_len(BLOCK_BYTES)), Wait::Fine);
+        let read = |block| {
+            self.blocks.read((name, block), 0, index(stored_len(BLOCK_BYTES)), Blocking::Allowed)
+        };
         let blocks = part * PART_BLOCKS..(part + 1) * PART_BLOCKS;
         let stored = blocks.map_while(read).collect::<Vec<_>>().concat();
         self.is_intact(name, part, &stored).then_some(stored)
@@ -161,14 +162,14 @@ impl Cache {
     }
 
     /// Checked pages of one block.
-    fn pages(&self, name: FileName, pages: Range<u64>, wait: Wait) -> Result<Pages> {
+    fn pages(&self, name: FileName, pages: Range<u64>, blocking: Blocking) -> Result<Pages> {
         let id = (name, pages.start / BLOCK_PAGES);
         let start = stored_len(pages.start % BLOCK_PAGES * PAGE_BYTES);
         let len = stored_len((pages.end - pages.start) * PAGE_BYTES);
         let decode = |stored: &[u8]| name.decode(self.store_id, pages.clone(), stored);
-        match self.blocks.read(id, start, index(len), wait).and_then(|stored| decode(&stored)) {
+        match self.blocks.read(id, start, index(len), blocking).and_then(|stored| decode(&stored)) {
             Some(pages) => Ok(pages),
-            None if wait == Wait::No => Err(Error::would_wait()),
+            None if blocking == Blocking::Forbidden => Err(Error::would_wait()),
             None => self.download(id, |block| decode(block.get(index(start)..)?)),
         }
     }

@@ -29,7 +29,7 @@ use self::checked::Checked;
 use crate::buffer_pool::BufferPool;
 use crate::log::file::LogFile;
 use crate::lru::Lru;
-pub(crate) use lookup::{IndexedBlock, Key, Layout, Limit, Wait};
+pub(crate) use lookup::{Blocking, IndexedBlock, Key, Layout, Limit};
 
 /// A file with bytes of streams: log file `file_no`, or the segment that replaces it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

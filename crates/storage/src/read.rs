@@ -17,7 +17,7 @@ use headwater_format::error::{Error, Kind, Result};
 use headwater_format::group::Head;
 
 use crate::epochs::{EpochGuard, EpochGuards, Protects, RemainingData};
-use crate::location::{FileRef, IndexedBlock, Key, Layout, Limit, Wait};
+use crate::location::{Blocking, FileRef, IndexedBlock, Key, Layout, Limit};
 pub use chunk::{Chunk, Ends};
 use chunk::{OpenEntry, Trust, Want, entry_chunk, join, matches, payload_chunk};
 pub use context::Extent;
@@ -61,7 +61,7 @@ pub struct Reader {
     open: Option<OpenEntry>,
     /// Chunks that were read together with the last one.
     ready: VecDeque<Chunk>,
-    wait: Wait,
+    blocking: Blocking,
     want: Want,
 }
 
@@ -120,7 +120,7 @@ impl Reader {
             lookahead: LOOKAHEAD_MIN,
             open: None,
             ready: VecDeque::new(),
-            wait: Wait::Fine,
+            blocking: Blocking::Allowed,
             want: Want::Messages,
         }
     }
@@ -217,9 +217,9 @@ impl Reader {
     /// # Errors
     /// Like [`Reader::next`].
     pub fn next_now(&mut self) -> Result<Option<Chunk>> {
-        self.wait = Wait::No;
+        self.blocking = Blocking::Forbidden;
         let next = self.next();
-        self.wait = Wait::Fine;
+        self.blocking = Blocking::Allowed;
         match next {
             Err(error) if error.kind == Kind::WouldWait => Ok(None),
             next => next,
@@ -263,7 +263,7 @@ impl Reader {
         while self.indexed_blocks.is_empty() {
             let fresh = self.path.is_empty();
             if fresh {
-                self.path = self.context.location.path(piece.stream, key, self.wait)?;
+                self.path = self.context.location.path(piece.stream, key, self.blocking)?;
             }
             let file_ref = self.path.pop().ok_or_else(|| nowhere(piece.stream, piece.from))?;
             let limit = Limit { to: piece.to, count: self.lookahead };
@@ -272,7 +272,7 @@ impl Reader {
                 file_ref,
                 key,
                 limit,
-                self.wait,
+                self.blocking,
             )?;
             if indexed_blocks.first().is_some_and(holds) {
                 if indexed_blocks.len() == limit.count {
@@ -332,7 +332,7 @@ impl Reader {
             self.indexed_blocks.pop();
         }
         let len = narrow(end - start);
-        let bytes = self.context.location.read(first.file, start, len, self.wait)?;
+        let bytes = self.context.location.read(first.file, start, len, self.blocking)?;
         let mut small = Vec::new();
         let mut small_bytes = 0;
         for block in &window {
@@ -375,9 +375,9 @@ impl Reader {
         let (last_head_at, last_head_len, _) = block_range(&last);
         let heads_len = narrow((last_head_at + last_head_len).saturating_sub(heads_at));
         let location = &self.context.location;
-        let heads = location.read(first.file, heads_at, heads_len, self.wait)?;
+        let heads = location.read(first.file, heads_at, heads_len, self.blocking)?;
         let len = narrow(between(first.offset, last.end));
-        let payload = location.read(first.file, payload_at, len, self.wait)?;
+        let payload = location.read(first.file, payload_at, len, self.blocking)?;
         let (mut ends, mut times) = (Vec::new(), Vec::new());
         let mut record = None;
         for block in &blocks {
@@ -406,7 +406,7 @@ impl Reader {
     }
 
     fn open_entry(&self, block: IndexedBlock) -> Result<OpenEntry> {
-        let bytes = self.context.read_head(&block, self.wait)?;
+        let bytes = self.context.read_head(&block, self.blocking)?;
         let head = parse_head(&block, &bytes)?;
         let mut walk = Walk::new(&head, &bytes);
         let message_end = walk.next_end().unwrap_or(0);
@@ -431,7 +431,7 @@ impl Reader {
         let small = |value| usize::try_from(value).expect("a window is small");
         let len = small(aligned_end - aligned);
         let at = open.payload_at + aligned;
-        let bytes = self.context.location.read(block.file, at, len, self.wait)?;
+        let bytes = self.context.location.read(block.file, at, len, self.blocking)?;
         let crcs = open.crcs.get(small(aligned / chunk) * 4..).unwrap_or_default();
         if !matches(&bytes, crcs) {
             return Err(damaged(&block, aligned));

@@ -7,7 +7,7 @@ use headwater_format::disk::Disk;
 use headwater_format::error::{Error, Result};
 use parking_lot::Mutex;
 
-use super::Wait;
+use super::Blocking;
 use crate::layout::FileName;
 use crate::settings::Settings;
 
@@ -97,13 +97,19 @@ impl Blocks {
     }
 
     /// Up to `len` bytes from `start` of a block. They are not checked.
-    pub(super) fn read(&self, id: BlockId, start: u64, len: usize, wait: Wait) -> Option<Vec<u8>> {
+    pub(super) fn read(
+        &self,
+        id: BlockId,
+        start: u64,
+        len: usize,
+        blocking: Blocking,
+    ) -> Option<Vec<u8>> {
         let block_len = self.index.lock().touch(id)?;
         let file = self.disk.open(&path(id, block_len)).ok()?;
         let mut bytes = vec![0; len];
-        let read = match wait {
-            Wait::Fine => file.read_at(&mut bytes, start).ok()?,
-            Wait::No => file.read_now(&mut bytes, start).ok()??,
+        let read = match blocking {
+            Blocking::Allowed => file.read_at(&mut bytes, start).ok()?,
+            Blocking::Forbidden => file.read_now(&mut bytes, start).ok()??,
         };
         bytes.truncate(read);
         Some(bytes)

@@ -7,7 +7,7 @@ use headwater_format::disk::DiskFile;
 use headwater_format::error::Result;
 use parking_lot::Mutex;
 
-use crate::cache::{Cache, Wait};
+use crate::cache::{Blocking, Cache};
 use crate::layout::FileName;
 
 pub(super) struct TieredFile(Mutex<Content>);
@@ -35,10 +35,10 @@ impl Content {
 
 impl Stored {
     /// Reads from a file of `len` bytes.
-    fn read(&self, len: u64, buf: &mut [u8], position: u64, wait: Wait) -> Result<usize> {
+    fn read(&self, len: u64, buf: &mut [u8], position: u64, blocking: Blocking) -> Result<usize> {
         let rest = usize::try_from(len.saturating_sub(position)).unwrap_or(usize::MAX);
         let read = buf.len().min(rest);
-        self.cache.read(self.name, &mut buf[..read], position, wait).map(|()| read)
+        self.cache.read(self.name, &mut buf[..read], position, blocking).map(|()| read)
     }
 }
 
@@ -68,7 +68,7 @@ impl DiskFile for TieredFile {
         match self.content() {
             Content::Local(file) => file.read_at(buf, position),
             Content::Stored(file) => {
-                file.read(self.len()?, buf, position, Wait::Fine).map_err(io::Error::other)
+                file.read(self.len()?, buf, position, Blocking::Allowed).map_err(io::Error::other)
             }
         }
     }
@@ -77,7 +77,7 @@ impl DiskFile for TieredFile {
         match self.content() {
             Content::Local(file) => file.read_now(buf, position),
             Content::Stored(file) => {
-                Ok(file.len.and_then(|len| file.read(len, buf, position, Wait::No).ok()))
+                Ok(file.len.and_then(|len| file.read(len, buf, position, Blocking::Forbidden).ok()))
             }
         }
     }

@@ -8,7 +8,7 @@ use headwater_format::footer::{StreamPart, Table};
 use headwater_format::log_file::FileNo;
 use headwater_format::segment::{Directory, Page};
 
-use crate::location::{FileRef, Location, Wait};
+use crate::location::{Blocking, FileRef, Location};
 
 /// A contiguous part of a stream in one input.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -37,11 +37,12 @@ impl Runs {
     /// Starts at the first run of an input.
     pub(crate) fn open(location: &Location, source: FileRef) -> Result<Self> {
         let rest = match source.segment {
-            None => {
-                RemainingRuns::Log { table: location.table(source.file_no, Wait::Fine)?, at: 0 }
-            }
+            None => RemainingRuns::Log {
+                table: location.table(source.file_no, Blocking::Allowed)?,
+                at: 0,
+            },
             Some(no) => {
-                let directory = location.directory(no, Wait::Fine)?;
+                let directory = location.directory(no, Blocking::Allowed)?;
                 RemainingRuns::Segment { directory, pages: 0, page: Arc::new([]), at: 0 }
             }
         };

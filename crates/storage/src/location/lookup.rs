@@ -57,19 +57,19 @@ impl Limit {
 
 /// Whether a read may wait for the disk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Wait {
+pub(crate) enum Blocking {
     /// The read may wait.
-    Fine,
+    Allowed,
     /// Instead of waiting, the read fails with `WouldWait`.
-    No,
+    Forbidden,
 }
 
-impl Wait {
+impl Blocking {
     /// Must be called before each access to the disk.
-    fn may(self) -> Result<()> {
+    fn check(self) -> Result<()> {
         match self {
-            Self::Fine => Ok(()),
-            Self::No => Err(Error::would_wait()),
+            Self::Allowed => Ok(()),
+            Self::Forbidden => Err(Error::would_wait()),
         }
     }
 }
@@ -112,8 +112,11 @@ impl Location {
         if let Some(indexed) = self.find_warm(stream, key) {
             return Ok(Some(indexed));
         }
-        let Some(file_ref) = self.path(stream, key, Wait::Fine)?.pop() else { return Ok(None) };
-        Ok(self.indexed_blocks(stream, file_ref, key, Limit::ONE, Wait::Fine)?.into_iter().next())
+        let Some(file_ref) = self.path(stream, key, Blocking::Allowed)?.pop() else {
+            return Ok(None);
+        };
+        let blocks = self.indexed_blocks(stream, file_ref, key, Limit::ONE, Blocking::Allowed)?;
+        Ok(blocks.into_iter().next())
     }
 
     /// The same without access to the disk. Also returns `None` if the disk would be needed.
@@ -134,11 +137,16 @@ impl Location {
 
     /// The files from the newest bytes of `stream` back to those with `key`. Empty if no file has
     /// it.
-    pub(crate) fn path(&self, stream: StreamId, key: Key, wait: Wait) -> Result<Vec<FileRef>> {
-        if let Some(path) = self.walk(stream, key, Prefer::Live, wait)? {
+    pub(crate) fn path(
+        &self,
+        stream: StreamId,
+        key: Key,
+        blocking: Blocking,
+    ) -> Result<Vec<FileRef>> {
+        if let Some(path) = self.walk(stream, key, Prefer::Live, blocking)? {
             return Ok(path);
         }
-        Ok(self.walk(stream, key, Prefer::Retired, wait)?.unwrap_or_default())
+        Ok(self.walk(stream, key, Prefer::Retired, blocking)?.unwrap_or_default())
     }
 
     fn walk(
@@ -146,12 +154,12 @@ impl Location {
         stream: StreamId,
         key: Key,
         prefer: Prefer,
-        wait: Wait,
+        blocking: Blocking,
     ) -> Result<Option<Vec<FileRef>>> {
         let mut path = Vec::new();
         let mut no = self.index.read().head(stream);
         while no > 0 {
-            let Some((file_ref, held)) = self.held(stream, no, prefer, wait)? else { break };
+            let Some((file_ref, held)) = self.held(stream, no, prefer, blocking)? else { break };
             let (starts_before, ends_after) = key.against(held.span());
             path.push(file_ref);
             if starts_before {
@@ -174,7 +182,7 @@ impl Location {
         stream: StreamId,
         no: FileNo,
         prefer: Prefer,
-        wait: Wait,
+        blocking: Blocking,
     ) -> Result<Option<(FileRef, StreamIndex)>> {
         let (warm, files) = {
             let index = self.index.read();
@@ -186,9 +194,9 @@ impl Location {
         }
         for file_ref in files {
             let held = if let Some(segment) = file_ref.segment {
-                self.run(segment, stream, no, wait)?.map(StreamIndex::Run)
+                self.run(segment, stream, no, blocking)?.map(StreamIndex::Run)
             } else {
-                let table = self.table(no, wait)?;
+                let table = self.table(no, blocking)?;
                 let entry = table.find(stream).ok_or_else(|| stream_missing(stream, no))?;
                 Some(StreamIndex::Entries(entry.span))
             };
@@ -206,10 +214,10 @@ impl Location {
         file_ref: FileRef,
         key: Key,
         limit: Limit,
-        wait: Wait,
+        blocking: Blocking,
     ) -> Result<Vec<IndexedBlock>> {
         if let Some(no) = file_ref.segment {
-            return self.block_index(stream, file_ref, no, key, limit, wait);
+            return self.block_index(stream, file_ref, no, key, limit, blocking);
         }
         let no = file_ref.file_no;
         let of = |span: StreamPart, items: &[Item]| {
@@ -225,14 +233,14 @@ impl Location {
                 return Ok(of(run.span, &run.items));
             }
         }
-        let table = self.table(no, wait)?;
+        let table = self.table(no, blocking)?;
         let entry = table.find(stream).ok_or_else(|| stream_missing(stream, no))?;
         let cache_key = CacheKey::Items(no, stream);
         if let Some(Cached::Items(items)) = self.cached(cache_key) {
             return Ok(of(entry.span, &items));
         }
-        wait.may()?;
-        let items = table.load_items(entry, &*self.log_handle(no, wait)?)?;
+        blocking.check()?;
+        let items = table.load_items(entry, &*self.log_handle(no, blocking)?)?;
         self.keep(cache_key, Cached::Items(Arc::clone(&items)), size_of_val(&*items) as u64);
         Ok(of(entry.span, &items))
     }
@@ -244,16 +252,16 @@ impl Location {
         no: SegmentNo,
         key: Key,
         limit: Limit,
-        wait: Wait,
+        blocking: Blocking,
     ) -> Result<Vec<IndexedBlock>> {
-        let run = self.run(no, stream, file_ref.file_no, wait)?;
+        let run = self.run(no, stream, file_ref.file_no, blocking)?;
         let run = run.ok_or_else(|| stream_missing_in_segment(stream, no))?;
-        let directory = self.directory(no, wait)?;
+        let directory = self.directory(no, blocking)?;
         let cache_key = CacheKey::Blocks(no, stream, run.files[0]);
         let items = if let Some(Cached::Blocks(items)) = self.cached(cache_key) {
             items
         } else {
-            wait.may()?;
+            blocking.check()?;
             let items = directory.load_items(&run, &*self.segment_handle(no)?)?;
             let weight = size_of_val(&*items) as u64;
             self.keep(cache_key, Cached::Blocks(Arc::clone(&items)), weight);
@@ -274,15 +282,15 @@ impl Location {
         no: SegmentNo,
         stream: StreamId,
         file_no: FileNo,
-        wait: Wait,
+        blocking: Blocking,
     ) -> Result<Option<RunEntry>> {
-        let directory = self.directory(no, wait)?;
+        let directory = self.directory(no, blocking)?;
         let Some(number) = directory.page_of(stream, file_no) else { return Ok(None) };
         let key = CacheKey::Page(no, number);
         let page: Page = if let Some(Cached::Page(page)) = self.cached(key) {
             page
         } else {
-            wait.may()?;
+            blocking.check()?;
             let page = directory.load_page(number, &*self.segment_handle(no)?)?;
             self.keep(key, Cached::Page(Arc::clone(&page)), size_of_val(&*page) as u64);
             page
@@ -291,23 +299,23 @@ impl Location {
     }
 
     /// The table in the footer of a file.
-    pub(crate) fn table(&self, no: FileNo, wait: Wait) -> Result<Arc<Table>> {
+    pub(crate) fn table(&self, no: FileNo, blocking: Blocking) -> Result<Arc<Table>> {
         if let Some(Cached::Table(table)) = self.cached(CacheKey::Table(no)) {
             return Ok(table);
         }
-        wait.may()?;
-        let table = Arc::new(Table::load(no, &*self.log_handle(no, wait)?)?);
+        blocking.check()?;
+        let table = Arc::new(Table::load(no, &*self.log_handle(no, blocking)?)?);
         self.keep(CacheKey::Table(no), Cached::Table(Arc::clone(&table)), table.weight());
         Ok(table)
     }
 
     /// The directory of a segment: the first run of each page.
-    pub(crate) fn directory(&self, no: SegmentNo, wait: Wait) -> Result<Arc<Directory>> {
+    pub(crate) fn directory(&self, no: SegmentNo, blocking: Blocking) -> Result<Arc<Directory>> {
         let key = CacheKey::Directory(no);
         if let Some(Cached::Directory(directory)) = self.cached(key) {
             return Ok(directory);
         }
-        wait.may()?;
+        blocking.check()?;
         let directory = Arc::new(Directory::load(no, &*self.segment_handle(no)?)?);
         self.keep(key, Cached::Directory(Arc::clone(&directory)), directory.weight());
         Ok(directory)
@@ -329,17 +337,17 @@ impl Location {
         file_ref: FileRef,
         position: u64,
         len: usize,
-        wait: Wait,
+        blocking: Blocking,
     ) -> Result<Bytes> {
-        let handle = self.file(file_ref, wait)?;
+        let handle = self.file(file_ref, blocking)?;
         self.buffers.read(len, |bytes| {
-            let read = match wait {
-                Wait::Fine => handle.read_at(bytes, position).map(Some),
-                Wait::No => handle.read_now(bytes, position),
+            let read = match blocking {
+                Blocking::Allowed => handle.read_at(bytes, position).map(Some),
+                Blocking::Forbidden => handle.read_now(bytes, position),
             };
             match read.map_err(|e| Error::io(&file_ref.path(), "reading stream bytes", e))? {
                 Some(read) if read == len => Ok(()),
-                Some(read) if wait == Wait::Fine => {
+                Some(read) if blocking == Blocking::Allowed => {
                     let end = position + read as u64;
                     Err(Error::corrupt(&file_ref.path(), end, "the file ends inside an entry"))
                 }
@@ -359,32 +367,32 @@ impl Location {
         if reach == start {
             return None;
         }
-        Some((self.file(file_ref, Wait::No).ok()?, reach))
+        Some((self.file(file_ref, Blocking::Forbidden).ok()?, reach))
     }
 
-    fn file(&self, file_ref: FileRef, wait: Wait) -> Result<Arc<dyn DiskFile>> {
+    fn file(&self, file_ref: FileRef, blocking: Blocking) -> Result<Arc<dyn DiskFile>> {
         match file_ref.segment {
-            Some(no) => self.handle(HandleKey::Segment(no), &segment::path(no), wait),
-            None => self.log_handle(file_ref.file_no, wait),
+            Some(no) => self.handle(HandleKey::Segment(no), &segment::path(no), blocking),
+            None => self.log_handle(file_ref.file_no, blocking),
         }
     }
 
-    fn log_handle(&self, no: FileNo, wait: Wait) -> Result<Arc<dyn DiskFile>> {
+    fn log_handle(&self, no: FileNo, blocking: Blocking) -> Result<Arc<dyn DiskFile>> {
         if let Some(live) = self.index.read().warm.get(&no) {
             return Ok(Arc::clone(&live.file.handle));
         }
-        self.handle(HandleKey::Log(no), &log_file::path(no), wait)
+        self.handle(HandleKey::Log(no), &log_file::path(no), blocking)
     }
 
     pub(crate) fn segment_handle(&self, no: SegmentNo) -> Result<Arc<dyn DiskFile>> {
-        self.handle(HandleKey::Segment(no), &segment::path(no), Wait::Fine)
+        self.handle(HandleKey::Segment(no), &segment::path(no), Blocking::Allowed)
     }
 
-    fn handle(&self, key: HandleKey, path: &str, wait: Wait) -> Result<Arc<dyn DiskFile>> {
+    fn handle(&self, key: HandleKey, path: &str, blocking: Blocking) -> Result<Arc<dyn DiskFile>> {
         if let Some(handle) = self.handles.lock().get(key) {
             return Ok(handle);
         }
-        wait.may()?;
+        blocking.check()?;
         let handle = self.disk.open(path).map_err(|error| match error.kind() {
             std::io::ErrorKind::NotFound => Error::corrupt(path, 0, "the file is missing"),
             _ => Error::io(path, "opening a file of stream bytes", error),

@@ -9,7 +9,7 @@ use headwater_format::group::{HEAD_PREFIX_MAX, Head};
 
 use super::walk::Walk;
 use super::{between, damaged, nowhere, parse_head};
-use crate::location::{IndexedBlock, Key, Layout, Location, Wait};
+use crate::location::{Blocking, IndexedBlock, Key, Layout, Location};
 use crate::tail_cache::TailCache;
 
 /// A range of whole messages.
@@ -206,7 +206,7 @@ impl ReadContext {
             let head = parse_head(block, &bytes)?;
             return Ok(Walk::new(&head, &bytes));
         }
-        let bytes = self.read_head(block, Wait::Fine)?;
+        let bytes = self.read_head(block, Blocking::Allowed)?;
         let head = parse_head(block, &bytes)?;
         Ok(Walk::new(&head, &bytes))
     }
@@ -230,17 +230,17 @@ impl ReadContext {
     }
 
     /// The head of an entry or a block, from its file.
-    pub(super) fn read_head(&self, block: &IndexedBlock, wait: Wait) -> Result<Bytes> {
+    pub(super) fn read_head(&self, block: &IndexedBlock, blocking: Blocking) -> Result<Bytes> {
         let (position, len) = match block.layout {
             Layout::Entry { position, len } => {
                 let position = u64::from(position);
                 let guess = HEAD_PREFIX_MAX.min(len as usize);
-                let prefix = self.location.read(block.file, position, guess, wait)?;
+                let prefix = self.location.read(block.file, position, guess, blocking)?;
                 let head_len = Head::peek_len(&prefix).filter(|head_len| *head_len <= len as usize);
                 (position, head_len.ok_or_else(|| damaged(block, 0))?)
             }
             Layout::Block { head_at, head_len, .. } => (head_at, head_len as usize),
         };
-        self.location.read(block.file, position, len, wait)
+        self.location.read(block.file, position, len, blocking)
     }
 }

@@ -11,7 +11,7 @@ use headwater_format::disk::DiskFile;
 
 use super::context::LineageRange;
 use super::{Reader, between};
-use crate::location::{FileRef, IndexedBlock, Layout, Wait};
+use crate::location::{Blocking, FileRef, IndexedBlock, Layout};
 
 /// Fewer bytes than this are faster to copy than to send separately.
 pub(crate) const SENDFILE_BYTES_MIN: u64 = 16 << 10;
@@ -101,9 +101,9 @@ impl Reader {
 
     /// The entry or block at the start of `piece`. It remains the next one.
     fn peek(&mut self, piece: LineageRange) -> Option<IndexedBlock> {
-        self.wait = Wait::No;
+        self.blocking = Blocking::Forbidden;
         let block = self.next_indexed(piece);
-        self.wait = Wait::Fine;
+        self.blocking = Blocking::Allowed;
         let block = block.ok()?;
         self.indexed_blocks.push(block);
         Some(block)

@@ -17,7 +17,7 @@ use super::compact::Compacting;
 use super::{Store, Task};
 use crate::checkpoint::CheckpointWriter;
 use crate::epochs::Retired;
-use crate::location::Wait;
+use crate::location::Blocking;
 
 /// The current manifest, and the last numbers in use.
 pub(super) struct ManifestState {
@@ -301,7 +301,7 @@ impl<T: Send> Store<T> {
         if !self.retries.is_due(&task) {
             return false;
         }
-        match self.location.table(no, Wait::Fine) {
+        match self.location.table(no, Blocking::Allowed) {
             Ok(table) => {
                 let mut streams = table.streams.iter();
                 streams.all(|entry| !live(entry.stream, entry.span.first, entry.span.end()))
@@ -353,12 +353,12 @@ impl<T: Send> Store<T> {
     }
 
     fn end_in_log_file(&self, no: FileNo, stream: StreamId) -> Result<Option<Offset>> {
-        let table = self.location.table(no, Wait::Fine)?;
+        let table = self.location.table(no, Blocking::Allowed)?;
         Ok(table.find(stream).map(|entry| entry.span.end()))
     }
 
     fn end_in_segment(&self, no: SegmentNo, stream: StreamId) -> Result<Option<Offset>> {
-        let directory = self.location.directory(no, Wait::Fine)?;
+        let directory = self.location.directory(no, Blocking::Allowed)?;
         let Some(number) = directory.page_of(stream, FileNo::MAX) else { return Ok(None) };
         let page = directory.load_page(number, &*self.location.segment_handle(no)?)?;
         Ok(segment::newest(&page, stream).map(|run| run.span.end()))
