@@ -215,7 +215,7 @@ mod tests {
 
         /// The decoder panics for no input.
         #[test]
-        fn any_bytes_decode_or_are_damaged(bytes: Vec<u8>) {
+        fn decoding_arbitrary_bytes_never_panics(bytes: Vec<u8>) {
             let mut decoder = Decoder::new(&bytes);
             while decoder.bytes("b").is_ok() && !decoder.0.is_empty() {}
         }

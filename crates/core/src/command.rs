@@ -277,7 +277,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_what_gives_space_back_may_use_the_reserve() {
+    fn a_delete_or_an_empty_close_is_essential_and_new_data_is_not() {
         let name = StreamName::on_base("/a").unwrap();
         let append = |body, close| {
             let name = name.clone();

@@ -337,7 +337,7 @@ mod tests {
     }
 
     #[test]
-    fn text_reads_the_same_in_another_character_set_as_far_as_it_is_ascii() {
+    fn text_in_another_charset_is_compatible_only_if_its_bytes_mean_the_same() {
         let reads = |own: &str, stream: &str, bytes: &[u8]| {
             let parse = |text| ContentType::parse(text).unwrap();
             parse(own).reads_the_same_in(&parse(stream), bytes)
@@ -356,7 +356,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn whatever_is_accepted_is_one_printable_line(
+        fn an_accepted_content_type_is_one_printable_line(
             text in "[a-z]{1,3}/[ -~\t\r\n\u{0}é;=\"]{0,12}",
         ) {
             if let Ok(parsed) = ContentType::parse(&text) {
@@ -367,7 +367,7 @@ mod tests {
         }
 
         #[test]
-        fn any_text_can_be_read(text in ".{0,300}") {
+        fn parsing_arbitrary_text_never_panics(text in ".{0,300}") {
             ContentType::parse(&text).ok();
         }
     }

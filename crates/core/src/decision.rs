@@ -242,7 +242,7 @@ mod tests {
 
     /// Disk space and quotas are reserved by this number.
     #[test]
-    fn a_body_tells_how_much_of_it_is_stored() {
+    fn stored_bytes_of_a_body_depend_on_its_content_type() {
         let stored = |body: &'static [u8], content| {
             let content = ContentType::parse(content).unwrap();
             Body::read(Bytes::from_static(body), Some(&content)).stored_bytes()

@@ -369,7 +369,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn bytes_that_were_freed_are_followed_up_even_when_nothing_else_is() {
+    fn freed_bytes_alone_need_a_follow_up() {
         let waking = Effects { changed: Some(StreamId(1)), ..Effects::default() };
         assert!(!waking.need_follow_up());
         assert!(Effects { freed: 1, ..waking }.need_follow_up());

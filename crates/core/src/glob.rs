@@ -98,7 +98,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_star_stays_in_its_segment_and_two_stars_take_any_number() {
+    fn a_star_matches_within_a_segment_and_two_stars_match_any_segments() {
         for (pattern, matching, others) in [
             ("events/*", "events/a events/é", "events events/a/b eventsx/a"),
             ("/events/**/", "events events/a events/a/b", "eventsx x/events"),

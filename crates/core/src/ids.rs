@@ -374,7 +374,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn offsets_sort_as_text_like_the_numbers_they_are() {
+    fn offsets_sort_as_text_in_numeric_order() {
         assert_eq!(Offset(42).to_string(), "00000000000000000042");
         assert_eq!(Offset(u64::MAX).to_string().len(), 20);
         assert!(Offset(9).to_string() < Offset(10).to_string());
@@ -382,7 +382,7 @@ mod tests {
 
     /// The ids are used as file names.
     #[test]
-    fn blobs_are_written_as_32_digits() {
+    fn blob_ids_are_written_as_32_hex_digits() {
         assert_eq!(BlobId(0xab).to_string(), "000000000000000000000000000000ab");
         assert_eq!(BlobId(u128::MAX).to_string(), "f".repeat(32));
     }
@@ -398,7 +398,7 @@ mod tests {
     }
 
     #[test]
-    fn stream_ids_may_be_odd_but_not_dangerous() {
+    fn stream_ids_allow_unusual_characters_and_refuse_unsafe_ones() {
         let bucket = BucketId::parse("demo").expect("valid");
         for good in ["snapshot", "-1", "now", "a b", "100%", "?x", "🙂", &"x".repeat(117)] {
             let name = StreamName::in_bucket(&bucket, good).expect(good);
@@ -410,7 +410,7 @@ mod tests {
     }
 
     #[test]
-    fn base_paths_are_a_name_space_of_their_own() {
+    fn base_paths_are_validated_and_distinct_from_bucket_names() {
         let name = StreamName::on_base("/demo/hello").expect("valid");
         assert_eq!((name.bucket().is_base(), name.local()), (true, "demo/hello"));
         let bucketed = StreamName::in_bucket(&BucketId::parse("demo").expect("valid"), "hello");
@@ -424,20 +424,20 @@ mod tests {
     }
 
     #[test]
-    fn a_stream_id_remembers_its_shard() {
+    fn a_stream_id_encodes_its_shard_and_counter() {
         let id = StreamId::new(ShardNo(200), 7);
         assert_eq!((id.shard(), id.counter()), (ShardNo(200), 7));
     }
 
     #[test]
-    fn a_counter_beyond_56_bits_does_not_run_into_the_shard() {
+    fn a_stream_counter_beyond_56_bits_panics() {
         let last = StreamId::new(ShardNo(255), StreamId::COUNTER_MAX);
         assert_eq!((last.shard(), last.counter(), last.0), (ShardNo(255), (1 << 56) - 1, u64::MAX));
         assert!(std::panic::catch_unwind(|| StreamId::new(ShardNo(0), 1 << 56)).is_err());
     }
 
     #[test]
-    fn shards_are_part_of_the_format_and_never_move() {
+    fn the_mapping_of_keys_to_shards_is_stable() {
         let shard = |key| ShardNo::of(key).0;
         assert_eq!([shard(""), shard("demo"), shard("demo/hello"), shard("/a")], [45, 7, 190, 226]);
         assert_eq!(ShardNo::all().count(), SHARD_COUNT);
@@ -445,7 +445,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stored_name_comes_back_with_its_parts() {
+    fn a_stored_name_is_parsed_into_bucket_and_local_name() {
         for (key, bucket, local) in [("demo/a", "demo", "a"), ("/a/b", "", "a/b"), ("/a", "", "a")]
         {
             let name = StreamName::from_stored(key).unwrap();
@@ -456,7 +456,7 @@ mod tests {
     }
 
     #[test]
-    fn positions_refuse_to_wrap() {
+    fn offset_overflow_and_underflow_panic() {
         assert_eq!(Offset(3).plus(4).since(Offset(3)), 4);
         assert!(std::panic::catch_unwind(|| Offset(u64::MAX).plus(1)).is_err());
         assert!(std::panic::catch_unwind(|| Offset(3).since(Offset(4))).is_err());

@@ -110,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn a_key_is_there_until_it_is_revoked() {
+    fn a_key_exists_until_it_is_revoked() {
         let mut state = State::new(KeyId::shard());
         assert_eq!(run(&mut state, &Command::CreateKey(Box::new(key(1)))), Ok(()));
         assert_eq!(state.keys().collect::<Vec<_>>(), [&key(1)]);
@@ -122,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn no_key_takes_the_place_of_another() {
+    fn a_key_with_an_existing_id_does_not_replace_the_old_key() {
         let mut state = State::new(KeyId::shard());
         run(&mut state, &Command::CreateKey(Box::new(key(1)))).unwrap();
         let other = Key { label: "b".to_owned(), ..key(1) };
@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn keys_are_bounded() {
+    fn the_number_of_unexpired_keys_is_bounded() {
         let mut state = State::new(KeyId::shard());
         for id in 0..KEYS_MAX as u64 {
             state.apply(&Entry::KeyCreated(Box::new(key(id))));
@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn a_deleted_bucket_is_in_no_scope_any_more() {
+    fn a_deleted_bucket_is_removed_from_the_scopes_of_all_keys() {
         let bucket = BucketId::parse("demo").unwrap();
         let mut state = State::new(KeyId::shard());
         for (id, scopes) in [(1, "demo:read other:read"), (2, "demo:read"), (3, "*:read")] {
@@ -165,14 +165,14 @@ mod tests {
     }
 
     #[test]
-    fn a_key_is_over_from_its_end_on() {
+    fn a_key_is_expired_from_its_expiry_time_on() {
         let ends = Some(WallTime(5));
         assert!(!is_over(ends, WallTime(4)) && is_over(ends, WallTime(5)));
         assert!(!is_over(None, WallTime(u64::MAX)));
     }
 
     #[test]
-    fn an_id_reads_back_as_it_is_written() {
+    fn a_key_id_round_trips_through_its_text() {
         for id in [0, 7, u64::MAX] {
             assert_eq!(KeyId::parse(&KeyId(id).to_string()), Some(KeyId(id)));
         }
@@ -182,7 +182,7 @@ mod tests {
     }
 
     #[test]
-    fn no_hash_is_printed() {
+    fn debug_output_of_a_key_omits_its_hash() {
         assert!(!format!("{:?}", key(1)).contains("7, 7"));
     }
 }

@@ -211,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn moments_are_compared_as_instants_and_shown_as_sent() {
+    fn expiry_times_are_compared_as_instants_and_shown_as_sent() {
         let at = |text| ExpiresAt::parse(text).expect(text);
         let noon = at("2030-01-01T12:00:00Z");
         assert_eq!(noon.at(), WallTime(1_893_499_200_000));
@@ -230,7 +230,7 @@ mod tests {
     }
 
     #[test]
-    fn parts_of_a_millisecond_never_make_a_stream_expire_early() {
+    fn fractions_of_a_millisecond_round_the_expiry_time_up() {
         let at = |text| ExpiresAt::parse(text).expect(text).at().0;
         assert_eq!(at("1970-01-01T00:00:00.000000001Z"), 1);
         assert_eq!(at("1970-01-01T00:00:00.001Z"), 1);
@@ -238,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn the_ends_of_the_calendar_are_legal() {
+    fn the_earliest_and_latest_dates_are_accepted() {
         assert_eq!(ExpiresAt::parse("1969-12-31T23:59:59Z").unwrap().at(), WallTime(0));
         assert_eq!(ExpiresAt::parse("0000-01-01T00:00:00Z").unwrap().at(), WallTime(0));
         let last = ExpiresAt::parse("9999-12-31T23:59:59Z").unwrap();
@@ -249,7 +249,7 @@ mod tests {
     }
 
     #[test]
-    fn anything_but_rfc_3339_is_refused() {
+    fn an_expiry_time_that_is_not_rfc_3339_is_refused() {
         for bad in [
             "",
             "not-a-timestamp",
@@ -284,7 +284,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn any_text_can_be_read(text in ".{0,70}", tail in "[0-9TtZz:.+-]{0,12}") {
+        fn parsing_arbitrary_text_never_panics(text in ".{0,70}", tail in "[0-9TtZz:.+-]{0,12}") {
             ExpiresAt::parse(&text).ok();
             ExpiresAt::parse(&format!("2030-01-01T12:00:00{tail}")).ok();
             Ttl::parse(&text).ok();

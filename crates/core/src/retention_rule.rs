@@ -114,14 +114,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_rule_has_one_spelling_in_responses() {
+    fn a_rule_is_displayed_in_canonical_form() {
         let rule = RetentionRule::parse("Max-Bytes = 1024MiB,max-age=168h").unwrap();
         assert_eq!(rule.to_string(), "max-age=7d, max-bytes=1GiB");
         assert_eq!(RetentionRule::parse("None").unwrap().to_string(), "none");
     }
 
     #[test]
-    fn a_rule_that_could_be_misread_is_refused() {
+    fn ambiguous_or_malformed_rules_are_refused() {
         let rules = "|max-age|max-age=7|max-age=0s|max-age=1M|max-age=-1d|max-age=1.5d|age=1d|\
             max-bytes=1GB|max-age=1d,|max-age=1d;max-bytes=1|max-age=1d,max-age=2d|none,max-age=1d|\
             max-age=999999999999999d|max-unacked-age=1d|max-age=7d,max-unacked-age=7d";
@@ -132,7 +132,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_rule_is_parsed_as_it_was_written(
+        fn a_rule_round_trips_through_its_text(
             mut values in prop::array::uniform5(prop_oneof![Just(0), Just(86_400_000), 0_u64..]),
         ) {
             values[2] |= 1;

@@ -555,7 +555,7 @@ mod tests {
     }
 
     #[test]
-    fn a_shard_counts_what_clients_have_created() {
+    fn a_shard_counts_its_streams_and_buckets_without_the_base_bucket() {
         let base = BucketId::base();
         let mut state = State::new(base.shard());
         assert_eq!(state.counts(), (0, 0));

@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn no_spelling_of_a_private_address_passes() {
+    fn private_addresses_are_refused_in_every_notation() {
         let hosts = "10.0.0.1 172.31.255.255 192.168.1.1 169.254.169.254 100.100.100.200 0.0.0.0 \
             168.63.129.16 224.0.0.1 255.255.255.255 [::] [fe80::1] [fd00:ec2::254] [ff02::1] \
             [::ffff:10.0.0.1] [::10.0.0.1] [64:ff9b::a00:1] [2002:a00:1::] [2001::1] [fe80::1%25a] \
@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_does_not_hide_its_address() {
+    fn a_host_name_that_resolves_to_a_private_address_is_refused() {
         let url = WebhookUrl::parse("https://example.com?a").unwrap();
         assert_eq!((url.target().as_str(), url.port()), ("/?a", 443));
         for (address, is_allowed) in [("172.32.0.1", true), ("10.0.0.1", false), ("::1", false)] {

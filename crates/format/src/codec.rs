@@ -166,7 +166,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn every_number_survives_a_varint(value: u64) {
+        fn every_number_round_trips_as_a_varint(value: u64) {
             let mut out = Vec::new();
             put_varint(&mut out, value);
             prop_assert_eq!(out.len() as u64, varint_len(value));
@@ -176,7 +176,7 @@ mod tests {
         }
 
         #[test]
-        fn any_bytes_may_be_read_as_a_varint(bytes: [u8; 12]) {
+        fn decoding_arbitrary_bytes_as_a_varint_never_panics(bytes: [u8; 12]) {
             if let Some(value) = Cursor::new(&bytes).varint() {
                 prop_assert!(varint_len(value) <= VARINT_MAX);
             }
@@ -192,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn a_checksum_protects_what_lies_before_it() {
+    fn a_checksum_detects_a_change_in_the_preceding_bytes() {
         let mut out = b"bytes".to_vec();
         put_crc(&mut out);
         assert_eq!(check_crc(&out), Some(&b"bytes"[..]));

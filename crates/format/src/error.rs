@@ -148,14 +148,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_error_says_which_byte_of_which_file() {
+    fn a_corruption_error_names_the_file_and_the_offset() {
         let error = Error::corrupt("log/0000000007.log", 4096, "the checksum does not match");
         let text = "log/0000000007.log at byte 4096: the checksum does not match";
         assert_eq!(error.to_string(), text);
     }
 
     #[test]
-    fn a_failed_call_leads_to_what_the_system_said() {
+    fn an_io_error_has_the_os_error_as_its_source() {
         use std::error::Error as _;
         let error = Error::io("x", "writing", io::ErrorKind::PermissionDenied.into());
         let source = error.source().and_then(|source| source.downcast_ref::<io::Error>());
@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn a_full_disk_is_full_whoever_noticed() {
+    fn no_space_quota_and_read_only_errors_have_the_kind_full() {
         use io::ErrorKind::{QuotaExceeded, ReadOnlyFilesystem, StorageFull};
         for kind in [StorageFull, QuotaExceeded, ReadOnlyFilesystem] {
             assert_eq!(Error::io("x", "writing", kind.into()).kind, Kind::Full);

@@ -432,7 +432,7 @@ mod tests {
     }
 
     #[test]
-    fn a_footer_comes_back_as_it_was_written() {
+    fn a_footer_round_trips() {
         let (summary, runs) = example();
         let file = MemDisk::new().create("x").unwrap();
         let footer = encode(&summary, &runs);
@@ -457,7 +457,7 @@ mod tests {
     }
 
     #[test]
-    fn every_flipped_bit_is_noticed() {
+    fn every_flipped_bit_of_a_footer_is_detected() {
         let (summary, runs) = example();
         let footer = encode(&summary, &runs);
         for bit in 0..footer.len() * 8 {
@@ -468,7 +468,7 @@ mod tests {
     }
 
     #[test]
-    fn a_run_has_no_gap() {
+    fn a_run_refuses_a_gap_in_offsets_or_records() {
         let mut run = Run::starting_at(&placed(1, 100, 20, 0), 0);
         run.push(&placed(1, 100, 20, 0)).unwrap();
         assert!(run.push(&placed(1, 111, 22, 0)).is_err());

@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn a_frame_comes_back_as_it_was_written() {
+    fn a_frame_round_trips() {
         let (header, mut bytes) = frame(b"body");
         let len = bytes.len();
         bytes.extend_from_slice(b"what follows");
@@ -196,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn every_flipped_bit_is_noticed() {
+    fn every_flipped_bit_of_a_frame_is_detected() {
         let (_, good) = frame(b"body");
         for bit in 0..good.len() * 8 {
             let mut bad = good.clone();
@@ -207,7 +207,7 @@ mod tests {
 
     /// Such frames may have valid checksums, but no log contains them.
     #[test]
-    fn numbers_that_cannot_be_counted_with_are_refused() {
+    fn a_header_with_an_lsn_or_slot_out_of_range_is_refused() {
         let (good, mut bytes) = frame(b"body");
         for bad in [
             Header { first_lsn: Lsn(0), ..good },
@@ -223,7 +223,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn any_bytes_may_be_parsed(bytes: Vec<u8>) {
+        fn arbitrary_bytes_after_the_magic_are_refused(bytes: Vec<u8>) {
             let mut with_magic = MAGIC.to_vec();
             with_magic.extend_from_slice(&bytes);
             prop_assert!(parse_any(&with_magic).is_err());

@@ -44,7 +44,7 @@ mod tests {
 
     /// Hash tables select the slot by the low bits, and distinguish the entries by the high bits.
     #[test]
-    fn neighbours_differ_in_the_low_and_in_the_high_bits() {
+    fn hashes_of_consecutive_ids_differ_in_low_and_high_bits() {
         let hashes: Vec<u64> = (0..128_u64).map(|id| IdHash::default().hash_one(id)).collect();
         let distinct =
             |part: fn(&u64) -> u64| hashes.iter().map(part).collect::<HashSet<_>>().len();
@@ -52,7 +52,7 @@ mod tests {
     }
 
     #[test]
-    fn each_part_of_a_key_counts() {
+    fn each_field_of_a_key_affects_the_hash() {
         let pairs = (0..16_u64).flat_map(|one| (0..16_u32).map(move |other| (one, other)));
         let hashes: HashSet<_> = pairs.map(|pair| IdHash::default().hash_one(pair)).collect();
         assert_eq!(hashes.len(), 256);

@@ -96,7 +96,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_log_files_have_log_file_names() {
+    fn only_valid_log_file_names_are_parsed() {
         assert_eq!(parse_name("0000000007.log"), Some(7));
         assert_eq!(path(7), "log/0000000007.log");
         for other in [
@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn a_header_comes_back_unless_a_bit_flipped() {
+    fn a_header_round_trips_and_a_flipped_bit_is_detected() {
         let header = Header { no: 7, log_id: 1, directory_id: 2, size: 3 };
         let good = header.encode();
         assert_eq!(Header::parse(7, &good).unwrap(), Some(header));

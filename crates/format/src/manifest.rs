@@ -328,7 +328,7 @@ mod tests {
     }
 
     #[test]
-    fn a_manifest_comes_back_as_it_was_stored() {
+    fn a_manifest_round_trips() {
         let disk = MemDisk::new();
         assert_eq!(Manifest::load(&disk).unwrap(), None);
         Manifest::new(1).store(&disk).unwrap();
@@ -337,7 +337,7 @@ mod tests {
     }
 
     #[test]
-    fn every_flipped_bit_is_noticed() {
+    fn every_flipped_bit_of_a_manifest_is_detected() {
         let good = example().encode();
         for bit in 0..good.len() * 8 {
             let mut bad = good.clone();
@@ -348,7 +348,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_is_newer_than_the_newest_is_not_named() {
+    fn a_manifest_with_inconsistent_file_numbers_is_corrupt() {
         let changes: [fn(&mut Manifest); 3] = [
             |manifest| manifest.last_checkpoint = 0,
             |manifest| manifest.last_segment = 0,
@@ -362,7 +362,7 @@ mod tests {
     }
 
     #[test]
-    fn a_newer_version_is_refused_as_such() {
+    fn a_newer_version_is_a_format_error() {
         let mut bytes = example().encode();
         bytes[8] = VERSION.to_le_bytes()[0] + 1;
         assert_eq!(Manifest::decode(&bytes).unwrap_err().kind, Kind::Format);

@@ -319,7 +319,7 @@ mod tests {
 
     /// What is right stays as it is: the layouts here are those of `docs/format.md`.
     #[test]
-    fn intact_files_are_left_alone() {
+    fn recomputing_checksums_does_not_change_intact_files() {
         let checkpoints = golden("checkpoint");
         let mends: [(&str, Mend<'_>); 5] = [
             ("log", &|bytes| {
@@ -341,7 +341,7 @@ mod tests {
 
     /// What is said in a frame may change.
     #[test]
-    fn a_changed_frame_is_one_again() {
+    fn a_changed_frame_is_valid_after_its_checksums_are_recomputed() {
         let whole = |bytes: &[u8]| {
             let found = frame(&Bytes::copy_from_slice(bytes), LOG_HEADER);
             found.is_some_and(|(_, groups)| groups.is_ok())
@@ -359,7 +359,7 @@ mod tests {
 
     /// A segment, a checkpoint and a blob whose checksums are all zero.
     #[test]
-    fn lost_checksums_are_found_again() {
+    fn zeroed_checksums_are_restored() {
         for (folder, mend, at) in [
             ("segment", segment as fn(&mut [u8]), 32),
             ("checkpoint", checkpoint, 44),

@@ -72,7 +72,7 @@ mod tests {
     }
 
     #[test]
-    fn one_level_of_array_is_taken_off_and_no_text_is_changed() {
+    fn one_array_level_is_flattened_and_text_is_kept_verbatim() {
         assert_eq!(texts(" 1.0 ").unwrap(), ["1.0"]);
         assert_eq!(texts("[1 , [2,3],{\"a\":[4,\",\"]}]").unwrap().len(), 3);
         assert_eq!(texts("[[[1, 2]]]").unwrap(), ["[[1, 2]]"]);
@@ -82,7 +82,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_json_is_refused() {
+    fn invalid_json_is_refused() {
         for bad in ["", " ", "{", "[1,]", "NaN", "1 2", "[1]]", "\u{feff}1", "'a'", "01"] {
             assert_eq!(texts(bad), Err("INVALID_JSON"), "{bad}");
         }

@@ -273,7 +273,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_synced_survives_every_power_cut() {
+    fn synced_data_survives_every_power_cut() {
         for seed in 0..200 {
             let disk = disk(seed);
             let file = disk.create("a").unwrap();
@@ -288,7 +288,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_not_synced_is_kept_lost_and_torn_over_many_power_cuts() {
+    fn a_power_cut_may_keep_lose_or_tear_unsynced_data() {
         let mut seen = [false; 5];
         for seed in 0..400 {
             let disk = disk(seed);
@@ -323,7 +323,7 @@ mod tests {
     }
 
     #[test]
-    fn a_failed_sync_is_not_made_good_by_the_next_one() {
+    fn data_of_a_failed_sync_can_be_lost_despite_a_later_sync() {
         let lost = (0..50).filter(|seed| {
             let disk = disk(*seed);
             let file = disk.create("a").unwrap();
@@ -339,7 +339,7 @@ mod tests {
     }
 
     #[test]
-    fn a_handle_of_an_ended_life_changes_nothing() {
+    fn a_handle_from_before_a_crash_cannot_write() {
         let disk = disk(1);
         let file = disk.create("a").unwrap();
         let next = disk.crash(false);
@@ -349,7 +349,7 @@ mod tests {
     }
 
     #[test]
-    fn room_ends_at_the_capacity_and_comes_back_with_the_last_handle() {
+    fn space_is_limited_by_the_capacity_and_freed_when_the_last_handle_closes() {
         let disk = FaultDisk::new(1000, Rng::new(1), Trace::default());
         let file = disk.create("a").unwrap();
         file.allocate(900).unwrap();

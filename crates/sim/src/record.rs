@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lost_append_a_tail_from_nowhere_and_a_close_that_nobody_asked_for_are_noticed() {
+    fn a_lost_append_an_unexplained_tail_and_an_unrequested_close_are_detected() {
         assert_eq!(after_one_append(15, false), Ok(()));
         for (tail, closed) in [(5, false), (25, false), (15, true)] {
             assert!(after_one_append(tail, closed).is_err(), "{tail}, closed: {closed}");

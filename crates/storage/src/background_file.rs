@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_goes_unless_it_is_to_be_kept() {
+    fn a_background_file_is_removed_on_drop_unless_kept() {
         let disk = Arc::new(MemDisk::new());
         let create = |path: &str| {
             let mut file =

@@ -101,7 +101,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_buffer_comes_back_when_its_last_reader_has_gone() {
+    fn a_buffer_returns_to_the_pool_when_its_last_reference_is_dropped() {
         let buffers = Arc::new(BufferPool::default());
         let fill = |byte: u8| {
             move |bytes: &mut [u8]| {
@@ -124,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn a_frame_leaves_its_memory_to_one_of_about_its_size() {
+    fn a_frame_buffer_is_reused_for_a_frame_of_similar_size() {
         let frame_buffers = FrameBuffers::default();
         let frame = Bytes::from(Vec::from([1; 1000]));
         let reader = frame.clone();
@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn no_more_are_kept_than_may_be() {
+    fn the_number_of_pooled_buffers_is_bounded() {
         let buffers = Arc::new(BufferPool::default());
         let read = |_| buffers.read(OWN_BYTES_MAX, |_| Ok::<(), ()>(())).unwrap();
         let many: Vec<_> = (0..=KEPT_MAX).map(read).collect();
@@ -155,7 +155,7 @@ mod tests {
     }
 
     #[test]
-    fn small_and_huge_reads_get_memory_of_their_own() {
+    fn small_and_huge_reads_bypass_the_pool() {
         let buffers = Arc::new(BufferPool::default());
         for len in [0, 10, 10 << 20] {
             let bytes = buffers.read(len, |_| Ok::<(), ()>(())).unwrap();

@@ -233,7 +233,7 @@ mod tests {
     }
 
     #[test]
-    fn a_dead_file_waits_for_older_pins_only() {
+    fn a_retired_file_waits_only_for_older_guards() {
         let epochs = Arc::new(EpochGuards::default());
         let before = epochs.guard(Protects::Everything);
         epochs.retire([Retired::File(1), Retired::File(2)]);

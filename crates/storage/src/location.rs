@@ -332,7 +332,7 @@ mod tests {
     use headwater_format::disk::MemDisk;
 
     #[test]
-    fn the_index_of_a_file_goes_once_the_file_is_old_and_has_a_footer() {
+    fn the_index_of_an_old_file_is_dropped_once_it_has_a_footer() {
         let disk = Arc::new(MemDisk::new());
         let location = Location::new(Arc::clone(&disk) as _, 0, 1);
         for no in 1..=5 {

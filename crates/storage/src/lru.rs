@@ -65,7 +65,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_least_recently_used_value_goes_first() {
+    fn the_least_recently_used_value_is_evicted_first() {
         let mut lru = Lru::new(10);
         lru.insert(1, 'a', 4);
         lru.insert(2, 'b', 4);

@@ -67,7 +67,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_checkpoint_takes_off_what_it_covers_and_no_more() {
+    fn a_checkpoint_reduces_the_backlog_only_by_the_bytes_it_covers() {
         let backlog = ReplayBacklog::default();
         for lsn in 1..=100 {
             backlog.add(Lsn(lsn), 10_000);

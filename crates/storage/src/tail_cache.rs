@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_forgotten_is_gone_and_what_comes_later_is_kept() {
+    fn a_cleared_cache_is_empty_and_accepts_new_frames() {
         let tail_cache = TailCache::new(10);
         tail_cache.push(1, 50, Bytes::from_static(b"01234"));
         tail_cache.clear();
@@ -166,7 +166,7 @@ mod tests {
     }
 
     #[test]
-    fn frames_that_readers_keep_are_lent_within_a_limit() {
+    fn evicted_frames_that_readers_share_are_bounded() {
         let len = u32::try_from(SHARED_BYTES_MIN).unwrap();
         let tail_cache = TailCache::new(2 * u64::from(len));
         let push = |no| tail_cache.push(1, u64::from(no * len), vec![7; SHARED_BYTES_MIN].into());

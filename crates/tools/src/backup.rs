@@ -266,7 +266,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_path_in_a_backup_does_not_lead_out() {
+    fn a_path_in_a_backup_cannot_escape_the_directory() {
         let taken = |path: &str| {
             let mut bytes = Vec::new();
             put_bytes(&mut bytes, path.as_bytes());

@@ -81,7 +81,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn parts_are_taken_apart() {
+    fn a_multipart_body_is_split_into_its_parts() {
         let body = b"--B\r\nContent-Type: a/b\r\n\r\n\r\n--B\r\nX: y\r\n\r\none\r\n--B--\r\n";
         assert_eq!(parts(body, "B").unwrap(), [b"".as_slice(), b"one"]);
         assert!(parts(&body[..body.len() - 3], "B").is_err());

@@ -220,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_fork_inherits_is_compared_with_its_source() {
+    fn inherited_bytes_of_a_fork_are_compared_with_its_source() {
         let world = World::new(1);
         let source = stream(&world, Form::Text);
         let bytes = world.recipe.message(source.no, FIRST);
@@ -241,7 +241,7 @@ mod tests {
     }
 
     #[test]
-    fn a_fork_may_begin_with_a_piece() {
+    fn a_fork_may_begin_with_a_partial_message() {
         let world = World::new(1);
         let source = stream(&world, Form::Bytes);
         let message = world.recipe.message(source.no, FIRST);

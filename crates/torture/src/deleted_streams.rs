@@ -108,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_living_fork_needs_is_held_through_dead_forks() {
+    fn a_live_fork_holds_its_ancestors_through_deleted_forks() {
         let world = World::new(1);
         let first = stream(&world, None, Certainty::Yes);
         let second = stream(&world, Some(&first), Certainty::Yes);
@@ -121,7 +121,7 @@ mod tests {
     }
 
     #[test]
-    fn only_what_has_been_gone_for_some_restarts_and_what_nobody_needs_is_forgotten() {
+    fn a_deleted_stream_is_forgotten_after_some_restarts_unless_a_fork_needs_it() {
         let world = World::new(1);
         let (mut deleted, mut rng) = (DeletedStreams::default(), Rng::of(1, &[]));
         let source = stream(&world, None, Certainty::Yes);
@@ -139,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn so_many_names_are_kept_and_each_may_be_among_them() {
+    fn deleted_names_are_kept_as_a_bounded_uniform_sample() {
         let (mut deleted, mut rng) = (DeletedStreams::default(), Rng::of(1, &[]));
         let many = 3 * u32::try_from(DELETED_STREAMS_MAX).unwrap();
         for no in 0..many {

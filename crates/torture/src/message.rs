@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn one_changed_byte_anywhere_is_noticed() {
+    fn any_changed_byte_of_a_message_is_detected() {
         let recipe = Recipe::new(7);
         let message = recipe.message(9, KEY);
         for position in 0..message.len() {

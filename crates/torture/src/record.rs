@@ -137,7 +137,7 @@ mod tests {
     }
 
     #[test]
-    fn a_history_that_can_be_passes_and_is_forgotten() {
+    fn a_linearizable_history_passes_and_is_discarded() {
         let mut record = Record::default();
         record.append(KEY);
         record.acked(&seen(0, KEY));
@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn an_append_without_an_answer_that_lies_too_low_is_found() {
+    fn an_unanswered_append_at_too_low_an_offset_is_found() {
         let mut record = Record::default();
         let late = KEY.plus(1);
         record.append(KEY);
@@ -163,7 +163,7 @@ mod tests {
     }
 
     #[test]
-    fn a_fork_begins_at_its_base() {
+    fn the_history_of_a_fork_begins_at_its_base_offset() {
         let mut record = Record::default();
         record.append(KEY);
         record.acked(&seen(70, KEY));

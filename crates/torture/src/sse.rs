@@ -74,7 +74,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn events_are_found_however_they_are_cut() {
+    fn events_are_parsed_when_fed_byte_by_byte() {
         let bytes = b":\n\nevent: data\ndata:a\ndata:  b\n\nevent: control\ndata:{}\n\n";
         let mut parser = Parser::default();
         let mut events = Vec::new();

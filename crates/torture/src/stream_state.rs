@@ -270,7 +270,7 @@ mod tests {
     }
 
     #[test]
-    fn a_resurrected_delete_is_found() {
+    fn a_deleted_stream_that_reappears_is_found() {
         let mut life = StreamState { gone: Certainty::Maybe, ..born() };
         let before = life.known(0, 0);
         life.missing().unwrap();
@@ -296,7 +296,7 @@ mod tests {
     }
 
     #[test]
-    fn a_close_is_for_ever_and_at_one_place() {
+    fn a_close_is_permanent_and_has_one_offset() {
         broken(born().closed_at(10, 10), "no client requested");
         let mut life = StreamState { closed: Certainty::Maybe, ..born() };
         broken(life.closed_at(10, 20), "below 20");
@@ -306,7 +306,7 @@ mod tests {
     }
 
     #[test]
-    fn the_boundary_neither_goes_back_nor_ahead_of_what_was_asked() {
+    fn the_retention_boundary_neither_decreases_nor_exceeds_the_requested_one() {
         let mut life = StreamState { retained_max: 50, ..born() };
         let known = life.known(0, 0);
         broken(life.retained_at(&known, 60), "no client requested");

@@ -274,7 +274,7 @@ mod tests {
     }
 
     #[test]
-    fn a_bucket_covers_itself_and_its_streams_and_no_neighbour() {
+    fn a_bucket_scope_covers_the_bucket_and_its_streams_only() {
         assert!(may("demo:read", Action::Read, "demo/a"));
         assert!(!may("demo:read", Action::Append, "demo/a"));
         assert!(!may("demo:read", Action::Read, "demo2/a"));
@@ -287,7 +287,7 @@ mod tests {
     }
 
     #[test]
-    fn a_prefix_covers_what_begins_so_and_no_bucket() {
+    fn a_prefix_scope_covers_matching_streams_but_not_the_bucket() {
         assert!(may("demo/doc-*:read", Action::Read, "demo/doc-1"));
         assert!(!may("demo/doc-*:read", Action::Read, "demo/dog"));
         assert!(may("/orders/*:append", Action::Append, "/orders/7/a"));
@@ -303,7 +303,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stream_covers_itself_alone() {
+    fn a_stream_scope_covers_only_that_stream() {
         assert!(may("demo/a:read", Action::Read, "demo/a"));
         assert!(!may("demo/a:read", Action::Read, "demo/ab"));
         assert!(may("/a/b:read", Action::Read, "/a/b"));
@@ -312,7 +312,7 @@ mod tests {
 
     /// A client without any permission on an object does not learn whether it exists.
     #[test]
-    fn whoever_may_do_anything_there_may_know_of_it() {
+    fn a_scope_with_any_action_touches_only_its_own_subject() {
         let reader = scopes("demo/a:read othr:append");
         let (a, b) = (stream("demo/a"), stream("demo/b"));
         assert!(reader.touch(Subject::Stream(&a)) && !reader.touch(Subject::Stream(&b)));
@@ -321,7 +321,7 @@ mod tests {
     }
 
     #[test]
-    fn admin_includes_every_action_and_the_star_everything() {
+    fn admin_allows_every_action_and_a_star_covers_every_subject() {
         for action in Action::ALL {
             assert!(may("*:admin", action, "/a"));
             assert!(may("demo/*:admin", action, "demo/a"));
@@ -331,7 +331,7 @@ mod tests {
     }
 
     #[test]
-    fn who_may_discard_may_publish_and_not_the_other_way_round() {
+    fn snapshot_permission_includes_publish_and_publish_includes_no_other() {
         assert!(may("demo:snapshot", Action::Publish, "demo/a"));
         assert!(may("demo:publish", Action::Publish, "demo/a"));
         for other in Action::ALL.into_iter().filter(|action| *action != Action::Publish) {
@@ -340,7 +340,7 @@ mod tests {
     }
 
     #[test]
-    fn names_that_look_like_grammar_are_written_with_escapes() {
+    fn reserved_characters_in_a_scope_are_percent_encoded() {
         let text = "demo/a%3Ab%2Cc%20d%2A*:read";
         assert!(may(text, Action::Read, "demo/a:b,c d*e"));
         assert!(!may(text, Action::Read, "demo/a:b,c d"));
@@ -348,7 +348,7 @@ mod tests {
     }
 
     #[test]
-    fn a_scope_reads_back_as_it_is_written() {
+    fn a_scope_round_trips_through_its_text() {
         for text in
             ["*:read", "demo:read,append", "demo/a*:publish,snapshot", "/a/b:delete", "/*:create"]
         {
@@ -362,7 +362,7 @@ mod tests {
 
     /// The length limit applies to the encoded form, which is stored.
     #[test]
-    fn a_scope_is_as_long_as_it_is_written() {
+    fn the_length_limit_of_a_scope_applies_to_its_encoded_form() {
         let scope = |count| format!("demo/{}*:read", "\u{e9}".repeat(count));
         let longest = Scope::parse(&scope(83)).unwrap().to_string();
         assert_eq!(longest.len(), 509);
@@ -373,7 +373,7 @@ mod tests {
     }
 
     #[test]
-    fn a_bucket_that_goes_takes_along_what_names_it() {
+    fn removing_a_bucket_drops_only_the_scopes_that_name_it() {
         let all =
             "demo:read demo/a:append demo/*:read demo2:read /demo/a:read *:read other/demo:read";
         let left = scopes(all).without(&bucket("demo"));
@@ -382,7 +382,7 @@ mod tests {
     }
 
     #[test]
-    fn words_of_others_are_left_out() {
+    fn foreign_oauth_scopes_are_ignored() {
         let among = |text: &str| Scopes::among(text).map(|scopes| scopes.to_string());
         assert_eq!(among("openid profile demo:read email api://x/y"), Ok("demo:read".to_owned()));
         assert_eq!(among("openid"), Ok(String::new()));
@@ -391,7 +391,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_scope_is_refused() {
+    fn malformed_scopes_are_refused() {
         let long = format!("demo/{}:read", "x".repeat(SCOPE_BYTES_MAX));
         for bad in [
             "",

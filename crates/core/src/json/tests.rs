@@ -40,7 +40,7 @@ fn exactly_one_array_level_is_flattened() {
 }
 
 #[test]
-fn a_message_keeps_its_text_and_loses_only_the_space_around_it() {
+fn a_message_is_kept_verbatim_without_surrounding_whitespace() {
     let body = "\n[ {\"b\" : 1.0 ,\t\"a\":9007199254740993,\"a\":1e400}\r\n, \"\\u00e9\\ud800é\" ,\
         -0.0E+00 , 123456789012345678901234567890 ]\n";
     let expected = [
@@ -53,7 +53,7 @@ fn a_message_keeps_its_text_and_loses_only_the_space_around_it() {
 }
 
 #[test]
-fn what_is_no_json_is_refused_with_its_place() {
+fn invalid_json_is_refused_with_its_byte_offset() {
     for (body, at) in [
         (&b""[..], 0),
         (b"  ", 2),
@@ -113,14 +113,14 @@ fn what_is_no_json_is_refused_with_its_place() {
 }
 
 #[test]
-fn what_is_no_utf8_is_refused_with_its_place() {
+fn invalid_utf8_is_refused_with_its_byte_offset() {
     for (body, at) in [(&b"\"a\xFF\""[..], 2), (b"\"\xED\xA0\x80\"", 1), (b"\"\xE2\x82", 1)] {
         assert_eq!(split(body), Err(JsonError::Utf8 { at, line: 1 }), "{body:?}");
     }
 }
 
 #[test]
-fn a_mistake_in_a_later_line_is_told_with_it() {
+fn an_error_after_the_first_line_includes_the_line_number() {
     let told = |body: &[u8]| split(body).expect_err("no JSON").to_string();
     assert_eq!(told(b"[1,\n 2,\n x]"), "expected a value at byte 9 (line 3)");
     assert!(told(b"{\"a\":1}\n{\"b\":2}").ends_with("at byte 8 (line 2)"));
@@ -128,7 +128,7 @@ fn a_mistake_in_a_later_line_is_told_with_it() {
 }
 
 #[test]
-fn what_was_saved_in_another_way_is_called_by_its_name() {
+fn the_error_for_a_bom_or_another_encoding_names_the_cause() {
     for (body, wanted) in [
         (&b"\xEF\xBB\xBF1"[..], "BOM"),
         (b"\xFF\xFE1\0", "UTF-16"),
@@ -172,7 +172,7 @@ fn the_number_of_messages_is_bounded() {
 
 /// A queued append must not use more memory than is counted for it.
 #[test]
-fn white_space_around_messages_is_not_held_with_them() {
+fn whitespace_around_messages_is_not_kept_in_memory() {
     let body = [&b"[1,"[..], &[b' '; 10_000], b"2]"].concat();
     let messages = split(&body).unwrap().bytes.try_into_mut().expect("nobody else has them");
     assert_eq!(&messages[..], b"1,2,");
@@ -180,7 +180,7 @@ fn white_space_around_messages_is_not_held_with_them() {
 }
 
 #[test]
-fn errors_name_their_place_and_not_their_input() {
+fn errors_include_the_offset_but_not_the_input() {
     let error = split(b"[1,secret]").expect_err("no JSON");
     assert_eq!(
         (error.code(), error.to_string().as_str()),
@@ -189,7 +189,7 @@ fn errors_name_their_place_and_not_their_input() {
 }
 
 #[test]
-fn an_object_is_told_from_everything_else() {
+fn the_object_parser_accepts_exactly_one_json_object() {
     assert_eq!(object(b" {\"a\": [1]}\n"), Ok("{\"a\": [1]}"));
     assert_eq!(object(b"{}"), Ok("{}"));
     for bad in [&b""[..], b"[]", b"null", b"{}{}", b"{", b"\"{}\"", b"{\"a\":1}]"] {
@@ -224,7 +224,7 @@ fn pages_are_arrays_or_lines() {
 /// Strings for all paths of the word-wise scan: each length and alignment, and each special byte at
 /// each position.
 #[test]
-fn special_bytes_are_found_wherever_they_stand() {
+fn special_bytes_in_a_string_are_found_at_every_position() {
     for len in 0..40 {
         for plain in [b' ', b'~', 0x7F, 0x80, 0xFF, b'!', b'#', b'[', b']'] {
             let mut text = vec![plain; len];
@@ -316,18 +316,20 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(2_000))]
 
     #[test]
-    fn we_accept_and_refuse_what_serde_does(body in near_json()) {
+    fn the_scanner_accepts_the_same_input_as_serde(body in near_json()) {
         agrees_with_serde(&body)?;
     }
 
     #[test]
-    fn values_survive(value in json_value(), pretty in any::<bool>()) {
+    fn valid_values_are_split_as_serde_parses_them(value in json_value(), pretty in any::<bool>()) {
         let body = if pretty { format!("{value:#}") } else { value.to_string() };
         agrees_with_serde(body.as_bytes())?;
     }
 
     #[test]
-    fn a_page_of_messages_is_what_was_sent(values in prop::collection::vec(json_value(), 0..6)) {
+    fn a_page_of_messages_equals_the_sent_array(
+        values in prop::collection::vec(json_value(), 0..6),
+    ) {
         let sent = serde_json::to_vec_pretty(&values).unwrap();
         let Messages { bytes, .. } = split(&sent).unwrap();
         let mut page = BytesMut::new();

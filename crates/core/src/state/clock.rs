@@ -73,7 +73,7 @@ mod tests {
     }
 
     #[test]
-    fn a_time_is_shown_as_the_wall_clock_had_it() {
+    fn node_time_maps_to_wall_time_across_clock_steps() {
         let state = after([step(100 * HOUR, 103 * HOUR), step(200 * HOUR, 50 * HOUR)]);
         let wall = |node| wall_at(state.clock_steps(), NodeTime(node)).0;
         assert_eq!(wall(99 * HOUR), 99 * HOUR, "before anything was noted");
@@ -84,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn downtime_is_told_by_uptime_and_after_a_reboot_by_the_wall_clock() {
+    fn downtime_is_measured_by_uptime_and_after_a_reboot_by_the_wall_clock() {
         let up = |boot, ms| Some(Uptime { boot, ms });
         let last = ClockStep { uptime: up(1, 500), ..step(1_000, 9_000) };
         let newest = NodeTime(3_000);
@@ -101,7 +101,7 @@ mod tests {
     }
 
     #[test]
-    fn steps_that_change_nothing_are_not_kept_but_for_the_newest() {
+    fn redundant_clock_steps_are_dropped_except_the_newest() {
         let starts = (0..5_000).map(|start| step(start * HOUR, start * HOUR + start % 7));
         assert_eq!(after(starts).clock_steps().len(), 1);
         let set = [step(10, 10), step(20, HOUR), step(30, HOUR + 10), step(40, HOUR + 20)];
@@ -109,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn of_too_many_steps_the_smallest_goes() {
+    fn the_smallest_clock_step_is_dropped_at_the_limit() {
         let big = CLOCK_STEPS_MAX as u64 / 2;
         let ahead = |number: u64| if number == big { 400 * HOUR } else { number % 2 * HOUR };
         let steps = (0..4_000).map(|number| step(number * HOUR, number * HOUR + ahead(number)));

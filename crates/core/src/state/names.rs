@@ -145,7 +145,7 @@ mod tests {
     }
 
     #[test]
-    fn entries_of_listings_are_told_by_their_bytes() {
+    fn listing_entries_are_recognised_without_decoding() {
         let name = StreamName::from_stored("demo/a").unwrap();
         for entry in [
             Entry::Listed { name: name.clone() },
@@ -169,7 +169,7 @@ mod tests {
         }
 
         #[test]
-        fn a_bucket_has_its_own_names_and_no_others(
+        fn the_name_count_of_a_bucket_excludes_other_buckets(
             ids in prop::collection::vec("[a-c]{0,2}", 1..40),
         ) {
             let mut names: Vec<_> = (0..).zip(&ids).collect::<Vec<(usize, _)>>().iter()

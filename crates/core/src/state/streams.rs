@@ -247,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_means_the_newest_stream_and_outlives_an_older_one() {
+    fn a_name_resolves_to_the_newest_stream_after_an_older_one_is_removed() {
         let mut streams = Streams::new();
         streams.insert(stream(1, "a", "a/b"));
         streams.insert(stream(2, "a", "a/b"));
@@ -260,7 +260,7 @@ mod tests {
     }
 
     #[test]
-    fn names_that_were_postponed_are_found_once_there_is_an_index() {
+    fn postponed_names_are_found_after_indexing() {
         let mut state = State::new(ShardNo(7));
         state.postpone_names();
         for (counter, name) in [(1, "a"), (2, "b"), (3, "a"), (4, "c")] {
@@ -274,7 +274,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_shared_between_content_types_is_bounded() {
+    fn the_table_of_shared_content_types_is_bounded() {
         let mut streams = Streams::new();
         for counter in 0..1_000 {
             let content = format!("a/b{}", counter % 100);

@@ -164,7 +164,7 @@ mod tests {
     }
 
     #[test]
-    fn a_page_begins_behind_the_cursor_or_at_the_prefix() {
+    fn a_page_begins_after_the_cursor_or_at_the_prefix() {
         let id = BucketId::parse("demo").unwrap();
         let demo = (&id, &["a", "ab", "ab c", "abc", "b"][..]);
         assert_eq!(page(demo, "", "", 9), ["a", "ab", "ab c", "abc", "b"]);
@@ -181,7 +181,7 @@ mod tests {
     }
 
     #[test]
-    fn there_is_more_only_if_something_of_the_prefix_follows() {
+    fn a_page_has_more_only_if_another_name_matches_the_prefix() {
         let id = BucketId::parse("demo").unwrap();
         let demo = (&id, &["a", "ab", "abc", "b"][..]);
         assert_eq!(page(demo, "", "", 3), ["a", "ab", "abc", "…"]);
@@ -202,7 +202,7 @@ mod tests {
     }
 
     #[test]
-    fn names_of_several_bytes_a_character_are_paged_by_bytes() {
+    fn multibyte_names_are_paged_in_byte_order() {
         let id = BucketId::parse("demo").unwrap();
         let demo = (&id, &["z", "é", "éa", "🙂", "\u{7f}"][..]);
         assert_eq!(page(demo, "", "", 9), ["z", "\u{7f}", "é", "éa", "🙂"]);

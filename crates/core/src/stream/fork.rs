@@ -303,7 +303,7 @@ mod tests {
     }
 
     #[test]
-    fn the_depth_of_a_chain_is_limited_and_counts_what_is_named_only() {
+    fn fork_depth_is_limited_and_counts_only_ancestors_in_the_lineage() {
         let mut source = stream(0, 1, None);
         for number in 1..FORK_DEPTH_MAX as u64 {
             let tail = source.tail;
@@ -318,7 +318,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stream_keeps_what_its_readers_and_forks_need_and_nothing_else() {
+    fn a_stream_needs_only_retained_ranges_and_ranges_that_forks_inherit() {
         let mut source = stream(1, 100, None);
         source.retain((Offset(50), Record(50)));
         source.change_rare(|rare| {
@@ -340,7 +340,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stream_pays_for_its_own_messages_and_its_snapshot() {
+    fn kept_bytes_count_own_messages_and_the_snapshot() {
         let root = stream(1, 10, None);
         let mut fork = stream(2, 25, lineage(&root, Offset(10)).unwrap());
         assert_eq!((root.kept_bytes(), fork.kept_bytes()), (10, 15));

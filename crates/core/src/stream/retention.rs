@@ -105,7 +105,7 @@ mod tests {
     use crate::state::{Digest, Snapshot};
 
     #[test]
-    fn what_was_sent_for_one_stream_trims_no_other() {
+    fn a_trim_for_another_incarnation_is_refused() {
         let name = StreamName::on_base("/s").unwrap();
         let shard = name.shard();
         let [id, gone] = [2, 1].map(|counter| StreamId::new(shard, counter));

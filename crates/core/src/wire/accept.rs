@@ -135,7 +135,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn any_text_can_be_asked_for(text in ".*") {
+        fn an_arbitrary_accept_header_never_panics(text in ".*") {
             Representation::choose([text.as_str()]);
         }
     }

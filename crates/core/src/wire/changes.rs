@@ -121,13 +121,13 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_token_is_parsed_as_it_was_written(feed: u64, lsn: u64) {
+        fn a_change_token_round_trips_through_its_text(feed: u64, lsn: u64) {
             let token = ChangeToken { feed: FeedId(feed), lsn: Lsn(lsn) };
             prop_assert_eq!(ChangeToken::parse(&token.to_string()), Ok(token));
         }
 
         #[test]
-        fn no_other_text_is_a_token(text in "[0-9a-f]{0,31}[+gé -][0-9a-f]{0,31}") {
+        fn a_malformed_change_token_is_refused(text in "[0-9a-f]{0,31}[+gé -][0-9a-f]{0,31}") {
             prop_assert!(ChangeToken::parse(&text).is_err());
         }
     }

@@ -148,7 +148,7 @@ mod tests {
     }
 
     #[test]
-    fn pictures_sound_and_archives_are_compressed_already() {
+    fn compressed_media_and_archive_types_are_recognised() {
         for (content, expected) in [
             ("image/png", true),
             ("IMAGE/PNG; x=y", true),
@@ -170,7 +170,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn any_text_can_be_asked_for(text in ".*") {
+        fn an_arbitrary_accept_encoding_selects_a_coding(text in ".*") {
             let accepted = Accepted::read([text.as_str()]);
             prop_assert_eq!(accepted.best.name().is_none(), accepted.best == Identity);
         }

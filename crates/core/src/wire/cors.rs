@@ -39,7 +39,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn no_name_is_on_a_list_twice() {
+    fn cors_header_lists_have_valid_names_and_no_duplicates() {
         for list in [&ALLOW_HEADERS, &EXPOSE_HEADERS] {
             let mut names: Vec<&str> = list.to_str().unwrap().split(", ").collect();
             let all = names.len();

@@ -55,7 +55,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn the_answer_is_never_what_a_client_just_sent(
+        fn the_next_cursor_differs_from_the_cursor_of_the_client(
             client in 0..u64::MAX / 2, now in any::<u64>(), jitter in any::<u64>(),
         ) {
             let answer: u64 = next(Some(&client.to_string()), now, jitter).parse().unwrap();

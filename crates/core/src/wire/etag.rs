@@ -220,7 +220,7 @@ mod tests {
         }
 
         #[test]
-        fn any_text_can_be_asked_for(text in ".*") {
+        fn parsing_an_arbitrary_tag_never_panics(text in ".*") {
             ETag::of_digest("ab").is_named_by(&text);
             ReadTag::parse(&text, 0);
         }

@@ -46,7 +46,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_bytes_are_exactly_those_of_the_specification() {
+    fn multipart_output_matches_the_specification() {
         let boundary = Boundary::new(0xB0);
         let token = "000000000000000000000000000000b0";
         assert_eq!(boundary.content_type(), format!("multipart/mixed; boundary={token}"));

@@ -91,7 +91,7 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn a_problem_has_the_members_of_rfc_9457_and_ours() {
+    fn a_problem_has_the_members_of_rfc_9457_and_extensions() {
         let problem = Problem {
             limit: Some(32),
             effect: Some(Effect::NotApplied),

@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn an_empty_representation_has_no_part() {
+    fn a_range_of_an_empty_representation_is_never_partial() {
         assert_eq!(ByteRange::select("bytes=0-", 0), Unsatisfiable);
         assert_eq!(ByteRange::select("bytes=-5", 0), Full);
     }
@@ -143,7 +143,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_part_is_never_empty_and_always_inside(
+        fn a_partial_range_is_non_empty_and_within_bounds(
             field in "bytes=[0-9 ,-]{0,8}", len in 0..99u64,
         ) {
             if let Part { start, end } = ByteRange::select(&field, len) {

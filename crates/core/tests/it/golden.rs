@@ -268,7 +268,7 @@ fn hex(bytes: &[u8]) -> String {
 }
 
 #[test]
-fn stored_bytes_are_what_they_were_and_read_back_equal() {
+fn entries_and_images_match_the_golden_bytes_and_round_trip() {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden/v1.txt");
     let text = std::fs::read_to_string(&path).unwrap_or_default();
     let mut golden: BTreeMap<String, String> = text

@@ -36,7 +36,7 @@ proptest! {
 
     /// Images give back the shards that they were taken from, and are the same for equal shards.
     #[test]
-    fn images_are_the_whole_shards(steps in steps(60)) {
+    fn a_shard_round_trips_through_its_image(steps in steps(60)) {
         let world = after(&steps);
         let mut read: Vec<State> = world.shards().iter().map(copy).collect();
         list(&mut read);
@@ -97,7 +97,7 @@ proptest! {
 
     /// No bytes make a decoder panic.
     #[test]
-    fn any_bytes_decode_or_are_damaged(kind in 0..=KIND_MAX + 1, bytes: Vec<u8>) {
+    fn decoding_arbitrary_bytes_never_panics(kind in 0..=KIND_MAX + 1, bytes: Vec<u8>) {
         let bytes = [&[kind], &*bytes].concat();
         Entry::decode(&bytes).ok();
         State::from_image(&bytes).ok();
@@ -106,7 +106,7 @@ proptest! {
 
 /// A lineage longer than any chain of forks is damage: letting go of it could overflow the stack.
 #[test]
-fn a_lineage_longer_than_any_chain_is_damage() {
+fn a_lineage_beyond_the_maximum_fork_depth_does_not_decode() {
     let mut world = World::new();
     for step in Step::a_fork() {
         step.run(&mut world);

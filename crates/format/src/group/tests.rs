@@ -42,7 +42,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(64))]
 
     #[test]
-    fn groups_come_back_as_they_were_written(groups in proptest::collection::vec(entries(), 1..4)) {
+    fn groups_round_trip(groups in proptest::collection::vec(entries(), 1..4)) {
         let (mut bytes, mut placed, mut size) = (Vec::new(), Vec::new(), 0);
         for group in &groups {
             check(group);
@@ -71,7 +71,7 @@ proptest! {
     }
 
     #[test]
-    fn any_bytes_may_be_decoded(bytes: Vec<u8>, groups in 0u32..5) {
+    fn decoding_arbitrary_bytes_never_panics(bytes: Vec<u8>, groups in 0u32..5) {
         drop(decode_all(&bytes, groups));
     }
 
@@ -91,7 +91,7 @@ proptest! {
 }
 
 #[test]
-fn a_head_is_believed_only_if_its_checksum_is_right() {
+fn a_head_is_parsed_only_if_its_checksum_matches() {
     let data = Data {
         time: None,
         stream: StreamId(7),

@@ -254,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn a_trailer_whose_parts_overlap_is_not_true() {
+    fn a_trailer_with_overlapping_sections_is_invalid() {
         let end = |heads_at, items_at| {
             let (no, directory_id, items, runs, directory_crc) = (1, 2, 0, 0, 0);
             Trailer { no, directory_id, heads_at, items_at, items, runs, directory_crc }.end()

@@ -10,7 +10,7 @@ const HISTORIES: u64 = 2000;
 const CALLS_MAX: usize = 40;
 
 #[test]
-fn long_histories_of_a_real_stream_pass() {
+fn long_linearizable_histories_pass() {
     for seed in 0..40 {
         let events = history(&mut Rng(seed), 5000);
         assert_eq!(check(&events), Ok(()), "seed {seed}");
@@ -31,7 +31,7 @@ fn the_order_in_which_events_are_listed_does_not_matter() {
 
 /// Half of the histories are spoilt. Both judges must say the same of each.
 #[test]
-fn two_thousand_histories_are_judged_as_a_search_through_all_orders_judges_them() {
+fn the_checker_agrees_with_an_exhaustive_search_on_random_histories() {
     let (mut wrong, mut spoilt) = (0, 0);
     for seed in 0..HISTORIES {
         let mut rng = Rng(seed);

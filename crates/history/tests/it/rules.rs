@@ -71,7 +71,7 @@ fn an_acknowledged_append_is_present_at_its_offset() {
 }
 
 #[test]
-fn what_ended_before_lies_before() {
+fn an_append_that_ended_before_another_began_has_the_lower_offset() {
     passes(&[at(0, 3, append(1, Done(10))), at(1, 2, append(2, Done(0)))]);
     breaks(Rule::Order, &[1, 1, 0], &[at(0, 1, append(1, Done(10))), at(2, 3, append(2, Done(0)))]);
     // Also if only a read tells where an append without an answer lies.
@@ -84,7 +84,7 @@ fn what_ended_before_lies_before() {
 }
 
 #[test]
-fn a_read_is_a_contiguous_slice_of_what_was_asked_for() {
+fn a_read_is_a_contiguous_slice_from_the_requested_offset() {
     passes(&and(two(), [at(4, 5, read(10, &[2], None))]));
     let gap = Slice {
         messages: vec![Message { id: 2, span: OffsetRange { start: 10, end: 20 } }],
@@ -103,7 +103,7 @@ fn a_read_is_a_contiguous_slice_of_what_was_asked_for() {
 }
 
 #[test]
-fn a_tail_includes_what_had_ended_before_it_was_asked_for() {
+fn a_tail_includes_all_appends_that_ended_before_the_request() {
     passes(&and(two(), [at(4, 5, tail(20, false))]));
     passes(&and(two(), [at(3, 5, tail(10, false))]));
     breaks(Rule::Tail, &[2, 1], &and(two(), [at(4, 5, tail(10, false))]));
@@ -119,7 +119,7 @@ fn a_tail_includes_what_had_ended_before_it_was_asked_for() {
 }
 
 #[test]
-fn an_append_without_an_answer_is_there_once_and_a_refused_one_never() {
+fn an_unanswered_append_appears_at_most_once_and_a_refused_one_never() {
     let unknown = at(4, NEVER, append(3, Unknown));
     passes(&and(two(), [unknown.clone(), at(5, 6, tail(20, false))]));
     passes(&and(two(), [unknown.clone(), at(5, 6, tail(20, false)), at(7, 8, tail(30, false))]));
@@ -133,7 +133,7 @@ fn an_append_without_an_answer_is_there_once_and_a_refused_one_never() {
 }
 
 #[test]
-fn closed_is_asked_for_stays_and_ends_the_stream() {
+fn a_close_needs_a_request_is_permanent_and_ends_appends() {
     let close = at(4, 5, Op::Close { outcome: Done(20) });
     passes(&and(
         two(),
@@ -150,7 +150,7 @@ fn closed_is_asked_for_stays_and_ends_the_stream() {
 }
 
 #[test]
-fn deleted_is_asked_for_and_stays() {
+fn a_deletion_needs_a_request_and_is_permanent() {
     let delete = at(4, 5, Op::Delete { outcome: Done(()) });
     let gone = at(6, 7, Op::Tail { outcome: Refused(Why::Gone) });
     passes(&and(two(), [delete.clone(), gone.clone()]));
@@ -161,7 +161,7 @@ fn deleted_is_asked_for_and_stays() {
 }
 
 #[test]
-fn the_boundary_only_advances_and_only_as_asked() {
+fn the_retention_boundary_only_advances_and_only_on_request() {
     let retain = at(4, 5, Op::Retain { to: 10, outcome: Done(()) });
     let trimmed = Op::Read { from: 0, outcome: Refused(Why::Trimmed(10)) };
     passes(&and(two(), [retain.clone(), at(6, 7, trimmed.clone()), at(8, 9, boundary(10))]));

@@ -19,7 +19,7 @@ const CONCURRENT: u64 = 16;
 
 #[test]
 #[ignore = "a measurement"]
-fn events_a_second() {
+fn the_checker_reports_its_speed_in_events_per_second() {
     let mut rates: Vec<u128> = (0..9).map(|seed| rate(&history(&mut Rng(seed)))).collect();
     rates.sort_unstable();
     let (least, median) = (rates[0], rates[rates.len() / 2]);

@@ -31,7 +31,7 @@ fn server_and_model_agree_on_a_new_seed() {
 
 /// The model notices each of the faults.
 #[test]
-fn every_fault_is_found() {
+fn every_injected_fault_is_detected() {
     for fault in InjectedFault::ALL {
         let plan = Plan { seed: 7, steps: STEPS, fault: Some(fault) };
         let (failures, _requests) = run(&plan, 0, 384, 1);

@@ -89,19 +89,19 @@ fn the_store_in_memory_keeps_the_contract() {
 
 #[test]
 #[ignore = "needs STORE_URL"]
-fn writes() {
+fn writes_to_a_real_store_keep_the_contract() {
     check_writes(&*real(""));
 }
 
 #[test]
 #[ignore = "needs STORE_URL"]
-fn ranges() {
+fn range_reads_from_a_real_store_keep_the_contract() {
     check_ranges(&*real("/ranges"));
 }
 
 #[test]
 #[ignore = "needs STORE_URL"]
-fn pages() {
+fn listing_pages_of_a_real_store_keep_the_contract() {
     check_pages(&*real("/pages/nested/"));
 }
 

@@ -25,7 +25,7 @@ fn open(mock: &Mock, user: &str, files: [&str; 2], variables: &[(&str, &str)]) -
 }
 
 #[test]
-fn variables_count_before_the_credentials_file_and_that_before_the_config_file() {
+fn variables_override_the_credentials_file_which_overrides_the_config_file() {
     let mock = role_service();
     let credentials = keys("default", "first") + &keys("work", "second");
     let config = keys("profile work", "third")

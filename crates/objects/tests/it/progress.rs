@@ -69,7 +69,7 @@ fn a_download_that_keeps_moving_outlasts_the_timeout() {
 }
 
 #[test]
-fn a_stalled_upload_times_out_whatever_its_size() {
+fn a_large_stalled_upload_times_out_early() {
     let store = server(|_stream| {
         thread::sleep(LONG);
         Ok(())

@@ -126,7 +126,7 @@ fn a_store_without_conditional_writes_is_unsupported_only_for_create() {
 }
 
 #[test]
-fn a_page_of_a_proxy_is_transient_for_each_request() {
+fn an_error_page_of_a_proxy_is_transient_for_each_request() {
     let file = "etag: \"1\"\r\nlast-modified: Wed, 01 Jan 2025 00:00:00 GMT\r\n\
                 accept-ranges: bytes\r\n";
     let html = format!("{file}content-type: text/html\r\n");

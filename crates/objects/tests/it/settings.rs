@@ -126,7 +126,7 @@ fn azure_accepts_tokens_and_identities() {
 }
 
 #[test]
-fn a_failed_request_for_credentials_says_nothing_about_the_key() {
+fn a_failed_request_for_credentials_is_not_taken_for_the_state_of_the_object() {
     let web = [("AWS_WEB_IDENTITY_TOKEN_FILE", &*file("secret", "hidden")), ("AWS_ROLE_ARN", "a")];
     for (status, code, kind) in [
         (403, "AccessDenied", Refused),

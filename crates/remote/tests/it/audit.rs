@@ -112,7 +112,7 @@ fn an_owner_uploads_lost_objects_from_its_cache_and_counts_the_others() {
 }
 
 #[test]
-fn nobody_begins_a_new_store_beside_an_owner_whose_bucket_was_emptied() {
+fn no_node_creates_a_new_store_while_the_owner_of_an_emptied_bucket_runs() {
     let world = World::new();
     let (owner, _store) = world.owner();
     world.settle(&owner).unwrap();

@@ -32,7 +32,7 @@ fn used(disk: &MemDisk) -> u64 {
 }
 
 #[test]
-fn everything_is_read_back_within_any_budget() {
+fn all_data_is_read_back_with_any_cache_size() {
     let (world, history) = filled();
     for cache_bytes in [0, 2 << 20] {
         let disk = MemDisk::new();
@@ -63,7 +63,7 @@ fn cached_blocks_survive_a_restart_and_damaged_ones_are_downloaded_again() {
 }
 
 #[test]
-fn a_cold_read_tells_damage_from_an_outage() {
+fn a_cold_read_distinguishes_damage_from_an_outage() {
     let (world, history) = filled();
     let (_, store) = world.owner();
     world.inject(|_, _| Some(AWAY));

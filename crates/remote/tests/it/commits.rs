@@ -39,7 +39,7 @@ fn a_frame_is_sent_until_the_store_has_it_exactly_once() {
 }
 
 #[test]
-fn anything_else_in_the_slot_stops_the_log() {
+fn a_foreign_object_in_the_next_slot_stops_the_log() {
     let table = [("SEAL", Kind::Fenced), ("DATA of another", Kind::Corrupt), ("", Kind::Corrupt)];
     for (content, kind) in table {
         let (world, mut history) = (World::new(), History::new());

@@ -22,7 +22,7 @@ fn watch(world: &World, standby: &mut Standby, duration: Duration) -> bool {
 }
 
 #[test]
-fn a_standby_waits_while_the_heartbeat_changes_or_the_store_is_away() {
+fn a_standby_waits_while_the_heartbeat_changes_or_the_store_is_unreachable() {
     let (world, half) = (World::new(), settings().takeover_after / 2);
     let (owner, _) = world.owner();
     let mut standby = world.standby(&MemDisk::new(), settings()).unwrap();
@@ -214,7 +214,7 @@ fn one_wrong_answer_at_any_point_of_a_take_over_costs_only_time() {
 }
 
 #[test]
-fn the_page_of_a_gateway_is_no_claim_and_no_damage() {
+fn an_error_page_of_a_gateway_counts_as_an_outage() {
     let world = World::new();
     let (owner, _) = world.owner();
     let mut standby = world.standby(&MemDisk::new(), settings()).unwrap();

@@ -61,7 +61,7 @@ fn a_seed_repeats_its_trace() {
 }
 
 #[test]
-fn every_shortcut_does_harm() {
+fn every_injected_shortcut_causes_a_violation() {
     for shortcut in Shortcut::all() {
         let mut seeds = shortcut.seeds(first_seed(shortcut)).take(SEEDS_MAX);
         let harm = seeds.find_map(|seed| cluster::harm(seed, shortcut));

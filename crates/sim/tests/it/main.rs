@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use headwater_sim::{Bug, Config, SOMETIMES, run};
 
 #[test]
-fn five_hundred_worlds_keep_every_promise() {
+fn five_hundred_seeds_keep_all_invariants() {
     let config = Config::default();
     let mut missing = BTreeSet::from(SOMETIMES);
     for seed in 0..500 {
@@ -26,7 +26,7 @@ fn five_hundred_worlds_keep_every_promise() {
 }
 
 #[test]
-fn the_same_seed_does_the_same_again() {
+fn the_same_seed_gives_the_same_trace() {
     let config = Config::default();
     let mut traces: Vec<u64> = (0..40).map(|seed| run(seed, &config).trace).collect();
     for (seed, trace) in traces.iter().enumerate() {
@@ -38,7 +38,7 @@ fn the_same_seed_does_the_same_again() {
 }
 
 #[test]
-fn every_bug_on_purpose_is_noticed() {
+fn every_injected_bug_is_detected() {
     for bug in Bug::ALL {
         let config = Config { bug: Some(bug), ..Config::default() };
         let noticed = (0..bug.seeds_max()).any(|seed| run(seed, &config).violation.is_some());

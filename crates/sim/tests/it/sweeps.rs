@@ -3,7 +3,7 @@
 use headwater_sim::{Failure, SCENARIOS, Start, damage, explore, fail_each, fail_each_read};
 
 #[test]
-fn any_call_to_the_disk_may_fail_once_or_for_good() {
+fn invariants_hold_if_any_disk_call_fails_once_or_permanently() {
     let mut points = [0; 4];
     for scenario in 0..SCENARIOS {
         let failures = [Failure::Error, Failure::ShortWrite, Failure::NoSpace, Failure::Sync];
@@ -37,14 +37,14 @@ fn damage_of_a_directory_is_noticed_or_harmless() {
 }
 
 #[test]
-fn every_crash_of_every_pair_of_operations_leaves_what_was_promised() {
+fn invariants_hold_after_every_crash_in_every_pair_of_operations() {
     let seen = explore(Start::Empty, 2, (0, 1));
     assert!(seen.violations.is_empty(), "{:#?}", seen.violations);
     assert!(seen.states > 1_000, "{seen:?}");
 }
 
 #[test]
-fn every_crash_of_every_operation_in_a_directory_in_use_leaves_what_was_promised() {
+fn invariants_hold_after_every_crash_in_every_operation_on_a_used_directory() {
     let seen = explore(Start::Used, 1, (0, 1));
     assert!(seen.violations.is_empty(), "{:#?}", seen.violations);
     assert!(seen.states > 900, "{seen:?}");

@@ -89,7 +89,7 @@ mod tests {
     const LOG: HandleKey = HandleKey::Log(7);
 
     #[test]
-    fn ranges_that_touch_are_one() {
+    fn adjacent_and_overlapping_ranges_are_merged() {
         let checked = Checked::default();
         for range in [0..10, 20..30, 40..50, 10..20] {
             checked.note(LOG, range);
@@ -104,7 +104,7 @@ mod tests {
     }
 
     #[test]
-    fn a_check_holds_for_a_moment_and_no_longer_than_two() {
+    fn a_checked_range_expires_after_one_to_two_periods() {
         let checked = Checked::default();
         checked.age(NodeTime(MOMENT_MS));
         checked.note(LOG, 0..10);
@@ -116,7 +116,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_remembered_has_a_limit() {
+    fn the_number_of_checked_ranges_is_bounded() {
         let checked = Checked::default();
         for at in 0..RANGES_MAX as u64 + 10 {
             checked.note(LOG, 2 * at..2 * at + 1);

@@ -273,7 +273,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_ahead_of_need_is_made_in_steps_and_taken_as_it_is_when_it_is_needed() {
+    fn the_next_file_is_prepared_in_steps_and_usable_after_any_step() {
         let pieces = FILE_BYTES / PREPARED_BYTES;
         for steps in [0, 1, 3, 2 + pieces] {
             let allocator = half_full();
@@ -290,7 +290,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_that_was_only_begun_goes_with_the_log() {
+    fn closing_the_log_returns_a_partly_prepared_file_for_removal() {
         let allocator = half_full();
         assert!(allocator.allocate_ahead().unwrap());
         assert_eq!(allocator.close(), [log_file::path(2)]);

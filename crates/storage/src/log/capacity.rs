@@ -317,7 +317,7 @@ mod tests {
     }
 
     #[test]
-    fn frames_are_long_by_their_average() {
+    fn frames_count_as_long_by_their_average_size() {
         let capacity = Arc::new(Mutex::new(LogCapacity::new(0)));
         assert!(!capacity.lock().has_long_frames());
         capacity.lock().add(file(1, 1 << 20));

@@ -154,7 +154,7 @@ fn filled(streams: u64) -> Arc<Counting> {
 
 /// Two system calls per stream would take a third of the time of a start.
 #[test]
-fn a_start_reads_as_often_whatever_the_number_of_streams() {
+fn the_number_of_reads_in_recovery_is_independent_of_the_stream_count() {
     let reads = [2, 500].map(|streams| {
         let disk = filled(streams);
         disk.reads.store(0, Ordering::Relaxed);
@@ -167,7 +167,7 @@ fn a_start_reads_as_often_whatever_the_number_of_streams() {
 }
 
 #[test]
-fn what_a_visitor_cannot_use_is_named_with_its_frame_and_nothing_changes() {
+fn a_rejected_entry_fails_recovery_at_its_frame_and_changes_no_file() {
     let disk = filled(3);
     let before = disk.disk.contents();
     let mut places = Vec::new();

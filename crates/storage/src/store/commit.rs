@@ -105,7 +105,7 @@ mod tests {
 
     /// The tail cache counts the bytes of a frame, not the capacity of its buffer.
     #[test]
-    fn a_frame_is_kept_without_much_room_that_it_does_not_use() {
+    fn a_cached_frame_is_shrunk_if_it_has_much_spare_capacity() {
         let kept = |len: usize, capacity: usize| {
             let mut buffer = Vec::with_capacity(capacity);
             buffer.resize(len, 7);

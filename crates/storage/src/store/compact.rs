@@ -462,7 +462,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_file_is_wasteful_from_a_fifth_of_waste_on_and_never_without_any() {
+    fn a_file_is_wasteful_if_at_least_a_fifth_of_it_is_unneeded() {
         let is_wasteful = |held, needed| Usage { held, needed }.is_wasteful();
         assert!(!is_wasteful(0, 0) && !is_wasteful(4, 4) && !is_wasteful(100, 81));
         assert!(is_wasteful(4, 3) && is_wasteful(100, 80) && is_wasteful(100, 0));

@@ -212,7 +212,7 @@ mod tests {
     }
 
     #[test]
-    fn what_passes_by_itself_is_tried_each_second() {
+    fn lack_of_descriptors_or_space_is_retried_each_second() {
         let retries = Retries::default();
         for code in [24, 23, 28] {
             for _ in 0..3 {
@@ -224,7 +224,7 @@ mod tests {
     }
 
     #[test]
-    fn damage_is_left_alone() {
+    fn a_task_that_fails_on_corruption_is_not_retried() {
         let retries = Retries::default();
         retries.failed(Task::Compaction, Error::corrupt("segment/1", 7, "it does not match"));
         assert_eq!(pause(&retries, &Task::Compaction), None);

@@ -24,7 +24,7 @@ fn back_up(from: &MemDisk, to: &MemDisk) -> Result<Copied, Error> {
 }
 
 #[test]
-fn a_restored_backup_of_a_directory_in_use_opens_with_all_that_was_durable() {
+fn a_restored_backup_of_a_directory_in_use_has_all_durable_data() {
     let disk = golden::load(2);
     let mut model = golden::example(2).1;
     let (store, _) = open_with(&disk, 3, golden::options()).unwrap();
@@ -58,7 +58,7 @@ fn a_restored_backup_of_a_directory_in_use_opens_with_all_that_was_durable() {
 }
 
 #[test]
-fn a_log_file_that_was_only_made_ready_is_not_copied() {
+fn a_preallocated_log_file_without_frames_is_not_copied() {
     let (disk, place, target) = (MemDisk::new(), MemDisk::new(), MemDisk::new());
     let (store, _) = open_with(&disk, 1, small()).unwrap();
     let mut model = Model::default();
@@ -116,7 +116,7 @@ fn a_backup_that_never_finished_is_recognised_and_can_be_run_again() {
 }
 
 #[test]
-fn a_place_with_something_else_in_it_is_left_alone() {
+fn a_backup_refuses_a_destination_with_foreign_content() {
     let disk = golden::load(2);
     let stranger = MemDisk::new();
     stranger.create("notes.txt").unwrap();
@@ -151,7 +151,7 @@ fn any_flipped_bit_of_a_backup_is_noticed_by_its_restore() {
 }
 
 #[test]
-fn a_damaged_frame_in_the_newest_log_file_does_not_pass_for_its_end() {
+fn a_damaged_frame_in_the_newest_log_file_fails_the_backup() {
     let disk = MemDisk::new();
     let (store, _) = open_with(&disk, 1, small()).unwrap();
     let mut model = Model::default();

@@ -34,7 +34,7 @@ fn any_part_of_a_blob_can_be_read() {
 }
 
 #[test]
-fn an_unfinished_blob_leaves_nothing() {
+fn an_unfinished_blob_is_removed_on_drop() {
     let disk = MemDisk::new();
     let (store, _) = open(&disk, 1);
     let mut writer = store.blobs().create(BlobId(1)).unwrap();
@@ -46,7 +46,7 @@ fn an_unfinished_blob_leaves_nothing() {
 }
 
 #[test]
-fn a_removed_blob_stays_readable_for_who_has_it_open() {
+fn a_removed_blob_stays_readable_through_an_open_reader() {
     let (store, _) = open(&MemDisk::new(), 1);
     write(&store, BlobId(1), b"body", 4);
     let reader = store.blobs().open(BlobId(1)).unwrap();

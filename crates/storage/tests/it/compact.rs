@@ -106,7 +106,7 @@ struct Late {
 }
 
 #[test]
-fn needed_bytes_are_found_whatever_was_compacted() {
+fn needed_bytes_stay_readable_through_random_compactions() {
     for seed in 1..16 {
         let mut dice = Dice(seed * 0x9e37_79b9);
         let disk = MemDisk::new();
@@ -189,7 +189,7 @@ fn filled(options: Options, streams: u64, rounds: u64) -> (MemDisk, Arc<TestStor
 }
 
 #[test]
-fn log_files_go_once_segments_stand_for_them() {
+fn log_files_are_removed_once_segments_replace_them() {
     let disk = MemDisk::with_capacity(1 << 30);
     let (store, _) = open_with(&disk, 1, tiny()).unwrap();
     let mut world = World::default();
@@ -224,7 +224,7 @@ fn compaction_is_behind_while_several_batches_wait() {
 }
 
 #[test]
-fn what_is_in_memory_is_compacted_only_when_that_is_forgotten() {
+fn log_files_are_compacted_only_after_leaving_the_tail_cache() {
     let options = Options { tail_cache_bytes: 1 << 20, ..tiny() };
     let (store, _) = open_with(&MemDisk::new(), 1, options).unwrap();
     let mut world = World::default();
@@ -237,7 +237,7 @@ fn what_is_in_memory_is_compacted_only_when_that_is_forgotten() {
 }
 
 #[test]
-fn waste_that_only_a_checkpoint_can_free_asks_for_one() {
+fn waste_above_the_checkpoint_is_reported_until_the_next_checkpoint() {
     let (store, _) = open_with(&MemDisk::new(), 1, tiny()).unwrap();
     let mut world = World::default();
     fill(&store, &mut world, 16, 60, 60);
@@ -256,7 +256,7 @@ fn waste_that_only_a_checkpoint_can_free_asks_for_one() {
 
 /// The images are taken before an append that may begin a new file, and count behind it.
 #[test]
-fn a_checkpoint_up_to_the_end_of_a_file_is_enough_for_it() {
+fn a_checkpoint_at_the_end_of_a_log_file_covers_that_file() {
     let options = Options { tail_cache_bytes: 1 << 20, ..tiny() };
     let (store, _) = open_with(&MemDisk::new(), 1, options).unwrap();
     let mut world = World::default();
@@ -276,7 +276,7 @@ fn a_checkpoint_up_to_the_end_of_a_file_is_enough_for_it() {
 }
 
 #[test]
-fn log_files_without_anything_needed_go_before_there_are_enough_for_a_batch() {
+fn unneeded_log_files_are_removed_without_waiting_for_a_batch() {
     let options = Options { compact_bytes: 1 << 30, ..tiny() };
     let (disk, store, mut world) = filled(options, 16, 60);
     let before = used(&disk, "log/");
@@ -340,7 +340,7 @@ fn waste_is_found_beside_a_damaged_file() {
 
 /// Forks may need the start of a stream whose own readers need its end.
 #[test]
-fn bytes_on_both_sides_of_a_gap_stay_where_they_belong() {
+fn bytes_on_both_sides_of_a_gap_keep_their_offsets() {
     let disk = MemDisk::new();
     let (store, _) = open_with(&disk, 1, Options { segment_bytes: 1 << 20, ..tiny() }).unwrap();
     let (mut model, id) = (Model::default(), stream(1, 1));
@@ -364,7 +364,7 @@ fn bytes_on_both_sides_of_a_gap_stay_where_they_belong() {
 
 /// Of each pair, one ends where the other's needed bytes begin.
 #[test]
-fn neighbours_are_not_taken_for_one_stream() {
+fn adjacent_runs_of_different_streams_are_not_merged() {
     let disk = MemDisk::new();
     let options = Options { compact_bytes: 40 << 10, segment_bytes: 1 << 20, ..tiny() };
     let (store, _) = open_with(&disk, 1, options).unwrap();
@@ -414,7 +414,7 @@ fn short_runs_are_merged_and_long_ones_are_left_alone() {
 }
 
 #[test]
-fn a_pinned_reader_keeps_what_was_compacted_away() {
+fn an_open_reader_delays_the_removal_of_compacted_files() {
     let disk = MemDisk::new();
     let (store, _) = open_with(&disk, 1, tiny()).unwrap();
     let mut world = World::default();
@@ -438,7 +438,7 @@ fn a_pinned_reader_keeps_what_was_compacted_away() {
 
 /// If a lookup ends exactly with a file, the reader still has that file in its path.
 #[test]
-fn a_reader_goes_on_when_the_file_that_it_has_just_read_is_removed() {
+fn a_reader_continues_when_the_file_that_it_has_just_read_is_removed() {
     for skipped in 0..32 {
         let options = Options { log_file_bytes: 8 << 10, footer_cache_bytes: 0, ..tiny() };
         let (store, _) = open_with(&MemDisk::new(), 1, options).unwrap();
@@ -463,7 +463,7 @@ fn a_reader_goes_on_when_the_file_that_it_has_just_read_is_removed() {
 /// Whoever reads slowly keeps the files of its own stream from where it is, whether these are log
 /// files or segments.
 #[test]
-fn a_slow_reader_keeps_only_what_it_has_yet_to_read() {
+fn a_slow_reader_protects_only_files_that_it_has_yet_to_read() {
     for is_compacted in [false, true] {
         let disk = MemDisk::new();
         let (store, _) = open_with(&disk, 1, tiny()).unwrap();
@@ -511,7 +511,7 @@ fn a_slow_reader_keeps_only_what_it_has_yet_to_read() {
 }
 
 #[test]
-fn room_comes_back_when_most_is_not_needed_any_more() {
+fn mostly_unneeded_segments_are_rewritten_to_free_space() {
     let (disk, store, mut world) = filled(tiny(), 16, 100);
     world.compact(&store);
     let before = used(&disk, "segment/");
@@ -527,7 +527,7 @@ fn room_comes_back_when_most_is_not_needed_any_more() {
 }
 
 #[test]
-fn damage_in_a_segment_is_told_to_its_readers_alone() {
+fn damage_in_a_segment_fails_reads_and_never_returns_wrong_bytes() {
     let (disk, store, world) = filled(tiny(), 16, 60);
     world.compact(&store);
     drop(store);

@@ -95,7 +95,7 @@ fn fate(disk: &MemDisk, model: &Model, what: &str) -> Fate {
 }
 
 #[test]
-fn any_missing_file_is_missed() {
+fn any_missing_file_with_data_is_detected() {
     for clean in [false, true] {
         let (good, _, model) = directory(clean);
         for path in files(&good, "log").into_iter().chain(files(&good, "checkpoint")) {
@@ -115,7 +115,7 @@ fn any_missing_file_is_missed() {
 }
 
 #[test]
-fn all_log_files_from_the_floor_on_are_missed_together() {
+fn the_loss_of_any_suffix_of_the_log_files_is_detected() {
     let (good, _, model) = directory(false);
     let logs = files(&good, "log");
     for kept in 0..logs.len() {
@@ -131,7 +131,7 @@ fn all_log_files_from_the_floor_on_are_missed_together() {
 }
 
 #[test]
-fn swapped_files_are_not_taken_for_each_other() {
+fn swapped_files_are_detected() {
     let (good, _, model) = directory(true);
     for dir in ["log", "segment"] {
         for pair in files(&good, dir).windows(2) {
@@ -145,7 +145,7 @@ fn swapped_files_are_not_taken_for_each_other() {
 }
 
 #[test]
-fn a_copy_under_another_number_is_refused_or_not_needed() {
+fn a_copy_under_another_file_number_is_refused_or_ignored() {
     let (good, _, model) = directory(true);
     for (dir, name) in [("log", "0000000099.log"), ("segment", "0000000099.seg")] {
         for path in files(&good, dir) {
@@ -172,7 +172,7 @@ fn an_older_manifest_or_checkpoint_next_to_newer_files_is_refused() {
 }
 
 #[test]
-fn zeroes_behind_the_log_and_room_ahead_of_it_change_nothing() {
+fn trailing_zeroes_and_empty_log_files_are_harmless() {
     let (good, _, model) = directory(false);
     let newest = files(&good, "log").pop().unwrap();
     for more in [1, 512, 100_000] {

@@ -304,7 +304,7 @@ fn live(seed: u64) {
 }
 
 #[test]
-fn no_crash_loses_what_was_acknowledged_or_read() {
+fn no_crash_loses_acknowledged_or_read_data() {
     let seeds = std::env::var("CRASH_SEEDS").ok().and_then(|n| n.parse().ok()).unwrap_or(150);
     let first = std::env::var("CRASH_SEED").ok().and_then(|n| n.parse().ok());
     for seed in first.map_or(0..seeds, |first| first..first + 1) {

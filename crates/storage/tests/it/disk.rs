@@ -47,7 +47,7 @@ fn read(disk: &dyn Disk, path: &str) -> Vec<u8> {
 }
 
 #[test]
-fn a_file_is_created_once_and_opened_often() {
+fn create_fails_for_an_existing_file_and_open_for_a_missing_one() {
     on_every_disk("create", |disk| {
         assert_eq!(kind(disk.open("a")), ErrorKind::NotFound);
         let file = disk.create("a").unwrap();
@@ -61,7 +61,7 @@ fn a_file_is_created_once_and_opened_often() {
 }
 
 #[test]
-fn bytes_are_where_they_were_written() {
+fn positioned_writes_are_read_back_at_their_offsets() {
     on_every_disk("write", |disk| {
         let file = disk.create("a").unwrap();
         file.write_at(b"world", 6).unwrap();
@@ -73,7 +73,7 @@ fn bytes_are_where_they_were_written() {
 }
 
 #[test]
-fn a_read_that_must_not_wait_gives_the_same_bytes_or_none() {
+fn a_non_blocking_read_returns_the_same_bytes_or_none() {
     on_every_disk("read-now", |disk| {
         let file = disk.create("a").unwrap();
         file.write_at(&[7; 10_000], 0).unwrap();
@@ -133,7 +133,7 @@ fn a_directory_lists_its_files_sorted() {
 }
 
 #[test]
-fn a_rename_replaces() {
+fn a_rename_replaces_the_target() {
     on_every_disk("rename", |disk| {
         disk.create("a").unwrap().write_at(b"new", 0).unwrap();
         disk.create("b").unwrap().write_at(b"old", 0).unwrap();
@@ -144,7 +144,7 @@ fn a_rename_replaces() {
 }
 
 #[test]
-fn a_removed_file_stays_readable_for_who_has_it_open() {
+fn a_removed_file_stays_readable_through_an_open_handle() {
     on_every_disk("remove", |disk| {
         let file = disk.create("a").unwrap();
         file.write_at(b"still here", 0).unwrap();
@@ -160,7 +160,7 @@ fn a_removed_file_stays_readable_for_who_has_it_open() {
 }
 
 #[test]
-fn space_is_known() {
+fn available_space_is_at_most_the_capacity() {
     on_every_disk("space", |disk| {
         assert!(disk.available().unwrap() <= disk.capacity().unwrap());
         assert!(disk.capacity().unwrap() > 0);
@@ -168,7 +168,7 @@ fn space_is_known() {
 }
 
 #[test]
-fn allocating_more_than_there_is_says_so() {
+fn allocating_beyond_the_capacity_fails_with_storage_full() {
     let disk = MemDisk::with_capacity(100);
     let file = disk.create("a").unwrap();
     file.allocate(60).unwrap();
@@ -185,7 +185,7 @@ fn allocating_more_than_there_is_says_so() {
 }
 
 #[test]
-fn a_store_keeps_its_promise_on_a_real_file_system() {
+fn committed_data_survives_restarts_on_a_real_file_system() {
     let dir = TempDir::new("store");
     let mut model = Model::default();
     for log_id in 1..4 {
@@ -207,7 +207,7 @@ fn a_store_keeps_its_promise_on_a_real_file_system() {
 }
 
 #[test]
-fn a_data_directory_has_one_owner() {
+fn an_open_data_directory_is_locked() {
     let dir = TempDir::new("lock");
     let first = OsDisk::open(&dir.0).unwrap();
     assert_eq!(OsDisk::open(&dir.0).err().unwrap().kind, Kind::Locked);
@@ -218,7 +218,7 @@ fn a_data_directory_has_one_owner() {
 }
 
 #[test]
-fn bytes_are_sent_to_a_socket_as_they_are() {
+fn a_file_range_is_sent_to_a_socket_unchanged() {
     on_every_disk("send", |disk| {
         let file = disk.create("a").unwrap();
         let bytes: Vec<u8> = (0..=250).cycle().take(10_000).collect();

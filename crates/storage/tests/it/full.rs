@@ -32,7 +32,7 @@ fn fill(store: &TestStore, model: &mut Model) {
 }
 
 #[test]
-fn normal_use_stops_at_the_reserve_and_essential_use_goes_on() {
+fn normal_use_stops_at_the_reserve_and_essential_use_continues() {
     let disk = MemDisk::with_capacity(4 << 20);
     let (store, _) = open_with(&disk, 1, options()).unwrap();
     let mut model = Model::default();
@@ -66,7 +66,7 @@ fn normal_use_stops_at_the_reserve_and_essential_use_goes_on() {
 }
 
 #[test]
-fn what_was_reserved_can_be_written_on_a_full_disk() {
+fn reserved_groups_can_be_written_on_a_full_disk() {
     let disk = MemDisk::with_capacity(4 << 20);
     let (store, _) = open_with(&disk, 1, options()).unwrap();
     let mut model = Model::default();
@@ -97,7 +97,7 @@ fn what_was_reserved_can_be_written_on_a_full_disk() {
 
 /// With copy on write, or where blocks are shared, a log file's own room is not enough.
 #[test]
-fn where_overwriting_takes_room_a_full_disk_refuses_new_data_and_nothing_else() {
+fn a_full_copy_on_write_disk_refuses_only_new_data() {
     const DISK: u64 = 32 << 20;
     let disk = MemDisk::with_capacity(DISK).copying_on_write();
     // Others take all that is left.
@@ -140,7 +140,7 @@ fn where_overwriting_takes_room_a_full_disk_refuses_new_data_and_nothing_else() 
 }
 
 #[test]
-fn whether_an_ordinary_append_finds_room_is_known_before_it_comes() {
+fn check_writable_fails_only_while_the_disk_is_full() {
     let disk = MemDisk::with_capacity(4 << 20);
     let (store, _) = open_with(&disk, 1, options()).unwrap();
     let mut model = Model::default();
@@ -152,7 +152,7 @@ fn whether_an_ordinary_append_finds_room_is_known_before_it_comes() {
 }
 
 #[test]
-fn a_permit_that_is_given_back_is_room_again() {
+fn a_dropped_reservation_frees_its_capacity() {
     let disk = MemDisk::with_capacity(2 << 20);
     let (store, _) = open_with(&disk, 1, options()).unwrap();
     let mut reservations = Vec::new();

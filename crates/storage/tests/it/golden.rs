@@ -120,7 +120,7 @@ fn opens_with_segments(version: u32) {
 }
 
 #[test]
-fn an_older_directory_is_of_the_newest_version_once_it_was_opened() {
+fn opening_an_older_directory_upgrades_its_manifest() {
     let disk = load(1);
     drop(open_with(&disk, 3, options()).unwrap());
     let mut version = [0; 4];

@@ -61,7 +61,7 @@ fn check(store: &TestStore, model: &Model, id: StreamId, from: u64) -> (usize, u
 }
 
 #[test]
-fn long_entries_go_by_themselves_when_they_were_just_written() {
+fn recently_written_long_entries_are_sent_as_file_ranges() {
     let (store, _) = open_with(&MemDisk::new(), 1, options()).unwrap();
     let mut model = Model::default();
     let id = stream(1, 1);
@@ -75,7 +75,7 @@ fn long_entries_go_by_themselves_when_they_were_just_written() {
 }
 
 #[test]
-fn what_was_checked_long_ago_is_checked_again_first() {
+fn entries_whose_check_has_expired_are_not_sent_as_file_ranges() {
     let (store, _) = open_with(&MemDisk::new(), 1, options()).unwrap();
     let mut model = Model::default();
     let id = stream(1, 1);
@@ -93,7 +93,7 @@ fn what_was_checked_long_ago_is_checked_again_first() {
 }
 
 #[test]
-fn what_was_read_from_a_file_goes_by_itself_to_the_next_reader() {
+fn bytes_checked_by_one_reader_are_sent_as_file_ranges_to_the_next() {
     let disk = MemDisk::new();
     let options = Options { tail_cache_bytes: 0, ..options() };
     let (store, _) = open_with(&disk, 1, options.clone()).unwrap();
@@ -112,7 +112,7 @@ fn what_was_read_from_a_file_goes_by_itself_to_the_next_reader() {
 }
 
 #[test]
-fn small_messages_go_by_themselves_once_they_lie_side_by_side() {
+fn small_messages_are_sent_as_file_ranges_after_compaction() {
     let options = Options {
         log_file_bytes: 256 << 10,
         tail_cache_bytes: 0,

@@ -99,7 +99,7 @@ fn race<T>(lookup: impl Fn(&TestStore, &Model) -> Result<T, Error>) -> T {
 }
 
 #[test]
-fn a_boundary_is_found_though_its_file_is_compacted_away_meanwhile() {
+fn a_boundary_is_found_during_a_concurrent_compaction() {
     let found = race(|store, model| {
         let (tail, next) = (model.tail(stream(1, 1)), model.next(stream(1, 1)));
         store.boundary(stream(1, 1), None, Offset(300), tail, next)
@@ -108,7 +108,7 @@ fn a_boundary_is_found_though_its_file_is_compacted_away_meanwhile() {
 }
 
 #[test]
-fn an_offset_is_found_though_its_file_is_compacted_away_meanwhile() {
+fn an_offset_is_found_during_a_concurrent_compaction() {
     let found = race(|store, model| {
         let (tail, next) = (model.tail(stream(1, 1)), model.next(stream(1, 1)));
         store.offset_of(stream(1, 1), None, Record(3), tail, next)
@@ -117,7 +117,7 @@ fn an_offset_is_found_though_its_file_is_compacted_away_meanwhile() {
 }
 
 #[test]
-fn an_extent_is_found_though_its_file_is_compacted_away_meanwhile() {
+fn an_extent_is_found_during_a_concurrent_compaction() {
     let found = race(|store, model| {
         store.extent(stream(1, 1), None, Offset(300), model.tail(stream(1, 1)), 250)
     });
@@ -125,7 +125,7 @@ fn an_extent_is_found_though_its_file_is_compacted_away_meanwhile() {
 }
 
 #[test]
-fn a_read_goes_on_though_its_files_are_compacted_away_meanwhile() {
+fn a_read_continues_during_a_concurrent_compaction() {
     let bytes = race(|store, model| {
         let mut reader = store.read(stream(1, 1), None, Offset(0), model.tail(stream(1, 1)));
         let chunks = chunks(&mut reader)?;

@@ -36,7 +36,7 @@ fn a_crash_loses_nothing_that_was_committed() {
 }
 
 #[test]
-fn a_torn_last_frame_is_cut_and_kept() {
+fn a_torn_last_frame_is_truncated_and_saved_in_a_separate_file() {
     let disk = MemDisk::new();
     let (store, _) = open(&disk, 1);
     let mut model = Model::default();
@@ -133,7 +133,7 @@ fn torn() -> (CrashDisk, Model) {
 }
 
 #[test]
-fn a_start_that_cannot_write_serves_reads_and_goes_on_when_it_can() {
+fn a_start_on_an_unwritable_disk_serves_reads_and_resumes_writes_later() {
     let (torn, model) = torn();
     for kind in [ErrorKind::StorageFull, ErrorKind::ReadOnlyFilesystem] {
         for after in 0.. {

@@ -33,7 +33,7 @@ fn write(store: &TestStore, shard: u8) -> Model {
 }
 
 #[test]
-fn writers_readers_lane_and_upkeep_get_along() {
+fn concurrent_appends_reads_commits_and_maintenance_lose_no_data() {
     let disk = MemDisk::new();
     let options = Options { tail_cache_bytes: 20_000, ..small() };
     let (store, _) = open_with(&disk, 1, options).unwrap();

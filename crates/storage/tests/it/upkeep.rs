@@ -33,7 +33,7 @@ fn grow(store: &TestStore, model: &mut Model, shards: u8, rounds: u64) {
 }
 
 #[test]
-fn only_what_lies_above_an_image_is_replayed() {
+fn only_entries_after_the_image_of_their_shard_are_replayed() {
     let disk = MemDisk::new();
     let (store, _) = open(&disk, 1);
     let mut model = Model::default();
@@ -55,7 +55,7 @@ fn only_what_lies_above_an_image_is_replayed() {
 }
 
 #[test]
-fn what_counts_as_saved_never_goes_back() {
+fn the_checkpointed_lsn_never_decreases() {
     let disk = MemDisk::new();
     let (store, _) = open(&disk, 1);
     let mut model = Model::default();
@@ -112,7 +112,7 @@ fn a_full_checkpoint_leaves_nothing_to_replay() {
 }
 
 #[test]
-fn old_checkpoint_files_go_when_every_shard_has_a_newer_image() {
+fn old_checkpoint_files_are_removed_when_every_shard_has_a_newer_image() {
     let disk = MemDisk::new();
     let (store, _) = open(&disk, 1);
     let mut model = Model::default();
@@ -128,7 +128,7 @@ fn old_checkpoint_files_go_when_every_shard_has_a_newer_image() {
 }
 
 #[test]
-fn a_round_that_is_dropped_leaves_no_trace() {
+fn a_dropped_checkpoint_round_leaves_no_file() {
     let disk = MemDisk::new();
     let (store, _) = open(&disk, 1);
     let before = disk.contents();
@@ -143,7 +143,7 @@ fn a_round_that_is_dropped_leaves_no_trace() {
 
 #[test]
 #[should_panic(expected = "an image is complete only when its lsn is durable")]
-fn an_image_ahead_of_the_log_is_a_bug() {
+fn an_image_ahead_of_the_durable_log_panics() {
     let (store, _) = open(&MemDisk::new(), 1);
     let group = [Model::default().append(stream(1, 1), &[message(1, 10)])];
     let lsn = enqueue(&store, &group, 0);
@@ -153,7 +153,7 @@ fn an_image_ahead_of_the_log_is_a_bug() {
 }
 
 #[test]
-fn a_file_goes_when_none_of_its_bytes_is_live_and_it_is_below_the_checkpoint() {
+fn a_log_file_below_the_checkpoint_is_removed_when_it_has_no_live_bytes() {
     let disk = MemDisk::new();
     let (store, _) = open(&disk, 1);
     let mut model = Model::default();
@@ -183,7 +183,7 @@ fn a_file_goes_when_none_of_its_bytes_is_live_and_it_is_below_the_checkpoint() {
 }
 
 #[test]
-fn a_pinned_file_is_removed_when_the_pin_goes() {
+fn a_reclaimed_file_is_removed_when_its_last_reader_is_dropped() {
     let disk = MemDisk::new();
     let options = Options { tail_cache_bytes: 0, ..small() };
     let (store, _) = open_with(&disk, 1, options).unwrap();
@@ -205,7 +205,7 @@ fn a_pinned_file_is_removed_when_the_pin_goes() {
 }
 
 #[test]
-fn a_restart_removes_files_that_a_reclaim_had_given_up() {
+fn a_restart_removes_reclaimed_files_that_a_guard_had_kept() {
     let disk = MemDisk::new();
     let (store, _) = open(&disk, 1);
     let mut model = Model::default();
@@ -226,7 +226,7 @@ fn a_restart_removes_files_that_a_reclaim_had_given_up() {
 }
 
 #[test]
-fn numbers_and_times_go_on_when_no_log_file_is_left() {
+fn lsn_time_and_file_numbers_continue_when_no_log_file_is_left() {
     let disk = MemDisk::new();
     let (store, _) = open(&disk, 1);
     let entry = Entry { data: None, ..Model::default().append(stream(1, 1), &[message(1, 1)]) };
@@ -244,7 +244,7 @@ fn numbers_and_times_go_on_when_no_log_file_is_left() {
 }
 
 #[test]
-fn a_purged_stream_is_forgotten() {
+fn a_purged_stream_is_readable_only_by_earlier_readers() {
     let disk = MemDisk::new();
     let (store, _) = open(&disk, 1);
     let mut model = Model::default();

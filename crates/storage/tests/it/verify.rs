@@ -86,7 +86,7 @@ fn rich() -> (MemDisk, Model) {
 }
 
 #[test]
-fn every_version_of_the_format_that_was_shipped_is_found_intact() {
+fn golden_directories_of_versions_1_and_2_verify_as_intact() {
     for version in [1, 2] {
         let disk = golden::load(version);
         let before = disk.contents();
@@ -103,7 +103,7 @@ fn every_version_of_the_format_that_was_shipped_is_found_intact() {
 }
 
 #[test]
-fn a_directory_in_use_is_intact_after_a_clean_stop_and_all_its_bytes_are_seen() {
+fn a_cleanly_stopped_directory_is_intact_and_all_its_bytes_are_scanned() {
     let (disk, model) = rich();
     let (notes, _) = scan(&disk);
     assert!(notes.findings.is_empty(), "{:?}", notes.findings);
@@ -132,7 +132,7 @@ fn blocks(disk: &MemDisk, path: &str) -> Vec<usize> {
 }
 
 #[test]
-fn a_flipped_bit_in_any_byte_of_any_file_is_reported_where_it_is() {
+fn a_flipped_bit_in_any_byte_of_any_file_is_reported_with_its_location() {
     let (disk, _) = rich();
     let mut parts = BTreeMap::new();
     for (path, good) in disk.contents() {
@@ -175,7 +175,7 @@ fn a_flipped_bit_in_any_byte_of_any_file_is_reported_where_it_is() {
 }
 
 #[test]
-fn a_file_that_ends_early_or_is_gone_is_reported() {
+fn a_truncated_or_missing_file_is_reported() {
     let (disk, _) = rich();
     for (path, good) in disk.contents() {
         for len in [0, 1, 40, good.len() / 2, good.len() - 1] {
@@ -216,7 +216,7 @@ fn a_torn_end_of_an_unsealed_log_is_no_damage() {
 }
 
 #[test]
-fn what_lies_behind_a_damaged_frame_is_intact_and_the_frame_names_its_streams() {
+fn a_damaged_frame_is_reported_with_its_streams_and_later_frames_are_intact() {
     let disk = MemDisk::new();
     let (store, _) = open(&disk, 1);
     let mut model = Model::default();
@@ -254,7 +254,7 @@ fn find(bytes: &[u8], part: &[u8]) -> Option<usize> {
 }
 
 #[test]
-fn extra_files_are_told_and_are_no_damage() {
+fn extra_files_are_reported_as_leftovers() {
     let (disk, _) = rich();
     for path in
         ["stranger", "log/notes.txt", "segment/0000000099.seg", "checkpoint/0000000099.ckpt"]
@@ -299,7 +299,7 @@ fn compaction_leaves_a_directory_that_is_intact_at_every_step() {
 
 /// Messages that are longer than what a checksum covers and than a block.
 #[test]
-fn damage_in_long_messages_is_told_with_its_place() {
+fn damage_in_long_messages_is_reported_with_its_offset() {
     let disk = MemDisk::new();
     let options = Options { tail_cache_bytes: 0, compact_bytes: 1, ..Options::default() };
     let (store, _) = open_with(&disk, 1, Options { log_file_bytes: 1 << 20, ..options }).unwrap();
@@ -339,7 +339,7 @@ fn damage_in_long_messages_is_told_with_its_place() {
 }
 
 #[test]
-fn one_file_can_be_looked_at_alone() {
+fn a_single_file_can_be_verified() {
     let (disk, _) = rich();
     for (path, good) in disk.contents() {
         let look = || {
@@ -361,7 +361,7 @@ fn one_file_can_be_looked_at_alone() {
 
 /// The next frame lies farther away than what is read at a time.
 #[test]
-fn a_frame_behind_a_long_damaged_one_is_found() {
+fn a_frame_after_a_long_damaged_one_is_found() {
     let disk = MemDisk::new();
     let (store, _) = open_with(&disk, 1, Options { log_file_bytes: 16 << 20, ..small() }).unwrap();
     let mut model = Model::default();

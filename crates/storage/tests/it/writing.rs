@@ -9,7 +9,7 @@ use headwater_storage::{Disk as _, Entry, Kind, Lens, MemDisk, Options, Use};
 use crate::support::*;
 
 #[test]
-fn what_was_committed_is_read_back_now_and_after_a_restart() {
+fn committed_data_is_readable_before_and_after_a_restart() {
     let disk = MemDisk::new();
     let (store, _) = open(&disk, 1);
     let mut model = Model::default();
@@ -36,7 +36,7 @@ fn what_was_committed_is_read_back_now_and_after_a_restart() {
 }
 
 #[test]
-fn one_frame_takes_all_that_is_queued_and_completes_in_order() {
+fn one_frame_commits_all_queued_groups_in_order() {
     let (store, _) = open(&MemDisk::new(), 1);
     let mut model = Model::default();
     let mut expected = Vec::new();
@@ -54,7 +54,7 @@ fn one_frame_takes_all_that_is_queued_and_completes_in_order() {
 }
 
 #[test]
-fn a_frame_stops_at_its_cap_and_a_larger_group_goes_alone() {
+fn a_frame_ends_at_its_size_limit_and_a_larger_group_gets_its_own() {
     let options = Options { frame_bytes_max: 1_000, ..small() };
     let (store, _) = open_with(&MemDisk::new(), 1, options).unwrap();
     let mut model = Model::default();
@@ -165,7 +165,7 @@ fn extents_end_at_message_boundaries() {
 }
 
 #[test]
-fn the_lane_sleeps_until_there_is_work() {
+fn the_log_writer_waits_until_a_group_is_queued() {
     let (store, _) = open(&MemDisk::new(), 1);
     assert!(!store.wait_for_work(Duration::from_millis(1)));
     let waiter = {
@@ -193,7 +193,7 @@ fn a_live_reader_is_served_from_memory() {
 }
 
 #[test]
-fn a_broken_promise_stops_the_caller_and_nobody_else() {
+fn an_invalid_group_panics_in_the_caller_and_leaves_the_store_usable() {
     let disk = MemDisk::new();
     let (store, _) = open(&disk, 1);
     let mut model = Model::default();
@@ -217,7 +217,7 @@ fn a_broken_promise_stops_the_caller_and_nobody_else() {
 }
 
 #[test]
-fn small_messages_are_handed_out_together() {
+fn small_messages_are_read_in_few_chunks() {
     let (store, _) =
         open_with(&MemDisk::new(), 1, Options { tail_cache_bytes: 64 << 10, ..small() }).unwrap();
     let (mut model, id) = (Model::default(), stream(1, 1));
@@ -233,7 +233,7 @@ fn small_messages_are_handed_out_together() {
 }
 
 #[test]
-fn a_file_that_became_shorter_is_told_with_its_end() {
+fn reading_a_truncated_file_reports_corruption_at_its_end() {
     let disk = MemDisk::new();
     let (store, _) = open_with(&disk, 1, Options { tail_cache_bytes: 0, ..small() }).unwrap();
     let (mut model, id) = (Model::default(), stream(1, 1));

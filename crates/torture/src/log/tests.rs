@@ -26,7 +26,7 @@ fn broken(checked: Checked, says: &str) {
 }
 
 #[test]
-fn a_log_that_is_as_it_was_passes() {
+fn an_unchanged_log_passes() {
     let mut log = three();
     log.tail(30, 30).unwrap();
     log.observed(0, 30, &[seen(0, 1, 0), seen(10, 2, 0), seen(20, 1, 1)]).unwrap();
@@ -52,7 +52,7 @@ fn a_duplicate_is_found() {
 }
 
 #[test]
-fn a_rollback_of_what_a_reader_saw_is_found() {
+fn a_rollback_of_observed_messages_is_found() {
     let mut log = three();
     log.observed(30, 40, &[seen(30, 3, 0)]).unwrap();
     let floor = log.floor();
@@ -88,7 +88,7 @@ fn moved_boundaries_are_found() {
 }
 
 #[test]
-fn a_refused_append_may_not_appear_whichever_is_told_first() {
+fn a_refused_append_that_is_read_before_or_after_the_refusal_is_found() {
     let mut log = three();
     log.refused(key(5, 0)).unwrap();
     broken(log.observed(30, 40, &[seen(30, 5, 0)]), "had refused");

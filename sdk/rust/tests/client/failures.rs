@@ -52,7 +52,7 @@ fn a_long_bootstrap_is_streamed_and_reports_a_cut() -> Result<()> {
 }
 
 #[test]
-fn retries_end() -> Result<()> {
+fn retries_end_with_a_network_error_after_their_time_limit() -> Result<()> {
     let mut server = Server::new();
     server.kill();
     let stream = server.client().retry_for(Duration::from_millis(100)).stream("demo/a")?;

@@ -23,7 +23,7 @@ impl State for Sum {
 }
 
 #[test]
-fn from_creation_to_deletion() -> Result<()> {
+fn a_stream_is_created_written_followed_closed_and_deleted() -> Result<()> {
     on_each_surface(|_, stream| {
         let other = CreateOptions { ttl_seconds: Some(60), ..Default::default() };
         assert_eq!(code(stream.create_with(other)), "STREAM_EXISTS");
@@ -80,7 +80,7 @@ fn a_writer_and_a_follower_continue_through_a_crash() -> Result<()> {
 }
 
 #[test]
-fn concurrent_updates_through_a_crash() -> Result<()> {
+fn concurrent_updates_apply_exactly_once_through_a_crash() -> Result<()> {
     on_each_surface(|server, stream| {
         let double = || stream.update::<Sum, HeadwaterError>(None, |sum| Ok(vec![sum.0 + 1]));
         thread::scope(|scope| {

@@ -54,7 +54,7 @@ fn an_empty_content_type_is_missing_and_a_malformed_one_refused() {
 }
 
 #[test]
-fn only_identity_is_no_content_encoding() {
+fn any_content_encoding_but_identity_is_detected() {
     let encoded = |values: &[&str]| {
         let fields: Vec<_> = values.iter().map(|value| (CONTENT_ENCODING, *value)).collect();
         Fields::of(&headers(&fields)).has_content_encoding()
@@ -68,7 +68,7 @@ fn only_identity_is_no_content_encoding() {
 }
 
 #[test]
-fn a_producer_is_all_or_nothing() {
+fn an_incomplete_set_of_producer_headers_is_refused() {
     assert_eq!(read!(producer, []), Ok(None));
     let map = headers(&[
         (PRODUCER_ID, "p 1"),
@@ -112,7 +112,7 @@ fn a_stream_seq_is_opaque_and_bounded() {
 }
 
 #[test]
-fn only_true_closes() {
+fn stream_closed_is_set_only_by_the_value_true() {
     assert_eq!(read!(closed, []), Ok(false));
     for (value, closed) in
         [("true", true), ("TRUE", true), ("True", true), ("", false), ("1", false), ("é", false)]
@@ -122,7 +122,7 @@ fn only_true_closes() {
 }
 
 #[test]
-fn a_lifetime_is_a_window_or_a_moment() {
+fn a_lifetime_is_either_a_ttl_or_an_expiry_time() {
     const AT: &str = "2030-01-01T00:00:00Z";
     assert_eq!(read!(lifetime, []), Ok(None));
     let window = Lifetime::Ttl(Ttl::from_seconds(60).expect("in range"));
@@ -212,7 +212,7 @@ fn if_none_match_may_come_in_several_lines() {
 }
 
 #[test]
-fn a_range_counts_only_when_its_condition_holds() {
+fn a_range_applies_only_if_if_range_matches() {
     let etag = ETag::of_digest("ab");
     let select =
         |fields: &[(HeaderName, &'static str)]| Fields::of(&headers(fields)).range(10, &etag);
@@ -231,7 +231,7 @@ fn a_range_counts_only_when_its_condition_holds() {
 }
 
 #[test]
-fn preferences_are_found_among_others() {
+fn return_minimal_is_found_among_other_preferences() {
     let prefers = |lines: &[&str]| {
         let fields: Vec<_> = lines.iter().map(|line| (PREFER, *line)).collect();
         Fields::of(&headers(&fields)).prefers_minimal()
@@ -256,14 +256,16 @@ fn preferences_are_found_among_others() {
 }
 
 #[test]
-fn accept_chooses_the_form_of_a_read() {
+fn accept_selects_the_representation() {
     let map = headers(&[(ACCEPT, "text/html"), (ACCEPT, "application/x-ndjson")]);
     assert_eq!(Fields::of(&map).representation(), Representation::Ndjson);
 }
 
 proptest! {
     #[test]
-    fn any_header_value_can_be_read(value in prop::collection::vec(any::<u8>(), 0..40)) {
+    fn parsing_arbitrary_header_values_never_panics(
+        value in prop::collection::vec(any::<u8>(), 0..40),
+    ) {
         let Ok(value) = HeaderValue::from_bytes(&value) else { return Ok(()) };
         let mut map = HeaderMap::new();
         for header in REQUEST.iter().chain(BOTH) {

@@ -23,7 +23,7 @@ fn refusal(path: &str) -> &'static str {
 }
 
 #[test]
-fn the_server_has_addresses_of_its_own() {
+fn root_operational_and_subscription_paths_are_parsed() {
     for (path, target) in [
         ("/", Target::Root),
         ("/-", Target::Operational("")),
@@ -82,7 +82,7 @@ fn every_resource_is_reached_on_every_surface() {
 }
 
 #[test]
-fn odd_stream_ids_are_legal() {
+fn unusual_stream_ids_are_accepted() {
     for (raw, local) in [
         ("snapshot", "snapshot"),
         ("bootstrap", "bootstrap"),
@@ -111,7 +111,7 @@ fn odd_stream_ids_are_legal() {
 }
 
 #[test]
-fn base_paths_take_what_is_special_elsewhere() {
+fn base_paths_accept_segments_that_other_surfaces_reserve() {
     for path in ["snapshot", "a/snapshot/0", "streams", "demo/streams", "x/__ds", "ds/demo", "a~b"]
     {
         let (name, resource) = (base(path), Resource::Stream);
@@ -123,7 +123,7 @@ fn base_paths_take_what_is_special_elsewhere() {
 }
 
 #[test]
-fn what_cannot_be_read_is_refused() {
+fn malformed_paths_are_refused() {
     for (path, code) in [
         ("", code::INVALID_PATH),
         ("*", code::INVALID_PATH),
@@ -172,7 +172,7 @@ fn what_cannot_be_read_is_refused() {
 }
 
 #[test]
-fn what_does_not_exist_is_not_found() {
+fn unknown_resources_are_not_found() {
     for path in [
         "/demo/x/nonsense",
         "/demo/x/Snapshot",
@@ -192,7 +192,7 @@ fn what_does_not_exist_is_not_found() {
 }
 
 #[test]
-fn messages_never_repeat_much_of_the_input() {
+fn a_path_error_is_short_and_has_no_control_characters() {
     let path = format!("/demo/{}%zz", "\u{1}".repeat(1_000));
     let Err(PathError::Invalid(invalid)) = parse(&path) else { panic!("a bad escape") };
     assert!(invalid.detail.len() < 200 && invalid.detail.chars().all(|c| !c.is_control()));
@@ -229,7 +229,7 @@ fn a_fork_names_a_stream_on_any_surface() {
 }
 
 #[test]
-fn paths_are_encoded_no_more_than_they_need() {
+fn paths_are_percent_encoded_only_where_necessary() {
     let resource = Resource::SnapshotAt("00000000000000000007".into());
     for (surface, name, expected) in [
         (Surface::Root, in_demo("a:b@c"), "/demo/a:b@c/snapshot/00000000000000000007"),
@@ -278,7 +278,7 @@ proptest! {
     }
 
     #[test]
-    fn any_path_can_be_read(path in "(/|%|[a-z~.-]{1,6}|%[0-9A-F]{2}|.){0,12}") {
+    fn parsing_an_arbitrary_path_never_panics(path in "(/|%|[a-z~.-]{1,6}|%[0-9A-F]{2}|.){0,12}") {
         parse(&path).ok();
         parse(&format!("/{path}")).ok();
         parse(&format!("/v1/stream/{path}")).ok();
@@ -287,7 +287,7 @@ proptest! {
 }
 
 #[test]
-fn a_reference_leads_from_one_resource_of_a_stream_to_another() {
+fn relative_references_link_the_resources_of_a_stream() {
     let at = || Resource::SnapshotAt("5".to_owned());
     let (stream, snapshot, bootstrap) = (Resource::Stream, Resource::Snapshot, Resource::Bootstrap);
     let name = |path: &str| match parse(path) {
@@ -310,7 +310,7 @@ fn a_reference_leads_from_one_resource_of_a_stream_to_another() {
 }
 
 #[test]
-fn a_source_is_named_as_clients_behind_a_proxy_see_it() {
+fn a_fork_source_may_include_the_public_base_url() {
     let base = Some("https://example.com/streams/");
     let read = |raw: &str, base| parse_stream_below(raw, base).map(|name| name.key().to_owned());
     for raw in ["/demo/a", "/streams/demo/a", "https://example.com/streams/demo/a"] {

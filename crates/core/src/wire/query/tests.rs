@@ -41,7 +41,7 @@ fn offsets_have_three_spellings_and_two_sentinels() {
 }
 
 #[test]
-fn everything_else_is_no_offset() {
+fn malformed_offsets_are_refused() {
     for bad in [
         "",
         "-2",
@@ -87,7 +87,7 @@ fn a_query_without_known_parameters_reads_from_the_beginning() {
 }
 
 #[test]
-fn each_start_is_read() {
+fn each_form_of_start_position_is_parsed() {
     for (raw, start) in [
         ("offset=-1", ReadStart::Offset(OffsetToken::Start)),
         ("offset=%6eow&foo=bar", ReadStart::Offset(OffsetToken::Now)),
@@ -103,7 +103,7 @@ fn each_start_is_read() {
 }
 
 #[test]
-fn the_rest_of_a_read_is_read() {
+fn max_records_live_and_cursor_are_parsed() {
     let query = read("record=5&max_records=3&live=sse&cursor=1+2%2B").expect("valid");
     let expected = ReadQuery {
         start: Some(ReadStart::Record(5)),
@@ -185,7 +185,7 @@ fn listings_have_a_prefix_a_start_and_a_limit() {
 }
 
 #[test]
-fn a_boundary_is_named_by_a_number_only() {
+fn the_record_of_a_boundary_must_be_a_number() {
     assert_eq!(boundary_record(None), Ok(None));
     assert_eq!(boundary_record(Some("offset=x")), Ok(None));
     assert_eq!(boundary_record(Some("record=12")), Ok(Some(12)));
@@ -195,7 +195,7 @@ fn a_boundary_is_named_by_a_number_only() {
 }
 
 #[test]
-fn a_bootstrap_is_never_live() {
+fn a_bootstrap_refuses_the_live_parameter() {
     assert_eq!(refuse_live(None), Ok(()));
     assert_eq!(refuse_live(Some("offset=x&offset=y")), Ok(()));
     for bad in ["live=sse", "live=", "live", "liv%65=x"] {
@@ -205,7 +205,7 @@ fn a_bootstrap_is_never_live() {
 
 proptest! {
     #[test]
-    fn any_text_can_be_read(
+    fn parsing_an_arbitrary_query_never_panics(
         raw in ".*", pairs in "((offset|record|limit|live)=[%0-9a-z+]{0,4}&){0,3}",
     ) {
         for raw in [raw, pairs] {
@@ -217,7 +217,7 @@ proptest! {
 
     /// The base protocol requires this: any additional character makes an offset invalid.
     #[test]
-    fn an_offset_is_matched_as_a_whole(
+    fn an_offset_with_surrounding_characters_is_refused(
         token in "-1|now|[0-9]{20}",
         (before, after) in prop_oneof![
             Just(("", "%20")), Just(("%20", "")), Just(("", "%0A")), Just(("", "%0D%0A")),
@@ -229,7 +229,7 @@ proptest! {
     }
 
     #[test]
-    fn every_offset_reads_back_as_it_is_written(offset in any::<u64>()) {
+    fn an_offset_round_trips_through_its_text(offset in any::<u64>()) {
         prop_assert_eq!(OffsetToken::parse(&Offset(offset).to_string()), Ok(at(offset)));
         prop_assert_eq!(OffsetToken::parse(&offset.to_string()), Ok(at(offset)));
     }

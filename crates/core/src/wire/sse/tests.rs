@@ -106,7 +106,7 @@ fn arrives(messages: &[&[u8]]) -> Vec<String> {
 }
 
 #[test]
-fn a_line_end_that_two_events_share_arrives_once() {
+fn a_crlf_split_across_events_arrives_as_one_line_end() {
     assert_eq!(arrives(&[b"a\r", b"\nb"]), ["a\n", "b"]);
     assert_eq!(arrives(&[b"a\r", b"\n", b"\nb"]), ["a\n", "", "\nb"]);
     assert_eq!(arrives(&[b"a\r", b"b", b"\nc"]), ["a\n", "b", "\nc"]);
@@ -115,7 +115,7 @@ fn a_line_end_that_two_events_share_arrives_once() {
 }
 
 #[test]
-fn a_character_belongs_to_the_event_in_which_it_ends() {
+fn a_split_character_is_sent_in_the_event_with_its_last_byte() {
     assert_eq!(arrives(&[b"a\xE2\x82", b"\xACb"]), ["a", "\u{20AC}b"]);
     assert_eq!(arrives(&[b"\xF0", b"\x9F", b"\x99", b"\x82!"]), ["", "", "", "\u{1F642}!"]);
     // Invalid bytes are replaced as soon as they are recognized, and at the latest at the end.
@@ -128,7 +128,7 @@ fn a_character_belongs_to_the_event_in_which_it_ends() {
 }
 
 #[test]
-fn broken_text_goes_out_as_one_replacement_for_each_maximal_piece() {
+fn invalid_utf8_becomes_one_replacement_character_per_maximal_subpart() {
     for (payload, expected) in [
         (&b"a\xFFb"[..], "a\u{FFFD}b"),
         (b"\xE2\x82", "\u{FFFD}"),
@@ -143,7 +143,7 @@ fn broken_text_goes_out_as_one_replacement_for_each_maximal_piece() {
 }
 
 #[test]
-fn the_unfinished_end_of_a_text_is_measured() {
+fn an_incomplete_utf8_suffix_is_measured() {
     for (payload, len) in [
         (&b""[..], 0),
         (b"abc", 0),
@@ -173,7 +173,7 @@ fn the_unfinished_end_of_a_text_is_measured() {
 }
 
 #[test]
-fn json_goes_out_as_one_array() {
+fn json_messages_are_sent_as_one_array() {
     for (messages, expected) in [
         ("", "event: data\ndata:[]\n\n"),
         ("1,", "event: data\ndata:[1]\n\n"),
@@ -186,7 +186,7 @@ fn json_goes_out_as_one_array() {
 }
 
 #[test]
-fn binary_goes_out_in_padded_base64() {
+fn binary_data_is_sent_as_padded_base64() {
     for (payload, expected) in [
         (&b""[..], "event: data\ndata:\n\n"),
         (b"\xFB\xEF", "event: data\ndata:++8=\n\n"),
@@ -198,7 +198,7 @@ fn binary_goes_out_in_padded_base64() {
 }
 
 #[test]
-fn control_events_say_only_what_is_so() {
+fn control_events_omit_unset_fields() {
     let least = Control {
         next_offset: "00000000000000000042",
         cursor: None,
@@ -229,7 +229,7 @@ fn control_events_say_only_what_is_so() {
 }
 
 #[test]
-fn the_first_line_is_no_event() {
+fn the_retry_line_produces_no_event() {
     let out = written(|out| {
         out.put_slice(RETRY);
         data_text(out, b"a");
@@ -251,7 +251,7 @@ proptest! {
     /// However a text is split into messages, its events add up to the text. A reader that starts
     /// later gets the same events as an earlier one.
     #[test]
-    fn the_events_of_a_text_add_up(
+    fn concatenated_text_events_equal_the_sent_text(
         messages in prop::collection::vec(
             prop_oneof![
                 "[\r\na \u{20AC}]{0,3}".prop_map(String::into_bytes),

@@ -68,7 +68,7 @@ fn is_due(rule: RetentionRule, later: &[[u64; 3]], age: u64, acked: u64) -> bool
 
 proptest! {
     #[test]
-    fn a_rule_is_never_early_and_only_slightly_late(
+    fn a_retention_rule_never_trims_early_and_has_a_bounded_delay(
         rule in rules(),
         steps in prop::collection::vec((0..9_u8, prop_oneof![0..9_u64, 0..200_u64], 0..7_u64), 60),
     ) {

@@ -91,7 +91,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_a_file_system_lacks_is_said_with_its_name_and_what_to_do() {
+    fn the_error_for_an_unsupported_call_names_the_file_system_and_a_remedy() {
         let nfs = FileSystem(0x6969);
         let said = nfs.explain("locks (flock)", Errno::NOLCK.into()).to_string();
         assert!(said.contains("(nfs)") && said.contains("flock") && said.contains("local disk"));
@@ -102,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn room_is_a_promise_only_where_bytes_are_overwritten_in_place() {
+    fn copy_on_write_is_assumed_unless_a_file_system_overwrites_in_place() {
         let of =
             |number| (FileSystem(number).copies_on_write(), FileSystem(number).gains_from_zeroes());
         assert_eq!(of(0xef53), (false, true));

@@ -202,7 +202,7 @@ fn damage(disk: &MemDisk, path: &str) {
 }
 
 #[test]
-fn an_unreadable_file_is_told_once_and_left_alone_until_it_can_be_read() {
+fn an_unreadable_file_is_reported_once_and_skipped_until_it_is_readable() {
     let (disk, store, model) = filled(40);
     let bad = "log/0000000003.log".to_owned();
     disk.faults.lock().unreadable.insert(bad.clone());
@@ -231,7 +231,7 @@ fn an_unreadable_file_is_told_once_and_left_alone_until_it_can_be_read() {
 }
 
 #[test]
-fn damage_is_told_once_and_what_is_written_stays_in_proportion() {
+fn damage_is_reported_once_and_write_amplification_stays_bounded() {
     let (disk, store, mut model) = filled(200);
     compact(&store, &model);
     drop(store);
@@ -308,7 +308,7 @@ fn log_files_beside_many_damaged_ones_are_compacted() {
 }
 
 #[test]
-fn a_damaged_segment_goes_when_nothing_in_it_is_needed() {
+fn a_damaged_segment_is_removed_when_none_of_its_data_is_needed() {
     let (disk, store, mut model) = filled(60);
     compact(&store, &model);
     drop(store);
@@ -329,7 +329,7 @@ fn a_damaged_segment_goes_when_nothing_in_it_is_needed() {
 }
 
 #[test]
-fn a_file_that_cannot_be_removed_is_told_once_and_removed_later() {
+fn a_file_that_cannot_be_removed_is_reported_once_and_removed_later() {
     let (disk, store, _) = filled(40);
     let bad = "log/0000000003.log".to_owned();
     disk.faults.lock().unremovable.insert(bad.clone());
@@ -353,7 +353,7 @@ fn a_file_that_cannot_be_removed_is_told_once_and_removed_later() {
 }
 
 #[test]
-fn numbers_go_on_behind_files_that_cannot_be_removed() {
+fn new_file_numbers_skip_leftover_files_that_cannot_be_removed() {
     let (disk, store, model) = filled(40);
     drop(store);
     // Left by a compaction and a checkpoint that did not finish.
@@ -372,7 +372,7 @@ fn numbers_go_on_behind_files_that_cannot_be_removed() {
 }
 
 #[test]
-fn files_are_closed_for_others_and_opened_again() {
+fn files_are_closed_and_reopened_to_stay_within_the_open_file_limit() {
     let disk = FailingDisk::default();
     // The log has up to three of its own, and a compaction writes two.
     disk.faults.lock().open_max = Some(14);
@@ -398,7 +398,7 @@ fn files_are_closed_for_others_and_opened_again() {
 
 /// The blobs of a store with room for four open files.
 #[test]
-fn a_snapshot_that_was_removed_is_read_to_its_end_whatever_else_is_opened() {
+fn a_discarded_blob_stays_readable_at_the_open_file_limit() {
     let disk = FailingDisk::default();
     let store = start_on(&disk, 1, Options { open_files_max: 4, ..options() });
     let body = |n: u128| message(n as u64, 200_000);
@@ -422,7 +422,7 @@ fn a_snapshot_that_was_removed_is_read_to_its_end_whatever_else_is_opened() {
 }
 
 #[test]
-fn a_moment_without_descriptors_passes() {
+fn the_store_recovers_from_a_temporary_lack_of_descriptors() {
     let (disk, store, mut model) = filled(40);
     let logs = disk.inner.list("log").unwrap().len();
     disk.faults.lock().open_max = Some(0);
@@ -464,7 +464,7 @@ fn a_moment_without_descriptors_passes() {
 
 /// A failed sync of the directory leaves open which manifest a restart finds.
 #[test]
-fn nothing_is_removed_while_a_restart_may_find_the_manifest_before() {
+fn no_file_is_removed_until_the_new_manifest_is_durable() {
     let (disk, store, model) = filled(40);
     let manifest = |disk: &MemDisk| {
         let files = disk.contents().into_iter();
