@@ -1,5 +1,5 @@
-//! Directories that somebody has had their hands in: files that are missing, doubled, swapped or
-//! older than the rest. Each is refused and left alone, or read right.
+//! Directories with files that are missing, duplicated, swapped or older than the rest. Each is
+//! refused and left unchanged, or read correctly.
 
 use headwater_core::ids::ShardNo;
 use headwater_storage::{Disk, Kind, MemDisk, NeededData};

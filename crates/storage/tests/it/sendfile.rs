@@ -1,5 +1,5 @@
-//! Bytes that leave a file by themselves: the same as those that are read, and only for a moment
-//! after they were written or checked.
+//! File ranges for `sendfile`: they have the same bytes as a read, and are offered only for a
+//! short time after the bytes were written or checked.
 
 use std::io::Read as _;
 use std::os::fd::AsFd as _;
