@@ -319,7 +319,7 @@ mod tests {
     }
 
     #[test]
-    fn loopback_is_told_from_the_host_alone() {
+    fn is_loopback_only_for_loopback_addresses_and_localhost() {
         for (text, loopback) in [
             ("http://127.0.0.1:1", true),
             ("http://127.9.9.9", true),

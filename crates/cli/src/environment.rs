@@ -125,7 +125,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn values_are_read_as_they_are_meant() {
+    fn values_are_trimmed_unquoted_and_normalized() {
         let switches = ["HEADWATER_AUTH".to_owned()];
         for (name, value, wanted) in [
             ("HEADWATER_DATA_DIR", "/data", Some("/data")),
@@ -154,7 +154,7 @@ mod tests {
     }
 
     #[test]
-    fn the_first_name_of_a_file_may_have_a_mark_before_it() {
+    fn a_byte_order_mark_is_stripped_from_a_variable_name() {
         let variables = [("\u{feff}HEADWATER_AUTH", "true"), ("HEADWATER_LISTEN", "[::]:1")];
         let variables = variables.map(|(name, value)| (name.to_owned(), value.to_owned()));
         assert!(variables.iter().all(|(name, _)| is_ours(name)));

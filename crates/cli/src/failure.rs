@@ -272,7 +272,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refusal_names_title_detail_status_code_and_a_way_out() {
+    fn a_refusal_has_title_detail_status_code_and_hint() {
         let body = br#"{"title":"No such bucket","detail":"There is no bucket \"demo\".",
             "code":"BUCKET_NOT_FOUND","status":404}"#;
         let subject = Subject::bucket("demo");
@@ -290,7 +290,7 @@ mod tests {
     }
 
     #[test]
-    fn a_server_that_is_not_ready_says_why_and_one_that_speaks_tls_says_so() {
+    fn a_503_reports_its_readiness_status_or_plain_text_body() {
         let told = |problem| {
             let status = StatusCode::SERVICE_UNAVAILABLE;
             report(Failure::refused("cannot use it", status, &problem, &Subject::default()))
@@ -307,7 +307,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_without_a_problem_is_still_told() {
+    fn a_response_without_problem_details_reports_its_status() {
         for body in [&b""[..], b"<html>", b"[1]", br#"{"code":7}"#] {
             let report = report(Failure::refused(
                 "cannot read demo/x",

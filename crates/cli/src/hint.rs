@@ -230,7 +230,7 @@ mod tests {
     }
 
     #[test]
-    fn shell_words_survive_the_shell() {
+    fn shell_arguments_are_quoted_when_needed() {
         assert_eq!(shell("demo/hello-1.2"), "demo/hello-1.2");
         assert_eq!(shell("a b"), "'a b'");
         assert_eq!(shell("it's"), r"'it'\''s'");

@@ -75,7 +75,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn json_is_told_by_the_media_type_alone() {
+    fn json_is_detected_by_the_media_type_only() {
         for yes in ["application/json", "APPLICATION/JSON; charset=utf-8", " application/json "] {
             assert!(is_json(yes), "{yes}");
         }
@@ -96,7 +96,7 @@ mod tests {
     }
 
     #[test]
-    fn deep_messages_and_empty_arrays_are_no_trouble() {
+    fn deeply_nested_and_empty_arrays_convert_to_lines() {
         let deep = format!("[{}{}]", "[".repeat(128), "]".repeat(128));
         let mut out = Vec::new();
         array_to_lines(deep.as_bytes(), &mut out).expect("valid");
@@ -110,7 +110,7 @@ mod tests {
     }
 
     #[test]
-    fn attributes_fit_into_a_header_and_mean_the_same() {
+    fn attributes_are_escaped_to_an_equivalent_ascii_header() {
         let text = "{\n\t\"name\": \"grün 🙂\"}\n";
         let header = for_header(text);
         assert_eq!(header, r#"{  "name": "gr\u00fcn \ud83d\ude42"}"#);

@@ -215,7 +215,7 @@ mod tests {
     }
 
     #[test]
-    fn a_large_body_comes_in_pieces() {
+    fn a_part_larger_than_the_buffer_is_read_completely() {
         let body = vec![b'\r'; 5 * CHUNK_BYTES];
         let text = [b"--B\r\n\r\n", &body[..], b"\r\n--B--\r\n"].concat();
         let parts = parts(&text, CHUNK_BYTES).expect("complete");

@@ -200,7 +200,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_elements_of_an_array_are_what_its_brackets_hold() {
+    fn elements_strips_the_array_brackets_and_rejects_other_json() {
         assert_eq!(elements(b"[1,[2]]"), Some(&b"1,[2]"[..]));
         assert_eq!(elements(b" [ ]\n"), Some(&b""[..]));
         assert_eq!(elements(b"{}"), None);

@@ -201,7 +201,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cell_cannot_break_its_row_or_drive_the_terminal() {
+    fn control_characters_in_a_cell_are_escaped() {
         assert_eq!(cell(&"a\tb\nc\x1b[2J".into()), "a\\tb\\nc\\u{1b}[2J");
         assert_eq!(cell(&Value::Null), "-");
         assert_eq!(cell(&true.into()), "true");
@@ -230,14 +230,14 @@ mod tests {
     }
 
     #[test]
-    fn an_output_that_does_not_wait_gets_everything_once() {
+    fn a_nonblocking_output_gets_every_byte_once() {
         let mut busy = Busy::default();
         write_all(&mut busy, b"0123456789").unwrap();
         assert_eq!(busy.taken, b"0123456789");
     }
 
     #[test]
-    fn without_colour_text_stays_text() {
+    fn escape_codes_are_written_only_with_colour() {
         assert_eq!(painted(Paint::Error, "error", false), "error");
         assert_eq!(painted(Paint::Error, "error", true), "\x1b[1;31merror\x1b[0m");
     }

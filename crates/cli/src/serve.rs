@@ -132,7 +132,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_an_address_that_is_denied_is_told_to_be_the_administrators() {
+    fn the_administrator_hint_is_only_for_a_denied_privileged_port() {
         let denied = || io::Error::from(io::ErrorKind::PermissionDenied);
         let told = |error| hint(&error, &Config::default()).is_some_and(|it| it.contains("admin"));
         let address = |port| SocketAddr::from(([127, 0, 0, 1], port));

@@ -185,7 +185,7 @@ mod tests {
     }
 
     #[test]
-    fn times_are_readable_and_nonsense_stays_visible() {
+    fn times_are_rfc_3339_and_invalid_values_are_printed_unchanged() {
         let entry =
             json!({"stream_id": "a\tb", "tail_offset": 7, "created_at_ms": 1_728_432_000_000_i64});
         let cells: Vec<String> = COLUMNS.iter().map(|c| c.cell(&entry)).collect();

@@ -123,7 +123,7 @@ mod tests {
     }
 
     #[test]
-    fn a_certificate_comes_with_its_key_or_from_an_authority() {
+    fn tls_flags_require_a_certificate_with_its_key_or_acme() {
         assert_eq!(files("").unwrap(), None);
         for bad in [
             "--tls-cert c",
@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn what_an_authority_gives_is_kept_beside_the_data_or_where_it_is_said() {
+    fn acme_files_are_stored_beside_the_data_directory_or_in_acme_dir() {
         let flags = "--acme-domain A.test,b.test --acme-contact a@b.c --tls-client-ca a";
         let tls = files(flags).unwrap().unwrap();
         let folder = "/var/lib/headwater-acme/acme-v02.api.letsencrypt.org_directory";

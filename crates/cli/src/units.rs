@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn anything_else_is_no_size() {
+    fn malformed_sizes_are_refused() {
         for text in [
             "",
             "MiB",
@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn both_print_as_they_are_written() {
+    fn sizes_and_durations_round_trip() {
         for text in ["0", "1", "1023", "64KiB", "1025KiB", "32MiB", "3GiB"] {
             assert_eq!(text.parse::<SizeArg>().unwrap().to_string(), text);
         }

@@ -173,7 +173,7 @@ mod tests {
     }
 
     #[test]
-    fn a_rule_is_a_bucket_and_the_origins_that_browsers_write() {
+    fn a_rule_needs_a_bucket_and_serialized_origins() {
         for good in [
             "demo=*",
             "/=https://a.example",
@@ -221,7 +221,7 @@ mod tests {
     }
 
     #[test]
-    fn any_origin_in_one_of_several_rules_is_any() {
+    fn a_wildcard_in_any_rule_of_a_bucket_allows_every_origin() {
         let demo = BucketId::parse("demo").unwrap();
         for rules in [["demo=*", "demo=https://a.example"], ["demo=https://a.example", "demo=*"]] {
             assert_eq!(cors(&rules).judge(Some(&demo), None), OriginDecision::Any);
@@ -230,7 +230,7 @@ mod tests {
     }
 
     #[test]
-    fn no_origin_learns_which_buckets_have_rules() {
+    fn the_decision_for_all_buckets_allows_the_origins_of_any_rule() {
         let cors =
             cors(&["demo=https://a.example", "other=https://b.example", "*=https://c.example"]);
         for (origin, told) in [
@@ -244,7 +244,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_rule_names_an_origin() {
+    fn an_origin_is_named_only_by_a_rule_that_applies_to_the_bucket() {
         let demo = BucketId::parse("demo").unwrap();
         let named = |rules: &[&str]| cors(rules).names(Some(&demo), "https://a.example");
         assert!(named(&["demo=https://a.example"]) && named(&["*=*"]));

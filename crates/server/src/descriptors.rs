@@ -143,7 +143,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_shares_are_of_use_and_fit_or_there_are_none() {
+    fn descriptor_shares_meet_their_minimums_and_sum_to_the_free_count() {
         assert_eq!(divide(16, 1, usize::MAX), None);
         for free in [17, 40, 200, 1000, 20_000, 1 << 20] {
             let shares = divide(free, 1, usize::MAX).unwrap();

@@ -211,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn the_client_is_the_last_that_is_no_trusted_proxy() {
+    fn the_client_is_the_last_hop_that_is_not_a_trusted_proxy() {
         let one = &X_FORWARDED_FOR;
         check(&[], PEER);
         check(&[(one, "203.0.113.9")], "203.0.113.9");
@@ -228,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_is_believed_who_is_not_trusted() {
+    fn forwarding_headers_of_an_untrusted_peer_are_ignored() {
         let all = [(&X_FORWARDED_FOR, "1.1.1.1"), (&X_FORWARDED_HOST, "a"), (&FORWARDED, "host=b")];
         let expected = Client { address: [192, 0, 2, 1].into(), scheme: None, host: None };
         assert_eq!(client("192.0.2.1", &all), expected);
@@ -238,7 +238,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_read_leaves_the_proxy_before_it() {
+    fn a_malformed_hop_falls_back_to_the_last_trusted_proxy() {
         for garbage in
             ["", ",", "unknown", "_hidden", "1.2.3", "1.2.3.4.5", "[::1", "é", "\"", "a b"]
         {
@@ -253,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn a_field_that_only_the_client_wrote_makes_nobody_another() {
+    fn conflicting_forwarded_and_x_forwarded_for_fall_back_to_the_peer() {
         let headers = [(&FORWARDED, "for=6.6.6.6"), (&X_FORWARDED_FOR, "203.0.113.9")];
         check(&headers, PEER);
         check(&[(&FORWARDED, "for=6.6.6.6"), (&X_FORWARDED_FOR, "unknown")], PEER);

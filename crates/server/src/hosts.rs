@@ -132,7 +132,7 @@ mod tests {
     }
 
     #[test]
-    fn this_machine_has_many_names_and_no_site_can_take_one() {
+    fn localhost_matches_loopback_names_and_no_lookalikes() {
         let hosts = hosts(&["localhost"]);
         for own in [
             "localhost",
@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn a_host_is_named_whatever_its_port_and_case() {
+    fn host_matching_ignores_port_and_case() {
         let hosts = hosts(&["Streams.example", "2001:db8::7", "10.0.0.1"]);
         for own in ["streams.example", "STREAMS.example:8443", "[2001:db8::7]:1", "10.0.0.1:80"] {
             assert!(hosts.contains(own), "{own}");
@@ -177,7 +177,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_bare_host_is_refused() {
+    fn a_host_with_scheme_port_or_path_is_refused() {
         for bad in ["", "a.test:80", "https://a.test", "a b", "[::1", "a.test/"] {
             assert!(Host::parse(bad).is_err(), "{bad}");
         }

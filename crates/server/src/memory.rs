@@ -82,7 +82,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_limits_of_all_groups_around_the_process_are_found() {
+    fn memory_limit_files_of_all_ancestor_cgroups_are_listed() {
         let found = files("5:cpu:/x\n4:cpuset,memory:/docker/1\n0::/a.slice/b.service\n");
         let found: Vec<&str> = found.iter().map(|file| file.to_str().unwrap()).collect();
         assert_eq!(

@@ -38,7 +38,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_text_is_the_same_however_it_was_saved() {
+    fn utf_16_and_byte_order_marks_decode_to_plain_utf_8() {
         let utf16 = |unit: fn(u16) -> [u8; 2]| {
             "\u{feff}key: ü\n".encode_utf16().flat_map(unit).collect::<Vec<u8>>()
         };

@@ -204,7 +204,7 @@ mod tests {
     }
 
     #[test]
-    fn what_can_have_happened_passes() {
+    fn a_linearizable_history_passes() {
         let checker = three();
         checker.read(0, 0, "20", &[0, 1], Instant::now());
         checker.read_whole(0, 30, Instant::now());
@@ -228,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn offsets_that_do_not_count_bytes_are_said_to_be_the_reason() {
+    fn opaque_offsets_fail_the_check_with_a_hint() {
         let checker = Checker::new(1, 10);
         checker.appended(&checker.append(0, 0), &answer(204, Some("abc_1")));
         assert!(judged(&checker).contains("without --check"), "{}", judged(&checker));

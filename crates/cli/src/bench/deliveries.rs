@@ -220,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn a_whole_delivery_loses_and_doubles_nothing() {
+    fn a_complete_delivery_has_no_losses_or_duplicates() {
         let deliveries = deliver(&[0, 1, 2]);
         assert_eq!((deliveries.lost(3), deliveries.doubled(), deliveries.reordered()), (0, 0, 0));
         assert_eq!(deliveries.distinct(), 3);
@@ -252,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn a_message_is_told_once_and_whole_in_whatever_pieces_it_comes() {
+    fn each_message_is_delivered_once_for_any_chunk_size() {
         let text = answer(&[0, 1, 1, 2]);
         for piece in 1..=text.len() {
             let (mut deliveries, mut told) = (Deliveries::default(), Vec::new());
@@ -265,7 +265,7 @@ mod tests {
     }
 
     #[test]
-    fn several_messages_may_share_a_line_and_a_mark_cut_off_is_none() {
+    fn several_marks_in_a_line_are_counted_and_a_truncated_mark_is_ignored() {
         let (a, b) = (mark(0).text(), mark(1).text());
         let mut deliveries = Deliveries::default();
         deliveries.take(format!("data: [\"@{a}\",\"{b}\"]\r\n: {b}\n").as_bytes(), |_| {});
@@ -278,7 +278,7 @@ mod tests {
     }
 
     #[test]
-    fn pages_are_what_lies_between_two_offsets_and_a_broken_one_is_none() {
+    fn pages_span_two_offsets_and_an_incomplete_page_is_dropped() {
         let mut deliveries = Deliveries::in_pages();
         deliveries.take(answer(&[0, 1]).as_bytes(), |_| {});
         let half = answer(&[2]);
@@ -298,7 +298,7 @@ mod tests {
     }
 
     #[test]
-    fn nonsense_between_ats_is_no_mark() {
+    fn malformed_marks_are_not_parsed() {
         for text in ["@", "@@", "@+00000000000000.0000000000000000@", &"@".repeat(80)] {
             assert_eq!(Mark::parse(text.as_bytes()), None, "{text}");
         }

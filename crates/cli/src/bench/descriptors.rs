@@ -35,7 +35,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn more_than_the_hard_limit_is_refused_with_what_is_possible() {
+    fn exceeding_the_hard_limit_fails_with_the_possible_maximum() {
         make_room(1).expect("one connection is always possible");
         if getrlimit(Resource::Nofile).maximum.is_some() {
             let failure = make_room(usize::MAX / 2).expect_err("no system allows that");

@@ -36,7 +36,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn quantiles_are_those_of_what_was_recorded() {
+    fn quantiles_match_the_recorded_latencies() {
         let mut latency = Latency::new();
         assert_eq!(latency.quantile_ms(0.5), None);
         (1..=1000).for_each(|ms| latency.record(Duration::from_millis(ms)));

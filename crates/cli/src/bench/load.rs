@@ -247,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn a_batch_has_each_message_behind_its_length() {
+    fn batch_frames_are_length_prefixed() {
         assert_eq!(frames(b"ab", 2), b"\0\0\0\x02ab\0\0\0\x02ab");
     }
 }

@@ -107,14 +107,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn cpu_time_is_found_behind_any_command() {
+    fn cpu_time_is_parsed_when_the_command_name_has_parentheses() {
         let stat = "42 (a) b) (c) S 1 2 3 4 5 6 7 8 9 10 150 50 0 0 20 0 1 0";
         assert_eq!(cpu(stat), Some(Duration::from_secs(2)));
         assert_eq!(cpu("42 (x"), None);
     }
 
     #[test]
-    fn our_own_process_can_be_looked_at() {
+    fn usage_of_the_own_process_is_readable() {
         let usage = Usage::of("self").expect("/proc");
         assert!(usage.resident_bytes > 0 && usage.descriptors > 2, "{usage:?}");
         assert_eq!(Usage::of("0"), None);

@@ -147,7 +147,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn moments_are_even_and_end_with_the_window() {
+    fn the_schedule_is_evenly_spaced_and_ends_with_the_window() {
         let window = Window::after(Duration::from_secs(1), Duration::from_secs(1));
         let schedule = Schedule::new(10.0, window);
         let due: Vec<Instant> = std::iter::from_fn(|| schedule.take()).collect();

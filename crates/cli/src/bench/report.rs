@@ -74,7 +74,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_figure_is_rounded_and_nothing_is_null() {
+    fn figures_are_rounded_and_division_by_zero_is_null() {
         let mut report = Report::new("x");
         report.number("a", Some(1.23456), 2);
         report.number("b", per(1.0, 0), 2);

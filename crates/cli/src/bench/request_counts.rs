@@ -104,7 +104,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_preparations_insist_on_every_request() {
+    fn one_failed_request_fails_all_succeeded_but_not_any_succeeded() {
         let tally = RequestCounts::shared();
         let mut tally = tally.borrow_mut();
         tally.refused(404);

@@ -117,7 +117,7 @@ mod tests {
     }
 
     #[test]
-    fn streams_live_below_the_prefix_and_never_meet_those_of_another_run() {
+    fn stream_paths_have_the_url_prefix_and_differ_between_runs() {
         for (url, stream, part) in [
             ("http://127.0.0.1:1", "/v1/stream/bench-", "/~/snapshot"),
             ("http://127.0.0.1:1/v1/stream/", "/v1/stream/bench-", "/~/snapshot"),
@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn a_request_has_what_the_server_needs_and_nothing_else() {
+    fn a_request_has_only_the_required_headers() {
         let target = target("http://[::1]:80");
         assert_eq!(
             String::from_utf8(target.with_body("POST", "/x", "text/plain", b"hello")).unwrap(),
@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn tls_is_refused_with_what_to_do() {
+    fn an_https_url_is_refused_with_a_hint() {
         let url = "https://127.0.0.1".parse().expect("a URL");
         let failure = Target::new(&url, None).expect_err("no TLS here");
         assert!(format!("{failure:?}").contains("only plain http://"), "{failure:?}");

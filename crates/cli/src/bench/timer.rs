@@ -56,7 +56,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn it_never_returns_early_and_can_be_used_again() {
+    async fn a_reused_timer_never_returns_early() {
         let pace = Timer::new().expect("a timer");
         let mut moment = Instant::now();
         pace.until(moment).await.expect("past moments are fine");

@@ -252,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn a_body_is_the_same_in_whatever_pieces_it_comes() {
+    fn a_body_decodes_the_same_for_any_read_size() {
         let chunked = b"4\r\nwiki\r\nC;x=y\r\npedia\r\n\r\nin \r\n0\r\nTrailer: 1\r\n\r\nHTTP/1.1";
         for piece in 1..=chunked.len() {
             let (whole, rest) = body(Framing::ChunkSize, chunked, piece);
@@ -264,7 +264,7 @@ mod tests {
     }
 
     #[test]
-    fn nonsense_is_an_error_and_never_a_panic() {
+    fn malformed_heads_and_chunks_are_errors_without_a_panic() {
         for text in ["", "HTTP/2 200 OK", "HTTP/1.1 OK", "HTTP/1.1 2", "HTTP/1.1 200 OK\r\nx"] {
             assert!(Head::parse(format!("{text}\r\n\r\n").as_bytes()).is_err(), "{text:?}");
         }

@@ -51,7 +51,7 @@ fn row(setting: &Setting) -> String {
 }
 
 #[test]
-fn the_page_has_every_setting_as_it_is_declared() {
+fn the_configuration_page_matches_the_declared_settings() {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/configuration.md");
     let kept = fs::read_to_string(&path).expect("the page");
     let (before, rest) = kept.split_once(BEGIN).expect("the beginning of what is made");

@@ -144,7 +144,7 @@ fn a_flag_wins_over_every_setting_of_a_file() {
 }
 
 #[test]
-fn what_a_setting_needs_may_come_from_any_layer() {
+fn a_required_setting_may_come_from_any_layer() {
     let auth = || vec!["--auth".to_owned()];
     let all = format!("auth = true\nconceal = true\nroot-key = \"{ROOT_KEY}\"\n");
     let (config, _) = serve("needs-file", &all, &[]);
@@ -161,7 +161,7 @@ fn what_a_setting_needs_may_come_from_any_layer() {
 }
 
 #[test]
-fn a_lone_double_dash_does_not_keep_the_file_out() {
+fn a_lone_double_dash_still_reads_the_config_file() {
     let (config, _) = serve("dash", "max-connections = 7", &["--".to_owned()]);
     assert_eq!(config.connections_max, 7);
 }
@@ -191,7 +191,7 @@ fn the_template_has_every_setting_and_its_default() {
 }
 
 #[test]
-fn what_show_prints_is_a_file_that_says_the_same() {
+fn show_output_parses_to_the_same_configuration() {
     let text = "bucket = \"a\\\"b\\u007f\"\nmust-exist = true\nmax-append-size = 0x10_00\n";
     let (config, layers) = serve("shown", text, &["--max-connections=7".to_owned()]);
     for with_origin in [false, true] {
@@ -201,7 +201,7 @@ fn what_show_prints_is_a_file_that_says_the_same() {
 }
 
 #[test]
-fn a_misspelled_key_is_told_with_its_line_and_what_was_meant() {
+fn a_misspelled_key_is_reported_with_its_line_and_a_suggestion() {
     for (key, meant) in [
         ("max-append-sise", "max-append-size"),
         ("max_append_size", "max-append-size"),
@@ -222,7 +222,7 @@ fn a_misspelled_key_is_told_with_its_line_and_what_was_meant() {
 }
 
 #[test]
-fn every_mistake_is_told_with_its_line() {
+fn every_mistake_is_reported_with_its_line() {
     let text = "\
 listen = 4437
 max-connections = \"many\"
@@ -262,7 +262,7 @@ body-timeout = \"1s\"
 }
 
 #[test]
-fn what_is_no_toml_is_told_beside_the_other_mistakes() {
+fn toml_syntax_errors_are_reported_with_the_other_mistakes() {
     let text = "bucket = \nmax-connections = 1\nmax-connections = 2\nmust-exist = 1\n\"";
     let lines: Vec<usize> = mistakes(text).iter().map(|(line, _)| *line).collect();
     assert_eq!(lines, [1, 3, 4, 5], "{:#?}", mistakes(text));
@@ -310,14 +310,14 @@ fn a_list_is_an_array_or_a_single_value() {
 }
 
 #[test]
-fn a_choice_is_told_and_a_secret_is_not() {
+fn an_invalid_value_is_echoed_for_a_choice_but_not_for_a_secret() {
     let (_, told) = entries("mode = \"none\"\ntoken = \"hush\"\n", OTHERS.clone());
     let mode = "mode: \"none\": expected one of slow, fast".to_owned();
     assert_eq!(told, [(1, mode), (2, "token: invalid value".to_owned())]);
 }
 
 #[test]
-fn what_a_flag_needs_a_setting_of_a_file_needs_too() {
+fn flag_requirements_also_apply_to_file_settings() {
     let together = |text: &str| {
         let (entries, mistakes) = entries(text, OTHERS.clone());
         assert_eq!(mistakes, [], "{text}");
@@ -330,7 +330,7 @@ fn what_a_flag_needs_a_setting_of_a_file_needs_too() {
 }
 
 #[test]
-fn flags_are_understood_where_only_something_is_missing() {
+fn given_flags_are_parsed_although_a_required_flag_is_missing() {
     // As for a flag that needs what only the file has.
     let whole = OTHERS.clone().arg(Arg::new("color").long("color").default_value("auto"));
     let flags = ["x", "--key", "k", "--origin=a"];
@@ -356,7 +356,7 @@ fn a_secret_is_shown_nowhere() {
 }
 
 #[test]
-fn the_schema_knows_every_setting_and_takes_what_the_server_takes() {
+fn the_schema_has_every_setting_and_accepts_valid_values() {
     let schema = schema();
     assert_eq!(schema["additionalProperties"], json!(false));
     let properties = schema["properties"].as_object().unwrap();
@@ -438,7 +438,7 @@ fn matches(text: &str, pattern: &str) -> bool {
 }
 
 #[test]
-fn every_setting_explains_itself() {
+fn every_setting_has_a_variable_and_a_help_sentence() {
     for setting in settings() {
         let key = setting.key();
         assert!(setting.variable().starts_with("HEADWATER_"), "{key}");

@@ -129,7 +129,7 @@ mod tests {
     }
 
     #[test]
-    fn a_kind_of_line_is_written_ten_times_and_then_counted() {
+    fn a_repeated_log_line_is_written_ten_times_and_then_counted() {
         let (written, repeats) = (Written::default(), Repeats::default());
         let log = registry().with(written.clone()).with(repeats.clone());
         tracing::subscriber::with_default(log, || {

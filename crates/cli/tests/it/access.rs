@@ -52,7 +52,7 @@ fn keys_are_created_listed_used_and_revoked() {
 }
 
 #[test]
-fn a_restore_names_the_keys_that_open_again_and_can_leave_them_out() {
+fn restore_lists_keys_that_become_valid_again_and_can_omit_them() {
     let directory = Directory::new();
     let created = {
         let server = server(&directory);
@@ -102,7 +102,7 @@ fn a_link_needs_no_key() {
 }
 
 #[test]
-fn what_everybody_can_reach_is_not_left_open_by_accident() {
+fn a_public_address_without_auth_or_insecure_exits_with_2() {
     let directory = Directory::new();
     let dir = directory.path().to_str().unwrap();
     let refused = run(&["serve", "--listen", "0.0.0.0:0", "--data-dir", dir]);

@@ -52,7 +52,7 @@ fn appends_are_measured_one_by_one_in_batches_and_at_a_rate() {
 }
 
 #[test]
-fn what_clients_saw_is_checked_on_request() {
+fn the_check_flag_verifies_the_observed_history() {
     let directory = Directory::new();
     let server = Server::start(&directory, &["--read-page-size", "4KiB"]);
     let short = "--connections 8 --streams 3 --seconds 1 --warm-up 0.1 --size 100 --check";
@@ -67,7 +67,7 @@ fn what_clients_saw_is_checked_on_request() {
 }
 
 #[test]
-fn a_fan_out_is_whole() {
+fn fan_out_delivers_every_message_once() {
     let directory = Directory::new();
     let server = Server::start(&directory, &[]);
     let told = bench(&server, "fan-out --readers 20 --rate 50 --seconds 0.4 --warm-up 0.1");
@@ -80,7 +80,7 @@ fn a_fan_out_is_whole() {
 }
 
 #[test]
-fn a_fan_out_goes_on_where_the_server_ended_an_answer() {
+fn fan_out_reconnects_without_loss_when_sse_responses_end() {
     let directory = Directory::new();
     let server = Server::start(&directory, &["--sse-max-duration", "200ms"]);
     let told = bench(&server, "fan-out --readers 5 --rate 50 --seconds 0.8 --warm-up 0.1");
@@ -89,7 +89,7 @@ fn a_fan_out_goes_on_where_the_server_ended_an_answer() {
 }
 
 #[test]
-fn reads_are_of_whole_streams() {
+fn catch_up_and_replay_report_throughput_and_delete_their_streams() {
     let directory = Directory::new();
     let server = Server::start(&directory, &["--read-page-size", "256KiB"]);
     let told = bench(&server, "catch-up --bytes 2MiB --size 64KiB --readers 2 --seconds 0.2");
@@ -101,7 +101,7 @@ fn reads_are_of_whole_streams() {
 }
 
 #[test]
-fn creation_ends_with_the_last_stream() {
+fn create_stops_at_the_stream_count() {
     let directory = Directory::new();
     let server = Server::start(&directory, &[]);
     let told = bench(&server, "create --connections 4 --streams 30 --seconds 20 --keep");
@@ -128,7 +128,7 @@ fn extensions_are_measured_in_a_bucket_and_on_the_base_surface() {
 }
 
 #[test]
-fn what_the_server_used_is_told_with_its_process_id() {
+fn the_pid_flag_reports_server_resource_usage() {
     let directory = Directory::new();
     let server = Server::start(&directory, &[]);
     let pid = server.id();
@@ -146,7 +146,7 @@ fn what_the_server_used_is_told_with_its_process_id() {
 }
 
 #[test]
-fn an_interrupt_tells_what_there_is_and_cleans_up() {
+fn sigint_prints_partial_results_and_deletes_the_streams() {
     let directory = Directory::new();
     let server = Server::start(&directory, &[]);
     let mut child = server
@@ -170,7 +170,7 @@ fn an_interrupt_tells_what_there_is_and_cleans_up() {
 }
 
 #[test]
-fn people_get_a_table_and_no_bar_where_nobody_sees_it() {
+fn piped_output_is_a_table_without_a_progress_bar() {
     let directory = Directory::new();
     let server = Server::start(&directory, &[]);
     let run = server.run(&["bench", "create", "--streams", "5"]);
@@ -179,7 +179,7 @@ fn people_get_a_table_and_no_bar_where_nobody_sees_it() {
 }
 
 #[test]
-fn a_missing_server_a_missing_bucket_and_nonsense_are_told_apart() {
+fn no_server_no_bucket_and_bad_flags_have_distinct_exit_codes() {
     let directory = Directory::new();
     let server = Server::start(&directory, &[]);
     let mut in_bucket = server.client(&["bench", "append"]);
@@ -233,7 +233,7 @@ fn base_protocol(connection: TcpStream) {
 }
 
 #[test]
-fn a_server_without_an_extension_is_told_so() {
+fn an_unsupported_extension_exits_with_1_and_a_hint() {
     let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
     let url = format!("http://{}", listener.local_addr().expect("bound"));
     thread::spawn(move || {

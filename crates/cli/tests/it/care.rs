@@ -92,7 +92,7 @@ fn a_flipped_bit_in_each_kind_of_file_is_exit_7_and_names_file_and_stream() {
 }
 
 #[test]
-fn a_directory_in_use_is_not_verified_and_says_what_to_do() {
+fn verify_of_a_directory_in_use_exits_with_2_and_a_hint() {
     let directory = Directory::new();
     let server = Server::start(&directory, &[]);
     let told = verify(directory.path()).fails_with(2);
@@ -128,7 +128,7 @@ fn findings_and_facts_are_json_objects_on_request() {
 }
 
 #[test]
-fn an_export_saves_what_a_damaged_directory_still_has() {
+fn export_of_a_damaged_directory_saves_the_intact_data() {
     let directory = Directory::new();
     let model = example(&directory);
     // A byte of a message of care/b, in the middle of a log file.
@@ -338,7 +338,7 @@ fn a_backup_under_writes_has_all_that_was_acknowledged_and_restores_byte_by_byte
 }
 
 #[test]
-fn a_backup_or_restore_that_is_killed_leaves_nothing_that_looks_whole() {
+fn a_killed_backup_or_restore_leaves_no_partial_result_that_passes_as_complete() {
     let rounds = std::env::var("CARE_KILLS").map_or(4, |rounds| rounds.parse().expect("a number"));
     let directory = Directory::new();
     let model = example(&directory);

@@ -15,7 +15,7 @@ fn headwater_on(verb: &[&str], dir: &Path) -> Run {
 }
 
 #[test]
-fn an_export_has_snapshots_attributes_and_lives_or_says_that_it_has_not() {
+fn export_has_snapshots_attributes_and_lifetimes_or_reports_them_incomplete() {
     let directory = Directory::new();
     let server = Server::start(&directory, &["--bucket", "demo"]);
     for (name, life) in
@@ -57,7 +57,7 @@ fn an_export_has_snapshots_attributes_and_lives_or_says_that_it_has_not() {
 }
 
 #[test]
-fn one_damaged_block_keeps_no_other_stream_from_a_backup() {
+fn backup_with_except_damaged_saves_all_other_streams() {
     let directory = Directory::new();
     let model = regrouped(&directory);
     let (segment, at) = find_in_segments(directory.path(), b"care/b 3 ");
@@ -83,7 +83,7 @@ fn one_damaged_block_keeps_no_other_stream_from_a_backup() {
 }
 
 #[test]
-fn a_missing_segment_is_told_with_the_streams_that_it_held() {
+fn a_missing_segment_is_reported_with_its_streams() {
     let directory = Directory::new();
     regrouped(&directory);
     let (segment, _) = find_in_segments(directory.path(), b"care/b 3 ");
@@ -101,7 +101,7 @@ fn a_missing_segment_is_told_with_the_streams_that_it_held() {
 }
 
 #[test]
-fn a_bucket_comes_back_without_its_damaged_stream_and_goes_on_when_run_again() {
+fn restore_stream_skips_a_damaged_stream_and_can_be_repeated() {
     let directory = Directory::new();
     let server = Server::start(&directory, &["--bucket", "demo"]);
     for name in ["demo/a", "demo/b", "demo/c"] {
@@ -133,7 +133,7 @@ fn a_bucket_comes_back_without_its_damaged_stream_and_goes_on_when_run_again() {
 }
 
 #[test]
-fn a_start_that_refuses_damage_names_the_directory_and_what_to_do_next() {
+fn serve_on_a_damaged_directory_exits_with_7_and_suggests_verify() {
     let directory = Directory::new();
     example(&directory);
     flip(&directory.path().join("MANIFEST"), 20);
@@ -148,7 +148,7 @@ fn a_start_that_refuses_damage_names_the_directory_and_what_to_do_next() {
 }
 
 #[test]
-fn a_stream_or_a_bucket_comes_out_of_a_backup_into_a_running_server() {
+fn restore_stream_copies_a_stream_or_bucket_from_a_backup_to_a_server() {
     let directory = Directory::new();
     let server = Server::start(&directory, &["--bucket", "demo"]);
     let json = ["create", "demo/json", "--content-type", "application/json", "--ttl", "1h"];

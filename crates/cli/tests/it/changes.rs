@@ -6,7 +6,7 @@ use crate::fake::{answer, cut_off, serve};
 use crate::support::{DEMO, Directory, Running, Server, json, lines, run, signal};
 
 #[test]
-fn a_token_continues_with_what_has_changed() {
+fn a_token_lists_only_later_changes() {
     let directory = Directory::new();
     let server = Server::start(&directory, DEMO);
     for name in ["demo/a1", "demo/a2", "demo/a3", "demo/b"] {
@@ -52,7 +52,7 @@ fn following_survives_a_killed_server_and_ends_with_the_next_command() {
 }
 
 #[test]
-fn a_long_answer_is_printed_as_it_arrives_and_its_token_counts_only_at_its_end() {
+fn a_long_response_is_streamed_and_its_token_is_used_only_when_complete() {
     let changes = |next: &str, count: usize| {
         let streams = vec![r#"{"stream_id":"a"}"#; count].join(",");
         answer("200 OK", "", &format!(r#"{{"next":"{next}","streams":[{streams}]}}"#))

@@ -44,7 +44,7 @@ fn setting(run: Run, key: &str) -> Value {
 }
 
 #[test]
-fn of_any_layers_the_highest_one_that_has_a_setting_wins() {
+fn flag_overrides_environment_overrides_file_overrides_default() {
     for layers in 0..8 {
         let [file, environment, flag] = [1, 2, 4].map(|bit| layers & bit != 0);
         let directory = Directory::new();
@@ -85,7 +85,7 @@ fn of_any_layers_the_highest_one_that_has_a_setting_wins() {
 }
 
 #[test]
-fn a_switch_is_told_yes_or_no_by_every_layer() {
+fn every_layer_can_turn_a_switch_on_or_off() {
     let yes = with_file("must-exist = true");
     let no = with_file("must-exist = false");
     let show = ["config", "show", "--json"];
@@ -110,7 +110,7 @@ fn a_switch_is_told_yes_or_no_by_every_layer() {
 }
 
 #[test]
-fn a_file_that_is_named_is_read_instead_of_the_one_that_lies_there() {
+fn an_explicit_config_file_replaces_the_default_file() {
     let directory = with_file("bucket = \"here\"");
     write(&directory, "other.toml", "bucket = \"other\"");
     write(&directory, "third.toml", "bucket = \"third\"");
@@ -131,7 +131,7 @@ fn a_file_that_is_named_is_read_instead_of_the_one_that_lies_there() {
 const NOWHERE: &str = r#""file":null,"line":null,"variable":null"#;
 
 #[test]
-fn the_json_of_a_setting_stays_as_it_is() {
+fn show_json_has_a_stable_format() {
     let directory = with_file("\nmax-append-size = 4096\n");
     let mut command = inside(&directory, &["config", "show", "--json", "--max-connections=7"]);
     let shown = finish(command.env("HEADWATER_SSE_KEEP_ALIVE", "7s")).ok();
@@ -154,7 +154,7 @@ fn the_json_of_a_setting_stays_as_it_is() {
 }
 
 #[test]
-fn show_tells_each_origin_behind_a_value() {
+fn show_origin_prints_the_origin_after_each_value() {
     let directory = with_file("\nmax-append-size = 4096\n");
     let mut command = inside(&directory, &["config", "show", "--origin", "--max-connections=7"]);
     let shown = finish(command.env("HEADWATER_SSE_KEEP_ALIVE", "7s")).ok();
@@ -171,7 +171,7 @@ fn show_tells_each_origin_behind_a_value() {
 }
 
 #[test]
-fn check_tells_every_mistake_with_its_line_and_serve_refuses_with_the_same() {
+fn check_and_serve_report_every_mistake_with_its_line() {
     let directory = with_file("max-append-sise = 1\n\nlisten = 1\nbucket = \"ok\"\n");
     let expected = "\
 error: headwater.toml is not a valid configuration file
@@ -203,7 +203,7 @@ fn check_of_a_file_without_mistakes_succeeds_and_without_a_file_does_not() {
 }
 
 #[test]
-fn a_setting_that_misses_another_one_is_told_and_no_secret_is() {
+fn a_missing_required_setting_is_reported_without_revealing_secrets() {
     let secret = "0123456789abcdef0123456789abcdef";
     let directory = with_file(&format!("root-key = \"{secret}\"\n"));
     for verb in ["check", "show"] {
@@ -218,7 +218,7 @@ fn a_setting_that_misses_another_one_is_told_and_no_secret_is() {
 }
 
 #[test]
-fn a_file_is_not_blamed_for_what_the_environment_lacks() {
+fn an_error_in_the_environment_does_not_name_the_file() {
     let directory = with_file("max-connections = 5\n");
     let mut show = inside(&directory, &["config", "show"]);
     let told = finish(show.env("HEADWATER_CONCEAL", "true")).fails_with(2);
@@ -226,7 +226,7 @@ fn a_file_is_not_blamed_for_what_the_environment_lacks() {
 }
 
 #[test]
-fn what_is_no_text_or_far_too_long_is_refused() {
+fn a_non_utf_8_or_oversized_file_is_refused() {
     let directory = Directory::new();
     let path = directory.path().join("headwater.toml");
     std::fs::write(&path, b"bucket = \"a\"\n# \xff\n").expect("room");
@@ -248,7 +248,7 @@ fn the_settings_of_a_file_reach_the_server() {
 }
 
 #[test]
-fn a_value_that_is_not_taken_is_told_with_its_variable_if_it_comes_from_there() {
+fn an_invalid_value_names_its_variable_only_if_it_came_from_the_environment() {
     let said = "tip: HEADWATER_LISTEN in the environment has this value";
     let told = finish(headwater().arg("serve").env("HEADWATER_LISTEN", "x")).fails_with(2);
     assert!(told.contains("'x' for '--listen <ADDRESS>'") && told.contains(said), "{told}");

@@ -99,7 +99,7 @@ fn an_answer_that_breaks_off_is_unavailable_and_not_the_end() {
 }
 
 #[test]
-fn a_read_does_not_loop_where_the_server_stands_still() {
+fn read_exits_with_1_when_the_offset_does_not_advance() {
     let page = answer("200 OK", "Content-Type: text/plain\r\nStream-Next-Offset: 7\r\n", "");
     let (url, serving) = serve(vec![page.clone(), page]);
     let told = run(&url, &["read", "demo/x"]).fails_with(1);
@@ -129,7 +129,7 @@ fn statuses_have_their_exit_codes_with_and_without_a_problem() {
 }
 
 #[test]
-fn a_refusal_cannot_drive_the_terminal() {
+fn control_characters_in_a_refusal_do_not_reach_the_terminal() {
     let body = r#"{"code":"X","title":"\u001b[2Jgone","detail":"a\u0007b"}"#;
     let (url, serving) = serve(vec![answer("400 Bad Request", "", body)]);
     let told = run(&url, &["read", "demo/x"]).fails_with(1);
@@ -148,7 +148,7 @@ fn a_tail_prints_the_messages_of_an_array_where_a_server_has_no_lines() {
 }
 
 #[test]
-fn answers_that_make_no_sense_end_the_tail() {
+fn tail_exits_with_1_on_a_missing_or_unchanged_next_offset() {
     for (headers, said) in
         [("", "has no stream-next-offset header"), ("Stream-Next-Offset: 7\r\n", "no progress")]
     {

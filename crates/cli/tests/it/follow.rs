@@ -81,7 +81,7 @@ fn json_is_printed_byte_for_byte_as_read_prints_it() {
 }
 
 #[test]
-fn ctrl_c_exits_with_130_and_says_where_to_go_on() {
+fn ctrl_c_exits_with_130_and_prints_the_resume_command() {
     let directory = Directory::new();
     let server = Server::start(&directory, &["--bucket", "demo"]);
     let text = "text/plain";

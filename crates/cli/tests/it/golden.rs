@@ -68,7 +68,7 @@ fn newest_format() -> String {
 }
 
 #[test]
-fn each_directory_opens_with_all_that_was_in_it() {
+fn each_golden_directory_opens_with_all_its_content() {
     if let Ok(name) = std::env::var("GOLDEN") {
         write(&name);
     }
@@ -127,7 +127,7 @@ fn opens(name: &str) {
 }
 
 #[test]
-fn a_directory_of_a_newer_version_is_refused_and_left_as_it_is() {
+fn a_directory_of_a_newer_version_is_refused_and_unchanged() {
     let format = newest_format();
     let names = files(&golden(&format));
     let newest = |dir: &str| names.keys().rfind(|name| name.starts_with(dir)).expect("one").clone();

@@ -103,7 +103,7 @@ fn help(verb: &[&str]) -> String {
 }
 
 #[test]
-fn every_verb_explains_itself_with_an_example_that_names_it() {
+fn the_help_of_every_command_has_an_example_of_that_command() {
     for verb in VERBS {
         let help = help(verb);
         let (_, examples) = help.split_once("\nExample").expect("an example");
@@ -113,7 +113,7 @@ fn every_verb_explains_itself_with_an_example_that_names_it() {
 }
 
 #[test]
-fn the_list_above_has_every_verb() {
+fn the_tested_commands_match_the_help() {
     let help = help(&[]);
     let (_, commands) = help.split_once("Commands:\n").expect("commands");
     let listed: Vec<&str> = commands

@@ -89,7 +89,7 @@ fn existing_streams_with_other_content_are_skipped_and_not_changed() {
 }
 
 #[test]
-fn a_copy_that_found_no_room_is_continued_without_a_gap() {
+fn an_import_stopped_by_a_quota_resumes_without_a_gap() {
     let (from, to) = (Directory::new(), Directory::new());
     let source = Server::start(&from, DEMO);
     let array = json!([1, "x".repeat(5_000), 3]).to_string();
@@ -141,7 +141,7 @@ fn another_server_is_read_by_its_own_offsets_and_credential_through_a_broken_con
 }
 
 #[test]
-fn bytes_are_continued_although_the_pages_have_changed_and_exceed_an_append() {
+fn a_byte_import_resumes_across_changed_pages_larger_than_an_append() {
     let directory = Directory::new();
     let target = Server::start(&directory, &["--max-append-size=5MiB"]);
     let text = "0123456789".repeat(600_000);
@@ -182,7 +182,7 @@ fn sources_that_cannot_be_copied_end_with_their_reason() {
 }
 
 #[test]
-fn a_copy_that_reads_back_differently_is_damage() {
+fn a_copy_that_reads_back_differently_exits_with_7() {
     let directory = Directory::new();
     let source = Server::start(&directory, DEMO);
     source.run(&["create", "demo/a", "--content-type=text/plain", "--data=abc"]).ok();

@@ -112,7 +112,7 @@ fn circle(graph: &Graph) -> Option<Vec<String>> {
 }
 
 #[test]
-fn no_modules_import_each_other_in_a_circle() {
+fn modules_have_no_import_cycle() {
     let crates = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
     let mut looked_at = 0;
     for entry in fs::read_dir(crates).expect("the crates") {
@@ -125,7 +125,7 @@ fn no_modules_import_each_other_in_a_circle() {
 }
 
 #[test]
-fn a_circle_is_found() {
+fn an_import_cycle_is_detected() {
     let names = |names: &[&str]| names.iter().map(|name| (*name).to_owned()).collect();
     let code = "use crate::{a::B, c, d::{E, f}}; crate::g::h(); use std::x;";
     assert_eq!(imported(code), names(&["a", "c", "d", "g"]));

@@ -258,7 +258,7 @@ fn requests_are_spans_of_the_traces_that_they_belong_to() {
 }
 
 #[test]
-fn what_is_not_sampled_is_not_sent_and_the_service_has_the_name_that_is_said() {
+fn otel_variables_set_the_sampler_and_the_service_name() {
     let (collector, directory) = (Collector::start(true), Directory::new());
     let settings =
         [("OTEL_SERVICE_NAME", "streams"), ("OTEL_TRACES_SAMPLER", "parentbased_always_off")];
@@ -272,7 +272,7 @@ fn what_is_not_sampled_is_not_sent_and_the_service_has_the_name_that_is_said() {
 }
 
 #[test]
-fn a_collector_that_never_answers_holds_up_nobody() {
+fn a_hanging_collector_does_not_block_requests_or_shutdown() {
     let (collector, directory) = (Collector::start(false), Directory::new());
     let settings = [
         ("OTEL_BSP_SCHEDULE_DELAY", "1"),
@@ -291,7 +291,7 @@ fn a_collector_that_never_answers_holds_up_nobody() {
 }
 
 #[test]
-fn spans_wait_for_a_collector_that_is_away_for_a_moment() {
+fn spans_are_retried_until_the_collector_is_reachable() {
     let directory = Directory::new();
     let address = TcpListener::bind("127.0.0.1:0").expect("a port").local_addr().unwrap();
     let mut binary = headwater();
@@ -310,7 +310,7 @@ fn spans_wait_for_a_collector_that_is_away_for_a_moment() {
 }
 
 #[test]
-fn a_span_says_what_the_client_has_asked_for_and_no_name_that_it_has_made_up() {
+fn spans_use_forwarded_headers_and_omit_unknown_methods_from_their_name() {
     let (collector, directory) = (Collector::start(true), Directory::new());
     let server = collector.server(&directory, &[], &["--trusted-proxies", "127.0.0.1"]);
     let told = "X-Forwarded-For: 203.0.113.9\r\nX-Forwarded-Proto: https\r\n\
@@ -335,7 +335,7 @@ fn a_span_says_what_the_client_has_asked_for_and_no_name_that_it_has_made_up() {
 }
 
 #[test]
-fn a_collector_that_is_away_is_told_once_and_a_wrong_address_at_the_start() {
+fn an_unreachable_collector_is_logged_once_and_an_invalid_endpoint_exits_with_2() {
     let directory = Directory::new();
     let mut binary = headwater();
     // Nobody listens on port 1 of this machine.

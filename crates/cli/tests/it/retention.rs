@@ -33,7 +33,7 @@ fn rules_are_set_inherited_shown_and_removed() {
 }
 
 #[test]
-fn head_and_ls_show_what_a_rule_waits_for() {
+fn head_and_ls_show_the_subscription_that_blocks_retention() {
     let directory = Directory::new();
     let server = Server::start(&directory, DEMO);
     server.run(&["subscription", "create", "demo/mail", "--stream=a", "--wake-stream=w"]).ok();

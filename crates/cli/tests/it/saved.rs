@@ -7,7 +7,7 @@ use std::process::Stdio;
 use crate::support::{Directory, Server, finish, headwater, run, signal};
 
 #[test]
-fn variables_are_taken_as_they_are_meant() {
+fn environment_values_are_trimmed_unquoted_and_normalized() {
     let mut command = headwater();
     for (name, value) in [
         ("HEADWATER_MAX_CONNECTIONS", "7\r"),
@@ -41,7 +41,7 @@ fn variables_are_taken_as_they_are_meant() {
 }
 
 #[test]
-fn the_first_key_is_made_in_its_directory_though_the_environment_names_a_server() {
+fn key_create_with_data_dir_ignores_stream_url() {
     let directory = Directory::new();
     let mut create = headwater();
     create.env("STREAM_URL", "http://127.0.0.1:9").env("STREAM_AUTH", "Bearer none");
@@ -50,7 +50,7 @@ fn the_first_key_is_made_in_its_directory_though_the_environment_names_a_server(
 }
 
 #[test]
-fn names_below_the_url_of_the_base_protocol_are_those_of_its_streams() {
+fn a_v1_stream_url_resolves_names_on_the_base_surface() {
     let directory = Directory::new();
     let server = Server::start(&directory, &["--bucket", "demo"]);
     let url = format!("{}/v1/stream", server.url);
@@ -79,7 +79,7 @@ fn a_word_that_is_no_level_and_a_file_that_is_no_directory_are_refused_by_name()
 }
 
 #[test]
-fn a_check_asks_the_server_of_this_machine_whether_it_speaks_tls_or_not() {
+fn check_reaches_the_local_server_with_and_without_tls() {
     for flags in
         [&["dev", "--listen", "127.0.0.1:0"][..], &["dev", "--tls", "--listen", "127.0.0.1:0"]]
     {
@@ -93,7 +93,7 @@ fn a_check_asks_the_server_of_this_machine_whether_it_speaks_tls_or_not() {
 }
 
 #[test]
-fn a_start_waits_for_a_process_that_is_ending_and_says_what_it_opens() {
+fn serve_waits_for_the_directory_lock_and_logs_version_and_directory() {
     let directory = Directory::new();
     let first = Server::start(&directory, &[]);
     let mut second = headwater();
@@ -118,7 +118,7 @@ fn a_start_waits_for_a_process_that_is_ending_and_says_what_it_opens() {
 }
 
 #[test]
-fn the_busiest_streams_are_told() {
+fn top_lists_the_busiest_streams() {
     let directory = Directory::new();
     let server = Server::start(&directory, &["--bucket", "demo"]);
     for (stream, appends) in [("demo/busy", 5), ("demo/idle", 1)] {

@@ -19,7 +19,7 @@ fn stdout_has_the_ready_line_alone_and_sigterm_is_a_clean_end() {
 }
 
 #[test]
-fn what_was_written_is_there_after_a_restart() {
+fn written_data_survives_a_restart() {
     let directory = Directory::new();
     let server = Server::start(&directory, &["--bucket", "demo"]);
     server.run(&["create", "demo/hello", "--data", "kept"]).ok();
@@ -30,7 +30,7 @@ fn what_was_written_is_there_after_a_restart() {
 }
 
 #[test]
-fn dev_has_a_bucket_and_says_what_to_try() {
+fn dev_creates_a_bucket_and_prints_example_commands() {
     let directory = Directory::new();
     let server = Server::spawn(&directory, &["dev", "--listen", "127.0.0.1:0"]);
     assert!(server.run(&["bucket", "ls"]).ok().starts_with("demo\t0\t"));
@@ -84,7 +84,7 @@ fn dev_with_tls_shows_a_certificate_that_its_own_client_can_trust() {
 }
 
 #[test]
-fn dev_answers_for_this_machine_alone_and_for_what_its_flags_name() {
+fn dev_allows_only_local_and_configured_hosts_and_origins() {
     let directory = Directory::new();
     let flags = ["--public-url", "https://tunnel.example", "--cors", "*=https://editor.example"];
     let args = [&["dev", "--listen", "127.0.0.1:0"], &flags[..]].concat();
@@ -113,7 +113,7 @@ fn dev_answers_for_this_machine_alone_and_for_what_its_flags_name() {
 }
 
 #[test]
-fn a_client_shows_its_certificate_to_a_server_that_asks_for_one() {
+fn the_client_presents_its_certificate_for_mutual_tls() {
     let directory = Directory::new();
     let files = Directory::new();
     let file = |name: &str| files.path().join(name).to_str().expect("UTF-8").to_owned();
@@ -163,7 +163,7 @@ fn a_certificate_that_cannot_be_read_is_named() {
 }
 
 #[test]
-fn an_address_in_use_is_told_with_a_way_out() {
+fn an_address_in_use_exits_with_1_and_a_hint() {
     let (first, second) = (Directory::new(), Directory::new());
     let server = Server::start(&first, &[]);
     let address = server.url.strip_prefix("http://").expect("a URL");
@@ -182,7 +182,7 @@ fn a_data_directory_has_one_server_at_a_time() {
 }
 
 #[test]
-fn settings_reach_the_server_and_a_refusal_reaches_a_client_that_would_send_much() {
+fn size_limit_flags_apply_and_large_uploads_get_the_413() {
     let directory = Directory::new();
     let flags = ["--bucket", "demo", "--max-append-size", "4", "--max-snapshot-size", "5"];
     let server = Server::start(&directory, &flags);
@@ -228,7 +228,7 @@ fn a_ready_line_that_cannot_be_written_does_not_stop_the_server() {
 }
 
 #[test]
-fn signals_that_mean_no_end_are_outlived() {
+fn sighup_sigusr_and_sigxfsz_do_not_stop_the_server() {
     let directory = Directory::new();
     let server = Server::start(&directory, &["--bucket", "demo"]);
     for name in ["HUP", "USR1", "USR2", "XFSZ"] {
@@ -261,7 +261,7 @@ fn a_usual_limit_of_open_files_is_a_warning_only_below_the_configured_connection
 }
 
 #[test]
-fn a_limit_of_open_files_that_is_too_low_is_named_with_what_is_needed() {
+fn too_low_an_open_files_limit_exits_with_2_and_names_the_minimum() {
     let directory = Directory::new();
     let data_dir = directory.path().to_str().expect("UTF-8");
     let args = ["serve", "--listen", "127.0.0.1:0", "--data-dir", data_dir];
@@ -287,7 +287,7 @@ fn a_limit_of_open_files_that_is_too_low_is_named_with_what_is_needed() {
 }
 
 #[test]
-fn output_that_nobody_takes_to_its_end_is_no_failure() {
+fn a_closed_stdout_pipe_exits_with_0() {
     let directory = Directory::new();
     let server = Server::start(&directory, &["--bucket", "demo"]);
     let text = "line\n".repeat(100_000);
@@ -303,7 +303,7 @@ fn output_that_nobody_takes_to_its_end_is_no_failure() {
 }
 
 #[test]
-fn a_moment_without_a_free_descriptor_is_named_and_passes() {
+fn descriptor_exhaustion_is_logged_and_the_server_recovers() {
     let directory = Directory::new();
     let server = Server::start(&directory, &["--bucket", "demo"]);
     let mut wire = Wire::open(&server);

@@ -69,7 +69,7 @@ fn a_text_stream_from_create_to_delete() {
 }
 
 #[test]
-fn every_missing_thing_is_exit_3_with_the_command_that_makes_it() {
+fn a_missing_bucket_or_stream_exits_with_3_and_suggests_the_create_command() {
     let directory = Directory::new();
     let server = Server::start(&directory, DEMO);
     for args in [
@@ -162,7 +162,7 @@ fn a_refused_line_stops_the_run_with_its_reason() {
 }
 
 #[test]
-fn lines_of_a_file_are_appended_as_people_save_them_or_not_at_all() {
+fn append_lines_validates_a_whole_file_before_appending() {
     let directory = Directory::new();
     let server = Server::start(&directory, DEMO);
     let file = directory.path().with_extension("ndjson");
@@ -277,7 +277,7 @@ fn json_lines_of_other_streams_are_wrong_usage() {
 }
 
 #[test]
-fn a_reader_that_goes_away_is_no_failure() {
+fn read_exits_with_0_when_its_pipe_closes() {
     let directory = Directory::new();
     let server = Server::start(&directory, DEMO);
     server.run(&["create", "demo/big"]).ok();
@@ -329,7 +329,7 @@ fn a_listing_has_the_documented_columns() {
 }
 
 #[test]
-fn snapshots_retention_and_bootstrap_fit_together() {
+fn snapshot_retain_and_bootstrap_work_on_one_stream() {
     let directory = Directory::new();
     let server = Server::start(&directory, DEMO);
     server.run(&["create", "demo/ev", "--content-type", "application/json"]).ok();
@@ -414,7 +414,7 @@ fn the_base_surface_has_every_verb_too() {
 
 /// Whoever adds a member to the listing of streams learns here where else it stands.
 #[test]
-fn a_listing_has_the_same_members_wherever_it_is_described() {
+fn listing_fields_match_the_help_and_the_specification() {
     let directory = Directory::new();
     let server = Server::start(&directory, DEMO);
     server.run(&["create", "demo/a"]).ok();

@@ -61,7 +61,7 @@ fn subscriptions_are_managed_in_buckets_and_on_the_base_surface() {
 }
 
 #[test]
-fn a_worker_acknowledges_only_what_it_has_claimed() {
+fn ack_acknowledges_only_the_claimed_offsets() {
     let directory = Directory::new();
     let (server, admin) = Server::with_auth(&directory);
     let scope = "--scope=demo:subscribe,read,append,create";

@@ -20,7 +20,7 @@ pub(crate) fn on_terminal(server: &Server, width: usize, args: &str) -> Command 
 }
 
 #[test]
-fn create_says_created_once_and_read_ends_its_line() {
+fn create_prints_created_once_and_read_ends_with_a_newline() {
     let directory = Directory::new();
     let server = Server::start(&directory, DEMO);
     let created = shown(&server, 80, "create demo/a --data text");
@@ -33,7 +33,7 @@ fn create_says_created_once_and_read_ends_its_line() {
 }
 
 #[test]
-fn a_listing_fits_the_width_and_names_cannot_reverse_it() {
+fn a_listing_fits_the_terminal_width_and_escapes_bidi_controls() {
     let directory = Directory::new();
     let server = Server::start(&directory, DEMO);
     server.run(&["create", "demo/a\u{202e}b", "--retention", "max-age=7d"]).ok();

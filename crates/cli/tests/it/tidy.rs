@@ -80,7 +80,7 @@ fn nothing(violations: &[String]) {
 }
 
 #[test]
-fn every_module_opens_with_what_it_is_for() {
+fn every_module_starts_with_a_doc_comment() {
     let missing =
         |source: &&Source| !source.text.starts_with("//!") && !source.path.ends_with("/tests.rs");
     nothing(&sources().iter().filter(missing).map(|s| s.path.clone()).collect::<Vec<_>>());
@@ -109,7 +109,7 @@ fn lines_and_files_stay_short() {
 }
 
 #[test]
-fn no_work_is_left_behind() {
+fn sources_have_no_todo_markers_or_stubs() {
     let marks = ["TODO", "FIXME", "XXX"].map(|mark| format!("// {mark}"));
     let stubs = ["todo", "unimplemented"].map(|name| format!("{name}!("));
     let mut violations = Vec::new();
@@ -124,7 +124,7 @@ fn no_work_is_left_behind() {
 }
 
 #[test]
-fn only_the_seams_touch_files_and_clocks() {
+fn only_designated_modules_open_files_or_read_clocks() {
     let files = ["std::fs::", "fs::File", "OpenOptions"];
     let clocks = ["SystemTime::now", "std::time::Instant::now"];
     let mut violations = Vec::new();
@@ -147,7 +147,7 @@ fn only_the_seams_touch_files_and_clocks() {
 }
 
 #[test]
-fn storage_knows_names_and_positions_of_the_core_and_nothing_else() {
+fn storage_crates_import_only_ids_from_core() {
     let folders = ["crates/format/src/", "crates/storage/src/", "crates/tools/src/"];
     let is_storage = |source: &&Source| folders.iter().any(|f| source.path.starts_with(f));
     let mut violations = Vec::new();
@@ -222,7 +222,7 @@ fn every_error_code_is_documented() {
 }
 
 #[test]
-fn every_documented_error_code_is_answered() {
+fn every_documented_error_code_exists_in_the_sources() {
     let page = fs::read_to_string(root().join("docs/errors.md")).expect("the page of errors");
     let sources = sources();
     let ships = sources.iter().filter(|source| source.ships());
@@ -233,7 +233,7 @@ fn every_documented_error_code_is_answered() {
 }
 
 #[test]
-fn nothing_is_in_the_tree_that_tools_leave_behind() {
+fn no_ignored_file_is_tracked_by_git() {
     let root = root();
     // An archive of the sources has no index to ask.
     if root.join(".git").exists() {

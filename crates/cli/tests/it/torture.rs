@@ -13,7 +13,7 @@ use serde_json::Value;
 use crate::support::{Directory, headwater, run, signal};
 
 #[test]
-fn a_short_run_keeps_every_promise_and_tells_what_it_did() {
+fn a_short_run_has_no_violations_and_writes_its_report() {
     let directory = Directory::new();
     let (dir, file) = (directory.path().join("run"), directory.path().join("report.json"));
     let (dir_text, file_text) = (dir.display().to_string(), file.display().to_string());
@@ -35,7 +35,7 @@ fn a_short_run_keeps_every_promise_and_tells_what_it_did() {
 }
 
 #[test]
-fn an_interrupted_run_is_checked_and_leaves_no_server_behind() {
+fn an_interrupted_run_is_checked_and_stops_its_server() {
     let directory = Directory::new();
     let dir = directory.path().join("run");
     let mut child = headwater()

@@ -3,7 +3,7 @@
 use crate::support::{finish, headwater, run};
 
 #[test]
-fn wrong_usage_exits_with_2_and_says_what_was_expected() {
+fn wrong_usage_exits_with_2_and_names_the_expected_input() {
     for (args, expected) in [
         (&["tial", "demo/hello"][..], "similar subcommand exists: 'tail'"),
         (&["read"], "<STREAM>"),
@@ -78,7 +78,7 @@ fn no_server_is_exit_6_with_a_hint() {
 }
 
 #[test]
-fn colour_is_for_terminals_and_for_those_who_ask() {
+fn piped_output_is_coloured_only_with_color_always() {
     let told = |flag| run(&["head", "demo/x", "--url", "http://127.0.0.1:1", flag]).fails_with(6);
     assert!(!told("--color=auto").contains('\x1b'));
     assert!(!told("--color=never").contains('\x1b'));

@@ -62,7 +62,7 @@ fn each_metric_is_documented() {
 }
 
 #[test]
-fn every_panel_of_the_dashboard_asks_for_metrics_that_there_are() {
+fn every_dashboard_panel_queries_existing_metrics() {
     let names = names();
     let dashboard: Value =
         serde_json::from_str(&run(&["generate", "grafana-dashboard"]).ok()).expect("JSON");
@@ -84,7 +84,7 @@ fn every_panel_of_the_dashboard_asks_for_metrics_that_there_are() {
 }
 
 #[test]
-fn every_alert_asks_for_metrics_that_there_are_and_says_what_to_do() {
+fn every_alert_queries_existing_metrics_and_has_severity_and_description() {
     let names = names();
     let text = run(&["generate", "alerts"]).ok();
     let documents = YamlLoader::load_from_str(&text).expect("YAML");

@@ -131,7 +131,7 @@ impl Drop for Directory {
 }
 
 #[test]
-fn a_panic_without_which_a_server_only_seems_to_work_aborts_it_and_nothing_is_lost() {
+fn a_panic_in_an_essential_thread_aborts_without_losing_acknowledged_data() {
     let directory = Directory::new();
     for (round, (place, lost)) in [
         ("write", "a state change"),
@@ -176,7 +176,7 @@ fn a_panic_without_which_a_server_only_seems_to_work_aborts_it_and_nothing_is_lo
 }
 
 #[test]
-fn an_abort_does_not_wait_for_who_does_not_read_the_log() {
+fn abort_does_not_block_on_a_full_stderr() {
     let directory = Directory::new();
     let (full, _never_read) = std::os::unix::net::UnixStream::pair().unwrap();
     full.set_nonblocking(true).unwrap();
@@ -189,7 +189,7 @@ fn an_abort_does_not_wait_for_who_does_not_read_the_log() {
 }
 
 #[test]
-fn a_panic_of_a_request_is_its_answer_and_the_server_goes_on() {
+fn a_panic_in_a_handler_is_500_and_the_server_continues() {
     let directory = Directory::new();
     let told = directory.0.join("stderr");
     let mut server = Process::start(&directory.data(), File::create(&told).unwrap());

@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn a_link_is_believed_with_its_own_key_alone() {
+    fn a_link_verifies_only_with_its_own_key() {
         let (token, other) = (Token::random(), Token::random());
         let text = sign(token.reveal(), &name(), 1_900_000_000).unwrap();
         let link = || Link::parse(&text).unwrap();
@@ -130,7 +130,7 @@ mod tests {
 
     /// As commit 9068ca9 signed it.
     #[test]
-    fn a_link_without_the_time_at_which_it_was_made_is_good_as_ever() {
+    fn a_link_without_a_creation_time_is_valid() {
         let token = Token::random();
         let text = sign_times(token.reveal(), &name(), "1900000000").unwrap();
         let link = Link::parse(&text).unwrap();
@@ -139,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn a_link_that_was_changed_anywhere_is_not_believed() {
+    fn a_modified_or_truncated_link_fails_verification() {
         let token = Token::random();
         let text = sign(token.reveal(), &name(), 1_900_000_000).unwrap();
         for at in 0..text.len() {

@@ -84,7 +84,7 @@ fn welch(times: &Times, slowest: f64) -> f64 {
 
 #[test]
 #[ignore = "a measurement, for an optimised build: docs/testing.md has the command"]
-fn the_time_of_a_refusal_tells_nothing_of_a_secret() {
+fn refusal_timing_does_not_depend_on_the_secret() {
     let now = Now::new(NodeTime(1), WallTime(1));
     let (key, root) = (Token::random(), random_bytes());
     let as_text = |bytes: &[u8; 32]| URL_SAFE_NO_PAD.encode(bytes);
@@ -140,7 +140,7 @@ fn the_time_of_a_refusal_tells_nothing_of_a_secret() {
 }
 
 #[test]
-fn means_that_differ_are_told_from_those_that_do_not() {
+fn welch_t_test_separates_different_means_from_equal_ones() {
     // Two means, 1 apart, of 100 samples each with a variance of 1: 1 / sqrt(2 / 100).
     let around = |mean: f64| (0..100).map(|i| mean + if i % 2 == 0 { 1.0 } else { -1.0 }).collect();
     let t = welch(&[around(6.0), around(5.0)], 100.0);

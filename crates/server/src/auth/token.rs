@@ -92,7 +92,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_token_names_its_key_and_no_two_are_alike() {
+    fn a_token_contains_its_key_id_and_is_unique() {
         let (one, other) = (Token::random(), Token::random());
         assert_eq!(Token::id_of(one.reveal()), Some(one.id));
         assert_ne!(one.reveal(), other.reveal());
@@ -102,7 +102,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_else_names_a_key() {
+    fn a_malformed_token_has_no_key_id() {
         for text in ["", "hw_", "hw_1_x", "hw_0000000000000000_x", "HW_0000000000000001_x", "a.b.c"]
         {
             assert_eq!(Token::id_of(text), None, "{text}");

@@ -441,7 +441,7 @@ mod tests {
     }
 
     #[test]
-    fn a_renewal_is_due_when_a_third_is_left_and_failures_wait_longer_and_longer() {
+    fn renewal_is_due_at_a_third_of_the_lifetime_and_failures_back_off() {
         let day = Duration::from_hours(24);
         let now = UNIX_EPOCH + 20_000 * day;
         let good = Validity { from: now - 50 * day, until: now + 40 * day };

@@ -62,7 +62,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_certificate_stays_the_same_and_nobody_else_may_read_its_key() {
+    fn the_certificate_is_reused_and_its_files_are_owner_only() {
         let home =
             std::env::temp_dir().join(format!("headwater-self-signed-{}", std::process::id()));
         let first = obtain(&home, "127.0.0.1".parse().unwrap()).unwrap();

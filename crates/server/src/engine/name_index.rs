@@ -64,7 +64,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_name_finds_itself_and_its_prefixes_in_its_own_bucket() {
+    fn a_name_matches_exact_and_prefix_entries_of_its_bucket() {
         let [demo, demo2] = ["demo", "demo2"].map(|id| BucketId::parse(id).unwrap());
         let name = StreamName::in_bucket(&demo, "éa").unwrap();
         let prefixes = [(&demo, ""), (&demo, "é"), (&demo, "x"), (&demo, "éab"), (&demo2, "")];

@@ -51,7 +51,7 @@ impl Disk for StubbornDisk {
 }
 
 #[test]
-fn dead_log_files_that_cannot_be_removed_end_nothing() {
+fn a_failure_to_remove_obsolete_log_files_does_not_stop_the_engine() {
     let disk = Arc::new(StubbornDisk::default());
     let options = Options {
         log_file_bytes: 4 << 10,

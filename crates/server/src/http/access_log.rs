@@ -89,7 +89,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn no_token_gets_into_a_log_however_it_is_written() {
+    fn the_token_parameter_is_redacted_in_any_spelling() {
         for (target, shown) in [
             ("/demo/a", "/demo/a"),
             ("/demo/a?offset=-1", "/demo/a?offset=-1"),

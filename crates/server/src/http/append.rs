@@ -211,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn an_append_takes_a_block_that_the_allocator_has_at_hand() {
+    fn the_append_future_fits_a_small_allocation() {
         assert!(future_size(append) <= NEAR_BYTES_MAX, "{}", future_size(append));
     }
 }

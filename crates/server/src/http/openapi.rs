@@ -407,7 +407,7 @@ mod tests {
     }
 
     #[test]
-    fn it_is_said_which_publish_discards_history() {
+    fn publish_descriptions_state_whether_history_is_discarded() {
         let document = document();
         for (path, says) in [
             ("/ds/{bucket}/{stream}/snapshot/{offset}", "Discards the history"),
@@ -439,7 +439,7 @@ mod tests {
     }
 
     #[test]
-    fn the_parameters_of_a_path_are_those_in_its_template() {
+    fn path_parameters_match_the_path_template() {
         let document = document();
         for (path, item) in document["paths"].as_object().unwrap() {
             let named: BTreeSet<&str> =

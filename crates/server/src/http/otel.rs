@@ -295,7 +295,7 @@ mod tests {
     }
 
     #[test]
-    fn each_sampler_takes_what_its_name_says() {
+    fn each_sampler_name_selects_the_expected_requests() {
         let takes = |name: &str, argument, flags| {
             Sampling::new(name, argument).unwrap().take(&head(flags)).is_some()
         };
@@ -323,7 +323,7 @@ mod tests {
     }
 
     #[test]
-    fn a_ratio_is_about_as_many_of_all_traces() {
+    fn traceidratio_samples_about_that_share_of_traces() {
         let sampling = Sampling::new("traceidratio", Some("0.25")).unwrap();
         let taken = (0..4000).filter(|_| sampling.take(&head(None)).is_some()).count();
         // The bounds are nine standard deviations away from the mean.
@@ -356,7 +356,7 @@ mod tests {
     }
 
     #[test]
-    fn a_route_tells_no_stream_from_another() {
+    fn a_route_is_the_path_template_without_stream_names() {
         for (target, expected) in [
             ("/demo/a", "/{bucket}/{stream}"),
             ("/ds/demo/b/snapshot/7", "/ds/{bucket}/{stream}/snapshot/{offset}"),

@@ -87,7 +87,7 @@ mod tests {
     const TRACE: &str = "4bf92f3577b34da6a3ce929d0e0e4736";
 
     #[test]
-    fn a_traceparent_gives_its_ids_and_nothing_malformed_does() {
+    fn a_valid_traceparent_is_parsed_and_malformed_ones_are_ignored() {
         let good = format!("00-{TRACE}-00f067aa0ba902b7-01");
         let expected = Some([TRACE, "00f067aa0ba902b7", "01"]);
         assert_eq!(parse(good.as_bytes()), expected);
@@ -109,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn of_two_traceparents_none_is_followed() {
+    fn duplicate_traceparent_headers_are_ignored() {
         let value = HeaderValue::from_str(&format!("00-{TRACE}-00f067aa0ba902b7-01")).unwrap();
         let mut headers = HeaderMap::from_iter([(TRACEPARENT, value.clone())]);
         assert!(traceparent(&headers).is_some());

@@ -319,7 +319,7 @@ mod tests {
     }
 
     #[test]
-    fn each_row_is_found_and_none_hides_another() {
+    fn each_route_is_reachable_and_has_a_handler_for_its_target() {
         for (no, route) in ROUTES.iter().enumerate() {
             let path = example(route);
             let target = path::parse(&path).unwrap();
@@ -345,14 +345,14 @@ mod tests {
     }
 
     #[test]
-    fn only_what_tells_nothing_needs_nothing() {
+    fn only_version_health_and_openapi_routes_need_no_permission() {
         for route in ROUTES.iter().filter(|route| route.permission == Permission::Nothing) {
             assert!(["version", "alive", "ready", "openapi"].contains(&route.name));
         }
     }
 
     #[test]
-    fn a_permission_is_about_what_the_path_names() {
+    fn a_permission_applies_to_the_subject_of_its_path() {
         for route in ROUTES {
             let path = example(route);
             let target = path::parse(&path).unwrap();

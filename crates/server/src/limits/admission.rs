@@ -113,7 +113,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn writes_are_turned_away_before_reads() {
+    fn writes_are_shed_before_reads() {
         let gate = AdmissionControl::new(&Limits { requests_max: 4, ..Limits::default() }, 8);
         let writes: Vec<RequestPermit<'_>> = (0..3).map(|_| gate.admit(true).unwrap()).collect();
         assert_eq!(gate.admit(true).unwrap_err(), 3);
@@ -139,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn who_runs_the_server_has_places_of_their_own() {
+    fn operators_have_reserved_request_and_live_reader_permits() {
         let gate =
             Arc::new(AdmissionControl::new(&Limits { requests_max: 4, ..Limits::default() }, 8));
         let turns: Vec<RequestPermit<'_>> = (0..4).map(|_| gate.admit(false).unwrap()).collect();

@@ -113,7 +113,7 @@ mod tests {
     }
 
     #[test]
-    fn a_burst_is_given_at_once_and_then_a_token_at_a_time() {
+    fn a_burst_is_admitted_at_once_and_tokens_refill_at_the_rate() {
         let rates = rates(10, 3);
         let take = |ms: u64| rates.take(client(1), NodeTime(1_000_000 + ms));
         assert_eq!([take(0), take(0), take(0)], [Ok(()); 3]);
@@ -128,7 +128,7 @@ mod tests {
     }
 
     #[test]
-    fn clients_are_counted_apart_and_an_ipv6_network_is_one() {
+    fn clients_are_limited_by_ipv4_address_or_ipv6_network() {
         let rates = rates(1, 1);
         let take =
             |address: &str| rates.take(RateKey::at(address.parse().unwrap()), NodeTime(5)).is_ok();
@@ -147,7 +147,7 @@ mod tests {
     }
 
     #[test]
-    fn a_million_clients_leave_no_growth_behind() {
+    fn memory_stays_bounded_with_a_million_clients() {
         let rates = rates(1, 2);
         let busy = client(u32::MAX);
         for n in 0..1_000_000 {

@@ -189,7 +189,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_is_small_needs_no_room() {
+    async fn small_pieces_are_not_charged() {
         let response_memory = ResponseMemory::new(0);
         for _ in 0..100 {
             let piece = response_memory.for_piece(SMALL_BYTES).await.hold(bytes(SMALL_BYTES));
@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn room_comes_back_with_the_last_who_has_a_part() {
+    async fn memory_is_released_when_the_last_slice_is_dropped() {
         let response_memory = ResponseMemory::new(4 * MIB);
         let event = response_memory.for_event(MIB).await;
         assert_eq!(response_memory.taken(), 3 * MIB);
@@ -217,7 +217,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn it_is_short_as_long_as_somebody_waits() {
+    async fn is_short_while_a_request_waits_for_memory() {
         let response_memory = ResponseMemory::new(MIB);
         // Larger than the budget, so it must be the only one.
         let all = response_memory.for_event(MIB).await;

@@ -206,7 +206,7 @@ mod tests {
     }
 
     #[test]
-    fn the_oldest_buckets_have_names_and_keep_them() {
+    fn the_oldest_buckets_keep_their_own_series() {
         assert!(Buckets::new(0).is_none());
         let buckets = Buckets::new(2).unwrap();
         let all = || {

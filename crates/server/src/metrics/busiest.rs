@@ -228,7 +228,7 @@ mod tests {
     }
 
     #[test]
-    fn what_belongs_to_a_stream_counts_for_it() {
+    fn a_path_maps_to_its_stream_and_bucket() {
         for (path, stream, bucket) in [
             ("/demo/x", Some("demo/x"), Some("demo")),
             ("/demo/x/snapshot/4", Some("demo/x"), Some("demo")),
@@ -246,7 +246,7 @@ mod tests {
     }
 
     #[test]
-    fn a_long_path_counts_by_its_beginning_wherever_its_characters_end() {
+    fn a_long_multibyte_path_is_truncated_to_the_limit() {
         for pad in 0..4 {
             let path = format!("/demo/{}{}", "x".repeat(pad), "🙂".repeat(10_000));
             assert!(stream_of(&path).unwrap().len() <= PATH_BYTES_MAX);
@@ -254,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn the_busiest_stays_though_many_others_come_by_and_goes_after_a_minute() {
+    fn the_busiest_stream_survives_eviction_and_expires_after_a_minute() {
         let busiest = Busiest::default();
         for other in 0..400 * STREAMS_MAX {
             busiest.count(&format!("/many/{other}"), ONE, || Duration::from_secs(5));
@@ -273,7 +273,7 @@ mod tests {
     }
 
     #[test]
-    fn streams_that_are_asked_for_in_turn_count_alike() {
+    fn round_robin_requests_are_sampled_evenly() {
         for count in [2, 8, 13, 16, 21, 34] {
             let busiest = Busiest::default();
             for request in 0..100_000 {
@@ -291,7 +291,7 @@ mod tests {
     }
 
     #[test]
-    fn a_large_body_always_counts_and_for_itself() {
+    fn a_large_body_is_counted_exactly_without_sampling() {
         let busiest = Busiest::default();
         let large = Traffic { requests: 1, received: LARGE_BYTES, sent: 0 };
         for _ in 0..10_000 {

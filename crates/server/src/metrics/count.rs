@@ -152,7 +152,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_value_lies_in_the_first_bucket_whose_bound_it_does_not_pass() {
+    fn a_value_counts_in_the_first_bucket_with_a_bound_at_or_above_it() {
         let sizes = Sizes::default();
         for value in [0, 1, 2, 3, 4096, 4097, u64::MAX / 2] {
             sizes.note(value);
@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn a_level_is_what_has_risen_less_what_has_fallen() {
+    fn a_gauge_is_increments_minus_decrements() {
         let level = Gauge::default();
         level.rise();
         level.rise();

@@ -258,7 +258,7 @@ mod tests {
     }
 
     #[test]
-    fn a_scraper_gets_the_format_that_it_asks_for() {
+    fn the_accept_header_selects_the_exposition_format() {
         let prometheus =
             "application/openmetrics-text;version=1.0.0;q=0.6,text/plain;q=0.5,*/*;q=0.1";
         assert_eq!(Format::accepted(prometheus), Format::OpenMetrics);

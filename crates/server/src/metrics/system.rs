@@ -98,7 +98,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_account_of_a_process_is_read_whatever_its_name() {
+    fn proc_stat_is_parsed_when_the_command_name_has_parentheses() {
         let stat = "7 (a) b) c) S 1 7 7 0 -1 4 1 0 0 0 250 50 0 0 20 0 9 0 1000 4096 3 99";
         let process = parse(stat, 100, 4096);
         let expected = Process {

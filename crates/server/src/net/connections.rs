@@ -224,7 +224,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_head_that_has_begun_has_a_time_of_its_own() {
+    async fn a_partial_request_head_has_its_own_timeout() {
         let table = ConnectionTable::default();
         let state = table.register().await;
         let impatient = ConnectionTimeouts { idle: LONG, head: SHORT, sending: LONG };
@@ -239,7 +239,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn who_has_moved_between_two_looks_is_left_alone() {
+    async fn a_connection_is_overdue_only_after_a_timeout_in_one_stage() {
         let table = ConnectionTable::default();
         let state = table.register().await;
         state.step(Stage::Idle);
@@ -260,7 +260,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_client_that_has_not_taken_all_of_an_answer_is_not_idle() {
+    async fn a_connection_is_not_idle_until_its_response_is_flushed() {
         let table = ConnectionTable::default();
         let state = table.register().await;
         state.step(Stage::Sending);
@@ -276,7 +276,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn all_leave_also_who_comes_later_and_who_has_left_is_forgotten() {
+    async fn shutdown_reaches_later_connections_and_closed_ones_are_removed() {
         let table = ConnectionTable::default();
         let early = table.register().await;
         assert!(!early.is_shutting_down());

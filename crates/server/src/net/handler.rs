@@ -136,13 +136,13 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_in_the_making_takes_a_block_that_the_allocator_has_at_hand() {
+    fn the_response_future_fits_a_small_allocation() {
         let size = future_size(App::answer);
         assert!(size <= NEAR_BYTES_MAX, "{size}");
     }
 
     #[tokio::test]
-    async fn a_handler_that_writes_goes_on_without_its_connection() {
+    async fn a_write_handler_continues_after_its_connection_closes() {
         let (mut begun, ended, go_on) = handler(true);
         assert!((&mut begun).now_or_never().is_none());
         drop(begun);

@@ -99,7 +99,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn ranges_that_touch_are_one_in_whatever_order_they_come() {
+    fn adjacent_or_overlapping_ranges_merge_in_any_order() {
         for order in [[(0, 10), (20, 30), (10, 20)], [(20, 30), (5, 25), (0, 6)]] {
             let mut ranges = Ranges::default();
             for (start, end) in order {

@@ -40,7 +40,7 @@ fn an_append_is_refused_in_the_order_of_the_protocol() {
 }
 
 #[test]
-fn producers_are_fenced_gapped_and_repeated_with_their_headers() {
+fn producer_gaps_duplicates_and_stale_epochs_return_their_headers() {
     let server = Headwater::start();
     server.create("/demo/s", "text/plain", "");
     produce(&server, 1, 5).problem(409, "PRODUCER_GAP").has(&[("producer-expected-seq", "0")]);
@@ -69,7 +69,7 @@ fn producers_are_fenced_gapped_and_repeated_with_their_headers() {
 }
 
 #[test]
-fn a_producers_close_repeats_for_that_producer_only() {
+fn only_the_closing_request_of_a_producer_is_repeatable_after_a_close() {
     let server = Headwater::start();
     server.create("/demo/s", "text/plain", "");
     let close = |epoch, seq, body: &str| {
@@ -101,7 +101,7 @@ fn exactly_once_survives_a_restart() {
 }
 
 #[test]
-fn of_equal_appends_at_once_exactly_one_is_stored() {
+fn concurrent_duplicate_appends_are_stored_exactly_once() {
     let server = Headwater::start();
     server.create("/demo/s", "text/plain", "");
     std::thread::scope(|scope| {
@@ -147,7 +147,7 @@ fn a_creation_is_repeated_or_refused_by_its_configuration() {
 }
 
 #[test]
-fn a_refused_creation_leaves_nothing_behind() {
+fn a_refused_create_leaves_no_stream() {
     let server = Headwater::start();
     for refused in [
         put("/demo/s").json("{"),

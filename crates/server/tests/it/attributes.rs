@@ -25,7 +25,7 @@ fn attributes_are_one_object_replaced_as_a_whole() {
 }
 
 #[test]
-fn what_is_no_object_of_application_json_is_refused() {
+fn attributes_that_are_not_a_json_object_are_400_or_415() {
     let server = Headwater::start();
     server.create("/demo/s", "application/json", "");
     for bad in ["", "[]", "1", "null", "\"x\"", "{", "{}{}", "{\"a\":NaN}", "\u{feff}{}"] {
@@ -118,7 +118,7 @@ fn attributes_of_missing_and_deleted_streams_are_404_and_410() {
 }
 
 #[test]
-fn a_header_that_is_not_ascii_is_refused_with_a_spelling_that_works() {
+fn non_ascii_stream_attrs_is_400_and_suggests_the_json_escape() {
     let server = Headwater::start();
     let create = |json| server.send(put("/demo/a").header("Stream-Attrs", json));
     let refusal = create(r#"{"a":"é"}"#).problem(400, "INVALID_HEADER").value();

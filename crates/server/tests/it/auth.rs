@@ -53,7 +53,7 @@ pub(crate) fn in_an_hour() -> u64 {
 }
 
 #[test]
-fn what_tells_nothing_needs_no_credential() {
+fn health_version_and_options_need_no_credential() {
     let server = server();
     for path in ["/", "/-/healthz", "/-/readyz", "/-/version"] {
         server.send(get(path)).expect(200);
@@ -98,7 +98,7 @@ fn a_key_for_names_of_any_script_outlives_a_restart() {
 }
 
 #[test]
-fn a_revoked_key_opens_nothing_any_more() {
+fn a_revoked_key_is_401_also_after_a_restart() {
     let mut server = server();
     stream(&server, "/demo/s");
     let created = key(&server, &["demo:read"]);
@@ -113,7 +113,7 @@ fn a_revoked_key_opens_nothing_any_more() {
 }
 
 #[test]
-fn a_key_ends_when_it_was_said_to() {
+fn a_key_is_401_after_expires_in_seconds() {
     let server = server();
     stream(&server, "/demo/s");
     let body = r#"{"scopes":["demo:read"],"expires_in_seconds":1}"#;
@@ -144,7 +144,7 @@ fn keys_are_listed_by_pages() {
 }
 
 #[test]
-fn what_is_no_key_is_refused() {
+fn an_invalid_key_request_is_400() {
     let server = server();
     for body in [
         "",
@@ -178,7 +178,7 @@ fn a_fork_needs_its_source_as_well() {
 }
 
 #[test]
-fn who_may_only_publish_discards_nothing() {
+fn the_publish_scope_cannot_discard_history() {
     let server = server();
     stream(&server, "/demo/s");
     stream(&server, "/v1/stream/s");
@@ -203,7 +203,7 @@ fn who_may_only_publish_discards_nothing() {
 }
 
 #[test]
-fn a_prefix_lists_what_it_covers() {
+fn a_prefix_scope_lists_only_prefixes_within_it() {
     let server = server();
     let token = token(&server, &["demo/doc-*:read"]);
     let list = |prefix: &str| {
@@ -215,7 +215,7 @@ fn a_prefix_lists_what_it_covers() {
 }
 
 #[test]
-fn names_cannot_be_spelled_around_a_scope() {
+fn path_encoding_and_dot_segments_do_not_bypass_a_scope() {
     let server = server();
     stream(&server, "/demo/secret");
     let token = token(&server, &["demo/open*:read", "/demo/secret:read"]);
@@ -239,7 +239,7 @@ fn names_cannot_be_spelled_around_a_scope() {
 }
 
 #[test]
-fn what_a_credential_may_not_touch_can_look_as_if_it_were_not_there() {
+fn with_conceal_forbidden_streams_are_404() {
     let rules = Rules { conceal: true, ..rules() };
     let server = Headwater::with(|config| config.auth = Some(rules));
     stream(&server, "/demo/s");
@@ -262,7 +262,7 @@ fn what_a_credential_may_not_touch_can_look_as_if_it_were_not_there() {
 }
 
 #[test]
-fn anonymous_scopes_are_for_everybody_and_no_more() {
+fn anonymous_requests_get_only_the_anonymous_scopes() {
     let anonymous = Scopes::parse("demo/open*:read").unwrap();
     let rules = Rules { anonymous, ..rules() };
     let server = Headwater::with(|config| config.auth = Some(rules));
@@ -306,7 +306,7 @@ fn a_link_reads_its_stream_and_nothing_else() {
 }
 
 #[test]
-fn a_link_may_do_no_more_than_its_key_and_ends_with_it() {
+fn a_link_is_limited_to_the_scopes_of_its_key_and_revoked_with_it() {
     let server = server();
     stream(&server, "/demo/s");
     let writer = token(&server, &["demo:append"]);
@@ -377,7 +377,7 @@ fn with_credentials_no_answer_is_for_a_shared_cache() {
 }
 
 #[test]
-fn a_server_that_everybody_can_reach_asks_for_credentials() {
+fn a_public_address_without_auth_or_insecure_fails_the_start() {
     let config = |change: &dyn Fn(&mut headwater_server::config::Config)| {
         let server = Headwater::start();
         let mut config = server.config();
@@ -392,7 +392,7 @@ fn a_server_that_everybody_can_reach_asks_for_credentials() {
 }
 
 #[test]
-fn a_browser_that_comes_back_reads_on_where_it_was() {
+fn sse_resumes_from_last_event_id() {
     let server = Headwater::start();
     server.text_stream("/demo/s", &["one", "two"]);
     let target = "/demo/s?offset=-1&live=sse";

@@ -50,7 +50,7 @@ fn each_frame_is_an_append_of_its_own_on_every_surface() {
 }
 
 #[test]
-fn on_json_each_frame_is_flattened_and_tells_its_records() {
+fn json_frames_are_flattened_and_return_their_record_ranges() {
     let server = Headwater::start();
     server.json_stream("/demo/s", &["0"]);
     let answer = server.send(batch("application/json", &["[1,2]", "3", "[[4]]"])).expect(200);
@@ -165,7 +165,7 @@ fn return_minimal_is_a_204_when_all_succeeded() {
 }
 
 #[test]
-fn a_body_that_is_no_batch_applies_nothing() {
+fn a_malformed_batch_is_400_and_applies_nothing() {
     let server = Headwater::start();
     server.text_stream("/demo/s", &[]);
     let good = frames(&["one"]);

@@ -29,7 +29,7 @@ fn json_messages_come_without_their_separators_and_otherwise_byte_for_byte() {
 }
 
 #[test]
-fn each_part_has_the_content_type_as_it_was_created() {
+fn each_part_has_the_content_type_spelled_as_at_creation() {
     let server = Headwater::start();
     server.create("/demo/s", "Text/Plain; Charset=\"utf-8\"", "a");
     server.append("/demo/s", "text/plain", "b");
@@ -52,7 +52,7 @@ fn the_boundary_differs_from_answer_to_answer_and_has_128_bits() {
 }
 
 #[test]
-fn it_begins_at_the_snapshot_or_else_at_the_boundary_of_retention() {
+fn bootstrap_starts_at_the_snapshot_or_else_at_the_retained_offset() {
     let server = Headwater::start();
     for (prefix, below) in SURFACES {
         let path =
@@ -85,7 +85,7 @@ fn an_empty_stream_is_one_empty_part() {
 }
 
 #[test]
-fn a_closed_stream_says_so() {
+fn bootstrap_of_a_closed_stream_has_stream_closed() {
     let server = Headwater::start();
     server.text_stream("/demo/s", &["a"]);
     server.send(get("/demo/s/bootstrap")).expect(200).lacks(&["stream-closed"]);
@@ -168,7 +168,7 @@ fn fill(server: &Headwater, path: &str, messages: &[Vec<u8>]) {
 }
 
 #[test]
-fn a_slowly_read_answer_is_complete_ordered_and_one_view_whatever_happens_meanwhile() {
+fn a_slowly_read_bootstrap_is_consistent_despite_concurrent_changes() {
     let server = Headwater::start();
     let messages = messages();
     fill(&server, "/ds/demo/s", &messages);
@@ -203,7 +203,7 @@ fn a_slowly_read_answer_is_complete_ordered_and_one_view_whatever_happens_meanwh
 }
 
 #[test]
-fn while_others_write_an_answer_ends_where_it_said() {
+fn bootstrap_ends_at_stream_next_offset_during_concurrent_writes() {
     let server = Headwater::start();
     server.create("/ds/demo/s", "application/octet-stream", "");
     thread::scope(|scope| {
@@ -237,7 +237,7 @@ fn while_others_write_an_answer_ends_where_it_said() {
 }
 
 #[test]
-fn a_client_that_takes_nothing_is_cut_without_the_final_boundary() {
+fn a_stalled_client_is_cut_without_the_final_boundary() {
     let server = Headwater::with(|config| config.slow_reader_timeout = Duration::from_millis(200));
     // Far more than the buffers of two sockets.
     server.create("/demo/s", "application/octet-stream", vec![b'x'; 30_000_000]);

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use crate::support::{Headwater, get, head, offset, post, put};
 
 #[test]
-fn text_in_another_character_set_is_taken_as_far_as_it_means_the_same() {
+fn another_charset_is_accepted_only_for_ascii_or_json_bodies() {
     let server = Headwater::start();
     server.create("/demo/s", "text/plain; charset=utf-8", "");
     let latin = "text/plain; charset=ISO-8859-1";
@@ -25,7 +25,7 @@ fn text_in_another_character_set_is_taken_as_far_as_it_means_the_same() {
 
 /// axios, Ruby and Perl say this of a request without a body.
 #[test]
-fn a_type_that_nobody_chose_is_told_to_be_that_of_the_creation() {
+fn a_mismatch_with_a_form_content_type_is_409_and_explains_creation() {
     let server = Headwater::start();
     let form = "application/x-www-form-urlencoded";
     server.send(put("/demo/s").typed(form, "")).expect(201);
@@ -36,7 +36,7 @@ fn a_type_that_nobody_chose_is_told_to_be_that_of_the_creation() {
 }
 
 #[test]
-fn a_client_says_how_long_it_waits() {
+fn prefer_wait_shortens_a_long_poll_but_cannot_extend_it() {
     let server = Headwater::with(|config| config.long_poll_timeout = Duration::from_secs(15));
     server.text_stream("/demo/s", &["x"]);
     let target = "/demo/s?offset=now&live=long-poll";
@@ -54,7 +54,7 @@ fn a_client_says_how_long_it_waits() {
 }
 
 #[test]
-fn only_a_get_asks_for_a_part() {
+fn range_applies_to_get_but_not_to_head() {
     let server = Headwater::start();
     server.text_stream("/demo/s", &["x"]);
     let path = format!("/demo/s/snapshot/{}", offset(1));
@@ -65,7 +65,7 @@ fn only_a_get_asks_for_a_part() {
 }
 
 #[test]
-fn a_live_reader_is_one_however_it_is_spelled() {
+fn a_percent_encoded_live_parameter_counts_as_a_live_reader() {
     let server = Headwater::with(|config| {
         config.limits.requests_max = 4;
         config.long_poll_timeout = Duration::from_secs(10);
@@ -87,7 +87,7 @@ fn a_live_reader_is_one_however_it_is_spelled() {
 
 /// A proxy may take a folder off the path; the places that the server names are right all the same.
 #[test]
-fn a_source_may_be_named_as_clients_behind_a_proxy_see_it() {
+fn a_fork_source_may_be_given_as_a_public_url() {
     let server = Headwater::with(|config| {
         config.public_url = Some("https://example.test/streams".to_owned());
     });

@@ -95,7 +95,7 @@ fn status(server: &Headwater, path: &str) -> u16 {
 }
 
 #[test]
-fn a_window_is_measured_whatever_the_calendar_says() {
+fn a_ttl_is_unaffected_by_wall_clock_jumps() {
     let clock = Jumping::new();
     let server = Headwater::at(clock.clone());
     for (number, to) in JUMPS.into_iter().enumerate() {
@@ -110,7 +110,7 @@ fn a_window_is_measured_whatever_the_calendar_says() {
 }
 
 #[test]
-fn an_instant_is_compared_with_the_calendar_and_what_is_over_stays_over() {
+fn expires_at_follows_the_wall_clock_and_expiry_is_final() {
     let clock = Jumping::new();
     let server = Headwater::at(clock.clone());
     for (name, instant, at) in [
@@ -140,7 +140,7 @@ fn times(server: &Headwater) -> (u64, u64) {
 }
 
 #[test]
-fn times_that_are_shown_follow_the_clock_over_jumps_and_restarts() {
+fn timestamps_follow_the_wall_clock_across_jumps_and_restarts() {
     let clock = Jumping::new();
     let mut server = Headwater::at(clock.clone());
     server.create("/demo/s", "text/plain", "");
@@ -223,7 +223,7 @@ const STORIES: [Story; 9] = [
 ];
 
 #[test]
-fn neither_sleep_nor_a_clock_that_is_set_shortens_a_window() {
+fn neither_suspend_nor_a_clock_change_shortens_a_ttl() {
     for (story, happens, survives) in STORIES {
         let clock = Jumping::new();
         let mut server = Headwater::at(clock.clone());
@@ -240,7 +240,7 @@ fn neither_sleep_nor_a_clock_that_is_set_shortens_a_window() {
 }
 
 #[test]
-fn a_start_with_a_clock_that_is_years_ahead_is_forgotten_when_it_is_right_again() {
+fn timestamps_recover_after_a_start_with_a_clock_years_ahead() {
     let clock = Jumping::new();
     let mut server = Headwater::at(clock.clone());
     server.restart_after(|| {
@@ -260,7 +260,7 @@ fn a_start_with_a_clock_that_is_years_ahead_is_forgotten_when_it_is_right_again(
 }
 
 #[test]
-fn a_cursor_that_is_sent_back_only_grows() {
+fn an_echoed_stream_cursor_always_increases() {
     let clock = Jumping::new();
     let server = Headwater::at(clock.clone());
     server.send(put("/demo/s").text("x")).expect(201);

@@ -26,7 +26,7 @@ fn decoded(answer: &Answer) -> Vec<u8> {
 }
 
 #[test]
-fn a_page_is_compressed_as_the_client_likes_it_best_and_decodes_to_the_same_bytes() {
+fn a_page_uses_the_preferred_encoding_and_decodes_to_the_same_bytes() {
     let server = Headwater::start();
     let text = long_text();
     for (n, (prefix, _)) in SURFACES.iter().enumerate() {
@@ -83,7 +83,7 @@ fn every_form_of_a_json_stream_is_compressed() {
 }
 
 #[test]
-fn each_coding_has_a_tag_of_its_own_by_which_it_is_not_sent_again() {
+fn each_content_encoding_has_its_own_etag_for_304() {
     let server = Headwater::start();
     server.create("/demo/s", "text/plain", long_text());
     let mut tags = Vec::new();
@@ -103,7 +103,7 @@ fn each_coding_has_a_tag_of_its_own_by_which_it_is_not_sent_again() {
 }
 
 #[test]
-fn a_body_below_a_kibibyte_is_compressed_only_for_whoever_refuses_it_as_it_is() {
+fn a_body_below_1_kib_is_compressed_only_if_identity_is_refused() {
     let server = Headwater::start();
     for (name, len, compressed) in [("below", 1023, false), ("at", 1024, true)] {
         let stream = format!("/demo/{name}");
@@ -120,7 +120,7 @@ fn a_body_below_a_kibibyte_is_compressed_only_for_whoever_refuses_it_as_it_is() 
 }
 
 #[test]
-fn what_is_compressed_already_is_not_compressed_again() {
+fn compressed_media_types_are_not_compressed_again() {
     let server = Headwater::start();
     for (n, content) in ["image/png", "video/mp4", "application/zip"].iter().enumerate() {
         let stream = format!("/demo/{n}");
@@ -133,7 +133,7 @@ fn what_is_compressed_already_is_not_compressed_again() {
 }
 
 #[test]
-fn a_bootstrap_is_compressed_and_head_says_the_same() {
+fn a_bootstrap_is_compressed_and_head_has_the_same_headers() {
     let server = Headwater::start();
     let text = long_text();
     server.create("/demo/s", "text/plain", &text);
@@ -192,7 +192,7 @@ fn without_encoders_nothing_is_compressed() {
 }
 
 #[test]
-fn with_every_encoder_taken_a_body_goes_out_as_it_is_under_its_own_tag() {
+fn with_all_encoders_busy_a_body_is_sent_uncompressed_with_the_identity_etag() {
     let server = Headwater::with(|config| config.encoders_max = 1);
     // More than the sockets hold, and nothing that can be compressed.
     let mut state = 1_u64;
@@ -220,7 +220,7 @@ fn with_every_encoder_taken_a_body_goes_out_as_it_is_under_its_own_tag() {
 }
 
 #[test]
-fn a_compressed_page_of_a_cut_length_is_what_the_plain_one_is() {
+fn pages_around_buffer_sizes_decompress_to_the_original_bytes() {
     let server = Headwater::start();
     // Messages around the sizes of pages and of an encoder's steps.
     for len in [1024, 32 * 1024 - 1, 32 * 1024, 32 * 1024 + 1, 300 * 1024] {

@@ -18,7 +18,7 @@ fn batch(payloads: &[&str]) -> Request {
 }
 
 #[test]
-fn a_stale_if_match_changes_nothing_whatever_the_write_is() {
+fn a_stale_if_match_is_412_for_every_write_and_changes_nothing() {
     let server = Headwater::start();
     server.create("/demo/s", "text/plain", "one");
     let stale = server.send(get("/demo/s")).expect(200).need("etag").to_owned();
@@ -43,7 +43,7 @@ fn a_stale_if_match_changes_nothing_whatever_the_write_is() {
 }
 
 #[test]
-fn a_tag_from_any_read_that_reached_the_end_matches_until_the_next_write() {
+fn the_etag_of_any_read_to_the_tail_satisfies_if_match_until_the_next_write() {
     let server = Headwater::start();
     server.json_stream("/demo/s", &["1", "2"]);
     let tag = |request: Request| server.send(request).expect(200).need("etag").to_owned();
@@ -72,7 +72,7 @@ fn a_tag_from_any_read_that_reached_the_end_matches_until_the_next_write() {
 }
 
 #[test]
-fn a_stream_is_created_only_where_there_is_none_if_the_client_asks_for_that() {
+fn create_with_if_none_match_star_is_412_if_the_stream_exists() {
     let server = Headwater::start();
     let create = || put("/demo/s").header("If-None-Match", "*").text("mine");
     server.send(create()).expect(201);
@@ -83,7 +83,7 @@ fn a_stream_is_created_only_where_there_is_none_if_the_client_asks_for_that() {
 }
 
 #[test]
-fn a_repeated_create_of_a_producer_finds_its_own_first_message() {
+fn a_repeated_create_by_a_producer_is_deduplicated() {
     let mut server = Headwater::start();
     let create = |id| produced(put("/demo/s").json("{\"by\":1}"), id, 0);
     let create = |id| create(id).header("If-None-Match", "*");
@@ -100,7 +100,7 @@ fn a_repeated_create_of_a_producer_finds_its_own_first_message() {
 }
 
 #[test]
-fn of_two_writers_the_one_that_does_not_know_the_tail_is_told_where_it_is() {
+fn a_wrong_stream_expected_offset_is_409_with_the_tail() {
     let server = Headwater::start();
     server.create("/demo/s", "application/octet-stream", "");
     let bytes = |at: &str, body: &str| {
@@ -122,7 +122,7 @@ fn of_two_writers_the_one_that_does_not_know_the_tail_is_told_where_it_is() {
 }
 
 #[test]
-fn a_batch_begins_where_it_is_expected_to_or_not_at_all() {
+fn a_batch_with_a_wrong_expected_offset_applies_no_frame() {
     let server = Headwater::start();
     server.create("/demo/s", "text/plain", "ab");
     let at = |at: u64, payloads: &[&str]| batch(payloads).header(EXPECTED, offset(at));
@@ -149,7 +149,7 @@ fn a_sequence_conflict_names_the_tail() {
 }
 
 #[test]
-fn a_body_under_way_never_reaches_another_stream_of_the_same_name() {
+fn a_body_in_flight_never_reaches_a_recreated_stream() {
     let server = Headwater::start();
     let writes = [
         ("POST /demo/s", "text/plain", "from before".as_bytes().to_vec()),
@@ -189,7 +189,7 @@ fn a_body_under_way_never_reaches_another_stream_of_the_same_name() {
 }
 
 #[test]
-fn a_condition_does_not_get_past_a_quota() {
+fn a_conditional_create_is_subject_to_the_quota() {
     let server = Headwater::with(|config| config.limits.quotas.bucket_streams_max = Some(1));
     server.create("/demo/s", "text/plain", "");
     let second = put("/demo/t").header("If-None-Match", "*").text("");

@@ -87,7 +87,7 @@ fn writes() -> Vec<Request> {
 }
 
 #[test]
-fn a_page_that_no_rule_names_writes_nothing() {
+fn a_write_from_an_origin_outside_the_rule_is_403() {
     let server = server(&[&format!("demo={APP}")]);
     server.connect().round(&put("/demo/s").text("x")).expect(201);
     for write in writes() {
@@ -109,7 +109,7 @@ fn a_page_that_no_rule_names_writes_nothing() {
 }
 
 #[test]
-fn a_page_of_the_servers_own_and_what_is_no_page_write_as_ever() {
+fn same_origin_and_non_browser_writes_are_allowed() {
     let server = Headwater::with(|config| {
         config.cors = Cors::new([Rule::parse(&format!("demo={APP}")).unwrap()]);
         config.public_url = Some("https://public.example:8443/streams".to_owned());
@@ -132,7 +132,7 @@ fn a_page_of_the_servers_own_and_what_is_no_page_write_as_ever() {
 }
 
 #[test]
-fn a_server_that_answers_for_some_hosts_answers_no_other_and_not_their_pages() {
+fn allowed_hosts_refuses_other_hosts_and_their_origins() {
     let server = Headwater::with(|config| {
         let hosts = ["localhost", "own.example"].map(|name| Host::parse(name).unwrap());
         config.allowed_hosts = Some(Hosts::new(hosts));
@@ -179,7 +179,7 @@ fn a_server_that_answers_for_some_hosts_answers_no_other_and_not_their_pages() {
 }
 
 #[test]
-fn who_is_not_let_in_learns_from_no_rule_which_buckets_there_are() {
+fn cors_headers_do_not_reveal_buckets_to_unauthenticated_clients() {
     let rules = [format!("demo={APP}"), format!("second={OTHER}")];
     let server = Headwater::with(|config| {
         config.cors = Cors::new(rules.iter().map(|rule| Rule::parse(rule).unwrap()));
@@ -224,7 +224,7 @@ fn an_origin_is_compared_whole() {
 }
 
 #[test]
-fn a_preflight_is_kept_for_a_day_and_the_same_whether_anything_exists() {
+fn a_preflight_has_a_max_age_of_a_day_and_does_not_reveal_existence() {
     let server = server(&[&format!("demo={APP}"), &format!("gone={APP}")]);
     server.connect().round(&put("/demo/s").text("x")).expect(201);
     let paths = ["/demo/s", "/demo/missing", "/gone/s", "/demo", "/gone", "/ds/gone/s/snapshot/1"];
@@ -252,7 +252,7 @@ fn a_preflight_is_kept_for_a_day_and_the_same_whether_anything_exists() {
 }
 
 #[test]
-fn a_page_can_read_whatever_an_answer_says_to_it() {
+fn all_protocol_response_headers_are_exposed_to_cors() {
     let server = server(&[]);
     server.connect().round(&put("/demo/s").json("[1,2]")).expect(201);
     server.connect().round(&put("/demo/s/snapshot/2").text("x")).expect(204);
@@ -292,7 +292,7 @@ fn a_page_can_read_whatever_an_answer_says_to_it() {
 }
 
 #[test]
-fn the_base_surface_and_all_other_buckets_have_names_of_their_own() {
+fn slash_and_star_rules_cover_the_base_surface_and_other_buckets() {
     let server = server(&[&format!("/={APP}"), &format!("*={OTHER}"), "demo=*"]);
     for (path, allowed) in [
         ("/v1/stream/a/b", Some(APP)),
@@ -314,7 +314,7 @@ fn the_base_surface_and_all_other_buckets_have_names_of_their_own() {
 }
 
 #[test]
-fn live_events_and_shared_pages_tell_caches_what_they_depend_on() {
+fn pages_vary_on_origin_and_sse_has_the_allow_origin_header() {
     let server = server(&[&format!("demo={APP}")]);
     server.connect().round(&put("/demo/s").json("[1]")).expect(201);
     let page = from(&server, APP, get("/demo/s"));

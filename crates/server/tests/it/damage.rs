@@ -39,7 +39,7 @@ fn a_damaged_snapshot_body_is_a_500_and_the_stream_is_served() {
 }
 
 #[test]
-fn a_log_that_is_damaged_in_the_middle_is_refused_with_exit_code_7_and_left_as_it_is() {
+fn a_log_damaged_in_the_middle_fails_the_start_with_exit_code_7_unchanged() {
     let mut server = Headwater::start();
     server.text_stream("/demo/a", &["one", "two", "three"]);
     server.restart();

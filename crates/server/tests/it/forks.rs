@@ -74,7 +74,7 @@ fn a_source_that_is_no_path_of_a_stream_is_400() {
 }
 
 #[test]
-fn a_sub_offset_on_bytes_cuts_the_one_message_behind_the_anchor() {
+fn a_sub_offset_on_bytes_splits_the_message_after_the_anchor() {
     let server = Headwater::start();
     server.text_stream("/demo/s", &["hello", "world"]);
     let sub = |target: &str, anchor: u64, sub: &str| {
@@ -150,7 +150,7 @@ fn a_fork_inherits_the_snapshot_at_or_below_its_offset() {
 }
 
 #[test]
-fn a_trimmed_source_forks_only_where_its_snapshot_covers_what_is_gone() {
+fn a_fork_of_a_trimmed_source_needs_a_snapshot_that_covers_the_trimmed_range() {
     let server = Headwater::start();
     server.text_stream("/demo/s", &["ab", "cd", "ef", "gh"]);
     server.publish("/demo/s/snapshot/4", "abcd");
@@ -169,7 +169,7 @@ fn a_trimmed_source_forks_only_where_its_snapshot_covers_what_is_gone() {
 }
 
 #[test]
-fn a_fork_keeps_its_range_whatever_its_source_trims_later() {
+fn a_fork_keeps_its_range_when_its_source_is_trimmed() {
     let mut server = Headwater::start();
     server.text_stream("/ds/demo/s", &["ab", "cd", "ef"]);
     fork(&server, "/ds/demo/f", "/ds/demo/s", &[("Stream-Fork-Offset", &at(4))]).expect(201);
@@ -186,7 +186,7 @@ fn a_fork_keeps_its_range_whatever_its_source_trims_later() {
 }
 
 #[test]
-fn a_soft_deleted_source_is_410_in_every_way_and_keeps_its_name() {
+fn a_soft_deleted_source_is_410_on_every_route_and_keeps_its_name() {
     let server = Headwater::start();
     server.json_stream("/demo/s", &["1"]);
     server.publish("/demo/s/snapshot/2", "x");
@@ -209,7 +209,7 @@ fn a_soft_deleted_source_is_410_in_every_way_and_keeps_its_name() {
 }
 
 #[test]
-fn the_last_fork_of_a_chain_purges_it_upwards() {
+fn deleting_the_last_fork_purges_its_soft_deleted_ancestors() {
     let server = Headwater::start();
     server.text_stream("/demo/a", &["1"]);
     fork(&server, "/demo/b", "/demo/a", &[]).expect(201);
@@ -229,7 +229,7 @@ fn the_last_fork_of_a_chain_purges_it_upwards() {
 }
 
 #[test]
-fn a_long_chain_goes_with_its_last_fork() {
+fn deleting_the_last_fork_purges_a_chain_of_300_sources() {
     let server = Headwater::start();
     server.send(put("/othr")).expect(201);
     let mut connection = server.connect();
@@ -256,7 +256,7 @@ fn a_long_chain_goes_with_its_last_fork() {
 }
 
 #[test]
-fn what_has_expired_is_404_and_what_was_deleted_410_while_forks_hold_them() {
+fn a_source_held_by_forks_is_404_if_expired_and_410_if_deleted() {
     let clock = Jumping::new();
     let mut server = Headwater::at(clock.clone());
     for name in ["expired", "deleted"] {
@@ -294,7 +294,7 @@ fn what_has_expired_is_404_and_what_was_deleted_410_while_forks_hold_them() {
 }
 
 #[test]
-fn an_expired_fork_holds_nothing() {
+fn an_expired_fork_does_not_hold_its_source() {
     let clock = Jumping::new();
     let server = Headwater::at(clock.clone());
     server.send(put("/othr")).expect(201);
@@ -307,7 +307,7 @@ fn an_expired_fork_holds_nothing() {
 }
 
 #[test]
-fn a_refused_fork_leaves_no_reference_behind() {
+fn a_refused_fork_does_not_hold_its_source() {
     let server = Headwater::start();
     server.text_stream("/demo/s", &["ab"]);
     fork(&server, "/demo/f", "/demo/s", &[("Content-Type", "image/png")])
@@ -320,7 +320,7 @@ fn a_refused_fork_leaves_no_reference_behind() {
 }
 
 #[test]
-fn a_chain_of_forks_has_an_end() {
+fn a_fork_deeper_than_the_limit_is_409() {
     let server = Headwater::start();
     server.create("/demo/0", "text/plain", "x");
     let mut connection = server.connect();
@@ -343,7 +343,7 @@ fn a_chain_of_forks_has_an_end() {
 }
 
 #[test]
-fn a_long_first_content_of_a_fork_is_read_as_what_its_source_holds() {
+fn a_large_initial_body_of_a_fork_is_parsed_with_the_content_type_of_its_source() {
     let server = Headwater::start();
     server.json_stream("/demo/s", &["0"]);
     let long = "1,".repeat(100_000);

@@ -39,7 +39,7 @@ fn messages_of_any_length_keep_their_boundaries_from_memory_and_from_files() {
 }
 
 #[test]
-fn a_page_is_the_body_of_a_batch_and_has_its_own_tag() {
+fn a_frames_page_is_a_valid_batch_body_and_has_its_own_etag() {
     let server = Headwater::start();
     server.text_stream("/demo/a", &["one", "two"]);
     server.create("/demo/b", "text/plain", "");

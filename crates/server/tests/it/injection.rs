@@ -94,7 +94,7 @@ fn check(case: &Value, appends: &[Vec<u8>], data: &[String]) {
 }
 
 #[test]
-fn a_name_that_reads_like_an_event_comes_back_in_none() {
+fn a_stream_name_with_sse_syntax_injects_no_event() {
     let server = Headwater::start();
     let table: Value = serde_json::from_str(CASES).unwrap();
     for name in table["names"].as_array().unwrap() {

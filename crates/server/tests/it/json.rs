@@ -67,7 +67,7 @@ fn one_level_of_array_is_flattened() {
 }
 
 #[test]
-fn what_is_no_json_is_400_and_leaves_nothing_behind() {
+fn invalid_json_is_400_and_stores_nothing() {
     let server = Headwater::start();
     server.create("/demo/s", "application/json", "");
     let bad: [&[u8]; 20] = [

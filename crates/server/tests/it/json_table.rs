@@ -111,7 +111,7 @@ fn append(server: &Headwater, body: impl AsRef<[u8]>) -> Answer {
 }
 
 #[test]
-fn what_is_json_is_taken_and_kept_byte_for_byte() {
+fn valid_json_is_stored_byte_for_byte() {
     let server = Headwater::start();
     server.create("/demo/s", "application/json", "");
     let mut all = Vec::new();
@@ -127,7 +127,7 @@ fn what_is_json_is_taken_and_kept_byte_for_byte() {
 }
 
 #[test]
-fn what_is_no_json_is_refused_and_leaves_nothing() {
+fn invalid_json_is_400_with_its_error_code_and_stores_nothing() {
     let server = Headwater::start();
     server.create("/demo/s", "application/json", "");
     for (body, code) in REFUSED {
@@ -139,7 +139,7 @@ fn what_is_no_json_is_refused_and_leaves_nothing() {
 }
 
 #[test]
-fn json_that_is_built_to_exhaust_is_refused_by_its_limits() {
+fn json_over_the_depth_or_size_limits_is_refused() {
     let server = Headwater::with(|config| config.append_bytes_max = 8 * 1024 * 1024);
     server.create("/demo/s", "application/json", "");
     let open = |text: &str, times: usize| text.repeat(times);

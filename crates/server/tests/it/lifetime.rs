@@ -41,7 +41,7 @@ fn rfc3339(ahead: Duration) -> String {
 }
 
 #[test]
-fn a_window_is_never_short_and_asking_does_not_lengthen_it() {
+fn a_ttl_never_expires_early_and_metadata_requests_do_not_renew_it() {
     let server = Headwater::start();
     let begun = Instant::now();
     with_ttl(&server, "/demo/s", 1);
@@ -61,7 +61,7 @@ fn a_window_is_never_short_and_asking_does_not_lengthen_it() {
 }
 
 #[test]
-fn what_renews_a_window_and_what_does_not() {
+fn reads_and_writes_renew_a_ttl_but_metadata_and_refused_requests_do_not() {
     let server = Headwater::start();
     let etag = |path: &str| server.send(get(path)).expect(200).need("etag").to_owned();
     let (renewing, other) = (
@@ -147,7 +147,7 @@ fn what_renews_a_window_and_what_does_not() {
 }
 
 #[test]
-fn while_a_live_reader_is_connected_the_window_does_not_run() {
+fn a_ttl_does_not_run_while_a_live_reader_is_connected() {
     let server = Headwater::with(|config| {
         config.sse_max_duration = Duration::from_secs(30);
         config.long_poll_timeout = Duration::from_secs(2);
@@ -169,7 +169,7 @@ fn while_a_live_reader_is_connected_the_window_does_not_run() {
 }
 
 #[test]
-fn an_instant_is_moved_by_nothing() {
+fn reads_and_writes_do_not_extend_expires_at() {
     let server = Headwater::start();
     let at = rfc3339(Duration::from_millis(1500));
     server.send(put("/demo/s").header("Stream-Expires-At", &at).text("a")).expect(201);
@@ -201,7 +201,7 @@ fn live_readers_end_when_their_stream_expires() {
 }
 
 #[test]
-fn lifetimes_that_cannot_be_read_are_400() {
+fn malformed_stream_ttl_and_expires_at_are_400() {
     let server = Headwater::start();
     let create = |name: &str, value: &str| server.send(put("/demo/s").header(name, value).text(""));
     for bad in ["", "x", "-1", "060", "+60", "60.5", "1e3", "9007199254740992", "1 "] {
@@ -230,7 +230,7 @@ fn lifetimes_that_cannot_be_read_are_400() {
 }
 
 #[test]
-fn head_tells_the_window_as_configured() {
+fn head_returns_the_configured_ttl() {
     let server = Headwater::start();
     with_ttl(&server, "/demo/s", 3600);
     server.append("/demo/s", "application/json", "3");
@@ -238,7 +238,7 @@ fn head_tells_the_window_as_configured() {
 }
 
 #[test]
-fn a_restart_does_not_shorten_a_life() {
+fn a_restart_does_not_shorten_a_ttl() {
     let mut server = Headwater::start();
     with_ttl(&server, "/demo/s", 2);
     sleep(Duration::from_secs(1));

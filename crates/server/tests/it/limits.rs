@@ -73,7 +73,7 @@ fn a_body_whose_framing_breaks_is_400_and_appends_nothing() {
 }
 
 #[test]
-fn too_many_bodies_at_once_are_503_and_may_come_again() {
+fn bodies_over_the_memory_limit_are_503_with_retry_after() {
     let server = Headwater::with(|config| config.body_bytes_in_flight_max = 64 * 1024);
     server.create("/demo/s", "text/plain", "");
     // One that would not fit alone has no use for coming again.
@@ -104,7 +104,7 @@ fn too_many_bodies_at_once_are_503_and_may_come_again() {
 }
 
 #[test]
-fn without_room_on_the_disk_writes_are_507_and_what_frees_room_is_not() {
+fn on_a_full_disk_writes_are_507_but_trim_close_and_delete_succeed() {
     let mut server = Headwater::start();
     server.text_stream("/demo/s", &["ab"]);
     server.publish("/demo/s/snapshot/2", "x");

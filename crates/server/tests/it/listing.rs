@@ -18,7 +18,7 @@ fn names(page: &Value, member: &str) -> Vec<String> {
 }
 
 #[test]
-fn a_bucket_is_created_told_and_deleted_on_both_surfaces() {
+fn a_bucket_is_created_read_and_deleted_on_both_surfaces() {
     let server = Headwater::start();
     for prefix in ["", "/ds"] {
         let bucket = format!("{prefix}/made");
@@ -36,7 +36,7 @@ fn a_bucket_is_created_told_and_deleted_on_both_surfaces() {
 }
 
 #[test]
-fn a_page_goes_on_exactly_where_the_last_one_ended() {
+fn next_cursor_pages_without_gaps_or_duplicates() {
     let server = Headwater::start();
     // By bytes, not by letters: B < a < ab < é.
     let sorted = ["-", "B", "a", "a%20b", "ab", "b", "%C3%A9", "%F0%9F%9A%80"];
@@ -110,7 +110,7 @@ fn a_limit_outside_1_to_1000_is_400_in_every_listing() {
 }
 
 #[test]
-fn an_entry_tells_all_there_is_to_know() {
+fn a_listing_entry_has_all_stream_metadata() {
     let server = Headwater::start();
     server.create("/demo/s", "Text/Plain; charset=utf-8", "abcd");
     server.append("/demo/s", "text/plain", "ef");
@@ -155,7 +155,7 @@ fn counts_include_soft_deleted_streams_and_listings_do_not() {
 }
 
 #[test]
-fn a_bucket_that_cannot_be_deleted_names_what_is_in_the_way() {
+fn deleting_a_nonempty_bucket_is_409_and_names_the_blocking_streams() {
     let server = Headwater::start();
     server.send(put("/othr")).expect(201);
     server.text_stream("/demo/s", &["a"]);
@@ -191,7 +191,7 @@ fn a_bucket_that_cannot_be_deleted_names_what_is_in_the_way() {
 }
 
 #[test]
-fn names_that_a_credential_may_not_read_are_not_told() {
+fn bucket_not_empty_omits_forks_that_the_credential_may_not_read() {
     let root = "a-root-key-that-only-tests-have-0123456789";
     let server = Headwater::with(|config| {
         let root = Some(RootKey(hash(root)));
@@ -214,7 +214,7 @@ fn names_that_a_credential_may_not_read_are_not_told() {
 }
 
 #[test]
-fn expired_streams_count_and_show_nowhere() {
+fn expired_streams_are_neither_counted_nor_listed() {
     let server = Headwater::start();
     server
         .send(put("/demo/a").header("Stream-Expires-At", "2001-01-01T00:00:00Z").text("x"))
@@ -250,7 +250,7 @@ fn a_page_is_full_and_a_count_exact_when_most_streams_have_expired() {
 }
 
 #[test]
-fn deleting_a_bucket_takes_its_expired_streams_along() {
+fn a_bucket_with_only_expired_streams_can_be_deleted() {
     let server = Headwater::start();
     for n in 0..50 {
         let past = put(format!("/demo/{n}")).header("Stream-Expires-At", "2001-01-01T00:00:00Z");
@@ -312,7 +312,7 @@ fn the_streams_of_the_base_surface_are_listed_by_path() {
 }
 
 #[test]
-fn no_stream_ever_lives_in_a_deleted_bucket() {
+fn a_create_racing_a_bucket_delete_never_leaves_an_orphan_stream() {
     let server = Headwater::start();
     for round in 0..20 {
         let bucket = format!("/race{round}");

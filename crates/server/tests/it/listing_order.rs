@@ -17,7 +17,7 @@ fn pages(server: &Headwater, listing: &str) -> Vec<Vec<Value>> {
 }
 
 #[test]
-fn the_stream_that_was_written_last_comes_first_and_ties_go_by_name() {
+fn order_last_write_sorts_newest_first_and_ties_by_name() {
     let clock = Jumping::new();
     let server = Headwater::at(clock.clone());
     // More than one step of the scan.
@@ -39,7 +39,7 @@ fn the_stream_that_was_written_last_comes_first_and_ties_go_by_name() {
 }
 
 #[test]
-fn attributes_come_as_they_were_sent_and_only_on_request() {
+fn attributes_are_listed_verbatim_and_only_on_request() {
     let server = Headwater::start();
     let attributes = r#"{"title":"Grüße","id":123456789012345678901234567890}"#;
     server.create("/v1/stream/a", "text/plain", "");

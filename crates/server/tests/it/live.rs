@@ -147,7 +147,7 @@ fn a_live_reader_is_bound_to_its_incarnation() {
 }
 
 #[test]
-fn sse_sends_what_a_close_brings_and_then_ends() {
+fn sse_sends_the_final_append_of_a_close_and_then_ends() {
     let server = patient();
     server.text_stream("/demo/s", &["ab"]);
     let mut sse = server.sse("/demo/s?offset=-1&live=sse");
@@ -166,7 +166,7 @@ fn sse_sends_what_a_close_brings_and_then_ends() {
 }
 
 #[test]
-fn a_close_without_data_is_told_once() {
+fn a_close_without_data_sends_one_control_event() {
     let server = patient();
     server.text_stream("/demo/s", &["ab"]);
     let mut sse = server.sse("/demo/s?offset=2&live=sse");
@@ -177,7 +177,7 @@ fn a_close_without_data_is_told_once() {
 }
 
 #[test]
-fn an_idle_sse_repeats_where_it_is_so_that_a_client_can_tell_that_it_lives() {
+fn idle_sse_repeats_its_control_event_as_a_keep_alive() {
     let server = Headwater::with(|config| {
         config.sse_keep_alive = Duration::from_millis(50);
         config.sse_max_duration = Duration::from_secs(1);
@@ -201,7 +201,7 @@ fn an_idle_sse_repeats_where_it_is_so_that_a_client_can_tell_that_it_lives() {
 }
 
 #[test]
-fn a_browser_is_told_to_come_back_soon_and_not_to_a_stream_that_it_has_seen_to_its_end() {
+fn sse_sets_retry_and_a_reconnect_at_the_end_of_a_closed_stream_is_204() {
     let server = Headwater::start();
     server.text_stream("/demo/s", &["ab"]);
     let again = || get("/demo/s?offset=-1&live=sse").header("Last-Event-ID", offset(2));
@@ -222,7 +222,7 @@ fn a_browser_is_told_to_come_back_soon_and_not_to_a_stream_that_it_has_seen_to_i
 }
 
 #[test]
-fn a_browser_whose_stream_was_made_anew_gets_the_new_one_from_its_start() {
+fn a_last_event_id_invalid_for_the_stream_restarts_from_the_beginning() {
     let server = Headwater::start();
     server.text_stream("/demo/s", &["abcd"]);
     server.text_stream("/demo/short", &["ab"]);
@@ -238,7 +238,7 @@ fn a_browser_whose_stream_was_made_anew_gets_the_new_one_from_its_start() {
 }
 
 #[test]
-fn what_somebody_has_stored_runs_no_scripts_where_it_is_opened_as_a_page() {
+fn stored_html_and_svg_are_served_with_a_csp_sandbox() {
     let server = Headwater::start();
     for (name, kind, policy) in [
         ("page", "text/html", Some("sandbox")),
@@ -257,7 +257,7 @@ fn what_somebody_has_stored_runs_no_scripts_where_it_is_opened_as_a_page() {
 }
 
 #[test]
-fn sse_head_says_that_nobody_may_keep_or_change_it() {
+fn sse_responses_have_no_cache_and_nosniff_and_no_etag() {
     let server = Headwater::start();
     server.json_stream("/demo/s", &["1"]);
     let sse = server.sse("/demo/s?offset=-1&live=sse");
@@ -268,7 +268,7 @@ fn sse_head_says_that_nobody_may_keep_or_change_it() {
 }
 
 #[test]
-fn a_drain_ends_long_polls_with_204_and_sse_in_good_order() {
+fn a_drain_ends_long_polls_with_204_and_sse_cleanly() {
     let mut server = Headwater::with(|config| {
         config.long_poll_timeout = Duration::from_secs(30);
         config.sse_max_duration = Duration::from_secs(30);

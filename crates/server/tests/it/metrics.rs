@@ -97,7 +97,7 @@ fn the_documentation_lists_every_metric_with_its_type_labels_and_meaning() {
 }
 
 #[test]
-fn the_documentation_lists_what_is_counted_by_bucket() {
+fn the_documentation_lists_the_per_bucket_metrics() {
     let server = Headwater::with(|config| config.metrics_buckets_max = 1);
     let text = scrape(&server);
     let of_buckets: Vec<&str> =
@@ -169,7 +169,7 @@ fn appends_are_counted_once_and_repetitions_apart() {
 }
 
 #[test]
-fn live_readers_and_connections_are_counted_while_they_are_there() {
+fn gauges_count_open_connections_and_live_readers() {
     let server = Headwater::with(|config| {
         config.long_poll_timeout = std::time::Duration::from_secs(30);
         config.sse_max_duration = std::time::Duration::from_secs(30);
@@ -279,7 +279,7 @@ fn a_scrape_needs_the_right_to_administer_the_server_where_credentials_are_asked
 }
 
 #[test]
-fn readiness_says_what_is_missing() {
+fn readyz_is_503_with_the_reason_when_the_disk_is_full() {
     let mut server = Headwater::start();
     let ready = server.send(get("/-/readyz")).expect(200).value();
     let expected = serde_json::json!({
@@ -296,7 +296,7 @@ fn readiness_says_what_is_missing() {
 }
 
 #[test]
-fn a_request_id_comes_back_to_whoever_sent_one_and_names_a_failure() {
+fn x_request_id_is_echoed_and_included_in_5xx_problems() {
     let server = Headwater::with(|config| config.limits.live_readers_max = Some(0));
     server.create("/demo/s", "text/plain", "");
     let live = || get("/demo/s?offset=-1&live=sse");

@@ -5,7 +5,7 @@ use std::time::Instant;
 use crate::support::{Headwater, LONG_POLL, get, head, offset, post, put};
 
 #[test]
-fn the_same_number_may_be_written_in_every_form() {
+fn all_spellings_of_an_offset_are_equivalent() {
     let server = Headwater::start();
     server.text_stream("/demo/s", &["abc", "def"]);
     let forms =
@@ -22,7 +22,7 @@ fn the_same_number_may_be_written_in_every_form() {
 }
 
 #[test]
-fn everything_else_is_400_matched_whole_and_never_trimmed() {
+fn malformed_offsets_are_400_in_every_read_mode() {
     let server = Headwater::start();
     server.text_stream("/demo/s", &["abc"]);
     for bad in [
@@ -76,7 +76,7 @@ fn every_offset_that_the_server_issues_has_twenty_digits() {
 }
 
 #[test]
-fn an_append_names_the_end_of_that_append() {
+fn concurrent_appends_return_their_own_end_offsets() {
     let server = Headwater::start();
     server.create("/demo/s", "text/plain", "");
     std::thread::scope(|scope| {
@@ -96,7 +96,7 @@ fn an_append_names_the_end_of_that_append() {
 }
 
 #[test]
-fn inside_a_message_is_no_offset_anywhere() {
+fn an_offset_inside_a_message_is_400_on_every_route() {
     let server = Headwater::start();
     server.json_stream("/demo/s", &["[12,34]", "{\"a\":1}"]);
     // Boundaries: 0, 3, 6, 14.
@@ -209,7 +209,7 @@ fn a_long_poll_beyond_the_tail_times_out_with_the_tail() {
 }
 
 #[test]
-fn when_the_tail_passes_an_offset_that_is_no_boundary_waiting_ends() {
+fn a_live_read_ends_when_its_future_offset_falls_inside_a_message() {
     let server = Headwater::with(|config| {
         config.long_poll_timeout = std::time::Duration::from_secs(10);
         config.sse_max_duration = std::time::Duration::from_secs(10);
@@ -229,7 +229,7 @@ fn when_the_tail_passes_an_offset_that_is_no_boundary_waiting_ends() {
 }
 
 #[test]
-fn sse_beyond_the_tail_says_so_once_and_goes_on_from_its_offset() {
+fn sse_beyond_the_tail_sends_one_control_event_and_resumes_at_its_offset() {
     let server = Headwater::with(|config| {
         config.sse_max_duration = std::time::Duration::from_secs(10);
     });
@@ -248,7 +248,7 @@ fn sse_beyond_the_tail_says_so_once_and_goes_on_from_its_offset() {
 }
 
 #[test]
-fn an_offset_beyond_the_tail_is_no_place_to_write() {
+fn publish_and_fork_beyond_the_tail_are_refused() {
     let server = Headwater::start();
     server.text_stream("/demo/s", &["abc"]);
     for (asked, _) in BEYOND {

@@ -123,7 +123,7 @@ fn a_message_larger_than_the_page_is_sent_whole() {
 }
 
 #[test]
-fn closed_shows_only_where_the_end_is_reached() {
+fn stream_closed_is_set_only_on_the_last_page() {
     let server = Headwater::start();
     server.create("/demo/s", "text/plain", "x".repeat(PAGE));
     let tail = server.append("/demo/s", "text/plain", "y".repeat(PAGE));
@@ -136,7 +136,7 @@ fn closed_shows_only_where_the_end_is_reached() {
 }
 
 #[test]
-fn an_etag_names_the_page_and_changes_with_it() {
+fn an_etag_changes_with_the_content_and_incarnation_of_its_page() {
     let server = Headwater::start();
     server.text_stream("/demo/s", &["a", "b"]);
     let tag = |query: &str| {
@@ -165,7 +165,7 @@ fn an_etag_names_the_page_and_changes_with_it() {
 }
 
 #[test]
-fn only_a_page_that_ends_before_the_tail_is_used_again_without_a_question() {
+fn only_a_page_before_the_tail_is_cacheable_without_revalidation() {
     let server = Headwater::with(|config| config.read_page_bytes = 2);
     server.text_stream("/demo/s", &["a", "b", "c"]);
     let cache =
@@ -182,7 +182,7 @@ fn only_a_page_that_ends_before_the_tail_is_used_again_without_a_question() {
 }
 
 #[test]
-fn what_begins_at_the_newest_message_is_about_a_moment() {
+fn reads_relative_to_the_tail_are_no_store() {
     let server = Headwater::start();
     server.json_stream("/demo/s", &["1", "2", "3"]);
     for query in ["tail_records=1", "tail_records=2&live=long-poll", "record=now", "offset=now"] {
@@ -203,7 +203,7 @@ fn what_begins_at_the_newest_message_is_about_a_moment() {
 }
 
 #[test]
-fn what_was_asked_for_with_credentials_is_for_no_shared_cache() {
+fn reads_with_authorization_are_private_or_no_store() {
     let server = Headwater::with(|config| config.read_page_bytes = 2);
     server.text_stream("/demo/s", &["a", "b", "c"]);
     for query in ["", "?offset=2", "?offset=3", "?offset=0&live=long-poll", "?offset=now"] {

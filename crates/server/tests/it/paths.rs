@@ -17,7 +17,7 @@ const ODD_NAMES: [(&str, &str); 9] = [
 ];
 
 #[test]
-fn odd_names_are_names_and_come_back_encoded() {
+fn unusual_names_are_accepted_and_percent_encoded_in_location() {
     let server = Headwater::start();
     for prefix in ["/ds/demo", "/demo", "/v1/stream/x"] {
         for (name, encoded) in ODD_NAMES {
@@ -253,7 +253,7 @@ fn a_known_parameter_twice_is_400_and_an_unknown_one_is_ignored() {
 }
 
 #[test]
-fn the_servers_own_addresses_answer() {
+fn operational_endpoints_serve_get_and_head_and_refuse_post() {
     let server = Headwater::start();
     let version = server.send(get("/")).expect(200).value();
     assert!(version["name"].is_string() && version["version"].is_string());

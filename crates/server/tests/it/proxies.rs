@@ -31,7 +31,7 @@ fn each_client_of_a_trusted_proxy_is_limited_for_itself() {
 }
 
 #[test]
-fn who_is_no_trusted_proxy_cannot_be_many() {
+fn x_forwarded_for_from_an_untrusted_peer_does_not_evade_the_rate_limit() {
     let server = Headwater::with(behind_a_proxy);
     let mut client = server.connect();
     let limited = (0..100).any(|n| {

@@ -3,7 +3,7 @@
 use crate::support::{Headwater, delete, eventually, get, head, post, put};
 
 #[test]
-fn a_bucket_has_as_many_streams_as_it_may_and_others_have_their_own() {
+fn the_bucket_stream_limit_is_409_and_applies_per_bucket() {
     let mut server = Headwater::with(|config| config.limits.quotas.bucket_streams_max = Some(2));
     server.send(put("/other")).expect(201);
     let full = |server: &Headwater| {
@@ -39,7 +39,7 @@ fn streams_that_only_forks_hold_count() {
 }
 
 #[test]
-fn the_server_has_as_many_streams_as_it_may_also_after_a_restart() {
+fn the_server_stream_limit_is_409_also_after_a_restart() {
     let mut server = Headwater::with(|config| config.limits.quotas.streams_max = Some(3));
     server.create("/demo/a", "text/plain", "x");
     server.create("/demo/b", "text/plain", "");
@@ -56,7 +56,7 @@ fn the_server_has_as_many_streams_as_it_may_also_after_a_restart() {
 }
 
 #[test]
-fn a_bucket_that_retains_its_bytes_takes_no_more_until_some_are_given_back() {
+fn a_bucket_over_its_byte_quota_is_507_until_bytes_are_freed() {
     let mut server = Headwater::with(|config| config.limits.quotas.bucket_bytes_max = Some(100));
     server.send(put("/other")).expect(201);
     server.create("/demo/s", "text/plain", "x".repeat(60));
@@ -101,7 +101,7 @@ fn a_fork_adds_its_own_bytes_only() {
 }
 
 #[test]
-fn a_snapshot_that_a_full_bucket_has_no_room_for_is_refused() {
+fn a_snapshot_over_the_bucket_byte_quota_is_507() {
     let server = Headwater::with(|config| config.limits.quotas.bucket_bytes_max = Some(1000));
     server.create("/demo/s", "text/plain", "x".repeat(400));
     let publish = |path: &str, len: usize| server.send(put(path).text("s".repeat(len)));

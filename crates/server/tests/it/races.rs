@@ -10,7 +10,7 @@ use crate::support::{Headwater, delete, eventually, get, head, offset, parts, po
 const MEBIBYTE: usize = 1024 * 1024;
 
 #[test]
-fn of_publishes_over_the_same_snapshot_exactly_one_wins() {
+fn exactly_one_concurrent_publish_with_the_same_match_succeeds() {
     let server = Headwater::start();
     let ends = server.text_stream("/demo/s", &["a", "b", "c", "d", "e", "f", "g", "h", "i"]);
     let digest = server.publish(&format!("/demo/s/snapshot/{}", ends[0]), "first");
@@ -35,7 +35,7 @@ fn of_publishes_over_the_same_snapshot_exactly_one_wins() {
 }
 
 #[test]
-fn on_ds_nobody_sees_a_snapshot_without_its_boundary() {
+fn on_ds_snapshot_and_retained_offset_change_atomically() {
     let server = Headwater::start();
     let ends = server.text_stream("/ds/demo/s", &["a"; 60]);
     let done = AtomicBool::new(false);
@@ -57,7 +57,7 @@ fn on_ds_nobody_sees_a_snapshot_without_its_boundary() {
 }
 
 #[test]
-fn readers_never_meet_a_snapshot_that_is_half_gone() {
+fn reads_are_consistent_while_snapshots_are_replaced() {
     let server = Headwater::start();
     let ends = server.text_stream("/ds/demo/s", &["a"; 100]);
     server.publish(&format!("/ds/demo/s/snapshot/{}", ends[0]), &ends[0]);
@@ -91,7 +91,7 @@ fn readers_never_meet_a_snapshot_that_is_half_gone() {
 }
 
 #[test]
-fn what_a_superseded_or_refused_snapshot_took_is_given_back() {
+fn files_of_superseded_and_refused_snapshots_are_deleted() {
     let server = Headwater::start();
     let ends = server.text_stream("/demo/s", &["a", "b", "c"]);
     for end in &ends {
@@ -112,7 +112,7 @@ fn what_a_superseded_or_refused_snapshot_took_is_given_back() {
 }
 
 #[test]
-fn an_append_and_a_delete_happen_one_after_the_other() {
+fn a_racing_append_and_delete_are_serialized() {
     let server = Headwater::start();
     for round in 0..20 {
         let path = format!("/demo/{round}");
@@ -127,7 +127,7 @@ fn an_append_and_a_delete_happen_one_after_the_other() {
 }
 
 #[test]
-fn of_creations_at_once_one_is_the_first_and_the_others_find_it() {
+fn concurrent_creates_give_one_201_and_otherwise_200() {
     let server = Headwater::start();
     for round in 0..10 {
         let path = format!("/demo/{round}");
@@ -145,7 +145,7 @@ fn of_creations_at_once_one_is_the_first_and_the_others_find_it() {
 
 /// Its worker has other clients to answer, whichever worker that is.
 #[test]
-fn a_long_json_body_that_is_read_holds_up_nobody_else() {
+fn parsing_a_large_json_body_does_not_block_other_requests() {
     let server = Headwater::start();
     server.create("/demo/s", "application/json", "");
     let body = format!("[[{}1]]", "1,".repeat(12 * MEBIBYTE));

@@ -35,7 +35,7 @@ fn until_limited(mut ask: impl FnMut() -> Answer) -> Answer {
 }
 
 #[test]
-fn an_address_without_a_key_is_limited_for_itself_and_told_when_to_come_back() {
+fn anonymous_clients_are_limited_per_address_with_429_and_retry_after() {
     let server = Headwater::with(|config| config.limits.rate = Some(rate(1, 5)));
     let refused = until_limited(|| server.send(get("/demo")));
     let refused = refused.problem(429, "RATE_LIMITED");
@@ -53,7 +53,7 @@ fn an_address_without_a_key_is_limited_for_itself_and_told_when_to_come_back() {
 }
 
 #[test]
-fn a_burst_is_let_through_whole() {
+fn a_full_burst_is_admitted_before_the_limit_applies() {
     let server = Headwater::with(|config| config.limits.rate = Some(rate(1, 50)));
     let mut connection = server.connect();
     for _ in 0..50 {
@@ -63,7 +63,7 @@ fn a_burst_is_let_through_whole() {
 }
 
 #[test]
-fn each_key_has_a_rate_of_its_own_and_guessing_counts_for_the_address() {
+fn rate_limits_are_per_key_and_invalid_keys_count_against_the_address() {
     let (server, root, token) = limited_with_keys();
     let with = |request: Request, key: &str| with_key(&server, request, key);
     with(get("/demo"), &token).expect(200);
@@ -77,7 +77,7 @@ fn each_key_has_a_rate_of_its_own_and_guessing_counts_for_the_address() {
 }
 
 #[test]
-fn a_key_that_asks_for_what_it_may_not_uses_up_nobody_elses_rate() {
+fn forbidden_requests_of_a_key_do_not_count_against_its_address() {
     let (server, _, token) = limited_with_keys();
     let with = |request: Request, key: &str| with_key(&server, request, key);
     until_limited(|| with(get("/-/keys"), &token));
@@ -85,7 +85,7 @@ fn a_key_that_asks_for_what_it_may_not_uses_up_nobody_elses_rate() {
 }
 
 #[test]
-fn writes_are_shed_before_reads_and_all_are_told_to_come_back() {
+fn writes_are_shed_with_503_before_reads() {
     let server = Headwater::with(|config| config.limits.requests_max = 4);
     server.create("/demo/s", "text/plain", "");
     let append = post("/demo/s").header("Content-Type", "text/plain").header("Content-Length", 4);
@@ -174,7 +174,7 @@ fn live_readers_of_a_stream_are_limited() {
 }
 
 #[test]
-fn without_settings_nobody_is_limited() {
+fn there_is_no_rate_limit_by_default() {
     let server = Headwater::start();
     server.send(put("/demo/s").text("x")).expect(201);
     let mut connection = server.connect();

@@ -51,7 +51,7 @@ fn a_reader_beyond_the_tail_keeps_waiting_until_the_stream_is_closed() {
 }
 
 #[test]
-fn an_unknown_id_starts_the_request_anew_and_a_discarded_one_is_refused() {
+fn an_unknown_last_event_id_restarts_the_read_and_a_trimmed_one_is_410() {
     let server = Headwater::start();
     server.create("/demo/s", JSON, "[0,1,2]");
     assert_eq!(open(&server, "offset=4", "99").pair().0, "[0,1,2]");

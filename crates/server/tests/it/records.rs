@@ -28,7 +28,7 @@ fn trim(server: &Headwater) {
 }
 
 #[test]
-fn head_tells_first_and_next_and_advertises_the_extension() {
+fn head_returns_first_and_next_record_and_advertises_the_extension() {
     let server = Headwater::start();
     stream(&server);
     let facts = [("stream-record-first", "0"), ("stream-record-next", "5")];
@@ -77,7 +77,7 @@ fn a_read_begins_at_a_record() {
 }
 
 #[test]
-fn the_continuation_leads_through_the_stream() {
+fn stream_record_next_pages_through_all_records() {
     let server = Headwater::start();
     stream(&server);
     let (mut record, mut seen) = (String::from("0"), Vec::new());
@@ -200,7 +200,7 @@ fn records_compose_with_sse_whose_controls_name_them() {
 }
 
 #[test]
-fn accept_chooses_the_form_by_quality() {
+fn accept_selects_the_format_by_quality_value() {
     let server = Headwater::start();
     stream(&server);
     let array = "[13,14]";
@@ -267,7 +267,7 @@ fn a_line_break_inside_a_message_is_a_space_in_the_line_forms() {
 }
 
 #[test]
-fn record_match_is_one_step_with_the_append() {
+fn record_match_is_atomic_with_the_append() {
     let server = Headwater::start();
     stream(&server);
     let append = |n: &str| server.send(post("/demo/s").header("Stream-Record-Match", n).json("1"));
@@ -289,7 +289,7 @@ fn record_match_is_one_step_with_the_append() {
 }
 
 #[test]
-fn record_match_comes_after_stream_seq_and_a_producers_repeat() {
+fn record_match_is_checked_after_stream_seq_and_producer_deduplication() {
     let server = Headwater::start();
     stream(&server);
     let send = |seq: u32, at: &str| {
@@ -373,7 +373,7 @@ fn a_deduplicated_retry_returns_the_original_range() {
 
 /// An answer of 204 names the continuation too.
 #[test]
-fn a_long_poll_in_vain_says_where_to_go_on() {
+fn a_long_poll_timeout_is_204_with_the_next_record() {
     let server = Headwater::start();
     server.json_stream("/demo/s", &["1", "2"]);
     for query in ["record=now", "record=2", "tail_records=0", "offset=now"] {

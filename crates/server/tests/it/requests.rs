@@ -4,7 +4,7 @@
 use crate::support::{Headwater, SURFACES, get, head, post, put, request};
 
 #[test]
-fn other_methods_are_405_and_say_what_is_allowed() {
+fn unsupported_methods_are_405_with_allow() {
     let server = Headwater::start();
     let cases = [
         ("", "PATCH", "GET, HEAD, PUT, POST, DELETE, OPTIONS"),
@@ -115,7 +115,7 @@ fn a_refused_head_has_neither_body_nor_the_content_type_of_one() {
 }
 
 #[test]
-fn a_missing_stream_comes_before_any_check_of_headers_except_on_put() {
+fn a_missing_stream_is_404_before_header_validation_except_on_put() {
     let server = Headwater::start();
     for (stream, below) in SURFACES {
         let stream = if below.is_empty() { format!("{stream}/s") } else { stream.to_owned() };
@@ -193,7 +193,7 @@ fn a_protocol_header_given_twice_is_400() {
 }
 
 #[test]
-fn an_encoded_body_is_415_wherever_a_body_is_taken() {
+fn content_encoding_is_415_on_every_route_with_a_body() {
     let server = Headwater::start();
     server.json_stream("/demo/s", &["1"]);
     for (method, path) in [
@@ -285,7 +285,7 @@ fn a_head_that_cannot_be_read_is_400_without_a_body_and_closes() {
 }
 
 #[test]
-fn an_answer_does_not_wait_for_what_was_sent_behind_its_request() {
+fn a_response_is_not_delayed_by_pipelined_bytes() {
     let server = Headwater::start();
     server.text_stream("/demo/s", &["a"]);
     // Garbage behind a good request must not cost the client its answer.

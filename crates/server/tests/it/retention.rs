@@ -14,7 +14,7 @@ fn retain(server: &Headwater, at: &str) -> Answer {
 }
 
 #[test]
-fn of_two_reasons_to_refuse_the_first_in_order_is_given() {
+fn retention_errors_follow_the_order_of_precedence() {
     let server = Headwater::start();
     // Syntax before existence, existence before everything else.
     retain(&server, "now").problem(400, "INVALID_OFFSET");
@@ -42,7 +42,7 @@ fn of_two_reasons_to_refuse_the_first_in_order_is_given() {
 }
 
 #[test]
-fn every_refusal_tells_where_the_boundary_is() {
+fn every_refusal_has_stream_retained_offset() {
     let server = Headwater::start();
     server.text_stream("/demo/s", &["ab", "cd", "ef"]);
     let refused = |at: &str, status: u16, code: &str, boundary: u64| {
@@ -71,7 +71,7 @@ fn every_refusal_tells_where_the_boundary_is() {
 }
 
 #[test]
-fn it_can_depend_on_the_state_of_the_stream() {
+fn retention_with_a_stale_if_match_is_412() {
     let server = Headwater::start();
     stream(&server, "/demo/s");
     let retain = |at: u8, tag: &str| {
@@ -110,7 +110,7 @@ fn retention_by_record_needs_a_json_stream() {
 }
 
 #[test]
-fn below_the_boundary_every_kind_of_read_is_410_with_the_way_out() {
+fn every_read_below_the_retained_offset_is_410_with_a_bootstrap_link() {
     let server = Headwater::start();
     for (prefix, below) in SURFACES {
         let path =
@@ -168,7 +168,7 @@ fn a_boundary_of_zero_trims_nothing() {
 }
 
 #[test]
-fn a_reader_at_the_boundary_or_behind_it_goes_on() {
+fn a_reader_at_the_new_retained_offset_continues() {
     let server = Headwater::start();
     stream(&server, "/demo/s");
     let mut sse = server.sse("/demo/s?offset=4&live=sse");
@@ -224,7 +224,7 @@ fn a_slow_sse_reader_never_sees_a_gap() {
 }
 
 #[test]
-fn head_and_listing_tell_the_boundary() {
+fn head_and_listing_return_the_retained_offset() {
     let server = Headwater::start();
     stream(&server, "/demo/s");
     let entry = || server.send(get("/demo/streams")).value()["streams"][0].clone();

@@ -11,7 +11,7 @@
 //! - 1.2 buckets MUST be created explicitly; a stream MUST NOT create one; 201, 400, 409:
 //!   `buckets_are_created_explicitly`
 //! - 1.3 metadata: `bucket_id`, `streams`; 200, 400, 404:
-//!   `a_bucket_tells_how_many_streams_it_has`
+//!   `bucket_metadata_has_the_stream_count`
 //! - 1.4 prefix, after (exclusive), limit; the body; sorted:
 //!   `a_listing_is_sorted_filtered_and_paged`
 //! - 1.4 400, 404:
@@ -26,7 +26,7 @@
 //! - 2.2 content type MUST be stored and returned; the default:
 //!   `the_content_type_of_a_snapshot_is_kept`
 //! - 2.2 204, 400, 404, 409, 410, 413:
-//!   `publishing_answers_as_listed`
+//!   `publish_returns_the_specified_status_codes`
 //! - 2.2 the offset MUST become the earliest retained; below, `-1` included, MUST be 410:
 //!   `publishing_advances_retention`
 //! - 2.2 it replaces the visible snapshot at once:
@@ -50,13 +50,13 @@
 //! - 3.2 404:
 //!   `bootstrap_of_a_missing_stream_is_404`
 //! - 3.3 clients MUST go on from `Stream-Next-Offset`:
-//!   `a_client_goes_on_where_bootstrap_ended`
+//!   `live_reads_continue_from_the_next_offset_of_bootstrap`
 //! - 3.4 reads MUST NOT return snapshot bytes:
 //!   `an_ordinary_read_never_returns_snapshot_bytes`
 //! - 3.4 where reads are 410, bootstrap MUST cover it:
-//!   `bootstrap_covers_what_reads_refuse`
+//!   `bootstrap_covers_the_range_for_which_reads_are_410`
 //! - 4 binary SSE is base64 and MUST say so:
-//!   `binary_sse_is_base64_and_says_so`
+//!   `binary_sse_is_base64_with_the_data_encoding_header`
 //! - 5 offsets in paths MUST be decoded:
 //!   `an_offset_in_a_path_is_percent_decoded`
 

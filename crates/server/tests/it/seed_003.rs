@@ -5,7 +5,7 @@
 //!   retention:
 //!   `publishing_replaces_the_snapshot_and_keeps_history`
 //! - retention advances only through `/retention`; after the 204, reads before it are 410:
-//!   `retention_is_a_step_of_its_own`
+//!   `history_is_trimmed_by_a_separate_retention_request`
 //! - the offset is the 20-character zero-padded decimal token:
 //!   `the_offset_is_the_token_of_twenty_digits`
 //! - on JSON streams `?record=` publishes at that record's boundary:
@@ -17,19 +17,19 @@
 //! - at most 128 MiB, larger bodies are 413:
 //!   `a_body_of_more_than_128_mib_is_413`
 //! - 204, 400, 404 (missing or expired), 409, 410:
-//!   `publishing_answers_as_listed`
+//!   `publish_returns_the_specified_status_codes`
 //! - the answer's headers; a repeat is idempotent; other content is 409:
 //!   `a_repeat_is_idempotent_and_other_content_conflicts`
 //! - the example:
-//!   `the_example_works_as_printed`
+//!   `a_json_snapshot_is_published_at_a_twenty_digit_offset`
 //! - the boundary must be monotonic, aligned, no newer than the visible snapshot:
 //!   `the_boundary_is_monotonic_aligned_and_covered`
 //! - `?record=` for retention:
 //!   `retention_takes_a_record_ordinal`
 //! - publish and verify before history is unreachable:
-//!   `a_snapshot_can_be_verified_before_history_goes`
+//!   `a_snapshot_can_be_verified_before_history_is_trimmed`
 //! - delete: 404, 409:
-//!   `only_the_visible_snapshot_exists_and_it_stays`
+//!   `deleting_a_snapshot_is_409_if_visible_and_otherwise_404`
 
 use crate::support::{Headwater, delete, get, head, offset, put};
 
@@ -47,7 +47,7 @@ fn publishing_replaces_the_snapshot_and_keeps_history() {
 }
 
 #[test]
-fn retention_is_a_step_of_its_own() {
+fn history_is_trimmed_by_a_separate_retention_request() {
     let server = Headwater::start();
     let ends = server.text_stream("/demo/s", &["a", "b", "c"]);
     server.publish(&format!("/demo/s/snapshot/{}", ends[1]), "ab");
@@ -126,7 +126,7 @@ fn a_body_of_more_than_128_mib_is_413() {
 }
 
 #[test]
-fn publishing_answers_as_listed() {
+fn publish_returns_the_specified_status_codes() {
     let server = Headwater::start();
     let ends = server.text_stream("/demo/s", &["abc", "d", "e"]);
     let publish = |at: &str| server.send(put(format!("/demo/s/snapshot/{at}")).text("x"));
@@ -166,7 +166,7 @@ fn a_repeat_is_idempotent_and_other_content_conflicts() {
 }
 
 #[test]
-fn the_example_works_as_printed() {
+fn a_json_snapshot_is_published_at_a_twenty_digit_offset() {
     let server = Headwater::start();
     server.text_stream("/demo/hello", &[&"x".repeat(42)]);
     let example = put("/demo/hello/snapshot/00000000000000000042")
@@ -204,7 +204,7 @@ fn retention_takes_a_record_ordinal() {
 }
 
 #[test]
-fn a_snapshot_can_be_verified_before_history_goes() {
+fn a_snapshot_can_be_verified_before_history_is_trimmed() {
     let server = Headwater::start();
     let ends = server.text_stream("/demo/s", &["a", "b"]);
     let path = format!("/demo/s/snapshot/{}", ends[1]);
@@ -218,7 +218,7 @@ fn a_snapshot_can_be_verified_before_history_goes() {
 }
 
 #[test]
-fn only_the_visible_snapshot_exists_and_it_stays() {
+fn deleting_a_snapshot_is_409_if_visible_and_otherwise_404() {
     let server = Headwater::start();
     let ends = server.text_stream("/demo/s", &["a", "b"]);
     let path = |at: &str| format!("/demo/s/snapshot/{at}");

@@ -13,7 +13,7 @@ fn published(server: &Headwater) -> (String, String) {
 }
 
 #[test]
-fn a_read_names_all_there_is_to_know() {
+fn get_and_head_of_a_snapshot_return_all_metadata_headers() {
     let server = Headwater::start();
     let (path, digest) = published(&server);
     let etag = format!("\"{digest}\"");
@@ -74,7 +74,7 @@ fn one_range_is_a_206() {
 }
 
 #[test]
-fn a_range_that_has_nothing_is_416_and_one_that_is_none_is_ignored() {
+fn an_invalid_range_is_416_and_other_units_or_multiple_ranges_are_ignored() {
     let server = Headwater::start();
     let (path, _) = published(&server);
     for bad in [
@@ -162,7 +162,7 @@ fn reads_and_head_of_the_stream_name_the_snapshot() {
 }
 
 #[test]
-fn a_read_that_has_begun_ends_whole_though_the_snapshot_is_replaced() {
+fn a_download_completes_when_the_snapshot_is_replaced_meanwhile() {
     let server = Headwater::start();
     server.text_stream("/demo/s", &["ab", "cd"]);
     let blob = "0123456789abcdef".repeat(512 * 1024);

@@ -33,7 +33,7 @@ fn stream(server: &Headwater, path: &str) -> String {
 }
 
 #[test]
-fn what_the_head_tells_is_refused_before_a_byte_of_the_body() {
+fn a_publish_with_invalid_headers_is_refused_before_its_body_is_read() {
     let server = Headwater::start();
     stream(&server, "/demo/s");
     server.send(put("/demo/gone").text("x")).expect(201);
@@ -76,7 +76,7 @@ fn a_refusal_reaches_a_client_that_is_still_sending() {
 }
 
 #[test]
-fn expect_100_continue_is_answered_where_the_body_is_wanted() {
+fn a_valid_publish_with_expect_gets_100_continue() {
     let server = Headwater::start();
     stream(&server, "/demo/s");
     let mut connection = server.connect();
@@ -89,7 +89,7 @@ fn expect_100_continue_is_answered_where_the_body_is_wanted() {
 }
 
 #[test]
-fn of_two_reasons_to_refuse_the_first_in_order_is_given() {
+fn publish_errors_follow_the_order_of_precedence() {
     let server = Headwater::with(|config| config.snapshot_bytes_max = 10);
     let digest = stream(&server, "/demo/s");
     let send = |path: &str, digest: &str, body: &str| {
@@ -123,7 +123,7 @@ fn of_two_reasons_to_refuse_the_first_in_order_is_given() {
 }
 
 #[test]
-fn refusals_about_the_visible_snapshot_name_it() {
+fn conflicts_return_offset_and_digest_of_the_visible_snapshot() {
     let server = Headwater::start();
     let digest = stream(&server, "/demo/s");
     let visible = [("stream-snapshot-offset", &*offset(4)), ("stream-snapshot-digest", &digest)];
@@ -211,7 +211,7 @@ fn a_repeat_advances_retention_on_ds_only() {
 }
 
 #[test]
-fn the_body_is_checked_again_when_it_is_complete() {
+fn publish_conditions_are_checked_again_after_the_upload() {
     let server = Headwater::start();
     server.text_stream("/demo/s", &["ab", "cd"]);
     for (meanwhile, code) in [(4, "SNAPSHOT_STALE"), (2, "SNAPSHOT_CONFLICT")] {
@@ -338,7 +338,7 @@ fn on_ds_readers_begin_with_a_snapshot_at_offset_0() {
 }
 
 #[test]
-fn who_waits_at_the_beginning_is_told_of_a_template() {
+fn a_long_poll_from_the_start_is_410_after_a_publish_at_offset_0() {
     let server = Headwater::with(|config| config.long_poll_timeout = Duration::from_secs(20));
     server.create("/ds/demo/s", "text/plain", "");
     let mut waiting = server.connect();
@@ -352,7 +352,7 @@ fn who_waits_at_the_beginning_is_told_of_a_template() {
 }
 
 #[test]
-fn on_ds_a_snapshot_is_replaced_where_it_is_and_caches_ask_again() {
+fn on_ds_a_publish_at_the_same_offset_replaces_the_snapshot_and_its_etag() {
     let server = Headwater::start();
     let ends = server.text_stream("/ds/demo/s", &["ab", "cd"]);
     let path = format!("/ds/demo/s/snapshot/{}", ends[1]);
@@ -375,7 +375,7 @@ fn on_ds_a_snapshot_is_replaced_where_it_is_and_caches_ask_again() {
 }
 
 #[test]
-fn a_snapshot_that_is_replaced_where_it_is_can_always_be_read() {
+fn a_snapshot_stays_readable_while_replaced_at_the_same_offset() {
     let server = Headwater::start();
     server.text_stream("/ds/demo/s", &["ab"]);
     let path = "/ds/demo/s/snapshot/2";
@@ -405,7 +405,7 @@ fn uploading(server: &Headwater, path: &str) -> Connection {
 }
 
 #[test]
-fn a_body_that_was_sent_for_one_stream_never_gets_into_another() {
+fn an_upload_in_flight_never_reaches_a_recreated_stream() {
     let server = Headwater::start();
     for (prefix, below) in SURFACES {
         let path = format!("{prefix}{}", if below.is_empty() { "/s" } else { "" });
@@ -425,7 +425,7 @@ fn a_body_that_was_sent_for_one_stream_never_gets_into_another() {
 }
 
 #[test]
-fn a_publish_can_depend_on_there_being_no_snapshot_and_on_the_end_of_the_stream() {
+fn publish_honours_if_none_match_and_stream_expected_offset() {
     for surface in BOTH {
         let server = Headwater::start();
         server.text_stream("/demo/s", &["a", "b"]);
@@ -476,7 +476,7 @@ fn a_publish_can_depend_on_the_visible_snapshot_by_its_etag() {
 }
 
 #[test]
-fn the_digest_to_match_may_come_in_quotes() {
+fn stream_snapshot_match_accepts_a_quoted_digest() {
     let server = Headwater::start();
     server.text_stream("/demo/s", &["a", "b", "c"]);
     let digest = server.publish("/demo/s/snapshot/1", "first");
@@ -492,7 +492,7 @@ fn the_digest_to_match_may_come_in_quotes() {
 }
 
 #[test]
-fn who_lost_against_a_newer_snapshot_is_told_of_it() {
+fn an_upload_overtaken_by_a_newer_snapshot_is_410_with_that_snapshot() {
     let server = Headwater::start();
     server.text_stream("/ds/demo/s", &["ab", "cd"]);
     let mut slow = uploading(&server, "/ds/demo/s/snapshot/2");
@@ -505,7 +505,7 @@ fn who_lost_against_a_newer_snapshot_is_told_of_it() {
 }
 
 #[test]
-fn a_client_that_leaves_at_the_end_of_its_body_leaves_none_behind() {
+fn a_disconnect_after_the_upload_leaves_no_orphan_file() {
     const BYTES: usize = 300_000;
     let server = Headwater::start();
     let bodies = server.config().data_dir.join("blob");

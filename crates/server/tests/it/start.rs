@@ -13,7 +13,7 @@ fn refused(config: Config) -> RunError {
 }
 
 #[test]
-fn an_idle_connection_does_not_hold_up_the_end() {
+fn idle_connections_do_not_delay_shutdown() {
     let drain_timeout = Duration::from_millis(1_500);
     let mut server = Headwater::with(|config| config.drain_timeout = drain_timeout);
     let mut idle: Vec<_> = (0..3).map(|_| server.connect()).collect();
@@ -26,7 +26,7 @@ fn an_idle_connection_does_not_hold_up_the_end() {
 }
 
 #[test]
-fn a_data_directory_in_use_is_told() {
+fn a_data_directory_in_use_fails_with_exit_code_2() {
     let server = Headwater::start();
     let error = refused(server.config());
     assert!(matches!(error, RunError::Open(_)), "{error}");
@@ -35,7 +35,7 @@ fn a_data_directory_in_use_is_told() {
 }
 
 #[test]
-fn where_data_must_exist_none_are_made() {
+fn must_exist_refuses_an_empty_or_missing_data_directory() {
     let server = Headwater::start();
     let mut config = Config { must_exist: true, ..server.config() };
     // A mount point without its disk: an empty directory, or none.
@@ -58,7 +58,7 @@ fn where_data_must_exist_none_are_made() {
 }
 
 #[test]
-fn an_address_in_use_is_told() {
+fn an_address_in_use_fails_with_exit_code_1() {
     let (server, spare) = (Headwater::start(), Headwater::start());
     let mut config = spare.config();
     drop(spare);
@@ -70,7 +70,7 @@ fn an_address_in_use_is_told() {
 }
 
 #[test]
-fn a_first_bucket_that_cannot_be_one_is_told_before_anything_is_touched() {
+fn an_invalid_initial_bucket_fails_before_the_data_directory_is_created() {
     let spare = Headwater::start();
     let mut config = spare.config();
     drop(spare);

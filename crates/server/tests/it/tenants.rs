@@ -36,7 +36,7 @@ fn link(token: &str) -> String {
 }
 
 #[test]
-fn a_buckets_next_owner_has_nothing_to_fear_from_the_last_one() {
+fn old_credentials_have_no_access_to_a_recreated_bucket() {
     let mut server = server("", false);
     let fill = |server: &Headwater| {
         server.send(bearer(put("/demo/s").text("secret"), ROOT)).expect(201);
@@ -74,7 +74,7 @@ fn a_buckets_next_owner_has_nothing_to_fear_from_the_last_one() {
 }
 
 #[test]
-fn a_credential_may_never_do_less_than_none() {
+fn a_credential_keeps_the_anonymous_and_link_permissions() {
     let server = server("demo/open*:read", false);
     for path in ["/demo/open", "/demo/s"] {
         server.send(bearer(put(path).text("x"), ROOT)).expect(201);
@@ -92,7 +92,7 @@ fn a_credential_may_never_do_less_than_none() {
 }
 
 #[test]
-fn who_comes_with_another_scheme_is_told_which_one_is_wanted() {
+fn basic_auth_is_401_and_names_the_bearer_scheme() {
     let server = server("", false);
     let answer = server.send(get("/demo").header("Authorization", "Basic dXNlcjpwYXNz"));
     let answer = answer.problem(401, "INVALID_CREDENTIAL");
@@ -100,7 +100,7 @@ fn who_comes_with_another_scheme_is_told_which_one_is_wanted() {
 }
 
 #[test]
-fn a_links_stream_is_no_secret_to_who_has_the_link() {
+fn with_conceal_a_link_gets_403_for_its_stream_and_404_for_others() {
     let server = server("", true);
     server.send(bearer(put("/demo/s").text("x"), ROOT)).expect(201);
     let link = link(&key(&server, &["demo:read"]).0);
@@ -109,7 +109,7 @@ fn a_links_stream_is_no_secret_to_who_has_the_link() {
 }
 
 #[test]
-fn a_former_owner_does_not_learn_that_the_name_is_used_again() {
+fn with_conceal_an_old_link_does_not_reveal_a_recreated_bucket() {
     let server = server("", true);
     let make = || server.send(bearer(put("/demo/s").text("x"), ROOT)).expect(201);
     make();
@@ -125,7 +125,7 @@ fn a_former_owner_does_not_learn_that_the_name_is_used_again() {
 }
 
 #[test]
-fn a_create_whose_body_still_comes_makes_nothing_in_the_next_bucket() {
+fn a_create_in_flight_does_not_reach_a_recreated_bucket() {
     let server = server("", false);
     server.send(bearer(put("/demo"), ROOT));
     let (token, _) = key(&server, &["demo:read,create"]);
@@ -142,7 +142,7 @@ fn a_create_whose_body_still_comes_makes_nothing_in_the_next_bucket() {
 }
 
 #[test]
-fn a_root_key_may_look_like_one_of_ours() {
+fn a_root_key_shaped_like_an_api_key_is_accepted() {
     let root = "hw_0000000000000001_xxxxxxxxxxxxxxxxxxxxxxxx";
     let rules = Rules { root: Some(RootKey(hash(root))), ..Rules::default() };
     let server = Headwater::with(|config| config.auth = Some(rules));
@@ -150,7 +150,7 @@ fn a_root_key_may_look_like_one_of_ours() {
 }
 
 #[test]
-fn what_is_under_way_ends_when_its_key_is_revoked() {
+fn revoking_a_key_ends_its_uploads_and_downloads() {
     let server = server("", false);
     let content = vec![b'x'; 24 << 20];
     server.send(bearer(put("/demo/s").text("x"), ROOT)).expect(201);
@@ -188,7 +188,7 @@ fn what_is_under_way_ends_when_its_key_is_revoked() {
 }
 
 #[test]
-fn keys_that_are_over_make_room() {
+fn expired_keys_do_not_count_against_the_key_limit() {
     let server = server("", false);
     let short = json!({ "scopes": ["demo:read"], "expires_in_seconds": 1 }).to_string();
     let mut wire = server.connect();
@@ -200,7 +200,7 @@ fn keys_that_are_over_make_room() {
 }
 
 #[test]
-fn who_runs_the_server_gets_in_when_everybody_else_waits() {
+fn the_root_key_is_admitted_when_max_requests_is_reached() {
     let rules = Rules { root: Some(RootKey(hash(ROOT))), ..Rules::default() };
     let server = Headwater::with(|config| {
         config.auth = Some(rules);

@@ -50,7 +50,7 @@ fn over_sse(server: &Headwater, path: &str, message: impl AsRef<[u8]>) -> String
 }
 
 #[test]
-fn what_a_parser_could_lose_survives() {
+fn sse_preserves_whitespace_and_text_that_resembles_sse_fields() {
     let server = Headwater::start();
     for (index, text) in [
         " leading",
@@ -118,7 +118,7 @@ fn a_crlf_that_two_appends_share_arrives_as_one_lf() {
 }
 
 #[test]
-fn a_character_belongs_to_the_message_in_which_it_ends() {
+fn a_split_character_is_sent_with_the_message_that_completes_it() {
     let server = patient();
     server.create("/demo/s", "text/plain", "ok");
     let mut live = server.sse("/demo/s?offset=-1&live=sse");
@@ -156,7 +156,7 @@ fn a_character_belongs_to_the_message_in_which_it_ends() {
 }
 
 #[test]
-fn a_character_split_over_four_appends_comes_with_the_last() {
+fn a_character_split_over_four_appends_is_sent_with_the_last() {
     let server = patient();
     server.create("/demo/s", "text/plain", "");
     let mut live = server.sse("/demo/s?offset=-1&live=sse");
@@ -173,7 +173,7 @@ fn a_character_split_over_four_appends_comes_with_the_last() {
 }
 
 #[test]
-fn text_of_which_no_message_ends_between_characters_arrives_at_once() {
+fn live_text_split_inside_characters_is_sent_without_delay() {
     let server = patient();
     server.create("/demo/s", "text/plain", "");
     let mut live = server.sse("/demo/s?offset=-1&live=sse");
@@ -190,7 +190,7 @@ fn text_of_which_no_message_ends_between_characters_arrives_at_once() {
 }
 
 #[test]
-fn text_of_which_no_message_ends_between_characters_is_caught_up_with_in_small_events() {
+fn catch_up_on_text_split_inside_characters_uses_page_sized_events() {
     let server = patient();
     server.create("/demo/s", "text/plain", "");
     let text = format!("a{}", "é".repeat(1_500_000));
@@ -263,7 +263,7 @@ fn bytes_that_can_never_be_utf_8_are_one_replacement_for_each_broken_piece() {
 }
 
 #[test]
-fn a_broken_start_followed_by_other_text_is_not_held_for_ever() {
+fn an_incomplete_character_followed_by_other_text_is_replaced() {
     let server = Headwater::start();
     server.create("/demo/s", "text/plain", b"a\xe2");
     let mut live = server.sse("/demo/s?offset=-1&live=sse");
@@ -286,7 +286,7 @@ fn characters_are_whole_across_pages_of_a_long_catch_up() {
 }
 
 #[test]
-fn data_and_control_leave_in_one_piece_and_offsets_rise() {
+fn data_and_control_events_share_a_chunk_and_offsets_increase() {
     let server = Headwater::with(|config| config.read_page_bytes = 1000);
     server.create("/demo/s", "text/plain", "");
     for _ in 0..50 {
@@ -391,7 +391,7 @@ fn each_message_of_a_binary_stream_is_an_event_whose_offset_is_its_end() {
 }
 
 #[test]
-fn many_small_binary_messages_come_in_few_pieces() {
+fn many_small_binary_messages_are_sent_in_few_chunks() {
     let server = patient();
     server.create("/demo/s", "application/octet-stream", "");
     let all: Vec<u8> = (0..=255).cycle().take(4000).collect();

@@ -20,7 +20,7 @@ fn stuck(mut wire: Wire, target: &str) -> Wire {
 }
 
 #[test]
-fn readers_that_take_nothing_hold_little_and_all_others_go_on() {
+fn stalled_readers_use_bounded_memory_and_do_not_block_others() {
     const STREAMS: usize = 48;
     let message = vec![0xA5; 4 << 20];
     let server = Process::start(&format!("answers={} sse=600000", 16 * MIB), "");
@@ -57,7 +57,7 @@ fn readers_that_take_nothing_hold_little_and_all_others_go_on() {
 }
 
 #[test]
-fn a_new_read_is_told_which_limit_slow_clients_have_reached() {
+fn a_read_refused_for_response_memory_names_the_limit() {
     let server = Headwater::with(|config| {
         config.answer_bytes_in_flight_max = MIB;
         // They are not cut while this test runs.

@@ -61,7 +61,7 @@ fn blobs(server: &Headwater, left: usize) {
 }
 
 #[test]
-fn a_client_that_leaves_while_its_append_is_decided_gets_all_of_it_or_nothing() {
+fn an_append_is_atomic_when_its_client_disconnects() {
     let server = Headwater::start();
     server.create("/demo/x");
     let body = "0123456789".repeat(2000);
@@ -78,7 +78,7 @@ fn a_client_that_leaves_while_its_append_is_decided_gets_all_of_it_or_nothing() 
 }
 
 #[test]
-fn a_snapshot_that_is_refused_when_its_client_has_left_leaves_no_orphan() {
+fn a_snapshot_refused_after_a_disconnect_leaves_no_orphan_file() {
     let server = Headwater::start();
     server.create("/demo/x");
     let text = "Content-Type: text/plain\r\n";
@@ -151,7 +151,7 @@ fn an_early_refusal_reaches_a_client_that_is_still_sending() {
 }
 
 #[test]
-fn reading_on_after_a_refusal_is_bounded() {
+fn discarding_a_refused_body_is_bounded_in_bytes_and_time() {
     let server = Headwater::with(|config| {
         config.append_bytes_max = 1000;
         config.snapshot_bytes_max = 16 * 1024 * 1024;
@@ -204,7 +204,7 @@ fn a_body_that_makes_no_progress_is_408_and_nothing_is_applied() {
 }
 
 #[test]
-fn bodies_beyond_the_memory_for_all_of_them_are_503_and_others_go_on() {
+fn bodies_over_the_memory_limit_are_503_while_small_ones_succeed() {
     let server = Headwater::with(|config| {
         config.body_bytes_in_flight_max = 256 * 1024;
         config.body_timeout = Duration::from_mins(1);
@@ -238,7 +238,7 @@ fn bodies_beyond_the_memory_for_all_of_them_are_503_and_others_go_on() {
 }
 
 #[test]
-fn what_a_body_promises_takes_no_memory_from_others() {
+fn a_declared_content_length_reserves_no_memory() {
     const IDLE: usize = 200;
     // In proportion what there is by default, where sixteen thousand may be connected.
     let server = Headwater::with(|config| {

@@ -40,7 +40,7 @@ fn a_drain_with_a_thousand_live_readers_ends_each_with_a_control_event() {
 }
 
 #[test]
-fn a_drain_waits_for_what_is_in_flight_and_takes_nothing_new() {
+fn a_drain_finishes_requests_in_flight_and_refuses_new_connections() {
     let mut server = Process::start("drain=4000", "");
     server.ask("PUT", "/demo/x", TEXT, b"text").expect(201);
     let mut poll = server.connect();
@@ -75,7 +75,7 @@ fn a_drain_waits_for_what_is_in_flight_and_takes_nothing_new() {
 }
 
 #[test]
-fn a_drain_does_not_wait_for_those_who_never_end() {
+fn a_drain_ends_at_its_timeout_despite_stalled_clients() {
     let mut server = Process::start("drain=1000 body=600000 slow=600000", "");
     server.ask("PUT", "/demo/x", TEXT, b"text").expect(201);
     server.ask("PUT", "/demo/x/snapshot/4", TEXT, &vec![b'b'; 64 << 20]).expect(204);
@@ -105,7 +105,7 @@ fn a_second_signal_ends_the_process_at_once() {
 }
 
 #[test]
-fn a_server_that_stops_says_so_before_it_takes_nothing_more() {
+fn readyz_fails_during_the_shutdown_delay_while_requests_are_served() {
     let mut server = Process::start("delay=1500 drain=4000", "");
     server.ask("PUT", "/demo/x", TEXT, b"text").expect(201);
     let mut idle = server.connect();
@@ -135,7 +135,7 @@ fn a_server_that_stops_says_so_before_it_takes_nothing_more() {
 
 /// A request may cross the end of the server; none that was there before is lost.
 #[test]
-fn what_was_sent_before_the_drain_is_answered() {
+fn requests_sent_before_the_drain_are_answered() {
     let mut server = Process::start("drain=4000", "");
     server.ask("PUT", "/demo/x", TEXT, b"").expect(201);
     let mut wires: Vec<Wire> = (0..50).map(|_| server.connect()).collect();
@@ -159,7 +159,7 @@ fn what_was_sent_before_the_drain_is_answered() {
 
 /// As systemd does for a unit with a socket: it goes on to listen while no server runs.
 #[test]
-fn sockets_that_were_passed_on_refuse_nobody_while_the_server_restarts() {
+fn inherited_sockets_refuse_no_connection_during_a_restart() {
     let listeners = ["127.0.0.1:0", "[::1]:0"].map(|any| TcpListener::bind(any).unwrap());
     let addresses = listeners.each_ref().map(|listener| listener.local_addr().unwrap());
     let mut server = Process::on(listeners.each_ref(), "drain=4000");

@@ -21,7 +21,7 @@ const UNREAD: [(&str, &str, u16); 7] = [
 ];
 
 #[test]
-fn an_answer_says_so_when_its_connection_does_not_go_on() {
+fn an_early_response_to_a_large_body_has_connection_close() {
     let server = Headwater::start();
     server.create("/demo/x");
     for (method, path, status) in UNREAD {
@@ -42,7 +42,7 @@ fn an_answer_says_so_when_its_connection_does_not_go_on() {
 }
 
 #[test]
-fn an_answer_says_so_when_nobody_knows_where_the_body_ends() {
+fn an_early_response_to_malformed_chunks_has_connection_close() {
     let server = Headwater::start();
     server.create("/demo/x");
     for (method, path, status) in UNREAD {
@@ -58,7 +58,7 @@ fn an_answer_says_so_when_nobody_knows_where_the_body_ends() {
 }
 
 #[test]
-fn a_connection_goes_on_behind_a_short_body_that_nobody_wanted() {
+fn the_connection_is_reused_after_a_short_unread_body() {
     let server = Headwater::start();
     server.create("/demo/x");
     let mut wire = server.connect();
@@ -74,7 +74,7 @@ fn a_connection_goes_on_behind_a_short_body_that_nobody_wanted() {
 }
 
 #[test]
-fn a_refusal_of_forty_megabytes_reaches_who_sends_all_of_them_first() {
+fn a_413_reaches_a_client_that_first_sends_all_40_mib() {
     let server = Headwater::start();
     server.create("/demo/x");
     let mut wire = server.connect();
@@ -88,7 +88,7 @@ fn a_refusal_of_forty_megabytes_reaches_who_sends_all_of_them_first() {
 }
 
 #[test]
-fn events_end_with_the_connection_for_who_wants_nothing_more_on_it() {
+fn sse_is_not_chunked_when_the_client_asks_to_close() {
     let server = Headwater::start();
     server.ask("PUT", "/demo/x", TEXT, b"old").expect(201);
     let head = "/demo/x?offset=-1&live=sse HTTP/1.";
@@ -114,7 +114,7 @@ fn events_end_with_the_connection_for_who_wants_nothing_more_on_it() {
 }
 
 #[test]
-fn a_reader_of_events_that_has_left_is_let_go_whatever_it_speaks() {
+fn a_disconnected_sse_reader_is_closed_on_http_1_0_and_1_1() {
     let server = Process::start("sse=600000", "");
     server.ask("PUT", "/demo/x", TEXT, b"").expect(201);
     let before = server.settled_descriptors();

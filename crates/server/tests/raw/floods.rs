@@ -120,7 +120,7 @@ fn a_head_that_never_ends_ends_the_connection() {
 }
 
 #[test]
-fn frames_without_anything_in_them_end_the_connection_or_cost_no_memory() {
+fn an_empty_data_frame_flood_uses_bounded_memory() {
     flood(|number| {
         if number == 0 {
             frame(kind::HEADERS, END_HEADERS, 1, &get("/demo/x?offset=now&live=long-poll"))
@@ -131,19 +131,19 @@ fn frames_without_anything_in_them_end_the_connection_or_cost_no_memory() {
 }
 
 #[test]
-fn settings_that_are_never_done_cost_no_memory() {
+fn a_settings_flood_uses_bounded_memory() {
     flood(|number| {
         frame(kind::SETTINGS, 0, 0, &[[0, 4].as_slice(), &number.to_be_bytes()].concat())
     });
 }
 
 #[test]
-fn pings_that_nobody_waits_for_cost_no_memory() {
+fn a_ping_flood_uses_bounded_memory() {
     flood(|number| frame(kind::PING, 0, 0, &u64::from(number).to_be_bytes()));
 }
 
 #[test]
-fn windows_that_are_widened_without_end_end_the_connection() {
+fn a_window_update_flood_closes_the_connection() {
     let ended = flood(|_| frame(kind::WINDOW_UPDATE, 0, 0, &0x7fff_ffff_u32.to_be_bytes()));
     assert_ne!(ended, Ended::Not);
 }

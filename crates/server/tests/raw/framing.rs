@@ -6,7 +6,7 @@ use crate::corpus::{Case, Want, cases};
 use crate::support::{Headwater, request};
 
 #[test]
-fn no_bytes_are_ever_read_as_two_requests() {
+fn ambiguous_framing_never_smuggles_a_request() {
     let server = Headwater::with(|config| config.body_timeout = Duration::from_secs(2));
     let cases = cases();
     assert!(cases.len() >= 120, "only {} cases", cases.len());

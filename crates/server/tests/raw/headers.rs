@@ -104,7 +104,7 @@ fn location_comes_from_the_host_of_the_request_and_nothing_else() {
 }
 
 #[test]
-fn a_poisoned_host_comes_back_nowhere_but_in_the_location_of_a_creation() {
+fn the_host_header_is_reflected_only_in_the_location_of_a_create() {
     let server = Headwater::start();
     let text = "Content-Type: application/json\r\n";
     server.ask("PUT", "/demo/x", text, b"[1]").expect(201);

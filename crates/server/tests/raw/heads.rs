@@ -52,7 +52,7 @@ fn a_refused_host_is_a_problem_and_ends_the_connection() {
 }
 
 #[test]
-fn other_forms_of_targets_name_nothing() {
+fn asterisk_and_authority_targets_are_refused_except_for_options() {
     let server = Headwater::start();
     for (line, status) in [
         ("OPTIONS *", 204),
@@ -70,7 +70,7 @@ fn other_forms_of_targets_name_nothing() {
 }
 
 #[test]
-fn a_method_that_a_resource_does_not_take_is_405_with_those_that_it_takes() {
+fn an_unsupported_method_is_405_with_allow_and_keeps_the_connection() {
     let server = Headwater::start();
     server.create("/demo/x");
     let mut wire = server.connect();
@@ -161,7 +161,7 @@ fn expecting(path: &str, len: usize, expect: &str) -> String {
 }
 
 #[test]
-fn a_client_is_told_to_continue_only_when_its_body_is_wanted() {
+fn expect_gets_100_continue_only_if_the_request_is_acceptable() {
     let server = Headwater::with(|config| config.append_bytes_max = 1000);
     server.create("/demo/x");
     for expect in ["100-continue", "100-CONTINUE"] {

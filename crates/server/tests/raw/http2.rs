@@ -19,7 +19,7 @@ async fn fill(client: &mut Client, path: &str, body: &[u8]) {
 }
 
 #[test]
-fn a_plain_port_speaks_http_2_to_whoever_begins_with_its_preface() {
+fn a_plain_port_serves_http_2_with_prior_knowledge() {
     let server = Headwater::start();
     run(async {
         let mut client = Client::open(server.address()).await;
@@ -39,7 +39,7 @@ fn a_plain_port_speaks_http_2_to_whoever_begins_with_its_preface() {
 }
 
 #[test]
-fn a_preface_may_come_byte_by_byte() {
+fn a_preface_sent_byte_by_byte_is_accepted() {
     let server = Headwater::start();
     let mut wire = Wire::open(server.address());
     for byte in PREFACE.iter().chain(&frame(kind::SETTINGS, 0, 0, &[])) {
@@ -52,7 +52,7 @@ fn a_preface_may_come_byte_by_byte() {
 }
 
 #[test]
-fn what_begins_like_http_2_and_is_not_carries_no_request() {
+fn an_invalid_preface_executes_no_request() {
     let server = Headwater::start();
     for begin in ["PRI * HTTP/2.0\r\n\r\nSM", "PRI * HTTP/1.1\r\nHost: test\r\n\r\n", "PRI\r\n"] {
         let mut wire = server.connect();
@@ -67,13 +67,13 @@ fn what_begins_like_http_2_and_is_not_carries_no_request() {
 }
 
 #[test]
-fn a_method_that_only_begins_like_http_2_is_an_unknown_one() {
+fn a_method_that_starts_like_the_preface_is_405() {
     let server = Headwater::start();
     assert_eq!(server.ask("PRINT", "/demo/x", "", b"").status, 405);
 }
 
 #[test]
-fn a_client_that_leaves_within_the_first_bytes_is_let_go() {
+fn a_disconnect_within_the_preface_closes_the_connection() {
     let server = Headwater::start();
     for begin in ["", "P", "PR", "PRI"] {
         let mut wire = server.connect();
@@ -86,7 +86,7 @@ fn a_client_that_leaves_within_the_first_bytes_is_let_go() {
 }
 
 #[test]
-fn requests_of_http_1_may_come_byte_by_byte_though_they_begin_with_the_same_letter() {
+fn an_http_1_put_sent_byte_by_byte_is_not_mistaken_for_a_preface() {
     let server = Headwater::start();
     let mut wire = server.connect();
     for byte in b"PUT /demo/x HTTP/1.1\r\nHost: test\r\nContent-Type: text/plain\r\n\r\n" {
@@ -131,7 +131,7 @@ fn fifty_live_readers_on_one_connection_see_every_append_and_end_with_the_drain(
 }
 
 #[test]
-fn a_drain_waits_for_an_append_in_flight_and_says_goaway() {
+fn a_drain_sends_goaway_and_waits_for_an_append_in_flight() {
     let mut server = Process::start("drain=4000", "");
     server.ask("PUT", "/demo/x", "Content-Type: text/plain\r\n", b"text").expect(201);
     let mut frames = Frames::open(server.address(), &[]);
@@ -157,7 +157,7 @@ fn a_drain_waits_for_an_append_in_flight_and_says_goaway() {
 }
 
 #[test]
-fn a_stream_ends_where_a_connection_would_and_no_answer_says_close() {
+fn http_2_responses_have_no_connection_header_and_keep_the_connection() {
     let server = Headwater::with(|config| config.append_bytes_max = 10);
     run(async {
         let mut client = Client::open(server.address()).await;
@@ -172,7 +172,7 @@ fn a_stream_ends_where_a_connection_would_and_no_answer_says_close() {
 }
 
 #[test]
-fn what_a_request_is_about_is_said_once() {
+fn conflicting_or_malformed_pseudo_headers_are_refused() {
     let server = Headwater::start();
     server.create("/demo/x");
     let line = [(":method", "GET"), (":scheme", "http"), (":path", "/demo/x")];
@@ -249,7 +249,7 @@ fn status(block: &[u8]) -> u16 {
 }
 
 #[test]
-fn a_head_that_is_too_large_is_refused_and_the_connection_goes_on() {
+fn oversized_headers_are_431_and_keep_the_connection() {
     let server = Headwater::with(|config| config.header_bytes_max = 16 * 1024);
     run(async {
         let mut client = Client::open(server.address()).await;
@@ -261,7 +261,7 @@ fn a_head_that_is_too_large_is_refused_and_the_connection_goes_on() {
 }
 
 #[test]
-fn more_streams_than_there_may_be_wait_and_more_than_all_may_have_are_refused() {
+fn streams_wait_at_the_connection_limit_and_are_503_at_the_server_limit() {
     let server = Headwater::with(|config| {
         config.http2_connection_streams_max = 4;
         config.http2_streams_max = 5;
@@ -290,7 +290,7 @@ fn more_streams_than_there_may_be_wait_and_more_than_all_may_have_are_refused() 
 }
 
 #[test]
-fn a_reader_that_takes_nothing_is_cut_and_its_neighbours_are_not() {
+fn a_stalled_stream_is_reset_and_others_on_the_connection_continue() {
     let server = Headwater::with(|config| {
         config.slow_reader_timeout = Duration::from_millis(600);
         config.sse_max_duration = Duration::from_mins(10);
@@ -319,7 +319,7 @@ fn a_reader_that_takes_nothing_is_cut_and_its_neighbours_are_not() {
 }
 
 #[test]
-fn answers_that_are_complete_for_us_and_never_taken_end_their_connection() {
+fn buffered_responses_that_are_never_read_close_the_connection() {
     let server = Process::start("slow=500", "");
     server.ask("PUT", "/demo/x", "Content-Type: text/plain\r\n", &[b'x'; 9000]).expect(201);
     // Streams with room for one byte.
@@ -337,7 +337,7 @@ fn answers_that_are_complete_for_us_and_never_taken_end_their_connection() {
 }
 
 #[test]
-fn an_answer_that_has_become_too_old_is_cut_though_bytes_are_taken() {
+fn a_response_over_its_maximum_age_is_reset_despite_progress() {
     let server = Process::start("slow=30000 response=1500 sse=1000", "");
     server.ask("PUT", "/demo/x", "Content-Type: text/plain\r\n", b"text").expect(201);
     let snapshot = vec![b'b'; 32 << 20];
@@ -361,7 +361,7 @@ fn an_answer_that_has_become_too_old_is_cut_though_bytes_are_taken() {
 }
 
 #[test]
-fn an_append_that_was_sent_whole_is_done_though_its_stream_is_reset() {
+fn a_complete_append_is_applied_despite_rst_stream() {
     let server = Headwater::start();
     server.create("/demo/x");
     let mut frames = Frames::open(server.address(), &[]);
@@ -381,7 +381,7 @@ fn an_append_that_was_sent_whole_is_done_though_its_stream_is_reset() {
 }
 
 #[test]
-fn a_connection_without_streams_is_told_to_leave_and_one_without_a_preface_is_closed() {
+fn an_idle_connection_gets_goaway_and_an_incomplete_preface_is_closed() {
     let server = Headwater::with(|config| {
         config.header_timeout = Duration::from_millis(400);
         config.idle_timeout = Duration::from_millis(400);
@@ -398,7 +398,7 @@ fn a_connection_without_streams_is_told_to_leave_and_one_without_a_preface_is_cl
 }
 
 #[test]
-fn settings_beyond_what_the_protocol_knows_are_cut_to_it() {
+fn settings_beyond_the_protocol_limits_are_clamped() {
     let server = Headwater::with(|config| {
         config.http2_window_bytes = u32::MAX;
         config.http2_send_bytes_max = usize::MAX;
@@ -411,7 +411,7 @@ fn settings_beyond_what_the_protocol_knows_are_cut_to_it() {
 }
 
 #[test]
-fn a_body_that_stops_half_way_is_given_up_and_its_stream_alone() {
+fn a_stalled_body_times_out_only_its_own_stream() {
     let server = Headwater::with(|config| config.body_timeout = Duration::from_millis(300));
     server.create("/demo/x");
     let mut frames = Frames::open(server.address(), &[]);
@@ -431,7 +431,7 @@ fn a_body_that_stops_half_way_is_given_up_and_its_stream_alone() {
 }
 
 #[test]
-fn five_thousand_streams_one_after_another_leave_nothing_behind() {
+fn memory_stays_bounded_over_thousands_of_streams() {
     let server = Process::start("", "");
     server.ask("PUT", "/demo/x", "Content-Type: text/plain\r\n", b"text").expect(201);
     run(async {
@@ -456,7 +456,7 @@ fn five_thousand_streams_one_after_another_leave_nothing_behind() {
 }
 
 #[test]
-fn a_client_that_speaks_http_1_first_cannot_go_on_in_http_2() {
+fn a_preface_after_an_http_1_request_does_not_switch_protocols() {
     let server = Headwater::start();
     let mut wire = server.connect();
     wire.ask("GET", "/demo", "", b"").expect(200);

@@ -65,7 +65,7 @@ fn carry(mut from: TcpStream, mut to: TcpStream) {
 }
 
 #[test]
-fn uploads_over_http_2_take_few_round_trips_more() {
+fn http_2_uploads_need_few_more_round_trips_than_http_1() {
     let server = Headwater::start();
     let far = distant(server.address());
     let body = vec![b'x'; 12 << 20];
@@ -95,7 +95,7 @@ fn uploads_over_http_2_take_few_round_trips_more() {
 }
 
 #[test]
-fn a_body_that_nobody_wants_leaves_room_for_the_others() {
+fn unread_bodies_do_not_exhaust_the_connection_window() {
     let server = Headwater::start();
     server.create("/demo/x");
     run(async {
@@ -117,7 +117,7 @@ fn a_body_that_nobody_wants_leaves_room_for_the_others() {
 }
 
 #[test]
-fn a_client_that_sends_is_there_though_its_answer_to_a_ping_is_behind_all_that() {
+fn an_active_upload_is_not_closed_for_a_late_ping_ack() {
     let server = Headwater::with(|config| config.http2_ping_interval = Duration::from_secs(1));
     server.create("/demo/x");
     let mut wire = Wire::open(server.address());
@@ -143,7 +143,7 @@ async fn interim(answer: &mut ResponseFuture) -> Option<StatusCode> {
 }
 
 #[test]
-fn who_waits_to_be_told_is_told_to_go_on_or_why_not() {
+fn expect_gets_100_continue_or_the_final_error_status() {
     let server = Headwater::start();
     server.create("/demo/x");
     run(async {
@@ -167,7 +167,7 @@ fn who_waits_to_be_told_is_told_to_go_on_or_why_not() {
 }
 
 #[test]
-fn an_early_refusal_reaches_who_still_sends_and_the_connection_goes_on() {
+fn an_early_refusal_reaches_a_sending_client_and_keeps_the_connection() {
     let server = Headwater::with(|config| config.append_bytes_max = 1 << 20);
     server.create("/demo/x");
     run(async {
@@ -202,7 +202,7 @@ fn an_early_refusal_reaches_who_still_sends_and_the_connection_goes_on() {
 }
 
 #[test]
-fn a_connection_has_room_for_appends_beside_hundreds_of_readers() {
+fn one_connection_serves_appends_beside_400_live_readers() {
     let server = Headwater::start();
     server.create("/demo/x");
     run(async {
@@ -219,7 +219,7 @@ fn a_connection_has_room_for_appends_beside_hundreds_of_readers() {
 }
 
 #[test]
-fn who_is_told_that_the_connection_ends_has_nothing_in_flight() {
+fn a_drain_sends_goaway_only_after_requests_in_flight_are_answered() {
     let mut server = Process::start("drain=4000", "");
     server.ask("PUT", "/demo/x", "Content-Type: text/plain\r\n", b"").expect(201);
     let mut frames = Frames::open(server.address(), &[]);

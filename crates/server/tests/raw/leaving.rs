@@ -7,7 +7,7 @@ use crate::support::{Headwater, request};
 const TEXT: &str = "Content-Type: text/plain\r\n";
 
 #[test]
-fn a_client_that_has_nothing_more_to_send_gets_its_answer() {
+fn a_half_closed_client_gets_its_response() {
     let server = Headwater::start();
     for (method, body, status) in [("PUT", "a", 201), ("POST", "b", 204), ("GET", "", 200)] {
         let mut wire = server.connect();
@@ -20,7 +20,7 @@ fn a_client_that_has_nothing_more_to_send_gets_its_answer() {
 }
 
 #[test]
-fn also_one_that_has_to_be_read_from_files() {
+fn a_half_closed_client_gets_responses_read_from_files() {
     let server = Headwater::start();
     server.ask("PUT", "/demo/x", TEXT, b"text").expect(201);
     let snapshot = vec![b's'; 3 << 20];
@@ -36,7 +36,7 @@ fn also_one_that_has_to_be_read_from_files() {
 }
 
 #[test]
-fn also_one_that_asks_for_what_comes_next_if_it_is_there() {
+fn a_half_closed_live_reader_gets_the_available_data() {
     let server = Headwater::with(|config| config.long_poll_timeout = Duration::from_mins(5));
     server.ask("PUT", "/demo/x", TEXT, b"text").expect(201);
     for (query, status) in [("offset=-1&live=long-poll", 200), ("offset=now&live=long-poll", 204)] {

@@ -41,7 +41,7 @@ fn long_pages_and_other_answers_follow_each_other_on_one_connection() {
 }
 
 #[test]
-fn requests_that_were_sent_ahead_of_a_long_answer_are_answered_behind_it() {
+fn requests_pipelined_after_a_long_page_are_answered_in_order() {
     let server = Headwater::start();
     let all = fill(&server, "/demo/x");
     let mut wire = server.connect();
@@ -60,7 +60,7 @@ fn requests_that_were_sent_ahead_of_a_long_answer_are_answered_behind_it() {
 }
 
 #[test]
-fn long_arrays_are_whole() {
+fn long_json_pages_are_complete_arrays() {
     let server = Headwater::start();
     server.ask("PUT", "/demo/j", JSON, b"").expect(201);
     let mut expected = Vec::new();
@@ -77,7 +77,7 @@ fn long_arrays_are_whole() {
 }
 
 #[test]
-fn a_connection_that_is_to_end_does_so_behind_a_long_page() {
+fn connection_close_and_http_1_0_close_after_a_long_page() {
     let server = Headwater::start();
     let all = fill(&server, "/demo/x");
     let mut wire = server.connect();

@@ -8,7 +8,7 @@ use crate::support::{Headwater, Wire, eventually, request};
 const TEXT: &str = "Content-Type: text/plain\r\n";
 
 #[test]
-fn a_server_with_few_descriptors_survives_a_crowd() {
+fn a_server_with_64_descriptors_serves_200_connections_in_turn() {
     let server = Process::start("", "ulimit -n 64");
     server.ask("PUT", "/demo/x", TEXT, b"text").expect(201);
     let mut crowd: Vec<Wire> = (0..200).map(|_| server.connect()).collect();
@@ -35,7 +35,7 @@ fn a_server_with_few_descriptors_survives_a_crowd() {
 }
 
 #[test]
-fn descriptors_do_not_leak_over_rounds_of_rude_clients() {
+fn descriptors_do_not_leak_after_abrupt_disconnects() {
     let server = Process::start("slow=300", "");
     server.ask("PUT", "/demo/x", TEXT, &vec![b'x'; 1 << 20]).expect(201);
     server.ask("PUT", "/demo/x/snapshot/0", TEXT, &vec![b'b'; 8 << 20]).expect(204);
@@ -83,7 +83,7 @@ fn connections_beyond_the_limit_wait_and_are_served_in_the_end() {
 }
 
 #[test]
-fn snapshots_in_flight_leave_storage_its_descriptors() {
+fn snapshot_downloads_do_not_exhaust_the_descriptors_of_storage() {
     let server = Process::start("slow=60000 log=1048576", "ulimit -n 64");
     server.ask("PUT", "/demo/x", TEXT, b"x").expect(201);
     server.ask("PUT", "/demo/x/snapshot/0", TEXT, &vec![b'b'; 20 << 20]).expect(204);

@@ -101,7 +101,7 @@ const SURFACES: [(&str, bool); 3] =
     [("/demo/", true), ("/ds/other/", true), ("/v1/stream/", false)];
 
 #[test]
-fn a_segment_names_what_the_table_says_and_nothing_outside_the_data_directory() {
+fn path_segments_parse_as_tabulated_and_never_become_file_names() {
     let server = Headwater::start();
     server.ask("PUT", "/other", "", b"").expect(201);
     let parent = server.config.data_dir.parent().unwrap().to_owned();
@@ -163,7 +163,7 @@ fn create(wire: &mut Wire, target: &str, want: u16) {
 }
 
 #[test]
-fn a_path_that_climbs_is_not_resolved_before_it_is_read() {
+fn dot_segments_are_not_normalized() {
     let server = Headwater::start();
     server.create("/demo/x");
     for target in [
@@ -210,7 +210,7 @@ fn a_snapshot_and_a_fork_reach_no_file_by_name_either() {
 }
 
 #[test]
-fn bytes_that_no_target_may_hold_are_refused() {
+fn illegal_bytes_in_the_request_target_are_400() {
     let server = Headwater::start();
     for raw in [&b"/demo/\xff"[..], b"/demo/\xc3\xa9", b"/demo/\x01", b"/demo/\x7f", b"/demo/\\"] {
         let mut bytes = request("PUT", "@", "", b"");

@@ -39,7 +39,7 @@ fn ten_requests_in_one_write_are_answered_in_order() {
 
 /// What comes while an answer waits is taken out of the way, to see whether the client is there.
 #[test]
-fn requests_behind_one_that_waits_are_kept_for_later_and_do_not_hide_its_clients_end() {
+fn requests_pipelined_after_a_long_poll_wait_and_a_disconnect_is_detected() {
     let server = Headwater::start();
     server.create("/demo/x");
     let waiting = |count: &str| {
@@ -86,7 +86,7 @@ fn a_body_that_looks_like_a_request_is_a_body() {
 }
 
 #[test]
-fn behind_a_message_that_cannot_be_read_nothing_is() {
+fn requests_after_a_malformed_request_are_not_executed() {
     let server = Headwater::start();
     server.create("/demo/x");
     let mut bytes = request("POST", "/demo/x", TEXT, b"one");
@@ -103,7 +103,7 @@ fn behind_a_message_that_cannot_be_read_nothing_is() {
 }
 
 #[test]
-fn a_connection_outlives_refusals() {
+fn the_connection_stays_open_after_4xx_responses() {
     let server = Headwater::start();
     server.create("/demo/x");
     let mut wire = server.connect();
@@ -122,7 +122,7 @@ fn a_connection_outlives_refusals() {
 }
 
 #[test]
-fn answers_without_bodies_have_none_and_keep_the_framing() {
+fn bodiless_responses_keep_the_framing() {
     let server = Headwater::start();
     server.ask("PUT", "/demo/x", TEXT, b"content").expect(201);
     server.ask("PUT", "/demo/x/snapshot/7", TEXT, b"blob").expect(204);
@@ -160,7 +160,7 @@ fn answers_without_bodies_have_none_and_keep_the_framing() {
 }
 
 #[test]
-fn a_request_behind_a_live_answer_does_not_hold_its_events_back() {
+fn a_pipelined_request_does_not_delay_sse_events() {
     let server = Headwater::start();
     server.ask("PUT", "/demo/x", TEXT, b"first").expect(201);
     let mut wire = server.connect();

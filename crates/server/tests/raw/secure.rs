@@ -166,7 +166,7 @@ fn der(file: &Path) -> Vec<u8> {
 }
 
 #[test]
-fn a_client_speaks_what_it_has_chosen_in_either_version_of_tls() {
+fn alpn_selects_the_protocol_on_tls_1_2_and_1_3() {
     let authority = Authority::new();
     let server = Headwater::with(|config| config.tls = Some(authority.sign("server")));
     for version in [&TLS12, &TLS13] {
@@ -202,7 +202,7 @@ async fn http_2(address: SocketAddr, client: Arc<ClientConfig>) -> Client {
 }
 
 #[test]
-fn a_new_certificate_is_shown_to_new_connections_and_a_bad_one_to_nobody() {
+fn a_new_certificate_is_reloaded_and_an_invalid_one_is_ignored() {
     let authority = Authority::new();
     let server = Headwater::with(|config| config.tls = Some(authority.sign("server")));
     let file = authority.folder.join("server.pem");
@@ -233,7 +233,7 @@ fn a_new_certificate_is_shown_to_new_connections_and_a_bad_one_to_nobody() {
 }
 
 #[test]
-fn a_signal_makes_the_files_be_read_at_once() {
+fn sighup_reloads_the_certificate() {
     let authority = Authority::new();
     let tls = authority.sign("server");
     let settings = format!("cert={} key={}", tls.certificate.display(), tls.key.display());
@@ -269,7 +269,7 @@ fn a_client_without_a_certificate_of_the_authority_is_refused() {
 }
 
 #[test]
-fn files_that_are_of_no_use_are_named_and_the_server_does_not_start() {
+fn unusable_certificate_files_fail_the_start_and_are_named() {
     let authority = Authority::new();
     let good = authority.sign("server");
     let none = authority.folder.join("none.pem");
@@ -303,7 +303,7 @@ fn files_that_are_of_no_use_are_named_and_the_server_does_not_start() {
 }
 
 #[test]
-fn a_client_that_does_not_speak_tls_is_told_so() {
+fn plain_http_on_a_tls_port_is_400_and_mentions_https() {
     let authority = Authority::new();
     let server = Headwater::with(|config| config.tls = Some(authority.sign("server")));
     let answer = server.ask("GET", "/demo", "", b"").expect(400);
@@ -317,7 +317,7 @@ fn a_client_that_does_not_speak_tls_is_told_so() {
 }
 
 #[test]
-fn a_handshake_that_does_not_end_frees_its_place() {
+fn a_stalled_handshake_times_out_and_frees_its_connection_slot() {
     let authority = Authority::new();
     let server = Headwater::with(|config| {
         config.tls = Some(authority.sign("server"));
@@ -404,7 +404,7 @@ fn a_client_that_never_reads_is_cut_over_tls_too() {
 }
 
 #[test]
-fn a_client_that_leaves_is_not_waited_for_over_tls_either() {
+fn a_disconnected_long_poll_is_released_over_tls() {
     let authority = Authority::new();
     let server = Headwater::with(|config| {
         config.tls = Some(authority.sign("server"));
@@ -429,7 +429,7 @@ fn a_client_that_leaves_is_not_waited_for_over_tls_either() {
 }
 
 #[test]
-fn who_watches_over_the_server_needs_no_certificate() {
+fn health_probes_work_over_plain_http_on_a_mutual_tls_port() {
     let authority = Authority::new();
     let tls = Tls { client_ca: Some(authority.ca()), ..authority.sign("watched") };
     let server = Headwater::with(|config| config.tls = Some(tls));
@@ -453,7 +453,7 @@ fn who_watches_over_the_server_needs_no_certificate() {
 }
 
 #[test]
-fn a_certificate_of_a_client_is_looked_at_in_each_connection() {
+fn client_certificates_disable_session_resumption() {
     let authority = Authority::new();
     for asks in [false, true] {
         let client_ca = asks.then(|| authority.ca());
@@ -475,7 +475,7 @@ fn a_certificate_of_a_client_is_looked_at_in_each_connection() {
 }
 
 #[test]
-fn a_revoked_certificate_lets_nobody_in_and_the_list_may_change() {
+fn a_revoked_client_certificate_is_refused_and_the_crl_is_reloaded() {
     let authority = Authority::new();
     let client_crl = Some(authority.revoke(&["gone"]));
     let tls = Tls { client_ca: Some(authority.ca()), client_crl, ..authority.sign("server") };

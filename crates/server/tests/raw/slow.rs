@@ -37,7 +37,7 @@ fn a_client_that_never_reads_is_cut_and_its_descriptor_freed() {
 }
 
 #[test]
-fn an_answer_that_has_become_too_old_is_cut_though_bytes_are_taken() {
+fn a_response_over_its_maximum_age_is_cut_despite_progress() {
     let server = Process::start("slow=30000 response=1500 sse=1000", "");
     server.ask("PUT", "/demo/x", TEXT, b"text").expect(201);
     server.ask("PUT", "/demo/x/snapshot/4", TEXT, &vec![b'b'; 32 << 20]).expect(204);
@@ -87,7 +87,7 @@ fn memory_does_not_grow_with_a_live_reader_that_never_reads() {
 }
 
 #[test]
-fn memory_does_not_grow_with_answers_behind_which_more_was_sent() {
+fn memory_does_not_grow_with_unread_responses_to_pipelined_requests() {
     let server = Process::start("slow=60000", "");
     server.ask("PUT", "/demo/x", TEXT, b"x").expect(201);
     server.ask("PUT", "/demo/x/snapshot/0", TEXT, &vec![b'b'; 100 << 20]).expect(204);

@@ -239,7 +239,7 @@ fn released(name: &str) -> PathBuf {
 }
 
 #[test]
-fn all_that_was_released_is_still_there() {
+fn every_released_interface_item_still_exists() {
     if let Ok(name) = std::env::var("RELEASED") {
         write(&name);
     }
@@ -485,7 +485,7 @@ fn output(command: &mut Command, verb: &str, all: &mut Offers) {
 
 /// Each setting has a value that means the same in a file, in the environment, and as a flag.
 #[test]
-fn each_released_setting_is_taken_from_everywhere() {
+fn each_released_setting_is_accepted_from_every_layer() {
     let variables = variables_of_settings();
     for entry in fs::read_dir(released("")).expect("a folder") {
         let path = entry.expect("an entry").path();

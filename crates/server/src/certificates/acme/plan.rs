@@ -107,7 +107,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pauses_hold_over_a_restart_and_a_request_of_the_authority_over_everything() {
+    fn backoff_survives_a_restart_and_retry_after_cannot_be_skipped() {
         let folder = std::env::temp_dir().join(format!("headwater-plan-{}", std::process::id()));
         fs::create_dir_all(&folder).unwrap();
         let certificate = folder.join("a.test.pem");

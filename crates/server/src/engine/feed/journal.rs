@@ -98,7 +98,7 @@ mod tests {
     }
 
     #[test]
-    fn a_journal_answers_only_while_it_has_every_change() {
+    fn a_journal_poll_succeeds_only_if_no_change_was_dropped() {
         let (mut journals, demo) = (Journals::default(), BucketId::parse("demo").unwrap());
         let mut poll = |added, since, position| {
             journals.add(&changes(&demo, added));

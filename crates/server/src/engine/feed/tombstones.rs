@@ -46,7 +46,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_position_before_a_forgotten_tombstone_has_no_answer() {
+    fn a_position_before_an_evicted_tombstone_returns_none() {
         let mut tombstones = Tombstones::after_image(Lsn(10));
         let count = |all: &Tombstones, since| all.since(Lsn(since)).map(Iterator::count);
         assert_eq!([9, 10].map(|since| count(&tombstones, since)), [None, Some(0)]);

@@ -102,7 +102,7 @@ fn timers(engine: &Engine) -> usize {
 }
 
 #[test]
-fn a_listing_waits_for_the_end_of_what_it_leaves_out() {
+fn a_listing_waits_until_the_deletions_it_reflects_are_durable() {
     let (engine, _) = engine();
     create(&engine, "a", None);
     engine.commit().unwrap();
@@ -133,7 +133,7 @@ fn a_listing_waits_for_the_end_of_what_it_leaves_out() {
 }
 
 #[test]
-fn a_stream_has_one_timer_however_many_readers_come_and_go() {
+fn a_stream_has_one_timer_for_any_number_of_readers() {
     let (engine, _) = engine();
     let id = create(&engine, "a", ttl(3600));
     create(&engine, "b", None);
@@ -148,7 +148,7 @@ fn a_stream_has_one_timer_however_many_readers_come_and_go() {
 }
 
 #[test]
-fn expired_streams_count_no_more_before_any_of_them_is_ended() {
+fn expired_streams_are_uncounted_before_they_are_removed() {
     const STREAMS: usize = 5_000;
     let (engine, hands) = engine();
     for number in 0..STREAMS {
@@ -172,7 +172,7 @@ fn expired_streams_count_no_more_before_any_of_them_is_ended() {
 }
 
 #[test]
-fn what_a_clock_that_is_set_back_makes_alive_again_counts_again() {
+fn an_expired_stream_counts_again_after_the_clock_is_set_back() {
     let (engine, hands) = engine();
     // An hour after the start.
     let at = ExpiresAt::parse("2027-01-15T09:00:00Z").unwrap();

@@ -29,7 +29,7 @@ fn poll<F: Future + Unpin>(future: &mut F, waker: &Waker) -> Poll<F::Output> {
 }
 
 #[test]
-fn a_rise_wakes_a_thread_once_and_the_thread_wakes_only_those_who_are_due() {
+fn an_advance_wakes_each_thread_once_and_then_only_due_waiters() {
     let watermark = DurableWatermark::new(Lsn(0));
     let mut dispatcher = watermark.register_thread().unwrap();
     let (woken, pump_waker) = counter();
@@ -56,7 +56,7 @@ fn a_rise_wakes_a_thread_once_and_the_thread_wakes_only_those_who_are_due() {
 }
 
 #[test]
-fn a_rise_that_concerns_nobody_rings_nowhere() {
+fn an_advance_below_all_waiters_wakes_no_thread() {
     let watermark = DurableWatermark::new(Lsn(0));
     let mut dispatcher = watermark.register_thread().unwrap();
     let (woken, waker) = counter();
@@ -68,7 +68,7 @@ fn a_rise_that_concerns_nobody_rings_nowhere() {
 }
 
 #[test]
-fn a_ticket_that_is_polled_again_and_again_waits_once() {
+fn a_waiter_polled_repeatedly_is_queued_once() {
     let watermark = DurableWatermark::new(Lsn(0));
     let (woken, waker) = counter();
     let mut waiter = CommitWaiter::new(&watermark, Lsn(1));
@@ -81,7 +81,7 @@ fn a_ticket_that_is_polled_again_and_again_waits_once() {
 }
 
 #[test]
-fn whoever_gives_up_waiting_leaves_nothing_behind_after_the_next_rise() {
+fn a_dropped_waiter_is_removed_by_the_next_advance() {
     let watermark = DurableWatermark::new(Lsn(0));
     for lsn in 1..=100 {
         let mut waiter = CommitWaiter::new(&watermark, Lsn(lsn));
@@ -104,7 +104,7 @@ fn a_task_that_moved_to_another_waker_is_woken_by_that_one() {
 }
 
 #[test]
-fn a_log_that_stops_fails_those_who_wait_and_no_others() {
+fn stopping_the_log_fails_only_waiters_above_the_watermark() {
     let watermark = DurableWatermark::new(Lsn(1));
     let (woken, waker) = counter();
     let mut late = CommitWaiter::new(&watermark, Lsn(2));
@@ -120,7 +120,7 @@ fn a_log_that_stops_fails_those_who_wait_and_no_others() {
 }
 
 #[test]
-fn a_task_of_a_thread_without_a_bell_is_woken_by_the_rise_itself() {
+fn a_waiter_on_an_unregistered_thread_is_woken_directly_by_advance() {
     let watermark = DurableWatermark::new(Lsn(0));
     let dispatcher = watermark.register_thread().unwrap();
     let (woken, waker) = counter();
@@ -140,7 +140,7 @@ fn a_task_of_a_thread_without_a_bell_is_woken_by_the_rise_itself() {
 }
 
 #[test]
-fn a_thread_has_one_bell_and_there_are_only_so_many() {
+fn each_thread_has_one_wake_queue_up_to_the_maximum() {
     let watermark = DurableWatermark::new(Lsn(0));
     assert_eq!(watermark.register_thread().unwrap().no, watermark.register_thread().unwrap().no);
     thread::scope(|scope| {

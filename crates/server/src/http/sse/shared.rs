@@ -93,7 +93,7 @@ mod tests {
     }
 
     #[test]
-    fn readers_at_the_same_place_get_the_same_memory_and_no_others_do() {
+    fn only_readers_with_the_same_event_key_share_a_buffer() {
         let events = Events::default();
         let sent = event(100);
         events.keep(key(1), sent.clone());

@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn what_no_handler_reads_waits_with_the_socket() {
+    async fn an_unread_request_body_applies_backpressure_to_the_socket() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let client = tokio::spawn(upload(listener.local_addr().unwrap()));
         let signals = Arc::<ConnectionSignals>::default();

@@ -147,7 +147,7 @@ fn refused(server: &Headwater, token: &str, why: &str) {
 }
 
 #[test]
-fn a_token_of_each_kind_opens_what_its_scope_says() {
+fn a_token_of_each_algorithm_grants_exactly_its_scopes() {
     let (server, signers) = with_keys();
     for (id, signer) in &signers {
         let token = signer.token(id, "demo:read,publish /x/*:append");
@@ -163,7 +163,7 @@ fn a_token_of_each_kind_opens_what_its_scope_says() {
 }
 
 #[test]
-fn a_token_that_is_not_right_opens_nothing() {
+fn an_invalid_token_is_401() {
     let (server, signers) = with_keys();
     let [(_, rsa), (_, p256), (_, ed)] = &signers;
     let good = claims("demo:read");
@@ -234,7 +234,7 @@ fn a_token_that_is_not_right_opens_nothing() {
 }
 
 #[test]
-fn a_token_without_a_key_name_needs_a_key_that_is_the_only_one_of_its_kind() {
+fn a_token_without_kid_needs_exactly_one_key_of_its_algorithm() {
     let (one, other, ed) = (Signer::p256(), Signer::p256(), Signer::ed());
     let keys = [one.jwk("1"), other.jwk("2"), ed.jwk("3")];
     let server = server(Source::File(file(&set(&keys))));
@@ -245,7 +245,7 @@ fn a_token_without_a_key_name_needs_a_key_that_is_the_only_one_of_its_kind() {
 }
 
 #[test]
-fn keys_that_are_for_something_else_are_not_used() {
+fn jwks_keys_with_another_use_algorithm_or_type_are_ignored() {
     let signer = Signer::p256();
     let mut for_secrets = signer.jwk("1");
     for_secrets["use"] = "enc".into();
@@ -260,7 +260,7 @@ fn keys_that_are_for_something_else_are_not_used() {
 }
 
 #[test]
-fn an_issuer_can_be_asked_for() {
+fn a_configured_issuer_must_match_iss() {
     let signer = Signer::ed();
     let jwt = JwtRules {
         keys: Source::File(file(&set(&[signer.jwk("1")]))),
@@ -293,7 +293,7 @@ fn a_live_reader_ends_with_its_token() {
 }
 
 #[test]
-fn keys_in_a_file_are_rotated_by_writing_it_anew() {
+fn rewriting_the_jwks_file_rotates_the_keys() {
     let (old, new) = (Signer::ed(), Signer::ed());
     let path = file(&set(&[old.jwk("1")]));
     let server = server(Source::File(path.clone()));
@@ -312,7 +312,7 @@ fn keys_in_a_file_are_rotated_by_writing_it_anew() {
 }
 
 #[test]
-fn keys_behind_an_address_may_come_late() {
+fn a_failing_jwks_url_is_retried_and_refetches_are_limited() {
     let signer = Signer::ed();
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!("http://{}/keys", listener.local_addr().unwrap());
@@ -357,7 +357,7 @@ fn keys_behind_an_address_may_come_late() {
 }
 
 #[test]
-fn who_waits_for_new_keys_does_not_wait_for_others_who_do() {
+fn requests_waiting_for_a_jwks_fetch_do_not_queue_serially() {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!("http://{}/keys", listener.local_addr().unwrap());
     let signer = Signer::ed();
@@ -388,7 +388,7 @@ fn who_waits_for_new_keys_does_not_wait_for_others_who_do() {
 }
 
 #[test]
-fn tokens_of_ordinary_identity_providers_are_taken() {
+fn claim_formats_of_common_identity_providers_are_accepted() {
     let (server, [_, _, (id, signer)]) = with_keys();
     let header = json!({ "alg": "EdDSA", "kid": id, "typ": "at+jwt" });
     let seconds = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs_f64();
@@ -418,7 +418,7 @@ fn tokens_of_ordinary_identity_providers_are_taken() {
 }
 
 #[test]
-fn a_root_key_may_look_like_a_token() {
+fn a_root_key_shaped_like_a_jwt_is_accepted() {
     let root = "a.root.key-that-only-tests-have-0123456789";
     let jwt = JwtRules {
         keys: Source::File(file(&set(&[Signer::ed().jwk("1")]))),
@@ -453,7 +453,7 @@ fn a_live_reader_ends_with_the_key_that_its_token_was_signed_with() {
 }
 
 #[test]
-fn a_server_does_not_start_without_the_keys_that_it_was_told_of() {
+fn a_missing_jwks_file_fails_the_start() {
     let keys = Source::File("/nowhere/keys.json".into());
     let jwt = JwtRules { keys, audience: AUDIENCE.to_owned(), issuer: None };
     let server = Headwater::start();
@@ -466,7 +466,7 @@ fn a_server_does_not_start_without_the_keys_that_it_was_told_of() {
 }
 
 #[test]
-fn whoever_a_token_is_for_is_counted_whatever_token_it_is() {
+fn the_rate_limit_is_per_subject_across_tokens() {
     let signer = Signer::ed();
     let jwt = JwtRules {
         keys: Source::File(file(&set(&[signer.jwk("1")]))),

@@ -92,7 +92,7 @@ fn live_followers_end_with_their_bucket() {
 }
 
 #[test]
-fn live_followers_end_in_good_order_when_the_server_stops() {
+fn live_followers_end_cleanly_when_the_server_stops() {
     let mut server = Headwater::with(|config| {
         no_timeouts(config);
         config.drain_timeout = Duration::from_secs(10);

@@ -58,7 +58,7 @@ fn a_deleted_stream_has_only_id_and_status_also_while_a_fork_holds_it() {
 }
 
 #[test]
-fn what_the_server_expires_and_trims_by_itself_is_reported() {
+fn expiry_and_trimming_by_rules_are_reported() {
     let clock = Jumping::new();
     let server = Headwater::at(clock.clone());
     for (path, header, value) in [
@@ -76,7 +76,7 @@ fn what_the_server_expires_and_trims_by_itself_is_reported() {
 }
 
 #[test]
-fn a_stream_that_was_reported_as_gone_does_not_return_with_the_clock() {
+fn a_stream_reported_as_expired_stays_gone_when_the_clock_is_set_back() {
     let clock = Jumping::new();
     let server = Headwater::at(clock.clone());
     let mut follower = Follower::from_now(&server, "");
@@ -107,7 +107,7 @@ fn reads_refusals_and_other_buckets_are_no_changes() {
 }
 
 #[test]
-fn a_stream_that_is_created_again_comes_once_with_its_new_time() {
+fn a_recreated_stream_is_reported_once_with_its_new_creation_time() {
     let clock = Jumping::new();
     let server = Headwater::at(clock.clone());
     let followers = followers(&server);

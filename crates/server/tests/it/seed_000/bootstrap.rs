@@ -60,7 +60,7 @@ fn bootstrap_of_a_missing_stream_is_404() {
 }
 
 #[test]
-fn a_client_goes_on_where_bootstrap_ended() {
+fn live_reads_continue_from_the_next_offset_of_bootstrap() {
     let server = Headwater::start();
     let ends = server.text_stream("/ds/demo/s", &["a", "b"]);
     server.publish(&format!("/ds/demo/s/snapshot/{}", ends[0]), "A");
@@ -89,7 +89,7 @@ fn an_ordinary_read_never_returns_snapshot_bytes() {
 }
 
 #[test]
-fn bootstrap_covers_what_reads_refuse() {
+fn bootstrap_covers_the_range_for_which_reads_are_410() {
     let server = Headwater::start();
     let ends = server.text_stream("/ds/demo/s", &["a", "b", "c"]);
     for end in &ends[..2] {
@@ -103,7 +103,7 @@ fn bootstrap_covers_what_reads_refuse() {
 }
 
 #[test]
-fn binary_sse_is_base64_and_says_so() {
+fn binary_sse_is_base64_with_the_data_encoding_header() {
     let server = Headwater::start();
     server.create("/ds/demo/s", "application/octet-stream", [0xff, 0x00, 0x0a]);
     let mut sse = server.sse("/ds/demo/s?offset=-1&live=sse");

@@ -68,7 +68,7 @@ fn buckets_are_created_explicitly() {
 }
 
 #[test]
-fn a_bucket_tells_how_many_streams_it_has() {
+fn bucket_metadata_has_the_stream_count() {
     let server = Headwater::start();
     for expected in 0..3 {
         let answer = server.send(get("/ds/demo")).expect(200);

@@ -45,7 +45,7 @@ fn the_content_type_of_a_snapshot_is_kept() {
 }
 
 #[test]
-fn publishing_answers_as_listed() {
+fn publish_returns_the_specified_status_codes() {
     let server = Headwater::with(|config| config.snapshot_bytes_max = 1000);
     let ends = server.text_stream("/ds/demo/s", &["abc", "defg"]);
     let publish =

@@ -62,7 +62,7 @@ fn an_offset_of_a_deleted_stream_skips_nothing_of_its_successor() {
 }
 
 #[test]
-fn token_id_and_generation_must_all_be_those_of_the_current_wake() {
+fn an_ack_with_a_stale_token_wake_id_or_generation_is_409() {
     let (server, _) = pending_pull();
     let old = SUB.claim(&server);
     SUB.finish(&server, &old, &[]);

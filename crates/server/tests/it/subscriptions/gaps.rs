@@ -16,7 +16,7 @@ fn discarded(from: u64, to: u64) -> Value {
 }
 
 #[test]
-fn a_wake_names_a_readable_offset_and_the_gap_whatever_moved_the_boundary() {
+fn a_wake_has_a_readable_offset_and_the_gap_after_any_kind_of_trim() {
     for requests in [
         vec![put("/ds/demo/a/snapshot/3").text("one")],
         vec![put("/demo/a/snapshot/3").text("one"), put("/demo/a/retention/3")],

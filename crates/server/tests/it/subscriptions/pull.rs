@@ -43,7 +43,7 @@ fn a_claim_sees_the_append_that_was_just_answered() {
 }
 
 #[test]
-fn of_workers_that_race_one_gets_the_lease() {
+fn exactly_one_of_concurrent_claims_gets_the_lease() {
     let server = &pending_pull().0;
     let mut answers = thread::scope(|scope| {
         let claim = |worker| scope.spawn(move || (server.send(SUB.claim_by(worker)), worker));

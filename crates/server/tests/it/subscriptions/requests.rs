@@ -143,7 +143,7 @@ fn subscriptions_are_listed_in_pages_without_their_streams() {
 }
 
 #[test]
-fn the_streams_of_a_subscription_come_in_pages() {
+fn the_streams_of_a_subscription_are_paginated() {
     let (server, _) = start();
     for id in ["a-log", "b", "d-log", "e"] {
         server.write(id, "x");

@@ -82,7 +82,7 @@ fn an_accepted_webhook_is_sent_again_only_after_its_lease() {
 }
 
 #[test]
-fn the_backoff_continues_where_it_was() {
+fn the_backoff_continues_across_restarts() {
     let (mut server, clock, receiver) = pending_webhook();
     for (restart, seconds) in RESTARTS.into_iter().zip([1, 2]) {
         receiver.next().answer(500, "");

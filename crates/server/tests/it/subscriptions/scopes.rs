@@ -27,7 +27,7 @@ fn a_subscription_needs_to_read_its_streams_and_to_append_its_wakes() {
 }
 
 #[test]
-fn two_stars_need_the_permission_for_the_path_before_them() {
+fn a_double_star_pattern_needs_read_permission_for_its_parent_path() {
     let server = server();
     for (read, status) in [("/orders/*:read", 403), ("/orders*:read", 201)] {
         let token = token(&server, &["/*:subscribe", "/wakes:append", read]);

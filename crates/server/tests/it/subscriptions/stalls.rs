@@ -93,7 +93,7 @@ fn work(server: &Headwater, sub: Subscription, prefix: &str) -> usize {
 }
 
 #[test]
-fn subscriptions_that_link_each_others_wake_streams_come_to_rest() {
+fn subscriptions_that_link_each_others_wake_streams_stop_waking() {
     let server = linked_to_each_other();
     let rounds = (0..20).take_while(|_| work(&server, SUB, "") + work(&server, OTHER, "") > 0);
     assert!((1..=3).contains(&rounds.count()));
@@ -112,7 +112,7 @@ fn workers_that_acknowledge_only_each_others_events_are_delayed() {
 }
 
 #[test]
-fn each_stream_is_announced_without_a_delay_although_workers_stall_on_all_others() {
+fn new_streams_are_announced_without_delay_while_workers_stall() {
     let (server, _) = start();
     SUB.create(&server, &pull("*"));
     // A wake has room for 164 of these names.

@@ -62,7 +62,7 @@ fn after_another_success_the_server_waits_for_callbacks() {
 }
 
 #[test]
-fn a_success_without_a_real_done_moves_no_cursor() {
+fn a_2xx_without_done_true_moves_no_cursor() {
     let (server, clock, receiver) = pending_webhook();
     let long = DONE.to_owned() + &" ".repeat(32 * 1024);
     let acks = r#"{"acks":[{"stream":"a","offset":"00000000000000000003"}]}"#;
