@@ -2,11 +2,10 @@
 
 mod access;
 mod bench;
-mod care;
-mod care_parts;
 mod changes;
 mod config;
 mod copies;
+mod environment;
 mod export;
 mod fake;
 mod follow;
@@ -15,10 +14,12 @@ mod help;
 mod import;
 mod incarnation;
 mod modules;
+mod monitoring;
+mod offline;
 #[cfg(feature = "otel")]
 mod otel;
+mod partial_damage;
 mod retention;
-mod saved;
 mod serving;
 mod streams;
 mod subscriptions;
@@ -27,5 +28,4 @@ mod terminal;
 mod tidy;
 mod torture;
 mod usage;
-mod watching;
 mod wire;

@@ -287,8 +287,8 @@ pub(crate) fn check_table(documented: &str, tests: &str) {
     for (attribute, test) in tests.lines().zip(tests.lines().skip(1)) {
         if attribute == "#[test]" {
             let name = test.trim_start_matches("fn ").trim_end_matches("() {");
-            let this_check = name == "every_sentence_names_a_test_that_exists";
-            assert!(this_check || named.contains(&name), "{name} defends no sentence");
+            let this_check = name == "requirements_and_tests_match";
+            assert!(this_check || named.contains(&name), "{name} is listed under no requirement");
         }
     }
 }

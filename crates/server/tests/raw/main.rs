@@ -5,24 +5,24 @@
 #![expect(clippy::unwrap_used, reason = "a test that cannot go on fails")]
 
 mod answer;
-mod answers;
 mod bodies;
 mod child;
 mod corpus;
 mod drain;
-mod early;
+mod early_responses;
 mod floods;
 mod framing;
+mod half_close;
 mod headers;
 mod heads;
 mod http2;
 mod http2_uploads;
-mod leaving;
-mod lending;
 mod limits;
 mod multiplex;
 mod paths;
 mod pipelining;
-mod secure;
+mod response_memory;
+mod sendfile;
 mod slow;
 mod support;
+mod tls;

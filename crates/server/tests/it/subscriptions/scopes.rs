@@ -1,5 +1,5 @@
 //! The permissions that depend on the content of a subscription (`docs/access.md`). Those of the
-//! routes themselves are in `rights.rs`.
+//! routes themselves are in `permissions.rs`.
 
 use headwater_server::auth::{RootKey, Rules, hash};
 use serde_json::json;

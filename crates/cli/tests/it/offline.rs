@@ -1,6 +1,6 @@
-//! Taking care of a data directory from outside: verify, inspect, export, backup and restore.
+//! The offline commands: verify, inspect, export, backup and restore.
 //!
-//! `CARE_KILLS=200 cargo test -p headwater --test it care` kills more backups and restores.
+//! `BACKUP_KILLS=200 cargo test -p headwater --test it offline` kills more backups and restores.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -339,7 +339,8 @@ fn a_backup_under_writes_has_all_that_was_acknowledged_and_restores_byte_by_byte
 
 #[test]
 fn a_killed_backup_or_restore_leaves_no_partial_result_that_passes_as_complete() {
-    let rounds = std::env::var("CARE_KILLS").map_or(4, |rounds| rounds.parse().expect("a number"));
+    let rounds =
+        std::env::var("BACKUP_KILLS").map_or(4, |rounds| rounds.parse().expect("a number"));
     let directory = Directory::new();
     let model = example(&directory);
     let place = Directory::new();

@@ -1,4 +1,4 @@
-//! Section 1 of the document: buckets and listings.
+//! Buckets and listings on the `/ds` surface.
 
 use crate::support::{Headwater, delete, get, head, post, put, request};
 

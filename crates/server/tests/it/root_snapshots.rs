@@ -1,5 +1,4 @@
-//! The later page on publishing snapshots, sentence by sentence, on its own surface (the root).
-//! Each sentence is followed by the tests that defend it.
+//! The requirements for snapshots on the root surface, each followed by its tests.
 //!
 //! - replaces any previous snapshot, does not delete history; publishing does not advance
 //!   retention:
@@ -230,6 +229,9 @@ fn deleting_a_snapshot_is_409_if_visible_and_otherwise_404() {
 }
 
 #[test]
-fn every_sentence_names_a_test_that_exists() {
-    crate::support::check_table(include_str!("seed_003.rs"), include_str!("seed_003.rs"));
+fn requirements_and_tests_match() {
+    crate::support::check_table(
+        include_str!("root_snapshots.rs"),
+        include_str!("root_snapshots.rs"),
+    );
 }

@@ -5,8 +5,8 @@ use std::path::Path;
 
 use serde_json::{Value, json};
 
-use crate::care::{example, files, find_in_segments, flip, regrouped, two, verify};
 use crate::import::settings;
+use crate::offline::{example, files, find_in_segments, flip, regrouped, two, verify};
 use crate::support::{Directory, Run, Server, finish, headwater, lines};
 use crate::wire::Wire;
 

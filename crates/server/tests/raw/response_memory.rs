@@ -1,5 +1,4 @@
-//! Memory of answers: clients that take nothing cannot make the server keep much, or keep others
-//! waiting.
+//! Response memory: clients that do not read can neither hold much of it nor delay others.
 
 use std::time::Duration;
 

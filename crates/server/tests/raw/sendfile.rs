@@ -1,5 +1,5 @@
-//! Long pages, whose bytes the operating system sends by itself where it can: what a client gets
-//! does not depend on it, and the connection goes on.
+//! Long pages, which the kernel sends with `sendfile` where it can. The response is the same either
+//! way, and the connection stays usable.
 
 use crate::support::{Headwater, Wire, request};
 

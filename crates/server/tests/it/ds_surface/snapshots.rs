@@ -1,4 +1,4 @@
-//! Section 2 of the document: snapshots.
+//! Snapshots on the `/ds` surface.
 
 use std::io::Write as _;
 use std::net::TcpStream;

@@ -1,4 +1,4 @@
-//! Sections 3 to 5 of the document: bootstrap, SSE, encoding of addresses.
+//! Bootstrap, SSE and percent-encoded offsets on the `/ds` surface.
 
 use crate::support::{Headwater, Part, get, head, parts, percent_encode, put};
 

@@ -1,4 +1,4 @@
-//! What is made for those who watch a server: dashboard, alerts, and the forms of its log.
+//! Monitoring: the dashboard, the alerts and the log formats.
 
 use std::collections::BTreeSet;
 use std::net::TcpListener;

@@ -1,4 +1,4 @@
-//! TLS: who is let in, what is spoken, and that a new certificate disturbs nobody.
+//! TLS: client certificates, ALPN, and reloading of certificates.
 
 use std::fs;
 use std::io::{Read as _, Write as _};

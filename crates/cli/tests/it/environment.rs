@@ -1,4 +1,4 @@
-//! What people hand over as their editors, shells and tools save it.
+//! Environment variables as editors and shells write them, and the commands that use them.
 
 use std::fs;
 use std::io::{BufRead as _, BufReader, Read as _};

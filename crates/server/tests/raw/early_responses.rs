@@ -1,5 +1,5 @@
-//! Answers that are given before their request was read: whoever shares the connection with others,
-//! as a proxy does, is told when it does not go on.
+//! Responses that are sent before the request body is read. They have `Connection: close` if the
+//! connection cannot be reused, which a proxy needs to know.
 
 use std::thread;
 use std::time::Duration;
