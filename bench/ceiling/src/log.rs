@@ -38,13 +38,16 @@ struct Commit {
 pub(crate) type Due = Vec<oneshot::Sender<()>>;
 
 impl Log {
-    /// Starts a log for each of `bells`, all in one file. A bell is rung once for each group, and
-    /// its worker tells its own requests by [`tell`]; without bells there is one log, whose
-    /// requests are told one by one.
-    pub(crate) fn start(path: &Path, bells: Vec<UnboundedSender<Due>>) -> io::Result<Vec<Self>> {
+    /// Starts a log for each of `notifiers`, all in one file. Each gets one message for each group,
+    /// and its worker runs [`complete_requests`]. Without notifiers there is one log, whose
+    /// requests are completed one by one.
+    pub(crate) fn start(
+        path: &Path,
+        notifiers: Vec<UnboundedSender<Due>>,
+    ) -> io::Result<Vec<Self>> {
         let mut file = OpenOptions::new().create(true).write(true).truncate(true).open(path)?;
-        let workers = bells.len().max(1);
-        if !bells.is_empty() {
+        let workers = notifiers.len().max(1);
+        if !notifiers.is_empty() {
             for _ in 0..PREPARED_BYTES / PAGE_BYTES {
                 file.write_all(&[0; PAGE_BYTES])?;
             }
@@ -52,7 +55,7 @@ impl Log {
             io::Seek::rewind(&mut file)?;
         }
         let (commits, groups) = mpsc::sync_channel(WAITING_MAX);
-        thread::spawn(move || commit_groups(file, &groups, &bells));
+        thread::spawn(move || commit_groups(file, &groups, &notifiers));
         Ok((0..workers).map(|worker| Self { commits: commits.clone(), worker }).collect())
     }
 
@@ -65,10 +68,14 @@ impl Log {
 }
 
 /// Ends with the last sender, or at the first error: then no request is answered any more.
-fn commit_groups(mut file: File, commits: &mpsc::Receiver<Commit>, bells: &[UnboundedSender<Due>]) {
+fn commit_groups(
+    mut file: File,
+    commits: &mpsc::Receiver<Commit>,
+    notifiers: &[UnboundedSender<Due>],
+) {
     let mut bytes = Vec::new();
     let mut due = Vec::new();
-    due.resize_with(bells.len().max(1), Due::new);
+    due.resize_with(notifiers.len().max(1), Due::new);
     while let Ok(first) = commits.recv() {
         bytes.clear();
         let mut next = Some(first);
@@ -81,24 +88,24 @@ fn commit_groups(mut file: File, commits: &mpsc::Receiver<Commit>, bells: &[Unbo
         if file.write_all(&bytes).and_then(|()| file.sync_data()).is_err() {
             return;
         }
-        if bells.is_empty() {
-            due[0].drain(..).for_each(tell_one);
+        if notifiers.is_empty() {
+            due[0].drain(..).for_each(complete_one);
         }
-        for (bell, due) in bells.iter().zip(&mut due).filter(|(_, due)| !due.is_empty()) {
+        for (notifier, due) in notifiers.iter().zip(&mut due).filter(|(_, due)| !due.is_empty()) {
             // An error at the end of the process.
-            let _ended = bell.send(std::mem::take(due)).is_err();
+            let _ended = notifier.send(std::mem::take(due)).is_err();
         }
     }
 }
 
-/// Tells the requests of one worker, on its own thread.
-pub(crate) async fn tell(mut bell: UnboundedReceiver<Due>) {
-    while let Some(due) = bell.recv().await {
-        due.into_iter().for_each(tell_one);
+/// Completes the requests of one worker, on its own thread.
+pub(crate) async fn complete_requests(mut batches: UnboundedReceiver<Due>) {
+    while let Some(due) = batches.recv().await {
+        due.into_iter().for_each(complete_one);
     }
 }
 
-fn tell_one(done: oneshot::Sender<()>) {
+fn complete_one(done: oneshot::Sender<()>) {
     // An error if the client went away, which is its own affair.
     let _went_away = done.send(()).is_err();
 }

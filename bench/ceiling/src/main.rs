@@ -47,16 +47,18 @@ struct Args {
 fn main() -> io::Result<()> {
     let args = Args::parse();
     let workers = if args.per_core { thread::available_parallelism()?.get() } else { 0 };
-    let (bells, mut rung): (Vec<_>, Vec<_>) = (0..workers).map(|_| unbounded_channel()).unzip();
-    let mut logs = args.fsync.map(|path| Log::start(&path, bells)).transpose()?.unwrap_or_default();
+    let (notifiers, mut receivers): (Vec<_>, Vec<_>) =
+        (0..workers).map(|_| unbounded_channel()).unzip();
+    let mut logs =
+        args.fsync.map(|path| Log::start(&path, notifiers)).transpose()?.unwrap_or_default();
     let mut sockets = Vec::new();
     for _ in 0..workers.max(1) {
-        // A bell and its log stand at the same place, and both are taken from the end.
-        let runtime = match rung.pop() {
+        // A receiver and its log have the same index, and both are taken from the end.
+        let runtime = match receivers.pop() {
             None => Builder::new_multi_thread().enable_all().build()?,
-            Some(bell) => {
+            Some(batches) => {
                 let runtime = Builder::new_current_thread().enable_all().build()?;
-                runtime.spawn(log::tell(bell));
+                runtime.spawn(log::complete_requests(batches));
                 runtime
             }
         };

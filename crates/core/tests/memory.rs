@@ -76,7 +76,7 @@ fn listed(mut states: Vec<State>) -> Vec<State> {
 }
 
 /// What `make` makes, and how much memory that takes per stream.
-fn weighed<T>(make: impl FnOnce() -> T) -> (T, usize) {
+fn measure_memory<T>(make: impl FnOnce() -> T) -> (T, usize) {
     let before = ALLOCATOR.current_usage();
     let made = make();
     (made, (ALLOCATOR.current_usage() - before) / (4 * STREAMS_A_SHARD))
@@ -97,10 +97,10 @@ fn an_idle_stream_costs_at_most_146_bytes() {
         states
     };
     let live = apply(true);
-    let (replayed, after_replay) = weighed(|| listed(apply(false)));
+    let (replayed, after_replay) = measure_memory(|| listed(apply(false)));
     let images: Vec<_> = replayed.iter().map(State::image).collect();
     let read = |image: &bytes::Bytes| State::from_image(image).unwrap();
-    let (restored, after_restore) = weighed(|| listed(images.iter().map(read).collect()));
+    let (restored, after_restore) = measure_memory(|| listed(images.iter().map(read).collect()));
     assert!(live == replayed && live == restored);
     assert!(after_replay <= 146, "{after_replay} bytes a stream when the log brings it");
     assert!(after_restore <= 146, "{after_restore} bytes a stream when an image brings it");

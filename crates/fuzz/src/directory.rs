@@ -12,7 +12,7 @@ use headwater_tools::verify;
 
 use crate::decoders::frame;
 use crate::input::Input;
-use crate::scan::Looker;
+use crate::scan::DecodingWatcher;
 use edit::Edits;
 
 mod build;
@@ -42,11 +42,11 @@ pub(crate) fn run(data: &[u8]) {
     let edits = Edits::read(input);
     edits.carry_out(&disk);
     let before = disk.contents();
-    verify(&disk, &mut Looker::default()).expect("a disk in memory can be listed");
+    verify(&disk, &mut DecodingWatcher::default()).expect("a disk in memory can be listed");
     assert!(before == disk.contents(), "a scan changes nothing");
     // Files with recomputed checksums can contain anything. Others must be detected as damaged or
     // have the right content.
-    let honest = (!edits.mended).then_some(place);
+    let exact = (!edits.fixes_checksums).then_some(place);
     match Engine::open(build::dependencies(&disk, 77), build::options()) {
         Err(refused) => {
             let kind = refused.0.kind;
@@ -55,23 +55,23 @@ pub(crate) fn run(data: &[u8]) {
         }
         Ok(engine) => {
             check_removed(&before, &disk, &engine);
-            read_all(&engine, honest);
+            read_all(&engine, exact);
             for _ in 0..UPKEEP_STEPS {
                 if engine.maintain().is_err() || engine.commit().is_err() {
                     break;
                 }
             }
-            read_all(&engine, honest);
+            read_all(&engine, exact);
         }
     }
 }
 
 /// Reads all streams and snapshots of the engine.
-fn read_all(engine: &Engine, honest: Option<&ExpectedDirectory>) {
+fn read_all(engine: &Engine, exact: Option<&ExpectedDirectory>) {
     for name in engine.names() {
         let Some((metadata, _hidden)) = engine.facts_now(&name) else { continue };
         if metadata.retained > metadata.tail {
-            assert!(honest.is_none(), "{name:?} begins behind its end");
+            assert!(exact.is_none(), "{name:?} begins behind its end");
             continue;
         }
         let mut reader = engine.range(&metadata, metadata.retained, metadata.tail);
@@ -79,7 +79,7 @@ fn read_all(engine: &Engine, honest: Option<&ExpectedDirectory>) {
         while let Ok(Some(chunk)) = reader.next() {
             assert_eq!(chunk.offset, at, "the next byte is the next one");
             assert!(!chunk.bytes.is_empty() || chunk.ends.is_empty());
-            if let Some(place) = honest {
+            if let Some(place) = exact {
                 let whole = place.streams.get(&name).expect("a stream that was created");
                 let start = usize::try_from(at.0).expect("a small stream");
                 let written = whole.get(start..start + chunk.bytes.len());
@@ -97,7 +97,7 @@ fn read_all(engine: &Engine, honest: Option<&ExpectedDirectory>) {
         let Some(snapshot) = &metadata.snapshot else { continue };
         let Ok(blob) = engine.blobs().open(snapshot.blob) else { continue };
         if let Ok(bytes) = blob.read(0, 1 << 20)
-            && let Some(place) = honest
+            && let Some(place) = exact
         {
             assert_eq!(place.blobs.get(&snapshot.blob), Some(&bytes), "{name:?}'s snapshot");
         }

@@ -6,9 +6,9 @@ use headwater_storage::{Disk, MemDisk};
 use headwater_tools::{Backup, restore, verify};
 
 use crate::decoders as fuzz;
+use crate::fixup;
 use crate::input::Input;
-use crate::mend;
-use crate::scan::{Looker, disk_with, scan, whole};
+use crate::scan::{DecodingWatcher, disk_with, scan, whole};
 
 /// Number in the headers of segments and checkpoint files.
 const NUMBER: u32 = 1;
@@ -17,26 +17,26 @@ const NUMBER: u32 = 1;
 const BLOB: BlobId = BlobId(0xb10b);
 
 /// Parses the input: a flag for recomputed checksums, then a file.
-fn file_of(data: &[u8], mend: impl FnOnce(&mut [u8])) -> Vec<u8> {
+fn file_of(data: &[u8], fixup: impl FnOnce(&mut [u8])) -> Vec<u8> {
     let mut input = Input::new(data);
-    let mended = input.byte() & 1 == 1;
+    let fixes_checksums = input.byte() & 1 == 1;
     let mut file = input.rest().to_vec();
-    if mended {
-        mend(&mut file);
+    if fixes_checksums {
+        fixup(&mut file);
     }
     file
 }
 
 /// Scans a segment, and runs every step of a read.
 pub(crate) fn segment(data: &[u8]) {
-    let file = file_of(data, mend::segment);
+    let file = file_of(data, fixup::segment);
     scan("segment/0000000001.seg", &file);
     drop(fuzz::segment(NUMBER, &file));
 }
 
 /// A decoded manifest must encode to the same bytes, or to the next version.
 pub(crate) fn manifest(data: &[u8]) {
-    let file = file_of(data, mend::whole);
+    let file = file_of(data, fixup::whole);
     scan("MANIFEST", &file);
     if let Ok(written) = fuzz::manifest(&file) {
         assert_eq!(fuzz::manifest(&written).as_deref().ok(), Some(&written[..]));
@@ -47,7 +47,7 @@ pub(crate) fn manifest(data: &[u8]) {
 
 /// A checkpoint file, whose images are accepted or refused.
 pub(crate) fn checkpoint(data: &[u8]) {
-    let file = file_of(data, mend::checkpoint);
+    let file = file_of(data, fixup::checkpoint);
     scan("checkpoint/0000000001.ckpt", &file);
     // The same bytes as an image without a checksum.
     if let Ok(state) = State::from_image(&file) {
@@ -57,7 +57,7 @@ pub(crate) fn checkpoint(data: &[u8]) {
 
 /// A blob: reads in pieces and as a whole must be equal.
 pub(crate) fn blob(data: &[u8]) {
-    let file = file_of(data, mend::blob);
+    let file = file_of(data, fixup::blob);
     let findings = scan(&headwater_format::blob::path(BLOB), &file);
     let Ok(reader) = fuzz::blob(BLOB, &file) else {
         return assert!(findings > 0, "unreadable, but nothing was found");
@@ -82,11 +82,11 @@ pub(crate) fn blob(data: &[u8]) {
 
 /// The list of a backup: viewed, copied and restored.
 pub(crate) fn backup(data: &[u8]) {
-    let file = file_of(data, mend::whole);
+    let file = file_of(data, fixup::whole);
     let disk = disk_with("BACKUP", &file);
     let Ok(Some(backup)) = Backup::load(&disk) else { return };
     let view = backup.view(&disk);
-    verify(&view, &mut Looker::default()).expect("a view can be listed");
+    verify(&view, &mut DecodingWatcher::default()).expect("a view can be listed");
     // The listed files are missing, so a restore must report that or have nothing to do.
     drop(restore(&disk, &MemDisk::new(), 7));
     disk.create("BACKUP.tmp").expect("a disk without a limit has room");

@@ -16,7 +16,7 @@ use crate::panics;
 const CONNECTIONS_PER_HOST: u32 = 5000;
 
 /// Maximum wait for a response.
-const PATIENCE: Duration = Duration::from_secs(20);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A frame's length in a batch.
 const LENGTH_BYTES: usize = 4;
@@ -35,7 +35,7 @@ impl Server {
     fn start() -> Self {
         let host = Host::start();
         let healthy = TcpStream::connect(host.address()).expect("it listens");
-        healthy.set_read_timeout(Some(PATIENCE)).expect("a socket has a timeout");
+        healthy.set_read_timeout(Some(RESPONSE_TIMEOUT)).expect("a socket has a timeout");
         let mut server = Self { host, used: 0, healthy };
         server.create();
         server
@@ -120,7 +120,7 @@ pub(crate) fn run(data: &[u8]) {
 fn exchange(server: &Server, bytes: &[u8]) -> Vec<u8> {
     let mut socket = TcpStream::connect(server.host.address()).expect("it listens");
     for set in [TcpStream::set_read_timeout, TcpStream::set_write_timeout] {
-        set(&socket, Some(PATIENCE)).expect("a socket has timeouts");
+        set(&socket, Some(RESPONSE_TIMEOUT)).expect("a socket has timeouts");
     }
     // The server may have closed the connection before it read everything.
     let _sent = socket.write_all(bytes).and_then(|()| socket.shutdown(Shutdown::Write)).is_ok();

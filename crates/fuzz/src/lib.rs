@@ -3,17 +3,17 @@
 //! A [`Target`] accepts any bytes and panics if a guarantee is violated. libFuzzer calls it from
 //! `fuzz/`. `cargo test` calls it with each file of `corpus/` and with mutations of them. Checkers
 //! here follow the specifications and share no code with the decoders. If checksums would stop a
-//! fuzzer, [`mend`] recomputes them.
+//! fuzzer, [`fixup`] recomputes them.
 
 mod decoders;
 mod directory;
 mod files;
+mod fixup;
 mod head;
 mod http;
 mod input;
 mod json;
 mod log;
-mod mend;
 mod multipart;
 mod mutate;
 mod objects;

@@ -6,8 +6,8 @@ use headwater_core::ids::Lsn;
 use headwater_core::state::State;
 
 use crate::decoders::{Groups, footer, frame, log_header, write_frame};
+use crate::fixup;
 use crate::input::Input;
-use crate::mend;
 use crate::scan::{scan, whole};
 
 /// Bytes before the first frame.
@@ -19,10 +19,10 @@ const NUMBER: u32 = 1;
 /// Input: a flag for recomputed checksums, then a log file.
 pub(crate) fn run(data: &[u8]) {
     let mut input = Input::new(data);
-    let mended = input.byte() & 1 == 1;
+    let fixes_checksums = input.byte() & 1 == 1;
     let mut file = input.rest().to_vec();
-    if mended {
-        mend::log(&mut file, None);
+    if fixes_checksums {
+        fixup::log(&mut file, None);
     }
     scan("log/0000000001.log", &file);
     // Both may fail but must not panic.

@@ -5,7 +5,8 @@
 pub struct Mutator(u64);
 
 /// Bytes with a special meaning in many formats.
-const TELLING: [u8; 12] = [0, 1, 0x7f, 0x80, 0xff, b'"', b'\r', b'\n', b' ', b'%', b',', b'-'];
+const SPECIAL_BYTES: [u8; 12] =
+    [0, 1, 0x7f, 0x80, 0xff, b'"', b'\r', b'\n', b' ', b'%', b',', b'-'];
 
 /// Maximum piece that is copied or removed.
 const PIECE_BYTES_MAX: usize = 64;
@@ -31,7 +32,7 @@ impl Mutator {
         let end = bytes.len().min(at + len);
         match self.below(8) {
             0 if at < bytes.len() => bytes[at] ^= 1 << self.below(8),
-            1 if at < bytes.len() => bytes[at] = TELLING[self.below(TELLING.len())],
+            1 if at < bytes.len() => bytes[at] = SPECIAL_BYTES[self.below(SPECIAL_BYTES.len())],
             2 if at < bytes.len() => {
                 let step = u8::try_from(self.below(8)).expect("less than 8");
                 bytes[at] = bytes[at].wrapping_add(step).wrapping_sub(4);
@@ -49,7 +50,7 @@ impl Mutator {
                 let end = if self.below(2) == 0 { at } else { bytes.len().min(at + piece.len()) };
                 bytes.splice(at..end, piece);
             }
-            _ => bytes.insert(at, TELLING[self.below(TELLING.len())]),
+            _ => bytes.insert(at, SPECIAL_BYTES[self.below(SPECIAL_BYTES.len())]),
         }
     }
 

@@ -4,12 +4,12 @@ use headwater_remote::layout::{
     Body, FileName, Heartbeat, PAGE_BYTES, Pages, Slot, UnusedBlobs, Version,
 };
 
-use crate::mend;
+use crate::fixup;
 
 /// The input is an object, or a key. The checksum at its end is recomputed for the small objects.
 pub(crate) fn run(data: &[u8]) {
     let mut object = data.to_vec();
-    mend::whole(&mut object);
+    fixup::whole(&mut object);
     for version in (0..8).filter_map(|number| Version::decode(number, &object).ok()) {
         assert_eq!(Version::decode(version.number, &version.encode()).ok(), Some(version));
     }

@@ -8,11 +8,11 @@ use headwater_tools::{Finding, FoundEntry, Watcher, verify_file};
 
 /// Decodes what a scan finds like the engine, and counts the findings.
 #[derive(Debug, Default)]
-pub(crate) struct Looker {
+pub(crate) struct DecodingWatcher {
     pub(crate) findings: usize,
 }
 
-impl Watcher for Looker {
+impl Watcher for DecodingWatcher {
     fn finding(&mut self, finding: Finding) {
         assert!(!finding.detail.is_empty(), "a finding says what it is");
         self.findings += 1;
@@ -34,10 +34,10 @@ impl Watcher for Looker {
 /// Scans one file like `headwater verify`, and checks that it is not changed.
 pub(crate) fn scan(path: &str, bytes: &[u8]) -> usize {
     let disk = disk_with(path, bytes);
-    let mut looker = Looker::default();
-    verify_file(&disk, path, &mut looker).expect("a disk in memory can be read");
+    let mut watcher = DecodingWatcher::default();
+    verify_file(&disk, path, &mut watcher).expect("a disk in memory can be read");
     assert_eq!(disk.contents(), [(path.to_owned(), bytes.to_vec())]);
-    looker.findings
+    watcher.findings
 }
 
 /// Checks that a state survives saving and restoring, and can be read.

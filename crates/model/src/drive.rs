@@ -22,7 +22,7 @@ use crate::model::Model;
 use crate::rng::Rng;
 
 /// Number of cases that run at the same time.
-pub const ABREAST: u64 = 128;
+pub const CONCURRENT_CASES: u64 = 128;
 
 /// Number of batches after which a new server is started, so that its clock stays within one day.
 const BATCHES_PER_HOST: usize = 40;
@@ -172,7 +172,7 @@ pub fn run(plan: &Plan, first: u64, cases: u64, failures_max: usize) -> (Vec<Fai
     let mut host = Host::start();
     let (mut failures, mut requests) = (Vec::new(), 0);
     let numbers: Vec<u64> = (first..first + cases).collect();
-    let size = usize::try_from(ABREAST).expect("a small number");
+    let size = usize::try_from(CONCURRENT_CASES).expect("a small number");
     for (index, batch) in numbers.chunks(size).enumerate() {
         if index % BATCHES_PER_HOST == BATCHES_PER_HOST - 1 {
             host = Host::start();

@@ -434,13 +434,13 @@ impl Model {
     fn delete(&mut self, ask: &Ask, key: &Key) -> Answer {
         let stream = self.stream(key)?;
         write::Conditions::of(ask).check(stream)?;
-        self.bury(key);
+        self.delete_stream(key);
         Ok(Expect::empty(204))
     }
 
     /// Deletes a stream. It is removed if no fork needs it, and so is its source if this was its
     /// last fork.
-    fn bury(&mut self, key: &Key) {
+    fn delete_stream(&mut self, key: &Key) {
         let stream = &self.streams[key];
         let is_pending = self.slowest(key).is_some_and(|(cursor, _)| cursor < stream.tail());
         self.coverage.count("pending stream expires", is_pending && stream.expired);
@@ -495,7 +495,7 @@ impl Model {
         let now = self.now;
         if !alive {
             self.streams.get_mut(key).expect("it was in doubt").expired = true;
-            self.bury(key);
+            self.delete_stream(key);
         }
         !alive || matches!(self.streams[key].life, Life::Ttl { late, .. } if now < late)
     }

@@ -102,7 +102,7 @@ impl Bug {
     }
 
     /// The misbehaviour of the disk, if the bug is one.
-    pub(crate) fn lie(self) -> Option<DiskFault> {
+    pub(crate) fn disk_fault(self) -> Option<DiskFault> {
         Some(match self {
             Self::SyncDoesNothing => DiskFault::Sync,
             Self::DirectorySyncDoesNothing => DiskFault::SyncDir,

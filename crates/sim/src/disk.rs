@@ -52,7 +52,7 @@ impl FaultDisk {
     #[must_use]
     pub(crate) fn crash(&self, power_cut: bool) -> Self {
         let mut medium = self.medium.lock();
-        medium.end_life();
+        medium.end_process();
         if power_cut {
             medium.cut_power();
         }
@@ -141,7 +141,7 @@ impl Disk for FaultDisk {
 
     fn open(&self, path: &str) -> io::Result<Arc<dyn DiskFile>> {
         let inode = self.act(|medium| {
-            medium.trip(Io::Look)?;
+            medium.trip(Io::Read)?;
             let inode = *medium.names.get(path).ok_or(io::ErrorKind::NotFound)?;
             medium.file(inode).open += 1;
             Ok(inode)
@@ -151,7 +151,7 @@ impl Disk for FaultDisk {
 
     fn list(&self, dir: &str) -> io::Result<Vec<String>> {
         self.act(|medium| {
-            medium.trip(Io::Look)?;
+            medium.trip(Io::Read)?;
             medium.require_dir(dir)?;
             Ok(medium.names.keys().filter_map(|path| medium::name_in(dir, path)).collect())
         })
@@ -236,7 +236,7 @@ impl DiskFile for FaultFile {
 
     fn len(&self) -> io::Result<u64> {
         self.disk.act(|medium| {
-            medium.trip(Io::Look)?;
+            medium.trip(Io::Read)?;
             Ok(medium.file(self.inode).cache.len() as u64)
         })
     }

@@ -27,6 +27,6 @@ pub use bug::Bug;
 pub use disk::Failure;
 pub use oracle::Violation;
 pub use world::{
-    Accident, Config, Damage, Explored, Points, Report, SCENARIOS, SOMETIMES, Start, damage,
+    Config, Damage, Explored, PlannedFault, Points, Report, SCENARIOS, SOMETIMES, Start, damage,
     explore, fail_each, fail_each_read, run,
 };

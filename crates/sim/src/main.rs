@@ -8,7 +8,7 @@ use std::time::Instant;
 
 use headwater_sim::cluster::{self, Shortcut};
 use headwater_sim::{
-    Accident, Bug, Config, Failure, Report, SCENARIOS, SOMETIMES, Start, damage, explore,
+    Bug, Config, Failure, PlannedFault, Report, SCENARIOS, SOMETIMES, Start, damage, explore,
     fail_each, fail_each_read, run,
 };
 
@@ -37,8 +37,8 @@ const SEEDS_FOR_COVERAGE: u64 = 1000;
 fn main() -> ExitCode {
     let args: Vec<String> = std::env::args().skip(1).collect();
     let Some(args) = Args::read(&args) else {
-        let told = writeln!(io::stderr(), "{USAGE}");
-        return if told.is_ok() { ExitCode::from(2) } else { ExitCode::FAILURE };
+        let written = writeln!(io::stderr(), "{USAGE}");
+        return if written.is_ok() { ExitCode::from(2) } else { ExitCode::FAILURE };
     };
     match args.run(&mut io::stdout().lock()) {
         Ok(true) => ExitCode::SUCCESS,
@@ -215,18 +215,21 @@ impl Args {
 
     /// Tries each type of fault at each point of a run, until the fault no longer occurs.
     fn sweep(&self, out: &mut impl Write) -> io::Result<bool> {
-        let accidents = [Accident::Death, Accident::FailedSync, Accident::FailedWrite];
+        let planned_faults =
+            [PlannedFault::Death, PlannedFault::FailedSync, PlannedFault::FailedWrite];
         let (mut runs, mut failed) = (0, 0);
         for seed in self.seeds() {
-            for accident in accidents {
+            for planned_fault in planned_faults {
                 for after in 0.. {
-                    let config =
-                        Config { accident: Some((accident, after)), ..self.config.clone() };
+                    let config = Config {
+                        planned_fault: Some((planned_fault, after)),
+                        ..self.config.clone()
+                    };
                     let report = run(seed, &config);
                     runs += 1;
                     if let Some(violation) = &report.violation {
                         failed += 1;
-                        writeln!(out, "seed {seed}, {accident:?} after {after}: {violation}")?;
+                        writeln!(out, "seed {seed}, {planned_fault:?} after {after}: {violation}")?;
                     }
                     if !report.happened {
                         break;
@@ -301,7 +304,7 @@ impl Args {
             seen.unreadable,
             seen.torn,
             seen.harmless,
-            seen.unmade,
+            seen.header_only,
             seen.unseen,
             seen.violations.len()
         )?;

@@ -8,10 +8,10 @@ mod deadlines;
 mod exhaustive;
 mod features;
 mod feed;
-mod look;
 mod nth;
 mod perturb;
 mod progress;
+mod read_checks;
 mod reads;
 mod requests;
 mod rot;
@@ -56,7 +56,7 @@ pub use sometimes::SOMETIMES;
 pub struct Config {
     /// The only fault: its type, and the number of calls of its type before it. It occurs in the
     /// second run of the process. With `None`, the seed decides about faults.
-    pub accident: Option<(Accident, u64)>,
+    pub planned_fault: Option<(PlannedFault, u64)>,
     /// Number of runs of the process.
     pub generations: u32,
     /// Maximum steps per run.
@@ -69,13 +69,13 @@ pub struct Config {
 
 impl Default for Config {
     fn default() -> Self {
-        Self { accident: None, generations: 4, steps: 150, bug: None, lines: false }
+        Self { planned_fault: None, generations: 4, steps: 150, bug: None, lines: false }
     }
 }
 
 /// Faults that can be planned for a point in time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Accident {
+pub enum PlannedFault {
     /// The process is killed during a change of the disk.
     Death,
     /// A sync fails.
@@ -93,7 +93,7 @@ pub struct Report {
     pub lines: Vec<String>,
     /// Number of occurrences of each rare event.
     pub coverage: BTreeMap<&'static str, u64>,
-    /// Whether the fault of [`Config::accident`] occurred.
+    /// Whether the fault of [`Config::planned_fault`] occurred.
     pub happened: bool,
     /// The first violation.
     pub violation: Option<Violation>,
@@ -191,7 +191,7 @@ struct World {
     uptime_logged: bool,
     /// Whether the wall clock was changed since the machine started.
     clock_was_set: bool,
-    roomy: u64,
+    ample_capacity: u64,
     tight: bool,
     /// Whether the disk was nearly full at some time in this run.
     was_tight: bool,
@@ -224,9 +224,9 @@ impl World {
             long_run_bytes: *rng.pick(&[1, 300, 4_000]),
             replay_bytes_max: *rng.pick(&[10_000, 40_000, 1 << 20]),
         };
-        let roomy = 64 << 20;
-        let disk = FaultDisk::new(roomy, rng.fork(), trace.clone());
-        disk.with(|medium| medium.faults.lie = config.bug.and_then(Bug::lie));
+        let ample_capacity = 64 << 20;
+        let disk = FaultDisk::new(ample_capacity, rng.fork(), trace.clone());
+        disk.with(|medium| medium.faults.injected = config.bug.and_then(Bug::disk_fault));
         let workload = Workload::new(rng.fork());
         trace.line(format_args!("seed {seed}: {options:?}"));
         Self {
@@ -253,7 +253,7 @@ impl World {
             elapsed: 0,
             uptime_logged: false,
             clock_was_set: false,
-            roomy,
+            ample_capacity,
             tight: false,
             was_tight: false,
             started_tight: false,
@@ -269,9 +269,9 @@ impl World {
         self.recover()?;
         for generation in 0..config.generations {
             self.trace.line(format_args!("generation {generation}"));
-            match config.accident {
-                None => self.plan_accidents(),
-                Some((accident, after)) if generation == 1 => self.plan(accident, after),
+            match config.planned_fault {
+                None => self.plan_faults(),
+                Some((planned_fault, after)) if generation == 1 => self.plan(planned_fault, after),
                 Some(_) => {}
             }
             let steps = self.rng.within(1, u64::from(config.steps));
@@ -286,9 +286,9 @@ impl World {
             }
             if generation == 1 {
                 let waiting = self.disk.with(|medium| medium.faults.is_waiting());
-                self.happened = config.accident.is_some() && !waiting;
+                self.happened = config.planned_fault.is_some() && !waiting;
             }
-            self.end_of_life()?;
+            self.end_run()?;
         }
         if self.features.is_some() {
             // A start rebuilds all timers, and would hide a lost one from the check of progress.
@@ -297,28 +297,28 @@ impl World {
                 self.poll()?;
             }
         }
-        self.wind_down()?;
+        self.delete_all_streams()?;
         self.record.check()?;
         self.rot()
     }
 
     /// Plans random faults for this run.
-    fn plan_accidents(&mut self) {
+    fn plan_faults(&mut self) {
         let after = self.rng.below(400);
         match self.rng.below(8) {
-            0 => self.plan(Accident::FailedSync, after / 4),
-            1 => self.plan(Accident::FailedWrite, after / 3),
-            2..=4 => self.plan(Accident::Death, after),
+            0 => self.plan(PlannedFault::FailedSync, after / 4),
+            1 => self.plan(PlannedFault::FailedWrite, after / 3),
+            2..=4 => self.plan(PlannedFault::Death, after),
             _ => {}
         }
         self.tight = self.rng.one_in(6);
     }
 
-    fn plan(&mut self, accident: Accident, after: u64) {
-        self.disk.with(|medium| match accident {
-            Accident::Death => medium.faults.die_in = Some(after),
-            Accident::FailedSync => medium.faults.fail_sync_in = Some(after),
-            Accident::FailedWrite => medium.faults.fail_write_in = Some(after),
+    fn plan(&mut self, planned_fault: PlannedFault, after: u64) {
+        self.disk.with(|medium| match planned_fault {
+            PlannedFault::Death => medium.faults.die_in = Some(after),
+            PlannedFault::FailedSync => medium.faults.fail_sync_in = Some(after),
+            PlannedFault::FailedWrite => medium.faults.fail_write_in = Some(after),
         });
     }
 
@@ -569,12 +569,12 @@ impl World {
             return Ok(());
         }
         let spare = self.rng.below(8 * self.options.log_file_bytes);
-        let roomy = self.rng.one_in(3).then_some(self.roomy);
+        let ample_capacity = self.rng.one_in(3).then_some(self.ample_capacity);
         self.disk.with(|medium| {
-            medium.capacity = roomy.unwrap_or_else(|| medium.used() + spare);
+            medium.capacity = ample_capacity.unwrap_or_else(|| medium.used() + spare);
         });
         self.was_tight = true;
-        self.trace.line(format_args!("{spare} bytes are free; {roomy:?}"));
+        self.trace.line(format_args!("{spare} bytes are free; {ample_capacity:?}"));
         self.finish_start()
     }
 

@@ -358,13 +358,13 @@ impl Compaction {
     }
 
     fn writer(&mut self, long: bool) -> Result<&mut SegmentWriter> {
-        let slot = if long { &mut self.long } else { &mut self.short };
-        if let Some(writer) = slot {
+        let output = if long { &mut self.long } else { &mut self.short };
+        if let Some(writer) = output {
             return Ok(writer);
         }
         let (disk, log, no) = (Arc::clone(&self.disk), Arc::clone(&self.log), self.next_no);
         self.next_no += 1;
-        Ok(slot.insert(SegmentWriter::create(disk, log, no, self.directory_id)?))
+        Ok(output.insert(SegmentWriter::create(disk, log, no, self.directory_id)?))
     }
 
     fn end_run(&mut self, long: bool) -> Result<()> {
@@ -378,8 +378,8 @@ impl Compaction {
     }
 
     fn finish_segment(&mut self, long: bool) -> Result<()> {
-        let slot = if long { &mut self.long } else { &mut self.short };
-        if let Some(writer) = slot.take() {
+        let output = if long { &mut self.long } else { &mut self.short };
+        if let Some(writer) = output.take() {
             let keep = long && writer.len() >= SEGMENT_BYTES_MIN;
             let level = if keep { LEVEL_LAST } else { self.plan.level };
             self.written.push(writer.finish(level, self.plan.files)?);

@@ -71,11 +71,11 @@ struct RetiredItem {
     /// Guards with this or a higher number do not protect it.
     before: u64,
     /// A reader that needed it at the last check.
-    needed_by: Option<Claim>,
+    needed_by: Option<ReaderHold>,
 }
 
 /// A reader that needs an object until it has reached an offset.
-struct Claim {
+struct ReaderHold {
     rest: Weak<RemainingData>,
     stream: usize,
     until: Offset,
@@ -100,7 +100,7 @@ impl RemainingData {
     }
 }
 
-impl Claim {
+impl ReaderHold {
     fn holds(&self) -> bool {
         self.rest.upgrade().is_some_and(|rest| rest.needs(self.stream, self.until))
     }
@@ -116,8 +116,8 @@ impl Protects {
         }
     }
 
-    /// The claim of a reader that needs `retired`, if there is one.
-    fn claim(&self, retired: Retired, end_in: EndIn<'_>) -> Option<Claim> {
+    /// The hold of a reader that needs `retired`, if there is one.
+    fn reader_hold(&self, retired: Retired, end_in: EndIn<'_>) -> Option<ReaderHold> {
         let Self::Rest(rest) = self else { return None };
         let whole = Offset(u64::MAX);
         rest.0.iter().enumerate().filter(|(at, _)| rest.needs(*at, whole)).find_map(
@@ -127,7 +127,7 @@ impl Protects {
                     Retired::File(_) | Retired::Segment(_) => end_in(retired, *stream),
                 };
                 let until = until.filter(|until| rest.needs(at, *until))?;
-                Some(Claim { rest: Arc::downgrade(rest), stream: at, until })
+                Some(ReaderHold { rest: Arc::downgrade(rest), stream: at, until })
             },
         )
     }
@@ -157,7 +157,7 @@ impl EpochGuards {
         let (waiting, held) = {
             let mut inner = self.inner.lock();
             let is_open =
-                |item: &mut RetiredItem| !item.needed_by.as_ref().is_some_and(Claim::holds);
+                |item: &mut RetiredItem| !item.needed_by.as_ref().is_some_and(ReaderHold::holds);
             let waiting: Vec<_> = inner.retired.extract_if(.., is_open).collect();
             let Some(before) = waiting.iter().map(|item| item.before).max() else {
                 return Vec::new();
@@ -178,7 +178,8 @@ impl EpochGuards {
                 })
             };
             let older = || held.iter().take_while(|(no, _)| *no < item.before).map(|(_, p)| p);
-            let needed_by = older().find_map(|protects| protects.claim(item.retired, &end_in));
+            let needed_by =
+                older().find_map(|protects| protects.reader_hold(item.retired, &end_in));
             if needed_by.is_some() || older().any(|protects| protects.includes(item.retired)) {
                 kept.push(RetiredItem { needed_by, ..item });
             } else {

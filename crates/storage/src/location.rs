@@ -217,7 +217,7 @@ impl Location {
     }
 
     /// Drops the indexes of files before `oldest` that have a footer. `None` means all files.
-    pub(crate) fn cool(&self, oldest: Option<FileNo>) {
+    pub(crate) fn evict_indexes(&self, oldest: Option<FileNo>) {
         let cold = |no: &FileNo, live: &FileIndex| {
             live.state == State::Indexed && oldest.is_none_or(|oldest| *no < oldest)
         };
@@ -356,9 +356,9 @@ mod tests {
             }
         }
         let warm = || location.index.read().warm.keys().copied().collect::<Vec<_>>();
-        location.cool(Some(4));
+        location.evict_indexes(Some(4));
         assert_eq!(warm(), [2, 4, 5]);
-        location.cool(None);
+        location.evict_indexes(None);
         assert_eq!(warm(), [2]);
     }
 }

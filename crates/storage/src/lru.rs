@@ -10,11 +10,11 @@ pub(crate) struct Lru<K, V> {
     budget: u64,
     used: u64,
     tick: u64,
-    values: HashMap<K, Slot<V>, IdHash>,
+    values: HashMap<K, CacheEntry<V>, IdHash>,
     by_age: BTreeMap<u64, K>,
 }
 
-struct Slot<V> {
+struct CacheEntry<V> {
     value: V,
     weight: u64,
     tick: u64,
@@ -26,12 +26,12 @@ impl<K: Copy + Eq + Hash, V: Clone> Lru<K, V> {
     }
 
     pub(crate) fn get(&mut self, key: K) -> Option<V> {
-        let slot = self.values.get_mut(&key)?;
-        self.by_age.remove(&slot.tick);
+        let entry = self.values.get_mut(&key)?;
+        self.by_age.remove(&entry.tick);
         self.tick += 1;
-        slot.tick = self.tick;
+        entry.tick = self.tick;
         self.by_age.insert(self.tick, key);
-        Some(slot.value.clone())
+        Some(entry.value.clone())
     }
 
     /// Adds a value. A value larger than the whole limit is kept until the next one is added.
@@ -40,7 +40,7 @@ impl<K: Copy + Eq + Hash, V: Clone> Lru<K, V> {
         self.tick += 1;
         self.used += weight;
         self.by_age.insert(self.tick, key);
-        self.values.insert(key, Slot { value, weight, tick: self.tick });
+        self.values.insert(key, CacheEntry { value, weight, tick: self.tick });
         while self.used > self.budget && self.values.len() > 1 {
             let Some((_, oldest)) = self.by_age.pop_first() else { break };
             self.forget(oldest);
@@ -54,9 +54,9 @@ impl<K: Copy + Eq + Hash, V: Clone> Lru<K, V> {
     }
 
     fn forget(&mut self, key: K) -> Option<u64> {
-        let slot = self.values.remove(&key)?;
-        self.used -= slot.weight;
-        Some(slot.tick)
+        let entry = self.values.remove(&key)?;
+        self.used -= entry.weight;
+        Some(entry.tick)
     }
 }
 

@@ -40,7 +40,7 @@ const LOOKAHEAD_MIN: usize = 16;
 const LOOKAHEAD_MAX: usize = 256;
 
 /// How often a reader repeats a lookup because a file was removed meanwhile.
-const LOOKS_MAX: usize = 16;
+const LOOKUPS_MAX: usize = 16;
 
 /// Reads a range of a stream in chunks. While it exists, no file is removed that it still has to
 /// read.
@@ -146,24 +146,24 @@ impl Reader {
     /// same bytes again.
     #[expect(clippy::should_implement_trait, reason = "a failed call does not end the range")]
     pub fn next(&mut self) -> Result<Option<Chunk>> {
-        for _ in 1..LOOKS_MAX {
+        for _ in 1..LOOKUPS_MAX {
             // A remembered path is from an earlier call, so any removal may have outdated it.
             let removals = if self.path.is_empty() { self.removals() } else { 0 };
-            match self.look() {
+            match self.next_chunk() {
                 // A file that the lookup searched, but that the reader does not need, may have been
                 // removed.
                 Err(error) if error.kind == Kind::Corrupt && self.removals() != removals => {}
                 next => return next,
             }
         }
-        self.look()
+        self.next_chunk()
     }
 
     fn removals(&self) -> u64 {
         self.hold.as_ref().map_or(0, |hold| hold.guard.removals())
     }
 
-    fn look(&mut self) -> Result<Option<Chunk>> {
+    fn next_chunk(&mut self) -> Result<Option<Chunk>> {
         let Some(piece) = self.pieces.last().copied() else { return Ok(None) };
         let chunk = match (self.ready.pop_front(), self.open.take()) {
             (Some(chunk), open) => {
@@ -265,7 +265,7 @@ impl Reader {
             if fresh {
                 self.path = self.context.location.path(piece.stream, key, self.blocking)?;
             }
-            let file_ref = self.path.pop().ok_or_else(|| nowhere(piece.stream, piece.from))?;
+            let file_ref = self.path.pop().ok_or_else(|| missing_data(piece.stream, piece.from))?;
             let limit = Limit { to: piece.to, count: self.lookahead };
             let mut indexed_blocks = self.context.location.indexed_blocks(
                 piece.stream,
@@ -283,11 +283,11 @@ impl Reader {
                 indexed_blocks.reverse();
                 self.indexed_blocks = indexed_blocks;
             } else if fresh {
-                return Err(nowhere(piece.stream, piece.from));
+                return Err(missing_data(piece.stream, piece.from));
             }
         }
         let block = self.indexed_blocks.pop().filter(holds);
-        block.ok_or_else(|| nowhere(piece.stream, piece.from))
+        block.ok_or_else(|| missing_data(piece.stream, piece.from))
     }
 
     /// Adds the following small entries that are also in memory. Up to a few KiB, a copy costs less
@@ -451,7 +451,7 @@ impl Reader {
     }
 }
 
-fn nowhere(stream: StreamId, offset: Offset) -> Error {
+fn missing_data(stream: StreamId, offset: Offset) -> Error {
     let detail = format!("no file holds byte {offset} of stream {:016x}", stream.0);
     Error::corrupt("", 0, detail)
 }

@@ -136,8 +136,8 @@ impl<'a> Recover<'a> {
         let mut chain = Chain::new(first, self.manifest.newest_time);
         let unused = self.follow_all(&mut chain, &scan)?;
         check::end(self.manifest, &chain, &unused)?;
-        if let Err(misfit) = self.visitor.end() {
-            return Err(self.unusable(&chain, misfit));
+        if let Err(invalid) = self.visitor.end() {
+            return Err(self.unusable(&chain, invalid));
         }
         self.backlog.cover(self.manifest.saved());
         Ok(self.repair(chain, &unused, &names, now))
@@ -203,7 +203,7 @@ impl<'a> Recover<'a> {
         memory: &Sender<BytesMut>,
     ) -> Result<bool> {
         let Some(header) = scanned.header else {
-            return check::unborn(scanned, last_file).map(|()| false);
+            return check::headerless(scanned, last_file).map(|()| false);
         };
         chain.enter(header.log_id, scanned.no)?;
         let mut placed = std::mem::take(&mut self.placed);
@@ -263,8 +263,8 @@ impl<'a> Recover<'a> {
     }
 
     /// The error for an item that the visitor rejected, with its position.
-    fn unusable(&mut self, chain: &Chain, misfit: InvalidItem) -> Error {
-        let (lsn, detail) = match misfit {
+    fn unusable(&mut self, chain: &Chain, invalid: InvalidItem) -> Error {
+        let (lsn, detail) = match invalid {
             InvalidItem { item: RecoveredItem::Image(shard), detail } => {
                 let image = self.manifest.shards[shard.index()].image;
                 return headwater_format::checkpoint::unusable(image.expect("it was read"), detail);

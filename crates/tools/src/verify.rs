@@ -157,7 +157,7 @@ impl<'a> Scan<'a> {
         match loaded {
             Ok(manifest) => {
                 self.enter(PATH, 0);
-                manifest::tell(&manifest, self.watcher);
+                manifest::report_parts(&manifest, self.watcher);
                 Some(manifest)
             }
             Err(error) => {

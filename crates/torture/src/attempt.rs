@@ -63,7 +63,7 @@ impl RoundContext<'_> {
     /// Repeats an attempt until the round is over, or up to its first violation.
     pub fn repeat(&self, who: &str, mut attempt: impl FnMut(&mut Client) -> Attempt) {
         let mut client = Client::new(self.addresses);
-        while self.goes_on() {
+        while self.is_running() {
             if let violation @ Err(Failure::Violation(_)) = attempt(&mut client) {
                 return self.world.require(who, violation);
             }

@@ -20,7 +20,7 @@ pub fn audit(world: &World, client: &mut Client, rng: &mut Rng) {
     // Oldest first: a fork is compared with a source whose unknown outcomes are resolved.
     for stream in &world.streams() {
         if !stream.superseded.load(Ordering::SeqCst) {
-            look(world, client, stream, rng);
+            audit_stream(world, client, stream, rng);
         }
     }
     for bucket in BUCKETS {
@@ -31,7 +31,7 @@ pub fn audit(world: &World, client: &mut Client, rng: &mut Rng) {
     }
 }
 
-fn look(world: &World, client: &mut Client, stream: &Arc<Stream>, rng: &mut Rng) {
+fn audit_stream(world: &World, client: &mut Client, stream: &Arc<Stream>, rng: &mut Rng) {
     let (known, was_under_way) = {
         let ledger = stream.ledger();
         (ledger.known(), ledger.life.born == Certainty::Maybe)
@@ -41,7 +41,7 @@ fn look(world: &World, client: &mut Client, stream: &Arc<Stream>, rng: &mut Rng)
         Verdict::Done(head) => {
             stream.round.store(world.round(), Ordering::SeqCst);
             if was_under_way {
-                born_unseen(stream, &known, &head);
+                note_unconfirmed_fork(stream, &known, &head);
             }
             let audited = whole(world, client, stream, &known, &head, rng);
             world.check(stream, "audit", audited);
@@ -76,7 +76,7 @@ fn refuses_appends(world: &World, client: &mut Client, stream: &Arc<Stream>, rng
 }
 
 /// A fork whose creation had no response exists after all.
-fn born_unseen(stream: &Stream, known: &KnownFacts, head: &Response) {
+fn note_unconfirmed_fork(stream: &Stream, known: &KnownFacts, head: &Response) {
     let Some(source) = &stream.source else { return };
     if stream.base() == u64::MAX {
         // No client could append yet.
@@ -97,13 +97,14 @@ fn whole(
     rng: &mut Rng,
 ) -> Checked {
     world.count("audits", 1);
-    world.tail_told(stream, known, head)?;
+    world.check_tail(stream, known, head)?;
     let retained = head.number("stream-retained-offset").unwrap_or(0);
     let snapshot = {
         let mut ledger = stream.ledger();
         ledger.life.retained_at(known, retained)?;
-        let told = head.number("stream-snapshot-offset").zip(head.header("stream-snapshot-digest"));
-        ledger.life.snapshot_is(known, told, Some(retained))?
+        let reported =
+            head.number("stream-snapshot-offset").zip(head.header("stream-snapshot-digest"));
+        ledger.life.snapshot_is(known, reported, Some(retained))?
     };
     let mut record = head.number("stream-record-first");
     let (Next::Tail(end) | Next::End(end)) =

@@ -25,17 +25,17 @@ pub fn check(world: &World, client: &mut Client, stream: &Arc<Stream>) -> Checke
         return breach!("bootstrap has no part");
     };
     let snapshot = answer.number("stream-snapshot-offset");
-    let told = snapshot.zip(answer.header("stream-snapshot-digest"));
+    let reported = snapshot.zip(answer.header("stream-snapshot-digest"));
     let (visible, retained) = {
         let mut ledger = stream.ledger();
-        let visible = ledger.life.snapshot_is(&known, told, None)?;
+        let visible = ledger.life.snapshot_is(&known, reported, None)?;
         (visible, ledger.life.retained)
     };
     let expected = visible.map(|visible| world.recipe.blob(visible.stream, visible.k));
     if *image != expected.unwrap_or_default() {
-        return breach!("bootstrap has another snapshot than {told:?}: {}", excerpt(image));
+        return breach!("bootstrap has another snapshot than {reported:?}: {}", excerpt(image));
     }
-    world.tail_told(stream, &known, &answer)?;
+    world.check_tail(stream, &known, &answer)?;
     let from = snapshot.unwrap_or(retained);
     let tail = answer.number("stream-next-offset").unwrap_or(0);
     world.count("bootstraps", 1);

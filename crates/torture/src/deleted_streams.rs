@@ -13,7 +13,7 @@ use crate::world::{Stream, StreamName, World};
 const DELETED_STREAMS_MAX: usize = 2000;
 
 /// Number of names checked in each audit.
-const DELETED_LOOKED_AT: u64 = 40;
+const DELETED_CHECKED_MAX: u64 = 40;
 
 /// Number of restarts after which a deleted stream is still checked completely.
 const RESTARTS_SEEN: u32 = 2;
@@ -22,7 +22,7 @@ const RESTARTS_SEEN: u32 = 2;
 #[derive(Debug, Default)]
 pub struct DeletedStreams {
     names: Vec<DeletedStream>,
-    buried: u64,
+    deleted_total: u64,
 }
 
 #[derive(Debug)]
@@ -34,11 +34,11 @@ struct DeletedStream {
 impl DeletedStreams {
     /// Adds a name by reservoir sampling: all names so far are kept with the same probability.
     fn put(&mut self, stream: DeletedStream, rng: &mut Rng) {
-        self.buried += 1;
+        self.deleted_total += 1;
         if self.names.len() < DELETED_STREAMS_MAX {
             return self.names.push(stream);
         }
-        let at = usize::try_from(rng.below(self.buried)).unwrap_or(usize::MAX);
+        let at = usize::try_from(rng.below(self.deleted_total)).unwrap_or(usize::MAX);
         if let Some(place) = self.names.get_mut(at) {
             *place = stream;
         }
@@ -47,7 +47,7 @@ impl DeletedStreams {
     /// Checks for some names that the streams still do not exist.
     pub fn audit(&self, world: &World, client: &mut Client, rng: &mut Rng) {
         let count = self.names.len() as u64;
-        for _ in 0..count.min(DELETED_LOOKED_AT) {
+        for _ in 0..count.min(DELETED_CHECKED_MAX) {
             let Some(stream) = rng.pick(&self.names) else { return };
             let answer = client.call(&Request::new("HEAD", stream.place.path(rng)));
             let status = answer.as_ref().map(|answer| answer.status);

@@ -23,7 +23,7 @@ pub struct RoundContext<'a> {
 
 impl RoundContext<'_> {
     /// Whether the round continues.
-    pub fn goes_on(&self) -> bool {
+    pub fn is_running(&self) -> bool {
         !self.over.load(Ordering::SeqCst)
     }
 
@@ -120,7 +120,7 @@ impl World {
     }
 
     /// Checks the tail and the closed flag of a successful read.
-    pub fn tail_told(&self, stream: &Stream, known: &KnownFacts, answer: &Response) -> Checked {
+    pub fn check_tail(&self, stream: &Stream, known: &KnownFacts, answer: &Response) -> Checked {
         let tail = answer.number("stream-next-offset").unwrap_or(0);
         let mut ledger = stream.ledger();
         if answer.flag("stream-closed") {

@@ -44,7 +44,7 @@ impl Lifecycle {
     /// Works until the round is over.
     pub fn work(&mut self, round: &RoundContext<'_>, mut rng: Rng) {
         let mut client = Client::new(round.addresses);
-        while round.goes_on() {
+        while round.is_running() {
             self.step(round.world, &mut client, &mut rng);
             // Leaves time for writers and readers.
             (0..5).for_each(|_| round.rest());
@@ -53,7 +53,7 @@ impl Lifecycle {
 
     fn step(&mut self, world: &World, client: &mut Client, rng: &mut Rng) {
         let living = world.streams_where(Stream::lives);
-        if let Some(stream) = living.iter().find(|stream| stream.is_long_told()) {
+        if let Some(stream) = living.iter().find(|stream| stream.has_long_history()) {
             return delete(world, client, stream, rng);
         }
         let writable = world.streams_where(Stream::writable).len();
@@ -80,7 +80,7 @@ impl Lifecycle {
         match world.judge(stream, &known, "close", client.call(&request)) {
             Verdict::Done(answer) => {
                 let checked = if answer.flag("stream-closed") {
-                    world.tail_told(stream, &known, &answer)
+                    world.check_tail(stream, &known, &answer)
                 } else {
                     breach!("a close is answered without Stream-Closed")
                 };
@@ -232,14 +232,14 @@ fn fork(world: &World, client: &mut Client, source: &Arc<Stream>, rng: &mut Rng)
         }
     }
     let known = stream.ledger().known();
-    let source_sight = source.ledger().known();
+    let source_known = source.ledger().known();
     match world.judge(&stream, &known, "fork", client.call(&request)) {
         Verdict::Done(answer) => {
             world.count("forks", 1);
-            let checked = forked(&stream, source, &anchor, &source_sight, &answer);
+            let checked = forked(&stream, source, &anchor, &source_known, &answer);
             world.check(&stream, "fork", checked);
         }
-        Verdict::Unknown => stream.ledger().life.retained = source_sight.retained,
+        Verdict::Unknown => stream.ledger().life.retained = source_known.retained,
         Verdict::NotDone => never(&stream),
         Verdict::Gone => {
             if !may_be_trimmed(source, &anchor) {
@@ -290,7 +290,7 @@ fn forked(
     stream: &Stream,
     source: &Stream,
     anchor: &Anchor,
-    source_sight: &KnownFacts,
+    source_known: &KnownFacts,
     answer: &Response,
 ) -> Checked {
     if answer.status != 201 {
@@ -302,12 +302,12 @@ fn forked(
     let own = anchor.piece.map_or(0, |piece| piece.len);
     if anchor.offset.is_none() {
         stream.base.store(tail, Ordering::SeqCst);
-        source.ledger().log.tail(source_sight.floor, tail)?;
+        source.ledger().log.tail(source_known.floor, tail)?;
     } else if tail != anchor.base + own {
         return breach!("a fork at {} with {own} own bytes ends at {tail}", anchor.base);
     }
     let source = source.ledger();
     let mut ledger = stream.ledger();
-    ledger.life.inherit(stream.base(), source_sight, &source.life);
+    ledger.life.inherit(stream.base(), source_known, &source.life);
     ledger.log.tail(0, tail)
 }

@@ -14,7 +14,7 @@ use crate::stream_state::Certainty;
 use crate::world::{Stream, StreamName, World};
 
 /// Maximum wait until unneeded data of deleted streams are purged.
-const PURGE_PATIENCE: Duration = Duration::from_secs(5);
+const PURGE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Wait before a count is checked again.
 const PURGE_REST: Duration = Duration::from_millis(20);
@@ -50,7 +50,7 @@ pub fn check_bucket(world: &World, client: &mut Client, bucket: &'static str) ->
         return breach!("{name} is listed and does not exist");
     }
     let mut counted = None;
-    for _ in 0..PURGE_PATIENCE.as_millis() / PURGE_REST.as_millis() {
+    for _ in 0..PURGE_TIMEOUT.as_millis() / PURGE_REST.as_millis() {
         let answer = ask(client, &Request::new("GET", format!("/{bucket}")))?;
         let body = answer.json();
         counted = body["streams"].as_u64();

@@ -38,7 +38,7 @@ impl Plain {
     /// Writes until the round is over.
     pub fn work(&mut self, round: &RoundContext<'_>, mut rng: Rng) {
         let mut client = Client::new(round.addresses);
-        while round.goes_on() {
+        while round.is_running() {
             let streams = round.world.streams_where(Stream::writable);
             match rng.pick(&streams) {
                 Some(stream) if rng.one_in(60) => hang_up(round, stream, &mut rng),

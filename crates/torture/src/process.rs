@@ -121,7 +121,7 @@ impl Launch {
     }
 
     /// Returns log lines that indicate an error: panics and failures of the log.
-    pub fn complaints(&self) -> io::Result<Vec<String>> {
+    pub fn error_lines(&self) -> io::Result<Vec<String>> {
         let log = BufReader::new(File::open(&self.log)?);
         let bad = |line: &String| line.contains("panicked") || line.contains("the log has failed");
         log.lines().filter(|line| line.as_ref().map_or(true, bad)).collect()

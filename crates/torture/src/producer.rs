@@ -55,7 +55,7 @@ impl Producer {
     /// Writes until the round is over.
     pub fn work(&mut self, round: &RoundContext<'_>, mut rng: Rng) {
         let mut clients: Vec<Client> = (0..WINDOW).map(|_| Client::new(round.addresses)).collect();
-        while round.goes_on() {
+        while round.is_running() {
             let is_over = |session: &Session| {
                 session.ended || (session.pending.is_empty() && rng.clone().one_in(200))
             };

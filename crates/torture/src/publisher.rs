@@ -16,7 +16,7 @@ const CONTENT_TYPE: &str = "application/x-state";
 /// Works until the round is over.
 pub fn work(round: &RoundContext<'_>, mut rng: Rng) {
     let mut client = Client::new(round.addresses);
-    while round.goes_on() {
+    while round.is_running() {
         let streams = round.world.streams_where(Stream::lives);
         if let Some(stream) = rng.pick(&streams) {
             match rng.below(5) {
@@ -93,9 +93,10 @@ fn published(
     answer: &Response,
 ) -> Checked {
     let mut ledger = stream.ledger();
-    let told = answer.number("stream-snapshot-offset").zip(answer.header("stream-snapshot-digest"));
-    if told != Some((offset, snapshot.digest.as_str())) {
-        return breach!("a publish at {offset} is answered with {told:?}");
+    let reported =
+        answer.number("stream-snapshot-offset").zip(answer.header("stream-snapshot-digest"));
+    if reported != Some((offset, snapshot.digest.as_str())) {
+        return breach!("a publish at {offset} is answered with {reported:?}");
     }
     let retained = answer.number("stream-retained-offset").unwrap_or(0);
     if snapshot.trims {
@@ -106,7 +107,7 @@ fn published(
         ledger.life.publishes.insert(offset, snapshot.clone());
     }
     ledger.life.retained_at(known, retained)?;
-    ledger.life.snapshot_is(known, told, Some(retained))?;
+    ledger.life.snapshot_is(known, reported, Some(retained))?;
     Ok(())
 }
 
@@ -118,8 +119,8 @@ fn retain(world: &World, client: &mut Client, stream: &Arc<Stream>, rng: &mut Rn
         if from > snapshot {
             return;
         }
-        let wish = from + rng.below(snapshot - from + 1);
-        let boundary = ledger.log.at_or_above(wish).map(|seen| seen.start);
+        let wanted = from + rng.below(snapshot - from + 1);
+        let boundary = ledger.log.at_or_above(wanted).map(|seen| seen.start);
         let offset = boundary.filter(|offset| *offset <= snapshot).unwrap_or(snapshot);
         ledger.life.retained_max = offset;
         (ledger.known(), offset)
@@ -128,11 +129,11 @@ fn retain(world: &World, client: &mut Client, stream: &Arc<Stream>, rng: &mut Rn
     match world.judge(stream, &known, &path, client.call(&Request::new("PUT", path.clone()))) {
         Verdict::Done(answer) => {
             world.count("retentions", 1);
-            let told = answer.number("stream-retained-offset").unwrap_or(0);
-            let checked = if told == offset {
-                stream.ledger().life.retained_at(&known, told)
+            let reported = answer.number("stream-retained-offset").unwrap_or(0);
+            let checked = if reported == offset {
+                stream.ledger().life.retained_at(&known, reported)
             } else {
-                breach!("a boundary at {offset} is answered with {told}")
+                breach!("a boundary at {offset} is answered with {reported}")
             };
             world.check(stream, &path, checked);
         }

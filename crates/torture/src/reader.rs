@@ -61,7 +61,7 @@ impl Reader {
     /// Reads until the round is over.
     pub fn work(&mut self, round: &RoundContext<'_>, mut rng: Rng) {
         let mut client = Client::new(round.addresses);
-        while round.goes_on() {
+        while round.is_running() {
             if rng.one_in(50) {
                 self.place = None;
             }
@@ -191,7 +191,7 @@ fn read_page(
     if !answer.flag("stream-up-to-date") {
         return if next > from { Ok(Next::On(next)) } else { breach!("a read made no progress") };
     }
-    world.tail_told(stream, known, answer)?;
+    world.check_tail(stream, known, answer)?;
     Ok(if answer.flag("stream-closed") { Next::End(next) } else { Next::Tail(next) })
 }
 

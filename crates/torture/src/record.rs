@@ -20,7 +20,7 @@ use crate::message::Key;
 const LONG: usize = 500_000;
 
 /// Maximum length of an event in a report.
-const TOLD_BYTES_MAX: usize = 160;
+const EVENT_TEXT_BYTES_MAX: usize = 160;
 
 /// Requests to one stream and their results.
 #[derive(Debug, Default)]
@@ -111,18 +111,18 @@ impl Record {
         self.appends = HashMap::new();
         self.weight = 0;
         self.judged = true;
-        check_from(base, &events).map_err(|violation| told(&violation, &events))?;
+        check_from(base, &events).map_err(|violation| breach_of(&violation, &events))?;
         Ok(events.len())
     }
 }
 
-fn told(violation: &Violation, events: &[Event]) -> Breach {
-    let tell = |no: &usize| {
+fn breach_of(violation: &Violation, events: &[Event]) -> Breach {
+    let describe = |no: &usize| {
         let mut event = format!("#{no} {:?}", events[*no]);
-        event.truncate(TOLD_BYTES_MAX);
+        event.truncate(EVENT_TEXT_BYTES_MAX);
         event
     };
-    let named: Vec<String> = violation.events.iter().map(tell).collect();
+    let named: Vec<String> = violation.events.iter().map(describe).collect();
     Breach(format!("its history is impossible: {violation}; {}", named.join("; ")))
 }
 

@@ -174,12 +174,12 @@ impl<'a> Workers<'a> {
 }
 
 /// Runs all rounds, or up to the first violation, or until `stop` is set. The current round is then
-/// finished and audited. `tell` gets a line per round.
+/// finished and audited. `print_line` gets a line per round.
 pub fn run(
     settings: &Settings,
     servers: &mut impl Deployment,
     stop: &AtomicBool,
-    mut tell: impl FnMut(&str),
+    mut print_line: impl FnMut(&str),
 ) -> World {
     let world = World::new(settings.seed);
     let events = EventStreams::default();
@@ -204,7 +204,7 @@ pub fn run(
         servers.launches().into_iter().for_each(|launch| check_log(&world, launch));
         world.count("rounds", u64::from(!last));
         let note = note.map(|note| format!(", {note}")).unwrap_or_default();
-        tell(&(line(&world, round, began.elapsed()) + &note));
+        print_line(&(line(&world, round, began.elapsed()) + &note));
         if last || !(settings.keep_going || world.breaches().is_empty()) {
             break;
         }
@@ -270,7 +270,7 @@ fn turn<D: Deployment>(
 }
 
 fn check_log(world: &World, launch: &Launch) {
-    match launch.complaints() {
+    match launch.error_lines() {
         Ok(lines) => {
             for line in lines {
                 world.breach(format!("the server logged: {line}"));

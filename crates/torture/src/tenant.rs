@@ -71,7 +71,7 @@ impl Tenant {
     /// Works until the round is over.
     pub fn work(&mut self, round: &RoundContext<'_>, mut rng: Rng) {
         let mut client = Client::new(round.addresses);
-        while round.goes_on() {
+        while round.is_running() {
             let began = Instant::now();
             if rng.one_in(2) {
                 self.bucket(round.world, &mut client, &mut rng);
@@ -99,7 +99,7 @@ impl Tenant {
         }
         for timed in &mut self.timed {
             timed.note_recovery();
-            timed.look(world, client);
+            timed.check_head(world, client);
         }
     }
 
@@ -159,7 +159,7 @@ impl Tenant {
                 timed.renew(world, client, &request);
             }
             1 => timed.renew(world, client, &Request::new("GET", timed.path.clone())),
-            _ => timed.look(world, client),
+            _ => timed.check_head(world, client),
         }
     }
 }
@@ -265,7 +265,7 @@ impl Timed {
     }
 
     /// Sends HEAD, which does not renew the TTL.
-    fn look(&mut self, world: &World, client: &mut Client) {
+    fn check_head(&mut self, world: &World, client: &mut Client) {
         let began = Instant::now();
         match client.call(&Request::new("HEAD", self.path.clone())) {
             Ok(answer) if answer.status == 200 => self.there(world, began, self.renewed_before),
@@ -293,8 +293,9 @@ impl Timed {
             world.count("expiries seen", 1);
             // Across a restart, the server can only measure time by the wall clock, which may be
             // changed.
-            let told = on_the_wall.elapsed().ok().filter(|_| self.restarted).unwrap_or_default();
-            let (window, age) = (self.window, renewed.elapsed().max(told));
+            let reported =
+                on_the_wall.elapsed().ok().filter(|_| self.restarted).unwrap_or_default();
+            let (window, age) = (self.window, renewed.elapsed().max(reported));
             if age < window {
                 world.breach(format!(
                     "{}: gone {age:?} after {}, with a TTL of {window:?}; restarted between: {}",

@@ -230,7 +230,7 @@ impl Stream {
     }
 
     /// Whether its history is so long that it should be deleted.
-    pub fn is_long_told(&self) -> bool {
+    pub fn has_long_history(&self) -> bool {
         self.ledger().record.is_long()
     }
 

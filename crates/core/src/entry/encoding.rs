@@ -458,11 +458,11 @@ pub(crate) fn put_origin(e: &mut Encoder, origin: &Origin) {
     e.text(origin.source.key());
     put_id(e, origin.source_id);
     e.number(origin.anchor.0).number(origin.sub_offset);
-    let links: Vec<_> =
+    let ancestors: Vec<_> =
         std::iter::successors(origin.lineage.as_ref(), |l| l.parent.as_ref()).collect();
-    e.list(links.into_iter(), |e, link| {
-        put_id(e, link.stream);
-        e.number(link.end.0);
+    e.list(ancestors.into_iter(), |e, ancestor| {
+        put_id(e, ancestor.stream);
+        e.number(ancestor.end.0);
     });
 }
 
@@ -470,16 +470,16 @@ pub(crate) fn take_origin(d: &mut Decoder<'_>) -> Result<Origin, Damaged> {
     let source = take_name(d)?;
     let source_id = take_id(d)?;
     let (anchor, sub_offset) = (Offset(d.number("anchor")?), d.number("sub-offset")?);
-    let mut links = Vec::new();
+    let mut ancestors = Vec::new();
     d.list("lineage", |d| {
         // Longer chains are never written, and dropping one could overflow the stack.
-        if links.len() == FORK_DEPTH_MAX {
+        if ancestors.len() == FORK_DEPTH_MAX {
             return Err(Damaged { what: "lineage" });
         }
-        links.push((take_id(d)?, Offset(d.number("lineage end")?)));
+        ancestors.push((take_id(d)?, Offset(d.number("lineage end")?)));
         Ok(())
     })?;
-    let lineage = links
+    let lineage = ancestors
         .into_iter()
         .rev()
         .fold(None, |parent, (stream, end)| Some(Arc::new(Lineage { stream, end, parent })));

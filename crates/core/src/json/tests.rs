@@ -121,10 +121,10 @@ fn invalid_utf8_is_refused_with_its_byte_offset() {
 
 #[test]
 fn an_error_after_the_first_line_includes_the_line_number() {
-    let told = |body: &[u8]| split(body).expect_err("no JSON").to_string();
-    assert_eq!(told(b"[1,\n 2,\n x]"), "expected a value at byte 9 (line 3)");
-    assert!(told(b"{\"a\":1}\n{\"b\":2}").ends_with("at byte 8 (line 2)"));
-    assert!(told(b"[1,\n\"\xFC\"]").contains("byte 5 (line 2)"));
+    let error_text = |body: &[u8]| split(body).expect_err("no JSON").to_string();
+    assert_eq!(error_text(b"[1,\n 2,\n x]"), "expected a value at byte 9 (line 3)");
+    assert!(error_text(b"{\"a\":1}\n{\"b\":2}").ends_with("at byte 8 (line 2)"));
+    assert!(error_text(b"[1,\n\"\xFC\"]").contains("byte 5 (line 2)"));
 }
 
 #[test]

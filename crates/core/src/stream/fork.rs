@@ -216,10 +216,10 @@ fn lineage(source: &Stream, end: Offset) -> Result<Option<Arc<Lineage>>, Refusal
         return Ok(None);
     }
     let (mut stream, mut parent) = (source.id, source.lineage());
-    while let Some(link) = parent.filter(|link| link.end >= end) {
-        (stream, parent) = (link.stream, link.parent.as_ref());
+    while let Some(ancestor) = parent.filter(|ancestor| ancestor.end >= end) {
+        (stream, parent) = (ancestor.stream, ancestor.parent.as_ref());
     }
-    let depth = 2 + std::iter::successors(parent, |link| link.parent.as_ref()).count();
+    let depth = 2 + std::iter::successors(parent, |ancestor| ancestor.parent.as_ref()).count();
     if depth > FORK_DEPTH_MAX {
         return Err(Refusal::ForkTooDeep { limit: FORK_DEPTH_MAX });
     }
@@ -281,9 +281,9 @@ mod tests {
     }
 
     /// The incarnations of a lineage, each with its end.
-    fn links(lineage: Option<&Arc<Lineage>>) -> Vec<(u64, u64)> {
-        let links = std::iter::successors(lineage, |link| link.parent.as_ref());
-        links.map(|link| (link.stream.counter(), link.end.0)).collect()
+    fn ancestors(lineage: Option<&Arc<Lineage>>) -> Vec<(u64, u64)> {
+        let ancestors = std::iter::successors(lineage, |ancestor| ancestor.parent.as_ref());
+        ancestors.map(|ancestor| (ancestor.stream.counter(), ancestor.end.0)).collect()
     }
 
     #[test]
@@ -291,8 +291,8 @@ mod tests {
         let root = stream(1, 10, None);
         let child = stream(2, 20, lineage(&root, Offset(10)).unwrap());
         let grandchild = stream(3, 30, lineage(&child, Offset(20)).unwrap());
-        assert_eq!(links(grandchild.lineage()), [(2, 20), (1, 10)]);
-        let fork = |end| links(lineage(&grandchild, Offset(end)).unwrap().as_ref());
+        assert_eq!(ancestors(grandchild.lineage()), [(2, 20), (1, 10)]);
+        let fork = |end| ancestors(lineage(&grandchild, Offset(end)).unwrap().as_ref());
         assert_eq!(fork(30), [(3, 30), (2, 20), (1, 10)]);
         assert_eq!(fork(21), [(3, 21), (2, 20), (1, 10)]);
         assert_eq!(fork(20), [(2, 20), (1, 10)]);
@@ -309,8 +309,8 @@ mod tests {
             let tail = source.tail;
             source = stream(number, tail.0 + 1, lineage(&source, tail).unwrap());
         }
-        let links = links(source.lineage());
-        assert_eq!(links.len(), FORK_DEPTH_MAX - 1);
+        let ancestors = ancestors(source.lineage());
+        assert_eq!(ancestors.len(), FORK_DEPTH_MAX - 1);
         let too_deep = Err(Refusal::ForkTooDeep { limit: FORK_DEPTH_MAX });
         assert_eq!(lineage(&source, source.tail), too_deep);
         // A fork inside the inherited part has a shorter chain.

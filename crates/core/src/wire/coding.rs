@@ -47,7 +47,7 @@ impl Accepted {
         let elements = lines.into_iter().flat_map(|line| list::elements(line, b','));
         for element in elements.take(ELEMENTS_MAX) {
             let Some((name, quality)) = list::weighted(element) else { continue };
-            let slot = match name {
+            let listed = match name {
                 "*" => &mut others,
                 name if name.eq_ignore_ascii_case("gzip") => &mut gzip,
                 // The old name of gzip (RFC 9110 §8.4.1.3).
@@ -57,9 +57,9 @@ impl Accepted {
                 _ => continue,
             };
             // If a coding is named twice, the first one counts.
-            slot.get_or_insert(quality);
+            listed.get_or_insert(quality);
         }
-        let quality = |slot: Option<u16>| slot.or(others).unwrap_or(0);
+        let quality = |listed: Option<u16>| listed.or(others).unwrap_or(0);
         let (gzip, zstd) = (quality(gzip), quality(zstd));
         let takes_identity = identity.or(others.filter(|quality| *quality == 0)) != Some(0);
         let least = if takes_identity { identity.unwrap_or(0) } else { 0 };

@@ -117,13 +117,13 @@ fn a_lineage_beyond_the_maximum_fork_depth_does_not_decode() {
     });
     let mut created = forked.expect("a fork was created");
     let stream = created.id;
-    let mut with_links = |links: usize| {
+    let mut with_ancestors = |ancestors: usize| {
         let add = |parent, _| Some(Arc::new(Lineage { stream, end: Offset(1), parent }));
-        created.origin.as_mut().expect("it is a fork").lineage = (0..links).fold(None, add);
+        created.origin.as_mut().expect("it is a fork").lineage = (0..ancestors).fold(None, add);
         Entry::decode(&Entry::Created(created.clone()).encode())
     };
-    for (links, decodes) in [(FORK_DEPTH_MAX, true), (FORK_DEPTH_MAX + 1, false)] {
-        assert_eq!(with_links(links).is_ok(), decodes, "{links}");
+    for (ancestors, decodes) in [(FORK_DEPTH_MAX, true), (FORK_DEPTH_MAX + 1, false)] {
+        assert_eq!(with_ancestors(ancestors).is_ok(), decodes, "{ancestors}");
     }
 }
 

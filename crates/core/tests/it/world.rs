@@ -66,7 +66,7 @@ struct Seen {
     /// And whether readers have to begin with the snapshot.
     retained: (Offset, bool),
     snapshot: Option<BlobId>,
-    mortal: bool,
+    expires: bool,
 }
 
 impl Seen {
@@ -78,7 +78,7 @@ impl Seen {
             hidden: stream.is_soft_deleted(),
             retained: (stream.retained(), stream.is_trimmed()),
             snapshot: stream.snapshot().map(|snapshot| snapshot.blob),
-            mortal: stream.deadline().is_some(),
+            expires: stream.deadline().is_some(),
         })
     }
 }
@@ -89,12 +89,12 @@ fn check_effects(entry: &Entry, before: Option<&Seen>, after: Option<&Seen>, eff
     assert_eq!(effects.changed, entry.stream().filter(|_| changed), "{entry:?}");
     let kept = |seen: Option<&Seen>| seen.map_or(0, |seen| seen.tail.since(seen.retained.0));
     assert_eq!(effects.freed, kept(before).saturating_sub(kept(after)), "{entry:?}");
-    let mortal = after.is_some_and(|seen| seen.mortal);
+    let expires = after.is_some_and(|seen| seen.expires);
     if matches!(entry, Entry::ForkReleased { .. }) {
         // Only that of its last fork.
-        assert!(effects.timed.is_none() || mortal, "{entry:?}");
+        assert!(effects.timed.is_none() || expires, "{entry:?}");
     } else {
-        let begun = before.is_none() && mortal;
+        let begun = before.is_none() && expires;
         assert_eq!(effects.timed, entry.stream().filter(|_| begun), "{entry:?}");
     }
 }
@@ -164,8 +164,8 @@ impl World {
         match self.decide(command) {
             Err(Undecided::Stale) => {
                 let command = self.with_evidence(command);
-                for misled in misled(&command) {
-                    assert_eq!(self.decide(&misled), Err(Undecided::Stale), "{misled:?}");
+                for stale in with_wrong_evidence(&command) {
+                    assert_eq!(self.decide(&stale), Err(Undecided::Stale), "{stale:?}");
                 }
                 match self.decide(&command) {
                     Err(Undecided::Stale) => panic!("fresh evidence is stale: {command:?}"),
@@ -215,7 +215,7 @@ impl World {
         }
     }
 
-    /// A refusal and a repetition may be told when the log is durable up to what they touched: a
+    /// A refusal and a repetition may be sent when the log is durable up to what they touched: a
     /// node that comes back with no more than that has to decide the same. Only until time passes,
     /// since reads renew lifetimes without an entry.
     fn check_touched(
@@ -416,7 +416,7 @@ impl World {
 }
 
 /// The same command with evidence of another incarnation, and with evidence of another place.
-fn misled(command: &Command) -> [Command; 2] {
+fn with_wrong_evidence(command: &Command) -> [Command; 2] {
     let mislead = |change: fn(&mut Evidence)| {
         let mut command = command.clone();
         let evidence = match &mut command {

@@ -33,9 +33,9 @@ pub(super) enum Ending {
 }
 
 /// A clock that does not advance.
-struct Still;
+struct FrozenClock;
 
-impl Clock for Still {
+impl Clock for FrozenClock {
     fn wall(&self) -> WallTime {
         WallTime(1_893_456_000_000)
     }
@@ -48,7 +48,7 @@ impl Clock for Still {
 pub(super) fn dependencies(disk: &MemDisk, log_id: u128) -> Dependencies {
     Dependencies {
         disk: Arc::new(disk.clone()),
-        clock: Box::new(Still),
+        clock: Box::new(FrozenClock),
         log_id,
         directory_id: 0xd1,
     }

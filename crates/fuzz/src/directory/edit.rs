@@ -2,8 +2,8 @@
 
 use headwater_storage::{Disk, MemDisk};
 
+use crate::fixup;
 use crate::input::Input;
-use crate::mend;
 
 /// Maximum size of a file.
 const FILE_BYTES_MAX: u64 = 64 << 10;
@@ -15,7 +15,7 @@ const EDITS_MAX: usize = 24;
 #[derive(Debug)]
 pub(super) struct Edits<'a> {
     /// Whether checksums are recomputed afterwards.
-    pub(super) mended: bool,
+    pub(super) fixes_checksums: bool,
     edits: Vec<Edit<'a>>,
 }
 
@@ -39,13 +39,13 @@ impl<'a> Edits<'a> {
     /// Parses a flag, then edits: operation, file, position (from the end if negative), and a value
     /// after its length.
     pub(super) fn read(mut input: Input<'a>) -> Self {
-        let mended = input.byte() & 1 == 1;
+        let fixes_checksums = input.byte() & 1 == 1;
         let mut edits = Vec::new();
         while !input.is_empty() && edits.len() < EDITS_MAX {
             let (what, file, at) = (input.byte(), input.byte(), input.short());
             edits.push(Edit { what, file, at, value: input.piece() });
         }
-        Self { mended, edits }
+        Self { fixes_checksums, edits }
     }
 
     pub(super) fn carry_out(&self, disk: &MemDisk) {
@@ -54,8 +54,8 @@ impl<'a> Edits<'a> {
             let Some(path) = files.get(usize::from(edit.file) % files.len().max(1)) else { return };
             edit.carry_out(disk, path).expect("a disk in memory does what is asked");
         }
-        if self.mended {
-            mend_all(disk).expect("a disk in memory does what is asked");
+        if self.fixes_checksums {
+            recompute_checksums(disk).expect("a disk in memory does what is asked");
         }
     }
 }
@@ -121,29 +121,29 @@ fn copy(disk: &MemDisk, path: &str, number: u32) -> std::io::Result<()> {
 }
 
 /// Recomputes all checksums, including the log's chain and the manifest's blocks.
-fn mend_all(disk: &MemDisk) -> std::io::Result<()> {
+fn recompute_checksums(disk: &MemDisk) -> std::io::Result<()> {
     let mut last = None;
     let mut images = Vec::new();
     for (path, mut bytes) in disk.contents() {
         if path.starts_with("log/") {
             // The first frame of a log has no predecessor.
             let begins = bytes.get(84..92) == Some(&[0; 8]);
-            last = mend::log(&mut bytes, last.filter(|_| !begins)).or(last);
+            last = fixup::log(&mut bytes, last.filter(|_| !begins)).or(last);
         } else if path.starts_with("segment/") {
-            mend::segment(&mut bytes);
+            fixup::segment(&mut bytes);
         } else if path.starts_with("checkpoint/") {
-            mend::checkpoint(&mut bytes);
+            fixup::checkpoint(&mut bytes);
             let number = path.get(11..21).and_then(|no| no.parse::<u64>().ok()).unwrap_or(0);
             images.push((number, bytes.clone()));
         } else if path.starts_with("blob/") {
-            mend::blob(&mut bytes);
+            fixup::blob(&mut bytes);
         }
         disk.open(&path)?.write_at(&bytes, 0)?;
     }
     if let Ok(manifest) = disk.open("MANIFEST") {
         let mut bytes = vec![0; usize::try_from(manifest.len()?).expect("a small file")];
         manifest.read_at(&mut bytes, 0)?;
-        mend::manifest(&mut bytes, &images);
+        fixup::manifest(&mut bytes, &images);
         manifest.write_at(&bytes, 0)?;
     }
     Ok(())

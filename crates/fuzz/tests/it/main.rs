@@ -28,7 +28,7 @@ fn corpus(name: &str) -> Vec<(String, Vec<u8>)> {
 }
 
 /// Calls a target with everything; the input of a failure is printed.
-fn withstands(name: &str) {
+fn run_target(name: &str) {
     let target = target(name);
     let inputs = corpus(name);
     assert!(!inputs.is_empty(), "there are seeds");
@@ -70,7 +70,7 @@ macro_rules! targets {
         $(
             #[test]
             fn $name() {
-                withstands(stringify!($name));
+                run_target(stringify!($name));
             }
         )+
 

@@ -1,10 +1,10 @@
-//! Random histories, right and spoilt.
+//! Random histories, right and mutated.
 
 use headwater_history::{Event, NEVER, check};
 
 use crate::rng::Rng;
 use crate::search::is_linearizable;
-use crate::simulate::{history, spoil};
+use crate::simulate::{history, mutate};
 
 const HISTORIES: u64 = 2000;
 const CALLS_MAX: usize = 40;
@@ -29,17 +29,17 @@ fn the_order_in_which_events_are_listed_does_not_matter() {
     }
 }
 
-/// Half of the histories are spoilt. Both judges must say the same of each.
+/// Half of the histories are mutated. Both checkers must agree on each.
 #[test]
 fn the_checker_agrees_with_an_exhaustive_search_on_random_histories() {
-    let (mut wrong, mut spoilt) = (0, 0);
+    let (mut wrong, mut mutated) = (0, 0);
     for seed in 0..HISTORIES {
         let mut rng = Rng(seed);
         let calls = 5 + rng.index(CALLS_MAX - 4);
         let mut events = history(&mut rng, calls);
         if seed % 2 == 1 {
-            spoilt += 1;
-            (0..=rng.below(2)).for_each(|_| spoil(&mut rng, &mut events));
+            mutated += 1;
+            (0..=rng.below(2)).for_each(|_| mutate(&mut rng, &mut events));
             read_last(&mut events);
         }
         let verdict = check(&events);
@@ -49,7 +49,7 @@ fn the_checker_agrees_with_an_exhaustive_search_on_random_histories() {
         wrong += u64::from(!possible);
     }
     // Many changes leave a possible history behind; most do not.
-    assert!(2 * wrong > spoilt, "only {wrong} of {spoilt} spoilt histories are impossible");
+    assert!(2 * wrong > mutated, "only {wrong} of {mutated} mutated histories are impossible");
 }
 
 /// The read of everything begins when all else has ended, whatever became of that.

@@ -1,4 +1,4 @@
-//! Random histories of a stream that is right, and ways to spoil them. Messages have length 1.
+//! Random histories of a stream that is right, and mutations of them. Messages have length 1.
 
 use headwater_history::{Event, Message, NEVER, OffsetRange, Op, Outcome, Slice, State, Why};
 
@@ -13,7 +13,7 @@ struct Call {
 }
 
 #[derive(Default)]
-struct Truth {
+struct ReferenceStream {
     log: Vec<u64>,
     closed: bool,
 }
@@ -21,7 +21,7 @@ struct Truth {
 /// A history of about `calls` calls that a real stream had; it ends with a read of everything.
 pub(crate) fn history(rng: &mut Rng, calls: usize) -> Vec<Event> {
     let mut events: Vec<Event> = Vec::new();
-    let mut truth = Truth::default();
+    let mut reference = ReferenceStream::default();
     let mut busy: Vec<Option<Call>> = (0..PROCESSES).map(|_| None).collect();
     let mut orphans: Vec<usize> = Vec::new();
     let mut now = 0;
@@ -31,7 +31,7 @@ pub(crate) fn history(rng: &mut Rng, calls: usize) -> Vec<Event> {
         let process = rng.index(PROCESSES);
         match &mut busy[process] {
             None => {
-                let op = ask(rng, events.len() as u64, &truth);
+                let op = ask(rng, events.len() as u64, &reference);
                 let process_no = u32::try_from(process).expect("there are few");
                 let event = Event { process: process_no, invoked: now, returned: NEVER, op };
                 busy[process] = Some(Call { event: events.len(), done: false });
@@ -43,7 +43,7 @@ pub(crate) fn history(rng: &mut Rng, calls: usize) -> Vec<Event> {
                 busy[process] = None;
             }
             Some(call) if !call.done => {
-                carry_out(&mut truth, &mut events[call.event].op);
+                carry_out(&mut reference, &mut events[call.event].op);
                 call.done = true;
             }
             Some(call) => {
@@ -54,7 +54,7 @@ pub(crate) fn history(rng: &mut Rng, calls: usize) -> Vec<Event> {
         if !orphans.is_empty() && rng.one_in(6) {
             let orphan = orphans.swap_remove(rng.index(orphans.len()));
             let mut op = events[orphan].op.clone();
-            carry_out(&mut truth, &mut op);
+            carry_out(&mut reference, &mut op);
         }
     }
     // What had no answer until now never gets one.
@@ -62,19 +62,19 @@ pub(crate) fn history(rng: &mut Rng, calls: usize) -> Vec<Event> {
         forget(&mut events[call.event].op);
     }
     let mut op = Op::Read { from: 0, outcome: Outcome::Unknown };
-    carry_out(&mut truth, &mut op);
+    carry_out(&mut reference, &mut op);
     if let Op::Read { outcome: Outcome::Done(slice), .. } = &mut op {
-        slice.tail = Some(truth.closed);
+        slice.tail = Some(reference.closed);
     }
     events.push(Event { process: 0, invoked: now + 1, returned: now + 2, op });
     events
 }
 
-fn ask(rng: &mut Rng, no: u64, truth: &Truth) -> Op {
+fn ask(rng: &mut Rng, no: u64, reference: &ReferenceStream) -> Op {
     match rng.below(20) {
         0..9 => Op::Append { message: no, outcome: Outcome::Unknown },
         9..14 => {
-            let from = rng.below(truth.log.len() as u64 + 1);
+            let from = rng.below(reference.log.len() as u64 + 1);
             Op::Read { from, outcome: Outcome::Unknown }
         }
         19 if rng.one_in(3) => Op::Close { outcome: Outcome::Unknown },
@@ -82,29 +82,29 @@ fn ask(rng: &mut Rng, no: u64, truth: &Truth) -> Op {
     }
 }
 
-fn carry_out(truth: &mut Truth, op: &mut Op) {
-    let tail = truth.log.len() as u64;
+fn carry_out(reference: &mut ReferenceStream, op: &mut Op) {
+    let tail = reference.log.len() as u64;
     match op {
-        Op::Append { outcome, .. } if truth.closed => *outcome = Outcome::Refused(Why::Closed),
+        Op::Append { outcome, .. } if reference.closed => *outcome = Outcome::Refused(Why::Closed),
         Op::Append { message, outcome } => {
-            truth.log.push(*message);
+            reference.log.push(*message);
             *outcome = Outcome::Done(OffsetRange { start: tail, end: tail + 1 });
         }
         Op::Read { from, outcome } => {
             let start = usize::try_from(*from).expect("the log is short");
-            let messages = (*from..).zip(&truth.log[start..]).map(|(start, id)| Message {
+            let messages = (*from..).zip(&reference.log[start..]).map(|(start, id)| Message {
                 id: *id,
                 span: OffsetRange { start, end: start + 1 },
             });
-            let tail_told = (*from % 2 == 0).then_some(truth.closed);
+            let reported_tail = (*from % 2 == 0).then_some(reference.closed);
             let messages = messages.collect();
-            *outcome = Outcome::Done(Slice { messages, to: tail, tail: tail_told });
+            *outcome = Outcome::Done(Slice { messages, to: tail, tail: reported_tail });
         }
         Op::Tail { outcome } => {
-            *outcome = Outcome::Done(State { tail, closed: truth.closed, retained: None });
+            *outcome = Outcome::Done(State { tail, closed: reference.closed, retained: None });
         }
         Op::Close { outcome } => {
-            truth.closed = true;
+            reference.closed = true;
             *outcome = Outcome::Done(tail);
         }
         Op::Delete { .. } | Op::Retain { .. } => unreachable!("nobody asks for it here"),
@@ -123,7 +123,7 @@ fn forget(op: &mut Op) {
 
 /// Changes one thing in one event. What comes out may still be possible. The read of everything
 /// stays the last event, so that no bytes are left that nobody has seen.
-pub(crate) fn spoil(rng: &mut Rng, events: &mut [Event]) {
+pub(crate) fn mutate(rng: &mut Rng, events: &mut [Event]) {
     let no = rng.index(events.len());
     let other = rng.index(events.len());
     if rng.one_in(4) && no + 1 < events.len() {

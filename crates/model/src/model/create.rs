@@ -24,7 +24,7 @@ struct CreateRequest {
 
 impl Model {
     pub(super) fn create(&mut self, ask: &Ask, key: Key) -> Answer {
-        let wish = self.wish(ask)?;
+        let request = self.parse_create(ask)?;
         if !key.0.is_empty() && !self.buckets.contains_key(&key.0) {
             return Err(Expect::problem(404, "BUCKET_NOT_FOUND"));
         }
@@ -34,7 +34,7 @@ impl Model {
                 return Err(Expect::problem(409, "STREAM_HELD"));
             }
             Conditions::of(ask).check(there)?;
-            if !matches(there, &wish) {
+            if !matches(there, &request) {
                 return Err(Expect::problem(409, "STREAM_EXISTS"));
             }
             there.renew(now, true);
@@ -42,9 +42,11 @@ impl Model {
             let here = there.next();
             return Ok(created(there, 200, (here, here)));
         }
-        let mut stream = match &wish.fork {
-            Some(from) => self.fork(from, wish.content_type.as_deref())?,
-            None => Stream::new(wish.content_type.as_deref().unwrap_or("application/octet-stream")),
+        let mut stream = match &request.fork {
+            Some(from) => self.fork(from, request.content_type.as_deref())?,
+            None => {
+                Stream::new(request.content_type.as_deref().unwrap_or("application/octet-stream"))
+            }
         };
         let start = stream.next();
         for message in initial(&stream, &ask.body)? {
@@ -52,16 +54,16 @@ impl Model {
         }
         self.check_create_quota(&key.0)?;
         let default = self.buckets.get(&key.0).map(|(_, rule)| rule.clone());
-        stream.retention.rule = wish.rule.or(default).unwrap_or_default();
+        stream.retention.rule = request.rule.or(default).unwrap_or_default();
         stream.imported |= ask.header("stream-imported") == Some("true");
-        if wish.life != Life::Endless {
-            (stream.life, stream.inherited_life) = (wish.life, false);
+        if request.life != Life::Endless {
+            (stream.life, stream.inherited_life) = (request.life, false);
         }
         stream.renew(now, true);
         self.ids += 1;
         stream.id = self.ids;
-        stream.closed = wish.closed;
-        stream.attributes = wish.attributes.unwrap_or(json!({}));
+        stream.closed = request.closed;
+        stream.attributes = request.attributes.unwrap_or(json!({}));
         (stream.created_at, stream.written_at) = (now, now);
         let expect = created(&stream, 201, (start, stream.next()));
         self.streams.insert(key, stream);
@@ -69,7 +71,7 @@ impl Model {
     }
 
     /// Parses the headers.
-    fn wish(&self, ask: &Ask) -> Result<CreateRequest, Expect> {
+    fn parse_create(&self, ask: &Ask) -> Result<CreateRequest, Expect> {
         let content_type = ask.header("content-type").map(str::to_owned);
         if let Some(content_type) = &content_type {
             check_content_type(content_type)?;
@@ -207,32 +209,32 @@ fn forked_from(ask: &Ask) -> Result<Option<ForkedFrom>, Expect> {
 }
 
 /// Whether a PUT has the settings of the existing stream.
-fn matches(there: &Stream, wish: &CreateRequest) -> bool {
-    let content_type = wish.content_type.as_deref();
-    let default = wish.fork.is_none().then_some("application/octet-stream");
+fn matches(there: &Stream, request: &CreateRequest) -> bool {
+    let content_type = request.content_type.as_deref();
+    let default = request.fork.is_none().then_some("application/octet-stream");
     let same_type =
         content_type.or(default).is_none_or(|it| media_type(it) == media_type(&there.content_type));
-    let same_life = match (&wish.life, &there.life) {
+    let same_life = match (&request.life, &there.life) {
         (Life::Endless, life) => *life == Life::Endless || there.inherited_life,
         (Life::Ttl { seconds: a, .. }, Life::Ttl { seconds: b, .. })
         | (Life::Until { at: a, .. }, Life::Until { at: b, .. }) => a == b && !there.inherited_life,
         _ => false,
     };
-    let same_fork = match (&wish.fork, &there.forked_from) {
+    let same_fork = match (&request.fork, &there.forked_from) {
         (None, None) => true,
         (Some((from, at, sub)), Some((source, anchor, cut))) => {
             from == source && sub == cut && at.is_none_or(|at| Some(at) == *anchor)
         }
         _ => false,
     };
-    let same_attributes = wish.attributes.as_ref().is_none_or(|it| *it == there.attributes);
-    let same_rule = wish.rule.as_ref().is_none_or(|it| *it == there.retention.rule);
+    let same_attributes = request.attributes.as_ref().is_none_or(|it| *it == there.attributes);
+    let same_rule = request.rule.as_ref().is_none_or(|it| *it == there.retention.rule);
     same_type
         && same_rule
         && same_life
         && same_fork
         && same_attributes
-        && wish.closed == there.closed
+        && request.closed == there.closed
 }
 
 fn initial(stream: &Stream, body: &[u8]) -> Result<Vec<Vec<u8>>, Expect> {

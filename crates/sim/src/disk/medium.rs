@@ -42,7 +42,7 @@ pub(crate) struct Faults {
     /// One chosen call fails, or all calls from it on.
     pub(crate) nth: Option<Nth>,
     /// Injected misbehaviour, which the oracle must detect.
-    pub(crate) lie: Option<DiskFault>,
+    pub(crate) injected: Option<DiskFault>,
 }
 
 /// How a call fails.
@@ -51,7 +51,7 @@ pub enum Failure {
     /// Any call returns an error and has no effect.
     Error,
     /// A read-only call returns an error. The process must continue.
-    Look,
+    Read,
     /// A write stores only the first half.
     ShortWrite,
     /// A call that needs space fails with "no space left".
@@ -76,7 +76,7 @@ pub(crate) struct Nth {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Io {
     /// Reads bytes, lengths or names.
-    Look,
+    Read,
     /// Changes names, without needing space.
     Name,
     /// Creates or extends a file.
@@ -90,7 +90,7 @@ impl Failure {
     fn concerns(self, io: Io) -> bool {
         match self {
             Self::Error => true,
-            Self::Look => io == Io::Look,
+            Self::Read => io == Io::Read,
             Self::ShortWrite => matches!(io, Io::Write(_)),
             Self::NoSpace => matches!(io, Io::Grow | Io::Write(true)),
             Self::Sync => io == Io::Sync,
@@ -100,7 +100,7 @@ impl Failure {
     fn error(self) -> io::Error {
         match self {
             Self::NoSpace => io::ErrorKind::StorageFull.into(),
-            Self::Error | Self::Look | Self::ShortWrite | Self::Sync => io::Error::other(SIMULATED),
+            Self::Error | Self::Read | Self::ShortWrite | Self::Sync => io::Error::other(SIMULATED),
         }
     }
 }
@@ -202,17 +202,17 @@ impl Medium {
             next_inode: self.next_inode,
             ..Self::new(self.capacity, self.rng.clone(), Trace::default())
         };
-        copy.end_life();
+        copy.end_process();
         copy
     }
 
     /// Ends the process: closes its handles and cancels planned faults.
-    pub(super) fn end_life(&mut self) {
+    pub(super) fn end_process(&mut self) {
         self.run += 1;
         self.dead = false;
         self.failed = None;
         self.full = false;
-        self.faults = Faults { lie: self.faults.lie, ..Faults::default() };
+        self.faults = Faults { injected: self.faults.injected, ..Faults::default() };
         self.files.values_mut().for_each(|file| file.open = 0);
         self.drop_nameless();
     }
@@ -230,7 +230,7 @@ impl Medium {
         nth.hits += 1;
         match nth.failure {
             Failure::NoSpace => self.full = true,
-            Failure::Look => {}
+            Failure::Read => {}
             Failure::Error | Failure::ShortWrite | Failure::Sync => self.failed = Some(SIMULATED),
         }
         Err(nth.failure.error())
@@ -292,13 +292,13 @@ impl Medium {
     }
 
     pub(super) fn read(&mut self, inode: u64, buf: &mut [u8], position: u64) -> io::Result<usize> {
-        self.trip(Io::Look)?;
+        self.trip(Io::Read)?;
         let start = to_usize(position)?;
         let cache = &self.file(inode).cache;
         let start = start.min(cache.len());
         let len = buf.len().min(cache.len() - start);
         buf[..len].copy_from_slice(&cache[start..start + len]);
-        if let Some(DiskFault::BadRead(n)) = self.faults.lie
+        if let Some(DiskFault::BadRead(n)) = self.faults.injected
             && len > 0
             && self.rng.one_in(n)
         {
@@ -337,7 +337,7 @@ impl Medium {
             let part = whole.saturating_sub(at % SECTOR);
             len = if self.rng.one_in(4) { bytes.len() } else { part };
         }
-        match self.faults.lie {
+        match self.faults.injected {
             Some(DiskFault::DroppedWrite(n)) if self.rng.one_in(n) => return done,
             Some(DiskFault::ShortWrite(n)) if self.rng.one_in(n) => len /= 2,
             Some(DiskFault::Misdirected(n)) if self.rng.one_in(n) => at += 512,
@@ -360,10 +360,12 @@ impl Medium {
             self.file(inode).drop_dirty_bytes(&mut rng);
             return tripped.and(Err(io::Error::other("simulated sync failure")));
         }
-        let lie = self.faults.lie;
+        let injected = self.faults.injected;
         let of_segment =
             || self.names.iter().any(|(n, i)| *i == inode && n.starts_with("segment/"));
-        if lie == Some(DiskFault::Sync) || (lie == Some(DiskFault::SegmentSync) && of_segment()) {
+        if injected == Some(DiskFault::Sync)
+            || (injected == Some(DiskFault::SegmentSync) && of_segment())
+        {
             return Ok(());
         }
         let file = self.file(inode);
@@ -371,7 +373,7 @@ impl Medium {
         for op in std::mem::take(&mut file.pending) {
             op.apply(&mut file.durable);
         }
-        if lie == Some(DiskFault::Length) {
+        if injected == Some(DiskFault::Length) {
             file.durable.truncate(old_len);
         }
         Ok(())
@@ -385,10 +387,10 @@ impl Medium {
     }
 
     pub(super) fn sync_names(&mut self, dir: &str) {
-        if self.faults.lie == Some(DiskFault::SyncDir) {
+        if self.faults.injected == Some(DiskFault::SyncDir) {
             return;
         }
-        let lie = self.faults.lie;
+        let injected = self.faults.injected;
         let (due, rest) = std::mem::take(&mut self.pending)
             .into_iter()
             .partition::<Vec<_>, _>(|op| op.dir() == dir);
@@ -396,7 +398,8 @@ impl Medium {
         for op in due {
             match op {
                 NameOp::Rename { to, .. }
-                    if lie == Some(DiskFault::Rename) && self.durable_names.contains_key(&to) => {}
+                    if injected == Some(DiskFault::Rename)
+                        && self.durable_names.contains_key(&to) => {}
                 op => op.apply(&mut self.durable_names, &mut self.durable_dirs),
             }
         }

@@ -61,7 +61,7 @@ pub(crate) struct Expect {
     pub(crate) change: Option<Change>,
 }
 
-type Said = Result<Expect, &'static str>;
+type Expectation = Result<Expect, &'static str>;
 
 impl Answer {
     pub(crate) fn of(outcome: &Outcome) -> Self {
@@ -193,7 +193,7 @@ impl Model {
         action: &Action,
         at: u64,
         age: &dyn Fn(&Stream) -> Age,
-    ) -> Said {
+    ) -> Expectation {
         match (self.live(&create.name, age), self.streams.get(&create.name)) {
             (Ok(stream), _) => return expect_same(stream, create),
             (Err(_), Some(ended)) if ended.hidden || self.has_forks(ended.id) => {
@@ -328,7 +328,7 @@ impl Model {
 }
 
 /// The result of a creation if the stream exists.
-fn expect_same(stream: &Stream, create: &Create) -> Said {
+fn expect_same(stream: &Stream, create: &Create) -> Expectation {
     let default = create.fork.is_none().then(ContentType::default);
     let content = create.content.clone().or(default);
     let asked = create.fork.as_ref();
@@ -360,7 +360,7 @@ fn expect_same(stream: &Stream, create: &Create) -> Said {
     Ok(Answer::Created { fresh: false, tail, closed, records: (next, next) }.into())
 }
 
-fn expect_append(stream: &Stream, append: &Append, messages: &[Bytes], at: u64) -> Said {
+fn expect_append(stream: &Stream, append: &Append, messages: &[Bytes], at: u64) -> Expectation {
     let empty = append.body == Body::Empty;
     if empty && !append.close {
         return Err("EMPTY_BODY");
@@ -443,7 +443,7 @@ fn expect_repeat(stream: &Stream, stamp: Option<&ProducerStamp>, closed: bool) -
     .into()
 }
 
-fn expect_publish(stream: &Stream, publish: &Publish, body: &Bytes, at: u64) -> Said {
+fn expect_publish(stream: &Stream, publish: &Publish, body: &Bytes, at: u64) -> Expectation {
     let blob = publish.blob.as_ref().expect("the body is stored first");
     let record = locate(stream, publish.target, ["SNAPSHOT_STALE", "OFFSET_BEYOND_TAIL"])?;
     let offset = stream.start_of(record);
@@ -473,7 +473,7 @@ fn expect_publish(stream: &Stream, publish: &Publish, body: &Bytes, at: u64) -> 
     Ok((answer, Change::Published { name, snapshot, retain: publish.retain, at }).into())
 }
 
-fn expect_retain(stream: &Stream, retain: &Retain, at: u64) -> Said {
+fn expect_retain(stream: &Stream, retain: &Retain, at: u64) -> Expectation {
     if matches!(retain.target, Target::Record(_)) && !stream.is_json() {
         return Err("RECORDS_NEED_JSON");
     }

@@ -219,7 +219,7 @@ impl World {
     /// failed.
     fn gather_evidence(&mut self, command: &mut Command) -> Check<bool> {
         let Some(name) = evidence::source(command) else { return Ok(true) };
-        let Some(metadata) = self.look(&name)? else { return Ok(!self.down) };
+        let Some(metadata) = self.checked_metadata(&name)? else { return Ok(!self.down) };
         match evidence::gather(&self.engine(), &metadata, command) {
             Ok(()) => Ok(true),
             Err(error) => {

@@ -19,7 +19,7 @@ const RECOVERY_DEATHS_MAX: u32 = 3;
 
 impl World {
     /// Ends this run in one of several ways, and starts the next.
-    pub(super) fn end_of_life(&mut self) -> Check {
+    pub(super) fn end_run(&mut self) -> Check {
         if !self.down && self.rng.one_in(6) && self.stop_cleanly()? {
             return self.recover();
         }
@@ -155,7 +155,7 @@ impl World {
                 Err(error) if !dead => {
                     if error.0.kind == Kind::Full && self.is_tight() {
                         self.trace.line(format_args!("no room to start"));
-                        self.disk.with(|medium| medium.capacity = self.roomy);
+                        self.disk.with(|medium| medium.capacity = self.ample_capacity);
                         self.disk = self.disk.crash(false);
                         continue;
                     }
@@ -248,7 +248,7 @@ impl World {
         self.pass(1_000);
         let _recorded = self.engine().clock_steps();
         self.commit_all()?;
-        if self.down || self.is_tight() || self.bug.is_some_and(|bug| bug.lie().is_some()) {
+        if self.down || self.is_tight() || self.bug.is_some_and(|bug| bug.disk_fault().is_some()) {
             return Ok(());
         }
         let live = self.engine();
@@ -274,11 +274,12 @@ impl World {
     }
 
     /// Deletes all streams and checks that the disk space is freed.
-    pub(super) fn wind_down(&mut self) -> Check {
+    pub(super) fn delete_all_streams(&mut self) -> Check {
         self.tight = false;
         self.disk.with(|medium| {
-            medium.capacity = self.roomy;
-            medium.faults = crate::disk::Faults { lie: medium.faults.lie, ..Default::default() };
+            medium.capacity = self.ample_capacity;
+            medium.faults =
+                crate::disk::Faults { injected: medium.faults.injected, ..Default::default() };
         });
         self.finish_start()?;
         self.check_progress()?;

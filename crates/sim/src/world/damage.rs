@@ -31,7 +31,7 @@ pub struct Damage {
     /// Damage without an effect.
     pub harmless: u64,
     /// Cuts that leave at most the header of the only log file.
-    pub unmade: u64,
+    pub header_only: u64,
     /// Damage that a scan does not detect, in unused bytes.
     pub unseen: u64,
     /// Violations.
@@ -129,7 +129,7 @@ fn judge(
     if path.starts_with("log/") && logs == 1 && bytes.len() <= HEADER_BYTES {
         // Documented exception: a single log file without a complete header was still being
         // created.
-        seen.unmade += 1;
+        seen.header_only += 1;
         return Ok(());
     }
     disk.replace(path, bytes);

@@ -19,7 +19,7 @@ use Op::{
     Pass, Retain, Snapshot, Stop, Upkeep,
 };
 
-const STORIES: [Scenario; 14] = [
+const ALL_SCENARIOS: [Scenario; 14] = [
     Scenario {
         name: "create and append",
         before: &[],
@@ -109,7 +109,7 @@ const STORIES: [Scenario; 14] = [
 ];
 
 /// Number of scenarios.
-pub const SCENARIOS: usize = STORIES.len();
+pub const SCENARIOS: usize = ALL_SCENARIOS.len();
 
 /// Results for one scenario.
 #[derive(Debug)]
@@ -124,11 +124,11 @@ pub struct Points {
 
 /// Lets each matching call of a scenario fail, once or permanently.
 pub fn fail_each(scenario: usize, failure: Failure, sticky: bool) -> Points {
-    let story = &STORIES[scenario];
-    let mut points = Points { scenario: story.name, points: 0, violations: Vec::new() };
+    let script = &ALL_SCENARIOS[scenario];
+    let mut points = Points { scenario: script.name, points: 0, violations: Vec::new() };
     for after in 0.. {
         let nth = Nth { failure, after, sticky, hits: 0 };
-        match super::guarded(|| run(story, nth)) {
+        match super::guarded(|| run(script, nth)) {
             Ok(false) => break,
             Ok(true) => {}
             Err(violation) => points.violations.push((after, violation)),
@@ -139,11 +139,11 @@ pub fn fail_each(scenario: usize, failure: Failure, sticky: bool) -> Points {
 }
 
 /// Runs a scenario. Returns false if it ended before the chosen call.
-fn run(story: &Scenario, nth: Nth) -> Check<bool> {
+fn run(script: &Scenario, nth: Nth) -> Check<bool> {
     let mut world = World::scripted(options())?;
-    world.follow(story.before)?;
+    world.follow(script.before)?;
     world.disk.with(|medium| medium.faults.nth = Some(nth));
-    world.follow(story.part)?;
+    world.follow(script.part)?;
     let hits = world.disk.with(|medium| medium.faults.nth.map_or(0, |nth| nth.hits));
     if hits == 0 {
         return Ok(false);
@@ -157,14 +157,14 @@ fn run(story: &Scenario, nth: Nth) -> Check<bool> {
         world.follow(&[Create(9), Append(9), Commit])?;
         world.check()?;
     }
-    come_back(&mut world, nth)?;
+    restart_after_failure(&mut world, nth)?;
     world.follow(&[Create(8), Append(8), AppendBy(8), Commit])?;
     world.compare()?;
     Ok(true)
 }
 
 /// Restarts after the failure. While the disk still fails, the start may fail, too.
-fn come_back(world: &mut World, nth: Nth) -> Check {
+fn restart_after_failure(world: &mut World, nth: Nth) -> Check {
     let power_cut = nth.after % 2 == 1;
     let _unanswered = world.end_process();
     world.disk = world.disk.crash(power_cut);

@@ -34,7 +34,7 @@ impl World {
             }
         }
         self.replace_wake_streams()?;
-        self.come_to_rest()?;
+        self.run_until_idle()?;
         for name in self.subscription_names() {
             self.check_delivered(&name)?;
         }
@@ -49,7 +49,7 @@ impl World {
         self.history.live.subscriptions.keys().cloned().collect()
     }
 
-    fn come_to_rest(&mut self) -> Check {
+    fn run_until_idle(&mut self) -> Check {
         self.serve_wakes()?;
         let mut quiet_waits = 0;
         for _ in 0..LONG_WAITS_MAX {

@@ -14,7 +14,7 @@ use Op::{
 };
 
 /// Creates log files, segments, a fork that reads its source's data, and a snapshot.
-const STORY: [Op; 30] = [
+const SETUP: [Op; 30] = [
     Create(0),
     Append(0),
     Fork(0, 1),
@@ -48,7 +48,8 @@ const STORY: [Op; 30] = [
 ];
 
 /// Operations after a failed read.
-const SEQUEL: [Op; 7] = [Append(0), AppendBy(1), Commit, Checkpoint, Upkeep, Create(3), Commit];
+const AFTER_FAILURE: [Op; 7] =
+    [Append(0), AppendBy(1), Commit, Checkpoint, Upkeep, Create(3), Commit];
 
 /// Lets each disk call of a read fail, once or permanently, after a crash or a clean stop, with and
 /// without metadata caches.
@@ -57,7 +58,7 @@ pub fn fail_each_read(sticky: bool) -> Points {
     for start in [Kill, Stop] {
         for options in [options(), cached()] {
             for after in 0.. {
-                let nth = Nth { failure: Failure::Look, after, sticky, hits: 0 };
+                let nth = Nth { failure: Failure::Read, after, sticky, hits: 0 };
                 match super::guarded(|| run(start, &options, nth)) {
                     Ok(false) => break,
                     Ok(true) => {}
@@ -77,7 +78,7 @@ fn cached() -> Options {
 /// Returns false if all reads ended before the chosen call.
 fn run(start: Op, options: &Options, nth: Nth) -> Check<bool> {
     let mut world = World::scripted(options.clone())?;
-    world.follow(&STORY)?;
+    world.follow(&SETUP)?;
     world.follow(&[start])?;
     world.disk.with(|medium| medium.faults.nth = Some(nth));
     let failed = read_all(&world)?;
@@ -89,7 +90,7 @@ fn run(start: Op, options: &Options, nth: Nth) -> Check<bool> {
     if read_all(&world)? > 0 {
         return violation!("reads fail on a healthy disk");
     }
-    world.follow(&SEQUEL)?;
+    world.follow(&AFTER_FAILURE)?;
     if world.down {
         return violation!("the process ended");
     }

@@ -8,7 +8,7 @@ use headwater_format::error::{Error, Result};
 use headwater_format::group::{HEAD_PREFIX_MAX, Head};
 
 use super::walk::Walk;
-use super::{between, damaged, nowhere, parse_head};
+use super::{between, damaged, missing_data, parse_head};
 use crate::location::{Blocking, IndexedBlock, Key, Layout, Location};
 use crate::tail_cache::TailCache;
 
@@ -194,7 +194,7 @@ impl ReadContext {
         let piece = pieces(stream, lineage).find(|piece| piece.from <= offset);
         let stream = piece.map_or(stream, |piece| piece.stream);
         let found = self.location.find(stream, Key::Byte(offset))?;
-        found.ok_or_else(|| nowhere(stream, offset))
+        found.ok_or_else(|| missing_data(stream, offset))
     }
 
     /// The messages of an entry. Its head is read only if there are several.

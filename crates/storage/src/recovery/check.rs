@@ -42,7 +42,7 @@ pub(super) fn end(manifest: &Manifest, chain: &Chain, unused: &[Scanned]) -> Res
 
 /// Checks a file without a valid header. A crash during its creation can cause this, but only for
 /// the last file, and only if the file has no frames.
-pub(super) fn unborn(scanned: &Scanned, last_file: bool) -> Result<()> {
+pub(super) fn headerless(scanned: &Scanned, last_file: bool) -> Result<()> {
     let path = log_file::path(scanned.no);
     let frame_at = memmem::find_iter(&scanned.bytes, &frame::MAGIC)
         .find(|at| frame::parse_any(&scanned.bytes[*at..]).is_ok());

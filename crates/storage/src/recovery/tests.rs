@@ -97,7 +97,7 @@ impl DiskFile for CountingFile {
 #[derive(Default)]
 struct Late {
     entries: u64,
-    misfit: Option<Lsn>,
+    invalid: Option<Lsn>,
 }
 
 impl Visitor for Late {
@@ -122,9 +122,9 @@ impl Visitor for Late {
     }
 
     fn end(&mut self) -> std::result::Result<(), InvalidItem> {
-        let misfit =
+        let invalid =
             |lsn| InvalidItem { item: RecoveredItem::Entry(lsn), detail: "no sense".to_owned() };
-        self.misfit.map_or(Ok(()), |lsn| Err(misfit(lsn)))
+        self.invalid.map_or(Ok(()), |lsn| Err(invalid(lsn)))
     }
 }
 
@@ -172,7 +172,7 @@ fn a_rejected_entry_fails_recovery_at_its_frame_and_changes_no_file() {
     let before = disk.disk.contents();
     let mut places = Vec::new();
     for lsn in 1..=3 {
-        let mut visitor = Late { misfit: Some(Lsn(lsn)), ..Late::default() };
+        let mut visitor = Late { invalid: Some(Lsn(lsn)), ..Late::default() };
         let error = open(&disk, 2, &mut visitor).err().unwrap();
         assert_eq!(error.kind, crate::Kind::Corrupt);
         assert_eq!(error.at.path, "log/0000000001.log");

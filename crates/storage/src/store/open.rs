@@ -122,7 +122,7 @@ impl<T: Send> Store<T> {
             }
             begun => begun?,
         }
-        store.location.cool(None);
+        store.location.evict_indexes(None);
         Ok(store)
     }
 

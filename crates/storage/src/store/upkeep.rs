@@ -64,7 +64,7 @@ impl<T: Send> Store<T> {
         self.health.check()?;
         self.end_file_for_mirror();
         self.tail_cache.settle();
-        self.location.cool(self.tail_cache.oldest_file());
+        self.location.evict_indexes(self.tail_cache.oldest_file());
         for path in self.allocator.take_skipped() {
             self.remove(&mut state, path);
         }

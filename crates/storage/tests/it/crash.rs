@@ -12,7 +12,7 @@ use headwater_storage::{
     group_bytes,
 };
 
-use crate::crash_disk::{CrashDisk, Dice};
+use crate::crash_disk::{CrashDisk, Rng};
 use crate::support::{check_range, message, stream};
 
 /// What the engine knows of a stream, without its bytes.
@@ -91,7 +91,7 @@ fn content(id: StreamId, record: u64, len: u32) -> Vec<u8> {
 
 struct World {
     disk: CrashDisk,
-    dice: Dice,
+    rng: Rng,
     /// The state after each lsn.
     history: Vec<State>,
     /// Nothing up to here may be lost.
@@ -109,7 +109,7 @@ impl World {
     fn new(seed: u64) -> Self {
         Self {
             disk: CrashDisk::new(seed ^ 0xdead_beef),
-            dice: Dice::new(seed),
+            rng: Rng::new(seed),
             history: vec![State::new()],
             promised: Lsn(0),
             logs: 0,
@@ -123,9 +123,9 @@ impl World {
         self.logs += 1;
         self.had_no_room = false;
         let options = Options {
-            log_file_bytes: 3_000 + self.dice.below(3_000),
+            log_file_bytes: 3_000 + self.rng.below(3_000),
             disk_reserve: Some(0),
-            tail_cache_bytes: self.dice.below(2) * 10_000,
+            tail_cache_bytes: self.rng.below(2) * 10_000,
             compact_bytes: 6_000,
             segment_bytes: 4_000,
             long_run_bytes: 1_000,
@@ -147,7 +147,7 @@ impl World {
     /// Does random things until the process is killed.
     fn run(&mut self, store: &Running) -> Result<(), Error> {
         loop {
-            match self.dice.below(22) {
+            match self.rng.below(22) {
                 0..8 => self.enqueue(store)?,
                 8..14 => self.commit(store)?,
                 14..16 => {
@@ -157,7 +157,7 @@ impl World {
                 17 => self.reclaim(store)?,
                 18 => self.read(store)?,
                 19 | 20 => self.compact(store)?,
-                _ if self.dice.one_in(8) => {
+                _ if self.rng.one_in(8) => {
                     store.seal(NodeTime(self.logs as u64))?;
                     self.promised = store.enqueued();
                     return Ok(());
@@ -170,8 +170,8 @@ impl World {
     fn enqueue(&mut self, store: &Running) -> Result<(), Error> {
         let mut state = self.history.last().unwrap().clone();
         let mut group = Vec::new();
-        for _ in 0..=self.dice.below(2) {
-            let id = stream(self.dice.below(4) as u8, self.dice.below(2));
+        for _ in 0..=self.rng.below(2) {
+            let id = stream(self.rng.below(4) as u8, self.rng.below(2));
             group.push(self.entry(&mut state, id));
             self.dirty.push(id.shard());
         }
@@ -189,17 +189,17 @@ impl World {
     fn entry(&mut self, state: &mut State, id: StreamId) -> Entry {
         let stream = state.entry(id).or_default();
         let shard = id.shard();
-        if self.dice.one_in(6) {
-            let message = self.dice.below(stream.lens.len() as u64 + 1) as usize;
+        if self.rng.one_in(6) {
+            let message = self.rng.below(stream.lens.len() as u64 + 1) as usize;
             let floor: u64 = stream.lens[..message].iter().map(|len| u64::from(*len)).sum();
             stream.floor = stream.floor.max(floor);
             let meta = format!("{} {}", id.0, stream.floor).into_bytes().into();
             return Entry { shard, encoded: meta, data: None };
         }
         let (offset, record) = (stream.tail(), next(stream));
-        let count = 1 + self.dice.below(3);
-        let long = self.dice.one_in(20);
-        let mut len = || 1 + self.dice.below(if long { 4_000 } else { 120 }) as u32;
+        let count = 1 + self.rng.below(3);
+        let long = self.rng.one_in(20);
+        let mut len = || 1 + self.rng.below(if long { 4_000 } else { 120 }) as u32;
         let lens: Vec<u32> = (0..count).map(|_| len()).collect();
         let payload = (record.0..).zip(&lens).map(|(record, len)| content(id, record, *len));
         let payload = payload.collect::<Vec<_>>().concat().into();
@@ -211,8 +211,8 @@ impl World {
 
     /// Sometimes there is no room for a frame, once or for longer.
     fn commit(&mut self, store: &Running) -> Result<(), Error> {
-        if self.dice.one_in(40) {
-            self.disk.refuse(0, 1 + self.dice.below(4), io::ErrorKind::StorageFull);
+        if self.rng.one_in(40) {
+            self.disk.refuse(0, 1 + self.rng.below(4), io::ErrorKind::StorageFull);
         }
         let done = store.commit(NodeTime(self.logs as u64));
         self.had_no_room |= self.disk.accept();
@@ -230,7 +230,7 @@ impl World {
         self.dirty.sort_unstable();
         self.dirty.dedup();
         for shard in std::mem::take(&mut self.dirty) {
-            if self.dice.one_in(4) {
+            if self.rng.one_in(4) {
                 self.dirty.push(shard);
                 continue;
             }
@@ -258,8 +258,8 @@ impl World {
             let floor = durable.get(&id).map_or(Offset::ZERO, |stream| Offset(stream.floor));
             NeededData { from: (end > floor).then_some(floor.max(start)), older: start > floor }
         };
-        store.note_freed(self.dice.below(3) * 10_000);
-        while store.compact(&need)? && !self.dice.one_in(20) {}
+        store.note_freed(self.rng.below(3) * 10_000);
+        while store.compact(&need)? && !self.rng.one_in(20) {}
         Ok(())
     }
 
@@ -284,7 +284,7 @@ impl World {
 fn live(seed: u64) {
     let mut world = World::new(seed);
     for _ in 0..6 {
-        let calls = 1 + world.dice.below(if world.dice.clone().one_in(2) { 40 } else { 400 });
+        let calls = 1 + world.rng.below(if world.rng.clone().one_in(2) { 40 } else { 400 });
         world.disk.kill_after(calls);
         let ended = world.open().and_then(|store| {
             world.read(&store)?;
@@ -295,7 +295,7 @@ fn live(seed: u64) {
             assert!(killed || error.to_string().contains("the log has stopped"), "{error}");
         }
         world.disk.restart();
-        if world.dice.one_in(2) {
+        if world.rng.one_in(2) {
             world.disk.cut_power();
         }
     }

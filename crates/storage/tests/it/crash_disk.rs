@@ -15,9 +15,9 @@ use parking_lot::Mutex;
 
 /// Random numbers from a seed (xorshift).
 #[derive(Clone)]
-pub(crate) struct Dice(u64);
+pub(crate) struct Rng(u64);
 
-impl Dice {
+impl Rng {
     pub(crate) fn new(seed: u64) -> Self {
         Self(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1)
     }
@@ -46,7 +46,7 @@ pub(crate) struct CrashDisk {
 
 #[derive(Clone)]
 struct World {
-    dice: Dice,
+    rng: Rng,
     /// Calls until the process is killed.
     calls_left: u64,
     refusal: Refusal,
@@ -103,7 +103,7 @@ const SECTOR: usize = 512;
 impl CrashDisk {
     pub(crate) fn new(seed: u64) -> Self {
         let world = World {
-            dice: Dice::new(seed),
+            rng: Rng::new(seed),
             calls_left: u64::MAX,
             refusal: NO_REFUSAL,
             files: Vec::new(),
@@ -143,16 +143,16 @@ impl CrashDisk {
     /// Cuts the power: the page cache is gone, and with it a random part of what was not synced.
     pub(crate) fn cut_power(&self) {
         let mut world = self.world.lock();
-        let World { dice, files, cached, durable, pending, .. } = &mut *world;
+        let World { rng, files, cached, durable, pending, .. } = &mut *world;
         for ops in std::mem::take(pending).into_values() {
-            let kept = dice.below(ops.len() as u64 + 1) as usize;
+            let kept = rng.below(ops.len() as u64 + 1) as usize;
             ops.into_iter().take(kept).for_each(|op| op.apply(durable));
         }
         for file in files {
             for op in std::mem::take(&mut file.pending) {
-                match dice.below(3) {
+                match rng.below(3) {
                     0 => op.apply(&mut file.durable),
-                    1 => op.tear(dice, &mut file.durable),
+                    1 => op.tear(rng, &mut file.durable),
                     _ => {}
                 }
             }
@@ -227,14 +227,14 @@ impl DataOp {
     }
 
     /// Applies some sectors of a write, whole or in part.
-    fn tear(&self, dice: &mut Dice, bytes: &mut Vec<u8>) {
+    fn tear(&self, rng: &mut Rng, bytes: &mut Vec<u8>) {
         let Self::Write(position, new) = self else { return };
         let mut at = 0;
         while at < new.len() {
             let end = (((position + at) / SECTOR + 1) * SECTOR - position).min(new.len());
-            if dice.one_in(2) {
-                let len = if dice.one_in(4) {
-                    dice.below((end - at) as u64 + 1) as usize
+            if rng.one_in(2) {
+                let len = if rng.one_in(4) {
+                    rng.below((end - at) as u64 + 1) as usize
                 } else {
                     end - at
                 };
@@ -319,7 +319,7 @@ impl CrashFile {
     fn op(&self, op: DataOp) -> io::Result<()> {
         let mut world = self.world.lock();
         let failed = world.call().and_then(|()| world.take()).err();
-        let World { dice, files, .. } = &mut *world;
+        let World { rng, files, .. } = &mut *world;
         let file = &mut files[self.inode];
         match (failed, &op) {
             (None, _) => {
@@ -329,7 +329,7 @@ impl CrashFile {
             }
             (Some(failed), DataOp::Write(position, new)) => {
                 // What ends a write in its middle leaves a part of it.
-                let len = dice.below(new.len() as u64 + 1) as usize;
+                let len = rng.below(new.len() as u64 + 1) as usize;
                 let part = DataOp::Write(*position, new[..len].to_vec());
                 part.apply(&mut file.cached);
                 file.pending.push(part);
@@ -369,10 +369,10 @@ impl DiskFile for CrashFile {
     fn sync(&self) -> io::Result<()> {
         let mut world = self.world.lock();
         let killed = world.call().err();
-        let World { dice, files, .. } = &mut *world;
+        let World { rng, files, .. } = &mut *world;
         let file = &mut files[self.inode];
         if let Some(killed) = killed {
-            if dice.one_in(2) {
+            if rng.one_in(2) {
                 file.pending.retain(|op| matches!(op, DataOp::SetLen(_)));
             }
             return Err(killed);

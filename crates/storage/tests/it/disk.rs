@@ -28,11 +28,11 @@ impl Drop for TempDir {
     }
 }
 
-/// Runs one claim on every disk.
-fn on_every_disk(name: &str, claim: impl Fn(&dyn Disk)) {
-    claim(&MemDisk::new());
+/// Runs one check on every disk.
+fn on_every_disk(name: &str, check: impl Fn(&dyn Disk)) {
+    check(&MemDisk::new());
     let dir = TempDir::new(name);
-    claim(&OsDisk::open(&dir.0).unwrap());
+    check(&OsDisk::open(&dir.0).unwrap());
 }
 
 fn kind<T>(result: std::io::Result<T>) -> ErrorKind {

@@ -11,7 +11,7 @@ use crate::verify::scan;
 
 /// What a start makes of it.
 #[derive(Debug, PartialEq, Eq)]
-enum Fate {
+enum Outcome {
     /// It does not start, and nothing has changed.
     Refused,
     /// It starts; some reads fail, and none has wrong bytes.
@@ -72,26 +72,26 @@ fn files(disk: &MemDisk, dir: &str) -> Vec<String> {
     disk.list(dir).unwrap().into_iter().map(|name| format!("{dir}/{name}")).collect()
 }
 
-fn fate(disk: &MemDisk, model: &Model, what: &str) -> Fate {
+fn outcome(disk: &MemDisk, model: &Model, what: &str) -> Outcome {
     let (notes, _) = scan(disk);
     let damaged = notes.worst() >= Some(Verdict::Version);
     let before = disk.contents();
-    let fate = match open_with(disk, 9, golden::options()) {
+    let outcome = match open_with(disk, 9, golden::options()) {
         Err(error) => {
             assert!(matches!(error.kind, Kind::Corrupt | Kind::Format), "{what}: {error}");
             assert!(before == disk.contents(), "{what}: refused, but something was changed");
-            Fate::Refused
+            Outcome::Refused
         }
         Ok((store, _)) => match check_all(&store, model) {
-            Ok(()) => Fate::Whole,
+            Ok(()) => Outcome::Whole,
             Err(error) => {
                 assert!(matches!(error.kind, Kind::Corrupt | Kind::Format), "{what}: {error}");
-                Fate::Unreadable
+                Outcome::Unreadable
             }
         },
     };
-    assert!(damaged || fate == Fate::Whole, "{what}: {fate:?}, but a scan finds nothing");
-    fate
+    assert!(damaged || outcome == Outcome::Whole, "{what}: {outcome:?}, but a scan finds nothing");
+    outcome
 }
 
 #[test]
@@ -102,14 +102,14 @@ fn any_missing_file_with_data_is_detected() {
             let disk = good.copy();
             disk.remove(&path).unwrap();
             let unused = read(&good, &path)[60..].iter().all(|byte| *byte == 0);
-            let fate = fate(&disk, &model, &format!("without {path}"));
-            let expected = if unused { Fate::Whole } else { Fate::Refused };
-            assert_eq!(fate, expected, "without {path}");
+            let outcome = outcome(&disk, &model, &format!("without {path}"));
+            let expected = if unused { Outcome::Whole } else { Outcome::Refused };
+            assert_eq!(outcome, expected, "without {path}");
         }
         for path in files(&good, "segment") {
             let disk = good.copy();
             disk.remove(&path).unwrap();
-            assert_eq!(fate(&disk, &model, &path), Fate::Unreadable, "without {path}");
+            assert_eq!(outcome(&disk, &model, &path), Outcome::Unreadable, "without {path}");
         }
     }
 }
@@ -125,8 +125,8 @@ fn the_loss_of_any_suffix_of_the_log_files_is_detected() {
             disk.remove(path).unwrap();
         }
         let unused = gone.iter().all(|path| read(&good, path)[60..].iter().all(|byte| *byte == 0));
-        let expected = if unused { Fate::Whole } else { Fate::Refused };
-        assert_eq!(fate(&disk, &model, "a prefix of the log"), expected, "without {gone:?}");
+        let expected = if unused { Outcome::Whole } else { Outcome::Refused };
+        assert_eq!(outcome(&disk, &model, "a prefix of the log"), expected, "without {gone:?}");
     }
 }
 
@@ -139,7 +139,11 @@ fn swapped_files_are_detected() {
             let disk = good.copy();
             put(&disk, one, &read(&good, two));
             put(&disk, two, &read(&good, one));
-            assert_ne!(fate(&disk, &model, "swapped"), Fate::Whole, "{one} and {two} swapped");
+            assert_ne!(
+                outcome(&disk, &model, "swapped"),
+                Outcome::Whole,
+                "{one} and {two} swapped"
+            );
         }
     }
 }
@@ -151,9 +155,9 @@ fn a_copy_under_another_file_number_is_refused_or_ignored() {
         for path in files(&good, dir) {
             let disk = good.copy();
             put(&disk, &format!("{dir}/{name}"), &read(&good, &path));
-            let fate = fate(&disk, &model, &format!("{path} twice"));
-            let expected = if dir == "log" { Fate::Refused } else { Fate::Whole };
-            assert_eq!(fate, expected, "{path} twice");
+            let outcome = outcome(&disk, &model, &format!("{path} twice"));
+            let expected = if dir == "log" { Outcome::Refused } else { Outcome::Whole };
+            assert_eq!(outcome, expected, "{path} twice");
         }
     }
 }
@@ -163,12 +167,12 @@ fn an_older_manifest_or_checkpoint_next_to_newer_files_is_refused() {
     let (good, earlier, model) = directory(true);
     let disk = good.copy();
     put(&disk, "MANIFEST", &read(&earlier, "MANIFEST"));
-    assert_eq!(fate(&disk, &model, "an older manifest"), Fate::Refused);
+    assert_eq!(outcome(&disk, &model, "an older manifest"), Outcome::Refused);
     let newest = files(&good, "checkpoint").pop().unwrap();
     let old = files(&earlier, "checkpoint").pop().unwrap();
     let disk = good.copy();
     put(&disk, &newest, &read(&earlier, &old));
-    assert_eq!(fate(&disk, &model, "an older checkpoint"), Fate::Refused);
+    assert_eq!(outcome(&disk, &model, "an older checkpoint"), Outcome::Refused);
 }
 
 #[test]
@@ -179,17 +183,17 @@ fn trailing_zeroes_and_empty_log_files_are_harmless() {
         let disk = good.copy();
         let file = disk.open(&newest).unwrap();
         file.set_len(file.len().unwrap() + more).unwrap();
-        assert_eq!(fate(&disk, &model, "a longer file"), Fate::Whole, "{more} zeroes");
+        assert_eq!(outcome(&disk, &model, "a longer file"), Outcome::Whole, "{more} zeroes");
     }
     let disk = good.copy();
     put(&disk, "log/0000000099.log", &[]);
-    assert_eq!(fate(&disk, &model, "an empty file"), Fate::Whole);
+    assert_eq!(outcome(&disk, &model, "an empty file"), Outcome::Whole);
     let disk = good.copy();
     put(&disk, "log/0000000099.log", &[0; 5_000]);
-    assert_eq!(fate(&disk, &model, "a file of zeroes"), Fate::Whole);
+    assert_eq!(outcome(&disk, &model, "a file of zeroes"), Outcome::Whole);
     let disk = good.copy();
     put(&disk, &newest, &vec![0; read(&good, &newest).len()]);
     let unused = read(&good, &newest)[60..].iter().all(|byte| *byte == 0);
-    let expected = if unused { Fate::Whole } else { Fate::Refused };
-    assert_eq!(fate(&disk, &model, "zeroes in place of the newest file"), expected);
+    let expected = if unused { Outcome::Whole } else { Outcome::Refused };
+    assert_eq!(outcome(&disk, &model, "zeroes in place of the newest file"), expected);
 }

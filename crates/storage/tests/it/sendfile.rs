@@ -11,7 +11,7 @@ use headwater_storage::{FileRange, MemDisk, NeededData, Options};
 
 use crate::support::*;
 
-/// Lets so much time pass that nothing is remembered that was checked before.
+/// Advances the time until all earlier checks have expired.
 fn age(store: &TestStore) {
     for now in [1_000_000, 2_000_000] {
         store.age(NodeTime(now));
@@ -36,17 +36,17 @@ fn sent(mut range: FileRange) -> Vec<u8> {
     reader.join().unwrap()
 }
 
-/// Reads a range, with as much as possible sent by itself; how many bytes went so, and how many
-/// pieces these were.
+/// Reads a range, with as much as possible sent as file ranges. Returns the bytes and the number
+/// of these ranges.
 fn check(store: &TestStore, model: &Model, id: StreamId, from: u64) -> (usize, usize) {
     let (all, tail) = (model.messages(id).concat(), model.tail(id));
     let mut reader = store.read(id, None, Offset(from), tail).bytes_only();
-    let (mut read, mut by_itself, mut pieces) = (Vec::new(), 0, 0);
+    let (mut read, mut as_ranges, mut pieces) = (Vec::new(), 0, 0);
     loop {
         if let Some(range) = reader.next_file_range() {
             let end = range.end();
             let bytes = sent(range);
-            (by_itself, pieces) = (by_itself + bytes.len(), pieces + 1);
+            (as_ranges, pieces) = (as_ranges + bytes.len(), pieces + 1);
             read.extend(bytes);
             assert_eq!(from + read.len() as u64, end.0);
         } else {
@@ -57,7 +57,7 @@ fn check(store: &TestStore, model: &Model, id: StreamId, from: u64) -> (usize, u
         }
     }
     assert!(read == all[from as usize..], "from {from}");
-    (by_itself, pieces)
+    (as_ranges, pieces)
 }
 
 #[test]
@@ -87,7 +87,7 @@ fn entries_whose_check_has_expired_are_not_sent_as_file_ranges() {
     age(&store);
     let (first_time, _) = check(&store, &model, id, 0);
     assert_eq!(first_time, 0);
-    // Whoever read it has checked what came from a file, and not what was still in memory.
+    // A reader checks bytes that come from a file, but not bytes from the tail cache.
     let (again, _) = check(&store, &model, id, 0);
     assert_eq!(again, 0, "the tail_cache has them");
 }
@@ -132,6 +132,6 @@ fn small_messages_are_sent_as_file_ranges_after_compaction() {
     upkeep(&store);
     // The first reader checks what the second is sent.
     check(&store, &model, stream(1, 1), 0);
-    let (by_itself, pieces) = check(&store, &model, stream(1, 1), 0);
-    assert!(by_itself > 300_000 && pieces < 20, "{by_itself} bytes in {pieces} pieces");
+    let (as_ranges, pieces) = check(&store, &model, stream(1, 1), 0);
+    assert!(as_ranges > 300_000 && pieces < 20, "{as_ranges} bytes in {pieces} pieces");
 }

@@ -262,10 +262,10 @@ fn extra_files_are_reported_as_leftovers() {
         disk.create(path).unwrap();
     }
     let (notes, _) = scan(&disk);
-    let told: Vec<_> = notes.findings.iter().map(|finding| finding.at.path.as_str()).collect();
+    let reported: Vec<_> = notes.findings.iter().map(|finding| finding.at.path.as_str()).collect();
     let expected =
         ["stranger", "checkpoint/0000000099.ckpt", "log/notes.txt", "segment/0000000099.seg"];
-    assert_eq!(told, expected);
+    assert_eq!(reported, expected);
     assert_eq!(notes.worst(), Some(Verdict::Leftover));
 }
 
@@ -342,15 +342,18 @@ fn damage_in_long_messages_is_reported_with_its_offset() {
 fn a_single_file_can_be_verified() {
     let (disk, _) = rich();
     for (path, good) in disk.contents() {
-        let look = || {
+        let findings = || {
             let mut notes = Notes::default();
             verify_file(&disk, &path, &mut notes).unwrap();
             notes.findings
         };
-        assert!(look().is_empty(), "{path}");
+        assert!(findings().is_empty(), "{path}");
         let file = disk.open(&path).unwrap();
         file.write_at(&[good[20] ^ 1], 20).unwrap();
-        assert!(look().iter().all(|found| found.at.path == path) && !look().is_empty(), "{path}");
+        assert!(
+            findings().iter().all(|found| found.at.path == path) && !findings().is_empty(),
+            "{path}"
+        );
         file.write_at(&good[20..21], 20).unwrap();
     }
     for stranger in ["stranger", "log/notes.txt", "logs/0000000001.log"] {

@@ -5,7 +5,7 @@ use headwater_format::manifest::Manifest;
 use super::report::{Fact, Value, Watcher};
 
 /// Reports all parts of a manifest.
-pub(super) fn tell(manifest: &Manifest, watcher: &mut dyn Watcher) {
+pub(super) fn report_parts(manifest: &Manifest, watcher: &mut dyn Watcher) {
     let number = Value::Number;
     let mut fact =
         |what, fields| watcher.fact(&|| Fact { what, at: 0, fields: Vec::clone(&fields) });

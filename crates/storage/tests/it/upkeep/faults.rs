@@ -1,4 +1,4 @@
-//! Upkeep on a disk of which a part fails: that part is left alone and told once, everything else
+//! Upkeep on a disk of which a part fails: that part is skipped and reported once, everything else
 //! goes on, and what heals is taken up again.
 
 use std::collections::BTreeSet;
@@ -16,7 +16,7 @@ const INPUT_OUTPUT_ERROR: i32 = 5;
 const TOO_MANY_OPEN_FILES: i32 = 24;
 const NOT_PERMITTED: i32 = 1;
 
-/// A disk that fails where it is told to.
+/// A disk that fails for chosen paths and calls.
 #[derive(Clone, Default)]
 struct FailingDisk {
     inner: MemDisk,
@@ -184,8 +184,8 @@ fn compact(store: &TestStore, model: &Model) {
     }
 }
 
-/// Which files failures were told of.
-fn told(store: &TestStore) -> Vec<(String, bool)> {
+/// The files of the reported failures.
+fn reported(store: &TestStore) -> Vec<(String, bool)> {
     let path = |failure: &Failure| (failure.error.at.path.clone(), failure.is_retried);
     store.take_failures().iter().map(path).collect()
 }
@@ -208,7 +208,7 @@ fn an_unreadable_file_is_reported_once_and_skipped_until_it_is_readable() {
     disk.faults.lock().unreadable.insert(bad.clone());
     let before = disk.list("log").unwrap().len();
     compact(&store, &model);
-    let found = told(&store);
+    let found = reported(&store);
     assert!(found.iter().all(|failure| *failure == (bad.clone(), true)), "{found:?}");
     assert_eq!(found.len(), 1);
     let left = disk.list("log").unwrap();
@@ -222,7 +222,7 @@ fn an_unreadable_file_is_reported_once_and_skipped_until_it_is_readable() {
         store.age(NodeTime(seconds * 1_000));
         compact(&store, &model);
     }
-    assert_eq!(told(&store), [], "it is told once");
+    assert_eq!(reported(&store), [], "it is reported once");
     disk.faults.lock().unreadable.clear();
     store.age(NodeTime(3_600_000));
     compact(&store, &model);
@@ -259,7 +259,7 @@ fn damage_is_reported_once_and_write_amplification_stays_bounded() {
     }
     let written = disk.faults.lock().segment_bytes;
     assert!(written < 2 * held, "{written} bytes were written, and there were {held}");
-    let found = told(&store);
+    let found = reported(&store);
     let paths: BTreeSet<_> = found.iter().map(|(path, _)| path.clone()).collect();
     assert_eq!(paths.len(), found.len(), "each file once: {found:?}");
     assert!(found.iter().all(|(path, is_retried)| bad.contains(path) && !is_retried), "{found:?}");
@@ -290,7 +290,7 @@ fn log_files_beside_many_damaged_ones_are_compacted() {
     let total: u64 = model.streams.keys().map(|id| model.tail(*id).0).sum();
     let written = disk.faults.lock().segment_bytes;
     assert!(written < 2 * total, "{written} bytes were written of {total}");
-    let found = told(&store);
+    let found = reported(&store);
     assert_eq!(found.len(), bad.len(), "{found:?}");
     // What lies in other files is still found, on both sides of the damage.
     let mut read = 0;
@@ -335,7 +335,7 @@ fn a_file_that_cannot_be_removed_is_reported_once_and_removed_later() {
     disk.faults.lock().unremovable.insert(bad.clone());
     assert!(store.reclaim(&|_, _, _| false).unwrap() > 10);
     upkeep(&store);
-    assert_eq!(told(&store), [(bad.clone(), true)]);
+    assert_eq!(reported(&store), [(bad.clone(), true)]);
     assert_eq!(disk.list("log").unwrap()[0], bad[4..]);
     for seconds in 1..20 {
         store.age(NodeTime(seconds * 1_000));
@@ -345,7 +345,7 @@ fn a_file_that_cannot_be_removed_is_reported_once_and_removed_later() {
     // A start does without, too.
     let store = start_on(&disk, 2, options());
     upkeep(&store);
-    assert_eq!(told(&store), [(bad.clone(), true)]);
+    assert_eq!(reported(&store), [(bad.clone(), true)]);
     disk.faults.lock().unremovable.clear();
     store.age(NodeTime(3_600_000));
     upkeep(&store);
@@ -367,7 +367,7 @@ fn new_file_numbers_skip_leftover_files_that_cannot_be_removed() {
     compact(&store, &model);
     assert!(disk.inner.list("segment").unwrap().len() > 1);
     check_all(&store, &model).unwrap();
-    let found = told(&store);
+    let found = reported(&store);
     assert!(found.iter().all(|(path, _)| left.contains(&path.as_str())), "{found:?}");
 }
 
@@ -391,7 +391,7 @@ fn files_are_closed_and_reopened_to_stay_within_the_open_file_limit() {
     }
     compact(&store, &model);
     check_all(&store, &model).unwrap();
-    assert_eq!(told(&store), []);
+    assert_eq!(reported(&store), []);
     let most = disk.faults.lock().most_open;
     assert!(most <= 12, "{most} were open at a time");
 }
@@ -478,7 +478,7 @@ fn no_file_is_removed_until_the_new_manifest_is_durable() {
     compact(&store, &model);
     assert!(old != manifest(&disk.inner));
     assert!(disk.inner.list("log").unwrap().len() >= logs, "nothing is removed");
-    assert_eq!(told(&store), [("MANIFEST".to_owned(), true)]);
+    assert_eq!(reported(&store), [("MANIFEST".to_owned(), true)]);
     // Either of them will do.
     for is_old in [true, false] {
         let copy = disk.inner.copy();

@@ -23,17 +23,17 @@ impl Watched {
 impl World {
     /// Gets the metadata of a stream like a request, and waits until they are durable. Returns
     /// `None` if the stream does not exist, as expected, or if the disk failed.
-    pub(super) fn look(&mut self, name: &StreamName) -> Check<Option<StreamMetadata>> {
+    pub(super) fn checked_metadata(&mut self, name: &StreamName) -> Check<Option<StreamMetadata>> {
         let engine = self.engine();
         let now = engine.now();
         let invoked = self.record.moment();
-        let mut look = engine.look(name);
+        let mut pending = engine.look(name);
         self.trace.line(format_args!("look at {}", name.key()));
         self.absorb()?;
         let live = self.history.live.streams.get(name).cloned();
         let needs = self.history.touched(&[crate::history::Key::Stream(name.clone())]);
         let metadata = loop {
-            match look.poll() {
+            match pending.poll() {
                 Ok(Some(metadata)) => break metadata.clone(),
                 Ok(None) => self.commit()?,
                 Err(_) if self.down => return Ok(None),
@@ -72,7 +72,7 @@ impl World {
 
     pub(super) fn read_something(&mut self) -> Check {
         let name = self.rng.pick(&self.workload.names).clone();
-        let Some(metadata) = self.look(&name)? else { return Ok(()) };
+        let Some(metadata) = self.checked_metadata(&name)? else { return Ok(()) };
         let Some(stream) = self.history.live.streams.get(&name).cloned() else { return Ok(()) };
         let span = stream.next() - stream.first;
         let from = stream.first + if self.rng.one_in(2) { 0 } else { self.rng.index(span + 1) };
@@ -135,7 +135,7 @@ impl World {
     pub(super) fn read_slowly(&mut self) -> Check {
         if self.slow.len() < SLOW_MAX && self.rng.one_in(2) {
             let name = self.rng.pick(&self.workload.names).clone();
-            let Some(metadata) = self.look(&name)? else { return Ok(()) };
+            let Some(metadata) = self.checked_metadata(&name)? else { return Ok(()) };
             let Some(stream) = self.history.live.streams.get(&name) else { return Ok(()) };
             let expected = Expected::new(stream, stream.first, stream.next());
             let reader = self.engine().range(&metadata, metadata.retained, metadata.tail);
@@ -171,7 +171,7 @@ impl World {
             return Ok(());
         }
         let name = self.rng.pick(&self.workload.names).clone();
-        let Some(metadata) = self.look(&name)? else { return Ok(()) };
+        let Some(metadata) = self.checked_metadata(&name)? else { return Ok(()) };
         self.renew(&metadata);
         let since = engine.now().node.0;
         self.history.watched.insert(metadata.id);

@@ -299,7 +299,7 @@ mod tests {
 
     use super::*;
 
-    type Mend<'a> = &'a dyn Fn(&mut [u8]);
+    type Fixup<'a> = &'a dyn Fn(&mut [u8]);
 
     /// Every file of a folder of the golden directories, with the number in its name.
     fn golden(folder: &str) -> Vec<(u64, Vec<u8>)> {
@@ -321,7 +321,7 @@ mod tests {
     #[test]
     fn recomputing_checksums_does_not_change_intact_files() {
         let checkpoints = golden("checkpoint");
-        let mends: [(&str, Mend<'_>); 5] = [
+        let fixups: [(&str, Fixup<'_>); 5] = [
             ("log", &|bytes| {
                 log(bytes, None);
             }),
@@ -330,10 +330,10 @@ mod tests {
             ("blob", &blob),
             ("", &|bytes| manifest(bytes, &checkpoints)),
         ];
-        for (folder, mend) in mends {
+        for (folder, fixup) in fixups {
             for (number, good) in golden(folder) {
                 let mut bytes = good.clone();
-                mend(&mut bytes);
+                fixup(&mut bytes);
                 assert!(bytes == good, "file {number} of {folder:?}");
             }
         }
@@ -360,7 +360,7 @@ mod tests {
     /// A segment, a checkpoint and a blob whose checksums are all zero.
     #[test]
     fn zeroed_checksums_are_restored() {
-        for (folder, mend, at) in [
+        for (folder, fixup, at) in [
             ("segment", segment as fn(&mut [u8]), 32),
             ("checkpoint", checkpoint, 44),
             ("blob", blob, 28),
@@ -371,7 +371,7 @@ mod tests {
                 put(&mut bytes, at, 0);
                 put(&mut bytes, end - 4, 0);
                 assert!(bytes != good);
-                mend(&mut bytes);
+                fixup(&mut bytes);
                 assert!(bytes == good, "file {number} of {folder:?}");
             }
         }
