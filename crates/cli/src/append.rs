@@ -287,9 +287,10 @@ impl Appender<'_> {
             .call(self.args.stream.sub_path("append-batch"))
             .send(Payload::Bytes(&batch::frames(lines)))
             .map_err(|failure| self.progress(failure))?;
-        let nonsense = answer.nonsense("the response to a batch is not a list of results");
+        let protocol_error =
+            answer.protocol_error("the response to a batch is not a list of results");
         let Value::Array(results) = answer.into_json()? else {
-            return Err(nonsense);
+            return Err(protocol_error);
         };
         let mut refused = None;
         for result in &results {
@@ -305,7 +306,7 @@ impl Appender<'_> {
                 }
                 Some(status) if refused.is_none() => refused = Some(self.refused(status, result)),
                 Some(_) => {}
-                None => return Err(nonsense),
+                None => return Err(protocol_error),
             }
         }
         refused.map_or(Ok(()), |failure| Err(self.progress(failure)))

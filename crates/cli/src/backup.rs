@@ -101,13 +101,13 @@ pub(crate) fn backup(args: &BackupArgs, screen: Screen) -> Outcome {
     fields.push(("finished", saved.published.into()));
     screen.record(&fields, args.json)?;
     let dir = dir.display();
-    match verify::judge(&saved.report, &dir.to_string()) {
+    match verify::to_outcome(&saved.report, &dir.to_string()) {
         Err(_) if args.except_damaged && saved.published => {
             let what = format!("the backup is complete except for damaged data in {dir}");
             Err(Failure::new(Exit::ButDamaged, what)
                 .hint("each line above names a damaged part and its streams".to_owned()))
         }
-        judged => judged,
+        verified => verified,
     }
 }
 

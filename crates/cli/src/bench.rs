@@ -129,8 +129,8 @@ pub(crate) fn run(args: Args, screen: Screen) -> Outcome {
         interrupt.send_replace(true);
     })?;
     let json = args.work.common().json;
-    let told = LocalSet::new().block_on(&runtime, args.work.measure(interrupted.clone()));
-    let (report, clean_up) = told?;
+    let measured = LocalSet::new().block_on(&runtime, args.work.measure(interrupted.clone()));
+    let (report, clean_up) = measured?;
     screen.record(report.fields(), json)?;
     clean_up?;
     if *interrupted.borrow() { Err(Failure::Interrupted) } else { Ok(()) }

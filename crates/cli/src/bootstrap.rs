@@ -70,9 +70,9 @@ pub(crate) fn run(args: &Args) -> Outcome {
     ];
     let has_snapshot = answer.header("stream-snapshot-offset") != Some("-1");
     let content_type = answer.promised("content-type")?.to_owned();
-    let nonsense = answer.nonsense("the response is not multipart");
+    let protocol_error = answer.protocol_error("the response is not multipart");
     let lost = answer.on_lost();
-    let mut parts = Parts::new(answer.into_reader(), &content_type).ok_or(nonsense)?;
+    let mut parts = Parts::new(answer.into_reader(), &content_type).ok_or(protocol_error)?;
 
     if args.json {
         print(json_line(&head).as_bytes())?;

@@ -103,7 +103,7 @@ impl Feed<'_> {
     /// Prints the changes since `after` as they arrive. Returns the next token.
     fn poll(&mut self, after: Option<&str>, waits: bool) -> Result<String, Failure> {
         let answer = self.ask(after, waits)?;
-        let mut next = Err(answer.nonsense("the response has no token"));
+        let mut next = Err(answer.protocol_error("the response has no token"));
         let (mut rows, mut is_complete) = (Vec::new(), false);
         json_body::members(answer, "streams", |name, value| {
             match (name, value) {

@@ -282,7 +282,7 @@ impl Answer {
     /// A header that the protocol requires in this response.
     pub(crate) fn promised(&self, name: &str) -> Result<&str, Failure> {
         self.header(name)
-            .ok_or_else(|| self.nonsense(format_args!("the response has no {name} header")))
+            .ok_or_else(|| self.protocol_error(format_args!("the response has no {name} header")))
     }
 
     /// Fails if the response ends before `offset`, which the stream had already reached.
@@ -326,7 +326,7 @@ impl Answer {
     }
 
     /// An error for a response that violates the protocol.
-    pub(crate) fn nonsense(&self, why: impl Display) -> Failure {
+    pub(crate) fn protocol_error(&self, why: impl Display) -> Failure {
         Failure::new(Exit::Failed, format!("{}: {why}", self.what))
     }
 
@@ -358,13 +358,13 @@ fn no_answer(what: &str, base: &BaseUrl, error: ureq::Error) -> Failure {
         error => {
             // `into_io` returns the error of the operating system.
             let error = error.into_io();
-            let told = error.to_string();
+            let message = error.to_string();
             let hint = match error.kind() {
-                _ if told.contains("CaUsedAsEndEntity") => {
+                _ if message.contains("CaUsedAsEndEntity") => {
                     "the server uses a CA certificate as its own; create one that is not a CA, as \
                      `openssl req -x509` does with -addext basicConstraints=critical,CA:FALSE"
                 }
-                _ if told.contains("certificate") => {
+                _ if message.contains("certificate") => {
                     "--ca or STREAM_CA sets the CA, or the certificate, to trust"
                 }
                 io::ErrorKind::BrokenPipe

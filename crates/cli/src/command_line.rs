@@ -68,19 +68,19 @@ impl CommandLine {
 
     /// Adds the settings of the file, if the command has settings. Never ends the process.
     pub(crate) fn with_file(&self) -> Result<(Cli, Layers), Failure> {
-        let Some(told) = told(&self.matches) else {
+        let Some(given) = settings_matches(&self.matches) else {
             return Ok((cli(&self.matches)?, Layers::default()));
         };
-        let named = told.get_one::<PathBuf>(FILE);
+        let named = given.get_one::<PathBuf>(FILE);
         let file = File::find(named.map(PathBuf::as_path))?;
         let entries = match &file {
             Some(file) => file.entries()?,
             None => Vec::new(),
         };
-        let matches = self.matches_with(told, file.as_ref(), &entries)?;
-        let whole = self::told(&matches).expect("the verb is the same");
+        let matches = self.matches_with(given, file.as_ref(), &entries)?;
+        let whole = settings_matches(&matches).expect("the verb is the same");
         let layers = Layers {
-            settings: layered(told, whole, &entries),
+            settings: layered(given, whole, &entries),
             file: file.map(|file| file.path().to_owned()),
         };
         Ok((cli(&matches)?, layers))
@@ -88,7 +88,7 @@ impl CommandLine {
 
     fn matches_with(
         &self,
-        told: &ArgMatches,
+        given: &ArgMatches,
         file: Option<&File>,
         entries: &[Entry],
     ) -> Result<ArgMatches, Failure> {
@@ -102,7 +102,7 @@ impl CommandLine {
         };
         let flags = entries
             .iter()
-            .filter(|entry| id_of(entry).is_some_and(|id| !is_said(told, id)))
+            .filter(|entry| id_of(entry).is_some_and(|id| !is_explicit(given, id)))
             .flat_map(Entry::flags)
             .map(OsString::from);
         arguments.splice(end..end, flags.collect::<Vec<_>>());
@@ -140,7 +140,7 @@ fn without_needs(arguments: &[OsString], error: &clap::Error) -> Option<ArgMatch
         return None;
     }
     let matches = command().ignore_errors(true).try_get_matches_from(arguments).ok()?;
-    told(&matches).is_some().then_some(matches)
+    settings_matches(&matches).is_some().then_some(matches)
 }
 
 /// Adds the environment variable that the invalid value comes from. clap names only the flag.
@@ -154,15 +154,15 @@ fn naming_its_variable(mut error: clap::Error, arguments: &[OsString]) -> clap::
         flag.as_deref().and_then(|flag| flag.strip_prefix("--")) == Some(setting.key())
     });
     if let (Some(setting), false) = (setting, is_given) {
-        let told = format!("{} in the environment has this value", setting.variable());
-        let told = ContextValue::StyledStrs(vec![told.into()]);
-        let _replaced = error.insert(ContextKind::Suggested, told);
+        let tip = format!("{} in the environment has this value", setting.variable());
+        let tip = ContextValue::StyledStrs(vec![tip.into()]);
+        let _replaced = error.insert(ContextKind::Suggested, tip);
     }
     error
 }
 
 /// The matches of the command with settings: `serve` or `config show`.
-fn told(matches: &ArgMatches) -> Option<&ArgMatches> {
+fn settings_matches(matches: &ArgMatches) -> Option<&ArgMatches> {
     match matches.subcommand()? {
         ("serve", serve) => Some(serve),
         ("config", config) => config.subcommand_matches("show"),
@@ -170,8 +170,8 @@ fn told(matches: &ArgMatches) -> Option<&ArgMatches> {
     }
 }
 
-fn is_said(told: &ArgMatches, id: &str) -> bool {
-    matches!(told.value_source(id), Some(ValueSource::CommandLine | ValueSource::EnvVariable))
+fn is_explicit(given: &ArgMatches, id: &str) -> bool {
+    matches!(given.value_source(id), Some(ValueSource::CommandLine | ValueSource::EnvVariable))
 }
 
 fn cli(matches: &ArgMatches) -> Result<Cli, Failure> {

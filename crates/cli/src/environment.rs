@@ -106,9 +106,9 @@ fn meant(name: &str, value: &str, switches: &[String]) -> Option<String> {
         value = inner.trim();
     }
     if switches.iter().any(|switch| switch == name) {
-        let said = value.to_ascii_lowercase();
+        let lowercase = value.to_ascii_lowercase();
         let answers = [("true", YES), ("false", NO)];
-        if let Some((answer, _)) = answers.iter().find(|(_, words)| words.contains(&&*said)) {
+        if let Some((answer, _)) = answers.iter().find(|(_, words)| words.contains(&&*lowercase)) {
             return Some((*answer).to_owned());
         }
     }

@@ -291,14 +291,14 @@ mod tests {
 
     #[test]
     fn a_503_reports_its_readiness_status_or_plain_text_body() {
-        let told = |problem| {
+        let report_of = |problem| {
             let status = StatusCode::SERVICE_UNAVAILABLE;
             report(Failure::refused("cannot use it", status, &problem, &Subject::default()))
         };
-        let ready = told(Problem::parse(br#"{"status":"disk_full","recovered":true}"#));
+        let ready = report_of(Problem::parse(br#"{"status":"disk_full","recovered":true}"#));
         assert_eq!(ready.causes, ["the server answered 503 disk_full"]);
         assert!(ready.hint.expect("a hint").contains("disk is full"));
-        let text = told(Problem::of_text(b"This port speaks TLS: use an https: URL.\n"));
+        let text = report_of(Problem::of_text(b"This port speaks TLS: use an https: URL.\n"));
         assert_eq!(text.causes, ["This port speaks TLS: use an https: URL. (503)"]);
         assert_eq!(
             Problem::of_text(&[b'x'; crate::problem::TEXT_BYTES_MAX + 1]),

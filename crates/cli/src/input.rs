@@ -30,17 +30,17 @@ pub(crate) fn lines(data: Option<&str>) -> Lines<Box<dyn Read>> {
     Lines::new(open(data))
 }
 
-/// If stdin is a file, lets `look` read all of it, then seeks back to the start.
-pub(crate) fn look_ahead(look: impl FnOnce(&mut Lines<File>) -> Outcome) -> Outcome {
+/// If stdin is a file, lets `read` read all of it, then seeks back to the start.
+pub(crate) fn look_ahead(read: impl FnOnce(&mut Lines<File>) -> Outcome) -> Outcome {
     let Ok(stdin) = io::stdin().as_fd().try_clone_to_owned() else { return Ok(()) };
     let mut file = File::from(stdin);
     let begin = match (file.metadata(), file.stream_position()) {
         (Ok(found), Ok(begin)) if found.is_file() => begin,
         _ => return Ok(()),
     };
-    let looked = look(&mut Lines::new(file.try_clone().map_err(|error| unreadable(&error))?));
+    let outcome = read(&mut Lines::new(file.try_clone().map_err(|error| unreadable(&error))?));
     file.seek(SeekFrom::Start(begin)).map_err(|error| unreadable(&error))?;
-    looked
+    outcome
 }
 
 /// Returns complete lines as soon as they arrive, without waiting for more.

@@ -113,7 +113,7 @@ pub(crate) fn run(args: &Args, screen: Screen) -> Outcome {
         Verb::Checkpoint(args) => file(args, "checkpoint"),
         Verb::Manifest(args) => file(args, ""),
         Verb::Streams(args) => streams(args),
-        Verb::Dir(args) => look(&args.store, &args.dir, None, args.json),
+        Verb::Dir(args) => print_facts(&args.store, &args.dir, None, args.json),
         Verb::Export(args) => export(args, screen),
     }
 }
@@ -128,7 +128,7 @@ fn file(args: &FileArgs, folder: &str) -> Outcome {
     if folder.is_empty() {
         let (dir, name) =
             if is_url && name != MANIFEST { (&*path, MANIFEST) } else { (parent, name) };
-        return look(&args.store, dir, Some(name), args.json);
+        return print_facts(&args.store, dir, Some(name), args.json);
     }
     if parent.file_name().is_none_or(|name| name != folder) {
         let what = format!(
@@ -138,21 +138,21 @@ fn file(args: &FileArgs, folder: &str) -> Outcome {
         return Err(Failure::new(Exit::Usage, what));
     }
     let root = parent.parent().unwrap_or(Path::new("/"));
-    look(&args.store, root, Some(&format!("{folder}/{name}")), args.json)
+    print_facts(&args.store, root, Some(&format!("{folder}/{name}")), args.json)
 }
 
-fn look(store: &StoreArgs, dir: &Path, file: Option<&str>, json: bool) -> Outcome {
+fn print_facts(store: &StoreArgs, dir: &Path, file: Option<&str>, json: bool) -> Outcome {
     let mut printed = Ok(());
-    let mut tell = |fact: Fact| {
+    let mut print_fact = |fact: Fact| {
         if printed.is_ok() {
             printed = print(line(&fact, json).as_bytes());
         }
     };
-    let report = store.source(dir).and_then(|from| offline::inspect(&from, file, &mut tell));
+    let report = store.source(dir).and_then(|from| offline::inspect(&from, file, &mut print_fact));
     printed?;
     let report = report.map_err(|error| verify::failed(&error))?;
     verify::findings(&report, json)?;
-    verify::judge(&report, &dir.display().to_string())
+    verify::to_outcome(&report, &dir.display().to_string())
 }
 
 /// Formats a fact as a line: type, position and fields.
@@ -162,9 +162,9 @@ fn line(fact: &Fact, json: bool) -> String {
         fields.extend(fact.fields.iter().map(|(name, value)| (*name, verify::value(value))));
         return json_line(&fields);
     }
-    let said = fact.fields.iter();
-    let said = said.map(|(name, value)| format!("\t{name}={}", cell(&verify::value(value))));
-    format!("{}\t@{}{}\n", fact.what, fact.at, said.collect::<String>())
+    let fields = fact.fields.iter();
+    let fields = fields.map(|(name, value)| format!("\t{name}={}", cell(&verify::value(value))));
+    format!("{}\t@{}{}\n", fact.what, fact.at, fields.collect::<String>())
 }
 
 fn streams(args: &DirArgs) -> Outcome {
@@ -205,10 +205,10 @@ fn export(args: &ExportArgs, screen: Screen) -> Outcome {
     ];
     verify::findings(&export.report, args.json)?;
     screen.record(&fields, args.json)?;
-    verify::judge(&export.report, &args.dir.display().to_string())
+    verify::to_outcome(&export.report, &args.dir.display().to_string())
 }
 
 fn end(report: &Report, dir: &Path, json: bool) -> Outcome {
     verify::findings(report, json)?;
-    verify::judge(report, &dir.display().to_string())
+    verify::to_outcome(report, &dir.display().to_string())
 }

@@ -11,19 +11,19 @@ use crate::failure::{Exit, Failure, Outcome};
 /// Exit code after SIGINT.
 pub(crate) const EXIT_INTERRUPTED: u8 = 130;
 
-/// On SIGINT, runs `farewell` on another thread and exits with 130.
-pub(crate) fn exit_on_sigint(farewell: impl FnOnce() + Send + 'static) -> Outcome {
+/// On SIGINT, runs `before_exit` on another thread and exits with 130.
+pub(crate) fn exit_on_sigint(before_exit: impl FnOnce() + Send + 'static) -> Outcome {
     let signals = Interrupts::listen()?;
-    thread::spawn(move || signals.exit_after(farewell));
+    thread::spawn(move || signals.exit_after(before_exit));
     Ok(())
 }
 
-/// On the first SIGINT, runs `told` on another thread. The second SIGINT exits with 130.
-pub(crate) fn on_sigint(told: impl FnOnce() + Send + 'static) -> Outcome {
+/// On the first SIGINT, runs `on_first` on another thread. The second SIGINT exits with 130.
+pub(crate) fn on_sigint(on_first: impl FnOnce() + Send + 'static) -> Outcome {
     let mut signals = Interrupts::listen()?;
     thread::spawn(move || {
         if signals.wait() {
-            told();
+            on_first();
             signals.exit_after(|| ());
         }
     });
@@ -65,9 +65,9 @@ impl Interrupts {
         self.runtime.block_on(self.signal.recv()).is_some()
     }
 
-    fn exit_after(mut self, farewell: impl FnOnce()) {
+    fn exit_after(mut self, before_exit: impl FnOnce()) {
         if self.wait() {
-            farewell();
+            before_exit();
             // The main thread is blocked in a read.
             std::process::exit(i32::from(EXIT_INTERRUPTED));
         }

@@ -33,7 +33,8 @@ pub(crate) fn members<T: DeserializeOwned>(
 type Each<'a, T> = &'a mut dyn FnMut(&str, T) -> Outcome;
 
 fn parse<T: DeserializeOwned>(answer: Answer, array: Option<&str>, each: Each<'_, T>) -> Outcome {
-    let (lost, nonsense) = (answer.on_lost(), answer.nonsense("the response has unexpected JSON"));
+    let (lost, protocol_error) =
+        (answer.on_lost(), answer.protocol_error("the response has unexpected JSON"));
     let room = Cell::new(VALUE_BYTES_MAX);
     let mut body = BufReader::new(Limited { body: answer.into_reader(), room: &room });
     if body.fill_buf().map_err(|error| lost(&error))?.is_empty() {
@@ -48,7 +49,7 @@ fn parse<T: DeserializeOwned>(answer: Answer, array: Option<&str>, each: Each<'_
     parsed.and_then(|()| json.end()).map_err(|error| match values.failure {
         Some(failure) => failure,
         None if room.get() > 0 && (error.is_io() || error.is_eof()) => lost(&error.into()),
-        None => nonsense.causes([error]),
+        None => protocol_error.causes([error]),
     })
 }
 

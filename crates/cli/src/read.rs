@@ -99,9 +99,8 @@ pub(crate) fn run(args: &Args) -> Outcome {
         answer = page_at(Some(&next))?;
         answer.check_reaches(&next)?;
         if answer.header("stream-next-offset") == Some(&next) && !answer.flag("stream-up-to-date") {
-            return Err(
-                answer.nonsense(format_args!("the server returned no progress at offset {next}"))
-            );
+            return Err(answer
+                .protocol_error(format_args!("the server returned no progress at offset {next}")));
         }
     }
     if let Some(array) = array {
@@ -172,9 +171,9 @@ struct Array {
 
 impl Array {
     fn page(&mut self, answer: Answer) -> Outcome {
-        let nonsense = answer.nonsense("a page of a JSON stream is not an array");
+        let protocol_error = answer.protocol_error("a page of a JSON stream is not an array");
         let body = answer.into_bytes(PAGE_BYTES_MAX)?;
-        let inner = elements(&body).ok_or(nonsense)?;
+        let inner = elements(&body).ok_or(protocol_error)?;
         if inner.is_empty() {
             return Ok(());
         }

@@ -70,14 +70,14 @@ pub(crate) fn serve(
         // Writing to stdout can block if nobody reads the pipe. A separate thread keeps the server
         // running.
         let thread = thread::Builder::new().name("stdout".to_owned());
-        let told = thread.spawn(move || {
+        let spawned = thread.spawn(move || {
             if let Err(failure) = print(format!("listening on {scheme}://{bound}\n").as_bytes()) {
                 // The server works without this line.
                 tracing::warn!(why = failure.reason(), "cannot write to stdout");
             }
             welcome(bound);
         });
-        if let Err(error) = told {
+        if let Err(error) = spawned {
             tracing::warn!(%error, "cannot start the thread that prints the address");
         }
     })
@@ -134,11 +134,12 @@ mod tests {
     #[test]
     fn the_administrator_hint_is_only_for_a_denied_privileged_port() {
         let denied = || io::Error::from(io::ErrorKind::PermissionDenied);
-        let told = |error| hint(&error, &Config::default()).is_some_and(|it| it.contains("admin"));
+        let names_admin =
+            |error| hint(&error, &Config::default()).is_some_and(|it| it.contains("admin"));
         let address = |port| SocketAddr::from(([127, 0, 0, 1], port));
-        assert!(told(RunError::Listen(address(80), denied())));
-        assert!(!told(RunError::Listen(address(8080), denied())));
+        assert!(names_admin(RunError::Listen(address(80), denied())));
+        assert!(!names_admin(RunError::Listen(address(8080), denied())));
         // A folder or a thread that is denied has no port, though any may have been asked for.
-        assert!(!told(RunError::System(denied())));
+        assert!(!names_admin(RunError::System(denied())));
     }
 }

@@ -228,7 +228,7 @@ impl<'a> StreamReader<'a> {
             answer.flag("stream-up-to-date") || (next.len() == end.len() && next.as_str() >= end);
         if next == offset && !is_last {
             let why = format_args!("the server returned no progress at offset {next}");
-            return Err(answer.nonsense(why));
+            return Err(answer.protocol_error(why));
         }
         if is_last {
             answer.check_reaches(end)?;

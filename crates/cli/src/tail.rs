@@ -115,7 +115,7 @@ pub(crate) fn run(args: Args) -> Outcome {
         position: Shared::new(position),
         cursor: None,
     };
-    follower.say_where_to_go_on_when_interrupted()?;
+    follower.print_resume_command_on_sigint()?;
     if at_snapshot {
         follower.print_snapshot()?;
     }
@@ -251,12 +251,12 @@ impl Follower {
         let closed = at_end && answer.flag("stream-closed");
         // Servers with only the base protocol return arrays.
         let is_array = self.json && answer.header("content-type").is_some_and(is_json);
-        let stands_still =
-            answer.nonsense(format_args!("the server returned no progress at offset {next}"));
-        let no_array = answer.nonsense("a page of a JSON stream is not an array");
+        let no_progress =
+            answer.protocol_error(format_args!("the server returned no progress at offset {next}"));
+        let no_array = answer.protocol_error("a page of a JSON stream is not an array");
         let mut page = answer.into_bytes(PAGE_BYTES_MAX)?;
         if page.is_empty() && !at_end {
-            return Err(stands_still);
+            return Err(no_progress);
         }
         if is_array {
             let array = std::mem::take(&mut page);
@@ -272,7 +272,7 @@ impl Follower {
         })
     }
 
-    fn say_where_to_go_on_when_interrupted(&self) -> Outcome {
+    fn print_resume_command_on_sigint(&self) -> Outcome {
         let position = self.position.clone();
         let stream = shell(&self.stream.to_string());
         let pin = self.pin.incarnation().map(|id| format!(" --incarnation {}", shell(id)));

@@ -114,7 +114,7 @@ Examples:
   headwater torture --durable-in s3://my-bucket/tests --rounds 16";
 
 /// Maximum violations printed. Later ones are often consequences of the first.
-const TOLD_MAX: usize = 100;
+const PRINTED_MAX: usize = 100;
 
 pub(crate) fn run(args: &Args, screen: Screen) -> Outcome {
     let began = Instant::now();
@@ -125,10 +125,10 @@ pub(crate) fn run(args: &Args, screen: Screen) -> Outcome {
     let launch = launch(args, &dir)?;
     say(format_args!("seed {seed}, data in {}", dir.display()));
     let stop = Arc::new(AtomicBool::new(false));
-    let told = Arc::clone(&stop);
+    let stop_flag = Arc::clone(&stop);
     interrupt::on_sigint(move || {
         say("interrupted: stopping after this round");
-        told.store(true, Ordering::SeqCst);
+        stop_flag.store(true, Ordering::SeqCst);
     })?;
     let (rounds, round_ms) = (args.rounds, args.round_ms.clone());
     let settings = Settings { seed, rounds, round_ms, keep_going: args.keep_going };
@@ -139,7 +139,7 @@ pub(crate) fn run(args: &Args, screen: Screen) -> Outcome {
         (run_rounds(&settings, server, &stop, |line| say(line)), Vec::new())
     };
     let breaches = world.breaches();
-    for breach in breaches.iter().take(TOLD_MAX) {
+    for breach in breaches.iter().take(PRINTED_MAX) {
         say(format_args!("VIOLATION, seed {seed}, {breach}"));
     }
     let seconds = began.elapsed().as_secs();
@@ -239,7 +239,7 @@ fn launch(args: &Args, dir: &Path) -> Result<Launch, Failure> {
 fn report(world: &World, seed: u64, seconds: u64) -> Vec<Field> {
     let count = |what: &str| Value::from(world.counted(what));
     let breaches = world.breaches();
-    let told: Vec<Value> = breaches.iter().take(TOLD_MAX).cloned().map(Value::from).collect();
+    let printed: Vec<Value> = breaches.iter().take(PRINTED_MAX).cloned().map(Value::from).collect();
     vec![
         ("version", env!("CARGO_PKG_VERSION").into()),
         ("seed", seed.into()),
@@ -258,7 +258,7 @@ fn report(world: &World, seed: u64, seconds: u64) -> Vec<Field> {
         ("cut_tails", count("cut tails")),
         ("seconds", seconds.into()),
         ("violations", breaches.len().into()),
-        ("told", told.into()),
+        ("told", printed.into()),
         ("webhook_wakes", count("webhook wakes")),
         ("pull_wakes", count("pull wakes")),
         ("changes", count("changes")),

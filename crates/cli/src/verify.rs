@@ -54,7 +54,7 @@ pub(crate) fn run(args: &Args, screen: Screen) -> Outcome {
         ("mb_per_s", rate.into()),
     ];
     screen.record(&fields, args.json)?;
-    judge(&report, &args.dir.display().to_string())
+    to_outcome(&report, &args.dir.display().to_string())
 }
 
 /// Prints each finding with its location and the affected streams.
@@ -83,12 +83,12 @@ pub(crate) fn findings(report: &Report, json: bool) -> Outcome {
             0 => String::new(),
             more => format!(" and {more} more"),
         };
-        let whose = match streams.as_slice() {
+        let affected = match streams.as_slice() {
             [] => String::new(),
             some => format!(" [{}{more}]", printable(&some.join(", "))),
         };
         let detail = printable(&finding.detail);
-        let line = format!("{verdict}\t{path}\tbyte {at}{span}\t{part}: {detail}{whose}\n");
+        let line = format!("{verdict}\t{path}\tbyte {at}{span}\t{part}: {detail}{affected}\n");
         print(line.as_bytes())?;
     }
     if report.more_findings > 0 {
@@ -98,7 +98,7 @@ pub(crate) fn findings(report: &Report, json: bool) -> Outcome {
 }
 
 /// Converts a report into the command's outcome.
-pub(crate) fn judge(report: &Report, what: &str) -> Outcome {
+pub(crate) fn to_outcome(report: &Report, what: &str) -> Outcome {
     match report.worst() {
         Some(Verdict::Damage) => Err(Failure::new(Exit::Corrupt, format!("{what} is damaged"))
             .hint(

@@ -101,7 +101,7 @@ struct Credential {
 pub(crate) struct Principal {
     auth: Arc<Auth>,
     holder: Arc<Credential>,
-    who: CredentialKind,
+    kind: CredentialKind,
     /// The only stream that may be read with a signed link.
     link: Option<StreamName>,
     /// When the credential was created, in wall clock time, if it says so.
@@ -242,21 +242,21 @@ impl Auth {
     }
 
     /// Fetches the keys that verify JWTs again. Returns false if that fails.
-    pub(crate) async fn look_for_keys(&self) -> bool {
+    pub(crate) async fn refresh_keys(&self) -> bool {
         match &self.jwt {
-            Some(jwt) => jwt.look_for_keys().await,
+            Some(jwt) => jwt.refresh_keys().await,
             None => true,
         }
     }
 
     fn anonymous(self: &Arc<Self>) -> Principal {
-        let (auth, holder, who) =
+        let (auth, holder, kind) =
             (Arc::clone(self), Arc::clone(&self.anonymous), CredentialKind::Anonymous);
-        Principal { auth, holder, who, link: None, made_at: None, ends_at: None }
+        Principal { auth, holder, kind, link: None, made_at: None, ends_at: None }
     }
 
     fn principal_of(self: &Arc<Self>, token: &str, wall: WallTime) -> Result<Principal, Denied> {
-        let (who, holder) = match (&self.jwt, Token::id_of(token)) {
+        let (kind, holder) = match (&self.jwt, Token::id_of(token)) {
             (Some(jwt), None) if Jwt::is_one(token) => match jwt.check(token, wall) {
                 Ok(holder) => (CredentialKind::Token, holder),
                 // A root key may have the form of a JWT.
@@ -270,7 +270,7 @@ impl Auth {
         };
         let (auth, ends_at) = (Arc::clone(self), holder.expires_at);
         let made_at = holder.token.as_ref().and_then(|token| token.made_at);
-        Ok(Principal { auth, holder, who, link: None, made_at, ends_at })
+        Ok(Principal { auth, holder, kind, link: None, made_at, ends_at })
     }
 
     fn key(
@@ -288,13 +288,13 @@ impl Auth {
         let link = link::Link::parse(text).ok_or(INVALID)?;
         let holder = self.known(link.key, wall)?;
         let over = Some(link.ends_at).into_iter().chain(holder.expires_at).min();
-        let (who, made_at) = (CredentialKind::Key(link.key), link.made_at);
+        let (kind, made_at) = (CredentialKind::Key(link.key), link.made_at);
         let name = link.stream(&holder.hash).ok_or(INVALID)?;
         if is_over(over, wall) {
             return Err(INVALID);
         }
         let (auth, link) = (Arc::clone(self), Some(name));
-        Ok(Principal { auth, holder, who, link, made_at, ends_at: over })
+        Ok(Principal { auth, holder, kind, link, made_at, ends_at: over })
     }
 
     fn known(&self, id: KeyId, wall: WallTime) -> Result<Arc<Credential>, Denied> {
@@ -319,7 +319,7 @@ impl Principal {
         if self.allows(action, subject) || self.auth.anonymous.scopes.allow(action, subject) {
             return Ok(());
         }
-        if self.who == CredentialKind::Anonymous {
+        if self.kind == CredentialKind::Anonymous {
             return Err(Denied::Missing);
         }
         let successor = self.successor(subject);
@@ -363,7 +363,7 @@ impl Principal {
 
     /// The rate limit key. `None` if the address of the client is used.
     pub(crate) fn client(&self) -> Option<RateKey> {
-        match (self.who, &self.holder.token) {
+        match (self.kind, &self.holder.token) {
             // A link may be used by many clients.
             _ if self.link.is_some() => None,
             (CredentialKind::Key(key), _) => Some(RateKey::Key(key)),
@@ -374,7 +374,7 @@ impl Principal {
 
     /// The id of the API key, if there is one.
     pub(crate) fn key_id(&self) -> Option<KeyId> {
-        match self.who {
+        match self.kind {
             CredentialKind::Key(id) => Some(id),
             CredentialKind::Anonymous | CredentialKind::Token => None,
         }
@@ -401,7 +401,7 @@ impl Principal {
 
     /// Whether the request has no credential.
     pub(crate) fn is_anonymous(&self) -> bool {
-        self.who == CredentialKind::Anonymous
+        self.kind == CredentialKind::Anonymous
     }
 
     /// Whether the credential is a signed link.
@@ -412,7 +412,7 @@ impl Principal {
     /// Watches the credential during a long response.
     pub(crate) fn watch(&self, wall: WallTime) -> CredentialWatch {
         let left_ms = self.ends_at.map(|end| end.0.saturating_sub(wall.0));
-        let (key, signer) = match (self.who, &self.holder.token) {
+        let (key, signer) = match (self.kind, &self.holder.token) {
             (CredentialKind::Key(key), _) => (Some(key), None),
             (_, token) => (None, token.as_ref().map(|token| token.signer)),
         };
@@ -496,7 +496,7 @@ impl fmt::Debug for Auth {
 /// This contains secrets, which must not be printed.
 impl fmt::Debug for Principal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "Access({:?})", self.who)
+        write!(f, "Access({:?})", self.kind)
     }
 }
 

@@ -51,7 +51,7 @@ pub struct Tls {
 }
 
 /// How often the files are checked for changes.
-const LOOK_EVERY: Duration = Duration::from_secs(2);
+const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The protocols offered by ALPN, the preferred one first.
 const PROTOCOLS: [&[u8]; 2] = [HTTP_2, b"http/1.1"];
@@ -173,7 +173,7 @@ impl Certificates {
     pub(crate) async fn follow(mut self, mut asked: ReloadSignal) {
         loop {
             let was_asked = tokio::select! {
-                () = tokio::time::sleep(LOOK_EVERY) => false,
+                () = tokio::time::sleep(CHECK_INTERVAL) => false,
                 () = asked.next() => true,
             };
             if was_asked && let Some(renew) = &self.renew {

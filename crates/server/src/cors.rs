@@ -121,7 +121,7 @@ impl Cors {
     }
 
     /// Whether a rule allows `origin` for `bucket`. Without a rule the result is false, unlike in
-    /// [`Cors::judge`].
+    /// [`Cors::decide`].
     pub(crate) fn names(&self, bucket: Option<&BucketId>, origin: &str) -> bool {
         match self.rule(bucket) {
             None => false,
@@ -131,7 +131,7 @@ impl Cors {
     }
 
     /// The decision for `origin` and `bucket`, or for the server itself.
-    pub(crate) fn judge(&self, bucket: Option<&BucketId>, origin: Option<&str>) -> OriginDecision {
+    pub(crate) fn decide(&self, bucket: Option<&BucketId>, origin: Option<&str>) -> OriginDecision {
         match (self.rule(bucket), origin) {
             (None | Some(Origins::Any), _) => OriginDecision::Any,
             (Some(Origins::These(all)), Some(origin)) if all.contains(origin) => {
@@ -143,7 +143,7 @@ impl Cors {
 
     /// The decision for a bucket whose existence `origin` must not learn. It is the same for all
     /// such buckets, whether they exist and have rules or not.
-    pub(crate) fn judge_all(&self, origin: Option<&str>) -> OriginDecision {
+    pub(crate) fn decide_for_all(&self, origin: Option<&str>) -> OriginDecision {
         let rules = || self.buckets.values().chain(&self.others);
         if self.is_open() {
             return OriginDecision::Any;
@@ -208,14 +208,14 @@ mod tests {
         let rules = ["demo=https://a.example", "demo=https://b.example", "*=https://c.example"];
         let cors = cors(&rules);
         let (demo, other) = (BucketId::parse("demo").unwrap(), BucketId::parse("other").unwrap());
-        let judge = |bucket, origin: &str| cors.judge(bucket, Some(origin));
-        assert_eq!(judge(Some(&demo), "https://a.example"), OriginDecision::This { named: true });
-        assert_eq!(judge(Some(&demo), "https://b.example"), OriginDecision::This { named: true });
-        assert_eq!(judge(Some(&demo), "https://c.example"), OriginDecision::None);
+        let decide = |bucket, origin: &str| cors.decide(bucket, Some(origin));
+        assert_eq!(decide(Some(&demo), "https://a.example"), OriginDecision::This { named: true });
+        assert_eq!(decide(Some(&demo), "https://b.example"), OriginDecision::This { named: true });
+        assert_eq!(decide(Some(&demo), "https://c.example"), OriginDecision::None);
         for bucket in [Some(&other), Some(&BucketId::base()), None] {
-            assert_eq!(judge(bucket, "https://c.example"), OriginDecision::This { named: true });
-            assert_eq!(judge(bucket, "https://a.example"), OriginDecision::None);
-            assert_eq!(cors.judge(bucket, None), OriginDecision::None);
+            assert_eq!(decide(bucket, "https://c.example"), OriginDecision::This { named: true });
+            assert_eq!(decide(bucket, "https://a.example"), OriginDecision::None);
+            assert_eq!(cors.decide(bucket, None), OriginDecision::None);
         }
         assert!(!cors.is_open());
     }
@@ -224,7 +224,7 @@ mod tests {
     fn a_wildcard_in_any_rule_of_a_bucket_allows_every_origin() {
         let demo = BucketId::parse("demo").unwrap();
         for rules in [["demo=*", "demo=https://a.example"], ["demo=https://a.example", "demo=*"]] {
-            assert_eq!(cors(&rules).judge(Some(&demo), None), OriginDecision::Any);
+            assert_eq!(cors(&rules).decide(Some(&demo), None), OriginDecision::Any);
         }
         assert!(Cors::default().is_open());
     }
@@ -233,14 +233,14 @@ mod tests {
     fn the_decision_for_all_buckets_allows_the_origins_of_any_rule() {
         let cors =
             cors(&["demo=https://a.example", "other=https://b.example", "*=https://c.example"]);
-        for (origin, told) in [
+        for (origin, expected) in [
             ("https://a.example", OriginDecision::This { named: true }),
             ("https://c.example", OriginDecision::This { named: true }),
             ("https://d.example", OriginDecision::None),
         ] {
-            assert_eq!(cors.judge_all(Some(origin)), told, "{origin}");
+            assert_eq!(cors.decide_for_all(Some(origin)), expected, "{origin}");
         }
-        assert_eq!(cors.judge_all(None), OriginDecision::None);
+        assert_eq!(cors.decide_for_all(None), OriginDecision::None);
     }
 
     #[test]

@@ -31,12 +31,12 @@ impl Server {
     /// the time of appends. Timeouts of connections and live reads use real time.
     pub fn start_at(config: Config, clock: Box<dyn Clock>) -> Result<Self, RunError> {
         let (stop, asked) = oneshot::channel();
-        let (tell, listening) = mpsc::sync_channel(1);
+        let (address_sender, listening) = mpsc::sync_channel(1);
         let thread = thread::Builder::new()
             .name("server".to_owned())
             .spawn(move || {
                 let ready = move |address| {
-                    let _caller_panicked = tell.send(address).is_err();
+                    let _caller_panicked = address_sender.send(address).is_err();
                 };
                 run_until(config, Vec::new(), clock, ready, || {
                     Ok(ShutdownSignal::Asked(Some(asked)))

@@ -69,7 +69,7 @@ impl Threads {
             let maintained = engine.maintain();
             for failure in engine.store().take_failures() {
                 damage.add(u64::from(!failure.is_retried));
-                tell(&failure);
+                log_failure(&failure);
             }
             if maintained? {
                 pace(engine, began.elapsed(), durable);
@@ -136,7 +136,7 @@ fn pace(engine: &Engine, took: Duration, durable_before: Lsn) {
 }
 
 /// Logs a failed task of the maintenance thread, and why it failed.
-fn tell(failure: &Failure) {
+fn log_failure(failure: &Failure) {
     let Failure { task, error, is_retried } = failure;
     let reason = error.source.as_ref().map(tracing::field::display);
     if *is_retried {

@@ -9,7 +9,9 @@ use std::num::NonZeroU32;
 
 pub(crate) use admission::{AdmissionControl, LiveReaderPermit, RequestPermit};
 pub(crate) use rate::RateKey;
-pub(crate) use response_memory::{MemoryPermit, PACE_BYTES, ResponseMemory, SMALL_BYTES, SOONER};
+pub(crate) use response_memory::{
+    MemoryPermit, PACE_BYTES, PACE_DIVISOR, ResponseMemory, SMALL_BYTES,
+};
 
 use crate::engine::{Quotas, SubscriptionLimits};
 

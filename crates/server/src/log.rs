@@ -39,7 +39,7 @@ struct Log {
     /// Signals that everything was written.
     emptied: Condvar,
     /// Locked while a piece is written. Must be locked before `waiting`.
-    leaving: Mutex<Leaving>,
+    outgoing: Mutex<Outgoing>,
     /// The number of dropped lines.
     dropped: AtomicU64,
 }
@@ -55,7 +55,7 @@ struct Waiting {
 
 /// Text that is being written.
 #[derive(Debug)]
-struct Leaving {
+struct Outgoing {
     text: Vec<u8>,
     written: usize,
 }
@@ -127,7 +127,7 @@ impl Log {
             waiting: Mutex::new(waiting),
             filled: Condvar::new(),
             emptied: Condvar::new(),
-            leaving: Mutex::new(Leaving { text: Vec::new(), written: 0 }),
+            outgoing: Mutex::new(Outgoing { text: Vec::new(), written: 0 }),
             dropped: AtomicU64::new(0),
         }
     }
@@ -183,15 +183,15 @@ impl Log {
     /// everything.
     fn write_all(&self) -> bool {
         loop {
-            if !self.leaving.lock().refill(&self.waiting) {
+            if !self.outgoing.lock().refill(&self.waiting) {
                 return true;
             }
             // Waits without the lock, which a thread that ends the process needs.
             takes_more(None);
-            let mut leaving = self.leaving.lock();
-            if leaving.write_piece().is_err() {
-                self.drop_lines(leaving.rest());
-                leaving.clear();
+            let mut outgoing = self.outgoing.lock();
+            if outgoing.write_piece().is_err() {
+                self.drop_lines(outgoing.rest());
+                outgoing.clear();
                 return false;
             }
         }
@@ -201,20 +201,20 @@ impl Log {
         let until = Instant::now() + LAST_WORDS_MAX;
         let left = || until.saturating_duration_since(Instant::now());
         // The lock is only held for longer if stderr accepted a part of a piece and then blocked.
-        let Some(mut leaving) = self.leaving.try_lock_for(LAST_WORDS_MAX) else { return };
-        leaving.text.append(&mut self.waiting.lock().text);
-        leaving.text.extend_from_slice(words.as_bytes());
-        while !leaving.is_empty() && takes_more(Some(left())) {
-            if leaving.write_piece().is_err() {
+        let Some(mut outgoing) = self.outgoing.try_lock_for(LAST_WORDS_MAX) else { return };
+        outgoing.text.append(&mut self.waiting.lock().text);
+        outgoing.text.extend_from_slice(words.as_bytes());
+        while !outgoing.is_empty() && takes_more(Some(left())) {
+            if outgoing.write_piece().is_err() {
                 break;
             }
         }
-        self.drop_lines(leaving.rest());
-        leaving.clear();
+        self.drop_lines(outgoing.rest());
+        outgoing.clear();
     }
 }
 
-impl Leaving {
+impl Outgoing {
     fn rest(&self) -> &[u8] {
         &self.text[self.written..]
     }
@@ -253,10 +253,10 @@ impl Leaving {
     }
 }
 
-/// Whether stderr accepts data or fails at once within `patience`. Without `patience` it waits.
-fn takes_more(patience: Option<Duration>) -> bool {
+/// Whether stderr accepts data or fails at once within `time_limit`. Without `time_limit` it waits.
+fn takes_more(time_limit: Option<Duration>) -> bool {
     let stderr = io::stderr();
-    let timeout = patience.and_then(|patience| Timespec::try_from(patience).ok());
+    let timeout = time_limit.and_then(|time_limit| Timespec::try_from(time_limit).ok());
     loop {
         match poll(&mut [PollFd::new(&stderr, PollFlags::OUT)], timeout.as_ref()) {
             Ok(ready) => return ready > 0,

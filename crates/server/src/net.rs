@@ -91,7 +91,7 @@ enum Http1Outcome {
     Ended(ConnectionOutcome),
     /// The head of a response is sent, and its body comes from files (`sendfile`). Further requests
     /// may follow; the bytes already read of them are returned.
-    Lent(TimeoutSocket, Box<SendfileBody>, Bytes),
+    Sendfile(TimeoutSocket, Box<SendfileBody>, Bytes),
 }
 
 /// Serves one connection until it closes, with TLS if `tls` is set.
@@ -107,7 +107,8 @@ async fn connection(
     let _counted = OpenGuard::connection(&app.worker_metrics);
     // Boxed, so that this memory is freed before a live response continues.
     let mut ended =
-        Box::pin(speak(Arc::clone(&app), table, socket, connection_permit.clone(), tls)).await;
+        Box::pin(serve_protocol(Arc::clone(&app), table, socket, connection_permit.clone(), tls))
+            .await;
     let mut too_long = false;
     if let ConnectionOutcome::Live(live) = &mut ended {
         let longest = app.config.response_max_duration.max(app.config.sse_max_duration);
@@ -129,8 +130,8 @@ async fn connection(
         ConnectionOutcome::Gone => return,
     };
     app.worker_metrics.old_answers.add(u64::from(cut));
-    app.worker_metrics.slow_readers.add(u64::from(io.gave_up()));
-    if cut || io.gave_up() {
+    app.worker_metrics.slow_readers.add(u64::from(io.has_timed_out()));
+    if cut || io.has_timed_out() {
         reset(&io.into_socket());
     } else {
         Box::pin(async {
@@ -145,7 +146,7 @@ async fn connection(
 }
 
 /// Detects the protocol of a connection and serves it.
-async fn speak(
+async fn serve_protocol(
     app: Arc<App>,
     table: Arc<ConnectionTable>,
     socket: TcpStream,
@@ -154,8 +155,9 @@ async fn speak(
 ) -> ConnectionOutcome {
     let signals = Arc::<ConnectionSignals>::default();
     let peer = Peer::of(&socket);
-    let (patience, response_memory) = (app.config.slow_reader_timeout, app.response_memory.clone());
-    let socket = TimeoutSocket::new(socket, patience, response_memory, Arc::clone(&signals));
+    let (time_limit, response_memory) =
+        (app.config.slow_reader_timeout, app.response_memory.clone());
+    let socket = TimeoutSocket::new(socket, time_limit, response_memory, Arc::clone(&signals));
     let opening = async {
         // Clients may open connections long before they send a request.
         tokio::time::timeout(app.config.idle_timeout, socket.socket().readable())
@@ -215,10 +217,10 @@ async fn answer_probe(
     Io::Plain(socket)
 }
 
-/// Resolves `patience` after the drain has begun, or after the call if it began earlier.
-async fn in_drain(app: &App, patience: Duration) {
+/// Resolves `time_limit` after the drain has begun, or after the call if it began earlier.
+async fn in_drain(app: &App, time_limit: Duration) {
     let _server_gone = app.draining.clone().wait_for(|draining| *draining).await.is_err();
-    tokio::time::sleep(patience).await;
+    tokio::time::sleep(time_limit).await;
 }
 
 /// Serves HTTP/1.1 requests until the connection ends or a response continues without hyper.
@@ -234,7 +236,7 @@ async fn http1(
     loop {
         let left = Box::pin(requests(&app, &state, io, &signals, peer, &connection_permit)).await;
         let (mut socket, page, early) = match left {
-            Http1Outcome::Lent(socket, page, early) => (socket, page, early),
+            Http1Outcome::Sendfile(socket, page, early) => (socket, page, early),
             Http1Outcome::Ended(ended) => return ended,
         };
         // `sendfile` has its own time limit.
@@ -251,7 +253,7 @@ async fn http1(
             Err(_elapsed) => return ConnectionOutcome::Cut(Io::Plain(socket)),
         }
         socket.unread(early);
-        signals.begin_anew();
+        signals.reset();
         io = Io::Plain(socket);
     }
 }
@@ -342,8 +344,8 @@ async fn requests(
         (Some((DetachedBody::Live(pieces), in_chunks)), io) => {
             ConnectionOutcome::Live(DetachedResponse { io, pieces, in_chunks })
         }
-        (Some((DetachedBody::Lent(page), _)), Io::Plain(socket)) => {
-            return Http1Outcome::Lent(socket, page, read_buf);
+        (Some((DetachedBody::Sendfile(page), _)), Io::Plain(socket)) => {
+            return Http1Outcome::Sendfile(socket, page, read_buf);
         }
         (_, mut io) if is_drained && is_of_standby.into_inner() && state.has_answered() => {
             drop(tokio::time::timeout(SHUTDOWN, io.write_all(&closing_response())).await);
@@ -370,7 +372,7 @@ fn detach_body(
                 *reply.version_mut() = Version::HTTP_10;
             }
         }
-        DetachedBody::Lent(_) => signals.begin_long(),
+        DetachedBody::Sendfile(_) => signals.begin_long(),
     }
     Some(rest)
 }
@@ -392,8 +394,8 @@ fn is_live(request: &Request<Incoming>) -> bool {
 /// Whether events may use chunked encoding. Not if the client sends `Connection: close`: PHP
 /// delivers a chunked response only in units of 8 KiB.
 fn takes_chunks(request: &Request<Incoming>) -> bool {
-    let says_close = connection_options(request).any(|it| it.eq_ignore_ascii_case(b"close"));
-    request.version() == Version::HTTP_11 && !says_close
+    let has_close = connection_options(request).any(|it| it.eq_ignore_ascii_case(b"close"));
+    request.version() == Version::HTTP_11 && !has_close
 }
 
 /// The options of the `Connection` headers.

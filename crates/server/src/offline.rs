@@ -76,28 +76,28 @@ pub fn id_text(id: StreamId) -> String {
 /// `Locked` while a server uses the directory, `Io` or `Unavailable` if it cannot be read. Damage
 /// is a finding, except in the manifest or the slots of a store, where it is `Corrupt`.
 pub fn verify(source: impl Into<Source>) -> Result<Report, Error> {
-    open(&source.into(), judge)
+    open(&source.into(), verify_disk)
 }
 
-/// Calls `look` with the content of `source` as a data directory.
+/// Calls `read` with the content of `source` as a data directory.
 fn open(
     source: &Source,
-    look: impl FnOnce(&dyn Disk) -> Result<Report, Error>,
+    read: impl FnOnce(&dyn Disk) -> Result<Report, Error>,
 ) -> Result<Report, Error> {
     let dir = match source {
         Source::Directory(dir) => dir,
-        Source::Store(address) => return OpenStore::with_blobs(address)?.report(look),
+        Source::Store(address) => return OpenStore::with_blobs(address)?.report(read),
     };
     let disk = OsDisk::open_to_read(dir)?;
     match Backup::load(&disk)? {
-        Some(backup) => look(&backup.view(&disk)),
-        None => look(&disk),
+        Some(backup) => read(&backup.view(&disk)),
+        None => read(&disk),
     }
 }
 
 /// Checks everything. If a file is missing, the streams with missing data are found by what no
 /// other file contains.
-fn judge(disk: &dyn Disk) -> Result<Report, Error> {
+fn verify_disk(disk: &dyn Disk) -> Result<Report, Error> {
     let mut report = scan(disk, Catalog::default())?;
     if !report.findings.iter().any(Finding::is_missing) {
         return Ok(report);
@@ -117,7 +117,7 @@ fn judge(disk: &dyn Disk) -> Result<Report, Error> {
     Ok(report)
 }
 
-/// Calls `tell` with the content of one file of `source`, or of all files. A backup can only be
+/// Calls `on_fact` with the content of one file of `source`, or of all files. A backup can only be
 /// inspected as a whole.
 ///
 /// # Errors
@@ -126,23 +126,23 @@ fn judge(disk: &dyn Disk) -> Result<Report, Error> {
 pub fn inspect(
     source: &Source,
     file: Option<&str>,
-    tell: &mut dyn FnMut(Fact),
+    on_fact: &mut dyn FnMut(Fact),
 ) -> Result<Report, Error> {
-    let mut catalog = Catalog::telling(tell);
+    let mut catalog = Catalog::with_sink(on_fact);
     let Some(file) = file else { return open(source, |disk| scan(disk, catalog)) };
-    let look = |disk: &dyn Disk| {
+    let read = |disk: &dyn Disk| {
         let scanned = headwater_tools::verify_file(disk, file, &mut catalog)?;
         Ok(catalog.finish(scanned, false))
     };
     match source {
-        Source::Directory(dir) => look(&OsDisk::open_to_read(dir)?),
+        Source::Directory(dir) => read(&OsDisk::open_to_read(dir)?),
         Source::Store(address) => {
             let store = OpenStore::open(address)?;
             if store.view.disk().open(file).is_err() {
                 return Err(Error::format(file, "the store has no such file"));
             }
             store.view.limit_read_ahead(|path| path == file);
-            store.report(look)
+            store.report(read)
         }
     }
 }

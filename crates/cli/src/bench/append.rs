@@ -10,7 +10,7 @@ use super::load::{Load, at_least_one};
 use super::progress::Progress;
 use super::report::{Report, mb_per_second, per_second};
 use super::request_counts::{RequestCounts, SharedTally};
-use super::session::{PATIENCE, Session, Window};
+use super::session::{RESPONSE_TIMEOUT, Session, Window};
 use super::{Common, Timing};
 use crate::failure::{Exit, Failure};
 
@@ -64,8 +64,8 @@ pub(super) async fn run(args: Args, session: &Session) -> Result<Report, Failure
     let messages = tally.borrow().done() * args.batch.unwrap_or(1) as u64;
     let bytes = messages * args.load.size.bytes();
     let mut usage = Report::default();
-    meter.tell(&mut usage, messages, bytes);
-    session.finish(workers, Some(window.until + PATIENCE)).await;
+    meter.add_to(&mut usage, messages, bytes);
+    session.finish(workers, Some(window.until + RESPONSE_TIMEOUT)).await;
     if let Some(checker) = checker {
         for stream in 0..requests.len() {
             args.load.read_back(session, stream, checker).await?;
@@ -75,17 +75,17 @@ pub(super) async fn run(args: Args, session: &Session) -> Result<Report, Failure
     let tally = tally.borrow();
     tally.any_succeeded("append")?;
     let mut report = Report::new("append");
-    args.load.tell(&mut report);
+    args.load.add_to(&mut report);
     report.add("batch", args.batch);
     report.number("seconds", Some(elapsed.as_secs_f64()), 3);
     report.add("appends", messages);
     report.number("appends_per_s", per_second(messages as f64, elapsed), 1);
     report.number("mb_per_s", mb_per_second(bytes, elapsed), 2);
     report.latency(&tally.latency);
-    tally.tell(&mut report);
+    tally.add_to(&mut report);
     report.extend(usage);
     if let Some(checker) = checker {
-        checker.judge(&mut report)?;
+        checker.verify(&mut report)?;
     }
     Ok(report)
 }

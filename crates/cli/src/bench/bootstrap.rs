@@ -77,8 +77,8 @@ pub(super) async fn run(args: Args, session: &Session) -> Result<Report, Failure
     report.add("bootstraps", tally.done());
     report.number("mb_per_s", mb_per_second(tally.bytes, elapsed), 1);
     report.latency(&tally.latency);
-    tally.tell(&mut report);
-    meter.tell(&mut report, tally.done(), 0);
+    tally.add_to(&mut report);
+    meter.add_to(&mut report, tally.done(), 0);
     Ok(report)
 }
 

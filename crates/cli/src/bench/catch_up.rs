@@ -82,7 +82,7 @@ pub(super) async fn run(args: Args, session: &Session) -> Result<Report, Failure
     let stored = written.borrow().done() * size;
     let elapsed = begun.elapsed();
     let mut usage = Report::default();
-    meter.tell(&mut usage, written.borrow().done(), stored);
+    meter.add_to(&mut usage, written.borrow().done(), stored);
     report.number("write_mb_per_s", mb_per_second(stored, elapsed), 1);
     report.number("write_p99_ms", written.borrow().latency.quantile_ms(0.99), 3);
     report.add_from(&usage, "server_cpu_us_per_op", "write_cpu_us_per_append");
@@ -115,9 +115,9 @@ async fn read(
     report.add("reads", tally.done());
     report.number("mb_per_s", mb_per_second(tally.bytes, elapsed), 1);
     report.latency(&tally.latency);
-    tally.tell(report);
+    tally.add_to(report);
     let mut usage = Report::default();
-    meter.tell(&mut usage, tally.bytes / 1_000_000, 0);
+    meter.add_to(&mut usage, tally.bytes / 1_000_000, 0);
     report.add_from(&usage, "server_cpu_us_per_op", "server_cpu_us_per_mb");
     for name in ["server_cores", "server_rss_mb", "client_cores"] {
         report.add_from(&usage, name, name);

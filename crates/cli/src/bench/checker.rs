@@ -34,7 +34,7 @@ pub(crate) struct Checker {
     streams: Vec<RefCell<Vec<Event>>>,
     events: Cell<usize>,
     /// The first offset that is not a number.
-    strange: RefCell<Option<String>>,
+    opaque_offset: RefCell<Option<String>>,
 }
 
 impl Checker {
@@ -44,7 +44,7 @@ impl Checker {
             message,
             streams: (0..streams).map(|_| RefCell::default()).collect(),
             events: Cell::new(0),
-            strange: RefCell::default(),
+            opaque_offset: RefCell::default(),
         }
     }
 
@@ -143,14 +143,14 @@ impl Checker {
     fn offset(&self, text: Option<&str>) -> Option<u64> {
         let offset = text.and_then(|text| text.parse().ok());
         if offset.is_none() {
-            self.strange.borrow_mut().get_or_insert_with(|| format!("{text:?}"));
+            self.opaque_offset.borrow_mut().get_or_insert_with(|| format!("{text:?}"));
         }
         offset
     }
 
     /// Checks all events, and reports their number and the time taken.
-    pub(crate) fn judge(&self, report: &mut Report) -> Done {
-        if let Some(offset) = &*self.strange.borrow() {
+    pub(crate) fn verify(&self, report: &mut Report) -> Done {
+        if let Some(offset) = &*self.opaque_offset.borrow() {
             let what = format!("cannot check: the offset {offset} does not count bytes");
             let hint = "measure this server without --check".to_owned();
             return Err(Failure::new(Exit::Failed, what).hint(hint));
@@ -199,8 +199,8 @@ mod tests {
         checker
     }
 
-    fn judged(checker: &Checker) -> String {
-        format!("{:?}", checker.judge(&mut Report::new("x")))
+    fn verdict(checker: &Checker) -> String {
+        format!("{:?}", checker.verify(&mut Report::new("x")))
     }
 
     #[test]
@@ -208,29 +208,29 @@ mod tests {
         let checker = three();
         checker.read(0, 0, "20", &[0, 1], Instant::now());
         checker.read_whole(0, 30, Instant::now());
-        assert_eq!(judged(&checker), "Ok(())");
+        assert_eq!(verdict(&checker), "Ok(())");
     }
 
     #[test]
     fn a_lost_a_doubled_and_a_reordered_message_are_each_noticed() {
         let lost = three();
         lost.read_whole(0, 20, Instant::now());
-        assert!(judged(&lost).contains("Tail"), "{}", judged(&lost));
+        assert!(verdict(&lost).contains("Tail"), "{}", verdict(&lost));
         let doubled = three();
         doubled.read(0, 0, "20", &[0, 0], Instant::now());
-        assert!(judged(&doubled).contains("Once"), "{}", judged(&doubled));
+        assert!(verdict(&doubled).contains("Once"), "{}", verdict(&doubled));
         let reordered = three();
         reordered.read(0, 0, "30", &[1, 0, 2], Instant::now());
-        assert!(judged(&reordered).contains("are inconsistent"), "{}", judged(&reordered));
+        assert!(verdict(&reordered).contains("are inconsistent"), "{}", verdict(&reordered));
         let unasked = three();
         unasked.read_whole(0, 40, Instant::now());
-        assert!(judged(&unasked).contains("no event appends it"), "{}", judged(&unasked));
+        assert!(verdict(&unasked).contains("no event appends it"), "{}", verdict(&unasked));
     }
 
     #[test]
     fn opaque_offsets_fail_the_check_with_a_hint() {
         let checker = Checker::new(1, 10);
         checker.appended(&checker.append(0, 0), &answer(204, Some("abc_1")));
-        assert!(judged(&checker).contains("without --check"), "{}", judged(&checker));
+        assert!(verdict(&checker).contains("without --check"), "{}", verdict(&checker));
     }
 }

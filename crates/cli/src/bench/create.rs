@@ -66,7 +66,7 @@ pub(super) async fn run(args: Args, session: &Session) -> Result<Report, Failure
     report.add("creates", tally.done());
     report.number("creates_per_s", per_second(tally.done() as f64, elapsed), 1);
     report.latency(&tally.latency);
-    tally.tell(&mut report);
-    meter.tell(&mut report, tally.done(), 0);
+    tally.add_to(&mut report);
+    meter.add_to(&mut report, tally.done(), 0);
     Ok(report)
 }

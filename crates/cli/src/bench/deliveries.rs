@@ -255,11 +255,11 @@ mod tests {
     fn each_message_is_delivered_once_for_any_chunk_size() {
         let text = answer(&[0, 1, 1, 2]);
         for piece in 1..=text.len() {
-            let (mut deliveries, mut told) = (Deliveries::default(), Vec::new());
+            let (mut deliveries, mut seen) = (Deliveries::default(), Vec::new());
             for piece in text.as_bytes().chunks(piece) {
-                deliveries.take(piece, |mark| told.push(mark));
+                deliveries.take(piece, |mark| seen.push(mark));
             }
-            assert_eq!(told, [mark(0), mark(1), mark(2)], "{piece}");
+            assert_eq!(seen, [mark(0), mark(1), mark(2)], "{piece}");
             assert_eq!((deliveries.doubled(), deliveries.offset()), (1, "0002"), "{piece}");
         }
     }
@@ -286,13 +286,13 @@ mod tests {
             .take(&half.as_bytes()[..half.find("event: control").expect("it has one")], |_| {});
         deliveries.break_off();
         deliveries.take(answer(&[2]).as_bytes(), |_| {});
-        let told = |from: Option<&str>, to: &str, message| Page {
+        let seen = |from: Option<&str>, to: &str, message| Page {
             from: from.map(str::to_owned),
             to: to.to_owned(),
             messages: vec![message],
         };
         let expected =
-            [told(None, "0000", 0), told(Some("0000"), "0001", 1), told(Some("0001"), "0002", 2)];
+            [seen(None, "0000", 0), seen(Some("0000"), "0001", 1), seen(Some("0001"), "0002", 2)];
         assert!(deliveries.pages().eq(expected));
         assert_eq!(deliveries.pages().count(), 0);
     }

@@ -16,7 +16,7 @@ use super::load::{Content, MessageSize, at_least_one};
 use super::progress::Progress;
 use super::report::{Report, per_second};
 use super::request_counts::{RequestCounts, SharedTally};
-use super::session::{PATIENCE, Session, Window};
+use super::session::{RESPONSE_TIMEOUT, Session, Window};
 use super::target::Target;
 use super::timer::Timer;
 use super::{Common, Timing, positive};
@@ -59,7 +59,7 @@ Examples:
 
 /// State shared by the readers and the writer.
 #[derive(Debug)]
-struct Scene {
+struct SharedState {
     target: Rc<Target>,
     path: String,
     /// Time zero of the marks.
@@ -78,7 +78,7 @@ const READER_BUFFER: usize = 4 * 1024;
 /// Wait before a reader reconnects.
 const RECONNECT_DELAY: Duration = Duration::from_millis(5);
 /// Interval of checks whether all readers have all messages.
-const LOOK_INTERVAL: Duration = Duration::from_millis(5);
+const CHECK_INTERVAL: Duration = Duration::from_millis(5);
 /// Bytes after each message of a JSON stream, counted in offsets.
 const JSON_SEPARATOR: u64 = 1;
 /// Bytes around the mark: `{"m":"` and `"}`.
@@ -90,7 +90,7 @@ pub(super) async fn run(args: Args, session: &Session) -> Result<Report, Failure
     let stream = session.create(1, Content::Json.media_type()).await?.start;
     let tally = RequestCounts::shared();
     let far = Instant::now() + Duration::from_hours(24);
-    let scene = Rc::new(Scene {
+    let shared = Rc::new(SharedState {
         target: Rc::clone(&session.target),
         path: session.target.stream(stream),
         epoch: Instant::now(),
@@ -101,22 +101,23 @@ pub(super) async fn run(args: Args, session: &Session) -> Result<Report, Failure
         tally: Rc::clone(&tally),
         checker: args.check.then(|| Checker::new(1, args.size.bytes() + JSON_SEPARATOR)),
     });
-    let readers = start_readers(session, &scene).await?;
+    let readers = start_readers(session, &shared).await?;
     let window = Window::after(args.timing.warm_up(), args.timing.length());
-    scene.from.set(window.from);
+    shared.from.set(window.from);
     let written = Rc::new(Written::default());
     let mut writer = JoinSet::new();
-    writer.spawn_local(Rc::clone(&written).write(Rc::clone(&scene), args.writing(padding, window)));
+    writer
+        .spawn_local(Rc::clone(&written).write(Rc::clone(&shared), args.writing(padding, window)));
     let _bar = Progress::timed("fan-out", window, &tally);
 
     session.wait_until(window.from).await;
     let meter = session.meter()?;
     session.wait_until(window.until).await;
     let elapsed = window.elapsed();
-    session.finish(writer, Some(window.until + PATIENCE)).await;
-    scene.until_all_have(session, written.count.get()).await;
+    session.finish(writer, Some(window.until + RESPONSE_TIMEOUT)).await;
+    shared.until_all_have(session, written.count.get()).await;
     let mut usage = Report::default();
-    meter.tell(&mut usage, tally.borrow().done(), 0);
+    meter.add_to(&mut usage, tally.borrow().done(), 0);
     drop(readers);
 
     let tally = tally.borrow();
@@ -126,32 +127,35 @@ pub(super) async fn run(args: Args, session: &Session) -> Result<Report, Failure
     report.number("rate", Some(args.rate), 1);
     report.add("size", args.size.bytes());
     report.number("seconds", Some(elapsed.as_secs_f64()), 3);
-    scene.tell(&mut report, &written, elapsed);
-    tally.tell(&mut report);
+    shared.add_to(&mut report, &written, elapsed);
+    tally.add_to(&mut report);
     report.extend(usage);
-    if let Some(checker) = &scene.checker {
-        checker.judge(&mut report)?;
+    if let Some(checker) = &shared.checker {
+        checker.verify(&mut report)?;
     }
     Ok(report)
 }
 
 /// Starts all readers and waits until each has received response headers. It is live from then on.
-async fn start_readers(session: &Session, scene: &Rc<Scene>) -> Result<JoinSet<()>, Failure> {
+async fn start_readers(
+    session: &Session,
+    shared: &Rc<SharedState>,
+) -> Result<JoinSet<()>, Failure> {
     let mut readers = JoinSet::new();
-    for reader in 0..scene.deliveries.len() {
-        readers.spawn_local(Rc::clone(scene).read(reader));
+    for reader in 0..shared.deliveries.len() {
+        readers.spawn_local(Rc::clone(shared).read(reader));
     }
-    let limit = Instant::now() + PATIENCE;
+    let limit = Instant::now() + RESPONSE_TIMEOUT;
     let all_ready = async {
-        while scene.ready.get() < scene.deliveries.len() && Instant::now() < limit {
-            sleep(LOOK_INTERVAL).await;
+        while shared.ready.get() < shared.deliveries.len() && Instant::now() < limit {
+            sleep(CHECK_INTERVAL).await;
         }
     };
     session.wait_for(all_ready).await;
-    if scene.ready.get() < scene.deliveries.len() && !session.is_interrupted() {
-        let tally = scene.tally.borrow();
+    if shared.ready.get() < shared.deliveries.len() && !session.is_interrupted() {
+        let tally = shared.tally.borrow();
         tally.all_succeeded("open the readers")?;
-        let (ready, all) = (scene.ready.get(), scene.deliveries.len());
+        let (ready, all) = (shared.ready.get(), shared.deliveries.len());
         let what = format!("cannot open the readers: after 30 s only {ready} of {all} are live");
         return Err(Failure::new(Exit::Unavailable, what));
     }
@@ -205,25 +209,26 @@ impl Default for Written {
 impl Written {
     /// Appends messages on schedule. Only acknowledged messages must be delivered. So the writer
     /// stops at the first failure, whose outcome is unknown.
-    async fn write(self: Rc<Self>, scene: Rc<Scene>, writing: Writing) {
-        if let Err(error) = self.append_all(&scene, writing).await {
-            scene.tally.borrow_mut().failed(format_args!("the writer failed: {error}"));
+    async fn write(self: Rc<Self>, shared: Rc<SharedState>, writing: Writing) {
+        if let Err(error) = self.append_all(&shared, writing).await {
+            shared.tally.borrow_mut().failed(format_args!("the writer failed: {error}"));
         }
     }
 
-    async fn append_all(&self, scene: &Scene, writing: Writing) -> io::Result<()> {
+    async fn append_all(&self, shared: &SharedState, writing: Writing) -> io::Result<()> {
         let mut connection =
-            Connection::open(scene.target.address, super::connection::SMALL_BUFFER).await?;
+            Connection::open(shared.target.address, super::connection::SMALL_BUFFER).await?;
         let pace = Timer::new()?;
         let mut due = Instant::now();
         let padding = "x".repeat(writing.padding);
         while due < writing.until {
             pace.until(due).await?;
-            let mark = Mark { sequence: self.count.get(), due: due - scene.epoch };
+            let mark = Mark { sequence: self.count.get(), due: due - shared.epoch };
             let body = format!("{{\"m\":\"{}{padding}\"}}", mark.text());
             let media_type = Content::Json.media_type();
-            let request = scene.target.with_body("POST", &scene.path, media_type, body.as_bytes());
-            let checker = scene.checker.as_ref();
+            let request =
+                shared.target.with_body("POST", &shared.path, media_type, body.as_bytes());
+            let checker = shared.checker.as_ref();
             let noted = checker.map(|checker| checker.append(0, mark.sequence));
             let (head, _) = connection.exchange(&request).await?;
             if let Some((checker, noted)) = checker.zip(noted) {
@@ -240,7 +245,7 @@ impl Written {
     }
 }
 
-impl Scene {
+impl SharedState {
     /// Follows the stream, and reconnects when a response ends.
     async fn read(self: Rc<Self>, reader: usize) {
         let mut was_ready = false;
@@ -287,17 +292,17 @@ impl Scene {
 
     /// Waits until every reader has every message, or until a timeout.
     async fn until_all_have(&self, session: &Session, written: u64) {
-        let limit = Instant::now() + PATIENCE;
+        let limit = Instant::now() + RESPONSE_TIMEOUT;
         let has_all = |reader: &RefCell<Deliveries>| reader.borrow().distinct() >= written;
         let all = async {
             while !self.deliveries.iter().all(has_all) && Instant::now() < limit {
-                sleep(LOOK_INTERVAL).await;
+                sleep(CHECK_INTERVAL).await;
             }
         };
         session.wait_for(all).await;
     }
 
-    fn tell(&self, report: &mut Report, written: &Written, elapsed: Duration) {
+    fn add_to(&self, report: &mut Report, written: &Written, elapsed: Duration) {
         let total = |count: &dyn Fn(&Deliveries) -> u64| -> u64 {
             self.deliveries.iter().map(|reader| count(&reader.borrow())).sum()
         };

@@ -9,7 +9,7 @@ use tokio::time::{Instant, timeout};
 use super::checker::Checker;
 use super::report::Report;
 use super::request_counts::RequestCounts;
-use super::session::{PATIENCE, Session};
+use super::session::{RESPONSE_TIMEOUT, Session};
 use crate::failure::{Exit, Failure, Outcome};
 use crate::units::{Misspelled, SizeArg};
 
@@ -150,9 +150,11 @@ impl Load {
         checker: &Checker,
     ) -> Outcome {
         let sent = Instant::now();
-        let tail = timeout(PATIENCE, self.read_whole(session, n)).await.map_err(|_elapsed| {
-            Failure::new(Exit::Unavailable, "cannot read a stream back: no response for 30 s")
-        })??;
+        let tail = timeout(RESPONSE_TIMEOUT, self.read_whole(session, n)).await.map_err(
+            |_elapsed| {
+                Failure::new(Exit::Unavailable, "cannot read a stream back: no response for 30 s")
+            },
+        )??;
         checker.read_whole(n, tail, sent);
         Ok(())
     }
@@ -199,7 +201,7 @@ impl Load {
         }
     }
 
-    pub(crate) fn tell(&self, report: &mut Report) {
+    pub(crate) fn add_to(&self, report: &mut Report) {
         report.add("connections", self.connections);
         report.add("streams", self.streams);
         report.add("size", self.size.0);

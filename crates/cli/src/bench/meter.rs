@@ -58,7 +58,7 @@ impl Meter {
 
     /// Reports the usage per operation since the start. `appended` is the number of bytes that the
     /// server had to store.
-    pub(crate) fn tell(&self, report: &mut Report, operations: u64, appended: u64) {
+    pub(crate) fn add_to(&self, report: &mut Report, operations: u64, appended: u64) {
         let elapsed = self.since.elapsed();
         let server = self.server.and_then(|(pid, before)| {
             let after = Usage::of(&pid.to_string())?;

@@ -11,7 +11,7 @@ use super::load::Load;
 use super::progress::Progress;
 use super::report::{Report, per_second};
 use super::request_counts::{RequestCounts, SharedTally};
-use super::session::{PATIENCE, Session, Window};
+use super::session::{RESPONSE_TIMEOUT, Session, Window};
 use super::timer::Timer;
 use super::{Common, Timing, positive};
 use crate::failure::{Exit, Failure};
@@ -68,21 +68,21 @@ pub(super) async fn run(args: Args, session: &Session) -> Result<Report, Failure
     let elapsed = window.elapsed();
     let mut usage = Report::default();
     let done = tally.borrow().done();
-    meter.tell(&mut usage, done, done * args.load.size.bytes());
+    meter.add_to(&mut usage, done, done * args.load.size.bytes());
     // Late responses count, too, since this benchmark measures delays.
-    session.finish(workers, Some(window.until + PATIENCE)).await;
+    session.finish(workers, Some(window.until + RESPONSE_TIMEOUT)).await;
     let drained = Instant::now().saturating_duration_since(window.until);
 
     let tally = tally.borrow();
     tally.any_succeeded("append")?;
     let mut report = Report::new("open-loop");
-    args.load.tell(&mut report);
+    args.load.add_to(&mut report);
     report.number("rate", Some(args.rate), 1);
     report.number("seconds", Some(elapsed.as_secs_f64()), 3);
     report.add("appends", tally.done());
     report.number("appends_per_s", per_second(tally.done() as f64, elapsed + drained), 1);
     report.latency(&tally.latency);
-    tally.tell(&mut report);
+    tally.add_to(&mut report);
     report.extend(usage);
     Ok(report)
 }

@@ -64,7 +64,7 @@ impl RequestCounts {
         self.first_failure.get_or_insert_with(|| why.to_string());
     }
 
-    pub(crate) fn tell(&self, report: &mut Report) {
+    pub(crate) fn add_to(&self, report: &mut Report) {
         report.add("failed", self.failed);
         report.add("first_failure", self.first_failure.clone());
     }

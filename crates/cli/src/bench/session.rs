@@ -60,7 +60,7 @@ pub(crate) struct Worker {
 }
 
 /// Maximum wait for a response.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
+pub(crate) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Connections for preparation and cleanup.
 pub(crate) const SIDE_CONNECTIONS: usize = 16;
 /// A worker stops after this many consecutive failures.
@@ -164,7 +164,7 @@ impl Session {
             });
         }
         let _bar = Progress::counting(job.what, job.count as u64, &tally);
-        self.finish(workers, job.until.map(|until| until + PATIENCE)).await;
+        self.finish(workers, job.until.map(|until| until + RESPONSE_TIMEOUT)).await;
         Ok(tally)
     }
 

@@ -130,7 +130,7 @@ pub(super) async fn run(args: Args, session: &Session) -> Result<Report, Failure
     report.number("quiet_p99_ms", median(&rounds, |round| round.quiet_ms), 3);
     report.number("publishing_p99_ms", median(&rounds, |round| round.publishing_ms), 3);
     report.number("p99_ratio", median(&rounds, |round| round.publishing_ms / round.quiet_ms), 2);
-    tally.tell(&mut report);
+    tally.add_to(&mut report);
     Ok(report)
 }
 
@@ -162,10 +162,10 @@ impl Publisher {
 
     fn start(&self) -> Publishing {
         let is_over = Arc::new(AtomicBool::new(false));
-        let (publisher, told) = (self.clone(), Arc::clone(&is_over));
+        let (publisher, stop) = (self.clone(), Arc::clone(&is_over));
         let thread = thread::spawn(move || {
             let runtime = Builder::new_current_thread().enable_all().build()?;
-            runtime.block_on(publisher.publish_until(&told))
+            runtime.block_on(publisher.publish_until(&stop))
         });
         Publishing { is_over, thread, begun: Instant::now() }
     }

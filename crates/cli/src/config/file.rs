@@ -282,16 +282,16 @@ fn no_section(name: &str) -> String {
 }
 
 fn unknown(name: &str, known: &[Setting]) -> String {
-    let mut told = format!("unknown setting {}", quoted(&printable(name)));
+    let mut message = format!("unknown setting {}", quoted(&printable(name)));
     if let Some(near) = nearest(name, known) {
-        told.push_str("; did you mean ");
-        told.push_str(near);
-        told.push('?');
+        message.push_str("; did you mean ");
+        message.push_str(near);
+        message.push('?');
     }
     if name.contains('.') {
-        told.push_str(" Sections are not supported.");
+        message.push_str(" Sections are not supported.");
     }
-    told
+    message
 }
 
 /// The setting whose name is most similar to `name`, or to its part after the section.

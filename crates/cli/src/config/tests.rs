@@ -70,7 +70,7 @@ fn sample(setting: &Setting) -> String {
 }
 
 /// The flags that `key` needs beside it.
-fn company(key: &str) -> Vec<String> {
+fn required_flags(key: &str) -> Vec<String> {
     match key {
         "root-key" | "root-key-file" | "anonymous" | "jwt-keys" | "conceal" => {
             vec!["--auth".to_owned()]
@@ -110,16 +110,16 @@ fn every_setting_of_a_file_reaches_the_configuration_as_its_flag_does() {
     for setting in settings() {
         let value = sample(&setting);
         let key = setting.key();
-        let company = company(key);
+        let required_flags = required_flags(key);
         let text = format!("{key} = {}\n", setting.toml(std::slice::from_ref(&value)));
-        let (by_file, layers) = serve(key, &text, &company);
-        let flags = [&company[..], &[format!("--{key}={value}")]].concat();
+        let (by_file, layers) = serve(key, &text, &required_flags);
+        let flags = [&required_flags[..], &[format!("--{key}={value}")]].concat();
         assert_eq!(by_file, serve(key, "", &flags).0, "{key}");
         // How much is logged is no business of the server's configuration.
         let otherwise = if PAIR.contains(&key) {
-            [&company[..], &[format!("--{key}=other")]].concat()
+            [&required_flags[..], &[format!("--{key}=other")]].concat()
         } else {
-            company
+            required_flags
         };
         let logged = key.starts_with("log-") && !key.starts_with("log-file");
         assert!(by_file != serve(key, "", &otherwise).0 || logged, "{key}");
@@ -135,9 +135,9 @@ fn a_flag_wins_over_every_setting_of_a_file() {
         let Some(default) = setting.default().pop() else { continue };
         let key = setting.key();
         let text = format!("{key} = {}\n", setting.toml(&[sample(&setting)]));
-        let flags = [&company(key)[..], &[format!("--{key}={default}")]].concat();
+        let flags = [&required_flags(key)[..], &[format!("--{key}={default}")]].concat();
         let (config, layers) = serve(key, &text, &flags);
-        assert_eq!(config, serve(key, "", &company(key)).0, "{key}");
+        assert_eq!(config, serve(key, "", &required_flags(key)).0, "{key}");
         let layered = layers.settings.iter().find(|l| l.setting.key() == key).unwrap();
         assert_eq!(layered.origin, Origin::Flag, "{key}");
     }
@@ -210,15 +210,15 @@ fn a_misspelled_key_is_reported_with_its_line_and_a_suggestion() {
         ("limits.max-connections", "max-connections"),
         ("sse.keep-alive", "sse-keep-alive"),
     ] {
-        let [(line, told)] = &mistakes(&format!("\n# first\n{key} = 1\n"))[..] else {
+        let [(line, reported)] = &mistakes(&format!("\n# first\n{key} = 1\n"))[..] else {
             panic!("{key}: one mistake")
         };
         assert_eq!(*line, 3, "{key}");
-        assert!(told.starts_with(&format!("unknown setting \"{key}\"")), "{told}");
-        assert!(told.contains(&format!("did you mean {meant}?")), "{told}");
+        assert!(reported.starts_with(&format!("unknown setting \"{key}\"")), "{reported}");
+        assert!(reported.contains(&format!("did you mean {meant}?")), "{reported}");
     }
-    let told = mistakes("quorum = 3");
-    assert_eq!(told, [(1, "unknown setting \"quorum\"".to_owned())]);
+    let reported = mistakes("quorum = 3");
+    assert_eq!(reported, [(1, "unknown setting \"quorum\"".to_owned())]);
 }
 
 #[test]
@@ -240,10 +240,10 @@ drain-timeout = \"4s\"
 [times]
 body-timeout = \"1s\"
 ";
-    let told = mistakes(text);
-    let lines: Vec<usize> = told.iter().map(|(line, _)| *line).collect();
-    assert_eq!(lines, [1, 2, 3, 5, 6, 7, 8, 9, 10, 11, 13, 15], "{told:#?}");
-    for ((_, told), expected) in told.iter().zip([
+    let reported = mistakes(text);
+    let lines: Vec<usize> = reported.iter().map(|(line, _)| *line).collect();
+    assert_eq!(lines, [1, 2, 3, 5, 6, 7, 8, 9, 10, 11, 13, 15], "{reported:#?}");
+    for ((_, reported), expected) in reported.iter().zip([
         "listen: expected an address and a port: a string like \"127.0.0.1:4437\", found: integer",
         "max-connections: expected a whole number, found: string",
         "did you mean max-connections?",
@@ -257,7 +257,7 @@ body-timeout = \"1s\"
         "sections are not supported: \"limits\"",
         "unknown setting \"times.body-timeout\"; did you mean body-timeout? Sections",
     ]) {
-        assert!(told.contains(expected), "{told}\n{expected}");
+        assert!(reported.contains(expected), "{reported}\n{expected}");
     }
 }
 
@@ -274,8 +274,8 @@ fn no_bytes_of_a_file_cause_a_panic() {
     let of = |n: usize| pieces[n % pieces.len()];
     for n in 0..pieces.len().pow(3) {
         let text = [of(n), of(n / pieces.len()), of(n / pieces.len().pow(2))].concat();
-        let _told = entries(&text, OTHERS.clone());
-        let _told = entries(&format!("origin = {text}"), OTHERS.clone());
+        let _reported = entries(&text, OTHERS.clone());
+        let _reported = entries(&format!("origin = {text}"), OTHERS.clone());
     }
 }
 
@@ -303,17 +303,17 @@ fn a_list_is_an_array_or_a_single_value() {
         let is_default = text.ends_with("[]");
         assert_eq!(entries, [Entry { key: "origin".to_owned(), values, is_default, line: 1 }]);
     }
-    let (_, told) = read("origin = [\"a\",\n 1]");
-    assert_eq!(told, [(2, "origin: expected a string, found: integer".to_owned())]);
+    let (_, reported) = read("origin = [\"a\",\n 1]");
+    assert_eq!(reported, [(2, "origin: expected a string, found: integer".to_owned())]);
     let [list, ..] = &settings_of(OTHERS.clone())[..] else { panic!("settings") };
     assert_eq!(list.toml(&["a".to_owned(), "b".to_owned()]), "[\"a\", \"b\"]");
 }
 
 #[test]
 fn an_invalid_value_is_echoed_for_a_choice_but_not_for_a_secret() {
-    let (_, told) = entries("mode = \"none\"\ntoken = \"hush\"\n", OTHERS.clone());
+    let (_, reported) = entries("mode = \"none\"\ntoken = \"hush\"\n", OTHERS.clone());
     let mode = "mode: \"none\": expected one of slow, fast".to_owned();
-    assert_eq!(told, [(1, mode), (2, "token: invalid value".to_owned())]);
+    assert_eq!(reported, [(1, mode), (2, "token: invalid value".to_owned())]);
 }
 
 #[test]
@@ -351,8 +351,8 @@ fn a_secret_is_shown_nowhere() {
     let layers =
         Layers { file: None, settings: vec![Layered { setting, values, origin: Origin::Flag }] };
     assert_eq!(show::toml(&layers, true), "# token is set and not shown  # --token\n");
-    let told: Value = serde_json::from_str(&show::json(&layers)).unwrap();
-    assert_eq!((&told["value"], &told["secret"]), (&Value::Null, &json!(true)));
+    let reported: Value = serde_json::from_str(&show::json(&layers)).unwrap();
+    assert_eq!((&reported["value"], &reported["secret"]), (&Value::Null, &json!(true)));
 }
 
 #[test]

@@ -82,20 +82,20 @@ impl<S: Subscriber> Layer<S> for Repeats {
         if *about.level() > Level::WARN || about.target() == TARGET {
             return true;
         }
-        let mut said = Said::default();
-        event.record(&mut said);
-        self.count((about.callsite(), said.code), said.message)
+        let mut fields = EventFields::default();
+        event.record(&mut fields);
+        self.count((about.callsite(), fields.code), fields.message)
     }
 }
 
 /// The error code and the message of a line.
 #[derive(Default)]
-struct Said {
+struct EventFields {
     code: String,
     message: String,
 }
 
-impl Visit for Said {
+impl Visit for EventFields {
     fn record_str(&mut self, field: &Field, value: &str) {
         if field.name() == "code" {
             value.clone_into(&mut self.code);
@@ -122,9 +122,9 @@ mod tests {
 
     impl<S: Subscriber> Layer<S> for Written {
         fn on_event(&self, event: &Event<'_>, _context: Context<'_, S>) {
-            let mut said = Said::default();
-            event.record(&mut said);
-            self.0.lock().unwrap().push(said.code);
+            let mut fields = EventFields::default();
+            event.record(&mut fields);
+            self.0.lock().unwrap().push(fields.code);
         }
     }
 

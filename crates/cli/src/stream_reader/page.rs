@@ -20,7 +20,7 @@ pub(crate) const PIECE_BYTES_MAX: usize = 1 << 20;
 pub(super) fn frames(answer: Answer, each: Each<'_>) -> Outcome {
     if media_type(answer.promised("content-type")?) != FRAMES {
         return Err(answer
-            .nonsense("the server does not send the boundaries of messages")
+            .protocol_error("the server does not send the boundaries of messages")
             .hint("this needs a newer version of Headwater on that server".to_owned()));
     }
     let lost = answer.on_lost();

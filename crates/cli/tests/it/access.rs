@@ -70,16 +70,16 @@ fn restore_lists_keys_that_become_valid_again_and_can_omit_them() {
             let restored = Directory::new();
             let dir = restored.path().to_str().unwrap();
             let json_flag: &[&str] = if json { &["--json"] } else { &[] };
-            let told = run(&[&["restore", to, dir], flags, json_flag].concat());
+            let output = run(&[&["restore", to, dir], flags, json_flag].concat());
             if json {
-                assert!(told.stdout.contains(&format!(r#""{field}":["{id}"]"#)), "{told:?}");
+                assert!(output.stdout.contains(&format!(r#""{field}":["{id}"]"#)), "{output:?}");
             } else {
-                assert!(told.stdout.contains(&format!("{field}\t")), "{told:?}");
-                let warned = told.stderr.contains(&format!("key {id} is valid again: demo:read"));
-                assert_eq!(warned, code == 0, "{told:?}");
-                assert!(!told.stderr.contains('\u{7}'), "a label stays text: {told:?}");
+                assert!(output.stdout.contains(&format!("{field}\t")), "{output:?}");
+                let warned = output.stderr.contains(&format!("key {id} is valid again: demo:read"));
+                assert_eq!(warned, code == 0, "{output:?}");
+                assert!(!output.stderr.contains('\u{7}'), "a label stays text: {output:?}");
             }
-            told.ok();
+            output.ok();
             let server = server(&restored);
             assert_eq!(with(&server, &key, &["bucket", "show", "demo"]).code, Some(code));
         }

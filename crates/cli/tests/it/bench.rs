@@ -13,16 +13,16 @@ use crate::support::{Directory, Server, finish, headwater, signal};
 fn bench(server: &Server, args: &str) -> Value {
     let args: Vec<&str> = args.split_whitespace().collect();
     let out = server.run(&[&["bench"], args.as_slice(), &["--json"]].concat()).ok();
-    let told: Value = serde_json::from_str(&out).expect("one JSON object");
-    assert_eq!(told["work"], args[0]);
-    assert!(told["failed"].is_null() || told["failed"] == 0, "{told}");
-    told
+    let report: Value = serde_json::from_str(&out).expect("one JSON object");
+    assert_eq!(report["work"], args[0]);
+    assert!(report["failed"].is_null() || report["failed"] == 0, "{report}");
+    report
 }
 
 #[track_caller]
-fn positive(told: &Value, names: &[&str]) {
+fn positive(report: &Value, names: &[&str]) {
     for name in names {
-        assert!(told[name].as_f64().is_some_and(|figure| figure > 0.0), "{name}: {told}");
+        assert!(report[name].as_f64().is_some_and(|figure| figure > 0.0), "{name}: {report}");
     }
 }
 
@@ -36,18 +36,18 @@ fn appends_are_measured_one_by_one_in_batches_and_at_a_rate() {
     let server = Server::start(&directory, &[]);
     // Long enough for a disk that is busy with something else.
     let short = "--connections 4 --streams 3 --seconds 1 --warm-up 0.1";
-    let told = bench(&server, &format!("append {short} --size 100"));
-    positive(&told, &["appends", "appends_per_s", "mb_per_s", "p50_ms", "p999_ms", "max_ms"]);
-    let told = bench(&server, &format!("append {short} --content-type application/json"));
-    positive(&told, &["appends"]);
-    let told = bench(&server, &format!("append {short} --batch 10"));
-    let batches = told["appends"].as_u64().expect("a count");
-    assert!(batches > 0 && batches.is_multiple_of(10), "{told}");
+    let report = bench(&server, &format!("append {short} --size 100"));
+    positive(&report, &["appends", "appends_per_s", "mb_per_s", "p50_ms", "p999_ms", "max_ms"]);
+    let report = bench(&server, &format!("append {short} --content-type application/json"));
+    positive(&report, &["appends"]);
+    let report = bench(&server, &format!("append {short} --batch 10"));
+    let batches = report["appends"].as_u64().expect("a count");
+    assert!(batches > 0 && batches.is_multiple_of(10), "{report}");
 
-    let told = bench(&server, &format!("open-loop {short} --rate 200"));
+    let report = bench(&server, &format!("open-loop {short} --rate 200"));
     // All that were due in the window, one more or less at its edges.
-    let appends = told["appends"].as_u64().expect("a count");
-    assert!((199..=201).contains(&appends), "{told}");
+    let appends = report["appends"].as_u64().expect("a count");
+    assert!((199..=201).contains(&appends), "{report}");
     assert_eq!(streams(&server), "", "nothing is left behind");
 }
 
@@ -57,25 +57,26 @@ fn the_check_flag_verifies_the_observed_history() {
     let server = Server::start(&directory, &["--read-page-size", "4KiB"]);
     let short = "--connections 8 --streams 3 --seconds 1 --warm-up 0.1 --size 100 --check";
     for content in ["application/octet-stream", "application/json"] {
-        let told = bench(&server, &format!("append {short} --content-type {content}"));
-        let (checked, appends) = (told["checked_events"].as_u64(), told["appends"].as_u64());
-        assert!(checked > appends && appends > Some(0), "{told}");
+        let report = bench(&server, &format!("append {short} --content-type {content}"));
+        let (checked, appends) = (report["checked_events"].as_u64(), report["appends"].as_u64());
+        assert!(checked > appends && appends > Some(0), "{report}");
     }
-    let told = bench(&server, "fan-out --readers 10 --rate 50 --seconds 0.4 --warm-up 0.1 --check");
-    let (checked, deliveries) = (told["checked_events"].as_u64(), told["deliveries"].as_u64());
-    assert!(checked >= deliveries && deliveries > Some(0), "{told}");
+    let report =
+        bench(&server, "fan-out --readers 10 --rate 50 --seconds 0.4 --warm-up 0.1 --check");
+    let (checked, deliveries) = (report["checked_events"].as_u64(), report["deliveries"].as_u64());
+    assert!(checked >= deliveries && deliveries > Some(0), "{report}");
 }
 
 #[test]
 fn fan_out_delivers_every_message_once() {
     let directory = Directory::new();
     let server = Server::start(&directory, &[]);
-    let told = bench(&server, "fan-out --readers 20 --rate 50 --seconds 0.4 --warm-up 0.1");
-    assert_eq!((&told["lost"], &told["doubled"]), (&0.into(), &0.into()), "{told}");
-    assert_eq!(told["reconnects"], 0, "{told}");
+    let report = bench(&server, "fan-out --readers 20 --rate 50 --seconds 0.4 --warm-up 0.1");
+    assert_eq!((&report["lost"], &report["doubled"]), (&0.into(), &0.into()), "{report}");
+    assert_eq!(report["reconnects"], 0, "{report}");
     // Every message that was due in the window, by every reader.
-    let deliveries = told["deliveries"].as_u64().expect("a count");
-    assert!((19 * 20..=21 * 20).contains(&deliveries), "{told}");
+    let deliveries = report["deliveries"].as_u64().expect("a count");
+    assert!((19 * 20..=21 * 20).contains(&deliveries), "{report}");
     assert_eq!(streams(&server), "");
 }
 
@@ -83,20 +84,20 @@ fn fan_out_delivers_every_message_once() {
 fn fan_out_reconnects_without_loss_when_sse_responses_end() {
     let directory = Directory::new();
     let server = Server::start(&directory, &["--sse-max-duration", "200ms"]);
-    let told = bench(&server, "fan-out --readers 5 --rate 50 --seconds 0.8 --warm-up 0.1");
-    assert_eq!((&told["lost"], &told["doubled"]), (&0.into(), &0.into()), "{told}");
-    positive(&told, &["reconnects", "deliveries"]);
+    let report = bench(&server, "fan-out --readers 5 --rate 50 --seconds 0.8 --warm-up 0.1");
+    assert_eq!((&report["lost"], &report["doubled"]), (&0.into(), &0.into()), "{report}");
+    positive(&report, &["reconnects", "deliveries"]);
 }
 
 #[test]
 fn catch_up_and_replay_report_throughput_and_delete_their_streams() {
     let directory = Directory::new();
     let server = Server::start(&directory, &["--read-page-size", "256KiB"]);
-    let told = bench(&server, "catch-up --bytes 2MiB --size 64KiB --readers 2 --seconds 0.2");
-    assert_eq!(told["bytes"], 2 << 20);
-    positive(&told, &["write_mb_per_s", "mb_per_s", "reads", "p99_ms"]);
-    let told = bench(&server, "replay --streams 7 --messages 300 --connections 3 --rounds 2");
-    positive(&told, &["streams_per_s", "mb_per_s", "write_messages_per_s"]);
+    let report = bench(&server, "catch-up --bytes 2MiB --size 64KiB --readers 2 --seconds 0.2");
+    assert_eq!(report["bytes"], 2 << 20);
+    positive(&report, &["write_mb_per_s", "mb_per_s", "reads", "p99_ms"]);
+    let report = bench(&server, "replay --streams 7 --messages 300 --connections 3 --rounds 2");
+    positive(&report, &["streams_per_s", "mb_per_s", "write_messages_per_s"]);
     assert_eq!(streams(&server), "");
 }
 
@@ -104,8 +105,8 @@ fn catch_up_and_replay_report_throughput_and_delete_their_streams() {
 fn create_stops_at_the_stream_count() {
     let directory = Directory::new();
     let server = Server::start(&directory, &[]);
-    let told = bench(&server, "create --connections 4 --streams 30 --seconds 20 --keep");
-    assert_eq!(told["creates"], 30);
+    let report = bench(&server, "create --connections 4 --streams 30 --seconds 20 --keep");
+    assert_eq!(report["creates"], 30);
     assert_eq!(streams(&server).lines().count(), 30, "kept, as was asked");
 }
 
@@ -116,11 +117,11 @@ fn extensions_are_measured_in_a_bucket_and_on_the_base_surface() {
     for prefix in ["/demo", "/v1/stream/deep/down"] {
         let root = server.url.clone();
         server.url.push_str(prefix);
-        let told = bench(&server, "bootstrap --messages 500 --size 100 --seconds 0.1");
-        positive(&told, &["bootstraps", "mb_per_s"]);
-        let told =
+        let report = bench(&server, "bootstrap --messages 500 --size 100 --seconds 0.1");
+        positive(&report, &["bootstraps", "mb_per_s"]);
+        let report =
             bench(&server, "snapshots --snapshot-size 1MiB --rounds 2 --seconds 0.1 --size 64");
-        positive(&told, &["snapshots", "quiet_p99_ms", "publishing_p99_ms", "p99_ratio"]);
+        positive(&report, &["snapshots", "quiet_p99_ms", "publishing_p99_ms", "p99_ratio"]);
         server.url = root;
     }
     assert_eq!(server.run(&["ls", "demo"]).ok(), "");
@@ -132,12 +133,12 @@ fn the_pid_flag_reports_server_resource_usage() {
     let directory = Directory::new();
     let server = Server::start(&directory, &[]);
     let pid = server.id();
-    let told = bench(&server, &format!("idle --streams 50 --readers 10 --pid {pid}"));
-    assert_eq!((&told["streams"], &told["readers"]), (&50.into(), &10.into()), "{told}");
-    let with_readers = told["descriptors_with_readers"].as_u64().expect("a count");
-    assert!(with_readers >= 10 + told["descriptors"].as_u64().expect("a count"), "{told}");
-    let told = bench(&server, &format!("append --seconds 0.3 --warm-up 0 --pid {pid}"));
-    positive(&told, &["server_rss_mb", "server_written_per_byte"]);
+    let report = bench(&server, &format!("idle --streams 50 --readers 10 --pid {pid}"));
+    assert_eq!((&report["streams"], &report["readers"]), (&50.into(), &10.into()), "{report}");
+    let with_readers = report["descriptors_with_readers"].as_u64().expect("a count");
+    assert!(with_readers >= 10 + report["descriptors"].as_u64().expect("a count"), "{report}");
+    let report = bench(&server, &format!("append --seconds 0.3 --warm-up 0 --pid {pid}"));
+    positive(&report, &["server_rss_mb", "server_written_per_byte"]);
 
     let missing = server.run(&["bench", "idle", "--streams", "1"]).fails_with(2);
     assert!(missing.contains("--pid"), "{missing}");
@@ -164,8 +165,8 @@ fn sigint_prints_partial_results_and_deletes_the_streams() {
     child.stderr.take().expect("a pipe").read_to_string(&mut stderr).expect("UTF-8");
     assert_eq!(child.wait().expect("it ends").code(), Some(130), "{stderr}");
     assert!(stderr.contains("interrupted"), "{stderr}");
-    let told: Value = serde_json::from_str(&stdout).expect("one JSON object");
-    assert_eq!(told["work"], "append");
+    let report: Value = serde_json::from_str(&stdout).expect("one JSON object");
+    assert_eq!(report["work"], "append");
     assert_eq!(streams(&server), "");
 }
 
@@ -184,13 +185,13 @@ fn no_server_no_bucket_and_bad_flags_have_distinct_exit_codes() {
     let server = Server::start(&directory, &[]);
     let mut in_bucket = server.client(&["bench", "append"]);
     in_bucket.env("STREAM_URL", format!("{}/demo", server.url));
-    let told = finish(&mut in_bucket).fails_with(3);
-    assert!(told.contains("create the bucket"), "{told}");
+    let report = finish(&mut in_bucket).fails_with(3);
+    assert!(report.contains("create the bucket"), "{report}");
 
     let free = TcpListener::bind("127.0.0.1:0").expect("a port").local_addr().expect("bound");
     let nobody = format!("http://{free}");
-    let told = finish(headwater().args(["bench", "append", "--url", &nobody])).fails_with(6);
-    assert!(told.contains("headwater dev"), "{told}");
+    let report = finish(headwater().args(["bench", "append", "--url", &nobody])).fails_with(6);
+    assert!(report.contains("headwater dev"), "{report}");
 
     for nonsense in ["--seconds=0", "--connections=0", "--size=0", "--size=1 --batch=0"] {
         let args: Vec<&str> = nonsense.split(' ').collect();
@@ -247,9 +248,10 @@ fn an_unsupported_extension_exits_with_1_and_a_hint() {
         ("snapshots", "snapshot"),
     ] {
         let args: Vec<&str> = work.split(' ').collect();
-        let told = finish(headwater().arg("bench").args(args).args(["--url", &url])).fails_with(1);
+        let report =
+            finish(headwater().arg("bench").args(args).args(["--url", &url])).fails_with(1);
         let expected = format!("the server does not support {extension}: it answered 404");
-        assert!(told.contains(&expected) && told.contains("hint:"), "{told}");
+        assert!(report.contains(&expected) && report.contains("hint:"), "{report}");
     }
     let short = ["bench", "append", "--seconds", "0.1", "--warm-up", "0", "--url", &url];
     finish(headwater().args(short)).ok();

@@ -46,9 +46,9 @@ fn following_survives_a_killed_server_and_ends_with_the_next_command() {
     server.run(&["create", "demo/after"]).ok();
     assert!((0..10).any(|_| json(&follower.line())["stream_id"] == "after"));
     signal(&follower.child, "INT");
-    let (code, _, told) = follower.end();
-    assert_eq!(code, Some(130), "{told}");
-    assert!(told.contains("next: headwater changes demo --after "), "{told}");
+    let (code, _, output) = follower.end();
+    assert_eq!(code, Some(130), "{output}");
+    assert!(output.contains("next: headwater changes demo --after "), "{output}");
 }
 
 #[test]

@@ -123,8 +123,8 @@ fn an_explicit_config_file_replaces_the_default_file() {
     assert_eq!(bucket(by_variable.args(["--config", "third.toml"])), "third");
 
     let missing = ["config", "show", "--config", "missing.toml"];
-    let told = finish(&mut inside(&directory, &missing)).fails_with(2);
-    assert!(told.starts_with("error: cannot read missing.toml\ncaused by: "), "{told}");
+    let output = finish(&mut inside(&directory, &missing)).fails_with(2);
+    assert!(output.starts_with("error: cannot read missing.toml\ncaused by: "), "{output}");
 }
 
 /// The members of a value that comes from no file and no variable.
@@ -198,8 +198,8 @@ fn check_of_a_file_without_mistakes_succeeds_and_without_a_file_does_not() {
     let checked = finish(&mut inside(&directory, &["config", "check"]));
     assert_eq!(checked.stderr, "headwater.toml: no mistakes, 2 settings\n");
     checked.ok();
-    let told = finish(&mut inside(&directory, &["config", "check", "none.toml"])).fails_with(2);
-    assert!(told.contains("cannot read none.toml"), "{told}");
+    let output = finish(&mut inside(&directory, &["config", "check", "none.toml"])).fails_with(2);
+    assert!(output.contains("cannot read none.toml"), "{output}");
 }
 
 #[test]
@@ -207,9 +207,9 @@ fn a_missing_required_setting_is_reported_without_revealing_secrets() {
     let secret = "0123456789abcdef0123456789abcdef";
     let directory = with_file(&format!("root-key = \"{secret}\"\n"));
     for verb in ["check", "show"] {
-        let told = finish(&mut inside(&directory, &["config", verb])).fails_with(2);
-        assert!(told.starts_with("error: the settings in headwater.toml conflict\n"), "{told}");
-        assert!(told.contains("--auth") && !told.contains(secret), "{told}");
+        let output = finish(&mut inside(&directory, &["config", verb])).fails_with(2);
+        assert!(output.starts_with("error: the settings in headwater.toml conflict\n"), "{output}");
+        assert!(output.contains("--auth") && !output.contains(secret), "{output}");
     }
     let show = ["config", "show", "--auth", "--origin"];
     let shown = finish(&mut inside(&directory, &show)).ok();
@@ -221,8 +221,8 @@ fn a_missing_required_setting_is_reported_without_revealing_secrets() {
 fn an_error_in_the_environment_does_not_name_the_file() {
     let directory = with_file("max-connections = 5\n");
     let mut show = inside(&directory, &["config", "show"]);
-    let told = finish(show.env("HEADWATER_CONCEAL", "true")).fails_with(2);
-    assert!(told.contains("--auth") && !told.contains("headwater.toml"), "{told}");
+    let output = finish(show.env("HEADWATER_CONCEAL", "true")).fails_with(2);
+    assert!(output.contains("--auth") && !output.contains("headwater.toml"), "{output}");
 }
 
 #[test]
@@ -243,32 +243,38 @@ fn the_settings_of_a_file_reach_the_server() {
     let file = directory.path().join("in.toml");
     let server = Server::start(&directory, &["--config", file.to_str().expect("UTF-8")]);
     server.run(&["create", "demo/x"]).ok();
-    let told = server.run(&["append", "demo/x", "12345"]).fails_with(1);
-    assert!(told.contains("(413 "), "{told}");
+    let output = server.run(&["append", "demo/x", "12345"]).fails_with(1);
+    assert!(output.contains("(413 "), "{output}");
 }
 
 #[test]
 fn an_invalid_value_names_its_variable_only_if_it_came_from_the_environment() {
-    let said = "tip: HEADWATER_LISTEN in the environment has this value";
-    let told = finish(headwater().arg("serve").env("HEADWATER_LISTEN", "x")).fails_with(2);
-    assert!(told.contains("'x' for '--listen <ADDRESS>'") && told.contains(said), "{told}");
+    let expected = "tip: HEADWATER_LISTEN in the environment has this value";
+    let output = finish(headwater().arg("serve").env("HEADWATER_LISTEN", "x")).fails_with(2);
+    assert!(
+        output.contains("'x' for '--listen <ADDRESS>'") && output.contains(expected),
+        "{output}"
+    );
     for flag in [&["--listen", "y"][..], &["--listen=y"]] {
         let mut command = headwater();
         command.arg("serve").args(flag).env("HEADWATER_LISTEN", "x");
-        let told = finish(&mut command).fails_with(2);
-        assert!(told.contains("'y' for '--listen <ADDRESS>'") && !told.contains(said), "{told}");
+        let output = finish(&mut command).fails_with(2);
+        assert!(
+            output.contains("'y' for '--listen <ADDRESS>'") && !output.contains(expected),
+            "{output}"
+        );
     }
 }
 
 #[test]
 fn dev_reads_no_file() {
-    let told = run(&["dev", "--config", "x.toml"]).fails_with(2);
-    assert!(told.contains("unexpected argument '--config'"), "{told}");
+    let output = run(&["dev", "--config", "x.toml"]).fails_with(2);
+    assert!(output.contains("unexpected argument '--config'"), "{output}");
     let directory = with_file("no file at all");
     // The first step of a server fails here, and the file was no reason.
     let args = ["dev", "--listen", "127.0.0.1:0", "--data-dir", "headwater.toml/data"];
-    let told = finish(&mut inside(&directory, &args)).stderr;
-    assert!(!told.is_empty() && !told.contains("not a valid configuration"), "{told}");
+    let output = finish(&mut inside(&directory, &args)).stderr;
+    assert!(!output.is_empty() && !output.contains("not a valid configuration"), "{output}");
 }
 
 #[test]

@@ -147,10 +147,13 @@ fn restore_stream_reports_an_existing_stream_with_other_content_of_the_same_leng
     for (name, array) in [("demo/a", "1"), ("demo/b", "2"), ("copy/a", "1"), ("copy/b", "3")] {
         server.create_json(name, array);
     }
-    let told = server
+    let output = server
         .run(&["restore-stream", backup(&directory).text(), "demo", "--as=copy"])
         .fails_with(4);
-    assert!(told.contains("copy/a already exists") && told.contains("skipped copy/b"), "{told}");
+    assert!(
+        output.contains("copy/a already exists") && output.contains("skipped copy/b"),
+        "{output}"
+    );
 }
 
 #[test]
@@ -168,8 +171,8 @@ fn repeated_restore_stream_sets_no_removed_rule_and_notes_discarded_messages() {
     assert!(!restore("copy").fails_with(4).contains("has discarded"));
     assert_eq!(server.json(&["head", "copy/a"])["retention_rule"], Value::Null);
     server.run(&["retain", "demo/b", "2"]).ok();
-    let told = restore("demo").stderr;
-    assert!(told.contains("note: demo/b: the existing stream has discarded"), "{told}");
+    let output = restore("demo").stderr;
+    assert!(output.contains("note: demo/b: the existing stream has discarded"), "{output}");
 }
 
 #[test]
@@ -253,8 +256,8 @@ fn repeated_import_continues_after_trims_and_fails_at_a_gap() {
     }
     server.run(&["append", "demo/log", "[9,7,8]"]).ok();
     wait_for_first_record(&server, "demo/log", 9);
-    let told = import(&server).fails_with(4);
-    assert!(told.contains("gap: the source has discarded offsets 16 to 18"), "{told}");
+    let output = import(&server).fails_with(4);
+    assert!(output.contains("gap: the source has discarded offsets 16 to 18"), "{output}");
     assert_eq!(server.json(&["head", "demo/copy"])["retention_rule"], "max-messages=2");
 }
 

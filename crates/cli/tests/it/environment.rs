@@ -61,20 +61,23 @@ fn a_v1_stream_url_resolves_names_on_the_base_surface() {
         assert_eq!(client(args).ok().lines().count(), lines, "{args:?}");
     }
     assert_eq!(server.run(&["ls", "demo"]).ok(), "");
-    let told = client(&["head", "demo/y"]).fails_with(3);
-    assert!(told.contains("headwater create demo/y") && !told.contains("headwater ls"), "{told}");
+    let output = client(&["head", "demo/y"]).fails_with(3);
+    assert!(
+        output.contains("headwater create demo/y") && !output.contains("headwater ls"),
+        "{output}"
+    );
 }
 
 #[test]
 fn a_word_that_is_no_level_and_a_file_that_is_no_directory_are_refused_by_name() {
-    let told = run(&["serve", "--log-level", "infoo"]).fails_with(2);
-    assert!(told.contains("there is no level \"infoo\""), "{told}");
+    let output = run(&["serve", "--log-level", "infoo"]).fails_with(2);
+    assert!(output.contains("there is no level \"infoo\""), "{output}");
     let directory = Directory::new();
     let file = directory.path().with_extension("file");
     fs::write(&file, "text").unwrap();
     let path = file.to_str().unwrap();
-    let told = run(&["serve", "--listen", "127.0.0.1:0", "--data-dir", path]).fails_with(1);
-    assert!(told.contains(&format!("{path} is a file, not a directory")), "{told}");
+    let output = run(&["serve", "--listen", "127.0.0.1:0", "--data-dir", path]).fails_with(1);
+    assert!(output.contains(&format!("{path} is a file, not a directory")), "{output}");
     fs::remove_file(&file).unwrap();
 }
 
@@ -130,6 +133,6 @@ fn top_lists_the_busiest_streams() {
     let top = server.run(&["top", "--by", "received"]).ok();
     assert!(top.starts_with("demo/busy\t"), "{top}");
     assert_eq!(server.run(&["top", "--buckets", "--limit", "1"]).ok().lines().count(), 1);
-    let told = server.run(&["top", "--limit", "0"]).fails_with(1);
-    assert!(told.contains("INVALID_QUERY"), "{told}");
+    let output = server.run(&["top", "--limit", "0"]).fails_with(1);
+    assert!(output.contains("INVALID_QUERY"), "{output}");
 }

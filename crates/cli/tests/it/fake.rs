@@ -102,8 +102,8 @@ fn an_answer_that_breaks_off_is_unavailable_and_not_the_end() {
 fn read_exits_with_1_when_the_offset_does_not_advance() {
     let page = answer("200 OK", "Content-Type: text/plain\r\nStream-Next-Offset: 7\r\n", "");
     let (url, serving) = serve(vec![page.clone(), page]);
-    let told = run(&url, &["read", "demo/x"]).fails_with(1);
-    assert!(told.contains("no progress at offset 7"), "{told}");
+    let output = run(&url, &["read", "demo/x"]).fails_with(1);
+    assert!(output.contains("no progress at offset 7"), "{output}");
     serving.join().expect("it served");
 }
 
@@ -121,9 +121,9 @@ fn statuses_have_their_exit_codes_with_and_without_a_problem() {
         ("418 I'm a teapot", "", 1, ""),
     ] {
         let (url, serving) = serve(vec![answer(status, problem, body)]);
-        let told = run(&url, &["read", "demo/x"]).fails_with(code);
-        assert!(told.contains(&status[..3]), "{status}: {told}");
-        assert!(told.contains(hint), "{status}: {told}");
+        let output = run(&url, &["read", "demo/x"]).fails_with(code);
+        assert!(output.contains(&status[..3]), "{status}: {output}");
+        assert!(output.contains(hint), "{status}: {output}");
         serving.join().expect("it served");
     }
 }
@@ -132,8 +132,8 @@ fn statuses_have_their_exit_codes_with_and_without_a_problem() {
 fn control_characters_in_a_refusal_do_not_reach_the_terminal() {
     let body = r#"{"code":"X","title":"\u001b[2Jgone","detail":"a\u0007b"}"#;
     let (url, serving) = serve(vec![answer("400 Bad Request", "", body)]);
-    let told = run(&url, &["read", "demo/x"]).fails_with(1);
-    assert!(!told.contains(['\x1b', '\x07']), "{told:?}");
+    let output = run(&url, &["read", "demo/x"]).fails_with(1);
+    assert!(!output.contains(['\x1b', '\x07']), "{output:?}");
     serving.join().expect("it served");
 }
 
@@ -149,12 +149,12 @@ fn a_tail_prints_the_messages_of_an_array_where_a_server_has_no_lines() {
 
 #[test]
 fn tail_exits_with_1_on_a_missing_or_unchanged_next_offset() {
-    for (headers, said) in
+    for (headers, expected) in
         [("", "has no stream-next-offset header"), ("Stream-Next-Offset: 7\r\n", "no progress")]
     {
         let (url, serving) = serve(vec![answer("200 OK", HEAD, ""), answer("200 OK", headers, "")]);
-        let told = run(&url, &["tail", "demo/x"]).fails_with(1);
-        assert!(told.contains(said), "{told}");
+        let output = run(&url, &["tail", "demo/x"]).fails_with(1);
+        assert!(output.contains(expected), "{output}");
         serving.join().expect("it served");
     }
 }

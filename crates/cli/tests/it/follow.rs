@@ -21,9 +21,9 @@ fn a_json_stream_is_followed_from_its_last_records_until_it_closes() {
     server.run(&["append", "demo/ev", "{\"a\": 1.0}"]).ok();
     assert_eq!(tail.line(), "{\"a\": 1.0}\n");
     server.run(&["append", "demo/ev", "\"end\"", "--close"]).ok();
-    let (code, rest, told) = tail.end();
-    assert_eq!((code, rest.as_slice()), (Some(0), &b"\"end\"\n"[..]), "{told}");
-    assert!(told.contains("demo/ev is closed"), "{told}");
+    let (code, rest, output) = tail.end();
+    assert_eq!((code, rest.as_slice()), (Some(0), &b"\"end\"\n"[..]), "{output}");
+    assert!(output.contains("demo/ev is closed"), "{output}");
 
     let (_, all, _) = follow(&server, &["demo/ev"]).end();
     assert_eq!(all.split(|&b| b == b'\n').count() - 1, 10, "ten records without a flag");
@@ -36,8 +36,8 @@ fn bytes_that_are_no_text_arrive_unchanged() {
     let bytes: Vec<u8> = (0..=255).cycle().take(100_000).collect();
     server.run(&["create", "demo/bin"]).ok();
     server.run_with(&["append", "demo/bin", "--close"], &bytes).ok();
-    let (code, followed, told) = follow(&server, &["demo/bin", "--offset", "-1"]).end();
-    assert_eq!(code, Some(0), "{told}");
+    let (code, followed, output) = follow(&server, &["demo/bin", "--offset", "-1"]).end();
+    assert_eq!(code, Some(0), "{output}");
     assert!(followed == bytes, "{} bytes differ", followed.len());
 }
 
@@ -57,14 +57,14 @@ fn text_is_printed_byte_for_byte_as_read_prints_it() {
     live.stdout.read_exact(&mut seen).expect("a pipe");
     assert_eq!(seen, first, "nothing waits for what comes after it");
     server.run_with(&["append", "demo/csv", "--close"], second).ok();
-    let (code, rest, told) = live.end();
-    assert_eq!((code, rest.as_slice()), (Some(0), second), "{told}");
+    let (code, rest, printed) = live.end();
+    assert_eq!((code, rest.as_slice()), (Some(0), second), "{printed}");
 
     let all = [first, second].concat();
     let read = server.client(&["read", "demo/csv"]).output().expect("the binary starts");
     assert_eq!(read.stdout, all);
-    let (_, late, told) = follow(&server, &["demo/csv", "--offset", "-1"]).end();
-    assert_eq!(late, all, "{told}");
+    let (_, late, printed) = follow(&server, &["demo/csv", "--offset", "-1"]).end();
+    assert_eq!(late, all, "{printed}");
 }
 
 #[test]
@@ -76,8 +76,8 @@ fn json_is_printed_byte_for_byte_as_read_prints_it() {
     server.run_with(&["append", "demo/ev", "--close"], message.as_bytes()).ok();
     let read = server.run(&["read", "demo/ev", "--json"]).ok();
     assert_eq!(read, message.replace(['\r', '\n'], " ") + "\n");
-    let (_, followed, told) = follow(&server, &["demo/ev", "--json"]).end();
-    assert_eq!(String::from_utf8_lossy(&followed), read, "{told}");
+    let (_, followed, output) = follow(&server, &["demo/ev", "--json"]).end();
+    assert_eq!(String::from_utf8_lossy(&followed), read, "{output}");
 }
 
 #[test]
@@ -92,9 +92,12 @@ fn ctrl_c_exits_with_130_and_prints_the_resume_command() {
     server.run(&["append", "demo/log", "two\n"]).ok();
     assert_eq!(tail.line(), "two\n");
     signal(&tail.child, "INT");
-    let (code, rest, told) = tail.end();
-    assert_eq!((code, rest.as_slice()), (Some(130), &b""[..]), "{told}");
-    assert!(told.contains("next: headwater tail demo/log --offset 0000000000000000000"), "{told}");
+    let (code, rest, output) = tail.end();
+    assert_eq!((code, rest.as_slice()), (Some(130), &b""[..]), "{output}");
+    assert!(
+        output.contains("next: headwater tail demo/log --offset 0000000000000000000"),
+        "{output}"
+    );
 }
 
 #[test]
@@ -111,9 +114,9 @@ fn a_restarted_server_is_found_again_and_nothing_is_missed_or_repeated() {
     let server = Server::spawn(&directory, &["serve", "--listen", &address]);
     server.run(&["append", "demo/log", "two\n"]).ok();
     server.run(&["append", "demo/log", "three\n", "--close"]).ok();
-    let (code, rest, told) = tail.end();
+    let (code, rest, output) = tail.end();
     let rest = String::from_utf8_lossy(&rest);
-    assert_eq!((code, rest.as_ref()), (Some(0), "two\nthree\n"), "{told}");
+    assert_eq!((code, rest.as_ref()), (Some(0), "two\nthree\n"), "{output}");
 }
 
 #[test]
@@ -125,7 +128,7 @@ fn a_stream_that_is_deleted_ends_with_exit_3() {
     let mut tail = follow(&server, &["demo/log", "--offset", "-1"]);
     assert_eq!(tail.line(), "one\n");
     server.run(&["delete", "demo/log"]).ok();
-    let (code, _, told) = tail.end();
-    assert_eq!(code, Some(3), "{told}");
-    assert!(told.contains("404 STREAM_NOT_FOUND"), "{told}");
+    let (code, _, output) = tail.end();
+    assert_eq!(code, Some(3), "{output}");
+    assert!(output.contains("404 STREAM_NOT_FOUND"), "{output}");
 }

@@ -144,8 +144,8 @@ fn a_directory_of_a_newer_version_is_refused_and_unchanged() {
         fs::write(&path, bytes).expect("a file");
         let before = files(directory.path());
         let serve = ["serve", "--listen", "127.0.0.1:0", "--data-dir"];
-        let told = finish(headwater().args(serve).arg(directory.path())).fails_with(2);
-        assert!(told.contains("version"), "{name}: {told}");
+        let output = finish(headwater().args(serve).arg(directory.path())).fails_with(2);
+        assert!(output.contains("version"), "{name}: {output}");
         assert!(files(directory.path()) == before, "{name}: something was changed");
     }
 }
@@ -156,9 +156,9 @@ fn a_directory_of_a_newer_version_is_refused_and_unchanged() {
 fn compare(name: &str, is: &Answers, was: &Answers) {
     for (request, was) in was {
         let is = &is[request];
-        let told = format!("{name}: {request}\nis:  {is}\nwas: {was}");
-        assert_eq!(is["status"], was["status"], "{told}");
-        assert!(includes(&is["headers"], &was["headers"]), "{told}");
+        let output = format!("{name}: {request}\nis:  {is}\nwas: {was}");
+        assert_eq!(is["status"], was["status"], "{output}");
+        assert!(includes(&is["headers"], &was["headers"]), "{output}");
         let body = |answer: &Value| answer["body"].as_str().expect("a text").to_owned();
         // What is the server's own, and not data of a client.
         let is_listing = was["headers"]["content-type"] == "application/json"
@@ -168,14 +168,14 @@ fn compare(name: &str, is: &Answers, was: &Answers) {
         if was["headers"]["content-type"] == "application/problem+json" {
             // HEAD has none.
             if !body(was).is_empty() {
-                assert_eq!(parsed(is)["code"], parsed(was)["code"], "{told}");
+                assert_eq!(parsed(is)["code"], parsed(was)["code"], "{output}");
             }
         } else if request.starts_with("GET /-/subscriptions/") {
-            assert!(includes(&stored_parts(parsed(is)), &stored_parts(parsed(was))), "{told}");
+            assert!(includes(&stored_parts(parsed(is)), &stored_parts(parsed(was))), "{output}");
         } else if is_listing {
-            assert!(includes(&parsed(is), &parsed(was)), "{told}");
+            assert!(includes(&parsed(is), &parsed(was)), "{output}");
         } else {
-            assert_eq!(body(is), body(was), "{told}");
+            assert_eq!(body(is), body(was), "{output}");
         }
     }
 }

@@ -58,8 +58,8 @@ fn a_bucket_is_copied_with_all_that_its_streams_have() {
     }
     assert_eq!(target.json(&["ls"])["retention_rule"], "max-messages=1");
     source.run(&["delete", "demo/empty"]).ok();
-    let told = target.run(&["import", &format!("{}/demo", source.url)]).stderr;
-    assert!(told.contains("note: demo/empty: only on the target"), "{told}");
+    let output = target.run(&["import", &format!("{}/demo", source.url)]).stderr;
+    assert!(output.contains("note: demo/empty: only on the target"), "{output}");
 }
 
 #[test]
@@ -95,8 +95,8 @@ fn an_import_stopped_by_a_quota_resumes_without_a_gap() {
     let array = json!([1, "x".repeat(5_000), 3]).to_string();
     source.create_json("demo/a", &array);
     let import = ["import", &format!("{}/ds/demo/a", source.url)];
-    let told = Server::start(&to, &["--max-bucket-size=1KiB"]).run(&import).fails_with(6);
-    assert!(told.contains("BUCKET_BYTES_LIMIT"), "{told}");
+    let output = Server::start(&to, &["--max-bucket-size=1KiB"]).run(&import).fails_with(6);
+    assert!(output.contains("BUCKET_BYTES_LIMIT"), "{output}");
     let target = Server::start(&to, &[]);
     target.run(&import).ok();
     assert_eq!(target.run(&["read", "demo/a"]).ok(), array);
@@ -175,8 +175,8 @@ fn sources_that_cannot_be_copied_end_with_their_reason() {
         ("/a", vec![old, page("2", ""), page("2", "[1]")], 1, "newer version"),
     ] {
         let (url, serving) = serve(answers);
-        let told = target.run(&["import", &format!("{url}/v1/stream{path}")]).fails_with(code);
-        assert!(told.contains(reason), "{told}");
+        let output = target.run(&["import", &format!("{url}/v1/stream{path}")]).fails_with(code);
+        assert!(output.contains(reason), "{output}");
         serving.join().expect("it served");
     }
 }
@@ -193,7 +193,7 @@ fn a_copy_that_reads_back_differently_exits_with_7() {
         page("text/plain", "3", "", ""),
         page("application/vnd.headwater.frames", "3", AT_END, "\0\0\0\x03abd"),
     ]);
-    let told = run(&["import", &format!("{}/demo/a", source.url), "--url", &url]).fails_with(7);
-    assert!(told.contains("differs from what was written"), "{told}");
+    let output = run(&["import", &format!("{}/demo/a", source.url), "--url", &url]).fails_with(7);
+    assert!(output.contains("differs from what was written"), "{output}");
     serving.join().expect("it served");
 }

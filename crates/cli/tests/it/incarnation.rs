@@ -37,8 +37,8 @@ fn saved_incarnation_is_refused_after_recreation() {
     }
     server.create_json("demo/a", "[7,8,9]");
     for command in commands {
-        let told = pinned(command).fails_with(4);
-        assert!(told.contains("hint: the stream was deleted and created again"), "{told}");
+        let output = pinned(command).fails_with(4);
+        assert!(output.contains("hint: the stream was deleted and created again"), "{output}");
     }
 }
 
@@ -67,14 +67,15 @@ fn confirmation_does_not_apply_to_a_stream_recreated_during_the_question() {
     for command in ["delete demo/a", "retain demo/a 2", "retention-rule demo/a max-messages=1"] {
         let mut script = on_terminal(&server, 80, command);
         let mut child = script.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
-        let (mut screen, mut told) = (BufReader::new(child.stdout.take().unwrap()), String::new());
+        let (mut screen, mut output) =
+            (BufReader::new(child.stdout.take().unwrap()), String::new());
         screen.skip_until(b']').unwrap();
         recreate(&server);
         writeln!(child.stdin.as_ref().unwrap(), "y").unwrap();
-        screen.read_to_string(&mut told).unwrap();
+        screen.read_to_string(&mut output).unwrap();
         assert!(
-            child.wait().unwrap().code() == Some(4) && told.contains("created again"),
-            "{told}"
+            child.wait().unwrap().code() == Some(4) && output.contains("created again"),
+            "{output}"
         );
     }
 }

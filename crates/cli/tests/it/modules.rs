@@ -93,7 +93,7 @@ fn graph(src: &Path) -> Graph {
 }
 
 /// A way from a module back to itself, if there is one.
-fn circle(graph: &Graph) -> Option<Vec<String>> {
+fn cycle(graph: &Graph) -> Option<Vec<String>> {
     for start in graph.keys() {
         let mut ways = vec![vec![start.clone()]];
         let mut seen = BTreeSet::new();
@@ -114,14 +114,14 @@ fn circle(graph: &Graph) -> Option<Vec<String>> {
 #[test]
 fn modules_have_no_import_cycle() {
     let crates = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-    let mut looked_at = 0;
+    let mut checked = 0;
     for entry in fs::read_dir(crates).expect("the crates") {
         let src = entry.expect("an entry of a folder").path().join("src");
         let graph = graph(&src);
-        assert_eq!(circle(&graph), None, "in {}", src.display());
-        looked_at += graph.len();
+        assert_eq!(cycle(&graph), None, "in {}", src.display());
+        checked += graph.len();
     }
-    assert!(looked_at > 100, "the walk has found the modules");
+    assert!(checked > 100, "the walk has found the modules");
 }
 
 #[test]
@@ -134,7 +134,7 @@ fn an_import_cycle_is_detected() {
         ("b".to_owned(), names(&["c"])),
         ("c".to_owned(), names(&[])),
     ]);
-    assert_eq!(circle(&graph), None);
+    assert_eq!(cycle(&graph), None);
     graph.insert("c".to_owned(), names(&["b"]));
-    assert_eq!(circle(&graph).as_deref(), Some(&["b".to_owned(), "c".to_owned()][..]));
+    assert_eq!(cycle(&graph).as_deref(), Some(&["b".to_owned(), "c".to_owned()][..]));
 }

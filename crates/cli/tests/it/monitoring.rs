@@ -113,13 +113,13 @@ fn the_access_log_has_a_line_for_each_request_and_no_secret() {
     let ids = format!("X-Request-Id: a-1\r\ntraceparent: 00-{TRACE}-00f067aa0ba902b7-01\r\n");
     ask(&server, "/demo/none?token=hwl_secret&offset=-1", &ids);
     ask(&server, "/-/healthz", "");
-    let told = server.stop().stderr;
-    assert!(!told.contains("hwl_secret"), "{told}");
+    let output = server.stop().stderr;
+    assert!(!output.contains("hwl_secret"), "{output}");
     let lines: Vec<Value> =
-        told.lines().map(|line| serde_json::from_str(line).expect("an object a line")).collect();
+        output.lines().map(|line| serde_json::from_str(line).expect("an object a line")).collect();
     let access: Vec<&Value> =
         lines.iter().filter(|line| line["target"] == "headwater::access").collect();
-    let [missing, health] = access[..] else { panic!("{told}") };
+    let [missing, health] = access[..] else { panic!("{output}") };
     for (member, expected) in [
         ("method", "GET".into()),
         ("path", "/demo/none?token=REDACTED&offset=-1".into()),
@@ -148,8 +148,8 @@ fn a_failure_is_logged_with_the_ids_of_its_request() {
     assert!(answer.starts_with("HTTP/1.1 507 "), "{answer}");
     assert!(answer.contains("x-request-id: a-1\r\n"), "{answer}");
     assert!(answer.contains(r#""request_id":"a-1""#), "{answer}");
-    let told = server.stop().stderr;
-    let line = told.lines().find(|line| line.contains("a request failed")).expect("a line");
+    let output = server.stop().stderr;
+    let line = output.lines().find(|line| line.contains("a request failed")).expect("a line");
     let line: Value = serde_json::from_str(line).expect("an object a line");
     for (member, expected) in
         [("level", "ERROR"), ("code", "DISK_FULL"), ("request_id", "a-1"), ("trace_id", TRACE)]
@@ -164,6 +164,6 @@ fn without_the_flag_requests_are_not_logged() {
     let directory = Directory::new();
     let server = Server::start(&directory, &["--log-level", "info"]);
     ask(&server, "/-/healthz", "X-Request-Id: a-1\r\n");
-    let told = server.stop().stderr;
-    assert!(told.contains("listening") && !told.contains("healthz") && !told.contains("a-1"));
+    let output = server.stop().stderr;
+    assert!(output.contains("listening") && !output.contains("healthz") && !output.contains("a-1"));
 }

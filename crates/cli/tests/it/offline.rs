@@ -64,8 +64,8 @@ pub(crate) fn flip(path: &Path, at: usize) {
 fn a_flipped_bit_in_each_kind_of_file_is_exit_7_and_names_file_and_stream() {
     let directory = Directory::new();
     example(&directory);
-    let told = verify(directory.path()).ok();
-    assert!(told.contains("damage\t0\n") && told.contains("mb_per_s\t"), "{told}");
+    let output = verify(directory.path()).ok();
+    assert!(output.contains("damage\t0\n") && output.contains("mb_per_s\t"), "{output}");
     let logs = files(directory.path(), "log");
     assert!(logs.len() > 3, "{logs:?}");
     for (file, at, part, stream) in [
@@ -76,16 +76,16 @@ fn a_flipped_bit_in_each_kind_of_file_is_exit_7_and_names_file_and_stream() {
         (files(directory.path(), "blob").remove(0), 35, "blob", "care/a"),
     ] {
         flip(&file, at);
-        let told = verify(directory.path());
-        assert_eq!(told.code, Some(7), "{file:?}: {}", told.stdout);
+        let output = verify(directory.path());
+        assert_eq!(output.code, Some(7), "{file:?}: {}", output.stdout);
         let name = file.strip_prefix(directory.path()).expect("inside").display().to_string();
-        let found = told.stdout.lines().any(|line| {
+        let found = output.stdout.lines().any(|line| {
             line.starts_with("damage\t")
                 && line.contains(&name)
                 && line.contains(&format!("{part}: "))
                 && line.contains(stream)
         });
-        assert!(found, "{name} {part}: {}", told.stdout);
+        assert!(found, "{name} {part}: {}", output.stdout);
         flip(&file, at);
     }
     verify(directory.path()).ok();
@@ -95,8 +95,11 @@ fn a_flipped_bit_in_each_kind_of_file_is_exit_7_and_names_file_and_stream() {
 fn verify_of_a_directory_in_use_exits_with_2_and_a_hint() {
     let directory = Directory::new();
     let server = Server::start(&directory, &[]);
-    let told = verify(directory.path()).fails_with(2);
-    assert!(told.contains("another process holds") && told.contains("headwater backup"), "{told}");
+    let output = verify(directory.path()).fails_with(2);
+    assert!(
+        output.contains("another process holds") && output.contains("headwater backup"),
+        "{output}"
+    );
     server.stop().ok();
     verify(directory.path()).ok();
     assert_eq!(verify(&directory.path().join("missing")).code, Some(1));
@@ -117,14 +120,14 @@ fn findings_and_facts_are_json_objects_on_request() {
         (vec!["inspect", "checkpoint", &checkpoint], "\"what\":\"image\""),
         (vec!["inspect", "dir", &dir], "\"what\":\"blob\""),
     ] {
-        let told = run(&[&args[..], &["--json"]].concat()).ok();
-        assert!(told.contains(expected), "{args:?}: {told}");
-        for line in told.lines() {
+        let output = run(&[&args[..], &["--json"]].concat()).ok();
+        assert!(output.contains(expected), "{args:?}: {output}");
+        for line in output.lines() {
             serde_json::from_str::<serde_json::Value>(line).expect("an object a line");
         }
     }
-    let told = run(&["inspect", "log", &checkpoint]).fails_with(2);
-    assert!(told.contains("expected a file in the folder log/"), "{told}");
+    let output = run(&["inspect", "log", &checkpoint]).fails_with(2);
+    assert!(output.contains("expected a file in the folder log/"), "{output}");
 }
 
 #[test]
@@ -143,8 +146,8 @@ fn export_of_a_damaged_directory_saves_the_intact_data() {
     let out = directory.path().with_extension("out");
     let before: Vec<_> =
         files(directory.path(), "log").iter().map(fs::read).map(Result::ok).collect();
-    let told = two(&["inspect", "export"], directory.path(), &out);
-    assert_eq!(told.code, Some(7), "{}", told.stderr);
+    let output = two(&["inspect", "export"], directory.path(), &out);
+    assert_eq!(output.code, Some(7), "{}", output.stderr);
     let after: Vec<_> =
         files(directory.path(), "log").iter().map(fs::read).map(Result::ok).collect();
     assert!(before == after, "nothing is written into the directory");
@@ -202,8 +205,8 @@ pub(crate) fn find_in_segments(directory: &Path, needle: &[u8]) -> (PathBuf, usi
 fn a_directory_with_segments_is_verified_shown_and_saved() {
     let directory = Directory::new();
     let model = regrouped(&directory);
-    let told = verify(directory.path()).ok();
-    assert!(told.contains("damage\t0\n"), "{told}");
+    let output = verify(directory.path()).ok();
+    assert!(output.contains("damage\t0\n"), "{output}");
     let (segment, _) = find_in_segments(directory.path(), b"care/b 3 ");
     let shown = run(&["inspect", "segment", &segment.display().to_string(), "--json"]).ok();
     let runs = shown.lines().map(|line| serde_json::from_str(line).expect("an object a line"));
@@ -229,19 +232,19 @@ fn damage_in_each_part_of_a_segment_is_named_and_the_rest_is_saved() {
         (end - 70, "table", ""),
     ] {
         flip(&segment, at);
-        let told = verify(directory.path());
-        assert_eq!(told.code, Some(7), "{part}: {}", told.stdout);
-        let is_told = |line: &str| {
+        let output = verify(directory.path());
+        assert_eq!(output.code, Some(7), "{part}: {}", output.stdout);
+        let is_reported = |line: &str| {
             line.starts_with("damage\t")
                 && [&name, part, stream].iter().all(|word| line.contains(word))
         };
-        assert!(told.stdout.lines().any(is_told), "{part}: {}", told.stdout);
+        assert!(output.stdout.lines().any(is_reported), "{part}: {}", output.stdout);
         flip(&segment, at);
     }
     flip(&segment, at + 30);
     let out = directory.path().with_extension("saved");
-    let told = two(&["inspect", "export"], directory.path(), &out);
-    assert_eq!(told.code, Some(7), "{}", told.stderr);
+    let output = two(&["inspect", "export"], directory.path(), &out);
+    assert_eq!(output.code, Some(7), "{}", output.stderr);
     check_export(&out, &model, Some("care/b"));
 }
 
@@ -316,8 +319,8 @@ fn a_backup_under_writes_has_all_that_was_acknowledged_and_restores_byte_by_byte
         for _ in 0..2 {
             begun = acked.iter().map(|acked| acked.load(Ordering::SeqCst)).collect();
             let from = directory.path().display().to_string();
-            let told = two(&["backup", "--data-dir"], Path::new(&from), place.path()).ok();
-            assert!(told.contains("finished\ttrue"), "{told}");
+            let output = two(&["backup", "--data-dir"], Path::new(&from), place.path()).ok();
+            assert!(output.contains("finished\ttrue"), "{output}");
         }
         stop.store(true, Ordering::SeqCst);
         begun
@@ -357,8 +360,8 @@ fn a_killed_backup_or_restore_leaves_no_partial_result_that_passes_as_complete()
         killed(&["restore"], place.path(), second.path(), round);
         if second.path().join("RESTORING").exists() {
             let serve = ["serve", "--listen", "127.0.0.1:0", "--data-dir"];
-            let told = finish(headwater().args(serve).arg(second.path())).fails_with(2);
-            assert!(told.contains("has not finished"), "{told}");
+            let output = finish(headwater().args(serve).arg(second.path())).fails_with(2);
+            assert!(output.contains("has not finished"), "{output}");
             two(&["restore"], place.path(), second.path()).ok();
         } else if !second.path().join("MANIFEST").exists() {
             two(&["restore"], place.path(), second.path()).ok();

@@ -183,8 +183,8 @@ fn serve(socket: TcpStream, answers: bool, spans: &Mutex<Vec<Span>>) -> io::Resu
         while line != "\r\n" {
             line.clear();
             socket.read_line(&mut line)?;
-            if let Some(said) = line.to_ascii_lowercase().strip_prefix("content-length:") {
-                len = said.trim().parse().expect("a length");
+            if let Some(declared) = line.to_ascii_lowercase().strip_prefix("content-length:") {
+                len = declared.trim().parse().expect("a length");
             }
         }
         let mut body = vec![0; len];
@@ -313,9 +313,9 @@ fn spans_are_retried_until_the_collector_is_reachable() {
 fn spans_use_forwarded_headers_and_omit_unknown_methods_from_their_name() {
     let (collector, directory) = (Collector::start(true), Directory::new());
     let server = collector.server(&directory, &[], &["--trusted-proxies", "127.0.0.1"]);
-    let told = "X-Forwarded-For: 203.0.113.9\r\nX-Forwarded-Proto: https\r\n\
+    let output = "X-Forwarded-For: 203.0.113.9\r\nX-Forwarded-Proto: https\r\n\
         X-Forwarded-Host: streams.example\r\n";
-    send(&server, "BREW", "/demo/x", told, "");
+    send(&server, "BREW", "/demo/x", output, "");
     server.stop();
     let [span] = &collector.spans()[..] else { panic!("{:?}", collector.spans()) };
     assert_eq!(span.name, "HTTP /{bucket}/{stream}");
@@ -345,12 +345,12 @@ fn an_unreachable_collector_is_logged_once_and_an_invalid_endpoint_exits_with_2(
     assert!(answer.starts_with("HTTP/1.1 200 "), "{answer}");
     let stopped = server.stop();
     assert_eq!(stopped.code, Some(0), "{}", stopped.stderr);
-    let told = stopped.stderr.matches("cannot export traces to the collector").count();
-    assert_eq!(told, 1, "{}", stopped.stderr);
+    let output = stopped.stderr.matches("cannot export traces to the collector").count();
+    assert_eq!(output, 1, "{}", stopped.stderr);
 
     let mut wrong = headwater();
     let dir = directory.path().to_str().unwrap();
     wrong.env("OTEL_EXPORTER_OTLP_ENDPOINT", "no address").args(["serve", "--data-dir", dir]);
-    let told = finish(&mut wrong).fails_with(2);
-    assert!(told.contains("OTEL_EXPORTER_OTLP_ENDPOINT"), "{told}");
+    let output = finish(&mut wrong).fails_with(2);
+    assert!(output.contains("OTEL_EXPORTER_OTLP_ENDPOINT"), "{output}");
 }

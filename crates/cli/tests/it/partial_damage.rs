@@ -30,8 +30,8 @@ fn export_has_snapshots_attributes_and_lifetimes_or_reports_them_incomplete() {
         serde_json::from_slice(&fs::read(out.join("index.json")).unwrap()).unwrap()
     };
     let out = Directory::new();
-    let told = two(&["inspect", "export"], directory.path(), out.path()).ok();
-    assert!(told.contains("incomplete\t0"), "{told}");
+    let output = two(&["inspect", "export"], directory.path(), out.path()).ok();
+    assert!(output.contains("incomplete\t0"), "{output}");
     for entry in index(out.path()) {
         let file = entry["snapshot"]["file"].as_str().unwrap();
         let name = entry["stream"].as_str().unwrap();
@@ -50,8 +50,8 @@ fn export_has_snapshots_attributes_and_lifetimes_or_reports_them_incomplete() {
     }
     fs::remove_file(files(directory.path(), "blob").remove(0)).unwrap();
     let out = Directory::new();
-    let told = two(&["inspect", "export"], directory.path(), out.path());
-    assert!(told.code == Some(7) && told.stdout.contains("incomplete\t1"), "{}", told.stdout);
+    let output = two(&["inspect", "export"], directory.path(), out.path());
+    assert!(output.code == Some(7) && output.stdout.contains("incomplete\t1"), "{}", output.stdout);
     let lost = index(out.path()).iter().filter(|entry| entry["snapshot"]["file"].is_null()).count();
     assert_eq!(lost, 1);
 }
@@ -63,12 +63,16 @@ fn backup_with_except_damaged_saves_all_other_streams() {
     let (segment, at) = find_in_segments(directory.path(), b"care/b 3 ");
     flip(&segment, at + 30);
     let (place, from) = (Directory::new(), directory.path().display().to_string());
-    let told = two(&["backup", "--data-dir"], Path::new(&from), place.path());
-    assert!(told.code == Some(7) && told.stdout.contains("finished\tfalse"), "{}", told.stdout);
+    let output = two(&["backup", "--data-dir"], Path::new(&from), place.path());
+    assert!(
+        output.code == Some(7) && output.stdout.contains("finished\tfalse"),
+        "{}",
+        output.stdout
+    );
     let all_but = ["backup", "--except-damaged", "--data-dir"];
-    let told = two(&all_but, Path::new(&from), place.path());
-    assert_eq!(told.code, Some(8), "{}", told.stderr);
-    assert!(told.stdout.contains("[care/b]") && told.stdout.contains("finished\ttrue"));
+    let output = two(&all_but, Path::new(&from), place.path());
+    assert_eq!(output.code, Some(8), "{}", output.stderr);
+    assert!(output.stdout.contains("[care/b]") && output.stdout.contains("finished\ttrue"));
     let target = Directory::new();
     two(&["restore"], place.path(), target.path()).ok();
     let server = Server::start(&target, &[]);
@@ -89,15 +93,15 @@ fn a_missing_segment_is_reported_with_its_streams() {
     let (segment, _) = find_in_segments(directory.path(), b"care/b 3 ");
     let name = segment.strip_prefix(directory.path()).unwrap().display().to_string();
     fs::remove_file(&segment).unwrap();
-    let told = verify(directory.path());
-    let line = told.stdout.lines().find(|line| line.contains(&name)).expect(&told.stdout);
-    assert!(told.code == Some(7) && line.contains("care/b"), "{line}");
+    let output = verify(directory.path());
+    let line = output.stdout.lines().find(|line| line.contains(&name)).expect(&output.stdout);
+    assert!(output.code == Some(7) && line.contains("care/b"), "{line}");
 
     let (place, from) = (Directory::new(), directory.path().display().to_string());
     let all_but = ["backup", "--except-damaged", "--data-dir"];
-    let told = two(&all_but, Path::new(&from), place.path());
-    let line = told.stdout.lines().find(|line| line.contains(&name)).expect(&told.stdout);
-    assert!(told.code == Some(8) && line.contains("care/b"), "{line}");
+    let output = two(&all_but, Path::new(&from), place.path());
+    let line = output.stdout.lines().find(|line| line.contains(&name)).expect(&output.stdout);
+    assert!(output.code == Some(8) && line.contains("care/b"), "{line}");
 }
 
 #[test]
@@ -125,11 +129,14 @@ fn restore_stream_skips_a_damaged_stream_and_can_be_repeated() {
     // One that has less is not taken for whole.
     server.run(&["delete", "again/b", "--yes"]).ok();
     server.run(&["create", "again/b", "--data", "demo"]).ok();
-    let told = server.run(&restore).fails_with(4);
-    assert!(told.contains("skipped again/b") && told.contains("again/c already exists"), "{told}");
+    let output = server.run(&restore).fails_with(4);
+    assert!(
+        output.contains("skipped again/b") && output.contains("again/c already exists"),
+        "{output}"
+    );
     assert!(server.run(&["restore-stream", place, "demo/a"]).fails_with(4).contains("--as"));
-    let told = server.run(&["restore-stream", place, "demo/a", "--as", "demo/d"]).fails_with(7);
-    assert!(told.contains("cannot restore demo/d"), "{told}");
+    let output = server.run(&["restore-stream", place, "demo/a", "--as", "demo/d"]).fails_with(7);
+    assert!(output.contains("cannot restore demo/d"), "{output}");
 }
 
 #[test]
@@ -139,11 +146,11 @@ fn serve_on_a_damaged_directory_exits_with_7_and_suggests_verify() {
     flip(&directory.path().join("MANIFEST"), 20);
     let mut serve = headwater();
     serve.args(["serve", "--listen", "127.0.0.1:0", "--data-dir"]).arg(directory.path());
-    let told = finish(&mut serve).fails_with(7);
+    let output = finish(&mut serve).fails_with(7);
     let dir = directory.path().display();
     for part in [format!("cannot open the data directory {dir}"), format!("headwater verify {dir}")]
     {
-        assert!(told.contains(&part), "{part}: {told}");
+        assert!(output.contains(&part), "{part}: {output}");
     }
 }
 

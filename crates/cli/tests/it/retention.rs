@@ -24,8 +24,8 @@ fn rules_are_set_inherited_shown_and_removed() {
 
     for name in ["logs/b", "/v1/stream/b"] {
         server.run(&["create", name, "--retention", "max-bytes=1GiB"]).ok();
-        let told = server.run(&["retention-rule", name, "7d"]).fails_with(1);
-        assert!(told.contains("hint: `headwater retention-rule --help`"), "{told}");
+        let output = server.run(&["retention-rule", name, "7d"]).fails_with(1);
+        assert!(output.contains("hint: `headwater retention-rule --help`"), "{output}");
         assert_eq!(rule(&["head", name]), "max-bytes=1GiB");
         assert_eq!(rule(&["retention-rule", name, "none"]), Value::Null);
         assert_eq!(rule(&["head", name]), Value::Null);
@@ -58,8 +58,8 @@ fn read_and_tail_begin_at_the_retained_offset_or_the_snapshot() {
     assert!(tail(&["--offset=2"]).fails_with(3).contains("`headwater tail demo/log --bootstrap`"));
     assert_eq!(server.run(&["read", "demo/log", "--offset=oldest"]).ok(), "[4,5]");
     for command in [&["bootstrap"][..], &["snapshot", "get"], &["tail", "--bootstrap"]] {
-        let told = server.run(&[command, &["demo/log"]].concat()).stderr;
-        assert!(told.contains("placeholder"), "{command:?}: {told}");
+        let output = server.run(&[command, &["demo/log"]].concat()).stderr;
+        assert!(output.contains("placeholder"), "{command:?}: {output}");
     }
     assert_eq!(server.json(&["snapshot", "show", "demo/log"])["placeholder"], true);
 
@@ -84,8 +84,8 @@ fn a_restored_stream_has_its_own_rule_which_keeps_trimming() {
     server.run(&["bucket", "create", "again", "--retention", "max-messages=1"]).ok();
 
     let restore = || server.run(&["restore-stream", backup.text(), "demo", "--as", "again"]);
-    let told = restore().stderr;
-    assert!(told.contains("again/log: the source had discarded its first messages"), "{told}");
+    let output = restore().stderr;
+    assert!(output.contains("again/log: the source had discarded its first messages"), "{output}");
     assert_eq!(restore().ok(), "", "both exist");
     assert_eq!(server.json(&["head", "again/all"])["retention_rule"], Value::Null);
     assert_eq!(server.run(&["read", "again/log"]).ok(), "[4,5]");

@@ -98,8 +98,11 @@ fn dev_allows_only_local_and_configured_hosts_and_origins() {
         ("Host: evil.example", "--public-url"),
         ("Host: localhost\r\nOrigin: https://evil.example", "--cors"),
     ] {
-        let told = ask("PUT", headers);
-        assert!(told.starts_with("HTTP/1.1 403 ") && told.contains(names), "{headers}: {told}");
+        let output = ask("PUT", headers);
+        assert!(
+            output.starts_with("HTTP/1.1 403 ") && output.contains(names),
+            "{headers}: {output}"
+        );
         assert!(ask("GET", "Host: localhost").starts_with("HTTP/1.1 404 "), "nothing was made");
     }
     for headers in [
@@ -107,8 +110,8 @@ fn dev_allows_only_local_and_configured_hosts_and_origins() {
         "Host: tunnel.example\r\nOrigin: https://tunnel.example",
         "Host: 127.0.0.1\r\nOrigin: https://editor.example",
     ] {
-        let told = ask("PUT", headers);
-        assert!(told.starts_with("HTTP/1.1 20"), "{headers}: {told}");
+        let output = ask("PUT", headers);
+        assert!(output.starts_with("HTTP/1.1 20"), "{headers}: {output}");
     }
 }
 
@@ -142,15 +145,15 @@ fn the_client_presents_its_certificate_for_mutual_tls() {
     assert_eq!(ask(&["--cert", certificate, "--cert-key", key]).ok(), "ready\n");
     assert_eq!(ask(&["--cert", both]).ok(), "ready\n");
     ask(&[]).fails_with(6);
-    let told = ask(&["--cert", certificate]).fails_with(2);
-    assert!(told.contains(&format!("{certificate}: contains no private key")), "{told}");
-    let told = ask(&["--cert", key]).fails_with(2);
-    assert!(told.contains(&format!("{key}: contains no certificate")), "{told}");
+    let output = ask(&["--cert", certificate]).fails_with(2);
+    assert!(output.contains(&format!("{certificate}: contains no private key")), "{output}");
+    let output = ask(&["--cert", key]).fails_with(2);
+    assert!(output.contains(&format!("{key}: contains no certificate")), "{output}");
     let other = file("server.key");
-    let told = ask(&["--cert", certificate, "--cert-key", &other]).fails_with(2);
-    assert!(told.contains("the key does not match the certificate"), "{told}");
-    let told = ask(&["--cert", "/nowhere/cert.pem"]).fails_with(2);
-    assert!(told.contains("/nowhere/cert.pem: cannot be read"), "{told}");
+    let output = ask(&["--cert", certificate, "--cert-key", &other]).fails_with(2);
+    assert!(output.contains("the key does not match the certificate"), "{output}");
+    let output = ask(&["--cert", "/nowhere/cert.pem"]).fails_with(2);
+    assert!(output.contains("/nowhere/cert.pem: cannot be read"), "{output}");
 }
 
 #[test]
@@ -158,8 +161,8 @@ fn a_certificate_that_cannot_be_read_is_named() {
     let directory = Directory::new();
     let data_dir = directory.path().to_str().expect("UTF-8");
     let files = ["--tls-cert", "/nowhere/cert.pem", "--tls-key", "/nowhere/key.pem"];
-    let told = run(&[&["serve", "--data-dir", data_dir], &files[..]].concat()).fails_with(2);
-    assert!(told.contains("/nowhere/cert.pem: cannot be read"), "{told}");
+    let output = run(&[&["serve", "--data-dir", data_dir], &files[..]].concat()).fails_with(2);
+    assert!(output.contains("/nowhere/cert.pem: cannot be read"), "{output}");
 }
 
 #[test]
@@ -168,8 +171,8 @@ fn an_address_in_use_exits_with_1_and_a_hint() {
     let server = Server::start(&first, &[]);
     let address = server.url.strip_prefix("http://").expect("a URL");
     let data_dir = second.path().to_str().expect("UTF-8");
-    let told = run(&["serve", "--listen", address, "--data-dir", data_dir]).fails_with(1);
-    assert!(told.contains(&format!("another process listens on {address}")), "{told}");
+    let output = run(&["serve", "--listen", address, "--data-dir", data_dir]).fails_with(1);
+    assert!(output.contains(&format!("another process listens on {address}")), "{output}");
 }
 
 #[test]
@@ -177,8 +180,8 @@ fn a_data_directory_has_one_server_at_a_time() {
     let directory = Directory::new();
     let _server = Server::start(&directory, &[]);
     let data_dir = directory.path().to_str().expect("UTF-8");
-    let told = run(&["serve", "--listen", "127.0.0.1:0", "--data-dir", data_dir]).fails_with(2);
-    assert!(told.contains("error: "), "{told}");
+    let output = run(&["serve", "--listen", "127.0.0.1:0", "--data-dir", data_dir]).fails_with(2);
+    assert!(output.contains("error: "), "{output}");
 }
 
 #[test]
@@ -188,18 +191,18 @@ fn size_limit_flags_apply_and_large_uploads_get_the_413() {
     let server = Server::start(&directory, &flags);
     server.run(&["create", "demo/x"]).ok();
     server.run(&["append", "demo/x", "1234"]).ok();
-    let told = server.run(&["append", "demo/x", "12345"]).fails_with(1);
-    assert!(told.contains("(413 "), "{told}");
-    assert!(told.contains("--max-append-size"), "{told}");
+    let output = server.run(&["append", "demo/x", "12345"]).fails_with(1);
+    assert!(output.contains("(413 "), "{output}");
+    assert!(output.contains("--max-append-size"), "{output}");
 
     let large = vec![b'x'; 16 << 20];
-    let told = server.run_with(&["append", "demo/x"], &large).fails_with(1);
-    assert!(told.contains("has more than 4 bytes. (413 "), "{told}");
+    let output = server.run_with(&["append", "demo/x"], &large).fails_with(1);
+    assert!(output.contains("has more than 4 bytes. (413 "), "{output}");
     let file = directory.path().join("large");
     std::fs::write(&file, &large).expect("room");
     let file = file.to_str().expect("UTF-8");
-    let told = server.run(&["snapshot", "put", "demo/x", file, "--offset", "4"]).fails_with(1);
-    assert!(told.contains("has more than 5 bytes. (413 "), "{told}");
+    let output = server.run(&["snapshot", "put", "demo/x", file, "--offset", "4"]).fails_with(1);
+    assert!(output.contains("has more than 5 bytes. (413 "), "{output}");
 }
 
 #[test]
@@ -215,10 +218,10 @@ fn a_ready_line_that_cannot_be_written_does_not_stop_the_server() {
         .expect("the binary starts");
     // The log names the address too.
     let stderr = BufReader::new(child.stderr.take().expect("a pipe"));
-    let mut told = stderr.lines().map(|line| line.expect("UTF-8"));
-    let line = told.find(|line| line.contains("address=")).expect("it listens");
+    let mut output = stderr.lines().map(|line| line.expect("UTF-8"));
+    let line = output.find(|line| line.contains("address=")).expect("it listens");
     let (_, address) = line.split_once("address=").expect("found");
-    let complaint = told.next().expect("a complaint");
+    let complaint = output.next().expect("a complaint");
     assert!(complaint.contains("cannot write to stdout"), "{complaint}");
 
     let listed = finish(headwater().args(["ls", "--url", &format!("http://{address}")]));
@@ -255,8 +258,8 @@ fn a_usual_limit_of_open_files_is_a_warning_only_below_the_configured_connection
     let directory = Directory::new();
     for (verb, warns) in [(&["dev"][..], false), (&["serve", "--max-connections=5000"], true)] {
         let args = [verb, &["--listen", "127.0.0.1:0"]].concat();
-        let told = Server::of(with_open_files(4096), &directory, &args).stop().stderr;
-        assert_eq!(told.contains("ulimit"), warns, "{told}");
+        let output = Server::of(with_open_files(4096), &directory, &args).stop().stderr;
+        assert_eq!(output.contains("ulimit"), warns, "{output}");
     }
 }
 
@@ -265,8 +268,8 @@ fn too_low_an_open_files_limit_exits_with_2_and_names_the_minimum() {
     let directory = Directory::new();
     let data_dir = directory.path().to_str().expect("UTF-8");
     let args = ["serve", "--listen", "127.0.0.1:0", "--data-dir", data_dir];
-    let told = finish(with_open_files(20).args(args)).fails_with(2);
-    let (_, needed) = told.split_once("may open 20 files, but needs ").expect(&told);
+    let output = finish(with_open_files(20).args(args)).fails_with(2);
+    let (_, needed) = output.split_once("may open 20 files, but needs ").expect(&output);
     let (needed, _) = needed.split_once(' ').expect("a number");
     let needed: u32 = needed.parse().expect("a number");
 
@@ -315,9 +318,9 @@ fn descriptor_exhaustion_is_logged_and_the_server_recovers() {
     };
     limit(4);
     let refused = wire.send("PUT", "/demo/a/snapshot/4", &[], b"state");
-    let told = String::from_utf8_lossy(&refused.body).into_owned();
-    assert_eq!(refused.status, 503, "{told}");
-    assert!(told.contains("OVERLOADED") && told.contains("too many open files"), "{told}");
+    let output = String::from_utf8_lossy(&refused.body).into_owned();
+    assert_eq!(refused.status, 503, "{output}");
+    assert!(output.contains("OVERLOADED") && output.contains("too many open files"), "{output}");
     assert_eq!(refused.header("retry-after"), Some("1"));
     let metrics = wire.send("GET", "/-/metrics", &[], b"").body;
     let metrics = String::from_utf8_lossy(&metrics);

@@ -17,16 +17,16 @@ fn buckets_are_created_listed_shown_and_removed() {
     let server = Server::start(&directory, &[]);
     let created = json(&server.run(&["bucket", "create", "demo", "--json"]).ok());
     assert_eq!((&created["bucket_id"], &created["streams"]), (&json!("demo"), &json!(0)));
-    let told = server.run(&["bucket", "create", "demo"]).fails_with(4);
-    assert!(told.contains("hint: `headwater bucket show demo` shows it"), "{told}");
+    let output = server.run(&["bucket", "create", "demo"]).fails_with(4);
+    assert!(output.contains("hint: `headwater bucket show demo` shows it"), "{output}");
 
     assert_eq!(json(&server.run(&["bucket", "show", "demo", "--json"]).ok()), created);
     assert_eq!(lines(&server.run(&["ls", "--json"]).ok()), [created]);
     assert_eq!(server.run(&["bucket", "ls", "--prefix", "x"]).ok(), "");
 
     server.run(&["create", "demo/x"]).ok();
-    let told = server.run(&["bucket", "rm", "demo", "--yes"]).fails_with(4);
-    assert!(told.contains("`headwater ls demo`"), "{told}");
+    let output = server.run(&["bucket", "rm", "demo", "--yes"]).fails_with(4);
+    assert!(output.contains("`headwater ls demo`"), "{output}");
     server.run(&["delete", "demo/x"]).ok();
     assert_eq!(server.run(&["bucket", "rm", "demo"]).ok(), "");
     server.run(&["bucket", "show", "demo"]).fails_with(3);
@@ -48,9 +48,9 @@ fn a_text_stream_from_create_to_delete() {
 
     let closed = json(&server.run(&["close", "demo/hello", "--json"]).ok());
     assert_eq!(closed["closed"], true);
-    let told = server.run(&["append", "demo/hello", "e"]).fails_with(4);
-    assert!(told.contains("409 STREAM_CLOSED"), "{told}");
-    assert!(told.contains("headwater fork demo/hello NEW"), "{told}");
+    let output = server.run(&["append", "demo/hello", "e"]).fails_with(4);
+    assert!(output.contains("409 STREAM_CLOSED"), "{output}");
+    assert!(output.contains("headwater fork demo/hello NEW"), "{output}");
 
     let head = json(&server.run(&["head", "demo/hello", "--json"]).ok());
     assert_eq!(
@@ -80,12 +80,12 @@ fn a_missing_bucket_or_stream_exits_with_3_and_suggests_the_create_command() {
         &["ls", "gone"],
         &["tail", "gone/x"],
     ] {
-        let told = server.run(args).fails_with(3);
-        assert!(told.contains("hint: `headwater bucket create gone`"), "{args:?}: {told}");
+        let output = server.run(args).fails_with(3);
+        assert!(output.contains("hint: `headwater bucket create gone`"), "{args:?}: {output}");
     }
     for args in [&["read", "demo/a b"][..], &["append", "demo/a b", "y"], &["close", "demo/a b"]] {
-        let told = server.run(args).fails_with(3);
-        assert!(told.contains("hint: `headwater create 'demo/a b'`"), "{args:?}: {told}");
+        let output = server.run(args).fails_with(3);
+        assert!(output.contains("hint: `headwater create 'demo/a b'`"), "{args:?}: {output}");
     }
     server.run(&["snapshot", "get", "demo/x"]).fails_with(3);
 }
@@ -153,9 +153,9 @@ fn a_refused_line_stops_the_run_with_its_reason() {
     for flag in ["--lines", "--batch"] {
         server.run(&["create", "demo/ev", "--content-type", "application/json"]).ok();
         let run = server.run_with(&["append", "demo/ev", flag], b"1\n\n{\n3\n");
-        let told = run.fails_with(1);
-        assert!(told.contains("1 appends to demo/ev succeeded"), "{told}");
-        assert!(told.contains("line 3 is not JSON"), "{told}");
+        let output = run.fails_with(1);
+        assert!(output.contains("1 appends to demo/ev succeeded"), "{output}");
+        assert!(output.contains("line 3 is not JSON"), "{output}");
         assert_eq!(server.run(&["read", "demo/ev", "--json"]).ok(), "1\n");
         server.run(&["delete", "demo/ev"]).ok();
     }
@@ -187,8 +187,8 @@ fn append_lines_validates_a_whole_file_before_appending() {
                 run.ok();
                 assert_eq!(read, "{\"a\":1}\n{\"a\":\"ü\"}\n");
             } else {
-                let told = run.fails_with(1);
-                assert!(told.contains(wrong), "{told}");
+                let output = run.fails_with(1);
+                assert!(output.contains(wrong), "{output}");
                 assert_eq!(read, "", "{wrong}");
             }
             server.run(&["delete", "demo/ev"]).ok();
@@ -214,17 +214,17 @@ fn producers_sequences_and_record_matches_are_conflicts_with_hints() {
     let producer = "--producer-id p --producer-epoch 1 --producer-seq 0";
     assert_eq!(json(&append(producer).ok())["duplicate"], false);
     assert_eq!(json(&append(producer).ok())["duplicate"], true);
-    let told = append("--producer-id p --producer-epoch 1 --producer-seq 5").fails_with(4);
-    assert!(told.contains("PRODUCER_GAP"), "{told}");
-    let told = append("--producer-id p --producer-epoch 0 --producer-seq 1").fails_with(4);
-    assert!(told.contains("PRODUCER_FENCED") && told.contains("--producer-epoch"), "{told}");
+    let output = append("--producer-id p --producer-epoch 1 --producer-seq 5").fails_with(4);
+    assert!(output.contains("PRODUCER_GAP"), "{output}");
+    let output = append("--producer-id p --producer-epoch 0 --producer-seq 1").fails_with(4);
+    assert!(output.contains("PRODUCER_FENCED") && output.contains("--producer-epoch"), "{output}");
 
     append("--seq b").ok();
-    let told = append("--seq a").fails_with(4);
-    assert!(told.contains("STREAM_SEQ_CONFLICT"), "{told}");
+    let output = append("--seq a").fails_with(4);
+    assert!(output.contains("STREAM_SEQ_CONFLICT"), "{output}");
     append("--record-match 2").ok();
-    let told = append("--record-match 2").fails_with(4);
-    assert!(told.contains("412 RECORD_MISMATCH"), "{told}");
+    let output = append("--record-match 2").fails_with(4);
+    assert!(output.contains("412 RECORD_MISMATCH"), "{output}");
 }
 
 #[test]
@@ -271,8 +271,8 @@ fn json_lines_of_other_streams_are_wrong_usage() {
         &["tail", "demo/x", "--json"],
         &["tail", "demo/x", "-n", "1"],
     ] {
-        let told = server.run(args).fails_with(2);
-        assert!(told.contains("its content type is text/plain"), "{told}");
+        let output = server.run(args).fails_with(2);
+        assert!(output.contains("its content type is text/plain"), "{output}");
     }
 }
 
@@ -291,8 +291,8 @@ fn read_exits_with_0_when_its_pipe_closes() {
     let mut first = [0; 16];
     child.stdout.take().expect("a pipe").read_exact(&mut first).expect("some bytes");
     let output = child.wait_with_output().expect("it ends");
-    let told = String::from_utf8_lossy(&output.stderr);
-    assert_eq!((output.status.code(), told.as_ref()), (Some(0), ""));
+    let printed = String::from_utf8_lossy(&output.stderr);
+    assert_eq!((output.status.code(), printed.as_ref()), (Some(0), ""));
 }
 
 #[test]
@@ -334,8 +334,8 @@ fn snapshot_retain_and_bootstrap_work_on_one_stream() {
     let server = Server::start(&directory, DEMO);
     server.run(&["create", "demo/ev", "--content-type", "application/json"]).ok();
     server.run_with(&["append", "demo/ev", "--batch"], b"1\n2\n3\n").ok();
-    let told = server.run(&["retain", "demo/ev", "--record", "2"]).fails_with(4);
-    assert!(told.contains("headwater snapshot put demo/ev"), "{told}");
+    let output = server.run(&["retain", "demo/ev", "--record", "2"]).fails_with(4);
+    assert!(output.contains("headwater snapshot put demo/ev"), "{output}");
 
     let put = ["snapshot", "put", "demo/ev", "-", "--record", "2", "--content-type", "text/x"];
     server.run_with(&put, b"one two").ok();
@@ -346,13 +346,13 @@ fn snapshot_retain_and_bootstrap_work_on_one_stream() {
     );
     assert_eq!(server.run(&["snapshot", "get", "demo/ev"]).ok(), "one two");
     let stale = ["snapshot", "put", "demo/ev", "/dev/null", "--record", "1"];
-    let told = server.run(&stale).fails_with(4);
-    assert!(told.contains("headwater snapshot show demo/ev"), "{told}");
+    let output = server.run(&stale).fails_with(4);
+    assert!(output.contains("headwater snapshot show demo/ev"), "{output}");
 
     let kept = server.run(&["retain", "demo/ev", "00000000000000000004"]).ok();
     assert_eq!(kept, "retained_offset\t00000000000000000004\n");
-    let told = server.run(&["read", "demo/ev", "--offset", "0"]).fails_with(3);
-    assert!(told.contains("hint: `headwater bootstrap demo/ev`"), "{told}");
+    let output = server.run(&["read", "demo/ev", "--offset", "0"]).fails_with(3);
+    assert!(output.contains("hint: `headwater bootstrap demo/ev`"), "{output}");
 
     assert_eq!(server.run(&["bootstrap", "demo/ev"]).ok(), "one two3\n");
     let parts = lines(&server.run(&["bootstrap", "demo/ev", "--json"]).ok());

@@ -40,8 +40,8 @@ fn subscriptions_are_managed_in_buckets_and_on_the_base_surface() {
         assert_eq!(json(&created)["lease_ttl_ms"], 600_000);
         assert_eq!(mail.run("create", PULL).ok(), created);
         assert_eq!(mail.run("show", &["--json"]).ok(), created);
-        let told = mail.run("create", &PULL[..2]).fails_with(4);
-        assert!(told.contains("`headwater subscription rm`"), "{told}");
+        let output = mail.run("create", &PULL[..2]).fails_with(4);
+        assert!(output.contains("`headwater subscription rm`"), "{output}");
         let listed = server.run(&["subscription", "ls", namespace]).ok();
         assert_eq!(listed, "mail\tpull-wake\tactive\t0\torder-*\t-\t-\n");
         assert_eq!(server.run(&["subscription", "ls", namespace, "--prefix=x"]).ok(), "");
@@ -55,8 +55,8 @@ fn subscriptions_are_managed_in_buckets_and_on_the_base_surface() {
         assert_eq!(mail.streams("path").len(), 1_001, "two pages");
 
         mail.run("rm", &[]).ok();
-        let told = mail.run("rm", &[]).fails_with(3);
-        assert!(told.contains(&format!("`headwater subscription ls {namespace}`")), "{told}");
+        let output = mail.run("rm", &[]).fails_with(3);
+        assert!(output.contains(&format!("`headwater subscription ls {namespace}`")), "{output}");
     }
 }
 
@@ -153,8 +153,8 @@ fn seek_moves_one_or_all_cursors_and_workers_see_discarded_and_skipped_streams()
     assert_eq!(mail.streams("acked_offset"), [0, 2, 0].map(|offset| format!("{offset:020}")));
 
     server.run_with(&["snapshot", "put", "/ds/demo/order-1", "-", "--offset=2"], b"s").ok();
-    let told = mail.run("seek", &["--all", "--offset", "-1"]).fails_with(3);
-    assert!(told.contains("--offset oldest replays"), "{told}");
+    let output = mail.run("seek", &["--all", "--offset", "-1"]).fails_with(3);
+    assert!(output.contains("--offset oldest replays"), "{output}");
     assert_eq!(mail.streams("discarded")[0]["to_offset"], "00000000000000000002");
     let claim = mail.run("claim", &[]);
     assert!(claim.stderr.contains("order-1: unacknowledged messages from"), "{claim:?}");

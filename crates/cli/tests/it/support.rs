@@ -14,7 +14,7 @@ use serde_json::Value;
 pub(crate) const DEMO: &[&str] = &["--bucket", "demo"];
 
 /// How long background work may take.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// How a run of the binary ended.
 #[derive(Debug)]
@@ -69,9 +69,9 @@ pub(crate) fn numbered(count: u32, line: impl Fn(u32) -> String) -> String {
 
 /// Waits until background work has led to something.
 pub(crate) fn eventually(what: &str, mut done: impl FnMut() -> bool) {
-    let limit = Instant::now() + PATIENCE;
+    let limit = Instant::now() + TIMEOUT;
     while !done() {
-        assert!(Instant::now() < limit, "{what}: not after {PATIENCE:?}");
+        assert!(Instant::now() < limit, "{what}: not after {TIMEOUT:?}");
         thread::sleep(Duration::from_millis(10));
     }
 }

@@ -20,14 +20,14 @@ fn a_short_run_has_no_violations_and_writes_its_report() {
     let flags = ["--rounds", "3", "--seed", "7", "--round-ms", "50..100", "--json"];
     let places = ["--dir", &dir_text, "--report", &file_text];
     let out = run(&[&["torture"], &flags[..], &places].concat()).ok();
-    let told: Value = serde_json::from_str(&out).expect("one JSON object");
-    assert_eq!((&told["seed"], &told["rounds"]), (&7.into(), &3.into()), "{told}");
-    assert_eq!(told["violations"], 0, "{told}");
-    let figure = |name: &str| told[name].as_u64().expect("a figure");
-    assert!(figure("acked") > 0 && figure("kills") + figure("drains") == 3, "{told}");
-    assert!(figure("ops") > figure("acked") / 8, "{told}");
+    let output: Value = serde_json::from_str(&out).expect("one JSON object");
+    assert_eq!((&output["seed"], &output["rounds"]), (&7.into(), &3.into()), "{output}");
+    assert_eq!(output["violations"], 0, "{output}");
+    let figure = |name: &str| output[name].as_u64().expect("a figure");
+    assert!(figure("acked") > 0 && figure("kills") + figure("drains") == 3, "{output}");
+    assert!(figure("ops") > figure("acked") / 8, "{output}");
     for name in ["webhook_wakes", "pull_wakes", "changes", "trims"] {
-        assert!(figure(name) > 0, "{name}: {told}");
+        assert!(figure(name) > 0, "{name}: {output}");
     }
     let written = std::fs::read_to_string(&file).expect("the report");
     assert_eq!(written, out, "the file holds what was printed");
@@ -45,11 +45,11 @@ fn an_interrupted_run_is_checked_and_stops_its_server() {
         .stderr(Stdio::piped())
         .spawn()
         .expect("the binary starts");
-    let mut told = BufReader::new(child.stderr.take().expect("a pipe")).lines();
-    let begun = told.by_ref().any(|line| line.expect("UTF-8").starts_with("round 0:"));
+    let mut output = BufReader::new(child.stderr.take().expect("a pipe")).lines();
+    let begun = output.by_ref().any(|line| line.expect("UTF-8").starts_with("round 0:"));
     assert!(begun, "it ended early");
     signal(&child, "INT");
-    let rest: Vec<String> = told.map(|line| line.expect("UTF-8")).collect();
+    let rest: Vec<String> = output.map(|line| line.expect("UTF-8")).collect();
     let mut stdout = String::new();
     child.stdout.take().expect("a pipe").read_to_string(&mut stdout).expect("UTF-8");
     assert_eq!(child.wait().expect("it ends").code(), Some(130), "{rest:?}");

@@ -47,16 +47,16 @@ fn wrong_usage_exits_with_2_and_names_the_expected_input() {
         (&["serve", "--log-level", "a=b=c"], "--log-level"),
         (&["head", "demo/x", "--color", "sometimes"], "never"),
     ] {
-        let told = run(args).fails_with(2);
-        assert!(told.starts_with("error: "), "{args:?}: {told}");
-        assert!(told.contains(expected), "{args:?}: {told}");
+        let output = run(args).fails_with(2);
+        assert!(output.starts_with("error: "), "{args:?}: {output}");
+        assert!(output.contains(expected), "{args:?}: {output}");
     }
 }
 
 #[test]
 fn a_header_that_cannot_be_sent_is_wrong_usage() {
-    let told = run(&["append", "demo/x", "y", "--content-type", "a\nb"]).fails_with(2);
-    assert!(told.contains("does not fit into a header"), "{told}");
+    let output = run(&["append", "demo/x", "y", "--content-type", "a\nb"]).fails_with(2);
+    assert!(output.contains("does not fit into a header"), "{output}");
 }
 
 #[test]
@@ -70,17 +70,17 @@ fn no_server_is_exit_6_with_a_hint() {
         &["append", "demo/x", "y"],
         &["ls"],
     ] {
-        let told = finish(headwater().args(args).env("STREAM_URL", url)).fails_with(6);
-        assert!(told.contains("no response from http://127.0.0.1:1"), "{told}");
-        assert!(told.contains("\ncaused by: "), "{told}");
-        assert!(told.contains("\n\nhint: "), "{told}");
+        let output = finish(headwater().args(args).env("STREAM_URL", url)).fails_with(6);
+        assert!(output.contains("no response from http://127.0.0.1:1"), "{output}");
+        assert!(output.contains("\ncaused by: "), "{output}");
+        assert!(output.contains("\n\nhint: "), "{output}");
     }
 }
 
 #[test]
 fn piped_output_is_coloured_only_with_color_always() {
-    let told = |flag| run(&["head", "demo/x", "--url", "http://127.0.0.1:1", flag]).fails_with(6);
-    assert!(!told("--color=auto").contains('\x1b'));
-    assert!(!told("--color=never").contains('\x1b'));
-    assert!(told("--color=always").starts_with("\x1b[1;31merror:\x1b[0m "));
+    let output = |flag| run(&["head", "demo/x", "--url", "http://127.0.0.1:1", flag]).fails_with(6);
+    assert!(!output("--color=auto").contains('\x1b'));
+    assert!(!output("--color=never").contains('\x1b'));
+    assert!(output("--color=always").starts_with("\x1b[1;31merror:\x1b[0m "));
 }

@@ -20,7 +20,7 @@ const DATA_DIR: &str = "HEADWATER_ABORT_CHILD";
 const LISTENING: &str = "listening on ";
 
 /// How long each step may take before the test fails.
-const PATIENCE: Duration = Duration::from_mins(1);
+const TIMEOUT: Duration = Duration::from_mins(1);
 
 /// The signal of an aborted process.
 const SIGABRT: i32 = 6;
@@ -67,7 +67,7 @@ impl Process {
     /// Status and body of the response. `None` if the connection ends before.
     fn ask(&self, method: &str, path: &str, body: &str) -> Option<(u16, String)> {
         let mut socket = TcpStream::connect(&self.address).ok()?;
-        socket.set_read_timeout(Some(PATIENCE)).unwrap();
+        socket.set_read_timeout(Some(TIMEOUT)).unwrap();
         let length = body.len();
         let request = format!(
             "{method} {path} HTTP/1.1\r\nHost: x\r\nContent-Type: text/plain\r\n\
@@ -87,7 +87,7 @@ impl Process {
 
     /// The signal that ended the process.
     fn killed_by(&mut self) -> Option<i32> {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         loop {
             if let Some(status) = self.child.try_wait().unwrap() {
                 return status.signal();
@@ -144,8 +144,8 @@ fn a_panic_in_an_essential_thread_aborts_without_losing_acknowledged_data() {
     .into_iter()
     .enumerate()
     {
-        let told = directory.0.join("stderr");
-        let mut server = Process::start(&directory.data(), File::create(&told).unwrap());
+        let stderr = directory.0.join("stderr");
+        let mut server = Process::start(&directory.data(), File::create(&stderr).unwrap());
         let stream = format!("/demo/s{round}");
         server.done("PUT", &stream, "");
         server.done("POST", &stream, "acknowledged");
@@ -156,9 +156,9 @@ fn a_panic_in_an_essential_thread_aborts_without_losing_acknowledged_data() {
         // Some threads only reach the place after a request.
         let unanswered = server.ask("POST", &stream, ", and not");
         assert_eq!(server.killed_by(), Some(SIGABRT), "{place}: {unanswered:?}");
-        let told = std::fs::read_to_string(&told).unwrap();
-        assert!(told.contains(&format!("provoked: {place}")), "{told}");
-        assert!(told.contains(&format!("{lost} has panicked: the process aborts")), "{told}");
+        let stderr = std::fs::read_to_string(&stderr).unwrap();
+        assert!(stderr.contains(&format!("provoked: {place}")), "{stderr}");
+        assert!(stderr.contains(&format!("{lost} has panicked: the process aborts")), "{stderr}");
 
         let server = Process::start(&directory.data(), Stdio::null());
         let (status, kept) = server.ask("GET", &stream, "").unwrap();
@@ -191,8 +191,8 @@ fn abort_does_not_block_on_a_full_stderr() {
 #[test]
 fn a_panic_in_a_handler_is_500_and_the_server_continues() {
     let directory = Directory::new();
-    let told = directory.0.join("stderr");
-    let mut server = Process::start(&directory.data(), File::create(&told).unwrap());
+    let stderr = directory.0.join("stderr");
+    let mut server = Process::start(&directory.data(), File::create(&stderr).unwrap());
     server.done("PUT", "/demo/a", "text");
     for place in ["request", "blocking"] {
         server.provoke(place);
@@ -200,8 +200,8 @@ fn a_panic_in_a_handler_is_500_and_the_server_continues() {
         assert!(status == 500 && body.contains("INTERNAL"), "{place}: {status} {body}");
         server.done("POST", "/demo/a", ".");
     }
-    let told = std::fs::read_to_string(&told).unwrap();
-    assert!(told.contains("provoked: request"), "{told}");
+    let stderr = std::fs::read_to_string(&stderr).unwrap();
+    assert!(stderr.contains("provoked: request"), "{stderr}");
 }
 
 #[test]
@@ -222,7 +222,7 @@ fn requests_wait_for_the_disk_on_threads_of_one_pool_and_health_checks_do_not() 
             socket
         })
         .collect();
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     while threads(&server) < blocking::THREADS_MAX {
         assert!(Instant::now() < deadline, "only {} threads", threads(&server));
         std::thread::sleep(Duration::from_millis(10));
@@ -235,7 +235,7 @@ fn requests_wait_for_the_disk_on_threads_of_one_pool_and_health_checks_do_not() 
     assert!(threads(&server) <= others + blocking::THREADS_MAX + 1, "{}", threads(&server));
     server.provoke("nothing");
     for mut socket in waiting {
-        socket.set_read_timeout(Some(PATIENCE)).unwrap();
+        socket.set_read_timeout(Some(TIMEOUT)).unwrap();
         socket.read_exact(&mut [0; 12]).unwrap();
     }
 }

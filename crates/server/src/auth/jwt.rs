@@ -111,9 +111,9 @@ impl Jwt {
 
     /// Makes the [`Watcher`] update the keys. Returns false if the JWK set cannot be fetched, or if
     /// its URL was fetched too often in the last minute.
-    pub(super) async fn look_for_keys(&self) -> bool {
-        let (tell, told) = oneshot::channel();
-        self.asks.send(tell).is_ok() && told.await.unwrap_or(false)
+    pub(super) async fn refresh_keys(&self) -> bool {
+        let (done_sender, done) = oneshot::channel();
+        self.asks.send(done_sender).is_ok() && done.await.unwrap_or(false)
     }
 
     /// Whether a key is in the JWK set.
@@ -135,12 +135,12 @@ impl Jwt {
         let lately = self.checked.lock().get(&hash).cloned();
         let holder = match lately {
             Some(holder) => holder,
-            None => self.check_anew(token, hash)?,
+            None => self.check_uncached(token, hash)?,
         };
         if is_over(holder.expires_at, wall) { Err(INVALID) } else { Ok(holder) }
     }
 
-    fn check_anew(&self, token: &str, hash: [u8; 32]) -> Result<Arc<Credential>, Denied> {
+    fn check_uncached(&self, token: &str, hash: [u8; 32]) -> Result<Arc<Credential>, Denied> {
         // The lock is held to the end, so that each cached result belongs to the current keys.
         let keys = self.keys.read();
         let holder = Arc::new(self.decode(token, &keys)?);
@@ -242,13 +242,13 @@ fn known(jwk: &Jwk) -> Option<VerificationKey> {
     let own = provider::algorithms(&key);
     let algorithms = match common.key_algorithm {
         None => own,
-        Some(said) => own.into_iter().filter(|own| is_same(*own, said)).collect(),
+        Some(declared) => own.into_iter().filter(|own| is_same(*own, declared)).collect(),
     };
     let id = common.key_id.clone();
     let signer = Signer(*blake3::hash(&serde_json::to_vec(&jwk.algorithm).ok()?).as_bytes());
     (!algorithms.is_empty()).then_some(VerificationKey { id, signer, key, algorithms })
 }
 
-fn is_same(algorithm: Algorithm, said: KeyAlgorithm) -> bool {
-    said.to_string().parse() == Ok(algorithm)
+fn is_same(algorithm: Algorithm, declared: KeyAlgorithm) -> bool {
+    declared.to_string().parse() == Ok(algorithm)
 }

@@ -16,7 +16,7 @@ const CONTEXT: &str = "headwater 2026 key fingerprint";
 impl Principal {
     /// The reference to this credential.
     pub(crate) fn reference(&self) -> String {
-        match (self.who, &self.holder.token) {
+        match (self.kind, &self.holder.token) {
             (CredentialKind::Key(id), _) if self.link.is_none() => {
                 format!("key.{id}.{}", fingerprint(&self.holder.hash))
             }

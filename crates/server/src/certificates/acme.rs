@@ -52,7 +52,7 @@ const PAUSE: Duration = Duration::from_mins(2);
 const PAUSE_MAX: Duration = Duration::from_hours(1);
 
 /// The longest interval between checks whether a renewal is due, since the clock may jump.
-const LOOK_EVERY: Duration = Duration::from_hours(1);
+const CHECK_INTERVAL: Duration = Duration::from_hours(1);
 
 /// A renewal is due when one third of the certificate's lifetime is left. Waits after failures
 /// never exceed a tenth of the lifetime.
@@ -64,7 +64,7 @@ const ADVICE_EVERY: Duration = Duration::from_hours(6);
 const ADVICE_EVERY_MAX: Duration = Duration::from_hours(24);
 
 /// How long the CA may take to validate the domains, and again to issue the certificate.
-const PATIENCE: RetryPolicy = RetryPolicy::new().timeout(Duration::from_mins(2));
+const ORDER_RETRY: RetryPolicy = RetryPolicy::new().timeout(Duration::from_mins(2));
 
 /// The ACME settings.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -162,11 +162,11 @@ impl Renewer {
             let due = due.min(advised);
             let wait = due.max(plan.pause(now));
             if !wait.is_zero() {
-                match asked.recv_timeout(wait.min(LOOK_EVERY)) {
+                match asked.recv_timeout(wait.min(CHECK_INTERVAL)) {
                     Ok(()) => {
                         // Several requests at a time lead to one attempt.
                         while asked.try_recv().is_ok() {}
-                        plan.hurry();
+                        plan.cancel_backoff();
                     }
                     Err(mpsc::RecvTimeoutError::Timeout) => {}
                     Err(mpsc::RecvTimeoutError::Disconnected) => return,
@@ -335,7 +335,7 @@ impl Renewer {
     async fn follow(&self, order: &mut Order, pending: &PendingOrder) -> Result<String, Error> {
         if order.state().status == OrderStatus::Pending {
             self.answer(order).await?;
-            if order.poll_ready(&PATIENCE).await? == OrderStatus::Invalid {
+            if order.poll_ready(&ORDER_RETRY).await? == OrderStatus::Invalid {
                 return Err(why_invalid(order).await);
             }
         }
@@ -343,7 +343,7 @@ impl Renewer {
             let request = pending.request();
             order.finalize_csr(&request.map_err(|error| Error::Other(error.into()))?).await?;
         }
-        order.poll_certificate(&PATIENCE).await
+        order.poll_certificate(&ORDER_RETRY).await
     }
 
     /// Answers the challenge of each domain, and asks the CA to validate it.

@@ -104,7 +104,7 @@ impl Engine {
     }
 
     /// The metadata of a bucket. The count is exact after [`Engine::settle_counts`].
-    pub fn look_bucket(&self, id: &BucketId) -> DurableResult<BucketMetadata> {
+    pub fn lookup_bucket(&self, id: &BucketId) -> DurableResult<BucketMetadata> {
         let shard = self.shard(id.shard()).lock();
         let value = shard.state.bucket(id).map(BucketMetadata::of);
         DurableResult { value, durable: self.durable(shard.state.bucket_touched(id)) }

@@ -51,7 +51,7 @@ impl StreamLookup {
 
 impl Engine {
     /// Looks up the stream called `name`.
-    pub fn look(&self, name: &StreamName) -> StreamLookup {
+    pub fn lookup(&self, name: &StreamName) -> StreamLookup {
         let now = self.now();
         let shard = self.shard(name.shard()).lock();
         if shard
@@ -63,7 +63,7 @@ impl Engine {
             // The first lookup after the expiry logs it. Without disk space for that, the stream
             // stays expired and cannot be used.
             let _full = self.submit(&Command::Expire(name.clone())).is_err();
-            return self.look_again(name);
+            return self.lookup_again(name);
         }
         let metadata = shard.state.live(name, now).map(Stream::metadata);
         let durable = self.durable(shard.state.touched(name));
@@ -71,7 +71,7 @@ impl Engine {
         self.explained(name, metadata, durable)
     }
 
-    fn look_again(&self, name: &StreamName) -> StreamLookup {
+    fn lookup_again(&self, name: &StreamName) -> StreamLookup {
         let shard = self.shard(name.shard()).lock();
         let metadata = shard.state.live(name, self.now()).map(Stream::metadata);
         let durable = self.durable(shard.state.touched(name));
@@ -98,7 +98,7 @@ impl Engine {
     }
 
     /// Looks up an incarnation, for live readers: its name may belong to another stream by then.
-    pub fn look_at(&self, id: StreamId) -> StreamLookup {
+    pub fn lookup_by_id(&self, id: StreamId) -> StreamLookup {
         let now = self.now();
         let shard = self.shard(id.shard()).lock();
         let stream = shard.state.stream(id).ok_or(Refusal::StreamNotFound);

@@ -44,13 +44,13 @@ type Needed = SmallVec<[ShardNo; 4]>;
 pub(super) struct Locked<'a>(SmallVec<[(ShardNo, MutexGuard<'a, Shard>); 1]>);
 
 impl Locked<'_> {
-    fn view<T>(&self, look: impl FnOnce(&View<'_>) -> T) -> T {
+    fn view<T>(&self, read: impl FnOnce(&View<'_>) -> T) -> T {
         if let [(no, shard)] = &*self.0 {
-            return look(&View(&[(*no, &shard.state)]));
+            return read(&View(&[(*no, &shard.state)]));
         }
         let states: Vec<(ShardNo, &State)> =
             self.0.iter().map(|(no, shard)| (*no, &shard.state)).collect();
-        look(&View(&states))
+        read(&View(&states))
     }
 
     pub(super) fn shard(&mut self, no: ShardNo) -> &mut Shard {

@@ -11,12 +11,12 @@ use crate::engine::Dependencies;
 
 /// A disk that fails to remove log files.
 #[derive(Default)]
-struct StubbornDisk {
+struct NoRemoveDisk {
     inner: MemDisk,
     refused: AtomicUsize,
 }
 
-impl Disk for StubbornDisk {
+impl Disk for NoRemoveDisk {
     fn create(&self, path: &str) -> io::Result<Arc<dyn DiskFile>> {
         self.inner.create(path)
     }
@@ -52,7 +52,7 @@ impl Disk for StubbornDisk {
 
 #[test]
 fn a_failure_to_remove_obsolete_log_files_does_not_stop_the_engine() {
-    let disk = Arc::new(StubbornDisk::default());
+    let disk = Arc::new(NoRemoveDisk::default());
     let options = Options {
         log_file_bytes: 4 << 10,
         replay_bytes_max: 4 << 10,

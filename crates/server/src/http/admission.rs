@@ -48,7 +48,7 @@ impl App {
         {
             // Keys are rotated, so the key that the token names may be new.
             key_fetch = KeyFetch::Forbidden;
-            admitted = if Box::pin(auth.look_for_keys()).await {
+            admitted = if Box::pin(auth.refresh_keys()).await {
                 self.admit(head, target, route, &mut key_fetch)
             } else {
                 Err(self.deny(Denied::Unchecked, Subject::Node))

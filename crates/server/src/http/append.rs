@@ -202,7 +202,7 @@ mod tests {
     use super::*;
 
     /// glibc caches freed blocks of up to this many bytes for each thread.
-    const NEAR_BYTES_MAX: usize = 1032;
+    const TCACHE_BYTES_MAX: usize = 1032;
 
     fn future_size<'a, F>(
         _: fn(&'a Arc<App>, &'a Parts, &'a mut RequestBody, StreamRef) -> F,
@@ -212,6 +212,6 @@ mod tests {
 
     #[test]
     fn the_append_future_fits_a_small_allocation() {
-        assert!(future_size(append) <= NEAR_BYTES_MAX, "{}", future_size(append));
+        assert!(future_size(append) <= TCACHE_BYTES_MAX, "{}", future_size(append));
     }
 }

@@ -23,7 +23,7 @@ pub(super) const PIECE_BYTES_MAX: usize = 256 * 1024;
 
 /// How long a new read waits for response memory. With the default timeouts, slow clients that hold
 /// memory are disconnected sooner than that.
-const ROOM_PATIENCE: Duration = Duration::from_secs(10);
+const MEMORY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The pieces of a response, made on demand.
 pub(crate) type Stream = Pin<Box<dyn futures_util::Stream<Item = io::Result<Bytes>> + Send>>;
@@ -50,7 +50,7 @@ pub(crate) enum DetachedBody {
     /// Chunks for as long as there is new data. The connection ends with them.
     Live(Stream),
     /// Bytes from files, whose length is in the head.
-    Lent(Box<SendfileBody>),
+    Sendfile(Box<SendfileBody>),
 }
 
 impl Body {
@@ -110,7 +110,7 @@ impl Body {
             Self::Live(pieces) => (DetachedBody::Live(pieces), Bytes::new()),
             Self::Sendfile(page) => {
                 let opening = page.opening();
-                (DetachedBody::Lent(page), opening)
+                (DetachedBody::Sendfile(page), opening)
             }
             other => {
                 *self = other;
@@ -162,7 +162,7 @@ impl App {
     /// Reserves response memory for `bytes` bytes, or for the first piece of a longer response.
     pub(super) async fn room(&self, bytes: u64) -> Result<MemoryPermit, Failure> {
         let room = self.response_memory.for_piece(bytes.min(PIECE_BYTES_MAX as u64));
-        tokio::time::timeout(ROOM_PATIENCE, room).await.map_err(|_elapsed| {
+        tokio::time::timeout(MEMORY_TIMEOUT, room).await.map_err(|_elapsed| {
             let detail = "Responses that clients have not read yet use all response memory.";
             let limit = self.config.answer_bytes_in_flight_max;
             Failure::busy(detail, limit).named("max-answer-memory")

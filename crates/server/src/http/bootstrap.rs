@@ -151,7 +151,7 @@ async fn body(
         None => None,
     };
     // Data discarded before the reader was created is not protected by it.
-    if app.engine.look_at(metadata.id).wait().await??.retained > from {
+    if app.engine.lookup_by_id(metadata.id).wait().await??.retained > from {
         return Ok(None);
     }
     app.count_read(&metadata, metadata.tail.since(from));

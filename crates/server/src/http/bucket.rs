@@ -44,7 +44,7 @@ pub(super) async fn create(
 
 pub(super) async fn show(app: &Arc<App>, bucket: BucketId) -> Answer {
     app.settle_counts().await;
-    let metadata = app.engine.look_bucket(&bucket).wait().await??;
+    let metadata = app.engine.lookup_bucket(&bucket).wait().await??;
     Ok(respond::json(StatusCode::OK, &entry(&bucket, &metadata, &app.clock_steps().await?)))
 }
 

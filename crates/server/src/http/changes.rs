@@ -92,7 +92,7 @@ impl Changes {
     }
 
     /// Whether the client learns more than a new token.
-    fn has_news(&self) -> bool {
+    fn has_content(&self) -> bool {
         self.has_streams || self.scan.is_whole_listing()
     }
 
@@ -213,7 +213,7 @@ impl Follower {
                 _ = tokio::time::timeout_at(deadline, changed) => {}
             }
             let changes = self.poll().await?;
-            if changes.has_news() || Instant::now() >= deadline {
+            if changes.has_content() || Instant::now() >= deadline {
                 return Ok(Some(changes));
             }
         }
@@ -223,7 +223,7 @@ impl Follower {
         let (deadline, wait) = long_poll::deadline(&self.app, head);
         let signals = head.extensions.get::<Arc<ConnectionSignals>>();
         let mut changes = self.poll().await?;
-        if !changes.has_news() {
+        if !changes.has_content() {
             tokio::select! {
                 later = self.wait(deadline) => changes = later?.unwrap_or(changes),
                 Some(()) = OptionFuture::from(signals.map(|signals| signals.closed())) => {}

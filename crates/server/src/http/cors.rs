@@ -58,23 +58,23 @@ impl App {
             return OriginDecision::Any;
         }
         let origin = origin.and_then(|origin| origin.to_str().ok());
-        let judged = self.judge_page(head, origin);
+        let decision = self.decide_for_page(head, origin);
         let is_own = origin.is_some_and(|origin| self.is_own_page(origin));
-        if is_own && judged == OriginDecision::None {
+        if is_own && decision == OriginDecision::None {
             OriginDecision::This { named: false }
         } else {
-            judged
+            decision
         }
     }
 
-    fn judge_page(&self, head: &Parts, origin: Option<&str>) -> OriginDecision {
+    fn decide_for_page(&self, head: &Parts, origin: Option<&str>) -> OriginDecision {
         let conceals = self.config.auth.as_ref().is_some_and(|rules| rules.conceal);
         if conceals && super::principal(head).is_none() {
             // A client without a valid credential must not learn which buckets exist.
-            return self.config.cors.judge_all(origin);
+            return self.config.cors.decide_for_all(origin);
         }
         let target = path::parse(head.uri.path()).ok();
-        self.config.cors.judge(target.as_ref().and_then(bucket_of).as_ref(), origin)
+        self.config.cors.decide(target.as_ref().and_then(bucket_of).as_ref(), origin)
     }
 
     /// Refuses a request for a host that is not allowed, or from a page of such a host. A CORS rule
@@ -124,7 +124,7 @@ impl App {
         let source = Fields::of(&head.headers).fork(self.config.public_url.as_deref());
         let source = source.ok().flatten().map(|fork| fork.source.bucket());
         let refuses = |bucket: Option<&BucketId>| {
-            self.config.cors.judge(bucket, origin.as_deref()) == OriginDecision::None
+            self.config.cors.decide(bucket, origin.as_deref()) == OriginDecision::None
         };
         let is_refused = refuses(bucket_of(target).as_ref())
             || source.is_some_and(|source| refuses(Some(&source)));

@@ -65,7 +65,7 @@ pub(super) async fn create(
     check_bucket.map_or(Ok(()), |check| check())?;
     if let (None, Some(fork), true) = (&content, &fork, is_long(&taken.bytes)) {
         // A fork has the content type of its source, so the body is parsed as that type here.
-        content = app.engine.look(&fork.source).wait().await?.ok().map(|source| source.content);
+        content = app.engine.lookup(&fork.source).wait().await?.ok().map(|source| source.content);
     }
     let body = read_body(taken.bytes, content.as_ref()).await?;
     let mut create = Create {
@@ -157,7 +157,7 @@ impl App {
     /// evidence, or refuses the fork before it does.
     async fn fork_evidence(&self, fork: &Fork) -> Result<Option<ForkEvidence>, Failure> {
         let Anchor::At(anchor) = fork.anchor else { return Ok(None) };
-        let Ok(metadata) = self.engine.look(&fork.source).wait().await? else { return Ok(None) };
+        let Ok(metadata) = self.engine.lookup(&fork.source).wait().await? else { return Ok(None) };
         if anchor < metadata.retained || anchor > metadata.tail {
             return Ok(None);
         }

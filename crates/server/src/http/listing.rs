@@ -22,7 +22,7 @@ const ATTRIBUTE_BYTES_MAX: usize = 256 * 1024;
 /// `GET /{bucket}/streams` and `GET /-/streams`.
 pub(super) async fn list(app: &App, head: &Parts, bucket: BucketId) -> Answer {
     if !bucket.is_base() {
-        app.engine.look_bucket(&bucket).wait().await??;
+        app.engine.lookup_bucket(&bucket).wait().await??;
     }
     let query = ListingQuery::parse(head.uri.query())?;
     let options = StreamListingQuery::parse(head.uri.query())?;

@@ -132,7 +132,7 @@ async fn grew(app: &App, metadata: &StreamMetadata) -> Result<bool, Failure> {
 
 /// Reads the metadata of the same incarnation again.
 async fn again(app: &App, metadata: &StreamMetadata) -> Result<StreamMetadata, Failure> {
-    match app.engine.look_at(metadata.id).wait().await? {
+    match app.engine.lookup_by_id(metadata.id).wait().await? {
         Ok(metadata) => Ok(metadata),
         Err(refusal @ (Refusal::StreamNotFound | Refusal::StreamDeleted)) => Err(refusal.into()),
         Err(other) => Err(other.into()),

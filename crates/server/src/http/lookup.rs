@@ -31,7 +31,7 @@ pub(super) struct Collected {
 impl App {
     /// The metadata of a stream, or the refusal if it does not exist.
     pub(super) async fn metadata(&self, name: &StreamName) -> Result<StreamMetadata, Failure> {
-        Ok(self.engine.look(name).wait().await??)
+        Ok(self.engine.lookup(name).wait().await??)
     }
 
     /// Like [`Self::metadata`], to prepare a write. It does not wait for earlier writes, so that
@@ -40,7 +40,7 @@ impl App {
         &self,
         name: &StreamName,
     ) -> Result<StreamMetadata, Failure> {
-        match self.engine.look(name).peek() {
+        match self.engine.lookup(name).peek() {
             Some(metadata) => Ok(metadata),
             None => self.metadata(name).await,
         }
@@ -53,7 +53,7 @@ impl App {
         offset: Option<&str>,
     ) -> Result<(), Invalid> {
         offset.map_or(Ok(()), OffsetToken::check_own_form).or_else(|foreign| {
-            let is_imported = self.engine.look(name).peek().is_some_and(|it| it.is_imported());
+            let is_imported = self.engine.lookup(name).peek().is_some_and(|it| it.is_imported());
             if is_imported { Err(foreign) } else { Ok(()) }
         })
     }
@@ -195,7 +195,7 @@ impl App {
         if found.is_ok() {
             return found;
         }
-        match self.engine.look_at(metadata.id).wait().await? {
+        match self.engine.lookup_by_id(metadata.id).wait().await? {
             Ok(now) if now.retained == metadata.retained => found,
             Ok(_) | Err(_) => Ok(None),
         }
@@ -238,10 +238,10 @@ impl App {
     async fn look_up<T: Send + 'static>(
         &self,
         metadata: &StreamMetadata,
-        look: impl FnOnce(&Engine, &StreamMetadata) -> Result<T, Error> + Send + 'static,
+        read: impl FnOnce(&Engine, &StreamMetadata) -> Result<T, Error> + Send + 'static,
     ) -> Result<T, Failure> {
         let (engine, metadata) = (Arc::clone(&self.engine), metadata.clone());
-        blocking(move || look(&engine, &metadata)).await
+        blocking(move || read(&engine, &metadata)).await
     }
 }
 

@@ -385,8 +385,8 @@ impl App {
     fn refuse(&self, failure: Failure, head: &Parts, ids: &mut Option<RequestIds>) -> Reply {
         let (failure, fault) = match failure {
             Failure::Broken(fault) => {
-                let told = fault.message();
-                (no_descriptor(&fault).unwrap_or(Failure::Broken(fault)), Some(told))
+                let cause = fault.message();
+                (no_descriptor(&fault).unwrap_or(Failure::Broken(fault)), Some(cause))
             }
             other => (other, None),
         };
@@ -461,14 +461,14 @@ impl App {
     }
 
     /// The response if there are too many concurrent requests over HTTP/2.
-    pub(crate) fn crowded(&self) -> Reply {
+    pub(crate) fn too_many_streams(&self) -> Reply {
         self.turn_away(Failure::many_streams(self.config.http2_streams_max))
     }
 
     /// The response to a request on an HTTP/2 connection after GOAWAY. Many clients then send it
     /// again on a new connection, whatever the response is.
-    pub(crate) fn leaving(&self) -> Reply {
-        self.turn_away(Failure::leaving())
+    pub(crate) fn connection_closing(&self) -> Reply {
+        self.turn_away(Failure::connection_closing())
     }
 
     /// The response to a request that is refused without looking at it.

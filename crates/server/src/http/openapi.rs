@@ -279,7 +279,7 @@ fn operation(route: &Route, template: &Template) -> Value {
         let schema = json!({ "type": "string" });
         json!({ "name": name, "in": place, "description": description, "schema": schema })
     };
-    parameters.extend(docs.query.iter().map(|(name, says)| optional("query", name, says)));
+    parameters.extend(docs.query.iter().map(|(name, prefix)| optional("query", name, prefix)));
     if is_of_stream(route) {
         let text = "Stream-Incarnation of an earlier response: 409 if another stream has the name.";
         parameters.push(optional("query", incarnation::PARAMETER, text));
@@ -409,14 +409,14 @@ mod tests {
     #[test]
     fn publish_descriptions_state_whether_history_is_discarded() {
         let document = document();
-        for (path, says) in [
+        for (path, prefix) in [
             ("/ds/{bucket}/{stream}/snapshot/{offset}", "Discards the history"),
             ("/ds/{bucket}/{stream}/snapshot", "Discards the history"),
             ("/{bucket}/{stream}/snapshot/{offset}", "Discards nothing"),
             ("/v1/stream/{path}/~/snapshot/{offset}", "Discards nothing"),
         ] {
             let description = &document["paths"][path]["put"]["description"];
-            assert!(description.as_str().unwrap().starts_with(says), "{path}");
+            assert!(description.as_str().unwrap().starts_with(prefix), "{path}");
         }
     }
 
@@ -447,9 +447,9 @@ mod tests {
             for operation in item.as_object().unwrap().values() {
                 let all = operation["parameters"].as_array().unwrap();
                 let in_path = all.iter().filter(|parameter| parameter["in"] == "path");
-                let said: BTreeSet<&str> =
+                let declared: BTreeSet<&str> =
                     in_path.map(|parameter| parameter["name"].as_str().unwrap()).collect();
-                assert_eq!(said, named, "{path}");
+                assert_eq!(declared, named, "{path}");
             }
         }
     }

@@ -5,7 +5,7 @@
 //! response headers ready ─► sampled? ─► queue full? ─► span ─► queue ─► export thread ─► collector
 //! ```
 //! A span is built at the end of a request, from data that exists anyway. A request that is not
-//! sampled only costs a look at its headers, and no memory.
+//! sampled only costs a check of its headers, and no memory.
 
 mod collector;
 
@@ -89,7 +89,7 @@ impl Traces {
             && let Some(room) = tracer.collector.room()
         {
             let mut span = tracer.span(head, context, took, client().as_ref());
-            tell_answer(&mut span, status, id);
+            add_response_attributes(&mut span, status, id);
             room.send(span);
         }
     }
@@ -171,7 +171,7 @@ impl Tracer {
 }
 
 /// Adds the attributes of the response. A 4xx is no error of a server span.
-fn tell_answer(span: &mut SpanData, status: u16, id: Option<&str>) {
+fn add_response_attributes(span: &mut SpanData, status: u16, id: Option<&str>) {
     span.attributes.push(KeyValue::new("http.response.status_code", i64::from(status)));
     span.attributes.extend(id.map(|id| text("headwater.request_id", id)));
     if status >= 500 {

@@ -38,14 +38,14 @@ const PROGRESS_BYTES: u64 = 64 * 1024;
 const SHORT_BYTES_MAX: u64 = 64 * 1024;
 
 /// How long reading such a short body may take.
-const SHORT_PATIENCE: Duration = Duration::from_millis(100);
+const SHORT_TIMEOUT: Duration = Duration::from_millis(100);
 
 /// Input after the response is read and discarded, since many clients read the response only after
-/// sending everything. Each step of this many bytes must arrive within [`UNREAD_PATIENCE`].
+/// sending everything. Each step of this many bytes must arrive within [`UNREAD_TIMEOUT`].
 const UNREAD_STEP_BYTES: u64 = 16 * 1024;
 
 /// See [`UNREAD_STEP_BYTES`].
-const UNREAD_PATIENCE: Duration = Duration::from_secs(2);
+const UNREAD_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// How long reading and discarding such input may take in total.
 const UNREAD_TIME_MAX: Duration = Duration::from_mins(2);
@@ -261,7 +261,7 @@ impl RequestBody {
             let rest = async {
                 while let Some(Ok(_forgotten)) = poll_fn(|cx| self.poll_next(cx)).await {}
             };
-            let _too_slow = tokio::time::timeout(SHORT_PATIENCE, rest).await.is_err();
+            let _too_slow = tokio::time::timeout(SHORT_TIMEOUT, rest).await.is_err();
         } else if may_read && fits && !self.is_broken && headers.contains_key(X_FORWARDED_FOR) {
             self.discard(bytes_max).await;
             return self.is_broken || !self.is_end();
@@ -271,9 +271,9 @@ impl RequestBody {
         drop(self);
         // hyper notices before the response that the body is not read, and adds
         // `Connection: close`.
-        let mut is_told = false;
+        let mut has_yielded = false;
         poll_fn(|cx| {
-            if std::mem::replace(&mut is_told, true) {
+            if std::mem::replace(&mut has_yielded, true) {
                 return Poll::Ready(());
             }
             cx.waker().wake_by_ref();
@@ -348,7 +348,7 @@ pub(crate) async fn skip(
             }
             Some(taken)
         };
-        let Ok(Some(taken)) = tokio::time::timeout(UNREAD_PATIENCE, step).await else { return };
+        let Ok(Some(taken)) = tokio::time::timeout(UNREAD_TIMEOUT, step).await else { return };
         left = left.saturating_sub(taken);
     }
 }
@@ -514,7 +514,7 @@ pub(crate) struct BodyChunks<'a> {
     limit: SizeLimit,
     taken: u64,
     /// How long the client may still take until the next progress.
-    patience: Duration,
+    time_left: Duration,
     /// Bytes received since the last progress.
     progress: u64,
     /// Set while the client has not sent the next piece.
@@ -531,8 +531,8 @@ struct Waiting {
 
 impl<'a> BodyChunks<'a> {
     pub(crate) fn new(app: &'a App, body: &'a mut RequestBody, limit: SizeLimit) -> Self {
-        let patience = app.config.body_timeout;
-        Self { app, body, limit, taken: 0, patience, progress: 0, waiting: None }
+        let time_left = app.config.body_timeout;
+        Self { app, body, limit, taken: 0, time_left, progress: 0, waiting: None }
     }
 
     /// The next piece, or `None` at the end.
@@ -553,7 +553,7 @@ impl<'a> BodyChunks<'a> {
         self.progress += data.len() as u64;
         if self.progress >= PROGRESS_BYTES {
             self.progress = 0;
-            self.patience = self.app.config.body_timeout;
+            self.time_left = self.app.config.body_timeout;
         }
         Poll::Ready(Ok(Some(data)))
     }
@@ -567,17 +567,17 @@ impl<'a> BodyChunks<'a> {
         }
         if let Poll::Ready(data) = self.body.poll_next(cx) {
             if let Some(Waiting { began, .. }) = self.waiting.take() {
-                self.patience = self.patience.saturating_sub(began.elapsed());
+                self.time_left = self.time_left.saturating_sub(began.elapsed());
             }
             return Poll::Ready(Ok(data));
         }
-        let (patience, principal) = (self.patience, &self.body.principal);
+        let (time_left, principal) = (self.time_left, &self.body.principal);
         let waiting = self.waiting.get_or_insert_with(|| {
             let credential_watch =
                 principal.as_ref().map(|principal| principal.watch(self.app.engine.now().wall));
             Waiting {
                 began: Instant::now(),
-                late: Box::pin(tokio::time::sleep(patience)),
+                late: Box::pin(tokio::time::sleep(time_left)),
                 over: credential_watch.map(|mut credential_watch| {
                     Box::pin(async move { credential_watch.over().await }) as _
                 }),

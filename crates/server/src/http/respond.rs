@@ -154,7 +154,7 @@ impl Failure {
     }
 
     /// The connection is closing and accepts no more requests.
-    pub(crate) fn leaving() -> Self {
+    pub(crate) fn connection_closing() -> Self {
         let mut problem = Problem::new(
             StatusCode::SERVICE_UNAVAILABLE,
             "UNAVAILABLE",

@@ -25,7 +25,7 @@ pub(super) async fn retain(
     let (target, conditions) = match read(head, at.as_deref(), app.engine.salt()) {
         Err(Failure::Refused(why)) => {
             // Each refusal names the current retention boundary, if there is one.
-            return Err(match app.engine.look(&stream_ref.name).wait().await? {
+            return Err(match app.engine.lookup(&stream_ref.name).wait().await? {
                 Ok(metadata) => metadata.refuse_retention(why).into(),
                 Err(_none) => why.into(),
             });

@@ -40,7 +40,7 @@ impl ConnectionSignals {
     }
 
     /// Resets the state for the next response.
-    pub(crate) fn begin_anew(&self) {
+    pub(crate) fn reset(&self) {
         self.asked.store(false, Ordering::Relaxed);
         self.flushed.store(false, Ordering::Relaxed);
     }

@@ -315,7 +315,7 @@ impl App {
         let opened = blocking(move || engine.store().blobs().open(blob)).await;
         if opened.is_err() {
             // The missing body of a superseded snapshot is no damage.
-            let now = self.engine.look_at(metadata.id).wait().await??;
+            let now = self.engine.lookup_by_id(metadata.id).wait().await??;
             if now.snapshot.is_none_or(|visible| visible.blob != blob) {
                 return Ok(None);
             }

@@ -248,10 +248,10 @@ impl LiveReader {
             let mut changed = pin!(self.watch.changed());
             let publications = Some(self.watch.publications());
             if self.seen != publications {
-                self.metadata = self.app.engine.look_at(self.metadata.id).wait().await??;
-                let news = self.look().await?;
+                self.metadata = self.app.engine.lookup_by_id(self.metadata.id).wait().await??;
+                let events = self.next_events().await?;
                 self.seen = publications.filter(|_| self.at_end() && self.records_left.is_none());
-                if let Some(bytes) = news {
+                if let Some(bytes) = events {
                     return Ok(Step::Send(bytes));
                 }
             }
@@ -284,7 +284,7 @@ impl LiveReader {
 
     /// The next bytes to send: messages with their control event, or a control event alone. `None`
     /// if there is nothing to send.
-    async fn look(&mut self) -> Result<Option<Bytes>, Failure> {
+    async fn next_events(&mut self) -> Result<Option<Bytes>, Failure> {
         if let Position::Beyond(beyond) = &self.position
             && let Some(reached) = App::reached(&self.metadata, beyond)
         {

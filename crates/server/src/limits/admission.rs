@@ -131,10 +131,10 @@ mod tests {
     #[test]
     fn live_readers_leave_a_quarter_of_the_connections_to_others() {
         let gate = Arc::new(AdmissionControl::new(&Limits::default(), 8));
-        let seats: Vec<LiveReaderPermit> =
+        let readers: Vec<LiveReaderPermit> =
             (0..6).map(|_| gate.admit_live_reader(false).unwrap()).collect();
         assert_eq!(gate.admit_live_reader(false).unwrap_err(), 6);
-        drop(seats);
+        drop(readers);
         assert!(gate.admit_live_reader(false).is_ok());
     }
 
@@ -143,12 +143,13 @@ mod tests {
         let gate =
             Arc::new(AdmissionControl::new(&Limits { requests_max: 4, ..Limits::default() }, 8));
         let turns: Vec<RequestPermit<'_>> = (0..4).map(|_| gate.admit(false).unwrap()).collect();
-        let seats: Vec<LiveReaderPermit> =
+        let readers: Vec<LiveReaderPermit> =
             (0..6).map(|_| gate.admit_live_reader(false).unwrap()).collect();
         assert!(gate.admit(false).is_err() && gate.admit_live_reader(false).is_err());
         let own: Vec<_> = std::iter::from_fn(|| gate.admit_operator()).collect();
-        let own_seats: Vec<_> = std::iter::from_fn(|| gate.admit_live_reader(true).ok()).collect();
-        assert_eq!((own.len(), own_seats.len()), (OPERATOR_PLACES, OPERATOR_PLACES));
-        drop((turns, seats));
+        let own_readers: Vec<_> =
+            std::iter::from_fn(|| gate.admit_live_reader(true).ok()).collect();
+        assert_eq!((own.len(), own_readers.len()), (OPERATOR_PLACES, OPERATOR_PLACES));
+        drop((turns, readers));
     }
 }

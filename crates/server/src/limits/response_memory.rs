@@ -20,7 +20,7 @@ const BUFFER_BYTES: u64 = 384 * 1024;
 
 /// While responses wait for memory: how many times sooner slow clients are disconnected, and how
 /// many bytes they must read until then.
-pub(crate) const SOONER: u32 = 8;
+pub(crate) const PACE_DIVISOR: u32 = 8;
 pub(crate) const PACE_BYTES: usize = 64 * 1024;
 
 /// The memory budget of all responses.

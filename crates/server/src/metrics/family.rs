@@ -195,8 +195,8 @@ fn older(text: &str) -> String {
     let mut older = String::with_capacity(text.len());
     let mut help = None;
     for line in text.lines().filter(|line| !line.starts_with("# UNIT ") && *line != "# EOF") {
-        if let Some(said) = line.strip_prefix("# HELP ") {
-            help = said.split_once(' ');
+        if let Some(rest) = line.strip_prefix("# HELP ") {
+            help = rest.split_once(' ');
             continue;
         }
         let counter = line.strip_prefix("# TYPE ").and_then(|typed| typed.strip_suffix(" counter"));

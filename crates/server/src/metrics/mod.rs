@@ -115,9 +115,9 @@ impl Metrics {
         self.began.elapsed()
     }
 
-    /// Calls `look` with the metrics of each worker.
-    pub(crate) fn each_worker(&self, look: impl FnMut(&Arc<WorkerMetrics>)) {
-        self.workers.lock().iter().for_each(look);
+    /// Calls `visit` with the metrics of each worker.
+    pub(crate) fn each_worker(&self, visit: impl FnMut(&Arc<WorkerMetrics>)) {
+        self.workers.lock().iter().for_each(visit);
     }
 
     /// Creates the metrics of another worker.

@@ -227,14 +227,14 @@ mod tests {
     async fn a_partial_request_head_has_its_own_timeout() {
         let table = ConnectionTable::default();
         let state = table.register().await;
-        let impatient = ConnectionTimeouts { idle: LONG, head: SHORT, sending: LONG };
-        table.check_timeouts(impatient);
-        table.check_timeouts(impatient);
+        let short_head = ConnectionTimeouts { idle: LONG, head: SHORT, sending: LONG };
+        table.check_timeouts(short_head);
+        table.check_timeouts(short_head);
         assert!(!state.is_overdue(), "nothing was asked yet");
         state.head_begun();
-        table.check_timeouts(impatient);
+        table.check_timeouts(short_head);
         state.head_begun();
-        table.check_timeouts(impatient);
+        table.check_timeouts(short_head);
         assert!(state.is_overdue() && state.is_idle(), "more of the head is no step");
     }
 
@@ -244,7 +244,7 @@ mod tests {
         let state = table.register().await;
         state.step(Stage::Idle);
         table.check_timeouts(timeouts(SHORT, SHORT));
-        assert!(!state.is_overdue(), "it came here since the last look");
+        assert!(!state.is_overdue(), "the stage is newer than the last check");
         table.check_timeouts(timeouts(LONG, SHORT));
         assert!(!state.is_overdue(), "it may be idle for longer");
         state.step(Stage::Answering);

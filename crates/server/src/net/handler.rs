@@ -93,7 +93,7 @@ impl<P: OnPanic> Drop for Handler<P> {
             // When the process ends, the runtime accepts no tasks. Recovery cleans up then.
             drop(runtime.spawn(async move {
                 if AssertUnwindSafe(answer).catch_unwind().await.is_err() {
-                    let _nobody_waits = on_panic();
+                    let _unsent = on_panic();
                 }
             }));
         }
@@ -129,7 +129,7 @@ mod tests {
     }
 
     /// glibc caches freed blocks of up to this many bytes for each thread.
-    const NEAR_BYTES_MAX: usize = 1032;
+    const TCACHE_BYTES_MAX: usize = 1032;
 
     fn future_size<F>(_: fn(Arc<App>, Parts, RequestBody, Option<Peer>) -> F) -> usize {
         size_of::<F>()
@@ -138,7 +138,7 @@ mod tests {
     #[test]
     fn the_response_future_fits_a_small_allocation() {
         let size = future_size(App::answer);
-        assert!(size <= NEAR_BYTES_MAX, "{size}");
+        assert!(size <= TCACHE_BYTES_MAX, "{size}");
     }
 
     #[tokio::test]

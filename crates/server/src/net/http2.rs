@@ -32,7 +32,7 @@ use self::streams::{ResponseChunk, StreamStatus, Streams};
 use super::accept::ConnectionPermit;
 use super::io::Io;
 use crate::http::{App, ConnectionSignals, Peer, UnreadBodies};
-use crate::limits::SOONER;
+use crate::limits::PACE_DIVISOR;
 
 /// The largest frame that a client may send, in bytes. It is the minimum of the protocol.
 const FRAME_BYTES_MAX: u32 = 16 * 1024;
@@ -54,10 +54,10 @@ const PING_INTERVAL_MIN: Duration = Duration::from_secs(1);
 const PING_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// The longest interval between checks of a connection's streams.
-const LOOK_EVERY_MAX: Duration = Duration::from_secs(5);
+const CHECK_INTERVAL_MAX: Duration = Duration::from_secs(5);
 
 /// The interval of these checks while the connection waits for its last streams to end.
-const LOOK_EVERY_IN_DRAIN: Duration = Duration::from_millis(10);
+const DRAIN_CHECK_INTERVAL: Duration = Duration::from_millis(10);
 
 /// How long a connection must be without streams before GOAWAY is sent. The client has read its
 /// responses by then.
@@ -94,8 +94,8 @@ pub(super) async fn serve(
     let Ok(Ok(mut connection)) = opened else { return Ended::Done };
     let mut streams = Streams::new(config.slow_reader_timeout, app.response_memory.clone());
     let mut lost = pin!(lost(connection.ping_pong(), config.http2_ping_interval, signals));
-    let mut look = tokio::time::interval(look_every(app));
-    look.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut checks = tokio::time::interval(check_interval(app));
+    checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut drain = pin!(draining.wait_for(|draining| *draining).map(drop).fuse());
     let mut idle = Idle::new(app);
     // Many clients treat unanswered requests as failed after GOAWAY. So it is sent when no request
@@ -138,8 +138,8 @@ pub(super) async fn serve(
                 is_closing = true;
                 connection.graceful_shutdown();
             }
-            now = look.tick() => {
-                match streams.look(now) {
+            now = checks.tick() => {
+                match streams.check_timeouts(now) {
                     StreamStatus::Stuck => break Ended::Cut,
                     status => match idle.after(status, now) {
                         Next::Wait => {}
@@ -224,23 +224,23 @@ async fn quiet(streams: &Streams, until: Option<Instant>) {
     let Some(until) = until else { return std::future::pending().await };
     let mut since = Instant::now();
     while since.elapsed() < QUIET && Instant::now() < until {
-        tokio::time::sleep(LOOK_EVERY_IN_DRAIN).await;
+        tokio::time::sleep(DRAIN_CHECK_INTERVAL).await;
         if !streams.are_over() {
             since = Instant::now();
         }
     }
 }
 
-fn look_every(app: &App) -> Duration {
+fn check_interval(app: &App) -> Duration {
     let shortest = app.config.slow_reader_timeout.min(app.config.idle_timeout);
-    (shortest / SOONER).clamp(Duration::from_millis(1), LOOK_EVERY_MAX)
+    (shortest / PACE_DIVISOR).clamp(Duration::from_millis(1), CHECK_INTERVAL_MAX)
 }
 
 /// How long a connection has had no streams.
 struct Idle {
     since: Option<Instant>,
     /// How long it may be idle.
-    patience: Duration,
+    idle_timeout: Duration,
     /// How long the client may take to close the connection after GOAWAY.
     grace: Duration,
 }
@@ -256,8 +256,8 @@ enum Next {
 
 impl Idle {
     fn new(app: &App) -> Self {
-        let (patience, grace) = (app.config.idle_timeout, app.config.slow_reader_timeout);
-        Self { since: None, patience, grace }
+        let (idle_timeout, grace) = (app.config.idle_timeout, app.config.slow_reader_timeout);
+        Self { since: None, idle_timeout, grace }
     }
 
     fn after(&mut self, status: StreamStatus, now: Instant) -> Next {
@@ -267,8 +267,8 @@ impl Idle {
         }
         let age = now.saturating_duration_since(*self.since.get_or_insert(now));
         match () {
-            () if age < self.patience => Next::Wait,
-            () if age < self.patience + self.grace => Next::Leave,
+            () if age < self.idle_timeout => Next::Wait,
+            () if age < self.idle_timeout + self.grace => Next::Leave,
             () => Next::Cut,
         }
     }

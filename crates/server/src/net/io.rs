@@ -20,10 +20,10 @@ pub(super) enum Io {
 
 impl Io {
     /// Whether the client was disconnected because it was too slow.
-    pub(super) fn gave_up(&self) -> bool {
+    pub(super) fn has_timed_out(&self) -> bool {
         match self {
-            Self::Plain(socket) => socket.gave_up(),
-            Self::Secure(tls) => tls.get_ref().0.gave_up(),
+            Self::Plain(socket) => socket.has_timed_out(),
+            Self::Secure(tls) => tls.get_ref().0.has_timed_out(),
         }
     }
 

@@ -130,17 +130,17 @@ async fn secure(mut socket: TimeoutSocket, current: &Current) -> Opened {
         Ok(1..) => {}
         Ok(0) | Err(_) => return Opened::Gone,
     }
-    let mut greeting = LazyConfigAcceptor::new(Acceptor::default(), socket);
-    let greeting = match (&mut greeting).await {
-        Ok(greeting) => greeting,
+    let mut handshake = LazyConfigAcceptor::new(Acceptor::default(), socket);
+    let handshake = match (&mut handshake).await {
+        Ok(handshake) => handshake,
         Err(error) => {
             tracing::debug!(%error, "a TLS handshake failed");
-            return greeting.take_io().map_or(Opened::Gone, |io| Opened::Refused(Io::Plain(io)));
+            return handshake.take_io().map_or(Opened::Gone, |io| Opened::Refused(Io::Plain(io)));
         }
     };
-    let config = current.borrow().to(&greeting.client_hello());
-    let Some(config) = config else { return Opened::Refused(Io::Plain(greeting.io)) };
-    match greeting.into_stream(config).into_fallible().await {
+    let config = current.borrow().to(&handshake.client_hello());
+    let Some(config) = config else { return Opened::Refused(Io::Plain(handshake.io)) };
+    match handshake.into_stream(config).into_fallible().await {
         Ok(tls) => {
             let tls = Box::new(tls);
             match tls.get_ref().1.alpn_protocol() {

@@ -16,7 +16,7 @@ use tokio::net::TcpStream;
 use tokio::time::{Instant, Sleep};
 
 use crate::http::ConnectionSignals;
-use crate::limits::{PACE_BYTES, ResponseMemory, SOONER};
+use crate::limits::{PACE_BYTES, PACE_DIVISOR, ResponseMemory};
 
 /// How much input is read ahead during a live read, to detect when the client closes. With more
 /// input than this, a close is detected only after the response.
@@ -29,7 +29,7 @@ pub(super) struct TimeoutSocket {
     response_memory: ResponseMemory,
     /// Set from the first write that had to wait until everything has reached the socket.
     stalled: Option<Box<StalledWrite>>,
-    gave_up: bool,
+    has_timed_out: bool,
     /// Input that was read ahead, and must be read first.
     early: Bytes,
     /// Signalled when everything written has reached the socket.
@@ -43,23 +43,23 @@ struct StalledWrite {
     /// How much it has read since the last check.
     taken: usize,
     /// The next check.
-    look: Pin<Box<Sleep>>,
+    next_check: Pin<Box<Sleep>>,
 }
 
 impl TimeoutSocket {
     pub(super) fn new(
         socket: TcpStream,
-        patience: Duration,
+        write_timeout: Duration,
         response_memory: ResponseMemory,
         signals: Arc<ConnectionSignals>,
     ) -> Self {
         let early = Bytes::new();
         Self {
             socket,
-            write_timeout: patience,
+            write_timeout,
             response_memory,
             stalled: None,
-            gave_up: false,
+            has_timed_out: false,
             early,
             signals,
         }
@@ -70,8 +70,8 @@ impl TimeoutSocket {
     }
 
     /// Whether the write timeout has expired.
-    pub(super) fn gave_up(&self) -> bool {
-        self.gave_up
+    pub(super) fn has_timed_out(&self) -> bool {
+        self.has_timed_out
     }
 
     pub(super) fn into_socket(self) -> TcpStream {
@@ -146,22 +146,22 @@ impl TimeoutSocket {
             }
             return Poll::Ready(written);
         }
-        let every = self.write_timeout / SOONER;
+        let every = self.write_timeout / PACE_DIVISOR;
         let stuck = self.stalled.get_or_insert_with(|| {
             let moved = Instant::now();
-            let look = Box::pin(tokio::time::sleep_until(moved + every));
+            let next_check = Box::pin(tokio::time::sleep_until(moved + every));
             self.signals.set_behind(true);
-            Box::new(StalledWrite { moved, taken: 0, look })
+            Box::new(StalledWrite { moved, taken: 0, next_check })
         });
-        while stuck.look.as_mut().poll(cx).is_ready() {
+        while stuck.next_check.as_mut().poll(cx).is_ready() {
             let now = Instant::now();
             let is_slow = self.response_memory.is_short() && stuck.taken < PACE_BYTES;
             if is_slow || now.saturating_duration_since(stuck.moved) >= self.write_timeout {
-                self.gave_up = true;
+                self.has_timed_out = true;
                 return Poll::Ready(Err(io::ErrorKind::TimedOut.into()));
             }
             stuck.taken = 0;
-            stuck.look.as_mut().reset((now + every).min(stuck.moved + self.write_timeout));
+            stuck.next_check.as_mut().reset((now + every).min(stuck.moved + self.write_timeout));
         }
         Poll::Pending
     }
@@ -256,9 +256,9 @@ mod tests {
         let (socket, _) = listener.accept().await.unwrap();
         let (signals, response_memory) =
             (Arc::<ConnectionSignals>::default(), ResponseMemory::new(0));
-        let patience = Duration::from_mins(1);
+        let write_timeout = Duration::from_mins(1);
         let mut socket =
-            TimeoutSocket::new(socket, patience, response_memory, Arc::clone(&signals));
+            TimeoutSocket::new(socket, write_timeout, response_memory, Arc::clone(&signals));
         // Far more than the buffers of two sockets.
         let bytes = vec![7; 30_000_000];
         let mut taken = vec![0; bytes.len()];

@@ -25,13 +25,13 @@ use crate::http::App;
 /// The longest interval between checks of a worker's connections. The runtime uses a system call to
 /// wake the thread when a new timer is earlier than all others, even on the same thread. This
 /// periodic timer is always early, so timers of requests avoid that call.
-const LOOK_EVERY_MAX: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL_MAX: Duration = Duration::from_secs(1);
 
 /// How long idle connections still accept a request after the drain has begun.
 const LAST_REQUESTS: Duration = Duration::from_millis(20);
 
 /// The shortest timeout of a connection spans at least this many checks.
-const LOOKS: u32 = 8;
+const CHECKS_PER_TIMEOUT: u32 = 8;
 
 /// All workers.
 pub(crate) struct Workers {
@@ -79,7 +79,7 @@ impl Workers {
         let mut workers = Vec::with_capacity(count);
         for no in 0..count {
             let (sockets, receiver) = mpsc::unbounded_channel();
-            let (tell_drained, drained) = oneshot::channel();
+            let (drained_sender, drained) = oneshot::channel();
             let mut runtime = tokio::runtime::Builder::new_current_thread();
             // Blocking disk work runs on a pool that all workers share.
             let runtime = runtime.enable_all().max_blocking_threads(1).build()?;
@@ -90,7 +90,7 @@ impl Workers {
                 tls: tls.cloned(),
                 draining: draining.clone(),
                 cut: is_cut.clone(),
-                drained: tell_drained,
+                drained: drained_sender,
             };
             let thread = thread::Builder::new().name(format!("worker-{no}")).spawn(move || {
                 // If a worker ended, it would have the fewest connections and get every new one.
@@ -139,7 +139,7 @@ async fn work(context: WorkerContext) {
     let _pump = tokio::spawn(wake(Arc::clone(&app)));
     tokio::select! {
         () = serve(&app, &table, sockets, tls, draining) => {}
-        () = look_around(&app, &table) => {}
+        () = check_timeouts(&app, &table) => {}
         _ = cut.wait_for(|cut| *cut) => {}
     }
     drop(drained);
@@ -159,11 +159,11 @@ async fn wake(app: Arc<App>) {
 }
 
 /// Ends connections that have timed out, and clears the cache of SSE events.
-async fn look_around(app: &Arc<App>, table: &ConnectionTable) {
+async fn check_timeouts(app: &Arc<App>, table: &ConnectionTable) {
     let (idle, head) = (app.config.idle_timeout, app.config.header_timeout);
     let sending = app.config.response_max_duration.max(app.config.sse_max_duration);
     let shortest = idle.min(head).min(sending);
-    let every = (shortest / LOOKS).clamp(Duration::from_millis(1), LOOK_EVERY_MAX);
+    let every = (shortest / CHECKS_PER_TIMEOUT).clamp(Duration::from_millis(1), CHECK_INTERVAL_MAX);
     loop {
         tokio::time::sleep(every).await;
         #[cfg(test)]
@@ -207,9 +207,10 @@ async fn serve(
     // Requests that are on their way to idle connections are still answered.
     tokio::time::sleep(LAST_REQUESTS).await;
     table.shut_down();
-    let patience = app.config.drain_timeout;
-    let ended =
-        tokio::time::timeout(patience, async { while connections.join_next().await.is_some() {} });
+    let drain_timeout = app.config.drain_timeout;
+    let ended = tokio::time::timeout(drain_timeout, async {
+        while connections.join_next().await.is_some() {}
+    });
     if ended.await.is_err() {
         tracing::warn!(
             open = connections.len(),

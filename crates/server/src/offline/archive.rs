@@ -47,9 +47,9 @@ pub struct Messages<'a> {
 }
 
 /// A clock that stands still, so that streams do not expire after the backup was made.
-struct Still;
+struct FrozenClock;
 
-impl Clock for Still {
+impl Clock for FrozenClock {
     fn wall(&self) -> WallTime {
         WallTime(0)
     }
@@ -91,7 +91,7 @@ impl Archive {
 
     /// Opens the data directory on a read-only disk.
     pub(super) fn on(disk: Arc<dyn Disk>, held: Option<OsDisk>) -> Result<Self, Error> {
-        let clock = Box::new(Still);
+        let clock = Box::new(FrozenClock);
         let dependencies =
             Dependencies { disk, clock, log_id: random::id(), directory_id: random::id() };
         let opened = Engine::open(dependencies, Options::default());
@@ -134,9 +134,9 @@ impl Archive {
         })
     }
 
-    fn with_bucket<T: Default>(&self, stream: &ArchivedStream, look: impl Fn(&Bucket) -> T) -> T {
+    fn with_bucket<T: Default>(&self, stream: &ArchivedStream, read: impl Fn(&Bucket) -> T) -> T {
         let id = stream.metadata.name.bucket();
-        self.engine.with_state(id.shard(), |state| state.bucket(&id).map(look).unwrap_or_default())
+        self.engine.with_state(id.shard(), |state| state.bucket(&id).map(read).unwrap_or_default())
     }
 
     /// All retained messages of a stream.

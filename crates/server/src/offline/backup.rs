@@ -7,7 +7,7 @@ use std::sync::Arc;
 use headwater_storage::{Disk, Error, OsDisk};
 use headwater_tools::{Backup, BackupWriter, Capture, Copied, Verdict};
 
-use super::{Archive, OpenStore, Report, Source, judge, snapshots};
+use super::{Archive, OpenStore, Report, Source, snapshots, verify_disk};
 use crate::descriptors;
 
 /// How often the backup may advance to a newer state. Each time, a snapshot was replaced between
@@ -76,7 +76,7 @@ fn copy_directory(from: &Path, to: &Path) -> Result<Unpublished, Error> {
         named = snapshots(&capture.view())?;
     }
     let (backup, copied) = capture.copy_to(&out, &named.into_keys().collect())?;
-    let report = judge(&backup.view(&out))?;
+    let report = verify_disk(&backup.view(&out))?;
     Ok(Unpublished { out, backup, copied, report })
 }
 
@@ -89,6 +89,6 @@ fn copy_store(store: &OpenStore, to: &Path) -> Result<Unpublished, Error> {
     let copy = |path: &String| writer.copy(&*view.disk(), path, view.unique_path(path));
     store.checked(paths.iter().try_for_each(copy))?;
     let (backup, copied) = writer.finish()?;
-    let report = store.report(|_| judge(&backup.view(&out)))?;
+    let report = store.report(|_| verify_disk(&backup.view(&out)))?;
     Ok(Unpublished { out, backup, copied, report })
 }

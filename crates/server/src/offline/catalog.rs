@@ -30,7 +30,7 @@ pub(super) enum Intact {
 type Sink<'a> = &'a mut dyn FnMut(Intact, &[u8]);
 
 /// Receives metadata.
-type Tell<'a> = &'a mut dyn FnMut(Fact);
+type FactSink<'a> = &'a mut dyn FnMut(Fact);
 
 /// The streams of a data directory, as far as they can be reconstructed.
 #[derive(Default)]
@@ -53,7 +53,7 @@ pub(super) struct Catalog<'a> {
     findings: Vec<Finding>,
     more_findings: u64,
     blobs: Blobs,
-    tell: Option<Tell<'a>>,
+    on_fact: Option<FactSink<'a>>,
     sink: Option<Sink<'a>>,
 }
 
@@ -105,9 +105,9 @@ impl Streams {
 }
 
 impl<'a> Catalog<'a> {
-    /// A catalog that reports metadata to `tell`.
-    pub(super) fn telling(tell: Tell<'a>) -> Self {
-        Self { tell: Some(tell), ..Self::default() }
+    /// A catalog that reports metadata to `on_fact`.
+    pub(super) fn with_sink(on_fact: FactSink<'a>) -> Self {
+        Self { on_fact: Some(on_fact), ..Self::default() }
     }
 
     /// A catalog that passes intact data to `sink`.
@@ -118,7 +118,7 @@ impl<'a> Catalog<'a> {
     /// Completes the report. `whole` says whether a whole directory was scanned.
     pub(super) fn finish(mut self, scanned: Scanned, whole: bool) -> Report {
         if whole {
-            self.judge_blobs();
+            self.verify_blobs();
         }
         let Self { streams, findings, more_findings, .. } = self;
         Report { findings, more_findings, scanned, streams }
@@ -134,7 +134,7 @@ impl<'a> Catalog<'a> {
 
     /// Checks the snapshot bodies. Each body that a stream refers to must exist; others may be
     /// unfinished uploads.
-    fn judge_blobs(&mut self) {
+    fn verify_blobs(&mut self) {
         let named = self.named().clone();
         let owner = |path: &str| named.iter().find(|(id, _)| blob_path(**id) == path);
         for finding in self.findings.iter_mut().filter(|finding| finding.part == Part::Blob) {
@@ -199,8 +199,8 @@ impl Watcher for Catalog<'_> {
         if entry.shard() != seen.shard {
             return Err("an entry of another shard".to_owned());
         }
-        if let Some(tell) = &mut self.tell {
-            tell(entry_fact(&entry, &seen));
+        if let Some(on_fact) = &mut self.on_fact {
+            on_fact(entry_fact(&entry, &seen));
         }
         self.learn(&entry);
         if !seen.is_saved {
@@ -246,8 +246,8 @@ impl Watcher for Catalog<'_> {
     }
 
     fn fact(&mut self, fact: &dyn Fn() -> Fact) {
-        if let Some(tell) = &mut self.tell {
-            tell(fact());
+        if let Some(on_fact) = &mut self.on_fact {
+            on_fact(fact());
         }
     }
 }

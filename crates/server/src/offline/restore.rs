@@ -6,7 +6,7 @@ use headwater_core::access::Key;
 use headwater_storage::{Disk, Error, OsDisk};
 use headwater_tools::{Backup, Copied, Finding, Restore, Verdict};
 
-use super::{Activity, OpenStore, Source, judge, keys, refused};
+use super::{Activity, OpenStore, Source, keys, refused, verify_disk};
 use crate::random;
 
 /// The result of a restore.
@@ -64,11 +64,11 @@ fn from_store(store: &OpenStore, to: &Path) -> Result<Copied, Error> {
 
 /// Reads the copy back. This also finds files that were damaged before their upload.
 fn verify(disk: &dyn Disk) -> Result<(), Error> {
-    judge(disk)?.findings.into_iter().try_for_each(|Finding { verdict, at, detail, .. }| {
-        match verdict {
+    verify_disk(disk)?.findings.into_iter().try_for_each(
+        |Finding { verdict, at, detail, .. }| match verdict {
             Verdict::Damage => Err(Error::corrupt(&at.path, at.offset.unwrap_or(0), detail)),
             Verdict::Version => Err(Error::format(&at.path, detail)),
             Verdict::Leftover | Verdict::Torn => Ok(()),
-        }
-    })
+        },
+    )
 }

@@ -112,8 +112,8 @@ fn head_has_the_same_headers() {
         headers
     };
     let read = server.send(get("/demo/s/bootstrap")).expect(200);
-    let told = server.send(head("/demo/s/bootstrap")).expect(200);
-    assert_eq!(named(&read), named(&told));
+    let reply = server.send(head("/demo/s/bootstrap")).expect(200);
+    assert_eq!(named(&read), named(&reply));
     assert_eq!(server.send(head("/demo/s/bootstrap?live=sse")).status, 400);
     assert_eq!(server.send(head("/demo/none/bootstrap")).status, 404);
 }

@@ -30,8 +30,8 @@ fn a_mismatch_with_a_form_content_type_is_409_and_explains_creation() {
     let form = "application/x-www-form-urlencoded";
     server.send(put("/demo/s").typed(form, "")).expect(201);
     let refused = server.send(post("/demo/s").text("x")).problem(409, "CONTENT_TYPE_MISMATCH");
-    for told in [form, "text/plain", "fixed when it is created"] {
-        assert!(refused.text().contains(told), "{}", refused.shown());
+    for part in [form, "text/plain", "fixed when it is created"] {
+        assert!(refused.text().contains(part), "{}", refused.shown());
     }
 }
 

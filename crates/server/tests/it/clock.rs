@@ -38,7 +38,7 @@ const JUMPS: [u64; 11] = [
 
 /// A wall clock that goes anywhere and a monotonic one that goes on, both only when told to.
 #[derive(Clone)]
-pub(crate) struct Jumping {
+pub(crate) struct ManualClock {
     wall: Arc<AtomicU64>,
     monotonic: Arc<AtomicU64>,
     /// How long the machine slept.
@@ -46,7 +46,7 @@ pub(crate) struct Jumping {
     boot: Arc<AtomicU64>,
 }
 
-impl Jumping {
+impl ManualClock {
     pub(crate) fn new() -> Self {
         let wall = Arc::new(AtomicU64::new(START));
         let (monotonic, asleep, boot) = Default::default();
@@ -75,7 +75,7 @@ impl Jumping {
     }
 }
 
-impl Clock for Jumping {
+impl Clock for ManualClock {
     fn wall(&self) -> WallTime {
         WallTime(self.wall.load(Ordering::Relaxed))
     }
@@ -96,7 +96,7 @@ fn status(server: &Headwater, path: &str) -> u16 {
 
 #[test]
 fn a_ttl_is_unaffected_by_wall_clock_jumps() {
-    let clock = Jumping::new();
+    let clock = ManualClock::new();
     let server = Headwater::at(clock.clone());
     for (number, to) in JUMPS.into_iter().enumerate() {
         let path = format!("/demo/s{number}");
@@ -111,7 +111,7 @@ fn a_ttl_is_unaffected_by_wall_clock_jumps() {
 
 #[test]
 fn expires_at_follows_the_wall_clock_and_expiry_is_final() {
-    let clock = Jumping::new();
+    let clock = ManualClock::new();
     let server = Headwater::at(clock.clone());
     for (name, instant, at) in [
         ("near", "2026-12-01T01:00:00Z", START + HOUR),
@@ -128,7 +128,7 @@ fn expires_at_follows_the_wall_clock_and_expiry_is_final() {
         clock.jump(at);
         assert_eq!(status(&server, &path), 404, "at {instant}");
         clock.jump(START);
-        assert_eq!(status(&server, &path), 404, "what has been told to be gone is gone");
+        assert_eq!(status(&server, &path), 404, "expiry is final");
     }
 }
 
@@ -141,7 +141,7 @@ fn times(server: &Headwater) -> (u64, u64) {
 
 #[test]
 fn timestamps_follow_the_wall_clock_across_jumps_and_restarts() {
-    let clock = Jumping::new();
+    let clock = ManualClock::new();
     let mut server = Headwater::at(clock.clone());
     server.create("/demo/s", "text/plain", "");
     assert_eq!(times(&server), (START, START));
@@ -174,9 +174,9 @@ fn timestamps_follow_the_wall_clock_across_jumps_and_restarts() {
 }
 
 /// What happens to a machine, and whether a window of an hour that began before survives it.
-type Story = (&'static str, fn(&Jumping, &mut Headwater), bool);
+type Scenario = (&'static str, fn(&ManualClock, &mut Headwater), bool);
 
-const STORIES: [Story; 9] = [
+const SCENARIOS: [Scenario; 9] = [
     ("set while it ran", |clock, _| clock.jump(START + 3 * HOUR), true),
     ("suspended while it ran", |clock, _| clock.sleep(8 * HOUR), true),
     (
@@ -224,8 +224,8 @@ const STORIES: [Story; 9] = [
 
 #[test]
 fn neither_suspend_nor_a_clock_change_shortens_a_ttl() {
-    for (story, happens, survives) in STORIES {
-        let clock = Jumping::new();
+    for (scenario, happens, survives) in SCENARIOS {
+        let clock = ManualClock::new();
         let mut server = Headwater::at(clock.clone());
         server.send(put("/demo/s").header("Stream-TTL", 3600).text("x")).expect(201);
         clock.pass(2 * SECOND);
@@ -233,7 +233,7 @@ fn neither_suspend_nor_a_clock_change_shortens_a_ttl() {
         // Once more, since a step may only show at the next start.
         for _ in 0..2 {
             clock.pass(SECOND);
-            assert_eq!(status(&server, "/demo/s") == 200, survives, "{story}");
+            assert_eq!(status(&server, "/demo/s") == 200, survives, "{scenario}");
             server.restart();
         }
     }
@@ -241,7 +241,7 @@ fn neither_suspend_nor_a_clock_change_shortens_a_ttl() {
 
 #[test]
 fn timestamps_recover_after_a_start_with_a_clock_years_ahead() {
-    let clock = Jumping::new();
+    let clock = ManualClock::new();
     let mut server = Headwater::at(clock.clone());
     server.restart_after(|| {
         clock.reboot();
@@ -261,7 +261,7 @@ fn timestamps_recover_after_a_start_with_a_clock_years_ahead() {
 
 #[test]
 fn an_echoed_stream_cursor_always_increases() {
-    let clock = Jumping::new();
+    let clock = ManualClock::new();
     let server = Headwater::at(clock.clone());
     server.send(put("/demo/s").text("x")).expect(201);
     let mut cursor = String::from("0");

@@ -189,7 +189,7 @@ fn cors_headers_do_not_reveal_buckets_to_unauthenticated_clients() {
         let asks: [fn(&str) -> Request; 3] =
             [preflight, |path| get(path), |path| post(path).text("x")];
         for ask in asks {
-            let told = |path: &str| {
+            let seen = |path: &str| {
                 let mut answer = from(&server, origin, ask(path));
                 let is_named = [APP, OTHER].contains(&origin);
                 let credentials = answer.header("access-control-allow-credentials");
@@ -197,9 +197,9 @@ fn cors_headers_do_not_reveal_buckets_to_unauthenticated_clients() {
                 answer.headers.retain(|(name, _)| name != "date");
                 (answer.status, answer.headers)
             };
-            let first = told("/demo/s");
+            let first = seen("/demo/s");
             for path in ["/second/s", "/nothing/s"] {
-                assert_eq!(told(path), first, "{origin} {path}");
+                assert_eq!(seen(path), first, "{origin} {path}");
             }
         }
     }
@@ -304,10 +304,10 @@ fn slash_and_star_rules_cover_the_base_surface_and_other_buckets() {
     ] {
         for origin in [APP, OTHER] {
             let answer = from(&server, origin, get(path));
-            let told = answer.header("access-control-allow-origin");
+            let seen = answer.header("access-control-allow-origin");
             match allowed {
-                Some(allowed) => assert_eq!(told, (origin == allowed).then_some(allowed), "{path}"),
-                None => assert_eq!(told, Some("*"), "{path}"),
+                Some(allowed) => assert_eq!(seen, (origin == allowed).then_some(allowed), "{path}"),
+                None => assert_eq!(seen, Some("*"), "{path}"),
             }
         }
     }

@@ -1,7 +1,7 @@
 //! Forks beyond what the public suite asks: surfaces, sub-offsets, snapshots, retention, purges
 //! (`protocol.md` §13).
 
-use crate::clock::Jumping;
+use crate::clock::ManualClock;
 use crate::support::{
     Answer, Headwater, Part, Request, delete, get, head, offset, parts, post, put,
 };
@@ -133,8 +133,8 @@ fn a_fork_inherits_the_snapshot_at_or_below_its_offset() {
     for fork_at in [4, 6] {
         let target = format!("/demo/f{fork_at}");
         fork(&server, &target, "/demo/s", &[("Stream-Fork-Offset", &at(fork_at))]).expect(201);
-        let told = server.send(head(&target)).expect(200);
-        told.has(&[("stream-snapshot-offset", &at(4)), ("stream-snapshot-digest", &digest)]);
+        let reply = server.send(head(&target)).expect(200);
+        reply.has(&[("stream-snapshot-offset", &at(4)), ("stream-snapshot-digest", &digest)]);
         assert_eq!(server.send(get(format!("{target}/snapshot/4"))).expect(200).text(), "abcd");
     }
     // Beyond the offset of a fork of an untrimmed source: none.
@@ -257,7 +257,7 @@ fn deleting_the_last_fork_purges_a_chain_of_300_sources() {
 
 #[test]
 fn a_source_held_by_forks_is_404_if_expired_and_410_if_deleted() {
-    let clock = Jumping::new();
+    let clock = ManualClock::new();
     let mut server = Headwater::at(clock.clone());
     for name in ["expired", "deleted"] {
         let source = format!("/demo/{name}");
@@ -295,7 +295,7 @@ fn a_source_held_by_forks_is_404_if_expired_and_410_if_deleted() {
 
 #[test]
 fn an_expired_fork_does_not_hold_its_source() {
-    let clock = Jumping::new();
+    let clock = ManualClock::new();
     let server = Headwater::at(clock.clone());
     server.send(put("/othr")).expect(201);
     server.text_stream("/demo/s", &["ab"]);

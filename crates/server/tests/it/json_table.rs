@@ -132,8 +132,8 @@ fn invalid_json_is_400_with_its_error_code_and_stores_nothing() {
     server.create("/demo/s", "application/json", "");
     for (body, code) in REFUSED {
         let answer = append(&server, body);
-        let told = (answer.status, answer.value()["code"].clone());
-        assert_eq!(told, (400, code.into()), "{}", String::from_utf8_lossy(body));
+        let reply = (answer.status, answer.value()["code"].clone());
+        assert_eq!(reply, (400, code.into()), "{}", String::from_utf8_lossy(body));
     }
     assert_eq!(server.send(head("/demo/s")).next_offset(), offset(0));
 }

@@ -173,8 +173,8 @@ fn reads_and_writes_do_not_extend_expires_at() {
     let server = Headwater::start();
     let at = rfc3339(Duration::from_millis(1500));
     server.send(put("/demo/s").header("Stream-Expires-At", &at).text("a")).expect(201);
-    let told = server.send(head("/demo/s")).expect(200);
-    told.has(&[("stream-expires-at", &at)]);
+    let reply = server.send(head("/demo/s")).expect(200);
+    reply.has(&[("stream-expires-at", &at)]);
     let begun = Instant::now();
     eventually("it expires", || {
         server.send(post("/demo/s").text("b"));

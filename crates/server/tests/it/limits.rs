@@ -13,9 +13,9 @@ fn a_body_over_the_append_limit_is_413_declared_or_not() {
     for request in [post("/demo/s").text(&over), put("/demo/new").text(&over)] {
         for request in [request.clone(), request.chunked()] {
             let refused = server.send(request).problem(413, "BODY_TOO_LARGE");
-            let told = refused.value();
+            let reply = refused.value();
             assert_eq!(
-                (&told["limit"], &told["limit_name"]),
+                (&reply["limit"], &reply["limit_name"]),
                 (&1000.into(), &"max-append-size".into())
             );
         }

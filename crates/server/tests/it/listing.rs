@@ -3,7 +3,7 @@
 use headwater_server::auth::{RootKey, Rules, hash};
 use serde_json::{Value, json};
 
-use crate::clock::Jumping;
+use crate::clock::ManualClock;
 use crate::support::{
     BOTH, Headwater, Request, delete, eventually, get, head, offset, percent_encode, post, put,
 };
@@ -26,8 +26,8 @@ fn a_bucket_is_created_read_and_deleted_on_both_surfaces() {
         assert_eq!(created.need("location"), format!("http://{}{bucket}", server.host()));
         let body = created.value();
         assert_eq!((&body["bucket_id"], &body["streams"]), (&"made".into(), &0.into()));
-        let told = server.send(get(&bucket)).expect(200).value();
-        assert_eq!(told["created_at_ms"], body["created_at_ms"]);
+        let reply = server.send(get(&bucket)).expect(200).value();
+        assert_eq!(reply["created_at_ms"], body["created_at_ms"]);
         assert_eq!(server.send(head(&bucket)).expect(200).body, b"");
         server.send(put(&bucket)).problem(409, "BUCKET_EXISTS");
         server.send(delete(&bucket)).expect(204);
@@ -169,24 +169,24 @@ fn deleting_a_nonempty_bucket_is_409_and_names_the_blocking_streams() {
         server.send(delete(gone)).expect(204);
     }
     let refused = || server.send(delete("/demo")).problem(409, "BUCKET_NOT_EMPTY").value();
-    let told = refused();
-    assert_eq!(told["listed_streams"], json!([]));
+    let reply = refused();
+    assert_eq!(reply["listed_streams"], json!([]));
     let both = json!(["/othr/a%20b", "/v1/stream/x/y"]);
-    let held = told["held_streams"].as_array().unwrap();
+    let held = reply["held_streams"].as_array().unwrap();
     assert_eq!(held[0], json!({ "stream": "/demo/mid", "forks": ["/othr/a%20b"] }));
     assert_eq!(held[1]["stream"], "/demo/s");
     let mut forks = held[1]["forks"].as_array().unwrap().clone();
     forks.sort_by_key(ToString::to_string);
     assert_eq!(Value::from(forks), both);
-    let detail = told["detail"].as_str().unwrap();
+    let detail = reply["detail"].as_str().unwrap();
     assert!(detail.contains("/othr/a%20b, /v1/stream/x/y."), "{detail}");
     // Never more than a few of them.
     for number in 0..30 {
         server.create(&format!("/demo/{number:02}"), "text/plain", "");
     }
-    let told = refused();
-    assert_eq!(told["listed_streams"].as_array().unwrap().len(), 10);
-    let detail = told["detail"].as_str().unwrap();
+    let reply = refused();
+    assert_eq!(reply["listed_streams"].as_array().unwrap().len(), 10);
+    let detail = reply["detail"].as_str().unwrap();
     assert!(detail.contains("/demo/09.") && !detail.contains("/demo/10"), "{detail}");
 }
 
@@ -206,11 +206,11 @@ fn bucket_not_empty_omits_forks_that_the_credential_may_not_read() {
     let key = as_root(post("/-/keys").json(r#"{"scopes":["demo:admin"]}"#)).expect(201).value();
     let token = key["token"].as_str().unwrap();
     let owner = delete("/demo").header("Authorization", format!("Bearer {token}"));
-    let told = server.send(owner).problem(409, "BUCKET_NOT_EMPTY");
-    assert_eq!(told.value()["held_streams"], json!([{ "stream": "/demo/s", "forks": [] }]));
-    assert!(!told.text().contains("secret"), "{}", told.text());
-    let told = as_root(delete("/demo")).problem(409, "BUCKET_NOT_EMPTY");
-    assert!(told.text().contains("/secret/f"), "{}", told.text());
+    let reply = server.send(owner).problem(409, "BUCKET_NOT_EMPTY");
+    assert_eq!(reply.value()["held_streams"], json!([{ "stream": "/demo/s", "forks": [] }]));
+    assert!(!reply.text().contains("secret"), "{}", reply.text());
+    let reply = as_root(delete("/demo")).problem(409, "BUCKET_NOT_EMPTY");
+    assert!(reply.text().contains("/secret/f"), "{}", reply.text());
 }
 
 #[test]
@@ -228,7 +228,7 @@ fn expired_streams_are_neither_counted_nor_listed() {
 
 #[test]
 fn a_page_is_full_and_a_count_exact_when_most_streams_have_expired() {
-    let clock = Jumping::new();
+    let clock = ManualClock::new();
     let server = Headwater::at(clock.clone());
     let mut connection = server.connect();
     for number in 0..3_000 {

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use crate::support::{Headwater, LONG_POLL, Sse, delete, get, offset, post, put};
 
 /// A server whose live reads end only when a test makes them.
-fn patient() -> Headwater {
+fn with_long_timeouts() -> Headwater {
     Headwater::with(|config| {
         config.long_poll_timeout = Duration::from_secs(30);
         config.sse_max_duration = Duration::from_secs(30);
@@ -45,7 +45,7 @@ fn a_long_poll_answers_204_at_its_deadline_and_not_before() {
 
 #[test]
 fn a_long_poll_wakes_for_data_and_for_a_close() {
-    let server = patient();
+    let server = with_long_timeouts();
     server.text_stream("/demo/s", &["ab"]);
     let mut polling = server.connect();
     polling.send(&get("/demo/s?offset=2&live=long-poll"));
@@ -113,7 +113,7 @@ fn appends_that_race_the_deadline_are_delivered_and_never_skipped() {
 
 #[test]
 fn live_readers_end_when_their_stream_is_deleted() {
-    let server = patient();
+    let server = with_long_timeouts();
     server.text_stream("/demo/s", &["ab"]);
     let mut sse = server.sse("/demo/s?offset=2&live=sse");
     sse.control();
@@ -136,7 +136,7 @@ fn live_readers_end_when_their_stream_is_deleted() {
 
 #[test]
 fn a_live_reader_is_bound_to_its_incarnation() {
-    let server = patient();
+    let server = with_long_timeouts();
     server.text_stream("/demo/s", &["ab"]);
     let mut sse = server.sse("/demo/s?offset=2&live=sse");
     sse.control();
@@ -148,7 +148,7 @@ fn a_live_reader_is_bound_to_its_incarnation() {
 
 #[test]
 fn sse_sends_the_final_append_of_a_close_and_then_ends() {
-    let server = patient();
+    let server = with_long_timeouts();
     server.text_stream("/demo/s", &["ab"]);
     let mut sse = server.sse("/demo/s?offset=-1&live=sse");
     assert_eq!(sse.pair().0, "ab");
@@ -167,7 +167,7 @@ fn sse_sends_the_final_append_of_a_close_and_then_ends() {
 
 #[test]
 fn a_close_without_data_sends_one_control_event() {
-    let server = patient();
+    let server = with_long_timeouts();
     server.text_stream("/demo/s", &["ab"]);
     let mut sse = server.sse("/demo/s?offset=2&live=sse");
     assert!(sse.control()["streamClosed"].is_null());
@@ -292,7 +292,7 @@ fn a_drain_ends_long_polls_with_204_and_sse_cleanly() {
 
 #[test]
 fn many_readers_of_one_stream_all_get_everything() {
-    let server = patient();
+    let server = with_long_timeouts();
     server.create("/demo/s", "text/plain", "");
     let mut readers: Vec<_> = (0..20).map(|_| server.sse("/demo/s?offset=-1&live=sse")).collect();
     for n in 0..20 {

@@ -43,9 +43,9 @@ fn on_ds_snapshot_and_retained_offset_change_atomically() {
         for _ in 0..2 {
             scope.spawn(|| {
                 while !done.load(Ordering::Relaxed) {
-                    let told = server.send(head("/ds/demo/s")).expect(200);
-                    let snapshot = told.header("stream-snapshot-offset");
-                    assert_eq!(snapshot, told.header("stream-retained-offset"));
+                    let reply = server.send(head("/ds/demo/s")).expect(200);
+                    let snapshot = reply.header("stream-snapshot-offset");
+                    assert_eq!(snapshot, reply.header("stream-retained-offset"));
                 }
             });
         }

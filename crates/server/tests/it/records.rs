@@ -32,8 +32,8 @@ fn head_returns_first_and_next_record_and_advertises_the_extension() {
     let server = Headwater::start();
     stream(&server);
     let facts = [("stream-record-first", "0"), ("stream-record-next", "5")];
-    let told = server.send(head("/demo/s")).expect(200).has(&facts);
-    told.has(&[("stream-extensions", "json-record-coordinates-v1")]);
+    let reply = server.send(head("/demo/s")).expect(200).has(&facts);
+    reply.has(&[("stream-extensions", "json-record-coordinates-v1")]);
     trim(&server);
     let facts = [("stream-record-first", "2"), ("stream-record-next", "5")];
     server.send(head("/demo/s")).expect(200).has(&facts);
@@ -333,8 +333,8 @@ fn ordinals_survive_trims_restarts_and_forks() {
     trim(&server);
     server.restart();
     assert_eq!(read(&server, "record=4").expect(200).text(), "[14]");
-    let told = server.send(head("/demo/s")).expect(200);
-    told.has(&[("stream-record-first", "2"), ("stream-record-next", "5")]);
+    let reply = server.send(head("/demo/s")).expect(200);
+    reply.has(&[("stream-record-first", "2"), ("stream-record-next", "5")]);
     let fork = put("/demo/f")
         .header("Stream-Forked-From", "/demo/s")
         .header("Stream-Fork-Offset", offset(9));

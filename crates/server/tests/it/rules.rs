@@ -8,7 +8,7 @@ mod subscribers;
 
 use serde_json::json;
 
-use crate::clock::{Jumping, SECOND};
+use crate::clock::{ManualClock, SECOND};
 use crate::metrics::check;
 use crate::support::{Headwater, Request, eventually, get, head, put};
 
@@ -16,7 +16,7 @@ const RULE: &str = "Stream-Retention";
 
 /// Lets `ms` and two more seconds pass. Returns when the server has applied all rules that were due
 /// after `ms`, so a test can also check what was not discarded.
-pub(crate) fn apply_rules(server: &Headwater, clock: &Jumping, ms: u64) {
+pub(crate) fn apply_rules(server: &Headwater, clock: &ManualClock, ms: u64) {
     // Rules are applied in the order of their times, so a stream that is due last marks the end.
     // The second round is for checks that ran while the clock moved.
     for ms in [ms, 0] {
@@ -38,12 +38,12 @@ fn set_rule(stream: &str, rule: &str) -> Request {
 /// A server with the text stream `/demo/log`, which has a rule.
 struct Log {
     server: Headwater,
-    clock: Jumping,
+    clock: ManualClock,
 }
 
 impl Log {
     fn new(rule: &str, messages: &[&str]) -> Self {
-        let clock = Jumping::new();
+        let clock = ManualClock::new();
         let log = Self { server: Headwater::at(clock.clone()), clock };
         log.server.send(put("/demo/log").header(RULE, rule).text("")).expect(201);
         log.append(messages);

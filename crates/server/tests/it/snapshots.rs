@@ -536,8 +536,8 @@ fn a_snapshot_survives_a_restart_with_its_digest() {
     assert_eq!(read.text(), "AB");
     read.has(&[("stream-snapshot-digest", &digest)]);
     server.send(get("/ds/demo/s")).problem(410, "OFFSET_TRIMMED");
-    let told = server.send(head("/demo/s")).expect(200);
-    told.has(&[("stream-snapshot-digest", &digest), ("stream-retained-offset", &offset(2))]);
+    let reply = server.send(head("/demo/s")).expect(200);
+    reply.has(&[("stream-snapshot-digest", &digest), ("stream-retained-offset", &offset(2))]);
 }
 
 #[test]

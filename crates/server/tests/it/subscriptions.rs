@@ -25,7 +25,7 @@ use serde_json::{Value, json};
 
 use self::receiver::Receiver;
 use crate::auth::bearer;
-use crate::clock::{Jumping, SECOND};
+use crate::clock::{ManualClock, SECOND};
 use crate::support::{
     Answer, Headwater, Request, delete, eventually, get, offset, post, put, request,
 };
@@ -43,12 +43,12 @@ const LEASE: u64 = 30 * SECOND;
 const FIRST_RETRY: u64 = 1_200;
 
 /// A server with the stream `wakes`.
-fn start() -> (Headwater, Jumping) {
+fn start() -> (Headwater, ManualClock) {
     start_with(|_| {})
 }
 
-fn start_with(change: impl FnOnce(&mut Config)) -> (Headwater, Jumping) {
-    let clock = Jumping::new();
+fn start_with(change: impl FnOnce(&mut Config)) -> (Headwater, ManualClock) {
+    let clock = ManualClock::new();
     let server = Headwater::at_with(clock.clone(), |config| {
         // This one is real time, and tests keep requests open.
         config.webhooks.timeout = Duration::from_mins(5);
@@ -59,7 +59,7 @@ fn start_with(change: impl FnOnce(&mut Config)) -> (Headwater, Jumping) {
 }
 
 /// A server on which [`SUB`] is a pull-wake, and the stream `a` has 3 pending bytes.
-fn pending_pull() -> (Headwater, Jumping) {
+fn pending_pull() -> (Headwater, ManualClock) {
     let (server, clock) = start();
     SUB.create(&server, &pull("*"));
     server.write("a", "one");
@@ -67,8 +67,8 @@ fn pending_pull() -> (Headwater, Jumping) {
 }
 
 /// The same with a webhook.
-fn pending_webhook() -> (Headwater, Jumping, Receiver) {
-    let (clock, receiver) = (Jumping::new(), Receiver::new());
+fn pending_webhook() -> (Headwater, ManualClock, Receiver) {
+    let (clock, receiver) = (ManualClock::new(), Receiver::new());
     let server = Headwater::at(clock.clone());
     SUB.create(&server, &webhook(&receiver.url()));
     server.write("a", "one");

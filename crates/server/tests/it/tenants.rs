@@ -211,8 +211,8 @@ fn the_root_key_is_admitted_when_max_requests_is_reached() {
     let mut busy = server.connect();
     let head =
         "POST /demo/s HTTP/1.1\r\nHost: test\r\nContent-Type: text/plain\r\nContent-Length: 2";
-    let told = "Expect: 100-continue";
-    busy.write(format!("{head}\r\nAuthorization: Bearer {token}\r\n{told}\r\n\r\n").as_bytes());
+    let expect = "Expect: 100-continue";
+    busy.write(format!("{head}\r\nAuthorization: Bearer {token}\r\n{expect}\r\n\r\n").as_bytes());
     assert_eq!(busy.answer("POST").status, 100, "it has the only place");
     server.send(bearer(get("/demo/s"), &token)).problem(503, "OVERLOADED");
     server.send(bearer(get("/demo/s"), ROOT)).expect(200);

@@ -10,7 +10,7 @@ use base64::engine::general_purpose::STANDARD;
 use crate::support::{Headwater, PAGE, Sse, get, offset, parts, post, put};
 
 /// A server whose SSE answers outlive a test.
-fn patient() -> Headwater {
+fn with_long_timeouts() -> Headwater {
     Headwater::with(|config| config.sse_max_duration = Duration::from_mins(1))
 }
 
@@ -119,7 +119,7 @@ fn a_crlf_that_two_appends_share_arrives_as_one_lf() {
 
 #[test]
 fn a_split_character_is_sent_with_the_message_that_completes_it() {
-    let server = patient();
+    let server = with_long_timeouts();
     server.create("/demo/s", "text/plain", "ok");
     let mut live = server.sse("/demo/s?offset=-1&live=sse");
     assert_eq!(live.pair().0, "ok");
@@ -157,7 +157,7 @@ fn a_split_character_is_sent_with_the_message_that_completes_it() {
 
 #[test]
 fn a_character_split_over_four_appends_is_sent_with_the_last() {
-    let server = patient();
+    let server = with_long_timeouts();
     server.create("/demo/s", "text/plain", "");
     let mut live = server.sse("/demo/s?offset=-1&live=sse");
     live.control();
@@ -174,7 +174,7 @@ fn a_character_split_over_four_appends_is_sent_with_the_last() {
 
 #[test]
 fn live_text_split_inside_characters_is_sent_without_delay() {
-    let server = patient();
+    let server = with_long_timeouts();
     server.create("/demo/s", "text/plain", "");
     let mut live = server.sse("/demo/s?offset=-1&live=sse");
     live.control();
@@ -191,7 +191,7 @@ fn live_text_split_inside_characters_is_sent_without_delay() {
 
 #[test]
 fn catch_up_on_text_split_inside_characters_uses_page_sized_events() {
-    let server = patient();
+    let server = with_long_timeouts();
     server.create("/demo/s", "text/plain", "");
     let text = format!("a{}", "é".repeat(1_500_000));
     append_all(&server, "/demo/s", "text/plain", text.as_bytes().chunks(1000));
@@ -208,7 +208,7 @@ fn catch_up_on_text_split_inside_characters_uses_page_sized_events() {
 
 #[test]
 fn the_rest_of_a_character_whose_beginning_was_discarded_is_replaced() {
-    let server = patient();
+    let server = with_long_timeouts();
     server.create("/ds/demo/s", "text/plain", b"a\xe2\x82");
     let mut live = server.sse("/ds/demo/s?offset=-1&live=sse");
     assert_eq!(live.pair().0, "a");
@@ -221,7 +221,7 @@ fn the_rest_of_a_character_whose_beginning_was_discarded_is_replaced() {
 
 #[test]
 fn a_stream_that_is_closed_inside_a_character_ends_with_a_replacement() {
-    let server = patient();
+    let server = with_long_timeouts();
     server.create("/demo/s", "text/plain", b"a\xf0\x9f");
     let mut live = server.sse("/demo/s?offset=-1&live=sse");
     let (data, control) = live.pair();
@@ -350,7 +350,7 @@ fn messages(sse: &mut Sse) -> Vec<(Vec<u8>, String)> {
 
 #[test]
 fn each_message_of_a_binary_stream_is_an_event_whose_offset_is_its_end() {
-    let server = patient();
+    let server = with_long_timeouts();
     server.create("/demo/s", "application/octet-stream", "");
     let mut live = server.sse("/demo/s?offset=-1&live=sse");
     live.control();
@@ -392,7 +392,7 @@ fn each_message_of_a_binary_stream_is_an_event_whose_offset_is_its_end() {
 
 #[test]
 fn many_small_binary_messages_are_sent_in_few_chunks() {
-    let server = patient();
+    let server = with_long_timeouts();
     server.create("/demo/s", "application/octet-stream", "");
     let all: Vec<u8> = (0..=255).cycle().take(4000).collect();
     append_all(&server, "/demo/s", "application/octet-stream", all.chunks(1));

@@ -3,7 +3,7 @@
 use headwater_server::clock::Clock as _;
 use serde_json::Value;
 
-use crate::clock::Jumping;
+use crate::clock::ManualClock;
 use crate::support::{Headwater, delete, eventually, get, put};
 
 fn times(server: &Headwater, target: &str) -> Vec<Value> {
@@ -15,7 +15,7 @@ fn times(server: &Headwater, target: &str) -> Vec<Value> {
 
 #[test]
 fn a_record_keeps_the_time_of_its_append_in_the_log_in_segments_and_in_forks() {
-    let clock = Jumping::new();
+    let clock = ManualClock::new();
     let mut server = Headwater::at(clock.clone());
     server.restart_with(|config| {
         config.replay_bytes_max = 64 << 10;

@@ -112,8 +112,8 @@ fn readyz_fails_during_the_shutdown_delay_while_requests_are_served() {
     idle.ask("GET", "/-/readyz", "", b"").expect(200);
     server.terminate();
     eventually("it is not ready", SOON, || server.ask("GET", "/-/readyz", "", b"").status == 503);
-    let told = server.ask("GET", "/-/readyz", "", b"").expect(503);
-    assert!(told.text().contains("\"status\":\"draining\""), "{}", told.text());
+    let reply = server.ask("GET", "/-/readyz", "", b"").expect(503);
+    assert!(reply.text().contains("\"status\":\"draining\""), "{}", reply.text());
     // Whoever has not noticed yet is served, on new connections and on old ones.
     assert!(!idle.ask("POST", "/demo/x", TEXT, b"more").expect(204).closes());
     server.ask("POST", "/demo/x", TEXT, b"more").expect(204);

@@ -74,8 +74,8 @@ fn connections_beyond_the_limit_wait_and_are_served_in_the_end() {
     }
     let mut waiting = server.connect();
     waiting.send(request("GET", "/demo/x", "", b""));
-    let patience = Some(Duration::from_millis(200));
-    waiting.socket().set_read_timeout(patience).unwrap();
+    let time_limit = Some(Duration::from_millis(200));
+    waiting.socket().set_read_timeout(time_limit).unwrap();
     assert!(waiting.socket().peek(&mut [0]).is_err(), "a fifth connection was served");
     waiting.socket().set_read_timeout(Some(Duration::from_secs(10))).unwrap();
     inside.pop();

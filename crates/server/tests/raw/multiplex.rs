@@ -17,8 +17,8 @@ use crate::support::Wire;
 pub(crate) fn run<T>(test: impl Future<Output = T>) -> T {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     runtime.block_on(async {
-        let patience = std::time::Duration::from_mins(1);
-        Box::pin(tokio::time::timeout(patience, test)).await.expect("the test ends in time")
+        let time_limit = std::time::Duration::from_mins(1);
+        Box::pin(tokio::time::timeout(time_limit, test)).await.expect("the test ends in time")
     })
 }
 

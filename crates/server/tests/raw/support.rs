@@ -13,7 +13,7 @@ use crate::answer;
 pub(crate) use crate::answer::Answer;
 
 /// How long a client waits for bytes before the test fails.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// What test servers are set to: small, so that limits are reached soon.
 pub(crate) fn config() -> Config {
@@ -100,8 +100,8 @@ pub(crate) struct Wire(BufReader<TcpStream>);
 impl Wire {
     pub(crate) fn open(address: SocketAddr) -> Self {
         let socket = TcpStream::connect(address).unwrap();
-        socket.set_read_timeout(Some(PATIENCE)).unwrap();
-        socket.set_write_timeout(Some(PATIENCE)).unwrap();
+        socket.set_read_timeout(Some(TIMEOUT)).unwrap();
+        socket.set_write_timeout(Some(TIMEOUT)).unwrap();
         socket.set_nodelay(true).unwrap();
         Self(BufReader::new(socket))
     }
@@ -140,7 +140,7 @@ impl Wire {
     /// Reads up to and including `end`; what was read.
     pub(crate) fn until(&mut self, end: &str) -> String {
         let mut read = Vec::new();
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + TIMEOUT;
         while !read.ends_with(end.as_bytes()) {
             assert!(Instant::now() < deadline, "no {end:?} in {} bytes", read.len());
             let mut byte = [0];

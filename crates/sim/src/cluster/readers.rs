@@ -72,7 +72,7 @@ impl Process {
         timeout: Micros,
         unleased: Option<&StreamMetadata>,
     ) -> Option<Result<StreamMetadata, Refusal>> {
-        let (mut lookup, lsn) = (self.engine().look(name), self.engine().stream_touched(name));
+        let (mut lookup, lsn) = (self.engine().lookup(name), self.engine().stream_touched(name));
         for _ in 0..timeout / POLL_INTERVAL {
             if self.store.bypasses(self.owner().lease()) && self.engine().positions().0 >= lsn {
                 return Some(unleased.cloned().ok_or(Refusal::StreamNotFound));

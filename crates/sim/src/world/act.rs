@@ -146,7 +146,7 @@ impl World {
         if age != Some(Age::Either) {
             return Ok(());
         }
-        let _released_later = engine.look(name);
+        let _released_later = engine.lookup(name);
         self.absorb()?;
         if let Some(stream) = self.history.live.visible(name) {
             self.history.shown.insert(stream.id, now.node.0);

@@ -27,7 +27,7 @@ impl World {
         let engine = self.engine();
         let now = engine.now();
         let invoked = self.record.moment();
-        let mut pending = engine.look(name);
+        let mut pending = engine.lookup(name);
         self.trace.line(format_args!("look at {}", name.key()));
         self.absorb()?;
         let live = self.history.live.streams.get(name).cloned();

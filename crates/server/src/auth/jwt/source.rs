@@ -17,7 +17,7 @@ use crate::text_file;
 /// The largest JWK set, in bytes.
 const SET_BYTES_MAX: u64 = 1024 * 1024;
 /// How often the watcher checks whether the file has changed or a fetch is due.
-const LOOK: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// How often a URL is fetched.
 const REFRESH: Duration = Duration::from_mins(5);
 /// How soon a URL is fetched again after a failure.
@@ -27,7 +27,7 @@ const ASKS_A_MINUTE: usize = 6;
 /// A failing URL counts as slow if it took this long.
 const SLOW: Duration = Duration::from_secs(1);
 /// The timeout of a fetch.
-const PATIENCE: Duration = Duration::from_secs(10);
+const FETCH_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Where the JWK set is.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -92,7 +92,8 @@ impl Source {
 }
 
 fn fetch(url: &str) -> io::Result<Vec<u8>> {
-    let agent = ureq::Agent::config_builder().timeout_global(Some(PATIENCE)).build().new_agent();
+    let agent =
+        ureq::Agent::config_builder().timeout_global(Some(FETCH_TIMEOUT)).build().new_agent();
     let answer = agent.get(url).call().map_err(ureq::Error::into_io)?;
     limited(answer.into_body().into_reader())
 }
@@ -152,7 +153,7 @@ impl Watcher {
 
     fn run(mut self) {
         loop {
-            let first = match self.asks.recv_timeout(LOOK) {
+            let first = match self.asks.recv_timeout(CHECK_INTERVAL) {
                 Ok(first) => Some(first),
                 Err(mpsc::RecvTimeoutError::Timeout) => None,
                 Err(mpsc::RecvTimeoutError::Disconnected) => return,

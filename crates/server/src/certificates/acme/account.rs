@@ -34,7 +34,7 @@ pub(super) async fn open(
         match account.update_contacts(&contacts).await {
             Err(Error::Api(problem))
                 if problem.r#type.as_deref().is_some_and(|what| GONE.contains(&what)) => {}
-            told => return told.map(|()| account),
+            result => return result.map(|()| account),
         }
     }
     let new = NewAccount {

@@ -17,7 +17,7 @@ use crate::certificates::{BadCertificate, certificates};
 use crate::clock;
 
 /// The timeout of a request.
-const PATIENCE: Duration = Duration::from_secs(30);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The longest response, in bytes.
 const ANSWER_BYTES_MAX: u64 = 1024 * 1024;
@@ -35,7 +35,7 @@ impl AcmeHttp {
     pub(super) fn new(trusted: Option<&Path>) -> Result<Self, BadCertificate> {
         let mut config = ureq::Agent::config_builder()
             .http_status_as_error(false)
-            .timeout_global(Some(PATIENCE));
+            .timeout_global(Some(REQUEST_TIMEOUT));
         if let Some(file) = trusted {
             let roots = certificates(file)?;
             let roots: Vec<_> =
@@ -68,9 +68,9 @@ impl AcmeHttp {
 
 /// The value of `Retry-After` (RFC 9110 §10.2.3), in seconds or as a date.
 fn retry_after(headers: &HeaderMap) -> Option<Duration> {
-    let said = headers.get(header::RETRY_AFTER)?.to_str().ok()?;
-    let until = || httpdate::parse_http_date(said).ok()?.duration_since(clock::wall_time()).ok();
-    said.parse().ok().map(Duration::from_secs).or_else(until)
+    let text = headers.get(header::RETRY_AFTER)?.to_str().ok()?;
+    let until = || httpdate::parse_http_date(text).ok()?.duration_since(clock::wall_time()).ok();
+    text.parse().ok().map(Duration::from_secs).or_else(until)
 }
 
 impl HttpClient for AcmeHttp {

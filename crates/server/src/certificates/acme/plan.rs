@@ -64,7 +64,7 @@ impl Plan {
     }
 
     /// Cancels the pause after failures, but not the one that the CA has requested.
-    pub(super) fn hurry(&mut self) {
+    pub(super) fn cancel_backoff(&mut self) {
         self.next_at = self.refused_until;
     }
 
@@ -127,10 +127,10 @@ mod tests {
         assert!(!order.is_for(&domains, WallTime(7 + 25 * 3_600_000)));
         assert_eq!(again.pause(WallTime(1_000)), minute);
         assert_eq!(again.pause(WallTime(999)), Duration::ZERO, "the clock was set back");
-        again.hurry();
+        again.cancel_backoff();
         assert_eq!(again.pause(WallTime(1_000)), Duration::ZERO);
         again.ended(WallTime(1_000), minute, Some(10 * minute));
-        again.hurry();
+        again.cancel_backoff();
         assert_eq!(again.pause(WallTime(1_000)), 10 * minute);
         fs::write(&again.file, "what").unwrap();
         assert!(Plan::load(&certificate).order.is_none());

@@ -19,9 +19,9 @@ const START: u64 = 1_800_000_000_000;
 
 /// A wall clock and a monotonic one.
 #[derive(Clone, Default)]
-struct Hands(Arc<[AtomicU64; 2]>);
+struct ManualClock(Arc<[AtomicU64; 2]>);
 
-impl Hands {
+impl ManualClock {
     fn pass(&self, ms: u64) {
         for clock in &*self.0 {
             clock.fetch_add(ms, Ordering::Relaxed);
@@ -33,7 +33,7 @@ impl Hands {
     }
 }
 
-impl Clock for Hands {
+impl Clock for ManualClock {
     fn wall(&self) -> WallTime {
         WallTime(START + self.0[0].load(Ordering::Relaxed))
     }
@@ -43,11 +43,11 @@ impl Clock for Hands {
     }
 }
 
-fn engine() -> (Arc<Engine>, Hands) {
-    let hands = Hands::default();
+fn engine() -> (Arc<Engine>, ManualClock) {
+    let time = ManualClock::default();
     let dependencies = Dependencies {
         disk: Arc::new(MemDisk::new()),
-        clock: Box::new(hands.clone()),
+        clock: Box::new(time.clone()),
         log_id: 1,
         directory_id: 2,
     };
@@ -57,7 +57,7 @@ fn engine() -> (Arc<Engine>, Hands) {
         engine.submit(&Command::CreateBucket(bucket(id), None)).unwrap();
     }
     engine.commit().unwrap();
-    (engine, hands)
+    (engine, time)
 }
 
 fn bucket(id: &str) -> BucketId {
@@ -90,7 +90,7 @@ fn ttl(seconds: u64) -> Option<Lifetime> {
 }
 
 fn count(engine: &Engine) -> u64 {
-    engine.look_bucket(&bucket("demo")).value.unwrap().streams
+    engine.lookup_bucket(&bucket("demo")).value.unwrap().streams
 }
 
 fn timers(engine: &Engine) -> usize {
@@ -117,7 +117,7 @@ fn a_listing_waits_until_the_deletions_it_reflects_are_durable() {
     engine.commit().unwrap();
     assert!(durable.poll().unwrap());
 
-    // A stream ends between the page and the look at its streams.
+    // A stream ends between the page and the lookup of its streams.
     let page = engine
         .shard(bucket("demo").shard())
         .lock()
@@ -150,12 +150,12 @@ fn a_stream_has_one_timer_for_any_number_of_readers() {
 #[test]
 fn expired_streams_are_uncounted_before_they_are_removed() {
     const STREAMS: usize = 5_000;
-    let (engine, hands) = engine();
+    let (engine, time) = engine();
     for number in 0..STREAMS {
         create(&engine, &format!("{number:05}"), ttl(60));
     }
     create(&engine, "stays", None);
-    hands.pass(61_000);
+    time.pass(61_000);
     let (_, before) = engine.positions();
     let mut steps = 0;
     while engine.settle_counts() {
@@ -173,18 +173,18 @@ fn expired_streams_are_uncounted_before_they_are_removed() {
 
 #[test]
 fn an_expired_stream_counts_again_after_the_clock_is_set_back() {
-    let (engine, hands) = engine();
+    let (engine, time) = engine();
     // An hour after the start.
     let at = ExpiresAt::parse("2027-01-15T09:00:00Z").unwrap();
     assert_eq!(at.at(), WallTime(START + 3_600_000));
     create(&engine, "a", Some(Lifetime::ExpiresAt(at)));
-    hands.set(3_600_000);
+    time.set(3_600_000);
     while engine.settle_counts() {}
     assert_eq!(count(&engine), 0);
-    hands.set(0);
+    time.set(0);
     while engine.settle_lifetimes() {}
     assert_eq!((count(&engine), timers(&engine)), (1, 1));
-    hands.set(3_600_000);
+    time.set(3_600_000);
     while engine.settle_counts() || engine.settle_lifetimes() {}
     assert_eq!((count(&engine), engine.names().len()), (0, 0));
 }

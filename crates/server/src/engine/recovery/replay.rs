@@ -59,7 +59,7 @@ pub(super) fn replay<T>(read: impl FnOnce(&mut dyn Visitor) -> T) -> (T, Replaye
     let threads = threads();
     thread::scope(|scope| {
         let (give_back, used) = mpsc::channel();
-        let (found, misfits) = mpsc::channel();
+        let (found, invalid_items) = mpsc::channel();
         let (senders, appliers): (Vec<_>, Vec<_>) = (0..threads)
             .map(|first| {
                 let (sender, receiver) = mpsc::sync_channel(WORK_MAX);
@@ -70,9 +70,9 @@ pub(super) fn replay<T>(read: impl FnOnce(&mut dyn Visitor) -> T) -> (T, Replaye
             .unzip();
         drop(found);
         let entries = ShardNo::all().map(|_| Entries::default()).collect();
-        let mut dealer = Dealer { entries, senders, used, misfits };
-        let outcome = read(&mut dealer);
-        drop(dealer);
+        let mut distributor = Distributor { entries, senders, used, invalid_items };
+        let outcome = read(&mut distributor);
+        drop(distributor);
         let mut replayed = Replayed::default();
         for applier in appliers {
             let (shards, names) = joined(applier);
@@ -85,7 +85,7 @@ pub(super) fn replay<T>(read: impl FnOnce(&mut dyn Visitor) -> T) -> (T, Replaye
 }
 
 /// Distributes the visited images and entries to the threads.
-struct Dealer {
+struct Distributor {
     /// Entries that were not sent yet, by shard.
     entries: Vec<Entries>,
     /// The channels to the threads. Empty after the last entry.
@@ -93,10 +93,10 @@ struct Dealer {
     /// Returned buffers, for reuse.
     used: Receiver<Entries>,
     /// Items that could not be applied. The channel closes when all threads have finished.
-    misfits: Receiver<InvalidItem>,
+    invalid_items: Receiver<InvalidItem>,
 }
 
-impl Dealer {
+impl Distributor {
     fn hand_over(&mut self, no: ShardNo) {
         let mut next = self.used.try_recv().unwrap_or_default();
         next.bytes.clear();
@@ -113,7 +113,7 @@ impl Dealer {
     }
 }
 
-impl Visitor for Dealer {
+impl Visitor for Distributor {
     fn image(&mut self, no: ShardNo, lsn: Lsn, image: &[u8]) -> Result<(), String> {
         self.send(no, ShardWork::Image(lsn, image.to_vec()));
         Ok(())
@@ -144,7 +144,7 @@ impl Visitor for Dealer {
         ShardNo::all().for_each(|no| self.hand_over(no));
         self.senders.clear();
         // The oldest one, so that the result does not depend on the speed of the threads.
-        self.misfits.iter().min_by_key(|misfit| misfit.item).map_or(Ok(()), Err)
+        self.invalid_items.iter().min_by_key(|invalid| invalid.item).map_or(Ok(()), Err)
     }
 }
 
@@ -183,8 +183,8 @@ impl ThreadShards {
                     applied
                 }
             };
-            if let Err(misfit) = done {
-                drop(found.send(misfit));
+            if let Err(invalid) = done {
+                drop(found.send(invalid));
                 return (self.shards, Names::default());
             }
         }
@@ -197,11 +197,11 @@ impl ThreadShards {
 
 fn restore(shard: &mut Shard, lsn: Lsn, image: &[u8]) -> Result<(), InvalidItem> {
     let no = shard.state.shard();
-    let misfit =
+    let invalid =
         |detail: &str| InvalidItem { item: RecoveredItem::Image(no), detail: detail.to_owned() };
-    let state = State::from_image(image).map_err(|damaged| misfit(damaged.what))?;
+    let state = State::from_image(image).map_err(|damaged| invalid(damaged.what))?;
     if state.shard() != no {
-        return Err(misfit("the image of another shard"));
+        return Err(invalid("the image of another shard"));
     }
     shard.state = state;
     shard.applied = lsn;
@@ -213,14 +213,14 @@ fn restore(shard: &mut Shard, lsn: Lsn, image: &[u8]) -> Result<(), InvalidItem>
 fn apply(shard: &mut Shard, entries: &Entries) -> Result<(), InvalidItem> {
     let mut start = 0;
     for (lsn, end) in &entries.ends {
-        let misfit = |detail: &str| InvalidItem {
+        let invalid = |detail: &str| InvalidItem {
             item: RecoveredItem::Entry(*lsn),
             detail: detail.to_owned(),
         };
         let bytes = &entries.bytes[start..*end];
-        let no = apply_one(shard, *lsn, bytes).map_err(|damaged| misfit(damaged.what))?;
+        let no = apply_one(shard, *lsn, bytes).map_err(|damaged| invalid(damaged.what))?;
         if no != shard.state.shard() {
-            return Err(misfit("an entry of another shard"));
+            return Err(invalid("an entry of another shard"));
         }
         start = *end;
     }
@@ -261,7 +261,7 @@ mod tests {
                 visitor.end()
             });
             assert_eq!(
-                ended.map_err(|misfit| misfit.item),
+                ended.map_err(|invalid| invalid.item),
                 is_well.then_some(()).ok_or(RecoveredItem::Image(no))
             );
             let (ended, _) = replay(|visitor| {
@@ -269,7 +269,7 @@ mod tests {
                 visitor.end()
             });
             assert_eq!(
-                ended.map_err(|misfit| misfit.item),
+                ended.map_err(|invalid| invalid.item),
                 is_well.then_some(()).ok_or(RecoveredItem::Entry(Lsn(7)))
             );
         }

@@ -37,7 +37,7 @@ const RETRY_MAX: Duration = Duration::from_secs(30);
 const RETRIES_MAX: Duration = Duration::from_mins(5);
 
 /// How soon a waiting retry notices that the server ends.
-const LOOK: Duration = Duration::from_millis(100);
+const SHUTDOWN_CHECK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The length of the queue in spans, unless `OTEL_BSP_MAX_QUEUE_SIZE` is set.
 const SPANS_MAX: usize = 2048;
@@ -52,8 +52,8 @@ pub(super) fn setting(name: &str) -> Option<String> {
 
 /// An OTLP setting: the variable for traces, or else the general one.
 fn otlp(name: &str) -> Option<String> {
-    let said = |prefix: &str| setting(&[prefix, name].concat());
-    said("OTEL_EXPORTER_OTLP_TRACES_").or_else(|| said("OTEL_EXPORTER_OTLP_"))
+    let with_prefix = |prefix: &str| setting(&[prefix, name].concat());
+    with_prefix("OTEL_EXPORTER_OTLP_TRACES_").or_else(|| with_prefix("OTEL_EXPORTER_OTLP_"))
 }
 
 /// The queue of spans, which a thread of its own exports.
@@ -229,12 +229,12 @@ impl HttpClient for ExportClient {
     async fn send_bytes(&self, request: Request<Bytes>) -> Result<Response<Bytes>, HttpError> {
         let (mut answer, mut pause, mut waited) = (self.send(&request), RETRY, Duration::ZERO);
         while is_transient(&answer) && waited < RETRIES_MAX && self.rest(pause) {
-            self.tell(&answer);
+            self.log_outcome(&answer);
             waited += pause;
             pause = (pause * 2).min(RETRY_MAX);
             answer = self.send(&request);
         }
-        self.tell(&answer);
+        self.log_outcome(&answer);
         answer
     }
 }
@@ -249,7 +249,7 @@ impl ExportClient {
     fn rest(&self, pause: Duration) -> bool {
         let mut left = pause;
         while !left.is_zero() && !self.is_ending.load(Ordering::Relaxed) {
-            let step = left.min(LOOK);
+            let step = left.min(SHUTDOWN_CHECK_INTERVAL);
             std::thread::sleep(step);
             left -= step;
         }
@@ -257,7 +257,7 @@ impl ExportClient {
     }
 
     /// Logs when exports begin to fail, and when they succeed again.
-    fn tell(&self, answer: &Result<Response<Bytes>, HttpError>) {
+    fn log_outcome(&self, answer: &Result<Response<Bytes>, HttpError>) {
         let why = match answer {
             Ok(answer) if answer.status().is_success() => None,
             Ok(answer) => Some(answer.status().to_string()),

@@ -216,7 +216,7 @@ impl Forwarder<'_> {
     fn interrupted(&self, epoch: u64) -> impl Future<Output = &'static str> + use<> {
         let (cluster, is_live) = (Arc::clone(self.cluster), self.is_live);
         let mut draining = self.app.draining.clone();
-        // The owner may be newer than this node's last look at the store.
+        // The owner may be newer than this node's last read of the store.
         let is_replaced = move |role: &Role| role.epoch().is_none_or(|newest| newest > epoch);
         async move {
             tokio::select! {
@@ -234,7 +234,7 @@ impl Forwarder<'_> {
             _ = draining.wait_for(|draining| *draining) => {}
             Some(()) = OptionFuture::from(signals.map(|signals| signals.closed())) => {}
         }
-        Failure::leaving().closing()
+        Failure::connection_closing().closing()
     }
 }
 

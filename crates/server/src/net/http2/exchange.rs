@@ -86,7 +86,11 @@ impl Exchange {
         let permit = Arc::clone(&app.streams).try_acquire_owned();
         let (Ok(permit), false) = (permit, is_closing) else {
             body.leave(&head.headers, false, app.config.longest_body()).await;
-            return Some(if is_closing { app.leaving() } else { app.crowded() });
+            return Some(if is_closing {
+                app.connection_closing()
+            } else {
+                app.too_many_streams()
+            });
         };
         progress.hold(permit);
         let mut handler = handle(app, (connection_permit, progress), head, body, peer);

@@ -104,9 +104,9 @@ mod tests {
         let client = tokio::spawn(upload(listener.local_addr().unwrap()));
         let signals = Arc::<ConnectionSignals>::default();
         let (socket, _) = listener.accept().await.unwrap();
-        let patience = Duration::from_mins(1);
+        let write_timeout = Duration::from_mins(1);
         let socket =
-            TimeoutSocket::new(socket, patience, ResponseMemory::new(0), Arc::clone(&signals));
+            TimeoutSocket::new(socket, write_timeout, ResponseMemory::new(0), Arc::clone(&signals));
         let mut io = Io::Plain(socket);
         let unread = Arc::new(UnreadBodies::new());
         let metered = Metered { io: &mut io, unread: Arc::clone(&unread) };

@@ -14,7 +14,7 @@ use tokio::task::AbortHandle;
 use tokio::time::Instant;
 
 use crate::http::Body;
-use crate::limits::{PACE_BYTES, ResponseMemory, SOONER};
+use crate::limits::{PACE_BYTES, PACE_DIVISOR, ResponseMemory};
 
 /// The most data in one frame, in bytes. A stream whose client does not read this much within
 /// `slow_reader_timeout` is reset.
@@ -23,7 +23,7 @@ const PIECE_BYTES_MAX: usize = 16 * 1024;
 /// The streams of one connection.
 pub(super) struct Streams {
     all: Vec<Stream>,
-    patience: Duration,
+    read_timeout: Duration,
     response_memory: ResponseMemory,
 }
 
@@ -45,21 +45,21 @@ pub(super) enum StreamStatus {
 }
 
 impl Streams {
-    /// No streams. A stream is reset if its client reads nothing for `patience`. While other
+    /// No streams. A stream is reset if its client reads nothing for `read_timeout`. While other
     /// responses wait for memory of `response_memory`, this happens sooner, also to clients that
     /// read little.
-    pub(super) fn new(patience: Duration, response_memory: ResponseMemory) -> Self {
-        Self { all: Vec::new(), patience, response_memory }
+    pub(super) fn new(read_timeout: Duration, response_memory: ResponseMemory) -> Self {
+        Self { all: Vec::new(), read_timeout, response_memory }
     }
 
     /// Resets streams that are too slow or too old.
-    pub(super) fn look(&mut self, now: Instant) -> StreamStatus {
+    pub(super) fn check_timeouts(&mut self, now: Instant) -> StreamStatus {
         let mut stuck = false;
-        let (is_short, patience) = (self.response_memory.is_short(), self.patience);
+        let (is_short, read_timeout) = (self.response_memory.is_short(), self.read_timeout);
         self.all.retain(|stream| {
             let Some(progress) = stream.progress.upgrade() else { return false };
-            let is_slow = progress.took_little(now, patience / SOONER);
-            if (is_slow && is_short) || progress.is_overdue(now, patience) {
+            let is_slow = progress.took_little(now, read_timeout / PACE_DIVISOR);
+            if (is_slow && is_short) || progress.is_overdue(now, read_timeout) {
                 stuck |= stream.task.is_finished();
                 stream.task.abort();
             }
@@ -131,9 +131,10 @@ impl SendProgress {
         self.0.lock().until = Some(until);
     }
 
-    fn is_overdue(&self, now: Instant, patience: Duration) -> bool {
+    fn is_overdue(&self, now: Instant, read_timeout: Duration) -> bool {
         let state = self.0.lock();
-        let is_slow = state.pieces > 0 && state.moved.is_some_and(|moved| moved + patience <= now);
+        let is_slow =
+            state.pieces > 0 && state.moved.is_some_and(|moved| moved + read_timeout <= now);
         is_slow || state.until.is_some_and(|until| until <= now)
     }
 

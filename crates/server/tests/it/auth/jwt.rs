@@ -317,7 +317,7 @@ fn a_failing_jwks_url_is_retried_and_refetches_are_limited() {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!("http://{}/keys", listener.local_addr().unwrap());
     let answer = Arc::new(Mutex::new("HTTP/1.1 500 x\r\nContent-Length: 0\r\n\r\n".to_owned()));
-    let said = Arc::clone(&answer);
+    let served = Arc::clone(&answer);
     let asked = Arc::<AtomicUsize>::default();
     let count = Arc::clone(&asked);
     thread::spawn(move || {
@@ -325,7 +325,7 @@ fn a_failing_jwks_url_is_retried_and_refetches_are_limited() {
             count.fetch_add(1, Ordering::Relaxed);
             let mut wire = wire.unwrap();
             let _request = wire.read(&mut [0; 4096]).unwrap();
-            let answer = said.lock().unwrap().clone();
+            let answer = served.lock().unwrap().clone();
             wire.write_all(answer.as_bytes()).unwrap();
         }
     });

@@ -13,7 +13,7 @@ use crate::support::{Headwater, eventually};
 /// Several rounds of webhooks. A slow machine can hide a wrong request, but cannot fail a test.
 const SILENCE: Duration = Duration::from_millis(200);
 
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 
 pub(super) const DONE: &str = r#"{"done":true}"#;
 
@@ -42,8 +42,8 @@ impl Receiver {
         });
         let (socket, _) = accepted.unwrap();
         socket.set_nonblocking(false).unwrap();
-        socket.set_read_timeout(Some(PATIENCE)).unwrap();
-        socket.set_write_timeout(Some(PATIENCE)).unwrap();
+        socket.set_read_timeout(Some(TIMEOUT)).unwrap();
+        socket.set_write_timeout(Some(TIMEOUT)).unwrap();
         socket
     }
 

@@ -8,7 +8,7 @@ use serde_json::json;
 
 use super::receiver::{DONE, Receiver, in_flight};
 use super::{FIRST_RETRY, LEASE, SUB, pending_webhook, ranges, start, start_with, webhook, with};
-use crate::clock::{DAY, HOUR, Jumping, SECOND};
+use crate::clock::{DAY, HOUR, ManualClock, SECOND};
 use crate::metrics::check;
 use crate::support::{Headwater, delete, has_members};
 
@@ -16,7 +16,7 @@ const FAILURES: &str = "headwater_subscription_delivery_failures_total{type=\"we
 
 /// Checks that the next attempt is in `seconds` ±20 %. Returns the delay in milliseconds.
 #[track_caller]
-pub(super) fn backoff(server: &Headwater, clock: &Jumping, seconds: u64) -> u64 {
+pub(super) fn backoff(server: &Headwater, clock: &ManualClock, seconds: u64) -> u64 {
     in_flight(server, 0);
     let shown = SUB.show(server);
     let (_, time) = shown["next_attempt_at"].as_str().unwrap().split_once('T').unwrap();
