@@ -63,6 +63,7 @@ pub(super) async fn append(
     let submitted = Instant::now();
     let pending = submit(app, head, &command)?;
     // The log has a copy of the body. Its memory permit is kept until the copy is written.
+    drop(command);
     let outcome = pending.wait().await?;
     drop(share);
     app.worker_metrics.ack.took(submitted.elapsed());
