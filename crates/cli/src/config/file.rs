@@ -264,6 +264,8 @@ fn reason(error: &clap::Error) -> String {
         return cause.to_string();
     }
     match error.get(ContextKind::ValidValue) {
+        // clap reports an empty path as a value that is not in an empty list.
+        Some(ContextValue::Strings(words)) if words.is_empty() => "must not be empty".to_owned(),
         Some(ContextValue::Strings(words)) => format!("expected one of {}", words.join(", ")),
         _ => summary(error),
     }

@@ -269,6 +269,17 @@ fn toml_syntax_errors_are_reported_with_the_other_mistakes() {
 }
 
 #[test]
+fn an_empty_path_is_refused_with_a_reason() {
+    let paths: Vec<Setting> = settings().into_iter().filter(|s| s.kind() == Kind::Path).collect();
+    assert!(paths.iter().any(|setting| setting.key() == "data-dir"));
+    for setting in paths {
+        let key = setting.key();
+        let expected = format!("{key}: \"\": must not be empty");
+        assert_eq!(mistakes(&format!("{key} = \"\"")), [(1, expected)]);
+    }
+}
+
+#[test]
 fn no_bytes_of_a_file_cause_a_panic() {
     let pieces = ["", "[", "]", "=", "\"", "'", "a", ".", "\n", "1", "{", "}", "#", "é", ","];
     let of = |n: usize| pieces[n % pieces.len()];
