@@ -59,7 +59,7 @@ pub(crate) struct BackupArgs {
 #[command(after_help = RESTORE_EXAMPLES)]
 pub(crate) struct RestoreArgs {
     /// The backup, or the URL of a store.
-    #[arg(value_name = "OUT")]
+    #[arg(value_name = "SOURCE")]
     backup: PathBuf,
 
     /// The data directory to create: missing or empty.

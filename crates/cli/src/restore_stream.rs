@@ -30,7 +30,7 @@ use crate::{bucket, interrupt};
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Args {
     /// The backup, the URL of a store, or a data directory that no server uses.
-    #[arg(value_name = "OUT")]
+    #[arg(value_name = "SOURCE")]
     backup: PathBuf,
 
     /// The stream or bucket to restore.
