@@ -7,8 +7,9 @@ use headwater_server::hosts::{Host, Hosts};
 #[derive(Debug, clap::Args)]
 pub(crate) struct CorsArgs {
     /// Allowed CORS origins per bucket, as rules separated by spaces. `/` means streams in no
-    /// bucket, `*` buckets without a rule. Without rules, all origins are allowed. With a rule, its
-    /// origins may send credentials, and other origins may not write.
+    /// bucket, `*` buckets without a rule. Without rules, origins on all allowed hosts are allowed:
+    /// by default any for `serve`, and this machine for `dev`. With a rule, its origins may send
+    /// credentials, and other origins may not write.
     #[arg(
         long = "cors", env = "HEADWATER_CORS", value_name = "BUCKET=ORIGIN,…",
         value_parser = Rule::parse, value_delimiter = ' ', help_heading = BROWSERS
