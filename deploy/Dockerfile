@@ -1,8 +1,10 @@
-# docker build -f deploy/Dockerfile -t headwater .
+# docker build -f deploy/Dockerfile --build-arg HEADWATER_BUILD_COMMIT=$(git rev-parse HEAD) -t headwater .
 # docker run -p 4437:4437 -v headwater:/data -e HEADWATER_ROOT_KEY=... headwater
 FROM rust:1.95-bookworm AS build
 WORKDIR /src
 COPY . .
+# For `--version`: the context has no git metadata.
+ARG HEADWATER_BUILD_COMMIT
 RUN cargo build --profile dist --locked --bin headwater
 RUN mkdir /data
 

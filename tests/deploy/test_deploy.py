@@ -77,6 +77,8 @@ def build(root):
                 shutil.copy(BINARY, image.at(target))
             case "COPY" | "WORKDIR":
                 assert stage == 1, text
+            case "ARG":
+                assert (stage, text) == (1, "HEADWATER_BUILD_COMMIT"), text
             case "VOLUME":
                 assert text in image.writable, "whoever serves could not write there"
                 image.at(text).mkdir(parents=True)

@@ -10,9 +10,13 @@ use crate::{
     verify,
 };
 
+/// What `--version` prints after the name. The first line stays as programs parse it.
+const LONG_VERSION: &str = concat!(env!("CARGO_PKG_VERSION"), "\ncommit ", env!("BUILD_COMMIT"));
+
 /// Server and client for durable streams over HTTP.
 #[derive(Debug, Parser)]
-#[command(name = "headwater", version, after_help = AFTER_HELP, max_term_width = 100)]
+#[command(name = "headwater", version, long_version = LONG_VERSION)]
+#[command(after_help = AFTER_HELP, max_term_width = 100)]
 pub(crate) struct Cli {
     /// When to use colour. `auto`: on a terminal, unless `NO_COLOR` is set.
     #[arg(long, global = true, value_name = "WHEN", default_value = "auto")]

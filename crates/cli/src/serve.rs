@@ -56,8 +56,10 @@ pub(crate) fn serve(
     settings: Option<&Path>,
     welcome: impl FnOnce(SocketAddr) + Send + 'static,
 ) -> Outcome {
+    let config = &Config { commit: env!("BUILD_COMMIT"), ..config.clone() };
     tracing::info!(
         version = env!("CARGO_PKG_VERSION"),
+        commit = config.commit,
         data_dir = %config.data_dir.display(),
         durable_in = config.store.durable_in.as_ref().map(display),
         replicate = config.store.replicate.as_ref().map(display),

@@ -374,6 +374,8 @@ impl Settings {
             webhooks: self.webhooks.into_settings(),
             paused: self.paused,
             dev: None,
+            // Not a setting: `serve::serve` fills it in.
+            commit: Config::default().commit,
             log_file_bytes: self.log_file_size.0,
             disk_reserve: self.disk_reserve.map(|size| size.0),
             snapshot_grace: self.snapshot_grace.0,
@@ -480,6 +482,7 @@ mod tests {
             },
             paused: true,
             dev: None,
+            commit: "unknown",
             log_file_bytes: 15,
             disk_reserve: Some(16),
             snapshot_grace: seconds(35),

@@ -116,6 +116,8 @@ pub struct Config {
     pub paused: bool,
     /// What only `headwater dev` does.
     pub dev: Option<Dev>,
+    /// The commit that the program was built from, for `/-/version`.
+    pub commit: &'static str,
 
     /// The size that is allocated for a log file, in bytes.
     pub log_file_bytes: u64,
@@ -301,6 +303,7 @@ impl Default for Config {
             webhooks: Webhooks::default(),
             paused: false,
             dev: None,
+            commit: "unknown",
             log_file_bytes: 64 * MIB,
             disk_reserve: None,
             snapshot_grace: Duration::from_mins(10),

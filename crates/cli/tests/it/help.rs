@@ -153,8 +153,9 @@ fn every_verb_flag_and_variable_is_documented() {
 
 #[test]
 fn the_version_goes_to_stdout() {
-    let expected = format!("headwater {}\n", env!("CARGO_PKG_VERSION"));
-    assert_eq!(run(&["--version"]).ok(), expected);
+    let first_line = format!("headwater {}\n", env!("CARGO_PKG_VERSION"));
+    assert_eq!(run(&["-V"]).ok(), first_line);
+    assert_eq!(run(&["--version"]).ok(), format!("{first_line}commit {}\n", env!("BUILD_COMMIT")));
 }
 
 #[test]

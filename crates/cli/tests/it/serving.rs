@@ -30,6 +30,18 @@ fn written_data_survives_a_restart() {
 }
 
 #[test]
+fn the_version_route_reports_the_commit_of_the_build() {
+    let directory = Directory::new();
+    let server = Server::start(&directory, &[]);
+    let response = send(&server, "GET", "/-/version", "", "");
+    let (_head, body) = response.split_once("\r\n\r\n").expect("a response");
+    let body: serde_json::Value = serde_json::from_str(body).expect("JSON");
+    assert_eq!(body["name"], "headwater");
+    assert_eq!(body["version"], env!("CARGO_PKG_VERSION"));
+    assert_eq!(body["commit"], env!("BUILD_COMMIT"));
+}
+
+#[test]
 fn dev_creates_a_bucket_and_prints_example_commands() {
     let directory = Directory::new();
     let server = Server::spawn(&directory, &["dev", "--listen", "127.0.0.1:0"]);

@@ -16,8 +16,9 @@ use crate::cluster::{CONTACT_TIMEOUT, Cluster, Role};
 const FIRST_CHECK_WAIT: Duration = Duration::from_millis(500);
 
 /// `GET /` and `GET /-/version`.
-pub(super) fn version() -> Reply {
-    let value = json!({ "name": "headwater", "version": env!("CARGO_PKG_VERSION") });
+pub(super) fn version(app: &App) -> Reply {
+    let version = env!("CARGO_PKG_VERSION");
+    let value = json!({ "name": "headwater", "version": version, "commit": app.config.commit });
     respond::json(StatusCode::OK, &value)
 }
 

@@ -563,7 +563,7 @@ pub(super) static ROUTES: &[Route] = &[
         name: "version",
         permission: Permission::Nothing,
         latency: LatencyClass::Other,
-        handler: Handler::Server(|_| Box::pin(ready(Ok(health::version())))),
+        handler: Handler::Server(|call| Box::pin(ready(Ok(health::version(call.app))))),
         docs: Docs { id: "Root", ..VERSION },
     },
     Route {
@@ -572,7 +572,7 @@ pub(super) static ROUTES: &[Route] = &[
         name: "version",
         permission: Permission::Nothing,
         latency: LatencyClass::Other,
-        handler: Handler::Server(|_| Box::pin(ready(Ok(health::version())))),
+        handler: Handler::Server(|call| Box::pin(ready(Ok(health::version(call.app))))),
         docs: Docs { id: "Version", ..VERSION },
     },
     Route {
@@ -769,7 +769,7 @@ const RETAINS: Docs = Docs {
 };
 
 const VERSION: Docs =
-    Docs { summary: "Name and version of the server", success: JSON_PAGE, ..NO_DOCS };
+    Docs { summary: "Name, version and commit of the server", success: JSON_PAGE, ..NO_DOCS };
 
 const NO_CONTENT: Docs = Docs { success: &[(204, None)], ..NO_DOCS };
 const JSON_CALL: Docs = Docs { body: Some(JSON), success: JSON_PAGE, ..NO_DOCS };
