@@ -115,8 +115,13 @@ fn cycle(graph: &Graph) -> Option<Vec<String>> {
 fn modules_have_no_import_cycle() {
     let crates = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
     let mut checked = 0;
-    for entry in fs::read_dir(crates).expect("the crates") {
-        let src = entry.expect("an entry of a folder").path().join("src");
+    let testing = crates.join("testing");
+    for entry in [&crates, &testing].into_iter().flat_map(|f| fs::read_dir(f).expect("crates")) {
+        let folder = entry.expect("an entry of a folder").path();
+        if folder == testing {
+            continue;
+        }
+        let src = folder.join("src");
         let graph = graph(&src);
         assert_eq!(cycle(&graph), None, "in {}", src.display());
         checked += graph.len();

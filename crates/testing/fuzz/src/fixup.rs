@@ -303,7 +303,7 @@ mod tests {
 
     /// Every file of a folder of the golden directories, with the number in its name.
     fn golden(folder: &str) -> Vec<(u64, Vec<u8>)> {
-        let golden = Path::new(env!("CARGO_MANIFEST_DIR")).join("../storage/tests/golden");
+        let golden = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../storage/tests/golden");
         let mut files = Vec::new();
         for version in ["v1", "v2"] {
             let Ok(folder) = fs::read_dir(golden.join(version).join(folder)) else { continue };
