@@ -3,7 +3,7 @@
 //! | answer | repeated for | then |
 //! | --- | --- | --- |
 //! | a timeout, throttling, or the page of a gateway | [`Settings::timeout`] | `Unavailable` |
-//! | a refusal, such as a missing permission or bucket | [`REFUSAL_PATIENCE`] | `Unavailable` |
+//! | a refusal, such as a missing permission or bucket | [`REFUSAL_TIMEOUT`] | `Unavailable` |
 //! | damaged content, or none for an object that must exist | [`DAMAGE_PAUSES`] | `Corrupt` |
 
 mod timeouts;
@@ -26,7 +26,7 @@ use crate::settings::Settings;
 const PAUSE: Range<Duration> = Duration::from_millis(10)..Duration::from_millis(500);
 
 /// How long a refusal is repeated. A store that restarts may refuse a few requests.
-const REFUSAL_PATIENCE: Duration = Duration::from_millis(1_500);
+const REFUSAL_TIMEOUT: Duration = Duration::from_millis(1_500);
 
 /// The pauses between the downloads of an object that seems damaged or missing.
 const DAMAGE_PAUSES: [Duration; 2] = [Duration::from_millis(50), Duration::from_millis(700)];
@@ -291,7 +291,7 @@ impl Client {
             self.note_failure(key, &error);
             let last = match error.kind {
                 ErrorKind::Transient => until,
-                ErrorKind::Refused | ErrorKind::Unsupported => until.min(start + REFUSAL_PATIENCE),
+                ErrorKind::Refused | ErrorKind::Unsupported => until.min(start + REFUSAL_TIMEOUT),
             };
             if self.now() + pause >= last {
                 return Err(Error::unavailable(key, error.message));

@@ -203,7 +203,7 @@ impl Start {
     ) -> Result<(), RunError> {
         let Self { prepared, mut starter, passed, activation } = self;
         let _needed = AbortOnPanic::new(THIS_THREAD);
-        let patience = prepared.config.drain_timeout;
+        let timeout = prepared.config.drain_timeout;
         let (mut election, mut backend, mut notifier) = (None, None, None);
         let served = runtime.block_on(async {
             let sockets = Sockets::open(passed, prepared.config.listen).await?;
@@ -224,7 +224,7 @@ impl Start {
             frontend.serve(ready, promotion).await
         });
         drop(notifier);
-        backend.or_else(|| election?.finish(patience)).map_or(Ok(()), Backend::stop).and(served)
+        backend.or_else(|| election?.finish(timeout)).map_or(Ok(()), Backend::stop).and(served)
     }
 }
 

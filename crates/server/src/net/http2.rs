@@ -240,7 +240,7 @@ fn check_interval(app: &App) -> Duration {
 struct Idle {
     since: Option<Instant>,
     /// How long it may be idle.
-    idle_timeout: Duration,
+    timeout: Duration,
     /// How long the client may take to close the connection after GOAWAY.
     grace: Duration,
 }
@@ -256,8 +256,8 @@ enum Next {
 
 impl Idle {
     fn new(app: &App) -> Self {
-        let (idle_timeout, grace) = (app.config.idle_timeout, app.config.slow_reader_timeout);
-        Self { since: None, idle_timeout, grace }
+        let (timeout, grace) = (app.config.idle_timeout, app.config.slow_reader_timeout);
+        Self { since: None, timeout, grace }
     }
 
     fn after(&mut self, status: StreamStatus, now: Instant) -> Next {
@@ -267,8 +267,8 @@ impl Idle {
         }
         let age = now.saturating_duration_since(*self.since.get_or_insert(now));
         match () {
-            () if age < self.idle_timeout => Next::Wait,
-            () if age < self.idle_timeout + self.grace => Next::Leave,
+            () if age < self.timeout => Next::Wait,
+            () if age < self.timeout + self.grace => Next::Leave,
             () => Next::Cut,
         }
     }

@@ -22,7 +22,7 @@ use crate::metrics::disk::Watched;
 use crate::{memory, random};
 
 /// How long a start waits for another process to release the lock of the data directory.
-const LOCK_PATIENCE: Duration = Duration::from_secs(5);
+const LOCK_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How often a start retries the lock.
 const LOCK_CHECK_INTERVAL: Duration = Duration::from_millis(50);
@@ -197,15 +197,15 @@ fn leave_replica(disk: &dyn Disk, engine: &Engine) {
 }
 
 /// Locks the data directory for this process. The lock of a killed process may last until the
-/// operating system has freed its memory, so this retries for [`LOCK_PATIENCE`].
+/// operating system has freed its memory, so this retries for [`LOCK_TIMEOUT`].
 pub(super) fn lock(dir: &Path, must_exist: bool) -> Result<OsDisk, RunError> {
     let open = if must_exist { OsDisk::open_existing } else { OsDisk::open };
-    let until = Instant::now() + LOCK_PATIENCE;
-    let mut is_told = false;
+    let until = Instant::now() + LOCK_TIMEOUT;
+    let mut is_logged = false;
     loop {
         match open(dir) {
             Err(error) if error.kind == Kind::Locked && Instant::now() < until => {
-                if !std::mem::replace(&mut is_told, true) {
+                if !std::mem::replace(&mut is_logged, true) {
                     tracing::info!(
                         "the data directory is locked by another process; waiting for it"
                     );

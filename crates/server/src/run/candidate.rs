@@ -44,7 +44,7 @@ pub(super) struct Candidate {
 
 impl Candidate {
     /// Locks the cache, checks that the store fences, and reads who owns it. `None` if the server
-    /// was told to stop meanwhile.
+    /// got a stop signal meanwhile.
     pub(super) fn join(
         starter: Starter,
         url: &StoreUrl,
@@ -90,7 +90,7 @@ impl Candidate {
         }))
     }
 
-    /// Whether the server was told to stop.
+    /// Whether the server has got a stop signal.
     pub(super) fn is_stopping(&self) -> bool {
         *self.draining.borrow()
     }
@@ -117,7 +117,7 @@ impl Candidate {
     }
 
     /// Restores the state after a claim. Returns when no earlier owner can be serving any more.
-    /// `None` if the server was told to stop meanwhile. The store is released then, if it answers.
+    /// `None` if the server got a stop signal meanwhile. The store is released then, if it answers.
     pub(super) fn promote(mut self, owner: &Arc<Owner>) -> Result<Option<Backend>, RunError> {
         let began = Instant::now();
         tracing::info!(store = %self.url, epoch = owner.epoch(), "claimed the object store");
@@ -177,7 +177,7 @@ fn read_store(
 }
 
 /// Repeats a step of the start for the store's timeout, while its error may pass. If it `waits`, it
-/// goes on for as long as the store is unavailable. `None` if the server was told to stop.
+/// goes on for as long as the store is unavailable. `None` if the server got a stop signal.
 fn repeat<T>(
     step: impl Fn() -> Result<T, Error>,
     waits: bool,

@@ -66,8 +66,8 @@ impl Election {
 
     /// Waits after the drain until a take-over in progress has released the store. Returns a
     /// backend that [`Self::won`] has not returned.
-    pub(super) fn finish(mut self, patience: Duration) -> Option<Backend> {
-        if self.claiming.try_lock_for(patience).is_none() {
+    pub(super) fn finish(mut self, timeout: Duration) -> Option<Backend> {
+        if self.claiming.try_lock_for(timeout).is_none() {
             tracing::warn!("stopping in a take-over; the next take-over will be slower");
         }
         self.result.try_recv().ok()?.ok()

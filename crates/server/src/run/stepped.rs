@@ -34,14 +34,14 @@ impl SteppedServer {
         let runtime =
             || Builder::new_current_thread().enable_all().build().map_err(RunError::System);
         let (prepared, accepting) = (prepare(config.clone())?, runtime()?);
-        let ((stop, asked), (tell, listening)) = (oneshot::channel(), mpsc::sync_channel(1));
+        let ((stop, asked), (announce, listening)) = (oneshot::channel(), mpsc::sync_channel(1));
         let [served, committed, engine] = [engine; 3].map(Arc::clone);
         let frontend = thread::spawn(move || {
             accepting.block_on(async {
                 let sockets = Sockets::open(Vec::new(), prepared.config.listen).await?;
                 let shutdown = ShutdownSignal::Asked(Some(asked));
                 let frontend = Frontend::start(prepared, sockets, served, None, shutdown)?;
-                let ready = |address| tell.send(address).unwrap_or_default();
+                let ready = |address| announce.send(address).unwrap_or_default();
                 frontend.serve(ready, std::future::pending()).await
             })
         });

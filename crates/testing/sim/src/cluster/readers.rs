@@ -32,7 +32,7 @@ impl Process {
     }
 
     /// Looks up a stream, and checks the response. `None` if there is none within `timeout`.
-    pub(super) fn look(
+    pub(super) fn lookup(
         &self,
         name: &StreamName,
         timeout: Micros,
@@ -104,7 +104,7 @@ impl Process {
         self.store.before_request(self.owner().lease());
         self.env().sleep_up_to(if is_owner { 400 * MS } else { 50 * MS });
         let name = self.shared.ledger.borrow().newest_stream()?;
-        if self.look(&name, 2 * POLL_INTERVAL).is_some() {
+        if self.lookup(&name, 2 * POLL_INTERVAL).is_some() {
             self.host.event(if is_owner {
                 "client: tail read"
             } else {
@@ -163,7 +163,7 @@ impl Process {
             model.streams.iter().filter(|(_, it)| !it.hidden && is_wanted(it)).collect();
         let name = (!wanted.is_empty()).then(|| self.env().pick(&wanted).0.clone())?;
         drop(model);
-        let metadata = self.look(&name, 200 * MS)?.ok()?;
+        let metadata = self.lookup(&name, 200 * MS)?.ok()?;
         let stream = self.term().model.borrow().streams.get(&name)?.clone();
         oracle::difference(&metadata, false, &stream).is_none().then_some((metadata, stream))
     }

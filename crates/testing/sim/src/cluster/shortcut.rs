@@ -29,7 +29,7 @@ pub enum Shortcut {
     LogNameReused,
     /// A claim is identified by its epoch alone, which two nodes may try to win.
     EpochNotWon,
-    /// Reads are answered without a look at the clock.
+    /// Reads are answered without a check of the clock.
     LeaseNotChecked,
     /// The lease is checked before the request arrives.
     LeaseCheckedEarly,

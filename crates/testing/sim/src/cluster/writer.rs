@@ -86,7 +86,7 @@ impl Process {
     /// Reads the evidence and stores the snapshot of a command. `None` if that has failed.
     fn prepare(&self, mut action: Action) -> Option<Action> {
         if let Some(source) = evidence::source(&action.command)
-            && let Ok(metadata) = self.look(&source, SECOND)?
+            && let Ok(metadata) = self.lookup(&source, SECOND)?
         {
             self.read(|| evidence::gather(self.engine(), &metadata, &mut action.command))?;
         }
