@@ -1,8 +1,7 @@
 //! The file that ties a local directory to a store: which store, and which part of its history the
 //! directory has. `docs/format.md` describes its lines.
 
-use std::fmt::Write as _;
-use std::io;
+use std::{fmt, io};
 
 use headwater_core::ids::Lsn;
 use headwater_format::disk::Disk;
@@ -19,7 +18,7 @@ const RUNS_MAX: usize = 100;
 const FILE_BYTES_MAX: usize = 16 << 10;
 
 /// What a directory remembers of object stores.
-#[derive(Debug, Default)]
+#[derive(Debug, Default, PartialEq, Eq)]
 pub struct Position {
     pub(crate) store: Option<KnownStore>,
     directory_id: Option<u128>,
@@ -36,7 +35,7 @@ pub(crate) struct KnownStore {
 
 /// A run of a server from which the directory descends. The history of one run is linear, so the
 /// directory has all of it up to the two limits, whatever was written to the directory since.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct Run {
     owner: u128,
     /// Written before the version is created, so the store may lack that one.
@@ -53,11 +52,16 @@ impl Position {
             Err(error) if error.kind() == io::ErrorKind::NotFound => 0,
             read => read.map_err(|e| Error::io(STORE_POSITION, "reading", e))?,
         };
+        Ok(Self::parse(&bytes[..len]))
+    }
+
+    /// Parses the content of the file, which is written by `Display`.
+    pub fn parse(bytes: &[u8]) -> Self {
         let mut position = Self::default();
-        for line in String::from_utf8_lossy(&bytes[..len]).lines() {
+        for line in String::from_utf8_lossy(bytes).lines() {
             let _unknown_or_damaged = position.add_line(line).is_none();
         }
-        Ok(position)
+        position
     }
 
     /// The URL of the store that the directory has used last.
@@ -104,7 +108,7 @@ impl Position {
         let write = || {
             drop(disk.remove(NEXT_STORE_POSITION));
             let file = disk.create(NEXT_STORE_POSITION)?;
-            file.write_at(self.text().map_err(io::Error::other)?.as_bytes(), 0)?;
+            file.write_at(self.to_string().as_bytes(), 0)?;
             file.sync()?;
             disk.rename(NEXT_STORE_POSITION, STORE_POSITION)?;
             disk.sync_dir("")
@@ -151,12 +155,12 @@ impl Position {
     fn add_line(&mut self, line: &str) -> Option<()> {
         let id = |text| u128::from_str_radix(text, 16).ok();
         let number = |text: &str| text.parse::<u32>().ok().map(u64::from);
-        match line.split(' ').collect::<Vec<_>>()[..] {
+        match line.split_ascii_whitespace().collect::<Vec<_>>()[..] {
             ["store", store, epoch, url] => {
                 let (id, epoch, url) = (id(store)?, number(epoch)?, url.to_owned());
                 self.store = Some(KnownStore { id, epoch, url });
             }
-            ["directory", directory] => self.directory_id = id(directory),
+            ["directory", directory] => self.directory_id = Some(id(directory)?),
             ["run", owner, version, lsn] => {
                 let last_lsn = if lsn == "-" { None } else { Some(Lsn(lsn.parse().ok()?)) };
                 self.runs.push(Run { owner: id(owner)?, last_version: number(version)?, last_lsn });
@@ -171,9 +175,10 @@ impl Position {
         }
         Some(())
     }
+}
 
-    fn text(&self) -> Result<String, std::fmt::Error> {
-        let mut text = String::new();
+impl fmt::Display for Position {
+    fn fmt(&self, text: &mut fmt::Formatter<'_>) -> fmt::Result {
         if let Some(KnownStore { id, epoch, url }) = &self.store {
             writeln!(text, "store {id:032x} {epoch} {url}")?;
         }
@@ -184,6 +189,6 @@ impl Position {
             let lsn = last_lsn.map_or("-".to_owned(), |lsn| lsn.0.to_string());
             writeln!(text, "run {owner:032x} {last_version} {lsn}")?;
         }
-        Ok(text)
+        Ok(())
     }
 }

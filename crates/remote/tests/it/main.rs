@@ -7,6 +7,7 @@ mod cache;
 mod commits;
 mod golden;
 mod point_in_time;
+mod position;
 mod replica;
 mod support;
 mod takeover;

@@ -1,12 +1,14 @@
 //! The target for the objects of a store.
 
+use headwater_remote::Position;
 use headwater_remote::layout::{
     Body, FileName, Heartbeat, PAGE_BYTES, Pages, Slot, UnusedBlobs, Version,
 };
 
 use crate::fixup;
 
-/// The input is an object, or a key. The checksum at its end is recomputed for the small objects.
+/// The input is an object, a key, or a directory's position. The checksum at its end is recomputed
+/// for the small objects.
 pub(crate) fn run(data: &[u8]) {
     let mut object = data.to_vec();
     fixup::whole(&mut object);
@@ -29,6 +31,8 @@ pub(crate) fn run(data: &[u8]) {
     if let Some((name, part)) = FileName::of_key(&String::from_utf8_lossy(data)) {
         assert_eq!(name.key(part).as_bytes(), data);
     }
+    let position = Position::parse(data);
+    assert_eq!(Position::parse(position.to_string().as_bytes()), position);
     pages(data);
 }
 
