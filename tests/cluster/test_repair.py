@@ -97,6 +97,26 @@ class LostObjects(StoreTest):
         node.kill()
         self.assertEqual(self.restored(self.url, "b"), data)
 
+    def test_a_killed_owner_uploads_lost_objects_at_its_start(self):
+        gateway = self.gateway()
+        node = self.durable("a", *SMALL_FILES, gateway=gateway)
+        data = self.fill(node)
+        node.kill()
+        lose(gateway, "/log/")
+        lose(gateway, "/blob/")
+        node.start()
+        self.assertEqual(read_all(node, "/demo/a"), data)
+        self.wait_for_repair(node)
+        self.assertEqual(node.stop(), 0)
+        self.tool("verify", self.url)
+
+        lose(gateway, "/")
+        (self.folder / "a/store-cache/UPLOAD_AGAIN").touch()
+        node.start()
+        self.wait_for_repair(node)
+        self.assertEqual(node.stop(), 0)
+        self.assertEqual(self.restored(self.url, "b"), data)
+
 
 class DamagedFile(StoreTest):
     def damage(self, text):

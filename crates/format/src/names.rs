@@ -28,5 +28,7 @@ pub const NEXT_BACKUP: &str = "BACKUP.tmp";
 pub const STORE_POSITION: &str = "STORE_POSITION";
 /// The same while it is written.
 pub const NEXT_STORE_POSITION: &str = "STORE_POSITION.tmp";
+/// A file by which an operator confirms that a cache has the newest state of its emptied store.
+pub const UPLOAD_AGAIN: &str = "UPLOAD_AGAIN";
 /// The directory that has all files if the data is durable in an object store.
 pub const STORE_CACHE: &str = "store-cache";

@@ -8,12 +8,12 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use headwater_format::disk::Disk;
 use headwater_format::error::{Error, Result};
 use parking_lot::Mutex;
 
 use self::blocks::{BlockId, Blocks};
 use crate::client::Client;
+use crate::copies::Copies;
 use crate::layout::{
     BLOCK_BYTES, FileName, PAGE_BYTES, PART_BYTES, Pages, StoredFile, Version, index, stored_len,
 };
@@ -38,28 +38,37 @@ pub(crate) struct Cache {
     client: Arc<Client>,
     store_id: u128,
     blocks: Blocks,
+    pub(crate) copies: Arc<Copies>,
     /// A download holds the lock that its block hashes to, and leaves the block there. So readers
     /// of one block share a request, even if the disk has no space for it.
     downloads: [Mutex<Option<(BlockId, Bytes)>>; DOWNLOADS_MAX],
 }
 
 impl Cache {
-    /// Opens the cache on `disk`, with the blocks of earlier runs.
-    pub(crate) fn open(client: &Arc<Client>, store_id: u128, disk: Arc<dyn Disk>) -> Result<Self> {
-        let blocks = Blocks::open(disk, client.settings())?;
-        Ok(Self { client: Arc::clone(client), store_id, blocks, downloads: Default::default() })
+    /// Opens the cache beside `copies`, with the blocks of earlier runs.
+    pub(crate) fn open(client: &Arc<Client>, store_id: u128, copies: &Arc<Copies>) -> Result<Self> {
+        let blocks = Blocks::open(Arc::clone(&copies.disk), client.settings())?;
+        let (client, copies) = (Arc::clone(client), Arc::clone(copies));
+        Ok(Self { client, store_id, blocks, copies, downloads: Default::default() })
     }
 
-    /// Evicts the blocks of earlier runs, unless `claim` continues their history. After a bucket
-    /// was rolled back, its epochs and the names of its files are used again. Owners' ids are not.
+    /// Evicts the blocks and copies of earlier runs, unless `claim` continues their history. After
+    /// a bucket was rolled back, its epochs and the names of its objects are used again. Owners'
+    /// ids are not.
     pub(crate) fn continue_with(&self, claim: &Version) -> Result<()> {
-        let is_continued = match self.blocks.origin() {
-            Some((number, owner)) => {
+        let mut is_continued = false;
+        if let Some((first, owner)) = self.blocks.origin() {
+            let has_owner = |number| {
                 let version = versions::unless_unreadable(versions::read(&self.client, number))?;
-                number <= claim.number && version.flatten().is_some_and(|it| it.owner == owner)
-            }
-            None => false,
-        };
+                Ok(number <= claim.number && version.flatten().is_some_and(|it| it.owner == owner))
+            };
+            // The store may have lost the first version of that owner.
+            let last = self.copies.version().map(|last| last.number);
+            is_continued = has_owner(first)? || last.map_or(Ok(false), has_owner)?;
+        }
+        if !is_continued {
+            self.copies.clear()?;
+        }
         self.blocks.set_origin((claim.number, claim.owner), is_continued)
     }
 
@@ -68,9 +77,11 @@ impl Cache {
         self.blocks.bytes()
     }
 
-    /// Evicts blocks if the disk is short of space.
+    /// Evicts blocks if the disk is short of space, and then copies.
     pub(crate) fn trim(&self) {
-        self.blocks.make_room(0);
+        if !self.blocks.make_room(0) {
+            self.copies.trim();
+        }
     }
 
     /// The length of a stored file.

@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use bytes::Bytes;
 use headwater_core::state::Now;
 use headwater_format::error::{Error, Result};
 use parking_lot::Mutex;
@@ -102,13 +103,19 @@ impl Claim {
             // The claim of a newer program may have a format that this one cannot decode.
             match versions::unless_unreadable(versions::read(&self.client, next))? {
                 Some(None) => return Ok(()),
-                Some(Some(version)) if version.epoch == self.version.epoch => self.advance(next),
+                Some(Some(version)) if version.owner == self.version.owner => self.advance(next),
                 _ => return Err(Error::fenced(&Version::key(next))),
             }
         }
     }
 
-    pub(crate) fn write_heartbeat(&self, now: Now, of: Progress, has_stopped: bool) -> Result<()> {
+    /// Returns the object.
+    pub(crate) fn write_heartbeat(
+        &self,
+        now: Now,
+        of: Progress,
+        has_stopped: bool,
+    ) -> Result<Bytes> {
         let heartbeat = Heartbeat {
             count: self.heartbeats.fetch_add(1, Ordering::Relaxed),
             time: now.node,
@@ -119,9 +126,10 @@ impl Claim {
             serving_ms: millis(of.serving),
             missing_objects: of.missing_objects,
         };
-        self.client.put(&Heartbeat::key(self.version.epoch), &heartbeat.encode())?;
+        let object = heartbeat.encode();
+        self.client.put(&Heartbeat::key(self.version.epoch), &object)?;
         *self.heartbeat_at.lock() = Some(self.client.now());
-        Ok(())
+        Ok(object)
     }
 
     /// Whether the store has accepted one of the last two heartbeats.

@@ -20,11 +20,13 @@ use crate::clock::millis;
 use crate::disk::TieredDisk;
 use crate::health::Health;
 use crate::layout::{
-    BLOCK_BYTES, Batch, Body, FileName, Heartbeat, Lag, LogName, Mode, Slot, StoredFile, index,
+    BLOCK_BYTES, Batch, Body, BodyName, FileName, Heartbeat, Lag, LogName, Mode, Slot, StoredFile,
+    index,
 };
 use crate::lease::Lease;
 use crate::log::{LogEnd, RemoteLog, SlotContent};
 use crate::restore::Restore;
+use crate::start_repair::StartRepair;
 use crate::uploader::Uploader;
 use crate::versions;
 
@@ -47,6 +49,7 @@ pub struct Owner {
     lease: Lease,
     disk: Arc<TieredDisk>,
     uploader: Uploader,
+    repair: Arc<StartRepair>,
     /// Set by the restore.
     log: OnceLock<Arc<RemoteLog>>,
     /// The end of recovery.
@@ -60,13 +63,14 @@ pub struct Owner {
 impl Owner {
     pub(crate) fn new(
         claim: Arc<Claim>,
-        local: Arc<dyn Disk>,
+        repair: Arc<StartRepair>,
         must_wait: bool,
         node_time: Option<(NodeTime, Duration)>,
         last_heartbeat: Option<Heartbeat>,
     ) -> Result<Arc<Self>> {
         let lease = Lease::new(Arc::clone(claim.client.clock()), must_wait);
-        let cache = Cache::open(&claim.client, claim.version.store_id, Arc::clone(&local))?;
+        let local = Arc::clone(&repair.copies.disk);
+        let cache = Cache::open(&claim.client, claim.version.store_id, &repair.copies)?;
         let disk = Arc::new(TieredDisk::new(&claim.client, local, Some(cache)));
         let uploader = Uploader::new(&claim, &disk);
         let (log, opened_at) = Default::default();
@@ -75,6 +79,7 @@ impl Owner {
             lease,
             disk,
             uploader,
+            repair,
             log,
             opened_at,
             node_time,
@@ -104,7 +109,8 @@ impl Owner {
 
     /// What the audits of the store have found.
     pub fn health(&self) -> Health {
-        *self.uploader.health.lock()
+        let health = *self.uploader.health.lock();
+        Health { repairs: health.repairs + self.repair.uploads(), ..health }
     }
 
     /// The disk space that cached blocks use, in bytes.
@@ -122,12 +128,17 @@ impl Owner {
     /// Makes the data directory of the claim, and downloads what its recovery will read.
     pub fn restore(&self) -> Result<Arc<dyn Disk>> {
         let version = &self.claim.version;
-        let body = versions::body(self.client(), version)?;
+        self.disk.cache.iter().try_for_each(|cache| cache.continue_with(version))?;
+        let body = match version.body.map(BodyName::key) {
+            Some(key) => self.repair.require(&key, |bytes| Body::decode(&key, &bytes))?,
+            None => versions::body(self.client(), version)?,
+        };
         let mut restore = Restore::begin(self.client(), &self.disk, &body, None)?;
+        restore.repair = Some(&self.repair);
         version.tail.iter().try_for_each(|log| restore.add_log(*log))?;
         restore.require(self.last_heartbeat)?;
         if let Some(cache) = &self.disk.cache {
-            cache.continue_with(version)?;
+            cache.copies.set_version(version);
             cache.prefetch(body.files.iter().filter(|file| is_needed_soon(&body, file)))?;
         }
         let (name, lsn) = (LogName { epoch: version.epoch, id: version.owner }, restore.last_lsn);
@@ -151,7 +162,7 @@ impl Owner {
     /// the standbys from taking over.
     pub fn heartbeat(&self, now: Now) -> Result<()> {
         self.disk.local.list("").map_err(|e| Error::io("", "listing the data directory", e))?;
-        self.claim.write_heartbeat(now, self.progress(), false)
+        self.write_heartbeat(now, false)
     }
 
     /// Renews the lease, unless that was done recently.
@@ -188,11 +199,17 @@ impl Owner {
         self.lease.end();
         // Before this lease has begun, that of the previous owner may be valid.
         self.log().seal(self.client(), self.lease.has_begun())?;
-        self.claim.write_heartbeat(now, self.progress(), true)
+        self.write_heartbeat(now, true)
     }
 
     fn log(&self) -> &Arc<RemoteLog> {
         self.log.get().expect("the data directory is restored before it is used")
+    }
+
+    fn write_heartbeat(&self, now: Now, has_stopped: bool) -> Result<()> {
+        let written = self.claim.write_heartbeat(now, self.progress(), has_stopped)?;
+        self.repair.copies.save(&Heartbeat::key(self.epoch()), &written);
+        Ok(())
     }
 
     fn progress(&self) -> Progress {
@@ -212,15 +229,16 @@ impl Owner {
     /// If the store accepts heartbeats but not this slot, only a new process can go on without it.
     fn append(&self, content: &SlotContent, frames: &[u8]) -> Result<()> {
         let (client, slot, mut refused_since) = (self.client(), content.encode(frames), None);
-        let patience = client.settings().timeout.max(client.settings().takeover_after);
+        let timeout = client.settings().timeout.max(client.settings().takeover_after);
+        let key = self.log().name.key(self.log().slots().end);
         loop {
             let error = match self.log().append(client, content, &slot) {
                 Err(error) if error.kind == Kind::Unavailable && !client.is_closed() => error,
-                result => return result,
+                result => return result.map(|()| self.repair.copies.save(&key, &slot)),
             };
             refused_since = refused_since.or(Some(client.now()));
             refused_since.take_if(|_| !self.claim.has_recent_heartbeat());
-            if refused_since.is_some_and(|since| client.now() >= since + patience) {
+            if refused_since.is_some_and(|since| client.now() >= since + timeout) {
                 let detail =
                     format!("the store accepts heartbeats, but not a commit: {}", error.detail);
                 return Err(Error { detail, ..error });

@@ -188,7 +188,7 @@ impl Replicator {
         }
         connected.claim.confirm()?;
         connected.shipper.log().seal(&self.client, true)?;
-        connected.claim.write_heartbeat(now, self.progress(), true)
+        connected.claim.write_heartbeat(now, self.progress(), true).map(drop)
     }
 
     fn connect(&self) -> Result<()> {

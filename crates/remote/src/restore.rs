@@ -3,6 +3,7 @@
 
 use std::io;
 
+use bytes::Bytes;
 use headwater_core::ids::{Lsn, WallTime};
 use headwater_core::lifetime::rfc3339;
 use headwater_format::disk::Disk;
@@ -13,8 +14,9 @@ use headwater_format::names::DIRS;
 
 use crate::client::Client;
 use crate::disk::TieredDisk;
-use crate::layout::{Batch, Body, FileName, Heartbeat, Slot, TailLog};
+use crate::layout::{Batch, Body, FileName, Heartbeat, History, Slot, TailLog};
 use crate::parallel;
+use crate::start_repair::StartRepair;
 
 /// A log file is written when it has this many bytes.
 const FILE_BYTES: usize = 16 << 20;
@@ -24,8 +26,10 @@ pub(crate) struct Restore<'a> {
     client: &'a Client,
     disk: &'a dyn Disk,
     body: &'a Body,
-    /// Frames after this time are left out, unless they begin at or before this group.
-    until: Option<(WallTime, Lsn)>,
+    /// Replaces lost slots during a take-over.
+    pub(crate) repair: Option<&'a StartRepair>,
+    /// Frames after this time are left out, unless the state of the body needs them.
+    until: Option<(WallTime, History)>,
     next_no: FileNo,
     /// The content of the next file.
     frames: Vec<u8>,
@@ -54,7 +58,7 @@ impl<'a> Restore<'a> {
         client: &'a Client,
         disk: &'a TieredDisk,
         body: &'a Body,
-        until: Option<(WallTime, Lsn)>,
+        until: Option<(WallTime, History)>,
     ) -> Result<Self> {
         for dir in DIRS {
             clear(&*disk.local, dir).map_err(|e| Error::io(dir, "clearing a directory", e))?;
@@ -67,12 +71,13 @@ impl<'a> Restore<'a> {
                 next_no = next_no.max(no + 1);
             }
         }
-        let (frames, last, complete_until, stop) = Default::default();
+        let (repair, frames, last, complete_until, stop) = Default::default();
         let last_lsn = body.last_lsn;
         Ok(Self {
             client,
             disk,
             body,
+            repair,
             until,
             next_no,
             frames,
@@ -85,17 +90,18 @@ impl<'a> Restore<'a> {
 
     /// Adds the complete batches of `log`, if it has an end.
     pub(crate) fn add_log(&mut self, log: TailLog) -> Result<()> {
-        let (client, mut frames) = (self.client, Vec::new());
+        let (client, repair, mut frames) = (self.client, self.repair, Vec::new());
         let threads = client.settings().concurrency;
         let download = |key: &String| {
-            client.require(key, None, |object| match Slot::decode(key, &object)? {
+            let decode = |object: Bytes| match Slot::decode(key, &object)? {
                 Slot::Frames { bytes, ends_batch, batch } => {
                     Ok((object.slice_ref(bytes), ends_batch, batch))
                 }
                 Slot::Seal { .. } => {
                     Err(Error::corrupt(key, 0, "the log has frames after this seal"))
                 }
-            })
+            };
+            repair.map_or_else(|| client.require(key, None, decode), |it| it.require(key, decode))
         };
         let mut slots = log.first..log.end.unwrap_or(log.first);
         while !slots.is_empty() && self.stop.is_none() {
@@ -169,8 +175,15 @@ impl<'a> Restore<'a> {
                 let detail = format!("lsn {} follows lsn {}", first.0, self.last_lsn.0);
                 return Err(Error::corrupt(key, 0, detail));
             }
-            if self.until.is_some_and(|(until, needed)| time > until && first > needed) {
-                let atomic = earlier.zip(batch.filter(|batch| batch.is_atomic));
+            if let Some((until, history)) = self.until
+                && time > until
+                && first > history.state_lsn
+            {
+                // Without a batch before this one, the state of the body may be inside it.
+                let is_first = self.complete_until == WallTime(0);
+                let atomic = earlier
+                    .or(is_first.then_some(history.state_at))
+                    .zip(batch.filter(|batch| batch.is_atomic));
                 self.stop = Some(atomic.map_or(Stop::AtFrame, |(began, batch)| {
                     let before = WallTime(began.0.saturating_sub(1));
                     Stop::InAtomicBatch { before, last: batch.wall }

@@ -15,14 +15,17 @@ use std::time::Duration;
 use headwater_core::ids::NodeTime;
 use headwater_format::disk::Disk;
 use headwater_format::error::{Error, Result};
+use headwater_format::names::{STORE_CACHE, UPLOAD_AGAIN};
 
 use crate::claim::{self, Claim};
 use crate::client::Client;
 use crate::clock::millis;
+use crate::copies::Copies;
 use crate::layout::{Heartbeat, LogName, Mode, TailLog, Version};
 use crate::owner::Owner;
 use crate::position::Position;
 use crate::settings::Node;
+use crate::start_repair::StartRepair;
 use crate::{tail, versions};
 
 /// A standby takes over from a starting owner whose claim has this many [`Version::crashes`].
@@ -34,6 +37,7 @@ pub struct Standby {
     local: Arc<dyn Disk>,
     node: Node,
     position: Position,
+    repair: Arc<StartRepair>,
     /// `None` if the store was never used.
     newest: Option<Version>,
     heartbeat: Option<Heartbeat>,
@@ -53,7 +57,9 @@ impl Standby {
     /// # Errors
     /// Like [`Self::poll`]. Also `Format` if the directory is the cache of another store.
     pub fn new(client: Arc<Client>, local: Arc<dyn Disk>, node: Node) -> Result<Self> {
+        let copies = Copies::new(Arc::clone(&local), client.settings());
         let mut standby = Self {
+            repair: Arc::new(StartRepair::new(&client, copies)),
             position: Position::load(&*local)?,
             newest: None,
             heartbeat: None,
@@ -65,7 +71,7 @@ impl Standby {
             local,
             node,
         };
-        standby.set_newest(versions::newest(&standby.client)?)?;
+        standby.set_newest(standby.repair.newest()?)?;
         standby.read_heartbeat()?;
         Ok(standby)
     }
@@ -138,12 +144,17 @@ impl Standby {
             (last.end, must_wait) = (Some(end), !is_clean);
         }
         version.tail.retain(|log| log.end != Some(log.first));
+        self.repair.extend_tail(&mut version)?;
+        if let Some(history) = version.history.as_mut().filter(|_| self.repair.uploads() > 0) {
+            // The objects of earlier states may be lost too.
+            history.kept_from = self.client.clock().wall_time();
+        }
         let name = LogName { epoch: version.epoch, id: self.node.id };
         version.tail.push(TailLog { name, first: 0, end: None });
 
         let Some(claim) = Claim::make(&self.client, &self.node, version)? else { return Ok(None) };
         self.remember_store(&claim.version)?;
-        Owner::new(claim, Arc::clone(&self.local), must_wait, self.node_time, self.heartbeat)
+        Owner::new(claim, Arc::clone(&self.repair), must_wait, self.node_time, self.heartbeat)
             .map(Some)
     }
 
@@ -192,7 +203,15 @@ impl Standby {
                 return Err(Error::corrupt(Version::PREFIX, 0, "the store has lost its manifest"));
             }
             None if self.position.store.is_some() || self.position.next_number() > 1 => {
-                return Err(self.other_store("is empty"));
+                let mut error = self.other_store("is empty");
+                if self.repair.copies.version().is_some() {
+                    error.detail = format!(
+                        "{}; to upload its cache, if no other node has been the owner since, \
+                         create the file {STORE_CACHE}/{UPLOAD_AGAIN} in it",
+                        error.detail
+                    );
+                }
+                return Err(error);
             }
             None => {}
         }

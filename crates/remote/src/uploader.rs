@@ -194,7 +194,8 @@ impl Uploader {
         });
         let body =
             Body { manifest: manifest.clone(), last_lsn: *last_lsn, files: next.files.clone() };
-        self.claim.client.put(&name.key(), &body.encode())?;
+        let body = body.encode();
+        self.claim.client.put(&name.key(), &body)?;
         if version.mode == Mode::Replica {
             let mut position = Position::load(&*self.disk.local)?;
             position.advance(&self.claim.node, version);
@@ -205,6 +206,10 @@ impl Uploader {
             return Err(Error::fenced(&Version::key(version.number)));
         }
         self.claim.advance(version.number);
+        if let Some(cache) = &self.disk.cache {
+            cache.copies.save(&name.key(), &body);
+            cache.copies.set_version(version);
+        }
         Ok(version)
     }
 

@@ -88,10 +88,11 @@ pub(super) fn restore<'a>(
     (version, body): (&Version, &'a Body),
     time: WallTime,
 ) -> Result<Restore<'a>> {
-    let History { state_at, state_lsn, .. } = version.history.ok_or_else(|| deleted(time))?;
+    let history @ History { state_at, state_lsn, .. } =
+        version.history.ok_or_else(|| deleted(time))?;
     // First, so that the log has everything that the next version was made of.
     let next = versions::read(client, version.number + 1)?;
-    let mut restore = Restore::begin(client, disk, body, Some((time, state_lsn)))?;
+    let mut restore = Restore::begin(client, disk, body, Some((time, history)))?;
     for log in tail::with_end(client, version)? {
         restore.add_log(log)?;
     }

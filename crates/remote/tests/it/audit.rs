@@ -8,14 +8,14 @@ use headwater_storage::{Kind, MemDisk, Store};
 use crate::support::{AWAY, History, STREAMS, World, settings};
 
 /// Everything, and each kind of object.
-const LOSSES: [&str; 8] =
+pub(crate) const LOSSES: [&str; 8] =
     ["", "manifest/", "body/", "log/", "file/", "segment/", "checkpoint/", "blob/"];
 
 /// Longer than the pause between two audits of a small store.
 const AUDIT_PAUSE: Duration = Duration::from_mins(2);
 
 /// Writes segments, a checkpoint, log files, a tail, and a snapshot.
-fn fill(history: &mut History, store: &Store<()>, upload: impl Fn()) {
+pub(crate) fn fill(history: &mut History, store: &Store<()>, upload: impl Fn()) {
     history.publish(store, 1_000).unwrap();
     for round in 0..43 {
         history.append(store, round % STREAMS, 900).unwrap();
@@ -26,7 +26,7 @@ fn fill(history: &mut History, store: &Store<()>, upload: impl Fn()) {
     }
 }
 
-fn lose(world: &World, prefix: &str) {
+pub(crate) fn lose(world: &World, prefix: &str) {
     assert!(!world.keys(prefix).is_empty(), "{prefix}");
     world.lose(prefix);
 }

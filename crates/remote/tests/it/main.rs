@@ -9,5 +9,6 @@ mod golden;
 mod point_in_time;
 mod position;
 mod replica;
+mod start_repair;
 mod support;
 mod takeover;

@@ -139,7 +139,7 @@ fn run_with_outages(seed: u64) {
 
 #[test]
 fn a_moment_during_an_outage_is_restored_exactly_or_refused() {
-    for_seeds(4, run_with_outages);
+    for_seeds(8, run_with_outages);
 }
 
 #[test]

@@ -33,7 +33,9 @@ mod wrong_answers;
 
 pub use env::EVENTS;
 pub use focus::Focus;
-pub use loss::{Damaged, flip_local_bit, lose_objects, roll_back_bucket};
+pub use loss::{
+    Damaged, flip_local_bit, lose_objects, lose_objects_before_start, roll_back_bucket,
+};
 pub use progress::{crash_loop, refuse_commits, refuse_heartbeats, short_runs};
 pub use scenarios::{Ending, Interrupted, compare_successor, interrupt_takeovers, ttl_lifetimes};
 pub use shortcut::Shortcut;

@@ -6,6 +6,7 @@ use std::time::Duration;
 use headwater_remote::layout::{FileName, PAGE_BYTES, stored_len};
 use headwater_storage::{Disk, MemDisk};
 
+use super::network::LATE_MAX;
 use super::nodes::Nodes;
 use super::process::Process;
 use super::scenarios::used_store;
@@ -53,6 +54,22 @@ pub fn lose_objects(seed: u64, prefix: &str) -> Result<(), Violation> {
     if !owner.has_lease() || health.missing_objects > 0 {
         return violation!("the owner has not repaired the store: {health:?}");
     }
+    nodes.check_fresh_node()
+}
+
+/// The bucket loses all objects with `prefix` after its owner was killed. The start of that node
+/// must repair it. With an odd seed, clients write until the kill.
+pub fn lose_objects_before_start(seed: u64, prefix: &str) -> Result<(), Violation> {
+    let (mut nodes, owner) = used_store(setup(seed), SECOND)?;
+    nodes.shared.has_clients.set(seed % 2 == 1);
+    nodes.run_for(500 * MS + nodes.env.below(SECOND))?;
+    owner.host.end();
+    nodes.shared.has_clients.set(false);
+    nodes.run_for(LATE_MAX)?;
+    nodes.env.bucket.lock().lose(prefix);
+    let restarted = nodes.start(0, owner.disk.copy());
+    nodes.run_until_serving(&restarted)?;
+    nodes.run_for(AUDITS)?;
     nodes.check_fresh_node()
 }
 

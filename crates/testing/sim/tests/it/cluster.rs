@@ -140,6 +140,15 @@ fn an_owner_uploads_lost_objects_again() {
 }
 
 #[test]
+fn a_restarted_owner_uploads_lost_objects_again() {
+    let prefixes = ["manifest/", "body/", "log/", "file/", "segment/", "checkpoint/", "blob/"];
+    for (seed, prefix) in seeds(7).zip(prefixes.into_iter().cycle()) {
+        let repaired = cluster::lose_objects_before_start(seed, prefix);
+        assert_eq!(repaired, Ok(()), "seed {seed}, {prefix:?}");
+    }
+}
+
+#[test]
 fn an_old_cache_is_not_used_after_a_bucket_was_rolled_back() {
     let roll_back = |seed| cluster::roll_back_bucket(seed).map_err(|why| (seed, why)).unwrap();
     assert!(seeds(3).map(roll_back).sum::<usize>() > 0, "no name was used again");

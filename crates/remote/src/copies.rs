@@ -1,0 +1,102 @@
+//! Local copies of the objects that the cache of blocks lacks: an owner's newest manifest version,
+//! its body, the slots of its tail, and the heartbeat. With them, a start repairs a store that has
+//! lost objects while no owner could notice it. See `start_repair.rs`.
+//!
+//! An object is copied after the store has confirmed it. Copies are not synced, and their decoders
+//! check them. So errors of the disk only make a copy missing.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use headwater_format::disk::{Disk, read_exactly};
+use headwater_format::error::{Error, Result};
+
+use crate::layout::{self, BodyName, Heartbeat, LogName, Version};
+use crate::settings::Settings;
+
+const DIR: &str = "copy";
+
+/// The copies, one file each.
+pub(crate) struct Copies {
+    pub(crate) disk: Arc<dyn Disk>,
+    free_bytes_min: u64,
+}
+
+impl Copies {
+    pub(crate) fn new(disk: Arc<dyn Disk>, settings: &Settings) -> Self {
+        // The copies are more important than cached blocks, but less than the log.
+        Self { disk, free_bytes_min: settings.free_bytes_min / 2 }
+    }
+
+    /// Adds or replaces a copy, if there is space for it.
+    pub(crate) fn save(&self, key: &str, object: &[u8]) {
+        let (path, needed) = (path(key), self.free_bytes_min.saturating_add(object.len() as u64));
+        drop(self.disk.remove(&path));
+        if self.disk.available().is_ok_and(|free| free >= needed) {
+            drop(self.disk.create(&path).and_then(|file| file.write_at(object, 0)));
+        }
+    }
+
+    /// The copy of an object. It is not checked.
+    pub(crate) fn read(&self, key: &str) -> Option<Bytes> {
+        let file = self.disk.open(&path(key)).ok()?;
+        read_exactly(&*file, 0, file.len().ok()?).ok()?.map(Bytes::from)
+    }
+
+    /// The last version that an owner has created in this directory.
+    pub(crate) fn version(&self) -> Option<Version> {
+        let keys = self.keys().into_iter().filter(|key| key.starts_with(Version::PREFIX));
+        let number = keys.filter_map(|key| layout::number_of(&key)).max()?;
+        Version::decode(number, &self.read(&Version::key(number))?).ok()
+    }
+
+    pub(crate) fn heartbeat(&self, epoch: u64) -> Option<Heartbeat> {
+        let key = Heartbeat::key(epoch);
+        Heartbeat::decode(&key, &self.read(&key)?).ok()
+    }
+
+    /// Copies `version`, and removes the copies that it does not need.
+    pub(crate) fn set_version(&self, version: &Version) {
+        let mut needed = vec![Version::key(version.number), Heartbeat::key(version.epoch)];
+        needed.extend(version.body.map(BodyName::key));
+        drop(self.disk.create_dir(DIR));
+        self.save(&needed[0], &version.encode());
+        let is_in_tail = |key: &str| {
+            let Some(slot) = layout::number_of(key) else { return false };
+            version.tail.iter().any(|log| slot >= log.first && log.name.key(slot) == key)
+        };
+        for key in self.keys() {
+            if !is_in_tail(&key) && !needed.contains(&key) {
+                drop(self.disk.remove(&path(&key)));
+            }
+        }
+    }
+
+    /// Removes the copies of slots if the disk is short of space.
+    pub(crate) fn trim(&self) {
+        if self.disk.available().is_ok_and(|free| free < self.free_bytes_min) {
+            let slots = self.keys().into_iter().filter(|key| key.starts_with(LogName::PREFIX));
+            slots.for_each(|key| drop(self.disk.remove(&path(&key))));
+        }
+    }
+
+    /// Durably removes the copies of versions, bodies and slots.
+    pub(crate) fn clear(&self) -> Result<()> {
+        let clear = || {
+            self.disk.create_dir(DIR)?;
+            // The heartbeat may be replaced meanwhile.
+            let mut old = self.keys().into_iter().filter(|key| !key.starts_with(Heartbeat::PREFIX));
+            old.try_for_each(|key| self.disk.remove(&path(&key)))?;
+            self.disk.sync_dir(DIR)
+        };
+        clear().map_err(|e| Error::io(DIR, "clearing the cache", e))
+    }
+
+    fn keys(&self) -> Vec<String> {
+        self.disk.list(DIR).unwrap_or_default().iter().map(|name| name.replace('.', "/")).collect()
+    }
+}
+
+fn path(key: &str) -> String {
+    format!("{DIR}/{}", key.replace('/', "."))
+}

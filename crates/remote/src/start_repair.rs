@@ -1,0 +1,134 @@
+//! A start uploads the [`Copies`] of objects that the store has lost. Lost files follow with the
+//! first audit.
+//!
+//! A bucket that an operator has rolled back must stay so. Unlike a bucket that has lost objects,
+//! it has an older heartbeat than the copy.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use bytes::Bytes;
+use headwater_format::error::{Error, Kind, Result};
+use headwater_format::names::UPLOAD_AGAIN;
+
+use crate::client::Client;
+use crate::copies::Copies;
+use crate::layout::{self, Heartbeat, Slot, TailLog, Version};
+use crate::{tail, versions};
+
+/// The repairs of one start.
+pub(crate) struct StartRepair {
+    client: Arc<Client>,
+    pub(crate) copies: Arc<Copies>,
+    uploads: AtomicU64,
+}
+
+impl StartRepair {
+    pub(crate) fn new(client: &Arc<Client>, copies: Copies) -> Self {
+        Self { client: Arc::clone(client), copies: Arc::new(copies), uploads: AtomicU64::new(0) }
+    }
+
+    /// The number of objects that were uploaded again.
+    pub(crate) fn uploads(&self) -> u64 {
+        self.uploads.load(Ordering::Relaxed)
+    }
+
+    /// Like [`versions::newest`], after the upload of this directory's last version if the store
+    /// has lost it. Only the store's heartbeats show that no other node has been the owner since.
+    /// Without them, the operator has to confirm that with the file [`UPLOAD_AGAIN`].
+    pub(crate) fn newest(&self) -> Result<Option<Version>> {
+        let (client, disk) = (&*self.client, &self.copies.disk);
+        let (found, is_confirmed) = (versions::newest(client), disk.open(UPLOAD_AGAIN).is_ok());
+        let Some(own) = self.copies.version() else { return found };
+        let key = Version::key(own.number);
+        let is_lost = match &found {
+            Ok(found) => found
+                .as_ref()
+                .is_none_or(|it| it.store_id == own.store_id && it.number < own.number),
+            Err(error) => {
+                error.kind == Kind::Corrupt && [&key, Version::PREFIX].contains(&&*error.at.path)
+            }
+        };
+        let is_repaired = is_lost && (is_confirmed || self.has_last_heartbeat(own.epoch)?);
+        if is_repaired {
+            if let Some(heartbeat) = self.copies.heartbeat(own.epoch).filter(|_| is_confirmed) {
+                client.put(&Heartbeat::key(own.epoch), &heartbeat.encode())?;
+            }
+            // A claim of another node may have got this number meanwhile.
+            match versions::unless_unreadable(versions::create(client, &own))? {
+                Some(_) => self.count_upload(&key),
+                None => self.upload(&key, &own.encode())?,
+            }
+        }
+        if is_confirmed && (is_repaired || found.is_ok()) {
+            let removed = disk.remove(UPLOAD_AGAIN).and_then(|()| disk.sync_dir(""));
+            removed.map_err(|e| Error::io(UPLOAD_AGAIN, "removing", e))?;
+        }
+        if is_repaired { versions::newest(client) } else { found }
+    }
+
+    /// Uploads the last slots of this directory's log, if the store has lost them and no owner has
+    /// continued without them. `claim` is not created yet, and its tail has only sealed logs.
+    pub(crate) fn extend_tail(&self, claim: &mut Version) -> Result<()> {
+        let Some(own) = self.copies.version().filter(|own| own.body == claim.body) else {
+            return Ok(());
+        };
+        let Some((&log, earlier)) = own.tail.split_last() else { return Ok(()) };
+        let end = match claim.tail.strip_prefix(earlier) {
+            Some([]) => log.first,
+            Some(&[TailLog { name, end: Some(end), .. }]) if name == log.name => end,
+            _ => return Ok(()),
+        };
+        let mut lost = (end..).map(|slot| log.name.key(slot)).map_while(|key| self.slot(key));
+        let Some((first_key, first)) = lost.next() else { return Ok(()) };
+        if !versions::is_stored(&self.client, &own)? || self.has_older_heartbeat(own.epoch)? {
+            return Ok(());
+        }
+        lost.try_for_each(|(key, slot)| self.upload(&key, &slot))?;
+        // This replaces the seal. Its only purpose was to stop a process that has ended.
+        self.upload(&first_key, &first)?;
+        let (end, _) = tail::seal(&self.client, log)?;
+        claim.tail = [earlier, &[TailLog { end: Some(end), ..log }]].concat();
+        Ok(())
+    }
+
+    /// Like [`Client::require`]. If the object is missing or damaged, it uploads the copy.
+    pub(crate) fn require<T>(&self, key: &str, decode: impl Fn(Bytes) -> Result<T>) -> Result<T> {
+        let damage = match self.client.require(key, None, &decode) {
+            Err(error) if error.kind == Kind::Corrupt => error,
+            result => return result,
+        };
+        let copy = self.copies.read(key).and_then(|copy| Some((decode(copy.clone()).ok()?, copy)));
+        let (decoded, copy) = copy.ok_or(damage)?;
+        self.upload(key, &copy).map(|()| decoded)
+    }
+
+    fn slot(&self, key: String) -> Option<(String, Bytes)> {
+        let copy = self.copies.read(&key)?;
+        matches!(Slot::decode(&key, &copy), Ok(Slot::Frames { .. })).then_some((key, copy))
+    }
+
+    fn upload(&self, key: &str, copy: &Bytes) -> Result<()> {
+        self.client.put(key, copy).map(|()| self.count_upload(key))
+    }
+
+    fn count_upload(&self, key: &str) {
+        if self.uploads.fetch_add(1, Ordering::Relaxed) == 0 {
+            tracing::error!(key, "the object store has lost objects; uploading them again");
+        }
+    }
+
+    /// Whether the newest heartbeat in the store is the last one of this directory. The process may
+    /// have ended between the upload of a heartbeat and its copy.
+    fn has_last_heartbeat(&self, epoch: u64) -> Result<bool> {
+        let later = self.client.list(Heartbeat::PREFIX, &Heartbeat::key(epoch))?;
+        let is_last = later.iter().all(|it| layout::epoch_of(&it.key).is_none());
+        let both = versions::heartbeat(&self.client, epoch)?.zip(self.copies.heartbeat(epoch));
+        Ok(is_last && both.is_some_and(|(it, copy)| it == copy || it.count == copy.count + 1))
+    }
+
+    fn has_older_heartbeat(&self, epoch: u64) -> Result<bool> {
+        let both = versions::heartbeat(&self.client, epoch)?.zip(self.copies.heartbeat(epoch));
+        Ok(both.is_some_and(|(stored, copy)| stored.count < copy.count))
+    }
+}
