@@ -1,5 +1,20 @@
 //! Sends one HTTP request and reads its response. Requests are not retried here.
 
+pub(crate) mod batch;
+pub(crate) mod bucket;
+pub(crate) mod confirm;
+pub(crate) mod delete;
+pub(crate) mod incarnation;
+pub(crate) mod json;
+pub(crate) mod json_body;
+pub(crate) mod listing;
+pub(crate) mod multipart;
+pub(crate) mod receipt;
+pub(crate) mod retry;
+pub(crate) mod selection;
+pub(crate) mod server_args;
+pub(crate) mod snapshot;
+
 use std::fmt::Display;
 use std::fs::File;
 use std::io::{self, Read};
@@ -9,13 +24,18 @@ use ureq::http::{Method, Request, Response, StatusCode, request};
 use ureq::tls::TlsConfig;
 use ureq::{Agent, Body, SendBody};
 
+use self::incarnation::Pin;
+use self::server_args::{Authorities, ServerArgs};
 use crate::address::{BaseUrl, StreamAddress, encode};
+use crate::failure::hint::Subject;
+use crate::failure::problem::Problem;
 use crate::failure::{Exit, Failure};
-use crate::hint::Subject;
-use crate::incarnation::{self, Pin};
-use crate::problem::Problem;
-use crate::server_args::{Authorities, ServerArgs};
 use crate::text::printable;
+
+/// The offset that stands for the beginning of a stream.
+pub(crate) const EARLIEST: &str = "-1";
+/// The retention rule that keeps everything.
+pub(crate) const NO_RETENTION_RULE: &str = "none";
 
 /// HTTP client for one server.
 #[derive(Debug)]

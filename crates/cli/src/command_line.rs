@@ -5,6 +5,9 @@
 //! environment set are added to the command line as flags, which is then parsed again. So clap
 //! checks types, required and conflicting flags for the file, too.
 
+pub(crate) mod environment;
+mod flag_order;
+
 use std::ffi::OsString;
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -13,14 +16,13 @@ use clap::error::{ContextKind, ContextValue, ErrorKind};
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Command, CommandFactory as _, FromArgMatches as _};
 
-use crate::args::{Cli, Verb};
+use crate::commands::{Cli, Verb};
 use crate::config::{
     Entry, FILE, File, Layered, Layers, Origin, Setting, settings, summary,
     with_answerable_switches,
 };
 use crate::failure::{Exit, Failure};
-use crate::flag_order;
-use crate::screen::ColorChoice;
+use crate::output::screen::ColorChoice;
 
 /// The parsed command line, without the file.
 pub(crate) struct CommandLine {

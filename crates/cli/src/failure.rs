@@ -1,13 +1,16 @@
 //! Errors of commands: message, causes, hint and exit code.
 
+pub(crate) mod hint;
+pub(crate) mod problem;
+
 use std::error::Error;
 use std::fmt::Display;
 use std::io;
 
 use ureq::http::StatusCode;
 
-use crate::hint::{self, Subject};
-use crate::problem::Problem;
+use self::hint::Subject;
+use self::problem::Problem;
 use crate::text::printable;
 
 /// The result of a verb.
@@ -300,10 +303,7 @@ mod tests {
         assert!(ready.hint.expect("a hint").contains("disk is full"));
         let text = report_of(Problem::of_text(b"This port speaks TLS: use an https: URL.\n"));
         assert_eq!(text.causes, ["This port speaks TLS: use an https: URL. (503)"]);
-        assert_eq!(
-            Problem::of_text(&[b'x'; crate::problem::TEXT_BYTES_MAX + 1]),
-            Problem::default()
-        );
+        assert_eq!(Problem::of_text(&[b'x'; problem::TEXT_BYTES_MAX + 1]), Problem::default());
     }
 
     #[test]

@@ -5,7 +5,7 @@ use std::io::{self, Cursor, IsTerminal as _, Read, Seek as _, SeekFrom};
 use std::os::fd::AsFd as _;
 
 use crate::failure::{Exit, Failure, Outcome};
-use crate::screen::say;
+use crate::output::screen::say;
 
 /// Maximum line, and maximum input of a single append. Far above the server's default limits; it
 /// keeps endless input from filling the memory.

@@ -1,5 +1,13 @@
 //! Each setting of the server, declared as a flag and an environment variable.
 
+mod access;
+pub(crate) mod browsers;
+mod limits;
+pub(crate) mod logging;
+pub(crate) mod object_store;
+mod tls;
+mod webhooks;
+
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::LazyLock;
@@ -7,15 +15,15 @@ use std::sync::LazyLock;
 use headwater_server::config::Config;
 use headwater_server::forwarded::{Network, Proxies};
 
-use crate::access::Access;
+use self::access::Access;
+use self::browsers::{CorsArgs, HostArgs};
+use self::limits::{LIMITS, LimitArgs};
+use self::logging::LogArgs;
+use self::object_store::ObjectStoreArgs;
+use self::tls::TlsArgs;
+use self::webhooks::WebhookArgs;
 use crate::address;
-use crate::browsers::{CorsArgs, HostArgs};
-use crate::limits::{LIMITS, LimitArgs};
-use crate::logging::LogArgs;
-use crate::object_store::ObjectStoreArgs;
-use crate::tls::TlsArgs;
 use crate::units::{DurationArg, SizeArg};
-use crate::webhooks::WebhookArgs;
 
 /// Default values of the flags.
 static DEFAULTS: LazyLock<Config> = LazyLock::new(Config::default);

@@ -1,5 +1,7 @@
 //! Arguments that name a directory or an object store.
 
+pub(crate) mod point_in_time;
+
 use std::path::Path;
 
 use headwater_server::config::{ObjectStore, StoreUrl};

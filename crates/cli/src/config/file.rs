@@ -16,8 +16,8 @@ use toml::de::{DeTable, DeValue};
 
 use super::setting::{Kind, Setting, declared, flags_alone, quoted, settings_of};
 use crate::failure::{Exit, Failure, Outcome};
-use crate::object_store::ObjectStoreArgs;
-use crate::screen::printable;
+use crate::output::screen::printable;
+use crate::settings::object_store::ObjectStoreArgs;
 
 /// Default paths. The first existing file is read.
 pub(crate) const PLACES: [&str; 2] = ["headwater.toml", "/etc/headwater/config.toml"];

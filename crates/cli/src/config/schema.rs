@@ -5,7 +5,7 @@ use serde_json::{Map, Value, json};
 use super::setting::{Kind, Setting, settings};
 
 /// The schema. It allows the settings only, each with its type, unit, default and description.
-pub(super) fn schema() -> Value {
+pub(crate) fn schema() -> Value {
     let properties: Map<String, Value> =
         settings().iter().map(|setting| (setting.key().to_owned(), property(setting))).collect();
     json!({

@@ -6,10 +6,10 @@ use serde_json::Value;
 
 use super::layers::{Layered, Layers, Origin};
 use super::setting::Kind;
-use crate::screen::{json_line, printable};
+use crate::output::screen::{json_line, printable};
 
 /// One line per setting. Unset settings and secrets are comments.
-pub(super) fn toml(layers: &Layers, with_origin: bool) -> String {
+pub(crate) fn toml(layers: &Layers, with_origin: bool) -> String {
     let lines: Vec<String> = layers.settings.iter().map(line).collect();
     let width = lines.iter().map(|line| line.chars().count()).max().unwrap_or(0);
     let mut out = String::new();
@@ -26,7 +26,7 @@ pub(super) fn toml(layers: &Layers, with_origin: bool) -> String {
 }
 
 /// One JSON object per line for each setting.
-pub(super) fn json(layers: &Layers) -> String {
+pub(crate) fn json(layers: &Layers) -> String {
     layers.settings.iter().map(|layered| object(layered, layers)).collect()
 }
 

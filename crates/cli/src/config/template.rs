@@ -4,7 +4,7 @@ use super::setting::{Setting, settings};
 
 /// Each setting with its description and default, commented out. `#key = value` has a default, `#
 /// key = PLACEHOLDER` has none.
-pub(super) fn template() -> String {
+pub(crate) fn template() -> String {
     let mut out = paragraph(
         "Configuration of headwater serve. Remove the # before a setting to change it. Environment \
          variables override this file, and flags override both.",

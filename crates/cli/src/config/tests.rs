@@ -13,8 +13,8 @@ use super::schema::schema;
 use super::setting::{Kind, Setting, declared, flags_alone, settings, settings_of};
 use super::show;
 use super::template::template;
-use crate::args::Verb;
 use crate::command_line::CommandLine;
+use crate::commands::Verb;
 
 /// A file that goes with its test.
 struct TempFile(std::path::PathBuf);

@@ -1,0 +1,44 @@
+//! Requests that create, show and remove a bucket.
+
+use serde_json::Value;
+use ureq::http::Method;
+
+use crate::address::encode;
+use crate::client::{Call, Client, Payload, retry};
+use crate::failure::hint::Subject;
+use crate::failure::{Failure, Outcome};
+
+/// Creates a bucket with the default retention rule `rule`. Returns the same object as [`get`].
+pub(crate) fn create(client: &Client, bucket: &str, rule: Option<&str>) -> Result<Value, Failure> {
+    let call = call(client, Method::PUT, bucket, "create").header_if("stream-retention", rule);
+    call.send(Payload::none())?.into_json()
+}
+
+/// Creates a bucket with the default retention rule that `rule` returns, unless it exists.
+pub(crate) fn create_if_missing(
+    client: &Client,
+    bucket: &str,
+    rule: impl Fn() -> Result<Option<String>, Failure>,
+) -> Outcome {
+    retry::while_rate_limited(|| match get(client, bucket) {
+        Err(failure) if failure.code() == Some("BUCKET_NOT_FOUND") => {
+            create(client, bucket, rule()?.as_deref()).map(drop)
+        }
+        Err(failure) if failure.is_transient() => Err(failure),
+        // A credential for its streams need not be allowed to read the bucket.
+        _ => Ok(()),
+    })
+}
+
+pub(crate) fn get(client: &Client, bucket: &str) -> Result<Value, Failure> {
+    call(client, Method::GET, bucket, "show").send(Payload::none())?.into_json()
+}
+
+pub(crate) fn remove(client: &Client, bucket: &str) -> Outcome {
+    call(client, Method::DELETE, bucket, "remove").send(Payload::none()).map(drop)
+}
+
+fn call<'a>(client: &'a Client, method: Method, bucket: &str, verb: &str) -> Call<'a> {
+    let path = format!("/{}", encode(bucket));
+    client.call(method, path, Subject::bucket(bucket), format_args!("{verb} bucket {bucket}"))
+}

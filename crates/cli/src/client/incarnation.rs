@@ -1,0 +1,72 @@
+//! Keeps the requests of a command on one incarnation of a stream, whose name can be used again.
+
+use std::sync::{Arc, OnceLock};
+
+use clap::builder::NonEmptyStringValueParser;
+use ureq::http::HeaderMap;
+
+use crate::failure::{Exit, Failure, Outcome, hint};
+
+/// The incarnation from the command line, or else from the first response. Clones share it.
+#[derive(Debug, Clone, Default, clap::Args)]
+pub(crate) struct Pin {
+    /// Fail unless the stream has this incarnation, which `headwater head` shows.
+    #[arg(long, value_name = "ID", allow_hyphen_values = true)]
+    #[arg(value_parser = NonEmptyStringValueParser::new())]
+    incarnation: Option<String>,
+
+    #[arg(skip)]
+    from_header: Arc<OnceLock<String>>,
+
+    /// For versions of Headwater without `Stream-Incarnation`.
+    #[arg(skip)]
+    from_etag: Arc<OnceLock<String>>,
+}
+
+impl Pin {
+    /// The value for the query parameter `incarnation`.
+    pub(crate) fn incarnation(&self) -> Option<&str> {
+        self.incarnation.as_ref().or(self.from_header.get()).map(String::as_str)
+    }
+
+    /// The incarnation, also on older versions of Headwater, which ignore the parameter.
+    pub(crate) fn identity(&self) -> Option<&str> {
+        self.incarnation().or(self.from_etag.get().map(String::as_str))
+    }
+
+    /// Records the stream of the first response. Fails if a response is about another one.
+    pub(crate) fn check(&self, headers: &HeaderMap, what: &str) -> Outcome {
+        let header = |name: &str| headers.get(name)?.to_str().ok();
+        let is_same = if let Some(found) = header("stream-incarnation") {
+            self.from_header.get_or_init(|| found.to_owned());
+            self.incarnation() == Some(found)
+        } else {
+            let page = header("etag").zip(header("stream-next-offset"));
+            page.and_then(|(etag, end)| identity_in(etag, end))
+                .is_none_or(|found| *self.from_etag.get_or_init(|| found.clone()) == found)
+        };
+        if is_same { Ok(()) } else { Err(replaced(what)) }
+    }
+}
+
+/// Fails if the stream's offset `now` is below an `earlier` one. On servers without incarnations,
+/// this is the only sign of a replacement. Offsets of equal length sort as text on all servers.
+pub(crate) fn check_not_shorter(earlier: &str, now: &str, what: &str) -> Outcome {
+    if now.len() == earlier.len() && now < earlier { Err(replaced(what)) } else { Ok(()) }
+}
+
+pub(crate) fn replaced(what: &str) -> Failure {
+    Failure::new(Exit::Conflict, what)
+        .causes(["the stream was replaced: another stream has its name now"])
+        .hint(hint::REPLACED.to_owned())
+}
+
+/// Headwater tags a page that ends at `end` with `"SALT-STREAM-START-END…"`, in hexadecimal. The
+/// first two parts are the incarnation.
+fn identity_in(etag: &str, end: &str) -> Option<String> {
+    let end: u64 = end.parse().ok().filter(|_| end.len() == 20)?;
+    let parts: Vec<&str> = etag.trim_start_matches("W/").trim_matches('"').split('-').collect();
+    let [salt, stream, start, last] = parts[..] else { return None };
+    let is_hex = [salt, stream, start].iter().all(|part| u64::from_str_radix(part, 16).is_ok());
+    (is_hex && last.starts_with(&format!("{end:x}"))).then(|| format!("{salt}-{stream}"))
+}

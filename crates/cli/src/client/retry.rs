@@ -1,0 +1,68 @@
+//! Repeats requests that can succeed later.
+
+use std::thread;
+use std::time::{Duration, Instant};
+
+use crate::failure::Failure;
+use crate::output::screen::say;
+
+/// Retries after a 429 response, and the wait before each.
+const REPEATS_MAX: usize = 120;
+const REPEAT_AFTER: Duration = Duration::from_millis(500);
+
+/// Wait before reconnecting, doubled up to the maximum.
+const BACKOFF_MIN: Duration = Duration::from_millis(100);
+const BACKOFF_MAX: Duration = Duration::from_secs(5);
+/// A request that lasted this long had reached a working server, so its end resets the backoff.
+const LIFE_MIN: Duration = Duration::from_secs(1);
+
+/// Retries of a copy whose source was trimmed or got another snapshot meanwhile.
+const STALE_RETRIES_MAX: usize = 3;
+
+/// Repeats `copy` if a retained offset or a snapshot has changed between two of its requests.
+pub(crate) fn while_stale<T>(copy: impl Fn() -> Result<T, Failure>) -> Result<T, Failure> {
+    repeat(copy, Failure::is_stale, STALE_RETRIES_MAX, BACKOFF_MIN)
+}
+
+/// Sends a request, and repeats it after 429 responses, which have no effect.
+pub(crate) fn while_rate_limited<T>(send: impl Fn() -> Result<T, Failure>) -> Result<T, Failure> {
+    repeat(send, Failure::is_rate_limited, REPEATS_MAX, REPEAT_AFTER)
+}
+
+fn repeat<T>(
+    send: impl Fn() -> Result<T, Failure>,
+    is_retryable: fn(&Failure) -> bool,
+    retries_max: usize,
+    delay: Duration,
+) -> Result<T, Failure> {
+    for _ in 0..retries_max {
+        match send() {
+            Err(failure) if is_retryable(&failure) => thread::sleep(delay),
+            sent => return sent,
+        }
+    }
+    send()
+}
+
+/// Repeats `read` while the server is unavailable, at most `retries_max` times if that is set.
+pub(crate) fn while_unavailable<T>(
+    retries_max: Option<u64>,
+    mut read: impl FnMut() -> Result<T, Failure>,
+) -> Result<T, Failure> {
+    let (mut retries, mut backoff) = (0, BACKOFF_MIN);
+    loop {
+        let begun = Instant::now();
+        let failure = match read() {
+            Err(failure) if failure.is_transient() && retries_max != Some(retries) => failure,
+            done => return done,
+        };
+        if retries == 0 {
+            say(format_args!("reconnecting: {}", failure.reason()));
+        }
+        if begun.elapsed() >= LIFE_MIN {
+            backoff = BACKOFF_MIN;
+        }
+        thread::sleep(backoff);
+        (retries, backoff) = (retries + 1, (backoff * 2).min(BACKOFF_MAX));
+    }
+}

@@ -1,0 +1,166 @@
+//! Names for many streams: a bucket or `/v1/stream`, optionally with a prefix.
+
+use std::fmt;
+use std::str::FromStr;
+
+use crate::address::{BadAddress, BaseUrl, StreamAddress, encode};
+use crate::client::Client;
+use crate::client::listing::Listing;
+use crate::failure::hint::Subject;
+use crate::failure::{Exit, Failure, Outcome};
+use crate::output::table::{Column, Kind};
+use crate::text::printable;
+
+/// What contains streams and subscriptions.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Namespace {
+    Bucket(String),
+    /// `/v1/stream`.
+    Base,
+}
+
+/// An argument that names a stream or a namespace.
+#[derive(Debug, Clone)]
+pub(crate) enum Name {
+    Stream(StreamAddress),
+    Namespace(Namespace),
+}
+
+/// The streams of a namespace whose names have a prefix.
+#[derive(Debug)]
+pub(crate) struct Selection {
+    namespace: Namespace,
+    prefix: Option<String>,
+}
+
+impl Namespace {
+    /// The namespace that `stream` has on the server of `client`.
+    pub(crate) fn of(client: &Client, stream: &StreamAddress) -> Self {
+        client.bucket(stream).map_or(Self::Base, |name| Self::Bucket(name.to_owned()))
+    }
+
+    /// The address of the stream `name` in it.
+    pub(crate) fn stream(&self, name: &str) -> Result<StreamAddress, Failure> {
+        let text = format!("{self}/{name}");
+        text.parse().map_err(|error| {
+            let what = format!("{} is not a stream name", printable(&text));
+            Failure::because(Exit::Usage, what, &error)
+        })
+    }
+
+    /// The listing of its subscriptions, without columns.
+    pub(crate) fn subscriptions(&self) -> Listing<'static> {
+        Listing {
+            path: match self {
+                Self::Bucket(name) => format!("/-/subscriptions/{}", encode(name)),
+                Self::Base => "/v1/stream/__ds/subscriptions".to_owned(),
+            },
+            entries: "subscriptions",
+            columns: &[],
+            prefix: None,
+            subject: self.subject(),
+            what: format!("list the subscriptions of {self}"),
+        }
+    }
+
+    pub(crate) fn subject(&self) -> Subject {
+        Subject::bucket(&self.to_string())
+    }
+}
+
+impl fmt::Display for Namespace {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Bucket(name) => name,
+            Self::Base => "/v1/stream",
+        })
+    }
+}
+
+impl FromStr for Namespace {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        match text.strip_prefix("/ds/").unwrap_or(text) {
+            "/v1/stream" => Ok(Self::Base),
+            name if name.is_empty() || name.contains('/') => Err("expected BUCKET or /v1/stream"),
+            name => Ok(Self::Bucket(name.to_owned())),
+        }
+    }
+}
+
+impl FromStr for Name {
+    type Err = BadAddress;
+
+    fn from_str(text: &str) -> Result<Self, BadAddress> {
+        text.parse().map(Self::Namespace).or_else(|_| text.parse().map(Self::Stream))
+    }
+}
+
+impl Selection {
+    /// If `url` ends in `/v1/stream`, the name of a bucket stands for the paths below that name.
+    pub(crate) fn new(namespace: &Namespace, prefix: Option<&str>, url: &BaseUrl) -> Self {
+        match namespace {
+            Namespace::Bucket(name) if url.is_of_base() => Self {
+                namespace: Namespace::Base,
+                prefix: Some(format!("{name}/{}", prefix.unwrap_or_default())),
+            },
+            _ => Self { namespace: namespace.clone(), prefix: prefix.map(str::to_owned) },
+        }
+    }
+
+    pub(crate) fn listing(&self) -> Listing<'_> {
+        let (path, columns) = match &self.namespace {
+            Namespace::Bucket(name) => (format!("/{}/streams", encode(name)), STREAMS),
+            Namespace::Base => ("/-/streams".to_owned(), BASE_STREAMS),
+        };
+        Listing {
+            path,
+            entries: "streams",
+            columns,
+            prefix: self.prefix.as_deref(),
+            subject: self.namespace.subject(),
+            what: format!("list the streams of {}", self.namespace),
+        }
+    }
+
+    /// Calls `each` with the streams of each page of the listing.
+    pub(crate) fn each_page(
+        &self,
+        client: &Client,
+        mut each: impl FnMut(&[StreamAddress]) -> Outcome,
+    ) -> Outcome {
+        let listing = self.listing();
+        listing.each_page(client, |entries| {
+            let names = entries.iter().map(|entry| entry[listing.columns[0].member].as_str());
+            let streams = names.map(|name| self.namespace.stream(name.unwrap_or_default()));
+            each(&streams.collect::<Result<Vec<_>, _>>()?)
+        })
+    }
+}
+
+/// The error for `--prefix` with the name of one stream.
+pub(crate) fn prefix_needs_bucket() -> Failure {
+    Failure::new(Exit::Usage, "--prefix needs a bucket or /v1/stream, not a stream")
+}
+
+/// The columns of a bucket's streams.
+pub(crate) const STREAMS: &[Column] = &stream_columns("stream_id");
+const BASE_STREAMS: &[Column] = &stream_columns("path");
+
+const fn stream_columns(name: &'static str) -> [Column; 12] {
+    [
+        Column::new(name, Kind::Text),
+        Column::new("status", Kind::Status),
+        Column::new("content_type", Kind::Text).optional(3),
+        Column::new("tail_offset", Kind::Number),
+        Column::new("snapshot_offset", Kind::Number).optional(5),
+        Column::new("retained_offset", Kind::Number).optional(6),
+        Column::new("created_at_ms", Kind::Time).optional(7),
+        Column::new("last_write_at_ms", Kind::Time).optional(2),
+        Column::new("next_record", Kind::Number).optional(4),
+        Column::new("retention_rule", Kind::Text).optional(1),
+        Column::new("retention_waits_for", Kind::Text).optional(1),
+        Column::new("incarnation", Kind::JsonOnly),
+    ]
+}

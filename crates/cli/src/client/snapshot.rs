@@ -1,0 +1,41 @@
+//! What the headers of a response say about the snapshot of a stream.
+
+use crate::client::Answer;
+use crate::output::screen::say;
+
+/// The digest of the snapshot in the response to a HEAD, unless it is a placeholder.
+pub(crate) fn application_digest(head: &Answer) -> Option<&str> {
+    head.header("stream-snapshot-digest").filter(|_| !has_placeholder(head))
+}
+
+/// Like [`is_placeholder`] for the HEAD of a stream, which also shows whether it is trimmed.
+pub(crate) fn has_placeholder(head: &Answer) -> bool {
+    head.header("stream-retained-offset").is_some() && is_placeholder(head)
+}
+
+/// Whether the response describes the empty snapshot of a retention rule (`protocol.md` §26).
+pub(crate) fn is_placeholder(answer: &Answer) -> bool {
+    if answer.header("stream-incarnation").is_some() {
+        return answer.flag("stream-snapshot-placeholder");
+    }
+    // Older servers have neither header. There, an empty snapshot counts unless it is known to be
+    // the application's: a placeholder is at the retained offset, and no rule waits for it.
+    let content_type = b"application/octet-stream";
+    let len = (content_type.len() as u64).to_le_bytes();
+    let empty = blake3::Hasher::new().update(&len).update(content_type).finalize().to_hex();
+    let offset = answer.header("stream-snapshot-offset");
+    answer.header("stream-snapshot-digest") == Some(empty.as_str())
+        && answer.header("stream-retained-offset").is_none_or(|retained| Some(retained) == offset)
+        && answer.header("stream-retention-waits-for") != Some("snapshot")
+}
+
+/// Prints a note on stderr if the response has a placeholder.
+pub(crate) fn report_placeholder(answer: &Answer) {
+    if let Some(offset) = answer.header("stream-snapshot-offset").filter(|_| is_placeholder(answer))
+    {
+        say(format_args!(
+            "the snapshot is an empty placeholder: a retention rule has discarded the messages \
+             before offset {offset}"
+        ));
+    }
+}

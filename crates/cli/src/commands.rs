@@ -1,0 +1,171 @@
+//! The commands. Each has a file with its arguments, its examples and its code.
+
+mod append;
+mod attrs;
+mod backup;
+mod bench;
+mod bootstrap;
+mod bucket;
+mod changes;
+mod check;
+mod close;
+mod cluster;
+mod config;
+mod create;
+mod delete;
+mod dev;
+mod export;
+mod fork;
+mod generate;
+mod head;
+mod import;
+mod inspect;
+mod key;
+mod ls;
+mod read;
+mod restore_stream;
+mod retain;
+mod retention_rule;
+mod serve;
+mod snapshot;
+mod subscription;
+mod tail;
+mod top;
+mod torture;
+mod verify;
+
+use std::net::SocketAddr;
+
+use clap::{CommandFactory as _, Parser, Subcommand};
+
+use crate::config::Layers;
+use crate::failure::Outcome;
+use crate::output::screen::{ColorChoice, Screen};
+
+/// What `--version` prints after the name. The first line stays as programs parse it.
+const LONG_VERSION: &str = concat!(env!("CARGO_PKG_VERSION"), "\ncommit ", env!("BUILD_COMMIT"));
+
+/// Server and client for durable streams over HTTP.
+#[derive(Debug, Parser)]
+#[command(name = "headwater", version, long_version = LONG_VERSION)]
+#[command(after_help = AFTER_HELP, max_term_width = 100)]
+pub(crate) struct Cli {
+    /// When to use colour. `auto`: on a terminal, unless `NO_COLOR` is set.
+    #[arg(long, global = true, value_name = "WHEN", default_value = "auto")]
+    pub(crate) color: ColorChoice,
+
+    #[command(subcommand)]
+    pub(crate) verb: Verb,
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum Verb {
+    Serve(Box<serve::Args>),
+    Dev(dev::Args),
+    Config(config::Args),
+    Check(check::Args),
+    Bucket(bucket::Args),
+    Create(create::Args),
+    Append(append::Args),
+    Read(read::Args),
+    Tail(tail::Args),
+    Head(head::Args),
+    Close(close::Args),
+    Delete(delete::Args),
+    Fork(fork::Args),
+    Ls(ls::Args),
+    Changes(changes::Args),
+    Top(top::Args),
+    Snapshot(snapshot::Args),
+    Retain(retain::Args),
+    RetentionRule(retention_rule::Args),
+    Bootstrap(bootstrap::Args),
+    Attrs(attrs::Args),
+    Subscription(subscription::Args),
+    Key(key::Args),
+    Link(key::LinkArgs),
+    Import(import::Args),
+    Export(export::Args),
+    Bench(bench::Args),
+    Verify(verify::Args),
+    Inspect(inspect::Args),
+    Backup(backup::BackupArgs),
+    Restore(backup::RestoreArgs),
+    RestoreStream(restore_stream::Args),
+    Cluster(cluster::Args),
+    Generate(generate::Args),
+    Torture(torture::Args),
+}
+
+const AFTER_HELP: &str = "\
+Streams are named BUCKET/STREAM, /ds/BUCKET/STREAM or /v1/stream/PATH (base protocol). Write names
+as they are: headwater percent-encodes them. --url and the other flags for the server can stand
+before or after the command.
+
+Data goes to stdout, everything else to stderr. Terminals get aligned columns, pipes get all
+columns separated by tabs. --json prints one JSON object per line.
+
+Exit codes:
+    0  success (also if the reader of stdout went away)
+    1  any other failure
+    2  wrong usage or configuration
+    3  not found or gone (404, 410)
+    4  conflict or precondition failed (409, 412, a fenced producer)
+    5  not authenticated or not allowed (401, 403)
+    6  server unavailable (no connection, 408, 429, 502, 503, 504, 507), or stopped after a
+       failed write or sync; object store unavailable
+    7  damaged data
+    8  done except for damaged data (backup --except-damaged, restore-stream)
+  130  interrupted
+
+Examples:
+  headwater dev
+  headwater create demo/hello --content-type 'text/plain; charset=utf-8' --data 'hi '
+  headwater append demo/hello 'there'
+  headwater read demo/hello
+  STREAM_URL=https://streams.example.com headwater tail demo/hello";
+
+pub(crate) fn run(
+    verb: Verb,
+    layers: &Layers,
+    screen: Screen,
+    own_address: impl FnOnce() -> Option<SocketAddr>,
+) -> Outcome {
+    match verb {
+        Verb::Serve(args) => serve::run(*args, layers, screen),
+        Verb::Dev(args) => dev::run(args, screen),
+        Verb::Config(args) => config::run(args, layers),
+        Verb::Check(args) => check::run(args, own_address()),
+        Verb::Bucket(args) => bucket::run(args, screen),
+        Verb::Create(args) => create::run(&args, screen),
+        Verb::Append(args) => append::run(&args, screen),
+        Verb::Read(args) => read::run(&args),
+        Verb::Tail(args) => tail::run(args),
+        Verb::Head(args) => head::run(&args, screen),
+        Verb::Close(args) => close::run(&args, screen),
+        Verb::Delete(args) => delete::run(&args),
+        Verb::Fork(args) => fork::run(&args, screen),
+        Verb::Ls(args) => ls::run(&args, screen),
+        Verb::Changes(args) => changes::run(&args, screen),
+        Verb::Top(args) => top::run(&args, screen),
+        Verb::Snapshot(args) => snapshot::run(args, screen),
+        Verb::Retain(args) => retain::run(&args, screen),
+        Verb::RetentionRule(args) => retention_rule::run(&args, screen),
+        Verb::Bootstrap(args) => bootstrap::run(&args),
+        Verb::Attrs(args) => attrs::run(args),
+        Verb::Subscription(args) => subscription::run(args, screen),
+        Verb::Key(args) => key::run(args, screen),
+        Verb::Link(args) => key::link(&args),
+        Verb::Import(args) => import::run(&args, screen),
+        Verb::Export(args) => export::run(&args, screen),
+        Verb::Bench(args) => bench::run(args, screen),
+        Verb::Verify(args) => verify::run(&args, screen),
+        Verb::Inspect(args) => inspect::run(&args, screen),
+        Verb::Backup(args) => backup::backup(&args, screen),
+        Verb::Restore(args) => backup::restore(&args, screen),
+        Verb::RestoreStream(args) => restore_stream::run(&args, screen),
+        Verb::Cluster(args) => cluster::run(args, screen),
+        Verb::Generate(args) => generate::run(&args, Cli::command()),
+        Verb::Torture(args) => torture::run(&args, screen),
+    }
+}

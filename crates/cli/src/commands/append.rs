@@ -1,0 +1,381 @@
+//! `headwater append`: appends data as one message, line by line, or in batches.
+
+use std::borrow::Cow;
+use std::fs::File;
+
+use serde_json::Value;
+use ureq::http::{Method, StatusCode};
+
+use crate::address::StreamAddress;
+use crate::client::incarnation::Pin;
+use crate::client::server_args::ServerArgs;
+use crate::client::{Answer, Call, Client, Payload, batch, json, receipt};
+use crate::failure::hint::Subject;
+use crate::failure::{Exit, Failure, Outcome};
+use crate::input;
+use crate::input::Lines;
+use crate::output::screen::{Field, Screen, say};
+
+/// Append to a stream.
+///
+/// Without --lines or --batch, all input is one append. On a JSON stream, an append is one JSON
+/// value, and each element of an array becomes a message, unless --keep-arrays is given.
+#[derive(Debug, clap::Args)]
+#[command(after_help = EXAMPLES)]
+pub(crate) struct Args {
+    /// BUCKET/STREAM, or a path under /v1/stream/ or /ds/.
+    #[arg(value_name = "STREAM")]
+    stream: StreamAddress,
+
+    /// Data to append. Without it, or with `-`, stdin is read.
+    #[arg(value_name = "DATA", allow_hyphen_values = true)]
+    data: Option<String>,
+
+    #[command(flatten)]
+    pieces: Pieces,
+
+    /// On a JSON stream, store an array as one message. Use it for lines from `read --json`, `tail`
+    /// or `export`.
+    #[arg(long)]
+    keep_arrays: bool,
+
+    /// Content type. Must equal the stream's, which is the default.
+    #[arg(long, value_name = "TYPE")]
+    content_type: Option<String>,
+
+    /// Close the stream with the last append.
+    #[arg(long)]
+    close: bool,
+
+    #[command(flatten)]
+    producer: Producer,
+
+    /// Stream-Seq: refuse the append unless this text is greater than the last one, compared byte
+    /// by byte.
+    #[arg(long = "seq", value_name = "TEXT", conflicts_with_all = ["lines", "batch"])]
+    stream_seq: Option<String>,
+
+    /// Refuse the append unless the next record of the JSON stream has this number.
+    #[arg(long, value_name = "N", conflicts_with_all = ["lines", "batch"])]
+    record_match: Option<u64>,
+
+    /// Refuse the append unless the stream ends at this offset. -1 is the beginning.
+    #[arg(
+        long,
+        value_name = "OFFSET",
+        conflicts_with_all = ["lines", "batch"],
+        allow_hyphen_values = true
+    )]
+    expected_offset: Option<String>,
+
+    /// Print one JSON object per append.
+    #[arg(long)]
+    json: bool,
+
+    #[command(flatten)]
+    pin: Pin,
+
+    #[command(flatten)]
+    server: ServerArgs,
+}
+
+/// How the input is split. Without these flags, it is one append.
+#[derive(Debug, clap::Args)]
+#[group(multiple = false)]
+struct Pieces {
+    /// Append each line separately, as it arrives. The line end is included, except on JSON
+    /// streams, where blank lines are skipped. At a line that is not JSON, a file is refused as a
+    /// whole, and a pipe from that line on.
+    #[arg(long)]
+    lines: bool,
+
+    /// Like --lines, but send all lines that have arrived in one request. This saves round trips.
+    #[arg(long)]
+    batch: bool,
+}
+
+/// Producer numbers, which make retries idempotent.
+#[derive(Debug, clap::Args)]
+struct Producer {
+    /// Producer ID. A repeated append with the same numbers is stored once.
+    #[arg(long = "producer-id", value_name = "ID", requires = "seq")]
+    id: Option<String>,
+
+    /// Producer epoch. A higher epoch fences off lower ones.
+    #[arg(
+        id = "epoch",
+        long = "producer-epoch",
+        alias = "epoch",
+        value_name = "N",
+        requires = "id",
+        default_value_t = 0
+    )]
+    epoch: u64,
+
+    /// Sequence number of the first append. --lines and --batch increment it.
+    #[arg(id = "seq", long = "producer-seq", value_name = "N", requires = "id")]
+    seq: Option<u64>,
+}
+
+const EXAMPLES: &str = "\
+Examples:
+  headwater append demo/hello 'hello'
+  date | headwater append demo/hello
+  tail -f app.log | headwater append demo/log --lines
+  headwater append demo/events --batch --producer-id import-7 --producer-seq 0 < events.ndjson";
+
+pub(crate) fn run(args: &Args, screen: Screen) -> Outcome {
+    let client = Client::new(&args.server)?;
+    let what = format!("append to {}", args.stream);
+    let content_type = if let Some(content_type) = &args.content_type {
+        content_type.clone()
+    } else {
+        let head = client.head(&args.stream, &args.pin, &args.stream.path(), &what)?;
+        head.promised("content-type")?.to_owned()
+    };
+    let mut appender = Appender {
+        client,
+        what: what.clone(),
+        content_type,
+        sent: 0,
+        last: Vec::new(),
+        args,
+        screen,
+    };
+    let is_json = json::is_json(&appender.content_type);
+    if !args.pieces.lines && !args.pieces.batch {
+        let data = input::whole(args.data.as_deref())?;
+        let data = if is_json { json::without_mark(&data) } else { &data };
+        // The server refuses invalid JSON, which more brackets could make valid.
+        let is_kept = is_json && args.keep_arrays && headwater_server::json_messages(data).is_ok();
+        appender
+            .one(&if is_kept { json::as_one_message(data) } else { data.into() }, args.close)?;
+        return appender.finish();
+    }
+    let reads_stdin = args.data.as_deref().is_none_or(|data| data == "-");
+    if is_json && reads_stdin {
+        // A file is checked as a whole before anything is sent.
+        input::look_ahead(|lines| check(lines, Checked::new(&what, args.keep_arrays)))?;
+    }
+    let mut checked = Checked::new(&what, args.keep_arrays);
+    let mut warns_of_arrays = is_json && !args.keep_arrays;
+    let mut lines = input::lines(args.data.as_deref());
+    while let Some(block) = lines.next_block()? {
+        // Data from a pipe is sent up to the first invalid line.
+        let (lines, wrong) = if is_json {
+            checked.messages(&block)
+        } else {
+            (block.split_inclusive(|&byte| byte == b'\n').map(Cow::from).collect(), None)
+        };
+        let lines: Vec<&[u8]> = lines.iter().map(AsRef::as_ref).collect();
+        if warns_of_arrays && lines.iter().copied().any(json::is_array) {
+            say("each element of an array becomes a message; --keep-arrays stores lines unchanged");
+            warns_of_arrays = false;
+        }
+        if args.pieces.batch {
+            for batch in batch::split(&lines) {
+                appender.batch(batch)?;
+            }
+        } else {
+            for line in lines {
+                appender.one(line, false)?;
+            }
+        }
+        if let Some(wrong) = wrong {
+            return Err(appender.progress(wrong));
+        }
+    }
+    if args.close {
+        appender.close()?;
+    }
+    appender.finish()
+}
+
+/// Checks that all `lines` are JSON.
+fn check(lines: &mut Lines<File>, mut checked: Checked<'_>) -> Outcome {
+    while let Some(block) = lines.next_block()? {
+        if let (_, Some(wrong)) = checked.messages(&block) {
+            return Err(wrong);
+        }
+    }
+    Ok(())
+}
+
+/// Checks and counts the lines for a JSON stream.
+struct Checked<'a> {
+    what: &'a str,
+    keep_arrays: bool,
+    /// Number of lines checked so far.
+    count: u64,
+}
+
+impl<'a> Checked<'a> {
+    fn new(what: &'a str, keep_arrays: bool) -> Self {
+        Self { what, keep_arrays, count: 0 }
+    }
+
+    /// Returns the messages up to the first line that is not JSON, without blank lines, and the
+    /// error for that line.
+    fn messages<'b>(&mut self, block: &'b [u8]) -> (Vec<Cow<'b, [u8]>>, Option<Failure>) {
+        let mut messages = Vec::new();
+        for line in block.split_inclusive(|&byte| byte == b'\n') {
+            self.count += 1;
+            let line = if self.count == 1 { json::without_mark(line) } else { line };
+            if line.trim_ascii().is_empty() {
+                continue;
+            }
+            let wrong = match headwater_server::json_messages(line) {
+                Err(error) => Failure::because(Exit::Failed, self.at("is not JSON"), &error),
+                Ok(none) if none.lens.is_empty() && !self.keep_arrays => {
+                    Failure::new(Exit::Failed, self.at("is an empty array, without a message"))
+                }
+                Ok(_) => {
+                    messages.push(if self.keep_arrays {
+                        json::as_one_message(line)
+                    } else {
+                        line.into()
+                    });
+                    continue;
+                }
+            };
+            return (messages, Some(wrong));
+        }
+        (messages, None)
+    }
+
+    /// Error text for the last counted line.
+    fn at(&self, wrong: &str) -> String {
+        format!("cannot {}: line {} {wrong}", self.what, self.count)
+    }
+}
+
+/// Sends appends one after the other and counts them.
+struct Appender<'a> {
+    client: Client,
+    what: String,
+    content_type: String,
+    /// Number of successful appends.
+    sent: u64,
+    /// Result fields of the last append.
+    last: Vec<Field>,
+    args: &'a Args,
+    screen: Screen,
+}
+
+impl Appender<'_> {
+    /// Sends one append, and closes the stream if `close` is set.
+    fn one(&mut self, data: &[u8], close: bool) -> Outcome {
+        let answer = self
+            .call(self.args.stream.path())
+            .header_if("stream-seq", self.args.stream_seq.as_deref())
+            .header_if("stream-record-match", self.args.record_match)
+            .header_if("stream-expected-offset", self.args.expected_offset.as_deref())
+            .header_if("stream-closed", close.then_some("true"))
+            .send(Payload::Bytes(data))
+            .map_err(|failure| self.progress(failure))?;
+        self.sent += 1;
+        let duplicate = self.is_duplicate(&answer);
+        let mut fields = receipt::fields(&answer);
+        fields.push(("duplicate", duplicate.into()));
+        self.appended(fields)
+    }
+
+    /// Sends many appends in one request. If one is refused, the server still processes the later
+    /// ones. The first refusal is returned after all results are counted.
+    fn batch(&mut self, lines: &[&[u8]]) -> Outcome {
+        let answer = self
+            .call(self.args.stream.sub_path("append-batch"))
+            .send(Payload::Bytes(&batch::frames(lines)))
+            .map_err(|failure| self.progress(failure))?;
+        let protocol_error =
+            answer.protocol_error("the response to a batch is not a list of results");
+        let Value::Array(results) = answer.into_json()? else {
+            return Err(protocol_error);
+        };
+        let mut refused = None;
+        for result in &results {
+            match batch::status(result) {
+                Some(status) if status.is_success() => {
+                    self.sent += 1;
+                    self.appended(vec![
+                        ("next_offset", result["stream_next_offset"].clone()),
+                        ("record_start", result["stream_record_start"].clone()),
+                        ("record_next", result["stream_record_next"].clone()),
+                        ("closed", false.into()),
+                    ])?;
+                }
+                Some(status) if refused.is_none() => refused = Some(self.refused(status, result)),
+                Some(_) => {}
+                None => return Err(protocol_error),
+            }
+        }
+        refused.map_or(Ok(()), |failure| Err(self.progress(failure)))
+    }
+
+    /// Closes the stream after the last line.
+    fn close(&mut self) -> Outcome {
+        let answer = self
+            .client
+            .stream_call(
+                Method::POST,
+                self.args.stream.path(),
+                &self.args.stream,
+                format_args!("close {}", self.args.stream),
+            )
+            .pinned(&self.args.pin)
+            .header("stream-closed", "true")
+            .send(Payload::none())
+            .map_err(|failure| self.progress(failure))?;
+        self.appended(receipt::fields(&answer))
+    }
+
+    /// Prints the summary, unless --json has printed each append.
+    fn finish(self) -> Outcome {
+        if self.args.json || self.last.is_empty() {
+            return Ok(());
+        }
+        let mut fields: Vec<Field> = vec![("appends", self.sent.into())];
+        fields.extend(self.last);
+        self.screen.record(&fields, false)
+    }
+
+    fn call(&self, path: String) -> Call<'_> {
+        let args = self.args;
+        let seq = args.producer.seq.map(|first| first.saturating_add(self.sent));
+        self.client
+            .stream_call(Method::POST, path, &args.stream, &self.what)
+            .pinned(&args.pin)
+            .header("content-type", &self.content_type)
+            .header_if("producer-id", args.producer.id.as_deref())
+            .header_if("producer-epoch", seq.map(|_| args.producer.epoch))
+            .header_if("producer-seq", seq)
+    }
+
+    /// With producer numbers, the server answers 200 for a new append and 204 for a duplicate.
+    fn is_duplicate(&self, answer: &Answer) -> bool {
+        self.args.producer.id.is_some() && answer.status() == StatusCode::NO_CONTENT
+    }
+
+    fn appended(&mut self, fields: Vec<Field>) -> Outcome {
+        if self.args.json {
+            return self.screen.record(&fields, true);
+        }
+        self.last = fields;
+        Ok(())
+    }
+
+    fn refused(&self, status: StatusCode, result: &Value) -> Failure {
+        let what = format!("cannot {}", self.what);
+        let stream = &self.args.stream;
+        let subject = Subject::stream(stream, self.client.bucket(stream));
+        Failure::refused(&what, status, &batch::problem(result), &subject)
+    }
+
+    /// Prints the number of successful appends, so that the user can resend the rest.
+    fn progress(&self, failure: Failure) -> Failure {
+        if (self.args.pieces.lines || self.args.pieces.batch) && self.sent > 0 {
+            say(format_args!("{} appends to {} succeeded", self.sent, self.args.stream));
+        }
+        failure
+    }
+}

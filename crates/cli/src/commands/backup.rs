@@ -1,0 +1,171 @@
+//! `headwater backup` and `headwater restore`.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+
+use headwater_server::offline::{self, Activity, Copied, Key, Restored};
+
+use crate::commands::verify;
+use crate::copy::differences::Names;
+use crate::failure::hint::shell;
+use crate::failure::{Exit, Failure, Outcome};
+use crate::output::screen::{Field, Screen, printable, say};
+use crate::source::StoreArgs;
+use crate::source::point_in_time::PointInTimeArgs;
+
+/// Back up a data directory or object store, also while a server uses it.
+///
+/// The backup contains every write acknowledged before it began, and a complete prefix of each
+/// stream. It is read back and verified before it replaces the earlier one. A repeated run to the
+/// same OUT copies only new data. An interrupted run leaves the earlier backup intact. The command
+/// sends no request to the server. The backup of a replica lacks the writes that the replica lacks.
+#[derive(Debug, clap::Args)]
+#[command(after_help = BACKUP_EXAMPLES, allow_missing_positional = true)]
+pub(crate) struct BackupArgs {
+    /// The data directory.
+    #[arg(long, env = "HEADWATER_DATA_DIR", value_name = "DIR", default_value = "headwater-data")]
+    data_dir: PathBuf,
+
+    /// The URL of a store, or a data directory [default: --data-dir].
+    #[arg(value_name = "SOURCE")]
+    source: Option<PathBuf>,
+
+    /// Target directory: missing, empty, or an earlier backup of the same data directory.
+    #[arg(value_name = "OUT")]
+    out: PathBuf,
+
+    /// Finish the backup despite damaged data, if a server could start on it. Damaged parts are
+    /// listed, and the exit code is 8.
+    #[arg(long)]
+    except_damaged: bool,
+
+    /// Print one JSON object per line.
+    #[arg(long)]
+    json: bool,
+
+    #[command(flatten)]
+    store: StoreArgs,
+}
+
+/// Restore a data directory from a backup or an object store.
+///
+/// Every checksum is verified. API keys revoked after the backup are valid again, so all keys of
+/// the backup are listed. After an interruption no server opens the directory, and a repeated run
+/// starts over. The new directory gets a new id. A store may be in use, and is not changed.
+///
+/// A server on the new directory sends webhooks, applies retention rules and expires streams at
+/// once. The command counts these; `headwater serve --paused` runs none of them.
+#[derive(Debug, clap::Args)]
+#[command(after_help = RESTORE_EXAMPLES)]
+pub(crate) struct RestoreArgs {
+    /// The backup, or the URL of a store.
+    #[arg(value_name = "SOURCE")]
+    backup: PathBuf,
+
+    /// The data directory to create: missing or empty.
+    #[arg(value_name = "DIR")]
+    dir: PathBuf,
+
+    /// Do not restore the API keys.
+    #[arg(long)]
+    without_keys: bool,
+
+    /// Print one JSON object.
+    #[arg(long)]
+    json: bool,
+
+    #[command(flatten)]
+    store: PointInTimeArgs,
+}
+
+const BACKUP_EXAMPLES: &str = "\
+Examples:
+  headwater backup --data-dir /var/lib/headwater /backup/headwater
+  headwater backup s3://streams/production /backup/headwater";
+
+const RESTORE_EXAMPLES: &str = "\
+Examples:
+  headwater restore /backup/headwater /var/lib/headwater
+  headwater restore s3://streams/production /var/lib/headwater
+  headwater restore s3://streams/production before --at 2026-03-01T14:30:00Z
+  headwater restore --without-keys /backup/headwater /var/lib/headwater";
+
+pub(crate) fn backup(args: &BackupArgs, screen: Screen) -> Outcome {
+    let dir = args.source.as_ref().unwrap_or(&args.data_dir);
+    let from = args.store.source(dir);
+    let saved = from.and_then(|from| offline::backup(from, &args.out, args.except_damaged));
+    let saved = saved.map_err(|error| verify::failed(&error))?;
+    verify::findings(&saved.report, args.json)?;
+    let mut fields = copied(&saved.copied);
+    fields.push(("streams", saved.report.streams.all().count().into()));
+    fields.push(("finished", saved.published.into()));
+    screen.record(&fields, args.json)?;
+    let dir = dir.display();
+    match verify::to_outcome(&saved.report, &dir.to_string()) {
+        Err(_) if args.except_damaged && saved.published => {
+            let what = format!("the backup is complete except for damaged data in {dir}");
+            Err(Failure::new(Exit::ButDamaged, what)
+                .hint("each line above names a damaged part and its streams".to_owned()))
+        }
+        verified => verified,
+    }
+}
+
+pub(crate) fn restore(args: &RestoreArgs, screen: Screen) -> Outcome {
+    let from = args.store.source(&args.backup);
+    let done = from.and_then(|from| offline::restore(from, &args.dir, !args.without_keys));
+    let Restored { copied, keys, activity } = done.map_err(|error| verify::failed(&error))?;
+    let mut fields = self::copied(&copied);
+    let what = if args.without_keys { "keys_left_out" } else { "keys" };
+    let ids: Vec<String> = keys.iter().map(|key| key.id.to_string()).collect();
+    fields.push((what, ids.into()));
+    fields.extend([
+        ("webhooks", activity.webhooks.len().into()),
+        ("pull_wakes", activity.pull_wakes.into()),
+        ("retention_rules", activity.retention_rules.into()),
+        ("expiries", activity.expiries.into()),
+        ("expired", activity.expired.into()),
+    ]);
+    screen.record(&fields, args.json)?;
+    if !args.without_keys && !args.json {
+        for Key { id, label, scopes, .. } in &keys {
+            say(format_args!("key {id} is valid again: {scopes} {}", printable(label)));
+        }
+    }
+    warn_of(&activity, &args.dir);
+    Ok(())
+}
+
+/// Says what a server on `dir` would do without a request.
+fn warn_of(activity: &Activity, dir: &Path) {
+    let Activity { webhooks, pull_wakes, retention_rules, expiries, expired } = activity;
+    let hosts = Names::from_iter(BTreeSet::from_iter(webhooks)).text();
+    let effects = [
+        (
+            webhooks.len() as u64,
+            "subscription",
+            format!("sends webhooks to {hosts}, with the signing key of the original"),
+        ),
+        (*pull_wakes, "subscription", "appends pull-wake events, and gives out work".to_owned()),
+        (*retention_rules, "stream", "discards data by retention rules".to_owned()),
+        (*expiries, "stream", format!("deletes streams when they expire, {expired} at its start")),
+    ];
+    if effects.iter().all(|(count, ..)| *count == 0) {
+        return;
+    }
+    say("warning: a server on this directory acts at once:");
+    for (count, noun, effect) in effects.iter().filter(|(count, ..)| *count > 0) {
+        say(format_args!("  it {effect} ({count} {noun}{})", if *count == 1 { "" } else { "s" }));
+    }
+    let dir = shell(&dir.to_string_lossy());
+    say(format_args!("hint: `headwater serve --paused --data-dir {dir}` does none of this"));
+}
+
+fn copied(copied: &Copied) -> Vec<Field> {
+    vec![
+        ("files", copied.files.into()),
+        ("bytes", copied.bytes.into()),
+        ("copied_files", copied.copied_files.into()),
+        ("copied_bytes", copied.copied_bytes.into()),
+    ]
+}

@@ -1,0 +1,47 @@
+//! `headwater check`: readiness check for scripts and container health checks.
+
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
+
+use ureq::http::Method;
+
+use crate::address::BaseUrl;
+use crate::client::server_args::ServerArgs;
+use crate::client::{Client, Payload};
+use crate::failure::Outcome;
+use crate::failure::hint::Subject;
+use crate::output::screen::print;
+
+/// Check whether a server is ready.
+///
+/// Prints `ready` and exits with 0 if it is. Exits with 6 if it is not ready or does not respond.
+/// Without --url, it checks the server on this machine at the address in the settings, with or
+/// without TLS.
+#[derive(Debug, clap::Args)]
+#[command(after_help = EXAMPLES)]
+pub(crate) struct Args {
+    #[command(flatten)]
+    server: ServerArgs,
+}
+
+const EXAMPLES: &str = "\
+Examples:
+  headwater check
+  until headwater check --url http://127.0.0.1:8080; do sleep 1; done";
+
+/// `own` is the listen address in the settings.
+pub(crate) fn run(mut args: Args, own: Option<SocketAddr>) -> Outcome {
+    if let Some(mut own) = own {
+        if own.ip().is_unspecified() {
+            own.set_ip(if own.is_ipv4() {
+                Ipv4Addr::LOCALHOST.into()
+            } else {
+                Ipv6Addr::LOCALHOST.into()
+            });
+        }
+        args.server.url = BaseUrl::at(own);
+    }
+    let client = Client::new(&args.server)?;
+    let path = "/-/readyz".to_owned();
+    client.call(Method::GET, path, Subject::default(), "use the server").send(Payload::none())?;
+    print(b"ready\n")
+}

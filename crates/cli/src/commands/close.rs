@@ -1,0 +1,47 @@
+//! `headwater close`: ends appends to a stream.
+
+use ureq::http::Method;
+
+use crate::address::StreamAddress;
+use crate::client::incarnation::Pin;
+use crate::client::server_args::ServerArgs;
+use crate::client::{Client, Payload, receipt};
+use crate::failure::Outcome;
+use crate::output::screen::{Screen, say};
+
+/// Close a stream: refuse further appends, and signal the end to readers.
+///
+/// Closing a closed stream has no effect and is no error.
+#[derive(Debug, clap::Args)]
+#[command(after_help = EXAMPLES)]
+pub(crate) struct Args {
+    /// BUCKET/STREAM, or a path under /v1/stream/ or /ds/.
+    #[arg(value_name = "STREAM")]
+    stream: StreamAddress,
+
+    /// Print one JSON object.
+    #[arg(long)]
+    json: bool,
+
+    #[command(flatten)]
+    pin: Pin,
+
+    #[command(flatten)]
+    server: ServerArgs,
+}
+
+const EXAMPLES: &str = "\
+Example:
+  headwater close demo/hello";
+
+pub(crate) fn run(args: &Args, screen: Screen) -> Outcome {
+    let client = Client::new(&args.server)?;
+    let what = format!("close {}", args.stream);
+    let answer = client
+        .stream_call(Method::POST, args.stream.path(), &args.stream, what)
+        .pinned(&args.pin)
+        .header("stream-closed", "true")
+        .send(Payload::none())?;
+    say(format_args!("closed {}", args.stream));
+    screen.record(&receipt::fields(&answer), args.json)
+}

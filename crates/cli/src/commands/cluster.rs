@@ -1,0 +1,102 @@
+//! `headwater cluster`: the servers that use an object store.
+
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use headwater_server::config::{ObjectStore, StoreUrl};
+use headwater_server::offline::{self, Heartbeat, Mode, Status, rfc3339};
+
+use crate::commands::verify;
+use crate::failure::Outcome;
+use crate::output::screen::{Field, Screen};
+use crate::source::StoreArgs;
+use crate::units::DurationArg;
+
+/// Show the owner of an object store.
+#[derive(Debug, clap::Args)]
+#[command(after_help = EXAMPLES)]
+pub(crate) struct Args {
+    #[command(subcommand)]
+    verb: Verb,
+}
+
+#[derive(Debug, clap::Subcommand)]
+enum Verb {
+    Status(StatusArgs),
+}
+
+/// Show the owner of a store, its heartbeat, its lag, and the times that can be restored.
+///
+/// Only reads the store, and sends no request to a server. The age of the heartbeat compares the
+/// clock of the owner with that of this machine.
+#[derive(Debug, clap::Args)]
+#[command(after_help = EXAMPLES)]
+struct StatusArgs {
+    /// The URL in --durable-in or --replicate.
+    #[arg(value_name = "URL")]
+    store_url: StoreUrl,
+
+    /// Age of the heartbeat from which the owner counts as unresponsive.
+    #[arg(
+        long, env = "HEADWATER_TAKEOVER_AFTER", value_name = "DURATION",
+        default_value_t = DurationArg(ObjectStore::default().takeover_after)
+    )]
+    takeover_after: DurationArg,
+
+    /// Print one JSON object.
+    #[arg(long)]
+    json: bool,
+
+    #[command(flatten)]
+    store: StoreArgs,
+}
+
+const EXAMPLES: &str = "\
+Examples:
+  headwater cluster status s3://streams/production
+  headwater cluster status s3://streams/production --json | jq -r .owner_state";
+
+pub(crate) fn run(Args { verb: Verb::Status(args) }: Args, screen: Screen) -> Outcome {
+    let status = offline::status(&args.store.address(args.store_url));
+    let status = status.map_err(|error| verify::failed(&error))?;
+    screen.record(&fields(status, args.takeover_after.0), args.json)
+}
+
+fn fields(status: Status, takeover_after: Duration) -> [Field; 14] {
+    let Status { version, heartbeat, tail_slots, restorable } = status;
+    let mode = match version.mode {
+        Mode::Durable => "durable",
+        Mode::Replica => "replica",
+    };
+    let state = match heartbeat {
+        None => "unknown",
+        Some(heartbeat) if heartbeat.has_stopped => "stopped",
+        Some(it) if age(it) >= takeover_after.max(2 * it.interval()) => "unresponsive",
+        Some(_) => "running",
+    };
+    [
+        ("mode", mode.into()),
+        ("owner_url", version.url.into()),
+        ("owner_id", format!("{:032x}", version.owner).into()),
+        ("owner_state", state.into()),
+        ("epoch", version.epoch.into()),
+        ("manifest_version", version.number.into()),
+        ("heartbeat_at_ms", heartbeat.map(|it| it.wall.0).into()),
+        ("heartbeat_age_seconds", heartbeat.map(age).map(seconds).into()),
+        ("lag_seconds", heartbeat.map(|it| seconds(Duration::from_millis(it.lag.ms))).into()),
+        ("lag_bytes", heartbeat.map(|it| it.lag.bytes).into()),
+        ("tail_slots", tail_slots.into()),
+        ("missing_objects", heartbeat.map(|it| it.missing_objects).into()),
+        ("restorable_from", restorable.as_ref().map(|range| rfc3339(*range.start())).into()),
+        ("restorable_to", restorable.as_ref().map(|range| rfc3339(*range.end())).into()),
+    ]
+}
+
+fn age(heartbeat: Heartbeat) -> Duration {
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    now.saturating_sub(Duration::from_millis(heartbeat.wall.0))
+}
+
+/// Seconds with up to three decimals.
+fn seconds(duration: Duration) -> f64 {
+    (duration.as_secs_f64() * 1e3).round() / 1e3
+}

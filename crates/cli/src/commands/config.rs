@@ -1,0 +1,95 @@
+//! `headwater config`: shows, checks and describes the server's settings.
+
+use std::path::PathBuf;
+
+use crate::config::{File, Layers, PLACES, schema, show, template};
+use crate::failure::{Exit, Failure, Outcome};
+use crate::output::screen::{print, say};
+use crate::settings::ServeArgs;
+
+/// Show, check and describe the server's settings.
+#[derive(Debug, clap::Args)]
+#[command(after_help = EXAMPLES)]
+pub(crate) struct Args {
+    #[command(subcommand)]
+    verb: Verb,
+}
+
+#[derive(Debug, clap::Subcommand)]
+enum Verb {
+    /// Print the settings that `serve` would use with these flags and this environment.
+    ///
+    /// The output is a configuration file without secrets.
+    #[command(after_help = SHOW_EXAMPLES)]
+    Show(Box<Show>),
+    /// Check a configuration file and print every mistake with its line.
+    ///
+    /// Exits with 0 without mistakes, else with 2. Starts no server and reads no data.
+    #[command(after_help = "Example:\n  headwater config check /etc/headwater/config.toml")]
+    Check(Check),
+    /// Print the JSON Schema of the configuration file, for editors.
+    #[command(after_help = "Example:\n  headwater config schema > headwater.schema.json")]
+    Schema,
+    /// Print a configuration file with every setting and its default, commented out.
+    #[command(after_help = "Example:\n  headwater config default > headwater.toml")]
+    Default,
+}
+
+#[derive(Debug, clap::Args)]
+struct Show {
+    /// Print the origin of each value.
+    #[arg(long)]
+    origin: bool,
+
+    /// Print one JSON object per line.
+    #[arg(long)]
+    json: bool,
+
+    #[command(flatten)]
+    settings: ServeArgs,
+}
+
+#[derive(Debug, clap::Args)]
+struct Check {
+    /// The file [default: headwater.toml or else /etc/headwater/config.toml].
+    #[arg(env = "HEADWATER_CONFIG", value_name = "FILE")]
+    file: Option<PathBuf>,
+}
+
+const EXAMPLES: &str = "\
+Examples:
+  headwater config default > headwater.toml
+  headwater config check headwater.toml
+  headwater config show --origin";
+
+const SHOW_EXAMPLES: &str = "\
+Members with --json: setting, value, origin (default, file, environment or flag), file, line,
+variable, secret
+
+Examples:
+  headwater config show --origin
+  headwater config show --config new.toml
+  headwater config show --json | jq -r 'select(.origin != \"default\") | .setting'";
+
+pub(crate) fn run(args: Args, layers: &Layers) -> Outcome {
+    match args.verb {
+        Verb::Show(show) if show.json => print(show::json(layers).as_bytes()),
+        Verb::Show(show) => print(show::toml(layers, show.origin).as_bytes()),
+        Verb::Check(check) => self::check(&check),
+        Verb::Schema => print(format!("{:#}\n", schema::schema()).as_bytes()),
+        Verb::Default => print(template::template().as_bytes()),
+    }
+}
+
+fn check(args: &Check) -> Outcome {
+    let Some(file) = File::find(args.file.as_deref())? else {
+        let [first, second] = PLACES;
+        let what = format!("neither {first} nor {second} exists");
+        return Err(Failure::new(Exit::Usage, what)
+            .hint("specify the file: headwater config check FILE".to_owned()));
+    };
+    let entries = file.entries()?;
+    file.check_together(&entries)?;
+    say(format_args!("{}: no mistakes, {} settings", file.path().display(), entries.len()));
+    Ok(())
+}

@@ -1,0 +1,186 @@
+//! `headwater export`: writes the streams of a running server to plain files.
+
+mod files;
+
+use std::path::{Path, PathBuf};
+
+use serde_json::{Value, json};
+
+use self::files::Output;
+use crate::address::StreamAddress;
+use crate::client::Client;
+use crate::client::json::push_line;
+use crate::client::selection::{Name, Namespace, Selection, prefix_needs_bucket};
+use crate::client::server_args::ServerArgs;
+use crate::client::snapshot::has_placeholder;
+use crate::copy::differences::namespace::NamespaceSettings;
+use crate::copy::differences::{Difference, Differences};
+use crate::copy::stream_reader::{Location, StreamReader};
+use crate::copy::transfer::{Results, progress};
+use crate::failure::{Failure, Outcome};
+use crate::output::screen::Screen;
+use crate::output::table::{Column, Kind};
+
+/// Write a stream, or the streams of a bucket, to plain files.
+///
+/// Streams are read one after the other from a running server. `headwater backup` saves all
+/// streams at one point in time.
+#[derive(Debug, clap::Args)]
+#[command(after_help = EXAMPLES)]
+pub(crate) struct Args {
+    /// A stream, a bucket, or /v1/stream.
+    #[arg(value_name = "NAME")]
+    name: Name,
+
+    /// A new or empty directory.
+    #[arg(value_name = "OUT")]
+    out: PathBuf,
+
+    /// Export only the streams whose names have this prefix.
+    #[arg(long, value_name = "TEXT")]
+    prefix: Option<String>,
+
+    /// Print one JSON object per stream.
+    #[arg(long)]
+    json: bool,
+
+    #[command(flatten)]
+    server: ServerArgs,
+}
+
+const EXAMPLES: &str = "\
+Files:
+  index.ndjson           metadata and file names of each complete stream
+  streams/NAME.ndjson    a JSON stream, one message per line, for `append --batch --keep-arrays`
+  streams/NAME.bin       the bytes of any other stream
+  streams/NAME.offsets   offset, position in NAME.bin and length of each message
+  streams/NAME.snapshot  the snapshot
+  streams/NAME.attrs     the attributes
+
+Examples:
+  headwater export demo saved
+  headwater export /v1/stream saved --prefix chat/";
+
+const COLUMNS: &[Column] = &[
+    Column::new("stream", Kind::Text),
+    Column::new("messages", Kind::Number),
+    Column::new("bytes", Kind::Number),
+    Column::new("file", Kind::Text).optional(1),
+    Column::new("differences", Kind::JsonOnly),
+];
+
+pub(crate) fn run(args: &Args, screen: Screen) -> Outcome {
+    let client = Client::new(&args.server)?;
+    files::require_empty(&args.out)?;
+    let mut results = Results::new(COLUMNS, screen, args.json);
+    let mut namespace = None;
+    let mut export = |stream: &StreamAddress| {
+        let entry = StreamReader::open(&client, Location::Headwater(stream))
+            .and_then(|reader| Export { reader, stream, out: &args.out }.run());
+        if entry.is_ok() {
+            namespace = Some(Namespace::of(&client, stream));
+        }
+        results.add(stream, entry)
+    };
+    let outcome = match (&args.name, args.prefix.as_deref()) {
+        (Name::Stream(stream), None) => export(stream),
+        (Name::Stream(_), Some(_)) => return Err(prefix_needs_bucket()),
+        (Name::Namespace(namespace), prefix) => Selection::new(namespace, prefix, &args.server.url)
+            .each_page(&client, |streams| streams.iter().try_for_each(&mut export)),
+    };
+    let settings = namespace.map(|namespace| NamespaceSettings::read(&client, namespace));
+    results.summary.compare(settings.as_ref(), None);
+    results.finish(outcome)
+}
+
+/// Exports one stream.
+struct Export<'a> {
+    reader: StreamReader<'a>,
+    stream: &'a StreamAddress,
+    out: &'a Path,
+}
+
+impl Export<'_> {
+    /// Returns the stream's entry in the index.
+    fn run(&self) -> Result<(Value, Differences), Failure> {
+        // The snapshot comes first, since the server removes it when it is replaced.
+        let snapshot = self.snapshot()?;
+        let attrs = self.reader.attributes()?.map(|text| self.file("attrs")?.fill(&text[..]));
+        let is_json = self.reader.is_json();
+        let mut data = self.file(if is_json { "ndjson" } else { "bin" })?;
+        let mut offsets = (!is_json).then(|| self.file("offsets")).transpose()?;
+        let mut differences = Differences::default();
+        differences.add_if(
+            self.reader.retained() > 0 && snapshot.is_null(),
+            Difference::BeginningDiscarded,
+        );
+        let (messages, bytes) = self.messages(&mut data, offsets.as_mut(), &mut differences)?;
+        let (head, retained) = (&self.reader.head, self.reader.retained());
+        let entry = json!({
+            "stream": self.stream.to_string(),
+            "content_type": self.reader.content_type,
+            "closed": head.flag("stream-closed"),
+            "ttl_seconds": head.number("stream-ttl"),
+            "expires_at": head.text("stream-expires-at"),
+            "retention_rule": self.reader.retention_rule(),
+            "record_first": head.number("stream-record-first"),
+            "retained_offset": format!("{retained:020}"),
+            "next_offset": format!("{:020}", retained + bytes),
+            "messages": messages,
+            "bytes": bytes,
+            "file": data.finish()?,
+            "offsets_file": offsets.map(Output::finish).transpose()?,
+            "attrs_file": attrs.transpose()?,
+            "snapshot": snapshot,
+            "snapshot_placeholder": has_placeholder(head),
+            "trimmed": self.reader.is_trimmed(),
+            "retention_waits_for": head.text("stream-retention-waits-for"),
+            "incarnation": self.reader.pin.identity(),
+            "imported": self.reader.is_imported(),
+        });
+        Output::index(self.out)?.fill(format!("{entry}\n").as_bytes())?;
+        Ok((entry, differences))
+    }
+
+    /// Writes bytes and their `offsets`, or else lines. Returns the number of messages and bytes.
+    fn messages(
+        &self,
+        data: &mut Output,
+        mut offsets: Option<&mut Output>,
+        differences: &mut Differences,
+    ) -> Result<(u64, u64), Failure> {
+        let bar = progress("exporting", self.stream, self.reader.len());
+        let retained = self.reader.retained();
+        let (mut count, mut position, mut line) = (0, 0, Vec::new());
+        self.reader.each_message(None, |message| {
+            let bytes = if let Some(offsets) = &mut offsets {
+                let (offset, len) = (retained + position, message.len());
+                offsets.write(format!("{offset:020}\t{position}\t{len}\n").as_bytes())?;
+                message
+            } else {
+                line.clear();
+                push_line(message, &mut line);
+                differences.add_if(!line.starts_with(message), Difference::LineBreaksReplaced);
+                &line
+            };
+            (count, position) = (count + 1, position + bytes.len() as u64);
+            bar.set_position(position);
+            data.write(bytes)
+        })?;
+        Ok((count, position))
+    }
+
+    fn snapshot(&self) -> Result<Value, Failure> {
+        let Some(snapshot) = self.reader.snapshot()? else { return Ok(Value::Null) };
+        let body = self.reader.snapshot_body(&snapshot)?;
+        Ok(json!({
+            "offset": format!("{:020}", snapshot.offset),
+            "content_type": snapshot.content_type,
+            "file": self.file("snapshot")?.fill(body)?,
+        }))
+    }
+
+    fn file(&self, extension: &str) -> Result<Output, Failure> {
+        Output::of_stream(self.out, &self.stream.relative_name(), extension)
+    }
+}

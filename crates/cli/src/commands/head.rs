@@ -1,0 +1,54 @@
+//! `headwater head`: metadata of a stream.
+
+use crate::address::StreamAddress;
+use crate::client::incarnation::Pin;
+use crate::client::server_args::ServerArgs;
+use crate::client::{Client, snapshot};
+use crate::failure::Outcome;
+use crate::output::screen::{Field, Screen};
+
+/// Show the metadata of a stream: offsets, type, expiry, snapshot and retention.
+#[derive(Debug, clap::Args)]
+#[command(after_help = EXAMPLES)]
+pub(crate) struct Args {
+    /// BUCKET/STREAM, or a path under /v1/stream/ or /ds/.
+    #[arg(value_name = "STREAM")]
+    stream: StreamAddress,
+
+    /// Print one JSON object.
+    #[arg(long)]
+    json: bool,
+
+    #[command(flatten)]
+    server: ServerArgs,
+}
+
+const EXAMPLES: &str = "\
+Examples:
+  headwater head demo/hello
+  headwater head demo/hello --json | jq -r .next_offset";
+
+pub(crate) fn run(args: &Args, screen: Screen) -> Outcome {
+    let client = Client::new(&args.server)?;
+    let what = format!("look at {}", args.stream);
+    let answer = client.head(&args.stream, &Pin::default(), &args.stream.path(), &what)?;
+    let fields: [Field; 16] = [
+        ("stream", args.stream.to_string().into()),
+        ("content_type", answer.text("content-type")),
+        ("next_offset", answer.text("stream-next-offset")),
+        ("closed", answer.flag("stream-closed").into()),
+        ("ttl_seconds", answer.number("stream-ttl")),
+        ("expires_at", answer.text("stream-expires-at")),
+        ("record_first", answer.number("stream-record-first")),
+        ("record_next", answer.number("stream-record-next")),
+        ("retained_offset", answer.text("stream-retained-offset")),
+        ("snapshot_offset", answer.text("stream-snapshot-offset")),
+        ("snapshot_digest", answer.text("stream-snapshot-digest")),
+        ("retention_rule", answer.text("stream-retention")),
+        ("retention_waits_for", answer.text("stream-retention-waits-for")),
+        ("incarnation", answer.text("stream-incarnation")),
+        ("snapshot_placeholder", snapshot::has_placeholder(&answer).into()),
+        ("imported", answer.flag("stream-imported").into()),
+    ];
+    screen.record(&fields, args.json)
+}

@@ -1,0 +1,203 @@
+//! `headwater import`: copies streams from another server.
+
+mod copy;
+mod messages;
+mod source;
+mod text;
+
+use std::collections::{HashMap, HashSet};
+
+use self::source::{Source, SourceUrl};
+use crate::address::StreamAddress;
+use crate::client::incarnation::Pin;
+use crate::client::selection::{Name, Namespace, Selection, prefix_needs_bucket};
+use crate::client::server_args::{Authorities, ServerArgs};
+use crate::client::{Client, bucket, retry};
+use crate::copy::differences::Difference;
+use crate::copy::differences::namespace::NamespaceSettings;
+use crate::copy::original::Rules;
+use crate::copy::stream_reader::{Location, StreamReader};
+use crate::copy::transfer::Results;
+use crate::failure::{Exit, Failure, Outcome, unless_missing};
+use crate::output::screen::{Screen, say};
+
+/// Copy streams from any server of the Durable Streams protocol.
+///
+/// Copies content, content type and lifetime, and closes the copy if the source is closed. From
+/// Headwater, also copies offsets, snapshots, attributes and retention rules. Notes on stderr say
+/// how the copies differ from their sources.
+///
+/// Each copy is read back and compared. A repeated run compares an existing copy with its source,
+/// and appends the rest. A stream with other content is not changed.
+#[derive(Debug, clap::Args)]
+#[command(after_help = EXAMPLES)]
+pub(crate) struct Args {
+    /// URL of a stream. For Headwater, also the URL of a bucket or of /v1/stream.
+    #[arg(value_name = "SOURCE", required = true)]
+    sources: Vec<SourceUrl>,
+
+    /// Name of the copy, or the bucket for all copies [default: the same name; for other servers
+    /// than Headwater, the path under /v1/stream/].
+    #[arg(long = "as", value_name = "NAME")]
+    new_name: Option<Name>,
+
+    /// Copy only the streams of a bucket whose names have this prefix.
+    #[arg(long, value_name = "TEXT")]
+    prefix: Option<String>,
+
+    /// Value of the Authorization header for the source, which never gets that of --auth.
+    #[arg(long, env = "STREAM_SOURCE_AUTH", value_name = "VALUE", hide_env_values = true)]
+    source_auth: Option<String>,
+
+    /// Like --ca, for the source.
+    #[arg(long, value_name = "FILE")]
+    source_ca: Option<Authorities>,
+
+    #[command(flatten)]
+    rules: Rules,
+
+    /// Print one JSON object per stream.
+    #[arg(long)]
+    json: bool,
+
+    #[command(flatten)]
+    server: ServerArgs,
+}
+
+const EXAMPLES: &str = "\
+Columns: stream, bytes, appended_bytes, offsets_less, closed, and with --json differences
+
+Examples:
+  headwater import https://old.example.com/v1/stream/chat/7 --as demo/chat-7
+  headwater import https://streams.example.com/demo --source-auth \"Bearer $KEY\"
+  xargs headwater import < urls.txt";
+
+pub(crate) fn run(args: &Args, screen: Screen) -> Outcome {
+    if args.sources.len() > 1 && matches!(args.new_name, Some(Name::Stream(_))) {
+        return Err(one_name_for_many());
+    }
+    let results = Results::new(copy::COLUMNS, screen, args.json);
+    let client = Client::new(&args.server)?;
+    let mut import =
+        Import { args, client, results, sources: HashMap::new(), compared: HashSet::new() };
+    let outcome = args.sources.iter().try_for_each(|url| import.url(url));
+    import.results.finish(outcome)
+}
+
+fn one_name_for_many() -> Failure {
+    Failure::new(Exit::Usage, "for several streams, --as needs a bucket or /v1/stream")
+}
+
+struct Import<'a> {
+    args: &'a Args,
+    client: Client,
+    results: Results,
+    /// The path on another server for each name of a copy.
+    sources: HashMap<String, String>,
+    /// The namespaces of sources that the summary has.
+    compared: HashSet<String>,
+}
+
+impl Import<'_> {
+    fn url(&mut self, url: &SourceUrl) -> Outcome {
+        let Args { server, source_auth, source_ca, prefix, .. } = self.args;
+        let source = url.connect(|base| {
+            let server = server.other(base, source_auth.clone(), source_ca.clone());
+            Client::new(&server).map(Client::into_source)
+        })?;
+        match &source.name {
+            Name::Namespace(namespace) => self.namespace(&source, namespace),
+            Name::Stream(_) if prefix.is_some() => Err(prefix_needs_bucket()),
+            Name::Stream(stream) => self.stream(&source, stream),
+        }
+    }
+
+    fn namespace(&mut self, source: &Source, namespace: &Namespace) -> Outcome {
+        let target = match &self.args.new_name {
+            Some(Name::Stream(_)) => return Err(one_name_for_many()),
+            Some(Name::Namespace(target)) => target,
+            None => namespace,
+        };
+        let prefix = self.args.prefix.as_deref();
+        if let (Namespace::Bucket(from), Namespace::Bucket(to), None) = (namespace, target, prefix)
+            && !self.args.server.url.is_of_base()
+        {
+            bucket::create_if_missing(&self.client, to, || {
+                Ok(bucket::get(&source.client, from)?["retention_rule"].as_str().map(str::to_owned))
+            })?;
+            self.compare(source, namespace.clone(), target.clone());
+        }
+        let mut names = HashSet::new();
+        Selection::new(namespace, prefix, &source.base).each_page(&source.client, |streams| {
+            names.extend(streams.iter().map(StreamAddress::relative_name));
+            streams.iter().try_for_each(|stream| self.stream(source, stream))
+        })?;
+        self.note_other_streams(target, &names);
+        Ok(())
+    }
+
+    /// Notes the streams of `target` that are not among `names`, such as copies of deleted ones.
+    fn note_other_streams(&mut self, target: &Namespace, names: &HashSet<String>) {
+        let Args { prefix, server, .. } = self.args;
+        let is_folder = server.url.is_of_base() && *target != Namespace::Base;
+        let skip = if is_folder { format!("{target}/").len() } else { 0 };
+        let is_other = |stream: &&StreamAddress| {
+            stream.relative_name().get(skip..).is_some_and(|name| !names.contains(name))
+        };
+        let selection = Selection::new(target, prefix.as_deref(), &server.url);
+        let listed = selection.each_page(&self.client, |streams| {
+            for stream in streams.iter().filter(is_other) {
+                self.results.summary.add_one(stream, Difference::NotInSource);
+            }
+            Ok(())
+        });
+        if let Err(failure) = unless_missing(listed) {
+            say(format_args!("cannot look for other streams in {target}: {}", failure.reason()));
+        }
+    }
+
+    /// Adds the differences of two namespaces to the summary, once.
+    fn compare(&mut self, source: &Source, from: Namespace, to: Namespace) {
+        if self.compared.insert(format!("{} {from}", source.base)) {
+            let from = source.path.is_none().then(|| NamespaceSettings::read(&source.client, from));
+            let to = NamespaceSettings::read(&self.client, to);
+            self.results.summary.compare(from.as_ref(), Some(&to));
+        }
+    }
+
+    /// Refuses to rename a stream of another server unasked, or to give two of them one name.
+    fn check_name(&mut self, source: &Source, target: &StreamAddress) -> Outcome {
+        let Some(path) = &source.path else { return Ok(()) };
+        let why = if source.needs_new_name && !matches!(self.args.new_name, Some(Name::Stream(_))) {
+            "Headwater cannot serve a stream under this name"
+        } else if self.sources.entry(target.path()).or_insert_with(|| path.clone()) != path {
+            "on Headwater, an earlier source has the same name"
+        } else {
+            return Ok(());
+        };
+        Err(Failure::new(Exit::Conflict, format!("cannot import {}", source.base.join(path)))
+            .causes([why])
+            .hint("import it alone, and name the copy with --as".to_owned()))
+    }
+
+    fn stream(&mut self, source: &Source, stream: &StreamAddress) -> Outcome {
+        let target = match &self.args.new_name {
+            Some(Name::Stream(target)) => target.clone(),
+            Some(Name::Namespace(namespace)) => namespace.stream(&stream.relative_name())?,
+            None => stream.clone(),
+        };
+        let location = source.path.as_deref().map_or(Location::Headwater(stream), Location::Other);
+        let row = self.check_name(source, &target).and_then(|()| {
+            let pin = Pin::default();
+            retry::while_stale(|| {
+                let reader = StreamReader::open_pinned(&source.client, location, pin.clone())?;
+                copy::run(&reader, &self.client, &target, self.args.rules)
+            })
+        });
+        if row.is_ok() {
+            let to = Namespace::of(&self.client, &target);
+            self.compare(source, Namespace::of(&source.client, stream), to);
+        }
+        self.results.add(if row.is_ok() { &target } else { stream }, row)
+    }
+}

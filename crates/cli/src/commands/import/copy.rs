@@ -1,0 +1,218 @@
+//! Creates or continues the copy of one stream, with its snapshot and settings.
+
+use serde_json::{Value, json};
+
+use super::messages::{Messages, conflict, failure};
+use crate::address::StreamAddress;
+use crate::client::json::media_type;
+use crate::client::snapshot::application_digest;
+use crate::client::{Client, Payload};
+use crate::copy::differences::{Difference, Differences};
+use crate::copy::original::{Original, Rules};
+use crate::copy::stream_reader::{Location, StreamReader};
+use crate::copy::stream_writer::StreamWriter;
+use crate::failure::{Exit, Failure, Outcome, unless_missing};
+use crate::output::screen::say;
+use crate::output::table::{Column, Kind};
+
+pub(super) const COLUMNS: &[Column] = &[
+    Column::new("stream", Kind::Text),
+    Column::new("bytes", Kind::Number),
+    Column::new("appended_bytes", Kind::Number),
+    Column::new("offsets_less", Kind::Number),
+    Column::new("closed", Kind::Text),
+    Column::new("differences", Kind::JsonOnly),
+];
+
+/// Returns a row with [`COLUMNS`].
+pub(super) fn run(
+    source: &StreamReader<'_>,
+    client: &Client,
+    target: &StreamAddress,
+    rules: Rules,
+) -> Result<(Value, Differences), Failure> {
+    let existing = unless_missing(StreamReader::open(client, Location::Headwater(target)))?;
+    let original = source.original();
+    let copy = Copy { source, original: &original, existing: existing.as_ref(), target, rules };
+    let mut writer = match &existing {
+        Some(existing) => StreamWriter::resume(client, target, existing),
+        None => StreamWriter::create(client, target, &original, None)?,
+    };
+    let before = writer.tail();
+    let shift = copy.write(&mut writer).inspect_err(|_| {
+        let rule = existing.as_ref().and_then(StreamReader::retention_rule);
+        if let Some(rule) = rule.filter(|_| !writer.has_rule()) {
+            say(format_args!("{} is left without its retention rule: {rule}", target.printable()));
+        }
+    })?;
+    let row = json!({
+        "stream": target.to_string(),
+        "bytes": writer.tail() - existing.as_ref().map_or(before, StreamReader::retained),
+        "appended_bytes": writer.tail() - before,
+        "offsets_less": shift,
+        "closed": source.is_closed(),
+    });
+    Ok((row, copy.differences(&writer, shift)?))
+}
+
+struct Copy<'a> {
+    source: &'a StreamReader<'a>,
+    original: &'a Original,
+    /// The copy, if it existed before this run.
+    existing: Option<&'a StreamReader<'a>>,
+    target: &'a StreamAddress,
+    rules: Rules,
+}
+
+impl Copy<'_> {
+    /// Returns the shift of the copy's offsets.
+    fn write(&self, writer: &mut StreamWriter<'_>) -> Result<u64, Failure> {
+        let shift = match self.existing {
+            Some(copy) => self.resume(copy, writer)?,
+            None => self.fill(writer)?,
+        };
+        self.snapshot(writer, shift)?;
+        self.settings(writer).map(|()| shift)
+    }
+
+    fn messages(&self, shift: u64) -> Messages<'_> {
+        Messages { source: self.source, existing: self.existing, target: self.target, shift }
+    }
+
+    /// Fills a new copy. Returns the shift of its offsets.
+    fn fill(&self, writer: &mut StreamWriter<'_>) -> Result<u64, Failure> {
+        let start = writer.tail();
+        let shift = self.source.retained().saturating_sub(start);
+        self.messages(shift).copy(writer).inspect_err(|failure| {
+            // The source has discarded the start of the empty copy, so no run could continue it.
+            if failure.retained_offset().is_some() && writer.tail() == start {
+                writer.remove();
+            }
+        })?;
+        Ok(shift)
+    }
+
+    /// Continues `copy`. Returns the shift of its offsets.
+    fn resume(
+        &self,
+        copy: &StreamReader<'_>,
+        writer: &mut StreamWriter<'_>,
+    ) -> Result<u64, Failure> {
+        let Self { source, target, .. } = *self;
+        if !media_type(&copy.content_type).eq_ignore_ascii_case(media_type(&source.content_type)) {
+            return Err(conflict(target, "it exists with another content type"));
+        }
+        if copy.pin.identity() == source.pin.identity() && source.pin.identity().is_some() {
+            let hint = "--url names the server of the copy, and --as its name";
+            return Err(conflict(target, "it is the source itself").hint(hint.to_owned()));
+        }
+        match copy.source_incarnation() {
+            None => self.resume_by_content(copy, writer),
+            known if known == source.pin.identity() => self.messages(0).copy(writer).map(|()| 0),
+            known if known == source.source_incarnation() => self.resume_by_content(copy, writer),
+            // The source is a copy of the target, which gets the later messages back.
+            _ if source.source_incarnation() == copy.pin.identity() => {
+                self.resume_by_content(copy, writer)
+            }
+            Some(_) => Err(conflict(
+                target,
+                "it is the copy of another stream, or the source was re-created or restored since",
+            )),
+        }
+    }
+
+    /// Continues a copy that does not name its source.
+    fn resume_by_content(
+        &self,
+        copy: &StreamReader<'_>,
+        writer: &mut StreamWriter<'_>,
+    ) -> Result<u64, Failure> {
+        let (retained, tail) = (self.source.retained(), writer.tail());
+        // With older versions of Headwater, the copy of a trimmed stream starts at offset 0.
+        if retained > 0 && copy.retained() == 0 && (tail > 0 || self.source.len() == Some(0)) {
+            match self.messages(retained).copy(writer) {
+                Err(failure) if failure.is_conflict() && !writer.has_pushed() => {}
+                done => return done.map(|()| retained),
+            }
+        }
+        let is_from_other_server = copy.is_imported() && !self.source.is_headwater();
+        if tail > 0 && self.messages(0).common_start() >= tail && !is_from_other_server {
+            let why = "it could have a gap: it shares no retained message with the source";
+            return Err(conflict(self.target, why));
+        }
+        self.messages(0).copy(writer).map(|()| 0)
+    }
+
+    fn snapshot(&self, writer: &StreamWriter<'_>, shift: u64) -> Outcome {
+        let Some(snapshot) = self.source.snapshot()? else { return Ok(()) };
+        let offset = snapshot.offset.saturating_sub(shift);
+        let visible = self.existing.and_then(StreamReader::snapshot_offset);
+        if visible > Some(offset) {
+            return Ok(());
+        }
+        // Only `/ds` replaces a snapshot at its offset, or makes one at offset 0 a template.
+        let needs_ds = self.existing.is_some_and(|copy| {
+            let is_other = application_digest(&copy.head) != Some(&snapshot.digest);
+            (visible == Some(offset) && is_other) || (snapshot.offset == 0 && !copy.is_trimmed())
+        });
+        let trims =
+            needs_ds && self.source.is_trimmed() && snapshot.offset == self.source.retained();
+        let body = || self.source.snapshot_body(&snapshot).map(Payload::Reader);
+        let answer = writer.publish(offset, &snapshot.content_type, trims, body)?;
+        if answer.promised("stream-snapshot-digest")? != snapshot.digest {
+            let why = "the copy of the snapshot has another digest";
+            return Err(failure(self.target, Exit::Corrupt, why));
+        }
+        Ok(())
+    }
+
+    fn settings(&self, writer: &mut StreamWriter<'_>) -> Outcome {
+        if self.source.is_headwater() {
+            let attributes = self.source.attributes()?;
+            if attributes != self.existing.map_or(Ok(None), StreamReader::attributes)? {
+                writer.set_attributes(attributes.as_deref().unwrap_or(b"{}"))?;
+            }
+        }
+        writer.finish(self.rule(), self.source.is_closed())
+    }
+
+    /// Other servers have no rules, so the copy keeps one that its user has set.
+    fn rule(&self) -> Option<&str> {
+        if self.source.is_headwater() {
+            self.original.rule_of_copy(self.rules)
+        } else {
+            self.existing?.retention_rule()
+        }
+    }
+
+    fn differences(&self, writer: &StreamWriter<'_>, shift: u64) -> Result<Differences, Failure> {
+        let Self { source, original, .. } = *self;
+        let (mut found, is_other) =
+            (original.differences(self.rules, shift), !source.is_headwater());
+        found.add_if(is_other, Difference::OffsetsNew);
+        found.add_if(!source.has_boundaries(), Difference::BoundariesNew);
+        let lacks_mark = original.is_imported && !writer.reader()?.is_imported();
+        found.add_if(lacks_mark, Difference::OldOffsetsAccepted);
+        let Some(copy) = self.existing else { return Ok(found) };
+        let (rule, snapshot) = (copy.retention_rule(), copy.snapshot_offset().map(|at| at + shift));
+        let lifetime = ["stream-ttl", "stream-expires-at"].map(|name| copy.head.header(name));
+        let expected = [original.ttl.as_deref(), original.expiry_of_copy()];
+        found.add_if(rule.is_some() && is_other, Difference::OwnRule);
+        found.add_if(rule.is_some() && rule != self.rule(), Difference::RuleReplaced);
+        found.add_if(lifetime != expected, Difference::OwnLifetime);
+        found.add_if(snapshot > source.snapshot_offset(), Difference::OwnSnapshot);
+        found.add_if(copy.is_closed() && !source.is_closed(), Difference::OwnClose);
+        // A copy that has discarded less catches up by its rule. With a snapshot, the application
+        // can have discarded more than the rule would.
+        let catches_up =
+            !original.has_snapshot && self.rule().is_some_and(|rule| rule.contains("max-"));
+        let retained = (copy.retained() + shift).cmp(&source.retained());
+        let stays = retained.is_gt() || (retained.is_lt() && !catches_up);
+        found.add_if(stays, Difference::OwnRetention);
+        found.add_if(
+            is_other && copy.retained() > 0 && copy.len() == Some(0),
+            Difference::NotCompared,
+        );
+        Ok(found)
+    }
+}

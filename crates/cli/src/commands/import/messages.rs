@@ -1,0 +1,145 @@
+//! Appends the messages that a copy lacks, and reads them back.
+//!
+//! An existing copy is continued if the part that both streams retain has the same hash. Positions
+//! count bytes like Headwater's offsets, so the source can have any offsets and any pages.
+
+use blake3::Hasher;
+
+use super::text::TextBuffer;
+use crate::address::StreamAddress;
+use crate::copy::stream_reader::StreamReader;
+use crate::copy::stream_writer::StreamWriter;
+use crate::copy::transfer::progress;
+use crate::failure::{Exit, Failure, Outcome};
+
+/// A source and its copy.
+pub(super) struct Messages<'a> {
+    pub(super) source: &'a StreamReader<'a>,
+    /// The copy, if it existed before this run.
+    pub(super) existing: Option<&'a StreamReader<'a>>,
+    pub(super) target: &'a StreamAddress,
+    /// The copy's offsets are smaller than the source's by this number.
+    pub(super) shift: u64,
+}
+
+const DIFFERS: &str = "it exists with other content";
+
+impl Messages<'_> {
+    /// The first position of the source that both streams retain.
+    pub(super) fn common_start(&self) -> u64 {
+        self.source.retained().max(self.existing.map_or(0, StreamReader::retained) + self.shift)
+    }
+
+    pub(super) fn copy(&self, writer: &mut StreamWriter<'_>) -> Outcome {
+        let before = writer.tail();
+        let appended = self.append_rest(writer).map_err(|failure| match failure.code() {
+            Some("OFFSET_NOT_A_BOUNDARY") => conflict(self.target, DIFFERS),
+            _ => failure,
+        })?;
+        if appended.count() > 0 && self.hash_of(&writer.reader()?, before)? != appended.finalize() {
+            return Err(failure(
+                self.target,
+                Exit::Corrupt,
+                "the copy differs from what was written",
+            ));
+        }
+        Ok(())
+    }
+
+    /// Compares the common part, and appends what follows. Returns the hash of the latter.
+    fn append_rest(&self, writer: &mut StreamWriter<'_>) -> Result<Hasher, Failure> {
+        let Self { source, target, .. } = *self;
+        let (start, end) = (self.common_start(), writer.tail() + self.shift);
+        self.check_continues_at(end)?;
+        let bar = progress("copying", target, source.len());
+        let offset = source.is_headwater().then_some(start).filter(|start| *start > 0);
+        let mut text =
+            TextBuffer::for_type(&source.content_type).filter(|_| !source.has_boundaries());
+        let (mut position, mut common, mut appended) =
+            (offset.unwrap_or(0), Hasher::new(), Hasher::new());
+        source.each_message(offset, |message| {
+            let index = |at: u64| {
+                usize::try_from(at.saturating_sub(position))
+                    .unwrap_or(usize::MAX)
+                    .min(message.len())
+            };
+            let (old, new) = (&message[index(start)..index(end)], &message[index(end)..]);
+            let was_in_copy = position < end;
+            position += message.len() as u64 + u64::from(source.is_json());
+            bar.set_position(position - source.retained());
+            self.hash(&mut common, old);
+            if was_in_copy && position >= end {
+                self.compare(&common, position == end)?;
+            }
+            self.hash(&mut appended, new);
+            append(new, text.as_mut(), writer)
+        })?;
+        if position < end {
+            return Err(conflict(target, DIFFERS));
+        }
+        append(&text.and_then(TextBuffer::finish).unwrap_or_default(), None, writer)?;
+        writer.flush().map(|()| appended)
+    }
+
+    /// Fails unless the source can be read from `end`, where the copy ends.
+    fn check_continues_at(&self, end: u64) -> Outcome {
+        let retained = self.source.retained();
+        if retained > end {
+            let why = format!(
+                "it would have a gap: the source has discarded offsets {end} to {retained}, which \
+                 the copy lacks"
+            );
+            return Err(conflict(self.target, &why));
+        }
+        if self.source.tail().is_some_and(|tail| tail < end) {
+            return Err(conflict(self.target, DIFFERS));
+        }
+        Ok(())
+    }
+
+    /// The copy is read after the source, whose rule can discard the common part at any moment.
+    fn compare(&self, common: &Hasher, ends_at_boundary: bool) -> Outcome {
+        let Some(copy) = self.existing else { return Ok(()) };
+        let is_equal = (ends_at_boundary || !self.source.has_boundaries())
+            && self.hash_of(copy, self.common_start() - self.shift)? == common.finalize();
+        if is_equal { Ok(()) } else { Err(conflict(self.target, DIFFERS)) }
+    }
+
+    fn hash_of(&self, copy: &StreamReader<'_>, offset: u64) -> Result<blake3::Hash, Failure> {
+        let len = copy.tail().map(|tail| tail.saturating_sub(offset));
+        let (bar, mut content) = (progress("verifying", self.target, len), Hasher::new());
+        copy.each_message(Some(offset), |message| {
+            self.hash(&mut content, message);
+            bar.set_position(content.count());
+            Ok(())
+        })?;
+        Ok(content.finalize())
+    }
+
+    /// Like an offset, the hash counts a separator behind each JSON message.
+    fn hash(&self, content: &mut Hasher, message: &[u8]) {
+        let has_separator = self.source.is_json() && !message.is_empty();
+        content.update(message).update(if has_separator { b"\0" } else { b"" });
+    }
+}
+
+fn append(bytes: &[u8], text: Option<&mut TextBuffer>, writer: &mut StreamWriter<'_>) -> Outcome {
+    match text {
+        None if bytes.is_empty() => Ok(()),
+        None => writer.push(bytes),
+        Some(text) => {
+            text.push(bytes);
+            std::iter::from_fn(|| text.pop()).try_for_each(|message| writer.push(&message))
+        }
+    }
+}
+
+pub(super) fn conflict(target: &StreamAddress, why: &str) -> Failure {
+    failure(target, Exit::Conflict, why)
+}
+
+pub(super) fn failure(target: &StreamAddress, exit: Exit, why: &str) -> Failure {
+    Failure::new(exit, format!("cannot import {}", target.printable()))
+        .causes([why])
+        .hint("delete that stream, or import under another name with --as".to_owned())
+}

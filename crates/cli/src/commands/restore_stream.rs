@@ -1,0 +1,323 @@
+//! `headwater restore-stream`: copies streams from a backup to a running server.
+
+use std::path::PathBuf;
+
+use headwater_server::offline::{Archive, ArchivedStream, Error};
+use serde_json::json;
+
+use crate::address::StreamAddress;
+use crate::client::selection::Namespace;
+use crate::client::server_args::ServerArgs;
+use crate::client::{Client, Payload, bucket};
+use crate::commands::verify::failed;
+use crate::copy::differences::namespace::NamespaceSettings;
+use crate::copy::differences::{Difference, Summary};
+use crate::copy::original::{Original, Rules};
+use crate::copy::stream_reader::{Location, StreamReader};
+use crate::copy::stream_writer::StreamWriter;
+use crate::failure::{Exit, Failure, Outcome};
+use crate::interrupt;
+use crate::output::screen::{Field, Screen, say};
+use crate::source::point_in_time::PointInTimeArgs;
+
+/// Restore a stream or bucket from a backup or store to a running server.
+///
+/// Streams are created with their messages, offsets, snapshots, attributes, TTL and retention rule.
+/// Notes on stderr say how they differ from the originals. For a bucket, existing streams are
+/// skipped, and damaged ones are listed and skipped. So a repeated run continues. The backup is not
+/// changed.
+#[derive(Debug, clap::Args)]
+#[command(after_help = EXAMPLES)]
+pub(crate) struct Args {
+    /// The backup, the URL of a store, or a data directory that no server uses.
+    #[arg(value_name = "SOURCE")]
+    backup: PathBuf,
+
+    /// The stream or bucket to restore.
+    #[arg(value_name = "NAME")]
+    name: String,
+
+    /// New name [default: the name in the backup].
+    #[arg(long = "as", value_name = "NAME")]
+    new_name: Option<String>,
+
+    #[command(flatten)]
+    rules: Rules,
+
+    /// Print one JSON object per stream.
+    #[arg(long)]
+    json: bool,
+
+    #[command(flatten)]
+    store: PointInTimeArgs,
+
+    #[command(flatten)]
+    server: ServerArgs,
+}
+
+const EXAMPLES: &str = "\
+Fields: stream, messages, offsets_less, snapshot, differences
+
+Examples:
+  headwater restore-stream /backup/headwater demo/hello --as demo/hello-before
+  headwater restore-stream /backup/headwater demo
+  headwater restore-stream s3://streams/production demo/deleted --at 15m";
+
+pub(crate) fn run(args: &Args, screen: Screen) -> Outcome {
+    let Args { backup, name: only, store, server, .. } = args;
+    let archive = store.source(backup).and_then(|from| Archive::open(&from));
+    let archive = archive.map_err(|error| failed(&error))?;
+    let key = key_of(only);
+    let streams = archive.streams(key);
+    if streams.is_empty() {
+        let what = format!("there is no stream or bucket {only} in {}", backup.display());
+        return Err(Failure::new(Exit::NotFound, what)
+            .hint("`headwater inspect streams` lists those of a data directory".to_owned()));
+    }
+    let client = Client::new(server)?;
+    interrupt::defer()?;
+    let source = namespace_of(&archive, &streams[0]);
+    let target = Namespace::of(&client, &args.address_of(&streams[0])?);
+    if let (false, Namespace::Bucket(name)) = (key.contains('/'), &target) {
+        bucket::create_if_missing(&client, name, || Ok(archive.default_rule(&streams[0])))?;
+    }
+    let mut summary = Summary::default();
+    let left_out = restore_all(args, (&archive, &streams), &client, screen, &mut summary);
+    if left_out.is_ok() {
+        summary.compare(Some(&source), Some(&NamespaceSettings::read(&client, target)));
+    }
+    summary.print();
+    fail_for(&left_out?, streams.len())
+}
+
+/// Returns the failures of the skipped streams.
+fn restore_all(
+    args: &Args,
+    (archive, streams): (&Archive, &[ArchivedStream]),
+    client: &Client,
+    screen: Screen,
+    summary: &mut Summary,
+) -> Result<Vec<Failure>, Failure> {
+    let mut left_out = Vec::new();
+    for stream in streams {
+        let (address, original) = (args.address_of(stream)?, original(archive, stream));
+        let copy = Copy { client, archive, stream, original, rules: args.rules, address };
+        match copy.run(summary) {
+            Ok(fields) => screen.record(&fields, args.json)?,
+            Err(failure) if failure.is_conflict() && copy.set_omitted_rule()? => {
+                say(format_args!("{} already exists, and has its rule now", copy.address));
+            }
+            Err(failure) if streams.len() == 1 && stream.name() == key_of(&args.name) => {
+                return Err(failure);
+            }
+            Err(failure) if failure.is_conflict() && copy.is_there(summary)? => {
+                say(format_args!("{} already exists", copy.address));
+            }
+            Err(failure) if failure.is_conflict() || failure.is_damage() => {
+                say(format_args!("skipped {}: {}", copy.address, failure.reason()));
+                left_out.push(failure);
+            }
+            Err(failure) => return Err(failure),
+        }
+    }
+    Ok(left_out)
+}
+
+/// Fails if any of `all` streams was left out.
+fn fail_for(left_out: &[Failure], all: usize) -> Outcome {
+    if left_out.is_empty() {
+        return Ok(());
+    }
+    let is_damage = left_out.iter().all(Failure::is_damage);
+    let exit = if is_damage { Exit::ButDamaged } else { Exit::Conflict };
+    let what = format!("{} of {all} streams were not restored", left_out.len());
+    let hint = if is_damage {
+        "`headwater inspect export` saves what is intact of a damaged stream"
+    } else {
+        "delete the conflicting streams, or restore under other names with --as"
+    };
+    Err(Failure::new(exit, what).hint(hint.to_owned()))
+}
+
+/// The name of a stream or bucket in the data directory.
+fn key_of(name: &str) -> &str {
+    let base = name.strip_prefix("/v1/stream").filter(|rest| rest.starts_with('/'));
+    base.or_else(|| name.strip_prefix("/ds/")).unwrap_or(name)
+}
+
+impl Args {
+    /// The name of the copy of `stream`.
+    fn address_of(&self, stream: &ArchivedStream) -> Result<StreamAddress, Failure> {
+        let key = key_of(&self.name);
+        let rest = stream.name().strip_prefix(key).unwrap_or_default();
+        let name = format!("{}{rest}", self.new_name.as_deref().map_or(key, key_of));
+        let text = if name.starts_with('/') { format!("/v1/stream{name}") } else { name };
+        text.parse().map_err(|error| {
+            Failure::because(Exit::Usage, format!("{text} is not a stream name"), &error)
+        })
+    }
+}
+
+fn namespace_of(archive: &Archive, stream: &ArchivedStream) -> NamespaceSettings {
+    let bucket = stream.name().split('/').next().unwrap_or_default();
+    NamespaceSettings {
+        namespace: bucket.parse().unwrap_or(Namespace::Base),
+        default_rule: archive.default_rule(stream),
+        subscriptions: Some(archive.subscriptions(stream)),
+    }
+}
+
+fn original(archive: &Archive, stream: &ArchivedStream) -> Original {
+    Original {
+        content_type: stream.content_type().to_owned(),
+        incarnation: Some(archive.incarnation(stream)),
+        trimmed_at: stream.trimmed_at(),
+        has_snapshot: stream.snapshot().is_some(),
+        is_imported: stream.is_imported(),
+        ttl: stream.ttl(),
+        expires_at: stream.expires_at().map(str::to_owned),
+        rule: stream.retention_rule(),
+    }
+}
+
+/// Copies one stream.
+struct Copy<'a> {
+    client: &'a Client,
+    archive: &'a Archive,
+    stream: &'a ArchivedStream,
+    original: Original,
+    rules: Rules,
+    address: StreamAddress,
+}
+
+impl Copy<'_> {
+    /// Copies the stream, and returns the result. After an error, removes the incomplete copy.
+    fn run(&self, summary: &mut Summary) -> Result<[Field; 5], Failure> {
+        let mut writer = self.create()?;
+        let shift = self.original.retained().saturating_sub(writer.tail());
+        let messages = self.fill(&mut writer, shift).inspect_err(|_| writer.remove())?;
+        let mut differences = self.original.differences(self.rules, shift);
+        let lacks_mark = self.original.is_imported && writer.is_on_older_server();
+        differences.add_if(lacks_mark, Difference::OldOffsetsAccepted);
+        summary.add(&self.address, &differences);
+        Ok([
+            ("stream", self.address.to_string().into()),
+            ("messages", messages.into()),
+            ("offsets_less", shift.into()),
+            ("snapshot", self.original.has_snapshot.into()),
+            ("differences", json!(differences)),
+        ])
+    }
+
+    /// The stream on the server, if it has the same end and the same kind of snapshot.
+    fn complete_copy(&self) -> Result<Option<StreamReader<'_>>, Failure> {
+        let copy = match StreamReader::open(self.client, Location::Headwater(&self.address)) {
+            Err(failure) if failure.is_transient() => return Err(failure),
+            copy => copy.ok(),
+        };
+        Ok(copy.filter(|copy| {
+            // With older versions of Headwater, the copy of a trimmed stream starts at offset 0.
+            let shift = if copy.is_trimmed() { 0 } else { self.original.retained() };
+            copy.tail() == Some(self.stream.tail().0 - shift)
+                && copy.is_closed() == self.stream.is_closed()
+                && copy.snapshot_offset().is_some() == self.original.has_snapshot
+        }))
+    }
+
+    /// Whether the server already has an equal stream. Notes if that has discarded more.
+    fn is_there(&self, summary: &mut Summary) -> Result<bool, Failure> {
+        let rules = [self.original.rule.as_deref(), self.original.rule_of_copy(self.rules)];
+        let copy = self.complete_copy()?.filter(|copy| rules.contains(&copy.retention_rule()));
+        let Some(copy) = copy else { return Ok(false) };
+        let incarnations = [copy.source_incarnation(), copy.pin.identity()];
+        let is_equal = incarnations.contains(&self.original.incarnation.as_deref())
+            || self.has_messages(&copy)?;
+        if is_equal && copy.retained() > self.original.retained() {
+            summary.add_one(&self.address, Difference::OnlyInBackup);
+        }
+        Ok(is_equal)
+    }
+
+    /// Whether the messages that `copy` retains are the last ones of the stream in the backup.
+    fn has_messages(&self, copy: &StreamReader<'_>) -> Result<bool, Failure> {
+        let start = self.stream.tail().0.saturating_sub(copy.len().unwrap_or(0));
+        let (mut found, mut expected) = (blake3::Hasher::new(), blake3::Hasher::new());
+        copy.each_message(None, |message| {
+            found.update(message).update(b"\0");
+            interrupt::check()
+        })?;
+        let read = self.each_message(|offset, message| {
+            if offset >= start {
+                expected.update(message).update(b"\0");
+            }
+            interrupt::check()
+        });
+        match read {
+            Err(failure) if failure.is_damage() => Ok(false),
+            read => read.map(|()| found.finalize() == expected.finalize()),
+        }
+    }
+
+    /// Sets the rule that a run without `--all-rules` has omitted. Returns whether it did.
+    /// Any other rule can be missing because the user has removed it to keep the messages.
+    fn set_omitted_rule(&self) -> Result<bool, Failure> {
+        let Some(rule) = self.original.requested_rule(self.rules) else { return Ok(false) };
+        let copy = self.complete_copy()?.filter(|copy| {
+            copy.retention_rule().is_none()
+                && copy.source_incarnation() == self.original.incarnation.as_deref()
+        });
+        let Some(copy) = copy else { return Ok(false) };
+        StreamWriter::resume(self.client, &self.address, &copy).set_rule(Some(rule)).map(|()| true)
+    }
+
+    /// Calls `each` with the offset and the text of each message in the backup.
+    fn each_message(&self, mut each: impl FnMut(u64, &[u8]) -> Outcome) -> Outcome {
+        let mut messages = self.archive.messages(self.stream);
+        while let Some((offset, message)) = messages.next().map_err(|error| self.damaged(&error))? {
+            match message.split_last() {
+                Some((_separator, text)) if self.stream.is_json() => each(offset, text)?,
+                _ => each(offset, &message)?,
+            }
+        }
+        Ok(())
+    }
+
+    /// Converts an error of the backup into a failure for this stream.
+    fn damaged(&self, error: &Error) -> Failure {
+        failed(error).within(format!("cannot restore {}", self.address))
+    }
+
+    fn create(&self) -> Result<StreamWriter<'_>, Failure> {
+        let attributes = self.stream.attributes().map(|text| String::from_utf8_lossy(text));
+        match StreamWriter::create(
+            self.client,
+            &self.address,
+            &self.original,
+            attributes.as_deref(),
+        ) {
+            Err(failure) if failure.is_conflict() => Err(failure.hint(
+                "restore under another name with --as, or delete the stream and its forks first"
+                    .to_owned(),
+            )),
+            created => created,
+        }
+    }
+
+    fn fill(&self, writer: &mut StreamWriter<'_>, shift: u64) -> Result<u64, Failure> {
+        let (archive, stream) = (self.archive, self.stream);
+        let mut count = 0;
+        self.each_message(|_, message| {
+            count += 1;
+            writer.push(message)
+        })?;
+        writer.flush()?;
+        if let Some(snapshot) = stream.snapshot() {
+            let body = archive.snapshot(snapshot).map_err(|error| self.damaged(&error))?;
+            let offset = snapshot.offset.0.saturating_sub(shift);
+            writer
+                .publish(offset, snapshot.content.as_str(), false, || Ok(Payload::Bytes(&body)))?;
+        }
+        writer.finish(self.original.rule_of_copy(self.rules), stream.is_closed())?;
+        Ok(count)
+    }
+}

@@ -1,0 +1,84 @@
+//! `headwater retention-rule`: sets the retention rule of a stream, or the default of a bucket.
+
+use ureq::http::Method;
+
+use crate::address::encode;
+use crate::client::incarnation::Pin;
+use crate::client::selection::{Name, Namespace};
+use crate::client::server_args::ServerArgs;
+use crate::client::{Client, NO_RETENTION_RULE, Payload, confirm};
+use crate::failure::hint::Subject;
+use crate::failure::{Exit, Failure, Outcome};
+use crate::output::screen::Screen;
+
+/// Set the retention rule of a stream, or the default of a bucket.
+///
+/// The server then discards old messages by itself. A default applies to streams that are created
+/// later. For a stream, asks for confirmation if stdin is a terminal.
+#[derive(Debug, clap::Args)]
+#[command(after_help = EXAMPLES)]
+pub(crate) struct Args {
+    /// A stream or a bucket.
+    #[arg(value_name = "NAME")]
+    name: Name,
+
+    /// Directives separated by commas, or `none`. Replaces the whole rule.
+    #[arg(value_name = "RULE")]
+    rule: String,
+
+    /// Print one JSON object.
+    #[arg(long)]
+    json: bool,
+
+    /// Do not ask for confirmation.
+    #[arg(long, short)]
+    yes: bool,
+
+    #[command(flatten)]
+    server: ServerArgs,
+}
+
+const EXAMPLES: &str = "\
+Directives:
+  max-age=7d           discard older messages
+  max-bytes=1GiB       discard the oldest messages beyond this size
+  max-messages=1000    discard the oldest messages beyond this number
+  delete-after=30d     delete the stream this long after its last write
+  max-unacked-age=14d  wait this long for subscriptions to acknowledge a message
+
+Examples:
+  headwater retention-rule demo/log 'max-age=7d, max-bytes=1GiB'
+  headwater retention-rule demo/log none
+  headwater retention-rule demo delete-after=30d";
+
+pub(crate) fn run(args: &Args, screen: Screen) -> Outcome {
+    let client = Client::new(&args.server)?;
+    let call = match &args.name {
+        Name::Stream(stream) => {
+            let question = format!("discard data of {stream} by the rule {}?", args.rule);
+            let pin = Pin::default();
+            confirm::ask_about(
+                &client,
+                stream,
+                &pin,
+                &question,
+                args.yes || args.rule == NO_RETENTION_RULE,
+            )?;
+            let what = format!("set the retention rule of {stream}");
+            client
+                .stream_call(Method::PUT, stream.sub_path("retention-rule"), stream, what)
+                .pinned(&pin)
+        }
+        Name::Namespace(Namespace::Bucket(bucket)) => {
+            let path = format!("/-/retention-rule/{}", encode(bucket));
+            let what = format!("set the default retention rule of {bucket}");
+            client.call(Method::PUT, path, Subject::bucket(bucket), what)
+        }
+        Name::Namespace(Namespace::Base) => {
+            return Err(Failure::new(Exit::Usage, "only buckets have a default retention rule"));
+        }
+    };
+    let answer = call.header("stream-retention", &args.rule).send(Payload::none())?;
+    let rule = answer.header("stream-retention").filter(|rule| *rule != NO_RETENTION_RULE);
+    screen.record(&[("retention_rule", rule.into())], args.json)
+}

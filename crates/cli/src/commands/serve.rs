@@ -1,0 +1,146 @@
+//! `headwater serve`: the server.
+
+use std::error::Error;
+use std::io;
+use std::net::SocketAddr;
+use std::path::Path;
+use std::thread;
+
+use headwater_server::RunError;
+use headwater_server::config::Config;
+
+use crate::config::Layers;
+use crate::failure::{Exit, Failure, Outcome};
+use crate::output::screen::{Screen, print};
+use crate::settings::{ServeArgs, logging};
+
+/// Run the server.
+///
+/// Prints `listening on http://ADDRESS:PORT` (`https://` with TLS) on stdout when it accepts
+/// requests. SIGTERM and SIGINT shut down after the requests in flight. SIGHUP reloads the
+/// certificate. Every acknowledged write is on disk (fdatasync) before its response.
+///
+/// With --durable-in, every acknowledged write is in the object store instead. Of several servers
+/// with the same URL, one owns the store. The others stand by: they pass requests on to the owner,
+/// and one takes over when it stops.
+///
+/// Flags override environment variables, which override the configuration file. `headwater config
+/// show --origin` prints the source of each setting.
+#[derive(Debug, clap::Args)]
+#[command(after_help = EXAMPLES)]
+pub(crate) struct Args {
+    #[command(flatten)]
+    pub(crate) settings: ServeArgs,
+}
+
+const EXAMPLES: &str = "\
+Examples:
+  headwater serve --listen 127.0.0.1:4437 --data-dir /var/lib/headwater
+  headwater serve --listen 0.0.0.0:80 --data-dir /data --public-url https://streams.example.com
+  headwater serve --config /etc/headwater/config.toml
+  headwater serve --listen 0.0.0.0:443 --tls-cert chain.pem --tls-key key.pem
+  headwater serve --data-dir /data --replicate s3://my-bucket/replica
+  headwater serve --data-dir /cache --durable-in s3://my-bucket/streams
+  HEADWATER_MAX_APPEND_SIZE=64MiB headwater serve --data-dir /data";
+
+pub(crate) fn run(args: Args, layers: &Layers, screen: Screen) -> Outcome {
+    logging::start(&args.settings.log, screen);
+    serve(&args.settings.into_config(), layers.file.as_deref(), |_| {})
+}
+
+/// Runs the server until it is stopped. `settings` is the configuration file that was read.
+/// `welcome` runs when the server accepts requests.
+pub(crate) fn serve(
+    config: &Config,
+    settings: Option<&Path>,
+    welcome: impl FnOnce(SocketAddr) + Send + 'static,
+) -> Outcome {
+    let config = &Config { commit: env!("BUILD_COMMIT"), ..config.clone() };
+    tracing::info!(
+        version = env!("CARGO_PKG_VERSION"),
+        commit = config.commit,
+        data_dir = %config.data_dir.display(),
+        durable_in = config.store.durable_in.as_ref().map(display),
+        replicate = config.store.replicate.as_ref().map(display),
+        settings = settings.map(|file| display(file.display())),
+        upgraded_from_manifest = headwater_server::upgraded_from(&config.data_dir),
+        "starting"
+    );
+    let scheme = config.scheme();
+    headwater_server::run(config.clone(), move |bound| {
+        // Writing to stdout can block if nobody reads the pipe. A separate thread keeps the server
+        // running.
+        let thread = thread::Builder::new().name("stdout".to_owned());
+        let spawned = thread.spawn(move || {
+            if let Err(failure) = print(format!("listening on {scheme}://{bound}\n").as_bytes()) {
+                // The server works without this line.
+                tracing::warn!(why = failure.reason(), "cannot write to stdout");
+            }
+            welcome(bound);
+        });
+        if let Err(error) = spawned {
+            tracing::warn!(%error, "cannot start the thread that prints the address");
+        }
+    })
+    .map_err(|error| stopped(&error, config))
+}
+
+fn stopped(error: &RunError, config: &Config) -> Failure {
+    let exit = Exit::Server(error.exit_code());
+    let what = match error {
+        RunError::Open(error) => format!("{error} {}", config.data_dir.display()),
+        other => other.to_string(),
+    };
+    let failure = match error.source() {
+        Some(cause) => Failure::because(exit, what, cause),
+        None => Failure::new(exit, what),
+    };
+    hint(error, config).into_iter().fold(failure, Failure::hint)
+}
+
+fn hint(error: &RunError, config: &Config) -> Option<String> {
+    if error.exit_code() == 7 {
+        let (unchanged, place) = match (error, &config.store.durable_in) {
+            (RunError::Store(url, _), _) | (_, Some(url)) => ("no data", url.to_string()),
+            _ => ("nothing", config.data_dir.display().to_string()),
+        };
+        return Some(format!(
+            "{unchanged} was changed; `headwater verify {place}` lists the damage and the affected \
+             streams; docs/recovery.md explains what to do"
+        ));
+    }
+    if error.is_store_unavailable() {
+        let hint = "check that the store runs, and its endpoint and credentials in the variables \
+                    AWS_*, GOOGLE_* or AZURE_*";
+        return Some(hint.to_owned());
+    }
+    // The hints below are about addresses only. A directory can be denied, too.
+    let RunError::Listen(asked, cause) = error else { return None };
+    match cause.kind() {
+        io::ErrorKind::AddrInUse => Some(format!(
+            "another process listens on {asked}; --listen sets another address, port 0 picks a \
+             free port"
+        )),
+        io::ErrorKind::PermissionDenied if asked.port() < 1024 => {
+            Some("ports below 1024 need administrator's rights; --listen sets another".to_owned())
+        }
+        _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_administrator_hint_is_only_for_a_denied_privileged_port() {
+        let denied = || io::Error::from(io::ErrorKind::PermissionDenied);
+        let names_admin =
+            |error| hint(&error, &Config::default()).is_some_and(|it| it.contains("admin"));
+        let address = |port| SocketAddr::from(([127, 0, 0, 1], port));
+        assert!(names_admin(RunError::Listen(address(80), denied())));
+        assert!(!names_admin(RunError::Listen(address(8080), denied())));
+        // A folder or a thread that is denied has no port, though any may have been asked for.
+        assert!(!names_admin(RunError::System(denied())));
+    }
+}

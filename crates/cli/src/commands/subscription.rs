@@ -1,0 +1,160 @@
+//! `headwater subscription`: manages subscriptions (`protocol.md` §25).
+
+mod create;
+mod seek;
+mod show;
+mod target;
+mod update;
+mod wake;
+
+use serde_json::json;
+use ureq::http::Method;
+
+use self::target::Target;
+use crate::address::encode;
+use crate::client::server_args::ServerArgs;
+use crate::client::{Client, Payload, confirm};
+use crate::failure::Outcome;
+use crate::failure::hint::Subject;
+use crate::output::screen::{Screen, say};
+use crate::output::table::{Column, Kind, Table};
+
+/// Manage subscriptions, which wake a webhook or a worker after appends.
+///
+/// A subscription is named BUCKET/ID or /v1/stream/ID. Its streams are named without the bucket or
+/// /v1/stream/.
+#[derive(Debug, clap::Args)]
+#[command(after_help = EXAMPLES)]
+pub(crate) struct Args {
+    #[command(subcommand)]
+    verb: Verb,
+}
+
+#[derive(Debug, clap::Subcommand)]
+enum Verb {
+    Create(create::Args),
+    Ls(show::List),
+    Show(show::Show),
+    Update(update::Args),
+    /// Stop wakes and claims. Cursors stay, and retention rules keep waiting for them.
+    #[command(after_help = "Example:\n  headwater subscription pause demo/mail")]
+    Pause(update::Patch),
+    /// Continue a paused subscription at its cursors.
+    #[command(after_help = "Example:\n  headwater subscription resume demo/mail")]
+    Resume(update::Patch),
+    Seek(seek::Args),
+    /// Remove a subscription and its cursors.
+    #[command(after_help = "Example:\n  headwater subscription rm demo/mail --yes")]
+    Rm(Remove),
+    /// Add streams to a subscription. Their cursors start at their current ends.
+    #[command(after_help = "Example:\n  headwater subscription link demo/mail refunds returns")]
+    Link(Links),
+    /// Remove streams from a subscription. Those that match its pattern stay.
+    #[command(after_help = "Example:\n  headwater subscription unlink demo/mail refunds")]
+    Unlink(Links),
+    Claim(wake::Claim),
+    Ack(wake::Ack),
+    /// End a claimed wake without moving a cursor, so that another worker can claim it.
+    #[command(after_help = "Example:\n  headwater subscription release demo/mail wake.json")]
+    Release(wake::Saved),
+    /// Sign all webhooks with a new key, and list the published keys.
+    #[command(after_help = "Example:\n  headwater subscription rotate-key")]
+    RotateKey(RotateKey),
+}
+
+#[derive(Debug, clap::Args)]
+struct Remove {
+    /// Do not ask for confirmation.
+    #[arg(long, short)]
+    yes: bool,
+
+    #[command(flatten)]
+    target: Target,
+}
+
+#[derive(Debug, clap::Args)]
+struct Links {
+    #[command(flatten)]
+    target: Target,
+
+    /// Names of streams, without the bucket.
+    #[arg(value_name = "NAME", required = true, help_heading = None)]
+    streams: Vec<String>,
+}
+
+#[derive(Debug, clap::Args)]
+struct RotateKey {
+    /// Print one JSON object per line.
+    #[arg(long)]
+    json: bool,
+
+    #[command(flatten)]
+    server: ServerArgs,
+}
+
+const EXAMPLES: &str = "\
+Examples:
+  headwater subscription create demo/mail --pattern 'order-*' --wake-stream wakes
+  headwater subscription claim demo/mail > wake.json
+  headwater subscription ack demo/mail wake.json";
+
+pub(crate) fn run(args: Args, screen: Screen) -> Outcome {
+    match args.verb {
+        Verb::Create(args) => create::run(&args, screen),
+        Verb::Ls(args) => show::list(&args, screen),
+        Verb::Show(args) => show::show(&args, screen),
+        Verb::Update(args) => update::run(&args, screen),
+        Verb::Pause(patch) => patch.send(json!({ "paused": true }), "pause", screen),
+        Verb::Resume(patch) => patch.send(json!({ "paused": false }), "resume", screen),
+        Verb::Seek(args) => seek::run(&args, screen),
+        Verb::Rm(args) => remove(&args),
+        Verb::Link(args) => link(&args),
+        Verb::Unlink(args) => unlink(&args),
+        Verb::Claim(args) => wake::claim(&args, screen),
+        Verb::Ack(args) => wake::ack(args, screen),
+        Verb::Release(args) => wake::release(args),
+        Verb::RotateKey(args) => rotate_key(&args, screen),
+    }
+}
+
+fn remove(Remove { yes, target }: &Remove) -> Outcome {
+    confirm::ask(&format!("remove {target} and its cursors?"), *yes)?;
+    // The server also accepts the removal of a missing subscription, which would hide a typo.
+    if let Err(failure) = target.send(Method::GET, "?limit=1", None, "remove")
+        && failure.is_missing()
+    {
+        return Err(failure);
+    }
+    target.send(Method::DELETE, "", None, "remove")?;
+    say(format_args!("removed {target}"));
+    Ok(())
+}
+
+fn link(Links { target, streams }: &Links) -> Outcome {
+    target.send(
+        Method::POST,
+        "/streams",
+        Some(json!({ "streams": streams })),
+        "link streams to",
+    )?;
+    say(format_args!("linked {} to {target}", streams.join(", ")));
+    Ok(())
+}
+
+fn unlink(Links { target, streams }: &Links) -> Outcome {
+    for stream in streams {
+        let resource = format!("/streams/{}", encode(stream));
+        target.send(Method::DELETE, &resource, None, &format!("unlink {stream} from"))?;
+        say(format_args!("unlinked {stream} from {target}"));
+    }
+    Ok(())
+}
+
+fn rotate_key(args: &RotateKey, screen: Screen) -> Outcome {
+    const KEYS: &[Column] = &[Column::new("kid", Kind::Text)];
+    let (path, what) = ("/-/webhook-keys".to_owned(), "rotate the signing key");
+    let client = Client::new(&args.server)?;
+    let answer = client.call(Method::POST, path, Subject::default(), what).send(Payload::none())?;
+    let set = answer.into_json()?;
+    Table::new(KEYS, screen, args.json).print(set["keys"].as_array().map_or(&[], Vec::as_slice))
+}

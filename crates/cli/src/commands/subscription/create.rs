@@ -1,0 +1,76 @@
+//! `headwater subscription create`.
+
+use clap::ArgGroup;
+use serde_json::json;
+use ureq::http::{Method, StatusCode};
+
+use super::show;
+use super::target::Target;
+use crate::failure::Outcome;
+use crate::output::screen::{Screen, say};
+use crate::units::DurationArg;
+
+/// Create a subscription.
+///
+/// Existing streams start at their current ends, later ones at their beginning. Repeating the
+/// command with the same settings has no effect and is no error.
+#[derive(Debug, clap::Args)]
+#[command(after_help = EXAMPLES)]
+#[command(group = ArgGroup::new("links").required(true).multiple(true))]
+#[command(group = ArgGroup::new("delivery").required(true))]
+pub(super) struct Args {
+    /// Link all streams that match. `*` is any text in a segment, `**` any number of segments.
+    #[arg(long, value_name = "GLOB", group = "links")]
+    pattern: Option<String>,
+
+    /// Link this stream, named without the bucket. Can be repeated.
+    #[arg(long, value_name = "NAME", group = "links")]
+    stream: Vec<String>,
+
+    /// Send wakes to this URL.
+    #[arg(long, value_name = "URL", group = "delivery")]
+    webhook: Option<String>,
+
+    /// Append wakes to this stream, for workers that claim them. Create it as application/json.
+    #[arg(long, value_name = "NAME", group = "delivery")]
+    wake_stream: Option<String>,
+
+    /// Time for processing a wake, from 1s to 10m [default: 30s].
+    #[arg(long, value_name = "DURATION")]
+    lease: Option<DurationArg>,
+
+    /// Description of the subscription.
+    #[arg(long, value_name = "TEXT")]
+    description: Option<String>,
+
+    /// Print one JSON object.
+    #[arg(long)]
+    json: bool,
+
+    #[command(flatten)]
+    target: Target,
+}
+
+const EXAMPLES: &str = "\
+Examples:
+  headwater subscription create demo/index --pattern 'doc-*' --webhook https://example.com/hook
+  headwater subscription create /v1/stream/mail --pattern 'orders/**' --wake-stream wakes/mail";
+
+pub(super) fn run(args: &Args, screen: Screen) -> Outcome {
+    let body = json!({
+        "type": if args.webhook.is_some() { "webhook" } else { "pull-wake" },
+        "pattern": args.pattern,
+        "streams": args.stream,
+        "webhook": args.webhook.as_ref().map(|url| json!({ "url": url })),
+        "wake_stream": args.wake_stream,
+        "lease_ttl_ms": args.lease.map(|lease| lease.0.as_millis()),
+        "description": args.description,
+    });
+    let answer = args.target.send(Method::PUT, "", Some(body), "create")?;
+    if answer.status() == StatusCode::CREATED {
+        say(format_args!("created {}", args.target));
+    } else {
+        say(format_args!("{} already exists with the same settings", args.target));
+    }
+    screen.record(&show::fields(&answer.into_json()?), args.json)
+}

@@ -1,0 +1,64 @@
+//! `headwater subscription update`, `pause` and `resume`.
+
+use clap::ArgGroup;
+use serde_json::{Value, json};
+use ureq::http::Method;
+
+use super::show;
+use super::target::Target;
+use crate::failure::Outcome;
+use crate::output::screen::Screen;
+use crate::units::DurationArg;
+
+/// Change settings of a subscription, and keep its cursors.
+#[derive(Debug, clap::Args)]
+#[command(after_help = EXAMPLES)]
+#[command(group = ArgGroup::new("settings").required(true).multiple(true))]
+pub(super) struct Args {
+    /// Send wakes to this URL. This ends the current wake.
+    #[arg(long, value_name = "URL", group = "settings")]
+    webhook: Option<String>,
+
+    /// Time for processing a wake, from 1s to 10m.
+    #[arg(long, value_name = "DURATION", group = "settings")]
+    lease: Option<DurationArg>,
+
+    /// Description of the subscription.
+    #[arg(long, value_name = "TEXT", group = "settings")]
+    description: Option<String>,
+
+    #[command(flatten)]
+    patch: Patch,
+}
+
+/// The subscription to change, and how to print the result.
+#[derive(Debug, clap::Args)]
+pub(super) struct Patch {
+    /// Print one JSON object.
+    #[arg(long)]
+    json: bool,
+
+    #[command(flatten)]
+    target: Target,
+}
+
+const EXAMPLES: &str = "\
+Example:
+  headwater subscription update demo/index --webhook https://new.example.com/hook";
+
+pub(super) fn run(args: &Args, screen: Screen) -> Outcome {
+    let members = [
+        ("webhook", args.webhook.as_ref().map(|url| json!({ "url": url }))),
+        ("lease_ttl_ms", args.lease.map(|lease| json!(lease.0.as_millis()))),
+        ("description", args.description.as_deref().map(Value::from)),
+    ];
+    let body = members.into_iter().filter_map(|(name, value)| Some((name, value?))).collect();
+    args.patch.send(body, "update", screen)
+}
+
+impl Patch {
+    pub(super) fn send(&self, body: Value, verb: &str, screen: Screen) -> Outcome {
+        let answer = self.target.send(Method::PATCH, "", Some(body), verb)?;
+        screen.record(&show::fields(&answer.into_json()?), self.json)
+    }
+}

@@ -1,0 +1,166 @@
+//! `headwater subscription claim`, `ack` and `release`: the steps of a worker.
+//!
+//! A wake is passed on as a file. So its token is in no command line, and an ack covers only the
+//! messages that the wake has named.
+
+use std::fs::File;
+use std::io::{self, BufReader, Read};
+
+use serde::Deserialize;
+use serde_json::json;
+use ureq::http::Method;
+
+use super::show::report_discarded;
+use super::target::Target;
+use crate::failure::{Exit, Failure, Outcome};
+use crate::output::screen::{Screen, cell, print, say};
+use crate::text::escape_bidi;
+
+/// Claim the pending streams of a subscription with a wake stream.
+///
+/// Prints the wake as JSON, which `ack` and `release` read. Exits with 4 if no stream is pending,
+/// or if another worker has the lease.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "Example:\n  headwater subscription claim demo/mail > wake.json")]
+pub(super) struct Claim {
+    /// Name of the worker, which others see as the holder of the lease.
+    #[arg(long, value_name = "NAME", default_value = "headwater")]
+    worker: String,
+
+    /// Print the wake on one line, also on a terminal.
+    #[arg(long)]
+    json: bool,
+
+    #[command(flatten)]
+    target: Target,
+}
+
+/// Acknowledge the messages of a wake, and end it.
+///
+/// Messages that were appended after the claim stay pending.
+#[derive(Debug, clap::Args)]
+#[command(after_help = ACK_EXAMPLES)]
+pub(super) struct Ack {
+    /// Acknowledge only this stream, up to this offset. Can be repeated.
+    #[arg(long, value_name = "NAME=OFFSET", value_parser = stream_and_offset)]
+    offset: Vec<(String, String)>,
+
+    /// Extend the lease instead of ending the wake. Only --offset moves cursors then.
+    #[arg(long)]
+    extend: bool,
+
+    /// Print one JSON object.
+    #[arg(long)]
+    json: bool,
+
+    #[command(flatten)]
+    saved: Saved,
+}
+
+/// A subscription and the file with its wake.
+#[derive(Debug, clap::Args)]
+pub(super) struct Saved {
+    #[command(flatten)]
+    target: Target,
+
+    /// File with the output of `claim`, or the body of a webhook. `-` reads stdin.
+    #[arg(value_name = "WAKE", help_heading = None)]
+    file: String,
+}
+
+const ACK_EXAMPLES: &str = "\
+Examples:
+  headwater subscription ack demo/mail wake.json
+  headwater subscription ack demo/mail wake.json --offset order-7=00000000000000000042 --extend";
+
+/// Maximum file of a wake, far above what the server sends.
+const WAKE_BYTES_MAX: u64 = 4 << 20;
+
+#[derive(Deserialize)]
+struct Wake {
+    #[serde(rename = "wake_id")]
+    id: String,
+    generation: u64,
+    #[serde(alias = "callback_token")]
+    token: String,
+    /// Only webhooks have it.
+    callback_url: Option<String>,
+    streams: Vec<Link>,
+}
+
+#[derive(Deserialize)]
+struct Link {
+    path: String,
+    tail_offset: String,
+    has_pending: bool,
+}
+
+pub(super) fn claim(args: &Claim, screen: Screen) -> Outcome {
+    let body = json!({ "worker": args.worker });
+    let wake = args.target.send(Method::POST, "/claim", Some(body), "claim")?.into_json()?;
+    wake["streams"].as_array().into_iter().flatten().for_each(report_discarded);
+    if screen.stdout_is_terminal() && !args.json {
+        return print(escape_bidi(&format!("{wake:#}\n")).as_bytes());
+    }
+    print(format!("{wake}\n").as_bytes())
+}
+
+pub(super) fn ack(args: Ack, screen: Screen) -> Outcome {
+    let (target, wake) = args.saved.load()?;
+    let mut offsets = args.offset;
+    if offsets.is_empty() && !args.extend {
+        let pending = wake.streams.into_iter().filter(|link| link.has_pending);
+        offsets.extend(pending.map(|link| (link.path, link.tail_offset)));
+    }
+    let acks = offsets.iter().map(|(stream, offset)| json!({ "stream": stream, "offset": offset }));
+    let body = json!({
+        "wake_id": wake.id,
+        "generation": wake.generation,
+        "acks": acks.collect::<Vec<_>>(),
+        "done": !args.extend,
+    });
+    let resource = if wake.callback_url.is_some() { "/callback" } else { "/ack" };
+    let answer = target.send(Method::POST, resource, Some(body), "acknowledge the wake of")?;
+    let result = answer.into_json()?;
+    let skipped = result["skipped"].as_array().cloned().unwrap_or_default();
+    for stream in &skipped {
+        say(format_args!("skipped {}: it was deleted, replaced or unlinked", cell(stream)));
+    }
+    let fields = [
+        ("acks", offsets.len().saturating_sub(skipped.len()).into()),
+        ("next_wake", result["next_wake"].clone()),
+        ("skipped", skipped.into()),
+    ];
+    screen.record(&fields, args.json)
+}
+
+pub(super) fn release(args: Saved) -> Outcome {
+    let (target, wake) = args.load()?;
+    let body = json!({ "wake_id": wake.id, "generation": wake.generation });
+    target.send(Method::POST, "/release", Some(body), "release")?;
+    say(format_args!("released {target}"));
+    Ok(())
+}
+
+impl Saved {
+    /// Reads the wake, and makes its token the credential of requests.
+    fn load(mut self) -> Result<(Target, Wake), Failure> {
+        let wake = read(&self.file).map_err(|error| {
+            Failure::because(Exit::Usage, format!("cannot read a wake from {}", self.file), &error)
+                .hint("`headwater subscription claim` prints a wake".to_owned())
+        })?;
+        self.target.server.auth = Some(format!("Bearer {}", wake.token));
+        Ok((self.target, wake))
+    }
+}
+
+fn read(file: &str) -> io::Result<Wake> {
+    let input: Box<dyn Read> =
+        if file == "-" { Box::new(io::stdin()) } else { Box::new(File::open(file)?) };
+    Ok(serde_json::from_reader(BufReader::new(input.take(WAKE_BYTES_MAX)))?)
+}
+
+fn stream_and_offset(text: &str) -> Result<(String, String), &'static str> {
+    let (stream, offset) = text.rsplit_once('=').ok_or("expected NAME=OFFSET")?;
+    Ok((stream.to_owned(), offset.to_owned()))
+}

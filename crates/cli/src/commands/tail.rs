@@ -1,0 +1,308 @@
+//! `headwater tail`: follows a stream.
+//!
+//! It uses long-polls, which return the stored bytes. Server-sent events are UTF-8 text with
+//! normalized line ends.
+
+use std::sync::{Arc, Mutex, PoisonError};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD as BASE64;
+use ureq::http::Method;
+
+use crate::address::StreamAddress;
+use crate::client::incarnation::Pin;
+use crate::client::json::{array_to_lines, is_json, push_line};
+use crate::client::server_args::ServerArgs;
+use crate::client::{Answer, Client, EARLIEST, Payload, retry, snapshot};
+use crate::commands::read::{NDJSON, OLDEST, PAGE_BYTES_MAX, earliest_page, no_json_lines};
+use crate::failure::hint::shell;
+use crate::failure::{Failure, Outcome, unless_missing};
+use crate::interrupt;
+use crate::output::screen::{end_line, print, say};
+
+/// Follow a stream: print what is appended, as it is appended.
+///
+/// JSON streams are printed from the last 10 messages on, one message per line. Other streams are
+/// printed from their end on. Reconnects at the last offset. Ends when the stream is closed, or
+/// with Ctrl-C.
+#[derive(Debug, clap::Args)]
+#[command(after_help = EXAMPLES)]
+pub(crate) struct Args {
+    /// BUCKET/STREAM, or a path under /v1/stream/ or /ds/.
+    #[arg(value_name = "STREAM")]
+    stream: StreamAddress,
+
+    #[command(flatten)]
+    start: Start,
+
+    /// Print the snapshot in place of discarded messages, and continue after it. Without a start
+    /// position, also start with the snapshot.
+    #[arg(long)]
+    bootstrap: bool,
+
+    /// Print one JSON message per line. Fails if the stream is not JSON.
+    #[arg(long)]
+    json: bool,
+
+    #[command(flatten)]
+    pin: Pin,
+
+    #[command(flatten)]
+    server: ServerArgs,
+}
+
+/// Start position.
+#[derive(Debug, Clone, clap::Args)]
+#[group(multiple = false)]
+struct Start {
+    /// Start at this offset. `oldest` is the earliest available.
+    #[arg(long, value_name = "OFFSET", allow_hyphen_values = true)]
+    offset: Option<String>,
+
+    /// Start at this record; JSON streams only.
+    #[arg(long, value_name = "N")]
+    record: Option<u64>,
+
+    /// Start with the last K records; JSON streams only.
+    #[arg(long, short = 'n', value_name = "K")]
+    tail_records: Option<u64>,
+}
+
+const EXAMPLES: &str = "\
+Examples:
+  headwater tail demo/hello
+  headwater tail demo/hello --offset oldest
+  headwater tail demo/doc --bootstrap
+  headwater tail demo/events -n 100 | jq .kind";
+
+/// Records of a JSON stream that are printed first by default.
+const TAIL_RECORDS: u64 = 10;
+/// Minimum interval between polls at the end of a stream, even with frequent appends.
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
+
+pub(crate) fn run(args: Args) -> Outcome {
+    let client = Client::new(&args.server)?;
+    let what = format!("follow {}", args.stream);
+    let head = client.head(&args.stream, &args.pin, &args.stream.path(), &what)?;
+    let content_type = head.promised("content-type")?;
+    let json = is_json(content_type);
+    if !json && (args.json || args.start.record.is_some() || args.start.tail_records.is_some()) {
+        return Err(no_json_lines(&args.stream, content_type));
+    }
+    let at_snapshot = args.bootstrap
+        && matches!(args.start, Start { offset: None, record: None, tail_records: None });
+    let position = match args.start {
+        Start { .. } if at_snapshot => Position::Start("offset", EARLIEST.to_owned()),
+        Start { offset: Some(offset), .. } => Position::Start("offset", offset),
+        Start { record: Some(record), .. } => Position::Start("record", record.to_string()),
+        Start { tail_records, .. } if json => {
+            Position::Start("tail_records", tail_records.unwrap_or(TAIL_RECORDS).to_string())
+        }
+        // An offset instead of `now`, so that no append from here on is missed.
+        Start { .. } => Position::Next(head.promised("stream-next-offset")?.to_owned()),
+    };
+    let mut follower = Follower {
+        client,
+        stream: args.stream,
+        pin: args.pin,
+        what,
+        json,
+        bootstrap: args.bootstrap,
+        position: Shared::new(position),
+        cursor: None,
+    };
+    follower.print_resume_command_on_sigint()?;
+    if at_snapshot {
+        follower.print_snapshot()?;
+    }
+    follower.run()
+}
+
+/// Next position to read.
+#[derive(Debug, Clone, PartialEq, Eq)]
+enum Position {
+    /// At an offset from the server.
+    Next(String),
+    /// At the position from the command line: query parameter and value.
+    Start(&'static str, String),
+}
+
+/// The next position. Everything before it was printed. Shared with the thread that handles SIGINT.
+#[derive(Debug, Clone)]
+struct Shared(Arc<Mutex<Position>>);
+
+/// Follows one stream with repeated requests.
+struct Follower {
+    client: Client,
+    stream: StreamAddress,
+    pin: Pin,
+    what: String,
+    json: bool,
+    bootstrap: bool,
+    position: Shared,
+    /// Cursor from the server, which is sent back, so that caches distinguish followers.
+    cursor: Option<String>,
+}
+
+/// The last printed page.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Printed {
+    /// There are more pages.
+    Page,
+    /// The page reached the current end.
+    All,
+    /// The page reached the end of a closed stream.
+    Last,
+}
+
+impl Follower {
+    fn run(&mut self) -> Outcome {
+        loop {
+            let begun = Instant::now();
+            match retry::while_unavailable(None, || self.step())? {
+                Printed::Page => {}
+                Printed::All => thread::sleep(POLL_INTERVAL.saturating_sub(begun.elapsed())),
+                Printed::Last => break,
+            }
+        }
+        end_line()?;
+        say(format_args!("{} is closed", self.stream));
+        Ok(())
+    }
+
+    /// Prints the next page, or the snapshot in its place.
+    fn step(&mut self) -> Result<Printed, Failure> {
+        match self.ask() {
+            Ok(answer) => self.print(answer),
+            Err(failure) if failure.retained_offset().is_none() => Err(failure),
+            Err(_discarded) if self.bootstrap => self.print_snapshot().map(|()| Printed::All),
+            Err(discarded) => Err(discarded.hint(format!(
+                "`headwater tail {} --bootstrap` prints the snapshot and continues after it",
+                shell(&self.stream.to_string())
+            ))),
+        }
+    }
+
+    /// Requests the next page, and waits until there is one.
+    fn ask(&self) -> Result<Answer, Failure> {
+        let page = |name, value: &str| {
+            self.client
+                .stream_call(Method::GET, self.stream.path(), &self.stream, &self.what)
+                .pinned(&self.pin)
+                .header_if("accept", self.json.then_some(NDJSON))
+                .query(name, value)
+        };
+        match self.position.get() {
+            Position::Next(offset) => page("offset", &offset)
+                .query("live", "long-poll")
+                .query_if("cursor", self.cursor.as_deref())
+                .send(Payload::none()),
+            Position::Start(name, value)
+                if value == OLDEST || (value == EARLIEST && !self.bootstrap) =>
+            {
+                earliest_page(&self.stream, |offset| page(name, offset).send(Payload::none()))
+            }
+            // The server responds at once, with the next offset.
+            Position::Start(name, value) => page(name, &value).send(Payload::none()),
+        }
+    }
+
+    /// Prints the snapshot and moves to its offset. Does nothing if there is none, or if it was
+    /// replaced during the request.
+    fn print_snapshot(&self) -> Outcome {
+        let path = self.stream.sub_path("snapshot");
+        let call =
+            self.client.stream_call(Method::GET, path, &self.stream, &self.what).pinned(&self.pin);
+        let Some(answer) = unless_missing(call.send(Payload::none()))? else { return Ok(()) };
+        let offset = answer.promised("stream-snapshot-offset")?.to_owned();
+        let is_json = is_json(answer.promised("content-type")?);
+        end_line()?;
+        snapshot::report_placeholder(&answer);
+        let body = answer.into_bytes(PAGE_BYTES_MAX)?;
+        if body.is_empty() {
+            say(format_args!("skipping to offset {offset}, where the snapshot is empty"));
+        } else {
+            say(format_args!("the snapshot replaces the messages before offset {offset}"));
+            print(&if self.json { snapshot_line(&body, is_json) } else { body })?;
+        }
+        self.position.set(Position::Next(offset));
+        Ok(())
+    }
+
+    /// Prints a response after it was received completely. A response that was cut off is not
+    /// printed but requested again.
+    fn print(&mut self, answer: Answer) -> Result<Printed, Failure> {
+        let mut next = answer.promised("stream-next-offset")?.to_owned();
+        if let Position::Next(offset) = self.position.get()
+            && let Err(replaced) = answer.check_reaches(&offset)
+        {
+            if self.pin.incarnation().is_none() {
+                return Err(replaced);
+            }
+            // It is the same stream, so the user waits for an offset beyond its end.
+            next = offset;
+        }
+        let cursor = answer.header("stream-cursor").map(str::to_owned);
+        let at_end = answer.flag("stream-up-to-date");
+        let closed = at_end && answer.flag("stream-closed");
+        // Servers with only the base protocol return arrays.
+        let is_array = self.json && answer.header("content-type").is_some_and(is_json);
+        let no_progress =
+            answer.protocol_error(format_args!("the server returned no progress at offset {next}"));
+        let no_array = answer.protocol_error("a page of a JSON stream is not an array");
+        let mut page = answer.into_bytes(PAGE_BYTES_MAX)?;
+        if page.is_empty() && !at_end {
+            return Err(no_progress);
+        }
+        if is_array {
+            let array = std::mem::take(&mut page);
+            array_to_lines(&array, &mut page).map_err(|_error| no_array)?;
+        }
+        print(&page)?;
+        self.position.set(Position::Next(next));
+        self.cursor = cursor;
+        Ok(match (closed, at_end) {
+            (true, _) => Printed::Last,
+            (false, true) => Printed::All,
+            (false, false) => Printed::Page,
+        })
+    }
+
+    fn print_resume_command_on_sigint(&self) -> Outcome {
+        let position = self.position.clone();
+        let stream = shell(&self.stream.to_string());
+        let pin = self.pin.incarnation().map(|id| format!(" --incarnation {}", shell(id)));
+        let pin = pin.unwrap_or_default();
+        interrupt::exit_on_sigint(move || {
+            if let Position::Next(offset) = position.get() {
+                say(format_args!("\nnext: headwater tail {stream} --offset {offset}{pin}"));
+            }
+        })
+    }
+}
+
+/// A snapshot as one line of JSON. Other content becomes a string in base64.
+fn snapshot_line(body: &[u8], is_json: bool) -> Vec<u8> {
+    if !is_json {
+        return format!("\"{}\"\n", BASE64.encode(body)).into_bytes();
+    }
+    let mut line = Vec::new();
+    push_line(body.trim_ascii(), &mut line);
+    line
+}
+
+impl Shared {
+    fn new(position: Position) -> Self {
+        Self(Arc::new(Mutex::new(position)))
+    }
+
+    fn get(&self) -> Position {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    fn set(&self, position: Position) {
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = position;
+    }
+}

@@ -1,0 +1,7 @@
+//! Copies whole streams, for `import`, `export` and `restore-stream`.
+
+pub(crate) mod differences;
+pub(crate) mod original;
+pub(crate) mod stream_reader;
+pub(crate) mod stream_writer;
+pub(crate) mod transfer;

@@ -1,0 +1,74 @@
+//! Differences between the namespace of a source and that of its copy.
+
+use super::{Names, Summary};
+use crate::client::selection::Namespace;
+use crate::client::{Client, bucket, retry};
+
+/// What a namespace has besides streams.
+pub(crate) struct NamespaceSettings {
+    pub(crate) namespace: Namespace,
+    pub(crate) default_rule: Option<String>,
+    /// Their ids. `None` if they cannot be listed, for example without the scope `subscribe`.
+    pub(crate) subscriptions: Option<Vec<String>>,
+}
+
+impl NamespaceSettings {
+    pub(crate) fn read(client: &Client, namespace: Namespace) -> Self {
+        let default_rule = match &namespace {
+            Namespace::Base => None,
+            Namespace::Bucket(name) => retry::while_rate_limited(|| bucket::get(client, name))
+                .ok()
+                .and_then(|bucket| bucket["retention_rule"].as_str().map(str::to_owned)),
+        };
+        Self { default_rule, subscriptions: subscriptions(client, &namespace), namespace }
+    }
+}
+
+fn subscriptions(client: &Client, namespace: &Namespace) -> Option<Vec<String>> {
+    let mut ids = Vec::new();
+    let listed = namespace.subscriptions().each_page(client, |entries| {
+        let page = entries.iter().filter_map(|entry| entry["subscription_id"].as_str());
+        ids.extend(page.map(str::to_owned));
+        Ok(())
+    });
+    listed.ok().map(|()| ids)
+}
+
+impl Summary {
+    /// Adds the differences between two namespaces. Other servers and plain files are `None`.
+    pub(crate) fn compare(
+        &mut self,
+        source: Option<&NamespaceSettings>,
+        target: Option<&NamespaceSettings>,
+    ) {
+        if let Some(NamespaceSettings { namespace, subscriptions, .. }) = source {
+            let ids = subscriptions.as_deref().map_or(Some("cannot list them".to_owned()), list);
+            self.notes.extend(ids.map(|ids| {
+                format!("the subscriptions of {namespace} and their cursors are not copied: {ids}")
+            }));
+        }
+        if let Some(NamespaceSettings { namespace, subscriptions: Some(ids), .. }) = target {
+            self.notes.extend(list(ids).map(|ids| {
+                format!("subscriptions of {namespace} that link a copy get its messages: {ids}")
+            }));
+        }
+        let (old, new) = (default_rule(source), default_rule(target));
+        if old.map(|(_, rule)| rule) != new.map(|(_, rule)| rule) {
+            self.notes.extend(old.map(|(bucket, rule)| {
+                format!("the default retention rule of {bucket} is not copied: {rule}")
+            }));
+            self.notes.extend(new.map(|(bucket, rule)| {
+                format!("copies do not get the default retention rule of {bucket}: {rule}")
+            }));
+        }
+    }
+}
+
+fn list(ids: &[String]) -> Option<String> {
+    (!ids.is_empty()).then(|| Names::from_iter(ids).text())
+}
+
+fn default_rule(settings: Option<&NamespaceSettings>) -> Option<(&Namespace, &str)> {
+    let NamespaceSettings { namespace, default_rule, .. } = settings?;
+    Some((namespace, default_rule.as_deref()?))
+}

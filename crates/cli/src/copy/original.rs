@@ -1,0 +1,74 @@
+//! The settings of a stream that is copied, and which of them the copy gets.
+
+use time::OffsetDateTime;
+use time::format_description::well_known::Rfc3339;
+
+use crate::copy::differences::{Difference, Differences};
+
+/// A stream on another server or in a backup.
+pub(crate) struct Original {
+    pub(crate) content_type: String,
+    pub(crate) incarnation: Option<String>,
+    /// The retained offset and its record, if readers cannot start at `-1`.
+    pub(crate) trimmed_at: Option<(u64, u64)>,
+    /// Whether the application has published a snapshot.
+    pub(crate) has_snapshot: bool,
+    /// Whether its clients can have offsets of another server than Headwater.
+    pub(crate) is_imported: bool,
+    pub(crate) ttl: Option<String>,
+    pub(crate) expires_at: Option<String>,
+    pub(crate) rule: Option<String>,
+}
+
+/// Which retention rules are copied.
+#[derive(Debug, Clone, Copy, clap::Args)]
+pub(crate) struct Rules {
+    /// Also set retention rules with max-unacked-age. They discard unacknowledged messages unless
+    /// the target has subscriptions whose cursors are before these.
+    #[arg(long)]
+    all_rules: bool,
+}
+
+impl Original {
+    pub(crate) fn retained(&self) -> u64 {
+        self.trimmed_at.map_or(0, |(offset, _)| offset)
+    }
+
+    /// A past expiry would delete the copy at once. A stream cannot also have a TTL, which never
+    /// ends the copy before its source.
+    pub(crate) fn expiry_of_copy(&self) -> Option<&str> {
+        let has_passed = |at: &str| {
+            OffsetDateTime::parse(at, &Rfc3339).is_ok_and(|at| at <= OffsetDateTime::now_utc())
+        };
+        self.expires_at.as_deref().filter(|at| self.ttl.is_none() && !has_passed(at))
+    }
+
+    /// A rule that can wait for a subscription is omitted even if none is known: a credential may
+    /// not see all of them, and the server notices a wait only some time after a write.
+    pub(crate) fn rule_of_copy(&self, rules: Rules) -> Option<&str> {
+        self.rule.as_deref().filter(|rule| rules.all_rules || !waits_for_subscriptions(rule))
+    }
+
+    /// The rule, if a copy gets it only because of `--all-rules`.
+    pub(crate) fn requested_rule(&self, rules: Rules) -> Option<&str> {
+        self.rule_of_copy(rules).filter(|rule| waits_for_subscriptions(rule))
+    }
+
+    /// The differences of a copy whose offsets are smaller by `shift`.
+    pub(crate) fn differences(&self, rules: Rules, shift: u64) -> Differences {
+        let (mut found, rule) = (Differences::default(), self.rule_of_copy(rules));
+        let has_age = |rule: &str| rule.contains("-age=") || rule.contains("delete-after=");
+        let is_endless = self.ttl.is_none() && self.expiry_of_copy().is_none();
+        found.add_if(rule != self.rule.as_deref(), Difference::RuleOmitted);
+        found.add_if(rule.is_some_and(has_age), Difference::AgesRestart);
+        found.add_if(self.retained() > 0 && !self.has_snapshot, Difference::BeginningDiscarded);
+        found.add_if(shift > 0, Difference::OffsetsShifted);
+        found.add_if(self.ttl.is_some(), Difference::TtlRestarts);
+        found.add_if(self.expires_at.is_some() && is_endless, Difference::ExpiryOmitted);
+        found
+    }
+}
+
+fn waits_for_subscriptions(rule: &str) -> bool {
+    rule.contains("max-unacked-age=")
+}

@@ -1,0 +1,257 @@
+//! Writes the copy of a stream to a server, for `restore-stream` and `import`.
+
+use ureq::http::{Method, StatusCode};
+
+use crate::address::StreamAddress;
+use crate::client::incarnation::Pin;
+use crate::client::{
+    Answer, Call, Client, NO_RETENTION_RULE, Payload, batch, bucket, delete, json, retry,
+};
+use crate::copy::original::Original;
+use crate::copy::stream_reader::{Location, StreamReader};
+use crate::failure::hint::Subject;
+use crate::failure::{Failure, Outcome};
+use crate::interrupt;
+use crate::output::screen::say;
+
+/// Appends messages in batches, and keeps their boundaries. It fails if another client appends.
+///
+/// The stream has no retention rule from the first append until [`StreamWriter::finish`]. A rule
+/// would discard messages before they are verified, and before their snapshot is published.
+pub(crate) struct StreamWriter<'a> {
+    client: &'a Client,
+    address: &'a StreamAddress,
+    content_type: &'a str,
+    pin: Pin,
+    /// The retention rule on the server.
+    rule: Option<String>,
+    has_pushed: bool,
+    /// The end of the stream on the server.
+    tail: u64,
+    unsent: Vec<Vec<u8>>,
+    /// How far the unsent messages move the end.
+    unsent_len: usize,
+}
+
+/// Batches are sent as a producer, so that the server appends no message after a refused one.
+const PRODUCER: &str = "headwater-copy";
+
+impl<'a> StreamWriter<'a> {
+    fn new(client: &'a Client, address: &'a StreamAddress, content_type: &'a str) -> Self {
+        Self {
+            client,
+            address,
+            content_type,
+            pin: Pin::default(),
+            rule: None,
+            has_pushed: false,
+            tail: 0,
+            unsent: Vec::new(),
+            unsent_len: 0,
+        }
+    }
+
+    /// A writer for the existing stream `copy`.
+    pub(crate) fn resume(
+        client: &'a Client,
+        address: &'a StreamAddress,
+        copy: &'a StreamReader<'_>,
+    ) -> Self {
+        Self {
+            pin: copy.pin.clone(),
+            rule: copy.retention_rule().map(str::to_owned),
+            tail: copy.tail().unwrap_or(0),
+            ..Self::new(client, address, &copy.content_type)
+        }
+    }
+
+    /// Creates the stream, and its bucket if missing. The stream starts at the retained offset of
+    /// `original`; on older servers, at 0.
+    pub(crate) fn create(
+        client: &'a Client,
+        address: &'a StreamAddress,
+        original: &'a Original,
+        attributes: Option<&str>,
+    ) -> Result<Self, Failure> {
+        let writer = Self::new(client, address, &original.content_type);
+        let (offset, record) = original.trimmed_at.unzip();
+        let create = || {
+            writer
+                .call(Method::PUT, None, "create")
+                .header("content-type", writer.content_type)
+                .header("if-none-match", "*")
+                .header("stream-retention", NO_RETENTION_RULE)
+                .header_if("stream-ttl", original.ttl.as_deref())
+                .header_if("stream-expires-at", original.expiry_of_copy())
+                .header_if("stream-attrs", attributes.map(json::for_header))
+                .header_if("stream-start-offset", offset)
+                .header_if("stream-start-record", record.filter(|record| *record > 0))
+                .header_if("stream-copy-of", original.incarnation.as_deref())
+                .header_if("stream-imported", original.is_imported.then_some("true"))
+                .send(Payload::none())
+        };
+        let answer = match (send(create), client.bucket(address)) {
+            (Err(failure), Some(name)) if failure.is_missing() => {
+                send(|| bucket::create(client, name, None))?;
+                send(create)?
+            }
+            (created, _) => created?,
+        };
+        Ok(Self { tail: answer.number("stream-next-offset").as_u64().unwrap_or(0), ..writer })
+    }
+
+    /// The end of the stream on the server.
+    pub(crate) fn tail(&self) -> u64 {
+        self.tail
+    }
+
+    /// A server without incarnations also ignores `Stream-Imported`.
+    pub(crate) fn is_on_older_server(&self) -> bool {
+        self.pin.incarnation().is_none()
+    }
+
+    pub(crate) fn has_pushed(&self) -> bool {
+        self.has_pushed
+    }
+
+    /// A reader of the same incarnation.
+    pub(crate) fn reader(&self) -> Result<StreamReader<'a>, Failure> {
+        StreamReader::open_pinned(self.client, Location::Headwater(self.address), self.pin.clone())
+    }
+
+    /// Deletes the incomplete stream, or says that it stays.
+    pub(crate) fn remove(&self) {
+        match retry::while_rate_limited(|| delete::one(self.client, self.address, &self.pin)) {
+            Err(left) if !left.is_conflict() => {
+                let (name, why) = (self.address.printable(), left.reason());
+                say(format_args!("{name} is incomplete and could not be removed: {why}"));
+            }
+            _removed_or_replaced => {}
+        }
+    }
+
+    /// Adds a message to the next batch. A JSON message has no separator.
+    pub(crate) fn push(&mut self, message: &[u8]) -> Outcome {
+        self.has_pushed = true;
+        self.set_rule(None)?;
+        let is_full = self.unsent_len + message.len() > batch::BYTES_MAX;
+        if is_full || self.unsent.len() == batch::FRAMES_MAX {
+            self.flush()?;
+        }
+        let is_json = json::is_json(self.content_type);
+        self.unsent_len += message.len() + usize::from(is_json);
+        self.unsent.push(if is_json {
+            json::as_one_message(message).into()
+        } else {
+            message.into()
+        });
+        Ok(())
+    }
+
+    /// Sends the unsent messages.
+    pub(crate) fn flush(&mut self) -> Outcome {
+        match &self.unsent[..] {
+            [] => {}
+            // Without a frame, since a message can be as long as the server's limit.
+            [message] => drop(send(|| self.append(None).send(Payload::Bytes(message)))?),
+            _ => self.send_batch()?,
+        }
+        self.tail += std::mem::take(&mut self.unsent_len) as u64;
+        self.unsent.clear();
+        Ok(())
+    }
+
+    /// Publishes a snapshot, on `/ds` only if it `trims`. `body` is called for each attempt.
+    pub(crate) fn publish<'b>(
+        &self,
+        offset: u64,
+        content_type: &str,
+        trims: bool,
+        body: impl Fn() -> Result<Payload<'b>, Failure>,
+    ) -> Result<Answer, Failure> {
+        let resource = format!("snapshot/{offset:020}");
+        let in_bucket = self.client.bucket(self.address).map(|_| self.address.for_publish(trims));
+        let address = in_bucket.as_ref().unwrap_or(self.address);
+        let (path, what) =
+            (address.sub_path(&resource), format!("publish the snapshot of {address}"));
+        send(|| {
+            let call = self
+                .client
+                .stream_call(Method::PUT, path.clone(), address, &what)
+                .pinned(&self.pin);
+            call.header("content-type", content_type).send(body()?)
+        })
+    }
+
+    pub(crate) fn set_attributes(&self, attributes: &[u8]) -> Outcome {
+        let call = || self.call(Method::PUT, Some("attrs"), "set the attributes of");
+        send(|| call().send(Payload::Bytes(attributes))).map(drop)
+    }
+
+    pub(crate) fn set_rule(&mut self, rule: Option<&str>) -> Outcome {
+        if self.rule.as_deref() != rule {
+            let call = || self.call(Method::PUT, Some("retention-rule"), "set the rule of");
+            let value = rule.unwrap_or(NO_RETENTION_RULE);
+            send(|| call().header("stream-retention", value).send(Payload::none()))?;
+            self.rule = rule.map(str::to_owned);
+        }
+        Ok(())
+    }
+
+    pub(crate) fn has_rule(&self) -> bool {
+        self.rule.is_some()
+    }
+
+    /// Sets the retention rule, and closes the stream if `is_closed`.
+    pub(crate) fn finish(&mut self, rule: Option<&str>, is_closed: bool) -> Outcome {
+        self.set_rule(rule)?;
+        if is_closed {
+            let call = || self.call(Method::POST, None, "close");
+            send(|| call().header("stream-closed", "true").send(Payload::none()))?;
+        }
+        Ok(())
+    }
+
+    fn send_batch(&self) -> Outcome {
+        let body = batch::frames(&self.unsent.iter().map(Vec::as_slice).collect::<Vec<_>>());
+        let answer = send(|| {
+            self.append(Some("append-batch"))
+                .header("producer-id", PRODUCER)
+                .header("producer-epoch", self.tail)
+                .header("producer-seq", 0)
+                .header("prefer", "return=minimal")
+                .send(Payload::Bytes(&body))
+        })?;
+        if answer.status() == StatusCode::NO_CONTENT {
+            return Ok(());
+        }
+        for result in answer.into_json()?.as_array().into_iter().flatten() {
+            let status = batch::status(result).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
+            if !status.is_success() {
+                let problem = batch::problem(result);
+                let what = format!("cannot append to {}", self.address.printable());
+                return Err(Failure::refused(&what, status, &problem, &Subject::default()));
+            }
+        }
+        Ok(())
+    }
+
+    fn append(&self, resource: Option<&str>) -> Call<'_> {
+        self.call(Method::POST, resource, "append to")
+            .header("content-type", self.content_type)
+            .header("stream-expected-offset", format_args!("{:020}", self.tail))
+    }
+
+    fn call(&self, method: Method, resource: Option<&str>, verb: &str) -> Call<'_> {
+        let address = self.address;
+        let path = resource.map_or_else(|| address.path(), |resource| address.sub_path(resource));
+        self.client
+            .stream_call(method, path, address, format_args!("{verb} {address}"))
+            .pinned(&self.pin)
+    }
+}
+
+/// Sends a request unless the user has interrupted the command.
+fn send<T>(request: impl Fn() -> Result<T, Failure>) -> Result<T, Failure> {
+    retry::while_rate_limited(|| interrupt::check().and_then(|()| request()))
+}

@@ -1,0 +1,5 @@
+//! What commands print: data on stdout, all other text on stderr.
+
+mod report;
+pub(crate) mod screen;
+pub(crate) mod table;
