@@ -12,7 +12,7 @@ import unittest
 from terminal import BINARY, ROOT, Terminal, block, set_up
 
 DEBUG = ROOT / os.environ.get("CARGO_TARGET_DIR", "target") / "debug"
-DEV, EVERYTHING, STEPS, UPDATE, SIM, MODEL, BENCH = block("CONTRIBUTING.md", "cargo run -- dev")
+DEV, QUICK, ALL, STEPS, UPDATE, SIM, MODEL, BENCH = block("CONTRIBUTING.md", "cargo run -- dev")
 
 
 def setUpModule():
@@ -37,7 +37,7 @@ class Contributing(Terminal):
 
     def test_steps_can_be_chosen(self):
         script, first, *others = STEPS.split()
-        self.assertEqual(script, EVERYTHING)
+        self.assertEqual((QUICK, ALL), (script, f"{script} all"))
         self.assertEqual(re.findall(r"=== (\w+) ok", in_repository(f"{script} {first}")), [first])
         # The run that this test is a part of has done them.
         for step in others:
@@ -46,7 +46,9 @@ class Contributing(Terminal):
     def test_an_update_leaves_what_is_current(self):
         golden = ROOT / "crates/core/tests/golden/v1.txt"
         before = golden.read_bytes()
-        self.assertIn("1 passed", in_repository(f"{UPDATE} golden"))
+        # With the features of `./test`, so that nothing is compiled again.
+        built = UPDATE.replace("-p headwater-core", "--workspace --features headwater/otel")
+        self.assertIn(" 1 passed", in_repository(f"{built} golden::entries_and_images"))
         self.assertEqual(golden.read_bytes(), before)
 
     def test_one_case_is_replayed_with_its_trace(self):
