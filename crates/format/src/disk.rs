@@ -20,7 +20,7 @@ use std::os::fd::BorrowedFd;
 use std::sync::Arc;
 
 pub use mem::MemDisk;
-pub use os::OsDisk;
+pub use os::{OsDisk, is_portable_forced};
 
 /// A directory tree of files. Paths are relative to the root `""`, and separated by `/`.
 pub trait Disk: Send + Sync {

@@ -7,20 +7,21 @@
 
 mod file_system;
 mod lock;
+mod platform;
 
 use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io;
-use std::num::NonZeroU64;
 use std::os::fd::BorrowedFd;
 use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt, chown};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
-use rustix::fs::{Advice, FallocateFlags, StatVfs, fadvise, fallocate, sendfile, statvfs, syncfs};
-use rustix::io::{ReadWriteFlags, preadv2, retry_on_intr};
+use rustix::io::retry_on_intr;
 
 use self::file_system::{FileSystem, is_unsupported};
 use self::lock::Lock;
+use self::platform::Space;
+pub use self::platform::is_portable_forced;
 use super::{Disk, DiskFile};
 use crate::error::{Error, Result};
 use crate::names;
@@ -130,10 +131,10 @@ impl OsDisk {
 
     /// The size and free space of the file system. `None` on network file systems that do not
     /// report them.
-    fn room(&self) -> io::Result<Option<StatVfs>> {
-        match retry_on_intr(|| statvfs(&self.root)).map_err(io::Error::from) {
+    fn room(&self) -> io::Result<Option<Space>> {
+        match retry_on_intr(|| platform::current().space(&self.root)).map_err(io::Error::from) {
             Err(error) if is_unsupported(&error) => Ok(None),
-            room => Ok(Some(room?).filter(|room| room.f_blocks > 0)),
+            room => Ok(Some(room?).filter(|room| room.capacity > 0)),
         }
     }
 }
@@ -193,15 +194,17 @@ fn until_done(mut call: impl FnMut() -> io::Result<()>) -> io::Result<()> {
     }
 }
 
-/// Syncs a directory. If the file system cannot do that, all of it is synced. If that fails too,
-/// the names are as durable as the file server makes them.
+/// Syncs a directory. If the file system cannot do that, the platform has another way. If that
+/// fails too, the names are as durable as the file server makes them.
 fn sync_dir(dir: &Path) -> io::Result<()> {
     let dir = File::open(dir)?;
     match dir.sync_all() {
-        Err(error) if is_unsupported(&error) => match syncfs(&dir).map_err(io::Error::from) {
-            Err(error) if is_unsupported(&error) => Ok(()),
-            synced => synced,
-        },
+        Err(error) if is_unsupported(&error) => {
+            match platform::current().sync_names(&dir).map_err(io::Error::from) {
+                Err(error) if is_unsupported(&error) => Ok(()),
+                synced => synced,
+            }
+        }
         synced => synced,
     }
 }
@@ -266,12 +269,12 @@ impl Disk for OsDisk {
 
     fn available(&self) -> io::Result<u64> {
         let room = self.room()?;
-        Ok(room.map_or(UNKNOWN_BYTES, |room| room.f_bavail.saturating_mul(room.f_frsize)))
+        Ok(room.map_or(UNKNOWN_BYTES, |room| room.available))
     }
 
     fn capacity(&self) -> io::Result<u64> {
         let room = self.room()?;
-        Ok(room.map_or(UNKNOWN_BYTES, |room| room.f_blocks.saturating_mul(room.f_frsize)))
+        Ok(room.map_or(UNKNOWN_BYTES, |room| room.capacity))
     }
 
     fn copies_on_write(&self) -> bool {
@@ -294,12 +297,7 @@ impl DiskFile for OsFile {
     }
 
     fn read_now(&self, buf: &mut [u8], position: u64) -> io::Result<Option<usize>> {
-        let mut parts = [io::IoSliceMut::new(buf)];
-        match preadv2(&self.file, &mut parts, position, ReadWriteFlags::NOWAIT) {
-            Ok(read) => Ok(Some(read)),
-            // This is also the answer if the kernel or the file system does not support the flag.
-            Err(_would_wait) => Ok(None),
-        }
+        Ok(platform::current().read_cached(&self.file, buf, position))
     }
 
     fn write_at(&self, bytes: &[u8], position: u64) -> io::Result<()> {
@@ -314,7 +312,7 @@ impl DiskFile for OsFile {
         let (mut done, mut step) = (0, len);
         while done < len {
             step = step.min(len - done);
-            let allocated = fallocate(self.writable()?, FallocateFlags::empty(), done, step);
+            let allocated = platform::current().allocate(self.writable()?, done, step);
             match allocated.map_err(io::Error::from) {
                 Ok(()) => done += step,
                 // Some file systems undo the whole allocation when a signal arrives. Smaller steps
@@ -335,14 +333,13 @@ impl DiskFile for OsFile {
     /// change of this mark. Writing zeros in advance saves this additional disk write. On file
     /// systems that never overwrite in place, it saves nothing.
     fn prepare(&self, from: u64, to: u64) -> io::Result<()> {
-        if !self.file_system.gains_from_zeroes() {
+        if !platform::current().gains_from_zeros() || !self.file_system.gains_from_zeroes() {
             return Ok(());
         }
         self.fill(from, to, PAGE_BYTES)?;
         // Starts to write the zeros to disk. Otherwise, the next sync of the log would have to wait
-        // for all of them. This is only a hint, which some file systems ignore.
-        let len = NonZeroU64::new(to.saturating_sub(from));
-        let _advice = fadvise(&self.file, from, len, Advice::DontNeed);
+        // for all of them.
+        platform::current().start_writeback(&self.file, from, to.saturating_sub(from));
         Ok(())
     }
 
@@ -355,9 +352,9 @@ impl DiskFile for OsFile {
         Ok(self.file.metadata()?.len())
     }
 
-    fn send(&self, socket: BorrowedFd<'_>, mut position: u64, len: usize) -> io::Result<usize> {
-        match retry_on_intr(|| sendfile(socket, &self.file, Some(&mut position), len)) {
-            // Not all file systems support this.
+    fn send(&self, socket: BorrowedFd<'_>, position: u64, len: usize) -> io::Result<usize> {
+        match retry_on_intr(|| platform::current().send(&self.file, socket, position, len)) {
+            // Not all platforms and file systems support this.
             Err(error) if is_unsupported(&error.into()) => super::copy(self, socket, position, len),
             sent => Ok(sent?),
         }

@@ -3,8 +3,9 @@
 use std::io;
 use std::path::Path;
 
-use rustix::fs::statfs;
-use rustix::io::{Errno, retry_on_intr};
+use rustix::io::Errno;
+
+use super::platform;
 
 /// Where a file system writes bytes that replace others.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -19,7 +20,7 @@ enum Overwrites {
 
 use Overwrites::{Elsewhere, InPlace, Perhaps};
 
-/// File systems by the number that the kernel uses for them.
+/// File systems by the number that Linux uses for them.
 const KNOWN: [(u32, &str, Overwrites); 14] = [
     (0xef53, "ext4", InPlace),
     (0x0102_1994, "tmpfs", InPlace),
@@ -44,8 +45,7 @@ pub(super) struct FileSystem(u32);
 impl FileSystem {
     /// The file system of `path`. It has no name if the system does not report its type.
     pub(super) fn of(path: &Path) -> Self {
-        let found = retry_on_intr(|| statfs(path));
-        Self(found.map_or(0, |found| u32::try_from(found.f_type).unwrap_or(0)))
+        Self(platform::current().file_system_type(path).unwrap_or(0))
     }
 
     fn known(self) -> Option<&'static (u32, &'static str, Overwrites)> {
@@ -81,8 +81,16 @@ impl FileSystem {
 /// Whether a call failed because the kernel, the file system or a sandbox does not support it. Some
 /// sandboxes report such calls as not permitted.
 pub(super) fn is_unsupported(error: &io::Error) -> bool {
-    const UNSUPPORTED: [Errno; 6] =
-        [Errno::NOSYS, Errno::OPNOTSUPP, Errno::INVAL, Errno::NOLCK, Errno::NOTTY, Errno::PERM];
+    // `NOTSUP` and `OPNOTSUPP` differ on macOS.
+    const UNSUPPORTED: [Errno; 7] = [
+        Errno::NOSYS,
+        Errno::NOTSUP,
+        Errno::OPNOTSUPP,
+        Errno::INVAL,
+        Errno::NOLCK,
+        Errno::NOTTY,
+        Errno::PERM,
+    ];
     Errno::from_io_error(error).is_some_and(|errno| UNSUPPORTED.contains(&errno))
 }
 
