@@ -23,6 +23,7 @@ use self::socket::Sockets;
 pub(crate) use self::trust::Bundle;
 use self::tunnel::ProxyConnector;
 use crate::failure::refused;
+use crate::platform;
 use crate::store::Result;
 use crate::upload::Upload;
 use crate::variables::Variables;
@@ -98,7 +99,6 @@ fn tcp() -> TcpConnector {
     tcp.set_nodelay(true);
     tcp.set_connect_timeout(Some(SOCKET_TIMEOUT));
     tcp.set_keepalive(Some(SOCKET_TIMEOUT));
-    #[cfg(target_os = "linux")]
-    tcp.set_tcp_user_timeout(Some(SOCKET_TIMEOUT));
+    platform::set_user_timeout(&mut tcp, SOCKET_TIMEOUT);
     tcp
 }

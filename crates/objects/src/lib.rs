@@ -10,6 +10,7 @@ mod deadline;
 mod failure;
 mod gcs;
 mod memory;
+mod platform;
 mod probe;
 mod refresh;
 mod request;

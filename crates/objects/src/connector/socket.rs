@@ -11,9 +11,10 @@ use hyper_util::rt::TokioIo;
 use tokio::net::TcpStream;
 use tower_service::Service;
 
+use crate::platform;
+
 /// The most that the kernel accepts beyond the bytes in flight. By default it takes megabytes,
 /// which look like progress, and then like a stall.
-#[cfg(target_os = "linux")]
 const UNSENT_BYTES_MAX: u32 = 32 << 10;
 
 /// Opens [`Socket`]s.
@@ -37,9 +38,7 @@ impl Service<Uri> for Sockets {
         let (connecting, is_forwarded) = (self.tcp.call(uri), self.is_forwarded);
         Box::pin(async move {
             let stream = connecting.await?;
-            // Some sandboxes lack the option. Only very slow uploads need it.
-            #[cfg(target_os = "linux")]
-            socket2::SockRef::from(stream.inner()).set_tcp_notsent_lowat(UNSENT_BYTES_MAX).ok();
+            platform::limit_unsent_bytes(stream.inner(), UNSENT_BYTES_MAX);
             Ok(Socket { io: stream, is_forwarded })
         })
     }
