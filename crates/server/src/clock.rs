@@ -7,7 +7,8 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use headwater_core::ids::{Lsn, NodeTime, WallTime};
 use headwater_core::state::{CLOCK_TOLERANCE_MS, ClockStep, Now, Uptime};
 use parking_lot::Mutex;
-use rustix::time::{ClockId, clock_gettime};
+
+use crate::platform;
 
 /// The source of time. Production uses [`SystemClock`], the simulator its own clock.
 pub trait Clock: Send + Sync {
@@ -20,12 +21,6 @@ pub trait Clock: Send + Sync {
         None
     }
 }
-
-/// The Linux file with the random id of the current boot.
-const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";
-
-/// The Linux file with the seconds since boot, suspended time included.
-const UPTIME: &str = "/proc/uptime";
 
 /// How far node time advances at a step of the wall clock, in milliseconds. Earlier entries then
 /// have earlier node times, and keep the wall time that they were shown with.
@@ -46,9 +41,7 @@ impl SystemClock {
     /// Starts the monotonic clock.
     #[expect(clippy::new_without_default, reason = "reading a clock is not a default")]
     pub fn new() -> Self {
-        let id = std::fs::read_to_string(BOOT_ID).unwrap_or_default();
-        let boot = u128::from_str_radix(&id.trim().replace('-', ""), 16).ok();
-        Self { start: Instant::now(), boot }
+        Self { start: Instant::now(), boot: platform::current().boot_id() }
     }
 }
 
@@ -62,20 +55,17 @@ impl Clock for SystemClock {
     }
 
     fn uptime(&self) -> Option<Uptime> {
-        let text = std::fs::read_to_string(UPTIME).ok()?;
-        let (seconds, hundredths) = text.split_whitespace().next()?.split_once('.')?;
-        let (seconds, hundredths): (u64, u64) = (seconds.parse().ok()?, hundredths.parse().ok()?);
-        Some(Uptime { boot: self.boot?, ms: seconds.checked_mul(1_000)? + hundredths * 10 })
+        Some(Uptime { boot: self.boot?, ms: platform::current().uptime_ms()? })
     }
 }
 
-/// The clock for an object store: `CLOCK_BOOTTIME`. An `Instant` stands still during a suspend, and
-/// would extend a lease.
+/// The clock for an object store. An `Instant` stands still during a suspend, and would extend a
+/// lease.
 pub(crate) struct BootClock;
 
 impl headwater_remote::Clock for BootClock {
     fn now(&self) -> Duration {
-        clock_gettime(ClockId::Boottime).try_into().expect("the time since boot is not negative")
+        platform::current().boot_clock()
     }
 
     fn wall_time(&self) -> WallTime {

@@ -4,7 +4,7 @@
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 use crate::config::Config;
-use crate::metrics::open_fds;
+use crate::platform;
 
 /// Descriptors outside the shares: the lock and the newest files of the log, the listening socket,
 /// and files that are open briefly, such as certificates.
@@ -62,7 +62,8 @@ impl DescriptorLimits {
         let store = if config.store.url().is_some() { OBJECT_STORE } else { 0 };
         let workers = (workers as u64).min(limit / A_WORKER).max(1);
         // The thread that accepts connections and the notifier have runtimes too.
-        let taken = open_fds().unwrap_or(3) + (workers + 2) * RUNTIME + OWN + store;
+        let taken =
+            platform::current().open_fds().unwrap_or(3) + (workers + 2) * RUNTIME + OWN + store;
         let free = limit.saturating_sub(taken);
         let Some(shares) = divide(free, workers, connections_max) else {
             let needed = taken + STORAGE_MIN + FILES_MIN + WEBHOOKS_MIN + CONNECTIONS_MIN;
@@ -98,17 +99,18 @@ impl DescriptorLimits {
 /// Raises the limit of open files as far as the system allows, and returns it.
 pub(crate) fn raise() -> u64 {
     let limit = getrlimit(Resource::Nofile);
-    let raised = Rlimit { current: limit.maximum, ..limit };
+    let highest = limit.maximum.into_iter().chain(platform::current().open_fds_max()).min();
+    let raised = Rlimit { current: highest, ..limit };
     let open_max = match setrlimit(Resource::Nofile, raised) {
-        Ok(()) => limit.maximum,
+        Ok(()) => highest,
         Err(_not_allowed) => limit.current,
     };
     open_max.unwrap_or(u64::MAX)
 }
 
-/// The current limit of open files.
-pub(crate) fn limit() -> u64 {
-    getrlimit(Resource::Nofile).current.unwrap_or(u64::MAX)
+/// The current limit of open files, if there is one.
+pub(crate) fn limit() -> Option<u64> {
+    getrlimit(Resource::Nofile).current
 }
 
 /// Divides the free descriptors: up to a quarter for storage, an eighth each for snapshots and

@@ -17,11 +17,10 @@ use parking_lot::{Condvar, Mutex};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::io::Errno;
 
+use crate::platform;
+
 /// The most text that is queued, in bytes.
 const WAITING_BYTES_MAX: usize = 1 << 20;
-
-/// The longest single write, in bytes. A pipe that is ready accepts this much.
-const PIECE_BYTES_MAX: usize = 4096;
 
 /// How long the end of the process waits for the queue.
 const FLUSH_MAX: Duration = Duration::from_secs(1);
@@ -241,7 +240,7 @@ impl Outgoing {
     /// Writes whole lines if they are short, so that lines of several processes do not mix.
     fn write_piece(&mut self) -> Result<(), Errno> {
         let rest = self.rest();
-        let piece = &rest[..rest.len().min(PIECE_BYTES_MAX)];
+        let piece = &rest[..rest.len().min(platform::current().pipe_buf())];
         let lines = piece.iter().rposition(|byte| *byte == b'\n').map_or(piece.len(), |at| at + 1);
         match rustix::io::write(io::stderr(), &piece[..lines]) {
             Ok(len) => self.written += len,

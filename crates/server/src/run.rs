@@ -98,6 +98,9 @@ pub(crate) fn run_until(
         Some(id) => Some(BucketId::parse(id).map_err(|bad| RunError::Config(bad.rule.into()))?),
         None => None,
     };
+    if crate::is_portable_forced() {
+        tracing::warn!("HEADWATER_TEST_PORTABLE is set: this is slower, and only for tests");
+    }
     if config.paused {
         tracing::warn!("started with --paused: no webhook, wake, retention rule or expiry runs");
     }

@@ -27,7 +27,7 @@ const HANDED_OVER: [&str; 6] = [
 ];
 const CLOCK: &str = "crates/server/src/clock.rs";
 /// What the operating system tells of the process is nobody's data, and has no seam.
-const SYSTEM: &str = "crates/server/src/metrics/system.rs";
+const SYSTEM: [&str; 2] = ["crates/server/src/metrics/system.rs", "crates/server/src/platform"];
 
 struct Source {
     path: String,
@@ -131,7 +131,7 @@ fn only_designated_modules_open_files_or_read_clocks() {
         let engine = !source.path.starts_with("crates/cli/");
         let handed_over = HANDED_OVER.iter().any(|file| source.path.starts_with(file));
         // These read what the system says of itself, and no file of the data directory.
-        let of_system = [SYSTEM, CLOCK].contains(&source.path.as_str());
+        let of_system = SYSTEM.iter().any(|path| source.path.starts_with(path));
         let exempt = source.path.starts_with(DISK) || of_system || handed_over;
         if engine && !exempt {
             let used = files.iter().filter(|name| source.code().contains(**name));

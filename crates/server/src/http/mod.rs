@@ -506,7 +506,8 @@ impl App {
 fn no_descriptor(fault: &EngineError) -> Option<Failure> {
     fault.cause.as_ref().filter(|cause| descriptors::ran_out(cause))?;
     let detail = "The server or the system has too many open files. Nothing was changed.";
-    let mut failure = Failure::busy(detail, descriptors::limit()).named("ulimit -n");
+    let mut failure =
+        Failure::busy(detail, descriptors::limit().unwrap_or(u64::MAX)).named("ulimit -n");
     if let Failure::Problem(problem, _) = &mut failure {
         problem.effect = Some(Effect::NotApplied);
     }

@@ -27,7 +27,6 @@ pub(crate) use self::buckets::{BucketMetrics, Buckets};
 use self::count::{Count, Durations, Sizes};
 use self::disk::Written;
 pub(crate) use self::family::{Format, write};
-pub(crate) use self::system::open_fds;
 pub(crate) use self::worker::{LatencyClass, LiveKind, OpenGuard, WorkerMetrics};
 use crate::clock;
 

@@ -16,6 +16,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 
 use crate::blocking::WorkerLoad;
+use crate::platform;
 
 /// How long to pause after an error of the server, such as a lack of file descriptors.
 const REST: Duration = Duration::from_millis(50);
@@ -74,7 +75,7 @@ impl Acceptor {
                 tracing::warn!(%error, "cannot lengthen the accept queue");
             }
             if listener.local_addr().is_ok_and(|address| address.ip().is_loopback()) {
-                use_reno(listener);
+                platform::current().tune_for_loopback(listener.into());
             }
         }
         let permits = Arc::new(Semaphore::new(permits.min(Semaphore::MAX_PERMITS)));
@@ -122,14 +123,6 @@ impl Acceptor {
             tracing::warn!(%error, "cannot accept connections");
         }
     }
-}
-
-/// Sets the congestion control of local connections to Reno, since there is no network whose
-/// bandwidth must be estimated. BBR, the default of many servers, sends to local clients and
-/// proxies at half the speed, with several times the CPU time. Connections inherit the setting;
-/// after a later change they would still be paced.
-fn use_reno(listener: &TcpListener) {
-    let _as_it_was = SockRef::from(listener).set_tcp_congestion(b"reno").is_err();
 }
 
 /// Whether only this connection has failed, and accepting can continue.

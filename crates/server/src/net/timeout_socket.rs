@@ -10,13 +10,13 @@ use std::{io, mem};
 
 use bytes::{Buf as _, Bytes};
 use headwater_storage::FileRange;
-use socket2::SockRef;
 use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, Sleep};
 
 use crate::http::ConnectionSignals;
 use crate::limits::{PACE_BYTES, PACE_DIVISOR, ResponseMemory};
+use crate::platform;
 
 /// How much input is read ahead during a live read, to detect when the client closes. With more
 /// input than this, a close is detected only after the response.
@@ -91,9 +91,9 @@ impl TimeoutSocket {
         }
     }
 
-    /// Sets `TCP_CORK`: incomplete packets are held back.
+    /// Holds back incomplete packets, or sends them.
     pub(super) fn cork(&self, holds: bool) {
-        let _unknown_here = SockRef::from(&self.socket).set_tcp_cork(holds).is_err();
+        platform::current().set_cork((&self.socket).into(), holds);
     }
 
     /// Sends a part of a file.

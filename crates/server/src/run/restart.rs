@@ -9,21 +9,19 @@
 //! ```
 
 use std::os::fd::{AsRawFd as _, BorrowedFd};
-use std::os::unix::ffi::OsStrExt as _;
 use std::os::unix::process::CommandExt as _;
 use std::path::Path;
 use std::process::{self, Command};
 use std::sync::LazyLock;
 use std::time::{Duration, Instant};
-use std::{env, fs, io};
+use std::{env, io};
 
 use headwater_storage::{Error, Kind};
 use parking_lot::{Condvar, Mutex};
 use rustix::io::{FdFlags, fcntl_setfd};
 use tokio::sync::Notify;
 
-/// The program that runs, even if an upgrade has replaced or removed its file.
-const PROGRAM: &str = "/proc/self/exe";
+use crate::platform;
 
 /// The variables for the next run: the number of restarts in a row, and a name for sockets that the
 /// server has bound itself (`sd_listen_fds_with_names(3)`).
@@ -70,11 +68,10 @@ struct Run {
 /// Lets [`request`] restart this process. The caller must wait for [`requested`].
 pub(super) fn enable() {
     *STATE.lock() = State::Enabled;
-    // The kernel names a process after the path that was executed.
     if is_restarted()
         && let Some(name) = env::args_os().next().as_ref().and_then(|it| Path::new(it).file_name())
     {
-        drop(fs::write("/proc/self/comm", name.as_bytes()));
+        platform::current().set_process_name(name);
     }
 }
 
@@ -156,7 +153,8 @@ impl NextRun {
         sockets.iter().try_for_each(|socket| fcntl_setfd(socket, FdFlags::empty()))?;
         let first = sockets.iter().map(BorrowedFd::as_raw_fd).min().unwrap_or_default();
         let before = if THIS_RUN.began.elapsed() < STABLE_RUN { THIS_RUN.restarts } else { 0 };
-        let (mut command, mut arguments) = (Command::new(PROGRAM), env::args_os());
+        let mut command = Command::new(platform::current().program()?);
+        let mut arguments = env::args_os();
         command
             .arg0(arguments.next().unwrap_or_default())
             .args(arguments)

@@ -12,6 +12,7 @@ use crate::metrics::disk::KINDS;
 use crate::metrics::family::{Family, Value};
 use crate::metrics::worker::{CLASSES, DENIALS, LatencyClass, LiveKind, Refused, WorkerMetrics};
 use crate::metrics::{Certificate, Metrics, system};
+use crate::{descriptors, platform};
 
 /// Collects all metrics. May block on the disk.
 pub(super) fn gather(app: &App) -> Vec<Family> {
@@ -476,7 +477,7 @@ fn damage(metrics: &Metrics) -> Family {
 
 /// The standard process metrics, with the names that all client libraries use.
 fn process(metrics: &Metrics) -> [Family; 7] {
-    let process = system::process();
+    let process = platform::current().usage();
     let known = |value: Option<u64>| value.map(|value| (Vec::new(), level(value)));
     let began = metrics.began_at.duration_since(UNIX_EPOCH).unwrap_or_default();
     let bytes = Some(Unit::Bytes);
@@ -495,9 +496,9 @@ fn process(metrics: &Metrics) -> [Family; 7] {
         Family::gauge("process_virtual_memory", bytes, "Virtual memory.")
             .each(known(process.virtual_bytes)),
         Family::gauge("process_open_fds", None, "Open file descriptors.")
-            .each(known(process.open_fds)),
+            .each(known(platform::current().open_fds())),
         Family::gauge("process_max_fds", None, "Limit of open file descriptors.")
-            .each(known(process.max_fds)),
+            .each(known(descriptors::limit())),
         Family::gauge("process_threads", None, "Threads.").each(known(process.threads)),
     ]
 }

@@ -10,7 +10,6 @@ use http::{Response, request};
 use http_body::Body as _;
 use hyper::client::conn::http1::{Builder, SendRequest};
 use hyper_util::rt::TokioIo;
-use socket2::{SockRef, TcpKeepalive};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 use tokio::sync::OwnedSemaphorePermit;
@@ -23,6 +22,7 @@ use super::upload::{self, Upload};
 use crate::certificates::{Current, to_owner};
 use crate::cluster::Claim;
 use crate::node_url::NodeUrl;
+use crate::platform;
 
 /// The interval of TCP keep-alive probes, and the time without an acknowledgement after which a
 /// connection fails. The owner does not change if only the network between the nodes is broken.
@@ -107,8 +107,6 @@ impl Drop for Connection {
 async fn open_socket(url: &NodeUrl) -> io::Result<TcpStream> {
     let socket = TcpStream::connect((url.host(), url.port())).await?;
     socket.set_nodelay(true)?;
-    let (options, probes) = (SockRef::from(&socket), TcpKeepalive::new());
-    options.set_tcp_keepalive(&probes.with_time(KEEP_ALIVE).with_interval(KEEP_ALIVE))?;
-    options.set_tcp_user_timeout(Some(SILENCE_MAX))?;
+    platform::current().limit_silence((&socket).into(), KEEP_ALIVE, SILENCE_MAX)?;
     Ok(socket)
 }
