@@ -14,8 +14,8 @@ mod copy;
 mod failure;
 mod input;
 mod interrupt;
-mod memory;
 mod output;
+mod platform;
 mod settings;
 mod source;
 mod text;
@@ -27,7 +27,7 @@ use command_line::{CommandLine, environment};
 use output::screen::{self, ColorChoice, Screen};
 
 fn main() -> ExitCode {
-    memory::give_large_buffers_back();
+    platform::give_large_buffers_back();
     if let Err(failure) = environment::tidy() {
         return failure.report(Screen::new(ColorChoice::Auto));
     }

@@ -53,9 +53,11 @@ impl Launch {
     fn spawn(&self) -> io::Result<Child> {
         let log = OpenOptions::new().create(true).append(true).open(&self.log)?;
         let mut command = Command::new(&self.binary);
-        // Settings from the environment must not affect the run.
+        // Settings from the environment must not affect the run. The choice of the portable
+        // implementation is not a setting.
         for (name, _) in std::env::vars_os() {
-            if name.to_string_lossy().starts_with("HEADWATER_") {
+            if name.to_string_lossy().starts_with("HEADWATER_") && name != "HEADWATER_TEST_PORTABLE"
+            {
                 command.env_remove(name);
             }
         }

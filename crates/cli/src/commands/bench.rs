@@ -23,6 +23,7 @@ mod load;
 mod meter;
 mod open_loop;
 mod pages;
+mod platform;
 mod progress;
 mod replay;
 mod report;
@@ -30,7 +31,6 @@ mod request_counts;
 mod session;
 mod snapshots;
 mod target;
-mod timer;
 mod wire;
 
 use std::ops::RangeInclusive;

@@ -19,6 +19,7 @@ mod offline;
 #[cfg(feature = "otel")]
 mod otel;
 mod partial_damage;
+mod portable;
 mod retention;
 mod serving;
 mod streams;

@@ -13,12 +13,12 @@ use super::connection::Connection;
 use super::deliveries::{Deliveries, MARK_BYTES, Mark, Page};
 use super::latency::Latency;
 use super::load::{Content, MessageSize, at_least_one};
+use super::platform::Timer;
 use super::progress::Progress;
 use super::report::{Report, per_second};
 use super::request_counts::{RequestCounts, SharedTally};
 use super::session::{RESPONSE_TIMEOUT, Session, Window};
 use super::target::Target;
-use super::timer::Timer;
 use super::{Common, Timing, positive};
 use crate::failure::{Exit, Failure};
 

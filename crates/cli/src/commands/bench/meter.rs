@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
+use super::platform;
 use super::report::{Report, per, per_second};
 use crate::failure::{Exit, Failure};
 
@@ -33,10 +34,11 @@ const TICK: Duration = Duration::from_millis(10);
 
 impl Usage {
     /// Reads the usage of process `pid`, or of this one (`self`). `None` if there is no such
-    /// process.
+    /// process, or no `/proc`.
     pub(crate) fn of(pid: &str) -> Option<Self> {
-        let read = |file: &str| fs::read_to_string(format!("/proc/{pid}/{file}")).ok();
-        let folder = fs::read_dir(format!("/proc/{pid}/fd"));
+        let dir = platform::proc_dir(pid)?;
+        let read = |file: &str| fs::read_to_string(dir.join(file)).ok();
+        let folder = fs::read_dir(dir.join("fd"));
         Some(Self {
             cpu: cpu(&read("stat")?)?,
             resident_bytes: number_behind(&read("status")?, "VmRSS:")? * 1024,
@@ -83,7 +85,7 @@ impl Meter {
 /// The server's usage, or why it cannot be read.
 pub(crate) fn server_usage(pid: u32) -> Result<Usage, Failure> {
     Usage::of(&pid.to_string()).ok_or_else(|| {
-        let hint = "set --pid to the process ID of the server, or omit it".to_owned();
+        let hint = "set --pid to the process ID of a server on Linux, or omit it".to_owned();
         Failure::new(Exit::Usage, format!("cannot read /proc/{pid}")).hint(hint)
     })
 }
@@ -114,6 +116,7 @@ mod tests {
     }
 
     #[test]
+    #[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
     fn usage_of_the_own_process_is_readable() {
         let usage = Usage::of("self").expect("/proc");
         assert!(usage.resident_bytes > 0 && usage.descriptors > 2, "{usage:?}");

@@ -8,11 +8,11 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use super::load::Load;
+use super::platform::Timer;
 use super::progress::Progress;
 use super::report::{Report, per_second};
 use super::request_counts::{RequestCounts, SharedTally};
 use super::session::{RESPONSE_TIMEOUT, Session, Window};
-use super::timer::Timer;
 use super::{Common, Timing, positive};
 use crate::failure::{Exit, Failure};
 

@@ -1,4 +1,4 @@
-//! Memory allocator settings.
+//! A setting of the memory allocator that only glibc has.
 
 /// Buffers of at least this size are allocated with `mmap`, and returned to the system when freed.
 #[cfg(all(target_os = "linux", target_env = "gnu"))]
