@@ -129,6 +129,7 @@ fn extensions_are_measured_in_a_bucket_and_on_the_base_surface() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 fn the_pid_flag_reports_server_resource_usage() {
     let directory = Directory::new();
     let server = Server::start(&directory, &[]);

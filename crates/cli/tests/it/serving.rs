@@ -218,6 +218,7 @@ fn size_limit_flags_apply_and_large_uploads_get_the_413() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /dev/full")]
 fn a_ready_line_that_cannot_be_written_does_not_stop_the_server() {
     let directory = Directory::new();
     let full = std::fs::File::options().write(true).open("/dev/full").expect("a full device");

@@ -106,6 +106,8 @@ fn a_webhook_has_the_rotated_key_and_its_body_can_be_acknowledged() {
     let mut accepted = None;
     eventually("the webhook", || accepted.insert(receiver.accept()).is_ok());
     let mut request = BufReader::new(accepted.expect("tried").expect("a connection").0);
+    // On macOS, the connection inherits the mode of the listener.
+    request.get_ref().set_nonblocking(false).expect("a socket");
     let head = (&mut request).lines().map_while(Result::ok).take_while(|line| !line.is_empty());
     assert!(head.collect::<String>().contains(&format!("kid={new},")));
     let mut body = serde_json::Deserializer::from_reader(&mut request).into_iter::<Value>();

@@ -205,6 +205,7 @@ fn a_panic_in_a_handler_is_500_and_the_server_continues() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 fn requests_wait_for_the_disk_on_threads_of_one_pool_and_health_checks_do_not() {
     let directory = Directory::new();
     let mut server = Process::start(&directory.data(), Stdio::null());

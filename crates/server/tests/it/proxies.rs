@@ -16,6 +16,7 @@ fn behind_a_proxy(config: &mut Config) {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs the address 127.0.0.2")]
 fn each_client_of_a_trusted_proxy_is_limited_for_itself() {
     let server = Headwater::with(behind_a_proxy);
     let mut proxy = server.connect_from([127, 0, 0, 2]);
@@ -42,6 +43,7 @@ fn x_forwarded_for_from_an_untrusted_peer_does_not_evade_the_rate_limit() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs the address 127.0.0.2")]
 fn a_location_is_where_the_client_asked_the_proxy() {
     let server = Headwater::with(|config| {
         behind_a_proxy(config);

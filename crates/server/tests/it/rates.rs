@@ -35,6 +35,7 @@ fn until_limited(mut ask: impl FnMut() -> Answer) -> Answer {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs the address 127.0.0.2")]
 fn anonymous_clients_are_limited_per_address_with_429_and_retry_after() {
     let server = Headwater::with(|config| config.limits.rate = Some(rate(1, 5)));
     let refused = until_limited(|| server.send(get("/demo")));

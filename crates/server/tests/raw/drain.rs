@@ -13,6 +13,7 @@ const TEXT: &str = "Content-Type: text/plain\r\n";
 const SOON: Duration = Duration::from_secs(5);
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 fn a_drain_with_a_thousand_live_readers_ends_each_with_a_control_event() {
     let mut server = Process::start("drain=4000 sse=600000", "");
     server.ask("PUT", "/demo/x", TEXT, b"text").expect(201);
@@ -40,6 +41,7 @@ fn a_drain_with_a_thousand_live_readers_ends_each_with_a_control_event() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 fn a_drain_finishes_requests_in_flight_and_refuses_new_connections() {
     let mut server = Process::start("drain=4000", "");
     server.ask("PUT", "/demo/x", TEXT, b"text").expect(201);

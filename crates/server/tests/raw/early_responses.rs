@@ -114,6 +114,7 @@ fn sse_is_not_chunked_when_the_client_asks_to_close() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 fn a_disconnected_sse_reader_is_closed_on_http_1_0_and_1_1() {
     let server = Process::start("sse=600000", "");
     server.ask("PUT", "/demo/x", TEXT, b"").expect(201);

@@ -79,6 +79,7 @@ enum Ended {
 const ENHANCE_YOUR_CALM: u32 = 0xb;
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 fn requests_that_are_reset_at_once_end_the_connection() {
     let ended = flood(|number| {
         let stream = number * 2 + 1;
@@ -89,6 +90,7 @@ fn requests_that_are_reset_at_once_end_the_connection() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 fn appends_that_are_reset_half_way_end_the_connection() {
     let ended = flood(|number| {
         let stream = number * 2 + 1;
@@ -107,6 +109,7 @@ fn appends_that_are_reset_half_way_end_the_connection() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 fn a_head_that_never_ends_ends_the_connection() {
     let ended = flood(|number| {
         let block = fields(&[("x-more", "y")]);
@@ -120,6 +123,7 @@ fn a_head_that_never_ends_ends_the_connection() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 fn an_empty_data_frame_flood_uses_bounded_memory() {
     flood(|number| {
         if number == 0 {
@@ -131,6 +135,7 @@ fn an_empty_data_frame_flood_uses_bounded_memory() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 fn a_settings_flood_uses_bounded_memory() {
     flood(|number| {
         frame(kind::SETTINGS, 0, 0, &[[0, 4].as_slice(), &number.to_be_bytes()].concat())
@@ -138,11 +143,13 @@ fn a_settings_flood_uses_bounded_memory() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 fn a_ping_flood_uses_bounded_memory() {
     flood(|number| frame(kind::PING, 0, 0, &u64::from(number).to_be_bytes()));
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 fn a_window_update_flood_closes_the_connection() {
     let ended = flood(|_| frame(kind::WINDOW_UPDATE, 0, 0, &0x7fff_ffff_u32.to_be_bytes()));
     assert_ne!(ended, Ended::Not);

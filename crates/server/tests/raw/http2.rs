@@ -431,6 +431,7 @@ fn a_stalled_body_times_out_only_its_own_stream() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 fn memory_stays_bounded_over_thousands_of_streams() {
     let server = Process::start("", "");
     server.ask("PUT", "/demo/x", "Content-Type: text/plain\r\n", b"text").expect(201);
@@ -469,6 +470,7 @@ fn a_preface_after_an_http_1_request_does_not_switch_protocols() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 fn a_small_window_slows_only_its_own_connection() {
     let server = Process::start("slow=60000 sse=600000", "");
     server.ask("PUT", "/demo/x", "Content-Type: text/plain\r\n", b"x").expect(201);

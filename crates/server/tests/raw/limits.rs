@@ -8,6 +8,7 @@ use crate::support::{Headwater, Wire, eventually, request};
 const TEXT: &str = "Content-Type: text/plain\r\n";
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 fn a_server_with_64_descriptors_serves_200_connections_in_turn() {
     let server = Process::start("", "ulimit -n 64");
     server.ask("PUT", "/demo/x", TEXT, b"text").expect(201);
@@ -35,6 +36,7 @@ fn a_server_with_64_descriptors_serves_200_connections_in_turn() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 fn descriptors_do_not_leak_after_abrupt_disconnects() {
     let server = Process::start("slow=300", "");
     server.ask("PUT", "/demo/x", TEXT, &vec![b'x'; 1 << 20]).expect(201);

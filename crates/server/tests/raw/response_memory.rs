@@ -19,6 +19,7 @@ fn stuck(mut wire: Wire, target: &str) -> Wire {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 fn stalled_readers_use_bounded_memory_and_do_not_block_others() {
     const STREAMS: usize = 48;
     let message = vec![0xA5; 4 << 20];

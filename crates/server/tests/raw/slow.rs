@@ -11,6 +11,7 @@ const TEXT: &str = "Content-Type: text/plain\r\n";
 const MIB: u64 = 1024 * 1024;
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 fn a_client_that_never_reads_is_cut_and_its_descriptor_freed() {
     let server = Process::start("slow=500", "");
     server.ask("PUT", "/demo/x", TEXT, &vec![b'x'; 8 << 20]).expect(201);
@@ -61,6 +62,7 @@ fn a_response_over_its_maximum_age_is_cut_despite_progress() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 fn memory_does_not_grow_with_a_live_reader_that_never_reads() {
     let server = Process::start("slow=60000 sse=600000", "");
     server.ask("PUT", "/demo/x", TEXT, b"x").expect(201);
@@ -87,6 +89,7 @@ fn memory_does_not_grow_with_a_live_reader_that_never_reads() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 fn memory_does_not_grow_with_unread_responses_to_pipelined_requests() {
     let server = Process::start("slow=60000", "");
     server.ask("PUT", "/demo/x", TEXT, b"x").expect(201);

@@ -380,6 +380,7 @@ fn live_readers_are_served_over_tls_and_end_with_the_drain() {
 }
 
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 fn a_client_that_never_reads_is_cut_over_tls_too() {
     let authority = Authority::new();
     let tls = authority.sign("server");

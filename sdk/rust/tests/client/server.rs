@@ -17,7 +17,7 @@ pub(crate) struct Server {
     process: Option<Child>,
     data: PathBuf,
     /// Keeps other programs from getting the port while the server is down.
-    _reserved: Socket,
+    _reserved: Option<Socket>,
 }
 
 /// `HEADWATER_BINARY`, or the one that was built together with this test.
@@ -48,7 +48,9 @@ impl Server {
             .env_clear()
             .envs(flags.contains(&"--auth").then_some(("HEADWATER_ROOT_KEY", ROOT_KEY)))
             .stdout(Stdio::piped());
-        let mut server = Self { address, command, process: None, data, _reserved: socket };
+        // Only Linux lets the server bind an address that another socket is bound to.
+        let reserved = cfg!(target_os = "linux").then_some(socket);
+        let mut server = Self { address, command, process: None, data, _reserved: reserved };
         server.restart();
         server
     }
