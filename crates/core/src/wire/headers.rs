@@ -16,7 +16,9 @@ use crate::json;
 use crate::lifetime::{ExpiresAt, Lifetime, Ttl};
 use crate::position::EventId;
 use crate::retention_rule::RetentionRule;
+use crate::state::ProducerStamp;
 use crate::stream::condition::{Conditions, IfMatch, ReadTag, Tag};
+use crate::stream::fork::{Anchor, Fork};
 use crate::wire::accept::Representation;
 use crate::wire::coding::Accepted;
 use crate::wire::etag::{self, ETag};
@@ -182,6 +184,23 @@ pub struct ForkFields {
     pub offset: Option<OffsetToken>,
     /// The sub-offset, at most [`NUMBER_MAX`]. 0 if the header is missing.
     pub sub_offset: u64,
+}
+
+impl From<ProducerFields<'_>> for ProducerStamp {
+    fn from(ProducerFields { id, epoch, seq }: ProducerFields<'_>) -> Self {
+        Self { id: id.into(), epoch, seq }
+    }
+}
+
+impl From<ForkFields> for Fork {
+    fn from(ForkFields { source, offset, sub_offset }: ForkFields) -> Self {
+        let anchor = match offset {
+            None => Anchor::Tail,
+            Some(OffsetToken::At(offset)) => Anchor::At(offset),
+            Some(_) => Anchor::Beyond,
+        };
+        Self { source, anchor, sub_offset, evidence: None }
+    }
 }
 
 /// Parses the headers of a request. The methods fail on malformed headers, and return nothing for

@@ -36,6 +36,13 @@ pub enum Surface {
     Root,
 }
 
+impl Surface {
+    /// Whether publishing a snapshot discards the history that it covers.
+    pub fn publish_discards(self) -> bool {
+        self == Self::Ds
+    }
+}
+
 /// The object that a path names. It may not exist, and may not support the method of the request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Target<'a> {

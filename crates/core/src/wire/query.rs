@@ -7,6 +7,7 @@ use std::borrow::Cow;
 
 use percent_encoding::percent_decode;
 
+use crate::decision::Target;
 use crate::invalid::{Invalid, code, shown};
 use crate::position::{EventId, is_decimal};
 pub use crate::position::{OffsetToken, ReadStart};
@@ -199,6 +200,22 @@ pub fn ready_role(raw: Option<&str>) -> Result<ReadyRole, Invalid> {
 pub fn boundary_record(raw: Option<&str>) -> Result<Option<u64>, Invalid> {
     let [record] = parameters(raw, ["record"])?;
     record.map(|text| count("record", &text)).transpose()
+}
+
+/// The position of a publish or a retention: the offset `at` the end of the path, or the `record`
+/// parameter. Exactly one of them must be given.
+pub fn boundary(at: Option<&str>, raw: Option<&str>) -> Result<Target, Invalid> {
+    match (at, boundary_record(raw)?) {
+        (Some(at), None) => Ok(match OffsetToken::parse_position(at)? {
+            OffsetToken::At(offset) => Target::Offset(offset),
+            _ => Target::Beyond,
+        }),
+        (None, Some(record)) => Ok(Target::Record(record)),
+        _ => {
+            let detail = "give the position once: in the path, or as the parameter record";
+            Err(Invalid::new(code::INVALID_OFFSET, detail))
+        }
+    }
 }
 
 /// Refuses the `live` parameter for a bootstrap. Other parameters are ignored.

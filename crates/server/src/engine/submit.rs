@@ -10,6 +10,7 @@ use headwater_core::ids::{BucketId, Lsn, ShardNo, StreamId, StreamName};
 use headwater_core::refusal::Refusal;
 use headwater_core::state::{Bucket, Now, State};
 use headwater_core::stream::append::Append;
+use headwater_core::stream::batch::Batch;
 use headwater_core::stream::condition::Conditions;
 use headwater_storage::{Data, Entry, Kind, Lens, Use, group_bytes};
 use parking_lot::MutexGuard;
@@ -153,14 +154,12 @@ impl Engine {
         }
     }
 
-    /// Submits several appends to one stream, without other writes in between. Each is decided
-    /// separately. An error ends the batch: it is the last result, and later appends are not tried.
-    /// The conditions apply to the first append that is not a repetition. If they fail, nothing is
-    /// appended.
+    /// Submits a [`Batch`]. An error ends it: that is the last result, and later appends are not
+    /// tried.
     pub fn submit_batch(
         &self,
         appends: Vec<Append>,
-        mut conditions: Conditions,
+        conditions: Conditions,
     ) -> (Result<Vec<Result<Outcome, EngineError>>, Refusal>, Durable) {
         let Some(name) = appends.first().map(|first| first.name.clone()) else {
             return (Ok(Vec::new()), Durable::Now);
@@ -168,23 +167,9 @@ impl Engine {
         let mut locked = self.lock(&[name.shard()]);
         let now = self.now();
         let (mut outcomes, mut none_purgeable) = (Vec::with_capacity(appends.len()), Vec::new());
-        let mut is_over_quota = false;
+        let (mut batch, mut is_over_quota) = (Batch::new(conditions), false);
         for append in appends {
-            let bytes = append.body.stored_bytes() as u64;
-            let command = Command::Append(append).only_if(conditions.clone());
-            let decision = locked.view(|view| command.decide(view, now));
-            match &decision {
-                Err(Undecided::Refuse(refusal)) if refusal.is_of_whole_batch() => {
-                    let durable = self.durable(locked.touched(&command));
-                    return (Err(refusal.clone()), durable);
-                }
-                // Earlier repetitions change the offset at which the rest begins.
-                Ok(Decision::Repeat(_)) => {
-                    let expected = conditions.expected_offset;
-                    conditions.expected_offset = expected.map(|offset| offset.plus(bytes));
-                }
-                Ok(Decision::Write(..)) | Err(_) => {}
-            }
+            let (command, decision) = locked.view(|view| batch.decide(append, view, now));
             let outcome = match decision {
                 Ok(Decision::Repeat(receipt)) => Ok(Outcome::Accepted(receipt)),
                 Ok(Decision::Write(group, receipt)) => {
@@ -192,15 +177,15 @@ impl Engine {
                         is_over_quota = true;
                         Ok(Outcome::Refused(refusal))
                     } else {
-                        conditions = Conditions::default();
+                        batch.mark_written();
                         self.write(&mut locked, &group, Use::Normal, now, &mut none_purgeable)
                             .map(|_lsn| Outcome::Accepted(receipt))
                     }
                 }
-                Err(Undecided::Refuse(refusal)) => Ok(Outcome::Refused(refusal)),
-                Err(Undecided::Widen(_) | Undecided::Stale) => {
-                    unreachable!("an append needs only the shard of its stream")
+                Err(refusal) if refusal.is_of_whole_batch() => {
+                    return (Err(refusal), self.durable(locked.touched(&command)));
                 }
+                Err(refusal) => Ok(Outcome::Refused(refusal)),
             };
             let stop = outcome.is_err();
             outcomes.push(outcome);

@@ -127,7 +127,7 @@ async fn read(
 impl AppendHeaders {
     fn read(fields: Fields<'_>, salt: u64) -> Result<Box<Self>, Failure> {
         Ok(Box::new(Self {
-            producer: producer(fields)?,
+            producer: fields.producer()?.map(Into::into),
             stream_seq: stream_seq(fields)?,
             close: fields.closed()?,
             record_match: fields.record_match()?,
@@ -163,14 +163,6 @@ pub(super) async fn read_body(
 
 pub(super) fn stream_seq(fields: Fields<'_>) -> Result<Option<Bytes>, Failure> {
     Ok(fields.stream_seq()?.map(|seq| Bytes::copy_from_slice(seq.as_bytes())))
-}
-
-pub(super) fn producer(fields: Fields<'_>) -> Result<Option<ProducerStamp>, Failure> {
-    Ok(fields.producer()?.map(|fields| ProducerStamp {
-        id: fields.id.into(),
-        epoch: fields.epoch,
-        seq: fields.seq,
-    }))
 }
 
 fn reply(app: &App, receipt: &AppendReceipt, has_messages: bool) -> Reply {

@@ -3,31 +3,22 @@
 
 use std::sync::Arc;
 
-use bytes::{Buf, Bytes};
 use headwater_core::command::{AppendReceipt, Receipt};
 use headwater_core::ids::Offset;
-use headwater_core::invalid::{Invalid, code};
 use headwater_core::refusal::Refusal;
-use headwater_core::state::ProducerStamp;
-use headwater_core::stream::append::Append;
 use headwater_core::stream::condition::Conditions;
-use headwater_core::wire::headers::{self as h, Fields, NUMBER_MAX};
+use headwater_core::wire::batch::{BatchFields, frames};
+use headwater_core::wire::headers::{self as h, Fields};
 use http::request::Parts;
-use http::{HeaderName, HeaderValue, StatusCode};
+use http::{HeaderValue, StatusCode};
 use serde::{Serialize, Serializer};
 use tokio::time::Instant;
 
-use super::append::{producer, read_body};
+use super::append::read_body;
 use super::request_body::{BufferedBody, RequestBody};
-use super::respond::{self, Answer, Failure, Reply};
+use super::respond::{self, Answer, Reply};
 use super::{App, StreamRef, check_encoding};
 use crate::engine::{Effect, EngineError, Outcome};
-
-/// The most frames in one request.
-const FRAMES_MAX: usize = 4096;
-
-/// Headers of a single append, which are refused for a batch.
-const NOT_HERE: [HeaderName; 3] = [h::STREAM_SEQ, h::STREAM_CLOSED, h::STREAM_RECORD_MATCH];
 
 pub(super) async fn append(
     app: &Arc<App>,
@@ -36,22 +27,12 @@ pub(super) async fn append(
     stream_ref: StreamRef,
 ) -> Answer {
     let metadata = app.metadata_for_write(&stream_ref.name).await?;
-    let fields = Fields::of(&head.headers);
-    if let Some(name) = NOT_HERE.iter().find(|name| head.headers.contains_key(*name)) {
-        let detail = format!("the header {name} belongs to a single append");
-        return Err(Invalid::new(code::INVALID_HEADER, detail).into());
-    }
-    let producer = producer(fields)?;
-    let content = fields.content_type()?.ok_or(Refusal::ContentTypeMissing)?;
+    let (fields, batch) = (Fields::of(&head.headers), BatchFields::parse(&head.headers)?);
     check_encoding(fields)?;
-    if !metadata.closed && !content.same_media_type(&metadata.content) {
+    if let Err(mismatch) = batch.check_content(&metadata) {
         // The refusal shows the metadata, which has to be durable for that.
         app.requested_stream(&stream_ref).await?;
-        return Err(Refusal::ContentTypeMismatch {
-            expected: metadata.content.media_type(),
-            got: content.media_type(),
-        }
-        .into());
+        return Err(mismatch.into());
     }
     let conditions = fields.conditions(app.engine.salt())?;
     let stream = stream_ref.incarnation.unwrap_or(metadata.id);
@@ -59,15 +40,8 @@ pub(super) async fn append(
     let BufferedBody { bytes, share } = app.take_body(body, app.longest_append()).await?;
     let mut appends = Vec::new();
     for (payload, index) in frames(bytes)?.into_iter().zip(0_u64..) {
-        appends.push(Append {
-            name: stream_ref.name.clone(),
-            body: read_body(payload, Some(&content)).await?,
-            content: Some(content.clone()),
-            producer: producer.as_ref().map(|first| numbered(first, index)).transpose()?,
-            stream_seq: None,
-            close: false,
-            record_match: None,
-        });
+        let body = read_body(payload, Some(&batch.content)).await?;
+        appends.push(batch.append(stream_ref.name.clone(), index, body)?);
     }
     let submitted = Instant::now();
     let sizes: Vec<usize> = appends.iter().map(|append| append.body.stored_bytes()).collect();
@@ -141,53 +115,6 @@ struct Report {
 #[expect(clippy::trivially_copy_pass_by_ref, reason = "serde gives references")]
 fn as_text<S: Serializer>(offset: &Offset, serializer: S) -> Result<S::Ok, S::Error> {
     serializer.collect_str(offset)
-}
-
-fn numbered(first: &ProducerStamp, index: u64) -> Result<ProducerStamp, Invalid> {
-    let seq = first.seq + index;
-    if seq > NUMBER_MAX {
-        let detail = format!("the producer-seq of the last frame must be at most {NUMBER_MAX}");
-        return Err(Invalid::new(code::INVALID_PRODUCER, detail));
-    }
-    Ok(ProducerStamp { seq, ..first.clone() })
-}
-
-/// Splits the body into frames. Each is a length in four bytes, big-endian, and a payload.
-fn frames(mut body: Bytes) -> Result<Vec<Bytes>, Failure> {
-    let broken = |why: &str| {
-        Failure::problem(
-            StatusCode::BAD_REQUEST,
-            "INVALID_BATCH",
-            "Malformed batch",
-            format!("Nothing was appended: {why}."),
-        )
-    };
-    let mut frames = Vec::new();
-    while body.has_remaining() {
-        if frames.len() == FRAMES_MAX {
-            return Err(Failure::limit(
-                StatusCode::PAYLOAD_TOO_LARGE,
-                "TOO_MANY_FRAMES",
-                "Too many frames",
-                format!("A batch has at most {FRAMES_MAX} frames."),
-                FRAMES_MAX as u64,
-            ));
-        }
-        let len =
-            body.try_get_u32().map_err(|_short| broken("the length of a frame is incomplete"))?;
-        let len = usize::try_from(len).unwrap_or(usize::MAX);
-        if len == 0 {
-            return Err(broken("a frame is empty"));
-        }
-        if len > body.remaining() {
-            return Err(broken("a frame is incomplete"));
-        }
-        frames.push(body.split_to(len));
-    }
-    if frames.is_empty() {
-        return Err(broken("it has no frames"));
-    }
-    Ok(frames)
 }
 
 fn receipt(outcome: &Outcome) -> Option<&AppendReceipt> {

@@ -12,13 +12,12 @@ use headwater_core::refusal::Refusal;
 use headwater_core::stream::create::{Create, Demands};
 use headwater_core::stream::fork::{Anchor, Cut, Fork, ForkEvidence};
 use headwater_core::stream::read::StreamMetadata;
-use headwater_core::wire::headers::{self as h, Fields, ForkFields};
+use headwater_core::wire::headers::{self as h, Fields};
 use headwater_core::wire::path::{self, Resource};
-use headwater_core::wire::query::OffsetToken;
 use http::request::Parts;
 use http::{StatusCode, header};
 
-use super::append::{is_long, producer, read_body, stream_seq};
+use super::append::{is_long, read_body, stream_seq};
 use super::lookup::ATTEMPTS_MAX;
 use super::request_body::RequestBody;
 use super::respond::{self, Answer, Failure};
@@ -53,7 +52,7 @@ pub(super) async fn create(
     let mut conditions = fields.conditions(app.engine.salt())?;
     conditions.incarnation = stream_ref.incarnation;
     let demands = Demands {
-        producer: producer(fields)?,
+        producer: fields.producer()?.map(Into::into),
         stream_seq: stream_seq(fields)?,
         record_match: fields.record_match()?,
         // Checked with the rest of the command: a create adds no content to an existing stream.
@@ -77,7 +76,7 @@ pub(super) async fn create(
         copy,
         closed,
         attributes,
-        fork: fork.map(request),
+        fork: fork.map(Fork::from),
         demands,
     };
     for _ in 0..ATTEMPTS_MAX {
@@ -92,15 +91,6 @@ pub(super) async fn create(
         }
     }
     Err(Failure::unsettled())
-}
-
-fn request(fields: ForkFields) -> Fork {
-    let anchor = match fields.offset {
-        None => Anchor::Tail,
-        Some(OffsetToken::At(offset)) => Anchor::At(offset),
-        Some(_) => Anchor::Beyond,
-    };
-    Fork { source: fields.source, anchor, sub_offset: fields.sub_offset, evidence: None }
 }
 
 async fn reply(app: &App, head: &Parts, stream_ref: &StreamRef, receipt: Receipt) -> Answer {

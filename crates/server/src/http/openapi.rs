@@ -14,7 +14,6 @@ use super::body::Body;
 use super::respond::{self, Reply};
 use super::router::Permission;
 use super::routes::{Handler, ROUTES, Route};
-use super::snapshot::discards;
 
 static DOCUMENT: LazyLock<Bytes> = LazyLock::new(|| document().to_string().into());
 
@@ -329,7 +328,7 @@ fn operation(route: &Route, template: &Template) -> Value {
 
 /// The effect on history when a snapshot is published on a surface.
 fn publishing(surface: Surface) -> &'static str {
-    if discards(surface) {
+    if surface.publish_discards() {
         "Discards the history before the offset in the same step. Needs the scope snapshot."
     } else {
         "Discards nothing: retention does that. Needs the scope publish, or snapshot."

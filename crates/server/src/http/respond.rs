@@ -69,6 +69,12 @@ impl From<Invalid> for Failure {
     }
 }
 
+impl From<Box<Problem>> for Failure {
+    fn from(problem: Box<Problem>) -> Self {
+        Self::Problem(problem, HeaderMap::new())
+    }
+}
+
 impl From<PathError> for Failure {
     fn from(error: PathError) -> Self {
         match error {

@@ -3,11 +3,10 @@
 use std::sync::Arc;
 
 use headwater_core::command::{Command, Receipt, Target};
-use headwater_core::invalid::{Invalid, code};
 use headwater_core::stream::condition::Conditions;
 use headwater_core::stream::retention::Retain;
 use headwater_core::wire::headers::{self as h, Fields};
-use headwater_core::wire::query::{OffsetToken, boundary_record};
+use headwater_core::wire::query::boundary;
 use http::StatusCode;
 use http::request::Parts;
 
@@ -53,20 +52,5 @@ pub(super) async fn retain(
 }
 
 fn read(head: &Parts, at: Option<&str>, salt: u64) -> Result<(Target, Conditions), Failure> {
-    Ok((target(head, at)?, Fields::of(&head.headers).conditions(salt)?))
-}
-
-/// The position in the path or in `?record=`. Exactly one of them must be given.
-pub(super) fn target(head: &Parts, at: Option<&str>) -> Result<Target, Failure> {
-    match (at, boundary_record(head.uri.query())?) {
-        (Some(at), None) => Ok(match OffsetToken::parse_position(at)? {
-            OffsetToken::At(offset) => Target::Offset(offset),
-            _ => Target::Beyond,
-        }),
-        (None, Some(record)) => Ok(Target::Record(record)),
-        _ => {
-            let detail = "give the position once: in the path, or as the parameter record";
-            Err(Invalid::new(code::INVALID_OFFSET, detail).into())
-        }
-    }
+    Ok((boundary(at, head.uri.query())?, Fields::of(&head.headers).conditions(salt)?))
 }

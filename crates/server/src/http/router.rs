@@ -269,7 +269,7 @@ impl Permission {
             ) => (action, Subject::Bucket(bucket)),
             (Self::Stream(action), Target::Stream { name, .. }) => (action, Subject::Stream(name)),
             (Self::Publish, Target::Stream { surface, name, .. }) => {
-                let discards = super::snapshot::discards(*surface);
+                let discards = surface.publish_discards();
                 let action = if discards { Action::Snapshot } else { Action::Publish };
                 (action, Subject::Stream(name))
             }

@@ -16,7 +16,7 @@ use headwater_core::stream::snapshot::Publish;
 use headwater_core::wire::etag::ETag;
 use headwater_core::wire::headers::{self as h, Fields};
 use headwater_core::wire::incarnation;
-use headwater_core::wire::path::{self, Resource, Surface};
+use headwater_core::wire::path::{self, Resource};
 use headwater_core::wire::query::OffsetToken;
 use headwater_core::wire::range::ByteRange;
 use headwater_storage::{BlobReader, BlobWriter};
@@ -27,21 +27,16 @@ use super::body::Body;
 use super::lookup::{ATTEMPTS_MAX, blocking};
 use super::request_body::{BodyChunks, RequestBody};
 use super::respond::{self, Answer, Failure, Reply};
-use super::retention::target;
 use super::{App, StreamRef, check_encoding};
 use crate::auth::{Principal, link};
 use crate::digest;
 use crate::engine::{Engine, Outcome};
 use crate::metrics::WorkerMetrics;
 use crate::random;
+use headwater_core::wire::query::boundary;
 
 /// The approximate size of the pieces that are written to storage, in bytes.
 const PIECE_BYTES: usize = 256 * 1024;
-
-/// Whether publishing a snapshot on this surface discards the history that it covers.
-pub(super) fn discards(surface: Surface) -> bool {
-    surface == Surface::Ds
-}
 
 pub(super) async fn publish(
     app: &Arc<App>,
@@ -51,7 +46,7 @@ pub(super) async fn publish(
     at: Option<String>,
 ) -> Answer {
     let fields = Fields::of(&head.headers);
-    let target = target(head, at.as_deref())?;
+    let target = boundary(at.as_deref(), head.uri.query())?;
     let content = fields.content_type()?.unwrap_or_default();
     let expected = fields.snapshot_match()?;
     check_encoding(fields)?;
@@ -65,7 +60,7 @@ pub(super) async fn publish(
         expected: expected.map(|value| String::from_utf8_lossy(value).into_owned()),
         content,
         blob: None,
-        retain: discards(stream_ref.surface),
+        retain: stream_ref.surface.publish_discards(),
     };
     publish.conditions.incarnation = stream_ref.incarnation;
     decide(app, &mut publish).await?;
