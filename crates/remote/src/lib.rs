@@ -13,7 +13,8 @@
 //! twice, no seal is deleted, and no manifest version is deleted.
 //!
 //! All calls block. The caller provides the clock and the background threads, so the server and
-//! the simulator run the same code. Start with `standby.rs`, `owner.rs` and `uploader.rs`.
+//! the simulator run the same code. Start with `takeover.rs`, `standby.rs`,
+//! `owner.rs` and `uploader.rs`.
 
 mod audit;
 mod auditor;
@@ -41,6 +42,7 @@ mod standby;
 mod start_repair;
 mod sweep;
 mod tail;
+pub mod takeover;
 mod upload;
 mod uploader;
 mod versions;

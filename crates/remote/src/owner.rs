@@ -36,12 +36,8 @@ const COMMIT_PAUSE: Duration = Duration::from_millis(500);
 /// Compaction pauses while this many of its segments wait for their upload.
 const QUEUED_SEGMENTS_MAX: usize = 2;
 
-/// A node that has claimed the store. Its caller:
-///
-/// 1. calls [`Owner::heartbeat`] and [`Owner::renew_lease`] regularly from now on;
-/// 2. opens the data directory from [`Owner::restore`], with the owner as its mirror;
-/// 3. calls [`Owner::keep_blobs`], and then [`Owner::upload`] and [`Owner::collect_garbage`]
-///    regularly.
+/// A node that has claimed the store. After the [take-over](crate::takeover), its caller calls
+/// [`Owner::upload`] and [`Owner::collect_garbage`] regularly.
 ///
 /// Each call may fail as `Unavailable`, which is temporary, or as `Fenced`, which is final.
 pub struct Owner {

@@ -76,6 +76,10 @@ impl Standby {
         Ok(standby)
     }
 
+    pub(crate) fn client(&self) -> &Arc<Client> {
+        &self.client
+    }
+
     /// The newest manifest version, which names the owner. `None` if the store was never used.
     pub fn newest(&self) -> Option<&Version> {
         self.newest.as_ref()

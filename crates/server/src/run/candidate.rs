@@ -1,14 +1,15 @@
-//! The start with `--durable-in`: probe the store, stand by, take over. All calls block.
+//! The start with `--durable-in`: the server's part in [`takeover`]. All calls block.
 
 use std::sync::Arc;
-use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use headwater_format::names::{LOCK, STORE_CACHE};
 use headwater_objects::StoreUrl;
-use headwater_remote::layout::Mode;
+use headwater_remote::layout::{Mode, Version};
+use headwater_remote::takeover::{self, Candidate as _};
 use headwater_remote::{Client, Owner, Settings, Standby};
 use headwater_storage::{Disk, Error, Kind, is_data_directory};
+use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::watch;
 
 use super::backend::{Backend, Starter, lock};
@@ -29,29 +30,45 @@ const LOG_FILE_BYTES_MAX: u64 = 16 << 20;
 const FREE_BYTES: u64 = 1 << 30;
 const FREE_SHARE: u64 = 3;
 
-/// How often a new owner checks whether its lease has begun.
-const LEASE_CHECK_INTERVAL: Duration = Duration::from_millis(5);
-
 /// A node that may become the owner of the store.
-pub(super) struct Candidate {
-    starter: Starter,
+pub(super) struct Candidate<'a> {
+    /// Taken when the engine is opened.
+    starter: Option<Starter>,
     url: StoreUrl,
-    client: Arc<Client>,
-    standby: Standby,
     cluster: Arc<Cluster>,
     draining: watch::Receiver<bool>,
+    /// Locked from before a claim until the candidate stands by again, or is dropped.
+    claiming: &'a Mutex<()>,
+    guard: Option<MutexGuard<'a, ()>>,
+    /// The tasks of a claim, and its time.
+    claimed: Option<(StoreTasks, Instant)>,
 }
 
-impl Candidate {
-    /// Locks the cache, checks that the store fences, and reads who owns it. `None` if the server
-    /// got a stop signal meanwhile.
-    pub(super) fn join(
-        starter: Starter,
-        url: &StoreUrl,
+impl<'a> Candidate<'a> {
+    pub(super) fn new(
+        url: StoreUrl,
         cluster: Arc<Cluster>,
         draining: watch::Receiver<bool>,
-    ) -> Result<Option<Self>, RunError> {
-        let config = &starter.config;
+        claiming: &'a Mutex<()>,
+    ) -> Self {
+        Self { starter: None, url, cluster, draining, claiming, guard: None, claimed: None }
+    }
+
+    /// Returns when this node may serve as the owner. `None` if the server got a stop signal
+    /// meanwhile. A claimed store is released then, if it answers.
+    pub(super) fn run(&mut self, starter: Starter) -> Result<Option<Backend>, RunError> {
+        let Some(standby) = self.join(&starter)? else { return Ok(None) };
+        self.starter = Some(starter);
+        let backend = takeover::take_over(self, standby);
+        self.claimed = None;
+        let Some(backend) = backend? else { return Ok(None) };
+        backend.announce();
+        if self.is_stopping() { backend.stop().map(|()| None) } else { Ok(Some(backend)) }
+    }
+
+    /// Locks the cache, checks that the store fences, and reads who owns it.
+    fn join(&mut self, starter: &Starter) -> Result<Option<Standby>, RunError> {
+        let (config, url) = (&starter.config, &self.url);
         if is_data_directory(&lock(&config.data_dir, false)?) {
             return Err(RunError::Config(format!(
                 "{} has data of its own, which --durable-in would not serve: to move it, run the \
@@ -69,91 +86,66 @@ impl Candidate {
 
         let joined = Store::connect(url, &*local).and_then(|store| {
             let client = Client::new(Arc::clone(&store.objects), Arc::new(BootClock), settings);
-            cluster.client.get_or_init(|| Arc::clone(&client));
-            let read = || read_store(&starter, &store, &client, &local);
-            let waits = store.is_known;
-            let standby = repeat(read, waits, client.settings(), &cluster, &draining);
-            Ok(standby.map_err(RunError::store(url))?.map(|standby| (client, standby)))
+            self.cluster.client.get_or_init(|| Arc::clone(&client));
+            let read = || read_store(starter, &store, &client, &local);
+            takeover::join(self, &client, store.is_known, read)
         });
         if joined.is_err() && is_new {
             // With an empty cache, the directory may still be used in any mode.
             drop(local.remove(LOCK));
         }
-        let url = url.clone();
-        Ok(joined?.map(|(client, standby)| Self {
-            starter,
-            url,
-            client,
-            standby,
-            cluster,
-            draining,
-        }))
+        joined
+    }
+}
+
+impl takeover::Candidate for Candidate<'_> {
+    type Engine = Backend;
+    type Error = RunError;
+
+    fn store_error(&self, error: Error) -> RunError {
+        RunError::store(&self.url)(error)
     }
 
-    /// Whether the server has got a stop signal.
-    pub(super) fn is_stopping(&self) -> bool {
+    fn report(&mut self, error: Option<&Error>) {
+        self.cluster.set_reaches_store(error.is_none());
+    }
+
+    fn is_stopping(&self) -> bool {
         *self.draining.borrow()
     }
 
-    /// Lets requests go to the owner, sleeps for the poll interval, and reads its heartbeat.
-    pub(super) fn watch(&mut self) -> Result<(), RunError> {
-        let (epoch, owner) = self.standby.newest().map_or((0, ""), |it| (it.epoch, &it.url));
-        let claim = Claim { store: self.standby.newest().map_or(0, |it| it.store_id), epoch };
+    fn should_claim(&mut self, standby: &Standby) -> bool {
+        self.guard = Some(self.claiming.lock());
+        !self.is_stopping() && standby.should_take_over() && restart::may_claim()
+    }
+
+    /// Lets requests go to the owner.
+    fn stand_by(&mut self, newest: Option<&Version>) {
+        self.guard = None;
+        let (epoch, owner) = newest.map_or((0, ""), |it| (it.epoch, &it.url));
+        let claim = Claim { store: newest.map_or(0, |it| it.store_id), epoch };
         if self.cluster.set_role(&Role::Standby { claim, owner: NodeUrl::parse(owner) }) {
             tracing::info!(owner, epoch, "standing by");
         }
-        thread::sleep(self.client.settings().poll_interval());
-        let polled = self.standby.poll();
-        self.unless_temporary(polled).map(drop)
     }
 
-    /// Fences the owner and claims the store, if the owner has stopped.
-    pub(super) fn try_claim(&mut self) -> Result<Option<Arc<Owner>>, RunError> {
-        if !self.standby.should_take_over() || !restart::may_claim() {
-            return Ok(None);
-        }
-        let claimed = self.standby.take_over();
-        self.unless_temporary(claimed).map(Option::flatten)
-    }
-
-    /// Restores the state after a claim. Returns when no earlier owner can be serving any more.
-    /// `None` if the server got a stop signal meanwhile. The store is released then, if it answers.
-    pub(super) fn promote(mut self, owner: &Arc<Owner>) -> Result<Option<Backend>, RunError> {
-        let began = Instant::now();
+    fn start_heartbeat(&mut self, owner: &Arc<Owner>) -> Result<(), RunError> {
         tracing::info!(store = %self.url, epoch = owner.epoch(), "claimed the object store");
         self.cluster.set_role(&Role::TakingOver { epoch: owner.epoch() });
-        let tasks =
-            StoreTasks::start(Remote::Owner(Arc::clone(owner))).map_err(RunError::System)?;
-        let restore = || owner.restore();
-        let disk = repeat(restore, true, self.client.settings(), &self.cluster, &self.draining);
-        let Some(disk) = disk.map_err(RunError::store(&self.url))? else { return Ok(None) };
-        let config = &mut self.starter.config;
-        config.log_file_bytes = config.log_file_bytes.min(LOG_FILE_BYTES_MAX);
-        let backend = match self.starter.start(disk, Some(tasks), began) {
+        let tasks = StoreTasks::start(Remote::Owner(Arc::clone(owner)));
+        self.claimed = Some((tasks.map_err(RunError::System)?, Instant::now()));
+        Ok(())
+    }
+
+    fn open(&mut self, disk: Arc<dyn Disk>) -> Result<Backend, RunError> {
+        let started = self.starter.take().zip(self.claimed.take());
+        let (mut starter, (tasks, began)) = started.expect("one engine is opened, after the claim");
+        starter.config.log_file_bytes = starter.config.log_file_bytes.min(LOG_FILE_BYTES_MAX);
+        match starter.start(disk, Some(tasks), began) {
             Err(RunError::Open(OpenError(error))) if error.kind == Kind::Unavailable => {
                 stop_the_process(&error)
             }
-            started => started?,
-        };
-        while !owner.lease().has_begun() && !*self.draining.borrow() {
-            thread::sleep(LEASE_CHECK_INTERVAL);
-        }
-        // If this fails, requests wait for the next renewal.
-        drop(owner.renew_lease());
-        backend.announce();
-        if *self.draining.borrow() { backend.stop().map(|()| None) } else { Ok(Some(backend)) }
-    }
-
-    /// Logs that the store is away, or has damage that its owner may repair. Other errors end the
-    /// server.
-    fn unless_temporary<T>(&self, result: Result<T, Error>) -> Result<Option<T>, RunError> {
-        self.cluster.set_reaches_store(result.is_ok());
-        match result {
-            Err(error) if matches!(error.kind, Kind::Unavailable | Kind::Corrupt) => {
-                tracing::warn!(%error, "the object store is unavailable");
-                Ok(None)
-            }
-            result => result.map(Some).map_err(RunError::store(&self.url)),
+            started => started,
         }
     }
 }
@@ -174,31 +166,4 @@ fn read_store(
         store.probe_for_first_owner()?;
     }
     Ok(standby)
-}
-
-/// Repeats a step of the start for the store's timeout, while its error may pass. If it `waits`, it
-/// goes on for as long as the store is unavailable. `None` if the server got a stop signal.
-fn repeat<T>(
-    step: impl Fn() -> Result<T, Error>,
-    waits: bool,
-    settings: &Settings,
-    cluster: &Cluster,
-    draining: &watch::Receiver<bool>,
-) -> Result<Option<T>, Error> {
-    let mut until = Instant::now() + settings.timeout;
-    while !*draining.borrow() {
-        let result = step();
-        cluster.set_reaches_store(result.is_ok());
-        let Err(error) = result else { return result.map(Some) };
-        if waits && error.kind == Kind::Unavailable {
-            until = Instant::now() + settings.timeout;
-        } else if !matches!(error.kind, Kind::Unavailable | Kind::Corrupt)
-            || Instant::now() >= until
-        {
-            return Err(error);
-        }
-        tracing::warn!(%error, "the object store is unavailable");
-        thread::sleep(settings.poll_interval());
-    }
-    Ok(None)
 }

@@ -33,25 +33,10 @@ impl Election {
         let election = Self { result, claiming: Arc::clone(&claiming) };
         let spawned = thread::Builder::new().name("election".to_owned()).spawn(move || {
             let _needed = AbortOnPanic::new("the election thread");
-            let mut guard = None;
-            let result = Candidate::join(starter, &url, cluster, draining).and_then(|joined| {
-                let Some(mut it) = joined else { return Ok(None) };
-                loop {
-                    guard = Some(claiming.lock());
-                    if it.is_stopping() {
-                        return Ok(None);
-                    }
-                    if let Some(owner) = it.try_claim()? {
-                        return it.promote(&owner);
-                    }
-                    guard = None;
-                    it.watch()?;
-                }
-            });
-            if let Some(result) = result.transpose() {
+            let mut candidate = Candidate::new(url, cluster, draining, &claiming);
+            if let Some(result) = candidate.run(starter).transpose() {
                 let _server_has_ended = sender.send(result).is_err();
             }
-            drop(guard);
         });
         spawned.map(|_detached| election).map_err(RunError::System)
     }

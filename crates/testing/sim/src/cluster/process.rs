@@ -1,5 +1,5 @@
-//! One start of a server: it stands by, takes over, serves and stops. It has the threads of
-//! `server/run/`, and must follow changes in the order of their calls.
+//! One start of a server: it stands by, takes over, serves and stops. The take-over is the
+//! server's own. Tasks replace the threads of `server/run/`.
 
 use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::BTreeMap;
@@ -7,10 +7,11 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use headwater_core::state::Now;
-use headwater_remote::{Client, Node, Owner, Position, Standby};
+use headwater_remote::layout::Version;
+use headwater_remote::{Client, Node, Owner, Position, Standby, takeover};
 use headwater_server::clock::Clock;
 use headwater_server::engine::{Dependencies, Engine, Remote};
-use headwater_storage::{Error, Kind, MemDisk};
+use headwater_storage::{Disk, Error, Kind, MemDisk};
 
 use super::env::Env;
 use super::host::{Host, micros};
@@ -146,115 +147,48 @@ impl Process {
     }
 
     fn run(self: &Rc<Self>) -> Result<(), Error> {
-        let owner = self.stand_by()?;
-        self.host.state.lock().epoch = Some(owner.epoch());
-        self.owner.get_or_init(|| owner);
-
-        let (store_threads, engine_threads) = (Rc::default(), Rc::default());
-        let interval = micros(self.env().setup.settings.heartbeat_interval());
-        self.repeat(&store_threads, interval, |it| store_step(it.owner().heartbeat(it.now())));
-        self.repeat(&store_threads, 100 * MS, |it| store_step(it.owner().renew_lease()));
-        let engine = self.open().inspect_err(|error| self.check_read_error(error))?;
-        let term = self.shared.ledger.borrow_mut().begin_term(&self.host, &engine);
-        let Some(term) = self.env().report(term) else { return Ok(()) };
-        self.term.get_or_init(|| term);
-        self.repeat(&store_threads, 100 * MS, |it| {
-            store_step(
-                it.owner().upload(it.now()).and_then(|_| it.owner().collect_garbage(it.now())),
-            )
-        });
-        self.repeat(&engine_threads, 40 * MS, |it| it.engine().commit());
-        self.repeat(&engine_threads, 150 * MS, |it| it.reading(|| it.engine().maintain()));
-
-        self.serve();
-        self.stop(&engine_threads, store_threads)
-    }
-
-    fn stand_by(&self) -> Result<Arc<Owner>, Error> {
-        let settings = &self.env().setup.settings;
-        let client = Client::new(
-            Arc::clone(&self.store) as _,
-            Arc::new(self.host.clone()),
-            settings.clone(),
-        );
+        let settings = self.env().setup.settings.clone();
+        let client =
+            Client::new(Arc::clone(&self.store) as _, Arc::new(self.host.clone()), settings);
         let (id, store_url) = (self.host.id, "s3://simulated".to_owned());
         let node = Node { id, url: format!("http://node-{id}"), store_url, directory_id: None };
-        let join = || Standby::new(Arc::clone(&client), Arc::new(self.disk.clone()), node.clone());
-        let mut standby = self.start_step(join, !Position::load(&self.disk)?.is_empty())?;
-        let mut is_at_start = standby.should_take_over();
-        loop {
-            if self.suspects.take() || standby.should_take_over() {
-                let began = self.host.elapsed();
-                match self.unless_temporary(standby.take_over())? {
-                    Some(Some(owner)) => {
-                        self.host.event("take-over: claim won");
-                        self.store.after_claim(began, is_at_start);
-                        return Ok(owner);
-                    }
-                    Some(None) => self.host.event("take-over: claim lost"),
-                    None => {}
-                }
-            }
-            is_at_start = false;
-            task::sleep(micros(settings.poll_interval()));
-            self.unless_temporary(standby.poll())?;
+        let read = || Standby::new(Arc::clone(&client), Arc::new(self.disk.clone()), node.clone());
+        let is_known = !Position::load(&self.disk)?.is_empty();
+        let (store_threads, engine_threads, claim_began) = Default::default();
+        let mut start =
+            Start { process: self, store_threads, engine_threads, claim_began, is_first: true };
+        let standby = takeover::join(&mut start, &client, is_known, read)?;
+        takeover::take_over(&mut start, standby.expect("a process stops only with an engine"))?;
+        if self.term.get().is_none() {
+            return Ok(());
         }
-    }
-
-    fn open(&self) -> Result<Arc<Engine>, Error> {
-        let env = self.env();
-        let disk = self.start_step(|| self.owner().restore(), true)?;
-        let clock = Box::new(self.host.clone());
-        let dependencies = Dependencies { disk, clock, log_id: env.id(), directory_id: env.id() };
-        let remote = Remote::Owner(Arc::clone(self.owner()));
-        Engine::open_remote(dependencies, remote, env.setup.options.clone()).map_err(|it| it.0)
-    }
-
-    /// Repeats a step of the start for the store's timeout. If it `waits`, it goes on for as long
-    /// as the store is unavailable.
-    fn start_step<T>(&self, step: impl Fn() -> Result<T, Error>, waits: bool) -> Result<T, Error> {
-        let settings = &self.env().setup.settings;
-        let deadline = || self.host.elapsed() + micros(settings.timeout);
-        let mut until = deadline();
-        loop {
-            match step() {
-                Err(error) if waits && error.kind == Kind::Unavailable => until = deadline(),
-                Err(error) if self.is_temporary(&error) && self.host.elapsed() < until => {}
-                result => return result,
-            }
-            self.host.event("node: start step repeated");
-            task::sleep(micros(settings.poll_interval()));
-        }
-    }
-
-    fn unless_temporary<T>(&self, result: Result<T, Error>) -> Result<Option<T>, Error> {
-        match result {
-            Err(error) if self.is_temporary(&error) => Ok(None),
-            result => result.map(Some),
-        }
+        self.serve();
+        self.stop(&start.engine_threads, start.store_threads)
     }
 
     /// A server tries again after any `Corrupt`. Here, one without a cause is a violation.
-    fn is_temporary(&self, error: &Error) -> bool {
-        let has_cause = || self.is_replaced() || !self.env().bucket.lock().lost.is_empty();
-        error.kind == Kind::Unavailable || (error.kind == Kind::Corrupt && has_cause())
+    fn check_start_error(&self, error: &Error) {
+        let has_cause = self.is_replaced() || !self.env().bucket.lock().lost.is_empty();
+        if error.kind == Kind::Corrupt && !has_cause {
+            self.check_read_error(error);
+            self.env().fail(format!("process {} ends: {error}", self.host.id));
+        }
     }
 
     fn is_replaced(&self) -> bool {
         self.owner.get().is_some() && !self.host.is_owner()
     }
 
-    /// Waits for the beginning of the lease, and then lets clients in.
+    /// Lets clients in until the stop.
     fn serve(self: &Rc<Self>) {
+        if !self.must_stop.get() {
+            self.host.event("take-over: serving");
+            self.is_serving.set(true);
+            self.spawn(Self::write);
+            self.start_readers();
+        }
         while !self.must_stop.get() {
-            if !self.is_serving.get() && self.owner().lease().has_begun() {
-                self.host.event("take-over: serving");
-                drop(self.owner().renew_lease());
-                self.is_serving.set(true);
-                self.spawn(Self::write);
-                self.start_readers();
-            }
-            task::sleep(if self.is_serving.get() { 300 * MS } else { 10 * MS });
+            task::sleep(300 * MS);
         }
     }
 
@@ -332,6 +266,88 @@ impl Process {
             Some(term) => term.engine.now(),
             None => Now::new(self.owner().inherited_time(), self.host.wall()),
         }
+    }
+}
+
+/// The part of a process in its take-over.
+struct Start<'a> {
+    process: &'a Rc<Process>,
+    store_threads: Rc<Threads>,
+    engine_threads: Rc<Threads>,
+    /// When the current attempt to claim began, and whether the process had never stood by.
+    claim_began: Option<(Micros, bool)>,
+    is_first: bool,
+}
+
+impl takeover::Candidate for Start<'_> {
+    type Engine = ();
+    type Error = Error;
+
+    fn store_error(&self, error: Error) -> Error {
+        if self.process.owner.get().is_some() {
+            self.process.check_read_error(&error);
+        }
+        error
+    }
+
+    fn report(&mut self, error: Option<&Error>) {
+        let Some(error) = error else { return };
+        self.process.check_start_error(error);
+        if self.claim_began.take().is_none()
+            && (self.is_first || self.process.owner.get().is_some())
+        {
+            self.process.host.event("node: start step repeated");
+        }
+    }
+
+    fn is_stopping(&self) -> bool {
+        self.process.must_stop.get() && self.process.term.get().is_some()
+    }
+
+    fn should_claim(&mut self, standby: &Standby) -> bool {
+        let is_due = standby.should_take_over();
+        let claims = self.process.suspects.take() || is_due;
+        self.claim_began = claims.then(|| (self.process.host.elapsed(), self.is_first && is_due));
+        claims
+    }
+
+    fn stand_by(&mut self, _: Option<&Version>) {
+        self.is_first = false;
+        if self.claim_began.take().is_some() {
+            self.process.host.event("take-over: claim lost");
+        }
+    }
+
+    fn start_heartbeat(&mut self, owner: &Arc<Owner>) -> Result<(), Error> {
+        let (process, threads) = (self.process, &self.store_threads);
+        let (began, is_at_start) = self.claim_began.take().expect("the process has claimed");
+        process.host.event("take-over: claim won");
+        process.store.after_claim(began, is_at_start);
+        process.host.state.lock().epoch = Some(owner.epoch());
+        process.owner.get_or_init(|| Arc::clone(owner));
+        let interval = micros(process.env().setup.settings.heartbeat_interval());
+        process.repeat(threads, interval, |it| store_step(it.owner().heartbeat(it.now())));
+        process.repeat(threads, 100 * MS, |it| store_step(it.owner().renew_lease()));
+        Ok(())
+    }
+
+    fn open(&mut self, disk: Arc<dyn Disk>) -> Result<(), Error> {
+        let (process, env) = (self.process, self.process.env());
+        let clock = Box::new(process.host.clone());
+        let dependencies = Dependencies { disk, clock, log_id: env.id(), directory_id: env.id() };
+        let remote = Remote::Owner(Arc::clone(process.owner()));
+        let engine = Engine::open_remote(dependencies, remote, env.setup.options.clone());
+        let engine = engine.map_err(|error| self.store_error(error.0))?;
+        let term = process.shared.ledger.borrow_mut().begin_term(&process.host, &engine);
+        let Some(term) = env.report(term) else { return Ok(()) };
+        process.term.get_or_init(|| term);
+        process.repeat(&self.store_threads, 100 * MS, |it| {
+            let uploaded = it.owner().upload(it.now());
+            store_step(uploaded.and_then(|_| it.owner().collect_garbage(it.now())))
+        });
+        process.repeat(&self.engine_threads, 40 * MS, |it| it.engine().commit());
+        process.repeat(&self.engine_threads, 150 * MS, |it| it.reading(|| it.engine().maintain()));
+        Ok(())
     }
 }
 
