@@ -17,6 +17,7 @@ use crate::copies::Copies;
 use crate::layout::{
     BLOCK_BYTES, FileName, PAGE_BYTES, PART_BYTES, Pages, StoredFile, Version, index, stored_len,
 };
+use crate::reader::Reader;
 use crate::{parallel, versions};
 
 const BLOCK_PAGES: u64 = BLOCK_BYTES / PAGE_BYTES;
@@ -35,8 +36,7 @@ pub(crate) enum Blocking {
 
 /// The reader of all stored files.
 pub(crate) struct Cache {
-    client: Arc<Client>,
-    store_id: u128,
+    reader: Reader,
     blocks: Blocks,
     pub(crate) copies: Arc<Copies>,
     /// A download holds the lock that its block hashes to, and leaves the block there. So readers
@@ -48,8 +48,8 @@ impl Cache {
     /// Opens the cache beside `copies`, with the blocks of earlier runs.
     pub(crate) fn open(client: &Arc<Client>, store_id: u128, copies: &Arc<Copies>) -> Result<Self> {
         let blocks = Blocks::open(Arc::clone(&copies.disk), client.settings())?;
-        let (client, copies) = (Arc::clone(client), Arc::clone(copies));
-        Ok(Self { client, store_id, blocks, copies, downloads: Default::default() })
+        let (reader, copies) = (Reader::new(client, store_id), Arc::clone(copies));
+        Ok(Self { reader, blocks, copies, downloads: Default::default() })
     }
 
     /// Evicts the blocks and copies of earlier runs, unless `claim` continues their history. After
@@ -59,7 +59,8 @@ impl Cache {
         let mut is_continued = false;
         if let Some((first, owner)) = self.blocks.origin() {
             let has_owner = |number| {
-                let version = versions::unless_unreadable(versions::read(&self.client, number))?;
+                let version =
+                    versions::unless_unreadable(versions::read(&self.reader.client, number))?;
                 Ok(number <= claim.number && version.flatten().is_some_and(|it| it.owner == owner))
             };
             // The store may have lost the first version of that owner.
@@ -126,7 +127,7 @@ impl Cache {
         };
         let blocks = part * PART_BLOCKS..(part + 1) * PART_BLOCKS;
         let stored = blocks.map_while(read).collect::<Vec<_>>().concat();
-        self.is_intact(name, part, &stored).then_some(stored)
+        self.reader.check_part(name, part, &stored).damage.is_none().then_some(stored)
     }
 
     /// Evicts all blocks of a file.
@@ -136,7 +137,7 @@ impl Cache {
 
     /// Downloads the parts of `files` that are not cached, side by side, as far as they fit.
     pub(crate) fn prefetch<'a>(&self, files: impl Iterator<Item = &'a StoredFile>) -> Result<()> {
-        let (mut parts, mut room) = (Vec::new(), self.client.settings().cache_bytes);
+        let (mut parts, mut room) = (Vec::new(), self.reader.client.settings().cache_bytes);
         for StoredFile { name, len } in files {
             let Some(left) = room.checked_sub(stored_len(*len)) else { break };
             room = left;
@@ -146,30 +147,14 @@ impl Cache {
         }
         parts.dedup();
         let download = |(name, part): &(FileName, u64)| {
-            let key = name.key(*part);
-            let check = |stored: Bytes| {
-                let damaged = || Error::corrupt(&key, 0, "the object is damaged");
-                self.is_intact(*name, *part, &stored).then_some(stored).ok_or_else(damaged)
-            };
             // A missing or damaged part is reported by the read that needs it.
-            if let Some(stored) =
-                versions::unless_unreadable(self.client.require(&key, None, check))?
-            {
+            if let (_, Some(stored)) = self.reader.download_part(*name, *part)? {
                 self.insert_part(*name, *part, &stored);
             }
             Ok(())
         };
-        parallel::map(&parts, self.client.settings().concurrency.div_ceil(2), download).map(drop)
-    }
-
-    fn is_intact(&self, name: FileName, part: u64, stored: &[u8]) -> bool {
-        let first = part * PART_BLOCKS * BLOCK_PAGES;
-        name.decode(self.store_id, first..first + 1, stored).is_some_and(
-            |Pages { file_len, .. }| {
-                let end = file_len.min((part + 1) * PART_BYTES).div_ceil(PAGE_BYTES);
-                name.decode(self.store_id, first..end, stored).is_some()
-            },
-        )
+        parallel::map(&parts, self.reader.client.settings().concurrency.div_ceil(2), download)
+            .map(drop)
     }
 
     /// Checked pages of one block.
@@ -177,36 +162,35 @@ impl Cache {
         let id = (name, pages.start / BLOCK_PAGES);
         let start = stored_len(pages.start % BLOCK_PAGES * PAGE_BYTES);
         let len = stored_len((pages.end - pages.start) * PAGE_BYTES);
-        let decode = |stored: &[u8]| name.decode(self.store_id, pages.clone(), stored);
-        match self.blocks.read(id, start, index(len), blocking).and_then(|stored| decode(&stored)) {
+        let decode =
+            |stored: Vec<u8>| self.reader.decode(name, (pages.start, &stored), pages.clone());
+        match self.blocks.read(id, start, index(len), blocking).and_then(decode) {
             Some(pages) => Ok(pages),
             None if blocking == Blocking::Forbidden => Err(Error::would_wait()),
-            None => self.download(id, |block| decode(block.get(index(start)..)?)),
+            None => self.download(id, &pages),
         }
     }
 
-    /// Downloads a block until `decode` accepts it.
-    fn download(&self, id: BlockId, decode: impl Fn(&[u8]) -> Option<Pages>) -> Result<Pages> {
+    /// Downloads a block until its `wanted` pages are intact.
+    fn download(&self, id: BlockId, wanted: &Range<u64>) -> Result<Pages> {
         let (name, block) = id;
-        let key = name.key(block / PART_BLOCKS);
+        let (key, first) = (name.key(block / PART_BLOCKS), block * BLOCK_PAGES);
         let mut hasher = DefaultHasher::new();
         name.hash(&mut hasher);
         // Neighbouring blocks get different locks, so that a whole log file fits.
         let lock =
             &self.downloads[index(hasher.finish().wrapping_add(block) % DOWNLOADS_MAX as u64)];
         let mut last = lock
-            .try_lock_for(self.client.settings().timeout)
+            .try_lock_for(self.reader.client.settings().timeout)
             .ok_or_else(|| Error::unavailable(&key, "earlier downloads have not ended in time"))?;
         let shared = last.as_ref().filter(|(last_id, _)| *last_id == id);
-        if let Some(pages) = shared.and_then(|(_, bytes)| decode(bytes)) {
+        let decode =
+            |(_, bytes): &(_, Bytes)| self.reader.decode(name, (first, bytes), wanted.clone());
+        if let Some(pages) = shared.and_then(decode) {
             return Ok(pages);
         }
-        let start = stored_len(block % PART_BLOCKS * BLOCK_BYTES);
-        let damaged =
-            || Error::corrupt(&key, start, "the checksum of a page in the store does not match");
-        let checked = |bytes: Bytes| Ok((decode(&bytes).ok_or_else(damaged)?, bytes));
         let (pages, bytes) =
-            self.client.require(&key, Some(start..start + stored_len(BLOCK_BYTES)), checked)?;
+            self.reader.download_pages(name, first..first + BLOCK_PAGES, wanted)?;
         self.blocks.insert(id, &bytes);
         *last = Some((id, bytes));
         Ok(pages)

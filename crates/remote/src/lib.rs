@@ -34,6 +34,7 @@ mod log;
 mod owner;
 mod parallel;
 mod position;
+mod reader;
 mod repair;
 mod replicator;
 mod restore;

@@ -10,9 +10,10 @@ use parking_lot::Mutex;
 
 use crate::claim::Claim;
 use crate::disk::{Pinned, TieredDisk};
-use crate::layout::{FileName, PAGE_BYTES, PART_BYTES, Pages, StoredFile, stored_len};
+use crate::layout::{FileName, PAGE_BYTES, PART_BYTES, Pages, StoredFile};
+use crate::local;
 use crate::parallel::{self, Semaphore};
-use crate::{local, versions};
+use crate::reader::Reader;
 
 /// The most parts that are in memory at a time: of blobs, and of other files. They are counted
 /// apart, because commits wait for blobs.
@@ -78,14 +79,8 @@ impl FileUploads {
 
     /// Reads the length of a stored file from its first page. `None` if that is unreadable.
     pub(crate) fn measure(&self, name: FileName) -> Result<Option<StoredFile>> {
-        let (store_id, key) = (self.claim.version.store_id, name.key(0));
-        let decode = |page: Bytes| {
-            let damaged = || Error::corrupt(&key, 0, "the first page in the store is damaged");
-            let page = name.decode(store_id, 0..1, &page).ok_or_else(damaged)?;
-            Ok(StoredFile { name, len: page.file_len })
-        };
-        let first_page = Some(0..stored_len(PAGE_BYTES));
-        versions::unless_unreadable(self.claim.client.require(&key, first_page, decode))
+        let reader = Reader::new(&self.claim.client, self.claim.version.store_id);
+        Ok(reader.file_len(name)?.map(|len| StoredFile { name, len }))
     }
 
     fn upload_as(&self, name: FileName) -> Result<StoredFile> {

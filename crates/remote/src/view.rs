@@ -1,7 +1,6 @@
 //! Reads a store without writing to it, also while it has an owner.
 
 mod disk;
-mod download;
 mod history;
 mod parts;
 
@@ -14,7 +13,7 @@ use headwater_format::disk::{Disk, MemDisk};
 use headwater_format::error::{Error, Kind, Result};
 
 use self::disk::ViewDisk;
-use self::download::{Downloader, outdated};
+use self::parts::{Parts, outdated};
 use crate::client::Client;
 use crate::disk::TieredDisk;
 use crate::layout::{Body, FileName, Heartbeat, Mode, StoredFile, TailLog, Version};
@@ -123,8 +122,8 @@ impl StoreView {
         local: &TieredDisk,
         last_lsn: Lsn,
     ) -> Self {
-        let downloader = Downloader::new(client, &version);
-        let disk = Arc::new(ViewDisk::new(Arc::clone(&local.local), downloader, &body.files));
+        let parts = Parts::new(client, &version);
+        let disk = Arc::new(ViewDisk::new(Arc::clone(&local.local), parts, &body.files));
         Self { version, last_lsn, is_newest: true, disk }
     }
 

@@ -8,7 +8,6 @@ use std::sync::Arc;
 use headwater_format::disk::{Disk, DiskFile};
 use parking_lot::Mutex;
 
-use super::download::Downloader;
 use super::parts::Parts;
 use crate::layout::{FileName, PART_BYTES, StoredFile, index};
 
@@ -25,8 +24,8 @@ struct ViewFile {
 }
 
 impl ViewDisk {
-    pub(super) fn new(local: Arc<dyn Disk>, downloader: Downloader, files: &[StoredFile]) -> Self {
-        let parts = Arc::new(Mutex::new(Parts::new(downloader)));
+    pub(super) fn new(local: Arc<dyn Disk>, parts: Parts, files: &[StoredFile]) -> Self {
+        let parts = Arc::new(Mutex::new(parts));
         let disk = Self { local, stored: Mutex::default(), parts };
         for file in files {
             disk.add(*file);

@@ -2,11 +2,17 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::mem::discriminant;
+use std::sync::Arc;
 
 use headwater_format::error::{Error, Result};
 
-use super::download::{Damage, Downloader, Part, PartId};
-use crate::layout::{FileName, PART_BYTES};
+use crate::client::Client;
+use crate::layout::{Body, BodyName, FileName, PART_BYTES, Version};
+use crate::reader::{Checked, Damage, Reader};
+use crate::{parallel, versions};
+
+/// A stored file, and the number of a part in it.
+type PartId = (FileName, u64);
 
 /// The most bytes that are downloaded together.
 const READ_AHEAD_BYTES: u64 = 32 << 20;
@@ -19,23 +25,26 @@ const CHARGED_BYTES_MIN: u64 = 128 << 10;
 
 /// The cache, and what has gone wrong so far.
 pub(super) struct Parts {
-    downloader: Downloader,
+    reader: Reader,
+    /// The number of the manifest version.
+    version: u64,
     /// The files that will be read, each with a length that it has at least.
     pub(super) read_ahead: BTreeMap<FileName, u64>,
     /// The most recently used part is the first one.
-    cached: VecDeque<(PartId, Part)>,
+    cached: VecDeque<(PartId, Checked)>,
     damage: BTreeMap<PartId, Damage>,
     /// All later reads fail at once, instead of waiting for the store again.
     failure: Option<Error>,
 }
 
 impl Parts {
-    pub(super) fn new(downloader: Downloader) -> Self {
+    pub(super) fn new(client: &Arc<Client>, version: &Version) -> Self {
         let (read_ahead, cached, damage) = Default::default();
-        Self { downloader, read_ahead, cached, damage, failure: None }
+        let reader = Reader::new(client, version.store_id);
+        Self { reader, version: version.number, read_ahead, cached, damage, failure: None }
     }
 
-    pub(super) fn get(&mut self, id: PartId) -> Result<&Part> {
+    pub(super) fn get(&mut self, id: PartId) -> Result<&Checked> {
         self.check()?;
         if let Some(used) = self.position(id).and_then(|at| self.cached.remove(at)) {
             self.cached.push_front(used);
@@ -69,13 +78,36 @@ impl Parts {
         let ahead = self.after(id).take_while(|(_, len)| fits(*len)).map(|(next, _)| next);
         let ahead = ahead.filter(|next| self.position(*next).is_none());
         let ids: Vec<_> = [id].into_iter().chain(ahead).collect();
-        let parts = self.downloader.download_all(&ids)?;
+        let parts = parallel::map(&ids, self.reader.client.settings().concurrency, |id| {
+            self.download(*id)
+        })?;
         for loaded in ids.into_iter().zip(parts).rev() {
             self.cached.push_front(loaded);
         }
         let mut fits = budget(CACHE_BYTES);
         self.cached.retain(|(_, part)| fits(part.data.len() as u64));
         Ok(())
+    }
+
+    fn download(&self, (name, part): PartId) -> Result<Checked> {
+        let (checked, _) = self.reader.download_part(name, part)?;
+        if matches!(checked.damage, Some(Damage::Missing)) && self.is_dropped(name)? {
+            return Err(outdated(&name.key(part)));
+        }
+        Ok(checked)
+    }
+
+    /// Whether a newer version no longer names the file, or is already replaced itself.
+    fn is_dropped(&self, name: FileName) -> Result<bool> {
+        if matches!(name, FileName::Blob(_)) {
+            return Ok(false);
+        }
+        let newer = versions::newest_from(&self.reader.client, self.version + 1)?;
+        let Some(key) = newer.and_then(|newer| newer.body).map(BodyName::key) else {
+            return Ok(false);
+        };
+        let body = self.reader.client.get(&key, |bytes| Body::decode(&key, &bytes))?;
+        Ok(body.is_none_or(|body| body.files.iter().all(|file| file.name != name)))
     }
 
     /// The parts that will be read after one, with their lengths. Only the first part of a file
@@ -90,6 +122,13 @@ impl Parts {
             numbers.map(move |number| ((next, number), PART_BYTES.min(len - number * PART_BYTES)))
         })
     }
+}
+
+/// The error for an object that the owner no longer needed.
+pub(super) fn outdated(key: &str) -> Error {
+    let detail = "the server has deleted replaced data while this command was reading it: run the \
+                  command again, or raise --store-delete-after of the server";
+    Error::unavailable(key, detail)
 }
 
 /// A function that adds up the lengths of parts, and returns whether they fit into `bytes_max`.
