@@ -20,10 +20,10 @@ const DISK: &str = "crates/format/src/disk/";
 const HANDED_OVER: [&str; 6] = [
     "crates/objects/src/connector/trust.rs",
     "crates/objects/src/s3/profile.rs",
-    "crates/server/src/http/static_files.rs",
+    "crates/server/src/http/handlers/static_files.rs",
     "crates/server/src/auth/jwt/source.rs",
     "crates/server/src/certificates",
-    "crates/server/src/http/otel/collector.rs",
+    "crates/server/src/http/telemetry/otel/collector.rs",
 ];
 const CLOCK: &str = "crates/server/src/clock.rs";
 /// What the operating system tells of the process is nobody's data, and has no seam.

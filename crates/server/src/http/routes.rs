@@ -8,46 +8,22 @@ use headwater_core::ids::{BucketId, StreamName, SubscriptionName};
 use headwater_core::wire::path::{self, Surface};
 use http::Method;
 
-use super::openapi::{
+use super::StreamRef;
+use super::handlers::subscription::keys::JWK_SET;
+use super::handlers::subscription::{self, update, worker};
+use super::handlers::{
+    append, attributes, batch, bootstrap, bucket, changes, create, delete, health, keys, links,
+    listing, metrics, openapi, read, retention, rule, snapshot, static_files, top,
+};
+use super::request::call::{Answering, Call, with_file};
+use super::route::Permission;
+use super::route::docs::{
     ANY, APPENDS, CONDITIONS, CREATES, Docs, JSON, JSON_PAGE, LISTINGS, METRICS, NO_DOCS, PAGES,
     PUBLISHES, READ, READS, RECORD,
 };
-use super::router::{Answering, Call, Permission, with_file};
-use super::subscription::keys::JWK_SET;
-use super::subscription::{update, worker};
-use super::{
-    StreamRef, append, attributes, batch, bootstrap, bucket, changes, create, delete, health, keys,
-    links, listing, metadata, metrics, openapi, read, retention, rule, snapshot, static_files,
-    subscription, top,
-};
+use super::route::{Handler, Route};
+use super::stream::metadata;
 use crate::metrics::LatencyClass;
-
-/// A row of the table.
-pub(crate) struct Route {
-    pub(super) method: Method,
-    /// The path template. At its start, `{bucket}`, `{stream}` and `{subscriptions}` stand for
-    /// their paths on any surface.
-    pub(super) path: &'static str,
-    /// The name in metrics and logs. Rows with the same handler share a name.
-    pub(crate) name: &'static str,
-    pub(super) permission: Permission,
-    pub(super) latency: LatencyClass,
-    pub(super) handler: Handler,
-    pub(super) docs: Docs,
-}
-
-/// The handler, by the kind of resource that the path names.
-#[derive(Clone, Copy)]
-pub(super) enum Handler {
-    /// The server itself.
-    Server(for<'a> fn(Call<'a>) -> Answering<'a>),
-    /// A bucket, or its listing.
-    Bucket(for<'a> fn(Call<'a>, Surface, BucketId) -> Answering<'a>),
-    /// A stream, and the offset at the end of the path, if there is one.
-    Stream(for<'a> fn(Call<'a>, StreamRef, Option<String>) -> Answering<'a>),
-    /// A subscription, and the stream at the end of the path, if there is one.
-    Subscription(for<'a> fn(Call<'a>, SubscriptionName, Option<StreamName>) -> Answering<'a>),
-}
 
 /// The table, the busiest routes first. HEAD works wherever GET does. A `PUT` that forks a stream
 /// also needs the permission to read the source.
@@ -613,7 +589,7 @@ pub(super) static ROUTES: &[Route] = &[
         name: "openapi",
         permission: Permission::Nothing,
         latency: LatencyClass::Other,
-        handler: Handler::Server(|_| Box::pin(ready(Ok(openapi::get())))),
+        handler: Handler::Server(|_| Box::pin(ready(Ok(openapi::get(ROUTES))))),
         docs: Docs { id: "OpenApi", summary: "This document", success: JSON_PAGE, ..NO_DOCS },
     },
     Route {

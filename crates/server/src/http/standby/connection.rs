@@ -17,10 +17,10 @@ use tokio::task::AbortHandle;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::rustls::pki_types::ServerName;
 
-use super::super::RequestBody;
 use super::upload::{self, Upload};
 use crate::certificates::{Current, to_owner};
 use crate::cluster::Claim;
+use crate::http::request::body::RequestBody;
 use crate::node_url::NodeUrl;
 use crate::platform;
 

@@ -12,13 +12,16 @@ use http::request::Parts;
 use http::{HeaderMap, Request, StatusCode, header};
 use tokio::time::{Instant, sleep, sleep_until};
 
-use super::super::respond::{self, Failure, Reply};
-use super::super::{App, ConnectionSignals, RequestBody, is_get};
 use super::connection::Connection;
 use super::pool::{Permit, Pool};
-use super::upload::BodyCopy;
-use super::{headers, response, upload};
+use super::upload::{self, BodyCopy};
+use super::{headers, response};
 use crate::cluster::{CONTACT_TIMEOUT, Claim, Cluster, Role};
+use crate::http::App;
+use crate::http::request::body::RequestBody;
+use crate::http::request::head::is_get;
+use crate::http::response::respond::{self, Failure, Reply};
+use crate::http::response::signals::ConnectionSignals;
 use crate::limits::LiveReaderPermit;
 use crate::node_url::NodeUrl;
 

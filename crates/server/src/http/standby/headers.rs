@@ -4,9 +4,10 @@ use http::header::{self, HeaderName};
 use http::request::Parts;
 use http::{HeaderMap, HeaderValue, Uri};
 
-use super::super::{App, respond};
 use crate::forwarded::{X_FORWARDED_FOR, X_FORWARDED_HOST, X_FORWARDED_PROTO};
-use crate::http::header_elements;
+use crate::http::App;
+use crate::http::request::head::header_elements;
+use crate::http::response::respond;
 use crate::node_url::NodeUrl;
 
 /// The entry in `Via` of a request that a standby has passed on.

@@ -14,11 +14,11 @@ use headwater_core::wire::problem::MEDIA_TYPE;
 use http::{HeaderMap, HeaderName, Method, Request, StatusCode, header};
 use serde_json::Value;
 
-use super::super::App;
-use super::super::respond::{self, Failure, Reply};
 use super::connection::Connection;
 use crate::cluster::Claim;
 use crate::engine::Remote;
+use crate::http::App;
+use crate::http::response::respond::{self, Failure, Reply};
 use crate::node_url::NodeUrl;
 
 const STORE: HeaderName = HeaderName::from_static("headwater-store");

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use tokio::time::timeout;
 
-use super::super::App;
 use super::Standby;
 use crate::cluster::Role;
+use crate::http::App;
 
 /// How often the monitor wakes, and how long a contact with the owner makes a check unnecessary.
 const INTERVAL: Duration = Duration::from_secs(1);

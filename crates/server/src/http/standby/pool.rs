@@ -11,11 +11,11 @@ use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::{Instant, timeout};
 
-use super::super::respond::Failure;
 use super::connection::Connection;
 use super::identity;
 use crate::certificates::Current;
 use crate::cluster::Claim;
+use crate::http::response::respond::Failure;
 use crate::node_url::NodeUrl;
 
 /// How long a new connection may take, with the lookup of the host, TLS and the check of the peer.

@@ -12,11 +12,13 @@ use http_body::Body as _;
 use hyper::body::Incoming;
 use serde_json::Value;
 
-use super::super::body::PIECE_BYTES_MAX;
-use super::super::{App, Body, Reply, Stream, is_get};
 use super::connection::Connection;
 use super::headers::remove_hop_by_hop;
 use super::pool::Pool;
+use crate::http::App;
+use crate::http::request::head::is_get;
+use crate::http::response::body::{Body, PIECE_BYTES_MAX, Stream};
+use crate::http::response::respond::Reply;
 use crate::limits::SMALL_BYTES;
 
 /// The body of the owner's response.

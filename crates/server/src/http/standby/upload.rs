@@ -14,9 +14,9 @@ use http::{HeaderValue, Request, StatusCode, header};
 use http_body::Frame;
 use tokio::sync::{Notify, mpsc};
 
-use super::super::request_body::{BodyChunks, BodyMemory, SizeLimit};
-use super::super::respond::Failure;
-use super::super::{App, RequestBody};
+use crate::http::App;
+use crate::http::request::body::{BodyChunks, BodyMemory, RequestBody, SizeLimit};
+use crate::http::response::respond::Failure;
 
 /// The longest copy of a body, in bytes.
 const COPY_BYTES_MAX: usize = 4 << 20;

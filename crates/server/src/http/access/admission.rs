@@ -1,0 +1,199 @@
+//! Admission of requests: rate limits, concurrency limits, authentication and authorization.
+
+use std::sync::Arc;
+
+use headwater_core::access::{Action, Subject};
+use headwater_core::ids::BucketId;
+use headwater_core::refusal::Refusal;
+use headwater_core::wire::path::Target;
+use http::request::Parts;
+use http::{HeaderValue, StatusCode};
+
+use crate::auth::{CredentialWatch, Denied, InvalidReason, Principal};
+use crate::http::App;
+use crate::http::response::respond::{Failure, INVALID_TOKEN};
+use crate::http::route::{Permission, Route};
+use crate::limits::RequestPermit;
+
+/// A request that may be served.
+pub(crate) struct Admitted<'a> {
+    pub(crate) principal: Option<Arc<Principal>>,
+    /// Its permit among the concurrent requests. Live readers have permits of their own.
+    pub(crate) permit: Option<RequestPermit<'a>>,
+}
+
+/// Whether the JWK set is fetched again for a token that was signed with an unknown key.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum KeyFetch {
+    Allowed,
+    Needed,
+    /// It was fetched already, or the server is busy: the known keys decide.
+    Forbidden,
+}
+
+impl App {
+    /// Admits a request, or refuses it. If its token was signed with an unknown key, the JWK set is
+    /// fetched again first.
+    pub(crate) async fn authorize(
+        &self,
+        head: &Parts,
+        target: &Target<'_>,
+        route: &Route,
+    ) -> Result<Admitted<'_>, Failure> {
+        let mut key_fetch = KeyFetch::Allowed;
+        let mut admitted = self.admit(head, target, route, &mut key_fetch);
+        if key_fetch == KeyFetch::Needed
+            && let Some(auth) = &self.auth
+        {
+            // Keys are rotated, so the key that the token names may be new.
+            key_fetch = KeyFetch::Forbidden;
+            admitted = if Box::pin(auth.refresh_keys()).await {
+                self.admit(head, target, route, &mut key_fetch)
+            } else {
+                Err(self.deny(Denied::Unchecked, Subject::Node))
+            };
+        }
+        admitted
+    }
+
+    /// Like [`App::authorize`], with the known keys only.
+    fn admit(
+        &self,
+        head: &Parts,
+        target: &Target<'_>,
+        route: &Route,
+        key_fetch: &mut KeyFetch,
+    ) -> Result<Admitted<'_>, Failure> {
+        // Health checks, the version and the OpenAPI document are always answered.
+        if route.permission == Permission::Nothing {
+            return Ok(Admitted { principal: None, permit: None });
+        }
+        let mut identify = || self.identify(head, target, route, key_fetch);
+        let (permit, principal) = match self.request_permit(head, route) {
+            Ok(permit) => (permit, identify()),
+            Err(busy) => match identify() {
+                Ok(Some(principal)) if principal.is_operator() => {
+                    (Some(self.admission.admit_operator().ok_or(busy)?), Ok(Some(principal)))
+                }
+                _ => {
+                    *key_fetch = KeyFetch::Forbidden;
+                    return Err(busy);
+                }
+            },
+        };
+        if *key_fetch == KeyFetch::Needed {
+            // The request is admitted again with the new keys, and counted only then.
+            principal?;
+            return Ok(Admitted { principal: None, permit: None });
+        }
+        self.count_request(head, &principal)?;
+        Ok(Admitted { principal: principal?, permit })
+    }
+
+    /// The principal of a request, if authentication is on.
+    fn identify(
+        &self,
+        head: &Parts,
+        target: &Target<'_>,
+        route: &Route,
+        key_fetch: &mut KeyFetch,
+    ) -> Result<Option<Arc<Principal>>, Failure> {
+        let Some(auth) = &self.auth else { return Ok(None) };
+        if route.permission == Permission::Metrics && self.config.public_metrics {
+            return Ok(None);
+        }
+        route.permission.check(target, head.uri.query(), |action, subject| {
+            let principal = auth.admit(head, self.engine.now().wall, action, subject);
+            principal.map(Arc::new).map_err(|denied| {
+                if denied == Denied::Invalid(InvalidReason::NewKey)
+                    && *key_fetch == KeyFetch::Allowed
+                {
+                    *key_fetch = KeyFetch::Needed;
+                    return denied_on(denied, subject);
+                }
+                self.deny(denied, subject)
+            })
+        })
+    }
+
+    /// Counts a refusal and returns its response.
+    pub(crate) fn deny(&self, denied: Denied, subject: Subject<'_>) -> Failure {
+        self.worker_metrics.denied(denied);
+        denied_on(denied, subject)
+    }
+
+    /// Checks a permission that the request needs beyond that of its route.
+    pub(crate) fn check(
+        &self,
+        head: &Parts,
+        action: Action,
+        subject: Subject<'_>,
+    ) -> Result<(), Failure> {
+        let Some(principal) = principal(head) else { return Ok(()) };
+        principal.check(action, subject).map_err(|denied| self.deny(denied, subject))
+    }
+
+    /// Returns a check for the time after a wait: that the bucket was not created anew meanwhile. A
+    /// permission for a bucket does not extend to a later bucket of the same name.
+    pub(crate) fn same_bucket(&self, bucket: &BucketId) -> impl Fn() -> Result<(), Refusal> {
+        let created_at = self.engine.bucket_created_at(bucket);
+        move || {
+            let is_same = created_at == self.engine.bucket_created_at(bucket);
+            if is_same { Ok(()) } else { Err(Refusal::BucketNotFound) }
+        }
+    }
+
+    /// Watches the credential of a live read, if it has one, so that the read ends with it.
+    pub(crate) fn credential_watch(&self, head: &Parts) -> Option<Box<CredentialWatch>> {
+        let principal = principal(head)?;
+        Some(Box::new(principal.watch(self.engine.now().wall)))
+    }
+}
+
+/// The authenticated principal of a request, if authentication is on.
+pub(crate) fn principal(head: &Parts) -> Option<&Principal> {
+    head.extensions.get::<Arc<Principal>>().map(Arc::as_ref)
+}
+
+/// The response to a denied request.
+fn denied_on(denied: Denied, subject: Subject<'_>) -> Failure {
+    match (denied, subject) {
+        (Denied::Missing, _) => Failure::unauthorized(
+            "UNAUTHORIZED",
+            "This request needs a credential. Send Authorization: Bearer and an API key.",
+            HeaderValue::from_static("Bearer realm=\"headwater\""),
+        ),
+        (Denied::Invalid(flaw), _) => Failure::unauthorized(
+            "INVALID_CREDENTIAL",
+            match flaw {
+                InvalidReason::Scheme => {
+                    "The Authorization header is not understood. Send Authorization: Bearer and an \
+                     API key; HTTP Basic and other schemes are not supported."
+                }
+                InvalidReason::ManyScopes => "The token has more than 64 scopes for this server.",
+                InvalidReason::Unknown | InvalidReason::NewKey => {
+                    "The credential is unknown, revoked or expired."
+                }
+            },
+            INVALID_TOKEN,
+        ),
+        (Denied::Unchecked, _) => Failure::problem(
+            StatusCode::SERVICE_UNAVAILABLE,
+            "UNAVAILABLE",
+            "The token cannot be checked",
+            "The keys that verify tokens cannot be fetched now. Nothing was changed.",
+        )
+        .retry_after(1),
+        (Denied::Concealed, Subject::Stream(_)) => Refusal::StreamNotFound.into(),
+        (Denied::ConcealedBucket, _)
+        | (Denied::Concealed, Subject::Bucket(_) | Subject::Listing(..)) => {
+            Refusal::BucketNotFound.into()
+        }
+        (Denied::Forbidden | Denied::Concealed, _) => Failure::problem(
+            StatusCode::FORBIDDEN,
+            "FORBIDDEN",
+            "Not allowed",
+            "The credential is valid, but its scopes do not allow this.",
+        ),
+    }
+}

@@ -1,0 +1,131 @@
+//! Enforces the limits on requests and live readers ([`crate::limits`]).
+
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use headwater_core::ids::StreamId;
+use http::request::Parts;
+use http::{Request, StatusCode};
+use tokio::net::TcpStream;
+
+use super::admission::principal;
+use crate::auth::Principal;
+use crate::config::Config;
+use crate::forwarded;
+use crate::http::App;
+use crate::http::request::head::is_get;
+use crate::http::response::respond::Failure;
+use crate::http::route::Route;
+use crate::limits::{LiveReaderPermit, RateKey, RequestPermit};
+
+/// The IP address of the client or proxy at the other end of a connection. Known only where it is
+/// needed.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Peer(IpAddr);
+
+impl Peer {
+    /// The peer address of a socket.
+    pub(crate) fn of(socket: &TcpStream) -> Option<Self> {
+        socket.peer_addr().ok().map(|address| Self(address.ip()))
+    }
+
+    /// Stores the address in a request.
+    pub(crate) fn mark<B>(self, request: &mut Request<B>) {
+        request.extensions_mut().insert(self);
+    }
+}
+
+impl App {
+    /// Whether every request needs the address of its client.
+    pub(crate) fn needs_client_address(&self) -> bool {
+        let Config { access_log, trusted_proxies, .. } = &self.config;
+        !self.admission.has_no_rate_limit() || *access_log || !trusted_proxies.is_empty()
+    }
+
+    /// The client of a request, also behind proxies. Known if [`App::needs_client_address`], or
+    /// after a failure.
+    pub(crate) fn client(&self, head: &Parts) -> Option<forwarded::Client> {
+        let Peer(address) = head.extensions.get::<Peer>()?;
+        Some(self.config.trusted_proxies.client(*address, &head.headers))
+    }
+
+    /// Takes a permit for a request, or refuses it. Live readers have permits of their own.
+    pub(crate) fn request_permit(
+        &self,
+        head: &Parts,
+        route: &Route,
+    ) -> Result<Option<RequestPermit<'_>>, Failure> {
+        if route.is_live(head) {
+            return Ok(None);
+        }
+        let permit = self.admission.admit(!is_get(&head.method)).map_err(|limit| {
+            let detail = "Too many concurrent requests. Reads may be accepted when writes are not.";
+            Failure::busy(detail, limit as u64).named("max-requests").closing()
+        });
+        permit.map(Some)
+    }
+
+    /// Applies the rate limit of a credential or, without one, of an address. Signed links count by
+    /// address, since one link is given to many clients. Requests that were denied count too, by
+    /// their credential if it is valid.
+    pub(crate) fn count_request(
+        &self,
+        head: &Parts,
+        principal: &Result<Option<Arc<Principal>>, Failure>,
+    ) -> Result<(), Failure> {
+        let Some(rate) = self.config.limits.rate else { return Ok(()) };
+        let client = match principal {
+            Ok(Some(principal)) => principal.client(),
+            // The credential may be known although it does not allow the request, or although the
+            // handler checks it.
+            Ok(None) | Err(_) => {
+                self.auth.as_ref().and_then(|auth| auth.client(head, self.engine.now().wall))
+            }
+        };
+        // The connection may have closed before its address was read.
+        let address = || self.client(head).map_or([0; 4].into(), |client| client.address);
+        let client = client.unwrap_or_else(|| RateKey::at(address()));
+        self.admission.count_request(client, self.engine.now().node).map_err(|wait| {
+            let limit = u64::from(rate.per_second.get());
+            let detail = format!("This client may send {limit} requests a second on average.");
+            let status = StatusCode::TOO_MANY_REQUESTS;
+            Failure::limit(status, "RATE_LIMITED", "Too many requests", detail, limit)
+                .named("max-request-rate")
+                .retry_after(wait.as_secs() + 1)
+        })
+    }
+
+    /// Takes a permit for a response that waits for new data, or refuses it.
+    pub(crate) fn live_permit(&self, head: &Parts) -> Result<LiveReaderPermit, Failure> {
+        let is_operator = principal(head).is_some_and(Principal::is_operator);
+        let mut permit = self.admission.admit_live_reader(is_operator).map_err(|limit| {
+            let detail = "Too many live readers are connected.";
+            Failure::busy(detail, limit as u64).named("max-live-readers")
+        })?;
+        permit.browser = self.config.dev.as_ref().and_then(|_| self.browser_readers.add(head));
+        Ok(permit)
+    }
+
+    /// Takes a permit for a live reader of a stream, or refuses it.
+    pub(crate) fn live_reader_permit(
+        &self,
+        head: &Parts,
+        stream: StreamId,
+    ) -> Result<LiveReaderPermit, Failure> {
+        let permit = self.live_permit(head)?;
+        let max = self.config.limits.stream_readers_max;
+        if let Some(max) = max.filter(|max| self.engine.readers(stream) >= *max) {
+            let detail = "The stream has reached its limit of live readers.";
+            let status = StatusCode::TOO_MANY_REQUESTS;
+            let failure = Failure::limit(
+                status,
+                "TOO_MANY_READERS",
+                "Too many live readers",
+                detail,
+                max as u64,
+            );
+            return Err(failure.named("max-stream-readers").retry_after(1));
+        }
+        Ok(permit)
+    }
+}

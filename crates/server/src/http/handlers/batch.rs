@@ -1,0 +1,173 @@
+//! `POST {stream}/append-batch` (`protocol.md` §19): many small appends in one request, each of
+//! them decided separately.
+
+use std::sync::Arc;
+
+use headwater_core::command::{AppendReceipt, Receipt};
+use headwater_core::ids::Offset;
+use headwater_core::refusal::Refusal;
+use headwater_core::stream::condition::Conditions;
+use headwater_core::wire::batch::{BatchFields, frames};
+use headwater_core::wire::headers::{self as h, Fields};
+use http::request::Parts;
+use http::{HeaderValue, StatusCode};
+use serde::{Serialize, Serializer};
+use tokio::time::Instant;
+
+use super::append::read_body;
+use crate::engine::{Effect, EngineError, Outcome};
+use crate::http::request::body::{BufferedBody, RequestBody};
+use crate::http::request::head::check_encoding;
+use crate::http::response::respond::{self, Answer, Reply};
+use crate::http::{App, StreamRef};
+
+pub(crate) async fn append(
+    app: &Arc<App>,
+    head: &Parts,
+    body: &mut RequestBody,
+    stream_ref: StreamRef,
+) -> Answer {
+    let metadata = app.metadata_for_write(&stream_ref.name).await?;
+    let (fields, batch) = (Fields::of(&head.headers), BatchFields::parse(&head.headers)?);
+    check_encoding(fields)?;
+    if let Err(mismatch) = batch.check_content(&metadata) {
+        // The refusal shows the metadata, which has to be durable for that.
+        app.requested_stream(&stream_ref).await?;
+        return Err(mismatch.into());
+    }
+    let conditions = fields.conditions(app.engine.salt())?;
+    let stream = stream_ref.incarnation.unwrap_or(metadata.id);
+    let conditions = Conditions { incarnation: Some(stream), ..conditions };
+    let BufferedBody { bytes, share } = app.take_body(body, app.longest_append()).await?;
+    let mut appends = Vec::new();
+    for (payload, index) in frames(bytes)?.into_iter().zip(0_u64..) {
+        let body = read_body(payload, Some(&batch.content)).await?;
+        appends.push(batch.append(stream_ref.name.clone(), index, body)?);
+    }
+    let submitted = Instant::now();
+    let sizes: Vec<usize> = appends.iter().map(|append| append.body.stored_bytes()).collect();
+    let asked = appends.len();
+    let (results, durable) = app.engine.submit_batch(appends, conditions);
+    durable.await?;
+    let results = results?;
+    drop(share);
+    app.worker_metrics.ack.took(submitted.elapsed());
+    let mut outcomes = Vec::with_capacity(asked);
+    for (result, bytes) in results.into_iter().zip(sizes) {
+        match result {
+            Ok(outcome) => {
+                app.count_append(&stream_ref, &outcome, bytes);
+                outcomes.push(outcome);
+            }
+            // Nothing of the batch was appended, so the whole request fails.
+            Err(fault) if outcomes.is_empty() => return Err(fault.into()),
+            Err(fault) if fault.is_unavailable() => {
+                return Err(EngineError { effect: Effect::Unknown, ..fault }.into());
+            }
+            Err(_full) => break,
+        }
+    }
+    let last = outcomes.iter().rev().find_map(receipt);
+    let (tag, tail) =
+        (last.map(|last| last.tag), last.map_or(metadata.tail, |last| last.next_offset));
+    let mut reply = reply(outcomes, asked, tail, fields);
+    match tag {
+        Some(tag) => app.set_state_tag(reply.headers_mut(), tag),
+        None => app.set_incarnation(reply.headers_mut(), stream),
+    }
+    Ok(reply)
+}
+
+/// The response to a batch of `asked` frames, after which the stream ends at `tail`.
+fn reply(outcomes: Vec<Outcome>, asked: usize, tail: Offset, fields: Fields<'_>) -> Reply {
+    let all_well = outcomes.len() == asked
+        && outcomes.iter().all(|outcome| matches!(outcome, Outcome::Accepted(_)));
+    if all_well && fields.prefers_minimal() {
+        let mut reply = respond::status(StatusCode::NO_CONTENT);
+        reply
+            .headers_mut()
+            .insert(h::PREFERENCE_APPLIED, HeaderValue::from_static("return=minimal"));
+        return reply;
+    }
+    let mut reports: Vec<Report> =
+        outcomes.into_iter().map(|outcome| Report::of(outcome, tail)).collect();
+    reports.resize_with(asked, || Report::no_room(tail));
+    respond::json(StatusCode::OK, &reports)
+}
+
+/// The result of one frame.
+#[derive(Serialize)]
+struct Report {
+    status: u16,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    code: Option<&'static str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    error: Option<String>,
+    #[serde(serialize_with = "as_text")]
+    stream_next_offset: Offset,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    stream_record_start: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    stream_record_next: Option<u64>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    stream_closed: bool,
+}
+
+#[expect(clippy::trivially_copy_pass_by_ref, reason = "serde gives references")]
+fn as_text<S: Serializer>(offset: &Offset, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.collect_str(offset)
+}
+
+fn receipt(outcome: &Outcome) -> Option<&AppendReceipt> {
+    match outcome {
+        Outcome::Accepted(Receipt::Appended(receipt)) => Some(receipt),
+        _ => None,
+    }
+}
+
+impl Report {
+    /// The result of a frame. `tail` is the tail of the stream after the whole batch.
+    fn of(outcome: Outcome, tail: Offset) -> Self {
+        match outcome.decided() {
+            Ok(Receipt::Appended(receipt)) => Self {
+                status: 204,
+                code: None,
+                error: None,
+                stream_next_offset: receipt.next_offset,
+                stream_record_start: receipt.records.map(|(start, _)| start.0),
+                stream_record_next: receipt.records.map(|(_, next)| next.0),
+                stream_closed: false,
+            },
+            Ok(_) => unreachable!("an append returns an append receipt"),
+            Err(refusal) => {
+                let code = refusal.code();
+                let error = refusal.to_string();
+                let report = Self::refused(code.status.as_u16(), code.code, error, tail);
+                match refusal {
+                    Refusal::StreamClosed { tail } => {
+                        Self { stream_next_offset: tail, stream_closed: true, ..report }
+                    }
+                    _ => report,
+                }
+            }
+        }
+    }
+
+    /// The disk has no space for the frame.
+    fn no_room(tail: Offset) -> Self {
+        let error = "The disk has no space for this frame. Earlier frames are appended.";
+        Self::refused(507, "DISK_FULL", error.to_owned(), tail)
+    }
+
+    fn refused(status: u16, code: &'static str, error: String, tail: Offset) -> Self {
+        Self {
+            status,
+            code: Some(code),
+            error: Some(error),
+            stream_next_offset: tail,
+            stream_record_start: None,
+            stream_record_next: None,
+            stream_closed: false,
+        }
+    }
+}

@@ -1,0 +1,253 @@
+//! `GET {stream}/bootstrap` (`protocol.md` §18.1): the visible snapshot and every later message, in
+//! one consistent response. It is streamed in constant memory.
+
+use std::io;
+use std::sync::Arc;
+
+use bytes::{BufMut as _, Bytes, BytesMut};
+use futures_util::StreamExt as _;
+use futures_util::stream;
+use headwater_core::stream::read::StreamMetadata;
+use headwater_core::wire::accept::Representation;
+use headwater_core::wire::headers::{self as h, Fields};
+use headwater_core::wire::multipart::{Boundary, PART_TAIL};
+use headwater_core::wire::query::refuse_live;
+use headwater_storage::{Chunk, Reader};
+use http::request::Parts;
+use http::{HeaderMap, HeaderValue, Method, Response, header};
+
+use super::snapshot::blob_pieces;
+use crate::http::response::blocking::next;
+use crate::http::response::body::Body;
+use crate::http::response::encode::{Candidate, encode};
+use crate::http::response::messages::{FRAME_HEADER_BYTES, MessageParts, PIECE_BYTES, frames_len};
+use crate::http::response::respond::{self, Answer, Failure, Reply};
+use crate::http::stream::lookup::ATTEMPTS_MAX;
+use crate::http::stream::metadata::stream_headers;
+use crate::http::{App, StreamRef};
+use crate::metrics::WorkerMetrics;
+use crate::random;
+
+/// The content type of the first part when there is no snapshot.
+const NO_SNAPSHOT_TYPE: &str = "application/octet-stream";
+
+pub(crate) async fn get(app: &Arc<App>, head: &Parts, stream_ref: StreamRef) -> Answer {
+    for _ in 0..ATTEMPTS_MAX {
+        let metadata = app.requested_stream(&stream_ref).await?;
+        refuse_live(head.uri.query())?;
+        if let Some(reply) = view(app, head, metadata).await? {
+            return Ok(reply);
+        }
+    }
+    Err(Failure::unsettled())
+}
+
+/// The response. `None` if the data of `metadata` was discarded before it could be opened.
+async fn view(
+    app: &Arc<App>,
+    head: &Parts,
+    metadata: StreamMetadata,
+) -> Result<Option<Reply>, Failure> {
+    let framing = Framing::choose(head, &metadata);
+    let mut reply = Response::new(Body::empty());
+    let headers = reply.headers_mut();
+    app.set_incarnation(headers, metadata.id);
+    stream_headers(headers, &metadata);
+    let candidate = candidate(&metadata);
+    app.vary_by(headers, candidate.compressible);
+    framing.set_headers(headers, &metadata);
+    if metadata.is_json() {
+        respond::insert(headers, h::STREAM_RECORD_NEXT, metadata.next);
+    }
+    headers.insert(header::CACHE_CONTROL, respond::NO_STORE);
+    if metadata.snapshot.is_none() {
+        headers.insert(h::STREAM_SNAPSHOT_OFFSET, HeaderValue::from_static("-1"));
+    }
+    respond::next_offset(headers, metadata.tail);
+    headers.insert(h::STREAM_UP_TO_DATE, respond::TRUE);
+    if metadata.closed {
+        headers.insert(h::STREAM_CLOSED, respond::TRUE);
+    }
+    let encoder_permit = app.encoder(app.coding(head, &candidate));
+    if head.method == Method::GET {
+        app.renew(&metadata).await?;
+        let Some(body) = body(app, metadata, framing).await? else { return Ok(None) };
+        *reply.body_mut() = body;
+    }
+    if let Some(encoder_permit) = encoder_permit {
+        encode(&mut reply, encoder_permit);
+    }
+    Ok(Some(reply))
+}
+
+/// How the parts are separated.
+enum Framing {
+    Multipart(Boundary),
+    Frames { snapshot_len: u32 },
+}
+
+impl Framing {
+    /// Frames if the client prefers them, unless the snapshot is too long for one.
+    fn choose(head: &Parts, metadata: &StreamMetadata) -> Self {
+        let len = metadata.snapshot.as_ref().map_or(0, |snapshot| snapshot.len);
+        match (Fields::of(&head.headers).representation(), u32::try_from(len)) {
+            (Representation::Frames, Ok(snapshot_len)) => Self::Frames { snapshot_len },
+            _ => Self::Multipart(Boundary::new(random::id())),
+        }
+    }
+
+    fn set_headers(&self, headers: &mut HeaderMap, metadata: &StreamMetadata) {
+        match self {
+            Self::Multipart(boundary) => {
+                respond::insert(headers, header::CONTENT_TYPE, boundary.content_type());
+            }
+            Self::Frames { .. } => {
+                respond::insert(headers, header::CONTENT_TYPE, Representation::Frames.media_type());
+                respond::insert(headers, h::STREAM_SNAPSHOT_CONTENT_TYPE, snapshot_type(metadata));
+                let first = metadata.snapshot.as_ref().map_or(metadata.first, |at| at.record);
+                let count = metadata.next.0 - first.0;
+                let len = frames_len(candidate(metadata).bytes, count, metadata.is_json());
+                respond::insert(headers, header::CONTENT_LENGTH, FRAME_HEADER_BYTES + len);
+            }
+        }
+    }
+
+    /// The bytes after each part.
+    fn part_tail(&self) -> &'static [u8] {
+        match self {
+            Self::Multipart(_) => PART_TAIL,
+            Self::Frames { .. } => b"",
+        }
+    }
+}
+
+fn snapshot_type(metadata: &StreamMetadata) -> &str {
+    metadata.snapshot.as_ref().map_or(NO_SNAPSHOT_TYPE, |snapshot| snapshot.content.as_str())
+}
+
+/// The size and compressibility of all parts together.
+fn candidate(metadata: &StreamMetadata) -> Candidate {
+    match &metadata.snapshot {
+        Some(snapshot) => Candidate::new(
+            metadata.tail.since(snapshot.offset).saturating_add(snapshot.len),
+            &[&metadata.content, &snapshot.content],
+        ),
+        None => Candidate::new(metadata.tail.since(metadata.retained), &[&metadata.content]),
+    }
+}
+
+async fn body(
+    app: &Arc<App>,
+    metadata: StreamMetadata,
+    framing: Framing,
+) -> Result<Option<Body>, Failure> {
+    let from = metadata.snapshot.as_ref().map_or(metadata.retained, |snapshot| snapshot.offset);
+    // From here on, both readers hold their data: later changes do not affect this response.
+    let reader = app.reader(&metadata, from, metadata.tail);
+    let blob = match &metadata.snapshot {
+        Some(snapshot) => match app.open_blob(&metadata, snapshot).await? {
+            Some(reader) => Some((reader, snapshot.len)),
+            None => return Ok(None),
+        },
+        None => None,
+    };
+    // Data discarded before the reader was created is not protected by it.
+    if app.engine.lookup_by_id(metadata.id).wait().await??.retained > from {
+        return Ok(None);
+    }
+    app.count_read(&metadata, metadata.tail.since(from));
+    let mut opening = BytesMut::new();
+    match &framing {
+        Framing::Multipart(boundary) => boundary.begin_part(&mut opening, snapshot_type(&metadata)),
+        Framing::Frames { snapshot_len } => opening.put_u32(*snapshot_len),
+    }
+    let opening = stream::iter([Ok(opening.freeze())]);
+    let room = app.room(candidate(&metadata).bytes).await?;
+    // The first piece of each part is read before the headers are sent, so that damaged data gets
+    // its own status.
+    let snapshot = match blob {
+        Some((reader, len)) => {
+            Some(blob_pieces(reader, 0, len, Arc::clone(&app.worker_metrics)).await?)
+        }
+        None => None,
+    };
+    let (ready, reader) = next(reader).await?.unzip();
+    let updates = updates(Updates {
+        framing,
+        content: metadata.content.as_str().to_owned(),
+        is_json: metadata.is_json(),
+        parts: ready.map(MessageParts::new),
+        reader,
+        inside: false,
+        worker_metrics: Arc::clone(&app.worker_metrics),
+    });
+    let snapshot = stream::iter(snapshot).flatten();
+    Ok(Some(Body::bounded(&app.response_memory, room, opening.chain(snapshot).chain(updates))))
+}
+
+/// The parts after the snapshot.
+struct Updates {
+    framing: Framing,
+    content: String,
+    is_json: bool,
+    /// Data that was read, but not sent yet.
+    parts: Option<MessageParts>,
+    /// `None` when everything was read.
+    reader: Option<Reader>,
+    /// Whether the message of the current part continues in the next chunk.
+    inside: bool,
+    worker_metrics: Arc<WorkerMetrics>,
+}
+
+fn updates(state: Updates) -> impl futures_util::Stream<Item = io::Result<Bytes>> + Send {
+    // The first piece also ends the part of the snapshot.
+    let opening = Bytes::from_static(state.framing.part_tail());
+    stream::unfold(Some((state, opening)), |state| async move {
+        let (mut state, opening) = state?;
+        let mut out = BytesMut::with_capacity(PIECE_BYTES);
+        out.extend_from_slice(&opening);
+        loop {
+            state.add(&mut out);
+            if out.len() >= PIECE_BYTES {
+                return Some((Ok(out.freeze()), Some((state, Bytes::new()))));
+            }
+            match state.next().await {
+                Ok(Some(chunk)) => state.parts = Some(MessageParts::new(chunk)),
+                Ok(None) => {
+                    if let Framing::Multipart(boundary) = &state.framing {
+                        boundary.close(&mut out);
+                    }
+                    return Some((Ok(out.freeze()), None));
+                }
+                // Cut off before its end, so that the client detects the error.
+                Err(failure) => return Some((Err(failure.broke_off(&state.worker_metrics)), None)),
+            }
+        }
+    })
+}
+
+impl Updates {
+    async fn next(&mut self) -> Result<Option<Chunk>, Failure> {
+        let Some(reader) = self.reader.take() else { return Ok(None) };
+        let (chunk, reader) = next(reader).await?.unzip();
+        self.reader = reader;
+        Ok(chunk)
+    }
+
+    /// Appends the data that was read to `out`, until the piece is long enough.
+    fn add(&mut self, out: &mut BytesMut) {
+        let Some(parts) = &mut self.parts else { return };
+        parts.fill(out, |out, part| {
+            match &self.framing {
+                _ if self.inside => {}
+                Framing::Multipart(boundary) => boundary.begin_part(out, &self.content),
+                Framing::Frames { .. } => part.begin_frame(out, self.is_json),
+            }
+            self.inside = !part.is_last;
+            out.extend_from_slice(part.content(self.is_json));
+            if part.is_last {
+                out.extend_from_slice(self.framing.part_tail());
+            }
+        });
+    }
+}

@@ -1,0 +1,169 @@
+//! Buckets, and their listing (`protocol.md` §15).
+
+use std::sync::Arc;
+
+use headwater_core::access::{Action, Subject};
+use headwater_core::command::{Command, Receipt};
+use headwater_core::ids::{BucketId, StreamName};
+use headwater_core::invalid::{Invalid, code};
+use headwater_core::refusal::Refusal;
+use headwater_core::state::{ClockStep, wall_at};
+use headwater_core::wire::headers::Fields;
+use headwater_core::wire::path::{self, Resource, Surface};
+use headwater_core::wire::query::ListingQuery;
+use http::request::Parts;
+use http::{StatusCode, header};
+use serde_json::{Value, json};
+
+use crate::auth::Principal;
+use crate::engine::BucketMetadata;
+use crate::http::App;
+use crate::http::access::admission::principal;
+use crate::http::response::respond::{self, Answer, Failure};
+
+pub(crate) async fn create(
+    app: &Arc<App>,
+    head: &Parts,
+    surface: Surface,
+    bucket: BucketId,
+) -> Answer {
+    let rule = Fields::of(&head.headers).retention_rule()?;
+    let pending = app.engine.submit(&Command::CreateBucket(bucket.clone(), rule))?;
+    let count = || app.metrics.buckets.iter().for_each(|counted| counted.created(&bucket));
+    let outcome = pending.wait_then(count).await?;
+    let Receipt::BucketCreated { at } = outcome.decided()? else {
+        unreachable!("creating a bucket returns a bucket receipt")
+    };
+    let metadata =
+        BucketMetadata { streams: 0, created_at: at, default_rule: rule.unwrap_or_default() };
+    let mut reply =
+        respond::json(StatusCode::CREATED, &entry(&bucket, &metadata, &app.clock_steps().await?));
+    let location = app.absolute(head, &path::encode_bucket(surface, &bucket));
+    respond::insert(reply.headers_mut(), header::LOCATION, location);
+    Ok(reply)
+}
+
+pub(crate) async fn show(app: &Arc<App>, bucket: BucketId) -> Answer {
+    app.settle_counts().await;
+    let metadata = app.engine.lookup_bucket(&bucket).wait().await??;
+    Ok(respond::json(StatusCode::OK, &entry(&bucket, &metadata, &app.clock_steps().await?)))
+}
+
+pub(crate) async fn delete(app: &Arc<App>, head: &Parts, bucket: BucketId) -> Answer {
+    app.settle_counts().await;
+    // Expired streams do not keep a bucket from being deleted.
+    while app.engine.end_expired_of(&bucket)? {
+        tokio::task::yield_now().await;
+    }
+    let forget = || {
+        app.forget_bucket(&bucket);
+        if let Some(counted) = &app.metrics.buckets {
+            counted.deleted(&bucket, || app.engine.bucket_sizes());
+        }
+    };
+    match app.engine.delete_bucket(&bucket)?.wait_then(forget).await?.decided() {
+        Ok(_) => Ok(respond::status(StatusCode::NO_CONTENT)),
+        Err(refusal @ Refusal::BucketNotEmpty { .. }) => {
+            Err(not_empty(app, head, &bucket, refusal).await?)
+        }
+        Err(refusal) => Err(refusal.into()),
+    }
+}
+
+/// The most streams named in the refusal to delete a bucket, and the most forks named for each.
+const HOLDERS_MAX: usize = 10;
+
+/// The refusal to delete a bucket. It names some of the streams that prevent it, if the credential
+/// may read them.
+async fn not_empty(
+    app: &Arc<App>,
+    head: &Parts,
+    bucket: &BucketId,
+    refusal: Refusal,
+) -> Result<Failure, Failure> {
+    let found = app.engine.holders(bucket, HOLDERS_MAX).wait().await??;
+    let principal = principal(head);
+    let path = |name: &StreamName| {
+        let may_read =
+            |principal: &Principal| principal.check(Action::Read, Subject::Stream(name)).is_ok();
+        let surface = if name.bucket().is_base() { Surface::Base } else { Surface::Root };
+        principal.is_none_or(may_read).then(|| path::encode(surface, name, &Resource::Stream))
+    };
+    let streams: Vec<String> = found.listed.iter().filter_map(path).collect();
+    let (mut held, mut forks) = (Vec::new(), Vec::new());
+    for (name, holding) in &found.soft_deleted {
+        let holding: Vec<String> = holding.iter().filter_map(path).collect();
+        if let Some(name) = path(name) {
+            held.push(json!({ "stream": name, "forks": holding }));
+        }
+        forks.extend(holding);
+    }
+    forks.sort();
+    forks.dedup();
+    let (mut problem, headers) = Failure::from(refusal).into_problem(None);
+    for (what, names) in [("Streams in it", &streams), ("Forks that hold deleted ones", &forks)] {
+        if !names.is_empty() {
+            let names = names[..names.len().min(HOLDERS_MAX)].join(", ");
+            problem.detail += &[" ", what, ", some of them: ", &names, "."].concat();
+        }
+    }
+    problem.extra.push(("listed_streams", streams.into()));
+    problem.extra.push(("held_streams", held.into()));
+    Ok(Failure::Problem(problem, headers))
+}
+
+impl App {
+    /// Makes all counts exact, step by step, so that other requests are served in between.
+    async fn settle_counts(&self) {
+        while self.engine.settle_counts() {
+            tokio::task::yield_now().await;
+        }
+    }
+
+    /// The clock steps for [`wall_at`], since clients get times of the wall clock.
+    pub(crate) async fn clock_steps(&self) -> Result<Vec<ClockStep>, Failure> {
+        Ok(self.engine.clock_steps().wait().await??)
+    }
+}
+
+/// `GET /-/buckets`.
+pub(crate) async fn list_buckets(app: &Arc<App>, head: &Parts) -> Answer {
+    let query = ListingQuery::parse(head.uri.query())?;
+    let limit = usize::try_from(query.limit).unwrap_or(usize::MAX);
+    let after = query.after.as_deref().unwrap_or("");
+    app.settle_counts().await;
+    let (mut found, durable) = app.engine.list_buckets(&query.prefix, after, limit + 1);
+    durable.await?;
+    let has_more = found.len() > limit;
+    found.truncate(limit);
+    let next_cursor = found.last().filter(|_| has_more).map(|(id, _)| id.as_str().to_owned());
+    let steps = app.clock_steps().await?;
+    let rows = found.iter().map(|(id, metadata)| entry(id, metadata, &steps));
+    let buckets: Vec<Value> = rows.collect();
+    let page = json!({
+        "prefix": query.prefix,
+        "bucket_count": buckets.len(),
+        "buckets": buckets,
+        "next_cursor": next_cursor,
+        "has_more": has_more,
+    });
+    Ok(respond::json(StatusCode::OK, &page))
+}
+
+fn entry(bucket: &BucketId, metadata: &BucketMetadata, steps: &[ClockStep]) -> Value {
+    let mut entry = json!({
+        "bucket_id": bucket.as_str(),
+        "streams": metadata.streams,
+        "created_at_ms": wall_at(steps, metadata.created_at).0,
+    });
+    if let Some(rule) = metadata.default_rule.non_empty() {
+        entry["retention_rule"] = rule.to_string().into();
+    }
+    entry
+}
+
+/// The stream id `streams` is reserved for the listing.
+pub(crate) fn reserved_name() -> Failure {
+    let detail = "the stream id 'streams' is reserved for the listing, which takes GET and HEAD";
+    Invalid::new(code::INVALID_STREAM_ID, detail).into()
+}

@@ -1,0 +1,283 @@
+//! `GET /-/changes/{bucket}` (`protocol.md` §24): the streams that have changed since a token, at
+//! once, by long-poll or as server-sent events.
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::future::OptionFuture;
+use futures_util::{StreamExt as _, stream};
+use headwater_core::access::{Action, Subject};
+use headwater_core::ids::BucketId;
+use headwater_core::refusal::Refusal;
+use headwater_core::wire::changes::{After, ChangeToken, ChangesQuery, FeedId, Selection};
+use headwater_core::wire::headers::{self as h, Fields};
+use headwater_core::wire::query::Live;
+use headwater_core::wire::sse::RETRY;
+use http::request::Parts;
+use http::{Method, StatusCode};
+use serde_json::json;
+use tokio::time::Instant;
+
+use super::{long_poll, sse};
+use crate::auth::{CredentialWatch, Principal};
+use crate::engine::{FeedItem, FeedScan, FeedWatch};
+use crate::http::App;
+use crate::http::access::admission::principal;
+use crate::http::response::body::{Body, PIECE_BYTES_MAX};
+use crate::http::response::respond::{self, Answer, Failure, Reply};
+use crate::http::response::signals::ConnectionSignals;
+use crate::http::stream::metadata;
+use crate::limits::{LiveReaderPermit, MemoryPermit, SMALL_BYTES};
+use crate::metrics::{LiveKind, OpenGuard};
+
+/// The shortest time between two polls of one follower. Changes in between are sent together.
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
+
+pub(crate) async fn get(app: &Arc<App>, head: &Parts, bucket: BucketId) -> Answer {
+    let mut query = ChangesQuery::parse(&bucket, head.uri.query())?;
+    if let Selection::Streams(names) = &query.selection {
+        names.iter().try_for_each(|name| app.check(head, Action::Read, Subject::Stream(name)))?;
+    }
+    match query.live.filter(|_| head.method == Method::GET) {
+        None => {
+            let scan =
+                app.engine.poll_feed(&bucket, &query.selection, query.after).wait().await??;
+            Ok(Changes::begin(app, principal(head).cloned(), &bucket, scan).await?.into_reply(app))
+        }
+        Some(Live::LongPoll) => {
+            let follower = Follower::new(app, head, bucket, query, LiveKind::LongPoll)?;
+            Box::pin(follower.long_poll(head)).await
+        }
+        Some(Live::Sse) => {
+            let last = Fields::of(&head.headers).one(&h::LAST_EVENT_ID)?;
+            if let Some(last) = last.filter(|last| !last.is_empty()) {
+                query.after = After::Token(ChangeToken::parse(last)?);
+            }
+            Box::pin(Follower::new(app, head, bucket, query, LiveKind::Sse)?.events()).await
+        }
+    }
+}
+
+/// The JSON object of one response or event. It is encoded in pieces, since it may have all streams
+/// of a bucket.
+struct Changes {
+    principal: Option<Principal>,
+    scan: FeedScan,
+    /// Encoded text that was not sent yet. It is empty after the last piece.
+    text: String,
+    has_streams: bool,
+    /// The response memory of an object that needs several pieces.
+    memory: MemoryPermit,
+}
+
+impl Changes {
+    /// Encodes the first piece.
+    async fn begin(
+        app: &App,
+        principal: Option<Principal>,
+        bucket: &BucketId,
+        scan: FeedScan,
+    ) -> Result<Self, Failure> {
+        let (bucket, next, complete) = (bucket.as_str(), scan.next, scan.is_whole_listing());
+        let text = format!(
+            r#"{{"bucket_id":"{bucket}","next":"{next}","complete":{complete},"streams":["#
+        );
+        let mut changes =
+            Self { principal, scan, text, has_streams: false, memory: MemoryPermit::default() };
+        changes.encode(app).await?;
+        if !changes.scan.is_finished() {
+            changes.memory = app.room(PIECE_BYTES_MAX as u64).await?;
+        }
+        Ok(changes)
+    }
+
+    /// Whether the client learns more than a new token.
+    fn has_content(&self) -> bool {
+        self.has_streams || self.scan.is_whole_listing()
+    }
+
+    /// Adds streams to the text until it is long enough for a piece, or complete.
+    async fn encode(&mut self, app: &App) -> Result<(), Failure> {
+        while !self.scan.is_finished() {
+            if self.text.len() as u64 >= SMALL_BYTES {
+                return Ok(());
+            }
+            let items = app.engine.scan_feed(&mut self.scan).wait().await??;
+            let steps = if items.is_empty() { Vec::new() } else { app.clock_steps().await? };
+            for item in items {
+                if std::mem::replace(&mut self.has_streams, true) {
+                    self.text.push(',');
+                }
+                let entry = match item {
+                    FeedItem::Live(stream) => {
+                        metadata::entry(app, self.principal.as_ref(), &stream, "stream_id", &steps)
+                    }
+                    FeedItem::Deleted(name) => {
+                        json!({ "stream_id": name.local(), "status": "Deleted" })
+                    }
+                };
+                self.text += &entry.to_string();
+            }
+            if !self.scan.is_finished() {
+                tokio::task::yield_now().await;
+            }
+        }
+        self.text += "]}";
+        Ok(())
+    }
+
+    /// The next piece. `None` after the last one.
+    async fn piece(&mut self, app: &App) -> io::Result<Option<String>> {
+        if self.text.is_empty() && !self.scan.is_finished() {
+            self.encode(app).await.map_err(|failure| failure.broke_off(&app.worker_metrics))?;
+        }
+        Ok(Some(std::mem::take(&mut self.text)).filter(|text| !text.is_empty()))
+    }
+
+    fn into_reply(self, app: &Arc<App>) -> Reply {
+        if self.scan.is_finished() {
+            return respond::json_body(StatusCode::OK, Body::Full(self.text.into()));
+        }
+        let pieces = stream::try_unfold((self, Arc::clone(app)), |(mut changes, app)| async {
+            Ok(changes.piece(&app).await?.map(|piece| (piece.into(), (changes, app))))
+        });
+        respond::json_body(StatusCode::OK, Body::pieces(pieces))
+    }
+}
+
+/// A client that waits for changes.
+struct Follower {
+    app: Arc<App>,
+    principal: Option<Principal>,
+    watch: FeedWatch,
+    after: After,
+    /// The feed of the first poll, and the time of the last one.
+    polled: Option<(FeedId, Instant)>,
+    credential_watch: Option<Box<CredentialWatch>>,
+    _permit: LiveReaderPermit,
+    _counted: OpenGuard,
+}
+
+impl Follower {
+    fn new(
+        app: &Arc<App>,
+        head: &Parts,
+        bucket: BucketId,
+        query: ChangesQuery,
+        kind: LiveKind,
+    ) -> Result<Self, Failure> {
+        Ok(Self {
+            _permit: app.live_permit(head)?,
+            _counted: OpenGuard::reader(&app.worker_metrics, kind, None),
+            watch: app.engine.watch_feed(bucket, query.selection),
+            principal: principal(head).cloned(),
+            after: query.after,
+            polled: None,
+            credential_watch: app.credential_watch(head),
+            app: Arc::clone(app),
+        })
+    }
+
+    /// The changes since the last poll.
+    async fn poll(&mut self) -> Result<Changes, Failure> {
+        let FeedWatch { bucket, selection, .. } = &self.watch;
+        let scan = self.app.engine.poll_feed(bucket, selection, self.after).wait().await??;
+        // The request was authorized for one incarnation of the bucket.
+        if self.polled.is_some_and(|(feed, _)| feed != scan.next.feed) {
+            return Err(Refusal::BucketNotFound.into());
+        }
+        self.polled = Some((scan.next.feed, Instant::now()));
+        self.after = After::Token(scan.next);
+        Changes::begin(&self.app, self.principal.clone(), bucket, scan).await
+    }
+
+    /// Waits for changes. At `deadline`, returns only a new token. Returns `None` when the server
+    /// drains or the credential ends.
+    async fn wait(&mut self, deadline: Instant) -> Result<Option<Changes>, Failure> {
+        let mut draining = self.app.draining.clone();
+        loop {
+            let changed = async {
+                self.watch.changed().await;
+                if let Some((_, at)) = self.polled {
+                    tokio::time::sleep_until(at + POLL_INTERVAL).await;
+                }
+            };
+            let engine = &self.app.engine;
+            tokio::select! {
+                biased;
+                () = CredentialWatch::over_if_any(&mut self.credential_watch) => return Ok(None),
+                _ = draining.wait_for(|is_draining| *is_draining || engine.lacks_lease()) => {
+                    engine.check_lease()?;
+                    return Ok(None);
+                }
+                _ = tokio::time::timeout_at(deadline, changed) => {}
+            }
+            let changes = self.poll().await?;
+            if changes.has_content() || Instant::now() >= deadline {
+                return Ok(Some(changes));
+            }
+        }
+    }
+
+    async fn long_poll(mut self, head: &Parts) -> Answer {
+        let (deadline, wait) = long_poll::deadline(&self.app, head);
+        let signals = head.extensions.get::<Arc<ConnectionSignals>>();
+        let mut changes = self.poll().await?;
+        if !changes.has_content() {
+            tokio::select! {
+                later = self.wait(deadline) => changes = later?.unwrap_or(changes),
+                Some(()) = OptionFuture::from(signals.map(|signals| signals.closed())) => {}
+            }
+        }
+        let mut reply = changes.into_reply(&self.app);
+        long_poll::confirm_wait(&mut reply, wait);
+        Ok(reply)
+    }
+
+    async fn events(mut self) -> Answer {
+        let event = Some(self.poll().await?);
+        let events =
+            Events { until: sse::deadline(&self.app), follower: self, event, is_new: true };
+        let pieces = stream::unfold(events, |mut events| async {
+            Some((Ok(events.piece().await?.into()), events))
+        });
+        let retry = stream::iter([Ok(Bytes::from_static(RETRY))]);
+        let mut reply = sse::reply();
+        *reply.body_mut() = Body::Live(Box::pin(retry.chain(pieces)));
+        Ok(reply)
+    }
+}
+
+/// The state of one SSE response.
+struct Events {
+    follower: Follower,
+    until: Instant,
+    /// The event that is being sent.
+    event: Option<Changes>,
+    /// Whether no piece of it was sent yet.
+    is_new: bool,
+}
+
+impl Events {
+    /// The next text to send. `None` ends the response. After a failure, the client gets the reason
+    /// when it reconnects.
+    async fn piece(&mut self) -> Option<String> {
+        let Self { follower, until, event, is_new } = self;
+        if event.is_none() && Instant::now() < *until {
+            let keep_alive = Instant::now() + follower.app.config.sse_keep_alive;
+            (*event, *is_new) = (follower.wait(keep_alive.min(*until)).await.ok()?, true);
+        }
+        if follower.credential_watch.as_ref().is_some_and(|watch| watch.is_over()) {
+            return None;
+        }
+        let start = if std::mem::take(is_new) { "event: changes\ndata:" } else { "" };
+        let piece = event.as_mut()?.piece(&follower.app).await.ok()??;
+        // The id comes last, so that no client resumes after an event that was cut off.
+        Some(match event.take_if(|event| event.scan.is_finished()) {
+            Some(sent) => format!("{start}{piece}\nid:{}\n\n", sent.scan.next),
+            None => format!("{start}{piece}"),
+        })
+    }
+}

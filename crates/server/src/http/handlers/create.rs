@@ -1,0 +1,205 @@
+//! `PUT {stream}` (`protocol.md` §5, §13): creates a stream or a fork.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use headwater_core::access::{Action, Subject};
+use headwater_core::command::{Command, Evidence, Receipt};
+use headwater_core::content::Mode;
+use headwater_core::ids::{Offset, Record};
+use headwater_core::position::ReadTag;
+use headwater_core::refusal::Refusal;
+use headwater_core::stream::create::{Create, Demands};
+use headwater_core::stream::fork::{Anchor, Cut, Fork, ForkEvidence};
+use headwater_core::stream::read::StreamMetadata;
+use headwater_core::wire::headers::{self as h, Fields};
+use headwater_core::wire::path::{self, Resource};
+use http::request::Parts;
+use http::{StatusCode, header};
+
+use super::append::{is_long, read_body, stream_seq};
+use crate::engine::Outcome;
+use crate::http::request::body::RequestBody;
+use crate::http::request::head::check_encoding;
+use crate::http::response::respond::{self, Answer, Failure};
+use crate::http::stream::lookup::ATTEMPTS_MAX;
+use crate::http::{App, StreamRef};
+
+pub(crate) async fn create(
+    app: &Arc<App>,
+    head: &Parts,
+    body: &mut RequestBody,
+    stream_ref: StreamRef,
+) -> Answer {
+    let fields = Fields::of(&head.headers);
+    let mut content = fields.content_type()?;
+    let lifetime = fields.lifetime()?;
+    let rule = fields.retention_rule()?;
+    let copy = fields.copy_options()?;
+    let closed = fields.closed()?;
+    let fork = fields.fork(app.config.public_url.as_deref())?;
+    if let Some(fork) = &fork {
+        let allowed = app.check(head, Action::Read, Subject::Stream(&fork.source));
+        allowed.map_err(|failure| match failure {
+            // If the credential may not see the source, the response is the same as for a missing
+            // one.
+            Failure::Refused(Refusal::StreamNotFound) => Refusal::ForkSourceNotFound.into(),
+            other => other,
+        })?;
+        app.check_offset_form(&fork.source, fields.one(&h::STREAM_FORK_OFFSET)?)?;
+    }
+    let attributes = fields.attributes()?.map(|json| Bytes::copy_from_slice(json.as_bytes()));
+    check_encoding(fields)?;
+    let mut conditions = fields.conditions(app.engine.salt())?;
+    conditions.incarnation = stream_ref.incarnation;
+    let demands = Demands {
+        producer: fields.producer()?.map(Into::into),
+        stream_seq: stream_seq(fields)?,
+        record_match: fields.record_match()?,
+        // Checked with the rest of the command: a create adds no content to an existing stream.
+        expected_offset: conditions.expected_offset.take(),
+    };
+    let bucket = stream_ref.name.bucket();
+    let check_bucket = (!body.is_end()).then(|| app.same_bucket(&bucket));
+    let taken = app.take_body(body, app.longest_append()).await?;
+    check_bucket.map_or(Ok(()), |check| check())?;
+    if let (None, Some(fork), true) = (&content, &fork, is_long(&taken.bytes)) {
+        // A fork has the content type of its source, so the body is parsed as that type here.
+        content = app.engine.lookup(&fork.source).wait().await?.ok().map(|source| source.content);
+    }
+    let body = read_body(taken.bytes, content.as_ref()).await?;
+    let mut create = Create {
+        name: stream_ref.name.clone(),
+        content,
+        body,
+        lifetime,
+        rule,
+        copy,
+        closed,
+        attributes,
+        fork: fork.map(Fork::from),
+        demands,
+    };
+    for _ in 0..ATTEMPTS_MAX {
+        if let Some(fork) = &mut create.fork {
+            fork.evidence = app.fork_evidence(fork).await?;
+        }
+        let command = Command::Create(Box::new(create.clone())).only_if(conditions.clone());
+        match app.engine.submit(&command)?.wait().await? {
+            Outcome::Stale => {}
+            Outcome::Refused(refusal) => return Err(refusal.into()),
+            Outcome::Accepted(receipt) => return reply(app, head, &stream_ref, receipt).await,
+        }
+    }
+    Err(Failure::unsettled())
+}
+
+async fn reply(app: &App, head: &Parts, stream_ref: &StreamRef, receipt: Receipt) -> Answer {
+    let Receipt::Created(created) = receipt else {
+        unreachable!("a create returns a create receipt")
+    };
+    let status = if created.fresh { StatusCode::CREATED } else { StatusCode::OK };
+    let mut reply = respond::status(status);
+    let headers = reply.headers_mut();
+    respond::insert(headers, header::CONTENT_TYPE, created.content.as_str());
+    app.set_state_tag(
+        headers,
+        ReadTag { stream: created.id, end: created.tail, closed: created.closed },
+    );
+    respond::next_offset(headers, created.tail);
+    headers.insert(header::CACHE_CONTROL, respond::NO_STORE);
+    if created.closed {
+        headers.insert(h::STREAM_CLOSED, respond::TRUE);
+    }
+    if let Some((epoch, seq)) = created.producer {
+        respond::insert(headers, h::PRODUCER_EPOCH, epoch);
+        respond::insert(headers, h::PRODUCER_SEQ, seq);
+    }
+    if created.content.mode() == Mode::Json {
+        respond::insert(headers, h::STREAM_RECORD_START, created.records.0);
+        respond::insert(headers, h::STREAM_RECORD_NEXT, created.records.1);
+    }
+    if created.fresh {
+        let path = path::encode(stream_ref.surface, &stream_ref.name, &Resource::Stream);
+        respond::insert(headers, header::LOCATION, app.absolute(head, &path));
+    } else {
+        app.engine.renew_incarnation(created.id).await?;
+    }
+    Ok(reply)
+}
+
+impl App {
+    /// `path` as an absolute URL: below the public URL, or with the scheme and host that the client
+    /// used, also through a proxy.
+    pub(crate) fn absolute(&self, head: &Parts, path: &str) -> String {
+        if let Some(base) = &self.config.public_url {
+            return format!("{}{path}", base.trim_end_matches('/'));
+        }
+        let (scheme, host) =
+            self.client(head).map_or((None, None), |client| (client.scheme, client.host));
+        let own = if self.config.tls.is_some() { "https" } else { "http" };
+        let asked = head.headers.get(header::HOST).and_then(|host| host.to_str().ok());
+        let host = host.or_else(|| asked.map(str::to_owned));
+        let host = host.unwrap_or_else(|| self.config.listen.to_string());
+        format!("{}://{host}{path}", scheme.unwrap_or(own))
+    }
+
+    /// What storage has at the anchor of a fork, and after it. `None` if the decision needs no
+    /// evidence, or refuses the fork before it does.
+    async fn fork_evidence(&self, fork: &Fork) -> Result<Option<ForkEvidence>, Failure> {
+        let Anchor::At(anchor) = fork.anchor else { return Ok(None) };
+        let Ok(metadata) = self.engine.lookup(&fork.source).wait().await? else { return Ok(None) };
+        if anchor < metadata.retained || anchor > metadata.tail {
+            return Ok(None);
+        }
+        let found = self.find_fork_evidence(&metadata, anchor, fork.sub_offset).await;
+        self.unless_outdated(&metadata, found).await
+    }
+
+    async fn find_fork_evidence(
+        &self,
+        metadata: &StreamMetadata,
+        anchor: Offset,
+        sub_offset: u64,
+    ) -> Result<Option<ForkEvidence>, Failure> {
+        let record = self.boundary(metadata, anchor).await?;
+        let cut = match record {
+            Some(record) if sub_offset > 0 && anchor < metadata.tail => {
+                Some(self.cut(metadata, anchor, record, sub_offset).await?)
+            }
+            _ => None,
+        };
+        let anchor = Evidence { stream: metadata.id, offset: anchor, record };
+        Ok(Some(ForkEvidence { anchor, cut }))
+    }
+
+    /// The position `sub_offset` after a boundary below the tail, counted in messages on JSON
+    /// streams and in bytes on others.
+    async fn cut(
+        &self,
+        metadata: &StreamMetadata,
+        anchor: Offset,
+        record: Record,
+        sub_offset: u64,
+    ) -> Result<Cut, Failure> {
+        if metadata.is_json() {
+            let Some(target) = record.0.checked_add(sub_offset).filter(|n| *n <= metadata.next.0)
+            else {
+                return Ok(Cut::TooFar);
+            };
+            let target = Record(target);
+            return Ok(Cut::Boundary(self.offset_of(metadata, target).await?, target));
+        }
+        let message = self.extent(metadata, anchor, 1, 1).await?;
+        let len = message.end.since(anchor);
+        if sub_offset > len {
+            return Ok(Cut::TooFar);
+        }
+        if sub_offset == len {
+            return Ok(Cut::Boundary(message.end, message.record_end));
+        }
+        let bytes = self.collect(metadata, anchor, message.end).await?.bytes;
+        let cut = usize::try_from(sub_offset).expect("a message fits into memory");
+        Ok(Cut::Piece(bytes.slice(..cut)))
+    }
+}

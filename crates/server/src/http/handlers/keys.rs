@@ -1,0 +1,154 @@
+//! API keys: `GET` and `POST /-/keys`, `DELETE /-/keys/{id}`. Only the response to the creation of
+//! a key contains its secret.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use headwater_core::access::{Key, KeyId, LABEL_BYTES_MAX, Scopes, is_over};
+use headwater_core::command::Command;
+use headwater_core::ids::WallTime;
+use headwater_core::invalid::{Invalid, code};
+use headwater_core::refusal::Refusal;
+use headwater_core::state::{ClockStep, wall_at};
+use headwater_core::wire::query::ListingQuery;
+use http::request::Parts;
+use http::{StatusCode, header};
+use serde_json::{Map, Value, json};
+
+use crate::auth::Token;
+use crate::engine::Outcome;
+use crate::http::App;
+use crate::http::request::body::{RequestBody, SizeLimit};
+use crate::http::response::respond::{self, Answer, Failure};
+use crate::http::stream::lookup::ATTEMPTS_MAX;
+
+/// The longest body of a request that creates a key.
+const BODY_MAX: SizeLimit = SizeLimit::fixed(64 * 1024);
+
+/// `GET /-/keys`: lists the keys in the order of their ids.
+pub(crate) async fn list(app: &Arc<App>, head: &Parts) -> Answer {
+    let query = ListingQuery::parse(head.uri.query())?;
+    let limit = usize::try_from(query.limit).unwrap_or(usize::MAX);
+    let after = query.after.as_deref().filter(|id| !id.is_empty()).map(|id| {
+        let wrong = || Invalid::new(code::INVALID_QUERY, "after must be the next_cursor of a page");
+        KeyId::parse(id).ok_or_else(wrong)
+    });
+    let after = after.transpose()?;
+    let keys = app.engine.keys().wait().await??;
+    let (wall, steps) = (app.engine.now().wall, app.clock_steps().await?);
+    let mut rest = keys.iter().filter(|key| after.is_none_or(|after| key.id > after));
+    let page: Vec<&Key> = rest.by_ref().take(limit).collect();
+    let next = page.last().filter(|_| rest.next().is_some()).map(|key| key.id.to_string());
+    let page = json!({
+        "key_count": page.len(),
+        "keys": page.iter().map(|key| row(key, wall, &steps)).collect::<Vec<_>>(),
+        "has_more": next.is_some(),
+        "next_cursor": next,
+    });
+    Ok(respond::json(StatusCode::OK, &page))
+}
+
+fn row(key: &Key, wall: WallTime, steps: &[ClockStep]) -> Value {
+    json!({
+        "key_id": key.id.to_string(),
+        "label": key.label,
+        "scopes": key.scopes.iter().map(ToString::to_string).collect::<Vec<_>>(),
+        "created_at_ms": wall_at(steps, key.created_at).0,
+        "expires_at_ms": key.expires_at.map(|at| at.0),
+        "expired": is_over(key.expires_at, wall),
+    })
+}
+
+/// `POST /-/keys`: `{"label", "scopes": [...], "expires_in_seconds"}`. Only `scopes` is required.
+pub(crate) async fn create(app: &Arc<App>, body: &mut RequestBody) -> Answer {
+    let taken = app.take_body(body, BODY_MAX).await?;
+    let now = app.engine.now();
+    let wanted = CreateKeyRequest::read(&taken.bytes)?;
+    for _ in 0..ATTEMPTS_MAX {
+        let token = Token::random();
+        let lives = wanted.expires_in_seconds.map(Duration::from_secs);
+        let key = token.key(&wanted.label, &wanted.scopes, lives, now);
+        let pending = app.engine.submit(&Command::CreateKey(Box::new(key.clone())))?;
+        match pending.wait_then(|| app.reload_key(key.id)).await? {
+            Outcome::Stale => {}
+            Outcome::Refused(refusal) => return Err(refusal.into()),
+            Outcome::Accepted(_) => {
+                let mut row = row(&key, now.wall, &app.clock_steps().await?);
+                row["token"] = token.reveal().into();
+                let mut reply = respond::json(StatusCode::CREATED, &row);
+                // Relative to the path of the request.
+                let location = format!("keys/{}", key.id);
+                respond::insert(reply.headers_mut(), header::LOCATION, location);
+                return Ok(reply);
+            }
+        }
+    }
+    Err(Failure::unsettled())
+}
+
+/// `DELETE /-/keys/{id}`: the key is refused from then on, and live reads that use it end.
+pub(crate) async fn revoke(app: &Arc<App>, id: &str) -> Answer {
+    let id = KeyId::parse(id).ok_or(Refusal::KeyNotFound)?;
+    app.engine
+        .submit(&Command::RevokeKey(id))?
+        .wait_then(|| app.reload_key(id))
+        .await?
+        .decided()?;
+    Ok(respond::status(StatusCode::NO_CONTENT))
+}
+
+/// The body of a request that creates a key.
+struct CreateKeyRequest {
+    label: String,
+    scopes: Scopes,
+    expires_in_seconds: Option<u64>,
+}
+
+impl CreateKeyRequest {
+    fn read(body: &[u8]) -> Result<Self, Failure> {
+        let members: Map<String, Value> = serde_json::from_slice(body).map_err(|_error| {
+            bad("the body must be a JSON object with scopes, a list of strings")
+        })?;
+        let mut wanted =
+            Self { label: String::new(), scopes: Scopes::default(), expires_in_seconds: None };
+        for (name, value) in members {
+            match (name.as_str(), value) {
+                ("label", Value::String(label)) if label.len() <= LABEL_BYTES_MAX => {
+                    wanted.label = label;
+                }
+                ("label", _) => return Err(bad("label must be a string of at most 100 bytes")),
+                ("scopes", Value::Array(scopes)) => wanted.scopes = self::scopes(&scopes)?,
+                ("scopes", _) => return Err(bad("scopes must be a list of strings")),
+                ("expires_in_seconds", Value::Null) => {}
+                ("expires_in_seconds", value) => {
+                    let seconds = value.as_u64().filter(|seconds| *seconds > 0);
+                    let seconds =
+                        seconds.ok_or_else(|| bad("expires_in_seconds must be above 0"))?;
+                    wanted.expires_in_seconds = Some(seconds);
+                }
+                (name, _) => {
+                    let name = headwater_core::invalid::shown(name);
+                    return Err(bad(&format!("unknown member {name}")));
+                }
+            }
+        }
+        if wanted.scopes.iter().len() == 0 {
+            return Err(bad("a key needs a scope, for example demo/*:read,append"));
+        }
+        Ok(wanted)
+    }
+}
+
+fn scopes(values: &[Value]) -> Result<Scopes, Failure> {
+    let texts: Option<Vec<&str>> = values.iter().map(Value::as_str).collect();
+    let texts = texts.ok_or_else(|| bad("scopes must be a list of strings"))?;
+    if texts.iter().any(|text| text.contains(|c: char| c.is_ascii_whitespace())) {
+        return Err(bad("a scope must not contain spaces (%20 in a name)"));
+    }
+    Scopes::parse(&texts.join(" ")).map_err(|error| bad(error.rule))
+}
+
+fn bad(what: &str) -> Failure {
+    let detail = format!("Invalid key: {what}.");
+    Failure::problem(StatusCode::BAD_REQUEST, "INVALID_KEY", "Invalid API key", detail)
+}

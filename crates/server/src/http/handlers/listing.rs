@@ -1,0 +1,135 @@
+//! Listings of the streams of a bucket, or of the base surface (`protocol.md` §15).
+
+use std::cmp::Reverse;
+
+use bytes::Bytes;
+use headwater_core::ids::{BucketId, NodeTime};
+use headwater_core::invalid::{Invalid, code};
+use headwater_core::stream::read::StreamMetadata;
+use headwater_core::wire::query::{LISTING_LIMIT_MAX, ListingQuery, StreamListingQuery};
+use http::StatusCode;
+use http::request::Parts;
+use serde_json::{Value, json};
+
+use crate::http::App;
+use crate::http::access::admission::principal;
+use crate::http::response::body::Body;
+use crate::http::response::respond::{self, Answer, Failure};
+use crate::http::stream::metadata;
+
+/// The most bytes of attributes on a page. A page with more ends early.
+const ATTRIBUTE_BYTES_MAX: usize = 256 * 1024;
+
+/// `GET /{bucket}/streams` and `GET /-/streams`.
+pub(crate) async fn list(app: &App, head: &Parts, bucket: BucketId) -> Answer {
+    if !bucket.is_base() {
+        app.engine.lookup_bucket(&bucket).wait().await??;
+    }
+    let query = ListingQuery::parse(head.uri.query())?;
+    let options = StreamListingQuery::parse(head.uri.query())?;
+    let cursor_of = |stream: &StreamMetadata| match rank(stream) {
+        (Reverse(at), name) if options.by_last_write => format!("{}-{name}", at.0),
+        (_, name) => name.to_owned(),
+    };
+    let mut streams = if options.by_last_write {
+        by_last_write(app, &bucket, &query).await?
+    } else {
+        by_name(app, &bucket, &query).await?
+    };
+    let mut attribute_bytes = 0;
+    let fitting = streams.iter().take(query.limit as usize).take_while(|stream| {
+        attribute_bytes += stream.attributes.as_ref().map_or(0, Bytes::len);
+        !options.with_attributes || attribute_bytes <= ATTRIBUTE_BYTES_MAX
+    });
+    let count = fitting.count();
+    let has_more = streams.len() > count;
+    streams.truncate(count);
+
+    let steps = app.clock_steps().await?;
+    let name = if bucket.is_base() { "path" } else { "stream_id" };
+    let entries = streams.iter().map(|stream| {
+        let entry = metadata::entry(app, principal(head), stream, name, &steps);
+        if !options.with_attributes {
+            return entry.to_string();
+        }
+        let attributes = stream.attributes.as_deref().unwrap_or(b"{}");
+        with_member(&entry, "attrs", &String::from_utf8_lossy(attributes))
+    });
+    let entries = format!("[{}]", entries.collect::<Vec<_>>().join(","));
+    let mut page = json!({
+        "prefix": query.prefix,
+        "stream_count": count,
+        "next_cursor": streams.last().filter(|_| has_more).map(cursor_of),
+        "has_more": has_more,
+    });
+    if !bucket.is_base() {
+        page["bucket_id"] = bucket.as_str().into();
+    }
+    let page = with_member(&page, "streams", &entries);
+    Ok(respond::json_body(StatusCode::OK, Body::Full(page.into())))
+}
+
+/// The streams of a page, and one more if there is one.
+async fn by_name(
+    app: &App,
+    bucket: &BucketId,
+    query: &ListingQuery,
+) -> Result<Vec<StreamMetadata>, Failure> {
+    let (mut streams, mut after) = (Vec::new(), query.after.clone().unwrap_or_default());
+    loop {
+        let missing = query.limit as usize + 1 - streams.len();
+        let part = app.engine.list(bucket, &query.prefix, &after, missing).wait().await??;
+        let is_last = !part.has_more || part.streams.len() == missing;
+        streams.extend(part.streams);
+        if is_last {
+            return Ok(streams);
+        }
+        after = part.last;
+        // Other requests are served in between.
+        tokio::task::yield_now().await;
+    }
+}
+
+/// Like [`by_name`]. This checks all streams with the prefix: an index would cost each append.
+async fn by_last_write(
+    app: &App,
+    bucket: &BucketId,
+    query: &ListingQuery,
+) -> Result<Vec<StreamMetadata>, Failure> {
+    let cursor =
+        query.after.as_deref().filter(|text| !text.is_empty()).map(parse_rank).transpose()?;
+    let (mut newest, mut after) = (Vec::new(), String::new());
+    loop {
+        let part = app.engine.list(bucket, &query.prefix, &after, LISTING_LIMIT_MAX as usize);
+        let part = part.wait().await??;
+        newest.extend(part.streams.into_iter().filter(|stream| Some(rank(stream)) > cursor));
+        newest.sort_by(|one, other| rank(one).cmp(&rank(other)));
+        newest.truncate(query.limit as usize + 1);
+        if !part.has_more {
+            return Ok(newest);
+        }
+        after = part.last;
+        tokio::task::yield_now().await;
+    }
+}
+
+/// The position of a stream in the order by last write.
+fn rank(stream: &StreamMetadata) -> (Reverse<NodeTime>, &str) {
+    (Reverse(stream.written_at), stream.name.local())
+}
+
+fn parse_rank(cursor: &str) -> Result<(Reverse<NodeTime>, &str), Invalid> {
+    let rank = cursor
+        .split_once('-')
+        .and_then(|(at, name)| Some((Reverse(NodeTime(at.parse().ok()?)), name)));
+    rank.ok_or_else(|| Invalid::new(code::INVALID_QUERY, "after must be the next_cursor of a page"))
+}
+
+/// A non-empty JSON object with one more member, whose value is encoded already. Attributes thus
+/// stay as they were sent, also numbers of any length.
+fn with_member(object: &Value, name: &str, json: &str) -> String {
+    let mut text = object.to_string();
+    text.pop();
+    text.extend([",\"", name, "\":", json, "}"]);
+    text
+}

@@ -1,0 +1,29 @@
+//! `GET /-/metrics`: all metrics, in the text formats of Prometheus.
+
+mod families;
+mod object_store;
+
+use std::sync::Arc;
+
+use http::request::Parts;
+use http::{HeaderValue, Response, header};
+
+use crate::blocking;
+use crate::http::App;
+use crate::http::response::body::Body;
+use crate::http::response::respond::{self, Answer, Failure};
+use crate::metrics::{self, Format};
+
+pub(crate) async fn scrape(app: &Arc<App>, head: &Parts) -> Answer {
+    let accept = head.headers.get(header::ACCEPT).and_then(|accept| accept.to_str().ok());
+    let format = Format::accepted(accept.unwrap_or_default());
+    let gathered = Arc::clone(app);
+    // This reads the disk, so it has a thread of its own and does not wait behind requests.
+    let text = blocking::watch(move || metrics::write(families::gather(&gathered), format));
+    let text = text.await.map_err(|_panicked| Failure::panicked())?;
+    let mut reply = Response::new(Body::Full(text.into()));
+    let headers = reply.headers_mut();
+    headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(format.media_type()));
+    headers.insert(header::CACHE_CONTROL, respond::NO_STORE);
+    Ok(reply)
+}

@@ -1,0 +1,77 @@
+//! The metrics of a server with an object store. Those of the other mode have no series.
+
+use std::time::Duration;
+
+use headwater_remote::Operation;
+use prometheus_client::registry::Unit;
+
+use super::families::level;
+use crate::engine::Remote;
+use crate::http::App;
+use crate::metrics::family::{Family, Value};
+
+const OPERATIONS: [(&str, Operation); 4] = [
+    ("put", Operation::Put),
+    ("get", Operation::Get),
+    ("delete", Operation::Delete),
+    ("list", Operation::List),
+];
+
+pub(super) fn families(app: &App) -> [Family; 10] {
+    let (remote, cluster) = (app.engine.remote(), app.standby.as_ref().map(|it| &it.cluster));
+    let client = remote.map(Remote::client).or_else(|| Some(&**cluster?.client.get()?));
+    let (owner, lag) = match remote {
+        Some(Remote::Owner(owner)) => (Some(owner), None),
+        Some(Remote::Replicator(replicator)) => (None, Some(replicator.lag())),
+        None => (None, None),
+    };
+    let may_serve = owner.map(|owner| owner.lease().is_valid()).or(cluster.map(|_| false));
+    let epoch = owner.map(|owner| owner.epoch()).or_else(|| cluster?.role().epoch());
+    let requests = client.into_iter().flat_map(|client| {
+        OPERATIONS.map(|(name, it)| (vec![("operation", name)], Value::Count(client.requests(it))))
+    });
+    let health = remote.map(Remote::health);
+    let one = |value| (Vec::new(), value);
+    [
+        Family::counter("headwater_store_requests", None, "Requests to the object store.")
+            .each(requests),
+        Family::counter("headwater_store_failures", None, "Those requests that have failed.")
+            .each(client.map(|client| one(Value::Count(client.failures())))),
+        Family::gauge(
+            "headwater_store_missing_objects",
+            None,
+            "Objects that the store has lost, and that are not uploaded again.",
+        )
+        .each(health.map(|health| one(level(health.missing_objects)))),
+        Family::gauge(
+            "headwater_store_upload_blocked",
+            None,
+            "1 while a file cannot be uploaded, because it is damaged or refused.",
+        )
+        .each(health.map(|health| one(level(health.is_blocked.into())))),
+        Family::counter(
+            "headwater_store_repairs",
+            None,
+            "Lost objects that were uploaded again, and local files repaired from the store.",
+        )
+        .each(health.map(|health| one(Value::Count(health.repairs)))),
+        Family::gauge("headwater_store_cache", Some(Unit::Bytes), "Size of the cache on the disk.")
+            .each(owner.map(|owner| one(level(owner.cached_bytes())))),
+        Family::gauge("headwater_cluster_owner", None, "1 while this node may serve.")
+            .each(may_serve.map(|may_serve| one(level(may_serve.into())))),
+        Family::gauge("headwater_cluster_epoch", None, "Rises by one at each take-over.")
+            .each(epoch.map(|epoch| one(level(epoch)))),
+        Family::gauge(
+            "headwater_replication_lag",
+            Some(Unit::Seconds),
+            "Age of the oldest acknowledged write that the replica lacks.",
+        )
+        .each(lag.map(|lag| one(Value::Level(Duration::from_millis(lag.ms).as_secs_f64())))),
+        Family::gauge(
+            "headwater_replication_lag",
+            Some(Unit::Bytes),
+            "Bytes that are still to be uploaded to the replica.",
+        )
+        .each(lag.map(|lag| one(level(lag.bytes)))),
+    ]
+}

@@ -1,0 +1,171 @@
+//! `GET {stream}` and `HEAD {stream}` (`protocol.md` §9): catch-up reads and metadata.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use headwater_core::ids::Offset;
+use headwater_core::position::EventId;
+use headwater_core::stream::read::{Beyond, Start, StreamMetadata};
+use headwater_core::wire::accept::Representation;
+use headwater_core::wire::coding::Coding;
+use headwater_core::wire::headers::{self as h, Fields};
+use headwater_core::wire::query::{self, Live, OffsetToken, ReadQuery, ReadStart};
+use headwater_core::wire::resume::Reconnect;
+use http::request::Parts;
+use http::{StatusCode, header};
+
+use super::{long_poll, sse};
+use crate::http::access::admission::principal;
+use crate::http::response::body::Body;
+use crate::http::response::format::Page;
+use crate::http::response::respond::{self, Answer, Failure, Reply};
+use crate::http::stream::lookup::ATTEMPTS_MAX;
+use crate::http::stream::metadata::head_headers;
+use crate::http::stream::page::{ReadKind, page_headers, representation};
+use crate::http::{App, StreamRef};
+
+pub(crate) async fn read(app: &Arc<App>, head: &Parts, stream_ref: StreamRef) -> Answer {
+    for _ in 0..ATTEMPTS_MAX {
+        let metadata = app.requested_stream(&stream_ref).await?;
+        let mut query = ReadQuery::parse(head.uri.query())?;
+        if metadata.is_imported() {
+            let offset = query::first(head.uri.query(), "offset");
+            offset.as_deref().map_or(Ok(()), OffsetToken::check_own_form)?;
+            let event_id = Fields::of(&head.headers).one(&h::LAST_EVENT_ID)?;
+            event_id.map_or(Ok(()), OffsetToken::check_own_form)?;
+        }
+        let is_relative = query.start.as_ref().is_some_and(ReadStart::is_relative);
+        if query.live == Some(Live::Sse)
+            && let Some(last) = Fields::of(&head.headers).last_event_id()?
+        {
+            let reconnect = Box::pin(reconnect(app, &stream_ref, &metadata, last)).await?;
+            match reconnect.rest(query, &metadata)? {
+                Some(rest) => query = rest,
+                None => return Ok(sse::over(app, &metadata, &reconnect.last.offset)),
+            }
+        }
+        let start = metadata.start(query.start.as_ref())?;
+        let (asked, stream, retained) = (query.start.clone(), metadata.id, metadata.retained);
+        let answer = match query.live {
+            None => catch_up(app, head, &metadata, &start, &query).await,
+            Some(Live::LongPoll) => long_poll::read(app, head, metadata, start, query).await,
+            Some(Live::Sse) => sse::read(app, head, metadata, start, query, is_relative).await,
+        };
+        if let Err(Failure::Problem(..) | Failure::Broken(_)) = &answer {
+            // Data discarded during the read is no damage: the read is refused, or begins anew.
+            let now = app.requested_stream(&stream_ref).await?;
+            let start = now.start(asked.as_ref())?;
+            if now.retained != retained && start != Start::Now {
+                continue;
+            }
+        }
+        let mut reply = answer?;
+        app.set_incarnation(reply.headers_mut(), stream);
+        return Ok(reply);
+    }
+    Err(Failure::unsettled())
+}
+
+/// Finds the position of a `Last-Event-ID` in the stream.
+async fn reconnect(
+    app: &App,
+    stream_ref: &StreamRef,
+    metadata: &StreamMetadata,
+    last: EventId,
+) -> Result<Reconnect, Failure> {
+    let record = match metadata.start(Some(&ReadStart::Offset(last.offset.clone())))? {
+        Start::At(offset) => {
+            let found = app.boundary(metadata, offset).await;
+            if found.is_err() {
+                app.requested_stream(stream_ref).await?.at(offset)?;
+            }
+            found?
+        }
+        _ => None,
+    };
+    Ok(Reconnect { last, record, names_incarnation: stream_ref.incarnation.is_some() })
+}
+
+async fn catch_up(
+    app: &Arc<App>,
+    head: &Parts,
+    metadata: &StreamMetadata,
+    start: &Start,
+    query: &ReadQuery,
+) -> Answer {
+    match start {
+        Start::Now => {
+            app.renew(metadata).await?;
+            Ok(nothing_new(app, head, metadata))
+        }
+        Start::Beyond(beyond) => {
+            app.renew(metadata).await?;
+            Ok(nothing_yet(app, head, metadata, beyond))
+        }
+        Start::At(_) | Start::Record(_) => {
+            let from = app.place(metadata, start).await?;
+            let page =
+                app.page(metadata, from, app.config.read_page_bytes, query.max_records).await?;
+            app.page_reply(head, metadata, page, ReadKind::by(query)).await
+        }
+    }
+}
+
+/// The empty response at the tail. It describes one instant, so it has no `ETag` and must not be
+/// cached.
+fn nothing_new(app: &App, head: &Parts, metadata: &StreamMetadata) -> Reply {
+    let tail = (metadata.tail, metadata.next);
+    let representation = representation(head, metadata);
+    let body = match representation {
+        Representation::Array if metadata.is_json() => Bytes::from_static(b"[]"),
+        _ => Bytes::new(),
+    };
+    let mut reply = http::Response::new(Body::Full(body));
+    let page = Page { from: tail, to: tail };
+    page_headers(reply.headers_mut(), metadata, page, representation);
+    reply.headers_mut().insert(header::CACHE_CONTROL, respond::NO_STORE);
+    app.vary(reply.headers_mut(), metadata);
+    reply
+}
+
+/// The empty response beyond the tail. Like each response about an offset it has an `ETag`
+/// (`protocol.md` §9.3), which is valid until the stream grows past that offset.
+fn nothing_yet(app: &App, head: &Parts, metadata: &StreamMetadata, beyond: &Beyond) -> Reply {
+    let at = match beyond {
+        Beyond::Offset(offset) => *offset,
+        Beyond::Never(_) => Offset(u64::MAX),
+    };
+    let form = (representation(head, metadata), Coding::Identity);
+    let etag = app.read_tag(metadata, [at, at], form);
+    let mut reply = nothing_new(app, head, metadata);
+    if Fields::of(&head.headers).if_none_match(&etag) {
+        *reply.status_mut() = StatusCode::NOT_MODIFIED;
+        *reply.body_mut() = Body::empty();
+    }
+    respond::insert(reply.headers_mut(), header::ETAG, etag);
+    respond::insert(reply.headers_mut(), h::STREAM_NEXT_OFFSET, beyond);
+    reply
+}
+
+/// `HEAD {stream}`: metadata. It does not extend a sliding TTL.
+pub(crate) async fn head(app: &Arc<App>, head: &Parts, stream_ref: StreamRef) -> Answer {
+    let metadata = app.requested_stream(&stream_ref).await?;
+    let mut reply = http::Response::new(Body::empty());
+    let headers = reply.headers_mut();
+    app.set_state_tag(headers, metadata.tag());
+    head_headers(app, principal(head), headers, &metadata);
+    headers.insert(header::CACHE_CONTROL, respond::NO_STORE);
+    app.vary(headers, &metadata);
+    Ok(reply)
+}
+
+impl App {
+    /// Where a live reader continues after the stream has changed. `None` while its offset is still
+    /// beyond the tail.
+    pub(crate) fn reached(metadata: &StreamMetadata, waiting_for: &Beyond) -> Option<Start> {
+        match waiting_for {
+            Beyond::Offset(offset) if *offset <= metadata.tail => Some(Start::At(*offset)),
+            Beyond::Offset(_) | Beyond::Never(_) => None,
+        }
+    }
+}

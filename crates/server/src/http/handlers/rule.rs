@@ -1,0 +1,45 @@
+//! Sets the retention rule of a stream, or the default of a bucket (`protocol.md` §26).
+
+use headwater_core::access::{Action, Subject};
+use headwater_core::command::Command;
+use headwater_core::ids::BucketId;
+use headwater_core::invalid::{Invalid, code};
+use headwater_core::retention_rule::RetentionRule;
+use headwater_core::wire::headers::{self as h, Fields};
+use http::StatusCode;
+use http::request::Parts;
+
+use crate::http::response::respond::{self, Answer, Reply};
+use crate::http::{App, StreamRef};
+
+/// `PUT {stream}/retention-rule`.
+pub(crate) async fn set(app: &App, head: &Parts, stream_ref: StreamRef) -> Answer {
+    app.must_exist(&stream_ref).await?;
+    let rule = requested(head)?;
+    if rule.delete_after.is_some() {
+        app.check(head, Action::Delete, Subject::Stream(&stream_ref.name))?;
+    }
+    let conditions = Fields::of(&head.headers).conditions(app.engine.salt())?;
+    let command = Command::SetRule(stream_ref.name.clone(), rule);
+    Ok(with_rule(app.submit_to_stream(&stream_ref, command, conditions).await?, rule))
+}
+
+/// `PUT /-/retention-rule/{bucket}`.
+pub(crate) async fn set_default(app: &App, head: &Parts, bucket: BucketId) -> Answer {
+    let rule = requested(head)?;
+    app.engine.submit(&Command::SetDefaultRule(bucket, rule))?.wait().await?.decided()?;
+    Ok(with_rule(respond::status(StatusCode::NO_CONTENT), rule))
+}
+
+fn requested(head: &Parts) -> Result<RetentionRule, Invalid> {
+    Fields::of(&head.headers).retention_rule()?.ok_or_else(|| {
+        let detail =
+            "send the rule as a header: Stream-Retention: max-age=7d, or none to remove it";
+        Invalid::new(code::INVALID_RETENTION_RULE, detail)
+    })
+}
+
+fn with_rule(mut reply: Reply, rule: RetentionRule) -> Reply {
+    respond::insert(reply.headers_mut(), h::STREAM_RETENTION, rule);
+    reply
+}

@@ -1,0 +1,367 @@
+//! `{stream}/snapshot` and `{stream}/snapshot/{offset}` (`protocol.md` §16). A snapshot body is
+//! streamed to storage and hashed on the way, with only one piece of it in memory.
+
+use std::fmt::Write as _;
+use std::io;
+use std::sync::Arc;
+
+use bytes::{Bytes, BytesMut};
+use futures_util::{StreamExt as _, stream};
+use headwater_core::command::{Command, PublishReceipt, Receipt, StoredBlob};
+use headwater_core::content::ContentType;
+use headwater_core::ids::BlobId;
+use headwater_core::state::{Digest, Snapshot};
+use headwater_core::stream::read::StreamMetadata;
+use headwater_core::stream::snapshot::Publish;
+use headwater_core::wire::etag::ETag;
+use headwater_core::wire::headers::{self as h, Fields};
+use headwater_core::wire::incarnation;
+use headwater_core::wire::path::{self, Resource};
+use headwater_core::wire::query::OffsetToken;
+use headwater_core::wire::range::ByteRange;
+use headwater_storage::{BlobReader, BlobWriter};
+use http::request::Parts;
+use http::{HeaderValue, Response, StatusCode, header};
+
+use crate::auth::{Principal, link};
+use crate::engine::{Engine, Outcome};
+use crate::http::access::admission::principal;
+use crate::http::request::body::{BodyChunks, RequestBody};
+use crate::http::request::head::check_encoding;
+use crate::http::response::blocking::blocking;
+use crate::http::response::body::Body;
+use crate::http::response::respond::{self, Answer, Failure, Reply};
+use crate::http::stream::lookup::ATTEMPTS_MAX;
+use crate::http::{App, StreamRef};
+use crate::metrics::WorkerMetrics;
+use crate::{digest, random};
+use headwater_core::wire::query::boundary;
+
+/// The approximate size of the pieces that are written to storage, in bytes.
+const PIECE_BYTES: usize = 256 * 1024;
+
+pub(crate) async fn publish(
+    app: &Arc<App>,
+    head: &Parts,
+    body: &mut RequestBody,
+    stream_ref: StreamRef,
+    at: Option<String>,
+) -> Answer {
+    let fields = Fields::of(&head.headers);
+    let target = boundary(at.as_deref(), head.uri.query())?;
+    let content = fields.content_type()?.unwrap_or_default();
+    let expected = fields.snapshot_match()?;
+    check_encoding(fields)?;
+    app.longest_snapshot().check_declared(body)?;
+    let mut publish = Publish {
+        name: stream_ref.name.clone(),
+        target,
+        evidence: None,
+        conditions: fields.conditions(app.engine.salt())?,
+        // A value that is no text is no digest, and matches none.
+        expected: expected.map(|value| String::from_utf8_lossy(value).into_owned()),
+        content,
+        blob: None,
+        retain: stream_ref.surface.publish_discards(),
+    };
+    publish.conditions.incarnation = stream_ref.incarnation;
+    decide(app, &mut publish).await?;
+    if let Some(len) = body.declared_len() {
+        let metadata = app.requested_stream(&stream_ref).await?;
+        app.engine.refuse_snapshot(&metadata, len).map_or(Ok(()), Err)?;
+    }
+    let (stored, body) = store(app, &publish.content, body).await?;
+    publish.blob = Some(stored);
+    let decided = decide(app, &mut publish).await;
+    body.settle().await;
+    let Some(receipt) = decided? else { unreachable!("a publish with a body returns a receipt") };
+    Ok(reply(app, &receipt))
+}
+
+/// Decides the publish with current evidence. Without a body, it checks whether the headers alone
+/// are refused. The snapshot belongs to the incarnation of the stream that exists at the first
+/// call.
+async fn decide(app: &Arc<App>, publish: &mut Publish) -> Result<Option<PublishReceipt>, Failure> {
+    for _ in 0..ATTEMPTS_MAX {
+        let metadata = app.metadata(&publish.name).await?;
+        publish.conditions.incarnation.get_or_insert(metadata.id);
+        publish.evidence = app.evidence(&metadata, publish.target).await?;
+        match app.engine.submit(&Command::Publish(publish.clone()))?.wait().await? {
+            Outcome::Stale => {}
+            Outcome::Refused(refusal) => return Err(refusal.into()),
+            Outcome::Accepted(Receipt::Published(receipt)) => return Ok(Some(receipt)),
+            Outcome::Accepted(_) => return Ok(None),
+        }
+    }
+    Err(Failure::unsettled())
+}
+
+/// A stored body that may not be published yet. It is deleted unless a stream refers to it, however
+/// the request ends.
+struct StoredBody {
+    engine: Arc<Engine>,
+    blob: BlobId,
+}
+
+impl StoredBody {
+    /// Deletes the body at once if it was not published. A snapshot that was refused for lack of
+    /// space must not take any.
+    async fn settle(self) {
+        let (engine, blob) = (Arc::clone(&self.engine), self.blob);
+        if !engine.names_blob(blob) {
+            let discard = move || {
+                engine.store().blobs().discard(blob);
+                Ok(())
+            };
+            drop(blocking(discard).await);
+        }
+    }
+}
+
+impl Drop for StoredBody {
+    fn drop(&mut self) {
+        self.engine.abandon_blob(self.blob);
+    }
+}
+
+/// Stores a body as a new blob.
+async fn store(
+    app: &Arc<App>,
+    content: &ContentType,
+    body: &mut RequestBody,
+) -> Result<(StoredBlob, StoredBody), Failure> {
+    let blob = BlobId(random::id());
+    let engine = Arc::clone(&app.engine);
+    let mut writer = blocking(move || engine.store().blobs().create(blob)).await?;
+    let mut hasher = Box::new(digest::start(content));
+    let mut pieces = BodyChunks::new(app, body, app.longest_snapshot());
+    let mut buffer = BytesMut::with_capacity(PIECE_BYTES);
+    while let Some(piece) = pieces.next().await? {
+        buffer.extend_from_slice(&piece);
+        if buffer.len() >= PIECE_BYTES {
+            (writer, hasher) = write(writer, hasher, buffer.split().freeze()).await?;
+        }
+    }
+    let (writer, hasher) = write(writer, hasher, buffer.freeze()).await?;
+    let engine = Arc::clone(&app.engine);
+    let finished = blocking(move || Ok((writer.finish()?, StoredBody { engine, blob })));
+    let (len, body) = finished.await?;
+    Ok((StoredBlob { blob, len, digest: Digest(*hasher.finalize().as_bytes()) }, body))
+}
+
+async fn write(
+    mut writer: BlobWriter,
+    mut hasher: Box<blake3::Hasher>,
+    bytes: Bytes,
+) -> Result<(BlobWriter, Box<blake3::Hasher>), Failure> {
+    blocking(move || {
+        hasher.update(&bytes);
+        writer.write(&bytes)?;
+        Ok((writer, hasher))
+    })
+    .await
+}
+
+fn reply(app: &App, receipt: &PublishReceipt) -> Reply {
+    let mut reply = respond::status(StatusCode::NO_CONTENT);
+    let headers = reply.headers_mut();
+    app.set_incarnation(headers, receipt.stream);
+    respond::next_offset(headers, receipt.tail);
+    respond::snapshot(headers, &receipt.snapshot);
+    respond::insert(headers, h::STREAM_RETAINED_OFFSET, receipt.retained);
+    reply
+}
+
+/// `GET {stream}/snapshot`: redirects to the visible snapshot.
+pub(crate) async fn redirect(app: &Arc<App>, head: &Parts, stream_ref: StreamRef) -> Answer {
+    let metadata = app.requested_stream(&stream_ref).await?;
+    let snapshot = metadata.visible_snapshot()?;
+    let to = Resource::SnapshotAt(snapshot.offset.to_string());
+    let mut reply = respond::status(StatusCode::TEMPORARY_REDIRECT);
+    let headers = reply.headers_mut();
+    let mut location =
+        path::reference(stream_ref.surface, &stream_ref.name, [&Resource::Snapshot, &to]);
+    // A signed link is also valid for the target of the redirect, so its token is passed on.
+    let linked = principal(head).is_some_and(Principal::is_link);
+    if let Some(token) = link::of_query(head.uri.query()).filter(|_| linked) {
+        let _infallible = write!(location, "?{}={token}", link::PARAMETER).is_ok();
+    }
+    if let Some(stream) = stream_ref.incarnation {
+        let separator = if location.contains('?') { "&" } else { "?" };
+        location.extend([
+            separator,
+            incarnation::PARAMETER,
+            "=",
+            &app.incarnation(stream).to_string(),
+        ]);
+    }
+    app.set_incarnation(headers, metadata.id);
+    respond::insert(headers, header::LOCATION, location);
+    respond::snapshot(headers, snapshot);
+    headers.insert(header::CACHE_CONTROL, respond::NO_STORE);
+    if head.method == http::Method::GET {
+        app.renew(&metadata).await?;
+    }
+    Ok(reply)
+}
+
+/// `GET {stream}/snapshot/{offset}`.
+pub(crate) async fn get(app: &Arc<App>, head: &Parts, stream_ref: StreamRef, at: String) -> Answer {
+    for _ in 0..ATTEMPTS_MAX {
+        let metadata = app.requested_stream(&stream_ref).await?;
+        let token = OffsetToken::parse_position(&at)?;
+        if let Some(reply) = view(app, head, &metadata, metadata.snapshot_at(&token)?).await? {
+            return Ok(reply);
+        }
+    }
+    Err(Failure::unsettled())
+}
+
+/// The response. `None` if the snapshot was replaced before its body was opened; another one may
+/// have the same offset.
+async fn view(
+    app: &Arc<App>,
+    head: &Parts,
+    metadata: &StreamMetadata,
+    snapshot: &Snapshot,
+) -> Result<Option<Reply>, Failure> {
+    let etag = ETag::of_digest(&snapshot.digest.to_string());
+    let fields = Fields::of(&head.headers);
+    let mut reply = Response::new(Body::empty());
+    let headers = reply.headers_mut();
+    respond::insert(headers, header::CONTENT_TYPE, snapshot.content.as_str());
+    respond::insert(headers, header::ETAG, &etag);
+    headers.insert(header::ACCEPT_RANGES, HeaderValue::from_static("bytes"));
+    // An empty snapshot of the application can replace a placeholder, and have the same `ETag`.
+    let cache = if snapshot.is_placeholder() { respond::NO_STORE } else { respond::NO_CACHE };
+    headers.insert(header::CACHE_CONTROL, cache);
+    app.set_incarnation(headers, metadata.id);
+    respond::sandbox(headers);
+    respond::snapshot(headers, snapshot);
+    respond::next_offset(headers, snapshot.offset);
+    respond::insert(headers, h::STREAM_UP_TO_DATE, metadata.tail == snapshot.offset);
+    if fields.if_none_match(&etag) {
+        *reply.status_mut() = StatusCode::NOT_MODIFIED;
+        app.renew(metadata).await?;
+        return Ok(Some(reply));
+    }
+    // `Range` applies to GET only (RFC 9110 §14.2).
+    let range = if head.method == http::Method::GET {
+        fields.range(snapshot.len, &etag)
+    } else {
+        ByteRange::Full
+    };
+    if let Some(range) = range.content_range(snapshot.len) {
+        respond::insert(headers, header::CONTENT_RANGE, range);
+    }
+    let (status, start, end) = match range {
+        ByteRange::Full => (StatusCode::OK, 0, snapshot.len),
+        ByteRange::Part { start, end } => (StatusCode::PARTIAL_CONTENT, start, end),
+        ByteRange::Unsatisfiable => {
+            *reply.status_mut() = StatusCode::RANGE_NOT_SATISFIABLE;
+            return Err(unsatisfiable(reply, snapshot.len));
+        }
+    };
+    respond::insert(headers, header::CONTENT_LENGTH, end - start);
+    *reply.status_mut() = status;
+    if head.method == http::Method::GET {
+        let Some(reader) = app.open_blob(metadata, snapshot).await? else { return Ok(None) };
+        let room = app.room(end - start).await?;
+        let pieces = blob_pieces(reader, start, end, Arc::clone(&app.worker_metrics)).await?;
+        *reply.body_mut() = Body::bounded(&app.response_memory, room, pieces);
+        app.renew(metadata).await?;
+    }
+    Ok(Some(reply))
+}
+
+fn unsatisfiable(mut reply: Reply, len: u64) -> Failure {
+    let failure = Failure::problem(
+        StatusCode::RANGE_NOT_SATISFIABLE,
+        "RANGE_NOT_SATISFIABLE",
+        "Range not satisfiable",
+        format!("The snapshot has {len} bytes."),
+    );
+    match failure {
+        Failure::Problem(problem, _) => {
+            let mut headers = std::mem::take(reply.headers_mut());
+            headers.remove(header::ETAG);
+            Failure::Problem(problem, headers)
+        }
+        other => other,
+    }
+}
+
+/// `DELETE {stream}/snapshot/{offset}`: always refused. The visible snapshot is needed, and no
+/// other exists.
+pub(crate) async fn delete(app: &Arc<App>, stream_ref: StreamRef, at: String) -> Answer {
+    let metadata = app.requested_stream(&stream_ref).await?;
+    let token = OffsetToken::parse_position(&at)?;
+    Err(metadata.snapshot_delete(&token).into())
+}
+
+impl App {
+    /// Opens the body of the snapshot in `metadata`. `None` if it was superseded and its body
+    /// deleted. An open body stays readable after that.
+    pub(crate) async fn open_blob(
+        &self,
+        metadata: &StreamMetadata,
+        snapshot: &Snapshot,
+    ) -> Result<Option<BlobReader>, Failure> {
+        let Some(blob) = snapshot.stored_blob() else { return Ok(Some(BlobReader::empty())) };
+        let engine = Arc::clone(&self.engine);
+        let opened = blocking(move || engine.store().blobs().open(blob)).await;
+        if opened.is_err() {
+            // The missing body of a superseded snapshot is no damage.
+            let now = self.engine.lookup_by_id(metadata.id).wait().await??;
+            if now.snapshot.is_none_or(|visible| visible.blob != blob) {
+                return Ok(None);
+            }
+        }
+        opened.map(Some)
+    }
+}
+
+/// Streams the bytes of a blob from `start` to `end`. The first piece is read at once, so that
+/// damaged data gets its own status.
+pub(crate) async fn blob_pieces(
+    reader: BlobReader,
+    start: u64,
+    end: u64,
+    worker_metrics: Arc<WorkerMetrics>,
+) -> Result<impl futures_util::Stream<Item = io::Result<Bytes>> + Send, Failure> {
+    let (first, rest) = match piece(reader, start, end).await? {
+        Some((bytes, reader, next)) => (Some(Ok(bytes)), Some((reader, next))),
+        None => (None, None),
+    };
+    let rest = rest.map(|rest| (rest, worker_metrics));
+    let rest = stream::unfold(rest, move |state| async move {
+        let ((reader, at), worker_metrics) = state?;
+        match piece(reader, at, end).await {
+            Ok(Some((bytes, reader, next))) => {
+                Some((Ok(bytes), Some(((reader, next), worker_metrics))))
+            }
+            Ok(None) => None,
+            // Cut off, so that the client detects the error.
+            Err(failure) => Some((Err(failure.broke_off(&worker_metrics)), None)),
+        }
+    });
+    Ok(stream::iter(first).chain(rest))
+}
+
+/// The piece at `at` and the next position; `None` at the end.
+async fn piece(
+    reader: BlobReader,
+    at: u64,
+    end: u64,
+) -> Result<Option<(Bytes, BlobReader, u64)>, Failure> {
+    if at >= end {
+        return Ok(None);
+    }
+    let max = usize::try_from(end - at).unwrap_or(usize::MAX).min(PIECE_BYTES);
+    blocking(move || {
+        let bytes = reader.read(at, max)?;
+        let next = at + bytes.len() as u64;
+        Ok(Some((bytes, reader, next)))
+    })
+    .await
+}

@@ -1,0 +1,500 @@
+//! `GET {stream}?live=sse` (`protocol.md` §11): sends all messages from the start position, and
+//! then new ones as they arrive. Each data event is sent together with its control event. On binary
+//! streams each message has such a pair; text and JSON values are joined.
+
+mod shared;
+
+use std::pin::pin;
+use std::sync::Arc;
+use std::time::Duration;
+use std::{io, mem};
+
+use bytes::{Bytes, BytesMut};
+use futures_util::stream;
+use headwater_core::content::Mode;
+use headwater_core::ids::{Offset, Record};
+use headwater_core::stream::read::{Beyond, Start, StreamMetadata};
+use headwater_core::wire::cursor;
+use headwater_core::wire::headers as h;
+use headwater_core::wire::query::{OffsetToken, ReadQuery};
+use headwater_core::wire::sse::{self, Control, LOOK_BACK_BYTES, TextEvents};
+use http::request::Parts;
+use http::{HeaderName, HeaderValue, Response, StatusCode, header};
+use tokio::sync::watch;
+use tokio::time::Instant;
+
+use self::shared::{Event, EventKey};
+use crate::auth::CredentialWatch;
+use crate::engine::StreamWatch;
+use crate::http::App;
+use crate::http::response::body::Body;
+use crate::http::response::format::Page;
+use crate::http::response::respond::{self, Answer, Failure, Reply};
+use crate::http::stream::metadata::stream_headers;
+use crate::limits::{LiveReaderPermit, MemoryPermit, SMALL_BYTES};
+use crate::metrics::{LiveKind, OpenGuard};
+use crate::random;
+
+pub(crate) use self::shared::Events;
+
+/// `is_relative`: whether the URL names a relative start. A reconnect cannot find that again, so
+/// the event ids then have the end of `max_records`.
+pub(crate) async fn read(
+    app: &Arc<App>,
+    head: &Parts,
+    metadata: StreamMetadata,
+    start: Start,
+    query: ReadQuery,
+    is_relative: bool,
+) -> Answer {
+    let position = match &start {
+        Start::Beyond(beyond) => Position::Beyond(beyond.clone()),
+        start => {
+            let (offset, record) = app.place(&metadata, start).await?;
+            Position::At(offset, record)
+        }
+    };
+    // From `now`, a closed stream has nothing to send, not even the rest of an incomplete
+    // character.
+    let is_over = start == Start::Now && metadata.closed;
+    let text = match &position {
+        Position::At(offset, _) if !is_over => app.text_behind(&metadata, *offset).await?,
+        _ => TextEvents::default(),
+    };
+    let permit = app.live_reader_permit(head, metadata.id)?;
+    // After all refusals, as these do not extend a sliding TTL.
+    app.renew(&metadata).await?;
+    // The watch begins before the headers are sent, so that the sliding TTL does not run during the
+    // read.
+    let watch = app.engine.watch(metadata.id);
+    let mut reply = reply();
+    let headers = reply.headers_mut();
+    if metadata.content.mode() == Mode::Binary {
+        headers.insert(h::STREAM_SSE_DATA_ENCODING, HeaderValue::from_static("base64"));
+    }
+    stream_headers(headers, &metadata);
+    let mut reader = LiveReader::new(app, (watch, permit), metadata, position, query);
+    if is_relative && let Position::At(_, first) = reader.position {
+        reader.end_in_id = reader.records_left.map(|count| first.0.saturating_add(count));
+    }
+    reader.text = text;
+    reader.credential_watch = app.credential_watch(head);
+    *reply.body_mut() = Body::Live(Box::pin(events(reader)));
+    Ok(reply)
+}
+
+/// The head of an SSE response.
+pub(crate) fn reply() -> Reply {
+    let mut reply = Response::new(Body::empty());
+    let headers = reply.headers_mut();
+    headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(sse::MEDIA_TYPE));
+    headers.insert(
+        header::CACHE_CONTROL,
+        HeaderValue::from_static("no-cache, no-store, no-transform"),
+    );
+    headers.insert(ACCEL_BUFFERING, HeaderValue::from_static("no"));
+    reply
+}
+
+/// The end of an SSE response that begins now.
+pub(crate) fn deadline(app: &App) -> Instant {
+    let longest = app.config.sse_max_duration;
+    // Up to 10 % shorter, so that readers that connected together do not reconnect together.
+    let tenth_ms = u64::try_from(longest.as_millis() / 10).unwrap_or(u64::MAX);
+    let less = Duration::from_millis(random::number() % tenth_ms.max(1));
+    Instant::now() + longest.saturating_sub(less)
+}
+
+/// The response to a browser that has read a closed stream to its end, or all of `max_records`.
+/// `EventSource` does not reconnect after a 204.
+pub(crate) fn over(app: &App, metadata: &StreamMetadata, last: &OffsetToken) -> Reply {
+    let mut reply = respond::status(StatusCode::NO_CONTENT);
+    let headers = reply.headers_mut();
+    let next = match last {
+        OffsetToken::At(offset) => metadata.tail.min(*offset),
+        _ => metadata.tail,
+    };
+    app.set_incarnation(headers, metadata.id);
+    respond::next_offset(headers, next);
+    if metadata.closed && next == metadata.tail {
+        headers.insert(h::STREAM_CLOSED, respond::TRUE);
+    }
+    headers.insert(header::CACHE_CONTROL, respond::NO_STORE);
+    reply
+}
+
+/// The most data of a stream in one write, in bytes, unless a single message is longer. A client
+/// that does not read can keep this much in memory.
+const EVENT_BYTES_MAX: u64 = 128 * 1024;
+
+/// The most messages of a binary stream in one write. Each has an event of its own.
+const EVENTS_MAX: u64 = 1024;
+
+/// The approximate overhead of an event, in bytes: two ids and the control event.
+const AROUND_BYTES: u64 = 160;
+
+/// Turns off response buffering in nginx.
+const ACCEL_BUFFERING: HeaderName = HeaderName::from_static("x-accel-buffering");
+
+/// The position of a live reader.
+#[derive(Debug, Clone)]
+enum Position {
+    At(Offset, Record),
+    Beyond(Beyond),
+}
+
+/// The state of one SSE response.
+struct LiveReader {
+    app: Arc<App>,
+    watch: StreamWatch,
+    _permit: LiveReaderPermit,
+    metadata: StreamMetadata,
+    position: Position,
+    /// The number of records that may still be sent, if the client set a limit.
+    records_left: Option<u64>,
+    /// The record before which the read ends, if event ids have it.
+    end_in_id: Option<u64>,
+    text: TextEvents,
+    /// The number of publications after which everything was sent.
+    seen: Option<u64>,
+    client_cursor: Option<String>,
+    jitter: u64,
+    /// The offset in the last control event. It is repeated only as a keep-alive.
+    last_offset_sent: Option<Beyond>,
+    until: Instant,
+    draining: watch::Receiver<bool>,
+    /// Whether the `retry` field was sent, which sets the reconnection delay.
+    has_begun: bool,
+    /// Ends the response when the credential of the reader expires.
+    credential_watch: Option<Box<CredentialWatch>>,
+    ended: bool,
+    /// Counts the reader in the metrics.
+    counted: OpenGuard,
+}
+
+/// The next action of a live reader.
+enum Step {
+    Send(Bytes),
+    End,
+}
+
+fn events(reader: LiveReader) -> impl futures_util::Stream<Item = io::Result<Bytes>> + Send {
+    stream::unfold(reader, |mut reader| async move {
+        if reader.ended {
+            return None;
+        }
+        if !mem::replace(&mut reader.has_begun, true) {
+            return Some((Ok(Bytes::from_static(sse::RETRY)), reader));
+        }
+        match reader.step().await {
+            // Another node may have newer messages, so not even a keep-alive is true for sure.
+            Ok(Step::Send(_)) if reader.app.engine.lacks_lease() => None,
+            Ok(Step::Send(bytes)) => Some((Ok(bytes), reader)),
+            // The response ends if the stream is deleted, trimmed or unreadable. The client gets
+            // the reason when it reconnects.
+            Ok(Step::End) => None,
+            Err(failure) => {
+                failure.broke_off(&reader.app.worker_metrics);
+                None
+            }
+        }
+    })
+}
+
+impl LiveReader {
+    fn new(
+        app: &Arc<App>,
+        (watch, permit): (StreamWatch, LiveReaderPermit),
+        metadata: StreamMetadata,
+        position: Position,
+        query: ReadQuery,
+    ) -> Self {
+        let counted = OpenGuard::reader(
+            &app.worker_metrics,
+            LiveKind::Sse,
+            app.bucket_metrics(&metadata.name),
+        );
+        Self {
+            watch,
+            _permit: permit,
+            metadata,
+            position,
+            records_left: query.max_records,
+            end_in_id: None,
+            text: TextEvents::default(),
+            seen: None,
+            client_cursor: query.cursor,
+            jitter: random::number(),
+            last_offset_sent: None,
+            until: deadline(app),
+            draining: app.draining.clone(),
+            has_begun: false,
+            credential_watch: None,
+            ended: false,
+            counted,
+            app: Arc::clone(app),
+        }
+    }
+
+    async fn step(&mut self) -> Result<Step, Failure> {
+        loop {
+            if self
+                .credential_watch
+                .as_ref()
+                .is_some_and(|credential_watch| credential_watch.is_over())
+            {
+                return Ok(Step::End);
+            }
+            let mut changed = pin!(self.watch.changed());
+            let publications = Some(self.watch.publications());
+            if self.seen != publications {
+                self.metadata = self.app.engine.lookup_by_id(self.metadata.id).wait().await??;
+                let events = self.next_events().await?;
+                self.seen = publications.filter(|_| self.at_end() && self.records_left.is_none());
+                if let Some(bytes) = events {
+                    return Ok(Step::Send(bytes));
+                }
+            }
+            if self.ended || Instant::now() >= self.until || self.app.engine.lacks_lease() {
+                return Ok(Step::End);
+            }
+            if *self.draining.borrow_and_update() {
+                self.ended = true;
+                return Ok(Step::Send(self.control_only()));
+            }
+            let keep_alive = Instant::now() + self.app.config.sse_keep_alive;
+            let until = self.until.min(keep_alive);
+            tokio::select! {
+                () = &mut changed => {}
+                _ = self.draining.changed() => {}
+                () = CredentialWatch::over_if_any(&mut self.credential_watch) => {
+                    return Ok(Step::End);
+                }
+                () = tokio::time::sleep_until(until) => {
+                    if until == keep_alive {
+                        // This finds streams whose expiry could not be logged because the disk is
+                        // full.
+                        self.seen = None;
+                        return Ok(Step::Send(self.control_only()));
+                    }
+                }
+            }
+        }
+    }
+
+    /// The next bytes to send: messages with their control event, or a control event alone. `None`
+    /// if there is nothing to send.
+    async fn next_events(&mut self) -> Result<Option<Bytes>, Failure> {
+        if let Position::Beyond(beyond) = &self.position
+            && let Some(reached) = App::reached(&self.metadata, beyond)
+        {
+            let (offset, record) = Box::pin(self.app.place(&self.metadata, &reached)).await?;
+            self.text = Box::pin(self.app.text_behind(&self.metadata, offset)).await?;
+            self.position = Position::At(offset, record);
+        }
+        let Position::At(offset, _) = self.position else {
+            return Ok(self.control_if_new());
+        };
+        if offset < self.metadata.retained {
+            return Err(self.metadata.trimmed().into());
+        }
+        if self.records_left == Some(0) {
+            self.ended = true;
+            return Ok(None);
+        }
+        if offset >= self.metadata.tail {
+            return Ok(self.broken_end().or_else(|| self.control_if_new()));
+        }
+        // With a limit of records, events end elsewhere than for other readers, so they are not
+        // shared.
+        let key = self.records_left.is_none().then(|| self.event_key(offset));
+        if let Some(event) = key.as_ref().and_then(|key| self.app.events.get(key)) {
+            self.counted.read(event.to.0.since(offset));
+            return Ok(Some(self.take(event)));
+        }
+        // Boxed, since most readers only wait, or send an event that another one has encoded.
+        Box::pin(self.make(key)).await
+    }
+
+    /// Encodes the next events from the data at the reader's position. They are cached for other
+    /// readers with the same `key`.
+    async fn make(&mut self, key: Option<EventKey>) -> Result<Option<Bytes>, Failure> {
+        let Position::At(offset, record) = self.position else { return Ok(None) };
+        let mode = self.metadata.content.mode();
+        let bytes_max = self.app.config.read_page_bytes.min(EVENT_BYTES_MAX);
+        let messages_max = if mode == Mode::Binary { Some(EVENTS_MAX) } else { self.records_left };
+        let page = self.app.page(&self.metadata, (offset, record), bytes_max, messages_max).await?;
+        let len = page.to.0.since(offset);
+        let (text_len, events) = match mode {
+            Mode::Json | Mode::Text => (len, 1),
+            Mode::Binary => (len.div_ceil(3) * 4, page.to.1.0 - record.0),
+        };
+        let room = self.room(page, len + events * AROUND_BYTES).await;
+        let messages = self.app.collect(&self.metadata, offset, page.to.0).await?;
+        let cursor = self.cursor();
+        let capacity = text_len + events * AROUND_BYTES;
+        let mut out = BytesMut::with_capacity(usize::try_from(capacity).unwrap_or(0));
+        match mode {
+            Mode::Json => {
+                let array = |out: &mut BytesMut| sse::data_json_array(out, &messages.bytes);
+                self.event(&mut out, page.to, &cursor, array);
+            }
+            Mode::Text => {
+                let mut text = self.text;
+                let ends = self.metadata.closed && page.to.0 == self.metadata.tail;
+                let write = |out: &mut BytesMut| text.data(out, &messages.bytes, ends);
+                self.event(&mut out, page.to, &cursor, write);
+                self.text = text;
+            }
+            Mode::Binary => {
+                let mut start = 0;
+                for (end, next) in messages.ends.iter().zip(record.0 + 1..) {
+                    let to = (offset.plus(*end as u64), Record(next));
+                    let message = &messages.bytes[start..*end];
+                    self.event(&mut out, to, &cursor, |out| sse::data_base64(out, message));
+                    start = *end;
+                }
+            }
+        }
+        self.counted.read(len);
+        if let Some(left) = &mut self.records_left {
+            *left = left.saturating_sub(page.to.1.0 - record.0);
+        }
+        let bytes = room.fit(out.freeze());
+        if let Some(key) = key {
+            let event = Event { bytes: bytes.clone(), to: page.to, text: self.text };
+            self.app.events.keep(key, event);
+        }
+        Ok(Some(bytes))
+    }
+
+    /// Writes a data event that ends at `to`, and its control event.
+    fn event(
+        &mut self,
+        out: &mut BytesMut,
+        to: (Offset, Record),
+        cursor: &str,
+        data: impl FnOnce(&mut BytesMut),
+    ) {
+        let next_offset = to.0.to_string();
+        // With its own id: a reader that is disconnected right after it gets no data twice.
+        sse::id_with_end(out, &next_offset, self.end_in_id);
+        data(out);
+        self.position = Position::At(to.0, to.1);
+        self.control(out, &next_offset, cursor);
+    }
+
+    /// The last event of a text stream that was closed inside a character.
+    fn broken_end(&mut self) -> Option<Bytes> {
+        let Position::At(offset, record) = self.position else { return None };
+        if !self.metadata.closed || !self.text.is_inside_character() {
+            return None;
+        }
+        let mut text = mem::take(&mut self.text);
+        let (mut out, cursor) = (BytesMut::new(), self.cursor());
+        self.event(&mut out, (offset, record), &cursor, |out| text.data(out, b"", true));
+        Some(out.freeze())
+    }
+
+    /// Reserves response memory for the events of a page of about `len` bytes. A client that does
+    /// not read keeps all of them in memory.
+    async fn room(&self, page: Page, len: u64) -> MemoryPermit {
+        if len <= SMALL_BYTES {
+            return MemoryPermit::default();
+        }
+        // The reader protects the data from deletion while this waits.
+        let _kept = self.app.reader(&self.metadata, page.from.0, page.to.0);
+        self.app.response_memory.for_event(len).await
+    }
+
+    /// The key of the next event in the cache.
+    fn event_key(&self, from: Offset) -> EventKey {
+        let StreamMetadata { id, tail, closed, first, .. } = self.metadata;
+        EventKey { stream: id, from, tail, closed, first, text: self.text, cursor: self.cursor() }
+    }
+
+    /// Continues after an event that was encoded for another reader.
+    fn take(&mut self, event: Event) -> Bytes {
+        self.position = Position::At(event.to.0, event.to.1);
+        self.text = event.text;
+        self.last_offset_sent = Some(self.next_offset());
+        self.ended |= self.metadata.closed && self.at_end();
+        event.bytes
+    }
+
+    fn cursor(&self) -> String {
+        let now = self.app.engine.now().wall.0;
+        cursor::next(self.client_cursor.as_deref(), now, self.jitter)
+    }
+
+    fn control_if_new(&mut self) -> Option<Bytes> {
+        let new = self.last_offset_sent.as_ref() != Some(&self.next_offset());
+        let closed = self.metadata.closed && self.at_end();
+        (new || closed).then(|| self.control_only())
+    }
+
+    fn control_only(&mut self) -> Bytes {
+        let (mut out, next_offset) = (BytesMut::new(), self.next_offset().to_string());
+        let cursor = self.cursor();
+        self.control(&mut out, &next_offset, &cursor);
+        out.freeze()
+    }
+
+    fn control(&mut self, out: &mut BytesMut, next_offset: &str, cursor: &str) {
+        let closed = self.metadata.closed && self.at_end();
+        let next_record = match self.position {
+            Position::At(_, record) => record.0,
+            Position::Beyond(_) => self.metadata.next.0,
+        };
+        let json = self.metadata.is_json();
+        sse::id_with_end(out, next_offset, self.end_in_id);
+        sse::control_without_id(
+            out,
+            &Control {
+                next_offset,
+                cursor: (!closed).then_some(cursor),
+                up_to_date: self.at_end(),
+                closed,
+                first_record: json.then_some(self.metadata.first.0),
+                next_record: json.then_some(next_record),
+            },
+        );
+        self.last_offset_sent = Some(self.next_offset());
+        self.ended |= closed;
+    }
+
+    fn at_end(&self) -> bool {
+        match self.position {
+            Position::At(offset, _) => offset == self.metadata.tail,
+            Position::Beyond(_) => true,
+        }
+    }
+
+    /// The offset from which the client continues.
+    fn next_offset(&self) -> Beyond {
+        match &self.position {
+            Position::At(offset, _) => Beyond::Offset(*offset),
+            Position::Beyond(beyond) => beyond.clone(),
+        }
+    }
+}
+
+impl App {
+    /// The state of the text before an offset, such as an incomplete character. It is empty if that
+    /// text was discarded or is damaged.
+    async fn text_behind(
+        &self,
+        metadata: &StreamMetadata,
+        offset: Offset,
+    ) -> Result<TextEvents, Failure> {
+        let from = Offset(offset.0.saturating_sub(LOOK_BACK_BYTES)).max(metadata.retained);
+        if metadata.content.mode() != Mode::Text || from >= offset {
+            return Ok(TextEvents::default());
+        }
+        match self.collect(metadata, from, offset).await {
+            Ok(text) => Ok(TextEvents::behind(&text.bytes)),
+            Err(Failure::Broken(fault)) if fault.is_unavailable() => Err(Failure::Broken(fault)),
+            Err(_) => Ok(TextEvents::default()),
+        }
+    }
+}

@@ -1,0 +1,319 @@
+//! Creates, shows, lists and deletes subscriptions, and changes their links (`protocol.md` §25).
+
+mod access;
+pub(crate) mod keys;
+pub(crate) mod update;
+pub(crate) mod worker;
+
+use std::sync::Arc;
+
+use headwater_core::access::{Action, Subject};
+use headwater_core::glob::Glob;
+use headwater_core::ids::{BucketId, Offset, StreamId, StreamName, SubscriptionName};
+use headwater_core::invalid::{Invalid, code};
+use headwater_core::lifetime::rfc3339;
+use headwater_core::refusal::{Refusal, SubscriptionRefusal};
+use headwater_core::state::{ClockStep, wall_at};
+use headwater_core::subscription::Position;
+use headwater_core::values::{Definition, Destination, Secret, Subscription};
+use headwater_core::webhook_url::URL_BYTES_MAX;
+use headwater_core::wire::path;
+use headwater_core::wire::problem::Problem;
+use headwater_core::wire::query::ListingQuery;
+use headwater_core::wire::subscription::SubscriptionBody;
+use http::request::Parts;
+use http::{StatusCode, header};
+use serde_json::{Value, json};
+
+use crate::engine::{DurableResult, SubscriptionStatus, Unlocated};
+use crate::http::App;
+use crate::http::request::body::SizeLimit;
+use crate::http::request::call::Call;
+use crate::http::response::blocking::blocking;
+use crate::http::response::respond::{self, Answer, Failure};
+use crate::random;
+use crate::wake::links_json;
+use crate::wake::signing::SigningKey;
+
+/// The longest body of a request.
+const BODY_MAX: SizeLimit = SizeLimit::fixed(256 * 1024);
+
+/// `PUT {subscriptions}/{id}`.
+pub(crate) async fn create(mut call: Call<'_>, name: SubscriptionName) -> Answer {
+    let Call { app, head, .. } = call;
+    let check_bucket = app.same_bucket(name.bucket());
+    let config = read_body(&mut call, &name, SubscriptionBody::config).await?;
+    app.check_config(head, &name, &config)?;
+    match &config.destination {
+        Destination::WakeStream(stream) => {
+            app.check(head, Action::Append, Subject::Stream(stream))?;
+        }
+        Destination::Webhook(url) => {
+            app.config.webhook_policy().check(url).map_err(SubscriptionRefusal::UrlRejected)?;
+            app.engine.add_webhook_key(false)?.wait().await?;
+        }
+    }
+    let query = ListingQuery::parse(None)?;
+    if app.engine.subscription_now(&name).is_ok_and(|found| found.definition.config == config) {
+        return Ok(respond::json(StatusCode::OK, &with_links(app, head, &name, query).await?));
+    }
+    let new = Subscription::new(Arc::new(Definition {
+        config,
+        created_at: app.engine.now().node,
+        secret: Secret(random::bytes()),
+        server_url: server_url(app, head)?,
+    }));
+    // Streams that were just deleted must not count as its losses.
+    app.settle_pending(&name).await;
+    let cursors = first_cursors(app, &name, &new).await;
+    check_bucket()?;
+    let is_new = app.engine.create_subscription(&name, new.definition, cursors)?.wait().await??;
+    let mut reply = respond::json(StatusCode::OK, &with_links(app, head, &name, query).await?);
+    if is_new {
+        *reply.status_mut() = StatusCode::CREATED;
+        let location = app.absolute(head, &path::encode_subscription(&name));
+        respond::insert(reply.headers_mut(), header::LOCATION, location);
+    }
+    Ok(reply)
+}
+
+/// The URL by which the client has reached the server. It is stored, so its length is limited.
+fn server_url(app: &App, head: &Parts) -> Result<String, Invalid> {
+    let url = app.absolute(head, "");
+    if url.len() > URL_BYTES_MAX {
+        let detail =
+            format!("scheme and host of the request must have at most {URL_BYTES_MAX} bytes");
+        return Err(Invalid::new(code::INVALID_REQUEST, detail));
+    }
+    Ok(url)
+}
+
+/// The tails of the existing streams that a new subscription links.
+async fn first_cursors(
+    app: &App,
+    name: &SubscriptionName,
+    new: &Subscription,
+) -> Vec<(StreamId, Offset)> {
+    let (mut cursors, mut after, mut turn) = (Vec::new(), String::new(), None);
+    while let Some(last) = app.engine.collect_cursors((name, new), &after, &mut cursors) {
+        after = last;
+        if turn.is_none() {
+            turn = Some(app.large_subscription.lock().await);
+        }
+        tokio::task::yield_now().await;
+    }
+    cursors
+}
+
+/// `GET {subscriptions}/{id}`.
+pub(crate) async fn show(Call { app, head, .. }: Call<'_>, name: SubscriptionName) -> Answer {
+    let query = ListingQuery::parse(head.uri.query())?;
+    app.settle_pending(&name).await;
+    Ok(respond::json(StatusCode::OK, &with_links(app, head, &name, query).await?))
+}
+
+/// A subscription with a page of its links.
+async fn with_links(
+    app: &App,
+    head: &Parts,
+    name: &SubscriptionName,
+    query: ListingQuery,
+) -> Result<Value, Failure> {
+    let status = app.visible_subscription(head, name).await?;
+    let limit = query.limit as usize;
+    let (mut links, mut next) = (Vec::new(), Some(query.after.unwrap_or_default()));
+    while let Some(after) = next.as_ref().filter(|_| links.len() <= limit) {
+        let (more, last) = app.or_refuse(app.engine.links_now(name, after)).await?;
+        links.extend(more);
+        next = last;
+        tokio::task::yield_now().await;
+    }
+    let has_more = links.len() > limit;
+    links.truncate(limit);
+    // Links may have been added since the check above.
+    app.check_streams(head, links.iter().map(|link| &link.name))?;
+    let mut shown = Describer::new(app, head).await?.describe(&status);
+    shown["streams"] = json!(links_json(&links, app.engine.salt()));
+    shown["next_cursor"] = links.last().filter(|_| has_more).map(|link| link.name.local()).into();
+    shown["has_more"] = has_more.into();
+    Ok(app.engine.after_whole_log(Ok(shown)).wait().await??)
+}
+
+/// `GET {subscriptions}`.
+pub(crate) async fn list(Call { app, head, .. }: Call<'_>, bucket: BucketId) -> Answer {
+    let ListingQuery { prefix, after, limit } = ListingQuery::parse(head.uri.query())?;
+    let (mut after, limit, mut found) = (after.unwrap_or_default(), limit as usize, Vec::new());
+    while found.len() <= limit {
+        let names = app.engine.subscription_names_now(&bucket, &prefix, &after, limit + 1);
+        let names = app.or_refuse(names).await?;
+        let Some(last) = names.last() else { break };
+        last.id().clone_into(&mut after);
+        for status in names.iter().filter_map(|name| app.engine.subscription_now(name).ok()) {
+            found.extend(app.may_see(head, &status).await.then_some(status));
+        }
+        tokio::task::yield_now().await;
+    }
+    let has_more = found.len() > limit;
+    found.truncate(limit);
+    let describer = Describer::new(app, head).await?;
+    let entries: Vec<_> = found.iter().map(|status| describer.describe(status)).collect();
+    let quotas = app.engine.subscription_quotas(&bucket);
+    let [subscriptions, links] = quotas.map(|it| json!({ "used": it.used, "max": it.limit }));
+    let page = json!({
+        "prefix": prefix,
+        "subscription_count": entries.len(),
+        "subscriptions": entries,
+        "next_cursor": found.last().filter(|_| has_more).map(|last| last.name.id()),
+        "has_more": has_more,
+        "limits": { "subscriptions": subscriptions, "links": links },
+    });
+    Ok(app.engine.after_whole_log(Ok(respond::json(StatusCode::OK, &page))).wait().await??)
+}
+
+/// `DELETE {subscriptions}/{id}`.
+pub(crate) async fn delete(call: Call<'_>, name: SubscriptionName) -> Answer {
+    call.app.engine.delete_subscription(&name)?.wait().await??;
+    Ok(respond::status(StatusCode::NO_CONTENT))
+}
+
+/// `POST {subscriptions}/{id}/streams`.
+pub(crate) async fn link(mut call: Call<'_>, name: SubscriptionName) -> Answer {
+    let streams = read_body(&mut call, &name, |body| Ok(body.streams()?)).await?;
+    call.app.check_streams(call.head, &streams)?;
+    call.app.settle_pending(&name).await;
+    call.app.engine.link_streams(&name, &Vec::from_iter(streams))?.wait().await??;
+    Ok(respond::status(StatusCode::NO_CONTENT))
+}
+
+/// `DELETE {subscriptions}/{id}/streams/{path}`.
+pub(crate) async fn unlink(
+    call: Call<'_>,
+    name: SubscriptionName,
+    stream: Option<StreamName>,
+) -> Answer {
+    let stream = stream.ok_or(Refusal::StreamNotFound)?;
+    // If the stream was just deleted, its cursor must be removed while the link still exists.
+    call.app.settle_pending(&name).await;
+    call.app.engine.unlink_stream(&name, &stream)?.wait().await??;
+    Ok(respond::status(StatusCode::NO_CONTENT))
+}
+
+/// Adds the member `error`, which clients of the base protocol read.
+pub(crate) fn add_error_member(problem: &mut Problem) {
+    let mut error = json!({ "code": problem.code, "message": problem.detail });
+    for (name, value) in &problem.extra {
+        error[name] = value.clone();
+    }
+    problem.extra.push(("error", error));
+}
+
+/// Receives and parses the body of a request.
+async fn read_body<T>(
+    call: &mut Call<'_>,
+    name: &SubscriptionName,
+    parse: impl FnOnce(&SubscriptionBody) -> Result<T, Refusal>,
+) -> Result<T, Failure> {
+    let check_bucket = call.app.same_bucket(name.bucket());
+    let taken = call.app.take_body(call.body, BODY_MAX).await?;
+    check_bucket()?;
+    Ok(parse(&SubscriptionBody::parse(name.bucket(), &taken.bytes)?)?)
+}
+
+impl App {
+    /// Returns a refusal only when the state behind it is durable.
+    async fn or_refuse<T>(&self, result: Result<T, Refusal>) -> Result<T, Failure> {
+        match result {
+            Ok(value) => Ok(value),
+            refused => Ok(self.engine.after_whole_log(refused).wait().await??),
+        }
+    }
+
+    /// Brings the pending streams of a subscription up to date, and serves other requests between
+    /// the steps.
+    async fn settle_pending(&self, name: &SubscriptionName) {
+        let mut step = self.engine.settle_pending(name);
+        while step() {
+            tokio::task::yield_now().await;
+        }
+    }
+
+    /// The positions of an ack or a seek, and apart from them the streams that have another
+    /// incarnation than the client has named.
+    async fn locate(
+        &self,
+        prepared: DurableResult<Unlocated>,
+        incarnations: Vec<Option<String>>,
+    ) -> Result<(Vec<Position>, Vec<StreamName>), Failure> {
+        let (unlocated, engine) = (prepared.wait().await??, Arc::clone(&self.engine));
+        let all = if unlocated.needs_storage() {
+            blocking(move || engine.locate(unlocated)).await?
+        } else {
+            engine.locate(unlocated)?
+        };
+        let (mut positions, mut replaced) = (Vec::new(), Vec::new());
+        for (position, named) in all.into_iter().zip(incarnations) {
+            let present = position.tail.as_ref().map(|tail| self.incarnation(tail.stream));
+            if named.is_none_or(|named| present.is_some_and(|it| it.matches(&named))) {
+                positions.push(position);
+            } else {
+                replaced.push(position.name);
+            }
+        }
+        Ok((positions, replaced))
+    }
+}
+
+/// Writes subscriptions as JSON.
+struct Describer {
+    steps: Vec<ClockStep>,
+    /// The member `signing` of webhooks.
+    signing: Value,
+    is_server_paused: bool,
+}
+
+impl Describer {
+    async fn new(app: &App, head: &Parts) -> Result<Self, Failure> {
+        let keys = app.engine.webhook_keys().wait().await??;
+        let kid = keys.last().map(|key| SigningKey::new(key).id());
+        let signing =
+            json!({ "alg": "ed25519", "kid": kid, "jwks_url": app.absolute(head, path::JWKS) });
+        Ok(Self { steps: app.clock_steps().await?, signing, is_server_paused: app.config.paused })
+    }
+
+    fn describe(&self, status: &SubscriptionStatus) -> Value {
+        let SubscriptionStatus { name, definition, progress, pending_streams, last_error } = status;
+        let config = &definition.config;
+        let (kind, webhook) = match &config.destination {
+            Destination::Webhook(url) => {
+                ("webhook", json!({ "url": url.as_str(), "signing": self.signing }))
+            }
+            Destination::WakeStream(_) => ("pull-wake", Value::Null),
+        };
+        let is_paused = progress.is_paused || self.is_server_paused;
+        let state = match last_error {
+            _ if is_paused => "paused",
+            Some(_) => "failed",
+            None => "active",
+        };
+        let will_retry = !is_paused && *pending_streams > 0 && progress.problem().is_some();
+        let time = |at| rfc3339(wall_at(&self.steps, at));
+        json!({
+            "id": name.id(),
+            "subscription_id": name.id(),
+            "type": kind,
+            "pattern": config.pattern.as_ref().map(Glob::as_str),
+            "webhook": webhook,
+            "wake_stream": config.wake_stream().map(StreamName::local),
+            "lease_ttl_ms": config.lease_ttl_ms,
+            "description": config.description,
+            "created_at": time(definition.created_at),
+            "status": state,
+            "paused": progress.is_paused,
+            "generation": progress.generation,
+            "holder": progress.wake.as_ref().and_then(|wake| wake.holder.as_ref()),
+            "pending_streams": pending_streams,
+            "next_attempt_at": progress.next_attempt().filter(|_| will_retry).map(time),
+            "last_error": last_error,
+        })
+    }
+}

@@ -1,0 +1,141 @@
+//! The requests of workers (`protocol.md` §25.5, §25.6). A claim needs a credential. The others
+//! need only the token of their wake.
+
+use headwater_core::access::{Action, Subject};
+use headwater_core::ids::{StreamName, SubscriptionName};
+use headwater_core::refusal::SubscriptionRefusal;
+use headwater_core::subscription::{Ack, Fence};
+use http::request::Parts;
+use http::{StatusCode, header};
+use serde_json::json;
+
+use super::read_body;
+use crate::auth::{Principal, bearer};
+use crate::engine::SubscriptionStatus;
+use crate::http::App;
+use crate::http::access::admission::principal;
+use crate::http::request::call::Call;
+use crate::http::response::respond::{self, Answer, Failure};
+use crate::wake::{links_json, token};
+
+/// `POST {subscriptions}/{id}/claim`.
+pub(in crate::http) async fn claim(mut call: Call<'_>, name: SubscriptionName) -> Answer {
+    let Call { app, head, .. } = call;
+    let worker = read_body(&mut call, &name, |body| Ok(body.worker()?.to_owned())).await?;
+    app.visible_subscription(head, &name).await?;
+    app.settle_pending(&name).await;
+    let lease = app.engine.claim(&name, &worker)?.wait().await??;
+    // Links may have been added since the check above.
+    app.check_streams(head, lease.links.iter().map(|link| &link.name))?;
+    let parent = principal(head).map(Principal::reference);
+    let claimed = json!({
+        "wake_id": lease.fence.wake_id,
+        "generation": lease.fence.generation,
+        "token": token::issue(&lease, parent.as_deref(), app.engine.now().node),
+        "streams": links_json(&lease.links, app.engine.salt()),
+        "lease_ttl_ms": lease.definition.config.lease_ttl_ms,
+    });
+    Ok(respond::json(StatusCode::OK, &claimed))
+}
+
+/// `POST {subscriptions}/{id}/callback`.
+pub(in crate::http) async fn callback(call: Call<'_>, name: SubscriptionName) -> Answer {
+    let token = WakeToken::verify(call.app, call.head, &name, false).await?;
+    acknowledge(call, &name, token).await
+}
+
+/// `POST {subscriptions}/{id}/ack`.
+pub(in crate::http) async fn ack(call: Call<'_>, name: SubscriptionName) -> Answer {
+    let token = WakeToken::verify(call.app, call.head, &name, true).await?;
+    acknowledge(call, &name, token).await
+}
+
+async fn acknowledge(mut call: Call<'_>, name: &SubscriptionName, token: WakeToken) -> Answer {
+    let app = call.app;
+    let (Ack { fence, offsets, done }, incarnations) =
+        read_body(&mut call, name, |body| Ok((body.ack()?, body.incarnations("acks")?))).await?;
+    token.check(&fence)?;
+    let (offsets, mut skipped) =
+        app.locate(app.engine.prepare_ack(name, &offsets), incarnations).await?;
+    if done {
+        app.settle_pending(name).await;
+    }
+    let acked = app.engine.acknowledge(name, Ack { fence, offsets, done })?.wait().await??;
+    let mut answer = json!({ "ok": true, "next_wake": acked.next_wake });
+    skipped.extend(acked.skipped);
+    if !skipped.is_empty() {
+        answer["skipped"] = skipped.iter().map(StreamName::local).collect();
+    }
+    Ok(respond::json(StatusCode::OK, &answer))
+}
+
+/// `POST {subscriptions}/{id}/release`.
+pub(in crate::http) async fn release(mut call: Call<'_>, name: SubscriptionName) -> Answer {
+    let token = WakeToken::verify(call.app, call.head, &name, true).await?;
+    let fence = read_body(&mut call, &name, |body| Ok(body.fence()?)).await?;
+    token.check(&fence)?;
+    call.app.engine.release(&name, fence)?.wait().await??;
+    Ok(respond::status(StatusCode::NO_CONTENT))
+}
+
+/// A valid token.
+struct WakeToken {
+    generation: u64,
+}
+
+impl WakeToken {
+    /// Verifies the token of a request, before its body is read.
+    async fn verify(
+        app: &App,
+        head: &Parts,
+        name: &SubscriptionName,
+        needs_pull_wake: bool,
+    ) -> Result<Self, Failure> {
+        let field = head.headers.get(header::AUTHORIZATION).and_then(|field| field.to_str().ok());
+        let text = field.and_then(bearer).unwrap_or_default();
+        let verified = match app.engine.subscription_now(name) {
+            Ok(status) => {
+                let verified = generation_of(app, text, &status);
+                let is_wrong_type =
+                    needs_pull_wake && status.definition.config.wake_stream().is_none();
+                if is_wrong_type && (verified.is_ok() || app.auth.is_none()) {
+                    Err(SubscriptionRefusal::NotPullWake.into())
+                } else {
+                    verified.map_err(Into::into)
+                }
+            }
+            // A request without a credential must not reveal which subscriptions exist.
+            Err(_) if app.auth.is_some() => Err(SubscriptionRefusal::TokenInvalid.into()),
+            Err(missing) => Err(missing),
+        };
+        Ok(Self { generation: app.or_refuse(verified).await? })
+    }
+
+    /// Checks that the body names the wake of the token.
+    fn check(&self, fence: &Fence) -> Result<(), SubscriptionRefusal> {
+        if self.generation == fence.generation { Ok(()) } else { Err(SubscriptionRefusal::Fenced) }
+    }
+}
+
+/// The generation for which a token was issued, if the token and its parent are valid.
+fn generation_of(
+    app: &App,
+    token: &str,
+    status: &SubscriptionStatus,
+) -> Result<u64, SubscriptionRefusal> {
+    let (now, name) = (app.engine.now(), &status.name);
+    let claims = token::verify(token, status, now.node)?;
+    let is_valid = match (&app.auth, claims.parent) {
+        (None, _) => true,
+        (Some(auth), Some(parent)) => {
+            let subject = Subject::Listing(name.bucket(), name.id());
+            auth.is_parent_valid(parent, now.wall, Action::Subscribe, subject)
+        }
+        // A claim without a parent is from before `--auth` or an upgrade. Heartbeats do not extend
+        // it.
+        (Some(_), None) => {
+            status.definition.config.wake_stream().is_none() || now.node < claims.expiry
+        }
+    };
+    if is_valid { Ok(claims.generation) } else { Err(SubscriptionRefusal::TokenInvalid) }
+}

@@ -1,0 +1,37 @@
+//! `GET /-/top`: the busiest streams and buckets.
+
+use std::collections::HashMap;
+
+use headwater_core::wire::query;
+use http::StatusCode;
+use http::request::Parts;
+use serde_json::{Value, json};
+
+use crate::http::App;
+use crate::http::response::respond::{self, Answer};
+use crate::metrics::busiest::{self, SPAN, Top};
+
+pub(crate) fn show(app: &App, head: &Parts) -> Answer {
+    let (by, limit) = query::busiest(head.uri.query())?;
+    let mut loads = HashMap::new();
+    app.metrics.each_worker(|metrics| metrics.busiest.add_to(&mut loads, app.metrics.age()));
+    let (streams, buckets) = busiest::top(loads, by, limit as usize);
+    let body = json!({
+        "seconds": SPAN.as_secs(),
+        "streams": entries("stream", streams),
+        "buckets": entries("bucket_id", buckets),
+    });
+    Ok(respond::json(StatusCode::OK, &body))
+}
+
+fn entries(name: &str, loads: Top) -> Vec<Value> {
+    let entry = |(what, load): (Box<str>, busiest::Traffic)| {
+        json!({
+            name: what,
+            "requests": load.requests,
+            "received_bytes": load.received,
+            "sent_bytes": load.sent,
+        })
+    };
+    loads.into_iter().map(entry).collect()
+}

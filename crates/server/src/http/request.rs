@@ -1,0 +1,8 @@
+//! The head and the body of a request.
+
+pub(super) mod body;
+pub(super) mod call;
+pub(super) mod head;
+pub(super) mod ids;
+pub(super) mod unread;
+pub(super) mod validation;

@@ -1,0 +1,32 @@
+//! Small questions about the head of a request.
+
+use headwater_core::wire::headers::Fields;
+use http::{HeaderValue, Method, StatusCode, header};
+
+use crate::http::response::respond::Failure;
+
+/// The elements of a header that is a list of tokens.
+pub(crate) fn header_elements(
+    headers: &http::HeaderMap,
+    name: header::HeaderName,
+) -> impl Iterator<Item = &[u8]> {
+    let fields = headers.get_all(name).into_iter().map(HeaderValue::as_bytes);
+    fields.flat_map(|field| field.split(|byte| *byte == b',')).map(<[u8]>::trim_ascii)
+}
+
+pub(crate) fn is_get(method: &Method) -> bool {
+    method == Method::GET || method == Method::HEAD
+}
+
+/// Refuses a body with a content coding. It would be stored as sent, and misread later.
+pub(crate) fn check_encoding(fields: Fields<'_>) -> Result<(), Failure> {
+    if fields.has_content_encoding() {
+        return Err(Failure::problem(
+            StatusCode::UNSUPPORTED_MEDIA_TYPE,
+            "UNSUPPORTED_CONTENT_ENCODING",
+            "Content-Encoding is not supported",
+            "Send the body without Content-Encoding.",
+        ));
+    }
+    Ok(())
+}

@@ -1,0 +1,12 @@
+//! The parts of a response: status, headers, body, and the problem details of a failure.
+
+pub(super) mod blocking;
+pub(super) mod body;
+pub(super) mod encode;
+pub(super) mod failure;
+pub(super) mod format;
+pub(super) mod headers;
+pub(super) mod messages;
+pub(super) mod respond;
+pub(super) mod sendfile;
+pub(super) mod signals;

@@ -1,0 +1,221 @@
+//! Response bodies.
+
+use std::io;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::{StreamExt as _, stream};
+use http_body::{Frame, SizeHint};
+use tokio::sync::OwnedSemaphorePermit;
+
+use super::failure::Failure;
+use super::sendfile::SendfileBody;
+use super::signals::ConnectionSignals;
+use crate::auth::CredentialWatch;
+use crate::http::App;
+use crate::limits::{MemoryPermit, ResponseMemory, SMALL_BYTES};
+
+/// The longest piece of a response that is read or encoded at a time, in bytes.
+pub(crate) const PIECE_BYTES_MAX: usize = 256 * 1024;
+
+/// How long a new read waits for response memory. With the default timeouts, slow clients that hold
+/// memory are disconnected sooner than that.
+const MEMORY_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The pieces of a response, made on demand.
+pub(crate) type Stream = Pin<Box<dyn futures_util::Stream<Item = io::Result<Bytes>> + Send>>;
+
+/// The body of a response.
+pub(crate) enum Body {
+    /// Complete, in one piece.
+    Full(Bytes),
+    /// Complete, in several pieces in reverse order.
+    Several(Vec<Bytes>),
+    /// Streamed piece by piece, as fast as the client reads it.
+    Pieces(Stream),
+    /// Streamed, but idle most of the time, as in a live read.
+    Live(Stream),
+    /// Sent from files with `sendfile`. Only for connections that allow it.
+    Sendfile(Box<SendfileBody>),
+    /// The rest is sent without hyper, which signals when the head is ready. These bytes are sent
+    /// with the head.
+    Detached(Bytes, Arc<ConnectionSignals>),
+}
+
+/// The rest of a response that is sent without hyper.
+pub(crate) enum DetachedBody {
+    /// Chunks for as long as there is new data. The connection ends with them.
+    Live(Stream),
+    /// Bytes from files, whose length is in the head.
+    Sendfile(Box<SendfileBody>),
+}
+
+impl Body {
+    /// An empty body.
+    pub(crate) fn empty() -> Self {
+        Self::Full(Bytes::new())
+    }
+
+    /// A body of existing pieces, in this order.
+    pub(crate) fn several(mut pieces: Vec<Bytes>) -> Self {
+        pieces.retain(|piece| !piece.is_empty());
+        if pieces.len() <= 1 {
+            return Self::Full(pieces.pop().unwrap_or_default());
+        }
+        pieces.reverse();
+        Self::Several(pieces)
+    }
+
+    /// A body that is streamed until there are no more pieces.
+    pub(crate) fn pieces(
+        stream: impl futures_util::Stream<Item = io::Result<Bytes>> + Send + 'static,
+    ) -> Self {
+        Self::Pieces(Box::pin(stream))
+    }
+
+    /// A streamed body whose pieces count as response memory until the client has read them. A
+    /// piece is made only when there is memory for it. `first` is the permit of the first piece.
+    pub(crate) fn bounded(
+        response_memory: &ResponseMemory,
+        first: MemoryPermit,
+        pieces: impl futures_util::Stream<Item = io::Result<Bytes>> + Send + 'static,
+    ) -> Self {
+        let state = (response_memory.clone(), Some(first), Box::pin(pieces));
+        Self::pieces(stream::unfold(state, |(response_memory, ready, mut pieces)| async move {
+            let room = match ready {
+                Some(room) => room,
+                None => response_memory.for_piece(PIECE_BYTES_MAX as u64).await,
+            };
+            match pieces.next().await? {
+                // The permit covers a buffer for reading files. A longer piece is in the tail
+                // cache, whose memory all readers share.
+                Ok(piece) if piece.len() as u64 > SMALL_BYTES => {
+                    Some((Ok(room.hold(piece)), (response_memory, None, pieces)))
+                }
+                small => Some((small, (response_memory, Some(room), pieces))),
+            }
+        }))
+    }
+
+    /// Takes the part of the body that is sent without hyper. `signals` says when to begin.
+    pub(crate) fn detach(&mut self, signals: &Arc<ConnectionSignals>) -> Option<DetachedBody> {
+        // Most bodies are complete, and need not be moved out and back.
+        if let Self::Full(_) = self {
+            return None;
+        }
+        let (rest, opening) = match std::mem::replace(self, Self::empty()) {
+            Self::Live(pieces) => (DetachedBody::Live(pieces), Bytes::new()),
+            Self::Sendfile(page) => {
+                let opening = page.opening();
+                (DetachedBody::Sendfile(page), opening)
+            }
+            other => {
+                *self = other;
+                return None;
+            }
+        };
+        *self = Self::Detached(opening, Arc::clone(signals));
+        Some(rest)
+    }
+
+    /// Holds a permit until the last piece is made. A complete body does not need it.
+    pub(crate) fn hold(&mut self, permit: OwnedSemaphorePermit) {
+        if let Self::Pieces(pieces) = self {
+            let pieces = std::mem::replace(pieces, Box::pin(stream::empty()));
+            let held = pieces.inspect(move |_| {
+                let _until_dropped = &permit;
+            });
+            *self = Self::pieces(held);
+        }
+    }
+
+    /// Whether sending may take long enough for the credential to expire. Live reads check their
+    /// credential themselves.
+    pub(crate) fn is_long(&self) -> bool {
+        matches!(self, Self::Pieces(_) | Self::Sendfile(_))
+    }
+
+    /// Cuts the body off when the credential of the request ends.
+    pub(crate) fn end_with(&mut self, mut credential_watch: CredentialWatch) {
+        match self {
+            Self::Pieces(pieces) => {
+                let mut pieces = std::mem::replace(pieces, Box::pin(stream::empty()));
+                let mut over = Box::pin(async move { credential_watch.over().await });
+                *self = Self::pieces(stream::poll_fn(move |cx| {
+                    if over.as_mut().poll(cx).is_ready() {
+                        let why = "the credential of this request has ended";
+                        return Poll::Ready(Some(Err(io::Error::other(why))));
+                    }
+                    pieces.as_mut().poll_next(cx)
+                }));
+            }
+            Self::Sendfile(page) => page.end_with(credential_watch),
+            _ => {}
+        }
+    }
+}
+
+impl App {
+    /// Reserves response memory for `bytes` bytes, or for the first piece of a longer response.
+    pub(crate) async fn room(&self, bytes: u64) -> Result<MemoryPermit, Failure> {
+        let room = self.response_memory.for_piece(bytes.min(PIECE_BYTES_MAX as u64));
+        tokio::time::timeout(MEMORY_TIMEOUT, room).await.map_err(|_elapsed| {
+            let detail = "Responses that clients have not read yet use all response memory.";
+            let limit = self.config.answer_bytes_in_flight_max;
+            Failure::busy(detail, limit).named("max-answer-memory")
+        })
+    }
+}
+
+impl http_body::Body for Body {
+    type Data = Bytes;
+    type Error = io::Error;
+
+    fn poll_frame(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<io::Result<Frame<Bytes>>>> {
+        match self.get_mut() {
+            Self::Full(bytes) if bytes.is_empty() => Poll::Ready(None),
+            Self::Full(bytes) => Poll::Ready(Some(Ok(Frame::data(std::mem::take(bytes))))),
+            Self::Several(pieces) => Poll::Ready(pieces.pop().map(|piece| Ok(Frame::data(piece)))),
+            Self::Detached(opening, _) if !opening.is_empty() => {
+                Poll::Ready(Some(Ok(Frame::data(std::mem::take(opening)))))
+            }
+            Self::Detached(_, signals) => {
+                signals.ask();
+                Poll::Pending
+            }
+            Self::Sendfile(_) => {
+                let detail = "sendfile was used on a connection that does not support it";
+                Poll::Ready(Some(Err(io::Error::other(detail))))
+            }
+            Self::Pieces(pieces) | Self::Live(pieces) => {
+                pieces.as_mut().poll_next(cx).map(|piece| piece.map(|piece| piece.map(Frame::data)))
+            }
+        }
+    }
+
+    fn is_end_stream(&self) -> bool {
+        match self {
+            Self::Full(bytes) => bytes.is_empty(),
+            Self::Several(pieces) => pieces.is_empty(),
+            Self::Pieces(_) | Self::Live(_) | Self::Sendfile(_) | Self::Detached(..) => false,
+        }
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        match self {
+            Self::Full(bytes) => SizeHint::with_exact(bytes.len() as u64),
+            Self::Several(pieces) => {
+                SizeHint::with_exact(pieces.iter().map(|piece| piece.len() as u64).sum())
+            }
+            Self::Pieces(_) | Self::Live(_) | Self::Sendfile(_) | Self::Detached(..) => {
+                SizeHint::default()
+            }
+        }
+    }
+}

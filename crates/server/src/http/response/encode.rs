@@ -1,0 +1,204 @@
+//! Compression of responses (RFC 9110 §8.4): pages of catch-up reads, and bootstraps. They are
+//! compressed in small pieces while the client reads, in constant memory.
+
+use std::io::{self, Write as _};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use flate2::Compression;
+use flate2::write::GzEncoder;
+use futures_util::stream;
+use headwater_core::content::ContentType;
+use headwater_core::stream::read::StreamMetadata;
+use headwater_core::wire::coding::{Coding, is_compressed};
+use headwater_core::wire::headers::Fields;
+use http::request::Parts;
+use http::{HeaderMap, HeaderValue, header};
+use http_body_util::BodyExt as _;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+use super::body::Body;
+use super::respond::Reply;
+use crate::http::App;
+
+/// Shorter bodies are not compressed, as it is not worth the CPU time.
+const CODED_BYTES_MIN: u64 = 1024;
+
+/// Bytes compressed before the worker serves its other connections. That takes less than a
+/// millisecond for any data.
+const STEP_BYTES: usize = 32 * 1024;
+
+/// This level has most of gzip's compression for a third of the cost of its best level.
+const GZIP_LEVEL: u32 = 4;
+
+/// This level is faster than gzip and compresses better.
+const ZSTD_LEVEL: i32 = 1;
+
+/// The window of zstd, as a power of two. It determines the memory of an encoder, less than a
+/// megabyte, whatever the length of the body.
+const ZSTD_WINDOW_LOG: u32 = 17;
+
+/// A response body that may be compressed.
+pub(crate) struct Candidate {
+    /// The approximate length of the uncompressed body, in bytes.
+    pub(crate) bytes: u64,
+    /// Whether its data compresses well.
+    pub(crate) compressible: bool,
+}
+
+impl Candidate {
+    pub(crate) fn new(bytes: u64, contents: &[&ContentType]) -> Self {
+        Self { bytes, compressible: !contents.iter().any(|content| is_compressed(content)) }
+    }
+}
+
+/// The permit to compress a body, out of a limited number of encoders.
+pub(crate) struct EncoderPermit {
+    encoder: Encoder,
+    /// The name of the content coding in headers.
+    coding: &'static str,
+    permit: OwnedSemaphorePermit,
+}
+
+/// The permits for concurrent encoders.
+pub(crate) fn encoders(max: usize) -> Arc<Semaphore> {
+    Arc::new(Semaphore::new(max.min(Semaphore::MAX_PERMITS)))
+}
+
+impl App {
+    /// The content coding that the client prefers for this body. It is only used if an encoder is
+    /// free.
+    pub(crate) fn coding(&self, head: &Parts, body: &Candidate) -> Coding {
+        if self.config.encoders_max == 0 || !body.compressible || body.bytes == 0 {
+            return Coding::Identity;
+        }
+        let accepted = Fields::of(&head.headers).accepted_codings();
+        // A client that refuses `identity` gets small bodies compressed too.
+        if body.bytes < CODED_BYTES_MIN && accepted.identity {
+            return Coding::Identity;
+        }
+        accepted.best
+    }
+
+    /// Takes an encoder for the coding. `None` if none is needed or free; the body is then sent
+    /// uncompressed, which every client can read.
+    pub(crate) fn encoder(&self, coding: Coding) -> Option<EncoderPermit> {
+        let name = coding.name()?;
+        let permit = Arc::clone(&self.encoders).try_acquire_owned().ok()?;
+        let encoder = Encoder::new(coding).ok()?;
+        Some(EncoderPermit { encoder, coding: name, permit })
+    }
+
+    /// Sets `Vary`: the request headers that select the response, whether it is compressed or not.
+    pub(crate) fn vary(&self, headers: &mut HeaderMap, metadata: &StreamMetadata) {
+        self.vary_by(headers, !is_compressed(&metadata.content));
+    }
+
+    /// Like [`Self::vary`], for a body of several content types.
+    pub(crate) fn vary_by(&self, headers: &mut HeaderMap, compressible: bool) {
+        let coded = self.config.encoders_max > 0 && compressible;
+        let value = if coded { "accept, accept-encoding" } else { "accept" };
+        headers.insert(header::VARY, HeaderValue::from_static(value));
+    }
+}
+
+/// Compresses the body of a response and removes its `Content-Length`.
+pub(crate) fn encode(reply: &mut Reply, encoder_permit: EncoderPermit) {
+    let EncoderPermit { encoder, coding, permit } = encoder_permit;
+    let headers = reply.headers_mut();
+    headers.remove(header::CONTENT_LENGTH);
+    headers.insert(header::CONTENT_ENCODING, HeaderValue::from_static(coding));
+    let body = std::mem::replace(reply.body_mut(), Body::empty());
+    let state = Encoding { body, piece: Bytes::new(), encoder, _permit: permit };
+    *reply.body_mut() = Body::pieces(stream::unfold(Some(state), |state| async {
+        let mut state = state?;
+        match state.step().await {
+            Ok(Step::Piece(bytes)) => Some((Ok(bytes), Some(state))),
+            Ok(Step::Last(bytes)) => Some((Ok(bytes), None)),
+            // Cut off without the end of the coding, so that the client detects the error.
+            Err(error) => Some((Err(error), None)),
+        }
+    }));
+}
+
+/// A body that is being compressed.
+struct Encoding {
+    body: Body,
+    /// Uncompressed input that is left of the current piece.
+    piece: Bytes,
+    encoder: Encoder,
+    /// Held as long as the encoder exists.
+    _permit: OwnedSemaphorePermit,
+}
+
+enum Step {
+    Piece(Bytes),
+    Last(Bytes),
+}
+
+impl Encoding {
+    /// The next compressed bytes. An encoder may need much input before it has output.
+    async fn step(&mut self) -> io::Result<Step> {
+        loop {
+            while !self.piece.is_empty() {
+                let part = self.piece.split_to(self.piece.len().min(STEP_BYTES));
+                self.encoder.write(&part)?;
+                tokio::task::yield_now().await;
+                let out = self.encoder.take();
+                if !out.is_empty() {
+                    return Ok(Step::Piece(out));
+                }
+            }
+            let Some(frame) = self.body.frame().await else {
+                self.encoder.finish()?;
+                return Ok(Step::Last(self.encoder.take()));
+            };
+            self.piece = frame?.into_data().unwrap_or_default();
+        }
+    }
+}
+
+/// An encoder that writes to memory.
+enum Encoder {
+    Gzip(GzEncoder<Vec<u8>>),
+    Zstd(zstd::stream::write::Encoder<'static, Vec<u8>>),
+}
+
+impl Encoder {
+    fn new(coding: Coding) -> io::Result<Self> {
+        let out = Vec::new();
+        match coding {
+            Coding::Gzip => Ok(Self::Gzip(GzEncoder::new(out, Compression::new(GZIP_LEVEL)))),
+            Coding::Zstd => {
+                let mut encoder = zstd::stream::write::Encoder::new(out, ZSTD_LEVEL)?;
+                encoder.window_log(ZSTD_WINDOW_LOG)?;
+                Ok(Self::Zstd(encoder))
+            }
+            Coding::Identity => Err(io::ErrorKind::Unsupported.into()),
+        }
+    }
+
+    fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
+        match self {
+            Self::Gzip(encoder) => encoder.write_all(bytes),
+            Self::Zstd(encoder) => encoder.write_all(bytes),
+        }
+    }
+
+    /// Ends the coding. The remaining output can be taken afterwards.
+    fn finish(&mut self) -> io::Result<()> {
+        match self {
+            Self::Gzip(encoder) => encoder.try_finish(),
+            Self::Zstd(encoder) => encoder.do_finish(),
+        }
+    }
+
+    /// Takes the output since the last call.
+    fn take(&mut self) -> Bytes {
+        let out = match self {
+            Self::Gzip(encoder) => encoder.get_mut(),
+            Self::Zstd(encoder) => encoder.get_mut(),
+        };
+        std::mem::take(out).into()
+    }
+}

@@ -1,0 +1,402 @@
+//! Why a request has failed, and the problem details that the client gets (`protocol.md` §2.6).
+
+use std::io;
+use std::time::Duration;
+
+use headwater_core::invalid::Invalid;
+use headwater_core::position::ReadTag;
+use headwater_core::refusal::{Refusal, SubscriptionRefusal};
+use headwater_core::wire::etag::ETag;
+use headwater_core::wire::headers as h;
+use headwater_core::wire::path::{self, PathError, Resource, Target};
+use headwater_core::wire::problem::{self, Effect, Problem};
+use http::{HeaderMap, HeaderValue, StatusCode, header};
+
+use super::headers::{CLOSE, INVALID_TOKEN, TRUE, insert, next_offset, snapshot, snapshot_offset};
+use crate::engine::{self, EngineError};
+use crate::metrics::WorkerMetrics;
+
+/// The default of `Retry-After`, in seconds.
+const RETRY_AFTER_SECONDS: u64 = 1;
+
+/// The member of the problem details that names the setting behind a limit.
+const LIMIT_NAME: &str = "limit_name";
+
+/// Why a request was not successful.
+#[derive(Debug)]
+pub(crate) enum Failure {
+    /// Refused by a rule of the protocol.
+    Refused(Refusal),
+    /// Refused by the server itself, or not possible at the moment.
+    Problem(Box<Problem>, HeaderMap),
+    /// An internal error, which is logged.
+    Broken(Box<EngineError>),
+}
+
+/// Why a body is incomplete.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum BrokenBody {
+    /// The connection or HTTP/2 stream has ended early.
+    CutShort,
+    /// The chunked or length framing is invalid.
+    Framing,
+}
+
+impl From<Refusal> for Failure {
+    fn from(refusal: Refusal) -> Self {
+        Self::Refused(refusal)
+    }
+}
+
+impl From<SubscriptionRefusal> for Failure {
+    fn from(refusal: SubscriptionRefusal) -> Self {
+        Self::Refused(refusal.into())
+    }
+}
+
+impl From<Invalid> for Failure {
+    fn from(invalid: Invalid) -> Self {
+        Self::Refused(invalid.into())
+    }
+}
+
+impl From<Box<Problem>> for Failure {
+    fn from(problem: Box<Problem>) -> Self {
+        Self::Problem(problem, HeaderMap::new())
+    }
+}
+
+impl From<PathError> for Failure {
+    fn from(error: PathError) -> Self {
+        match error {
+            PathError::Invalid(invalid) => invalid.into(),
+            PathError::Unknown { detail } => {
+                Self::problem(StatusCode::NOT_FOUND, "NOT_FOUND", "Not found", detail)
+            }
+        }
+    }
+}
+
+impl From<EngineError> for Failure {
+    fn from(fault: EngineError) -> Self {
+        Self::Broken(Box::new(fault))
+    }
+}
+
+impl From<headwater_storage::Error> for Failure {
+    fn from(error: headwater_storage::Error) -> Self {
+        EngineError::from(error).into()
+    }
+}
+
+impl Failure {
+    /// A problem without additional members.
+    pub(crate) fn problem(
+        status: StatusCode,
+        code: &'static str,
+        title: &'static str,
+        detail: impl Into<String>,
+    ) -> Self {
+        Self::Problem(Box::new(Problem::new(status, code, title, detail)), HeaderMap::new())
+    }
+
+    /// A limit was exceeded.
+    pub(crate) fn limit(
+        status: StatusCode,
+        code: &'static str,
+        title: &'static str,
+        detail: impl Into<String>,
+        limit: u64,
+    ) -> Self {
+        let mut problem = Problem::new(status, code, title, detail);
+        problem.limit = Some(limit);
+        Self::Problem(Box::new(problem), HeaderMap::new())
+    }
+
+    /// Adds the name of the setting that raises the limit.
+    pub(crate) fn named(mut self, setting: &'static str) -> Self {
+        if let Self::Problem(problem, _) = &mut self {
+            problem.extra.push((LIMIT_NAME, setting.into()));
+        }
+        self
+    }
+
+    /// Sets `Retry-After`.
+    pub(crate) fn retry_after(mut self, seconds: u64) -> Self {
+        if let Self::Problem(_, headers) = &mut self {
+            insert(headers, header::RETRY_AFTER, seconds);
+        }
+        self
+    }
+
+    /// A concurrency or memory limit is reached. A later attempt may succeed.
+    pub(crate) fn busy(detail: &str, limit: u64) -> Self {
+        let status = StatusCode::SERVICE_UNAVAILABLE;
+        Self::limit(status, "OVERLOADED", "Server overloaded", detail, limit)
+            .retry_after(RETRY_AFTER_SECONDS)
+    }
+
+    /// The stream changed during every attempt to decide the request.
+    pub(crate) fn unsettled() -> Self {
+        let detail = "The stream was changed or recreated during every attempt.";
+        let status = StatusCode::SERVICE_UNAVAILABLE;
+        Self::problem(status, "OVERLOADED", "Server overloaded", detail)
+            .retry_after(RETRY_AFTER_SECONDS)
+    }
+
+    /// Too many concurrent requests over HTTP/2.
+    pub(crate) fn many_streams(limit: usize) -> Self {
+        let detail = "There are too many concurrent requests over HTTP/2.";
+        Self::busy(detail, limit as u64).named("http2-max-streams")
+    }
+
+    /// The connection is closing and accepts no more requests.
+    pub(crate) fn connection_closing() -> Self {
+        let mut problem = Problem::new(
+            StatusCode::SERVICE_UNAVAILABLE,
+            "UNAVAILABLE",
+            "Connection closing",
+            "Nothing was changed. Send the request again on a new connection.",
+        );
+        problem.effect = Some(Effect::NotApplied);
+        Self::Problem(Box::new(problem), HeaderMap::new()).retry_after(RETRY_AFTER_SECONDS)
+    }
+
+    /// The client stopped sending the body, or sent it too slowly.
+    pub(crate) fn body_timeout(limit: Duration) -> Self {
+        let ms = u64::try_from(limit.as_millis()).unwrap_or(u64::MAX);
+        let detail = format!("The body made no progress within {ms} ms.");
+        let status = StatusCode::REQUEST_TIMEOUT;
+        Self::limit(status, "BODY_TIMEOUT", "Request body timeout", detail, ms)
+            .named("body-timeout")
+    }
+
+    /// The body ended early, or its framing is invalid.
+    pub(crate) fn broken_body(broken: BrokenBody) -> Self {
+        let detail = match broken {
+            BrokenBody::CutShort => "The connection ended before the body did.",
+            BrokenBody::Framing => "The framing of the body is invalid.",
+        };
+        Self::problem(StatusCode::BAD_REQUEST, "BROKEN_BODY", "Incomplete request body", detail)
+    }
+
+    /// A handler panicked, which is a bug.
+    pub(crate) fn panicked() -> Self {
+        let mut problem = Problem::new(
+            StatusCode::INTERNAL_SERVER_ERROR,
+            "INTERNAL",
+            "Internal server error",
+            "A bug ended the request. It may have been applied.",
+        );
+        problem.effect = Some(Effect::Unknown);
+        Self::Problem(Box::new(problem), HeaderMap::new())
+    }
+
+    /// Closes the connection after this response.
+    pub(crate) fn closing(mut self) -> Self {
+        if let Self::Problem(_, headers) = &mut self {
+            headers.insert(header::CONNECTION, CLOSE);
+        }
+        self
+    }
+
+    /// The request needs a valid credential.
+    pub(crate) fn unauthorized(code: &'static str, detail: &str, challenge: HeaderValue) -> Self {
+        let problem =
+            Problem::new(StatusCode::UNAUTHORIZED, code, "Authentication required", detail);
+        let mut headers = HeaderMap::new();
+        headers.insert(header::WWW_AUTHENTICATE, challenge);
+        Self::Problem(Box::new(problem), headers)
+    }
+
+    /// The resource does not support the method.
+    pub(crate) fn method(allow: &str) -> Self {
+        let problem = Problem::new(
+            StatusCode::METHOD_NOT_ALLOWED,
+            "METHOD_NOT_ALLOWED",
+            "Method not allowed",
+            format!("This resource supports {allow}."),
+        );
+        let mut headers = HeaderMap::new();
+        insert(&mut headers, header::ALLOW, allow);
+        Self::Problem(Box::new(problem), headers)
+    }
+
+    /// Counts and logs a failure after the head of the response was sent. The returned error cuts
+    /// the body off, which shows the client that it is incomplete.
+    pub(crate) fn broke_off(&self, worker_metrics: &WorkerMetrics) -> io::Error {
+        if let Self::Broken(fault) = self {
+            let code = broken(fault).code;
+            worker_metrics.refused(code, false);
+            tracing::error!(fault = fault.message(), code, "a response was cut off");
+        }
+        io::Error::other("the rest of the response could not be read")
+    }
+
+    /// The problem details and headers for the client. `target` is the target of the request, for
+    /// links.
+    pub(crate) fn into_problem(self, target: Option<&Target<'_>>) -> (Box<Problem>, HeaderMap) {
+        let (mut problem, headers) = self.problem_and_headers(target);
+        if problem.status.is_server_error() {
+            // Failures after a change was submitted say so themselves.
+            problem.effect.get_or_insert(Effect::NotApplied);
+        }
+        (problem, headers)
+    }
+
+    fn problem_and_headers(self, target: Option<&Target<'_>>) -> (Box<Problem>, HeaderMap) {
+        match self {
+            Self::Problem(problem, headers) => (problem, headers),
+            Self::Broken(fault) => (Box::new(broken(&fault)), HeaderMap::new()),
+            Self::Refused(refusal) => {
+                let code = refusal.code();
+                let mut problem =
+                    Problem::new(code.status, code.code, code.title, refusal.to_string());
+                problem.limit = refusal.limit();
+                if let Some(setting) = setting(&refusal) {
+                    problem.extra.push((LIMIT_NAME, setting.into()));
+                }
+                if let Refusal::Subscription(refusal) = &refusal
+                    && let SubscriptionRefusal::Claimed { holder, generation } = &**refusal
+                {
+                    problem.extra.push(("current_holder", holder.as_str().into()));
+                    problem.extra.push(("generation", (*generation).into()));
+                }
+                let mut headers = metadata(&refusal);
+                if let (Refusal::Trimmed { .. }, Some(Target::Stream { surface, name, resource })) =
+                    (&refusal, target)
+                {
+                    let to = path::reference(*surface, name, [resource, &Resource::Bootstrap]);
+                    insert(&mut headers, header::LINK, format!("<{to}>; rel=\"bootstrap\""));
+                }
+                (Box::new(problem), headers)
+            }
+        }
+    }
+}
+
+fn broken(fault: &EngineError) -> Problem {
+    let (status, code, title, detail) = if fault.is_full() {
+        (
+            StatusCode::INSUFFICIENT_STORAGE,
+            "DISK_FULL",
+            "Disk full",
+            "Nothing was changed. Delete streams, advance retention or add disk space, then \
+             send the request again.",
+        )
+    } else if fault.is_damage() {
+        (
+            StatusCode::INTERNAL_SERVER_ERROR,
+            "DATA_DAMAGED",
+            "Stored data is damaged",
+            "A checksum does not match what was written. Other data is not affected.",
+        )
+    } else if fault.is_unavailable() {
+        (
+            StatusCode::SERVICE_UNAVAILABLE,
+            "UNAVAILABLE",
+            "Object store unavailable",
+            "The object store has not answered in time. Send the request again.",
+        )
+    } else {
+        (
+            StatusCode::SERVICE_UNAVAILABLE,
+            "UNAVAILABLE",
+            "Service unavailable",
+            "The server is stopping or its storage has failed.",
+        )
+    };
+    let mut problem = Problem::new(status, code, title, detail);
+    if fault.is_unavailable() {
+        problem.extra.push((LIMIT_NAME, "store-timeout".into()));
+    }
+    problem.effect = Some(match fault.effect {
+        engine::Effect::NotApplied => Effect::NotApplied,
+        engine::Effect::Unknown => Effect::Unknown,
+    });
+    problem
+}
+
+/// Whether a problem means that a limit of the server was reached.
+pub(crate) fn is_limit(problem: &Problem) -> bool {
+    problem.limit.is_some()
+        || matches!(problem.code, "OVERLOADED" | "DISK_FULL")
+        || problem.status == StatusCode::TOO_MANY_REQUESTS
+}
+
+/// The setting that raises the limit of a refusal, if there is one.
+fn setting(refusal: &Refusal) -> Option<&'static str> {
+    match refusal {
+        Refusal::StreamLimit { .. } => Some("max-streams"),
+        Refusal::BucketStreamLimit { .. } => Some("max-bucket-streams"),
+        Refusal::BucketBytesLimit { .. } => Some("max-bucket-size"),
+        Refusal::Subscription(refusal) => match **refusal {
+            SubscriptionRefusal::Limit { .. } => Some("max-subscriptions"),
+            SubscriptionRefusal::LinkLimit { .. } => Some("max-subscription-links"),
+            _ => None,
+        },
+        _ => None,
+    }
+}
+
+/// The headers that the protocol requires on a refusal.
+fn metadata(refusal: &Refusal) -> HeaderMap {
+    let mut headers = HeaderMap::new();
+    match refusal {
+        Refusal::StreamClosed { tail } => {
+            headers.insert(h::STREAM_CLOSED, TRUE);
+            next_offset(&mut headers, *tail);
+        }
+        Refusal::ProducerFenced { current } => {
+            insert(&mut headers, h::PRODUCER_EPOCH, current);
+        }
+        Refusal::ProducerGap { expected, received } => {
+            insert(&mut headers, h::PRODUCER_EXPECTED_SEQ, expected);
+            insert(&mut headers, h::PRODUCER_RECEIVED_SEQ, received);
+        }
+        Refusal::ProducerLimit { .. } => {
+            headers.insert(header::RETRY_AFTER, HeaderValue::from_static("3600"));
+        }
+        Refusal::RecordMismatch { next, tail, .. } => {
+            insert(&mut headers, h::STREAM_RECORD_NEXT, next);
+            next_offset(&mut headers, *tail);
+        }
+        Refusal::Trimmed { retained, tail, snapshot, .. } => {
+            insert(&mut headers, h::STREAM_RETAINED_OFFSET, retained);
+            next_offset(&mut headers, *tail);
+            if let Some(snapshot) = snapshot {
+                snapshot_offset(&mut headers, snapshot);
+            }
+        }
+        Refusal::BeyondTail { tail }
+        | Refusal::OffsetMismatch { tail }
+        | Refusal::StreamSeq { tail, .. }
+        | Refusal::PreconditionFailed { current: Some(ReadTag { end: tail, .. }) } => {
+            next_offset(&mut headers, *tail);
+        }
+        Refusal::RetentionBackwards { retained } => {
+            insert(&mut headers, h::STREAM_RETAINED_OFFSET, retained);
+        }
+        Refusal::Retention { retained, why } => {
+            headers = metadata(why);
+            insert(&mut headers, h::STREAM_RETAINED_OFFSET, retained);
+        }
+        Refusal::SnapshotSuperseded { visible, retained, tail } => {
+            snapshot(&mut headers, visible);
+            insert(&mut headers, h::STREAM_RETAINED_OFFSET, retained);
+            next_offset(&mut headers, *tail);
+        }
+        Refusal::SnapshotPrecondition(Some(visible)) => {
+            snapshot(&mut headers, visible);
+            insert(&mut headers, header::ETAG, ETag::of_digest(&visible.digest.to_string()));
+        }
+        Refusal::SnapshotMatchFailed(Some(visible))
+        | Refusal::SnapshotStale(visible)
+        | Refusal::SnapshotConflict(visible) => snapshot(&mut headers, visible),
+        Refusal::Subscription(_) if refusal.code().status == StatusCode::UNAUTHORIZED => {
+            headers.insert(header::WWW_AUTHENTICATE, INVALID_TOKEN);
+        }
+        _ => {}
+    }
+    headers
+}

@@ -1,0 +1,125 @@
+//! The formats of a page: bytes, a JSON array, lines, or frames.
+
+use std::mem;
+
+use bytes::Bytes;
+use futures_util::StreamExt as _;
+use headwater_core::ids::{Offset, Record};
+use headwater_core::json::NdjsonLine;
+use headwater_core::wire::accept::Representation;
+use headwater_storage::Chunk;
+
+use super::messages::{MessageParts, frames_len};
+
+/// The range of messages in a response.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Page {
+    pub(crate) from: (Offset, Record),
+    pub(crate) to: (Offset, Record),
+}
+
+/// Converts canonical bytes to the requested format, chunk by chunk.
+pub(crate) enum Form {
+    /// Unchanged bytes.
+    Raw { chunk: Option<Bytes> },
+    /// A JSON array: the bytes in brackets, without the separator just before `end`.
+    Array { end: Offset, chunk: Option<Bytes> },
+    /// One message per line (NDJSON). A message may arrive in several chunks.
+    Lines { parts: Option<MessageParts>, line: NdjsonLine, is_open: bool },
+    /// Each message behind its length.
+    Frames { parts: Option<MessageParts>, is_json: bool, is_open: bool },
+}
+
+impl Form {
+    pub(crate) fn new(is_json: bool, representation: Representation, page: Page) -> Self {
+        let lines = |with_record| Self::Lines {
+            parts: None,
+            line: NdjsonLine { with_record },
+            is_open: false,
+        };
+        match (is_json, representation) {
+            (_, Representation::Frames) => Self::Frames { parts: None, is_json, is_open: false },
+            (false, _) => Self::Raw { chunk: None },
+            (true, Representation::Array) => Self::Array { end: page.to.0, chunk: None },
+            (true, Representation::Ndjson) => lines(false),
+            (true, Representation::RecordNdjson) => lines(true),
+        }
+    }
+
+    /// Whether the format needs the message boundaries.
+    pub(crate) fn needs_messages(&self) -> bool {
+        matches!(self, Self::Lines { .. } | Self::Frames { .. })
+    }
+
+    /// The length of the page in this format, if it is known before the page is read.
+    pub(crate) fn len(&self, page: Page) -> Option<u64> {
+        let len = page.to.0.since(page.from.0);
+        match self {
+            Self::Raw { .. } => Some(len),
+            // The two brackets, minus the last separator.
+            Self::Array { .. } if len > 0 => Some(len + 1),
+            Self::Array { .. } => Some(2),
+            Self::Lines { .. } => None,
+            Self::Frames { is_json, .. } => {
+                Some(frames_len(len, page.to.1.0 - page.from.1.0, *is_json))
+            }
+        }
+    }
+
+    /// The body of a page without messages.
+    pub(crate) fn empty(&self) -> Bytes {
+        match self {
+            Self::Array { .. } => Bytes::from_static(b"[]"),
+            Self::Raw { .. } | Self::Lines { .. } | Self::Frames { .. } => Bytes::new(),
+        }
+    }
+
+    /// The bytes before the first chunk.
+    pub(crate) fn begin(&self) -> Bytes {
+        Bytes::from_static(if matches!(self, Self::Array { .. }) { b"[" } else { b"" })
+    }
+
+    /// Whether the last byte before `end` is left out.
+    pub(crate) fn ends_before(&self, end: Offset) -> bool {
+        matches!(self, Self::Array { end: page_end, .. } if *page_end == end)
+    }
+
+    /// Sets the next chunk, after the one before was taken completely.
+    pub(crate) fn give(&mut self, given: Chunk) {
+        let leaves_out = self.ends_before(given.offset.plus(given.bytes.len() as u64));
+        match self {
+            Self::Raw { chunk } => *chunk = Some(given.bytes),
+            Self::Array { chunk, .. } => {
+                let len = given.bytes.len();
+                *chunk = Some(given.bytes.slice(..len - usize::from(leaves_out)));
+            }
+            Self::Lines { parts, .. } | Self::Frames { parts, .. } => {
+                *parts = Some(MessageParts::new(given));
+            }
+        }
+    }
+
+    /// The next converted piece of the chunk; `None` at its end.
+    pub(crate) fn take(&mut self) -> Option<Bytes> {
+        match self {
+            Self::Raw { chunk } | Self::Array { chunk, .. } => chunk.take(),
+            Self::Lines { parts, line, is_open } => parts.as_mut()?.convert(|out, part| {
+                if !mem::replace(is_open, !part.is_last) {
+                    line.begin(out, part.record, part.time);
+                }
+                if part.is_last { line.end(out, part.bytes) } else { line.part(out, part.bytes) }
+            }),
+            Self::Frames { parts, is_json, is_open } => parts.as_mut()?.convert(|out, part| {
+                if !mem::replace(is_open, !part.is_last) {
+                    part.begin_frame(out, *is_json);
+                }
+                out.extend_from_slice(part.content(*is_json));
+            }),
+        }
+    }
+
+    /// The bytes after the last chunk.
+    pub(crate) fn finish(&self) -> Bytes {
+        Bytes::from_static(if matches!(self, Self::Array { .. }) { b"]" } else { b"" })
+    }
+}

@@ -1,0 +1,104 @@
+//! Sets the headers of responses.
+
+use std::fmt;
+use std::io::Write as _;
+
+use headwater_core::ids::Offset;
+use headwater_core::state::Snapshot;
+use headwater_core::wire::{cors, headers as h};
+use http::header::{self, HeaderName};
+use http::{HeaderMap, HeaderValue};
+use smallvec::SmallVec;
+
+/// The longest offset, number or digest in a header, in bytes.
+const SHORT_VALUE_BYTES: usize = 64;
+
+pub(crate) const TRUE: HeaderValue = HeaderValue::from_static("true");
+pub(crate) const CLOSE: HeaderValue = HeaderValue::from_static("close");
+/// The `WWW-Authenticate` for a credential that is not valid.
+pub(crate) const INVALID_TOKEN: HeaderValue =
+    HeaderValue::from_static("Bearer realm=\"headwater\", error=\"invalid_token\"");
+
+pub(crate) const NO_STORE: HeaderValue = HeaderValue::from_static("no-store");
+/// Caches may store the response, but must revalidate it before use.
+pub(crate) const NO_CACHE: HeaderValue = HeaderValue::from_static("no-cache");
+
+/// Sets a header to a value that is printed as visible ASCII.
+pub(crate) fn insert(headers: &mut HeaderMap, name: HeaderName, value: impl fmt::Display) {
+    // Printed on the stack first, since growing a string takes several allocations.
+    let mut text = SmallVec::<[u8; SHORT_VALUE_BYTES]>::new();
+    if write!(text, "{value}").is_ok()
+        && let Ok(value) = HeaderValue::from_bytes(&text)
+    {
+        headers.insert(name, value);
+    }
+}
+
+/// Sets `Stream-Next-Offset`: where to read on, or the offset after an append.
+pub(crate) fn next_offset(headers: &mut HeaderMap, offset: Offset) {
+    if let Ok(value) = HeaderValue::from_bytes(&offset.digits()) {
+        headers.insert(h::STREAM_NEXT_OFFSET, value);
+    }
+}
+
+/// Sets the headers with the offset and the digest of the visible snapshot.
+pub(crate) fn snapshot(headers: &mut HeaderMap, visible: &Snapshot) {
+    snapshot_offset(headers, visible);
+    insert(headers, h::STREAM_SNAPSHOT_DIGEST, visible.digest);
+}
+
+pub(crate) fn snapshot_offset(headers: &mut HeaderMap, visible: &Snapshot) {
+    insert(headers, h::STREAM_SNAPSHOT_OFFSET, visible.offset);
+    if visible.is_placeholder() {
+        headers.insert(h::STREAM_SNAPSHOT_PLACEHOLDER, TRUE);
+    }
+}
+
+/// Sets the headers of a response to a CORS preflight request.
+pub(crate) fn allow(headers: &mut HeaderMap) {
+    let list = HeaderValue::from_static;
+    headers.insert(header::ACCESS_CONTROL_ALLOW_METHODS, list(cors::ALLOW_METHODS));
+    headers.insert(header::ACCESS_CONTROL_ALLOW_HEADERS, cors::ALLOW_HEADERS.clone());
+    headers.insert(header::ACCESS_CONTROL_MAX_AGE, list("86400"));
+}
+
+/// Sets a sandbox policy: a browser that opens stored data as a page runs none of its scripts, and
+/// gives it an opaque origin. PDF is excluded, since Safari shows no PDF in a sandbox.
+pub(crate) fn sandbox(headers: &mut HeaderMap) {
+    let kind = headers.get(header::CONTENT_TYPE).map_or(&b""[..], HeaderValue::as_bytes);
+    let kind = kind.split(|byte| *byte == b';').next().unwrap_or_default().trim_ascii();
+    if !kind.eq_ignore_ascii_case(b"application/pdf") {
+        headers.insert(header::CONTENT_SECURITY_POLICY, HeaderValue::from_static("sandbox"));
+    }
+}
+
+/// Sets the headers of all responses (`protocol.md` §2.2).
+pub(crate) fn common(headers: &mut HeaderMap) {
+    const CORP: HeaderName = HeaderName::from_static("cross-origin-resource-policy");
+    headers.insert(header::X_CONTENT_TYPE_OPTIONS, HeaderValue::from_static("nosniff"));
+    headers.insert(CORP, HeaderValue::from_static("cross-origin"));
+}
+
+/// Keeps a response to one credential out of shared caches. A browser that has stored it must
+/// revalidate it, with its current credential (`protocol.md` §2.7).
+pub(crate) fn keep_private(headers: &mut HeaderMap) {
+    let kept = headers.get(header::CACHE_CONTROL).and_then(|value| value.to_str().ok());
+    let value = match kept {
+        Some(kept) if kept.contains("no-store") || kept.contains("private") => return,
+        // A response to a write, which is never stored.
+        None => "private",
+        Some(_) => {
+            let vary = headers.get(header::VARY).and_then(|value| value.to_str().ok());
+            let vary = vary.map(|vary| format!("{vary}, authorization"));
+            insert(headers, header::VARY, vary.as_deref().unwrap_or("authorization"));
+            "private, no-cache"
+        }
+    };
+    headers.insert(header::CACHE_CONTROL, HeaderValue::from_static(value));
+}
+
+/// Sets `Access-Control-Expose-Headers`. Responses that do not need it omit it, since it is longer
+/// than most of them.
+pub(crate) fn expose(headers: &mut HeaderMap) {
+    headers.insert(header::ACCESS_CONTROL_EXPOSE_HEADERS, cors::EXPOSE_HEADERS.clone());
+}

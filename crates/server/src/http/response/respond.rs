@@ -1,0 +1,56 @@
+//! Makes responses. Handlers get their failures and headers from here too.
+
+use headwater_core::wire::problem::{self, Problem};
+use http::{HeaderMap, HeaderValue, Response, StatusCode, header};
+use serde::Serialize;
+
+use super::body::Body;
+pub(crate) use super::failure::{Failure, is_limit};
+pub(crate) use super::headers::{
+    CLOSE, INVALID_TOKEN, NO_CACHE, NO_STORE, TRUE, allow, common, expose, insert, keep_private,
+    next_offset, sandbox, snapshot,
+};
+
+/// A response.
+pub(crate) type Reply = Response<Body>;
+
+/// The result of a handler.
+pub(crate) type Answer = Result<Reply, Failure>;
+
+/// A response without a body.
+pub(crate) fn status(status: StatusCode) -> Reply {
+    let mut reply = Response::new(Body::empty());
+    *reply.status_mut() = status;
+    reply
+}
+
+/// A JSON response that must not be cached.
+pub(crate) fn json(status: StatusCode, value: &impl Serialize) -> Reply {
+    let text = serde_json::to_vec(value).expect("all keys in responses are strings");
+    json_body(status, Body::Full(text.into()))
+}
+
+/// Like [`json`], with a body that is encoded already.
+pub(crate) fn json_body(status: StatusCode, body: Body) -> Reply {
+    let mut reply = Response::new(body);
+    *reply.status_mut() = status;
+    let headers = reply.headers_mut();
+    headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
+    headers.insert(header::CACHE_CONTROL, NO_STORE);
+    reply
+}
+
+/// The `Content-Length` of a response.
+pub(crate) fn length(reply: &Reply) -> Option<u64> {
+    reply.headers().get(header::CONTENT_LENGTH)?.to_str().ok()?.parse().ok()
+}
+
+/// Serializes a problem as a response.
+pub(crate) fn write(problem: &Problem, mut headers: HeaderMap) -> Reply {
+    headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(problem::MEDIA_TYPE));
+    headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
+    let mut reply = Response::new(Body::Full(problem.to_json()));
+    *reply.status_mut() = problem.status;
+    *reply.headers_mut() = headers;
+    reply
+}

@@ -1,0 +1,90 @@
+//! The descriptions of routes for `OpenAPI`, and the parts that several routes share.
+
+/// The description of a route, besides its method, path and permission.
+#[derive(Clone, Copy)]
+pub(crate) struct Docs {
+    /// The part of the `operationId` after the method.
+    pub(crate) id: &'static str,
+    pub(crate) summary: &'static str,
+    /// Query parameters with their descriptions.
+    pub(crate) query: &'static [(&'static str, &'static str)],
+    /// Names of request headers, separated by spaces.
+    pub(crate) request_headers: &'static str,
+    /// The media type of the request's body, if it may have one.
+    pub(crate) body: Option<&'static str>,
+    /// The statuses of success, each with the media types of its body, separated by commas.
+    pub(crate) success: &'static [(u16, Option<&'static str>)],
+    /// Names of the headers of successful responses, separated by spaces.
+    pub(crate) response_headers: &'static str,
+}
+
+/// The default of each field, for use as `..NO_DOCS`.
+pub(crate) const NO_DOCS: Docs = Docs {
+    id: "",
+    summary: "",
+    query: &[],
+    request_headers: "",
+    body: None,
+    success: &[],
+    response_headers: "",
+};
+
+pub(crate) const JSON: &str = "application/json";
+pub(crate) const JSON_PAGE: &[(u16, Option<&str>)] = &[(200, Some(JSON))];
+pub(crate) const ANY: &str = "*/*";
+pub(crate) const METRICS: &str = "text/plain, application/openmetrics-text";
+pub(crate) const PAGES: &[(&str, &str)] = &[
+    ("prefix", "Only names that begin with this text."),
+    ("after", "Only names after this one: next_cursor of the previous page."),
+    ("limit", "Maximum number of entries, 1 to 1000."),
+];
+pub(crate) const LISTINGS: &[(&str, &str)] = &[
+    PAGES[0],
+    PAGES[1],
+    PAGES[2],
+    ("attrs", "true: entries have their attributes."),
+    ("order", "name (default), or last_write: the newest first."),
+];
+pub(crate) const READS: &[(&str, &str)] = &[
+    ("offset", "Offset at which to begin: -1, oldest, now, or a Stream-Next-Offset."),
+    ("record", "JSON streams: record number at which to begin, or now."),
+    ("tail_records", "JSON streams: begin this many records before the end."),
+    ("max_records", "JSON streams: maximum number of records."),
+    (
+        "live",
+        "long-poll or sse: wait for new messages at the end. sse sends an event for each message \
+         of a binary stream; other reads join the messages, unless Accept is \
+         application/vnd.headwater.frames.",
+    ),
+    ("times", "true: lines of application/vnd.durable-stream-records+ndjson have time_ms."),
+    ("cursor", "Stream-Cursor of the previous response."),
+];
+pub(crate) const RECORD: &[(&str, &str)] =
+    &[("record", "Record number, if the path has no offset.")];
+
+pub(crate) const APPENDS: &str = "stream-closed stream-seq stream-record-match \
+    stream-expected-offset if-match producer-id producer-epoch producer-seq";
+pub(crate) const CONDITIONS: &str = "if-match stream-expected-offset";
+pub(crate) const CREATES: &str = "stream-ttl stream-expires-at stream-closed stream-seq \
+    stream-forked-from stream-fork-offset stream-fork-sub-offset stream-attrs if-none-match \
+    if-match stream-expected-offset stream-record-match producer-id producer-epoch producer-seq \
+    stream-retention stream-start-offset stream-start-record stream-imported stream-copy-of";
+
+/// The description of both routes that publish a snapshot: with the offset in the path, and with
+/// `?record=`.
+pub(crate) const PUBLISHES: Docs = Docs {
+    summary: "Publish a snapshot of everything below an offset",
+    query: RECORD,
+    request_headers: "stream-snapshot-match if-match if-none-match stream-expected-offset",
+    body: Some(ANY),
+    success: &[(204, None)],
+    response_headers: "stream-next-offset stream-retained-offset stream-snapshot-digest \
+        stream-snapshot-offset",
+    ..NO_DOCS
+};
+
+/// Response headers of a read.
+pub(crate) const READ: &str = "etag preference-applied stream-closed stream-cursor \
+    stream-extensions stream-next-offset stream-record-first stream-record-next \
+    stream-record-start stream-retained-offset stream-snapshot-digest stream-snapshot-offset \
+    stream-sse-data-encoding stream-up-to-date";

@@ -1,0 +1,6 @@
+//! What several handlers need of a stream: lookups, its metadata, and its pages.
+
+pub(super) mod incarnation;
+pub(super) mod lookup;
+pub(super) mod metadata;
+pub(super) mod page;

@@ -1,0 +1,130 @@
+//! Ties requests and responses to one incarnation of a stream (`protocol.md` §7.1).
+
+use bytes::Bytes;
+use headwater_core::command::Command;
+use headwater_core::ids::{StreamId, StreamName};
+use headwater_core::position::ReadTag;
+use headwater_core::refusal::Refusal;
+use headwater_core::stream::condition::Conditions;
+use headwater_core::stream::read::StreamMetadata;
+use headwater_core::wire::etag::StateTag;
+use headwater_core::wire::incarnation::{self, Incarnation};
+use headwater_core::wire::path::{self, Target};
+use headwater_core::wire::{headers as h, query};
+use http::request::Parts;
+use http::{HeaderMap, HeaderValue, StatusCode, header};
+
+use super::lookup::ATTEMPTS_MAX;
+use crate::http::response::respond::{self, Answer, Failure};
+use crate::http::{App, StreamRef};
+
+impl App {
+    pub(crate) fn incarnation(&self, stream: StreamId) -> Incarnation {
+        Incarnation { salt: self.engine.salt(), stream }
+    }
+
+    /// Checks the parameters of all requests on a stream, and returns the incarnation that they
+    /// name. The handler checks it again, in one step with its read or write.
+    pub(crate) fn check_stream_query(
+        &self,
+        name: &StreamName,
+        query: &str,
+    ) -> Result<Option<StreamId>, Refusal> {
+        query::refuse_presence(Some(query))?;
+        let Some(text) = incarnation::requested(Some(query))? else { return Ok(None) };
+        match self.engine.peek(name) {
+            Some((id, false)) if self.incarnation(id).matches(&text) => Ok(Some(id)),
+            _ => Err(Refusal::StreamReplaced),
+        }
+    }
+
+    /// The response if [`Self::check_stream_query`] fails. A missing stream is not a replaced one.
+    pub(crate) async fn refuse_stream_query(&self, name: StreamName, refusal: Refusal) -> Answer {
+        if refusal == Refusal::StreamReplaced {
+            self.metadata(&name).await?;
+        }
+        Err(refusal.into())
+    }
+
+    /// The metadata of the stream that a request is for.
+    pub(crate) async fn requested_stream(
+        &self,
+        stream_ref: &StreamRef,
+    ) -> Result<StreamMetadata, Failure> {
+        let metadata = self.metadata(&stream_ref.name).await?;
+        if stream_ref.incarnation.is_some_and(|id| id != metadata.id) {
+            return Err(Refusal::StreamReplaced.into());
+        }
+        Ok(metadata)
+    }
+
+    /// Submits a command whose receipt has no data. The 204 names the incarnation that has changed.
+    pub(crate) async fn submit_to_stream(
+        &self,
+        stream_ref: &StreamRef,
+        command: Command,
+        conditions: Conditions,
+    ) -> Answer {
+        let required = stream_ref.incarnation.or(conditions.incarnation);
+        for _ in 0..ATTEMPTS_MAX {
+            let id = required.unwrap_or(self.metadata_for_write(&stream_ref.name).await?.id);
+            let conditions = Conditions { incarnation: Some(id), ..conditions.clone() };
+            let pending = self.engine.submit(&command.clone().only_if(conditions))?;
+            match pending.wait().await?.decided() {
+                Err(Refusal::StreamReplaced) if required.is_none() => {}
+                Err(refusal) => return Err(refusal.into()),
+                Ok(_done) => {
+                    let mut reply = respond::status(StatusCode::NO_CONTENT);
+                    self.set_incarnation(reply.headers_mut(), id);
+                    return Ok(reply);
+                }
+            }
+        }
+        Err(Failure::unsettled())
+    }
+
+    /// Sets `Stream-Incarnation`.
+    pub(crate) fn set_incarnation(&self, headers: &mut HeaderMap, stream: StreamId) {
+        respond::insert(headers, h::STREAM_INCARNATION, self.incarnation(stream));
+    }
+
+    /// Sets the `ETag` that `If-Match` takes, and `Stream-Incarnation`. They share one allocation.
+    pub(crate) fn set_state_tag(&self, headers: &mut HeaderMap, state: ReadTag) {
+        let tag = StateTag::new(self.engine.salt(), state);
+        let text = Bytes::from_owner(tag);
+        if let Ok(value) = HeaderValue::from_maybe_shared(text.slice(tag.incarnation())) {
+            headers.insert(h::STREAM_INCARNATION, value);
+        }
+        if let Ok(value) = HeaderValue::from_maybe_shared(text) {
+            headers.insert(header::ETAG, value);
+        }
+    }
+
+    /// Adds `Stream-Incarnation` to the refusal of an authorized request on an existing stream, and
+    /// the `ETag` to that of a condition.
+    pub(crate) async fn identify_refusal(&self, head: &Parts, failure: Failure) -> Failure {
+        let target = path::parse(head.uri.path()).ok();
+        let Some(Target::Stream { name, .. }) = &target else { return failure };
+        let (stream, state) = match &failure {
+            // This can also hide a stream from the credential.
+            Failure::Refused(
+                Refusal::StreamNotFound | Refusal::StreamDeleted | Refusal::BucketNotFound,
+            ) => return failure,
+            Failure::Refused(Refusal::Trimmed { stream, .. }) => (Some(*stream), None),
+            Failure::Refused(refusal) => (None, refusal.current_tag()),
+            Failure::Problem(problem, _) if matches!(problem.status.as_u16(), 400 | 413..=416) => {
+                (None, None)
+            }
+            Failure::Problem(..) | Failure::Broken(_) => return failure,
+        };
+        let (problem, mut headers) = failure.into_problem(target.as_ref());
+        if let Some(state) = state {
+            self.set_state_tag(&mut headers, state);
+        } else if let Some(stream) = stream {
+            self.set_incarnation(&mut headers, stream);
+        } else if let Ok(metadata) = self.metadata(name).await {
+            self.set_incarnation(&mut headers, metadata.id);
+        }
+        Failure::Problem(problem, headers)
+    }
+}

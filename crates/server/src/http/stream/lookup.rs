@@ -1,0 +1,246 @@
+//! Lookups before a decision or a read: whether a stream exists, and where its messages are in
+//! storage. They may read the disk, so they run where blocking is allowed.
+
+use std::sync::Arc;
+
+use bytes::{Bytes, BytesMut};
+use headwater_core::command::{Evidence, Target};
+use headwater_core::ids::{Offset, Record, StreamName};
+use headwater_core::invalid::Invalid;
+use headwater_core::position::OffsetToken;
+use headwater_core::refusal::Refusal;
+use headwater_core::stream::read::{Start, StreamMetadata};
+use headwater_storage::{Error, Extent, Reader};
+
+use crate::engine::Engine;
+use crate::http::response::blocking::{blocking, next};
+use crate::http::response::respond::Failure;
+use crate::http::{App, StreamRef};
+
+/// The most attempts to decide a request. Another one is needed if the stream was recreated, or
+/// grew past the requested offset, since the lookup.
+pub(crate) const ATTEMPTS_MAX: usize = 8;
+
+/// Messages in memory.
+pub(crate) struct Collected {
+    pub(crate) bytes: Bytes,
+    /// The end of each message in `bytes`.
+    pub(crate) ends: Vec<usize>,
+}
+
+impl App {
+    /// The metadata of a stream, or the refusal if it does not exist.
+    pub(crate) async fn metadata(&self, name: &StreamName) -> Result<StreamMetadata, Failure> {
+        Ok(self.engine.lookup(name).wait().await??)
+    }
+
+    /// Like [`Self::metadata`], to prepare a write. It does not wait for earlier writes, so that
+    /// all can share a commit. The wait for the write itself makes the result durable.
+    pub(crate) async fn metadata_for_write(
+        &self,
+        name: &StreamName,
+    ) -> Result<StreamMetadata, Failure> {
+        match self.engine.lookup(name).peek() {
+            Some(metadata) => Ok(metadata),
+            None => self.metadata(name).await,
+        }
+    }
+
+    /// Refuses an offset of the server from which the stream `name` was imported.
+    pub(crate) fn check_offset_form(
+        &self,
+        name: &StreamName,
+        offset: Option<&str>,
+    ) -> Result<(), Invalid> {
+        offset.map_or(Ok(()), OffsetToken::check_own_form).or_else(|foreign| {
+            let is_imported = self.engine.lookup(name).peek().is_some_and(|it| it.is_imported());
+            if is_imported { Err(foreign) } else { Ok(()) }
+        })
+    }
+
+    /// Renews a sliding TTL for a read. If the TTL has ended while the read was waiting, the read
+    /// is refused: its success would imply a renewal.
+    pub(crate) async fn renew(&self, metadata: &StreamMetadata) -> Result<(), Failure> {
+        let renewed = self.engine.renew(metadata);
+        if metadata.life.window_ms().is_some() && !self.engine.exists(&metadata.name) {
+            Box::pin(self.metadata(&metadata.name)).await?;
+        }
+        Ok(renewed.await?)
+    }
+
+    /// Refuses a request if its stream is missing or deleted.
+    pub(crate) async fn must_exist(&self, stream_ref: &StreamRef) -> Result<(), Failure> {
+        if self.engine.exists(&stream_ref.name) {
+            return Ok(());
+        }
+        self.metadata(&stream_ref.name).await.map(|_metadata| ())
+    }
+
+    /// The number of the message that starts at `offset`, between the retention boundary and the
+    /// tail. `None` if no message starts there.
+    pub(crate) async fn boundary(
+        &self,
+        metadata: &StreamMetadata,
+        offset: Offset,
+    ) -> Result<Option<Record>, Failure> {
+        if offset == metadata.tail {
+            return Ok(Some(metadata.next));
+        }
+        if offset == metadata.retained {
+            return Ok(Some(metadata.first));
+        }
+        self.look_up(metadata, move |engine, metadata| {
+            engine.store().boundary(
+                metadata.id,
+                metadata.lineage.as_deref(),
+                offset,
+                metadata.tail,
+                metadata.next,
+            )
+        })
+        .await
+    }
+
+    /// The offset of a retained record, or of the next one.
+    pub(crate) async fn offset_of(
+        &self,
+        metadata: &StreamMetadata,
+        record: Record,
+    ) -> Result<Offset, Failure> {
+        if record == metadata.next {
+            return Ok(metadata.tail);
+        }
+        if record == metadata.first {
+            return Ok(metadata.retained);
+        }
+        self.look_up(metadata, move |engine, metadata| {
+            engine.store().offset_of(
+                metadata.id,
+                metadata.lineage.as_deref(),
+                record,
+                metadata.tail,
+                metadata.next,
+            )
+        })
+        .await
+    }
+
+    /// The end of a page from `from`: as many whole messages as fit, and at least one.
+    pub(crate) async fn extent(
+        &self,
+        metadata: &StreamMetadata,
+        from: Offset,
+        bytes_max: u64,
+        messages_max: u64,
+    ) -> Result<Extent, Failure> {
+        self.look_up(metadata, move |engine, metadata| {
+            engine.store().extent_within(
+                metadata.id,
+                metadata.lineage.as_deref(),
+                from,
+                metadata.tail,
+                bytes_max,
+                messages_max,
+            )
+        })
+        .await
+    }
+
+    /// A reader of the bytes between two message boundaries. It reads as the client takes them.
+    pub(crate) fn reader(&self, metadata: &StreamMetadata, from: Offset, to: Offset) -> Reader {
+        self.engine.store().read(metadata.id, metadata.lineage.as_deref(), from, to)
+    }
+
+    /// Reads the messages between two boundaries into memory.
+    pub(crate) async fn collect(
+        &self,
+        metadata: &StreamMetadata,
+        from: Offset,
+        to: Offset,
+    ) -> Result<Collected, Failure> {
+        let mut reader = self.reader(metadata, from, to);
+        let mut all = BytesMut::new();
+        let mut ends = Vec::new();
+        while let Some((chunk, rest)) = next(reader).await? {
+            let start = all.len();
+            ends.extend(chunk.ends.iter().map(|end| start + *end as usize));
+            // Usually there is one chunk, from memory, which needs no copy.
+            if all.is_empty() && chunk.bytes.len() as u64 == to.since(from) {
+                return Ok(Collected { bytes: chunk.bytes, ends });
+            }
+            all.extend_from_slice(&chunk.bytes);
+            reader = rest;
+        }
+        Ok(Collected { bytes: all.freeze(), ends })
+    }
+
+    /// What storage has at the offset of a snapshot or retention boundary. `None` if the stream's
+    /// state suffices for the decision.
+    pub(crate) async fn evidence(
+        &self,
+        metadata: &StreamMetadata,
+        target: Target,
+    ) -> Result<Option<Evidence>, Failure> {
+        let found = self.find_evidence(metadata, target).await;
+        self.unless_outdated(metadata, found).await
+    }
+
+    /// Ignores the error of a lookup whose data was discarded meanwhile. That is no damage; the
+    /// decision without evidence returns the right refusal.
+    pub(crate) async fn unless_outdated<T>(
+        &self,
+        metadata: &StreamMetadata,
+        found: Result<Option<T>, Failure>,
+    ) -> Result<Option<T>, Failure> {
+        if found.is_ok() {
+            return found;
+        }
+        match self.engine.lookup_by_id(metadata.id).wait().await? {
+            Ok(now) if now.retained == metadata.retained => found,
+            Ok(_) | Err(_) => Ok(None),
+        }
+    }
+
+    async fn find_evidence(
+        &self,
+        metadata: &StreamMetadata,
+        target: Target,
+    ) -> Result<Option<Evidence>, Failure> {
+        let (offset, record) = match target {
+            Target::Offset(offset) if offset > metadata.retained && offset < metadata.tail => {
+                (offset, self.boundary(metadata, offset).await?)
+            }
+            Target::Record(record) if record > metadata.first.0 && record < metadata.next.0 => {
+                let record = Record(record);
+                (self.offset_of(metadata, record).await?, Some(record))
+            }
+            _ => return Ok(None),
+        };
+        Ok(Some(Evidence { stream: metadata.id, offset, record }))
+    }
+
+    /// Where a read begins. The start must not be beyond the tail.
+    pub(crate) async fn place(
+        &self,
+        metadata: &StreamMetadata,
+        start: &Start,
+    ) -> Result<(Offset, Record), Failure> {
+        match start {
+            Start::At(offset) => match self.boundary(metadata, *offset).await? {
+                Some(record) => Ok((*offset, record)),
+                None => Err(Refusal::NotABoundary { offset: *offset }.into()),
+            },
+            Start::Record(record) => Ok((self.offset_of(metadata, *record).await?, *record)),
+            Start::Now | Start::Beyond(_) => Ok((metadata.tail, metadata.next)),
+        }
+    }
+
+    async fn look_up<T: Send + 'static>(
+        &self,
+        metadata: &StreamMetadata,
+        read: impl FnOnce(&Engine, &StreamMetadata) -> Result<T, Error> + Send + 'static,
+    ) -> Result<T, Failure> {
+        let (engine, metadata) = (Arc::clone(&self.engine), metadata.clone());
+        blocking(move || read(&engine, &metadata)).await
+    }
+}

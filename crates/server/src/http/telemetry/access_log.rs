@@ -1,0 +1,106 @@
+//! The access log: one line for each request, if it is on. Queries are logged unchanged, except
+//! that credentials are redacted.
+
+use std::borrow::Cow;
+use std::net::IpAddr;
+use std::time::Duration;
+
+use headwater_core::access::KeyId;
+use http::request::Parts;
+use http::{StatusCode, Uri};
+use http_body::Body as _;
+
+use crate::http::request::ids::RequestIds;
+use crate::http::response::respond::Reply;
+use crate::http::router::RouteNo;
+use crate::metrics::LatencyClass;
+
+/// The query parameter with the credential of a signed link.
+const SECRET: &str = "token";
+
+/// Logs a request when the head of its response is ready.
+pub(crate) fn log(
+    head: &Parts,
+    (client, key): (Option<IpAddr>, Option<KeyId>),
+    ids: &RequestIds,
+    route: Option<RouteNo>,
+    latency: LatencyClass,
+    reply: &Reply,
+    took: Duration,
+) {
+    // Long-polls without data are not logged. Waiting clients repeat them for ever, and they would
+    // be most of the lines.
+    if latency == LatencyClass::Live && reply.status() == StatusCode::NO_CONTENT {
+        return;
+    }
+    let RequestIds { request_id, trace_id } = ids;
+    tracing::info!(
+        target: "headwater::access",
+        method = head.method.as_str(),
+        path = %redacted(&head.uri),
+        route = route.map_or("none", |no| no.route().name),
+        status = reply.status().as_u16(),
+        // `None` for a streamed response.
+        bytes = reply.body().size_hint().exact(),
+        client = client.map(tracing::field::display),
+        key_id = key.map(tracing::field::display),
+        duration_us = u64::try_from(took.as_micros()).unwrap_or(u64::MAX),
+        request_id,
+        trace_id,
+        "request"
+    );
+}
+
+/// Path and query, with credentials redacted.
+pub(crate) fn redacted(uri: &Uri) -> Cow<'_, str> {
+    let Some(query) = uri.query() else { return uri.path().into() };
+    let is_secret = |pair: &str| {
+        let name = pair.split('=').next().unwrap_or_default();
+        // The name may be percent-encoded.
+        let name = percent_decoded(name);
+        name.eq_ignore_ascii_case(SECRET.as_bytes())
+    };
+    let pairs: Vec<&str> = query
+        .split('&')
+        .map(|pair| if is_secret(pair) { "token=REDACTED" } else { pair })
+        .collect();
+    format!("{}?{}", uri.path(), pairs.join("&")).into()
+}
+
+fn percent_decoded(text: &str) -> Vec<u8> {
+    let mut bytes = text.bytes();
+    let mut decoded = Vec::with_capacity(text.len());
+    while let Some(byte) = bytes.next() {
+        let mut ahead = bytes.clone();
+        let digit = |b: Option<u8>| b.and_then(|b| char::from(b).to_digit(16));
+        match (byte, digit(ahead.next()), digit(ahead.next())) {
+            (b'%', Some(high), Some(low)) => {
+                decoded.push(u8::try_from(high * 16 + low).unwrap_or(b'?'));
+                bytes = ahead;
+            }
+            _ => decoded.push(byte),
+        }
+    }
+    decoded
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_token_parameter_is_redacted_in_any_spelling() {
+        for (target, shown) in [
+            ("/demo/a", "/demo/a"),
+            ("/demo/a?offset=-1", "/demo/a?offset=-1"),
+            ("/demo/a?token=hwl_x&live=sse", "/demo/a?token=REDACTED&live=sse"),
+            (
+                "/demo/a?live=sse&%74oke%6E=hwl_x&TOKEN=y",
+                "/demo/a?live=sse&token=REDACTED&token=REDACTED",
+            ),
+            ("/demo/a?tokens=3&%zz=%7", "/demo/a?tokens=3&%zz=%7"),
+        ] {
+            assert_eq!(redacted(&target.parse().unwrap()), shown);
+        }
+    }
+}
