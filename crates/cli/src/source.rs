@@ -4,8 +4,8 @@ pub(crate) mod point_in_time;
 
 use std::path::Path;
 
+use headwater_offline::{Error, Source, StoreAddress};
 use headwater_server::config::{ObjectStore, StoreUrl};
-use headwater_server::offline::{Error, Source, StoreAddress};
 
 use crate::units::DurationArg;
 

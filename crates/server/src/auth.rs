@@ -14,7 +14,6 @@ pub(crate) mod link;
 mod parent;
 #[cfg(test)]
 mod tests;
-mod token;
 
 use std::collections::HashMap;
 use std::fmt;
@@ -31,15 +30,13 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 pub use headwater_core::access::{BadScope, LABEL_BYTES_MAX, Scope};
+use headwater_engine::token::{self, ROOT};
+pub use headwater_engine::token::{Token, hash};
 pub use jwt::{BadKeys, JwtRules, Source};
 use jwt::{Issued, Jwt, Signer, Watcher};
 pub use link::{sign, sign_path};
-pub use token::{Token, hash};
 
 use crate::limits::RateKey;
-
-/// The id of the root key. No other key gets it.
-const ROOT: KeyId = KeyId(0);
 
 /// The configuration of authentication.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]

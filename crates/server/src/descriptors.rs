@@ -1,7 +1,7 @@
 //! Divides the file descriptors of the process between connections, storage, snapshots and
 //! webhooks.
 
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use rustix::process::{Resource, getrlimit};
 
 use crate::config::Config;
 use crate::platform;
@@ -58,7 +58,7 @@ impl DescriptorLimits {
     ///
     /// If there are too few descriptors. The message says how to raise the limit.
     pub(crate) fn of_this_process(config: &Config, workers: usize) -> Result<Self, String> {
-        let (limit, connections_max) = (raise(), config.connections_max);
+        let (limit, connections_max) = (platform::raise_open_files_limit(), config.connections_max);
         let store = if config.store.url().is_some() { OBJECT_STORE } else { 0 };
         let workers = (workers as u64).min(limit / A_WORKER).max(1);
         // The thread that accepts connections and the notifier have runtimes too.
@@ -94,18 +94,6 @@ impl DescriptorLimits {
         let wanted = if is_default { CONNECTIONS_ENOUGH } else { connections_max };
         self.connections < wanted || (self.storage as u64) < STORAGE_MAX
     }
-}
-
-/// Raises the limit of open files as far as the system allows, and returns it.
-pub(crate) fn raise() -> u64 {
-    let limit = getrlimit(Resource::Nofile);
-    let highest = limit.maximum.into_iter().chain(platform::current().open_fds_max()).min();
-    let raised = Rlimit { current: highest, ..limit };
-    let open_max = match setrlimit(Resource::Nofile, raised) {
-        Ok(()) => highest,
-        Err(_not_allowed) => limit.current,
-    };
-    open_max.unwrap_or(u64::MAX)
 }
 
 /// The current limit of open files, if there is one.

@@ -10,6 +10,8 @@ mod candidate;
 mod election;
 mod error;
 mod frontend;
+#[cfg(test)]
+mod panic_tests;
 mod restart;
 mod signals;
 mod sockets;

@@ -2,8 +2,8 @@
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use headwater_offline::{self as offline, Heartbeat, Mode, Status, rfc3339};
 use headwater_server::config::{ObjectStore, StoreUrl};
-use headwater_server::offline::{self, Heartbeat, Mode, Status, rfc3339};
 
 use crate::commands::verify;
 use crate::failure::Outcome;

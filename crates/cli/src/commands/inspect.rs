@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use clap::Subcommand;
-use headwater_server::offline::{self, Fact, Report};
+use headwater_offline::{self as offline, Fact, Report};
 
 use crate::commands::verify;
 use crate::failure::{Exit, Failure, Outcome};

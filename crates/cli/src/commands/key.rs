@@ -3,8 +3,8 @@
 use std::path::PathBuf;
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use headwater_offline as offline;
 use headwater_server::auth::{Scope, Scopes, Token};
-use headwater_server::offline;
 use serde_json::{Value, json};
 use ureq::http::Method;
 

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use headwater_server::offline::{Archive, ArchivedStream, Error};
+use headwater_offline::{Archive, ArchivedStream, Error};
 use serde_json::json;
 
 use crate::address::StreamAddress;

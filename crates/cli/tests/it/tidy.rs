@@ -25,9 +25,9 @@ const HANDED_OVER: [&str; 6] = [
     "crates/server/src/certificates",
     "crates/server/src/http/telemetry/otel/collector.rs",
 ];
-const CLOCK: &str = "crates/server/src/clock.rs";
+const CLOCK: &str = "crates/engine/src/clock.rs";
 /// What the operating system tells of the process is nobody's data, and has no seam.
-const SYSTEM: [&str; 2] = ["crates/server/src/metrics/system.rs", "crates/server/src/platform"];
+const SYSTEM: [&str; 2] = ["crates/server/src/metrics/system.rs", "crates/system/src/platform"];
 
 struct Source {
     path: String,
@@ -205,7 +205,7 @@ fn every_error_code_is_documented() {
     for source in sources().iter().filter(|source| source.ships()) {
         // Names of the environment look like codes.
         let answers = source.path.starts_with("crates/server/src/http/")
-            && !source.path.starts_with("crates/server/src/http/otel");
+            && !source.path.starts_with("crates/server/src/http/telemetry/otel");
         let tells = answers
             || source.path.starts_with("crates/core/src/refusal")
             || source.path.starts_with("crates/core/src/invalid")

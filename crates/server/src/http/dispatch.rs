@@ -74,7 +74,7 @@ impl App {
     }
 
     /// Discards the part of a request body that `reply` has not needed.
-    async fn discard(&self, body: RequestBody, head: &Parts, reply: &mut Reply) {
+    pub(super) async fn discard(&self, body: RequestBody, head: &Parts, reply: &mut Reply) {
         let is_last = reply.headers().contains_key(header::CONNECTION);
         if body.leave(&head.headers, is_last, self.config.longest_body()).await {
             reply.headers_mut().insert(header::CONNECTION, CLOSE);

@@ -8,7 +8,7 @@ pub(super) mod bucket;
 pub(super) mod changes;
 pub(super) mod create;
 pub(super) mod delete;
-pub(super) mod health;
+pub(crate) mod health;
 pub(super) mod keys;
 pub(super) mod links;
 pub(super) mod listing;

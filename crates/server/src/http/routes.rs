@@ -4,18 +4,17 @@
 use std::future::ready;
 
 use headwater_core::access::Action;
-use headwater_core::ids::{BucketId, StreamName, SubscriptionName};
-use headwater_core::wire::path::{self, Surface};
+use headwater_core::ids::BucketId;
+use headwater_core::wire::path;
 use http::Method;
 
-use super::StreamRef;
 use super::handlers::subscription::keys::JWK_SET;
 use super::handlers::subscription::{self, update, worker};
 use super::handlers::{
     append, attributes, batch, bootstrap, bucket, changes, create, delete, health, keys, links,
     listing, metrics, openapi, read, retention, rule, snapshot, static_files, top,
 };
-use super::request::call::{Answering, Call, with_file};
+use super::request::call::with_file;
 use super::route::Permission;
 use super::route::docs::{
     ANY, APPENDS, CONDITIONS, CREATES, Docs, JSON, JSON_PAGE, LISTINGS, METRICS, NO_DOCS, PAGES,

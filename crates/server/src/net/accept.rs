@@ -16,7 +16,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 
 use crate::blocking::WorkerLoad;
-use crate::platform;
+use crate::socket_options;
 
 /// How long to pause after an error of the server, such as a lack of file descriptors.
 const REST: Duration = Duration::from_millis(50);
@@ -75,7 +75,7 @@ impl Acceptor {
                 tracing::warn!(%error, "cannot lengthen the accept queue");
             }
             if listener.local_addr().is_ok_and(|address| address.ip().is_loopback()) {
-                platform::current().tune_for_loopback(listener.into());
+                socket_options::tune_for_loopback(&listener.into());
             }
         }
         let permits = Arc::new(Semaphore::new(permits.min(Semaphore::MAX_PERMITS)));

@@ -16,7 +16,7 @@ use tokio::time::{Instant, Sleep};
 
 use crate::http::ConnectionSignals;
 use crate::limits::{PACE_BYTES, PACE_DIVISOR, ResponseMemory};
-use crate::platform;
+use crate::socket_options;
 
 /// How much input is read ahead during a live read, to detect when the client closes. With more
 /// input than this, a close is detected only after the response.
@@ -93,7 +93,7 @@ impl TimeoutSocket {
 
     /// Holds back incomplete packets, or sends them.
     pub(super) fn cork(&self, holds: bool) {
-        platform::current().set_cork((&self.socket).into(), holds);
+        socket_options::set_cork(&(&self.socket).into(), holds);
     }
 
     /// Sends a part of a file.

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use headwater_core::ids::WallTime;
 use headwater_core::state::Uptime;
-use headwater_server::clock::Clock;
+use headwater_engine::clock::Clock;
 
 /// Start time of every simulation: midnight of 2030-01-01 UTC.
 pub(crate) const EPOCH_MS: u64 = 1_893_456_000_000;

@@ -4,7 +4,7 @@ use headwater_core::command::{Command, Evidence, Target};
 use headwater_core::ids::{Offset, Record, StreamName};
 use headwater_core::stream::fork::{Anchor, Cut, Fork, ForkEvidence};
 use headwater_core::stream::read::StreamMetadata;
-use headwater_server::engine::Engine;
+use headwater_engine::Engine;
 use headwater_storage::Error;
 
 /// The stream whose data the command needs, if there is one.

@@ -18,7 +18,7 @@ use headwater_core::lifetime::Lifetime;
 use headwater_core::retention_rule::RetentionRule;
 use headwater_core::state::{Digest, Now, ProducerStamp};
 use headwater_core::values::Provenance;
-use headwater_server::engine::Quotas;
+use headwater_engine::Quotas;
 
 pub(crate) use expect::{Action, Answer, Expect};
 pub(crate) use request::Request;

@@ -7,7 +7,7 @@ use std::fmt;
 use headwater_core::ids::{BucketId, Offset, StreamName};
 use headwater_core::state;
 use headwater_core::stream::read::StreamMetadata;
-use headwater_server::engine::Engine;
+use headwater_engine::Engine;
 use headwater_storage::{Chunk, Kind, Reader};
 
 use crate::history::History;

@@ -28,7 +28,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 
 use headwater_core::ids::{Lsn, StreamId};
-use headwater_server::engine::{
+use headwater_engine::{
     Durable, Engine, EngineError, PendingOutcome, StreamWatch, SubscriptionLimits,
 };
 use headwater_storage::{Error, Kind, Options, Reader};

@@ -33,7 +33,9 @@ static CURRENT: LazyLock<&dyn Platform> = LazyLock::new(|| {
 
 /// Whether a test has selected the portable implementation instead of that for this system.
 pub fn is_portable_forced() -> bool {
-    env::var_os(PORTABLE_VARIABLE).is_some_and(|value| value == "1")
+    static IS_FORCED: LazyLock<bool> =
+        LazyLock::new(|| env::var_os(PORTABLE_VARIABLE).is_some_and(|value| value == "1"));
+    *IS_FORCED
 }
 
 /// The implementation that this process uses.

@@ -9,7 +9,7 @@ use headwater_core::refusal::{Refusal, SubscriptionRefusal};
 use headwater_core::wire::etag::ETag;
 use headwater_core::wire::headers as h;
 use headwater_core::wire::path::{self, PathError, Resource, Target};
-use headwater_core::wire::problem::{self, Effect, Problem};
+use headwater_core::wire::problem::{Effect, Problem};
 use http::{HeaderMap, HeaderValue, StatusCode, header};
 
 use super::headers::{CLOSE, INVALID_TOKEN, TRUE, insert, next_offset, snapshot, snapshot_offset};

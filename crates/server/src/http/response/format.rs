@@ -3,7 +3,6 @@
 use std::mem;
 
 use bytes::Bytes;
-use futures_util::StreamExt as _;
 use headwater_core::ids::{Offset, Record};
 use headwater_core::json::NdjsonLine;
 use headwater_core::wire::accept::Representation;

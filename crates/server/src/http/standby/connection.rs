@@ -22,7 +22,7 @@ use crate::certificates::{Current, to_owner};
 use crate::cluster::Claim;
 use crate::http::request::body::RequestBody;
 use crate::node_url::NodeUrl;
-use crate::platform;
+use crate::socket_options;
 
 /// The interval of TCP keep-alive probes, and the time without an acknowledgement after which a
 /// connection fails. The owner does not change if only the network between the nodes is broken.
@@ -107,6 +107,6 @@ impl Drop for Connection {
 async fn open_socket(url: &NodeUrl) -> io::Result<TcpStream> {
     let socket = TcpStream::connect((url.host(), url.port())).await?;
     socket.set_nodelay(true)?;
-    platform::current().limit_silence((&socket).into(), KEEP_ALIVE, SILENCE_MAX)?;
+    socket_options::limit_silence(&(&socket).into(), KEEP_ALIVE, SILENCE_MAX)?;
     Ok(socket)
 }

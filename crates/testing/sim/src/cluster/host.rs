@@ -125,7 +125,7 @@ impl headwater_remote::Clock for Host {
     }
 
     fn wall_time(&self) -> WallTime {
-        headwater_server::clock::Clock::wall(self)
+        headwater_engine::clock::Clock::wall(self)
     }
 
     fn sleep(&self, duration: Duration) {
@@ -135,7 +135,7 @@ impl headwater_remote::Clock for Host {
     }
 }
 
-impl headwater_server::clock::Clock for Host {
+impl headwater_engine::clock::Clock for Host {
     fn wall(&self) -> WallTime {
         // A clock that is behind must not be before the epoch.
         let start = EPOCH_MS.saturating_add_signed((24 + self.machine.wall_ahead_hours) * HOUR_MS);

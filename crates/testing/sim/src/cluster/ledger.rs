@@ -14,7 +14,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use headwater_core::ids::{Lsn, StreamId, StreamName};
-use headwater_server::engine::Engine;
+use headwater_engine::Engine;
 
 use super::host::Host;
 use super::task::Micros;

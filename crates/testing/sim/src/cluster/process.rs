@@ -7,10 +7,10 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use headwater_core::state::Now;
+use headwater_engine::clock::Clock;
+use headwater_engine::{Dependencies, Engine, Remote};
 use headwater_remote::layout::Version;
 use headwater_remote::{Client, Node, Owner, Position, Standby, takeover};
-use headwater_server::clock::Clock;
-use headwater_server::engine::{Dependencies, Engine, Remote};
 use headwater_storage::{Disk, Error, Kind, MemDisk};
 
 use super::env::Env;

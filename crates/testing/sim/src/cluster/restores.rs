@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use headwater_core::ids::WallTime;
+use headwater_engine::clock::Clock;
+use headwater_engine::{Dependencies, Engine};
 use headwater_remote::layout::Version;
 use headwater_remote::{Client, Status, StoreView};
-use headwater_server::clock::Clock;
-use headwater_server::engine::{Dependencies, Engine};
 use headwater_storage::Error;
 
 use super::bucket::version_in;

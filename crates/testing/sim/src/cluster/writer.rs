@@ -6,7 +6,7 @@ use std::rc::Rc;
 use headwater_core::command::Command;
 use headwater_core::ids::{BlobId, Lsn};
 use headwater_core::lifetime::{Lifetime, Ttl};
-use headwater_server::engine::PendingOutcome;
+use headwater_engine::PendingOutcome;
 use headwater_storage::Kind;
 
 use super::Shortcut;

@@ -12,7 +12,7 @@ use headwater_core::stream::create::Create;
 use headwater_core::stream::fork::{Anchor, Fork};
 use headwater_core::stream::retention::Retain;
 use headwater_core::stream::snapshot::Publish;
-use headwater_server::engine::Outcome;
+use headwater_engine::Outcome;
 
 use super::{Age, Appended, Change, Life, Model, Origin, Snapshot, Stream, Times};
 

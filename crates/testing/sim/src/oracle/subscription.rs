@@ -6,7 +6,7 @@ use std::fmt::Debug;
 use headwater_core::ids::{BucketId, SubscriptionName};
 use headwater_core::subscription::{Link, LinkType};
 use headwater_core::values::Progress;
-use headwater_server::engine::{Engine, Lease};
+use headwater_engine::{Engine, Lease};
 
 use super::{Check, violation};
 use crate::model::{Model, Stream, Subscription};

@@ -10,7 +10,7 @@ use headwater_core::state::Now;
 use headwater_core::subscription::{Ack, Update};
 use headwater_core::values::{Destination, SubscriptionConfig};
 use headwater_core::webhook_url::WebhookUrl;
-use headwater_server::engine::Lease;
+use headwater_engine::Lease;
 
 use super::Workload;
 use crate::model::{Action, Model, Request, Subscription};

@@ -7,7 +7,7 @@ use headwater_core::state::Now;
 use headwater_core::stream::append::Append;
 use headwater_core::stream::condition::Conditions;
 use headwater_core::stream::fork::Cut;
-use headwater_server::engine::{Engine, EngineError, Outcome};
+use headwater_engine::{Engine, EngineError, Outcome};
 
 use super::{Flight, World};
 use crate::bug::Bug;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use headwater_core::command::Command;
 use headwater_core::state::Life;
 use headwater_core::stream::copy::CopyOptions;
-use headwater_server::engine::{Dependencies, Engine};
+use headwater_engine::{Dependencies, Engine};
 use headwater_storage::{Disk, Kind};
 
 use super::World;

@@ -1,7 +1,7 @@
 //! Flips every bit of small data directories, and cuts every file at every length.
 
 use headwater_core::ids::ShardNo;
-use headwater_server::engine::Engine;
+use headwater_engine::Engine;
 use headwater_tools::{Finding, FoundEntry, Part, StreamRange, Verdict, Watcher};
 
 use super::World;

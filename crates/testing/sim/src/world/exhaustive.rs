@@ -8,15 +8,14 @@
 
 use std::sync::Arc;
 
-use headwater_server::engine::{Dependencies, Engine};
+use Op::{Append, AppendBy, Checkpoint, Close, Commit, Create, Delete, Fork, Retain, Snapshot};
+use headwater_engine::{Dependencies, Engine};
 
 use super::World;
 use super::script::{Op, options};
 use crate::disk::FaultDisk;
 use crate::history::History;
 use crate::oracle::{self, Check, Violation, violation};
-
-use Op::{Append, AppendBy, Checkpoint, Close, Commit, Create, Delete, Fork, Retain, Snapshot};
 
 /// The operations: on two streams, the log and the checkpoint.
 const OPS: [Op; 18] = [

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use headwater_core::command::Command;
 use headwater_core::ids::{Lsn, StreamId, SubscriptionName};
 use headwater_core::wire::changes::Selection;
-use headwater_server::engine::{Quotas, SubscriptionLimits};
+use headwater_engine::{Quotas, SubscriptionLimits};
 
 use super::World;
 use super::feed::Follower;

@@ -8,7 +8,7 @@ use std::task::{Context, Waker};
 use headwater_core::ids::{BucketId, Lsn, StreamName};
 use headwater_core::stream::read::StreamMetadata;
 use headwater_core::wire::changes::{After, Selection};
-use headwater_server::engine::{FeedItem, FeedScan, FeedWatch};
+use headwater_engine::{FeedItem, FeedScan, FeedWatch};
 
 use super::World;
 use crate::bug::Bug;

@@ -170,8 +170,7 @@ fn restart_after_failure(world: &mut World, nth: Nth) -> Check {
     world.disk = world.disk.crash(power_cut);
     if nth.sticky {
         world.disk.with(|medium| medium.faults.nth = Some(Nth { after: 0, hits: 0, ..nth }));
-        let opened =
-            headwater_server::engine::Engine::open(world.dependencies(), world.options.clone());
+        let opened = headwater_engine::Engine::open(world.dependencies(), world.options.clone());
         if let Err(error) = opened
             && matches!(error.0.kind, Kind::Corrupt | Kind::Format)
         {

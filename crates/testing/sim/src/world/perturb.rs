@@ -4,7 +4,7 @@ use headwater_core::command::Command;
 use headwater_core::ids::{Offset, SubscriptionName};
 use headwater_core::subscription::{Ack, Attempt, Backlog, Position, SubscriptionCommand, Verb};
 use headwater_core::values::{Secret, Tail};
-use headwater_server::engine::Lease;
+use headwater_engine::Lease;
 
 use super::World;
 use crate::bug::Bug;

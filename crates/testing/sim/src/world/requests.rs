@@ -8,7 +8,7 @@ use headwater_core::ids::{StreamName, SubscriptionName};
 use headwater_core::refusal::Refusal;
 use headwater_core::subscription::{Ack, Position};
 use headwater_core::values::{self, Definition, Secret, SubscriptionConfig};
-use headwater_server::engine::{DurableResult, EngineError};
+use headwater_engine::{DurableResult, EngineError};
 
 use super::World;
 use super::act::code;

@@ -1,6 +1,6 @@
 //! Bit rot: bytes that change at rest must be detected or harmless, never returned wrongly.
 
-use headwater_server::engine::Engine;
+use headwater_engine::Engine;
 
 use super::World;
 use crate::oracle::{self, Check, violation};

@@ -13,7 +13,7 @@ use headwater_core::stream::create::{Create, Demands};
 use headwater_core::stream::fork::{Anchor, Fork};
 use headwater_core::stream::retention::Retain;
 use headwater_core::stream::snapshot::Publish;
-use headwater_server::engine::Engine;
+use headwater_engine::Engine;
 use headwater_storage::Options;
 
 use super::{Config, World};

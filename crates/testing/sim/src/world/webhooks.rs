@@ -4,7 +4,7 @@
 use headwater_core::ids::Lsn;
 use headwater_core::subscription::WebhookResult;
 use headwater_core::values::Destination;
-use headwater_server::engine::{Delivery, Lease};
+use headwater_engine::{Delivery, Lease};
 
 use super::World;
 use crate::bug::Bug;

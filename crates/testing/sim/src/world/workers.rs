@@ -2,7 +2,7 @@
 
 use headwater_core::ids::{Lsn, SubscriptionName};
 use headwater_core::subscription::Ack;
-use headwater_server::engine::Lease;
+use headwater_engine::Lease;
 
 use super::World;
 use super::act::code;

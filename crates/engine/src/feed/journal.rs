@@ -1,0 +1,127 @@
+//! The recent changes of each bucket that clients poll. A journal is a cache: it begins with the
+//! first poll, and can be dropped at any time.
+
+use std::collections::{BTreeMap, HashMap, VecDeque};
+
+use headwater_core::ids::{BucketId, Lsn, StreamId, StreamName};
+use headwater_format::hash::IdHash;
+
+use crate::changes::ChangeSet;
+
+/// The most changes in one journal, and the most that wait for its next poll.
+const JOURNAL_CHANGES_MAX: usize = 16 * 1024;
+
+/// The most changes in all journals. Beyond it, all are dropped.
+const CHANGES_MAX: usize = 512 * 1024;
+
+#[derive(Default)]
+pub(super) struct Journals {
+    buckets: BTreeMap<BucketId, Journal>,
+    /// The number of changes in all journals.
+    len: usize,
+}
+
+#[derive(Default)]
+struct Journal {
+    /// Changes up to this position are not in the journal.
+    floor: Lsn,
+    /// Changed streams, oldest first, each with the position of the first poll after its change.
+    /// Only polls issue tokens, so no more exact position is needed.
+    polled: VecDeque<(Lsn, StreamName)>,
+    /// The streams that have changed since the last poll.
+    unpolled: HashMap<StreamId, StreamName, IdHash>,
+}
+
+impl Journals {
+    pub(super) fn add(&mut self, changes: &ChangeSet) {
+        if self.buckets.is_empty() {
+            return;
+        }
+        for change in changes.values() {
+            let Some(journal) = self.buckets.get_mut(change.name.bucket_str()) else { continue };
+            journal.unpolled.entry(change.id).or_insert_with(|| {
+                self.len += 1;
+                change.name.clone()
+            });
+            if journal.unpolled.len() > JOURNAL_CHANGES_MAX {
+                self.remove(&change.name.bucket());
+            }
+        }
+        if self.len > CHANGES_MAX {
+            *self = Self::default();
+        }
+    }
+
+    pub(super) fn remove(&mut self, bucket: &BucketId) {
+        if let Some(journal) = self.buckets.remove(bucket) {
+            self.len -= journal.polled.len() + journal.unpolled.len();
+        }
+    }
+
+    /// Records a poll at `position`. Returns the streams with `prefix` that have changed after
+    /// `since`, some of them repeatedly. `None` if the journal does not reach back that far.
+    pub(super) fn poll(
+        &mut self,
+        bucket: &BucketId,
+        prefix: &str,
+        since: Option<Lsn>,
+        position: Lsn,
+    ) -> Option<Vec<StreamName>> {
+        let new = || Journal { floor: position, ..Journal::default() };
+        let journal = self.buckets.entry(bucket.clone()).or_insert_with(new);
+        for name in std::mem::take(&mut journal.unpolled).into_values() {
+            if journal.polled.len() == JOURNAL_CHANGES_MAX
+                && let Some((oldest, _)) = journal.polled.pop_front()
+            {
+                journal.floor = oldest;
+                self.len -= 1;
+            }
+            journal.polled.push_back((position, name));
+        }
+        let since = since.filter(|since| *since >= journal.floor)?;
+        let newer = journal.polled.iter().rev().take_while(|(lsn, _)| *lsn > since);
+        let selected = newer.filter(|(_, name)| name.local().starts_with(prefix));
+        Some(selected.map(|(_, name)| name.clone()).collect())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use headwater_core::change::StreamChange;
+
+    use super::*;
+
+    fn changes(bucket: &BucketId, count: usize) -> ChangeSet {
+        let name = StreamName::in_bucket(bucket, "a").unwrap();
+        let change = |id| (id, StreamChange::created(id, name.clone()));
+        (0..count as u64).map(StreamId).map(change).collect()
+    }
+
+    #[test]
+    fn a_journal_poll_succeeds_only_if_no_change_was_dropped() {
+        let (mut journals, demo) = (Journals::default(), BucketId::parse("demo").unwrap());
+        let mut poll = |added, since, position| {
+            journals.add(&changes(&demo, added));
+            journals.poll(&demo, "", Some(Lsn(since)), Lsn(position)).map(|names| names.len())
+        };
+        assert_eq!(poll(5, 0, 1), None, "changes before the first poll");
+        assert_eq!(poll(3, 1, 2), Some(3));
+        assert_eq!(poll(JOURNAL_CHANGES_MAX - 3, 1, 3), Some(JOURNAL_CHANGES_MAX));
+        assert_eq!(poll(1, 1, 4), None, "the oldest change was dropped");
+        assert_eq!(poll(0, 3, 4), Some(1));
+        assert_eq!(poll(JOURNAL_CHANGES_MAX + 1, 4, 5), None, "the journal was dropped");
+        assert_eq!(journals.len, 0);
+    }
+
+    #[test]
+    fn all_journals_together_are_bounded() {
+        let mut journals = Journals::default();
+        for no in 0..=CHANGES_MAX / JOURNAL_CHANGES_MAX {
+            let bucket = BucketId::parse(&format!("demo{no}")).unwrap();
+            journals.poll(&bucket, "", None, Lsn(1));
+            journals.add(&changes(&bucket, JOURNAL_CHANGES_MAX));
+            let stored = journals.buckets.values().map(|journal| journal.unpolled.len());
+            assert!(stored.sum::<usize>() <= CHANGES_MAX);
+        }
+    }
+}

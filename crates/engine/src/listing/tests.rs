@@ -1,0 +1,190 @@
+//! These tests drive the engine and its clock by hand. Entries are durable only after an explicit
+//! commit.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use headwater_core::command::{Body, Command};
+use headwater_core::ids::{ShardNo, WallTime};
+use headwater_core::lifetime::{ExpiresAt, Lifetime, Ttl};
+use headwater_core::stream::copy::CopyOptions;
+use headwater_core::stream::create::{Create, Demands};
+use headwater_storage::{MemDisk, Options};
+
+use super::*;
+use crate::Dependencies;
+use crate::clock::Clock;
+
+const START: u64 = 1_800_000_000_000;
+
+/// A wall clock and a monotonic one.
+#[derive(Clone, Default)]
+struct ManualClock(Arc<[AtomicU64; 2]>);
+
+impl ManualClock {
+    fn pass(&self, ms: u64) {
+        for clock in &*self.0 {
+            clock.fetch_add(ms, Ordering::Relaxed);
+        }
+    }
+
+    fn set(&self, wall: u64) {
+        self.0[0].store(wall, Ordering::Relaxed);
+    }
+}
+
+impl Clock for ManualClock {
+    fn wall(&self) -> WallTime {
+        WallTime(START + self.0[0].load(Ordering::Relaxed))
+    }
+
+    fn monotonic_ms(&self) -> u64 {
+        self.0[1].load(Ordering::Relaxed)
+    }
+}
+
+fn engine() -> (Arc<Engine>, ManualClock) {
+    let time = ManualClock::default();
+    let dependencies = Dependencies {
+        disk: Arc::new(MemDisk::new()),
+        clock: Box::new(time.clone()),
+        log_id: 1,
+        directory_id: 2,
+    };
+    let options = Options { disk_reserve: Some(0), ..Options::default() };
+    let engine = Engine::open(dependencies, options).unwrap();
+    for id in ["demo", "othr"] {
+        engine.submit(&Command::CreateBucket(bucket(id), None)).unwrap();
+    }
+    engine.commit().unwrap();
+    (engine, time)
+}
+
+fn bucket(id: &str) -> BucketId {
+    BucketId::parse(id).unwrap()
+}
+
+fn name(id: &str) -> StreamName {
+    StreamName::in_bucket(&bucket("demo"), id).unwrap()
+}
+
+fn create(engine: &Engine, id: &str, lifetime: Option<Lifetime>) -> StreamId {
+    let create = Create {
+        name: name(id),
+        content: None,
+        body: Body::Empty,
+        lifetime,
+        closed: false,
+        attributes: None,
+        fork: None,
+        rule: None,
+        copy: CopyOptions::default(),
+        demands: Demands::default(),
+    };
+    engine.submit(&Command::Create(Box::new(create))).unwrap();
+    engine.peek(&name(id)).unwrap().0
+}
+
+fn ttl(seconds: u64) -> Option<Lifetime> {
+    Ttl::from_seconds(seconds).map(Lifetime::Ttl)
+}
+
+fn count(engine: &Engine) -> u64 {
+    engine.lookup_bucket(&bucket("demo")).value.unwrap().streams
+}
+
+fn timers(engine: &Engine) -> usize {
+    let timers = |no| {
+        let shard = engine.shard(no).lock();
+        shard.node_timers.len() + shard.wall_timers.len()
+    };
+    ShardNo::all().map(timers).sum()
+}
+
+#[test]
+fn a_listing_waits_until_the_deletions_it_reflects_are_durable() {
+    let (engine, _) = engine();
+    create(&engine, "a", None);
+    engine.commit().unwrap();
+    let buckets = || {
+        let (found, durable) = engine.list_buckets("", "", 9);
+        (found.len(), durable)
+    };
+    assert!(matches!(buckets(), (2, Durable::Now)));
+    engine.submit(&Command::DeleteBucket(bucket("othr"))).unwrap();
+    let (found, mut durable) = buckets();
+    assert_eq!((found, durable.poll().unwrap()), (1, false), "it may come back");
+    engine.commit().unwrap();
+    assert!(durable.poll().unwrap());
+
+    // A stream ends between the page and the lookup of its streams.
+    let page = engine
+        .shard(bucket("demo").shard())
+        .lock()
+        .state
+        .bucket(&bucket("demo"))
+        .unwrap()
+        .page(&bucket("demo"), "", "", 9);
+    engine.submit(&Command::Delete(name("a"))).unwrap();
+    let (mut streams, mut lsn) = (Vec::new(), Lsn::ZERO);
+    engine.add_rows(&page, engine.now(), &mut streams, &mut lsn);
+    assert_eq!((page.names.len(), streams.len()), (1, 0));
+    assert!(!engine.durable(lsn).poll().unwrap(), "it may come back");
+}
+
+#[test]
+fn a_stream_has_one_timer_for_any_number_of_readers() {
+    let (engine, _) = engine();
+    let id = create(&engine, "a", ttl(3600));
+    create(&engine, "b", None);
+    for _ in 0..1_000 {
+        let readers = [engine.watch(id), engine.watch(id)];
+        assert_eq!(timers(&engine), 1);
+        drop(readers);
+    }
+    assert_eq!(timers(&engine), 1);
+    engine.submit(&Command::Delete(name("a"))).unwrap();
+    assert_eq!(timers(&engine), 0);
+}
+
+#[test]
+fn expired_streams_are_uncounted_before_they_are_removed() {
+    const STREAMS: usize = 5_000;
+    let (engine, time) = engine();
+    for number in 0..STREAMS {
+        create(&engine, &format!("{number:05}"), ttl(60));
+    }
+    create(&engine, "stays", None);
+    time.pass(61_000);
+    let (_, before) = engine.positions();
+    let mut steps = 0;
+    while engine.settle_counts() {
+        steps += 1;
+    }
+    assert_eq!((count(&engine), engine.positions().1), (1, before), "nothing was written");
+    assert!(steps > STREAMS / 1_000, "{steps} steps");
+    let page = engine.list(&bucket("demo"), "", "", 1).value.unwrap();
+    assert_eq!((page.streams.len(), page.has_more), (1, false));
+    // The maintenance thread ends them, a few at a time.
+    assert!(engine.settle_lifetimes() && engine.names().len() > STREAMS / 2);
+    while engine.settle_lifetimes() {}
+    assert_eq!((engine.names().len(), count(&engine), timers(&engine)), (1, 1, 0));
+}
+
+#[test]
+fn an_expired_stream_counts_again_after_the_clock_is_set_back() {
+    let (engine, time) = engine();
+    // An hour after the start.
+    let at = ExpiresAt::parse("2027-01-15T09:00:00Z").unwrap();
+    assert_eq!(at.at(), WallTime(START + 3_600_000));
+    create(&engine, "a", Some(Lifetime::ExpiresAt(at)));
+    time.set(3_600_000);
+    while engine.settle_counts() {}
+    assert_eq!(count(&engine), 0);
+    time.set(0);
+    while engine.settle_lifetimes() {}
+    assert_eq!((count(&engine), timers(&engine)), (1, 1));
+    time.set(3_600_000);
+    while engine.settle_counts() || engine.settle_lifetimes() {}
+    assert_eq!((count(&engine), engine.names().len()), (0, 0));
+}

@@ -1,0 +1,184 @@
+//! Lookups of streams for readers, and notifications of changes.
+
+use std::future::poll_fn;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Poll, ready};
+
+use headwater_core::command::Command;
+use headwater_core::ids::{StreamId, StreamName};
+use headwater_core::refusal::Refusal;
+use headwater_core::state::{Life, Stream};
+use headwater_core::stream::read::StreamMetadata;
+
+use super::shard::StreamReaders;
+use super::watermark::{QueueNo, Readers};
+use super::{Durable, Engine, EngineError};
+
+/// The result of a lookup. The metadata is available only through [`Self::wait`] or [`Self::poll`],
+/// when it is durable.
+#[derive(Debug)]
+pub struct StreamLookup {
+    metadata: Result<StreamMetadata, Refusal>,
+    durable: Durable,
+}
+
+impl StreamLookup {
+    /// Waits until the metadata is durable. An `async fn` would store the metadata twice, in each
+    /// live reader.
+    pub fn wait(
+        self,
+    ) -> impl Future<Output = Result<Result<StreamMetadata, Refusal>, EngineError>> + Send {
+        let Self { metadata, mut durable } = self;
+        let mut metadata = Some(metadata);
+        poll_fn(move |cx| {
+            ready!(Pin::new(&mut durable).poll(cx))?;
+            Poll::Ready(Ok(metadata.take().expect("a future must not be polled after it is ready")))
+        })
+    }
+
+    /// The metadata of an existing stream without a wait. It is not durable, so it must not be sent
+    /// to clients.
+    pub fn peek(self) -> Option<StreamMetadata> {
+        self.metadata.ok()
+    }
+
+    /// Like [`Self::wait`], for callers that drive the engine themselves.
+    pub fn poll(&mut self) -> Result<Option<&Result<StreamMetadata, Refusal>>, EngineError> {
+        Ok(self.durable.poll()?.then_some(&self.metadata))
+    }
+}
+
+impl Engine {
+    /// Looks up the stream called `name`.
+    pub fn lookup(&self, name: &StreamName) -> StreamLookup {
+        let now = self.now();
+        let shard = self.shard(name.shard()).lock();
+        if shard
+            .state
+            .find(name)
+            .is_some_and(|stream| !stream.is_soft_deleted() && stream.expired(now))
+        {
+            drop(shard);
+            // The first lookup after the expiry logs it. Without disk space for that, the stream
+            // stays expired and cannot be used.
+            let _full = self.submit(&Command::Expire(name.clone())).is_err();
+            return self.lookup_again(name);
+        }
+        let metadata = shard.state.live(name, now).map(Stream::metadata);
+        let durable = self.durable(shard.state.touched(name));
+        drop(shard);
+        self.explained(name, metadata, durable)
+    }
+
+    fn lookup_again(&self, name: &StreamName) -> StreamLookup {
+        let shard = self.shard(name.shard()).lock();
+        let metadata = shard.state.live(name, self.now()).map(Stream::metadata);
+        let durable = self.durable(shard.state.touched(name));
+        drop(shard);
+        self.explained(name, metadata, durable)
+    }
+
+    /// Distinguishes a missing bucket from a missing stream.
+    fn explained(
+        &self,
+        name: &StreamName,
+        metadata: Result<StreamMetadata, Refusal>,
+        durable: Durable,
+    ) -> StreamLookup {
+        let bucket = name.bucket();
+        if metadata == Err(Refusal::StreamNotFound) && !bucket.is_base() {
+            let shard = self.shard(bucket.shard()).lock();
+            if let Err(refusal) = shard.state.bucket(&bucket) {
+                let durable = self.durable(shard.state.bucket_touched(&bucket));
+                return StreamLookup { metadata: Err(refusal), durable };
+            }
+        }
+        StreamLookup { metadata, durable }
+    }
+
+    /// Looks up an incarnation, for live readers: its name may belong to another stream by then.
+    pub fn lookup_by_id(&self, id: StreamId) -> StreamLookup {
+        let now = self.now();
+        let shard = self.shard(id.shard()).lock();
+        let stream = shard.state.stream(id).ok_or(Refusal::StreamNotFound);
+        let metadata = stream.and_then(|stream| stream.check_live(now).map(|()| stream.metadata()));
+        let lsn = shard.state.stream(id).map_or(shard.applied, Stream::touched);
+        let durable = self.durable(lsn);
+        StreamLookup { metadata, durable }
+    }
+
+    /// Whether a stream is usable at the moment. The result is not durable, so it must not be sent
+    /// to clients.
+    pub fn exists(&self, name: &StreamName) -> bool {
+        self.shard(name.shard()).lock().state.live(name, self.now()).is_ok()
+    }
+
+    /// Renews a sliding TTL after a read. Renewals within an eighth of the TTL are not logged, as
+    /// recovery adds that much. Later ones are logged, and the response must wait until the entry
+    /// is durable: a crash may only lengthen the life of a stream.
+    pub fn renew(&self, metadata: &StreamMetadata) -> Durable {
+        if metadata.life == Life::Endless {
+            return Durable::Now;
+        }
+        self.renew_incarnation(metadata.id)
+    }
+
+    /// Like [`Engine::renew`], for an incarnation.
+    pub fn renew_incarnation(&self, id: StreamId) -> Durable {
+        let due = self.shard(id.shard()).lock().state.renew(id, self.now());
+        // On a full disk, reads still succeed.
+        let recorded = due.then(|| self.submit(&Command::Renew(id)).ok()).flatten();
+        recorded.map_or(Durable::Now, |pending| pending.durable)
+    }
+
+    /// The number of live readers of an incarnation.
+    pub fn readers(&self, id: StreamId) -> usize {
+        self.shard(id.shard()).lock().waiters.get(&id).map_or(0, StreamReaders::readers)
+    }
+
+    /// Registers a live reader of an incarnation.
+    pub fn watch(self: &Arc<Self>, id: StreamId) -> StreamWatch {
+        let now = self.now();
+        let mut shard = self.shard(id.shard()).lock();
+        let queue = self.watermark.queue_no();
+        let readers = shard.waiters.entry(id).or_default().join(queue);
+        shard.state.count_reader(id, true, now);
+        self.schedule_expiry(&mut shard, id, now);
+        StreamWatch { engine: Arc::clone(self), id, queue, readers }
+    }
+}
+
+/// The registration of a live reader, which ends when it is dropped. While it exists, a sliding TTL
+/// of the stream does not run.
+pub struct StreamWatch {
+    engine: Arc<Engine>,
+    id: StreamId,
+    queue: QueueNo,
+    readers: Arc<Readers>,
+}
+
+impl StreamWatch {
+    /// Resolves at the first publication after this call. To miss nothing, call it, look up the
+    /// stream, and then await it.
+    pub fn changed(&self) -> impl Future<Output = ()> + Send + use<> {
+        self.readers.next_call()
+    }
+
+    /// The number of publications. While it is unchanged, a lookup returns the same messages.
+    pub fn publications(&self) -> u64 {
+        self.readers.calls()
+    }
+}
+
+impl Drop for StreamWatch {
+    fn drop(&mut self) {
+        let now = self.engine.now();
+        let mut shard = self.engine.shard(self.id.shard()).lock();
+        if shard.waiters.get_mut(&self.id).is_some_and(|waiter| waiter.leave(self.queue)) {
+            shard.waiters.remove(&self.id);
+        }
+        shard.state.count_reader(self.id, false, now);
+        self.engine.schedule_expiry(&mut shard, self.id, now);
+    }
+}

@@ -1,0 +1,277 @@
+//! Parallel replay: one thread reads images and the log, others decode and apply them. Each shard
+//! belongs to one thread, which gets its entries in log order. The result is the same as with one
+//! thread.
+
+use std::sync::mpsc::{self, Receiver, Sender, SyncSender};
+use std::thread;
+
+use headwater_core::codec::Damaged;
+use headwater_core::entry::Entry;
+use headwater_core::ids::{Lsn, ShardNo};
+use headwater_core::state::{Names, State};
+use headwater_storage::{DataHead, InvalidItem, RecoveredItem, Visitor};
+
+use super::joined;
+use crate::feed::Tombstones;
+use crate::shard::Shard;
+
+/// The number of a shard's entries in a batch. Batches keep the data of a shard in the CPU cache.
+const BATCH_ENTRIES: usize = 256;
+/// The most batches and images queued for a thread, which limits the memory.
+const WORK_MAX: usize = 16;
+/// The most threads that apply entries. One reading thread cannot keep more of them busy.
+const THREADS_MAX: usize = 4;
+
+/// A unit of work for one shard.
+enum ShardWork {
+    Image(Lsn, Vec<u8>),
+    Entries(Entries),
+}
+
+/// Encoded entries of one shard, in log order.
+#[derive(Default)]
+struct Entries {
+    bytes: Vec<u8>,
+    /// The log position and the end in `bytes` of each entry.
+    ends: Vec<(Lsn, usize)>,
+    /// The newest entry of the shard so far, even if it is not in this batch or only affects
+    /// listings.
+    newest: Lsn,
+}
+
+/// The result of replay: the shards, without listings. Shards without an image also lack the index
+/// of names, see [`State::index_names`].
+#[derive(Default)]
+pub(super) struct Replayed {
+    pub(super) shards: Vec<Shard>,
+    /// The names for the listings, from each thread.
+    pub(super) names: Vec<Names>,
+}
+
+/// The number of threads for recovery.
+pub(super) fn threads() -> usize {
+    thread::available_parallelism().map_or(1, usize::from).min(THREADS_MAX)
+}
+
+/// Runs `read` with a visitor. Returns its result, and the state that was built from what it
+/// visited.
+pub(super) fn replay<T>(read: impl FnOnce(&mut dyn Visitor) -> T) -> (T, Replayed) {
+    let threads = threads();
+    thread::scope(|scope| {
+        let (give_back, used) = mpsc::channel();
+        let (found, invalid_items) = mpsc::channel();
+        let (senders, appliers): (Vec<_>, Vec<_>) = (0..threads)
+            .map(|first| {
+                let (sender, receiver) = mpsc::sync_channel(WORK_MAX);
+                let (give_back, found) = (give_back.clone(), found.clone());
+                let share = ThreadShards::new(first, threads);
+                (sender, scope.spawn(move || share.run(&receiver, &give_back, found)))
+            })
+            .unzip();
+        drop(found);
+        let entries = ShardNo::all().map(|_| Entries::default()).collect();
+        let mut distributor = Distributor { entries, senders, used, invalid_items };
+        let outcome = read(&mut distributor);
+        drop(distributor);
+        let mut replayed = Replayed::default();
+        for applier in appliers {
+            let (shards, names) = joined(applier);
+            replayed.shards.extend(shards);
+            replayed.names.push(names);
+        }
+        replayed.shards.sort_by_key(|shard| shard.state.shard());
+        (outcome, replayed)
+    })
+}
+
+/// Distributes the visited images and entries to the threads.
+struct Distributor {
+    /// Entries that were not sent yet, by shard.
+    entries: Vec<Entries>,
+    /// The channels to the threads. Empty after the last entry.
+    senders: Vec<SyncSender<(ShardNo, ShardWork)>>,
+    /// Returned buffers, for reuse.
+    used: Receiver<Entries>,
+    /// Items that could not be applied. The channel closes when all threads have finished.
+    invalid_items: Receiver<InvalidItem>,
+}
+
+impl Distributor {
+    fn hand_over(&mut self, no: ShardNo) {
+        let mut next = self.used.try_recv().unwrap_or_default();
+        next.bytes.clear();
+        next.ends.clear();
+        next.newest = self.entries[no.index()].newest;
+        let entries = std::mem::replace(&mut self.entries[no.index()], next);
+        self.send(no, ShardWork::Entries(entries));
+    }
+
+    fn send(&self, no: ShardNo, work: ShardWork) {
+        let sender = &self.senders[no.index() % self.senders.len()];
+        // Sending fails if the thread has panicked. Joining it reports the panic.
+        drop(sender.send((no, work)));
+    }
+}
+
+impl Visitor for Distributor {
+    fn image(&mut self, no: ShardNo, lsn: Lsn, image: &[u8]) -> Result<(), String> {
+        self.send(no, ShardWork::Image(lsn, image.to_vec()));
+        Ok(())
+    }
+
+    fn entry(
+        &mut self,
+        lsn: Lsn,
+        no: ShardNo,
+        meta: &[u8],
+        _data: Option<&DataHead>,
+    ) -> Result<(), String> {
+        let entries = &mut self.entries[no.index()];
+        entries.newest = lsn;
+        // Listings are built after everything else.
+        if Entry::is_of_listing(meta) {
+            return Ok(());
+        }
+        entries.bytes.extend_from_slice(meta);
+        entries.ends.push((lsn, entries.bytes.len()));
+        if entries.ends.len() == BATCH_ENTRIES {
+            self.hand_over(no);
+        }
+        Ok(())
+    }
+
+    fn end(&mut self) -> Result<(), InvalidItem> {
+        ShardNo::all().for_each(|no| self.hand_over(no));
+        self.senders.clear();
+        // The oldest one, so that the result does not depend on the speed of the threads.
+        self.invalid_items.iter().min_by_key(|invalid| invalid.item).map_or(Ok(()), Err)
+    }
+}
+
+/// The shards of one thread.
+struct ThreadShards {
+    shards: Vec<Shard>,
+    stride: usize,
+}
+
+impl ThreadShards {
+    /// Every `stride`-th shard, starting with `first`.
+    fn new(first: usize, stride: usize) -> Self {
+        let shards = ShardNo::all().skip(first).step_by(stride).map(Shard::new).collect();
+        Self { shards, stride }
+    }
+
+    /// Processes all work until the end, or until an item cannot be applied.
+    fn run(
+        mut self,
+        work: &Receiver<(ShardNo, ShardWork)>,
+        give_back: &Sender<Entries>,
+        found: Sender<InvalidItem>,
+    ) -> (Vec<Shard>, Names) {
+        // This concerns shards without an image. Loading an image indexes its names.
+        for shard in &mut self.shards {
+            shard.state.postpone_names();
+        }
+        for (no, work) in work {
+            let shard = &mut self.shards[no.index() / self.stride];
+            let done = match work {
+                ShardWork::Image(lsn, image) => restore(shard, lsn, &image),
+                ShardWork::Entries(entries) => {
+                    let applied = apply(shard, &entries);
+                    // At the end, the buffer is not reused.
+                    drop(give_back.send(entries));
+                    applied
+                }
+            };
+            if let Err(invalid) = done {
+                drop(found.send(invalid));
+                return (self.shards, Names::default());
+            }
+        }
+        // Signals that storage may continue and change files.
+        drop(found);
+        let names = Names::of(self.shards.iter().map(|shard| &shard.state));
+        (self.shards, names)
+    }
+}
+
+fn restore(shard: &mut Shard, lsn: Lsn, image: &[u8]) -> Result<(), InvalidItem> {
+    let no = shard.state.shard();
+    let invalid =
+        |detail: &str| InvalidItem { item: RecoveredItem::Image(no), detail: detail.to_owned() };
+    let state = State::from_image(image).map_err(|damaged| invalid(damaged.what))?;
+    if state.shard() != no {
+        return Err(invalid("the image of another shard"));
+    }
+    shard.state = state;
+    shard.applied = lsn;
+    shard.checkpointed = lsn;
+    shard.tombstones = Tombstones::after_image(lsn);
+    Ok(())
+}
+
+fn apply(shard: &mut Shard, entries: &Entries) -> Result<(), InvalidItem> {
+    let mut start = 0;
+    for (lsn, end) in &entries.ends {
+        let invalid = |detail: &str| InvalidItem {
+            item: RecoveredItem::Entry(*lsn),
+            detail: detail.to_owned(),
+        };
+        let bytes = &entries.bytes[start..*end];
+        let no = apply_one(shard, *lsn, bytes).map_err(|damaged| invalid(damaged.what))?;
+        if no != shard.state.shard() {
+            return Err(invalid("an entry of another shard"));
+        }
+        start = *end;
+    }
+    shard.applied = shard.applied.max(entries.newest);
+    Ok(())
+}
+
+/// Applies an entry if it belongs to this shard, and returns the entry's shard. Its log position is
+/// recorded for the change feed.
+fn apply_one(shard: &mut Shard, lsn: Lsn, bytes: &[u8]) -> Result<ShardNo, Damaged> {
+    let entry = Entry::decode(bytes)?;
+    let no = entry.shard();
+    if no == shard.state.shard() {
+        if entry.ends_stream()
+            && let Some(change) = shard.state.change_by(&entry)
+        {
+            shard.tombstones.add(lsn, change.name);
+        }
+        shard.state.apply(&entry);
+        shard.state.mark(&entry, lsn);
+    }
+    Ok(no)
+}
+
+#[cfg(test)]
+mod tests {
+    use headwater_core::ids::StreamId;
+
+    use super::*;
+
+    #[test]
+    fn each_image_and_each_entry_reaches_its_own_shard() {
+        let image = State::new(ShardNo(4)).image();
+        let removed = Entry::Removed { id: StreamId::new(ShardNo(4), 1) }.encode();
+        for (no, is_well) in [(ShardNo(4), true), (ShardNo(3), false)] {
+            let (ended, _) = replay(|visitor| {
+                visitor.image(no, Lsn(1), &image).unwrap();
+                visitor.end()
+            });
+            assert_eq!(
+                ended.map_err(|invalid| invalid.item),
+                is_well.then_some(()).ok_or(RecoveredItem::Image(no))
+            );
+            let (ended, _) = replay(|visitor| {
+                visitor.entry(Lsn(7), no, &removed, None).unwrap();
+                visitor.end()
+            });
+            assert_eq!(
+                ended.map_err(|invalid| invalid.item),
+                is_well.then_some(()).ok_or(RecoveredItem::Entry(Lsn(7)))
+            );
+        }
+    }
+}

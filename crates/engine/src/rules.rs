@@ -1,0 +1,172 @@
+//! Applies retention rules, in bounded steps of the maintenance thread. A stream is checked shortly
+//! after each change, and whenever more of its messages reach an age of its rule.
+
+use std::collections::{HashMap, VecDeque};
+
+use headwater_core::command::Command;
+use headwater_core::ids::{NodeTime, Offset, Record, StreamId};
+use headwater_core::stream::read::StreamMetadata;
+use headwater_core::stream::rule::{Boundaries, RuleCheck, RuleVerdict};
+use headwater_core::values::WaitsFor;
+use headwater_storage::Error;
+
+use super::changes::ChangeSet;
+use super::timers::Timers;
+use super::{Engine, EngineError};
+
+/// The time from a change to the check, in milliseconds. A busy stream is trimmed this often.
+const CHECK_DELAY_MS: u64 = 1_000;
+
+/// A stream that waits for a subscription is checked again after this fraction of its wait so far,
+/// and at the latest after the time in milliseconds.
+const RECHECK_FRACTION: u64 = 8;
+const RECHECK_MS_MAX: u64 = 60_000;
+
+/// The time until the next attempt after a failed read or write, in milliseconds.
+const RETRY_MS: u64 = 10_000;
+
+/// How many streams one step checks, and how many may wait for the log.
+const STREAMS_A_STEP: usize = 128;
+const PREPARED_MAX: usize = 4_096;
+
+/// No further check of a step begins after this many milliseconds. A check may wait for downloads.
+const STEP_MS_MAX: u64 = 200;
+
+/// The streams with retention rules that need a check.
+#[derive(Default)]
+pub(super) struct Rules {
+    timers: Timers<StreamId, NodeTime>,
+    /// Checks that run once the state that they have copied is durable: only then can storage find
+    /// its messages.
+    prepared: VecDeque<RuleCheck>,
+    /// The streams whose rule waits for a snapshot, and for a subscription, each since when.
+    waiting: [HashMap<StreamId, NodeTime>; 2],
+    snapshot_grace_ms: u64,
+}
+
+impl Rules {
+    /// Checks a stream at `at` or earlier.
+    pub(super) fn schedule(&mut self, id: StreamId, at: NodeTime) {
+        self.timers.set_earlier(id, at);
+    }
+
+    /// Records what the rule of a stream waits for. Acks cause no check, so this schedules one.
+    fn note_wait(&mut self, id: StreamId, waits_for: Option<&WaitsFor>, now: NodeTime) {
+        let [for_snapshot, for_subscription] = &mut self.waiting;
+        let since = for_snapshot.remove(&id).or(for_subscription.remove(&id)).unwrap_or(now);
+        match waits_for {
+            None | Some(WaitsFor::SnapshotGrace) => {}
+            Some(WaitsFor::Snapshot) => drop(for_snapshot.insert(id, since)),
+            Some(WaitsFor::Subscription(_)) => {
+                for_subscription.insert(id, since);
+                let pause = now.0.saturating_sub(since.0) / RECHECK_FRACTION;
+                self.schedule(id, now.plus(pause.clamp(CHECK_DELAY_MS, RECHECK_MS_MAX)));
+            }
+        }
+    }
+}
+
+impl Engine {
+    /// Sets how long rules keep the messages that a new snapshot covers.
+    pub fn set_snapshot_grace(&self, ms: u64) {
+        self.rules.lock().snapshot_grace_ms = ms;
+    }
+
+    /// The number of streams whose rule waits for a snapshot, and for a subscription.
+    pub fn waiting_rules(&self) -> [usize; 2] {
+        self.rules.lock().waiting.each_ref().map(HashMap::len)
+    }
+
+    /// Schedules the checks of changed streams.
+    pub(super) fn schedule_rules(&self, changes: &ChangeSet) {
+        let mut with_rule = changes.values().filter(|change| change.has_rule).peekable();
+        if with_rule.peek().is_some() && !self.now().is_paused {
+            let (at, mut rules) = (self.now().node.plus(CHECK_DELAY_MS), self.rules.lock());
+            with_rule.for_each(|change| rules.schedule(change.id, at));
+        }
+    }
+
+    /// Does one step. Returns false if there was nothing to do.
+    pub(super) fn apply_rules(&self) -> bool {
+        if self.now().is_paused {
+            return false;
+        }
+        let prepared = (0..STREAMS_A_STEP).take_while(|_| self.prepare_rule_check()).count();
+        let until = self.now().node.plus(STEP_MS_MAX);
+        let checked = (0..STREAMS_A_STEP)
+            .take_while(|at| (*at == 0 || self.now().node < until) && self.run_rule_check())
+            .count();
+        prepared + checked > 0
+    }
+
+    /// Copies the state of a stream whose timer is due. Returns false if there is none.
+    fn prepare_rule_check(&self) -> bool {
+        let now = self.now().node;
+        let mut rules = self.rules.lock();
+        let due = if rules.prepared.len() < PREPARED_MAX { rules.timers.pop(now) } else { None };
+        let Some(id) = due else { return false };
+        match self
+            .shard(id.shard())
+            .lock()
+            .state
+            .stream(id)
+            .and_then(|stream| stream.rule_check(now, rules.snapshot_grace_ms))
+        {
+            Some(check) => rules.prepared.push_back(check),
+            None => rules.note_wait(id, None, now),
+        }
+        true
+    }
+
+    /// Runs the oldest prepared check. Returns false if there is none, or if it has to wait.
+    fn run_rule_check(&self) -> bool {
+        let is_durable = |check: &mut RuleCheck| check.metadata.lsn <= self.store.durable();
+        let Some(check) = self.rules.lock().prepared.pop_front_if(is_durable) else { return false };
+        let (id, verdict) = (check.metadata.id, self.apply_rule(&check));
+        let (now, mut rules) = (self.now().node, self.rules.lock());
+        let state = &mut self.shard(id.shard()).lock().state;
+        // A later change has scheduled its own check.
+        let Some(stream) = state.stream(id).filter(|stream| stream.rule() == check.rule) else {
+            return true;
+        };
+        match verdict {
+            Ok(RuleVerdict { waits_for, next_check, .. }) => {
+                rules.note_wait(id, waits_for.as_ref(), now);
+                state.note_rule_wait(id, waits_for);
+                if let Some(at) = next_check {
+                    rules.schedule(id, at.max(now.plus(CHECK_DELAY_MS)));
+                }
+            }
+            Err(fault) => {
+                let (stream, fault) = (stream.name.key(), fault.message());
+                tracing::warn!(stream, fault, "a retention rule has failed and will be retried");
+                rules.schedule(id, now.plus(RETRY_MS));
+            }
+        }
+        true
+    }
+
+    fn apply_rule(&self, check: &RuleCheck) -> Result<RuleVerdict, EngineError> {
+        let RuleCheck { metadata, rule, .. } = check;
+        let slowest = rule.max_unacked_age.and_then(|_| self.slowest_subscription(metadata.id));
+        let mut verdict = check.run(slowest, &StoredStream(self, metadata))?;
+        if let Some(apply) = verdict.apply.take() {
+            self.submit(&Command::ApplyRule(apply))?;
+        }
+        Ok(verdict)
+    }
+}
+
+struct StoredStream<'a>(&'a Engine, &'a StreamMetadata);
+
+impl Boundaries for StoredStream<'_> {
+    type Error = Error;
+
+    fn start_of(&self, record: Record) -> Result<Offset, Error> {
+        self.0.start_of(self.1, record)
+    }
+
+    fn floor(&self, offset: Offset) -> Result<(Offset, Record), Error> {
+        self.0.store.floor(self.1.id, self.1.lineage.as_deref(), offset)
+    }
+}

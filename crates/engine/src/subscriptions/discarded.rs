@@ -1,0 +1,65 @@
+//! Counts the pending messages that are discarded, by a trim or with their stream.
+
+use std::collections::HashMap;
+
+use headwater_core::change::StreamChange;
+use headwater_core::ids::{NodeTime, Offset, StreamId};
+use headwater_core::state::Stream;
+use headwater_core::values::Tail;
+
+use super::{SubscriptionNo, Tracker};
+use crate::Engine;
+use crate::timers::Timers;
+
+/// How long [`EndedCursors`] keeps a cursor, in milliseconds. The change has come long before.
+const KEPT_MS: u64 = 60_000;
+
+/// The cursors of streams that the tracker has found to be gone. The change that says how many
+/// messages they had comes only after its commit.
+#[derive(Default)]
+pub(super) struct EndedCursors {
+    cursors: HashMap<(SubscriptionNo, StreamId), Offset>,
+    expiry: Timers<(SubscriptionNo, StreamId), NodeTime>,
+}
+
+impl EndedCursors {
+    pub(super) fn keep(&mut self, key: (SubscriptionNo, StreamId), cursor: Offset, now: NodeTime) {
+        while let Some(old) = self.expiry.pop(now) {
+            self.cursors.remove(&old);
+        }
+        self.cursors.insert(key, cursor);
+        self.expiry.set(key, now.plus(KEPT_MS));
+    }
+
+    fn take(&mut self, key: (SubscriptionNo, StreamId)) -> Option<Offset> {
+        self.expiry.cancel(key);
+        self.cursors.remove(&key)
+    }
+}
+
+impl Tracker {
+    /// Counts what a subscription had not acknowledged of a stream that has ended.
+    pub(super) fn count_deleted(
+        &mut self,
+        engine: &Engine,
+        no: SubscriptionNo,
+        change: &StreamChange,
+    ) -> Option<()> {
+        let StreamChange { id, name, lost, .. } = change;
+        let from = self.ended_cursors.take((no, *id)).unwrap_or(lost.start);
+        let tail = Tail { name: name.clone(), stream: *id, offset: lost.end };
+        engine.with_subscription(&self.tracked.get(&no)?.name, |it| it.link_at(&tail)).ok()??;
+        self.counts.deleted_bytes += lost.end.0.saturating_sub(from.0);
+        Some(())
+    }
+}
+
+/// The offset from which a stream without a cursor can have lost messages. A fork or a copy may
+/// have been trimmed from its creation on.
+pub(super) fn first_counted(stream: &Stream) -> Offset {
+    match stream.lineage() {
+        Some(inherited) => inherited.end.min(stream.retained()),
+        None if stream.provenance().is_some() => stream.retained(),
+        None => Offset::ZERO,
+    }
+}

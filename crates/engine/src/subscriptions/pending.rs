@@ -1,0 +1,327 @@
+//! Keeps the pending streams of each subscription up to date with the changes of commits, in
+//! bounded steps.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::{Bound, Range};
+
+use headwater_core::change::StreamChange;
+use headwater_core::ids::{Lsn, NodeTime, Offset, StreamId};
+use headwater_core::subscription::{Backlog, Link, LinkType, Verb};
+use headwater_core::values::Tail;
+
+use super::discarded::first_counted;
+use super::{SubscriptionNo, Tracked, Tracker};
+use crate::Engine;
+
+/// How many links one step checks.
+pub(super) const LINKS_A_STEP: usize = 256;
+
+/// The most pending streams in one wake, and the length of their names at which no more are added.
+/// A webhook then stays below the 100 KB that many receivers accept.
+const WAKE_STREAMS_MAX: usize = 500;
+const WAKE_NAME_BYTES: usize = 16 * 1024;
+
+/// How long a subscription waits for its next scan after it has hit the limit of links.
+const OVER_LIMIT_REST_MS: u64 = 10_000;
+
+/// The pending streams of one subscription.
+#[derive(Default)]
+pub(super) struct Pending {
+    streams: BTreeMap<StreamId, PendingStream>,
+    /// Those that no wake has announced yet. They do not wait for the delay after stalls.
+    unannounced: BTreeSet<StreamId>,
+    /// What has changed since the last wake began.
+    change: Backlog,
+    /// The last stream of the previous wake. The next wake continues after it, so that busy streams
+    /// cannot keep others out.
+    last_announced: Option<StreamId>,
+    /// Since when streams are pending without a cursor having moved.
+    pub(super) since: Option<NodeTime>,
+}
+
+#[derive(Clone, Copy)]
+struct PendingStream {
+    /// Whether its link is not stored yet.
+    is_new_link: bool,
+    /// The messages before this offset are acknowledged, or were counted as discarded.
+    from: Offset,
+}
+
+impl Pending {
+    pub(super) fn backlog(&self) -> Backlog {
+        if self.is_empty() { Backlog::Empty } else { self.change.max(Backlog::Unchanged) }
+    }
+
+    /// Records that a wake event was appended.
+    pub(super) fn note_event(&mut self) {
+        self.change = Backlog::Unchanged;
+    }
+
+    /// Records that a worker has got the streams of [`Self::next_wake`].
+    pub(super) fn note_lease(&mut self) {
+        self.change =
+            if self.unannounced.is_empty() { Backlog::Unchanged } else { Backlog::NewStream };
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.streams.is_empty()
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.streams.len()
+    }
+
+    pub(super) fn new_links(&self) -> usize {
+        self.streams.values().filter(|stream| stream.is_new_link).count()
+    }
+
+    pub(super) fn is_new_link(&self, id: StreamId) -> bool {
+        self.streams.get(&id).is_some_and(|stream| stream.is_new_link)
+    }
+
+    /// The streams for the next wake.
+    pub(super) fn next_wake(&mut self, engine: &Engine) -> Vec<Tail> {
+        let later = self.streams.range(after(self.last_announced));
+        let in_turn = later.chain(&self.streams).take(self.streams.len());
+        let (mut tails, mut name_bytes) = (Vec::new(), 0);
+        for (id, _) in in_turn {
+            self.unannounced.remove(id);
+            let Some(tail) = engine.tail_of(*id) else { continue };
+            name_bytes += tail.name.local().len();
+            self.last_announced = Some(tail.stream);
+            tails.push(tail);
+            if name_bytes >= WAKE_NAME_BYTES || tails.len() == WAKE_STREAMS_MAX {
+                break;
+            }
+        }
+        tails
+    }
+
+    /// The pending streams that still exist.
+    pub(super) fn tails(&self, engine: &Engine) -> impl Iterator<Item = Tail> {
+        self.streams.keys().filter_map(|id| engine.tail_of(*id))
+    }
+}
+
+/// The batch of changes that is being matched with subscriptions.
+#[derive(Default)]
+pub(super) struct FanOut {
+    changes: Vec<StreamChange>,
+    /// No change up to this log position is in a later batch.
+    position: Lsn,
+    /// The change that is being matched, and the subscriptions that it may still concern.
+    current: Option<StreamChange>,
+    subscriptions: Vec<SubscriptionNo>,
+    /// The number of batches that were begun.
+    pub(super) batches: u64,
+}
+
+impl FanOut {
+    pub(super) fn is_finished(&self) -> bool {
+        self.changes.is_empty() && self.subscriptions.is_empty()
+    }
+}
+
+impl Tracker {
+    /// Continues the current batch of changes, or begins the next one.
+    pub(super) fn match_changes(&mut self, engine: &Engine) {
+        let mut batch = std::mem::take(&mut self.fan_out);
+        if batch.is_finished() {
+            let incoming = engine.subscriptions.incoming.lock().as_mut().map(std::mem::take);
+            let (changes, position) = incoming.unwrap_or_default();
+            (batch.changes, batch.position) = (changes.into_values().collect(), position);
+            batch.batches += 1;
+        }
+        for _ in 0..LINKS_A_STEP {
+            if let Some((no, change)) = batch.subscriptions.pop().zip(batch.current.as_ref()) {
+                self.note_change(engine, no, change);
+                continue;
+            }
+            batch.current = batch.changes.pop();
+            let Some(change) = &batch.current else { break };
+            self.linking(&change.name, &mut batch.subscriptions);
+            if change.ends || change.trims {
+                let end = engine.readable_from(change.id);
+                for no in self.wake_streams.take_unclaimed(change.id, end) {
+                    self.timers.set(no, NodeTime(0));
+                }
+            }
+        }
+        if batch.is_finished() {
+            self.forget_unlinked(batch.position);
+        }
+        self.fan_out = batch;
+    }
+
+    fn forget_unlinked(&mut self, matched: Lsn) {
+        for ((no, name), _) in self.unlinked.extract_if(.., |_, position| *position <= matched) {
+            self.explicit.remove_name(&name, no);
+            if let Some(tracked) = self.tracked.get_mut(&no) {
+                tracked.indexed.remove(&name);
+            }
+        }
+    }
+
+    /// Updates a subscription after the change of a stream that it may link.
+    fn note_change(
+        &mut self,
+        engine: &Engine,
+        no: SubscriptionNo,
+        change: &StreamChange,
+    ) -> Option<()> {
+        let StreamChange { id, ends, trims, .. } = *change;
+        let before = self.tracked.get(&no)?.pending.streams.get(&id).copied();
+        if ends || trims || before.is_none() {
+            self.check(engine, no, id);
+        }
+        if ends {
+            return self.count_deleted(engine, no, change);
+        }
+        let pending = &mut self.tracked.get_mut(&no)?.pending;
+        let backlog = match before {
+            None if pending.unannounced.contains(&id) => Backlog::NewStream,
+            Some(_) if !(trims || self.wake_streams.contains(&change.name)) => Backlog::Grown,
+            _ => Backlog::Unchanged,
+        };
+        if backlog > pending.change.max(Backlog::Unchanged) {
+            pending.change = backlog;
+            self.timers.set(no, NodeTime(0));
+        }
+        Some(())
+    }
+
+    /// Compares the tail of a stream with its cursor, and updates the pending streams.
+    pub(super) fn check(&mut self, engine: &Engine, no: SubscriptionNo, id: StreamId) {
+        let Some(tracked) = self.tracked.get(&no) else { return };
+        let stream = engine.with_stream(id, |it| {
+            Some((it.current_tail()?, first_counted(it)..it.retained(), it.written_at))
+        });
+        let Some((tail, trimmed, written_at)) = stream.flatten() else {
+            self.remove_ended(engine, no, id);
+            return;
+        };
+        let is_pull_wake = tracked.definition.config.wake_stream().is_some();
+        let causes_wake = |link: &Link| {
+            let cursor = link.acked.unwrap_or_default();
+            link.has_pending()
+                && !(is_pull_wake && self.wake_streams.has_only_secondary(&tail, cursor))
+        };
+        let link = engine.with_subscription(&tracked.name, |found| found.link_at(&tail));
+        match link.unwrap_or_default().filter(causes_wake) {
+            Some(link) => self.add_pending(engine, no, &link, trimmed, written_at),
+            None => self.remove_pending(no, id),
+        };
+    }
+
+    /// Adds or updates a pending stream, unless that would exceed the limit of links.
+    fn add_pending(
+        &mut self,
+        engine: &Engine,
+        no: SubscriptionNo,
+        link: &Link,
+        trimmed: Range<Offset>,
+        written_at: NodeTime,
+    ) -> Option<()> {
+        let Tracked { name, definition, pending, skipped, .. } = self.tracked.get_mut(&no)?;
+        let (id, links) = (link.stream?, &mut self.buckets.get_mut(name.bucket())?.links);
+        let is_new_link = link.kind == LinkType::Glob && link.acked.is_none();
+        let was_new_link = pending.is_new_link(id);
+        if is_new_link && !was_new_link && *links >= self.limits.links_max {
+            let subscription = name.to_string();
+            tracing::warn!(
+                subscription,
+                "a new stream causes no wake: raise --max-subscription-links"
+            );
+            *skipped = Some(id);
+            self.over_limit.set_earlier(no, engine.now().node.plus(OVER_LIMIT_REST_MS));
+            return None;
+        }
+        *links = *links + usize::from(is_new_link) - usize::from(was_new_link);
+        let (cursor, retained) = (link.acked.unwrap_or(trimmed.start), trimmed.end);
+        let before =
+            pending.streams.insert(id, PendingStream { is_new_link, from: cursor.max(retained) });
+        let is_pull_wake = definition.config.wake_stream().is_some();
+        if before.is_none() && !(is_pull_wake && self.wake_streams.contains(&link.name)) {
+            pending.unannounced.insert(id);
+        }
+        let bytes =
+            retained.0.saturating_sub(before.map(|it| it.from).max(link.acked).unwrap_or(cursor).0);
+        if bytes > 0 {
+            let (subscription, stream) = (name.to_string(), link.name.key());
+            tracing::warn!(subscription, stream, bytes, "retention has discarded pending messages");
+            self.counts.trimmed_bytes += bytes;
+        }
+        if pending.since.is_none() {
+            self.timers.set(no, NodeTime(0));
+        }
+        pending.since = pending.since.into_iter().chain([written_at]).min();
+        Some(())
+    }
+
+    fn remove_pending(&mut self, no: SubscriptionNo, id: StreamId) -> Option<()> {
+        let Tracked { name, pending, .. } = self.tracked.get_mut(&no)?;
+        let removed = pending.streams.remove(&id)?;
+        pending.unannounced.remove(&id);
+        self.buckets.get_mut(name.bucket())?.links -= usize::from(removed.is_new_link);
+        if pending.is_empty() {
+            pending.since = None;
+            self.timers.set(no, NodeTime(0));
+        }
+        Some(())
+    }
+
+    /// Removes the cursor of a stream that has ended, and the stream from the pending ones.
+    fn remove_ended(&mut self, engine: &Engine, no: SubscriptionNo, id: StreamId) -> Option<()> {
+        let tracked = self.tracked.get_mut(&no)?;
+        let cursor = engine.with_subscription(&tracked.name, |it| it.cursors.get(&id).copied());
+        let cursor = cursor.unwrap_or_default();
+        tracked.stale_cursors.extend(cursor.map(|_| id));
+        if let Some(from) = cursor.max(tracked.pending.streams.get(&id).map(|it| it.from)) {
+            self.ended_cursors.keep((no, id), from, engine.now().node);
+        }
+        self.remove_pending(no, id);
+        self.remove_stale_cursors(engine, no)
+    }
+
+    /// `None` after a failed write. The timer of the subscription then leads to the next attempt.
+    pub(super) fn remove_stale_cursors(
+        &mut self,
+        engine: &Engine,
+        no: SubscriptionNo,
+    ) -> Option<()> {
+        while let Some(id) = self.tracked.get(&no)?.stale_cursors.last().copied() {
+            self.submit_own(engine, no, Verb::RemoveCursor(id))?;
+            self.tracked.get_mut(&no)?.stale_cursors.pop();
+        }
+        Some(())
+    }
+
+    /// Drops pending streams after all of them have ended, without waiting for their changes.
+    pub(super) fn forget_ended(&mut self, engine: &Engine, no: SubscriptionNo) {
+        let streams =
+            self.tracked.get(&no).into_iter().flat_map(|found| found.pending.streams.keys());
+        for id in streams.take(LINKS_A_STEP).copied().collect::<Vec<_>>() {
+            self.check(engine, no, id);
+        }
+    }
+
+    /// Updates the pending streams after the cursors of `streams` have moved.
+    pub(super) fn acknowledged(
+        &mut self,
+        engine: &Engine,
+        no: SubscriptionNo,
+        streams: &[StreamId],
+    ) {
+        for id in streams {
+            self.check(engine, no, *id);
+        }
+        if let Some(tracked) = self.tracked.get_mut(&no).filter(|_| !streams.is_empty()) {
+            tracked.pending.since = tracked.pending.since.map(|_| engine.now().node);
+        }
+    }
+}
+
+/// The range of all streams after `last`.
+pub(super) fn after(last: Option<StreamId>) -> (Bound<StreamId>, Bound<StreamId>) {
+    (last.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded)
+}

@@ -1,0 +1,215 @@
+//! The requests of clients that change subscriptions. Each collects the tails that its decision
+//! needs, submits the command, and updates the tracker.
+
+use std::sync::Arc;
+
+use headwater_core::command::Command;
+use headwater_core::ids::{Offset, StreamId, StreamName, SubscriptionName};
+use headwater_core::refusal::{Refusal, SubscriptionRefusal};
+use headwater_core::subscription::{Ack, Fence, Position, Update, Verb};
+use headwater_core::values::{Definition, Secret, Subscription, Tail};
+use headwater_system::random;
+
+use super::scan::SCAN_PAGE;
+use super::{Lease, SubscriptionNo, Tracker};
+use crate::{DurableResult, Engine, EngineError, PendingOutcome};
+
+type Submitted<T> = Result<DurableResult<T>, EngineError>;
+
+/// The result of an ack.
+#[derive(Debug, Clone)]
+pub struct Acknowledged {
+    /// Whether the wake has ended and another one follows.
+    pub next_wake: bool,
+    /// The streams whose offsets had no effect.
+    pub skipped: Vec<StreamName>,
+}
+
+impl Engine {
+    /// Creates a key that signs webhooks. Without `rotate`, only if there is none.
+    pub fn add_webhook_key(&self, rotate: bool) -> Result<PendingOutcome, EngineError> {
+        self.submit(&Command::AddWebhookKey { seed: Secret(random::bytes()), rotate })
+    }
+
+    /// Adds some of the first cursors of a new subscription to `cursors`. Returns the name after
+    /// which to continue, if there are more.
+    pub fn collect_cursors(
+        &self,
+        (name, new): (&SubscriptionName, &Subscription),
+        after: &str,
+        cursors: &mut Vec<(StreamId, Offset)>,
+    ) -> Option<String> {
+        let shard = self.shard(name.bucket().shard()).lock();
+        let bucket = shard.state.bucket(name.bucket()).ok()?;
+        let page = new.link_page(name.bucket(), bucket, after, SCAN_PAGE);
+        drop(shard);
+        cursors.extend(self.tails(&page.names).iter().map(|tail| (tail.stream, tail.offset)));
+        page.next
+    }
+
+    /// Creates a subscription, or confirms its configuration. Returns whether it is new.
+    pub fn create_subscription(
+        &self,
+        name: &SubscriptionName,
+        definition: Arc<Definition>,
+        cursors: Vec<(StreamId, Offset)>,
+    ) -> Submitted<bool> {
+        let mut tracker = self.subscriptions.tracker.lock();
+        let is_new = self.with_subscription(name, |_| ()).is_err();
+        let created = tracker.submit(self, name, Verb::Create(definition, cursors))?;
+        if is_new && created.is_ok() {
+            let no = tracker.track(self, name);
+            tracker.scans.begin(no);
+        }
+        Ok(self.after_whole_log(created.map(|()| is_new)))
+    }
+
+    /// Changes, pauses or resumes a subscription.
+    pub fn update_subscription(&self, name: &SubscriptionName, update: Update) -> Submitted<()> {
+        self.change_subscription(name, |_, _| Verb::Update(update), |_, _| Ok(()))
+    }
+
+    /// Sets cursors. The positions come from [`Self::prepare_seek`].
+    pub fn seek(&self, name: &SubscriptionName, positions: Vec<Position>) -> Submitted<()> {
+        let streams: Vec<_> = streams_of(&positions).collect();
+        let verb = |_: &mut Tracker, _| Verb::Seek(positions);
+        self.change_subscription(name, verb, |tracker, no| {
+            tracker.acknowledged(self, no, &streams);
+            Ok(())
+        })
+    }
+
+    /// Deletes a subscription, if it exists.
+    pub fn delete_subscription(&self, name: &SubscriptionName) -> Submitted<()> {
+        let mut tracker = self.subscriptions.tracker.lock();
+        let deleted = tracker.submit(self, name, Verb::Delete)?;
+        tracker.untrack(self, name);
+        Ok(self.after_whole_log(deleted))
+    }
+
+    /// Adds explicit links.
+    pub fn link_streams(&self, name: &SubscriptionName, streams: &[StreamName]) -> Submitted<()> {
+        let tails = self.tails(streams);
+        let verb = |_: &mut Tracker, _| Verb::Link(streams.to_vec(), tails.clone());
+        self.change_subscription(name, verb, |tracker, no| {
+            for stream in streams {
+                tracker.explicit.insert_name(stream, no);
+                tracker.unlinked.remove(&(no, stream.clone()));
+            }
+            if let Some(tracked) = tracker.tracked.get_mut(&no) {
+                tracked.indexed.extend(streams.iter().cloned());
+            }
+            // The streams may have changed before they were in the index.
+            for tail in tails.iter().chain(&self.tails(streams)) {
+                tracker.check(self, no, tail.stream);
+            }
+            Ok(())
+        })
+    }
+
+    /// Removes an explicit link.
+    pub fn unlink_stream(&self, name: &SubscriptionName, stream: &StreamName) -> Submitted<()> {
+        let verb = |_: &mut Tracker, _| Verb::Unlink(stream.clone());
+        self.change_subscription(name, verb, |tracker, no| {
+            if let Some(tail) = self.tail_named(stream) {
+                tracker.check(self, no, tail.stream);
+            }
+            if tracker.tracked.get(&no).is_some_and(|tracked| tracked.indexed.contains(stream)) {
+                tracker.unlinked.insert((no, stream.clone()), self.store.enqueued());
+            }
+            Ok(())
+        })
+    }
+
+    /// Gives the lease of a pull-wake to a worker.
+    pub fn claim(&self, name: &SubscriptionName, worker: &str) -> Submitted<Lease> {
+        let verb = |tracker: &mut Tracker, no| {
+            // Each wake has its event, even if a worker claims it first.
+            tracker.advance(self, no);
+            let is_held =
+                self.with_subscription(name, |found| found.progress.lease_until().is_some());
+            let tracked = tracker.tracked.get_mut(&no).filter(|_| is_held == Ok(false));
+            let pending = tracked.map(|tracked| tracked.pending.next_wake(self));
+            Verb::Claim(worker.into(), self.announcement(name, pending.unwrap_or_default()))
+        };
+        self.change_subscription(name, verb, |tracker, no| {
+            if let Some(tracked) = tracker.tracked.get_mut(&no) {
+                tracked.pending.note_lease();
+            }
+            tracker.lease(self, no).ok_or(SubscriptionRefusal::NoPendingWork.into())
+        })
+    }
+
+    /// Moves cursors for a worker. The positions come from [`Self::prepare_ack`].
+    pub fn acknowledge(
+        &self,
+        name: &SubscriptionName,
+        ack: Ack<Position>,
+    ) -> Submitted<Acknowledged> {
+        let cursor = |id| self.with_subscription(name, |found| found.cursors.get(&id).copied());
+        let before: Vec<_> = streams_of(&ack.offsets).map(|id| (id, cursor(id))).collect();
+        let skipped = self.with_subscription(name, |found| {
+            found.skipped(&ack.offsets).map(|position| position.name.clone()).collect()
+        });
+        let done = ack.done;
+        let verb = |tracker: &mut Tracker, _| {
+            let incidental = tracker.wake_streams.incidental(self, name, &ack.offsets);
+            Verb::Ack(ack, incidental)
+        };
+        self.change_subscription(name, verb, |tracker, no| {
+            let moved = before.iter().filter(|(id, old)| cursor(*id) != *old);
+            tracker.acknowledged(self, no, &moved.map(|(id, _)| *id).collect::<Vec<_>>());
+            let has_pending = tracker.tracked.get(&no).is_some_and(|it| !it.pending.is_empty());
+            Ok(Acknowledged { next_wake: done && has_pending, skipped: skipped? })
+        })
+    }
+
+    /// Ends a wake without moving a cursor.
+    pub fn release(&self, name: &SubscriptionName, fence: Fence) -> Submitted<()> {
+        self.change_subscription(name, |_, _| Verb::Release(fence), |_, _| Ok(()))
+    }
+
+    /// Returns a step to repeat until it returns false. The pending streams of the subscription
+    /// then include all appends that were acknowledged before this call.
+    pub fn settle_pending(&self, name: &SubscriptionName) -> impl FnMut() -> bool {
+        self.distribute_changes();
+        let batch = self.subscriptions.tracker.lock().fan_out.batches + 1;
+        move || {
+            let mut tracker = self.subscriptions.tracker.lock();
+            let finished = tracker.fan_out.batches - u64::from(!tracker.fan_out.is_finished());
+            if finished < batch {
+                tracker.match_changes(self);
+                return true;
+            }
+            tracker.number(name).is_some_and(|no| tracker.scan(self, no))
+        }
+    }
+
+    /// Submits a command on an existing subscription. If it is accepted, runs `then` and does what
+    /// is due next.
+    fn change_subscription<T>(
+        &self,
+        name: &SubscriptionName,
+        verb: impl FnOnce(&mut Tracker, SubscriptionNo) -> Verb,
+        then: impl FnOnce(&mut Tracker, SubscriptionNo) -> Result<T, Refusal>,
+    ) -> Submitted<T> {
+        let tracker = &mut *self.subscriptions.tracker.lock();
+        let Some(no) = tracker.number(name) else {
+            return Ok(self.after_whole_log(Err(SubscriptionRefusal::NotFound.into())));
+        };
+        let verb = verb(tracker, no);
+        let result = tracker.submit(self, name, verb)?.and_then(|()| then(tracker, no));
+        tracker.advance(self, no);
+        self.recent_changes.signal.notify_one();
+        Ok(self.after_whole_log(result))
+    }
+
+    /// The tails of those streams that exist.
+    fn tails<'a>(&self, names: impl IntoIterator<Item = &'a StreamName>) -> Vec<Tail> {
+        names.into_iter().filter_map(|name| self.tail_named(name)).collect()
+    }
+}
+
+fn streams_of(positions: &[Position]) -> impl Iterator<Item = StreamId> {
+    positions.iter().filter_map(|position| Some(position.tail.as_ref()?.stream))
+}

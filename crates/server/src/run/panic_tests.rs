@@ -1,0 +1,268 @@
+//! Panics of each essential thread, and of a request. The server runs in a child process, which is
+//! this test binary.
+
+use std::fs::File;
+use std::io::{BufRead as _, BufReader, Read as _, Write as _};
+use std::net::TcpStream;
+use std::os::unix::process::ExitStatusExt as _;
+use std::path::PathBuf;
+use std::process::{Child, ChildStdout, Command, Stdio};
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::time::{Duration, Instant};
+
+use crate::abort::provoke;
+use crate::config::Config;
+use crate::{blocking, log, net, run};
+
+/// The environment variable with the data directory of the child process.
+const DATA_DIR: &str = "HEADWATER_ABORT_CHILD";
+
+const LISTENING: &str = "listening on ";
+
+/// How long each step may take before the test fails.
+const TIMEOUT: Duration = Duration::from_mins(1);
+
+/// The signal of an aborted process.
+const SIGABRT: i32 = 6;
+
+/// A server in a child process.
+struct Process {
+    child: Child,
+    output: BufReader<ChildStdout>,
+    address: String,
+}
+
+impl Process {
+    fn start(data_dir: &PathBuf, stderr: impl Into<Stdio>) -> Self {
+        let mut child = Command::new(std::env::current_exe().unwrap())
+            .args(["--exact", "run::panic_tests::serve", "--ignored", "--nocapture"])
+            .env(DATA_DIR, data_dir)
+            .stdin(Stdio::piped())
+            .stdout(Stdio::piped())
+            .stderr(stderr)
+            .spawn()
+            .unwrap();
+        let mut output = BufReader::new(child.stdout.take().unwrap());
+        let address = loop {
+            let mut line = String::new();
+            assert!(output.read_line(&mut line).unwrap() > 0, "the server did not start");
+            if let Some((_, address)) = line.split_once(LISTENING) {
+                break address.trim().to_owned();
+            }
+        };
+        Self { child, output, address }
+    }
+
+    /// Makes the server panic when it reaches `place` next.
+    fn provoke(&mut self, place: &str) {
+        let stdin = self.child.stdin.as_mut().unwrap();
+        stdin.write_all(format!("{place}\n").as_bytes()).unwrap();
+        let mut line = String::new();
+        while !line.contains(place) {
+            line.clear();
+            assert!(self.output.read_line(&mut line).unwrap() > 0, "it ended too early");
+        }
+    }
+
+    /// Status and body of the response. `None` if the connection ends before.
+    fn ask(&self, method: &str, path: &str, body: &str) -> Option<(u16, String)> {
+        let mut socket = TcpStream::connect(&self.address).ok()?;
+        socket.set_read_timeout(Some(TIMEOUT)).unwrap();
+        let length = body.len();
+        let request = format!(
+            "{method} {path} HTTP/1.1\r\nHost: x\r\nContent-Type: text/plain\r\n\
+             Content-Length: {length}\r\nConnection: close\r\n\r\n{body}"
+        );
+        socket.write_all(request.as_bytes()).ok()?;
+        let mut answer = String::new();
+        socket.read_to_string(&mut answer).ok()?;
+        let (head, body) = answer.split_once("\r\n\r\n")?;
+        Some((head.split(' ').nth(1)?.parse().unwrap(), body.to_owned()))
+    }
+
+    fn done(&self, method: &str, path: &str, body: &str) {
+        let answer = self.ask(method, path, body);
+        assert!(answer.as_ref().is_some_and(|(status, _)| *status < 300), "{path}: {answer:?}");
+    }
+
+    /// The signal that ended the process.
+    fn killed_by(&mut self) -> Option<i32> {
+        let deadline = Instant::now() + TIMEOUT;
+        loop {
+            if let Some(status) = self.child.try_wait().unwrap() {
+                return status.signal();
+            }
+            assert!(Instant::now() < deadline, "it goes on");
+            std::thread::sleep(Duration::from_millis(10));
+        }
+    }
+}
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        // In most tests it has ended already.
+        drop(self.child.kill());
+        drop(self.child.wait());
+    }
+}
+
+/// A directory that is deleted at the end of the test.
+struct Directory(PathBuf);
+
+impl Directory {
+    fn new() -> Self {
+        static NEXT: AtomicU32 = AtomicU32::new(0);
+        let number = NEXT.fetch_add(1, Ordering::Relaxed);
+        let name = format!("headwater-abort-{}-{number}", std::process::id());
+        let path = std::env::temp_dir().join(name);
+        std::fs::create_dir(&path).unwrap();
+        Self(path)
+    }
+
+    fn data(&self) -> PathBuf {
+        self.0.join("data")
+    }
+}
+
+impl Drop for Directory {
+    fn drop(&mut self) {
+        drop(std::fs::remove_dir_all(&self.0));
+    }
+}
+
+#[test]
+fn a_panic_in_an_essential_thread_aborts_without_losing_acknowledged_data() {
+    let directory = Directory::new();
+    for (round, (place, lost)) in [
+        ("write", "a state change"),
+        ("log_writer", "an engine thread"),
+        ("maintenance", "an engine thread"),
+        ("worker", "a worker thread"),
+        ("wake", "the wake dispatcher of a worker thread"),
+        ("accept", "the thread that accepts connections"),
+    ]
+    .into_iter()
+    .enumerate()
+    {
+        let stderr = directory.0.join("stderr");
+        let mut server = Process::start(&directory.data(), File::create(&stderr).unwrap());
+        let stream = format!("/demo/s{round}");
+        server.done("PUT", &stream, "");
+        server.done("POST", &stream, "acknowledged");
+        // A worker with more than one connection leaves commits to the log writer.
+        let connect = |_| TcpStream::connect(&server.address).unwrap();
+        let _others: Vec<TcpStream> = (0..2 * net::count()).map(connect).collect();
+        server.provoke(place);
+        // Some threads only reach the place after a request.
+        let unanswered = server.ask("POST", &stream, ", and not");
+        assert_eq!(server.killed_by(), Some(SIGABRT), "{place}: {unanswered:?}");
+        let stderr = std::fs::read_to_string(&stderr).unwrap();
+        assert!(stderr.contains(&format!("provoked: {place}")), "{stderr}");
+        assert!(stderr.contains(&format!("{lost} has panicked: the process aborts")), "{stderr}");
+
+        let server = Process::start(&directory.data(), Stdio::null());
+        let (status, kept) = server.ask("GET", &stream, "").unwrap();
+        let was_stored = unanswered.is_some_and(|(status, _)| status == 204);
+        assert_eq!(status, 200, "{place}");
+        // A change whose thread panicked was never logged. In the other cases it may be stored
+        // without a response.
+        let is_right = match kept.as_str() {
+            "acknowledged" => !was_stored,
+            "acknowledged, and not" => place != "write",
+            _ => false,
+        };
+        assert!(is_right, "{place}: {kept}");
+    }
+}
+
+#[test]
+fn abort_does_not_block_on_a_full_stderr() {
+    let directory = Directory::new();
+    let (full, _never_read) = std::os::unix::net::UnixStream::pair().unwrap();
+    full.set_nonblocking(true).unwrap();
+    while (&full).write(&[b'.'; 4096]).is_ok() {}
+    full.set_nonblocking(false).unwrap();
+    let mut server = Process::start(&directory.data(), std::os::fd::OwnedFd::from(full));
+    server.done("PUT", "/demo/a", "");
+    server.provoke("log_writer");
+    assert_eq!(server.killed_by(), Some(SIGABRT));
+}
+
+#[test]
+fn a_panic_in_a_handler_is_500_and_the_server_continues() {
+    let directory = Directory::new();
+    let stderr = directory.0.join("stderr");
+    let mut server = Process::start(&directory.data(), File::create(&stderr).unwrap());
+    server.done("PUT", "/demo/a", "text");
+    for place in ["request", "blocking"] {
+        server.provoke(place);
+        let (status, body) = server.ask("GET", "/demo/a?offset=2", "").unwrap();
+        assert!(status == 500 && body.contains("INTERNAL"), "{place}: {status} {body}");
+        server.done("POST", "/demo/a", ".");
+    }
+    let stderr = std::fs::read_to_string(&stderr).unwrap();
+    assert!(stderr.contains("provoked: request"), "{stderr}");
+}
+
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
+fn requests_wait_for_the_disk_on_threads_of_one_pool_and_health_checks_do_not() {
+    let directory = Directory::new();
+    let mut server = Process::start(&directory.data(), Stdio::null());
+    server.done("PUT", "/demo/a", "text");
+    let threads = |server: &Process| {
+        let tasks = format!("/proc/{}/task", server.child.id());
+        std::fs::read_dir(tasks).unwrap().count()
+    };
+    let others = threads(&server);
+    server.provoke(provoke::HANG);
+    let waiting: Vec<TcpStream> = (0..blocking::THREADS_MAX + 100)
+        .map(|_| {
+            let mut socket = TcpStream::connect(&server.address).unwrap();
+            socket.write_all(b"GET /demo/a?offset=2 HTTP/1.1\r\nHost: x\r\n\r\n").unwrap();
+            socket
+        })
+        .collect();
+    let deadline = Instant::now() + TIMEOUT;
+    while threads(&server) < blocking::THREADS_MAX {
+        assert!(Instant::now() < deadline, "only {} threads", threads(&server));
+        std::thread::sleep(Duration::from_millis(10));
+    }
+    for path in ["/-/healthz", "/-/readyz", "/-/metrics"] {
+        server.done("GET", path, "");
+    }
+    server.done("POST", "/demo/a", "writes do not wait for those either");
+    // One more thread is reserved for metrics.
+    assert!(threads(&server) <= others + blocking::THREADS_MAX + 1, "{}", threads(&server));
+    server.provoke("nothing");
+    for mut socket in waiting {
+        socket.set_read_timeout(Some(TIMEOUT)).unwrap();
+        socket.read_exact(&mut [0; 12]).unwrap();
+    }
+}
+
+/// Not a test, but the main function of the child process. It panics at the places named on stdin.
+#[test]
+#[ignore = "the server of other tests"]
+fn serve() {
+    let Ok(data_dir) = std::env::var(DATA_DIR) else { return };
+    let say = |line: String| {
+        let mut stdout = std::io::stdout();
+        stdout.write_all(line.as_bytes()).and_then(|()| stdout.flush()).unwrap();
+    };
+    let _lines = log::start();
+    std::thread::spawn(move || {
+        for place in std::io::stdin().lines().map_while(Result::ok) {
+            provoke::ask(&place);
+            say(format!("{place} is next\n"));
+        }
+    });
+    let config = Config {
+        listen: "127.0.0.1:0".parse().unwrap(),
+        data_dir: data_dir.into(),
+        bucket: Some("demo".to_owned()),
+        disk_reserve: Some(0),
+        ..Config::default()
+    };
+    run(config, |address| say(format!("{LISTENING}{address}\n"))).unwrap();
+}

@@ -1,0 +1,6 @@
+//! What the process gets from the operating system, apart from files and sockets.
+
+pub mod abort;
+pub mod log;
+pub mod platform;
+pub mod random;
