@@ -60,6 +60,7 @@ fn append_by_lines_stops_at_a_recreated_stream() {
 }
 
 #[test]
+#[ignore = "needs script of util-linux"]
 fn confirmation_does_not_apply_to_a_stream_recreated_during_the_question() {
     let directory = Directory::new();
     let server = Server::start(&directory, DEMO);

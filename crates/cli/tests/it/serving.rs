@@ -249,7 +249,7 @@ fn sighup_sigusr_and_sigxfsz_do_not_stop_the_server() {
     let server = Server::start(&directory, &["--bucket", "demo"]);
     for name in ["HUP", "USR1", "USR2", "XFSZ"] {
         let id = server.id().to_string();
-        let sent = Command::new("kill").args([&format!("-{name}"), &id]).status();
+        let sent = Command::new("sh").args(["-c", &format!("kill -{name} {id}")]).status();
         assert!(sent.expect("kill is there").success());
         server.run(&["create", &format!("demo/{name}")]).ok();
     }
@@ -319,6 +319,7 @@ fn a_closed_stdout_pipe_exits_with_0() {
 }
 
 #[test]
+#[ignore = "needs prlimit"]
 fn descriptor_exhaustion_is_logged_and_the_server_recovers() {
     let directory = Directory::new();
     let server = Server::start(&directory, &["--bucket", "demo"]);

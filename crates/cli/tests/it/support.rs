@@ -116,7 +116,7 @@ pub(crate) fn exchange(server: &Server, request: &str) -> String {
 /// Sends a signal to a process that this test has started.
 pub(crate) fn signal(child: &Child, name: &str) {
     let id = child.id().to_string();
-    let status = Command::new("kill").args([&format!("-{name}"), &id]).status();
+    let status = Command::new("sh").args(["-c", &format!("kill -{name} {id}")]).status();
     assert!(status.expect("kill is there").success(), "{name} to {id}");
 }
 

@@ -20,6 +20,7 @@ pub(crate) fn on_terminal(server: &Server, width: usize, args: &str) -> Command 
 }
 
 #[test]
+#[ignore = "needs script of util-linux"]
 fn create_prints_created_once_and_read_ends_with_a_newline() {
     let directory = Directory::new();
     let server = Server::start(&directory, DEMO);
@@ -33,6 +34,7 @@ fn create_prints_created_once_and_read_ends_with_a_newline() {
 }
 
 #[test]
+#[ignore = "needs script of util-linux"]
 fn a_listing_fits_the_terminal_width_and_escapes_bidi_controls() {
     let directory = Directory::new();
     let server = Server::start(&directory, DEMO);
@@ -51,6 +53,7 @@ fn a_listing_fits_the_terminal_width_and_escapes_bidi_controls() {
 }
 
 #[test]
+#[ignore = "needs script of util-linux"]
 fn an_import_shows_its_progress() {
     let directory = Directory::new();
     let server = Server::start(&directory, DEMO);

@@ -76,6 +76,7 @@ fn the_token_of_the_metadata_server_is_fetched_once() {
 }
 
 #[test]
+#[ignore = "needs openssl"]
 fn a_service_account_signs_its_own_token() {
     let key = Command::new("openssl").args(["genrsa", "2048"]).output().expect("openssl").stdout;
     let account = serde_json::json!({

@@ -34,8 +34,7 @@ struct Nginx {
 }
 
 impl Nginx {
-    /// `None` if nginx is not installed.
-    fn start(name: &str) -> Option<Self> {
+    fn start(name: &str) -> Self {
         let address = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().to_string();
         let folder = format!("{}/objects-nginx-{name}/", env!("CARGO_TARGET_TMPDIR"));
         fs::create_dir_all(&folder).unwrap();
@@ -45,17 +44,14 @@ impl Nginx {
             fs::write(format!("{folder}{file}"), text).unwrap();
         }
         let flags = ["-p", &folder, "-c", "conf", "-e", "log"];
-        let spawn = |program| Command::new(program).args(flags).spawn().ok();
-        let Some(process) = spawn("nginx").or_else(|| spawn("/usr/sbin/nginx")) else {
-            eprintln!("SKIPPED: nginx is not installed");
-            return None;
-        };
+        let spawn = |program| Command::new(program).args(flags).spawn();
+        let process = spawn("nginx").or_else(|_| spawn("/usr/sbin/nginx")).expect("nginx");
         let (nginx, start) = (Self { process, address }, Instant::now());
         while TcpStream::connect(&nginx.address).is_err() {
             assert!(start.elapsed() < LONG, "nginx did not start: see {folder}log");
             thread::sleep(Duration::from_millis(20));
         }
-        Some(nginx)
+        nginx
     }
 
     fn store(&self, location: &str) -> Store {
@@ -71,8 +67,9 @@ impl Drop for Nginx {
 }
 
 #[test]
+#[ignore = "needs nginx"]
 fn a_body_above_the_default_limit_is_refused_with_its_size() {
-    let Some(nginx) = Nginx::start("limit") else { return };
+    let nginx = Nginx::start("limit");
     for store in ["lingers", "closes"].map(|location| nginx.store(location)) {
         for _ in 0..20 {
             let error = store.put("k", vec![0; 4_000_000].into(), LONG).unwrap_err();
@@ -85,8 +82,9 @@ fn a_body_above_the_default_limit_is_refused_with_its_size() {
 }
 
 #[test]
+#[ignore = "needs nginx"]
 fn maintenance_pages_are_transient() {
-    let Some(nginx) = Nginx::start("pages") else { return };
+    let nginx = Nginx::start("pages");
     for location in ["html", "empty", "json", "missing"] {
         let store = nginx.store(location);
         let mut results = vec![

@@ -147,7 +147,8 @@ impl Process {
     /// Sends it a signal, by its name for `kill`.
     pub(crate) fn signal(&self, name: &str) {
         let id = self.child.id().to_string();
-        assert!(Command::new("kill").args([name, &id]).status().unwrap().success());
+        let sent = Command::new("sh").args(["-c", &format!("kill {name} {id}")]).status();
+        assert!(sent.unwrap().success());
     }
 
     /// Waits for the end, at most `within`.
