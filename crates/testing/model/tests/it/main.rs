@@ -6,15 +6,16 @@ use headwater_model::injected_fault::InjectedFault;
 use headwater_model::mixed;
 
 const STEPS: u64 = 40;
-const CASES: u64 = 1000;
 
 fn agree(seed: u64) {
+    // `./test` sets `QUICK`.
+    let cases = if std::env::var_os("QUICK").is_some() { 100 } else { 1000 };
     let plan = Plan { seed, steps: STEPS, fault: None };
-    let (failures, requests) = run(&plan, 0, CASES, 1);
+    let (failures, requests) = run(&plan, 0, cases, 1);
     if let Some(failure) = failures.first() {
         panic!("{}seed {seed}, case {}: {}", failure.trace, failure.case, failure.what);
     }
-    assert_eq!(requests, CASES * STEPS, "a request of each step was compared");
+    assert_eq!(requests, cases * STEPS, "a request of each step was compared");
 }
 
 /// A thousand cases that are always the same.

@@ -43,6 +43,9 @@ fn three_nodes_on_a_failing_store_lose_nothing() {
         let report = cluster::run(seed, Config::default());
         assert_eq!(report.violation, None, "headwater-sim cluster replay --seed {seed} --trace");
         events.extend(report.coverage.into_keys());
+        if seed >= 10 && crate::is_quick() {
+            return;
+        }
         if seed >= 30 && events.len() == EVENTS.len() {
             break;
         }

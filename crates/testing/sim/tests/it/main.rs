@@ -7,11 +7,16 @@ use std::collections::BTreeSet;
 
 use headwater_sim::{Bug, Config, SOMETIMES, run};
 
+/// `./test` sets `QUICK`. Fewer seeds run then, and they need not reach the rare events.
+fn is_quick() -> bool {
+    std::env::var_os("QUICK").is_some()
+}
+
 #[test]
 fn five_hundred_seeds_keep_all_invariants() {
     let config = Config::default();
     let mut missing = BTreeSet::from(SOMETIMES);
-    for seed in 0..500 {
+    for seed in 0..if is_quick() { 50 } else { 500 } {
         let report = run(seed, &config);
         missing.retain(|event| !report.coverage.contains_key(event));
         assert!(
@@ -22,7 +27,7 @@ fn five_hundred_seeds_keep_all_invariants() {
         );
     }
     // The rarest ones need more seeds. `headwater-sim run` requires all.
-    assert!(missing.len() <= 3, "these rare events never occurred: {missing:?}");
+    assert!(is_quick() || missing.len() <= 3, "these rare events never occurred: {missing:?}");
 }
 
 #[test]
