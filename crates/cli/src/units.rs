@@ -4,7 +4,7 @@ use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
 
-use headwater_server::units::{COUNTS, DURATIONS, SIZES};
+use headwater_server::units::{self, COUNTS, DURATIONS, SIZES};
 
 /// A number of bytes: `64MiB`, `512KiB`, `4096`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -23,8 +23,7 @@ pub(crate) struct Ttl(pub(crate) u64);
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Misspelled(&'static str);
 
-const SIZE_EXPECTED: Misspelled =
-    Misspelled("expected a whole number of bytes, or of KiB, MiB, GiB or TiB, like 64MiB");
+const SIZE_EXPECTED: Misspelled = Misspelled(units::SIZE_EXPECTED);
 const SPAN_EXPECTED: Misspelled =
     Misspelled("expected a whole number of ms, s, m, h or d, like 500ms or 30s");
 const TTL_EXPECTED: Misspelled =

@@ -10,6 +10,10 @@ pub struct Units(&'static [(&'static str, u64)]);
 pub const SIZES: Units =
     Units(&[("TiB", 1 << 40), ("GiB", 1 << 30), ("MiB", 1 << 20), ("KiB", 1 << 10), ("", 1)]);
 
+/// The error message for a size that cannot be parsed.
+pub const SIZE_EXPECTED: &str =
+    "expected a whole number of bytes, or of KiB, MiB, GiB or TiB, like 64MiB";
+
 /// Durations, in milliseconds.
 pub const DURATIONS: Units =
     Units(&[("d", 86_400_000), ("h", 3_600_000), ("m", 60_000), ("s", 1_000), ("ms", 1)]);

@@ -1,218 +1,33 @@
-//! `headwater bench`: measures a server from the client side.
-//!
-//! Each benchmark has a file with its arguments, its code and its report. Shared parts: [`session`]
-//! (streams, workers, Ctrl-C), [`tally`] and [`latency`] (results of requests), [`meter`]
-//! (resources that the server used), [`checker`] (consistency of responses), [`report`], and
-//! [`connection`] over [`wire`]. The last two are a minimal HTTP client, since client and server
-//! often share a machine. Everything runs on one thread.
+//! `headwater bench`: runs a benchmark of `headwater-bench` and prints its results.
 
-#![expect(clippy::cast_precision_loss, reason = "figures for people have three digits")]
-
-mod append;
-mod bootstrap;
-mod catch_up;
-mod checker;
-mod connection;
-mod create;
-mod deliveries;
-mod descriptors;
-mod fan_out;
-mod idle;
-mod latency;
-mod load;
-mod meter;
-mod open_loop;
-mod pages;
-mod platform;
-mod progress;
-mod replay;
-mod report;
-mod request_counts;
-mod session;
-mod snapshots;
-mod target;
-mod wire;
-
-use std::ops::RangeInclusive;
-use std::time::Duration;
-
-use tokio::runtime::Builder;
+pub(crate) use headwater_bench::Args;
 use tokio::sync::watch;
-use tokio::task::LocalSet;
 
-use self::report::Report;
-use self::session::Session;
-use crate::address::BaseUrl;
 use crate::failure::{Exit, Failure, Outcome};
 use crate::interrupt;
 use crate::output::screen::{Screen, say};
 
-/// Measure a server: appends, live delivery, reads, snapshots.
-///
-/// Works with any server of the protocol, except where a benchmark needs an extension of Headwater.
-/// Streams are created below --url and deleted at the end. Ctrl-C ends a benchmark early and prints
-/// the results so far.
-#[derive(Debug, clap::Args)]
-#[command(after_help = EXAMPLES)]
-pub(crate) struct Args {
-    #[command(subcommand)]
-    work: Work,
-}
-
-#[derive(Debug, clap::Subcommand)]
-enum Work {
-    Append(append::Args),
-    OpenLoop(open_loop::Args),
-    FanOut(fan_out::Args),
-    CatchUp(catch_up::Args),
-    Replay(replay::Args),
-    Create(create::Args),
-    Bootstrap(bootstrap::Args),
-    Idle(idle::Args),
-    Snapshots(snapshots::Args),
-}
-
-/// Arguments of all benchmarks.
-#[derive(Debug, Clone, clap::Args)]
-#[command(next_help_heading = "Server")]
-pub(crate) struct Common {
-    /// Prefix of stream URLs: /v1/stream (the default for a URL without a path) or a bucket.
-    #[arg(long, env = "STREAM_URL", value_name = "URL", default_value = "http://127.0.0.1:4437")]
-    url: BaseUrl,
-
-    /// Value of the Authorization header, for example "Bearer TOKEN".
-    #[arg(long, env = "STREAM_AUTH", value_name = "VALUE", hide_env_values = true)]
-    auth: Option<String>,
-
-    /// Process ID of the server on this machine. Its resource usage is then reported.
-    #[arg(long, value_name = "PID")]
-    pid: Option<u32>,
-
-    /// Keep the streams after the benchmark.
-    #[arg(long)]
-    keep: bool,
-
-    /// Print one JSON object.
-    #[arg(long)]
-    json: bool,
-}
-
-/// How long to measure.
-#[derive(Debug, Clone, Copy, clap::Args)]
-pub(crate) struct Timing {
-    /// How long to measure.
-    #[arg(long, value_name = "SECONDS", default_value_t = 10.0, value_parser = positive)]
-    seconds: f64,
-
-    /// Warm-up time before the measurement.
-    #[arg(long, value_name = "SECONDS", default_value_t = 1.0, value_parser = not_negative)]
-    warm_up: f64,
-}
-
-const EXAMPLES: &str = "\
-Examples:
-  headwater bench append
-  headwater bench fan-out --readers 1000 --pid $(pidof headwater)
-  headwater bench catch-up --url http://127.0.0.1:4437/demo --json";
-
-/// One day. Longer durations are considered typing errors.
-const SECONDS_MAX: f64 = 86_400.0;
-/// Range of rates and durations. Their inverses also fit into a duration.
-const POSITIVE: RangeInclusive<f64> = 0.001..=1e7;
-
 pub(crate) fn run(args: Args, screen: Screen) -> Outcome {
-    let failed = |error| Failure::because(Exit::Failed, "cannot start the runtime", &error);
-    let runtime = Builder::new_current_thread().enable_all().build().map_err(failed)?;
     let (interrupt, interrupted) = watch::channel(false);
     interrupt::on_sigint(move || {
         say("interrupted: results so far");
         interrupt.send_replace(true);
     })?;
-    let json = args.work.common().json;
-    let measured = LocalSet::new().block_on(&runtime, args.work.measure(interrupted.clone()));
-    let (report, clean_up) = measured?;
+    let json = args.json();
+    let (report, clean_up) = headwater_bench::run(args, interrupted.clone()).map_err(failed)?;
     screen.record(report.fields(), json)?;
-    clean_up?;
+    clean_up.map_err(failed)?;
     if *interrupted.borrow() { Err(Failure::Interrupted) } else { Ok(()) }
 }
 
-impl Work {
-    fn common(&self) -> &Common {
-        match self {
-            Self::Append(args) => &args.common,
-            Self::OpenLoop(args) => &args.common,
-            Self::FanOut(args) => &args.common,
-            Self::CatchUp(args) => &args.common,
-            Self::Replay(args) => &args.common,
-            Self::Create(args) => &args.common,
-            Self::Bootstrap(args) => &args.common,
-            Self::Idle(args) => &args.common,
-            Self::Snapshots(args) => &args.common,
-        }
-    }
-
-    /// Runs the benchmark and deletes its streams, also after an error.
-    async fn measure(
-        self,
-        interrupted: watch::Receiver<bool>,
-    ) -> Result<(Report, Outcome), Failure> {
-        let session = Session::open(self.common().clone(), interrupted).await?;
-        let report = match self {
-            Self::Append(args) => append::run(args, &session).await,
-            Self::OpenLoop(args) => open_loop::run(args, &session).await,
-            Self::FanOut(args) => fan_out::run(args, &session).await,
-            Self::CatchUp(args) => catch_up::run(args, &session).await,
-            Self::Replay(args) => replay::run(args, &session).await,
-            Self::Create(args) => create::run(args, &session).await,
-            Self::Bootstrap(args) => bootstrap::run(args, &session).await,
-            Self::Idle(args) => idle::run(args, &session).await,
-            Self::Snapshots(args) => snapshots::run(args, &session).await,
-        };
-        let clean_up = session.clean_up().await;
-        Ok((report?, clean_up))
-    }
-}
-
-impl Timing {
-    fn warm_up(self) -> Duration {
-        seconds(self.warm_up)
-    }
-
-    fn length(self) -> Duration {
-        seconds(self.seconds)
-    }
-}
-
-/// Status codes with which servers answer requests for an unsupported extension.
-fn refuse_unsupported(status: u16, extension: &str) -> Outcome {
-    match status {
-        200..300 => Ok(()),
-        404 | 405 | 501 => {
-            let what = format!("the server does not support {extension}: it answered {status}");
-            let hint = "this benchmark needs an extension of Headwater; use a Headwater server, or \
-                        choose another benchmark";
-            Err(Failure::new(Exit::Failed, what).hint(hint.to_owned()))
-        }
-        _ => Err(Failure::new(Exit::Failed, format!("{extension}: the server answered {status}"))),
-    }
-}
-
-/// Converts a validated number of seconds.
-fn seconds(number: f64) -> Duration {
-    Duration::from_secs_f64(number.clamp(0.0, SECONDS_MAX))
-}
-
-/// Parses a rate or a duration.
-fn positive(text: &str) -> Result<f64, String> {
-    match text.parse() {
-        Ok(number) if POSITIVE.contains(&number) => Ok(number),
-        _ => Err("expected a number from 0.001 to 10000000, like 10 or 0.5".to_owned()),
-    }
-}
-
-fn not_negative(text: &str) -> Result<f64, String> {
-    match text.parse() {
-        Ok(number) if (0.0..=SECONDS_MAX).contains(&number) => Ok(number),
-        _ => Err("expected a number from 0 on, like 1 or 0.5".to_owned()),
-    }
+fn failed(failure: headwater_bench::Failure) -> Failure {
+    let exit = match failure.exit {
+        headwater_bench::Exit::Failed => Exit::Failed,
+        headwater_bench::Exit::Usage => Exit::Usage,
+        headwater_bench::Exit::NotFound => Exit::NotFound,
+        headwater_bench::Exit::Conflict => Exit::Conflict,
+        headwater_bench::Exit::Auth => Exit::Auth,
+        headwater_bench::Exit::Unavailable => Exit::Unavailable,
+    };
+    Failure::new(exit, failure.what).causes(failure.causes).hint(failure.hint)
 }

@@ -2,8 +2,8 @@
 
 use std::io;
 
-use super::connection::Connection;
-use super::target::Target;
+use crate::connection::Connection;
+use crate::target::Target;
 
 /// Reads `stream`. `on_bytes` gets the length of each piece. Returns the total length of all
 /// bodies.

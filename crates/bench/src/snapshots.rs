@@ -9,18 +9,18 @@ use std::time::Duration;
 use tokio::runtime::Builder;
 use tokio::time::Instant;
 
-use super::connection::{Connection, SMALL_BUFFER};
-use super::latency::Latency;
-use super::load::{Content, MessageSize, at_least_one};
-use super::progress::Progress;
-use super::report::{Report, mb_per_second};
-use super::request_counts::RequestCounts;
-use super::session::{Session, Window, Worker};
-use super::target::Target;
-use super::wire::Head;
-use super::{Common, positive, refuse_unsupported, seconds};
+use crate::connection::{Connection, SMALL_BUFFER};
 use crate::failure::{Exit, Failure};
-use crate::units::SizeArg;
+use crate::latency::Latency;
+use crate::load::{Content, MessageSize, at_least_one};
+use crate::progress::Progress;
+use crate::report::{Report, mb_per_second};
+use crate::request_counts::RequestCounts;
+use crate::session::{Session, Worker};
+use crate::target::Target;
+use crate::window::Window;
+use crate::wire::Head;
+use crate::{Common, positive, refuse_unsupported, seconds};
 
 /// Measure appends while snapshots are published (an extension of Headwater).
 ///
@@ -30,8 +30,8 @@ use crate::units::SizeArg;
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Args {
     /// Size of a snapshot.
-    #[arg(long, value_name = "SIZE", default_value_t = SizeArg(128 << 20))]
-    snapshot_size: SizeArg,
+    #[arg(long, value_name = "SIZE", default_value = "128MiB", value_parser = crate::size)]
+    snapshot_size: u64,
 
     /// Size of a message.
     #[arg(long, value_name = "SIZE", default_value_t = MessageSize(256))]
@@ -46,7 +46,7 @@ pub(crate) struct Args {
     seconds: f64,
 
     #[command(flatten)]
-    pub(super) common: Common,
+    pub(crate) common: Common,
 }
 
 const EXAMPLES: &str = "\
@@ -81,13 +81,13 @@ struct Publishing {
     begun: Instant,
 }
 
-pub(super) async fn run(args: Args, session: &Session) -> Result<Report, Failure> {
+pub(crate) async fn run(args: Args, session: &Session) -> Result<Report, Failure> {
     let media_type = Content::Bytes.media_type();
     let streams = session.create(2, media_type).await?;
     let publisher = Publisher {
         target: Target::clone(&session.target),
         path: session.target.stream(streams.start + 1),
-        snapshot_len: args.snapshot_size.0,
+        snapshot_len: args.snapshot_size,
     };
     publisher.refuse_unsupported().await?;
     let message = Content::Bytes.message(args.size.0);
@@ -120,12 +120,12 @@ pub(super) async fn run(args: Args, session: &Session) -> Result<Report, Failure
     let tally = tally.borrow();
     tally.any_succeeded("append")?;
     let mut report = Report::new("snapshots");
-    report.add("snapshot_size", args.snapshot_size.0);
+    report.add("snapshot_size", args.snapshot_size);
     report.add("size", args.size.0);
     report.add("rounds", rounds.len());
     report.add("appends", tally.done());
     report.add("snapshots", snapshots);
-    let bytes = snapshots * args.snapshot_size.0;
+    let bytes = snapshots * args.snapshot_size;
     report.number("publish_mb_per_s", mb_per_second(bytes, publishing_for), 1);
     report.number("quiet_p99_ms", median(&rounds, |round| round.quiet_ms), 3);
     report.number("publishing_p99_ms", median(&rounds, |round| round.publishing_ms), 3);

@@ -5,14 +5,15 @@ use std::rc::Rc;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use super::checker::Checker;
-use super::load::{Load, at_least_one};
-use super::progress::Progress;
-use super::report::{Report, mb_per_second, per_second};
-use super::request_counts::{RequestCounts, SharedTally};
-use super::session::{RESPONSE_TIMEOUT, Session, Window};
-use super::{Common, Timing};
+use crate::checker::Checker;
 use crate::failure::{Exit, Failure};
+use crate::load::{Load, at_least_one};
+use crate::progress::Progress;
+use crate::report::{Report, mb_per_second, per_second};
+use crate::request_counts::{RequestCounts, SharedTally};
+use crate::session::{RESPONSE_TIMEOUT, Session};
+use crate::window::Window;
+use crate::{Common, Timing};
 
 /// Measure appends in a closed loop.
 ///
@@ -36,7 +37,7 @@ pub(crate) struct Args {
     timing: Timing,
 
     #[command(flatten)]
-    pub(super) common: Common,
+    pub(crate) common: Common,
 }
 
 const EXAMPLES: &str = "\
@@ -45,7 +46,7 @@ Examples:
   headwater bench append --connections 1 --streams 1
   headwater bench append --batch 100 --url http://127.0.0.1:4437/demo --json";
 
-pub(super) async fn run(args: Args, session: &Session) -> Result<Report, Failure> {
+pub(crate) async fn run(args: Args, session: &Session) -> Result<Report, Failure> {
     let requests = args.load.prepare(session, args.batch).await?;
     if args.batch.is_some() {
         refuse_without_batches(session, &requests).await?;
@@ -139,7 +140,7 @@ async fn refuse_without_batches(
 ) -> Result<(), Failure> {
     let mut worker = session.worker(&RequestCounts::shared()).await?;
     match worker.exchange(&requests[0]).await {
-        Some((head, _)) => super::refuse_unsupported(head.status, "append-batch"),
+        Some((head, _)) => crate::refuse_unsupported(head.status, "append-batch"),
         None => Err(Failure::new(Exit::Unavailable, "cannot append a batch: the connection broke")),
     }
 }

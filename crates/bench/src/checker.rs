@@ -11,9 +11,9 @@ use headwater_history::{
 };
 use tokio::time::Instant;
 
-use super::report::Report;
-use super::wire::Head;
 use crate::failure::{Exit, Failure, Outcome as Done};
+use crate::report::Report;
+use crate::wire::Head;
 
 /// Maximum events kept, about 100 bytes each. Later reads are not checked.
 const EVENTS_MAX: usize = 10_000_000;
@@ -175,7 +175,7 @@ fn seconds(time: Duration) -> f64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::commands::bench::wire::Framing;
+    use crate::wire::Framing;
 
     fn answer(status: u16, next_offset: Option<&str>) -> Head {
         Head {

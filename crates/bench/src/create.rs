@@ -4,11 +4,11 @@ use std::rc::Rc;
 
 use tokio::time::Instant;
 
-use super::load::{Content, at_least_one};
-use super::report::{Report, per_second};
-use super::session::{Job, Session};
-use super::{Common, seconds};
 use crate::failure::Failure;
+use crate::load::{Content, at_least_one};
+use crate::report::{Report, per_second};
+use crate::session::{Job, Session};
+use crate::{Common, seconds};
 
 /// Measure the creation of streams.
 ///
@@ -25,11 +25,11 @@ pub(crate) struct Args {
     streams: usize,
 
     /// How long to measure.
-    #[arg(long, value_name = "SECONDS", default_value_t = 10.0, value_parser = super::positive)]
+    #[arg(long, value_name = "SECONDS", default_value_t = 10.0, value_parser = crate::positive)]
     seconds: f64,
 
     #[command(flatten)]
-    pub(super) common: Common,
+    pub(crate) common: Common,
 }
 
 const EXAMPLES: &str = "\
@@ -37,7 +37,7 @@ Examples:
   headwater bench create
   headwater bench create --streams 10000 --connections 1";
 
-pub(super) async fn run(args: Args, session: &Session) -> Result<Report, Failure> {
+pub(crate) async fn run(args: Args, session: &Session) -> Result<Report, Failure> {
     Session::make_room(args.connections)?;
     let first = session.reserve(args.streams).start;
     let target = Rc::clone(&session.target);

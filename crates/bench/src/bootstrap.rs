@@ -4,14 +4,15 @@ use std::io;
 
 use tokio::time::Instant;
 
-use super::connection::{Connection, LARGE_BUFFER};
-use super::load::{Content, MessageSize, at_least_one, frames};
-use super::progress::Progress;
-use super::report::{Report, mb_per_second};
-use super::request_counts::{RequestCounts, SharedTally};
-use super::session::{Job, Session, Window};
-use super::{Common, refuse_unsupported, seconds};
+use crate::connection::{Connection, LARGE_BUFFER};
 use crate::failure::{Exit, Failure};
+use crate::load::{Content, MessageSize, at_least_one, frames};
+use crate::progress::Progress;
+use crate::report::{Report, mb_per_second};
+use crate::request_counts::{RequestCounts, SharedTally};
+use crate::session::{Job, Session};
+use crate::window::Window;
+use crate::{Common, refuse_unsupported, seconds};
 
 /// Measure bootstraps (an extension of Headwater).
 ///
@@ -29,11 +30,11 @@ pub(crate) struct Args {
     size: MessageSize,
 
     /// How long to read.
-    #[arg(long, value_name = "SECONDS", default_value_t = 10.0, value_parser = super::positive)]
+    #[arg(long, value_name = "SECONDS", default_value_t = 10.0, value_parser = crate::positive)]
     seconds: f64,
 
     #[command(flatten)]
-    pub(super) common: Common,
+    pub(crate) common: Common,
 }
 
 const EXAMPLES: &str = "\
@@ -46,7 +47,7 @@ const BATCH_BYTES: usize = 1 << 20;
 /// Maximum frames of a batch (`protocol.md` §19).
 const FRAMES_MAX: usize = 4096;
 
-pub(super) async fn run(args: Args, session: &Session) -> Result<Report, Failure> {
+pub(crate) async fn run(args: Args, session: &Session) -> Result<Report, Failure> {
     let MessageSize(size) = args.size;
     let media_type = Content::Bytes.media_type();
     let stream = session.create(1, media_type).await?.start;

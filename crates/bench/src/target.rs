@@ -1,12 +1,12 @@
 //! The server under test: its address, and the format of requests.
 
-use std::fmt::Write as _;
+use std::fmt::{self, Write as _};
 use std::net::{SocketAddr, ToSocketAddrs as _};
+use std::str::FromStr;
 use std::time::SystemTime;
 
-use ureq::http::Uri;
+use http::Uri;
 
-use crate::address::BaseUrl;
 use crate::failure::{Exit, Failure};
 
 /// A server, and a unique prefix for the streams of this run.
@@ -24,10 +24,35 @@ pub(crate) struct Target {
 /// Default path prefix for a URL without a path: the base protocol.
 const BASE_SURFACE: &str = "/v1/stream";
 
+/// The value of `--url`, without a slash or [`BASE_SURFACE`] at its end.
+#[derive(Debug, Clone)]
+pub(crate) struct ServerUrl(String);
+
+impl FromStr for ServerUrl {
+    type Err = &'static str;
+
+    fn from_str(text: &str) -> Result<Self, Self::Err> {
+        let text = text.trim_end_matches('/');
+        let is_valid = text.parse::<Uri>().is_ok_and(|uri| {
+            matches!(uri.scheme_str(), Some("http" | "https"))
+                && uri.host().is_some_and(|host| !host.is_empty())
+                && uri.query().is_none()
+        });
+        let url = Self(text.strip_suffix(BASE_SURFACE).unwrap_or(text).to_owned());
+        is_valid.then_some(url).ok_or("expected a URL like http://127.0.0.1:4437")
+    }
+}
+
+impl fmt::Display for ServerUrl {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
 impl Target {
     /// `url` is the prefix of stream URLs.
-    pub(crate) fn new(url: &BaseUrl, authorization: Option<String>) -> Result<Self, Failure> {
-        let uri: Uri = url.join("/").parse().expect("checked when it was made");
+    pub(crate) fn new(url: &ServerUrl, authorization: Option<String>) -> Result<Self, Failure> {
+        let uri: Uri = format!("{url}/").parse().expect("checked when it was made");
         if uri.scheme_str() != Some("http") {
             let what = format!("cannot measure {url}: only plain http:// is supported");
             let hint = "set --url to the server itself, not to a proxy with TLS".to_owned();

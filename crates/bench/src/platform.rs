@@ -6,7 +6,6 @@ mod timerfd;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use headwater_server::is_portable_forced;
 use tokio::time::Instant;
 
 /// The most precise timer of this system.
@@ -38,6 +37,11 @@ impl Timer {
         }
         Ok(())
     }
+}
+
+/// Whether a test has selected the portable implementation, as for the server.
+fn is_portable_forced() -> bool {
+    std::env::var_os("HEADWATER_TEST_PORTABLE").is_some_and(|value| value == "1")
 }
 
 /// The directory of a process in `/proc`, if the system has that.

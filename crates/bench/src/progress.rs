@@ -7,9 +7,9 @@ use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
-use super::report::per_second;
-use super::request_counts::SharedTally;
-use super::session::Window;
+use crate::report::per_second;
+use crate::request_counts::SharedTally;
+use crate::window::Window;
 
 /// A progress bar. Dropping it removes it from the terminal.
 #[derive(Debug)]

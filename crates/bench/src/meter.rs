@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::platform;
-use super::report::{Report, per, per_second};
 use crate::failure::{Exit, Failure};
+use crate::platform;
+use crate::report::{Report, per, per_second};
 
 /// Resource usage of one process so far.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]

@@ -4,14 +4,14 @@ use std::fmt;
 use std::rc::Rc;
 use std::str::FromStr;
 
+use headwater_core::units::SIZES;
 use tokio::time::{Instant, timeout};
 
-use super::checker::Checker;
-use super::report::Report;
-use super::request_counts::RequestCounts;
-use super::session::{RESPONSE_TIMEOUT, Session};
+use crate::checker::Checker;
 use crate::failure::{Exit, Failure, Outcome};
-use crate::units::{Misspelled, SizeArg};
+use crate::report::Report;
+use crate::request_counts::RequestCounts;
+use crate::session::{RESPONSE_TIMEOUT, Session};
 
 /// Appends of one size to a number of streams.
 #[derive(Debug, Clone, clap::Args)]
@@ -55,17 +55,20 @@ impl FromStr for MessageSize {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let size: SizeArg = text.parse().map_err(|expected: Misspelled| expected.to_string())?;
-        match usize::try_from(size.0) {
-            Ok(bytes) if (1..=MESSAGE_BYTES_MAX).contains(&size.0) => Ok(Self(bytes)),
-            _ => Err(format!("expected 1 to {}", SizeArg(MESSAGE_BYTES_MAX))),
+        let size = crate::size(text)?;
+        match usize::try_from(size) {
+            Ok(bytes) if (1..=MESSAGE_BYTES_MAX).contains(&size) => Ok(Self(bytes)),
+            _ => Err(format!(
+                "expected 1 to {}",
+                fmt::from_fn(|f| SIZES.write(MESSAGE_BYTES_MAX, f))
+            )),
         }
     }
 }
 
 impl fmt::Display for MessageSize {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        SizeArg(self.bytes()).fmt(f)
+        SIZES.write(self.bytes(), f)
     }
 }
 

@@ -6,15 +6,15 @@ use std::rc::Rc;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use super::Common;
-use super::connection::LARGE_BUFFER;
-use super::load::{Content, JSON_BYTES_MIN, MessageSize, at_least_one};
-use super::pages::read_whole;
-use super::progress::Progress;
-use super::report::{Report, mb_per_second, per_second};
-use super::request_counts::{RequestCounts, SharedTally};
-use super::session::{Job, Session};
+use crate::Common;
+use crate::connection::LARGE_BUFFER;
 use crate::failure::{Exit, Failure};
+use crate::load::{Content, JSON_BYTES_MIN, MessageSize, at_least_one};
+use crate::pages::read_whole;
+use crate::progress::Progress;
+use crate::report::{Report, mb_per_second, per_second};
+use crate::request_counts::{RequestCounts, SharedTally};
+use crate::session::{Job, Session};
 
 /// Measure replaying many small streams.
 ///
@@ -44,7 +44,7 @@ pub(crate) struct Args {
     connections: usize,
 
     #[command(flatten)]
-    pub(super) common: Common,
+    pub(crate) common: Common,
 }
 
 const EXAMPLES: &str = "\
@@ -55,7 +55,7 @@ Examples:
 /// Messages per append.
 const MESSAGES_PER_APPEND: usize = 250;
 
-pub(super) async fn run(args: Args, session: &Session) -> Result<Report, Failure> {
+pub(crate) async fn run(args: Args, session: &Session) -> Result<Report, Failure> {
     let MessageSize(size) = args.size;
     if size < JSON_BYTES_MIN {
         return Err(Failure::new(Exit::Usage, "--size is too small for a JSON string"));

@@ -7,14 +7,15 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use super::load::Load;
-use super::platform::Timer;
-use super::progress::Progress;
-use super::report::{Report, per_second};
-use super::request_counts::{RequestCounts, SharedTally};
-use super::session::{RESPONSE_TIMEOUT, Session, Window};
-use super::{Common, Timing, positive};
 use crate::failure::{Exit, Failure};
+use crate::load::Load;
+use crate::platform::Timer;
+use crate::progress::Progress;
+use crate::report::{Report, per_second};
+use crate::request_counts::{RequestCounts, SharedTally};
+use crate::session::{RESPONSE_TIMEOUT, Session};
+use crate::window::Window;
+use crate::{Common, Timing, positive};
 
 /// Measure the latency of appends at a fixed rate.
 ///
@@ -35,7 +36,7 @@ pub(crate) struct Args {
     timing: Timing,
 
     #[command(flatten)]
-    pub(super) common: Common,
+    pub(crate) common: Common,
 }
 
 const EXAMPLES: &str = "\
@@ -52,7 +53,7 @@ struct Schedule {
     end: Instant,
 }
 
-pub(super) async fn run(args: Args, session: &Session) -> Result<Report, Failure> {
+pub(crate) async fn run(args: Args, session: &Session) -> Result<Report, Failure> {
     let requests = args.load.prepare(session, None).await?;
     // Each connection also has a timer.
     Session::make_room(args.load.connections * 2)?;

@@ -6,16 +6,15 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use super::connection::LARGE_BUFFER;
-use super::load::{Content, MessageSize, at_least_one};
-use super::pages::read_whole;
-use super::progress::{Position, Progress, millis};
-use super::report::{Report, mb_per_second};
-use super::request_counts::{RequestCounts, SharedTally};
-use super::session::{Job, Session};
-use super::{Common, seconds};
+use crate::connection::LARGE_BUFFER;
 use crate::failure::{Exit, Failure};
-use crate::units::SizeArg;
+use crate::load::{Content, MessageSize, at_least_one};
+use crate::pages::read_whole;
+use crate::progress::{Position, Progress, millis};
+use crate::report::{Report, mb_per_second};
+use crate::request_counts::{RequestCounts, SharedTally};
+use crate::session::{Job, Session};
+use crate::{Common, seconds};
 
 /// Measure writing a long stream and reading it back.
 ///
@@ -26,8 +25,8 @@ use crate::units::SizeArg;
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Args {
     /// Length of the stream.
-    #[arg(long, value_name = "SIZE", default_value_t = SizeArg(256 << 20))]
-    bytes: SizeArg,
+    #[arg(long, value_name = "SIZE", default_value = "256MiB", value_parser = crate::size)]
+    bytes: u64,
 
     /// Size of an append.
     #[arg(long, value_name = "SIZE", default_value_t = MessageSize(64 << 10))]
@@ -42,11 +41,11 @@ pub(crate) struct Args {
     readers: usize,
 
     /// How long to read.
-    #[arg(long, value_name = "SECONDS", default_value_t = 10.0, value_parser = super::positive)]
+    #[arg(long, value_name = "SECONDS", default_value_t = 10.0, value_parser = crate::positive)]
     seconds: f64,
 
     #[command(flatten)]
-    pub(super) common: Common,
+    pub(crate) common: Common,
 }
 
 const EXAMPLES: &str = "\
@@ -54,9 +53,9 @@ Examples:
   headwater bench catch-up
   headwater bench catch-up --bytes 1GiB --readers 8";
 
-pub(super) async fn run(args: Args, session: &Session) -> Result<Report, Failure> {
+pub(crate) async fn run(args: Args, session: &Session) -> Result<Report, Failure> {
     let size = args.size.bytes();
-    let appends = args.bytes.0 / size;
+    let appends = args.bytes / size;
     if appends == 0 {
         return Err(Failure::new(Exit::Usage, "--bytes is less than one append of --size"));
     }

@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
-use super::wire::{Framing, Head, Step};
+use crate::wire::{Framing, Head, Step};
 
 /// For responses with a small body.
 pub(crate) const SMALL_BUFFER: usize = 8 * 1024;

@@ -13,15 +13,15 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until, timeout_at};
 
-use super::Common;
-use super::connection::{Connection, SMALL_BUFFER};
-use super::descriptors;
-use super::meter::Meter;
-use super::progress::Progress;
-use super::request_counts::{RequestCounts, SharedTally};
-use super::target::Target;
-use super::wire::Head;
+use crate::Common;
+use crate::connection::{Connection, SMALL_BUFFER};
+use crate::descriptors;
 use crate::failure::{Exit, Failure};
+use crate::meter::Meter;
+use crate::progress::Progress;
+use crate::request_counts::{RequestCounts, SharedTally};
+use crate::target::Target;
+use crate::wire::Head;
 
 /// State that all benchmarks need.
 #[derive(Debug)]
@@ -42,13 +42,6 @@ pub(crate) struct Job {
     pub(crate) connections: usize,
     /// No request is sent after this time.
     pub(crate) until: Option<Instant>,
-}
-
-/// The measured period.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct Window {
-    pub(crate) from: Instant,
-    pub(crate) until: Instant,
 }
 
 /// One connection of a phase. It counts failures and reconnects.
@@ -233,19 +226,6 @@ impl Job {
         }
         next.set(n + 1);
         Some(n)
-    }
-}
-
-impl Window {
-    /// A window that begins after the warm-up.
-    pub(crate) fn after(warm_up: Duration, length: Duration) -> Self {
-        let from = Instant::now() + warm_up;
-        Self { from, until: from + length }
-    }
-
-    /// Elapsed time of the window.
-    pub(crate) fn elapsed(self) -> Duration {
-        Instant::now().min(self.until).saturating_duration_since(self.from)
     }
 }
 

@@ -5,10 +5,10 @@ use std::fmt::Display;
 use std::rc::Rc;
 use std::time::Duration;
 
-use super::latency::Latency;
-use super::report::Report;
-use super::wire::Head;
 use crate::failure::{Exit, Failure};
+use crate::latency::Latency;
+use crate::report::Report;
+use crate::wire::Head;
 
 /// Latencies of successful requests, number of failures, and the first failure.
 #[derive(Debug)]

@@ -4,12 +4,14 @@ use std::time::Duration;
 
 use serde_json::{Number, Value};
 
-use super::latency::Latency;
-use crate::output::screen::Field;
+use crate::latency::Latency;
+
+/// The name and the value of a result.
+type Field = (&'static str, Value);
 
 /// Named results. Names end with the unit and never change.
 #[derive(Debug, Default)]
-pub(crate) struct Report(Vec<Field>);
+pub struct Report(Vec<Field>);
 
 impl Report {
     pub(crate) fn new(work: &'static str) -> Self {
@@ -49,7 +51,8 @@ impl Report {
         self.0.extend(other.0);
     }
 
-    pub(crate) fn fields(&self) -> &[Field] {
+    /// The results, in the order of output.
+    pub fn fields(&self) -> &[Field] {
         &self.0
     }
 }
@@ -80,7 +83,7 @@ mod tests {
         report.number("b", per(1.0, 0), 2);
         report.number("c", per_second(1.0, Duration::ZERO), 2);
         report.number("d", mb_per_second(3_000_000, Duration::from_secs(2)), 1);
-        let line = crate::output::screen::json_line(report.fields());
-        assert_eq!(line, "{\"work\":\"x\",\"a\":1.23,\"b\":null,\"c\":null,\"d\":1.5}\n");
+        let json = serde_json::to_string(report.fields()).unwrap();
+        assert_eq!(json, r#"[["work","x"],["a",1.23],["b",null],["c",null],["d",1.5]]"#);
     }
 }

@@ -8,19 +8,20 @@ use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, sleep_until};
 
-use super::checker::Checker;
-use super::connection::Connection;
-use super::deliveries::{Deliveries, MARK_BYTES, Mark, Page};
-use super::latency::Latency;
-use super::load::{Content, MessageSize, at_least_one};
-use super::platform::Timer;
-use super::progress::Progress;
-use super::report::{Report, per_second};
-use super::request_counts::{RequestCounts, SharedTally};
-use super::session::{RESPONSE_TIMEOUT, Session, Window};
-use super::target::Target;
-use super::{Common, Timing, positive};
+use crate::checker::Checker;
+use crate::connection::Connection;
+use crate::deliveries::{Deliveries, MARK_BYTES, Mark, Page};
 use crate::failure::{Exit, Failure};
+use crate::latency::Latency;
+use crate::load::{Content, MessageSize, at_least_one};
+use crate::platform::Timer;
+use crate::progress::Progress;
+use crate::report::{Report, per_second};
+use crate::request_counts::{RequestCounts, SharedTally};
+use crate::session::{RESPONSE_TIMEOUT, Session};
+use crate::target::Target;
+use crate::window::Window;
+use crate::{Common, Timing, positive};
 
 /// Measure live delivery to many readers.
 ///
@@ -49,7 +50,7 @@ pub(crate) struct Args {
     timing: Timing,
 
     #[command(flatten)]
-    pub(super) common: Common,
+    pub(crate) common: Common,
 }
 
 const EXAMPLES: &str = "\
@@ -84,7 +85,7 @@ const JSON_SEPARATOR: u64 = 1;
 /// Bytes around the mark: `{"m":"` and `"}`.
 const AROUND_BYTES: usize = 8;
 
-pub(super) async fn run(args: Args, session: &Session) -> Result<Report, Failure> {
+pub(crate) async fn run(args: Args, session: &Session) -> Result<Report, Failure> {
     Session::make_room(args.readers)?;
     let padding = args.padding()?;
     let stream = session.create(1, Content::Json.media_type()).await?.start;
@@ -217,7 +218,7 @@ impl Written {
 
     async fn append_all(&self, shared: &SharedState, writing: Writing) -> io::Result<()> {
         let mut connection =
-            Connection::open(shared.target.address, super::connection::SMALL_BUFFER).await?;
+            Connection::open(shared.target.address, crate::connection::SMALL_BUFFER).await?;
         let pace = Timer::new()?;
         let mut due = Instant::now();
         let padding = "x".repeat(writing.padding);

@@ -5,14 +5,14 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
-use super::Common;
-use super::connection::Connection;
-use super::load::Content;
-use super::meter::{Usage, server_usage};
-use super::report::{Report, per, per_second};
-use super::request_counts::RequestCounts;
-use super::session::{Job, Session};
+use crate::Common;
+use crate::connection::Connection;
 use crate::failure::{Exit, Failure};
+use crate::load::Content;
+use crate::meter::{Usage, server_usage};
+use crate::report::{Report, per, per_second};
+use crate::request_counts::RequestCounts;
+use crate::session::{Job, Session};
 
 /// Measure the resource usage of idle streams and readers (needs --pid).
 ///
@@ -30,7 +30,7 @@ pub(crate) struct Args {
     readers: usize,
 
     #[command(flatten)]
-    pub(super) common: Common,
+    pub(crate) common: Common,
 }
 
 const EXAMPLES: &str = "\
@@ -44,7 +44,7 @@ const CREATING_CONNECTIONS: usize = 64;
 /// An idle reader receives response headers and little else.
 const READER_BUFFER: usize = 1024;
 
-pub(super) async fn run(args: Args, session: &Session) -> Result<Report, Failure> {
+pub(crate) async fn run(args: Args, session: &Session) -> Result<Report, Failure> {
     Session::make_room(args.readers + CREATING_CONNECTIONS)?;
     let Some(pid) = args.common.pid else {
         return Err(Failure::new(Exit::Usage, "--pid is missing"));
