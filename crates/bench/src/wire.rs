@@ -1,9 +1,11 @@
 //! A minimal HTTP/1.1 response parser: heads and body framing, as pure functions over bytes. A full
 //! client library would use more CPU time than the servers it measures.
 
+use std::mem::MaybeUninit;
 use std::{fmt, io};
 
-use memchr::{memchr, memmem};
+use httparse::{Error, ParserConfig, Response, Status};
+use memchr::memchr;
 
 /// The parts of a response head that benchmarks need.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -55,6 +57,8 @@ pub(crate) struct Malformed(&'static str);
 
 /// Maximum head, so that a broken server cannot fill the memory.
 const HEAD_BYTES_MAX: usize = 64 * 1024;
+/// Maximum header fields.
+const FIELDS_MAX: usize = 128;
 /// Maximum chunk-size line or trailer field.
 const LINE_BYTES_MAX: usize = 8 * 1024;
 
@@ -62,54 +66,53 @@ impl Head {
     /// Parses the head at the beginning of `bytes`. Returns it with its length, or `None` while it
     /// is incomplete.
     pub(crate) fn parse(bytes: &[u8]) -> Result<Option<(Self, usize)>, Malformed> {
-        let Some(len) = memmem::find(bytes, b"\r\n\r\n") else {
-            let too_long = bytes.len() > HEAD_BYTES_MAX;
-            return if too_long { Err(Malformed("endless head")) } else { Ok(None) };
+        let mut fields = [const { MaybeUninit::uninit() }; FIELDS_MAX];
+        let mut response = Response::new(&mut []);
+        let parser = ParserConfig::default();
+        let len = match parser.parse_response_with_uninit_headers(&mut response, bytes, &mut fields)
+        {
+            // The parser would skip empty lines.
+            _ if bytes.starts_with(b"\r") => Err(Malformed("status line")),
+            Ok(Status::Complete(len)) => Ok(len),
+            Ok(Status::Partial) if bytes.len() <= HEAD_BYTES_MAX => return Ok(None),
+            Ok(Status::Partial) => Err(Malformed("endless head")),
+            Err(Error::Version | Error::Status) => Err(Malformed("status line")),
+            Err(_) => Err(Malformed("header field")),
+        }?;
+        let mut head = Self {
+            status: response.code.unwrap_or_default(),
+            next_offset: None,
+            up_to_date: false,
+            keep_alive: response.version != Some(0),
+            framing: Framing::UntilClose,
         };
-        let text = std::str::from_utf8(&bytes[..len]).map_err(|_bytes| Malformed("head"))?;
-        let mut lines = text.split("\r\n");
-        let mut head = Self::of_status_line(lines.next().unwrap_or_default())?;
-        for line in lines {
-            let (name, value) = line.split_once(':').ok_or(Malformed("header field"))?;
-            head.note(name, value.trim())?;
+        for field in response.headers {
+            head.note(field.name, field.value)?;
         }
         if matches!(head.status, 100..200 | 204 | 304) {
             head.framing = Framing::Done;
         }
         head.keep_alive &= head.framing != Framing::UntilClose;
-        Ok(Some((head, len + b"\r\n\r\n".len())))
-    }
-
-    fn of_status_line(line: &str) -> Result<Self, Malformed> {
-        let malformed = Malformed("status line");
-        let (version, rest) = line.split_once(' ').ok_or(malformed)?;
-        let minor = version.strip_prefix("HTTP/1.").ok_or(malformed)?;
-        let status = rest.get(..3).and_then(|code| code.parse().ok()).ok_or(malformed)?;
-        Ok(Self {
-            status,
-            next_offset: None,
-            up_to_date: false,
-            keep_alive: minor != "0",
-            framing: Framing::UntilClose,
-        })
+        Ok(Some((head, len)))
     }
 
     /// Chunked encoding overrides Content-Length, in any order.
-    fn note(&mut self, name: &str, value: &str) -> Result<(), Malformed> {
+    fn note(&mut self, name: &str, value: &[u8]) -> Result<(), Malformed> {
+        let text = || str::from_utf8(value).map_err(|_bytes| Malformed("header field"));
         let is = |known: &str| name.eq_ignore_ascii_case(known);
         if is("content-length") {
-            let length = value.parse().map_err(|_text| Malformed("content length"))?;
+            let length = text()?.parse().map_err(|_text| Malformed("content length"))?;
             if self.framing == Framing::UntilClose {
                 self.framing = Framing::Length(length);
             }
         } else if is("transfer-encoding") {
             self.framing = Framing::ChunkSize;
         } else if is("connection") {
-            self.keep_alive &= !value.eq_ignore_ascii_case("close");
+            self.keep_alive &= !value.eq_ignore_ascii_case(b"close");
         } else if is("stream-next-offset") {
-            self.next_offset = Some(value.to_owned());
+            self.next_offset = Some(text()?.to_owned());
         } else if is("stream-up-to-date") {
-            self.up_to_date = value.eq_ignore_ascii_case("true");
+            self.up_to_date = value.eq_ignore_ascii_case(b"true");
         }
         Ok(())
     }
@@ -270,6 +273,8 @@ mod tests {
         }
         assert!(Head::parse(b"HTTP/1.1 \xff\r\n\r\n").is_err());
         assert!(Head::parse(&vec![b'x'; HEAD_BYTES_MAX + 1]).is_err());
+        let endless = format!("HTTP/1.1 200 OK\r\nX: {}", "x".repeat(HEAD_BYTES_MAX));
+        assert_eq!(Head::parse(endless.as_bytes()), Err(Malformed("endless head")));
         for line in ["x\r\n", "-1\r\n", "\r\n", "10000000000000000\r\n"] {
             assert!(Framing::ChunkSize.step(line.as_bytes()).is_err(), "{line:?}");
         }

@@ -1,12 +1,14 @@
 //! A small HTTP client with one blocking connection. It never repeats a write, since the torture
 //! test must find out whether a request without a response was executed. A connection can also
-//! receive a webhook.
+//! receive a webhook. The model and the tests of the server and the binary use it too.
 
+use std::error::Error;
 use std::io::{self, BufRead, BufReader, ErrorKind, Read, Write};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::thread;
 use std::time::Duration;
 
+use httparse::{EMPTY_HEADER, Header};
 use serde_json::Value;
 
 use crate::addresses::Addresses;
@@ -16,6 +18,9 @@ pub const ANSWER_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Maximum header line.
 const LINE_BYTES_MAX: u64 = 64 * 1024;
+
+/// Maximum header fields.
+const FIELDS_MAX: usize = 128;
 
 /// Maximum body.
 const BODY_BYTES_MAX: usize = 512 * 1024 * 1024;
@@ -46,22 +51,22 @@ impl From<io::Error> for Lost {
 /// A request's head and body.
 #[derive(Debug, Clone)]
 pub struct Request {
-    method: &'static str,
+    method: String,
     path: String,
-    headers: Vec<(&'static str, String)>,
+    headers: Vec<(String, String)>,
     body: Vec<u8>,
 }
 
 impl Request {
     /// A request without headers and body.
-    pub fn new(method: &'static str, path: impl Into<String>) -> Self {
-        Self { method, path: path.into(), headers: Vec::new(), body: Vec::new() }
+    pub fn new(method: &str, path: impl Into<String>) -> Self {
+        Self { method: method.to_owned(), path: path.into(), headers: Vec::new(), body: Vec::new() }
     }
 
     /// Adds a header.
     #[must_use]
-    pub fn header(mut self, name: &'static str, value: impl std::fmt::Display) -> Self {
-        self.headers.push((name, value.to_string()));
+    pub fn header(mut self, name: &str, value: impl std::fmt::Display) -> Self {
+        self.headers.push((name.to_owned(), value.to_string()));
         self
     }
 
@@ -91,16 +96,16 @@ impl Request {
     }
 
     /// Its method.
-    pub fn method(&self) -> &'static str {
-        self.method
+    pub fn method(&self) -> &str {
+        &self.method
     }
 
     fn encode(&self, host: SocketAddr) -> Vec<u8> {
         let mut head = format!("{} {} HTTP/1.1\r\nHost: {host}\r\n", self.method, self.path);
-        let len = self.body.len().to_string();
-        let has_body = !self.body.is_empty() || matches!(self.method, "PUT" | "POST");
-        let own = has_body.then_some(("Content-Length", &len));
-        for (name, value) in self.headers.iter().map(|(name, value)| (*name, value)).chain(own) {
+        let has_body = !self.body.is_empty() || matches!(self.method(), "PUT" | "POST");
+        let is_framed = self.headers.iter().any(|(name, _)| is_framing(name));
+        let len = ("Content-Length".to_owned(), self.body.len().to_string());
+        for (name, value) in self.headers.iter().chain((has_body && !is_framed).then_some(&len)) {
             head.extend([name, ": ", value, "\r\n"]);
         }
         head.push_str("\r\n");
@@ -115,7 +120,8 @@ impl Request {
 pub struct Response {
     /// The status code.
     pub status: u16,
-    headers: Vec<(String, String)>,
+    /// The headers, with names in lower case.
+    pub headers: Vec<(String, String)>,
     /// The whole body.
     pub body: Vec<u8>,
 }
@@ -147,11 +153,35 @@ impl Response {
     }
 }
 
+/// A request as a server receives it.
+#[derive(Debug)]
+pub struct Received {
+    /// Method, target and version.
+    pub line: String,
+    /// The headers, with names in lower case.
+    pub headers: Vec<(String, String)>,
+    /// The whole body.
+    pub body: Vec<u8>,
+}
+
+impl Received {
+    /// Reads the next request.
+    pub fn read(input: &mut impl BufRead) -> io::Result<Self> {
+        let (head, mut fields) = (read_head(input)?, [EMPTY_HEADER; FIELDS_MAX]);
+        let mut request = httparse::Request::new(&mut fields);
+        request.parse(head.as_bytes()).map_err(broken)?;
+        let headers = to_owned(request.headers);
+        let body = read_body(input, framing(&headers)?.unwrap_or(Framing::Length(0)))?;
+        Ok(Self { line: head.lines().next().unwrap_or_default().to_owned(), headers, body })
+    }
+}
+
 /// Length or encoding of a body.
 #[derive(Clone, Copy)]
 enum Framing {
     Length(usize),
     Chunked,
+    UntilClose,
 }
 
 /// One connection.
@@ -183,9 +213,7 @@ impl Connection {
         let (stream, host) = listener.accept()?;
         stream.set_nonblocking(false)?;
         let mut connection = Self::new(stream, host, ANSWER_TIMEOUT)?;
-        let _request_line = connection.line()?;
-        let (_, framing) = connection.headers()?;
-        let body = connection.body(framing)?;
+        let body = Received::read(&mut connection.stream)?.body;
         Ok((connection, body))
     }
 
@@ -195,11 +223,17 @@ impl Connection {
         self.stream.get_mut().write_all(text.as_bytes()).ok();
     }
 
-    fn new(stream: TcpStream, host: SocketAddr, timeout: Duration) -> io::Result<Self> {
+    /// Takes over a socket that is connected to `host`.
+    pub fn new(stream: TcpStream, host: SocketAddr, timeout: Duration) -> io::Result<Self> {
         stream.set_nodelay(true)?;
         stream.set_read_timeout(Some(timeout))?;
         stream.set_write_timeout(Some(timeout))?;
         Ok(Self { stream: BufReader::with_capacity(64 * 1024, stream), host })
+    }
+
+    /// The socket, for bytes that are no whole request or response.
+    pub fn socket(&mut self) -> &mut BufReader<TcpStream> {
+        &mut self.stream
     }
 
     /// Sends a request without waiting for the response.
@@ -216,98 +250,110 @@ impl Connection {
 
     /// Reads the next response. `method` is the request's.
     pub fn receive(&mut self, method: &str) -> io::Result<Response> {
-        let (mut response, framing) = self.head()?;
-        if method == "HEAD" || matches!(response.status, 204 | 304) {
-            return Ok(response);
+        let mut response = self.receive_head()?.0;
+        if method != "HEAD" && !matches!(response.status, ..200 | 204 | 304) {
+            let framing = framing(&response.headers)?.unwrap_or(Framing::UntilClose);
+            response.body = read_body(&mut self.stream, framing)?;
         }
-        response.body = self.body(framing)?;
         Ok(response)
     }
 
-    fn body(&mut self, framing: Framing) -> io::Result<Vec<u8>> {
-        let mut body = Vec::new();
-        match framing {
-            Framing::Length(len) => {
-                body = vec![0; len];
-                self.stream.read_exact(&mut body)?;
-            }
-            Framing::Chunked => {
-                while let Some(chunk) = self.chunk()? {
-                    body.extend_from_slice(&chunk);
-                    if body.len() > BODY_BYTES_MAX {
-                        return Err(broken("the body has no end"));
-                    }
-                }
-            }
-        }
-        Ok(body)
-    }
-
-    /// Reads a response head. [`Self::chunk`] reads a chunked body.
+    /// Reads a response head, and says whether a chunked body follows. [`Self::chunk`] reads that.
     pub fn receive_head(&mut self) -> io::Result<(Response, bool)> {
-        let (response, framing) = self.head()?;
-        Ok((response, matches!(framing, Framing::Chunked)))
-    }
-
-    fn head(&mut self) -> io::Result<(Response, Framing)> {
-        let line = self.line()?;
-        let status = line.strip_prefix("HTTP/1.1 ").and_then(|rest| rest.get(..3));
-        let status = status.and_then(|status| status.parse().ok());
-        let status = status.ok_or_else(|| broken("the response has no status line"))?;
-        let (headers, framing) = self.headers()?;
-        Ok((Response { status, headers, body: Vec::new() }, framing))
-    }
-
-    fn headers(&mut self) -> io::Result<(Vec<(String, String)>, Framing)> {
-        let mut headers = Vec::new();
-        let mut framing = Framing::Length(0);
-        loop {
-            let line = self.line()?;
-            if line.is_empty() {
-                break;
-            }
-            let (name, value) = line.split_once(':').ok_or_else(|| broken("invalid header"))?;
-            let (name, value) = (name.to_ascii_lowercase(), value.trim().to_owned());
-            match name.as_str() {
-                "content-length" => {
-                    let len = value.parse().ok().filter(|len| *len <= BODY_BYTES_MAX);
-                    framing = Framing::Length(len.ok_or_else(|| broken("invalid Content-Length"))?);
-                }
-                "transfer-encoding" => framing = Framing::Chunked,
-                _ => {}
-            }
-            headers.push((name, value));
-        }
-        Ok((headers, framing))
+        let (head, mut fields) = (read_head(&mut self.stream)?, [EMPTY_HEADER; FIELDS_MAX]);
+        let mut response = httparse::Response::new(&mut fields);
+        response.parse(head.as_bytes()).map_err(broken)?;
+        let (Some(1), Some(status)) = (response.version, response.code) else {
+            return Err(broken("the response has no status line of HTTP/1.1"));
+        };
+        let headers = to_owned(response.headers);
+        let is_chunked = headers.iter().any(|(name, _)| name == "transfer-encoding");
+        Ok((Response { status, headers, body: Vec::new() }, is_chunked))
     }
 
     /// Reads the next chunk; `None` after the last one.
     pub fn chunk(&mut self) -> io::Result<Option<Vec<u8>>> {
-        let line = self.line()?;
-        let len = usize::from_str_radix(line.trim(), 16).ok().filter(|len| *len <= BODY_BYTES_MAX);
-        let len = len.ok_or_else(|| broken("a chunk has no length"))?;
-        let mut chunk = vec![0; len];
-        self.stream.read_exact(&mut chunk)?;
-        if !self.line()?.is_empty() {
-            return Err(broken("a chunk does not end"));
-        }
-        Ok(Some(chunk).filter(|chunk| !chunk.is_empty()))
-    }
-
-    fn line(&mut self) -> io::Result<String> {
-        let mut line = Vec::new();
-        self.stream.by_ref().take(LINE_BYTES_MAX).read_until(b'\n', &mut line)?;
-        if line.pop() != Some(b'\n') {
-            return Err(ErrorKind::UnexpectedEof.into());
-        }
-        if line.last() == Some(&b'\r') {
-            line.pop();
-        }
-        String::from_utf8(line).map_err(|_bytes| broken("a header is not text"))
+        read_chunk(&mut self.stream)
     }
 }
 
-fn broken(what: &'static str) -> io::Error {
+/// Reads lines up to the first empty one, which is included.
+fn read_head(input: &mut impl BufRead) -> io::Result<String> {
+    let mut head = String::new();
+    for _ in 0..FIELDS_MAX {
+        let line = read_line(input)?;
+        head.extend([&line, "\r\n"]);
+        if line.is_empty() {
+            return Ok(head);
+        }
+    }
+    Err(broken("the head has no end"))
+}
+
+fn to_owned(fields: &[Header<'_>]) -> Vec<(String, String)> {
+    let text = |value| String::from_utf8_lossy(value).into_owned();
+    fields.iter().map(|field| (field.name.to_ascii_lowercase(), text(field.value))).collect()
+}
+
+fn is_framing(name: &str) -> bool {
+    name.eq_ignore_ascii_case("content-length") || name.eq_ignore_ascii_case("transfer-encoding")
+}
+
+fn framing(headers: &[(String, String)]) -> io::Result<Option<Framing>> {
+    let mut declared = headers.iter().filter(|(name, _)| is_framing(name));
+    match (declared.next(), declared.next()) {
+        (None, _) => Ok(None),
+        (Some((name, len)), None) if name == "content-length" => {
+            let len = len.parse().ok().filter(|len| *len <= BODY_BYTES_MAX);
+            Ok(Some(Framing::Length(len.ok_or_else(|| broken("invalid Content-Length"))?)))
+        }
+        (Some((_, encoding)), None) if encoding == "chunked" => Ok(Some(Framing::Chunked)),
+        _ => Err(broken("the length of the body is ambiguous")),
+    }
+}
+
+fn read_body(input: &mut impl BufRead, framing: Framing) -> io::Result<Vec<u8>> {
+    let mut body = Vec::new();
+    match framing {
+        Framing::Length(len) => {
+            body = vec![0; len];
+            input.read_exact(&mut body)?;
+        }
+        Framing::Chunked => {
+            while let Some(chunk) = read_chunk(input)? {
+                body.extend_from_slice(&chunk);
+                if body.len() > BODY_BYTES_MAX {
+                    return Err(broken("the body has no end"));
+                }
+            }
+        }
+        Framing::UntilClose => _ = input.take(BODY_BYTES_MAX as u64).read_to_end(&mut body)?,
+    }
+    Ok(body)
+}
+
+fn read_chunk(input: &mut impl BufRead) -> io::Result<Option<Vec<u8>>> {
+    let len = usize::from_str_radix(&read_line(input)?, 16).ok();
+    let len = len.filter(|len| *len <= BODY_BYTES_MAX);
+    let mut chunk = vec![0; len.ok_or_else(|| broken("a chunk has no length"))?];
+    input.read_exact(&mut chunk)?;
+    if !read_line(input)?.is_empty() {
+        return Err(broken("a chunk does not end"));
+    }
+    Ok(Some(chunk).filter(|chunk| !chunk.is_empty()))
+}
+
+fn read_line(input: &mut impl BufRead) -> io::Result<String> {
+    let mut line = Vec::new();
+    input.take(LINE_BYTES_MAX).read_until(b'\n', &mut line)?;
+    match (line.pop(), line.pop()) {
+        (Some(b'\n'), Some(b'\r')) => String::from_utf8(line).map_err(broken),
+        (Some(b'\n'), _) => Err(broken("a line does not end in CRLF")),
+        _ => Err(ErrorKind::UnexpectedEof.into()),
+    }
+}
+
+fn broken(what: impl Into<Box<dyn Error + Send + Sync>>) -> io::Error {
     io::Error::new(ErrorKind::InvalidData, what)
 }
 
@@ -341,10 +387,10 @@ impl Client {
 
     /// Sends a request and waits for the response.
     pub fn call(&mut self, request: &Request) -> Result<Response, Lost> {
-        let is_read = matches!(request.method, "GET" | "HEAD");
+        let is_read = matches!(request.method(), "GET" | "HEAD");
         let mut retries = if is_read { self.read_retries } else { 0 };
         loop {
-            let answer = self.send(request).and_then(|()| self.receive(request.method));
+            let answer = self.send(request).and_then(|()| self.receive(request.method()));
             if !self.has_failed || retries == 0 || answer.as_ref().is_err_and(Lost::is_hang) {
                 return answer;
             }

@@ -61,7 +61,7 @@ struct Timed {
     /// Send time of the last request that certainly renewed the TTL.
     renewed_after: Option<(Instant, SystemTime)>,
     /// Method of that request, and whether the server was restarted since.
-    renewed_by: &'static str,
+    renewed_by: String,
     restarted: bool,
     /// End time of the last request that may have renewed the TTL.
     renewed_before: Instant,
@@ -137,7 +137,7 @@ impl Tenant {
                 born: Certainty::Maybe,
                 gone: false,
                 renewed_after: None,
-                renewed_by: "",
+                renewed_by: String::new(),
                 restarted: false,
                 renewed_before: now,
             };
@@ -251,7 +251,7 @@ impl Timed {
             Ok(answer) if answer.status < 300 => {
                 self.there(world, began, was);
                 self.renewed_after = Some((began, began_on_the_wall));
-                (self.renewed_by, self.restarted) = (request.method(), false);
+                (self.renewed_by, self.restarted) = (request.method().to_owned(), false);
             }
             Ok(answer) if matches!(answer.status, 404 | 410) => {
                 self.renewed_before = was;

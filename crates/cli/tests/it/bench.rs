@@ -1,10 +1,11 @@
 //! `headwater bench`: every work does what it says, tells it, and leaves nothing behind.
 
-use std::io::{BufRead as _, BufReader, Read as _, Write as _};
+use std::io::{BufReader, Read as _, Write as _};
 use std::net::{TcpListener, TcpStream};
 use std::process::Stdio;
 use std::thread;
 
+use headwater_torture::http::Received;
 use serde_json::Value;
 
 use crate::support::{Directory, Server, finish, headwater, signal};
@@ -205,22 +206,7 @@ fn no_server_no_bucket_and_bad_flags_have_distinct_exit_codes() {
 fn base_protocol(connection: TcpStream) {
     let mut writer = connection.try_clone().expect("a descriptor");
     let mut reader = BufReader::new(connection);
-    loop {
-        let (mut request, mut len) = (String::new(), 0);
-        loop {
-            let mut line = String::new();
-            if reader.read_line(&mut line).unwrap_or(0) == 0 {
-                return;
-            }
-            if let Some(value) = line.strip_prefix("Content-Length: ") {
-                len = value.trim().parse().expect("a length");
-            }
-            if line == "\r\n" {
-                break;
-            }
-            request.push_str(&line);
-        }
-        reader.read_exact(&mut vec![0; len]).expect("a whole body");
+    while let Ok(Received { line: request, .. }) = Received::read(&mut reader) {
         let status = match request.contains("/~/") {
             true => "404 Not Found",
             false if request.starts_with("PUT") => "201 Created",

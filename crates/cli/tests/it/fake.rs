@@ -1,9 +1,11 @@
 //! What a well-behaved server rarely does, played by a fake one: answers that break off, refuse, or
 //! make no sense.
 
-use std::io::{BufRead as _, BufReader, Read as _, Write as _};
+use std::io::{BufReader, Write as _};
 use std::net::TcpListener;
 use std::thread::{self, JoinHandle};
+
+use headwater_torture::http::Received;
 
 use crate::support::{Run, finish, headwater};
 
@@ -16,14 +18,10 @@ pub(crate) fn serve(answers: Vec<String>) -> (String, JoinHandle<Vec<String>>) {
         let mut requests = Vec::new();
         for answer in answers {
             let (mut connection, _) = listener.accept().expect("a connection");
-            let mut request = BufReader::new(&connection);
-            let lines = (&mut request).lines().map(|line| line.expect("a head"));
-            let head: Vec<String> = lines.take_while(|line| !line.is_empty()).collect();
-            let len =
-                head.iter().find_map(|line| line.strip_prefix("content-length: ")?.parse().ok());
-            request.read_exact(&mut vec![0; len.unwrap_or(0)]).expect("a body");
-            requests.push(head[0].clone());
-            requests.extend(head.into_iter().filter(|line| line.starts_with("authorization:")));
+            let request = Received::read(&mut BufReader::new(&connection)).expect("a request");
+            requests.push(request.line);
+            let authorization = request.headers.iter().filter(|(name, _)| name == "authorization");
+            requests.extend(authorization.map(|(name, value)| format!("{name}: {value}")));
             connection.write_all(answer.as_bytes()).expect("the client listens");
         }
         requests

@@ -1,10 +1,12 @@
 //! Traces, as a collector gets them: a small one that reads the bytes of OTLP by itself.
 
 use std::collections::BTreeMap;
-use std::io::{self, BufRead as _, BufReader, Read as _, Write as _};
+use std::io::{self, BufReader, Read as _, Write as _};
 use std::net::{TcpListener, TcpStream};
 use std::sync::{Arc, Mutex};
 use std::thread;
+
+use headwater_torture::http::Received;
 
 use crate::support::{Directory, Server, eventually, finish, headwater, send};
 
@@ -174,21 +176,8 @@ impl Collector {
 fn serve(socket: TcpStream, answers: bool, spans: &Mutex<Vec<Span>>) -> io::Result<()> {
     let mut socket = BufReader::new(socket);
     loop {
-        let (mut len, mut line) = (0, String::new());
-        socket.read_line(&mut line)?;
-        if line.is_empty() {
-            return Ok(());
-        }
-        assert_eq!(line, "POST /v1/traces HTTP/1.1\r\n");
-        while line != "\r\n" {
-            line.clear();
-            socket.read_line(&mut line)?;
-            if let Some(declared) = line.to_ascii_lowercase().strip_prefix("content-length:") {
-                len = declared.trim().parse().expect("a length");
-            }
-        }
-        let mut body = vec![0; len];
-        socket.read_exact(&mut body)?;
+        let Received { line, body, .. } = Received::read(&mut socket)?;
+        assert_eq!(line, "POST /v1/traces HTTP/1.1");
         if !answers {
             // Until the other end gives up.
             socket.read_exact(&mut [0])?;

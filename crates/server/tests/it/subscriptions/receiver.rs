@@ -1,10 +1,11 @@
 //! A receiver of webhooks on loopback. The test accepts each request and decides on its answer.
 
 use std::collections::BTreeMap;
-use std::io::{BufRead as _, BufReader, ErrorKind, Read, Write};
+use std::io::{BufReader, ErrorKind, Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::time::Duration;
 
+use headwater_torture::http::Received;
 use serde_json::Value;
 
 use crate::metrics::reaches;
@@ -70,15 +71,9 @@ pub(super) struct Webhook<S = TcpStream> {
 impl<S: Read + Write> Webhook<S> {
     pub(super) fn read(socket: S) -> Self {
         let mut reader = BufReader::new(socket);
-        let mut lines = (&mut reader).lines().map(Result::unwrap);
-        let request_line = lines.next().unwrap();
-        let headers: BTreeMap<_, _> = lines
-            .map_while(|line| {
-                line.split_once(": ").map(|(name, value)| (name.to_lowercase(), value.to_owned()))
-            })
-            .collect();
-        let mut body = vec![0; headers["content-length"].parse().unwrap()];
-        reader.read_exact(&mut body).unwrap();
+        let Received { line: request_line, headers, body } = Received::read(&mut reader).unwrap();
+        let headers: BTreeMap<_, _> = headers.into_iter().collect();
+        assert!(headers.contains_key("content-length"), "{headers:?}");
         let wake = serde_json::from_slice(&body).unwrap();
         Self { request_line, headers, body, wake, socket: reader.into_inner() }
     }

@@ -1,10 +1,11 @@
-//! HTTP/1.1 over a socket, without a library between a test and the bytes.
+//! Requests, and assertions on their responses, over the blocking client of `headwater-torture`.
 
-use std::fmt::{Display, Write as _};
-use std::io::{BufRead, BufReader, Read, Write};
+use std::fmt::Display;
+use std::io::{self, ErrorKind, Read as _, Write as _};
 use std::net::{Shutdown, SocketAddr, TcpStream};
 use std::time::Duration;
 
+use headwater_torture::http;
 use serde_json::Value;
 
 /// A test that waits for longer than this is broken.
@@ -13,21 +14,13 @@ const TIMEOUT: Duration = Duration::from_secs(20);
 /// A request in the making.
 #[derive(Debug, Clone)]
 pub(crate) struct Request {
-    method: String,
-    target: String,
-    headers: Vec<(String, String)>,
+    head: http::Request,
     body: Vec<u8>,
     chunked: bool,
 }
 
 pub(crate) fn request(method: &str, target: impl Into<String>) -> Request {
-    Request {
-        method: method.to_owned(),
-        target: target.into(),
-        headers: Vec::new(),
-        body: Vec::new(),
-        chunked: false,
-    }
+    Request { head: http::Request::new(method, target), body: Vec::new(), chunked: false }
 }
 
 pub(crate) fn get(target: impl Into<String>) -> Request {
@@ -52,7 +45,7 @@ pub(crate) fn delete(target: impl Into<String>) -> Request {
 
 impl Request {
     pub(crate) fn header(mut self, name: &str, value: impl Display) -> Self {
-        self.headers.push((name.to_owned(), format!("{value}")));
+        self.head = self.head.header(name, value);
         self
     }
 
@@ -80,27 +73,13 @@ impl Request {
         self
     }
 
-    fn bytes(&self, host: &str) -> Vec<u8> {
-        let mut head = format!("{} {} HTTP/1.1\r\nHost: {host}\r\n", self.method, self.target);
-        for (name, value) in &self.headers {
-            writeln!(head, "{name}: {value}\r").unwrap();
+    fn with_framing(&self) -> http::Request {
+        if !self.chunked {
+            return self.head.clone().content(self.body.clone());
         }
-        let framed = self.headers.iter().any(|(name, _)| {
-            name.eq_ignore_ascii_case("Content-Length")
-                || name.eq_ignore_ascii_case("Transfer-Encoding")
-        });
-        let mut body = self.body.clone();
-        if self.chunked {
-            head += "Transfer-Encoding: chunked\r\n";
-            body = format!("{:x}\r\n", self.body.len()).into_bytes();
-            body.extend_from_slice(&self.body);
-            body.extend_from_slice(b"\r\n0\r\n\r\n");
-        } else if !framed && (!body.is_empty() || self.method == "PUT" || self.method == "POST") {
-            write!(head, "Content-Length: {}\r\n", body.len()).unwrap();
-        }
-        let mut bytes = (head + "\r\n").into_bytes();
-        bytes.extend_from_slice(&body);
-        bytes
+        let size = format!("{:x}\r\n", self.body.len());
+        let chunks = [size.as_bytes(), &self.body, b"\r\n0\r\n\r\n"].concat();
+        self.head.clone().header("Transfer-Encoding", "chunked").content(chunks)
     }
 }
 
@@ -113,6 +92,10 @@ pub(crate) struct Answer {
 }
 
 impl Answer {
+    fn new(http::Response { status, headers, body }: http::Response) -> Self {
+        Self { status, headers, body }
+    }
+
     /// The value of a header, which must not come twice.
     pub(crate) fn header(&self, name: &str) -> Option<&str> {
         let mut values = self.headers.iter().filter(|(given, _)| given.eq_ignore_ascii_case(name));
@@ -192,7 +175,7 @@ impl Answer {
         assert_eq!(self.need("x-content-type-options"), "nosniff");
         assert_eq!(self.need("cross-origin-resource-policy"), "cross-origin");
         assert_eq!(self.need("access-control-allow-origin"), "*");
-        if self.status >= 400 && request.method != "HEAD" {
+        if self.status >= 400 && request.head.method() != "HEAD" {
             self.check_problem();
         }
     }
@@ -228,18 +211,11 @@ impl Answer {
 }
 
 /// One connection: requests out, answers in.
-pub(crate) struct Connection {
-    host: String,
-    socket: BufReader<TcpStream>,
-}
+pub(crate) struct Connection(http::Connection);
 
 impl Connection {
     pub(crate) fn open(address: SocketAddr) -> Self {
-        let socket = TcpStream::connect(address).unwrap();
-        socket.set_read_timeout(Some(TIMEOUT)).unwrap();
-        socket.set_write_timeout(Some(TIMEOUT)).unwrap();
-        socket.set_nodelay(true).unwrap();
-        Self { host: address.to_string(), socket: BufReader::new(socket) }
+        Self(http::Connection::new(TcpStream::connect(address).unwrap(), address, TIMEOUT).unwrap())
     }
 
     /// As [`Self::open`], from an address of this machine.
@@ -248,105 +224,62 @@ impl Connection {
         let socket = socket.unwrap();
         socket.bind(&SocketAddr::from((from, 0)).into()).unwrap();
         socket.connect(&address.into()).unwrap();
-        Self { host: address.to_string(), socket: BufReader::new(socket.into()) }
+        Self(http::Connection::new(socket.into(), address, TIMEOUT).unwrap())
     }
 
     /// Sends a request and reads its answer. An answer given early must not be lost, so a failed
     /// write is none.
     pub(crate) fn round(&mut self, request: &Request) -> Answer {
-        let _answered_early = self.socket.get_ref().write_all(&request.bytes(&self.host)).is_err();
-        self.answer(&request.method)
+        let _answered_early = self.0.send(&request.with_framing()).is_err();
+        self.answer(request.head.method())
     }
 
     pub(crate) fn send(&mut self, request: &Request) {
-        self.write(&request.bytes(&self.host));
+        self.0.send(&request.with_framing()).unwrap();
     }
 
     pub(crate) fn write(&mut self, bytes: &[u8]) {
-        self.socket.get_ref().write_all(bytes).unwrap();
+        self.0.socket().get_ref().write_all(bytes).unwrap();
     }
 
     /// Says that nothing more will be sent.
     pub(crate) fn finish_writing(&mut self) {
-        self.socket.get_ref().shutdown(Shutdown::Write).unwrap();
+        self.0.socket().get_ref().shutdown(Shutdown::Write).unwrap();
     }
 
     /// The answer to a request of `method`, body and all.
     pub(crate) fn answer(&mut self, method: &str) -> Answer {
-        let mut answer = self.answer_head();
-        if method == "HEAD" || answer.status == 204 || answer.status == 304 || answer.status < 200 {
-            return answer;
-        }
-        if let Some(len) = answer.header("content-length") {
-            let len: usize = len.parse().unwrap();
-            answer.body = vec![0; len];
-            self.socket.read_exact(&mut answer.body).unwrap();
-        } else if answer.header("transfer-encoding") == Some("chunked") {
-            while let Some(chunk) = self.chunk().unwrap() {
-                answer.body.extend_from_slice(&chunk);
-            }
-        } else {
-            self.socket.read_to_end(&mut answer.body).unwrap();
-        }
-        answer
+        Answer::new(self.0.receive(method).unwrap())
     }
 
     /// The head of an answer only.
     pub(crate) fn answer_head(&mut self) -> Answer {
-        let line = self.line().unwrap();
-        let (version, rest) = line.split_once(' ').unwrap_or_else(|| panic!("no answer: {line:?}"));
-        assert_eq!(version, "HTTP/1.1");
-        let status = rest[..3].parse().unwrap();
-        let mut headers = Vec::new();
-        loop {
-            let line = self.line().unwrap();
-            let Some((name, value)) = line.split_once(':') else {
-                assert_eq!(line, "");
-                return Answer { status, headers, body: Vec::new() };
-            };
-            headers.push((name.to_ascii_lowercase(), value.trim().to_owned()));
-        }
+        Answer::new(self.0.receive_head().unwrap().0)
     }
 
     /// The next chunk of a body; nothing behind the last; an error when the connection ends first.
-    pub(crate) fn chunk(&mut self) -> std::io::Result<Option<Vec<u8>>> {
-        let line = self.line()?;
-        let len = usize::from_str_radix(&line, 16)
-            .map_err(|error| std::io::Error::other(format!("{error}: {line:?}")))?;
-        let mut chunk = vec![0; len];
-        self.socket.read_exact(&mut chunk)?;
-        assert_eq!(self.line()?, "");
-        Ok((len > 0).then_some(chunk))
+    pub(crate) fn chunk(&mut self) -> io::Result<Option<Vec<u8>>> {
+        self.0.chunk().inspect_err(|error| assert_ne!(error.kind(), ErrorKind::InvalidData))
     }
 
     /// The next `len` bytes of a body.
     pub(crate) fn bytes(&mut self, len: usize) -> Vec<u8> {
         let mut bytes = vec![0; len];
-        self.socket.read_exact(&mut bytes).unwrap();
+        self.0.socket().read_exact(&mut bytes).unwrap();
         bytes
     }
 
     /// Whatever comes until the server closes the connection.
     pub(crate) fn rest(&mut self) -> Vec<u8> {
         let mut rest = Vec::new();
-        self.socket.read_to_end(&mut rest).unwrap();
+        self.0.socket().read_to_end(&mut rest).unwrap();
         rest
     }
 
     /// How many bytes come until the connection ends, in whatever way.
     pub(crate) fn rest_until_cut(&mut self) -> usize {
         let mut rest = Vec::new();
-        drop(self.socket.read_to_end(&mut rest));
+        drop(self.0.socket().read_to_end(&mut rest));
         rest.len()
-    }
-
-    fn line(&mut self) -> std::io::Result<String> {
-        let mut line = Vec::new();
-        self.socket.read_until(b'\n', &mut line)?;
-        if line.pop() != Some(b'\n') {
-            return Err(std::io::ErrorKind::UnexpectedEof.into());
-        }
-        assert_eq!(line.pop(), Some(b'\r'), "a line ends in CRLF");
-        Ok(String::from_utf8(line).unwrap())
     }
 }
