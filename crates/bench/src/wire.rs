@@ -1,8 +1,8 @@
 //! A minimal HTTP/1.1 response parser: heads and body framing, as pure functions over bytes. A full
 //! client library would use more CPU time than the servers it measures.
 
+use std::io;
 use std::mem::MaybeUninit;
-use std::{fmt, io};
 
 use httparse::{Error, ParserConfig, Response, Status};
 use memchr::memchr;
@@ -52,7 +52,8 @@ pub(crate) enum Step {
 }
 
 /// The bytes are not supported HTTP.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[error("the server's response is not HTTP: {0}")]
 pub(crate) struct Malformed(&'static str);
 
 /// Maximum head, so that a broken server cannot fill the memory.
@@ -181,14 +182,6 @@ fn chunk_size(line: &[u8]) -> Result<u64, Malformed> {
 fn at_most(available: usize, left: u64) -> usize {
     usize::try_from(left).map_or(available, |left| left.min(available))
 }
-
-impl fmt::Display for Malformed {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "the server's response is not HTTP: {}", self.0)
-    }
-}
-
-impl std::error::Error for Malformed {}
 
 impl From<Malformed> for io::Error {
     fn from(malformed: Malformed) -> Self {

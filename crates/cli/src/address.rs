@@ -42,7 +42,8 @@ pub(crate) struct BaseUrl {
 }
 
 /// An address that could not be parsed, with the expected form.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
 pub(crate) struct BadAddress(&'static str);
 
 /// All characters except the unreserved ones of RFC 3986.
@@ -206,14 +207,6 @@ impl FromStr for BaseUrl {
         }
     }
 }
-
-impl fmt::Display for BadAddress {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.0)
-    }
-}
-
-impl std::error::Error for BadAddress {}
 
 /// Parses the address that a server listens on. `localhost` is the only host name.
 pub(crate) fn listen(text: &str) -> Result<SocketAddr, BadAddress> {

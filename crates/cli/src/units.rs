@@ -20,7 +20,8 @@ pub(crate) struct DurationArg(pub(crate) Duration);
 pub(crate) struct Ttl(pub(crate) u64);
 
 /// A size or duration that could not be parsed, with the expected format.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+#[error("{0}")]
 pub(crate) struct Misspelled(&'static str);
 
 const SIZE_EXPECTED: Misspelled = Misspelled(units::SIZE_EXPECTED);
@@ -73,14 +74,6 @@ impl FromStr for Ttl {
         }
     }
 }
-
-impl fmt::Display for Misspelled {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.0)
-    }
-}
-
-impl std::error::Error for Misspelled {}
 
 #[cfg(test)]
 mod tests {

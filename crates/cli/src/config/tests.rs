@@ -1,5 +1,4 @@
 use std::sync::LazyLock;
-use std::sync::atomic::{AtomicU32, Ordering};
 
 use clap::error::ErrorKind;
 use clap::parser::ValueSource;
@@ -16,32 +15,12 @@ use super::template::template;
 use crate::command_line::CommandLine;
 use crate::commands::Verb;
 
-/// A file that goes with its test.
-struct TempFile(std::path::PathBuf);
-
-impl TempFile {
-    fn new(name: &str, text: &str) -> Self {
-        // Tests that run at the same time use the same names.
-        static NEXT: AtomicU32 = AtomicU32::new(0);
-        let number = NEXT.fetch_add(1, Ordering::Relaxed);
-        let name = format!("headwater-config-{}-{number}-{name}.toml", std::process::id());
-        let path = std::env::temp_dir().join(name);
-        std::fs::write(&path, text).unwrap();
-        Self(path)
-    }
-}
-
-impl Drop for TempFile {
-    fn drop(&mut self) {
-        drop(std::fs::remove_file(&self.0));
-    }
-}
-
 /// What `serve` makes of `text` as its file, and of `flags`.
 fn serve(name: &str, text: &str, flags: &[String]) -> (Config, Layers) {
-    let file = TempFile::new(name, text);
+    let file = tempfile::NamedTempFile::with_suffix(format!("-{name}.toml")).unwrap();
+    std::fs::write(&file, text).unwrap();
     let mut line = vec!["headwater".into(), "serve".into(), "--config".into()];
-    line.push(file.0.clone().into_os_string());
+    line.push(file.path().as_os_str().to_owned());
     line.extend(flags.iter().map(Into::into));
     let (cli, layers) = CommandLine::parse(line).with_file().expect("no mistake");
     let Verb::Serve(args) = cli.verb else { panic!("another verb") };

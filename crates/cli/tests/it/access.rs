@@ -117,11 +117,10 @@ fn a_root_key_is_long_and_can_come_from_a_file() {
     let dir = directory.path().to_str().unwrap();
     let short = run(&["serve", "--data-dir", dir, "--auth", "--root-key", "secret"]);
     assert_eq!(short.code, Some(2), "{}", short.stderr);
-    let file = std::env::temp_dir().join(format!("headwater-root-{}", std::process::id()));
+    let file = tempfile::NamedTempFile::new().unwrap().into_temp_path();
     std::fs::write(&file, format!("{ROOT}\n")).unwrap();
     let server = Server::start(&directory, &["--auth", "--root-key-file", file.to_str().unwrap()]);
     with(&server, ROOT, &["bucket", "create", "demo"]).ok();
-    std::fs::remove_file(&file).unwrap();
     // The help shows that there is one, never which.
     let help = finish(headwater().args(["serve", "--help"]).env("HEADWATER_ROOT_KEY", ROOT)).ok();
     assert!(help.contains("HEADWATER_ROOT_KEY") && !help.contains(ROOT));

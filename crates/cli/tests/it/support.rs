@@ -2,13 +2,13 @@
 
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::TcpStream;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Child, ChildStdout, Command, Stdio};
-use std::sync::atomic::{AtomicU32, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use serde_json::Value;
+use tempfile::TempDir;
 
 /// Flags for a server with the bucket `demo`.
 pub(crate) const DEMO: &[&str] = &["--bucket", "demo"];
@@ -32,7 +32,7 @@ pub(crate) struct Server {
 }
 
 /// A directory that goes with its test.
-pub(crate) struct Directory(PathBuf);
+pub(crate) struct Directory(TempDir);
 
 /// The binary, without anything that the environment may ask of it.
 pub(crate) fn headwater() -> Command {
@@ -286,26 +286,15 @@ impl Drop for Running {
 
 impl Directory {
     pub(crate) fn new() -> Self {
-        static COUNT: AtomicU32 = AtomicU32::new(0);
-        let count = COUNT.fetch_add(1, Ordering::Relaxed);
-        let name = format!("headwater-cli-{}-{count}", std::process::id());
-        let path = std::env::temp_dir().join(name);
-        std::fs::create_dir(&path).expect("a fresh directory");
-        Self(path)
+        Self(TempDir::with_prefix("headwater-cli-").expect("a fresh directory"))
     }
 
     /// Its path as an argument.
     pub(crate) fn text(&self) -> &str {
-        self.0.to_str().expect("UTF-8")
+        self.path().to_str().expect("UTF-8")
     }
 
     pub(crate) fn path(&self) -> &Path {
-        &self.0
-    }
-}
-
-impl Drop for Directory {
-    fn drop(&mut self) {
-        drop(std::fs::remove_dir_all(&self.0));
+        self.0.path()
     }
 }
