@@ -71,6 +71,11 @@ pub(crate) enum Value {
     Sizes(Total),
 }
 
+/// The value of a gauge.
+pub(crate) fn level(number: u64) -> Value {
+    Value::Number(number)
+}
+
 impl Family {
     fn new(kind: MetricType, name: &'static str, unit: Option<Unit>, help: &'static str) -> Self {
         Self { name, help, unit, kind, series: Vec::new() }

@@ -11,15 +11,13 @@ use futures_util::{StreamExt as _, stream};
 use http_body::{Frame, SizeHint};
 use tokio::sync::OwnedSemaphorePermit;
 
+use super::PIECE_BYTES_MAX;
 use super::failure::Failure;
 use super::sendfile::SendfileBody;
 use super::signals::ConnectionSignals;
 use crate::auth::CredentialWatch;
 use crate::http::App;
 use crate::limits::{MemoryPermit, ResponseMemory, SMALL_BYTES};
-
-/// The longest piece of a response that is read or encoded at a time, in bytes.
-pub(crate) const PIECE_BYTES_MAX: usize = 256 * 1024;
 
 /// How long a new read waits for response memory. With the default timeouts, slow clients that hold
 /// memory are disconnected sooner than that.

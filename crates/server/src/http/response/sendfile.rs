@@ -9,8 +9,8 @@ use headwater_storage::{FileRange, Reader};
 use http::Request;
 use http::request::Parts;
 
+use super::PIECE_BYTES_MAX;
 use super::blocking::next;
-use super::body::PIECE_BYTES_MAX;
 use super::format::Form;
 use crate::auth::CredentialWatch;
 use crate::limits::ResponseMemory;

@@ -17,7 +17,8 @@ use super::headers::remove_hop_by_hop;
 use super::pool::Pool;
 use crate::http::App;
 use crate::http::request::head::is_get;
-use crate::http::response::body::{Body, PIECE_BYTES_MAX, Stream};
+use crate::http::response::PIECE_BYTES_MAX;
+use crate::http::response::body::{Body, Stream};
 use crate::http::response::respond::Reply;
 use crate::limits::SMALL_BYTES;
 

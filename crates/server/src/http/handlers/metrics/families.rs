@@ -10,7 +10,7 @@ use crate::http::App;
 use crate::http::request::body::BUDGET_UNIT;
 use crate::metrics::count::{Count, Durations, Total};
 use crate::metrics::disk::KINDS;
-use crate::metrics::family::{Family, Value};
+use crate::metrics::family::{Family, Value, level};
 use crate::metrics::worker::{CLASSES, DENIALS, LatencyClass, LiveKind, Refused, WorkerMetrics};
 use crate::metrics::{Certificate, Metrics, system};
 use crate::{descriptors, platform};
@@ -71,10 +71,6 @@ fn durations(metrics: &Metrics, what: impl Fn(&WorkerMetrics) -> &Durations) -> 
         what(metrics).add_to(&mut total);
     }
     Value::Durations(total)
-}
-
-pub(super) fn level(number: u64) -> Value {
-    Value::Number(number)
 }
 
 fn requests(metrics: &Metrics) -> [Family; 2] {

@@ -5,10 +5,9 @@ use std::time::Duration;
 use headwater_remote::Operation;
 use prometheus_client::registry::Unit;
 
-use super::families::level;
 use crate::engine::Remote;
 use crate::http::App;
-use crate::metrics::family::{Family, Value};
+use crate::metrics::family::{Family, Value, level};
 
 const OPERATIONS: [(&str, Operation); 4] = [
     ("put", Operation::Put),
