@@ -209,7 +209,8 @@ fn every_error_code_is_documented() {
         let tells = answers
             || source.path.starts_with("crates/core/src/refusal")
             || source.path.starts_with("crates/core/src/invalid")
-            || source.path == "crates/core/src/json.rs";
+            || ["crates/core/src/json.rs", "crates/core/src/wire/batch.rs"]
+                .contains(&&*source.path);
         if tells {
             let unknown = codes(source.code()).into_iter().filter(|code| {
                 *code != "CARGO_PKG_VERSION" && !page.contains(&format!("| `{code}` |"))

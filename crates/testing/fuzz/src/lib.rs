@@ -104,7 +104,7 @@ pub const TARGETS: [Target; 15] = [
     },
     Target {
         name: "multipart",
-        demand: "bootstraps: a client's parser restores the parts",
+        demand: "bootstraps: a client's parser restores the parts; batches: split without loss",
         run: multipart::run,
     },
     Target {

@@ -2,12 +2,15 @@
 
 use bytes::BytesMut;
 use headwater_core::content::ContentType;
+use headwater_core::wire::batch;
 use headwater_core::wire::multipart::{Boundary, PART_TAIL};
 
 use crate::input::Input;
 
-/// Input: parts, each with a content type and a body, both after their lengths.
+/// Input: parts, each with a content type and a body, both after their lengths. It is also the
+/// body of a batch.
 pub(crate) fn run(data: &[u8]) {
+    split_batch(data);
     let mut input = Input::new(data);
     let boundary = Boundary::new(u128::from(input.short()) << 96 | u128::from(input.short()));
     let (mut out, mut parts) = (BytesMut::new(), Vec::new());
@@ -27,6 +30,17 @@ pub(crate) fn run(data: &[u8]) {
     }
     boundary.close(&mut out);
     assert_eq!(read(&out, token), parts);
+}
+
+/// The frames of an accepted batch are the whole body.
+fn split_batch(body: &[u8]) {
+    let Ok(frames) = batch::frames(body.to_vec().into()) else { return };
+    let length = |frame: &[u8]| u32::try_from(frame.len()).expect("inputs are short").to_be_bytes();
+    assert!(frames.iter().all(|frame| !frame.is_empty()));
+    assert_eq!(
+        frames.iter().flat_map(|it| [&length(it)[..], it].concat()).collect::<Vec<_>>(),
+        body
+    );
 }
 
 /// Parses a body as in RFC 2046 §5.1, without preamble and epilogue.
