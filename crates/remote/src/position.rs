@@ -21,7 +21,7 @@ const FILE_BYTES_MAX: usize = 16 << 10;
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Position {
     pub(crate) store: Option<KnownStore>,
-    directory_id: Option<u128>,
+    location_id: Option<u128>,
     runs: Vec<Run>,
 }
 
@@ -86,7 +86,7 @@ impl Position {
 
     /// Records that `node` is about to create `version`.
     pub(crate) fn advance(&mut self, node: &Node, version: &Version) {
-        self.directory_id = node.directory_id;
+        self.location_id = node.location_id;
         self.add_run(version, None);
     }
 
@@ -123,12 +123,12 @@ impl Position {
 
     /// Whether the last run was in the directory of `node`, and not in one that this is a copy of.
     pub(crate) fn was_written_at(&self, node: &Node) -> bool {
-        self.directory_id.is_some() && self.directory_id == node.directory_id
+        self.location_id.is_some() && self.location_id == node.location_id
     }
 
     /// Whether the directory of `node` may be a copy of the one in which the last run was.
     pub(crate) fn may_be_copy(&self, node: &Node) -> bool {
-        self.directory_id.is_some_and(|id| Some(id) != node.directory_id)
+        self.location_id.is_some_and(|id| Some(id) != node.location_id)
     }
 
     /// Whether the directory has the files of `version`, and its groups up to `stored`. Groups are
@@ -160,7 +160,7 @@ impl Position {
                 let (id, epoch, url) = (id(store)?, number(epoch)?, url.to_owned());
                 self.store = Some(KnownStore { id, epoch, url });
             }
-            ["directory", directory] => self.directory_id = Some(id(directory)?),
+            ["directory", directory] => self.location_id = Some(id(directory)?),
             ["run", owner, version, lsn] => {
                 let last_lsn = if lsn == "-" { None } else { Some(Lsn(lsn.parse().ok()?)) };
                 self.runs.push(Run { owner: id(owner)?, last_version: number(version)?, last_lsn });
@@ -182,7 +182,7 @@ impl fmt::Display for Position {
         if let Some(KnownStore { id, epoch, url }) = &self.store {
             writeln!(text, "store {id:032x} {epoch} {url}")?;
         }
-        if let Some(id) = self.directory_id {
+        if let Some(id) = self.location_id {
             writeln!(text, "directory {id:032x}")?;
         }
         for Run { owner, last_version, last_lsn } in &self.runs {

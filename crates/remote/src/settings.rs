@@ -12,7 +12,7 @@ pub struct Node {
     /// The URL of the store, which the local directory remembers.
     pub store_url: String,
     /// Identifies the local directory until the machine starts again. A copy has another id.
-    pub directory_id: Option<u128>,
+    pub location_id: Option<u128>,
 }
 
 /// The times and limits of a node.

@@ -120,14 +120,14 @@ impl World {
         self.replicate_with(disk, 1, settings())
     }
 
-    /// `directory_id` differs between a directory and its copies.
+    /// `location_id` differs between a directory and its copies.
     pub(crate) fn replicate_with(
         self: &Arc<Self>,
         disk: &MemDisk,
-        directory_id: u128,
+        location_id: u128,
         settings: Settings,
     ) -> Result<(Arc<Replicator>, Store<()>)> {
-        let (client, node) = (self.client(settings), self.node(directory_id));
+        let (client, node) = (self.client(settings), self.node(location_id));
         let replicator = Replicator::new(client, Arc::new(disk.clone()), node)?;
         let store = self.open(replicator.disk(), Some(Arc::clone(&replicator) as _))?;
         Ok((replicator, store))
@@ -162,9 +162,9 @@ impl World {
         u128::from(self.ids.fetch_add(1, Ordering::Relaxed) + 1) << 32
     }
 
-    pub(crate) fn node(&self, directory_id: u128) -> Node {
+    pub(crate) fn node(&self, location_id: u128) -> Node {
         let [url, store_url] = ["http://127.0.0.1:4437", "s3://bucket"].map(str::to_owned);
-        Node { id: self.id(), url, store_url, directory_id: Some(directory_id) }
+        Node { id: self.id(), url, store_url, location_id: Some(location_id) }
     }
 
     fn fault(&self, method: &str, key: &str) -> Option<Fault> {

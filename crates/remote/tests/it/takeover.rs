@@ -247,12 +247,11 @@ fn wrong_downloads_that_differ_are_no_damage() {
 fn a_copy_of_the_directory_of_an_owner_stands_by_at_another_address() {
     let (world, disk) = (World::new(), MemDisk::new());
     world.take_over(&disk, settings()).unwrap();
-    for (directory_id, is_moved, takes_over) in
-        [(1, true, true), (2, false, true), (2, true, false)]
+    for (location_id, is_moved, takes_over) in [(1, true, true), (2, false, true), (2, true, false)]
     {
-        let mut node = world.node(directory_id);
+        let mut node = world.node(location_id);
         node.url.extend(is_moved.then_some('0'));
         let standby = Standby::new(world.client(settings()), Arc::new(disk.copy()), node).unwrap();
-        assert_eq!(standby.should_take_over(), takes_over, "{directory_id} {is_moved}");
+        assert_eq!(standby.should_take_over(), takes_over, "{location_id} {is_moved}");
     }
 }

@@ -10,7 +10,7 @@ use headwater_remote::{Client, Node, Position, Replicator, Settings};
 use headwater_storage::{Disk, Kind, Options, OsDisk, Recovery};
 
 use super::error::{RunError, stop_the_process};
-use super::store::{Store, directory_id};
+use super::store::{Store, location_id};
 use super::store_tasks::StoreTasks;
 use crate::clock::{BootClock, Clock, SystemClock};
 use crate::config::Config;
@@ -149,7 +149,7 @@ impl Starter {
             id: random::id(),
             url,
             store_url: store.url().map(ToString::to_string).unwrap_or_default(),
-            directory_id: directory_id(&self.config.data_dir, &*self.clock),
+            location_id: location_id(&self.config.data_dir, &*self.clock),
         }
     }
 }

@@ -106,8 +106,8 @@ fn unusable(error: objects::Error) -> Error {
     }
 }
 
-/// See [`headwater_remote::Node::directory_id`].
-pub(super) fn directory_id(dir: &Path, clock: &dyn Clock) -> Option<u128> {
+/// See [`headwater_remote::Node::location_id`].
+pub(super) fn location_id(dir: &Path, clock: &dyn Clock) -> Option<u128> {
     let (boot, dir) = (clock.uptime()?.boot, dir.metadata().ok()?);
     Some(boot ^ (u128::from(dir.dev()) << 64) ^ u128::from(dir.ino()))
 }
