@@ -52,6 +52,21 @@ jobs:
           include-hidden-files: true
           if-no-files-found: error
 
+  # Linking needs Apple's SDK.
+  package-macos:
+    runs-on: macos-15
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v4
+      - run: rustup toolchain install
+      - run: cargo build --profile dist --locked --bin headwater
+      - run: tar -czf headwater-aarch64-macos.tar.gz LICENSE -C target/dist headwater
+      - uses: actions/upload-artifact@v4
+        with:
+          name: package-macos
+          path: headwater-aarch64-macos.tar.gz
+          if-no-files-found: error
+
   advisories:
     runs-on: ubuntu-24.04
     timeout-minutes: 15
