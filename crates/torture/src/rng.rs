@@ -1,25 +1,27 @@
 //! Random choices from a seed. A worker's choices follow from the seed, the round and the worker's
 //! number. Only the timing varies.
 
-/// A splitmix64 generator.
+use rand_xoshiro::SplitMix64;
+use rand_xoshiro::rand_core::{Rng as _, SeedableRng as _};
+
+/// A generator.
 #[derive(Debug, Clone)]
-pub struct Rng(u64);
+pub struct Rng(SplitMix64);
 
 impl Rng {
     /// The generator of `seed`.
     pub fn new(seed: u64) -> Self {
-        Self(seed)
+        Self(SplitMix64::seed_from_u64(seed))
     }
 
     /// A generator for one part of a run, independent of the others.
     pub fn of(seed: u64, parts: &[u64]) -> Self {
-        Self(hash(seed, parts))
+        Self::new(hash(seed, parts))
     }
 
     /// A random 64-bit number.
     pub fn number(&mut self) -> u64 {
-        self.0 = self.0.wrapping_add(0x9E37_79B9_7F4A_7C15);
-        mix(self.0)
+        self.0.next_u64()
     }
 
     /// A number below `end`. `end` must not be 0.

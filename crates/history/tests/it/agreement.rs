@@ -1,8 +1,8 @@
 //! Random histories, right and mutated.
 
 use headwater_history::{Event, NEVER, check};
+use headwater_testkit::Rng;
 
-use crate::rng::Rng;
 use crate::search::is_linearizable;
 use crate::simulate::{history, mutate};
 
@@ -12,7 +12,7 @@ const CALLS_MAX: usize = 40;
 #[test]
 fn long_linearizable_histories_pass() {
     for seed in 0..40 {
-        let events = history(&mut Rng(seed), 5000);
+        let events = history(&mut Rng::new(seed), 5000);
         assert_eq!(check(&events), Ok(()), "seed {seed}");
     }
 }
@@ -20,7 +20,7 @@ fn long_linearizable_histories_pass() {
 #[test]
 fn the_order_in_which_events_are_listed_does_not_matter() {
     for seed in 0..40 {
-        let mut rng = Rng(seed);
+        let mut rng = Rng::new(seed);
         let mut events = history(&mut rng, 300);
         for at in (1..events.len()).rev() {
             events.swap(at, rng.index(at + 1));
@@ -34,7 +34,7 @@ fn the_order_in_which_events_are_listed_does_not_matter() {
 fn the_checker_agrees_with_an_exhaustive_search_on_random_histories() {
     let (mut wrong, mut mutated) = (0, 0);
     for seed in 0..HISTORIES {
-        let mut rng = Rng(seed);
+        let mut rng = Rng::new(seed);
         let calls = 5 + rng.index(CALLS_MAX - 4);
         let mut events = history(&mut rng, calls);
         if seed % 2 == 1 {

@@ -1,8 +1,7 @@
 //! Random histories of a stream that is right, and mutations of them. Messages have length 1.
 
 use headwater_history::{Event, Message, NEVER, OffsetRange, Op, Outcome, Slice, State, Why};
-
-use crate::rng::Rng;
+use headwater_testkit::Rng;
 
 const PROCESSES: usize = 4;
 

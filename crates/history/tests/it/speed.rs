@@ -5,8 +5,7 @@ use std::io::Write as _;
 use std::time::Instant;
 
 use headwater_history::{Event, Message, OffsetRange, Op, Outcome, Slice, State, check};
-
-use crate::rng::Rng;
+use headwater_testkit::Rng;
 
 /// About as many as a benchmark of a minute has.
 const EVENTS: u64 = 1_000_000;
@@ -20,7 +19,7 @@ const CONCURRENT: u64 = 16;
 #[test]
 #[ignore = "a measurement"]
 fn the_checker_reports_its_speed_in_events_per_second() {
-    let mut rates: Vec<u128> = (0..9).map(|seed| rate(&history(&mut Rng(seed)))).collect();
+    let mut rates: Vec<u128> = (0..9).map(|seed| rate(&history(&mut Rng::new(seed)))).collect();
     rates.sort_unstable();
     let (least, median) = (rates[0], rates[rates.len() / 2]);
     writeln!(std::io::stdout(), "{median} events/s in the median, {least} at least").expect("told");

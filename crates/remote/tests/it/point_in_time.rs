@@ -7,8 +7,9 @@ use headwater_core::ids::{Lsn, WallTime};
 use headwater_core::lifetime::rfc3339;
 use headwater_remote::{Clock, Owner, Replicator, Settings, Status, StoreView};
 use headwater_storage::{Disk, Kind, MemDisk, Result, Store};
+use headwater_testkit::Rng;
 
-use crate::support::{AWAY, History, Random, World, for_seeds, settings};
+use crate::support::{AWAY, History, World, for_seeds, settings};
 
 const KEPT: Duration = Duration::from_secs(20);
 
@@ -27,13 +28,13 @@ struct Timeline {
     history: History,
     commits: Vec<(WallTime, Lsn)>,
     disk: MemDisk,
-    random: Random,
+    random: Rng,
 }
 
 impl Timeline {
     fn new(seed: u64) -> Self {
         let (world, history, disk) = (World::new(), History::new(), MemDisk::new());
-        Self { world, history, commits: Vec::new(), disk, random: Random(seed) }
+        Self { world, history, commits: Vec::new(), disk, random: Rng::new(seed) }
     }
 
     fn start(&self, is_replica: bool) -> (Server, Store<()>) {
@@ -47,7 +48,7 @@ impl Timeline {
     }
 
     fn change(&mut self, store: &Store<()>) {
-        self.world.sleep(Duration::from_millis(1 + u64::from(self.random.below(400))));
+        self.world.sleep(Duration::from_millis(1 + self.random.below(400)));
         self.history.set_time(self.world.moment());
         let time = self.world.wall_time();
         self.history.change(store, &mut self.random);
@@ -77,11 +78,10 @@ impl Timeline {
 
     fn random_moment(&mut self) -> WallTime {
         let (from, to) = self.range();
-        let anywhere =
-            from.0 + u64::from(self.random.below(u32::try_from(to.0 - from.0).unwrap() + 1));
+        let anywhere = from.0 + self.random.below(to.0 - from.0 + 1);
         let next_commit = self.commits.iter().map(|(at, _)| at.0).find(|at| *at > anywhere);
         let edge = next_commit.unwrap_or(to.0).min(to.0);
-        WallTime([anywhere, edge, (edge - 1).max(from.0), from.0][self.random.below(4) as usize])
+        WallTime([anywhere, edge, (edge - 1).max(from.0), from.0][self.random.index(4)])
     }
 }
 
@@ -97,7 +97,7 @@ fn run(seed: u64) {
             let moment = timeline.random_moment();
             timeline.check(moment).unwrap();
         }
-        timeline.world.sleep(Duration::from_secs(timeline.random.below(15).into()));
+        timeline.world.sleep(Duration::from_secs(timeline.random.below(15)));
     }
     let (from, to) = timeline.range();
     assert!(u128::from(to.0 - from.0) >= KEPT.as_millis());

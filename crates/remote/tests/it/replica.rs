@@ -7,27 +7,26 @@ use headwater_core::ids::Lsn;
 use headwater_objects::ErrorKind;
 use headwater_remote::{Clock, Position, Replicator, Settings, StoreView};
 use headwater_storage::{Disk, Kind, MemDisk, Store};
+use headwater_testkit::Rng;
 use parking_lot::Mutex;
 
-use crate::support::{
-    AWAY, Fault, History, NOW, Random, World, flip_a_bit_at, for_seeds, settings,
-};
+use crate::support::{AWAY, Fault, History, NOW, World, flip_a_bit_at, for_seeds, settings};
 
 /// Restarts, outages, lost responses, and writes in the middle of uploads.
 fn run(seed: u64) {
-    let (world, disk, mut random) = (World::new(), MemDisk::new(), Random(seed));
+    let (world, disk, mut random) = (World::new(), MemDisk::new(), Rng::new(seed));
     let (history, mut restored) = (Arc::new(Mutex::new(History::new())), Lsn::ZERO);
     world.catch_up(&world.replicate(&disk).unwrap().0).unwrap();
     for start in 0..3 {
         let (replicator, store) = world.replicate(&disk).unwrap();
-        let (written, mut faults) = (Arc::clone(&history), Random(random.0 ^ seed));
+        let (written, mut faults) = (Arc::clone(&history), random.fork());
         let mut outage = 0;
         world.inject(move |_, _| {
             if faults.below(3) == 0 {
                 written.lock().change(&store, &mut faults);
             }
             outage = if faults.below(30) == 0 { faults.below(40) } else { outage.max(1) - 1 };
-            let fault = [AWAY, Fault::LoseResponse][faults.below(2) as usize];
+            let fault = [AWAY, Fault::LoseResponse][faults.index(2)];
             (outage > 0).then_some(fault)
         });
         for _ in 0..60 {

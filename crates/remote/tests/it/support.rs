@@ -15,6 +15,7 @@ use headwater_storage::{
     Data, DataHead, Disk, Entry, MemDisk, Mirror, NeededData, Options, Result, Start, Store, Use,
     Visitor, group_bytes,
 };
+use headwater_testkit::Rng;
 use parking_lot::Mutex;
 
 pub(crate) const NOW: Now = Now::new(NodeTime(1_000), WallTime(1_000));
@@ -241,15 +242,6 @@ impl Clock for World {
     }
 }
 
-pub(crate) struct Random(pub(crate) u64);
-
-impl Random {
-    pub(crate) fn below(&mut self, limit: u32) -> u32 {
-        self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
-        u32::try_from(self.0 >> 33).unwrap() % limit
-    }
-}
-
 /// Runs `test` for the seeds below `SEEDS`, or below `count`.
 pub(crate) fn for_seeds(count: u64, test: fn(u64)) {
     for seed in 0..std::env::var("SEEDS").map_or(count, |seeds| seeds.parse().unwrap()) {
@@ -312,13 +304,15 @@ impl History {
     }
 
     /// Any change of the data directory.
-    pub(crate) fn change(&mut self, store: &Store<()>, random: &mut Random) {
-        let stream = random.below(30) as usize % STREAMS;
+    pub(crate) fn change(&mut self, store: &Store<()>, random: &mut Rng) {
+        let stream = random.index(30) % STREAMS;
         match random.below(12) {
             0 => self.trim(store, stream).unwrap(),
-            1 | 2 => self.publish(store, random.below(300).into()).unwrap(),
+            1 | 2 => self.publish(store, random.below(300)).unwrap(),
             3 => self.compact(store),
-            _ => self.append(store, stream, 1 + random.below(3_000)).unwrap(),
+            _ => {
+                self.append(store, stream, 1 + u32::try_from(random.below(3_000)).unwrap()).unwrap();
+            }
         }
     }
 

@@ -3,6 +3,8 @@
 
 use std::io::Read as _;
 
+use headwater_testkit::Rng;
+
 use crate::support::{Answer, Headwater, SURFACES, get, head, put};
 
 /// More than a page of the test servers, of bytes that compress.
@@ -195,13 +197,7 @@ fn without_encoders_nothing_is_compressed() {
 fn with_all_encoders_busy_a_body_is_sent_uncompressed_with_the_identity_etag() {
     let server = Headwater::with(|config| config.encoders_max = 1);
     // More than the sockets hold, and nothing that can be compressed.
-    let mut state = 1_u64;
-    let noise: Vec<u8> = std::iter::repeat_with(|| {
-        state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1);
-        (state >> 56).to_le_bytes()[0]
-    })
-    .take(16 * 1024 * 1024)
-    .collect();
+    let noise = Rng::new(1).bytes(16 * 1024 * 1024);
     server.create("/demo/big", "application/octet-stream", &noise);
     server.create("/demo/s", "text/plain", long_text());
     let read = || server.send(get("/demo/s").header("Accept-Encoding", "gzip")).expect(200);

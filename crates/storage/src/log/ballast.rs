@@ -12,6 +12,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use headwater_format::disk::{Disk, DiskFile};
 use headwater_format::error::{Error, Result};
 use parking_lot::Mutex;
+use rand_xoshiro::SplitMix64;
+use rand_xoshiro::rand_core::{Rng as _, SeedableRng as _};
 
 use crate::space::{Space, Use};
 
@@ -113,12 +115,6 @@ impl Ballast {
 
 /// Incompressible bytes, so that the file really occupies its length.
 fn noise() -> Vec<u8> {
-    let mut state = 0x9e37_79b9_7f4a_7c15_u64;
-    let mut next = || {
-        state ^= state << 13;
-        state ^= state >> 7;
-        state ^= state << 17;
-        state.to_le_bytes()
-    };
-    (0..STEP_BYTES / 8).flat_map(|_| next()).collect()
+    let mut generator = SplitMix64::seed_from_u64(0);
+    (0..STEP_BYTES / 8).flat_map(|_| generator.next_u64().to_le_bytes()).collect()
 }

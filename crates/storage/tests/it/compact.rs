@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use headwater_core::ids::{Offset, Record, StreamId};
 use headwater_storage::{Disk, MemDisk, NeededData, Options, Reader};
+use headwater_testkit::Rng;
 
 use crate::support::*;
 
@@ -85,18 +86,6 @@ fn segments(disk: &MemDisk) -> usize {
     disk.list("segment").unwrap().len()
 }
 
-/// Small numbers that look random and are the same every time.
-struct Rng(u64);
-
-impl Rng {
-    fn roll(&mut self, sides: u64) -> u64 {
-        self.0 ^= self.0 << 13;
-        self.0 ^= self.0 >> 7;
-        self.0 ^= self.0 << 17;
-        (self.0 >> 11) % sides
-    }
-}
-
 /// A reader that was opened at some time and is read only later.
 struct Late {
     reader: Reader,
@@ -108,17 +97,17 @@ struct Late {
 #[test]
 fn needed_bytes_stay_readable_through_random_compactions() {
     for seed in 1..16 {
-        let mut rng = Rng(seed * 0x9e37_79b9);
+        let mut rng = Rng::new(seed);
         let disk = MemDisk::new();
         let (mut store, _) = open_with(&disk, 1, tiny()).unwrap();
         let mut world = World::default();
         let mut late: Vec<Late> = Vec::new();
         for step in 0..400 {
-            let id = stream(rng.roll(4) as u8, 1 + rng.roll(3));
-            match rng.roll(40) {
+            let id = stream(rng.below(4) as u8, 1 + rng.below(3));
+            match rng.below(40) {
                 0 => {
                     let messages = world.model.messages(id);
-                    let kept = rng.roll(messages.len() as u64 + 1) as usize;
+                    let kept = rng.below(messages.len() as u64 + 1) as usize;
                     let floor: u64 = messages[..kept].iter().map(|m| m.len() as u64).sum();
                     let old = world.floor(id);
                     store.note_freed(floor.saturating_sub(old.0));
@@ -138,15 +127,15 @@ fn needed_bytes_stay_readable_through_random_compactions() {
                     let mut late = late.remove(0);
                     check_range(&mut late.reader, &late.messages, late.from, late.to).unwrap();
                 }
-                6 if rng.roll(4) == 0 => {
+                6 if rng.below(4) == 0 => {
                     late.clear();
                     drop(store);
                     (store, _) = open_with(&disk, 100 + step, tiny()).unwrap();
                     world.check(&store);
                 }
                 _ => {
-                    let count = 1 + rng.roll(4);
-                    let len = if rng.roll(30) == 0 { 900 } else { 1 + rng.roll(120) };
+                    let count = 1 + rng.below(4);
+                    let len = if rng.below(30) == 0 { 900 } else { 1 + rng.below(120) };
                     let new: Vec<_> =
                         (0..count).map(|n| message(step as u64 * 8 + n, len as usize)).collect();
                     append(&store, &mut world.model, id, &new);

@@ -1,14 +1,16 @@
 //! Random choices, from a seed (so that a seed and a case number replay a case) or from given
 //! bytes.
 
+use rand_xoshiro::SplitMix64;
+use rand_xoshiro::rand_core::{Rng as _, SeedableRng as _};
+
 /// A generator.
 #[derive(Debug, Clone)]
 pub struct Rng<'a>(Source<'a>);
 
 #[derive(Debug, Clone)]
 enum Source<'a> {
-    /// splitmix64
-    Seed(u64),
+    Seed(SplitMix64),
     /// The remaining bytes.
     Bytes(&'a [u8]),
 }
@@ -18,9 +20,10 @@ impl<'a> Rng<'a> {
     pub fn of(seed: u64, case: u64, step: u64) -> Self {
         let mut state = seed;
         for part in [case, step] {
-            state = splitmix(&mut state) ^ part.wrapping_mul(0x9E37_79B9_7F4A_7C15);
+            state = SplitMix64::seed_from_u64(state).next_u64()
+                ^ part.wrapping_mul(0x9E37_79B9_7F4A_7C15);
         }
-        Self(Source::Seed(state))
+        Self(Source::Seed(SplitMix64::seed_from_u64(state)))
     }
 
     /// A generator that takes its choices from `bytes`, one byte per choice if sufficient. After
@@ -40,7 +43,7 @@ impl<'a> Rng<'a> {
     /// A number below `end`. `end` must not be 0.
     pub fn below(&mut self, end: u64) -> u64 {
         match &mut self.0 {
-            Source::Seed(state) => splitmix(state) % end,
+            Source::Seed(generator) => generator.next_u64() % end,
             Source::Bytes(bytes) => {
                 let width = if end <= 256 { 1 } else { 4 };
                 let (taken, rest) = bytes.split_at(bytes.len().min(width));
@@ -60,12 +63,4 @@ impl<'a> Rng<'a> {
         let index = self.below(of.len() as u64);
         of[usize::try_from(index).expect("below a usize")]
     }
-}
-
-fn splitmix(state: &mut u64) -> u64 {
-    *state = state.wrapping_add(0x9E37_79B9_7F4A_7C15);
-    let x = *state;
-    let x = (x ^ (x >> 30)).wrapping_mul(0xBF58_476D_1CE4_E5B9);
-    let x = (x ^ (x >> 27)).wrapping_mul(0x94D0_49BB_1331_11EB);
-    x ^ (x >> 31)
 }

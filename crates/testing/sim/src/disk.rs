@@ -18,14 +18,12 @@ use std::io;
 use std::sync::Arc;
 
 use headwater_storage::{Disk, DiskFile};
+use headwater_testkit::{Rng, Trace};
 use parking_lot::Mutex;
 
 pub use medium::Failure;
 pub(crate) use medium::{DiskFault, Faults, Nth, SIMULATED, flip_bit};
 use medium::{FileOp, Io, Medium, NameOp};
-
-use crate::rng::Rng;
-use crate::trace::Trace;
 
 /// A handle to the disk, valid for one run of the process. All handles fail after the run, so that
 /// a late drop cannot affect the next run.

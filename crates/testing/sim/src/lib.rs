@@ -18,8 +18,6 @@ mod history;
 mod model;
 mod oracle;
 mod record;
-mod rng;
-mod trace;
 mod workload;
 mod world;
 

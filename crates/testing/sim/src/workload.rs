@@ -21,11 +21,10 @@ use headwater_core::stream::fork::{Anchor, Fork};
 use headwater_core::stream::retention::Retain;
 use headwater_core::stream::snapshot::Publish;
 use headwater_core::values::Provenance;
+use headwater_testkit::{Rng, hash_of};
 
 use crate::clock::EPOCH_MS;
 use crate::model::{Action, Model, Stream};
-use crate::rng::Rng;
-use crate::trace::hash_of;
 
 const DAY_MS: u64 = 24 * 60 * 60 * 1000;
 
@@ -369,7 +368,7 @@ impl Workload {
     fn value(&mut self) -> String {
         let len = self.len();
         match self.rng.below(4) {
-            0 => format!("{}", self.rng.next()),
+            0 => format!("{}", self.rng.number()),
             1 => format!("[1, [{}]]", self.rng.below(1000)),
             2 => format!("{{\"k\":\"{}\", \"k\":1.0}}", "v".repeat(len)),
             _ => format!("\"{}\"", "s".repeat(len)),

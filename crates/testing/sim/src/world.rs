@@ -32,6 +32,7 @@ use headwater_engine::{
     Durable, Engine, EngineError, PendingOutcome, StreamWatch, SubscriptionLimits,
 };
 use headwater_storage::{Error, Kind, Options, Reader};
+use headwater_testkit::{Rng, Trace};
 
 use crate::bug::Bug;
 use crate::clock::SimClock;
@@ -40,8 +41,6 @@ use crate::history::History;
 use crate::model::{Action, Answer};
 use crate::oracle::{self, Check, Expected, Violation, violation};
 use crate::record::{PendingAppend, Record};
-use crate::rng::Rng;
-use crate::trace::Trace;
 use crate::workload::Workload;
 
 pub(crate) use act::describe;

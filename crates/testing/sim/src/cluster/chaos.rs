@@ -3,6 +3,7 @@
 use std::rc::Rc;
 
 use headwater_storage::MemDisk;
+use headwater_testkit::Rng;
 
 use super::nodes::Nodes;
 use super::process::Process;
@@ -10,7 +11,6 @@ use super::setup::MACHINES;
 use super::task::{MS, Micros, SECOND};
 use super::{Focus, restores};
 use crate::oracle::Check;
-use crate::rng::Rng;
 
 const DURATION: Micros = 20 * SECOND;
 const TICK: Micros = 20 * MS;

@@ -5,6 +5,7 @@ use std::fmt;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
+use headwater_testkit::{Rng, Trace};
 use parking_lot::Mutex;
 
 use super::bucket::Bucket;
@@ -12,8 +13,6 @@ use super::setup::Setup;
 use super::task::{self, Micros, SECOND};
 use super::{Config, Shortcut};
 use crate::oracle::{Check, Violation};
-use crate::rng::Rng;
-use crate::trace::Trace;
 
 /// The events that are counted. A large number of seeds must reach each of them.
 pub const EVENTS: &[&str] = &[

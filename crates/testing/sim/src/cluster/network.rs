@@ -6,12 +6,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use headwater_objects::{Created, Error, ErrorKind, Listed, ObjectStore, PAGE_OBJECTS_MAX, Result};
 use headwater_remote::layout::{self, FileName};
+use headwater_testkit::hash_of;
 
 use super::Focus;
 use super::bucket::Write;
 use super::host::{Host, micros};
 use super::task::{self, MS, Micros, SECOND};
-use crate::trace::hash_of;
 
 /// The longest time after which a write is still applied.
 pub(super) const LATE_MAX: Micros = 10 * SECOND;

@@ -8,6 +8,7 @@ use headwater_engine::{Dependencies, Engine};
 use headwater_remote::layout::Version;
 use headwater_remote::{Client, Status, StoreView};
 use headwater_storage::Error;
+use headwater_testkit::Rng;
 
 use super::bucket::version_in;
 use super::host::{Host, micros};
@@ -15,7 +16,6 @@ use super::nodes::Nodes;
 use super::setup::Machine;
 use super::task::{MS, Micros};
 use crate::oracle::{Check, Violation, violation};
-use crate::rng::Rng;
 
 /// Restores a moment of the range that the store reports, and compares it with the ledger.
 pub(super) fn check_random_moment(nodes: &Nodes, rng: &mut Rng) -> Check {

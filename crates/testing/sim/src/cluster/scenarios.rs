@@ -9,6 +9,7 @@ use headwater_core::lifetime::{Lifetime, Ttl};
 use headwater_core::stream::copy::CopyOptions;
 use headwater_core::stream::create::{Create, Demands};
 use headwater_storage::MemDisk;
+use headwater_testkit::Rng;
 
 use super::Config;
 use super::ledger::check_equal;
@@ -18,7 +19,6 @@ use super::setup::{Machine, Setup};
 use super::task::{MS, Micros, SECOND};
 use crate::model::Action;
 use crate::oracle::{Check, Violation};
-use crate::rng::Rng;
 
 /// How an owner loses the store.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

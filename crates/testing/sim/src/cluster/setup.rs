@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use headwater_remote::Settings;
 use headwater_storage::Options;
+use headwater_testkit::Rng;
 
 use super::Focus;
 use super::task::{MS, Micros};
-use crate::rng::Rng;
 
 pub(super) const MACHINES: usize = 3;
 
@@ -84,7 +84,7 @@ impl Setup {
             write_interval: *rng.pick(&[80, 150, 300]) * MS,
             incident_interval: 5_000 * MS,
             range_readers: 2,
-            seed: rng.next(),
+            seed: rng.number(),
         };
         setup.focus.narrow(&mut setup);
         setup

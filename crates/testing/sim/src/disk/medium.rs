@@ -3,8 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
-use crate::rng::Rng;
-use crate::trace::{Trace, hash_of};
+use headwater_testkit::{Rng, Trace, hash_of};
 
 /// An unsynced change of a file.
 #[derive(Debug, Clone)]

@@ -1,7 +1,8 @@
 //! Simulates a power cut: synced data are kept, and any part of the rest.
 
+use headwater_testkit::Rng;
+
 use super::medium::{FileOp, Medium};
-use crate::rng::Rng;
 
 /// Effect of a power cut.
 #[derive(Debug, Clone, Copy)]

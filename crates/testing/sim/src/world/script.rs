@@ -187,7 +187,7 @@ impl World {
     fn append(&mut self, no: u8, producer: Option<ProducerStamp>, close: bool) -> Action {
         let mut bytes = vec![0; MESSAGE_BYTES];
         // All messages differ, and no part of a message is constant.
-        bytes.fill_with(|| self.rng.next().to_le_bytes()[0]);
+        bytes.fill_with(|| self.rng.number().to_le_bytes()[0]);
         let message = Bytes::from(bytes);
         let append = Append {
             name: name(no),

@@ -1,0 +1,7 @@
+//! What tests of several crates share.
+
+mod rng;
+mod trace;
+
+pub use rng::Rng;
+pub use trace::{Trace, hash_of};
