@@ -11,8 +11,9 @@ use headwater_storage::{
     Data, DataHead, Entry, Error, Kind, Lens, NeededData, Options, Start, Store, Use, Visitor,
     group_bytes,
 };
+use headwater_testkit::Rng;
+use headwater_testkit::disk::FaultDisk;
 
-use crate::crash_disk::{CrashDisk, Rng};
 use crate::support::{check_range, message, stream};
 
 /// What the engine knows of a stream, without its bytes.
@@ -90,7 +91,7 @@ fn content(id: StreamId, record: u64, len: u32) -> Vec<u8> {
 }
 
 struct World {
-    disk: CrashDisk,
+    disk: FaultDisk,
     rng: Rng,
     /// The state after each lsn.
     history: Vec<State>,
@@ -108,7 +109,7 @@ type Running = Arc<Store<()>>;
 impl World {
     fn new(seed: u64) -> Self {
         Self {
-            disk: CrashDisk::new(seed ^ 0xdead_beef),
+            disk: FaultDisk::worst_case(seed ^ 0xdead_beef),
             rng: Rng::new(seed),
             history: vec![State::new()],
             promised: Lsn(0),
@@ -284,20 +285,17 @@ impl World {
 fn live(seed: u64) {
     let mut world = World::new(seed);
     for _ in 0..6 {
-        let calls = 1 + world.rng.below(if world.rng.clone().one_in(2) { 40 } else { 400 });
-        world.disk.kill_after(calls);
+        let calls = world.rng.below(if world.rng.clone().one_in(2) { 40 } else { 400 });
+        world.disk.with(|medium| medium.faults.die_in = Some(calls));
         let ended = world.open().and_then(|store| {
             world.read(&store)?;
             world.run(&store)
         });
         if let Err(error) = ended {
-            let killed = error.source.as_ref().is_some_and(|e| e.to_string().contains("killed"));
+            let killed = world.disk.with(|medium| medium.dead);
             assert!(killed || error.to_string().contains("the log has stopped"), "{error}");
         }
-        world.disk.restart();
-        if world.rng.one_in(2) {
-            world.disk.cut_power();
-        }
+        world.disk = world.disk.crash(world.rng.one_in(2));
     }
     let store = world.open().unwrap();
     world.read(&store).unwrap();

@@ -7,7 +7,6 @@ mod backup;
 mod blobs;
 mod compact;
 mod crash;
-mod crash_disk;
 mod damage;
 mod disk;
 mod full;

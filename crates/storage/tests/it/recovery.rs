@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use headwater_core::ids::NodeTime;
 use headwater_storage::{Disk, Kind, MemDisk, Store, Use};
+use headwater_testkit::disk::FaultDisk;
 
-use crate::crash_disk::CrashDisk;
 use crate::support::*;
 
 fn some_frames(store: &TestStore, model: &mut Model, frames: u64) {
@@ -106,15 +106,15 @@ fn a_lost_manifest_is_corruption() {
     assert_eq!(open_with(&disk, 2, small()).err().unwrap().kind, Kind::Corrupt);
 }
 
-fn open_crashed(disk: &CrashDisk, log_id: u128) -> TestStore {
+fn open_crashed(disk: &FaultDisk, log_id: u128) -> TestStore {
     let disk = Arc::new(disk.clone());
     Store::open(disk, small(), start(log_id), &mut Recorder::default()).unwrap()
 }
 
 /// A directory whose process was killed in the middle of a write, with old and new log files, a
 /// checkpoint, and what was given up but not removed.
-fn torn() -> (CrashDisk, Model) {
-    let (disk, mut model) = (CrashDisk::new(7), Model::default());
+fn torn() -> (FaultDisk, Model) {
+    let (disk, mut model) = (FaultDisk::worst_case(7), Model::default());
     let store = open_crashed(&disk, 1);
     for n in 0..150 {
         append(&store, &mut model, stream(1, n % 3), &[message(n, 200)]);
@@ -126,10 +126,9 @@ fn torn() -> (CrashDisk, Model) {
     }
     let unanswered = [model.clone().append(stream(1, 1), &[message(1, 5_000)])];
     enqueue(&store, &unanswered, 0);
-    disk.kill_after(1);
+    disk.with(|medium| medium.faults.die_in = Some(0));
     store.commit(NodeTime(1)).unwrap_err();
-    disk.restart();
-    (disk, model)
+    (disk.crash(false), model)
 }
 
 #[test]
@@ -159,7 +158,7 @@ fn a_start_on_an_unwritable_disk_serves_reads_and_resumes_writes_later() {
             append(&store, &mut model, stream(1, 1), &[message(9, 200)]);
             check_all(&store, &model).unwrap();
             drop(store);
-            disk.cut_power();
+            let disk = disk.crash(true);
             let store = open_crashed(&disk, 4);
             assert_eq!(store.recovered().cut_bytes, 0, "it is kept elsewhere");
             check_all(&store, &model).unwrap();

@@ -3,7 +3,7 @@
 
 use std::fmt;
 
-use crate::disk::DiskFault;
+use headwater_testkit::disk::DiskFault;
 
 /// An injected bug.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]

@@ -5,14 +5,15 @@
 //! recovers is compared with a simple model. The same seed repeats the same events.
 //!
 //! Start reading at [`run`], then `world.rs`. `history.rs` defines the states that a crash can
-//! leave, `oracle.rs` the comparisons, and `disk.rs` the power cuts. `world/features.rs` adds
-//! retention rules, subscriptions and the change feed, and `world/progress.rs` checks that they
-//! finish their work. [`cluster`] simulates several nodes on one object store.
+//! leave, `oracle.rs` the comparisons, and [`headwater_testkit::disk`] the power cuts.
+//! `world/features.rs` adds retention rules, subscriptions and the change feed, and
+//! `world/progress.rs` checks that they finish their work.
+//!
+//! [`cluster`] simulates several nodes on one object store.
 
 mod bug;
 mod clock;
 pub mod cluster;
-mod disk;
 mod evidence;
 mod history;
 mod model;
@@ -22,7 +23,7 @@ mod workload;
 mod world;
 
 pub use bug::Bug;
-pub use disk::Failure;
+pub use headwater_testkit::disk::Failure;
 pub use oracle::Violation;
 pub use world::{
     Config, Damage, Explored, PlannedFault, Points, Report, SCENARIOS, SOMETIMES, Start, damage,

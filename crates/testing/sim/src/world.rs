@@ -32,11 +32,11 @@ use headwater_engine::{
     Durable, Engine, EngineError, PendingOutcome, StreamWatch, SubscriptionLimits,
 };
 use headwater_storage::{Error, Kind, Options, Reader};
+use headwater_testkit::disk::FaultDisk;
 use headwater_testkit::{Rng, Trace};
 
 use crate::bug::Bug;
 use crate::clock::SimClock;
-use crate::disk::FaultDisk;
 use crate::history::History;
 use crate::model::{Action, Answer};
 use crate::oracle::{self, Check, Expected, Violation, violation};

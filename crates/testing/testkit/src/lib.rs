@@ -1,5 +1,6 @@
 //! What tests of several crates share.
 
+pub mod disk;
 mod rng;
 mod trace;
 

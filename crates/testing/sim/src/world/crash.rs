@@ -278,8 +278,10 @@ impl World {
         self.tight = false;
         self.disk.with(|medium| {
             medium.capacity = self.ample_capacity;
-            medium.faults =
-                crate::disk::Faults { injected: medium.faults.injected, ..Default::default() };
+            medium.faults = headwater_testkit::disk::Faults {
+                injected: medium.faults.injected,
+                ..Default::default()
+            };
         });
         self.finish_start()?;
         self.check_progress()?;

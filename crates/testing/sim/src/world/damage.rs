@@ -2,11 +2,11 @@
 
 use headwater_core::ids::ShardNo;
 use headwater_engine::Engine;
+use headwater_testkit::disk::FaultDisk;
 use headwater_tools::{Finding, FoundEntry, Part, StreamRange, Verdict, Watcher};
 
 use super::World;
 use super::script::{Op, options};
-use crate::disk::FaultDisk;
 use crate::model::Model;
 use crate::oracle::{self, Check, Violation, violation};
 

@@ -10,10 +10,10 @@ use std::sync::Arc;
 
 use Op::{Append, AppendBy, Checkpoint, Close, Commit, Create, Delete, Fork, Retain, Snapshot};
 use headwater_engine::{Dependencies, Engine};
+use headwater_testkit::disk::FaultDisk;
 
 use super::World;
 use super::script::{Op, options};
-use crate::disk::FaultDisk;
 use crate::history::History;
 use crate::oracle::{self, Check, Violation, violation};
 

@@ -1,10 +1,10 @@
 //! Lets each disk call fail once, in scripts that together use all features of the engine.
 
 use headwater_storage::Kind;
+use headwater_testkit::disk::{Failure, Nth};
 
 use super::World;
 use super::script::{Op, options};
-use crate::disk::{Failure, Nth};
 use crate::oracle::{Check, Violation, violation};
 
 /// A script: the preparation, and the part in which each disk call fails in turn.

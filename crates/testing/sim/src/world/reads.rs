@@ -2,11 +2,11 @@
 
 use headwater_core::ids::Offset;
 use headwater_storage::{Error, Kind, Options};
+use headwater_testkit::disk::{Failure, Nth};
 
 use super::World;
 use super::nth::Points;
 use super::script::{Op, options};
-use crate::disk::{Failure, Nth};
 use crate::oracle::{Check, Expected, violation};
 
 use Op::{

@@ -25,7 +25,8 @@ impl World {
         for _ in 0..3 {
             self.disk = sealed.copy();
             let mut rng = self.rng.fork();
-            let flipped = self.disk.with(|medium| crate::disk::flip_bit(medium, &mut rng));
+            let flipped =
+                self.disk.with(|medium| headwater_testkit::disk::flip_bit(medium, &mut rng));
             let Some((path, at)) = flipped else { return Ok(()) };
             self.trace.line(format_args!("a bit of {path} at {at} flips"));
             match Engine::open(self.dependencies(), self.options.clone()) {

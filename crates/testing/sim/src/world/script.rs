@@ -68,7 +68,7 @@ impl World {
                 // Results during a disk failure are ignored. The state after the restart is
                 // checked.
                 return match done {
-                    Err(violation) if !violation.0.contains(crate::disk::SIMULATED) => {
+                    Err(violation) if !violation.0.contains(headwater_testkit::disk::SIMULATED) => {
                         Err(violation)
                     }
                     _ => Ok(()),

@@ -1,8 +1,7 @@
 //! Simulates a power cut: synced data are kept, and any part of the rest.
 
-use headwater_testkit::Rng;
-
 use super::medium::{FileOp, Medium};
+use crate::Rng;
 
 /// Effect of a power cut.
 #[derive(Debug, Clone, Copy)]
@@ -28,7 +27,9 @@ impl Medium {
                 match hit {
                     Hit::Hard => {}
                     Hit::Soft => op.apply(&mut file.durable),
-                    Hit::Mixed { sector } => leave(&op, &mut file.durable, sector, &mut rng),
+                    Hit::Mixed { sector } => {
+                        leave(&op, &mut file.durable, sector, self.is_worst_case, &mut rng);
+                    }
                 }
             }
         }
@@ -63,7 +64,7 @@ impl Medium {
 }
 
 /// Applies a random part of one change to the durable content.
-fn leave(op: &FileOp, durable: &mut Vec<u8>, sector: usize, rng: &mut Rng) {
+fn leave(op: &FileOp, durable: &mut Vec<u8>, sector: usize, tears_sectors: bool, rng: &mut Rng) {
     let (at, bytes) = match op {
         FileOp::Len(_) => {
             if rng.one_in(2) {
@@ -90,6 +91,8 @@ fn leave(op: &FileOp, durable: &mut Vec<u8>, sector: usize, rng: &mut Rng) {
                 let start = (no * sector).saturating_sub(at % sector).min(bytes.len());
                 let end = ((no + 1) * sector - at % sector).min(bytes.len());
                 if kept && start < end {
+                    let is_torn = tears_sectors && rng.one_in(4);
+                    let end = if is_torn { start + rng.index(end - start) } else { end };
                     let bytes = bytes[start..end].into();
                     FileOp::Write { at: at + start, bytes }.apply(durable);
                 }

@@ -17,18 +17,18 @@ use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
 
-use headwater_storage::{Disk, DiskFile};
-use headwater_testkit::{Rng, Trace};
+use headwater_format::disk::{Disk, DiskFile};
 use parking_lot::Mutex;
 
-pub use medium::Failure;
-pub(crate) use medium::{DiskFault, Faults, Nth, SIMULATED, flip_bit};
-use medium::{FileOp, Io, Medium, NameOp};
+pub use medium::{DiskFault, Failure, Faults, Medium, Nth, SIMULATED, flip_bit};
+use medium::{FileOp, Io, NameOp, Refusal};
+
+use crate::{Rng, Trace};
 
 /// A handle to the disk, valid for one run of the process. All handles fail after the run, so that
 /// a late drop cannot affect the next run.
 #[derive(Clone)]
-pub(crate) struct FaultDisk {
+pub struct FaultDisk {
     medium: Arc<Mutex<Medium>>,
     run: u64,
 }
@@ -41,14 +41,32 @@ struct FaultFile {
 
 impl FaultDisk {
     /// An empty disk of `capacity` bytes. `rng` decides the faults.
-    pub(crate) fn new(capacity: u64, rng: Rng, trace: Trace) -> Self {
+    pub fn new(capacity: u64, rng: Rng, trace: Trace) -> Self {
         Self { medium: Arc::new(Mutex::new(Medium::new(capacity, rng, trace))), run: 0 }
+    }
+
+    /// A large, empty disk that tears writes at any byte, not only between sectors. A kill during
+    /// a sync may discard unsynced data, like a failed sync.
+    pub fn worst_case(seed: u64) -> Self {
+        let disk = Self::new(1 << 40, Rng::new(seed), Trace::default());
+        disk.medium.lock().is_worst_case = true;
+        disk
+    }
+
+    /// After `after` more calls that take space or change names, `count` of them fail with `kind`.
+    pub fn refuse(&self, after: u64, count: u64, kind: io::ErrorKind) {
+        self.medium.lock().refusal = Some(Refusal { after, count, kind, has_begun: false });
+    }
+
+    /// Ends [`FaultDisk::refuse`]. Returns whether a call was refused.
+    pub fn accept(&self) -> bool {
+        self.medium.lock().refusal.take().is_some_and(|refusal| refusal.has_begun)
     }
 
     /// Ends the run of the process with a kill and an optional power cut. Returns the disk of the
     /// next run.
     #[must_use]
-    pub(crate) fn crash(&self, power_cut: bool) -> Self {
+    pub fn crash(&self, power_cut: bool) -> Self {
         let mut medium = self.medium.lock();
         medium.end_process();
         if power_cut {
@@ -59,21 +77,21 @@ impl FaultDisk {
 
     /// An independent copy of the disk, including its cache.
     #[must_use]
-    pub(crate) fn copy(&self) -> Self {
+    pub fn copy(&self) -> Self {
         let copy = self.medium.lock().copy();
         let run = copy.run;
         Self { medium: Arc::new(Mutex::new(copy)), run }
     }
 
     /// Starts to record the state of the disk before each change.
-    pub(crate) fn note_moments(&self) {
+    pub fn note_moments(&self) {
         self.medium.lock().moments = Some(Vec::new());
     }
 
     /// All states that a power cut can leave, now or before any change since
     /// [`FaultDisk::note_moments`], by fingerprint. The flag is true if there were too many to try
     /// all.
-    pub(crate) fn outcomes(&self) -> (BTreeMap<u64, Self>, bool) {
+    pub fn outcomes(&self) -> (BTreeMap<u64, Self>, bool) {
         let mut medium = self.medium.lock();
         let mut moments = medium.moments.take().unwrap_or_default();
         moments.push(medium.copy());
@@ -91,14 +109,14 @@ impl FaultDisk {
     }
 
     /// All files with their bytes, as the process sees them.
-    pub(crate) fn contents(&self) -> Vec<(String, Vec<u8>)> {
+    pub fn contents(&self) -> Vec<(String, Vec<u8>)> {
         let medium = self.medium.lock();
         let files = medium.names.iter();
         files.map(|(path, inode)| (path.clone(), medium.files[inode].cache.clone())).collect()
     }
 
     /// Replaces the bytes of a file, like damage at rest.
-    pub(crate) fn replace(&self, path: &str, bytes: &[u8]) {
+    pub fn replace(&self, path: &str, bytes: &[u8]) {
         let mut medium = self.medium.lock();
         let Some(inode) = medium.names.get(path).copied() else { return };
         let file = medium.file(inode);
@@ -108,7 +126,7 @@ impl FaultDisk {
     }
 
     /// Accesses the medium directly.
-    pub(crate) fn with<T>(&self, f: impl FnOnce(&mut Medium) -> T) -> T {
+    pub fn with<T>(&self, f: impl FnOnce(&mut Medium) -> T) -> T {
         f(&mut self.medium.lock())
     }
 
@@ -125,6 +143,7 @@ impl Disk for FaultDisk {
     fn create(&self, path: &str) -> io::Result<Arc<dyn DiskFile>> {
         let inode = self.act(|medium| {
             medium.step("create", path, &[])?;
+            medium.admit()?;
             medium.trip(Io::Grow)?;
             medium.require_parent(path)?;
             if medium.names.contains_key(path) {
@@ -161,6 +180,7 @@ impl Disk for FaultDisk {
             medium.trip(Io::Grow)?;
             medium.require_parent(dir)?;
             if !medium.dirs.contains(dir) {
+                medium.admit()?;
                 medium.rename_now(NameOp::AddDir { path: dir.to_owned() });
             }
             Ok(())
@@ -170,6 +190,7 @@ impl Disk for FaultDisk {
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
         self.act(|medium| {
             medium.step("rename", to, &[])?;
+            medium.admit()?;
             medium.trip(Io::Name)?;
             medium.require_parent(to)?;
             let inode = *medium.names.get(from).ok_or(io::ErrorKind::NotFound)?;
@@ -182,6 +203,7 @@ impl Disk for FaultDisk {
     fn remove(&self, path: &str) -> io::Result<()> {
         self.act(|medium| {
             medium.step("remove", path, &[])?;
+            medium.admit()?;
             medium.trip(Io::Name)?;
             let inode = *medium.names.get(path).ok_or(io::ErrorKind::NotFound)?;
             medium.rename_now(NameOp::Remove { path: path.to_owned(), inode });
@@ -224,6 +246,7 @@ impl DiskFile for FaultFile {
     fn set_len(&self, len: u64) -> io::Result<()> {
         self.disk.act(|medium| {
             medium.step("set_len", &self.path, &[len])?;
+            medium.admit()?;
             let grows = len > medium.file(self.inode).cache.len() as u64;
             medium.trip(if grows { Io::Grow } else { Io::Name })?;
             medium.require_room(self.inode, len)?;

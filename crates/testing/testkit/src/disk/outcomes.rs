@@ -4,9 +4,8 @@
 //! boundaries: in every combination if it has few sectors, else before or after any boundary.
 //! Changes of names are kept or lost in any combination.
 
-use headwater_testkit::hash_of;
-
 use super::medium::{FileOp, Medium, NameOp};
+use crate::hash_of;
 
 const SECTOR: usize = 512;
 /// Maximum sectors of a write that is torn in every combination.

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
-use headwater_testkit::{Rng, Trace, hash_of};
+use crate::{Rng, Trace, hash_of};
 
 /// An unsynced change of a file.
 #[derive(Debug, Clone)]
@@ -31,17 +31,17 @@ pub(super) struct Inode {
 
 /// Planned faults. Each occurs once.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Faults {
+pub struct Faults {
     /// Number of successful syncs before one fails.
-    pub(crate) fail_sync_in: Option<u64>,
+    pub fail_sync_in: Option<u64>,
     /// Number of successful writes before one fails.
-    pub(crate) fail_write_in: Option<u64>,
+    pub fail_write_in: Option<u64>,
     /// Number of changes before the process is killed during one.
-    pub(crate) die_in: Option<u64>,
+    pub die_in: Option<u64>,
     /// One chosen call fails, or all calls from it on.
-    pub(crate) nth: Option<Nth>,
+    pub nth: Option<Nth>,
     /// Injected misbehaviour, which the oracle must detect.
-    pub(crate) injected: Option<DiskFault>,
+    pub injected: Option<DiskFault>,
 }
 
 /// How a call fails.
@@ -61,14 +61,23 @@ pub enum Failure {
 
 /// A failure at a chosen call.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Nth {
-    pub(crate) failure: Failure,
+pub struct Nth {
+    /// How it fails.
+    pub failure: Failure,
     /// Number of matching calls that succeed first.
-    pub(crate) after: u64,
+    pub after: u64,
     /// Whether all later matching calls fail, too.
-    pub(crate) sticky: bool,
+    pub sticky: bool,
     /// Number of failed calls.
-    pub(crate) hits: u64,
+    pub hits: u64,
+}
+
+/// See [`super::FaultDisk::refuse`].
+pub(super) struct Refusal {
+    pub(super) after: u64,
+    pub(super) count: u64,
+    pub(super) kind: io::ErrorKind,
+    pub(super) has_begun: bool,
 }
 
 /// Type of a call, to select failures.
@@ -105,18 +114,18 @@ impl Failure {
 }
 
 /// Error text of all chosen failures.
-pub(crate) const SIMULATED: &str = "simulated failure";
+pub const SIMULATED: &str = "simulated failure";
 
 impl Faults {
     /// Whether a planned fault has not occurred yet.
-    pub(crate) fn is_waiting(&self) -> bool {
+    pub fn is_waiting(&self) -> bool {
         self.fail_sync_in.or(self.fail_write_in).or(self.die_in).is_some()
     }
 }
 
 /// Misbehaviour of a disk.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum DiskFault {
+pub enum DiskFault {
     /// A file's sync does nothing.
     Sync,
     /// A directory's sync does nothing.
@@ -141,19 +150,24 @@ pub(crate) enum DiskFault {
 const SECTOR: usize = 512;
 
 /// The state of the disk, shared by all handles.
-pub(crate) struct Medium {
-    pub(crate) faults: Faults,
-    pub(crate) capacity: u64,
+pub struct Medium {
+    /// The planned faults.
+    pub faults: Faults,
+    /// The size of the disk in bytes.
+    pub capacity: u64,
     /// The process was killed during a call.
-    pub(crate) dead: bool,
+    pub dead: bool,
     /// The sync or write of this run that failed.
-    pub(crate) failed: Option<&'static str>,
+    pub failed: Option<&'static str>,
     /// A chosen call of this run failed with "no space left".
-    pub(crate) full: bool,
+    pub full: bool,
     /// Number of changes.
-    pub(crate) changes: u64,
+    pub changes: u64,
     /// States before each change, if they are recorded.
     pub(super) moments: Option<Vec<Medium>>,
+    /// See [`super::FaultDisk::worst_case`].
+    pub(super) is_worst_case: bool,
+    pub(super) refusal: Option<Refusal>,
     pub(super) run: u64,
     pub(super) rng: Rng,
     pub(super) dirs: BTreeSet<String>,
@@ -176,6 +190,8 @@ impl Medium {
             full: false,
             changes: 0,
             moments: None,
+            is_worst_case: false,
+            refusal: None,
             run: 0,
             rng,
             dirs: BTreeSet::new(),
@@ -199,6 +215,7 @@ impl Medium {
             pending: self.pending.clone(),
             files: self.files.clone(),
             next_inode: self.next_inode,
+            is_worst_case: self.is_worst_case,
             ..Self::new(self.capacity, self.rng.clone(), Trace::default())
         };
         copy.end_process();
@@ -233,6 +250,20 @@ impl Medium {
             Failure::Error | Failure::ShortWrite | Failure::Sync => self.failed = Some(SIMULATED),
         }
         Err(nth.failure.error())
+    }
+
+    /// Counts a call that takes space or changes names. Returns an error if it is refused.
+    pub(super) fn admit(&mut self) -> io::Result<()> {
+        match &mut self.refusal {
+            Some(refusal) if refusal.after > 0 => refusal.after -= 1,
+            Some(refusal) if refusal.count > 0 => {
+                refusal.count -= 1;
+                refusal.has_begun = true;
+                return Err(refusal.kind.into());
+            }
+            _ => {}
+        }
+        Ok(())
     }
 
     /// Records a change, and kills the process during it if planned.
@@ -275,7 +306,7 @@ impl Medium {
     }
 
     /// Used bytes, of all files with a name or an open handle.
-    pub(crate) fn used(&self) -> u64 {
+    pub fn used(&self) -> u64 {
         let named: BTreeSet<u64> = self.names.values().copied().collect();
         let taken =
             self.files.iter().filter(|(inode, file)| file.open > 0 || named.contains(inode));
@@ -317,6 +348,7 @@ impl Medium {
         let end = position.checked_add(bytes.len() as u64).ok_or(io::ErrorKind::FileTooLarge)?;
         let mut at = to_usize(position)?;
         let done = self.step("write", path, &[position, bytes.len() as u64, hash_of(bytes)]);
+        let done = done.and_then(|()| self.admit());
         let failed = count_down(&mut self.faults.fail_write_in);
         if failed {
             self.failed = Some("write failed");
@@ -330,7 +362,9 @@ impl Medium {
             return Err(error);
         }
         let mut len = bytes.len();
-        if done.is_err() || failed {
+        if done.is_err() && self.is_worst_case {
+            len = self.rng.index(len + 1);
+        } else if done.is_err() || failed {
             // The write to the cache stops at a sector boundary, or is complete.
             let whole = (at % SECTOR + self.rng.index(bytes.len() + 1)) / SECTOR * SECTOR;
             let part = whole.saturating_sub(at % SECTOR);
@@ -351,7 +385,11 @@ impl Medium {
     }
 
     pub(super) fn sync(&mut self, inode: u64, path: &str) -> io::Result<()> {
-        self.step("sync", path, &[])?;
+        let done = self.step("sync", path, &[]);
+        if done.is_err() && self.is_worst_case && self.rng.one_in(2) {
+            self.file(inode).pending.retain(|op| matches!(op, FileOp::Len(_)));
+        }
+        done?;
         let tripped = self.trip(Io::Sync);
         if tripped.is_err() || count_down(&mut self.faults.fail_sync_in) {
             self.failed = Some("sync failed");
@@ -414,7 +452,7 @@ impl Medium {
     }
 
     /// Names and lengths of the files in `dir`.
-    pub(crate) fn files_in(&self, dir: &str) -> Vec<(String, u64)> {
+    pub fn files_in(&self, dir: &str) -> Vec<(String, u64)> {
         let named = self.names.iter().filter(|(path, _)| path.starts_with(dir));
         named.map(|(path, inode)| (path.clone(), self.files[inode].cache.len() as u64)).collect()
     }
@@ -510,7 +548,7 @@ impl NameOp {
 }
 
 /// Flips one bit of a non-empty file at rest. Returns its position.
-pub(crate) fn flip_bit(medium: &mut Medium, rng: &mut Rng) -> Option<(String, usize)> {
+pub fn flip_bit(medium: &mut Medium, rng: &mut Rng) -> Option<(String, usize)> {
     let files = &medium.files;
     let full: Vec<(String, u64)> = medium
         .names
