@@ -3,56 +3,24 @@ use std::sync::atomic::AtomicUsize;
 
 use headwater_core::command::Command;
 use headwater_core::ids::BucketId;
-use headwater_storage::{Disk, DiskFile, MemDisk, Options};
+use headwater_storage::{MemDisk, Options};
+use headwater_testkit::{Call, with_hook};
 
 use super::*;
 use crate::clock::SystemClock;
 use crate::engine::Dependencies;
 
-/// A disk that fails to remove log files.
-#[derive(Default)]
-struct NoRemoveDisk {
-    inner: MemDisk,
-    refused: AtomicUsize,
-}
-
-impl Disk for NoRemoveDisk {
-    fn create(&self, path: &str) -> io::Result<Arc<dyn DiskFile>> {
-        self.inner.create(path)
-    }
-    fn open(&self, path: &str) -> io::Result<Arc<dyn DiskFile>> {
-        self.inner.open(path)
-    }
-    fn list(&self, dir: &str) -> io::Result<Vec<String>> {
-        self.inner.list(dir)
-    }
-    fn create_dir(&self, dir: &str) -> io::Result<()> {
-        self.inner.create_dir(dir)
-    }
-    fn rename(&self, from: &str, to: &str) -> io::Result<()> {
-        self.inner.rename(from, to)
-    }
-    fn remove(&self, path: &str) -> io::Result<()> {
-        if path.starts_with("log/") {
-            self.refused.fetch_add(1, Ordering::Relaxed);
-            return Err(io::ErrorKind::PermissionDenied.into());
-        }
-        self.inner.remove(path)
-    }
-    fn sync_dir(&self, dir: &str) -> io::Result<()> {
-        self.inner.sync_dir(dir)
-    }
-    fn available(&self) -> io::Result<u64> {
-        self.inner.available()
-    }
-    fn capacity(&self) -> io::Result<u64> {
-        self.inner.capacity()
-    }
-}
-
 #[test]
 fn a_failure_to_remove_obsolete_log_files_does_not_stop_the_engine() {
-    let disk = Arc::new(NoRemoveDisk::default());
+    let refused = Arc::new(AtomicUsize::new(0));
+    let counter = Arc::clone(&refused);
+    let disk = with_hook(&MemDisk::new(), move |call, path| {
+        if call == Call::Remove && path.starts_with("log/") {
+            counter.fetch_add(1, Ordering::Relaxed);
+            return Err(io::ErrorKind::PermissionDenied.into());
+        }
+        Ok(())
+    });
     let options = Options {
         log_file_bytes: 4 << 10,
         replay_bytes_max: 4 << 10,
@@ -60,8 +28,7 @@ fn a_failure_to_remove_obsolete_log_files_does_not_stop_the_engine() {
         ..Options::default()
     };
     let clock = Box::new(SystemClock::new());
-    let dependencies =
-        Dependencies { disk: Arc::clone(&disk) as _, clock, log_id: 1, directory_id: 2 };
+    let dependencies = Dependencies { disk, clock, log_id: 1, directory_id: 2 };
     let engine = Engine::open(dependencies, options).unwrap();
     let has_failed = Arc::new(AtomicBool::new(false));
     let flag = Arc::clone(&has_failed);
@@ -74,7 +41,7 @@ fn a_failure_to_remove_obsolete_log_files_does_not_stop_the_engine() {
     };
     let began = Instant::now();
     let mut buckets = 0;
-    while disk.refused.load(Ordering::Relaxed) < 5 {
+    while refused.load(Ordering::Relaxed) < 5 {
         assert!(began.elapsed() < Duration::from_mins(1), "after {buckets} buckets");
         create(format!("bucket-{buckets}"));
         buckets += 1;

@@ -1,61 +1,21 @@
 //! A lookup finds a file in the index, and opens it a moment later. Whatever ends in between, the
 //! file must still be there.
 
-use std::io;
 use std::sync::Arc;
 
 use headwater_core::ids::{Offset, Record, ShardNo, StreamId};
-use headwater_storage::{Disk, DiskFile, Error, MemDisk, NeededData, Options, Store};
+use headwater_storage::{Disk, Error, MemDisk, NeededData, Options, Store};
+use headwater_testkit::{Call, with_hook};
 use parking_lot::Mutex;
 
 use crate::support::*;
 
-type Hook = Box<dyn FnOnce() + Send>;
-
-/// A disk on which something else happens just before a file is opened, once.
-#[derive(Clone)]
-struct HookDisk {
-    inner: MemDisk,
-    before_open: Arc<Mutex<Option<Hook>>>,
-}
-
-impl Disk for HookDisk {
-    fn create(&self, path: &str) -> io::Result<Arc<dyn DiskFile>> {
-        self.inner.create(path)
-    }
-    fn open(&self, path: &str) -> io::Result<Arc<dyn DiskFile>> {
-        let hook = self.before_open.lock().take();
-        if let Some(hook) = hook {
-            hook();
-        }
-        self.inner.open(path)
-    }
-    fn list(&self, dir: &str) -> io::Result<Vec<String>> {
-        self.inner.list(dir)
-    }
-    fn create_dir(&self, dir: &str) -> io::Result<()> {
-        self.inner.create_dir(dir)
-    }
-    fn rename(&self, from: &str, to: &str) -> io::Result<()> {
-        self.inner.rename(from, to)
-    }
-    fn remove(&self, path: &str) -> io::Result<()> {
-        self.inner.remove(path)
-    }
-    fn sync_dir(&self, dir: &str) -> io::Result<()> {
-        self.inner.sync_dir(dir)
-    }
-    fn available(&self) -> io::Result<u64> {
-        self.inner.available()
-    }
-    fn capacity(&self) -> io::Result<u64> {
-        self.inner.capacity()
-    }
-}
+/// What happens just before the next file is opened, once.
+type BeforeOpen = Arc<Mutex<Option<Box<dyn FnOnce() + Send>>>>;
 
 /// Everything of one stream is about to be compacted, and no file is open.
-fn about_to_compact() -> (HookDisk, Arc<TestStore>, Model) {
-    let disk = HookDisk { inner: MemDisk::new(), before_open: Arc::default() };
+fn about_to_compact() -> (MemDisk, Arc<TestStore>, Model, BeforeOpen) {
+    let (disk, before_open) = (MemDisk::new(), BeforeOpen::default());
     let options = Options {
         log_file_bytes: 2 << 10,
         tail_cache_bytes: 0,
@@ -64,7 +24,14 @@ fn about_to_compact() -> (HookDisk, Arc<TestStore>, Model) {
         compact_bytes: 1,
         ..small()
     };
-    let shared: Arc<dyn Disk> = Arc::new(disk.clone());
+    let next = Arc::clone(&before_open);
+    let shared = with_hook(&disk, move |call, _| {
+        let action = next.lock().take_if(|_| call == Call::Open);
+        if let Some(action) = action {
+            action();
+        }
+        Ok(())
+    });
     let store = Store::open(shared, options, start(1), &mut Recorder::default()).unwrap();
     let mut model = Model::default();
     for n in 0..60 {
@@ -74,7 +41,7 @@ fn about_to_compact() -> (HookDisk, Arc<TestStore>, Model) {
     let mut round = store.begin_checkpoint().unwrap();
     round.add(ShardNo(1), store.durable(), b"image").unwrap();
     store.finish_checkpoint(round).unwrap();
-    (disk, Arc::new(store), model)
+    (disk, Arc::new(store), model, before_open)
 }
 
 /// Compacts everything and removes what nobody holds.
@@ -86,12 +53,12 @@ fn compact(store: &TestStore) {
 
 /// Runs `lookup` with a whole compaction between its finding a file and opening it.
 fn race<T>(lookup: impl Fn(&TestStore, &Model) -> Result<T, Error>) -> T {
-    let (disk, store, model) = about_to_compact();
+    let (disk, store, model, before_open) = about_to_compact();
     let before = disk.list("log").unwrap();
     let other = Arc::clone(&store);
-    *disk.before_open.lock() = Some(Box::new(move || compact(&other)));
+    *before_open.lock() = Some(Box::new(move || compact(&other)));
     let found = lookup(&store, &model);
-    assert!(disk.before_open.lock().is_none(), "the lookup opened a file");
+    assert!(before_open.lock().is_none(), "the lookup opened a file");
     upkeep(&store);
     let after = disk.list("log").unwrap();
     assert!(after.len() < before.len() / 2, "the compaction was for real: {before:?} {after:?}");

@@ -1,8 +1,10 @@
 //! What tests of several crates share.
 
 pub mod disk;
+mod hook_disk;
 mod rng;
 mod trace;
 
+pub use hook_disk::{Call, with_hook};
 pub use rng::Rng;
 pub use trace::{Trace, hash_of};

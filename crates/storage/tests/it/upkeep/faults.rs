@@ -6,7 +6,8 @@ use std::io;
 use std::sync::Arc;
 
 use headwater_core::ids::{NodeTime, Offset, StreamId};
-use headwater_storage::{Disk, DiskFile, Failure, MemDisk, NeededData, Options, Store, Task};
+use headwater_storage::{Disk, Failure, MemDisk, NeededData, Options, Store, Task};
+use headwater_testkit::{Call, with_hook};
 use parking_lot::Mutex;
 
 use crate::support::*;
@@ -39,99 +40,26 @@ struct Faults {
     segment_bytes: u64,
 }
 
-struct FailingFile {
-    path: String,
-    inner: Arc<dyn DiskFile>,
-    faults: Arc<Mutex<Faults>>,
-}
-
 fn fail(code: i32, fails: bool) -> io::Result<()> {
     if fails { Err(io::Error::from_raw_os_error(code)) } else { Ok(()) }
 }
 
-impl FailingDisk {
-    fn file(
-        &self,
-        path: &str,
-        open: impl FnOnce() -> io::Result<Arc<dyn DiskFile>>,
-    ) -> io::Result<Arc<dyn DiskFile>> {
-        self.have_room()?;
-        let inner = open()?;
-        let mut faults = self.faults.lock();
-        faults.open += 1;
-        faults.most_open = faults.most_open.max(faults.open);
-        drop(faults);
-        Ok(Arc::new(FailingFile { path: path.to_owned(), inner, faults: Arc::clone(&self.faults) }))
-    }
-
-    fn have_room(&self) -> io::Result<()> {
-        let faults = self.faults.lock();
-        fail(TOO_MANY_OPEN_FILES, faults.open_max.is_some_and(|max| faults.open >= max))
-    }
-}
-
-impl Disk for FailingDisk {
-    fn create(&self, path: &str) -> io::Result<Arc<dyn DiskFile>> {
-        self.file(path, || self.inner.create(path))
-    }
-    fn open(&self, path: &str) -> io::Result<Arc<dyn DiskFile>> {
-        self.file(path, || self.inner.open(path))
-    }
-    fn list(&self, dir: &str) -> io::Result<Vec<String>> {
-        self.have_room()?;
-        self.inner.list(dir)
-    }
-    fn create_dir(&self, dir: &str) -> io::Result<()> {
-        self.inner.create_dir(dir)
-    }
-    fn rename(&self, from: &str, to: &str) -> io::Result<()> {
-        self.inner.rename(from, to)
-    }
-    fn remove(&self, path: &str) -> io::Result<()> {
-        fail(NOT_PERMITTED, self.faults.lock().unremovable.contains(path))?;
-        self.inner.remove(path)
-    }
-    fn sync_dir(&self, dir: &str) -> io::Result<()> {
-        self.have_room()?;
-        fail(INPUT_OUTPUT_ERROR, self.faults.lock().unsyncable.contains(dir))?;
-        self.inner.sync_dir(dir)
-    }
-    fn available(&self) -> io::Result<u64> {
-        self.inner.available()
-    }
-    fn capacity(&self) -> io::Result<u64> {
-        self.inner.capacity()
-    }
-}
-
-impl DiskFile for FailingFile {
-    fn read_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize> {
-        fail(INPUT_OUTPUT_ERROR, self.faults.lock().unreadable.contains(&self.path))?;
-        self.inner.read_at(buf, position)
-    }
-    fn write_at(&self, bytes: &[u8], position: u64) -> io::Result<()> {
-        if self.path.starts_with("segment/") {
-            self.faults.lock().segment_bytes += bytes.len() as u64;
+impl Faults {
+    fn on(&mut self, call: Call, path: &str) -> io::Result<()> {
+        if matches!(call, Call::Create | Call::Open | Call::List | Call::SyncDir) {
+            fail(TOO_MANY_OPEN_FILES, self.open_max.is_some_and(|max| self.open >= max))?;
         }
-        self.inner.write_at(bytes, position)
-    }
-    fn allocate(&self, len: u64) -> io::Result<()> {
-        self.inner.allocate(len)
-    }
-    fn set_len(&self, len: u64) -> io::Result<()> {
-        self.inner.set_len(len)
-    }
-    fn len(&self) -> io::Result<u64> {
-        self.inner.len()
-    }
-    fn sync(&self) -> io::Result<()> {
-        self.inner.sync()
-    }
-}
-
-impl Drop for FailingFile {
-    fn drop(&mut self) {
-        self.faults.lock().open -= 1;
+        match call {
+            Call::Opened => self.open += 1,
+            Call::Closed => self.open -= 1,
+            Call::Remove => fail(NOT_PERMITTED, self.unremovable.contains(path))?,
+            Call::SyncDir => fail(INPUT_OUTPUT_ERROR, self.unsyncable.contains(path))?,
+            Call::Read => fail(INPUT_OUTPUT_ERROR, self.unreadable.contains(path))?,
+            Call::Write(len) if path.starts_with("segment/") => self.segment_bytes += len as u64,
+            _ => {}
+        }
+        self.most_open = self.most_open.max(self.open);
+        Ok(())
     }
 }
 
@@ -148,7 +76,8 @@ fn options() -> Options {
 }
 
 fn start_on(disk: &FailingDisk, log_id: u128, options: Options) -> Arc<TestStore> {
-    let disk: Arc<dyn Disk> = Arc::new(disk.clone());
+    let faults = Arc::clone(&disk.faults);
+    let disk = with_hook(&disk.inner, move |call, path| faults.lock().on(call, path));
     Arc::new(Store::open(disk, options, start(log_id), &mut Recorder::default()).unwrap())
 }
 
@@ -206,17 +135,17 @@ fn an_unreadable_file_is_reported_once_and_skipped_until_it_is_readable() {
     let (disk, store, model) = filled(40);
     let bad = "log/0000000003.log".to_owned();
     disk.faults.lock().unreadable.insert(bad.clone());
-    let before = disk.list("log").unwrap().len();
+    let before = disk.inner.list("log").unwrap().len();
     compact(&store, &model);
     let found = reported(&store);
     assert!(found.iter().all(|failure| *failure == (bad.clone(), true)), "{found:?}");
     assert_eq!(found.len(), 1);
-    let left = disk.list("log").unwrap();
+    let left = disk.inner.list("log").unwrap();
     assert!(left.len() < before / 2 && left[0] == bad[4..], "{left:?} of {before}");
     // Checkpoints and reclaims go on beside it.
     save(&store);
     assert!(store.reclaim(&|_, _, _| false).unwrap() > 0);
-    assert!(disk.list("log").unwrap().contains(&bad[4..].to_owned()));
+    assert!(disk.inner.list("log").unwrap().contains(&bad[4..].to_owned()));
     store.take_failures();
     for seconds in 1..40 {
         store.age(NodeTime(seconds * 1_000));
@@ -227,7 +156,7 @@ fn an_unreadable_file_is_reported_once_and_skipped_until_it_is_readable() {
     store.age(NodeTime(3_600_000));
     compact(&store, &model);
     assert_eq!(store.reclaim(&|_, _, _| false).unwrap(), 1);
-    assert!(!disk.list("log").unwrap().contains(&bad[4..].to_owned()));
+    assert!(!disk.inner.list("log").unwrap().contains(&bad[4..].to_owned()));
 }
 
 #[test]
@@ -336,7 +265,7 @@ fn a_file_that_cannot_be_removed_is_reported_once_and_removed_later() {
     assert!(store.reclaim(&|_, _, _| false).unwrap() > 10);
     upkeep(&store);
     assert_eq!(reported(&store), [(bad.clone(), true)]);
-    assert_eq!(disk.list("log").unwrap()[0], bad[4..]);
+    assert_eq!(disk.inner.list("log").unwrap()[0], bad[4..]);
     for seconds in 1..20 {
         store.age(NodeTime(seconds * 1_000));
         upkeep(&store);
@@ -349,7 +278,7 @@ fn a_file_that_cannot_be_removed_is_reported_once_and_removed_later() {
     disk.faults.lock().unremovable.clear();
     store.age(NodeTime(3_600_000));
     upkeep(&store);
-    assert!(!disk.list("log").unwrap().contains(&bad[4..].to_owned()));
+    assert!(!disk.inner.list("log").unwrap().contains(&bad[4..].to_owned()));
 }
 
 #[test]
