@@ -5,6 +5,7 @@ use base64::engine::general_purpose::STANDARD;
 use bytes::BytesMut;
 use headwater_core::json;
 use headwater_core::wire::sse::{self, Control, LOOK_BACK_BYTES, RETRY, TextEvents};
+use headwater_testkit::sse::parse;
 
 use crate::input::Input;
 
@@ -32,7 +33,7 @@ fn text(mut input: Input<'_>) {
         whole.extend_from_slice(payload);
         count += 1;
     }
-    let read = read(&out);
+    let read = parse(&out);
     assert_eq!(read.len(), count, "an event for each message");
     assert!(read.iter().all(|(kind, _)| kind == "data"));
     let read: String = read.into_iter().map(|(_, data)| data).collect();
@@ -46,7 +47,7 @@ fn binary(mut input: Input<'_>) {
         sse::data_base64(&mut out, payload);
         pieces.push(payload);
     }
-    let read = read(&out);
+    let read = parse(&out);
     assert_eq!(read.len(), pieces.len());
     for ((kind, data), piece) in read.iter().zip(pieces) {
         assert_eq!(kind, "data");
@@ -60,7 +61,7 @@ fn json_array(body: &[u8]) {
     sse::data_json_array(&mut out, &messages.bytes);
     let page = std::str::from_utf8(json::without_separator(&messages.bytes));
     let page = plain(page.expect("a body that was taken is UTF-8"));
-    assert_eq!(read(&out), [("data".to_owned(), format!("[{page}]"))]);
+    assert_eq!(parse(&out), [("data".to_owned(), format!("[{page}]"))]);
 }
 
 fn control(mut input: Input<'_>) {
@@ -82,7 +83,7 @@ fn control(mut input: Input<'_>) {
     let mut out = BytesMut::new();
     sse::control(&mut out, &metadata);
     assert!(out.starts_with(format!("id:{next_offset}\nevent:").as_bytes()));
-    let read = read(&out);
+    let read = parse(&out);
     assert_eq!(read.len(), 1);
     assert_eq!(read[0].0, "control");
     let json: serde_json::Value = serde_json::from_str(&read[0].1).expect("a control is JSON");
@@ -115,32 +116,4 @@ fn begun_later(mut input: Input<'_>) {
 
 fn plain(text: &str) -> String {
     text.replace("\r\n", "\n").replace('\r', "\n")
-}
-
-/// Parses an event stream as in the HTML standard. Returns types and data. All events must be
-/// complete.
-fn read(stream: &[u8]) -> Vec<(String, String)> {
-    let text = std::str::from_utf8(stream).expect("an event stream is UTF-8");
-    let text = plain(text);
-    let (mut events, mut kind, mut data) = (Vec::new(), String::new(), Vec::new());
-    for line in text.split_terminator('\n') {
-        if line.is_empty() {
-            if !data.is_empty() {
-                events.push((std::mem::take(&mut kind), data.join("\n")));
-            }
-            kind.clear();
-            data.clear();
-            continue;
-        }
-        let (field, value) = line.split_once(':').unwrap_or((line, ""));
-        let value = value.strip_prefix(' ').unwrap_or(value);
-        match field {
-            "event" => value.clone_into(&mut kind),
-            "data" => data.push(value),
-            "" | "id" | "retry" => {}
-            other => panic!("a field {other:?} that we never write"),
-        }
-    }
-    assert!(data.is_empty() && kind.is_empty(), "the last event was sent off");
-    events
 }

@@ -3,6 +3,7 @@
 pub mod disk;
 mod hook_disk;
 mod rng;
+pub mod sse;
 mod trace;
 
 pub use hook_disk::{Call, with_hook};

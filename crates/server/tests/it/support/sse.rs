@@ -1,6 +1,6 @@
-//! A parser of server-sent events as the HTML standard has it (§9.2.6), written from there and not
-//! from the server.
+//! Reads server-sent events from a connection.
 
+use headwater_testkit::sse::Parser;
 use serde_json::Value;
 
 use super::{Answer, Connection, Request, get};
@@ -32,13 +32,8 @@ pub(crate) struct Sse {
     pub(crate) head: Answer,
     /// Every byte that came.
     pub(crate) raw: Vec<u8>,
-    /// How many of them have been parsed.
-    parsed: usize,
+    parser: Parser,
     ended: bool,
-    name: String,
-    data: String,
-    /// Comment lines so far.
-    pub(crate) comments: usize,
 }
 
 impl Sse {
@@ -52,25 +47,14 @@ impl Sse {
         assert_eq!(head.status, 200, "{request:?}: {head:?}");
         assert_eq!(head.need("content-type"), "text/event-stream");
         assert_eq!(head.header("content-length"), None);
-        Self {
-            connection,
-            head,
-            raw: Vec::new(),
-            parsed: 0,
-            ended: false,
-            name: String::new(),
-            data: String::new(),
-            comments: 0,
-        }
+        Self { connection, head, raw: Vec::new(), parser: Parser::default(), ended: false }
     }
 
     /// The next event; nothing when the answer has ended, which it must do in good order.
     pub(crate) fn next(&mut self) -> Option<Event> {
         loop {
-            while let Some(line) = self.line() {
-                if let Some(event) = self.take(&line) {
-                    return Some(event);
-                }
+            if let Some((name, data)) = self.parser.event(&self.raw, self.ended) {
+                return Some(Event { name, data });
             }
             if self.ended {
                 return None;
@@ -98,40 +82,5 @@ impl Sse {
     #[track_caller]
     pub(crate) fn ends(&mut self) {
         assert_eq!(self.next(), None);
-    }
-
-    /// The next whole line. A CR ends one only when it is known what follows, unless it is the end.
-    fn line(&mut self) -> Option<Vec<u8>> {
-        let rest = &self.raw[self.parsed..];
-        let end = rest.iter().position(|b| matches!(b, b'\r' | b'\n'))?;
-        let len = match (rest[end], rest.get(end + 1)) {
-            (b'\r', Some(b'\n')) => 2,
-            (b'\r', None) if !self.ended => return None,
-            _ => 1,
-        };
-        let line = rest[..end].to_vec();
-        self.parsed += end + len;
-        Some(line)
-    }
-
-    fn take(&mut self, line: &[u8]) -> Option<Event> {
-        let line = String::from_utf8(line.to_vec()).expect("events are UTF-8");
-        if line.is_empty() {
-            let (name, mut data) = (std::mem::take(&mut self.name), std::mem::take(&mut self.data));
-            return data.pop().map(|_last_lf| Event { name, data });
-        }
-        let (field, value) = line.split_once(':').unwrap_or((&line, ""));
-        let value = value.strip_prefix(' ').unwrap_or(value);
-        match field {
-            "" => self.comments += 1,
-            "event" => value.clone_into(&mut self.name),
-            "data" => {
-                self.data += value;
-                self.data.push('\n');
-            }
-            "id" | "retry" => {}
-            other => panic!("no such field: {other:?}"),
-        }
-        None
     }
 }
