@@ -1,62 +1,40 @@
 //! A cache with a size limit, which evicts the least recently used values first.
 
-use std::collections::{BTreeMap, HashMap};
 use std::hash::Hash;
 
+use hashlink::LinkedHashMap;
 use headwater_format::hash::IdHash;
 
 /// Cached values with their keys.
 pub(crate) struct Lru<K, V> {
     budget: u64,
     used: u64,
-    tick: u64,
-    values: HashMap<K, CacheEntry<V>, IdHash>,
-    by_age: BTreeMap<u64, K>,
-}
-
-struct CacheEntry<V> {
-    value: V,
-    weight: u64,
-    tick: u64,
+    /// Each value with its weight, the least recently used one first.
+    values: LinkedHashMap<K, (V, u64), IdHash>,
 }
 
 impl<K: Copy + Eq + Hash, V: Clone> Lru<K, V> {
     pub(crate) fn new(budget: u64) -> Self {
-        Self { budget, used: 0, tick: 0, values: HashMap::default(), by_age: BTreeMap::new() }
+        Self { budget, used: 0, values: LinkedHashMap::default() }
     }
 
     pub(crate) fn get(&mut self, key: K) -> Option<V> {
-        let entry = self.values.get_mut(&key)?;
-        self.by_age.remove(&entry.tick);
-        self.tick += 1;
-        entry.tick = self.tick;
-        self.by_age.insert(self.tick, key);
-        Some(entry.value.clone())
+        self.values.to_back(&key).map(|(value, _)| value.clone())
     }
 
     /// Adds a value. A value larger than the whole limit is kept until the next one is added.
     pub(crate) fn insert(&mut self, key: K, value: V, weight: u64) {
         self.remove(key);
-        self.tick += 1;
         self.used += weight;
-        self.by_age.insert(self.tick, key);
-        self.values.insert(key, CacheEntry { value, weight, tick: self.tick });
-        while self.used > self.budget && self.values.len() > 1 {
-            let Some((_, oldest)) = self.by_age.pop_first() else { break };
-            self.forget(oldest);
+        while self.used > self.budget {
+            let Some((_, (_, evicted))) = self.values.pop_front() else { break };
+            self.used -= evicted;
         }
+        self.values.insert(key, (value, weight));
     }
 
     pub(crate) fn remove(&mut self, key: K) {
-        if let Some(tick) = self.forget(key) {
-            self.by_age.remove(&tick);
-        }
-    }
-
-    fn forget(&mut self, key: K) -> Option<u64> {
-        let entry = self.values.remove(&key)?;
-        self.used -= entry.weight;
-        Some(entry.tick)
+        self.used -= self.values.remove(&key).map_or(0, |(_, weight)| weight);
     }
 }
 
@@ -79,7 +57,7 @@ mod tests {
         let mut lru = Lru::new(10);
         for round in 0..100 {
             lru.insert(round % 3, round, 5);
-            assert!(lru.used <= 10 && lru.values.len() == lru.by_age.len());
+            assert!(lru.used <= 10 && lru.used == 5 * lru.values.len() as u64);
         }
         lru.insert(7, 7, 50);
         assert_eq!((lru.get(7), lru.values.len()), (Some(7), 1));

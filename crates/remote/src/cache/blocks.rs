@@ -1,8 +1,9 @@
 //! The cached blocks: one local file each. The least recently used ones are evicted.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use hashlink::LinkedHashMap;
 use headwater_format::disk::Disk;
 use headwater_format::error::{Error, Result};
 use parking_lot::Mutex;
@@ -35,10 +36,10 @@ pub(super) struct Blocks {
 
 #[derive(Default)]
 struct Index {
-    /// The length and the last use of each block.
-    blocks: BTreeMap<BlockId, (u64, u64)>,
-    by_use: BTreeMap<u64, BlockId>,
-    uses: u64,
+    /// The length of each block, the least recently used one first.
+    blocks: LinkedHashMap<BlockId, u64>,
+    /// The same blocks, sorted by file.
+    ids: BTreeSet<BlockId>,
     origin: Option<Origin>,
     bytes: u64,
 }
@@ -133,7 +134,7 @@ impl Blocks {
 
     pub(super) fn remove_file(&self, name: FileName) {
         let all = (name, 0)..=(name, u64::MAX);
-        let ids: Vec<_> = self.index.lock().blocks.range(all).map(|(id, _)| *id).collect();
+        let ids: Vec<_> = self.index.lock().ids.range(all).copied().collect();
         for id in ids {
             self.remove(id);
         }
@@ -145,7 +146,7 @@ impl Blocks {
         while self.bytes() + bytes > self.bytes_max
             || free < self.free_bytes_min.saturating_add(bytes)
         {
-            let oldest = self.index.lock().by_use.values().next().copied();
+            let oldest = self.index.lock().blocks.keys().next().copied();
             let Some(oldest) = oldest else { return false };
             free += self.remove(oldest);
         }
@@ -163,24 +164,21 @@ impl Blocks {
 impl Index {
     fn insert(&mut self, id: BlockId, len: u64) {
         self.remove(id);
-        self.uses += 1;
-        self.blocks.insert(id, (len, self.uses));
-        self.by_use.insert(self.uses, id);
+        self.blocks.insert(id, len);
+        self.ids.insert(id);
         self.bytes += len.max(CHARGED_BYTES_MIN);
     }
 
     fn remove(&mut self, id: BlockId) -> Option<u64> {
-        let (len, last_use) = self.blocks.remove(&id)?;
-        self.by_use.remove(&last_use);
+        let len = self.blocks.remove(&id)?;
+        self.ids.remove(&id);
         self.bytes -= len.max(CHARGED_BYTES_MIN);
         Some(len)
     }
 
     /// Makes a block the most recently used one, and returns its length.
     fn touch(&mut self, id: BlockId) -> Option<u64> {
-        let (len, _) = *self.blocks.get(&id)?;
-        self.insert(id, len);
-        Some(len)
+        self.blocks.to_back(&id).copied()
     }
 }
 
