@@ -5,7 +5,7 @@ pub mod acme;
 mod file_store;
 pub mod self_signed;
 pub(crate) mod to_owner;
-mod validity;
+mod x509;
 
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
@@ -27,7 +27,7 @@ use tokio_rustls::rustls::{ClientConfig, RootCertStore, ServerConfig};
 
 use self::acme::Renewer;
 pub use self::file_store::beside;
-use self::validity::Validity;
+use self::x509::Validity;
 use crate::blocking;
 use crate::metrics::Certificate;
 use crate::text_file;

@@ -11,7 +11,6 @@
 mod account;
 mod answers;
 mod http;
-mod identifier;
 mod plan;
 
 use std::fmt;
@@ -36,7 +35,7 @@ use tokio_rustls::rustls::server::ParsedCertificate;
 use self::answers::Answers;
 use self::plan::{PendingOrder, Plan};
 use super::Tls;
-use super::validity::Validity;
+use super::x509::{self, Validity};
 use super::{ActiveTls, BadCertificate, bad, file_store};
 use crate::clock::{Clock as _, SystemClock};
 use crate::metrics::Certificate;
@@ -245,7 +244,7 @@ impl Renewer {
     async fn renewal_info(&self) -> Result<(SystemTime, Duration), Error> {
         let certificate = CertificateDer::from_pem_file(&self.file)
             .map_err(|_none| Error::Str("there is no certificate"))?;
-        let id = identifier::of(&certificate).map_err(|error| Error::Other(error.into()))?;
+        let id = x509::identifier(&certificate).map_err(|error| Error::Other(error.into()))?;
         let account = account::open(&self.acme, &self.file, &self.http).await?;
         let (info, again_in) = account.renewal_info(&id).await?;
         let (start, end) = (info.suggested_window.start, info.suggested_window.end);
