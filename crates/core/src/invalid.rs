@@ -1,7 +1,5 @@
 //! [`Invalid`]: the error of all parsers of requests, for input that is malformed.
 
-use std::fmt;
-
 /// The longest part of an input that a message quotes, in characters after escaping.
 pub const SHOWN_CHARS_MAX: usize = 80;
 
@@ -53,7 +51,8 @@ pub mod code {
 }
 
 /// A malformed part of a request. The status is always 400.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{detail}")]
 pub struct Invalid {
     /// One of [`code`].
     pub code: &'static str,
@@ -67,14 +66,6 @@ impl Invalid {
         Self { code, detail: detail.into() }
     }
 }
-
-impl fmt::Display for Invalid {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.detail)
-    }
-}
-
-impl std::error::Error for Invalid {}
 
 /// Quotes `input` for a message: in double quotes, escaped to printable ASCII. An ellipsis replaces
 /// everything after [`SHOWN_CHARS_MAX`] characters.

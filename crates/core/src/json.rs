@@ -44,9 +44,10 @@ pub struct Messages {
 }
 
 /// The reason why a JSON body is not accepted. Positions are in bytes from the start of the body.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 pub enum JsonError {
     /// Not JSON (RFC 8259).
+    #[error("expected {expected} at byte {at}{}", InLine(*line))]
     Syntax {
         /// The position of the error. If the body ends too early, its length.
         at: usize,
@@ -56,6 +57,11 @@ pub enum JsonError {
         expected: &'static str,
     },
     /// Not UTF-8.
+    #[error(
+        "expected UTF-8, but byte {at}{} is not part of a valid character; the text may have a \
+         legacy encoding, such as Windows-1252",
+        InLine(*line)
+    )]
     Utf8 {
         /// The position of the first invalid byte.
         at: usize,
@@ -63,21 +69,25 @@ pub enum JsonError {
         line: usize,
     },
     /// The encoding is not UTF-8 without a byte order mark (RFC 8259 §8.1).
+    #[error("expected plain UTF-8, found {name}")]
     Encoding {
         /// The encoding that was found.
         name: &'static str,
     },
     /// An array or object is nested deeper than [`DEPTH_MAX`].
+    #[error("arrays and objects must nest at most {DEPTH_MAX} deep, exceeded at byte {at}")]
     TooDeep {
         /// The position at which it opens.
         at: usize,
     },
     /// The body has more than [`MESSAGES_MAX`] messages.
+    #[error("a request must have at most {MESSAGES_MAX} messages, exceeded at byte {at}")]
     TooMany {
         /// The position of the first message over the limit.
         at: usize,
     },
     /// A message has 4 GiB or more.
+    #[error("a message must have less than 4 GiB, exceeded by the one at byte {at}")]
     TooLong {
         /// The position at which it begins.
         at: usize,
@@ -96,40 +106,6 @@ impl JsonError {
         }
     }
 }
-
-impl fmt::Display for JsonError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Syntax { at, line, expected } => {
-                write!(f, "expected {expected} at byte {at}{}", InLine(*line))
-            }
-            Self::Utf8 { at, line } => write!(
-                f,
-                "expected UTF-8, but byte {at}{} is not part of a valid character; the text may \
-                 have a legacy encoding, such as Windows-1252",
-                InLine(*line)
-            ),
-            Self::Encoding { name } => write!(f, "expected plain UTF-8, found {name}"),
-            Self::TooDeep { at } => {
-                write!(
-                    f,
-                    "arrays and objects must nest at most {DEPTH_MAX} deep, exceeded at byte {at}"
-                )
-            }
-            Self::TooMany { at } => {
-                write!(
-                    f,
-                    "a request must have at most {MESSAGES_MAX} messages, exceeded at byte {at}"
-                )
-            }
-            Self::TooLong { at } => {
-                write!(f, "a message must have less than 4 GiB, exceeded by the one at byte {at}")
-            }
-        }
-    }
-}
-
-impl std::error::Error for JsonError {}
 
 /// Writes a line number, unless it is the first line.
 struct InLine(usize);

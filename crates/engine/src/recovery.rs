@@ -4,7 +4,6 @@
 mod replay;
 
 use std::collections::{HashMap, HashSet};
-use std::fmt;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, OnceLock};
 use std::thread::{self, ScopedJoinHandle};
@@ -36,20 +35,9 @@ const _: () = assert!(
 );
 
 /// Why a data directory could not be opened.
-#[derive(Debug)]
-pub struct OpenError(pub Error);
-
-impl fmt::Display for OpenError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("cannot open the data directory")
-    }
-}
-
-impl std::error::Error for OpenError {
-    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
-        Some(&self.0)
-    }
-}
+#[derive(Debug, thiserror::Error)]
+#[error("cannot open the data directory")]
+pub struct OpenError(#[source] pub Error);
 
 pub(super) fn open(
     dependencies: Dependencies,

@@ -1,6 +1,5 @@
 //! The interface to an object store.
 
-use std::fmt;
 use std::ops::Range;
 use std::time::Duration;
 
@@ -58,7 +57,8 @@ pub struct Listed {
 pub type Result<T> = std::result::Result<T, Error>;
 
 /// A failed request.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{message}")]
 pub struct Error {
     /// Whether another attempt can help.
     pub kind: ErrorKind,
@@ -76,11 +76,3 @@ pub enum ErrorKind {
     /// The store does not implement the request.
     Unsupported,
 }
-
-impl fmt::Display for Error {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.message)
-    }
-}
-
-impl std::error::Error for Error {}

@@ -17,19 +17,12 @@ pub const SCOPE_BYTES_MAX: usize = 512;
 const ESCAPED: &AsciiSet = &CONTROLS.add(b' ').add(b'%').add(b'*').add(b':').add(b',').add(b'"');
 
 /// The reason why a text is not a scope.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{rule}")]
 pub struct BadScope {
     /// The violated rule, as a clause.
     pub rule: &'static str,
 }
-
-impl fmt::Display for BadScope {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.rule)
-    }
-}
-
-impl std::error::Error for BadScope {}
 
 /// Permission for some actions on all objects that a pattern matches.
 #[derive(Debug, Clone, PartialEq, Eq)]

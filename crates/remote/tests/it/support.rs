@@ -311,7 +311,8 @@ impl History {
             1 | 2 => self.publish(store, random.below(300)).unwrap(),
             3 => self.compact(store),
             _ => {
-                self.append(store, stream, 1 + u32::try_from(random.below(3_000)).unwrap()).unwrap();
+                self.append(store, stream, 1 + u32::try_from(random.below(3_000)).unwrap())
+                    .unwrap();
             }
         }
     }

@@ -1,7 +1,7 @@
 //! Why a server ends, and its exit codes.
 
+use std::io;
 use std::net::SocketAddr;
-use std::{fmt, io};
 
 use headwater_objects::StoreUrl;
 use headwater_storage::{Error, Kind};
@@ -16,26 +16,38 @@ use crate::log;
 const EXIT_STOPPED: u8 = 6;
 
 /// Why a server did not start, or ended other than by a drain.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub enum RunError {
     /// The data directory cannot be opened.
+    #[error(transparent)]
     Open(OpenError),
     /// The object store cannot be used.
-    Store(StoreUrl, Box<Error>),
+    #[error("cannot use the object store {0}")]
+    Store(StoreUrl, #[source] Box<Error>),
     /// The server has stopped, and its object store may lack acknowledged writes.
-    Incomplete(Box<Error>),
+    #[error(
+        "the object store is incomplete: keep the data directory, which may have the only copy of \
+         acknowledged writes"
+    )]
+    Incomplete(#[source] Box<Error>),
     /// The server cannot listen on this address.
-    Listen(SocketAddr, io::Error),
+    #[error("cannot listen on {0}")]
+    Listen(SocketAddr, #[source] io::Error),
     /// A setting is invalid, or contradicts another one.
+    #[error("{0}")]
     Config(String),
     /// A certificate or key file cannot be used.
+    #[error(transparent)]
     Certificate(BadCertificate),
     /// The operating system refused a thread or a signal handler.
-    System(io::Error),
+    #[error("the operating system refused a thread, socket or signal handler")]
+    System(#[source] io::Error),
     /// The bucket from `config.bucket` could not be created.
-    Bucket(EngineError),
+    #[error("cannot create the configured bucket")]
+    Bucket(#[source] EngineError),
     /// The log could not be sealed.
-    Seal(Error),
+    #[error("cannot seal the log")]
+    Seal(#[source] Error),
 }
 
 impl RunError {
@@ -78,40 +90,6 @@ impl RunError {
             Self::Config(_) | Self::Certificate(_) => 2,
             Self::Seal(_) | Self::Incomplete(_) => EXIT_STOPPED,
             Self::Listen(..) | Self::System(_) | Self::Bucket(_) => 1,
-        }
-    }
-}
-
-impl fmt::Display for RunError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Open(error) => error.fmt(f),
-            Self::Store(url, _) => write!(f, "cannot use the object store {url}"),
-            Self::Incomplete(_) => f.write_str(
-                "the object store is incomplete: keep the data directory, which may have the only \
-                 copy of acknowledged writes",
-            ),
-            Self::Listen(address, _) => write!(f, "cannot listen on {address}"),
-            Self::Config(what) => f.write_str(what),
-            Self::Certificate(bad) => bad.fmt(f),
-            Self::System(_) => {
-                f.write_str("the operating system refused a thread, socket or signal handler")
-            }
-            Self::Bucket(_) => f.write_str("cannot create the configured bucket"),
-            Self::Seal(_) => f.write_str("cannot seal the log"),
-        }
-    }
-}
-
-impl std::error::Error for RunError {
-    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
-        match self {
-            Self::Open(error) => error.source(),
-            Self::Store(_, error) | Self::Incomplete(error) => Some(&**error),
-            Self::Listen(_, error) | Self::System(error) => Some(error),
-            Self::Bucket(fault) => Some(fault),
-            Self::Seal(error) => Some(error),
-            Self::Config(_) | Self::Certificate(_) => None,
         }
     }
 }

@@ -39,19 +39,12 @@ pub enum Source {
 }
 
 /// Why the JWK set could not be loaded.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
+#[error("cannot read the JWT keys from {origin}: {cause}")]
 pub struct BadKeys {
-    source: Source,
+    origin: Source,
     cause: io::Error,
 }
-
-impl fmt::Display for BadKeys {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "cannot read the JWT keys from {}: {}", self.source, self.cause)
-    }
-}
-
-impl std::error::Error for BadKeys {}
 
 impl fmt::Display for Source {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -79,7 +72,7 @@ impl Source {
             Self::Url(url) => fetch(url),
         };
         let set = bytes.and_then(|bytes| Ok(serde_json::from_slice(&text_file::plain(bytes))?));
-        set.map_err(|cause| BadKeys { source: self.clone(), cause })
+        set.map_err(|cause| BadKeys { origin: self.clone(), cause })
     }
 
     /// When the file was last modified.
@@ -147,7 +140,7 @@ impl Watcher {
             }
         }
         let spawned = thread::Builder::new().name("keys".to_owned()).spawn(move || watcher.run());
-        spawned.map_err(|cause| BadKeys { source: source.clone(), cause })?;
+        spawned.map_err(|cause| BadKeys { origin: source.clone(), cause })?;
         Ok(jwt)
     }
 
