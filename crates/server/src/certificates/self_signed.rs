@@ -63,14 +63,13 @@ mod tests {
 
     #[test]
     fn the_certificate_is_reused_and_its_files_are_owner_only() {
-        let home =
-            std::env::temp_dir().join(format!("headwater-self-signed-{}", std::process::id()));
+        let folder = tempfile::tempdir().unwrap();
+        let home = folder.path().join("home");
         let first = obtain(&home, "127.0.0.1".parse().unwrap()).unwrap();
         assert_eq!(first.fingerprint.len(), 32 * 3 - 1);
         for file in [&first.tls.certificate, &first.tls.key] {
             assert_eq!(fs::metadata(file).unwrap().permissions().mode() & 0o777, FILE_MODE);
         }
         assert_eq!(obtain(&home, "127.0.0.1".parse().unwrap()).unwrap(), first);
-        fs::remove_dir_all(&home).unwrap();
     }
 }

@@ -5,9 +5,8 @@ use std::fs::File;
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::TcpStream;
 use std::os::unix::process::ExitStatusExt as _;
-use std::path::PathBuf;
+use std::path::Path;
 use std::process::{Child, ChildStdout, Command, Stdio};
-use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
 use crate::abort::provoke;
@@ -33,10 +32,10 @@ struct Process {
 }
 
 impl Process {
-    fn start(data_dir: &PathBuf, stderr: impl Into<Stdio>) -> Self {
+    fn start(directory: &Path, stderr: impl Into<Stdio>) -> Self {
         let mut child = Command::new(std::env::current_exe().unwrap())
             .args(["--exact", "run::panic_tests::serve", "--ignored", "--nocapture"])
-            .env(DATA_DIR, data_dir)
+            .env(DATA_DIR, directory.join("data"))
             .stdin(Stdio::piped())
             .stdout(Stdio::piped())
             .stderr(stderr)
@@ -106,33 +105,9 @@ impl Drop for Process {
     }
 }
 
-/// A directory that is deleted at the end of the test.
-struct Directory(PathBuf);
-
-impl Directory {
-    fn new() -> Self {
-        static NEXT: AtomicU32 = AtomicU32::new(0);
-        let number = NEXT.fetch_add(1, Ordering::Relaxed);
-        let name = format!("headwater-abort-{}-{number}", std::process::id());
-        let path = std::env::temp_dir().join(name);
-        std::fs::create_dir(&path).unwrap();
-        Self(path)
-    }
-
-    fn data(&self) -> PathBuf {
-        self.0.join("data")
-    }
-}
-
-impl Drop for Directory {
-    fn drop(&mut self) {
-        drop(std::fs::remove_dir_all(&self.0));
-    }
-}
-
 #[test]
 fn a_panic_in_an_essential_thread_aborts_without_losing_acknowledged_data() {
-    let directory = Directory::new();
+    let directory = tempfile::tempdir().unwrap();
     for (round, (place, lost)) in [
         ("write", "a state change"),
         ("log_writer", "an engine thread"),
@@ -144,8 +119,8 @@ fn a_panic_in_an_essential_thread_aborts_without_losing_acknowledged_data() {
     .into_iter()
     .enumerate()
     {
-        let stderr = directory.0.join("stderr");
-        let mut server = Process::start(&directory.data(), File::create(&stderr).unwrap());
+        let stderr = directory.path().join("stderr");
+        let mut server = Process::start(directory.path(), File::create(&stderr).unwrap());
         let stream = format!("/demo/s{round}");
         server.done("PUT", &stream, "");
         server.done("POST", &stream, "acknowledged");
@@ -160,7 +135,7 @@ fn a_panic_in_an_essential_thread_aborts_without_losing_acknowledged_data() {
         assert!(stderr.contains(&format!("provoked: {place}")), "{stderr}");
         assert!(stderr.contains(&format!("{lost} has panicked: the process aborts")), "{stderr}");
 
-        let server = Process::start(&directory.data(), Stdio::null());
+        let server = Process::start(directory.path(), Stdio::null());
         let (status, kept) = server.ask("GET", &stream, "").unwrap();
         let was_stored = unanswered.is_some_and(|(status, _)| status == 204);
         assert_eq!(status, 200, "{place}");
@@ -177,12 +152,12 @@ fn a_panic_in_an_essential_thread_aborts_without_losing_acknowledged_data() {
 
 #[test]
 fn abort_does_not_block_on_a_full_stderr() {
-    let directory = Directory::new();
+    let directory = tempfile::tempdir().unwrap();
     let (full, _never_read) = std::os::unix::net::UnixStream::pair().unwrap();
     full.set_nonblocking(true).unwrap();
     while (&full).write(&[b'.'; 4096]).is_ok() {}
     full.set_nonblocking(false).unwrap();
-    let mut server = Process::start(&directory.data(), std::os::fd::OwnedFd::from(full));
+    let mut server = Process::start(directory.path(), std::os::fd::OwnedFd::from(full));
     server.done("PUT", "/demo/a", "");
     server.provoke("log_writer");
     assert_eq!(server.killed_by(), Some(SIGABRT));
@@ -190,9 +165,9 @@ fn abort_does_not_block_on_a_full_stderr() {
 
 #[test]
 fn a_panic_in_a_handler_is_500_and_the_server_continues() {
-    let directory = Directory::new();
-    let stderr = directory.0.join("stderr");
-    let mut server = Process::start(&directory.data(), File::create(&stderr).unwrap());
+    let directory = tempfile::tempdir().unwrap();
+    let stderr = directory.path().join("stderr");
+    let mut server = Process::start(directory.path(), File::create(&stderr).unwrap());
     server.done("PUT", "/demo/a", "text");
     for place in ["request", "blocking"] {
         server.provoke(place);
@@ -207,8 +182,8 @@ fn a_panic_in_a_handler_is_500_and_the_server_continues() {
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 fn requests_wait_for_the_disk_on_threads_of_one_pool_and_health_checks_do_not() {
-    let directory = Directory::new();
-    let mut server = Process::start(&directory.data(), Stdio::null());
+    let directory = tempfile::tempdir().unwrap();
+    let mut server = Process::start(directory.path(), Stdio::null());
     server.done("PUT", "/demo/a", "text");
     let threads = |server: &Process| {
         let tasks = format!("/proc/{}/task", server.child.id());

@@ -10,29 +10,11 @@ use headwater_storage::{Disk, Kind, MemDisk, OsDisk, Store};
 
 use crate::support::*;
 
-/// A directory that is removed at the end.
-struct TempDir(std::path::PathBuf);
-
-impl TempDir {
-    fn new(name: &str) -> Self {
-        let unique = format!("headwater-{name}-{}", std::process::id());
-        let path = std::env::temp_dir().join(unique);
-        std::fs::create_dir_all(&path).unwrap();
-        Self(path)
-    }
-}
-
-impl Drop for TempDir {
-    fn drop(&mut self) {
-        std::fs::remove_dir_all(&self.0).unwrap();
-    }
-}
-
 /// Runs one check on every disk.
-fn on_every_disk(name: &str, check: impl Fn(&dyn Disk)) {
+fn on_every_disk(check: impl Fn(&dyn Disk)) {
     check(&MemDisk::new());
-    let dir = TempDir::new(name);
-    check(&OsDisk::open(&dir.0).unwrap());
+    let dir = tempfile::tempdir().unwrap();
+    check(&OsDisk::open(dir.path()).unwrap());
 }
 
 fn kind<T>(result: std::io::Result<T>) -> ErrorKind {
@@ -48,7 +30,7 @@ fn read(disk: &dyn Disk, path: &str) -> Vec<u8> {
 
 #[test]
 fn create_fails_for_an_existing_file_and_open_for_a_missing_one() {
-    on_every_disk("create", |disk| {
+    on_every_disk(|disk| {
         assert_eq!(kind(disk.open("a")), ErrorKind::NotFound);
         let file = disk.create("a").unwrap();
         assert!(file.is_empty().unwrap());
@@ -62,7 +44,7 @@ fn create_fails_for_an_existing_file_and_open_for_a_missing_one() {
 
 #[test]
 fn positioned_writes_are_read_back_at_their_offsets() {
-    on_every_disk("write", |disk| {
+    on_every_disk(|disk| {
         let file = disk.create("a").unwrap();
         file.write_at(b"world", 6).unwrap();
         file.write_at(b"hello", 0).unwrap();
@@ -74,7 +56,7 @@ fn positioned_writes_are_read_back_at_their_offsets() {
 
 #[test]
 fn a_non_blocking_read_returns_the_same_bytes_or_none() {
-    on_every_disk("read-now", |disk| {
+    on_every_disk(|disk| {
         let file = disk.create("a").unwrap();
         file.write_at(&[7; 10_000], 0).unwrap();
         let mut buf = vec![0; 10_000];
@@ -87,7 +69,7 @@ fn a_non_blocking_read_returns_the_same_bytes_or_none() {
 
 #[test]
 fn a_read_is_short_only_at_the_end() {
-    on_every_disk("read", |disk| {
+    on_every_disk(|disk| {
         let file = disk.create("a").unwrap();
         file.write_at(b"0123456789", 0).unwrap();
         let mut buf = [0; 4];
@@ -101,7 +83,7 @@ fn a_read_is_short_only_at_the_end() {
 
 #[test]
 fn lengths_are_set_and_new_bytes_are_zero() {
-    on_every_disk("len", |disk| {
+    on_every_disk(|disk| {
         let file = disk.create("a").unwrap();
         file.write_at(b"abcdef", 0).unwrap();
         file.set_len(3).unwrap();
@@ -118,7 +100,7 @@ fn lengths_are_set_and_new_bytes_are_zero() {
 
 #[test]
 fn a_directory_lists_its_files_sorted() {
-    on_every_disk("list", |disk| {
+    on_every_disk(|disk| {
         assert_eq!(kind(disk.list("d")), ErrorKind::NotFound);
         assert_eq!(kind(disk.create("d/a")), ErrorKind::NotFound);
         disk.create_dir("d").unwrap();
@@ -134,7 +116,7 @@ fn a_directory_lists_its_files_sorted() {
 
 #[test]
 fn a_rename_replaces_the_target() {
-    on_every_disk("rename", |disk| {
+    on_every_disk(|disk| {
         disk.create("a").unwrap().write_at(b"new", 0).unwrap();
         disk.create("b").unwrap().write_at(b"old", 0).unwrap();
         disk.rename("a", "b").unwrap();
@@ -145,7 +127,7 @@ fn a_rename_replaces_the_target() {
 
 #[test]
 fn a_removed_file_stays_readable_through_an_open_handle() {
-    on_every_disk("remove", |disk| {
+    on_every_disk(|disk| {
         let file = disk.create("a").unwrap();
         file.write_at(b"still here", 0).unwrap();
         disk.remove("a").unwrap();
@@ -161,7 +143,7 @@ fn a_removed_file_stays_readable_through_an_open_handle() {
 
 #[test]
 fn available_space_is_at_most_the_capacity() {
-    on_every_disk("space", |disk| {
+    on_every_disk(|disk| {
         assert!(disk.available().unwrap() <= disk.capacity().unwrap());
         assert!(disk.capacity().unwrap() > 0);
     });
@@ -186,10 +168,10 @@ fn allocating_beyond_the_capacity_fails_with_storage_full() {
 
 #[test]
 fn committed_data_survives_restarts_on_a_real_file_system() {
-    let dir = TempDir::new("store");
+    let dir = tempfile::tempdir().unwrap();
     let mut model = Model::default();
     for log_id in 1..4 {
-        let disk: Arc<dyn Disk> = Arc::new(OsDisk::open(&dir.0).unwrap());
+        let disk: Arc<dyn Disk> = Arc::new(OsDisk::open(dir.path()).unwrap());
         let store = Store::open(disk, small(), start(log_id), &mut Recorder::default()).unwrap();
         check_all(&store, &model).unwrap();
         for n in 0..200 {
@@ -201,25 +183,25 @@ fn committed_data_survives_restarts_on_a_real_file_system() {
             store.seal(NodeTime(1)).unwrap();
         }
     }
-    let disk: Arc<dyn Disk> = Arc::new(OsDisk::open(&dir.0).unwrap());
+    let disk: Arc<dyn Disk> = Arc::new(OsDisk::open(dir.path()).unwrap());
     let store = Store::open(disk, small(), start(4), &mut Recorder::default()).unwrap();
     check_all(&store, &model).unwrap();
 }
 
 #[test]
 fn an_open_data_directory_is_locked() {
-    let dir = TempDir::new("lock");
-    let first = OsDisk::open(&dir.0).unwrap();
-    assert_eq!(OsDisk::open(&dir.0).err().unwrap().kind, Kind::Locked);
+    let dir = tempfile::tempdir().unwrap();
+    let first = OsDisk::open(dir.path()).unwrap();
+    assert_eq!(OsDisk::open(dir.path()).err().unwrap().kind, Kind::Locked);
     assert_eq!(first.list("").unwrap(), [""; 0]);
     drop(first);
-    let disk: Arc<dyn Disk> = Arc::new(OsDisk::open(&dir.0).unwrap());
+    let disk: Arc<dyn Disk> = Arc::new(OsDisk::open(dir.path()).unwrap());
     assert_eq!(disk.list("").unwrap(), [""; 0]);
 }
 
 #[test]
 fn a_file_range_is_sent_to_a_socket_unchanged() {
-    on_every_disk("send", |disk| {
+    on_every_disk(|disk| {
         let file = disk.create("a").unwrap();
         let bytes: Vec<u8> = (0..=250).cycle().take(10_000).collect();
         file.write_at(&bytes, 0).unwrap();

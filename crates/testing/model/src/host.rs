@@ -3,13 +3,14 @@
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use headwater_core::ids::WallTime;
 use headwater_server::Server;
 use headwater_server::clock::Clock;
 use headwater_server::config::Config;
+use tempfile::TempDir;
 
 use crate::model::{EPOCH_MS, PAGE_BYTES};
 
@@ -40,18 +41,18 @@ pub struct Host {
     config: Config,
     /// Number of names that [`Host::tag`] has returned.
     tags: u32,
+    _directory: TempDir,
 }
 
 impl Host {
     /// Starts a server on an empty directory.
     pub fn start() -> Self {
-        static DIRECTORIES: AtomicU32 = AtomicU32::new(0);
-        let number = DIRECTORIES.fetch_add(1, Ordering::Relaxed);
-        let name = format!("headwater-model-{}-{number}", std::process::id());
-        let config = Config { data_dir: directory().join(name), ..config() };
+        let prefix = format!("headwater-model-{}-", std::process::id());
+        let directory = TempDir::with_prefix_in(prefix, directory()).expect("a directory");
+        let config = Config { data_dir: directory.path().join("data"), ..config() };
         let clock = TestClock(Arc::new(AtomicU64::new(EPOCH_MS)));
         let server = serve(&config, &clock);
-        Self { server: Some(server), clock, config, tags: 0 }
+        Self { server: Some(server), clock, config, tags: 0, _directory: directory }
     }
 
     /// Stops the server and starts a new one on the same data.
@@ -91,8 +92,6 @@ impl Host {
 impl Drop for Host {
     fn drop(&mut self) {
         self.stop();
-        // Leftover files of a failed run do no harm.
-        let _left_over = std::fs::remove_dir_all(&self.config.data_dir).is_err();
     }
 }
 

@@ -108,9 +108,8 @@ mod tests {
 
     #[test]
     fn backoff_survives_a_restart_and_retry_after_cannot_be_skipped() {
-        let folder = std::env::temp_dir().join(format!("headwater-plan-{}", std::process::id()));
-        fs::create_dir_all(&folder).unwrap();
-        let certificate = folder.join("a.test.pem");
+        let folder = tempfile::tempdir().unwrap();
+        let certificate = folder.path().join("a.test.pem");
         let mut plan = Plan::load(&certificate);
         assert_eq!(plan.pause(WallTime(5)), Duration::ZERO);
         let domains = ["a.test", "b.test"].map(|name| Domain::parse(name).unwrap());
@@ -134,6 +133,5 @@ mod tests {
         assert_eq!(again.pause(WallTime(1_000)), 10 * minute);
         fs::write(&again.file, "what").unwrap();
         assert!(Plan::load(&certificate).order.is_none());
-        fs::remove_dir_all(&folder).unwrap();
     }
 }

@@ -4,7 +4,6 @@
 use std::fs;
 use std::io::{Read as _, Write as _};
 use std::net::TcpListener;
-use std::path::PathBuf;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::thread;
@@ -19,10 +18,11 @@ use ring::signature::{
     self, ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair, Ed25519KeyPair, KeyPair as _, RsaKeyPair,
 };
 use serde_json::{Value, json};
+use tempfile::{NamedTempFile, TempPath};
 
 use super::{bearer, rules, stream};
 use crate::subscriptions::{SUB, pull};
-use crate::support::{Headwater, Sse, directory, eventually, get, post, put};
+use crate::support::{Headwater, Sse, eventually, get, post, put};
 
 const AUDIENCE: &str = "headwater-tests";
 
@@ -125,18 +125,18 @@ fn server(keys: Source) -> Headwater {
     server
 }
 
-fn file(content: &str) -> PathBuf {
-    let name = format!("jwks-{}-{:?}.json", std::process::id(), thread::current().id());
-    let path = std::env::temp_dir().join(name);
+fn file(content: &str) -> TempPath {
+    let path = NamedTempFile::new().unwrap().into_temp_path();
     fs::write(&path, content).unwrap();
     path
 }
 
-/// A server that knows the keys of three signers by name, and the signers.
-fn with_keys() -> (Headwater, [(&'static str, Signer); 3]) {
+/// A server that knows the keys of three signers by name, the signers, and their file.
+fn with_keys() -> (Headwater, [(&'static str, Signer); 3], TempPath) {
     let signers = [("r", Signer::rsa()), ("e", Signer::p256()), ("d", Signer::ed())];
     let jwks: Vec<Value> = signers.iter().map(|(id, signer)| signer.jwk(id)).collect();
-    (server(Source::File(file(&set(&jwks)))), signers)
+    let path = file(&set(&jwks));
+    (server(Source::File(path.to_path_buf())), signers, path)
 }
 
 #[track_caller]
@@ -148,7 +148,7 @@ fn refused(server: &Headwater, token: &str, why: &str) {
 
 #[test]
 fn a_token_of_each_algorithm_grants_exactly_its_scopes() {
-    let (server, signers) = with_keys();
+    let (server, signers, _file) = with_keys();
     for (id, signer) in &signers {
         let token = signer.token(id, "demo:read,publish /x/*:append");
         // Twice: the second time it need not be checked.
@@ -164,7 +164,7 @@ fn a_token_of_each_algorithm_grants_exactly_its_scopes() {
 
 #[test]
 fn an_invalid_token_is_401() {
-    let (server, signers) = with_keys();
+    let (server, signers, _file) = with_keys();
     let [(_, rsa), (_, p256), (_, ed)] = &signers;
     let good = claims("demo:read");
     for (id, signer) in &signers {
@@ -237,7 +237,8 @@ fn an_invalid_token_is_401() {
 fn a_token_without_kid_needs_exactly_one_key_of_its_algorithm() {
     let (one, other, ed) = (Signer::p256(), Signer::p256(), Signer::ed());
     let keys = [one.jwk("1"), other.jwk("2"), ed.jwk("3")];
-    let server = server(Source::File(file(&set(&keys))));
+    let path = file(&set(&keys));
+    let server = server(Source::File(path.to_path_buf()));
     let nameless =
         |signer: &Signer| signer.sign(&json!({ "alg": signer.algorithm() }), &claims("demo:read"));
     server.send(bearer(get("/demo/s"), &nameless(&ed))).expect(200);
@@ -253,7 +254,8 @@ fn jwks_keys_with_another_use_algorithm_or_type_are_ignored() {
     other["alg"] = "ES384".into();
     let secret = json!({ "kty": "oct", "kid": "3", "k": encode(b"secret") });
     let unknown = json!({ "kty": "XYZ", "kid": "4" });
-    let server = server(Source::File(file(&set(&[for_secrets, other, secret, unknown]))));
+    let path = file(&set(&[for_secrets, other, secret, unknown]));
+    let server = server(Source::File(path.to_path_buf()));
     for id in ["1", "2", "3", "4"] {
         refused(&server, &signer.token(id, "demo:read"), id);
     }
@@ -262,8 +264,9 @@ fn jwks_keys_with_another_use_algorithm_or_type_are_ignored() {
 #[test]
 fn a_configured_issuer_must_match_iss() {
     let signer = Signer::ed();
+    let path = file(&set(&[signer.jwk("1")]));
     let jwt = JwtRules {
-        keys: Source::File(file(&set(&[signer.jwk("1")]))),
+        keys: Source::File(path.to_path_buf()),
         audience: AUDIENCE.to_owned(),
         issuer: Some("https://issuer".to_owned()),
     };
@@ -280,7 +283,7 @@ fn a_configured_issuer_must_match_iss() {
 
 #[test]
 fn a_live_reader_ends_with_its_token() {
-    let (server, [_, _, (id, signer)]) = with_keys();
+    let (server, [_, _, (id, signer)], _file) = with_keys();
     // 30 seconds may lie between the clocks: it was over that long ago, but for a moment.
     let mut soon = claims("demo:read");
     soon["exp"] = (now() - 28).into();
@@ -296,7 +299,7 @@ fn a_live_reader_ends_with_its_token() {
 fn rewriting_the_jwks_file_rotates_the_keys() {
     let (old, new) = (Signer::ed(), Signer::ed());
     let path = file(&set(&[old.jwk("1")]));
-    let server = server(Source::File(path.clone()));
+    let server = server(Source::File(path.to_path_buf()));
     let (before, after) = (old.token("1", "demo:read"), new.token("2", "demo:read"));
     server.send(bearer(get("/demo/s"), &before)).expect(200);
     refused(&server, &after, "not yet");
@@ -389,7 +392,7 @@ fn requests_waiting_for_a_jwks_fetch_do_not_queue_serially() {
 
 #[test]
 fn claim_formats_of_common_identity_providers_are_accepted() {
-    let (server, [_, _, (id, signer)]) = with_keys();
+    let (server, [_, _, (id, signer)], _file) = with_keys();
     let header = json!({ "alg": "EdDSA", "kid": id, "typ": "at+jwt" });
     let seconds = SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_secs_f64();
     let with = |changes: Value| {
@@ -420,8 +423,9 @@ fn claim_formats_of_common_identity_providers_are_accepted() {
 #[test]
 fn a_root_key_shaped_like_a_jwt_is_accepted() {
     let root = "a.root.key-that-only-tests-have-0123456789";
+    let path = file(&set(&[Signer::ed().jwk("1")]));
     let jwt = JwtRules {
-        keys: Source::File(file(&set(&[Signer::ed().jwk("1")]))),
+        keys: Source::File(path.to_path_buf()),
         audience: AUDIENCE.to_owned(),
         issuer: None,
     };
@@ -437,7 +441,7 @@ fn a_root_key_shaped_like_a_jwt_is_accepted() {
 fn a_live_reader_ends_with_the_key_that_its_token_was_signed_with() {
     let (old, new) = (Signer::ed(), Signer::ed());
     let path = file(&set(&[old.jwk("1"), new.jwk("2")]));
-    let server = server(Source::File(path.clone()));
+    let server = server(Source::File(path.to_path_buf()));
     let open = |token: &str| {
         let request = bearer(get("/demo/s?offset=-1&live=sse"), token);
         let mut sse = Sse::open_with(server.connect(), &request);
@@ -468,8 +472,9 @@ fn a_missing_jwks_file_fails_the_start() {
 #[test]
 fn the_rate_limit_is_per_subject_across_tokens() {
     let signer = Signer::ed();
+    let path = file(&set(&[signer.jwk("1")]));
     let jwt = JwtRules {
-        keys: Source::File(file(&set(&[signer.jwk("1")]))),
+        keys: Source::File(path.to_path_buf()),
         audience: AUDIENCE.to_owned(),
         issuer: None,
     };
@@ -492,9 +497,9 @@ fn the_rate_limit_is_per_subject_across_tokens() {
 
 #[test]
 fn the_token_of_a_claim_ends_with_the_key_that_signed_its_jwt() {
-    let (signer, file) = (Signer::ed(), directory().with_extension("jwks"));
-    fs::write(&file, set(&[signer.jwk("a")])).unwrap();
-    let mut server = server(Source::File(file.clone()));
+    let signer = Signer::ed();
+    let file = file(&set(&[signer.jwk("a")]));
+    let mut server = server(Source::File(file.to_path_buf()));
     let jwt = signer.token("a", "demo:admin");
     server.send(bearer(SUB.put(&pull("*")), &jwt)).expect(201);
     stream(&server, "/demo/a");
@@ -502,5 +507,4 @@ fn the_token_of_a_claim_ends_with_the_key_that_signed_its_jwt() {
     SUB.heartbeat(&server, &wake).expect(200);
     server.restart_after(|| fs::write(&file, set(&[Signer::ed().jwk("a")])).unwrap());
     SUB.heartbeat(&server, &wake).problem(401, "TOKEN_INVALID");
-    fs::remove_file(file).unwrap();
 }
