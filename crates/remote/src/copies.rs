@@ -16,6 +16,9 @@ use crate::settings::Settings;
 
 const DIR: &str = "copy";
 
+/// The directory for copies of commits that the store has lost for good. Nothing removes them.
+pub(crate) const LOST_DIR: &str = "lost";
+
 /// The copies, one file each.
 pub(crate) struct Copies {
     pub(crate) disk: Arc<dyn Disk>,
@@ -78,6 +81,14 @@ impl Copies {
             let slots = self.keys().into_iter().filter(|key| key.starts_with(LogName::PREFIX));
             slots.for_each(|key| drop(self.disk.remove(&path(&key))));
         }
+    }
+
+    /// Moves copies to [`LOST_DIR`].
+    pub(crate) fn set_aside(&self, keys: &[String]) -> Result<()> {
+        let rename =
+            |key: &String| self.disk.rename(&path(key), &path(key).replacen(DIR, LOST_DIR, 1));
+        let moved = self.disk.create_dir(LOST_DIR).and_then(|()| keys.iter().try_for_each(rename));
+        moved.map_err(|e| Error::io(LOST_DIR, "keeping lost commits", e))
     }
 
     /// Durably removes the copies of versions, bodies and slots.

@@ -9,10 +9,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use headwater_format::error::{Error, Kind, Result};
-use headwater_format::names::UPLOAD_AGAIN;
+use headwater_format::names::{STORE_CACHE, UPLOAD_AGAIN};
 
 use crate::client::Client;
-use crate::copies::Copies;
+use crate::copies::{Copies, LOST_DIR};
 use crate::layout::{self, Heartbeat, Slot, TailLog, Version};
 use crate::{tail, versions};
 
@@ -64,7 +64,40 @@ impl StartRepair {
             let removed = disk.remove(UPLOAD_AGAIN).and_then(|()| disk.sync_dir(""));
             removed.map_err(|e| Error::io(UPLOAD_AGAIN, "removing", e))?;
         }
-        if is_repaired { versions::newest(client) } else { found }
+        if is_repaired {
+            return versions::newest(client);
+        }
+        if matches!(&found, Ok(Some(it)) if it.store_id == own.store_id && it.body != own.body) {
+            self.report_discarded(&own)?;
+        }
+        found
+    }
+
+    /// Logs it if the store has gone on without commits of `own`, and keeps the last of them.
+    fn report_discarded(&self, own: &Version) -> Result<()> {
+        if !versions::is_stored(&self.client, own)? {
+            tracing::warn!(
+                key = Version::key(own.number),
+                "the object store lacks the last state of this directory, as after a rollback"
+            );
+            return Ok(());
+        }
+        let Some(log) = own.tail.last() else { return Ok(()) };
+        let after = log.first.checked_sub(1).map(|slot| log.name.key(slot)).unwrap_or_default();
+        let listed = self.client.list(&log.name.prefix(), &after)?;
+        let seal = listed.iter().find(|object| object.len == Slot::TAG_BYTES);
+        let Some(end) = seal.and_then(|seal| layout::number_of(&seal.key)) else { return Ok(()) };
+        let lost = (end..).map(|slot| log.name.key(slot)).map_while(|key| self.slot(key));
+        let lost: Vec<_> = lost.map(|(key, _)| key).collect();
+        if !lost.is_empty() {
+            self.copies.set_aside(&lost)?;
+            tracing::error!(
+                slots = lost.len(),
+                "the object store has lost acknowledged commits, and another node has gone on \
+                 without them; their copies are in {STORE_CACHE}/{LOST_DIR}"
+            );
+        }
+        Ok(())
     }
 
     /// Uploads the last slots of this directory's log, if the store has lost them and no owner has
@@ -121,8 +154,7 @@ impl StartRepair {
     /// Whether the newest heartbeat in the store is the last one of this directory. The process may
     /// have ended between the upload of a heartbeat and its copy.
     fn has_last_heartbeat(&self, epoch: u64) -> Result<bool> {
-        let later = self.client.list(Heartbeat::PREFIX, &Heartbeat::key(epoch))?;
-        let is_last = later.iter().all(|it| layout::epoch_of(&it.key).is_none());
+        let is_last = versions::later_epoch(&self.client, epoch)?.is_none();
         let both = versions::heartbeat(&self.client, epoch)?.zip(self.copies.heartbeat(epoch));
         Ok(is_last && both.is_some_and(|(it, copy)| it == copy || it.count == copy.count + 1))
     }

@@ -111,7 +111,13 @@ fn repeat<C: Candidate, T>(
                 until = deadline();
                 Err(error)
             }
-            Err(error) if client.now() >= until => return Err(candidate.store_error(error)),
+            Err(mut error) if client.now() >= until => {
+                if error.kind == Kind::Corrupt {
+                    error.detail += "; but first start the last owner, if that is another node: \
+                                     its data directory may repair the store";
+                }
+                return Err(candidate.store_error(error));
+            }
             result => result,
         };
         if let Some(done) = unless_temporary(candidate, result)? {

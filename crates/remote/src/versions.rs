@@ -33,19 +33,31 @@ pub(crate) fn newest_from(client: &Client, first: u64) -> Result<Option<Version>
 /// The newest version. `None` for a store that was never used.
 ///
 /// # Errors
-/// Also `Corrupt` if the store has lost all versions, but has other objects.
+/// Also `Corrupt` if the store has lost all versions, or all of its last owner, but has other
+/// objects of them.
 pub(crate) fn newest(client: &Client) -> Result<Option<Version>> {
-    if let Some(newest) = newest_remaining(client)? {
-        return Ok(Some(newest));
+    let newest = newest_remaining(client)?;
+    let later = later_epoch(client, newest.as_ref().map_or(0, |it| it.epoch))?;
+    if later.is_none() && (newest.is_some() || client.list(BodyName::PREFIX, "")?.is_empty()) {
+        return Ok(newest);
     }
-    let is_heartbeat =
-        |key: &str| layout::epoch_of(key).is_some_and(|it| Heartbeat::key(it) == key);
-    let has_heartbeat = client.list(Heartbeat::PREFIX, "")?.iter().any(|it| is_heartbeat(&it.key));
-    if !has_heartbeat && client.list(BodyName::PREFIX, "")?.is_empty() {
-        return Ok(None);
+    // A node may have claimed the store since the first read.
+    let claim = newest_from(client, newest.as_ref().map_or(0, |it| it.number + 1))?;
+    if claim.as_ref().is_some_and(|claim| later.is_none_or(|epoch| claim.epoch >= epoch)) {
+        return Ok(claim);
     }
-    let missing = || Error::corrupt(Version::PREFIX, 0, "the store has data, but no manifest");
-    newest_from(client, 0)?.ok_or_else(missing).map(Some)
+    let detail = match newest.and(later).map(Heartbeat::key) {
+        Some(key) => format!("the last owner's manifest is lost; to accept that, delete {key}"),
+        None => "the store has data, but no manifest".to_owned(),
+    };
+    Err(Error::corrupt(Version::PREFIX, 0, detail))
+}
+
+/// The first epoch after `epoch` that has a heartbeat.
+pub(crate) fn later_epoch(client: &Client, epoch: u64) -> Result<Option<u64>> {
+    let listed = client.list(Heartbeat::PREFIX, &Heartbeat::key(epoch))?;
+    let epoch_of = |key: &str| layout::epoch_of(key).filter(|it| Heartbeat::key(*it) == key);
+    Ok(listed.iter().find_map(|object| epoch_of(&object.key)))
 }
 
 /// The newest version that the store has.

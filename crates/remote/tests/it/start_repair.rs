@@ -134,6 +134,35 @@ fn a_directory_does_not_upload_its_manifest_after_a_later_owner() {
 }
 
 #[test]
+fn only_the_last_owner_starts_after_all_its_versions_are_lost() {
+    let mut ended = Ended::new(true);
+    let (before, older_disk) = (ended.world.keys("manifest/"), std::mem::take(&mut ended.disk));
+    let (last, store) = ended.world.take_over(&ended.disk, settings()).unwrap();
+    ended.history.append(&store, 0, 10).unwrap();
+    ended.world.settle(&last).unwrap();
+    ended
+        .world
+        .memory
+        .objects()
+        .retain(|key, _| !key.starts_with("manifest/") || before.contains(key));
+    for disk in [older_disk, MemDisk::new()] {
+        assert_eq!(ended.world.standby(&disk, settings()).err().unwrap().kind, Kind::Corrupt);
+    }
+    assert_eq!(ended.world.view().err().unwrap().kind, Kind::Corrupt);
+    ended.assert_repaired("the last epoch");
+}
+
+#[test]
+fn lost_commits_that_a_successor_has_gone_on_without_are_kept() {
+    let ended = Ended::new(false);
+    ended.needed().iter().rev().take(2).for_each(|slot| ended.world.lose(slot));
+    let (successor, _store) = ended.world.owner();
+    ended.world.settle(&successor).unwrap();
+    ended.world.take_over(&ended.disk, settings()).unwrap();
+    assert_eq!(ended.disk.list("lost").unwrap().len(), 2);
+}
+
+#[test]
 fn a_start_keeps_the_state_of_a_rolled_back_bucket() {
     for appends in [1, 30] {
         let (world, disk, mut history) = (World::new(), MemDisk::new(), History::new());
