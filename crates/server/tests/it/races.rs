@@ -149,18 +149,16 @@ fn parsing_a_large_json_body_does_not_block_other_requests() {
     let server = Headwater::start();
     server.create("/demo/s", "application/json", "");
     let body = format!("[[{}1]]", "1,".repeat(12 * MEBIBYTE));
-    let is_done = AtomicBool::new(false);
     thread::scope(|scope| {
         let append = scope.spawn(|| {
             let begun = Instant::now();
             server.send(post("/demo/s").json(&body)).expect(204);
-            is_done.store(true, Ordering::Release);
             begun.elapsed()
         });
         let workers = thread::available_parallelism().unwrap().get();
         let mut others: Vec<_> = (0..2 * workers).map(|_| server.connect()).collect();
         let mut longest = Duration::ZERO;
-        while !is_done.load(Ordering::Acquire) {
+        while !append.is_finished() {
             for other in &mut others {
                 let begun = Instant::now();
                 other.round(&get("/-/version")).expect(200);
