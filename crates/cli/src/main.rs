@@ -49,6 +49,6 @@ struct WrittenLog;
 
 impl Drop for WrittenLog {
     fn drop(&mut self) {
-        headwater_server::log::flush();
+        headwater_system::log::flush();
     }
 }

@@ -10,11 +10,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
+use headwater_engine::Engine;
 use headwater_remote::Client;
 use parking_lot::Mutex;
 use tokio::sync::{SetOnce, watch};
 
-use crate::engine::Engine;
 use crate::node_url::NodeUrl;
 
 /// A standby counts as connected to the cluster for this long after it has reached an owner. That

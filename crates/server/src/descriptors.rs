@@ -1,10 +1,10 @@
 //! Divides the file descriptors of the process between connections, storage, snapshots and
 //! webhooks.
 
+use headwater_system::platform;
 use rustix::process::{Resource, getrlimit};
 
 use crate::config::Config;
-use crate::platform;
 
 /// Descriptors outside the shares: the lock and the newest files of the log, the listening socket,
 /// and files that are open briefly, such as certificates.

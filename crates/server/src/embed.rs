@@ -5,9 +5,9 @@ use std::net::SocketAddr;
 use std::sync::mpsc;
 use std::thread::{self, JoinHandle};
 
+use headwater_engine::clock::{Clock, SystemClock};
 use tokio::sync::oneshot;
 
-use crate::clock::{Clock, SystemClock};
 use crate::config::Config;
 use crate::run::{RunError, ShutdownSignal, join, run_until};
 

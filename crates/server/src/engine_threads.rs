@@ -11,11 +11,11 @@ use std::time::{Duration, Instant};
 
 use headwater_core::command::Command;
 use headwater_core::ids::Lsn;
+use headwater_engine::{Engine, EngineError, PendingOutcome};
 use headwater_storage::{Error, Failure};
+use headwater_system::abort::AbortOnPanic;
 
 use self::window::CommitWindow;
-use crate::abort::AbortOnPanic;
-use crate::engine::{Engine, EngineError, PendingOutcome};
 use crate::metrics::Commits;
 use crate::metrics::count::Count;
 
@@ -160,7 +160,9 @@ fn spawn(
         let _needed = AbortOnPanic::new("an engine thread");
         while !stop.load(Ordering::Acquire) {
             #[cfg(test)]
-            crate::abort::provoke::panic_at(thread::current().name().unwrap_or_default());
+            headwater_system::abort::provoke::panic_at(
+                thread::current().name().unwrap_or_default(),
+            );
             if let Err(error) = step(&engine) {
                 on_failure(error);
                 return;

@@ -1,5 +1,4 @@
-//! The server crate: sockets, async tasks, threads and clocks. It moves data between
-//! `headwater-core`, which has the protocol rules, and `headwater-storage`, which stores the bytes.
+//! The server: sockets, async tasks and threads in front of `headwater-engine`.
 
 pub mod auth;
 mod blocking;
@@ -29,9 +28,5 @@ pub use embed::Server;
 pub use headwater_core::json::split as json_messages;
 pub use headwater_core::units;
 pub use headwater_core::wire::path::decode as decode_path;
-use headwater_engine::digest;
-pub use headwater_engine::{self as engine, clock};
 pub use headwater_format::disk::is_portable_forced;
-pub use headwater_system::log;
-use headwater_system::{abort, platform, random};
 pub use run::{RunError, SteppedServer, is_restarted, run, upgraded_from};

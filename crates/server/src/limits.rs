@@ -13,7 +13,7 @@ pub(crate) use response_memory::{
     MemoryPermit, PACE_BYTES, PACE_DIVISOR, ResponseMemory, SMALL_BYTES,
 };
 
-use crate::engine::{Quotas, SubscriptionLimits};
+use headwater_engine::{Quotas, SubscriptionLimits};
 
 /// The limits. `Default` has the values of a server without settings.
 #[derive(Debug, Clone, PartialEq, Eq)]

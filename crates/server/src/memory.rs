@@ -2,8 +2,9 @@
 
 use std::sync::LazyLock;
 
+use headwater_system::platform;
+
 use crate::config::Config;
-use crate::platform;
 
 /// No memory budget may exceed the limit divided by this number. There are three budgets, their
 /// memory may briefly be in use twice, and the rest is for the state of the streams.

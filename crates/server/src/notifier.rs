@@ -6,11 +6,11 @@ use std::sync::Arc;
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
+use headwater_engine::Engine;
+use headwater_system::abort::AbortOnPanic;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-use crate::abort::AbortOnPanic;
-use crate::engine::Engine;
 use crate::wake::webhook::WebhookSender;
 
 /// The pause after a batch of changes. While clients write, their changes are collected this long.

@@ -40,13 +40,14 @@ pub(crate) use self::signals::ShutdownSignal;
 use self::signals::{Signals, outlive_signals};
 use self::sockets::{Sockets, passed_sockets};
 pub use self::stepped::SteppedServer;
-use crate::abort::AbortOnPanic;
+use headwater_engine::clock::{Clock, SystemClock};
+use headwater_engine::{Engine, Outcome};
+use headwater_system::abort::AbortOnPanic;
+
 use crate::certificates::{Certificates, check_as_client};
-use crate::clock::{Clock, SystemClock};
 use crate::cluster::Cluster;
 use crate::config::Config;
 use crate::descriptors::DescriptorLimits;
-use crate::engine::{Engine, Outcome};
 use crate::http::{Traces, route_names};
 use crate::metrics::Metrics;
 use crate::node_url::NodeUrl;

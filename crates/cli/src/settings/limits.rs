@@ -3,7 +3,7 @@
 use std::num::NonZeroU32;
 use std::sync::LazyLock;
 
-use headwater_server::engine::{Quotas, SubscriptionLimits};
+use headwater_engine::{Quotas, SubscriptionLimits};
 use headwater_server::limits::{Limits, Rate};
 
 use crate::units::SizeArg;
@@ -112,8 +112,9 @@ impl LimitArgs {
 
 #[cfg(test)]
 mod tests {
-    use super::*;
     use clap::Parser;
+
+    use super::*;
 
     #[derive(Debug, Parser)]
     struct Flags {

@@ -4,7 +4,7 @@ mod repeats;
 
 use std::fmt;
 
-use headwater_server::log;
+use headwater_system::log;
 use tracing::Level;
 use tracing::level_filters::LevelFilter;
 use tracing_subscriber::filter::Targets;

@@ -14,8 +14,7 @@ use headwater_core::access::{KeyHash, KeyId};
 use headwater_core::ids::{StreamName, WallTime};
 use headwater_core::wire::path::{self, Resource, Target};
 use headwater_core::wire::query;
-
-use crate::clock;
+use headwater_engine::clock;
 
 use super::token::{Token, hash};
 

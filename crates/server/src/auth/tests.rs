@@ -11,9 +11,9 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use headwater_core::ids::{NodeTime, StreamName, WallTime};
 use headwater_core::state::Now;
+use headwater_system::random;
 
 use super::{Auth, RootKey, Rules, Scopes, Token, hash, sign, token};
-use crate::random;
 
 /// The number of guesses for each secret.
 const SAMPLES: usize = 1_000_000;

@@ -21,6 +21,8 @@ use std::thread;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use headwater_core::ids::WallTime;
+use headwater_engine::clock::{Clock as _, SystemClock};
+use headwater_system::random;
 use instant_acme::{
     Account, AuthorizationStatus, ChallengeType, Error, Identifier, NewOrder, Order, OrderStatus,
     RetryPolicy,
@@ -34,12 +36,9 @@ use tokio_rustls::rustls::server::ParsedCertificate;
 
 use self::answers::Answers;
 use self::plan::{PendingOrder, Plan};
-use super::Tls;
 use super::x509::{self, Validity};
-use super::{ActiveTls, BadCertificate, bad, file_store};
-use crate::clock::{Clock as _, SystemClock};
+use super::{ActiveTls, BadCertificate, Tls, bad, file_store};
 use crate::metrics::Certificate;
-use crate::random;
 
 /// The name of the ALPN protocol that validates domains.
 pub(crate) const PROTOCOL: &[u8] = b"acme-tls/1";

@@ -3,12 +3,12 @@ use std::sync::atomic::AtomicUsize;
 
 use headwater_core::command::Command;
 use headwater_core::ids::BucketId;
+use headwater_engine::Dependencies;
+use headwater_engine::clock::SystemClock;
 use headwater_storage::{MemDisk, Options};
 use headwater_testkit::{Call, with_hook};
 
 use super::*;
-use crate::clock::SystemClock;
-use crate::engine::Dependencies;
 
 #[test]
 fn a_failure_to_remove_obsolete_log_files_does_not_stop_the_engine() {

@@ -3,7 +3,7 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
-use crate::engine::Engine;
+use headwater_engine::Engine;
 
 /// After a commit, the next one waits up to one part in this many of its duration for the writers
 /// that were just answered. Otherwise they would miss it, and each write would take two commits.

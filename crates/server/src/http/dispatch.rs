@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use headwater_core::wire::path;
 use headwater_core::wire::problem::Effect;
+use headwater_engine::EngineError;
 use http::request::Parts;
 use http::{HeaderValue, Method, StatusCode, header};
 use http_body::Body as _;
@@ -25,7 +26,6 @@ use super::router::{self, RouteNo};
 use super::telemetry::access_log;
 use crate::auth::Principal;
 use crate::descriptors;
-use crate::engine::EngineError;
 use crate::metrics::LatencyClass;
 use crate::metrics::busiest::Traffic;
 
@@ -111,7 +111,7 @@ impl App {
         found: &mut Option<RouteNo>,
     ) -> Answer {
         #[cfg(test)]
-        crate::abort::provoke::panic_at("request");
+        headwater_system::abort::provoke::panic_at("request");
         let target = path::parse(head.uri.path())?;
         let route = found.insert(router::find(&head.method, &target)?).route();
         if route.permission != Permission::Nothing {

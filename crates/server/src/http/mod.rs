@@ -22,13 +22,13 @@ use headwater_core::access::KeyId;
 use headwater_core::ids::{BucketId, StreamId, StreamName};
 use headwater_core::stream::read::StreamMetadata;
 use headwater_core::wire::path::Surface;
+use headwater_engine::{Engine, Outcome};
 use tokio::sync::{Mutex, OwnedSemaphorePermit, Semaphore, watch};
 
 use crate::auth::{Auth, BadKeys};
 use crate::blocking::WorkerLoad;
 use crate::config::Config;
 use crate::descriptors::DescriptorLimits;
-use crate::engine::{Engine, Outcome};
 use crate::limits::{AdmissionControl, ResponseMemory};
 use crate::metrics::{BucketMetrics, Metrics, WorkerMetrics};
 use access::browser_hint::BrowserReaders;

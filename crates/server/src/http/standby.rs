@@ -25,6 +25,8 @@ use tokio::time::Instant;
 
 use self::forward::{Forwarded, Forwarder};
 pub(crate) use self::identity::{closing_response, is_owner_check};
+use headwater_engine::Engine;
+
 use self::pool::Pool;
 use super::access::limit::Peer;
 use super::handlers::metrics;
@@ -36,7 +38,6 @@ use super::{App, router};
 use crate::auth::Denied;
 use crate::certificates::Current;
 use crate::cluster::{Cluster, Role};
-use crate::engine::Engine;
 
 /// What a worker needs as a standby.
 pub(crate) struct Standby {

@@ -6,12 +6,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use headwater_core::ids::{BucketId, StreamName};
+use headwater_engine::{BucketSize, Engine};
 use parking_lot::RwLock;
 use prometheus_client::registry::Unit;
 
 use super::count::Count;
 use super::family::{Family, Value, real};
-use crate::engine::{BucketSize, Engine};
 
 /// The label of the shared series. A bucket with this name always belongs to it.
 const OTHERS: &str = "other";

@@ -28,7 +28,7 @@ use self::count::{Count, Durations, Sizes};
 use self::disk::Written;
 pub(crate) use self::family::{Format, write};
 pub(crate) use self::worker::{LatencyClass, LiveKind, OpenGuard, WorkerMetrics};
-use crate::clock;
+use headwater_engine::clock;
 
 /// The metrics of one server.
 #[derive(Debug)]

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use headwater_core::command::{AppendReceipt, Receipt};
 use headwater_core::refusal::Refusal;
+use headwater_engine::Outcome;
 use parking_lot::Mutex;
 
 use super::BucketMetrics;
@@ -14,7 +15,6 @@ use super::buckets::Reading;
 use super::busiest::Busiest;
 use super::count::{Count, Durations, Gauge};
 use crate::auth::Denied;
-use crate::engine::Outcome;
 
 /// The classes of status codes.
 pub(crate) const CLASSES: [&str; 5] = ["1xx", "2xx", "3xx", "4xx", "5xx"];

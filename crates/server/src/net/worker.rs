@@ -9,17 +9,17 @@ use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
+use headwater_engine::WAKE_QUEUES_MAX;
+use headwater_system::abort::AbortOnPanic;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinSet;
 
 use super::accept::{Accepted, ConnectionPermit};
 use super::connection;
 use super::connections::{ConnectionTable, ConnectionTimeouts};
-use crate::abort::AbortOnPanic;
 use crate::blocking::WorkerLoad;
 use crate::certificates::Current;
 use crate::cluster::Role;
-use crate::engine::WAKE_QUEUES_MAX;
 use crate::http::App;
 
 /// The longest interval between checks of a worker's connections. The runtime uses a system call to
@@ -152,7 +152,7 @@ async fn wake(app: Arc<App>) {
     let Some(mut dispatcher) = app.current().engine.register_thread() else { return };
     poll_fn(|cx| {
         #[cfg(test)]
-        crate::abort::provoke::panic_at("wake");
+        headwater_system::abort::provoke::panic_at("wake");
         dispatcher.poll_unpin(cx)
     })
     .await;
@@ -167,7 +167,7 @@ async fn check_timeouts(app: &Arc<App>, table: &ConnectionTable) {
     loop {
         tokio::time::sleep(every).await;
         #[cfg(test)]
-        crate::abort::provoke::panic_at("worker");
+        headwater_system::abort::provoke::panic_at("worker");
         table.check_timeouts(ConnectionTimeouts { idle, head, sending });
         app.close_idle_connections();
         app.current().events.forget();

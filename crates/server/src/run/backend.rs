@@ -4,22 +4,23 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use headwater_engine::clock::{BootClock, Clock, SystemClock};
+use headwater_engine::{Dependencies, Engine, Remote};
 use headwater_format::disk::MemDisk;
 use headwater_format::names::STORE_POSITION;
 use headwater_remote::{Client, Node, Position, Replicator, Settings};
 use headwater_storage::{Disk, Kind, Options, OsDisk, Recovery};
+use headwater_system::random;
 
 use super::error::{RunError, stop_the_process};
 use super::store::{Store, location_id};
 use super::store_tasks::StoreTasks;
-use crate::clock::{BootClock, Clock, SystemClock};
 use crate::config::Config;
 use crate::descriptors::DescriptorLimits;
-use crate::engine::{Dependencies, Engine, Remote};
 use crate::engine_threads::Threads;
+use crate::memory;
 use crate::metrics::Metrics;
 use crate::metrics::disk::Watched;
-use crate::{memory, random};
 
 /// How long a start waits for another process to release the lock of the data directory.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(5);

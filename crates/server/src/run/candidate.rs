@@ -3,6 +3,8 @@
 use std::sync::Arc;
 use std::time::Instant;
 
+use headwater_engine::clock::BootClock;
+use headwater_engine::{OpenError, Remote};
 use headwater_format::names::{LOCK, STORE_CACHE};
 use headwater_objects::StoreUrl;
 use headwater_remote::layout::{Mode, Version};
@@ -17,9 +19,7 @@ use super::error::{RunError, stop_the_process};
 use super::restart;
 use super::store::Store;
 use super::store_tasks::StoreTasks;
-use crate::clock::BootClock;
 use crate::cluster::{Claim, Cluster, Role};
-use crate::engine::{OpenError, Remote};
 use crate::node_url::NodeUrl;
 
 /// Log files are no larger than this, because a hand-over waits for the last one.

@@ -5,13 +5,13 @@ use std::thread;
 use std::time::Duration;
 
 use headwater_objects::StoreUrl;
+use headwater_system::abort::AbortOnPanic;
 use parking_lot::Mutex;
 use tokio::sync::{oneshot, watch};
 
 use super::backend::{Backend, Starter};
 use super::candidate::Candidate;
 use super::error::RunError;
-use crate::abort::AbortOnPanic;
 use crate::cluster::Cluster;
 
 /// The running thread. It is never joined, since it may wait for a store that is away.

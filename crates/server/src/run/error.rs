@@ -3,13 +3,13 @@
 use std::io;
 use std::net::SocketAddr;
 
+use headwater_engine::{EngineError, OpenError};
 use headwater_objects::StoreUrl;
 use headwater_storage::{Error, Kind};
+use headwater_system::log;
 
 use super::restart;
 use crate::certificates::BadCertificate;
-use crate::engine::{EngineError, OpenError};
-use crate::log;
 
 /// The exit code after a failed write or sync of the log, or a take-over by another node that no
 /// restart follows. Only a new start helps.

@@ -7,6 +7,8 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
+use headwater_engine::Engine;
+use headwater_system::log;
 use tokio::sync::watch;
 
 use super::error::{RunError, exit_stopped};
@@ -17,9 +19,7 @@ use crate::certificates::{ActiveTls, Certificates, Current, ReloadSignal};
 use crate::cluster::{Cluster, Role};
 use crate::config::Config;
 use crate::descriptors::DescriptorLimits;
-use crate::engine::Engine;
 use crate::http::{App, Standby, Traces};
-use crate::log;
 use crate::metrics::Metrics;
 use crate::net::{Acceptor, Workers};
 
@@ -106,7 +106,7 @@ impl Frontend {
         let accepting = async {
             loop {
                 #[cfg(test)]
-                crate::abort::provoke::panic_at("accept");
+                headwater_system::abort::provoke::panic_at("accept");
                 self.workers.serve(self.acceptor.accept().await);
             }
         };

@@ -9,9 +9,11 @@ use std::path::Path;
 use std::process::{Child, ChildStdout, Command, Stdio};
 use std::time::{Duration, Instant};
 
-use crate::abort::provoke;
+use headwater_system::abort::provoke;
+use headwater_system::log;
+
 use crate::config::Config;
-use crate::{blocking, log, net, run};
+use crate::{blocking, net, run};
 
 /// The environment variable with the data directory of the child process.
 const DATA_DIR: &str = "HEADWATER_ABORT_CHILD";

@@ -17,11 +17,10 @@ use std::time::{Duration, Instant};
 use std::{env, io};
 
 use headwater_storage::{Error, Kind};
+use headwater_system::platform;
 use parking_lot::{Condvar, Mutex};
 use rustix::io::{FdFlags, fcntl_setfd};
 use tokio::sync::Notify;
-
-use crate::platform;
 
 /// The variables for the next run: the number of restarts in a row, and a name for sockets that the
 /// server has bound itself (`sd_listen_fds_with_names(3)`).

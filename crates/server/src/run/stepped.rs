@@ -6,12 +6,12 @@ use std::sync::{Arc, mpsc};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
+use headwater_engine::Engine;
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::oneshot;
 
 use super::{Frontend, RunError, ShutdownSignal, Sockets, join, prepare};
 use crate::config::Config;
-use crate::engine::Engine;
 use crate::wake::webhook::WebhookSender;
 
 /// How long the log writer waits for work before it checks whether the server has stopped.

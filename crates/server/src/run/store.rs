@@ -5,14 +5,14 @@ use std::path::Path;
 use std::sync::Arc;
 use std::thread;
 
+use headwater_engine::clock::Clock;
 use headwater_objects::{self as objects, ErrorKind, ObjectStore, StoreUrl};
 use headwater_remote::Position;
 use headwater_remote::layout::OBJECT_BYTES_MAX;
 use headwater_storage::{Disk, Error};
+use headwater_system::random;
 
 use super::error::RunError;
-use crate::clock::Clock;
-use crate::random;
 
 /// The rounds of the race for one key: on a node's first start, and in addition before the first
 /// claim of a store.

@@ -9,13 +9,13 @@ use std::time::{Duration, Instant};
 
 use headwater_core::ids::NodeTime;
 use headwater_core::state::Now;
+use headwater_engine::clock::{Clock, SystemClock};
+use headwater_engine::{Engine, Remote};
 use headwater_remote::Owner;
 use headwater_storage::{Error, Kind};
+use headwater_system::abort::AbortOnPanic;
 
 use super::error::stop_the_process;
-use crate::abort::AbortOnPanic;
-use crate::clock::{Clock, SystemClock};
-use crate::engine::{Engine, Remote};
 
 /// How often a task checks whether it has work.
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);

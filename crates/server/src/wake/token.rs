@@ -5,8 +5,7 @@
 use headwater_core::ids::NodeTime;
 use headwater_core::refusal::SubscriptionRefusal;
 use headwater_core::values::Secret;
-
-use crate::engine::{Lease, SubscriptionStatus};
+use headwater_engine::{Lease, SubscriptionStatus};
 
 /// How long a token is valid, in milliseconds. It stays valid while its lease is extended.
 const VALID_MS: u64 = 3_600_000;

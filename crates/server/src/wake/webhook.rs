@@ -11,6 +11,7 @@ use headwater_core::subscription::WebhookResult;
 use headwater_core::webhook_policy::WebhookPolicy;
 use headwater_core::webhook_url::WebhookUrl;
 use headwater_core::wire::path;
+use headwater_engine::{Delivery, Engine};
 use http::{Request, Response, header};
 use http_body_util::{BodyExt as _, Full, LengthLimitError, Limited};
 use hyper::body::Incoming;
@@ -28,7 +29,6 @@ use super::{LinkJson, links_json, token};
 use crate::certificates::to_owner::public_roots;
 use crate::certificates::{BadCertificate, certificates};
 use crate::config::Config;
-use crate::engine::{Delivery, Engine};
 
 /// How long a connection may take before the next address of the host is tried.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);

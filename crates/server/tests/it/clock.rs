@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use headwater_core::ids::WallTime;
 use headwater_core::state::Uptime;
-use headwater_server::clock::Clock;
+use headwater_engine::clock::Clock;
 
 use crate::support::{Headwater, get, head, offset, post, put};
 

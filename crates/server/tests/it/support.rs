@@ -9,8 +9,8 @@ use std::path::PathBuf;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
+use headwater_engine::clock::Clock;
 use headwater_server::Server;
-use headwater_server::clock::Clock;
 use headwater_server::config::Config;
 use serde_json::Value;
 

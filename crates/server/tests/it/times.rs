@@ -1,6 +1,6 @@
 //! The times of records (`protocol.md` §18.3).
 
-use headwater_server::clock::Clock as _;
+use headwater_engine::clock::Clock as _;
 use serde_json::Value;
 
 use crate::clock::ManualClock;

@@ -6,7 +6,7 @@ use std::sync::LazyLock;
 
 use bytes::Bytes;
 use headwater_core::ids::{BlobId, Offset, StreamName};
-use headwater_server::engine::Engine;
+use headwater_engine::Engine;
 use headwater_storage::{Kind, MemDisk};
 use headwater_tools::verify;
 

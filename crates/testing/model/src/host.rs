@@ -7,8 +7,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use headwater_core::ids::WallTime;
+use headwater_engine::clock::Clock;
 use headwater_server::Server;
-use headwater_server::clock::Clock;
 use headwater_server::config::Config;
 use tempfile::TempDir;
 

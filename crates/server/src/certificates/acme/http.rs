@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use headwater_engine::clock;
 use http::{HeaderMap, Request, Response, header};
 use http_body_util::{BodyExt as _, Full};
 use instant_acme::{BodyWrapper, BytesResponse, Error, HttpClient};
@@ -14,7 +15,6 @@ use parking_lot::Mutex;
 use ureq::tls::{Certificate, RootCerts, TlsConfig};
 
 use crate::certificates::{BadCertificate, certificates};
-use crate::clock;
 
 /// The timeout of a request.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);

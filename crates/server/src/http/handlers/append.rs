@@ -10,11 +10,11 @@ use headwater_core::state::ProducerStamp;
 use headwater_core::stream::append::Append;
 use headwater_core::stream::condition::Conditions;
 use headwater_core::wire::headers::{self as h, Fields};
+use headwater_engine::{EngineError, PendingOutcome};
 use http::request::Parts;
 use http::{HeaderMap, StatusCode, Version};
 use tokio::time::Instant;
 
-use crate::engine::{EngineError, PendingOutcome};
 use crate::engine_threads::submit_and_commit;
 use crate::http::request::body::{BodyMemory, BufferedBody, RequestBody};
 use crate::http::request::head::check_encoding;

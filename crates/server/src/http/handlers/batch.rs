@@ -9,13 +9,13 @@ use headwater_core::refusal::Refusal;
 use headwater_core::stream::condition::Conditions;
 use headwater_core::wire::batch::{BatchFields, frames};
 use headwater_core::wire::headers::{self as h, Fields};
+use headwater_engine::{Effect, EngineError, Outcome};
 use http::request::Parts;
 use http::{HeaderValue, StatusCode};
 use serde::{Serialize, Serializer};
 use tokio::time::Instant;
 
 use super::append::read_body;
-use crate::engine::{Effect, EngineError, Outcome};
 use crate::http::request::body::{BufferedBody, RequestBody};
 use crate::http::request::head::check_encoding;
 use crate::http::response::respond::{self, Answer, Reply};

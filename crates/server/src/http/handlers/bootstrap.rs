@@ -13,6 +13,7 @@ use headwater_core::wire::headers::{self as h, Fields};
 use headwater_core::wire::multipart::{Boundary, PART_TAIL};
 use headwater_core::wire::query::refuse_live;
 use headwater_storage::{Chunk, Reader};
+use headwater_system::random;
 use http::request::Parts;
 use http::{HeaderMap, HeaderValue, Method, Response, header};
 
@@ -26,7 +27,6 @@ use crate::http::stream::lookup::ATTEMPTS_MAX;
 use crate::http::stream::metadata::stream_headers;
 use crate::http::{App, StreamRef};
 use crate::metrics::WorkerMetrics;
-use crate::random;
 
 /// The content type of the first part when there is no snapshot.
 const NO_SNAPSHOT_TYPE: &str = "application/octet-stream";

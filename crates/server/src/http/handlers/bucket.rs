@@ -11,12 +11,12 @@ use headwater_core::state::{ClockStep, wall_at};
 use headwater_core::wire::headers::Fields;
 use headwater_core::wire::path::{self, Resource, Surface};
 use headwater_core::wire::query::ListingQuery;
+use headwater_engine::BucketMetadata;
 use http::request::Parts;
 use http::{StatusCode, header};
 use serde_json::{Value, json};
 
 use crate::auth::Principal;
-use crate::engine::BucketMetadata;
 use crate::http::App;
 use crate::http::access::admission::principal;
 use crate::http::response::respond::{self, Answer, Failure};

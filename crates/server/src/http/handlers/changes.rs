@@ -15,6 +15,7 @@ use headwater_core::wire::changes::{After, ChangeToken, ChangesQuery, FeedId, Se
 use headwater_core::wire::headers::{self as h, Fields};
 use headwater_core::wire::query::Live;
 use headwater_core::wire::sse::RETRY;
+use headwater_engine::{FeedItem, FeedScan, FeedWatch};
 use http::request::Parts;
 use http::{Method, StatusCode};
 use serde_json::json;
@@ -22,7 +23,6 @@ use tokio::time::Instant;
 
 use super::{long_poll, sse};
 use crate::auth::{CredentialWatch, Principal};
-use crate::engine::{FeedItem, FeedScan, FeedWatch};
 use crate::http::App;
 use crate::http::access::admission::principal;
 use crate::http::response::PIECE_BYTES_MAX;

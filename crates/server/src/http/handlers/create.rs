@@ -14,11 +14,11 @@ use headwater_core::stream::fork::{Anchor, Cut, Fork, ForkEvidence};
 use headwater_core::stream::read::StreamMetadata;
 use headwater_core::wire::headers::{self as h, Fields};
 use headwater_core::wire::path::{self, Resource};
+use headwater_engine::Outcome;
 use http::request::Parts;
 use http::{StatusCode, header};
 
 use super::append::{is_long, read_body, stream_seq};
-use crate::engine::Outcome;
 use crate::http::request::body::RequestBody;
 use crate::http::request::head::check_encoding;
 use crate::http::response::respond::{self, Answer, Failure};

@@ -11,12 +11,12 @@ use headwater_core::invalid::{Invalid, code};
 use headwater_core::refusal::Refusal;
 use headwater_core::state::{ClockStep, wall_at};
 use headwater_core::wire::query::ListingQuery;
+use headwater_engine::Outcome;
 use http::request::Parts;
 use http::{StatusCode, header};
 use serde_json::{Map, Value, json};
 
 use crate::auth::Token;
-use crate::engine::Outcome;
 use crate::http::App;
 use crate::http::request::body::{RequestBody, SizeLimit};
 use crate::http::response::respond::{self, Answer, Failure};

@@ -11,6 +11,7 @@ use headwater_core::stream::read::{Start, StreamMetadata};
 use headwater_core::wire::cursor;
 use headwater_core::wire::headers::{self as h, Fields};
 use headwater_core::wire::query::{OffsetToken, ReadQuery, ReadStart};
+use headwater_system::random;
 use http::request::Parts;
 use http::{StatusCode, header};
 use tokio::time::Instant;
@@ -22,7 +23,6 @@ use crate::http::response::signals::ConnectionSignals;
 use crate::http::stream::metadata::stream_headers;
 use crate::http::stream::page::ReadKind;
 use crate::metrics::{LiveKind, OpenGuard};
-use crate::random;
 
 pub(crate) async fn read(
     app: &Arc<App>,

@@ -7,10 +7,10 @@ use headwater_core::stream::condition::Conditions;
 use headwater_core::stream::retention::Retain;
 use headwater_core::wire::headers::{self as h, Fields};
 use headwater_core::wire::query::boundary;
+use headwater_engine::Outcome;
 use http::StatusCode;
 use http::request::Parts;
 
-use crate::engine::Outcome;
 use crate::http::response::respond::{self, Answer, Failure};
 use crate::http::stream::lookup::ATTEMPTS_MAX;
 use crate::http::{App, StreamRef};

@@ -18,13 +18,15 @@ use headwater_core::wire::headers::{self as h, Fields};
 use headwater_core::wire::incarnation;
 use headwater_core::wire::path::{self, Resource};
 use headwater_core::wire::query::OffsetToken;
+use headwater_core::wire::query::boundary;
 use headwater_core::wire::range::ByteRange;
+use headwater_engine::{Engine, Outcome, digest};
 use headwater_storage::{BlobReader, BlobWriter};
+use headwater_system::random;
 use http::request::Parts;
 use http::{HeaderValue, Response, StatusCode, header};
 
 use crate::auth::{Principal, link};
-use crate::engine::{Engine, Outcome};
 use crate::http::access::admission::principal;
 use crate::http::request::body::{BodyChunks, RequestBody};
 use crate::http::request::head::check_encoding;
@@ -34,8 +36,6 @@ use crate::http::response::respond::{self, Answer, Failure, Reply};
 use crate::http::stream::lookup::ATTEMPTS_MAX;
 use crate::http::{App, StreamRef};
 use crate::metrics::WorkerMetrics;
-use crate::{digest, random};
-use headwater_core::wire::query::boundary;
 
 /// The approximate size of the pieces that are written to storage, in bytes.
 const PIECE_BYTES: usize = 256 * 1024;

@@ -18,6 +18,8 @@ use headwater_core::wire::cursor;
 use headwater_core::wire::headers as h;
 use headwater_core::wire::query::{OffsetToken, ReadQuery};
 use headwater_core::wire::sse::{self, Control, LOOK_BACK_BYTES, TextEvents};
+use headwater_engine::StreamWatch;
+use headwater_system::random;
 use http::request::Parts;
 use http::{HeaderName, HeaderValue, Response, StatusCode, header};
 use tokio::sync::watch;
@@ -25,7 +27,6 @@ use tokio::time::Instant;
 
 use self::shared::{Event, EventKey};
 use crate::auth::CredentialWatch;
-use crate::engine::StreamWatch;
 use crate::http::App;
 use crate::http::response::body::Body;
 use crate::http::response::format::Page;
@@ -33,7 +34,6 @@ use crate::http::response::respond::{self, Answer, Failure, Reply};
 use crate::http::stream::metadata::stream_headers;
 use crate::limits::{LiveReaderPermit, MemoryPermit, SMALL_BYTES};
 use crate::metrics::{LiveKind, OpenGuard};
-use crate::random;
 
 pub(crate) use self::shared::Events;
 

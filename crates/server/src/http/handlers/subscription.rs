@@ -21,17 +21,17 @@ use headwater_core::wire::path;
 use headwater_core::wire::problem::Problem;
 use headwater_core::wire::query::ListingQuery;
 use headwater_core::wire::subscription::SubscriptionBody;
+use headwater_engine::{DurableResult, SubscriptionStatus, Unlocated};
+use headwater_system::random;
 use http::request::Parts;
 use http::{StatusCode, header};
 use serde_json::{Value, json};
 
-use crate::engine::{DurableResult, SubscriptionStatus, Unlocated};
 use crate::http::App;
 use crate::http::request::body::SizeLimit;
 use crate::http::request::call::Call;
 use crate::http::response::blocking::blocking;
 use crate::http::response::respond::{self, Answer, Failure};
-use crate::random;
 use crate::wake::links_json;
 use crate::wake::signing::SigningKey;
 

@@ -2,9 +2,8 @@
 //! Trace Context.
 
 use headwater_core::wire::headers::rare;
+use headwater_system::random;
 use http::{HeaderMap, HeaderName, HeaderValue};
-
-use crate::random;
 
 /// The header with the request id.
 pub(crate) const X_REQUEST_ID: HeaderName = HeaderName::from_static("x-request-id");

@@ -23,8 +23,8 @@ pub(crate) async fn blocking<T: Send + 'static>(
     let work = move || {
         #[cfg(test)]
         {
-            crate::abort::provoke::hang();
-            crate::abort::provoke::panic_at("blocking");
+            headwater_system::abort::provoke::hang();
+            headwater_system::abort::provoke::panic_at("blocking");
         }
         work()
     };

@@ -10,10 +10,10 @@ use headwater_core::wire::etag::ETag;
 use headwater_core::wire::headers as h;
 use headwater_core::wire::path::{self, PathError, Resource, Target};
 use headwater_core::wire::problem::{Effect, Problem};
+use headwater_engine::{self as engine, EngineError};
 use http::{HeaderMap, HeaderValue, StatusCode, header};
 
 use super::headers::{CLOSE, INVALID_TOKEN, TRUE, insert, next_offset, snapshot, snapshot_offset};
-use crate::engine::{self, EngineError};
 use crate::metrics::WorkerMetrics;
 
 /// The default of `Retry-After`, in seconds.

@@ -11,12 +11,12 @@
 use std::io;
 
 use headwater_core::wire::problem::MEDIA_TYPE;
+use headwater_engine::Remote;
 use http::{HeaderMap, HeaderName, Method, Request, StatusCode, header};
 use serde_json::Value;
 
 use super::connection::Connection;
 use crate::cluster::Claim;
-use crate::engine::Remote;
 use crate::http::App;
 use crate::http::response::respond::{self, Failure, Reply};
 use crate::node_url::NodeUrl;

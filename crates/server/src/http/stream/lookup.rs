@@ -10,9 +10,9 @@ use headwater_core::invalid::Invalid;
 use headwater_core::position::OffsetToken;
 use headwater_core::refusal::Refusal;
 use headwater_core::stream::read::{Start, StreamMetadata};
+use headwater_engine::Engine;
 use headwater_storage::{Error, Extent, Reader};
 
-use crate::engine::Engine;
 use crate::http::response::blocking::{blocking, next};
 use crate::http::response::respond::Failure;
 use crate::http::{App, StreamRef};

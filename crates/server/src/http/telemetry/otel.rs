@@ -13,6 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use headwater_core::wire::path;
+use headwater_engine::clock;
 use http::request::Parts;
 use http::uri::Authority;
 use http::{Method, Version, header};
@@ -27,7 +28,6 @@ use opentelemetry_sdk::trace::{
 
 use self::collector::{Collector, setting};
 use super::access_log::redacted;
-use crate::clock;
 use crate::forwarded::Client;
 use crate::http::request::ids;
 use crate::http::router;

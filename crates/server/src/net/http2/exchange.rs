@@ -8,6 +8,7 @@ use std::task::Poll;
 use futures_util::FutureExt as _;
 use h2::server::SendResponse;
 use h2::{Reason, RecvStream, SendStream};
+use headwater_engine::clock;
 use http::request::Parts;
 use http::{HeaderValue, Method, Request, Response, StatusCode, header};
 use http_body::Body as _;
@@ -16,7 +17,6 @@ use tokio::time::Instant;
 use super::super::accept::ConnectionPermit;
 use super::super::handler::handle;
 use super::streams::{ResponseChunk, ResponseChunks, SendProgress};
-use crate::clock;
 use crate::http::{App, Peer, Reply, RequestBody, UnreadBody};
 
 /// What a stream needs besides its request.

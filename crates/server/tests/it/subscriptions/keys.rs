@@ -2,7 +2,7 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use headwater_server::clock::Clock as _;
+use headwater_engine::clock::Clock as _;
 use ring::signature::{ED25519, UnparsedPublicKey};
 use serde_json::{Value, json};
 

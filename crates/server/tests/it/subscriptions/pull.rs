@@ -2,7 +2,7 @@
 
 use std::thread;
 
-use headwater_server::clock::Clock as _;
+use headwater_engine::clock::Clock as _;
 use serde_json::json;
 
 use super::{FIRST_RETRY, LEASE, SUB, pending_pull, pull, ranges, start, start_with, wake_events};

@@ -3,7 +3,7 @@
 use std::io::Write as _;
 use std::time::Duration;
 
-use headwater_server::clock::Clock as _;
+use headwater_engine::clock::Clock as _;
 use serde_json::json;
 
 use super::receiver::{DONE, Receiver, in_flight};

@@ -15,8 +15,8 @@ use headwater_core::stream::copy::CopyOptions;
 use headwater_core::stream::create::{Create, Demands};
 use headwater_core::stream::fork::{Anchor, Fork};
 use headwater_core::stream::snapshot::Publish;
-use headwater_server::clock::Clock;
-use headwater_server::engine::{Dependencies, Engine};
+use headwater_engine::clock::Clock;
+use headwater_engine::{Dependencies, Engine};
 use headwater_storage::{MemDisk, Options};
 
 use super::ExpectedDirectory;

@@ -4,8 +4,8 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use headwater_engine::{Dependencies, Engine, Quotas, SubscriptionLimits};
 use headwater_server::SteppedServer;
-use headwater_server::engine::{Dependencies, Engine, Quotas, SubscriptionLimits};
 use headwater_storage::{MemDisk, Options};
 
 use crate::host::{TestClock, config};

@@ -4,8 +4,10 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, UNIX_EPOCH};
 
+use headwater_system::platform;
 use prometheus_client::registry::Unit;
 
+use crate::descriptors;
 use crate::http::App;
 use crate::http::request::body::BUDGET_UNIT;
 use crate::metrics::count::{Count, Durations, Total};
@@ -13,7 +15,6 @@ use crate::metrics::disk::KINDS;
 use crate::metrics::family::{Family, Value, level};
 use crate::metrics::worker::{CLASSES, DENIALS, LatencyClass, LiveKind, Refused, WorkerMetrics};
 use crate::metrics::{Certificate, Metrics, system};
-use crate::{descriptors, platform};
 
 /// Collects all metrics. May block on the disk.
 pub(super) fn gather(app: &App) -> Vec<Family> {
@@ -388,7 +389,7 @@ fn build_info() -> Family {
 fn lost_lines() -> Family {
     let name = "headwater_log_lines_dropped";
     Family::counter(name, None, "Lines of the server's own log that were dropped.")
-        .only(Value::Count(crate::log::dropped()))
+        .only(Value::Count(headwater_system::log::dropped()))
 }
 
 fn subscriptions(app: &App) -> [Family; 8] {

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
+use headwater_engine::Remote;
 use headwater_remote::Operation;
 use prometheus_client::registry::Unit;
 
-use crate::engine::Remote;
 use crate::http::App;
 use crate::metrics::family::{Family, Value, level};
 

@@ -5,10 +5,10 @@ use headwater_core::access::{Action, Subject};
 use headwater_core::ids::{StreamName, SubscriptionName};
 use headwater_core::values::SubscriptionConfig;
 use headwater_core::wire::subscription::STREAMS_MAX;
+use headwater_engine::SubscriptionStatus;
 use http::request::Parts;
 
 use crate::auth::Principal;
-use crate::engine::SubscriptionStatus;
 use crate::http::App;
 use crate::http::access::admission::principal;
 use crate::http::response::respond::Failure;

@@ -5,13 +5,13 @@ use headwater_core::access::{Action, Subject};
 use headwater_core::ids::{StreamName, SubscriptionName};
 use headwater_core::refusal::SubscriptionRefusal;
 use headwater_core::subscription::{Ack, Fence};
+use headwater_engine::SubscriptionStatus;
 use http::request::Parts;
 use http::{StatusCode, header};
 use serde_json::json;
 
 use super::read_body;
 use crate::auth::{Principal, bearer};
-use crate::engine::SubscriptionStatus;
 use crate::http::App;
 use crate::http::access::admission::principal;
 use crate::http::request::call::Call;
