@@ -27,7 +27,7 @@ impl Traces {
         Ok(Self)
     }
 
-    pub(super) fn answered(
+    pub(crate) fn answered(
         &self,
         _: &Parts,
         _status: u16,
