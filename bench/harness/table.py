@@ -1,10 +1,11 @@
-"""The page of results: what was aimed at and reached, and a table for each work."""
+"""The page of results: a comparison with the rivals, and a table for each work."""
 
 from statistics import median
 
+from .chart import Bar, chart
 from .measure import arguments_of
 from .servers import SERVERS
-from .works import WORKS
+from .works import STORES, WORKS
 
 UNITS = {
     "appends_per_s": "messages/s",
@@ -35,6 +36,9 @@ UNITS = {
     "checkpoint_start_cpu_s": "CPU s from a checkpoint",
     "stop_s": "s to stop",
 }
+
+#: Of the figures that lead a work. Higher is better for the others.
+LOWER_IS_BETTER = {"p99_ms", "bytes_per_stream"}
 
 #: From here on other work on the machine is told beside the figures that it may have changed.
 OTHERS_CORES_MAX = 0.3
@@ -79,22 +83,64 @@ class Results:
         return {number: value for number, value in told.items() if isinstance(value, (int, float))}
 
 
-def page(lines, options, machine):
-    """The whole page as Markdown."""
+def page(lines, options, machine, image):
+    """The whole page as Markdown. `image` is the name of the file that has its chart."""
     results = Results(lines)
     measured = [work for work in WORKS.values() if results.servers(work.name)]
-    parts = [_introduction(options, machine), _targets(measured, results)]
+    parts = [_comparison(results, image), _method(options, machine)]
     parts += [_section(work, results, options) for work in measured]
     return "\n".join(parts)
 
 
-def _introduction(options, machine):
+def page_chart(lines):
+    """The chart of the comparison as SVG."""
+    results, groups = Results(lines), []
+    for work, figures in _compared(results):
+        bars = [Bar(name, value, _number(value)) for name, value in figures.items()]
+        groups.append((f"{work.title}: {_unit(work)}", bars))
+    return chart(groups)
+
+
+def _compared(results):
+    """Each work that Headwater and a rival have done, with its first figure by server."""
+    for work in WORKS.values():
+        figures = {name: results.figure(work.name, name, work.figures[0]) for name in STORES}
+        figures = {name: value for name, value in figures.items() if value is not None}
+        if "headwater" in figures and len(figures) > 1:
+            yield work, figures
+
+
+def _unit(work):
+    figure = work.figures[0]
+    return UNITS[figure] + (" (lower is better)" if figure in LOWER_IS_BETTER else "")
+
+
+def _comparison(results, image):
+    lines = ["# Benchmarks", "", _row("work", "figure", *STORES, "lead")]
+    lines.append("| --- | --- |" + " ---: |" * (len(STORES) + 1))
+    for work, figures in _compared(results):
+        cells = [_number(figures.get(name)) for name in STORES]
+        lines.append(_row(work.title, _unit(work), *cells, _number(_lead(work, figures, results))))
+    legend = "The lead is the factor by which Headwater is ahead of the best rival."
+    image = f"![The figures of the table as bars]({image})"
+    return "\n".join([*lines, "", f"{legend} Below 1, it is behind.", "", image, ""])
+
+
+def _lead(work, names, results):
+    figure, ours = work.figures[0], (work.name, "headwater")
+    pairs = [(ours, (work.name, name)) for name in names if name != "headwater"]
+    pairs = [pair[::-1] if figure in LOWER_IS_BETTER else pair for pair in pairs]
+    ratios = [results.ratio(*pair, figure) for pair in pairs]
+    return min((ratio for ratio in ratios if ratio is not None), default=None)
+
+
+def _method(options, machine):
     servers = "\n".join(f"| {server.name} | {server.what} |" for server in SERVERS.values())
     rounds = f"{options.rounds} round{'s' if options.rounds != 1 else ''}"
-    return f"""# Benchmarks
+    return f"""## Method
 
-Written by this command, which builds or installs every server, measures all of them on the same
-work in turn, and writes this page:
+This command builds or installs every server, measures all of them on the same work in turn, and
+writes this page:
 
 ```sh
 {options.command}
@@ -116,38 +162,6 @@ than throughput. Compare figures within one page only.
 Each command below needs a running server: give its URL with `--url`, and its process id with
 `--pid` for the figures of the server.
 """
-
-
-def _targets(works, results):
-    head = "| work | figure | Headwater | target | reached | |"
-    lines = ["## Targets", "", head, "| --- | --- | ---: | ---: | ---: | --- |"]
-    for work in works:
-        for target in work.targets:
-            unit = UNITS.get(target.figure, target.figure)
-            ours = _number(results.figure(work.name, "headwater", target.figure))
-            reached = _reached(work, target, results)
-            verdict = _verdict(target, reached)
-            lines.append(_row(work.title, unit, ours, target, _number(reached), verdict))
-    return "\n".join([*lines, ""])
-
-
-def _reached(work, target, results):
-    """What is compared with the target's limit: the figure, or a ratio."""
-    ours = (work.name, "headwater")
-    if target.against is None:
-        return results.figure(*ours, target.figure)
-    if target.against.startswith("work:"):
-        theirs = (target.against.removeprefix("work:"), "headwater")
-    else:
-        theirs = (work.name, target.against)
-    return results.ratio(ours, theirs, target.figure)
-
-
-def _verdict(target, reached):
-    if reached is None:
-        return "not measured"
-    met = reached <= target.limit if target.at_most else reached >= target.limit
-    return "met" if met else "**missed**"
 
 
 def _section(work, results, options):

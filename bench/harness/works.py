@@ -1,4 +1,4 @@
-"""What is measured, on which servers, and which figures are the aim."""
+"""What is measured, and on which servers."""
 
 from dataclasses import dataclass
 
@@ -10,28 +10,8 @@ VERSIONS = (*OURS, "headwater-before")
 
 
 @dataclass(frozen=True)
-class Target:
-    """An aim for one of Headwater's figures.
-
-    `limit` bounds the figure itself or, with `against`, its ratio to the same figure of that
-    server, or ("work:NAME") of that work on Headwater itself.
-    """
-
-    figure: str
-    limit: float
-    at_most: bool = False
-    against: str | None = None
-
-    def __str__(self):
-        sign = "≤" if self.at_most else "≥"
-        if self.against is None:
-            return f"{sign} {self.limit:g}"
-        return f"{sign} {self.limit:g} × {self.against.removeprefix('work:')}"
-
-
-@dataclass(frozen=True)
 class Work:
-    """One call of `headwater bench`, the figures that its table shows, and its aims.
+    """One call of `headwater bench`, and the figures that its table shows.
 
     The first figure is the one whose ratios the table shows.
     """
@@ -41,7 +21,6 @@ class Work:
     arguments: tuple
     figures: tuple
     servers: tuple
-    targets: tuple = ()
     takes_seconds: bool = True
     takes_warm_up: bool = False
     #: Then the server is stopped and started again on what it has: see `restarts.py`.
@@ -52,10 +31,10 @@ CPU = "server_cpu_us_per_op"
 APPEND_FIGURES = ("appends_per_s", "p50_ms", "p99_ms", CPU, "server_rss_mb", "failed")
 
 
-def _append(name, title, streams, *more, size=256, connections=64, servers=DURABLE, targets=()):
+def _append(name, title, streams, *more, size=256, connections=64, servers=DURABLE):
     load = ("--connections", connections, "--streams", streams, "--size", size)
     arguments = ("append", *load, *more)
-    return Work(name, title, arguments, APPEND_FIGURES, servers, targets, takes_warm_up=True)
+    return Work(name, title, arguments, APPEND_FIGURES, servers, takes_warm_up=True)
 
 
 def _many_appends(streams):
@@ -64,21 +43,10 @@ def _many_appends(streams):
         f"Append 256 B, 64 connections, {streams:,} stream{'s' if streams > 1 else ''}",
         streams,
         servers=EVERY,
-        targets=(
-            Target("appends_per_s", 1.3, against="ds-rust"),
-            Target("appends_per_s", 1.0, against="ceiling-fsync"),
-            Target(CPU, 0.7, at_most=True, against="ds-rust"),
-        ),
     )
 
 
 def _catch_up(readers):
-    targets = [Target("mb_per_s", 0.8, against="ds-rust")]
-    if readers == 1:
-        targets += [
-            Target("write_mb_per_s", 1.1, against="ds-rust"),
-            Target("server_written_per_byte", 1.1, at_most=True),
-        ]
     return Work(
         f"catch-up-{readers}",
         f"Write 256 MiB in 64 KiB appends, then read it all with {readers} at a time",
@@ -92,7 +60,6 @@ def _catch_up(readers):
             "failed",
         ),
         STORES,
-        tuple(targets),
     )
 
 
@@ -102,27 +69,14 @@ WORKS = {
         _many_appends(1),
         _many_appends(64),
         _many_appends(1000),
-        _append(
-            "append-16k",
-            "Append 16 KiB, 64 connections, 64 streams",
-            64,
-            size="16KiB",
-            targets=(Target("appends_per_s", 1.5, against="ds-rust"),),
-        ),
-        _append(
-            "append-alone",
-            "Append 256 B, one connection, one stream",
-            1,
-            connections=1,
-            targets=(Target("appends_per_s", 1.0, against="ds-rust"),),
-        ),
+        _append("append-16k", "Append 16 KiB, 64 connections, 64 streams", 64, size="16KiB"),
+        _append("append-alone", "Append 256 B, one connection, one stream", 1, connections=1),
         Work(
             "open-loop",
-            "Append 256 B at 5,000/s, latency from when each was due",
+            "Append 256 B at 5,000/s, latency from the scheduled time",
             ("open-loop", "--rate", 5000),
             ("p99_ms", "p50_ms", "p999_ms", "appends_per_s", CPU, "failed"),
             DURABLE,
-            (Target("p99_ms", 1.0, at_most=True, against="ds-rust"),),
             takes_warm_up=True,
         ),
         _append(
@@ -132,7 +86,6 @@ WORKS = {
             "--batch",
             100,
             servers=OURS,
-            targets=(Target("appends_per_s", 10, against="work:append-64"),),
         ),
         Work(
             "fan-out",
@@ -150,11 +103,6 @@ WORKS = {
                 "failed",
             ),
             STORES,
-            (
-                Target("p99_ms", 1.0, at_most=True, against="ds-rust"),
-                Target("lost", 0, at_most=True),
-                Target("doubled", 0, at_most=True),
-            ),
             takes_warm_up=True,
         ),
         _catch_up(1),
@@ -165,7 +113,6 @@ WORKS = {
             ("replay", "--streams", 1000, "--messages", 1000, "--size", 100),
             ("streams_per_s", "mb_per_s", "p99_ms", CPU, "server_rss_mb", "failed"),
             STORES,
-            (Target("streams_per_s", 1.0, against="ds-rust"),),
             takes_seconds=False,
         ),
         Work(
@@ -175,7 +122,6 @@ WORKS = {
             ("create", "--connections", 64, "--streams", 100_000),
             ("creates_per_s", "p50_ms", "p99_ms", CPU, "server_rss_mb", "failed"),
             STORES,
-            (Target("creates_per_s", 20, against="ds-rust"),),
         ),
         Work(
             "idle",
@@ -203,12 +149,6 @@ WORKS = {
                 "stop_s",
             ),
             VERSIONS,
-            (
-                Target("log_start_s", 1, at_most=True),
-                Target("checkpoint_start_s", 1, at_most=True),
-                Target("log_start_cpu_s", 0.2, at_most=True, against="headwater-before"),
-                Target("stop_s", 0.5, at_most=True),
-            ),
             takes_seconds=False,
             restarts=True,
         ),
@@ -218,7 +158,6 @@ WORKS = {
             ("bootstrap", "--messages", 100_000, "--size", "1KiB"),
             ("mb_per_s", "p50_ms", "server_rss_mb", "failed"),
             OURS,
-            (Target("mb_per_s", 300),),
         ),
         Work(
             "snapshots",
@@ -226,7 +165,6 @@ WORKS = {
             ("snapshots", "--rounds", 5),
             ("p99_ratio", "quiet_p99_ms", "publishing_p99_ms", "publish_mb_per_s", "failed"),
             OURS,
-            (Target("p99_ratio", 3, at_most=True),),
         ),
     ]
 }

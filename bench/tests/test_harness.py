@@ -4,13 +4,14 @@ import sys
 import unittest
 from types import SimpleNamespace
 from pathlib import Path
+from xml.etree import ElementTree
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
 
-from harness.measure import arguments_of, interleaved
+from harness.measure import interleaved
 from harness.servers import SERVERS
-from harness.table import Results, page
-from harness.works import WORKS, Target
+from harness.table import Results, page, page_chart
+from harness.works import WORKS
 
 OPTIONS = SimpleNamespace(rounds=2, seconds=2.0, command="bench/run", date="today", revision="abc")
 
@@ -20,7 +21,7 @@ def line(number, work, server, **figures):
 
 
 def page_of(*lines):
-    return page(lines, OPTIONS, "a machine")
+    return page(lines, OPTIONS, "a machine", "chart.svg")
 
 
 class ResultsTest(unittest.TestCase):
@@ -48,20 +49,25 @@ class ResultsTest(unittest.TestCase):
 
 
 class PageTest(unittest.TestCase):
-    def test_a_target_is_met_missed_or_not_measured(self):
-        ours, theirs = {"creates_per_s": 50}, {"creates_per_s": 10}
-        missed = page_of(
-            line(0, "create", "headwater", **ours),
-            line(0, "create", "ds-rust", **theirs),
+    def test_the_lead_is_against_the_best_rival_in_the_direction_of_the_figure(self):
+        values = {"headwater": 40, "ds-rust": 10, "node": 20}
+        text = page_of(
+            *(line(0, "create", name, creates_per_s=value) for name, value in values.items()),
+            *(line(0, "fan-out", name, p99_ms=value) for name, value in values.items()),
         )
-        self.assertIn("| 50 | ≥ 20 × ds-rust | 5 | **missed** |", missed)
-        met = page_of(
-            line(0, "create", "headwater", creates_per_s=200),
-            line(0, "create", "ds-rust", **theirs),
+        self.assertIn("| streams/s | 40 | 10 | 20 | 2 |", text)
+        self.assertIn("| p99 ms (lower is better) | 40 | 10 | 20 | 0.25 |", text)
+
+    def test_the_chart_has_proportional_bars_for_works_with_a_rival(self):
+        image = page_chart(
+            [
+                line(0, "create", "headwater", creates_per_s=30),
+                line(0, "create", "node", creates_per_s=10),
+                line(0, "bootstrap", "headwater", mb_per_s=5),
+            ]
         )
-        self.assertIn("| 200 | ≥ 20 × ds-rust | 20 | met |", met)
-        alone = page_of(line(0, "create", "headwater", **ours))
-        self.assertIn("| 50 | ≥ 20 × ds-rust | - | not measured |", alone)
+        _, ours, theirs = ElementTree.fromstring(image).findall("{*}rect")
+        self.assertEqual(int(ours.get("width")), 3 * int(theirs.get("width")))
 
     def test_failures_and_other_work_on_the_machine_are_told(self):
         told = page_of(line(0, "create", "node", error="it fell over", others_cores=1.5))
@@ -80,17 +86,6 @@ class PlanTest(unittest.TestCase):
         self.assertEqual(sorted(names), sorted(WORKS["create"].servers))
         later = [name for number, _, name in plan if number == 1]
         self.assertEqual(later, names[1:] + names[:1])
-
-    def test_targets_compare_with_what_is_measured(self):
-        for work in WORKS.values():
-            for target in work.targets:
-                self.assertIsInstance(target, Target)
-                against = target.against
-                if against is not None and not against.startswith("work:"):
-                    self.assertIn(against, work.servers, work.name)
-                if against is not None and against.startswith("work:"):
-                    self.assertIn(against.removeprefix("work:"), WORKS)
-            self.assertTrue(arguments_of(work, OPTIONS))
 
 
 if __name__ == "__main__":
