@@ -5,6 +5,7 @@
 
 pub mod access;
 mod apply;
+pub mod batch;
 pub mod change;
 pub mod codec;
 pub mod command;

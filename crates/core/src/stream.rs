@@ -3,7 +3,6 @@
 
 pub mod append;
 pub mod attributes;
-pub mod batch;
 pub mod bucket;
 pub mod condition;
 pub mod copy;

@@ -4,13 +4,13 @@
 
 use std::sync::Arc;
 
+use headwater_core::batch::Batch;
 use headwater_core::command::{Command, Decision, Logged, Receipt, Undecided, View};
 use headwater_core::entry::{Effects, Entry as Logical};
 use headwater_core::ids::{BucketId, Lsn, ShardNo, StreamId, StreamName};
 use headwater_core::refusal::Refusal;
 use headwater_core::state::{Bucket, Now, State};
 use headwater_core::stream::append::Append;
-use headwater_core::stream::batch::Batch;
 use headwater_core::stream::condition::Conditions;
 use headwater_storage::{Data, Entry, Kind, Lens, Use, group_bytes};
 use headwater_system::abort::AbortOnPanic;
