@@ -43,7 +43,7 @@ impl Reader {
         Self { client: Arc::clone(client), store_id }
     }
 
-    /// Decodes `wanted` from `stored`, which begins with page `first`. `None` unless all are intact.
+    /// Decodes `wanted` from `stored`, which begins with page `first`. `None` if a page is damaged.
     pub(crate) fn decode(
         &self,
         name: FileName,

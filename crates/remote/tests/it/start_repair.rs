@@ -138,6 +138,7 @@ fn only_the_last_owner_starts_after_all_its_versions_are_lost() {
     let mut ended = Ended::new(true);
     let (before, older_disk) = (ended.world.keys("manifest/"), std::mem::take(&mut ended.disk));
     let (last, store) = ended.world.take_over(&ended.disk, settings()).unwrap();
+    last.keep_blobs(ended.history.blob().into_iter());
     ended.history.append(&store, 0, 10).unwrap();
     ended.world.settle(&last).unwrap();
     ended
