@@ -122,7 +122,7 @@ impl Bucket {
 
     /// Checks that the store has the snapshots of `model`, which no manifest names.
     pub(super) fn check_blobs(&self, model: &Model) -> Check {
-        match blob_keys(model).find(|key| !self.objects.contains_key(key)) {
+        match blob_keys(model).find(|key| self.is_missing(key)) {
             Some(key) => violation!("missing: the owner has a snapshot without its {key}"),
             None => Ok(()),
         }
@@ -137,6 +137,10 @@ impl Bucket {
             !is_permanent && !self.is_needed(key) && !used.contains(key)
         });
         garbage.map(|(key, _)| key.clone()).collect()
+    }
+
+    fn is_missing(&self, key: &str) -> bool {
+        !self.objects.contains_key(key) && !self.lost.contains(key)
     }
 
     /// Whether a restore from the newest version gets data from this object.
@@ -166,9 +170,7 @@ impl Bucket {
             self.named.insert(key);
         }
         let number = self.newest.insert(version).number;
-        let is_missing =
-            |key: &&String| !self.objects.contains_key(*key) && !self.lost.contains(*key);
-        match self.named.iter().find(is_missing) {
+        match self.named.iter().find(|key| self.is_missing(key)) {
             Some(key) => violation!("missing: manifest {number} names {key}, which does not exist"),
             None => Ok(()),
         }

@@ -108,6 +108,7 @@ impl Nodes {
         self.shared.has_clients.set(false);
         self.processes.values().for_each(|process| process.host.end());
         self.run_for(LATE_MAX)?;
+        self.env.bucket.lock().lost.clear();
         let fresh = self.start(0, MemDisk::new());
         let term = self.run_until_serving(&fresh)?;
         self.check_data(&fresh)?;
