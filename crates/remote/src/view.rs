@@ -13,6 +13,7 @@ use headwater_format::disk::{Disk, MemDisk};
 use headwater_format::error::{Error, Kind, Result};
 
 use self::disk::ViewDisk;
+use self::history::Gap;
 use self::parts::{Parts, outdated};
 use crate::client::Client;
 use crate::disk::TieredDisk;
@@ -89,15 +90,21 @@ impl StoreView {
     /// # Errors
     /// Like [`Self::open`]. Also `Format` if the store does not have that state.
     pub fn open_at(client: &Arc<Client>, time: WallTime) -> Result<Self> {
+        Self::try_at(client, time)?.map_err(|gap| {
+            gap.widen(|edge| Self::try_at(client, edge).ok().and_then(Result::err)).error(time)
+        })
+    }
+
+    fn try_at(client: &Arc<Client>, time: WallTime) -> Result<Result<Self, Gap>> {
         let (version, local) = (history::version_at(client, time)?, empty_disk(client));
         let explain = |error| history::explain(client, time, error);
         let body = versions::body(client, &version).map_err(explain)?;
         let restored =
             history::restore(client, &local, (&version, &body), time).map_err(explain)?;
-        Ok(Self {
+        Ok(restored.map(|last_lsn| Self {
             is_newest: false,
-            ..Self::new(client, version, &body, &local, restored.last_lsn)
-        })
+            ..Self::new(client, version, &body, &local, last_lsn)
+        }))
     }
 
     fn newest_of(client: &Arc<Client>, version: Version) -> Result<Self> {

@@ -4,10 +4,11 @@
 //! stay for [`crate::Settings::delete_after`] after they were replaced. So the state at a time is
 //! the last version from before it, with the frames up to that time.
 
+use std::iter::successors;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use headwater_core::ids::WallTime;
+use headwater_core::ids::{Lsn, WallTime};
 use headwater_core::lifetime::rfc3339;
 use headwater_format::error::{Error, Kind, Result};
 
@@ -19,6 +20,40 @@ use crate::{tail, versions};
 
 /// The pause between two reads of the heartbeat, while a replica is not complete up to a time.
 const PAUSE: Duration = Duration::from_millis(250);
+
+/// How many adjacent gaps on each side an error joins. Each one costs the download of a tail.
+const ADJACENT_GAPS_MAX: usize = 16;
+
+/// Two moments between which a replica has no state.
+#[derive(Clone, Copy)]
+pub(super) struct Gap {
+    before: WallTime,
+    after: WallTime,
+}
+
+impl Gap {
+    /// Joins the gaps that have one of the two moments inside. `gap_at` finds the gap of a moment.
+    pub(super) fn widen(mut self, gap_at: impl Fn(WallTime) -> Option<Self>) -> Self {
+        let earlier = |&time: &WallTime| gap_at(time).map(|it| it.before).filter(|it| *it < time);
+        let later = |&time: &WallTime| gap_at(time).map(|it| it.after).filter(|it| *it > time);
+        self.before = successors(Some(self.before), earlier)
+            .take(ADJACENT_GAPS_MAX)
+            .fold(self.before, Ord::min);
+        self.after =
+            successors(Some(self.after), later).take(ADJACENT_GAPS_MAX).fold(self.after, Ord::max);
+        self
+    }
+
+    /// The error for a restore of `time`.
+    pub(super) fn error(self, time: WallTime) -> Error {
+        let [time, before, after] = [time, self.before, self.after].map(rfc3339);
+        let detail = format!(
+            "cannot restore {time}: after an outage or a crash, the replica has no state between \
+             {before} and {after}; restore one of these two times"
+        );
+        Error::format("", detail)
+    }
+}
 
 /// The moments that can be restored from a store, according to its newest version and heartbeat.
 pub(super) fn range(
@@ -78,16 +113,17 @@ pub(super) fn version_at(client: &Client, time: WallTime) -> Result<Version> {
     }
 }
 
-/// Makes the data directory of the state at `time` from `version`.
+/// Makes the data directory of the state at `time` from `version`. Returns its last group, or the
+/// gap if the store never had that state.
 ///
 /// # Errors
-/// Also `Format` if the store never had that state, or has deleted it meanwhile.
-pub(super) fn restore<'a>(
-    client: &'a Client,
-    disk: &'a TieredDisk,
-    (version, body): (&Version, &'a Body),
+/// Also `Corrupt` if the store has deleted that state meanwhile.
+pub(super) fn restore(
+    client: &Client,
+    disk: &TieredDisk,
+    (version, body): (&Version, &Body),
     time: WallTime,
-) -> Result<Restore<'a>> {
+) -> Result<Result<Lsn, Gap>> {
     let history @ History { state_at, state_lsn, .. } =
         version.history.ok_or_else(|| deleted(time))?;
     // First, so that the log has everything that the next version was made of.
@@ -110,28 +146,19 @@ pub(super) fn restore<'a>(
         match restore.add_log(TailLog { end: Some(tail::find_end(client, log)?), ..log }) {
             Err(error) if error.kind != Kind::Corrupt => return Err(error),
             _ if restore.stop.is_some() || restore.last_lsn >= next.state_lsn || time <= until => {}
-            _ => return Err(gap(time, until, next.state_at)),
+            _ => return Ok(Err(Gap { before: until, after: next.state_at })),
         }
     }
     match restore.stop {
-        Some(Stop::InAtomicBatch { before, last }) => Err(gap(time, before, last)),
+        Some(Stop::InAtomicBatch { before, last }) => Ok(Err(Gap { before, after: last })),
         _ if restore.last_lsn < state_lsn => Err(deleted(time)),
-        _ => Ok(restore),
+        _ => Ok(Ok(restore.last_lsn)),
     }
 }
 
 fn outside(time: WallTime, range: &RangeInclusive<WallTime>) -> Error {
     let [time, from, to] = [time, *range.start(), *range.end()].map(rfc3339);
     Error::format("", format!("cannot restore {time}: the store has the range {from} to {to}"))
-}
-
-fn gap(time: WallTime, before: WallTime, after: WallTime) -> Error {
-    let [time, before, after] = [time, before, after].map(rfc3339);
-    let detail = format!(
-        "cannot restore {time}: after an outage or a crash, the replica has no state between \
-         {before} and {after}; restore one of these two times"
-    );
-    Error::format("", detail)
 }
 
 fn deleted(time: WallTime) -> Error {

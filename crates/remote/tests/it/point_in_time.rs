@@ -76,6 +76,14 @@ impl Timeline {
         Ok(())
     }
 
+    /// Restores the two moments that the error for a gap names.
+    fn check_edges(&self, error: &str) {
+        let (_, edges) = error.split_once("has no state between ").expect(error);
+        let (from, to) = self.range();
+        let named = (from.0..=to.0).map(WallTime).filter(|time| edges.contains(&rfc3339(*time)));
+        assert!(named.map(|edge| self.check(edge).expect(error)).count() > 0, "{error}");
+    }
+
     fn random_moment(&mut self) -> WallTime {
         let (from, to) = self.range();
         let anywhere = from.0 + self.random.below(to.0 - from.0 + 1);
@@ -130,7 +138,7 @@ fn run_with_outages(seed: u64) {
             let moment = timeline.random_moment();
             match timeline.check(moment) {
                 Ok(()) => exact += 1,
-                Err(gap) => assert!(gap.detail.contains("has no state between"), "{gap}"),
+                Err(gap) => timeline.check_edges(&gap.detail),
             }
         }
     }
