@@ -3,6 +3,8 @@
 
 use smallvec::SmallVec;
 
+use crate::varint;
+
 /// An error for stored bytes that cannot be decoded: damage, or an unknown format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Damaged {
@@ -18,13 +20,9 @@ pub type Encoded = SmallVec<[u8; 64]>;
 pub struct Encoder(Encoded);
 
 impl Encoder {
-    /// Writes an unsigned number with 7 bits per byte, low bits first.
-    pub fn number(&mut self, mut value: u64) -> &mut Self {
-        while value >= 0x80 {
-            self.0.push((value.to_le_bytes()[0] & 0x7f) | 0x80);
-            value >>= 7;
-        }
-        self.0.push(value.to_le_bytes()[0]);
+    /// Writes a [`varint`].
+    pub fn number(&mut self, value: u64) -> &mut Self {
+        varint::encode(value, |byte| self.0.push(byte));
         self
     }
 
@@ -96,27 +94,9 @@ impl<'a> Decoder<'a> {
     /// See [`Encoder::number`].
     #[inline]
     pub fn number(&mut self, what: &'static str) -> Result<u64, Damaged> {
-        // Fast path: most numbers fit into one byte.
-        match self.byte(what)? {
-            first @ 0..0x80 => Ok(u64::from(first)),
-            first => self.long_number(u64::from(first & 0x7f), what),
-        }
-    }
-
-    /// Reads the remaining bytes of a number. `value` has its first bits.
-    fn long_number(&mut self, mut value: u64, what: &'static str) -> Result<u64, Damaged> {
-        for shift in (7..64).step_by(7) {
-            let byte = self.byte(what)?;
-            let bits = u64::from(byte & 0x7f);
-            if shift == 63 && bits > 1 {
-                break;
-            }
-            value |= bits << shift;
-            if byte & 0x80 == 0 {
-                return Ok(value);
-            }
-        }
-        Err(Damaged { what })
+        let (value, len) = varint::decode(self.0).ok_or(Damaged { what })?;
+        self.0 = &self.0[len..];
+        Ok(value)
     }
 
     /// See [`Encoder::byte`].
@@ -201,29 +181,11 @@ mod tests {
     use proptest::prelude::*;
 
     proptest! {
-        /// All numbers are decoded unchanged, and take at most ten bytes.
-        #[test]
-        fn numbers_round_trip(value: u64) {
-            let mut encoder = Encoder::default();
-            encoder.number(value);
-            let bytes = encoder.finish();
-            prop_assert!(bytes.len() <= 10);
-            let mut decoder = Decoder::new(&bytes);
-            prop_assert_eq!(decoder.number("n"), Ok(value));
-            prop_assert_eq!(decoder.end("n"), Ok(()));
-        }
-
         /// The decoder panics for no input.
         #[test]
         fn decoding_arbitrary_bytes_never_panics(bytes: Vec<u8>) {
             let mut decoder = Decoder::new(&bytes);
             while decoder.bytes("b").is_ok() && !decoder.0.is_empty() {}
         }
-    }
-
-    #[test]
-    fn a_number_beyond_64_bits_is_damage() {
-        let bytes = [0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x02];
-        assert_eq!(Decoder::new(&bytes).number("n"), Err(Damaged { what: "n" }));
     }
 }

@@ -27,6 +27,7 @@ pub mod stream;
 pub mod subscription;
 pub mod units;
 pub mod values;
+pub mod varint;
 pub mod webhook_policy;
 pub mod webhook_url;
 pub mod wire;

@@ -1,28 +1,14 @@
 //! Encodes and decodes plain values: little-endian numbers, varints and checksums. Decoding returns
 //! `None` for malformed input and never panics.
 
+use headwater_core::varint;
+
 /// The number of payload bytes per checksum. Each chunk can be verified on its own.
 pub const CHUNK_BYTES: usize = 64 * 1024;
 
-/// The maximum length of a varint in bytes.
-pub const VARINT_MAX: u64 = 10;
-
-/// Appends `value` with seven bits per byte, lowest first. The top bit means that another byte
-/// follows.
-pub fn put_varint(out: &mut Vec<u8>, mut value: u64) {
-    loop {
-        let low = value.to_le_bytes()[0] & 0x7f;
-        value >>= 7;
-        if value == 0 {
-            return out.push(low);
-        }
-        out.push(low | 0x80);
-    }
-}
-
-/// The number of bytes that [`put_varint`] writes for `value`.
-pub fn varint_len(value: u64) -> u64 {
-    u64::from((value | 1).ilog2() / 7 + 1)
+/// Appends `value` as a [`varint`].
+pub fn put_varint(out: &mut Vec<u8>, value: u64) {
+    varint::encode(value, |byte| out.push(byte));
 }
 
 /// The checksums of a payload, one per [`CHUNK_BYTES`].
@@ -111,27 +97,9 @@ impl<'a> Cursor<'a> {
     /// The next varint.
     #[inline]
     pub fn varint(&mut self) -> Option<u64> {
-        // Fast path: most numbers fit into one byte.
-        match self.u8()? {
-            first @ 0..0x80 => Some(u64::from(first)),
-            first => self.long_varint(u64::from(first & 0x7f)),
-        }
-    }
-
-    /// Reads the remaining bytes of a varint. `value` has its first bits.
-    fn long_varint(&mut self, mut value: u64) -> Option<u64> {
-        for shift in (7..64).step_by(7) {
-            let byte = self.u8()?;
-            let bits = u64::from(byte & 0x7f);
-            if bits << shift >> shift != bits {
-                return None;
-            }
-            value |= bits << shift;
-            if byte & 0x80 == 0 {
-                return Some(value);
-            }
-        }
-        None
+        let (value, len) = varint::decode(self.bytes.get(self.at..)?)?;
+        self.at += len;
+        Some(value)
     }
 
     /// A varint that fits 32 bits.
@@ -160,36 +128,7 @@ pub fn check_crc(bytes: &[u8]) -> Option<&[u8]> {
 
 #[cfg(test)]
 mod tests {
-    use proptest::prelude::*;
-
     use super::*;
-
-    proptest! {
-        #[test]
-        fn every_number_round_trips_as_a_varint(value: u64) {
-            let mut out = Vec::new();
-            put_varint(&mut out, value);
-            prop_assert_eq!(out.len() as u64, varint_len(value));
-            let mut cursor = Cursor::new(&out);
-            prop_assert_eq!(cursor.varint(), Some(value));
-            prop_assert!(cursor.is_at_end());
-        }
-
-        #[test]
-        fn decoding_arbitrary_bytes_as_a_varint_never_panics(bytes: [u8; 12]) {
-            if let Some(value) = Cursor::new(&bytes).varint() {
-                prop_assert!(varint_len(value) <= VARINT_MAX);
-            }
-        }
-    }
-
-    #[test]
-    fn a_varint_that_overflows_is_malformed() {
-        assert_eq!(Cursor::new(&[0xff; 12]).varint(), None);
-        let mut two_to_the_64 = [0x80; 10];
-        two_to_the_64[9] = 2;
-        assert_eq!(Cursor::new(&two_to_the_64).varint(), None);
-    }
 
     #[test]
     fn a_checksum_detects_a_change_in_the_preceding_bytes() {

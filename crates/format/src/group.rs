@@ -4,8 +4,9 @@
 use std::sync::Arc;
 
 use headwater_core::ids::{Offset, Record, ShardNo, StreamId};
+use headwater_core::varint;
 
-use crate::codec::{self, Cursor, VARINT_MAX, put_varint, varint_len};
+use crate::codec::{self, Cursor, put_varint};
 use crate::entry::{Data, DataHead, Entry, Lens, Placed};
 use crate::times::{self, TimeRun};
 use crate::{footer, frame};
@@ -29,16 +30,16 @@ pub fn group_bytes(entries: &[Entry]) -> u64 {
 /// An upper bound of [`group_bytes`] for one entry that is not encoded yet. A group of several
 /// entries needs at most the sum. For an entry without data, `messages` and `payload_len` are 0.
 pub fn room_for(meta_len: u64, messages: u64, payload_len: u64) -> u64 {
-    let entry = 2 + VARINT_MAX + meta_len;
+    let entry = 2 + varint::LEN_MAX + meta_len;
     if messages == 0 {
-        return frame::HEADER_BYTES + VARINT_MAX + entry;
+        return frame::HEADER_BYTES + varint::LEN_MAX + entry;
     }
-    let numbers = HEAD_PREFIX_MAX as u64 + 1 + VARINT_MAX;
+    let numbers = HEAD_PREFIX_MAX as u64 + 1 + varint::LEN_MAX;
     // An encoded length below 128 takes one byte. Any length `n` takes at most 1 + `n` / 128 bytes.
     let lens = messages.saturating_add(payload_len / 128).min(messages.saturating_mul(5));
     let crcs = 4 * (codec::chunk_count(payload_len) + 1);
     let data = numbers + lens + crcs + payload_len + footer_share(1);
-    frame::HEADER_BYTES + VARINT_MAX + entry + data
+    frame::HEADER_BYTES + varint::LEN_MAX + entry + data
 }
 
 /// The space that a group needs in a frame, and at most in a footer.
@@ -51,7 +52,7 @@ pub struct Size {
 
 /// Computes the exact size of a group.
 pub fn measure(entries: &[Entry]) -> Size {
-    let body = varint_len(entries.len() as u64) + entries.iter().map(entry_len).sum::<u64>();
+    let body = varint::len(entries.len() as u64) + entries.iter().map(entry_len).sum::<u64>();
     let data = entries.iter().filter(|entry| entry.data.is_some()).count() as u64;
     Size { body, footer: footer_share(data) }
 }
@@ -79,7 +80,7 @@ fn footer_share(data: u64) -> u64 {
 
 fn entry_len(entry: &Entry) -> u64 {
     let meta_len = entry.encoded.len() as u64;
-    2 + varint_len(meta_len) + meta_len + entry.data.as_ref().map_or(0, data_len)
+    2 + varint::len(meta_len) + meta_len + entry.data.as_ref().map_or(0, data_len)
 }
 
 fn data_len(data: &Data) -> u64 {
@@ -87,15 +88,15 @@ fn data_len(data: &Data) -> u64 {
     let lens = match data.lens.as_slice() {
         [_only] => 0,
         lens => {
-            let lens_len = lens.iter().map(|len| varint_len(u64::from(*len))).sum();
-            varint_len(lens_len) + lens_len
+            let lens_len = lens.iter().map(|len| varint::len(u64::from(*len))).sum();
+            varint::len(lens_len) + lens_len
         }
     };
     let numbers = 8
-        + varint_len(data.offset.0)
-        + varint_len(data.record.0)
-        + varint_len(payload_len)
-        + varint_len(data.lens.count());
+        + varint::len(data.offset.0)
+        + varint::len(data.record.0)
+        + varint::len(payload_len)
+        + varint::len(data.lens.count());
     let time = time_run(data).map_or(0, |run| 2 + times::encoded_len(data.record, &[run]));
     numbers + lens + time + 4 * (codec::chunk_count(payload_len) + 1) + payload_len
 }
@@ -166,7 +167,7 @@ pub fn put_head(
     }
     put_varint(out, lens.len() as u64);
     if lens.len() > 1 {
-        put_varint(out, lens.iter().map(|len| varint_len(u64::from(*len))).sum());
+        put_varint(out, lens.iter().map(|len| varint::len(u64::from(*len))).sum());
         for len in lens {
             put_varint(out, u64::from(*len));
         }

@@ -1,8 +1,9 @@
 //! The times at which the messages of an entry or block were appended, as their head stores them.
 
 use headwater_core::ids::{Record, WallTime};
+use headwater_core::varint;
 
-use crate::codec::{Cursor, put_varint, varint_len};
+use crate::codec::{Cursor, put_varint};
 
 /// The time of the messages from `record` on, up to the next run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -20,7 +21,7 @@ pub fn time_of(runs: &[TimeRun], record: Record) -> Option<WallTime> {
 
 /// The number of bytes that [`encode`] writes.
 pub(crate) fn encoded_len(first: Record, runs: &[TimeRun]) -> u64 {
-    differences(first, runs).map(varint_len).sum()
+    differences(first, runs).map(varint::len).sum()
 }
 
 /// Encodes the runs of a head whose first message is `first`.

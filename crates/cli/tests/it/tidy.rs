@@ -146,13 +146,14 @@ fn only_designated_modules_open_files_or_read_clocks() {
 }
 
 #[test]
-fn storage_crates_import_only_ids_from_core() {
+fn storage_crates_import_only_ids_and_varints_from_core() {
+    let allowed = ["headwater_core::ids", "headwater_core::varint"];
     let folders = ["crates/format/src/", "crates/storage/src/", "crates/tools/src/"];
     let is_storage = |source: &&Source| folders.iter().any(|f| source.path.starts_with(f));
     let mut violations = Vec::new();
     for source in sources().iter().filter(is_storage) {
         for line in source.code().lines() {
-            if line.contains("headwater_core::") && !line.contains("headwater_core::ids") {
+            if line.contains("headwater_core::") && !allowed.iter().any(|it| line.contains(it)) {
                 violations.push(format!("{}: {}", source.path, line.trim()));
             }
         }
