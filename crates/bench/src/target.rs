@@ -24,7 +24,7 @@ pub(crate) struct Target {
 /// Default path prefix for a URL without a path: the base protocol.
 const BASE_SURFACE: &str = "/v1/stream";
 
-/// The value of `--url`, without a slash or [`BASE_SURFACE`] at its end.
+/// The value of `--url`, without a slash at its end.
 #[derive(Debug, Clone)]
 pub(crate) struct ServerUrl(String);
 
@@ -38,8 +38,7 @@ impl FromStr for ServerUrl {
                 && uri.host().is_some_and(|host| !host.is_empty())
                 && uri.query().is_none()
         });
-        let url = Self(text.strip_suffix(BASE_SURFACE).unwrap_or(text).to_owned());
-        is_valid.then_some(url).ok_or("expected a URL like http://127.0.0.1:4437")
+        is_valid.then(|| Self(text.to_owned())).ok_or("expected a URL like http://127.0.0.1:4437")
     }
 }
 
@@ -82,7 +81,7 @@ impl Target {
 
     /// The path of a sub-resource of `stream`. Base-protocol streams have `~` before it.
     pub(crate) fn part(&self, stream: &str, resource: &str) -> String {
-        let is_base = self.prefix == BASE_SURFACE || self.prefix.starts_with("/v1/stream/");
+        let is_base = self.prefix.ends_with(BASE_SURFACE) || self.prefix.contains("/v1/stream/");
         format!("{stream}{}/{resource}", if is_base { "/~" } else { "" })
     }
 
@@ -147,6 +146,7 @@ mod tests {
             ("http://127.0.0.1:1", "/v1/stream/bench-", "/~/snapshot"),
             ("http://127.0.0.1:1/v1/stream/", "/v1/stream/bench-", "/~/snapshot"),
             ("http://127.0.0.1:1/v1/stream/a", "/v1/stream/a/bench-", "/~/snapshot"),
+            ("http://127.0.0.1:1/proxy/v1/stream", "/proxy/v1/stream/bench-", "/~/snapshot"),
             ("http://127.0.0.1:1/demo", "/demo/bench-", "/snapshot"),
         ] {
             let target = target(url);
