@@ -46,7 +46,10 @@ fn the_same_seed_gives_the_same_trace() {
 fn every_injected_bug_is_detected() {
     for bug in Bug::ALL {
         let config = Config { bug: Some(bug), ..Config::default() };
-        let noticed = (0..bug.seeds_max()).any(|seed| run(seed, &config).violation.is_some());
+        // Only saves time. `headwater-sim bugs` prints the current seeds.
+        let likely = (bug == Bug::SegmentReclaimed).then_some(206);
+        let mut seeds = likely.into_iter().chain(0..bug.seeds_max());
+        let noticed = seeds.any(|seed| run(seed, &config).violation.is_some());
         assert!(noticed, "{bug} went unnoticed in {} seeds", bug.seeds_max());
     }
 }
