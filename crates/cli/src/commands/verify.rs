@@ -100,12 +100,14 @@ pub(crate) fn findings(report: &Report, json: bool) -> Outcome {
 /// Converts a report into the command's outcome.
 pub(crate) fn to_outcome(report: &Report, what: &str) -> Outcome {
     match report.worst() {
-        Some(Verdict::Damage) => Err(Failure::new(Exit::Corrupt, format!("{what} is damaged"))
-            .hint(
-            "docs/recovery.md explains what to do; a plain copy of a directory that a server was \
-                 writing to is damaged, too"
-                .to_owned(),
-        )),
+        Some(Verdict::Damage) => {
+            let mut hint = "docs/recovery.md explains what to do".to_owned();
+            if !what.contains("://") {
+                hint +=
+                    "; a plain copy of a directory that a server was writing to is damaged, too";
+            }
+            Err(Failure::new(Exit::Corrupt, format!("{what} is damaged")).hint(hint))
+        }
         Some(Verdict::Version) => {
             let what = format!("{what} has files of an unknown format version");
             Err(Failure::new(Exit::Usage, what))
