@@ -173,3 +173,17 @@ pub(super) fn explain(client: &Client, time: WallTime, error: Error) -> Error {
         error
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_gap_is_joined_with_the_gaps_that_contain_its_ends() {
+        let gap = |(before, after)| Gap { before: WallTime(before), after: WallTime(after) };
+        let gaps = [(0, 10), (10, 22), (20, 30), (28, 40), (35, 50), (50, 60)].map(gap);
+        let gap_at = |time| gaps.into_iter().find(|it| it.before < time && time < it.after);
+        let Gap { before, after } = gaps[2].widen(gap_at);
+        assert_eq!((before.0, after.0), (10, 50));
+    }
+}
