@@ -71,6 +71,15 @@ impl StoreView {
     /// # Errors
     /// `Format` if the store has no data directory yet. `Corrupt`, `Unavailable`.
     pub fn open(client: &Arc<Client>) -> Result<Self> {
+        Self::open_newest(client).map_err(|mut error| {
+            if error.kind == Kind::Corrupt {
+                error.detail += "; but first start the last owner, which may repair the store";
+            }
+            error
+        })
+    }
+
+    fn open_newest(client: &Arc<Client>) -> Result<Self> {
         let mut version = newest(client)?;
         for _ in 0..OPEN_ATTEMPTS_MAX {
             let next = version.number + 1;
@@ -91,7 +100,8 @@ impl StoreView {
     /// Like [`Self::open`]. Also `Format` if the store does not have that state.
     pub fn open_at(client: &Arc<Client>, time: WallTime) -> Result<Self> {
         Self::try_at(client, time)?.map_err(|gap| {
-            gap.widen(|edge| Self::try_at(client, edge).ok().and_then(Result::err)).error(time)
+            gap.widen(|edge| Self::try_at(client, edge).ok().and_then(Result::err))
+                .error(client, time)
         })
     }
 

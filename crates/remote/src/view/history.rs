@@ -45,11 +45,17 @@ impl Gap {
     }
 
     /// The error for a restore of `time`.
-    pub(super) fn error(self, time: WallTime) -> Error {
+    pub(super) fn error(self, client: &Client, time: WallTime) -> Error {
+        let advice = match version_at(client, self.before) {
+            Err(outside) if outside.kind == Kind::Format => {
+                "the earlier time has left the range, so restore the later one"
+            }
+            _ => "restore one of these two times",
+        };
         let [time, before, after] = [time, self.before, self.after].map(rfc3339);
         let detail = format!(
             "cannot restore {time}: after an outage or a crash, the replica has no state between \
-             {before} and {after}; restore one of these two times"
+             {before} and {after}; {advice}"
         );
         Error::format("", detail)
     }

@@ -76,12 +76,13 @@ impl Timeline {
         Ok(())
     }
 
-    /// Restores the two moments that the error for a gap names.
+    /// Restores the moments that the error for a gap recommends.
     fn check_edges(&self, error: &str) {
         let (_, edges) = error.split_once("has no state between ").expect(error);
         let (from, to) = self.range();
         let named = (from.0..=to.0).map(WallTime).filter(|time| edges.contains(&rfc3339(*time)));
-        assert!(named.map(|edge| self.check(edge).expect(error)).count() > 0, "{error}");
+        let restored = named.map(|edge| self.check(edge).expect(error)).count();
+        assert_eq!(restored, if error.ends_with("two times") { 2 } else { 1 }, "{error}");
     }
 
     fn random_moment(&mut self) -> WallTime {
