@@ -71,8 +71,9 @@ pub(crate) fn run(args: &Args, screen: Screen) -> Outcome {
     let streams = archive.streams(key);
     if streams.is_empty() {
         let what = format!("there is no stream or bucket {only} in {}", backup.display());
-        return Err(Failure::new(Exit::NotFound, what)
-            .hint("`headwater inspect streams` lists those of a data directory".to_owned()));
+        let hint = "`headwater inspect streams` lists those of a data directory; \
+                    in an object store, --at finds deleted ones";
+        return Err(Failure::new(Exit::NotFound, what).hint(hint.to_owned()));
     }
     let client = Client::new(server)?;
     interrupt::defer()?;
