@@ -92,6 +92,9 @@ fn check_reaches_the_local_server_with_and_without_tls() {
         let mut check = headwater();
         check.env("HEADWATER_LISTEN", address.replace("127.0.0.1", "0.0.0.0")).arg("check");
         assert_eq!(finish(&mut check).ok(), "ready\n");
+        if flags.contains(&"--tls") {
+            fs::remove_dir_all(format!("{}-tls", directory.text())).unwrap();
+        }
     }
 }
 
