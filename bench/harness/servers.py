@@ -33,7 +33,7 @@ SERVERS = {
         Server("headwater", "this repository, built for packages (`--profile dist`)"),
         Server("headwater-before", "the binary that `--before` names"),
         Server("ds-rust", f"crate `durable-streams` {DS_RUST_VERSION}, durable mode (its default)"),
-        Server("node", f"`@durable-streams/server` {NODE_VERSION} from npm, file store"),
+        Server("node", f"npm's `@durable-streams/server` {NODE_VERSION}, with files (100 open)"),
         Server("ceiling", "hyper that answers 204 and keeps nothing"),
         Server("ceiling-fsync", "hyper that group-commits bodies by `fdatasync`, then answers 204"),
         Server("ceiling-cores", "the same with a runtime for each core and a prepared file"),
