@@ -16,6 +16,15 @@ use crate::copies::{Copies, LOST_DIR};
 use crate::layout::{self, Heartbeat, Slot, TailLog, Version};
 use crate::{tail, versions};
 
+/// Adds the advice to start the last owner, if `error` is about a lost or damaged object.
+pub(crate) fn suggest_repair(mut error: Error) -> Error {
+    if error.kind == Kind::Corrupt {
+        error.detail += "; but first start the last owner, if that is another node: \
+                         its data directory may repair the store";
+    }
+    error
+}
+
 /// The repairs of one start.
 pub(crate) struct StartRepair {
     client: Arc<Client>,

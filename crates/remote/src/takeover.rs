@@ -14,6 +14,7 @@ use crate::client::Client;
 use crate::layout::Version;
 use crate::owner::Owner;
 use crate::standby::Standby;
+use crate::start_repair::suggest_repair;
 
 /// How often a new owner checks whether its lease has begun.
 const LEASE_CHECK_INTERVAL: Duration = Duration::from_millis(5);
@@ -111,12 +112,8 @@ fn repeat<C: Candidate, T>(
                 until = deadline();
                 Err(error)
             }
-            Err(mut error) if client.now() >= until => {
-                if error.kind == Kind::Corrupt {
-                    error.detail += "; but first start the last owner, if that is another node: \
-                                     its data directory may repair the store";
-                }
-                return Err(candidate.store_error(error));
+            Err(error) if client.now() >= until => {
+                return Err(candidate.store_error(suggest_repair(error)));
             }
             result => result,
         };

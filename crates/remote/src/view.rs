@@ -20,6 +20,7 @@ use crate::disk::TieredDisk;
 use crate::layout::{Body, FileName, Heartbeat, Mode, StoredFile, TailLog, Version};
 use crate::position::Position;
 use crate::restore::Restore;
+use crate::start_repair::suggest_repair;
 use crate::{tail, versions};
 
 /// How many versions are tried if the owner deletes their tails while they are read.
@@ -71,12 +72,7 @@ impl StoreView {
     /// # Errors
     /// `Format` if the store has no data directory yet. `Corrupt`, `Unavailable`.
     pub fn open(client: &Arc<Client>) -> Result<Self> {
-        Self::open_newest(client).map_err(|mut error| {
-            if error.kind == Kind::Corrupt {
-                error.detail += "; but first start the last owner, which may repair the store";
-            }
-            error
-        })
+        Self::open_newest(client).map_err(suggest_repair)
     }
 
     fn open_newest(client: &Arc<Client>) -> Result<Self> {
