@@ -46,11 +46,12 @@ impl Copies {
         read_exactly(&*file, 0, file.len().ok()?).ok()?.map(Bytes::from)
     }
 
-    /// The last version that an owner has created in this directory.
+    /// The last version that an owner has copied completely.
     pub(crate) fn version(&self) -> Option<Version> {
         let keys = self.keys().into_iter().filter(|key| key.starts_with(Version::PREFIX));
-        let number = keys.filter_map(|key| layout::number_of(&key)).max()?;
-        Version::decode(number, &self.read(&Version::key(number))?).ok()
+        let decode =
+            |key: String| Version::decode(layout::number_of(&key)?, &self.read(&key)?).ok();
+        keys.filter_map(decode).max_by_key(|version| version.number)
     }
 
     pub(crate) fn heartbeat(&self, epoch: u64) -> Option<Heartbeat> {

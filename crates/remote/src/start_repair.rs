@@ -48,7 +48,7 @@ impl StartRepair {
     pub(crate) fn newest(&self) -> Result<Option<Version>> {
         let (client, disk) = (&*self.client, &self.copies.disk);
         let (found, is_confirmed) = (versions::newest(client), disk.open(UPLOAD_AGAIN).is_ok());
-        let Some(own) = self.copies.version() else { return found };
+        let Some(own) = self.own_version()? else { return found };
         let key = Version::key(own.number);
         let is_lost = match &found {
             Ok(found) => found
@@ -82,6 +82,18 @@ impl StartRepair {
         found
     }
 
+    /// The last version of this directory's last owner. That process may have ended between the
+    /// creation of a version and its copy.
+    fn own_version(&self) -> Result<Option<Version>> {
+        let Some(mut own) = self.copies.version() else { return Ok(None) };
+        loop {
+            match versions::unless_unreadable(versions::read(&self.client, own.number + 1))? {
+                Some(Some(next)) if next.owner == own.owner => own = next,
+                _ => return Ok(Some(own)),
+            }
+        }
+    }
+
     /// Logs it if the store has gone on without commits of `own`, and keeps the last of them.
     fn report_discarded(&self, own: &Version) -> Result<()> {
         if !versions::is_stored(&self.client, own)? {
@@ -112,7 +124,7 @@ impl StartRepair {
     /// Uploads the last slots of this directory's log, if the store has lost them and no owner has
     /// continued without them. `claim` is not created yet, and its tail has only sealed logs.
     pub(crate) fn extend_tail(&self, claim: &mut Version) -> Result<()> {
-        let Some(own) = self.copies.version().filter(|own| own.body == claim.body) else {
+        let Some(own) = self.own_version()?.filter(|own| own.body == claim.body) else {
             return Ok(());
         };
         let Some((&log, earlier)) = own.tail.split_last() else { return Ok(()) };

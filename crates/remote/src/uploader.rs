@@ -196,6 +196,8 @@ impl Uploader {
             Body { manifest: manifest.clone(), last_lsn: *last_lsn, files: next.files.clone() };
         let body = body.encode();
         self.claim.client.put(&name.key(), &body)?;
+        let copies = self.disk.cache.as_ref().map(|cache| &cache.copies);
+        copies.inspect(|copies| copies.save(&name.key(), &body));
         if version.mode == Mode::Replica {
             let mut position = Position::load(&*self.disk.local)?;
             position.advance(&self.claim.node, version);
@@ -206,10 +208,7 @@ impl Uploader {
             return Err(Error::fenced(&Version::key(version.number)));
         }
         self.claim.advance(version.number);
-        if let Some(cache) = &self.disk.cache {
-            cache.copies.save(&name.key(), &body);
-            cache.copies.set_version(version);
-        }
+        copies.inspect(|copies| copies.set_version(version));
         Ok(version)
     }
 

@@ -6,7 +6,7 @@ use headwater_remote::{Clock, Owner, Settings, Status};
 use headwater_storage::{Disk, Kind, MemDisk, Result};
 
 use crate::audit::{LOSSES, fill, lose};
-use crate::support::{AWAY, History, World, flip_a_bit, settings};
+use crate::support::{AWAY, Fault, History, World, flip_a_bit, settings};
 
 /// A store whose owner has ended.
 struct Ended {
@@ -75,6 +75,26 @@ fn a_start_replaces_each_lost_or_damaged_version_body_and_slot() {
             ended.world.memory.objects().insert(key.clone(), object.into());
         }
         ended.assert_repaired(&format!("{key} {is_damaged}"));
+    }
+}
+
+#[test]
+fn a_start_repairs_a_version_that_its_owner_has_created_but_not_copied() {
+    for prefix in ["log/", "body/"] {
+        let (world, disk, mut history) = (World::new(), MemDisk::new(), History::new());
+        let (owner, store) = world.take_over(&disk, settings()).unwrap();
+        fill(&mut history, &store, || world.settle(&owner).unwrap());
+        (0..20).for_each(|_| history.append(&store, 0, 900).unwrap());
+        let versions = world.keys("manifest/").len();
+        world.inject(|method, key| {
+            let fault = if method == "create" { Fault::LoseResponse } else { AWAY };
+            key.starts_with("manifest/").then_some(fault)
+        });
+        world.settle(&owner).unwrap_err();
+        world.inject(|_, _| None);
+        assert_eq!(world.keys("manifest/").len(), versions + 1);
+        lose(&world, prefix);
+        Ended { world, disk, history }.assert_repaired(prefix);
     }
 }
 
