@@ -3,8 +3,10 @@
 import concurrent.futures
 import contextlib
 import json
+import os
 import random
 import shutil
+import signal
 import subprocess
 import threading
 import time
@@ -176,9 +178,15 @@ class Durable(StoreTest):
         self.assertEqual(node.ask("GET", at_end).body, snapshot)
         ranges = [headers["Range"] for _, path, headers in gateway.requests if "/file/" in path]
         self.assertTrue(ranges and all(ranges), ranges)
-        pause(node)
-        on_disk = sum(file.stat().st_size for file in (self.folder / "a").rglob("*"))
-        self.assertLess(on_disk, 6 << 20)
+
+        def bytes_on_disk():
+            pause(node)
+            total = sum(file.stat().st_size for file in (self.folder / "a").rglob("*"))
+            os.kill(node.pid, signal.SIGCONT)
+            return total
+
+        # The segments of a compaction stay on the disk until their upload.
+        wait_until("less than half of the data on disk", lambda: bytes_on_disk() < 6 << 20)
 
     def test_a_small_disk_refuses_writes_only_while_it_is_full(self):
         disk, piece = self.folder / "disk", random.randbytes(1 << 18)
