@@ -9,6 +9,7 @@ import { type Pin, replaced } from "./pin.js"
 const SLOWEST_UPLOAD_BYTES_PER_MS = 16
 
 export interface Incoming {
+  status: number
   headers: Headers
   chunks: AsyncGenerator<Uint8Array, void>
 }
@@ -73,12 +74,25 @@ export async function exchange(
     throw replaced()
   }
   const { status, headers } = response
-  if (response.ok) return { headers, chunks: chunks(response.body?.getReader()) }
+  if (response.ok) return { status, headers, chunks: chunks(response.body?.getReader()) }
   const hasProblem = init.method !== "HEAD" && headers.get("content-type")?.includes("problem+json")
   const problem = hasProblem ? await timed(response.json()) : {}
   controller.abort()
   const detail = problem.detail ?? response.statusText
   throw refusal(status, problem.code ?? `HTTP_${status}`, detail, headers)
+}
+
+/** The rest of a response, whose body is read on demand. */
+export function toResponse({ status, headers, chunks }: Incoming): Response {
+  const body = new ReadableStream<Uint8Array>({
+    async pull(controller) {
+      const { done, value } = await chunks.next()
+      if (done) controller.close()
+      else controller.enqueue(value)
+    },
+    cancel: () => void chunks.return().catch(() => {}),
+  })
+  return new Response(status === 204 ? null : body, { status, headers })
 }
 
 export async function readAll({ headers, chunks }: Incoming) {

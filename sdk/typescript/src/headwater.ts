@@ -1,6 +1,12 @@
 import { Bucket } from "./bucket.js"
-import { type ClientOptions, Connection, type Token } from "./connection.js"
+import { type ClientOptions, Connection, type Request, type Token } from "./connection.js"
+import { toResponse } from "./exchange.js"
 import { Stream, type StreamOptions } from "./stream.js"
+
+export type RequestOptions = Pick<
+  Request,
+  "method" | "query" | "headers" | "body" | "signal" | "retryForMs"
+>
 
 /** A client for one server. Create it once and share it. */
 export class Headwater {
@@ -17,5 +23,17 @@ export class Headwater {
   /** `path` is not percent-encoded: `/demo/a`, `/ds/demo/a` or `/v1/stream/any/depth`. */
   stream<T = unknown>(path: string, options: StreamOptions = {}): Stream<T> {
     return new Stream(this.#connection, path, options)
+  }
+
+  /**
+   * Sends any request of the HTTP interface with this client's credential, and throws
+   * `HeadwaterError` unless it succeeds. `path` is percent-encoded. By default, only GET and HEAD
+   * are retried.
+   */
+  request(path: string, options: RequestOptions = {}): Promise<Response> {
+    if (!path.startsWith("/")) throw new TypeError("the path must begin with a slash")
+    const isRead = /^(GET|HEAD)$/i.test(options.method ?? "GET")
+    const request = { retryForMs: isRead ? undefined : 0, ...options }
+    return this.#connection.open(path, request, async (incoming) => toResponse(incoming))
   }
 }
