@@ -1,0 +1,166 @@
+/** The JSON responses that the console reads. `docs/spec/protocol.md` describes them. */
+
+export interface Me {
+  auth: boolean
+  credential: "anonymous" | "api_key" | "root_key" | "jwt" | "link"
+  key_id: string | null
+  label: string | null
+  scopes: string[]
+}
+
+export interface Sample {
+  at_ms: number
+  appends_per_second: number
+  messages_per_second: number
+  bytes_per_second: number
+  live_readers: number
+  ack_p50_ms: number | null
+  ack_p99_ms: number | null
+  refused: number
+  failed: number
+}
+
+export interface Errors {
+  code: string
+  cause: "request" | "limit" | "server"
+  count: number
+  first_at_ms: number
+  last_at_ms: number
+}
+
+export interface Usage {
+  used: number
+  max: number
+}
+
+export interface Stats {
+  status: string
+  paused: boolean
+  version: string
+  started_at_ms: number
+  now_ms: number
+  streams: number
+  buckets: number
+  subscriptions: number
+  oldest_pending_ms: number
+  damage_found: number
+  disk: Record<"free_bytes" | "reserve_bytes" | "total_bytes", number | null>
+  connections: Usage
+  body_memory: Usage
+  answer_memory: Usage
+  store: { mode: string; lag_ms: number; missing_objects: number; upload_blocked: boolean } | null
+  errors: Errors[]
+  interval_ms: number
+  samples: Sample[]
+}
+
+export interface Store {
+  mode: "durable" | "replica"
+  url: string
+  owner_url: string
+  epoch: number
+  heartbeat_at_ms: number | null
+  lag_ms: number
+  lag_bytes: number
+  missing_objects: number
+  restorable_from_ms: number | null
+  restorable_to_ms: number | null
+}
+
+export interface Bucket {
+  bucket_id: string
+  streams: number
+  subscriptions?: number
+  created_at_ms: number
+  retention_rule?: string
+  bytes?: number
+}
+
+export interface StreamEntry {
+  stream_id?: string
+  path?: string
+  incarnation: string
+  status: "Open" | "Closed"
+  content_type: string
+  tail_offset: number
+  next_record: number | null
+  last_write_at_ms: number
+  snapshot_offset: number | null
+  retained_offset: number
+  retention_rule?: string
+  retention_waits_for?: string | null
+}
+
+export interface Snapshot {
+  offset: number
+  record: number | null
+  bytes: number
+  content_type: string
+  placeholder: boolean
+}
+
+/** A fork, or the source of one. */
+export interface Relative {
+  path: string | null
+  offset: number
+}
+
+export interface Info extends StreamEntry {
+  first_record: number | null
+  ttl_seconds: number | null
+  expires_at: string | null
+  snapshot: Snapshot | null
+  source: Relative | null
+  has_forks: boolean
+  producers: number
+  live_readers: number
+}
+
+export interface Boundary {
+  offset: number
+  record: number | null
+}
+
+export interface Producer {
+  producer_id: string
+  epoch: number
+  seq: number
+  last_write_at_ms: number
+}
+
+export interface Key {
+  key_id: string
+  label: string
+  scopes: string[]
+  created_at_ms: number
+  expires_at_ms: number | null
+  expired: boolean
+}
+
+export interface Subscription {
+  id: string
+  pattern: string | null
+  webhook: { url: string } | null
+  wake_stream: string | null
+  description: string | null
+  status: "active" | "paused" | "failed"
+  paused: boolean
+  holder: string | null
+  pending_streams: number
+  pending_since: string | null
+  next_attempt_at: string | null
+  last_error: string | null
+}
+
+/** A stream of a subscription. */
+export interface SubscribedStream {
+  path: string
+  incarnation?: string
+  acked_offset: string
+  tail_offset: string
+  has_pending: boolean
+}
+
+export interface Page {
+  next_cursor: string | null
+}

@@ -1,0 +1,10 @@
+import { render } from "preact"
+import { App } from "./app"
+import "./styles/base.css"
+import "./styles/frame.css"
+import "./styles/overview.css"
+import "./styles/timeline.css"
+import "./styles/stream.css"
+import "./styles/narrow.css"
+
+render(<App />, document.body)

@@ -1,0 +1,182 @@
+/** Buttons, fields and dialogs. */
+
+import type { ComponentChildren } from "preact"
+import { useId, useLayoutEffect, useRef, useState } from "preact/hooks"
+import { refresh } from "../api/polling"
+import { describe } from "../api/session"
+import { Alert } from "./text"
+
+type Children = { children?: ComponentChildren }
+
+/** The text of a form's field. */
+export type Fields = ((name: string) => string) & { data: FormData }
+
+/** Runs one request at a time, keeps its error, and refreshes the page after it. */
+export function useAction() {
+  const [state, setState] = useState<{ isBusy?: boolean; error?: string }>({})
+  async function run(action: () => unknown): Promise<boolean> {
+    if (state.isBusy) return false
+    setState({ isBusy: true })
+    try {
+      await action()
+      setState({})
+      return true
+    } catch (error) {
+      setState({ error: describe(error) })
+      return false
+    } finally {
+      refresh()
+    }
+  }
+  const submit = (action: (fields: Fields) => unknown) => (event: SubmitEvent) => {
+    event.preventDefault()
+    const data = new FormData(event.currentTarget as HTMLFormElement)
+    return run(() =>
+      action(Object.assign((name: string) => String(data.get(name) ?? ""), { data })),
+    )
+  }
+  return { ...state, run, submit }
+}
+
+export function ActionButton(props: Children & { class?: string; action: () => unknown }) {
+  const { run, error } = useAction()
+  return (
+    <>
+      <button type="button" class={props.class} onClick={() => run(props.action)}>
+        {props.children}
+      </button>
+      <Alert text={error} />
+    </>
+  )
+}
+
+interface DialogProps extends Children {
+  /** The text and the class of the button that opens it. */
+  opener: string
+  class?: string
+  title: ComponentChildren
+  confirm: string
+  /** The action cannot be undone, so the focus begins on "Cancel". */
+  isDangerous?: boolean
+  /** The dialog shows a result, and stays open for that. */
+  staysOpen?: boolean
+  action: (fields: Fields) => unknown
+  onClose?: () => void
+}
+
+/** A button that opens a form in a dialog. */
+export function Dialog(props: DialogProps) {
+  const [isOpen, setOpen] = useState(false)
+  function onClose() {
+    setOpen(false)
+    props.onClose?.()
+  }
+  return (
+    <>
+      <button type="button" class={props.class} onClick={() => setOpen(true)}>
+        {props.opener}
+      </button>
+      {isOpen && <OpenDialog {...props} onClose={onClose} />}
+    </>
+  )
+}
+
+function OpenDialog({ confirm, isDangerous, staysOpen, ...props }: DialogProps) {
+  // A poll must not change what the user is about to confirm.
+  const [{ title, action }] = useState(props)
+  const [dialog, id] = [useRef<HTMLDialogElement>(null), useId()]
+  const { submit, error } = useAction()
+  const close = () => dialog.current?.close()
+  useLayoutEffect(() => dialog.current?.showModal(), [])
+  async function onSubmit(event: SubmitEvent) {
+    if ((await submit(action)(event)) && !staysOpen) close()
+  }
+  return (
+    <dialog ref={dialog} aria-labelledby={id} onClose={props.onClose}>
+      <form onSubmit={onSubmit}>
+        <h2 id={id}>{title}</h2>
+        {props.children}
+        <Alert text={error} />
+        <div class="row">
+          <button type="submit" class={isDangerous ? "danger" : "main"}>
+            {confirm}
+          </button>
+          <button type="button" autofocus={isDangerous} onClick={close}>
+            {staysOpen ? "Done" : "Cancel"}
+          </button>
+        </div>
+      </form>
+    </dialog>
+  )
+}
+
+interface TextFieldProps {
+  label: string
+  name: string
+  hint?: string
+  initial?: string
+  isOptional?: boolean
+}
+
+export function TextField({ label, name, hint, initial, isOptional }: TextFieldProps) {
+  const [id, [defaultValue]] = [useId(), useState(initial)]
+  const props = { id, name, defaultValue, required: !isOptional }
+  return (
+    <div class="field">
+      <label for={id}>{label}</label>
+      <input {...props} autocomplete="off" aria-describedby={hint && `${id}-hint`} />
+      {hint && (
+        <span class="soft" id={`${id}-hint`}>
+          {hint}
+        </span>
+      )}
+    </div>
+  )
+}
+
+interface SelectFieldProps {
+  label: string
+  name: string
+  /** Texts with their values. The first one is selected. */
+  options: Record<string, string | number>
+}
+
+export function SelectField({ label, name, options }: SelectFieldProps) {
+  const id = useId()
+  return (
+    <div class="field">
+      <label for={id}>{label}</label>
+      <select id={id} name={name}>
+        {Object.entries(options).map(([text, value]) => (
+          <option value={value}>{text}</option>
+        ))}
+      </select>
+    </div>
+  )
+}
+
+interface ChoiceProps<T> {
+  label: string
+  options: Record<string, T>
+  value: T
+  onChange: (value: T) => void
+}
+
+export function Choice<T>({ label, options, value, onChange }: ChoiceProps<T>) {
+  const name = useId()
+  return (
+    <span class="choice" role="radiogroup" aria-label={label}>
+      {Object.entries(options).map(([text, option]) => (
+        <label key={text}>
+          <input
+            type="radio"
+            name={name}
+            checked={option === value}
+            onChange={() => onChange(option)}
+          />
+          {text}
+        </label>
+      ))}
+    </span>
+  )
+}

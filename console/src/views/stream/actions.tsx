@@ -1,0 +1,93 @@
+/** Share, close and delete. */
+
+import { useState } from "preact/hooks"
+import { bucketPath, streamPath } from "../../api/paths"
+import { usePermissions } from "../../api/permissions"
+import { SERVER, sendJson } from "../../api/session"
+import { DAY, dateTime, HOUR, MINUTE } from "../../format"
+import { CONSOLE, navigate } from "../../router"
+import { Command } from "../../ui/clipboard"
+import { Dialog, type Fields, SelectField } from "../../ui/controls"
+import { Name } from "../../ui/text"
+import type { StreamProps } from "./context"
+
+const LIFETIMES = { "1 hour": HOUR, "15 minutes": 15 * MINUTE, "1 day": DAY, "30 days": 30 * DAY }
+
+export function Actions(props: StreamProps) {
+  const { info, source, may } = props
+  const title = (verb: string) => [`${verb} `, <Name text={source.name.id} />, "?"]
+  const close = () => source.request("", { method: "POST", headers: { "stream-closed": true } })
+  async function remove() {
+    await source.request("", { method: "DELETE" })
+    navigate(bucketPath(source.name.bucket))
+  }
+  return (
+    <div class="row">
+      {usePermissions().signsLinks && <Share {...props} />}
+      {info.status === "Open" && may("append") && (
+        <Dialog
+          opener="Close…"
+          title={title("Close")}
+          confirm="Close stream"
+          isDangerous
+          action={close}
+        >
+          <p>Readers learn that nothing more will come. A closed stream cannot be opened again.</p>
+        </Dialog>
+      )}
+      {may("delete") && (
+        <Dialog
+          opener="Delete…"
+          title={title("Delete")}
+          confirm="Delete stream"
+          isDangerous
+          action={remove}
+        >
+          <p>Its messages and its snapshot are gone for everybody. Forks keep what they inherit.</p>
+        </Dialog>
+      )}
+    </div>
+  )
+}
+
+function Share({ source: { name } }: StreamProps) {
+  const { auth } = usePermissions().me
+  const [link, setLink] = useState<{ token: string | null; expires_at_ms: number | null }>()
+  const path = streamPath(name)
+  async function sign(field: Fields) {
+    const wanted = { path, expires_in_seconds: Number(field("seconds")) || undefined }
+    setLink(await (await sendJson("POST", "/-/links", wanted)).json())
+  }
+  const token = (mark: string) => (link?.token ? `${mark}token=${link.token}` : "")
+  return (
+    <Dialog
+      opener="Share…"
+      title={["Share ", <Name text={name.id} />]}
+      confirm="Create link"
+      staysOpen
+      action={sign}
+      onClose={() => setLink(undefined)}
+    >
+      {auth ? (
+        <>
+          <p>
+            The link reads this stream and its snapshot, and nothing else. It ends with your key.
+          </p>
+          <SelectField label="Good for" name="seconds" options={LIFETIMES} />
+        </>
+      ) : (
+        <p>This server runs without --auth, so the link is the plain URL.</p>
+      )}
+      <div role="status">
+        {link && (
+          <>
+            For programs{link.expires_at_ms && `, until ${dateTime(link.expires_at_ms)}`}
+            <Command text={SERVER + path + token("?")} />
+            <p class="below">For people, in this console</p>
+            <Command text={CONSOLE + path + token("#")} />
+          </>
+        )}
+      </div>
+    </Dialog>
+  )
+}

@@ -1,0 +1,15 @@
+import type { Action } from "../../api/permissions"
+import type { Info } from "../../api/types"
+import type { Extent } from "./extent"
+import type { Reader } from "./reader"
+import type { Source } from "./source"
+
+/** What the parts of the stream's view get. */
+export interface StreamProps {
+  info: Info
+  extent: Extent
+  source: Source
+  reader: Reader
+  /** Whether the credential may do this to the stream. */
+  may: (action: Action) => boolean
+}

@@ -1,0 +1,241 @@
+/** The messages under the timeline, with their tools and their `curl` command. */
+
+import { useEffect, useLayoutEffect, useMemo, useRef, useState } from "preact/hooks"
+import { resourcePath, streamPath } from "../../api/paths"
+import { curl } from "../../api/session"
+import { number, parseTime } from "../../format"
+import { useValue } from "../../observable"
+import { parameter, setParameters } from "../../router"
+import { Command } from "../../ui/clipboard"
+import { Choice } from "../../ui/controls"
+import { Notice } from "../../ui/layout"
+import { Alert } from "../../ui/text"
+import { type Format, formatOf } from "./content"
+import type { StreamProps } from "./context"
+import type { ReaderState } from "./reader"
+import { JoinedText, Rows } from "./rows"
+import { SnapshotRow } from "./snapshot"
+
+type Props = StreamProps & { state: ReaderState }
+
+/** A reader that is further from the end has scrolled back, which pauses the tail. */
+const END_PX = 40
+
+/** A running tail draws only the rows that fill the window, and a few to scroll back into. */
+const ROW_PX = 22
+
+export function Messages(stream: StreamProps) {
+  const { info, extent, reader } = stream
+  const state = useValue(reader.state)
+  const { mode, rows, start, isLoading } = state
+  const props = { ...stream, state }
+  const formats: Record<string, Format> = {
+    ...(extent.isJson && { JSON: "json" }),
+    Text: "text",
+    Hex: "hex",
+  }
+  const usual = extent.isJson ? "json" : formatOf(info.content_type) === "hex" ? "hex" : "text"
+  const [format, setFormat] = useState(
+    Object.values(formats).find((it) => it === parameter("as")) ?? usual,
+  )
+  const position = mode === "page" && !state.isDiscarded ? start : undefined
+  useEffect(() => {
+    if (isLoading) return
+    const as = format === usual ? undefined : format
+    setParameters({ [extent.isJson ? "record" : "offset"]: position, as })
+  }, [position, format, isLoading])
+
+  useEffect(() => {
+    // The messages have to follow the snapshot that is shown, also after a publish.
+    const { snapshot = start } = extent
+    if (state.hasSnapshot && snapshot !== start) reader.read(snapshot, true)
+  }, [extent.snapshot])
+
+  const [section, box] = [useRef<HTMLElement>(null), useRef<HTMLElement>(null)]
+  const scrolledTo = useRef(0)
+  useLayoutEffect(() => {
+    section.current?.style.setProperty("--above", `${section.current.offsetTop}px`)
+  }, [info])
+  useLayoutEffect(() => {
+    if (mode === "page") box.current?.scrollTo(0, 0)
+    else box.current?.scrollTo(0, box.current.scrollHeight)
+    scrolledTo.current = box.current?.scrollTop ?? 0
+  }, [rows])
+  useLayoutEffect(() => {
+    const observer = new ResizeObserver(() => {
+      if (reader.state.value.mode === "following") box.current?.scrollTo(0, box.current.scrollHeight)
+    })
+    if (box.current) observer.observe(box.current)
+    return () => observer.disconnect()
+  }, [reader])
+  function pauseIfScrolledBack(event: Event) {
+    const { scrollTop, scrollHeight, clientHeight } = event.currentTarget as HTMLElement
+    const isBack =
+      scrollTop < scrolledTo.current && scrollHeight - scrollTop - clientHeight > END_PX
+    if (isBack && reader.state.value.mode === "following") reader.pause()
+  }
+
+  const isJoined = !extent.isJson && format === "text" && !reader.filter
+  const drawn = mode === "following" ? Math.ceil(innerHeight / ROW_PX) : rows.length
+  const content = useMemo(
+    () =>
+      isJoined ? (
+        <JoinedText {...stream} rows={rows} />
+      ) : (
+        <Rows {...stream} rows={rows.slice(-drawn)} format={format} />
+      ),
+    [rows, drawn, format, isJoined],
+  )
+  return (
+    <section class="reader" ref={section} aria-label="Messages">
+      <div class="tools">
+        <h2>{heading(props)}</h2>
+        <Choice label="Show messages as" options={formats} value={format} onChange={setFormat} />
+        <label>
+          <span class="visually-hidden">Only messages that contain</span>
+          <input
+            type="search"
+            placeholder="Filter"
+            onInput={(it) => reader.setFilter(it.currentTarget.value)}
+          />
+        </label>
+        <GoTo {...props} />
+        <FollowButton {...props} />
+      </div>
+      <section
+        class="messages"
+        ref={box}
+        aria-label="Content"
+        aria-busy={isLoading}
+        // biome-ignore lint/a11y/noNoninteractiveTabindex: the keyboard has to scroll it
+        tabIndex={0}
+        style={{ "--at": `${Math.max(8, extent.label(extent.next).length + 1)}ch` }}
+        onScroll={pauseIfScrolledBack}
+      >
+        {mode !== "following" && !state.hasSnapshot && rows.length > 0 && start > extent.first && (
+          <More text="Earlier" onClick={() => reader.readBefore(start, extent)} />
+        )}
+        {state.hasSnapshot && <SnapshotRow {...stream} />}
+        {rows.length > 0 ? content : !isLoading && !state.hasSnapshot && <Nothing {...props} />}
+        {mode === "page" && rows.length > 0 && state.end < extent.next && (
+          <More text="Later" onClick={() => reader.read(state.end)} />
+        )}
+      </section>
+      <Command text={command(props)} isBoxed={false} />
+    </section>
+  )
+}
+
+function heading({ extent, state: { mode, start, end, isDiscarded } }: Props): string {
+  if (isDiscarded) return "Discarded"
+  if (mode === "following") return "Following the end"
+  return end > start ? `${extent.label(start)} to ${number(end - 1)}` : "Messages"
+}
+
+function command({ source, reader, extent, state }: Props): string {
+  const path = streamPath(source.name)
+  if (state.hasSnapshot || (state.isDiscarded && extent.snapshot !== undefined)) {
+    return curl("", resourcePath(source.name, "bootstrap"))
+  }
+  if (state.isDiscarded) return curl("", `${path}?offset=oldest`)
+  if (state.mode === "following") {
+    const start = extent.isJson ? `tail_records=${reader.pageCount}` : "offset=now"
+    return curl("-N", `${path}?${start}&live=sse`)
+  }
+  const query = Object.entries(source.query(state.start, Math.max(state.end - state.start, 1)))
+  return curl("", `${path}?${query.map((pair) => pair.join("=")).join("&")}`)
+}
+
+const More = ({ text, onClick }: { text: string; onClick: () => void }) => (
+  <p class="more">
+    <button type="button" class="plain" onClick={onClick}>
+      {text}
+    </button>
+  </p>
+)
+
+function GoTo({ extent, reader }: Props) {
+  const hint = extent.isJson
+    ? "A message number, or a time like 14:30, 2026-03-01 14:30 or 15m"
+    : "A position in bytes"
+  function go(event: KeyboardEvent) {
+    const input = event.currentTarget as HTMLInputElement
+    input.setCustomValidity("")
+    if (event.key !== "Enter") return
+    const text = input.value.trim()
+    const timeMs = extent.isJson ? parseTime(text) : Number.NaN
+    if (/^#?\d[\d,]*$/.test(text)) {
+      const position = Math.min(Number(text.replace(/\D/g, "")), extent.last)
+      if (position < extent.first) reader.showDiscarded()
+      else reader.read(position)
+    } else if (timeMs >= 0) {
+      reader.readSince(timeMs)
+    } else {
+      input.setCustomValidity(hint)
+      input.reportValidity()
+    }
+  }
+  return (
+    <label>
+      <span class="visually-hidden">Go to</span>
+      <input
+        placeholder={extent.isJson ? "Go to # or time" : "Go to byte"}
+        title={hint}
+        onKeyDown={go}
+      />
+    </label>
+  )
+}
+
+function FollowButton({ info, extent, reader, state: { mode, end } }: Props) {
+  const unseen = mode === "paused" ? extent.next - end : 0
+  if (info.status === "Closed" && unseen <= 0) return null
+  const follow = unseen > 0 ? `Follow (${extent.amount(unseen)} new)` : "Follow"
+  return (
+    <button type="button" onClick={() => (mode === "following" ? reader.pause() : reader.resume())}>
+      {mode === "following" ? "Pause" : follow}
+    </button>
+  )
+}
+
+/** In place of rows. */
+function Nothing({ extent, reader, state }: Props) {
+  const { first, next, snapshot } = extent
+  const button = (text: string, onClick: () => void) => (
+    <button type="button" onClick={onClick}>
+      {text}
+    </button>
+  )
+  if (state.error) {
+    return (
+      <Notice title="The messages could not be read">
+        <Alert text={state.error} />
+        {button("Try again", () => reader.read(state.start))}
+      </Notice>
+    )
+  }
+  if (state.isDiscarded || (first > 0 && first === next)) {
+    return (
+      <Notice title={`Everything before ${extent.label(first)} is discarded`}>
+        {snapshot !== undefined && <p>The snapshot holds what it added up to.</p>}
+        {snapshot !== undefined && button("Read as a newcomer", () => reader.read(snapshot, true))}
+        {next > first && button("Read from the oldest message", () => reader.read(first))}
+      </Notice>
+    )
+  }
+  if (reader.filter && state.end > state.start) {
+    const canGoOn = state.mode === "page" && state.end < next
+    return (
+      <Notice title="No message matches the filter">
+        <p>{`${extent.label(state.start)} to ${number(state.end - 1)} were looked through.`}</p>
+        {canGoOn && button("Look further", () => reader.read(state.end))}
+        {state.start > first && button("Look from the start", () => reader.read(first))}
+      </Notice>
+    )
+  }
+  return (
+    <Notice title={next > 0 ? "No messages from there on" : "This stream is empty"}>
+      {state.mode === "following" && <p>The next message appears here at once.</p>}
+    </Notice>
+  )
+}

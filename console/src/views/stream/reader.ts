@@ -1,0 +1,218 @@
+/**
+ * Which messages are shown: a page, or the live tail.
+ *
+ * The tail reads a few times a second, and keeps a bounded number of rows. If the stream grows
+ * faster than that, it jumps to the newest messages and shows a gap. So its cost does not depend on
+ * the rate of the stream.
+ */
+
+import { describe, hasCode, isTemporary } from "../../api/session"
+import { Observable } from "../../observable"
+import type { Extent } from "./extent"
+import type { Message, Page, Source } from "./source"
+
+/** The messages of a page, and those that a filter looks through at a time. */
+const PAGE_COUNT = 100
+const FILTERED_COUNT = 1000
+
+/** The most messages that the tail reads in one step, and those that it reads after a jump. */
+const STEP_COUNT = 250
+const JUMP_COUNT = 20
+
+const STEP_MS = 250
+const JUMP_MS = 500
+const RETRY_MS = 1000
+const ROWS_MAX = 500
+
+/** Messages that the tail has left out. */
+export interface Gap {
+  position: number
+  end: number
+  gap: "too fast" | "discarded"
+}
+
+export type Row = Message | Gap
+
+/** Where the tail reads next, and what it leaves out before that. */
+interface Step {
+  start: number
+  gap?: Gap
+}
+
+export interface ReaderState {
+  mode: "page" | "following" | "paused"
+  rows: Row[]
+  /** The range that was looked at. */
+  start: number
+  end: number
+  isLoading?: boolean
+  /** The page begins with the snapshot. */
+  hasSnapshot?: boolean
+  /** The wanted messages are discarded. */
+  isDiscarded?: boolean
+  error?: string
+}
+
+export class Reader {
+  readonly state = new Observable<ReaderState>({
+    mode: "page",
+    rows: [],
+    start: 0,
+    end: 0,
+    isLoading: true,
+  })
+  filter = ""
+  /** Whether a long-poll is open, which the server counts as a live reader. */
+  isWaiting = false
+  #task = new AbortController()
+
+  constructor(readonly source: Source) {}
+
+  get pageCount(): number {
+    return this.filter ? FILTERED_COUNT : PAGE_COUNT
+  }
+
+  /** Shows the page that begins with the message at `position`. */
+  read(position: number, hasSnapshot = false): void {
+    this.#showPage({ start: position, end: position, hasSnapshot }, (signal) =>
+      this.source.align(position, signal),
+    )
+  }
+
+  readSince(timeMs: number): void {
+    this.#showPage({}, (signal) => this.source.recordSince(timeMs, signal))
+  }
+
+  /** Shows a page that reaches up to `position`. */
+  readBefore(position: number, { first }: Extent): void {
+    const start = Math.max(first, position - this.source.span(this.pageCount))
+    this.#showPage({}, (signal) => this.source.align(start, signal), position)
+  }
+
+  showDiscarded(): void {
+    this.stop()
+    this.state.value = { mode: "page", rows: [], start: 0, end: 0, isDiscarded: true }
+  }
+
+  /** Shows the newest messages, and then each new one. */
+  follow(): void {
+    this.#run({ mode: "following", rows: [], isLoading: true }, (signal) => this.#tail(signal))
+  }
+
+  /** Buffers nothing: {@link resume} reads on from the last position. */
+  pause(): void {
+    this.stop()
+    this.#update({ mode: "paused", isLoading: false })
+  }
+
+  resume(): void {
+    const { mode, end } = this.state.value
+    if (mode === "paused") this.#run({ mode: "following" }, (signal) => this.#tail(signal, end))
+    else this.follow()
+  }
+
+  setFilter(filter: string): void {
+    this.filter = filter
+    const { mode, start, isDiscarded } = this.state.value
+    if (mode === "following") this.follow()
+    else if (!isDiscarded) this.read(start)
+  }
+
+  stop(): void {
+    this.#task.abort()
+    this.isWaiting = false
+  }
+
+  #update(change: Partial<ReaderState>): void {
+    this.state.value = { ...this.state.value, ...change }
+  }
+
+  /** Replaces the running task. */
+  #run(change: Partial<ReaderState>, task: (signal: AbortSignal) => Promise<void>): void {
+    this.stop()
+    this.#task = new AbortController()
+    const { signal } = this.#task
+    this.#update({ hasSnapshot: false, isDiscarded: false, error: undefined, ...change })
+    task(signal).catch((error) => {
+      if (signal.aborted) return
+      if (hasCode(error, "OFFSET_TRIMMED")) this.showDiscarded()
+      else this.#update({ mode: "page", rows: [], isLoading: false, error: describe(error) })
+    })
+  }
+
+  /** Shows the page at the result of `find`, or the first later one that `reaches` a position. */
+  #showPage(
+    change: Partial<ReaderState>,
+    find: (signal: AbortSignal) => Promise<number>,
+    reaches = 0,
+  ): void {
+    this.#run({ mode: "page", isLoading: true, ...change }, async (signal) => {
+      const options = { count: this.pageCount, filter: this.filter, signal }
+      let start = await find(signal)
+      let page = await this.source.page(start, options)
+      while (page.end < reaches && !page.isAtTail) {
+        const later = await this.source.align(reaches - (page.end - start), signal)
+        start = later > start ? later : page.end
+        page = await this.source.page(start, options)
+      }
+      signal.throwIfAborted()
+      this.#update({ rows: page.messages, start, end: page.end, isLoading: false })
+    })
+  }
+
+  async #tail(signal: AbortSignal, end?: number): Promise<void> {
+    for (let isAtTail = false; ; ) {
+      try {
+        const step: Step =
+          isAtTail && end !== undefined ? { start: end } : await this.#catchUp(end, signal)
+        const count = step.gap && !this.filter ? JUMP_COUNT : Math.max(STEP_COUNT, this.pageCount)
+        // A hidden tab frees one of the browser's six connections.
+        const waits: boolean = isAtTail && !document.hidden
+        this.isWaiting = waits
+        const page: Page = await this.source
+          .page(step.start, { count, filter: this.filter, waits, signal })
+          .finally(() => {
+            if (!signal.aborted) this.isWaiting = false
+          })
+        signal.throwIfAborted()
+        if (end === undefined) this.#update({ start: step.start })
+        end = page.end
+        // After a jump, the stream is probably ahead again.
+        isAtTail = page.isAtTail && !step.gap
+        this.#append(step.gap ? [step.gap, ...page.messages] : page.messages, page.end)
+        if (page.isClosed) return this.#update({ mode: "paused" })
+        await sleep(step.gap ? JUMP_MS : STEP_MS)
+      } catch (error) {
+        if (signal.aborted || !(isTemporary(error) || hasCode(error, "OFFSET_TRIMMED"))) throw error
+        isAtTail = false
+        await sleep(RETRY_MS)
+      }
+      signal.throwIfAborted()
+    }
+  }
+
+  /** The next step of a tail that has read up to `end`, and may be behind. */
+  async #catchUp(end: number | undefined, signal: AbortSignal): Promise<Step> {
+    const { source } = this
+    const { first, next } = await source.extent(signal)
+    const newest = (count: number) =>
+      source.align(Math.max(first, next - source.span(count)), signal)
+    // A restore can shorten a stream.
+    if (end === undefined || end > next) return { start: await newest(this.pageCount) }
+    const count = this.filter ? FILTERED_COUNT : JUMP_COUNT
+    const isTooFast = next - Math.max(end, first) > source.span(Math.max(STEP_COUNT, count))
+    const start = isTooFast ? await newest(count) : Math.max(end, first)
+    if (start <= end) return { start: end }
+    return { start, gap: { position: end, end: start, gap: isTooFast ? "too fast" : "discarded" } }
+  }
+
+  #append(added: Row[], end: number): void {
+    const { rows: old, start } = this.state.value
+    const all = [...old, ...added]
+    const rows = added.length > 0 ? all.slice(-ROWS_MAX) : old
+    const first = all.length > ROWS_MAX ? rows[0]?.position : undefined
+    this.#update({ rows, start: first ?? start, end, isLoading: false })
+  }
+}
+
+const sleep = (ms: number) => new Promise((resolve) => setTimeout(resolve, ms))

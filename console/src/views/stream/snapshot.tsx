@@ -1,0 +1,116 @@
+/** The snapshot of a stream: view, download, publish, and discard what it covers. */
+
+import { offsetText, resourcePath } from "../../api/paths"
+import { usePolled } from "../../api/polling"
+import { bytes } from "../../format"
+import { download } from "../../ui/clipboard"
+import { ActionButton, Dialog, type Fields, TextField } from "../../ui/controls"
+import { Panel } from "../../ui/layout"
+import { ErrorText } from "../../ui/text"
+import { block, formatOf } from "./content"
+import type { StreamProps } from "./context"
+
+const PREVIEW_BYTES = 16_000
+
+const resourceOf = (offset: number) => `snapshot/${offsetText(offset)}`
+
+export function SnapshotPanel(props: StreamProps) {
+  const { info, extent, source, reader, may } = props
+  const [{ snapshot }, at] = [info, extent.snapshot]
+  async function save(offset: number) {
+    const body = await (await source.request(resourceOf(offset))).blob()
+    download(body, `${source.name.id}.snapshot`)
+  }
+  return (
+    <Panel title="Snapshot">
+      <div class="stack">
+        {snapshot && at !== undefined ? (
+          <>
+            <p>
+              At {extent.label(at)}, {bytes(snapshot.bytes)}. A newcomer gets it and the{" "}
+              {extent.amount(extent.next - at)} since.
+            </p>
+            <div class="row">
+              <button type="button" onClick={() => reader.read(at, true)}>
+                View
+              </button>
+              <ActionButton action={() => save(snapshot.offset)}>Download</ActionButton>
+            </div>
+            {at > extent.first && may("snapshot") && <Discard {...props} />}
+          </>
+        ) : (
+          <p class="soft">None. With one, newcomers need not read everything from the start.</p>
+        )}
+        {may("publish") && <Publish {...props} />}
+      </div>
+    </Panel>
+  )
+}
+
+/** The beginning of the snapshot, above the messages that follow it. */
+export function SnapshotRow({ info: { snapshot }, source }: StreamProps) {
+  const path = !!snapshot?.bytes && resourcePath(source.name, resourceOf(snapshot.offset))
+  const { data, error } = usePolled(path, {
+    headers: { range: `bytes=0-${PREVIEW_BYTES - 1}` },
+    everyMs: 30_000,
+    parse: async (response) => new Uint8Array(await response.arrayBuffer()),
+  })
+  if (!snapshot) return null
+  const format = formatOf(snapshot.content_type)
+  const cut = snapshot.bytes > PREVIEW_BYTES ? `the first ${bytes(PREVIEW_BYTES)} of ` : ""
+  return (
+    <div class="snapshot">
+      <p class="more">
+        <b>Snapshot</b>, {cut + bytes(snapshot.bytes)}
+      </p>
+      <ErrorText error={error} />
+      <pre class={`flow ${format}`}>{data && block(data, format)}</pre>
+    </div>
+  )
+}
+
+function Discard({ info, extent, source }: StreamProps) {
+  const amount = extent.amount((extent.snapshot ?? 0) - extent.first)
+  const resource = `retention/${offsetText(info.snapshot?.offset ?? 0)}`
+  return (
+    <Dialog
+      opener={`Discard the ${amount} that it covers…`}
+      class="plain"
+      title={`Discard ${amount}?`}
+      confirm="Discard them"
+      isDangerous
+      action={() => source.request(resource, { method: "PUT" })}
+    >
+      <p>Newcomers start from the snapshot. Nobody can read these messages one by one any more.</p>
+    </Dialog>
+  )
+}
+
+function Publish({ extent, source }: StreamProps) {
+  async function publish(field: Fields) {
+    const file = field.data.get("file") as File
+    const body = new Uint8Array(await file.arrayBuffer())
+    const headers = { "content-type": file.type || "application/octet-stream" }
+    const position = Number(field("position"))
+    const query = extent.isJson ? { record: position } : {}
+    const resource = extent.isJson ? "snapshot" : resourceOf(position)
+    await source.request(resource, { method: "PUT", query, headers, body })
+  }
+  const label = `It covers everything before this ${extent.isJson ? "message number" : "byte"}`
+  return (
+    <Dialog
+      opener="Publish a snapshot…"
+      class="plain"
+      title="Publish a snapshot"
+      confirm="Publish snapshot"
+      action={publish}
+    >
+      <p>A file with what the messages add up to. Newcomers read it, and then only what follows.</p>
+      <label class="field">
+        File
+        <input type="file" name="file" required />
+      </label>
+      <TextField label={label} name="position" initial={String(extent.next)} />
+    </Dialog>
+  )
+}

@@ -1,0 +1,188 @@
+/** Reads messages of one incarnation of a stream, in bounded pages. */
+
+import { type RequestOptions, Unframer } from "headwater-client"
+import { offsetText, resourcePath, type StreamName, streamPath } from "../../api/paths"
+import { LONG_POLL_SECONDS, request } from "../../api/session"
+import type { Boundary, Info } from "../../api/types"
+import { Extent } from "./extent"
+
+/** A page ends with the message that exceeds this. */
+const PAGE_BYTES = 1 << 20
+
+/** How much of a message stays in memory. */
+export const PREVIEW_BYTES = 2000
+
+/** The number of bytes that is taken for one message, where messages have no numbers. */
+const BYTES_OF_MESSAGE = 64
+
+const RECORDS = "application/vnd.durable-stream-records+ndjson"
+const FRAMES = "application/vnd.headwater.frames"
+const RECORD_HEAD = /^\{"record":(\d+)(?:,"time_ms":(\d+))?,"value":/
+const LINE_FEED = 10
+
+const decoder = new TextDecoder()
+
+export type Bytes = Uint8Array<ArrayBuffer>
+
+export interface Message {
+  position: number
+  /** The position of the next message. */
+  end: number
+  timeMs?: number
+  length: number
+  /** The first {@link PREVIEW_BYTES}. */
+  bytes: Bytes
+}
+
+export interface PageOptions {
+  /** The most messages that are looked at. */
+  count: number
+  /** Only messages that contain this text are returned, in any case. */
+  filter?: string
+  waits?: boolean
+  isWhole?: boolean
+  signal?: AbortSignal
+}
+
+export interface Page {
+  messages: Message[]
+  /** The position after the last message that was looked at. */
+  end: number
+  isAtTail: boolean
+  isClosed: boolean
+}
+
+export class Source {
+  readonly isJson: boolean
+  readonly #incarnation: string
+
+  constructor(
+    readonly name: StreamName,
+    info: Info,
+  ) {
+    this.isJson = info.next_record !== null
+    this.#incarnation = info.incarnation
+  }
+
+  /** A request that fails if another stream has got the name. */
+  request(resource: string, options: RequestOptions = {}): Promise<Response> {
+    const path = resource ? resourcePath(this.name, resource) : streamPath(this.name)
+    return request(path, {
+      ...options,
+      query: { ...options.query, incarnation: this.#incarnation },
+    })
+  }
+
+  async extent(signal: AbortSignal): Promise<Extent> {
+    return new Extent(await (await this.request("info", { signal })).json())
+  }
+
+  /** The message that has the byte at `offset`. */
+  async boundary(offset: number, signal?: AbortSignal): Promise<Boundary> {
+    return (await this.request("boundary", { query: { offset }, signal })).json()
+  }
+
+  /** The start of the message at `position`. */
+  async align(position: number, signal?: AbortSignal): Promise<number> {
+    return this.isJson ? position : (await this.boundary(position, signal)).offset
+  }
+
+  /** The number of positions that about `count` messages take. */
+  span(count: number): number {
+    return this.isJson ? count : count * BYTES_OF_MESSAGE
+  }
+
+  /** The first record at or after a time. */
+  async recordSince(since: number, signal?: AbortSignal): Promise<number> {
+    const headers = await this.#headersOf({ since, max_records: 1 }, signal)
+    return Number(headers.get("stream-record-start"))
+  }
+
+  async offsetAfter({ position, end }: Message): Promise<string | null> {
+    if (!this.isJson) return offsetText(end)
+    return (await this.#headersOf(this.query(position, 1))).get("stream-next-offset")
+  }
+
+  async #headersOf(query: RequestOptions["query"], signal?: AbortSignal): Promise<Headers> {
+    const { headers, body } = await this.request("", { query, signal })
+    await body?.cancel()
+    return headers
+  }
+
+  /** The query of a read from `position`. */
+  query(position: number, count?: number): Record<string, string | number | undefined> {
+    return this.isJson ? { record: position, max_records: count } : { offset: offsetText(position) }
+  }
+
+  async page(start: number, options: PageOptions): Promise<Page> {
+    const { count, filter, waits, isWhole, signal } = options
+    const query = { ...this.query(start, count), times: this.isJson, live: waits && "long-poll" }
+    const headers = { accept: this.isJson ? RECORDS : FRAMES, prefer: `wait=${LONG_POLL_SECONDS}` }
+    const response = await this.request("", { query, headers, signal })
+    const messages: Message[] = []
+    let [end, seen, seenBytes] = [start, 0, 0]
+    for await (const message of this.isJson ? records(response) : frames(response, start)) {
+      const { bytes, length } = message
+      if (!filter || decoder.decode(bytes).toLowerCase().includes(filter.toLowerCase())) {
+        messages.push({ ...message, bytes: bytes.slice(0, isWhole ? length : PREVIEW_BYTES) })
+      }
+      ;[end, seen, seenBytes] = [message.end, seen + 1, seenBytes + length]
+      if (seen >= count || seenBytes >= PAGE_BYTES) break
+    }
+    const next = response.headers.get(this.isJson ? "stream-record-next" : "stream-next-offset")
+    const isAtTail = end >= Number(next) && response.headers.has("stream-up-to-date")
+    return { messages, end, isAtTail, isClosed: isAtTail && response.headers.has("stream-closed") }
+  }
+
+  async whole({ position }: Message): Promise<Bytes> {
+    const [message] = (await this.page(position, { count: 1, isWhole: true })).messages
+    return message?.bytes ?? new Uint8Array()
+  }
+}
+
+/** The chunks of a body. Its connection is closed if the caller stops early. */
+async function* chunks({ body }: Response): AsyncGenerator<Bytes> {
+  const reader = body?.getReader()
+  try {
+    for (let next = await reader?.read(); next?.value; next = await reader?.read()) yield next.value
+  } finally {
+    reader?.cancel().catch(() => {})
+  }
+}
+
+async function* frames(response: Response, position: number): AsyncGenerator<Message> {
+  const unframer = new Unframer()
+  for await (const chunk of chunks(response)) {
+    for (const bytes of unframer.push(chunk)) {
+      yield { position, end: position + bytes.length, length: bytes.length, bytes }
+      position += bytes.length
+    }
+  }
+}
+
+/** The values stay bytes, since `JSON.parse` would round long numbers. */
+async function* records(response: Response): AsyncGenerator<Message> {
+  let parts: Bytes[] = []
+  for await (let chunk of chunks(response)) {
+    for (let at = chunk.indexOf(LINE_FEED); at >= 0; at = chunk.indexOf(LINE_FEED)) {
+      const line = concat([...parts, chunk.subarray(0, at)])
+      ;[parts, chunk] = [[], chunk.subarray(at + 1)]
+      const [head, record, time] = RECORD_HEAD.exec(decoder.decode(line.subarray(0, 80))) ?? []
+      if (!head) throw new Error("The server has sent a line that is not a record.")
+      const [position, bytes] = [Number(record), line.subarray(head.length, -1)]
+      const timeMs = time ? Number(time) : undefined
+      yield { position, end: position + 1, timeMs, length: bytes.length, bytes }
+    }
+    parts.push(chunk)
+  }
+}
+
+export function concat(parts: Bytes[]): Bytes {
+  const joined = new Uint8Array(parts.reduce((sum, part) => sum + part.length, 0))
+  let at = 0
+  for (const part of parts) {
+    joined.set(part, at)
+    at += part.length
+  }
+  return joined
+}

@@ -1,0 +1,128 @@
+/** The view of one stream. */
+
+import { useEffect, useMemo, useRef, useState } from "preact/hooks"
+import { bucketLabel, bucketPath, resourcePath, type StreamName } from "../../api/paths"
+import { type Action, usePermissions } from "../../api/permissions"
+import { usePaged, usePolled } from "../../api/polling"
+import { statusOf } from "../../api/session"
+import type { Info, Relative } from "../../api/types"
+import { ago, bytes, count, dateTime, duration } from "../../format"
+import { parameter } from "../../router"
+import { Heading, Notice, Top } from "../../ui/layout"
+import { ErrorText, Name } from "../../ui/text"
+import { Refused } from "../refused"
+import { Actions } from "./actions"
+import type { StreamProps } from "./context"
+import { Extent } from "./extent"
+import { Forks, StreamLink } from "./forks"
+import { Messages } from "./messages"
+import { Attributes, Producers, Rule, Write } from "./panels"
+import { Reader } from "./reader"
+import { SnapshotPanel } from "./snapshot"
+import { Source } from "./source"
+import { Timeline } from "./timeline"
+
+const FORKS_ON_PAGE = 10
+
+export function Stream({ name }: { name: StreamName }) {
+  const mayRead = usePermissions().onStream("read", name)
+  const { data, error } = usePolled<Info>(mayRead && resourcePath(name, "info"), { everyMs: 1000 })
+  if (data) return <Incarnation key={data.incarnation} name={name} info={data} error={error} />
+  return (
+    <>
+      <Top title={name.id} parent={parentOf(name)} />
+      {!mayRead && <Refused what="read this stream" needs={`${name.bucket}/${name.id}:read`} />}
+      {[404, 410].includes(statusOf(error)) ? (
+        <div class="sheet">
+          <Notice title="There is no such stream">
+            <p>It was deleted, has expired, or does not exist yet. It appears here once it does.</p>
+          </Notice>
+        </div>
+      ) : (
+        <ErrorText error={error} />
+      )}
+    </>
+  )
+}
+
+const parentOf = ({ bucket }: StreamName): [string, string] => [
+  bucketPath(bucket),
+  bucketLabel(bucket),
+]
+
+function Incarnation({ name, info, error }: { name: StreamName; info: Info; error: unknown }) {
+  const permissions = usePermissions()
+  const [reader] = useState(() => new Reader(new Source(name, info)))
+  const extent = useMemo(() => new Extent(info), [info])
+  useEffect(() => {
+    const wanted = parameter(extent.isJson ? "record" : "offset") ?? ""
+    if (/^\d{1,20}$/.test(wanted)) reader.read(Math.min(Number(wanted), extent.last))
+    else reader.follow()
+    return () => reader.stop()
+  }, [reader])
+  const forksPath = info.has_forks && resourcePath(name, "forks")
+  const forks = usePaged<{ forks: Relative[] }>(forksPath, { query: { limit: FORKS_ON_PAGE } })
+  const may = (action: Action) => permissions.onStream(action, name)
+  const props: StreamProps = { info, extent, reader, source: reader.source, may }
+  return (
+    <>
+      <div class="top">
+        <Heading title={name.id} parent={parentOf(name)}>
+          <Actions {...props} />
+        </Heading>
+        <Facts {...props} />
+        <Timeline {...props} forks={forks.data?.forks ?? []} />
+      </div>
+      <ErrorText error={error} />
+      <div class="stream">
+        <Messages {...props} />
+        <div class="aside">
+          <Write {...props} />
+          <SnapshotPanel {...props} />
+          <Rule {...props} />
+          <Attributes {...props} />
+          <Forks page={forks} />
+          <Producers {...props} />
+        </div>
+      </div>
+    </>
+  )
+}
+
+function Facts({ info, extent, reader }: StreamProps) {
+  const { ttl_seconds: ttl, expires_at, source } = info
+  const others = useMemo(() => info.live_readers - Number(reader.isWaiting), [info, reader])
+  const rate = useRate(extent)
+  return (
+    <p class="facts">
+      <b>{info.status}</b>
+      <Name text={info.content_type} />
+      <span>
+        <b>{bytes(info.tail_offset - info.retained_offset)}</b>
+        {extent.isJson && ` in ${extent.amount(extent.next - extent.first)}`}
+      </span>
+      <span>
+        {extent.next > 0 ? `Last write ${ago(info.last_write_at_ms)}` : "Nothing written"}
+      </span>
+      {rate >= 5 && <span>{extent.amount(Math.round(rate))} a second</span>}
+      {others > 0 && <span>{count(others, "other live reader")}</span>}
+      {ttl !== null && <span>Deleted after {duration(ttl * 1000)} without use</span>}
+      {expires_at && <span>Deleted on {dateTime(Date.parse(expires_at))}</span>}
+      {source && (
+        <span>
+          Fork of <StreamLink path={source.path} />
+        </span>
+      )}
+    </p>
+  )
+}
+
+/** By how many positions a second the stream has grown between the last two polls. */
+function useRate(extent: Extent): number {
+  const last = useRef({ next: extent.next, at: performance.now() })
+  return useMemo(() => {
+    const [before, now] = [last.current, { next: extent.next, at: performance.now() }]
+    last.current = now
+    return ((now.next - before.next) * 1000) / Math.max(now.at - before.at, 1000)
+  }, [extent])
+}

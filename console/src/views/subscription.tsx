@@ -1,0 +1,114 @@
+/** One subscription, with the cursors of its streams. */
+
+import { streamPath, subscriptionPath, subscriptionsPath } from "../api/paths"
+import { usePaged } from "../api/polling"
+import { sendJson } from "../api/session"
+import type { SubscribedStream, Subscription } from "../api/types"
+import { bytes, count, dateTime, number, time } from "../format"
+import { Link } from "../router"
+import { ActionButton, Dialog, type Fields, TextField } from "../ui/controls"
+import { type Column, Pager, Pairs, Panel, Table, Top } from "../ui/layout"
+import { ErrorText, Name } from "../ui/text"
+
+interface Props {
+  bucket: string
+  subscription: Subscription
+}
+
+export function SubscriptionView({ bucket, id }: { bucket: string; id: string }) {
+  const path = subscriptionPath(bucket, id)
+  const page = usePaged<Subscription & { streams: SubscribedStream[] }>(path, { everyMs: 2000 })
+  const link = (stream: SubscribedStream) => (
+    <Link to={streamPath({ bucket, id: stream.path })}>
+      <Name text={stream.path} />
+    </Link>
+  )
+  const acked = (stream: SubscribedStream) => Math.max(0, Number(stream.acked_offset))
+  const behind = (stream: SubscribedStream) => bytes(Number(stream.tail_offset) - acked(stream))
+  const columns: Column<SubscribedStream>[] = [
+    { title: "Stream", cell: link },
+    { title: "Acknowledged up to byte", class: "num wide", cell: (it) => number(acked(it)) },
+    { title: "Pending", class: "num", cell: (it) => (it.has_pending ? behind(it) : "nothing") },
+    { title: "", cell: (it) => it.incarnation && <Replay path={path} stream={it} /> },
+  ]
+  return (
+    <>
+      <Top title={id} parent={[subscriptionsPath(bucket), "Subscriptions"]}>
+        {page.data && <PauseButton bucket={bucket} subscription={page.data} />}
+      </Top>
+      <ErrorText error={page.error} />
+      <div class="overview">
+        <div>
+          <Table
+            columns={columns}
+            rows={page.data?.streams}
+            keyOf={(it) => it.path}
+            empty="It links no stream yet."
+          />
+          <Pager {...page} />
+        </div>
+        <div class="aside">{page.data && <Facts {...page.data} />}</div>
+      </div>
+    </>
+  )
+}
+
+export function pendingText({ pending_streams, pending_since }: Subscription): string {
+  const since = pending_since ? ` since ${dateTime(Date.parse(pending_since))}` : ""
+  return pending_streams > 0 ? count(pending_streams, "stream") + since : "nothing"
+}
+
+export function PauseButton({ bucket, subscription, ...props }: Props & { class?: string }) {
+  const { id, paused } = subscription
+  const toggle = () => sendJson("PATCH", subscriptionPath(bucket, id), { paused: !paused })
+  return (
+    <ActionButton class={props.class} action={toggle}>
+      {paused ? "Resume" : "Pause"}
+    </ActionButton>
+  )
+}
+
+function Facts(subscription: Subscription) {
+  const text = (value?: string | null) => value && <Name text={value} />
+  const { status, last_error, next_attempt_at } = subscription
+  const state = {
+    State: status,
+    Pending: pendingText(subscription),
+    "Last error": last_error && <span class="error">{text(last_error)}</span>,
+    "Next attempt": next_attempt_at && time(Date.parse(next_attempt_at)),
+    Worker: text(subscription.holder),
+  }
+  const definition = {
+    Pattern: text(subscription.pattern),
+    Webhook: text(subscription.webhook?.url),
+    "Wake stream": text(subscription.wake_stream),
+    Description: text(subscription.description),
+  }
+  return (
+    <>
+      <Panel title="Progress">
+        <Pairs pairs={state} />
+      </Panel>
+      <Panel title="Definition">
+        <Pairs pairs={definition} />
+      </Panel>
+    </>
+  )
+}
+
+/** Moves the cursor of one stream. */
+function Replay({ path, stream }: { path: string; stream: SubscribedStream }) {
+  function seek(field: Fields) {
+    const { path: name, incarnation } = stream
+    const cursors = [{ stream: name, incarnation, offset: field("offset").trim() }]
+    return sendJson("POST", `${path}/seek`, { cursors })
+  }
+  const title = ["Replay ", <Name text={stream.path} />, "?"]
+  const hint = "oldest, an offset at which a message begins, or now to skip what is pending"
+  return (
+    <Dialog opener="Replay…" class="plain" title={title} confirm="Move the cursor" action={seek}>
+      <p>The consumer gets all messages from there on again. Its current wake ends.</p>
+      <TextField label="From" name="offset" initial="oldest" hint={hint} />
+    </Dialog>
+  )
+}

@@ -1,0 +1,88 @@
+/** The subscriptions of a bucket. */
+
+import { useState } from "preact/hooks"
+import { bucketLabel, NO_BUCKET, subscriptionPath, subscriptionsPath } from "../api/paths"
+import { usePermissions } from "../api/permissions"
+import { usePaged, usePolled } from "../api/polling"
+import type { Bucket, Subscription } from "../api/types"
+import { Link } from "../router"
+import { Choice } from "../ui/controls"
+import { type Column, Pager, Table, Top } from "../ui/layout"
+import { ErrorText, Name } from "../ui/text"
+import { Refused } from "./refused"
+import { PauseButton, pendingText } from "./subscription"
+
+/** Without `bucket`, it shows the first one that has subscriptions. */
+export function Subscriptions({ bucket }: { bucket?: string }) {
+  const buckets = useBuckets()
+  const shown = bucket ?? buckets?.[0]
+  return (
+    <>
+      <Top title="Subscriptions" />
+      <nav class="tabs" aria-label="Buckets with subscriptions">
+        {[...new Set([...(buckets ?? []), shown])].map(
+          (id) =>
+            id !== undefined && (
+              <Link key={id} to={subscriptionsPath(id)} current={id === shown}>
+                <Name text={bucketLabel(id)} />
+              </Link>
+            ),
+        )}
+      </nav>
+      {shown !== undefined && <List key={shown} bucket={shown} />}
+    </>
+  )
+}
+
+/** Those of the first 1,000 buckets that have subscriptions, or those that the scopes name. */
+function useBuckets(): string[] | undefined {
+  const may = usePermissions()
+  const listsAll = may.onServer("read") && may.onServer("subscribe")
+  const { data } = usePolled<{ buckets: Bucket[] }>(listsAll && "/-/buckets", { everyMs: 10_000 })
+  if (!listsAll) return may.scopes("subscribe").map((scope) => scope.bucket)
+  const used = data?.buckets.filter((bucket) => bucket.subscriptions)
+  return used && [...used.map((bucket) => bucket.bucket_id), NO_BUCKET]
+}
+
+function List({ bucket }: { bucket: string }) {
+  const prefixes = usePermissions().prefixes("subscribe", bucket)
+  const [prefix, setPrefix] = useState(prefixes[0])
+  const path = prefix !== undefined && subscriptionsPath(bucket)
+  const page = usePaged<{ subscriptions: Subscription[] }>(path, { query: { prefix } })
+  if (!path) return <Refused what="see these subscriptions" needs={`${bucket}/*:subscribe`} />
+  const link = ({ id }: Subscription) => (
+    <Link to={subscriptionPath(bucket, id)}>
+      <Name text={id} />
+    </Link>
+  )
+  const columns: Column<Subscription>[] = [
+    { title: "Subscription", cell: link },
+    { title: "State", cell: (it) => <span class={it.last_error ? "error" : ""}>{it.status}</span> },
+    { title: "Pending", cell: pendingText },
+    { title: "Last error", class: "wide", cell: (it) => <Name text={it.last_error ?? "none"} /> },
+    { title: "", cell: (it) => <PauseButton bucket={bucket} subscription={it} class="plain" /> },
+  ]
+  const empty = "No subscriptions here. The command “headwater subscription create” adds one."
+  return (
+    <>
+      {prefixes.length > 1 && (
+        <div class="tabs">
+          <Choice
+            label="Ids"
+            options={Object.fromEntries(prefixes.map((it) => [`${it}*`, it]))}
+            value={prefix}
+            onChange={setPrefix}
+          />
+        </div>
+      )}
+      <ErrorText error={page.error} />
+      <Table
+        columns={columns}
+        rows={page.data?.subscriptions}
+        keyOf={(it) => it.id}
+        empty={empty}
+      />
+      <Pager {...page} />
+    </>
+  )
+}

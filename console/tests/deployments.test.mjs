@@ -1,0 +1,69 @@
+// The console behind a proxy with a path prefix, and with the object store in $STORE_URL.
+
+import { randomUUID } from "node:crypto"
+import { once } from "node:events"
+import { createServer, request } from "node:http"
+import { test } from "node:test"
+import { AUTH, follow, inspect, panel, press, sees, serve, setUp, shows } from "./support.mjs"
+
+const contents = (page) => page.locator(".messages .content")
+
+/** Serves `target` under `/team/streams`. Returns that URL. */
+async function proxy(t, target) {
+  const server = createServer((incoming, outgoing) => {
+    const path = /^\/team\/streams(\/.*)/.exec(incoming.url)?.[1]
+    if (!path) return outgoing.writeHead(404).end()
+    const forwarded = request(target + path, { method: incoming.method, headers: incoming.headers })
+    forwarded.on("response", (it) => it.pipe(outgoing.writeHead(it.statusCode, it.headers)))
+    forwarded.on("error", () =>
+      outgoing.headersSent ? outgoing.destroy() : outgoing.writeHead(502).end(),
+    )
+    outgoing.on("close", () => forwarded.destroy())
+    incoming.pipe(forwarded)
+  })
+  await once(server.listen(0, "127.0.0.1"), "listening")
+  t.after(() => server.close().closeAllConnections())
+  return `http://127.0.0.1:${server.address().port}/team/streams`
+}
+
+test("links, commands and reloads keep the prefix of a proxy", async (t) => {
+  const { page, send, server } = await setUp(t)
+  const url = await proxy(t, server.url)
+  await send("PUT", "/v1/stream/a/b", "1")
+  await page.goto(`${url}/`)
+  await follow(page, "/v1/stream/a/b")
+  await page.reload()
+  await shows(contents(page), "1")
+  await sees(page, `curl -N '${url}/v1/stream/a/b?`)
+  await server.crash(() => sees(page, "No answer from the server"))
+  await press(page, "Append")
+  await shows(contents(page), "1", '{"text":"Hello from the console."}')
+})
+
+test("a standby serves the console, and a tail on it goes on after the take-over", async (t) => {
+  const store = `${process.env.STORE_URL}/${randomUUID()}`
+  const flags = [...AUTH, "--durable-in", store]
+  const owner = await serve(...flags)
+  const { page, open, send, server } = await setUp(t, ...flags)
+  await send("PUT", "/demo/a", "1")
+  await open("/")
+  await follow(page, "Object store")
+  await sees(panel(page, "State"), `${owner.url}, epoch 1`)
+  await sees(panel(page, "Can be restored"), `headwater restore '${store}' restored --at 2`)
+  await inspect(page, "store")
+
+  await open("/demo/a")
+  await shows(contents(page), "1")
+  await owner.stop()
+  await send("POST", "/demo/a", "2")
+  await shows(contents(page), "1", "2")
+  await follow(page, "Object store")
+  await sees(panel(page, "State"), `${server.url}, epoch 2`)
+})
+
+test("a replica shows its mode and its lag", async (t) => {
+  const { page, open } = await setUp(t, "--replicate", `${process.env.STORE_URL}/${randomUUID()}`)
+  await open("/-/store")
+  await sees(panel(page, "State"), "the store has a replica")
+  await sees(panel(page, "State"), "Lagnone")
+})

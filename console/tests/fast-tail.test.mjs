@@ -1,0 +1,57 @@
+import assert from "node:assert/strict"
+import { readFileSync } from "node:fs"
+import { test } from "node:test"
+import { setTimeout as sleep } from "node:timers/promises"
+import { browser, press, range, sees, setUp, shows, until } from "./support.mjs"
+
+const MESSAGES_PER_SECOND = Number(process.env.TAIL_RATE ?? 50_000)
+const BATCH = MESSAGES_PER_SECOND / 50
+const SECONDS = Number(process.env.TAIL_SECONDS ?? 8)
+
+/** Processor seconds of the whole browser, and the bytes that only the page's process has. */
+async function usage() {
+  const session = await browser.newBrowserCDPSession()
+  const { processInfo } = await session.send("SystemInfo.getProcessInfo")
+  const own = ({ id }) =>
+    1024 * /RssAnon:\s*(\d+)/.exec(readFileSync(`/proc/${id}/status`, "utf8"))[1]
+  return {
+    seconds: processInfo.reduce((sum, process) => sum + process.cpuTime, 0),
+    bytes: Math.max(...processInfo.filter(({ type }) => type === "renderer").map(own)),
+  }
+}
+
+test("50,000 messages a second take less than half a core and 200 MB", async (t) => {
+  const { page, open, send } = await setUp(t)
+  await send("PUT", "/demo/fast")
+  await open("/demo/fast")
+  await sees(page, "This stream is empty")
+  const batch = JSON.stringify(range(BATCH, (no) => ({ hPa: 1013 + no / 10, sensor: "tunnel-7" })))
+  const [before, began] = [await usage(), performance.now()]
+  const elapsed = () => (performance.now() - began) / 1000
+  let sent = 0
+  for (; elapsed() < SECONDS; sent += BATCH) {
+    await send("POST", "/demo/fast", batch)
+    await sleep(Math.max(0, 1000 * ((sent + BATCH) / MESSAGES_PER_SECOND - elapsed())))
+  }
+  const [after, seconds] = [await usage(), elapsed()]
+  const cores = (after.seconds - before.seconds) / seconds
+  t.diagnostic(
+    `${Math.round(sent / seconds)} a second: ${cores.toFixed(2)} cores, ${Math.round(after.bytes / 1e6)} MB`,
+  )
+  assert.ok(cores < 0.5 && after.bytes < 200e6)
+
+  // Rows and gaps account for each message since the first row.
+  await shows(page.locator("summary .at:first-child").last(), `#${(sent - 1).toLocaleString("en")}`)
+  const rows = await page.locator(".messages > :is(details, .gap)").allTextContents()
+  assert.ok(rows.length <= 500)
+  let next
+  for (const row of rows) {
+    const number = Number(/[\d,]+/.exec(row)[0].replaceAll(",", ""))
+    if (row.startsWith("#")) assert.equal(number, next ?? number)
+    next = row.startsWith("#") ? number + 1 : next && next + number
+  }
+  if (process.env.SCREENSHOTS)
+    await page.screenshot({ path: `${process.env.SCREENSHOTS}/fast.png` })
+  await press(page.locator(".gap").last(), "Read them")
+  await until(async () => (await page.locator("summary").count()) === 100)
+})

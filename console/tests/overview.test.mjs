@@ -1,0 +1,95 @@
+import assert from "node:assert/strict"
+import { execFile } from "node:child_process"
+import { test } from "node:test"
+import { promisify } from "node:util"
+import {
+  clipboard,
+  follow,
+  inBothModes,
+  inspect,
+  panel,
+  press,
+  ROOT_KEY,
+  sees,
+  setUp,
+  shows,
+  submit,
+  until,
+} from "./support.mjs"
+
+const run = promisify(execFile)
+const env = { ...process.env, STREAM_AUTH: `Bearer ${ROOT_KEY}` }
+
+inBothModes(test, "the commands of an empty server lead to a message", async ({ page, open }) => {
+  await open("/")
+  await sees(page, "Nothing is in it yet")
+  const commands = []
+  for (const step of [0, 1]) {
+    await press(page.locator(".steps > li").nth(step), "Copy")
+    commands.push(await clipboard(page))
+  }
+  assert.ok(!commands.join().includes(ROOT_KEY))
+  await run("bash", ["-ec", commands.join("\n")], { env })
+  await shows(page.locator("h1"), "All is well")
+  await follow(page, "demo/hello")
+  await shows(page.locator(".messages .content"), '{"text":"first words"}')
+})
+
+test("the root leads to the console, whose plots move under load", async (t) => {
+  const { page, server } = await setUp(t)
+  await page.goto(server.url)
+  await sees(page, "Create a stream")
+  await inspect(page, "empty")
+  await submit(page, "New stream", { Name: "first" }, "Create stream")
+  await sees(page, "This stream is empty")
+  await follow(page, "Overview")
+
+  const bench = ["bench", "append", "--url", server.url, "--connections", "2", "--seconds", "5"]
+  const running = run(process.env.HEADWATER_BINARY, bench)
+  const line = page.locator(".plot path:not([class])").first()
+  const drawn = new Set()
+  await until(async () => {
+    if (/^[1-9]/.test(await page.locator(".plot b").first().textContent()))
+      drawn.add(await line.getAttribute("d"))
+    return drawn.size >= 2
+  })
+  await running
+  await inspect(page, "overview")
+  const plots = page.getByRole("slider")
+  await plots.press("Home")
+  assert.match(await plots.getAttribute("aria-valuetext"), /^\d\d:\d\d:\d\d: Messages/)
+  await plots.press("End")
+  assert.match(await plots.getAttribute("aria-valuetext"), /^now: /)
+})
+
+test("a limit that was reached replaces the good news, a wrong request does not", async (t) => {
+  const { page, open, send } = await setUp(t, "--max-streams", "1")
+  await send("PUT", "/demo/a")
+  await assert.rejects(send("GET", "/demo/none"))
+  await open("/")
+  await sees(panel(page, "Errors in 15 minutes"), "STREAM_NOT_FOUND")
+  await shows(page.locator("h1"), "All is well")
+  await assert.rejects(send("PUT", "/demo/b"))
+  await shows(page.locator("h1"), "A limit was reached: STREAM_LIMIT")
+  await follow(page, "Buckets")
+  await shows(page.locator(".health"), "Limit reached")
+})
+
+test("a full disk is reported with what helps", async (t) => {
+  const { page, open } = await setUp(t, "--paused")
+  await page.route("**/-/stats*", async (route) => {
+    const stats = await (await route.fetch()).json()
+    await route.fulfill({ json: { ...stats, status: "disk_full" } })
+  })
+  await open("/")
+  await shows(
+    page.locator("h1, .problems h2"),
+    "The disk is full: writes are refused",
+    "The server runs with --paused",
+  )
+  await inspect(page, "trouble")
+  await page.getByLabel("Theme").selectOption("dark")
+  await page.reload()
+  await until(() => page.evaluate(() => getComputedStyle(document.body).colorScheme === "dark"))
+  await page.unrouteAll({ behavior: "ignoreErrors" })
+})

@@ -1,0 +1,34 @@
+import assert from "node:assert/strict"
+import { test } from "node:test"
+import { follow, inBothModes, inspect, offset, panel, press, sees, submit } from "./support.mjs"
+
+inBothModes(
+  test,
+  "a subscription shows its backlog and error, pauses and replays",
+  async ({ page, open, send }) => {
+    const path = "/-/subscriptions/demo/mailer"
+    await send("PUT", "/demo/mail-1", [1, 2])
+    // Its wake stream is missing, so deliveries fail.
+    await send("PUT", path, { type: "pull-wake", pattern: "mail-*", wake_stream: "wakes" })
+    await send("POST", "/demo/mail-1", "3")
+    await open("/")
+    await follow(page.getByRole("navigation"), "Subscriptions")
+    const row = page.getByRole("row", { name: "mailer" })
+    await sees(row, "failed")
+    await sees(row, /1 stream since \d+ \w+ \d{4}/)
+    await sees(row, (await send("GET", path)).json().last_error)
+    await press(row, "Pause")
+    await sees(row, "paused")
+    await inspect(page, "subscriptions")
+
+    await follow(page, "mailer")
+    await sees(page.getByRole("table"), "2 B")
+    await submit(page, "Replay…", {}, "Move the cursor")
+    await sees(page.getByRole("table"), "6 B")
+    assert.equal((await send("GET", path)).json().streams[0].acked_offset, offset(0))
+    await inspect(page, "subscription")
+    await submit(page, "Replay…", { From: "now" }, "Move the cursor")
+    await press(page, "Resume")
+    await sees(panel(page, "Progress"), "active")
+  },
+)
