@@ -111,6 +111,10 @@ pub(crate) struct Settings {
     #[arg(long, env = "HEADWATER_PUBLIC_METRICS", help_heading = WATCHING)]
     public_metrics: bool,
 
+    /// Do not serve the console at /-/console.
+    #[arg(long, env = "HEADWATER_NO_CONSOLE", help_heading = WATCHING)]
+    no_console: bool,
+
     /// Number of buckets, oldest first, with separate metrics. Others share one set. 0 disables
     /// metrics per bucket.
     #[arg(
@@ -351,6 +355,7 @@ impl Settings {
             insecure: self.access.insecure,
             auth: self.access.rules(),
             public_metrics: self.public_metrics,
+            console: !self.no_console,
             metrics_buckets_max: self.metrics_buckets,
             access_log: self.access_log,
             cors: self.cors.rules(),
@@ -454,6 +459,7 @@ mod tests {
             }),
             insecure: true,
             public_metrics: true,
+            console: false,
             metrics_buckets_max: 25,
             access_log: true,
             cors: Cors::new([Rule::parse("demo=https://a.b").unwrap()]),
@@ -521,7 +527,7 @@ mod tests {
             --tls-cert c --tls-key k --tls-client-ca a --tls-client-crl r \
             --http2-max-connection-streams 18 \
             --http2-max-streams 19 --http2-window-size 20 --http2-send-buffer 21 \
-            --http2-ping-interval 22s --public-metrics --access-log \
+            --http2-ping-interval 22s --public-metrics --no-console --access-log \
             --max-encoders 23 --max-requests 24 --metrics-buckets 25 \
             --cors demo=https://a.b --allowed-hosts a.b --trusted-proxies 10.0.0.0/8 \
             --max-answer-memory 26 --webhook-loopback --webhook-timeout 29s --webhook-ca w \

@@ -1,6 +1,6 @@
 //! Positions in a stream, as clients send them.
 
-use crate::ids::{Offset, StreamId};
+use crate::ids::{Offset, StreamId, WallTime};
 use crate::invalid::{Invalid, code, shown};
 
 /// An offset from a client, or one of the special values (`protocol.md` §3.2).
@@ -89,13 +89,18 @@ pub enum ReadStart {
     /// `tail_records=k`: `k` records before the tail, or at the first retained record if there are
     /// fewer.
     TailRecords(u64),
+    /// `since=`: the first record that was appended at this time or later.
+    Since(WallTime),
 }
 
 impl ReadStart {
     /// Whether the position depends on the tail or the retention boundary at the time of the read.
     pub fn is_relative(&self) -> bool {
         use OffsetToken::{Now, Oldest};
-        matches!(self, Self::Offset(Oldest | Now) | Self::RecordNow | Self::TailRecords(_))
+        matches!(
+            self,
+            Self::Offset(Oldest | Now) | Self::RecordNow | Self::TailRecords(_) | Self::Since(_)
+        )
     }
 }
 

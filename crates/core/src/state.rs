@@ -96,7 +96,12 @@ impl Bucket {
         (self.soft_deleted.len() + self.listed.len() - self.expired.0.len()) as u64
     }
 
-    /// The streams among them that are soft-deleted and needed only by forks.
+    /// The number of its subscriptions.
+    pub fn subscription_count(&self) -> usize {
+        self.subscriptions.len()
+    }
+
+    /// The streams that are soft-deleted and needed only by forks.
     pub fn soft_deleted(&self) -> &BTreeSet<StreamName> {
         &self.soft_deleted
     }
@@ -305,6 +310,27 @@ impl Stream {
     pub fn forks(&self) -> impl Iterator<Item = (StreamId, Range<Offset>)> {
         let forks = self.rare().into_iter().flat_map(|rare| &rare.forks);
         forks.map(|(id, inherited)| (*id, inherited.clone()))
+    }
+
+    /// The forks whose ids follow `after`, each with the offset at which it leaves this stream.
+    pub fn forks_after(&self, after: Option<StreamId>) -> impl Iterator<Item = (StreamId, Offset)> {
+        let later = (after.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded);
+        let forks = self.rare().into_iter().flat_map(move |rare| rare.forks.range(later));
+        forks.map(|(id, inherited)| (*id, inherited.end))
+    }
+
+    /// The producers whose ids follow `after`, in order.
+    pub fn producers_after<'a>(
+        &'a self,
+        after: &'a str,
+    ) -> impl Iterator<Item = (&'a Arc<str>, &'a ProducerState)> {
+        let later = (Bound::Excluded(after), Bound::Unbounded);
+        self.extra.iter().flat_map(move |extra| extra.producers.range::<str, _>(later))
+    }
+
+    /// The number of producers that the stream remembers.
+    pub fn producer_count(&self) -> usize {
+        self.extra.as_ref().map_or(0, |extra| extra.producers.len())
     }
 
     /// Whether any fork still needs bytes of this stream.

@@ -13,6 +13,7 @@
 
 mod changes;
 pub mod clock;
+mod details;
 pub mod digest;
 mod error;
 mod expiry;
@@ -27,6 +28,7 @@ mod reader;
 mod recovery;
 mod remote;
 mod rules;
+mod scan;
 mod shard;
 mod submit;
 mod subscriptions;
@@ -43,6 +45,7 @@ use headwater_core::state::Now;
 use headwater_storage::{CheckpointWriter, Disk, Options, Recovery, Store};
 use parking_lot::Mutex;
 
+pub use details::{Details, Relative};
 pub use error::{Effect, EngineError};
 pub use feed::{FeedItem, FeedScan, FeedWatch};
 pub use inspect::{BucketNow, BucketSize, Contents};
@@ -52,6 +55,7 @@ pub use quota::Quotas;
 pub use reader::{StreamLookup, StreamWatch};
 pub use recovery::OpenError;
 pub use remote::{LeaseWaiter, Remote};
+pub use scan::LastWriteQuery;
 pub use submit::Outcome;
 pub use subscriptions::{
     Acknowledged, Delivery, DeliveryCounts, Lease, SubscriptionCounts, SubscriptionLimits,
@@ -113,6 +117,7 @@ pub struct Engine {
     subscriptions: Subscriptions,
     /// Locked after `feeds`, and before any shard.
     rules: Mutex<Rules>,
+    orders: Mutex<scan::Orders>,
     log_observer: OnceLock<inspect::LogObserver>,
 }
 

@@ -22,6 +22,8 @@ const FOLLOWED_MAX: usize = 4096;
 pub struct BucketMetadata {
     /// The number of streams that keep it from being deleted.
     pub streams: u64,
+    /// The number of its subscriptions.
+    pub subscriptions: usize,
     /// Its creation time in node time.
     pub created_at: NodeTime,
     /// The retention rule of new streams.
@@ -31,7 +33,12 @@ pub struct BucketMetadata {
 impl BucketMetadata {
     fn of(bucket: &Bucket) -> Self {
         let Bucket { created_at, default_rule, .. } = *bucket;
-        Self { streams: bucket.streams(), created_at, default_rule }
+        Self {
+            streams: bucket.streams(),
+            subscriptions: bucket.subscription_count(),
+            created_at,
+            default_rule,
+        }
     }
 }
 

@@ -31,6 +31,7 @@ impl Engine {
     pub fn maintain(&self) -> Result<bool, Error> {
         let now = self.now();
         self.store.age(now.node);
+        self.forget_orders(now.node);
         self.distribute_changes();
         let mut busy = self.store.maintain()?;
         busy |= self.note_expired();

@@ -78,6 +78,7 @@ pub(super) fn open(
         committing: Mutex::default(),
         feeds: Mutex::default(),
         rules: Mutex::default(),
+        orders: Mutex::default(),
         log_observer: OnceLock::new(),
         subscriptions: Subscriptions::new(dependencies.log_id),
     };

@@ -207,9 +207,19 @@ impl Auth {
         action: Action,
         subject: Subject<'_>,
     ) -> Result<Principal, Denied> {
+        self.admit_if(head, wall, |principal| principal.check(action, subject))
+    }
+
+    /// Like [`Auth::admit`], with any check.
+    pub(crate) fn admit_if(
+        self: &Arc<Self>,
+        head: &Parts,
+        wall: WallTime,
+        check: impl Fn(&Principal) -> Result<(), Denied>,
+    ) -> Result<Principal, Denied> {
         let allowed = |principal: Result<Principal, Denied>| {
             let principal = principal?;
-            principal.check(action, subject)?;
+            check(&principal)?;
             Ok(principal)
         };
         let mut fields = head.headers.get_all(header::AUTHORIZATION).iter();
@@ -356,6 +366,38 @@ impl Principal {
         let made_at = self.made_at?;
         let bucket = subject.bucket()?;
         (self.auth.created_at)(&bucket).is_some_and(|at| at > made_at).then_some(bucket)
+    }
+
+    /// The scopes for which [`Self::check`] succeeds.
+    pub(crate) fn scopes(&self) -> Vec<Scope> {
+        let is_valid = |scope: &&Scope| {
+            scope.bucket().is_none_or(|bucket| self.successor(Subject::Bucket(&bucket)).is_none())
+        };
+        let mut scopes: Vec<Scope> = match &self.link {
+            Some(name) if !self.allows(Action::Read, Subject::Stream(name)) => Vec::new(),
+            Some(name) => vec![Scope::to_read(name.clone())],
+            None => self.holder.scopes.iter().filter(is_valid).cloned().collect(),
+        };
+        if !self.is_anonymous() {
+            scopes.extend(self.auth.anonymous.scopes.iter().cloned());
+        }
+        scopes
+    }
+
+    /// The kind of the credential, as `/-/me` names it.
+    pub(crate) fn kind_name(&self) -> &'static str {
+        match self.kind {
+            _ if self.is_link() => "link",
+            CredentialKind::Anonymous => "anonymous",
+            CredentialKind::Key(ROOT) => "root_key",
+            CredentialKind::Key(_) => "api_key",
+            CredentialKind::Token => "jwt",
+        }
+    }
+
+    /// When the credential expires.
+    pub(crate) fn ends_at(&self) -> Option<WallTime> {
+        self.ends_at
     }
 
     /// The rate limit key. `None` if the address of the client is used.

@@ -41,6 +41,8 @@ pub struct Config {
     pub insecure: bool,
     /// Serves the metrics without credentials, even if `auth` is set.
     pub public_metrics: bool,
+    /// Serves the console at `/-/console`.
+    pub console: bool,
     /// The number of buckets with metric series of their own; the oldest buckets get them. All
     /// others share one series. 0 turns off metrics by bucket.
     pub metrics_buckets_max: usize,
@@ -272,6 +274,7 @@ impl Default for Config {
             auth: None,
             insecure: false,
             public_metrics: false,
+            console: true,
             metrics_buckets_max: 0,
             access_log: false,
             cors: Cors::default(),

@@ -37,6 +37,11 @@ impl Space {
         self.disk.available().map_err(|e| Error::io("", "reading the free space of the disk", e))
     }
 
+    /// The size of the disk in bytes.
+    pub(crate) fn capacity(&self) -> Result<u64> {
+        self.disk.capacity().map_err(|e| Error::io("", "reading the size of the disk", e))
+    }
+
     /// Checks whether `bytes` may be used. The disk itself may still refuse.
     ///
     /// # Errors
@@ -58,10 +63,7 @@ impl Space {
     /// The number of free bytes that only essential operations may use.
     pub(crate) fn reserve(&self) -> Result<u64> {
         let Some(reserve) = self.reserve else {
-            let capacity = self.disk.capacity();
-            let capacity =
-                capacity.map_err(|e| Error::io("", "reading the size of the disk", e))?;
-            return Ok(RESERVE_BYTES_MAX.min(capacity / RESERVE_SHARE));
+            return Ok(RESERVE_BYTES_MAX.min(self.capacity()? / RESERVE_SHARE));
         };
         Ok(reserve)
     }

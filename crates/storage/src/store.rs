@@ -189,6 +189,14 @@ impl<T: Send> Store<T> {
         self.space.available()
     }
 
+    /// The size of the disk in bytes.
+    ///
+    /// # Errors
+    /// `Io`.
+    pub fn disk_bytes(&self) -> Result<u64> {
+        self.space.capacity()
+    }
+
     /// The number of free bytes that only essential operations may use.
     ///
     /// # Errors

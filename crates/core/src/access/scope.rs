@@ -83,6 +83,21 @@ impl Scope {
         Ok(Self { pattern: Pattern::parse(pattern)?, actions })
     }
 
+    /// Permission to read one stream, which is what a signed link has.
+    pub fn to_read(name: StreamName) -> Self {
+        Self { pattern: Pattern::Stream(name), actions: vec![Action::Read] }
+    }
+
+    /// The bucket that the pattern names, or in which it names streams.
+    pub fn bucket(&self) -> Option<BucketId> {
+        match &self.pattern {
+            Pattern::Everything => None,
+            Pattern::Bucket(bucket) => Some(bucket.clone()),
+            Pattern::Prefix(prefix) => BucketId::parse(prefix.split_once('/')?.0).ok(),
+            Pattern::Stream(name) => Subject::Stream(name).bucket(),
+        }
+    }
+
     /// Whether the scope allows `action` on `subject`.
     pub fn allows(&self, action: Action, subject: Subject<'_>) -> bool {
         self.actions.iter().any(|own| own.includes(action)) && self.pattern.covers(subject)
@@ -141,19 +156,6 @@ impl Pattern {
             StreamName::in_bucket(&bucket, local)
         };
         name.map(Self::Stream).map_err(|_invalid| bad_name)
-    }
-
-    /// Whether the pattern names the bucket or something in it.
-    fn names(&self, bucket: &BucketId) -> bool {
-        match self {
-            Self::Everything => false,
-            Self::Bucket(own) => own == bucket,
-            Self::Prefix(prefix) => {
-                let rest = prefix.strip_prefix(bucket.as_str());
-                !bucket.is_base() && rest.is_some_and(|rest| rest.starts_with('/'))
-            }
-            Self::Stream(name) => !bucket.is_base() && name.bucket() == *bucket,
-        }
     }
 
     fn covers(&self, subject: Subject<'_>) -> bool {
@@ -226,7 +228,7 @@ impl Scopes {
     /// The scopes that do not name the bucket or something in it.
     #[must_use]
     pub fn without(&self, bucket: &BucketId) -> Self {
-        let others = self.0.iter().filter(|scope| !scope.pattern.names(bucket));
+        let others = self.0.iter().filter(|scope| scope.bucket().as_ref() != Some(bucket));
         Self(others.cloned().collect())
     }
 

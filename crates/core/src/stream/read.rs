@@ -6,7 +6,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 
 use crate::content::{ContentType, Mode};
-use crate::ids::{Lineage, Lsn, NodeTime, Offset, Record, StreamId, StreamName};
+use crate::ids::{Lineage, Lsn, NodeTime, Offset, Record, StreamId, StreamName, WallTime};
+use crate::invalid::{Invalid, code};
 use crate::position::{OffsetToken, ReadStart, ReadTag};
 use crate::refusal::Refusal;
 use crate::retention_rule::RetentionRule;
@@ -130,6 +131,7 @@ impl StreamMetadata {
     }
 
     /// The position at which a read with `start` begins. Without `start`, it is the beginning.
+    /// For a time, it is the earliest possible result of [`Self::first_since`].
     pub fn start(&self, start: Option<&ReadStart>) -> Result<Start, Refusal> {
         match start {
             None => self.beginning(),
@@ -147,7 +149,49 @@ impl StreamMetadata {
                 let record = self.next.0.saturating_sub(*count).max(self.first.0);
                 Ok(Start::Record(Record(record)))
             }
+            Some(ReadStart::Since(_)) => Ok(Start::Record(self.first)),
         }
+    }
+
+    /// The first record that was appended at `since` or later, by a binary search. `time_of` reads
+    /// the time of a retained record, and `written_at` is the time of the last write.
+    ///
+    /// The read is refused unless the record before is known to be older, since it could otherwise
+    /// miss messages.
+    pub fn first_since<E>(
+        &self,
+        since: WallTime,
+        written_at: WallTime,
+        mut time_of: impl FnMut(Record) -> Result<Option<WallTime>, E>,
+    ) -> Result<Result<Record, Refusal>, E> {
+        let (mut low, mut high, mut time_before) = (self.first.0, self.next.0, None);
+        while low < high {
+            let middle = low.midpoint(high);
+            match time_of(Record(middle))? {
+                Some(time) if time >= since => high = middle,
+                time => (low, time_before) = (middle + 1, time),
+            }
+        }
+        let is_after_all = low == self.next.0 && since > written_at;
+        Ok(if low == 0 || time_before.is_some() || is_after_all {
+            Ok(Record(low))
+        } else if low == self.first.0 {
+            Err(self.trimmed())
+        } else {
+            let detail = format!(
+                "the records before {low} have no times, since an earlier version has stored \
+                 them: read from a record"
+            );
+            Err(Invalid::new(code::INVALID_QUERY, detail).into())
+        })
+    }
+
+    /// The offset at or before which the nearest message boundary to `token` is.
+    pub fn near(&self, token: OffsetToken) -> Result<Offset, Refusal> {
+        Ok(match self.start(Some(&ReadStart::Offset(token)))? {
+            Start::At(offset) => offset,
+            _ => self.tail,
+        })
     }
 
     /// `-1` is before all offsets, including 0.
@@ -184,5 +228,37 @@ impl StreamMetadata {
             tail: self.tail,
             snapshot: self.snapshot.clone(),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::ids::ShardNo;
+
+    /// Searches a stream of `next` records, and counts the reads.
+    fn search(next: u64, since: u64, time: fn(u64) -> Option<u64>) -> (Option<u64>, u32) {
+        let (id, name) = (StreamId::new(ShardNo(0), 0), StreamName::on_base("/a").unwrap());
+        let mut stream = Stream::new(id, name, ContentType::default(), NodeTime(0));
+        stream.end_at(Offset(next), Record(next));
+        let mut reads = 0;
+        let found = stream.metadata().first_since(WallTime(since), WallTime(next), |record| {
+            reads += 1;
+            Ok::<_, ()>(time(record.0).map(WallTime))
+        });
+        (found.unwrap().ok().map(|record| record.0), reads)
+    }
+
+    #[test]
+    fn a_time_is_found_in_a_billion_records_with_thirty_reads() {
+        let (found, reads) = search(1_000_000_000, 123_456_789, Some);
+        assert!(found == Some(123_456_789) && reads <= 30, "{found:?} {reads}");
+    }
+
+    #[test]
+    fn a_time_among_records_without_times_is_refused() {
+        let found = |since| search(100, since, |record| (record >= 50).then_some(record)).0;
+        assert_eq!([0, 50, 51].map(found), [None, None, Some(51)]);
+        assert_eq!([100, 101].map(|since| search(100, since, |_| None).0), [None, Some(100)]);
     }
 }

@@ -117,6 +117,14 @@ pub enum Resource {
     AppendBatch,
     /// `…/attrs`
     Attributes,
+    /// `…/info`
+    Info,
+    /// `…/forks`
+    Forks,
+    /// `…/producers`
+    Producers,
+    /// `…/boundary`
+    Boundary,
 }
 
 impl Resource {
@@ -132,6 +140,10 @@ impl Resource {
             Self::Bootstrap => "/bootstrap",
             Self::AppendBatch => "/append-batch",
             Self::Attributes => "/attrs",
+            Self::Info => "/info",
+            Self::Forks => "/forks",
+            Self::Producers => "/producers",
+            Self::Boundary => "/boundary",
         }
     }
 }
@@ -414,6 +426,10 @@ fn resource(below: &[&str]) -> Result<Resource, PathError> {
         ["bootstrap"] => Ok(Resource::Bootstrap),
         ["append-batch"] => Ok(Resource::AppendBatch),
         ["attrs"] => Ok(Resource::Attributes),
+        ["info"] => Ok(Resource::Info),
+        ["forks"] => Ok(Resource::Forks),
+        ["producers"] => Ok(Resource::Producers),
+        ["boundary"] => Ok(Resource::Boundary),
         [] => Err(unknown("a ~ must be followed by a resource of the stream, such as ~/snapshot")),
         [first, ..] => Err(unknown(&format!("a stream has no resource {}", shown(first)))),
     }

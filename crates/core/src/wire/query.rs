@@ -8,7 +8,9 @@ use std::borrow::Cow;
 use percent_encoding::percent_decode;
 
 use crate::decision::Target;
+use crate::ids::WallTime;
 use crate::invalid::{Invalid, code, shown};
+use crate::lifetime::parse_rfc3339;
 use crate::position::{EventId, is_decimal};
 pub use crate::position::{OffsetToken, ReadStart};
 use crate::wire::path::has_only_whole_escapes;
@@ -54,24 +56,27 @@ pub struct ReadQuery {
 impl ReadQuery {
     /// Parses the text after `?`.
     pub fn parse(raw: Option<&str>) -> Result<Self, Invalid> {
-        let [offset, record, tail_records, max_records, live, cursor] =
-            parameters(raw, ["offset", "record", "tail_records", "max_records", "live", "cursor"])?;
-        let start = match (offset, record, tail_records) {
-            (None, None, None) => None,
-            (Some(offset), None, None) => {
+        let names = ["offset", "record", "tail_records", "since", "max_records", "live", "cursor"];
+        let [offset, record, tail_records, since, max_records, live, cursor] =
+            parameters(raw, names)?;
+        let start = match (offset, record, tail_records, since) {
+            (None, None, None, None) => None,
+            (Some(offset), None, None, None) => {
                 Some(ReadStart::Offset(OffsetToken::parse(EventId::split(&offset).0)?))
             }
-            (None, Some(record), None) if record == "now" => Some(ReadStart::RecordNow),
-            (None, Some(record), None) => Some(ReadStart::Record(count("record", &record)?)),
-            (None, None, Some(k)) => Some(ReadStart::TailRecords(count("tail_records", &k)?)),
+            (None, Some(record), None, None) if record == "now" => Some(ReadStart::RecordNow),
+            (None, Some(record), None, None) => Some(ReadStart::Record(count("record", &record)?)),
+            (None, None, Some(k), None) => Some(ReadStart::TailRecords(count("tail_records", &k)?)),
+            (None, None, None, Some(since)) => Some(ReadStart::Since(time("since", &since)?)),
             _ => {
-                return Err(together("a read takes only one of offset, record and tail_records"));
+                let rule = "a read takes only one of offset, record, tail_records and since";
+                return Err(together(rule));
             }
         };
         let max_records = match max_records {
             None => None,
             Some(_) if matches!(start, None | Some(ReadStart::Offset(_))) => {
-                return Err(together("max_records needs record or tail_records"));
+                return Err(together("max_records needs record, tail_records or since"));
             }
             Some(text) => Some(match count("max_records", &text)? {
                 0 => return Err(malformed("max_records", "at least 1", &text)),
@@ -80,7 +85,7 @@ impl ReadQuery {
         };
         let live = live.as_deref().map(Live::parse).transpose()?;
         if live.is_some() && start.is_none() {
-            return Err(together("live needs offset, record or tail_records"));
+            return Err(together("live needs offset, record, tail_records or since"));
         }
         Ok(Self { start, max_records, live, cursor: cursor.map(Cow::into_owned) })
     }
@@ -133,6 +138,18 @@ impl StreamListingQuery {
 pub fn wants_times(raw: Option<&str>) -> Result<bool, Invalid> {
     let [times] = parameters(raw, ["times"])?;
     switch("times", times.as_deref())
+}
+
+/// Whether a request for buckets asks for their sizes: `bytes=true`.
+pub fn wants_bytes(raw: Option<&str>) -> Result<bool, Invalid> {
+    let [bytes] = parameters(raw, ["bytes"])?;
+    switch("bytes", bytes.as_deref())
+}
+
+/// The `offset` for which the nearest message boundary is wanted.
+pub fn near_offset(raw: Option<&str>) -> Result<OffsetToken, Invalid> {
+    let [offset] = parameters(raw, ["offset"])?;
+    OffsetToken::parse(&offset.ok_or_else(|| together("a boundary needs the parameter offset"))?)
 }
 
 fn switch(name: &'static str, value: Option<&str>) -> Result<bool, Invalid> {
@@ -319,6 +336,12 @@ pub(super) fn decimal(text: &str) -> Option<u64> {
 
 fn count(name: &'static str, text: &str) -> Result<u64, Invalid> {
     decimal(text).ok_or_else(|| malformed(name, "a number of decimal digits", text))
+}
+
+/// Parses Unix milliseconds, or RFC 3339. A zone's `+` arrives as a space if it is not encoded.
+fn time(name: &'static str, text: &str) -> Result<WallTime, Invalid> {
+    let time = decimal(text).map(WallTime).or_else(|| parse_rfc3339(&text.replace(' ', "+")));
+    time.ok_or_else(|| malformed(name, "Unix milliseconds, or like 2026-03-01T14:30:00Z", text))
 }
 
 fn malformed(name: &'static str, expected: &str, got: &str) -> Invalid {

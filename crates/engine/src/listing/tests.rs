@@ -12,8 +12,8 @@ use headwater_core::stream::create::{Create, Demands};
 use headwater_storage::{MemDisk, Options};
 
 use super::*;
-use crate::Dependencies;
 use crate::clock::Clock;
+use crate::{Dependencies, LastWriteQuery};
 
 const START: u64 = 1_800_000_000_000;
 
@@ -187,4 +187,42 @@ fn an_expired_stream_counts_again_after_the_clock_is_set_back() {
     time.set(3_600_000);
     while engine.settle_counts() || engine.settle_lifetimes() {}
     assert_eq!((count(&engine), engine.names().len()), (0, 0));
+}
+
+#[test]
+fn paging_by_last_write_takes_few_scans_and_skips_only_streams_that_have_changed() {
+    let (engine, time) = engine();
+    let mut expected = Vec::new();
+    for group in 0..800 {
+        let ids: Vec<_> = (0..10).map(|no| format!("s{}-{no}", group * 7 % 800)).collect();
+        ids.iter().for_each(|id| _ = create(&engine, id, None));
+        expected.splice(..0, ids);
+        engine.commit().unwrap();
+        time.pass(1);
+    }
+    create(&engine, "other", None);
+    let (prefix, mut found, mut scans) = ("s".to_owned(), Vec::new(), 0);
+    let mut query = LastWriteQuery { bucket: bucket("demo"), prefix, after: None, limit: 37 };
+    loop {
+        let page = engine.by_last_write(&query).unwrap_or_else(|| {
+            scans += 1;
+            engine.scan_by_last_write(&query)
+        });
+        let page = page.value.unwrap();
+        found.extend(page.iter().map(|stream| stream.name.local().to_owned()));
+        let Some(last) = page.get(query.limit - 1) else { break };
+        query.after = Some((last.written_at, last.name.local().to_owned()));
+        // A stream of a later page is created again, and so moves to the first page.
+        if found.len() + 50 < expected.len() {
+            let id = expected.remove(found.len() + 50);
+            engine.submit(&Command::Delete(name(&id))).unwrap();
+            engine.commit().unwrap();
+            create(&engine, &id, None);
+        }
+    }
+    assert!(found == expected);
+    assert!((2..=9).contains(&scans), "{scans}");
+    time.pass(120_000);
+    engine.maintain().unwrap();
+    assert!(engine.orders.lock().is_empty());
 }

@@ -5,7 +5,7 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use headwater_core::access::KeyId;
-use headwater_core::ids::{BucketId, Offset, StreamId, StreamName, SubscriptionName};
+use headwater_core::ids::{BucketId, NodeTime, Offset, StreamId, StreamName, SubscriptionName};
 use headwater_core::refusal::Refusal;
 use headwater_core::state::Stream;
 use headwater_core::subscription::{Fence, Link, LinkPage, PageSize, Quota};
@@ -46,6 +46,8 @@ pub struct SubscriptionStatus {
     pub progress: Progress,
     /// The number of streams that cause a wake.
     pub pending_streams: usize,
+    /// Since when streams are pending without a cursor having moved.
+    pub pending_since: Option<NodeTime>,
     /// Why pending messages are not being processed, if that is so.
     pub last_error: Option<String>,
 }
@@ -95,6 +97,7 @@ impl Engine {
                 definition: Arc::clone(&found.definition),
                 progress: found.progress.clone(),
                 pending_streams,
+                pending_since: tracked.and_then(|tracked| tracked.pending.since),
                 last_error: limit_error.or(error).map(str::to_owned),
             }
         })

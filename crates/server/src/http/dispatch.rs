@@ -117,7 +117,7 @@ impl App {
         if route.permission != Permission::Nothing {
             self.check_host_and_origin(head, &target)?;
             // Without the lease, even the API keys may be out of date.
-            if self.engine.lacks_lease() && route.permission != Permission::Metrics {
+            if self.engine.lacks_lease() && !route.is_for_monitoring() {
                 Box::pin(self.engine.wait_for_lease()).await?;
             }
         }

@@ -1,5 +1,5 @@
 //! HTTP: turns requests into engine calls, and receipts into responses. The rules of the protocol
-//! are in `core`. `routes.rs` lists every route with its permission and its handler, and
+//! are in `core`. `routes/` lists every route with its permission and its handler, and
 //! `dispatch.rs` is the way of each request. This file has the state that they share.
 
 mod access;
@@ -35,6 +35,7 @@ use access::browser_hint::BrowserReaders;
 pub(crate) use access::limit::Peer;
 pub(crate) use handlers::health;
 use handlers::sse;
+use handlers::store::LastStatus;
 pub(crate) use request::body::{BUDGET_UNIT, RequestBody, skip};
 pub(crate) use request::head::header_elements;
 #[cfg(test)]
@@ -87,6 +88,9 @@ pub(crate) struct Shared {
     /// Held while the cursors of a new subscription with many streams are collected. This limits
     /// their memory.
     large_subscription: Arc<Mutex<()>>,
+    /// Permits for scans of all streams, see [`App::scan`].
+    scans: Arc<Semaphore>,
+    store_status: Arc<LastStatus>,
     browser_readers: Arc<BrowserReaders>,
     pub(crate) metrics: Arc<Metrics>,
     traces: Traces,
@@ -158,6 +162,8 @@ impl App {
             streams,
             encoders,
             large_subscription: Arc::default(),
+            scans: Arc::new(Semaphore::new(stream::scan::SCANS_MAX)),
+            store_status: Arc::default(),
             browser_readers: Arc::default(),
             metrics,
             traces,
@@ -246,6 +252,12 @@ impl App {
         if let Some(bucket_metrics) = self.bucket_metrics(&metadata.name) {
             bucket_metrics.read(bytes);
         }
+    }
+
+    /// The memory that request bodies take, in bytes.
+    fn body_memory(&self) -> u64 {
+        let free = (self.body_budget.available_permits() as u64).saturating_mul(BUDGET_UNIT);
+        self.config.body_bytes_in_flight_max.saturating_sub(free)
     }
 
     /// The permit of a request that reads or writes the body of a snapshot, which takes a file

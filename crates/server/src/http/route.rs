@@ -65,6 +65,8 @@ pub(crate) enum Permission {
     ByHandler,
     /// No credential, but limits apply.
     Public,
+    /// A valid credential, whatever its scopes are, or none.
+    AnyCredential,
     /// An action on the stream in the path.
     Stream(Action),
     /// To publish a snapshot on the stream in the path, and to discard history if the request does.
@@ -133,6 +135,11 @@ impl Route {
             && query::is_live(head.uri.query())
     }
 
+    /// Whether the route shows the state of the server, and so works while the store is away.
+    pub(super) fn is_for_monitoring(&self) -> bool {
+        matches!(self.name, "metrics" | "stats" | "me" | "console")
+    }
+
     /// Runs the handler of this route.
     pub(super) fn answer<'a>(&self, call: Call<'a>, target: Target<'a>) -> Answering<'a> {
         match (self.handler, target) {
@@ -178,7 +185,9 @@ impl Permission {
     ) -> Result<Option<T>, Failure> {
         let base = BucketId::base();
         let (action, subject) = match (self, target) {
-            (Self::Nothing | Self::Public | Self::ByHandler, _) => return Ok(None),
+            (Self::Nothing | Self::Public | Self::AnyCredential | Self::ByHandler, _) => {
+                return Ok(None);
+            }
             (Self::Node(action), _) => (action, Subject::Node),
             (Self::Metrics, _) => (Action::Admin, Subject::Node),
             (

@@ -19,7 +19,7 @@ impl RouteNo {
     }
 
     pub(crate) fn route(self) -> &'static Route {
-        &ROUTES[self.index()]
+        ROUTES[self.index()]
     }
 }
 
@@ -49,7 +49,7 @@ pub(super) fn find(method: &Method, target: &Target<'_>) -> Result<RouteNo, Fail
 
 /// The routes of a path.
 fn at(target: &Target<'_>) -> impl Iterator<Item = &'static Route> {
-    ROUTES.iter().filter(|row| row.is_at(target))
+    ROUTES.iter().copied().filter(|row| row.is_at(target))
 }
 
 /// The value of the `Allow` header for a path.
@@ -133,7 +133,10 @@ mod tests {
             let is_node = |_: Action, subject: Subject<'_>| Ok(subject == Subject::Node);
             let about_node = route.permission.check(&target, None, is_node).unwrap();
             let expected = match route.permission {
-                Permission::Nothing | Permission::Public | Permission::ByHandler => None,
+                Permission::Nothing
+                | Permission::Public
+                | Permission::AnyCredential
+                | Permission::ByHandler => None,
                 Permission::Node(_) | Permission::Metrics => Some(true),
                 _ => Some(false),
             };

@@ -170,6 +170,7 @@ impl App {
                     auth.admit(head, self.engine.now().wall, Action::Admin, Subject::Node);
                 !matches!(admitted, Err(Denied::Invalid(_)))
             }
+            ("console", _) => !self.config.console,
             (name, _) => matches!(name, "alive" | "ready" | "metrics"),
         }
     }

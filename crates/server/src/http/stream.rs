@@ -4,3 +4,4 @@ pub(super) mod incarnation;
 pub(super) mod lookup;
 pub(super) mod metadata;
 pub(super) mod page;
+pub(super) mod scan;

@@ -13,6 +13,7 @@ pub(crate) mod busiest;
 pub(crate) mod count;
 pub(crate) mod disk;
 pub(crate) mod family;
+pub(crate) mod history;
 pub(crate) mod system;
 pub(crate) mod worker;
 
@@ -27,6 +28,7 @@ pub(crate) use self::buckets::{BucketMetrics, Buckets};
 use self::count::{Count, Durations, Sizes};
 use self::disk::Written;
 pub(crate) use self::family::{Format, write};
+use self::history::{History, SAMPLE_INTERVAL, Totals};
 pub(crate) use self::worker::{LatencyClass, LiveKind, OpenGuard, WorkerMetrics};
 use headwater_engine::clock;
 
@@ -50,6 +52,7 @@ pub(crate) struct Metrics {
     pub(crate) paused_ms: Count,
     /// The duration of recovery at the start.
     pub(crate) recovery: Mutex<Duration>,
+    pub(crate) history: Mutex<History>,
 }
 
 /// The metrics of commits, whether by the log writer or by a worker.
@@ -106,12 +109,38 @@ impl Metrics {
             damage: Arc::default(),
             paused_ms: Count::default(),
             recovery: Mutex::default(),
+            history: Mutex::default(),
         }
     }
 
     /// The time since counting began.
     pub(crate) fn age(&self) -> Duration {
         self.began.elapsed()
+    }
+
+    /// When counting began, in Unix milliseconds.
+    pub(crate) fn began_at_ms(&self) -> u64 {
+        millis(self.began_at.duration_since(UNIX_EPOCH).unwrap_or_default())
+    }
+
+    /// The time of samples, in Unix milliseconds. Unlike the wall clock, it never goes back.
+    pub(crate) fn now_ms(&self) -> u64 {
+        self.began_at_ms() + millis(self.age())
+    }
+
+    /// Adds a sample to the history at each interval. Never returns.
+    pub(crate) async fn keep_history(&self) {
+        loop {
+            let mut totals = Totals::at(self.now_ms());
+            self.each_worker(|worker| totals.add(worker));
+            self.history.lock().add(totals);
+            tokio::time::sleep(SAMPLE_INTERVAL).await;
+        }
+    }
+
+    /// The sum of a number over all workers.
+    pub(crate) fn sum(&self, number: impl Fn(&WorkerMetrics) -> u64) -> u64 {
+        self.workers.lock().iter().map(|metrics| number(metrics)).sum()
     }
 
     /// Calls `visit` with the metrics of each worker.
@@ -130,4 +159,8 @@ impl Metrics {
     pub(crate) fn recovered(&self, took: Duration) {
         *self.recovery.lock() = took;
     }
+}
+
+fn millis(duration: Duration) -> u64 {
+    u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)
 }

@@ -117,6 +117,7 @@ impl Frontend {
                 () = follow(self.certificates, self.reload) => {}
                 () = announce(app, tls, ready) => {}
                 () = app.monitor_owner() => {}
+                () = app.metrics.keep_history() => {}
                 () = watch_for_pauses(&app.metrics) => {}
                 () = watch_lease(app, &self.drain), if app.config.store.durable_in.is_some() => {}
             }

@@ -20,7 +20,6 @@ fn pages(server: &Headwater, listing: &str) -> Vec<Vec<Value>> {
 fn order_last_write_sorts_newest_first_and_ties_by_name() {
     let clock = ManualClock::new();
     let server = Headwater::at(clock.clone());
-    // More than one step of the scan.
     let mut expected: Vec<_> = (0..1_100).map(|no| format!("c-{no:04}")).collect();
     for name in &expected {
         server.create(&format!("/demo/{name}"), "text/plain", "");

@@ -152,7 +152,8 @@ impl Credential {
         if needs == "token of a wake" {
             return End::Unknown;
         }
-        if needs == "none" || ALLOWED_TO_ALL.iter().any(|own| allows(*own, needs, *about)) {
+        let is_open = ["none", "a valid credential, or none"].contains(&needs.as_str());
+        if is_open || ALLOWED_TO_ALL.iter().any(|own| allows(*own, needs, *about)) {
             // Where a credential is looked at, a bad one is not as good as none.
             let is_bad = self.scopes.is_none() && needs != "none" && self.name != "none";
             return if is_bad { End::Unknown } else { End::Allowed };

@@ -67,6 +67,10 @@ fn every_resource_is_reached_on_every_surface() {
         ("/bootstrap", Resource::Bootstrap),
         ("/append-batch", Resource::AppendBatch),
         ("/attrs", Resource::Attributes),
+        ("/info", Resource::Info),
+        ("/forks", Resource::Forks),
+        ("/producers", Resource::Producers),
+        ("/boundary", Resource::Boundary),
     ] {
         let name = in_demo("a b");
         for (prefix, surface) in [("", Surface::Root), ("/ds", Surface::Ds)] {

@@ -97,6 +97,10 @@ fn each_form_of_start_position_is_parsed() {
         ("record=now", ReadStart::RecordNow),
         ("tail_records=0", ReadStart::TailRecords(0)),
         ("tail_records=10", ReadStart::TailRecords(10)),
+        ("since=1500", ReadStart::Since(WallTime(1_500))),
+        ("since=1970-01-01T00:00:01.5Z", ReadStart::Since(WallTime(1_500))),
+        ("since=1970-01-01T01:00:01+01:00", ReadStart::Since(WallTime(1_000))),
+        ("since=1970-01-01T01:00:01%2B01:00", ReadStart::Since(WallTime(1_000))),
     ] {
         assert_eq!(read(raw).map(|query| query.start), Ok(Some(start)), "{raw}");
     }

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use headwater_core::access::{Action, Subject};
-use headwater_core::ids::BucketId;
+use headwater_core::ids::{BucketId, StreamName};
 use headwater_core::refusal::Refusal;
-use headwater_core::wire::path::Target;
+use headwater_core::wire::path::{self, Resource, Surface, Target};
 use http::request::Parts;
 use http::{HeaderValue, StatusCode};
 
@@ -102,8 +102,8 @@ impl App {
         if route.permission == Permission::Metrics && self.config.public_metrics {
             return Ok(None);
         }
-        route.permission.check(target, head.uri.query(), |action, subject| {
-            let principal = auth.admit(head, self.engine.now().wall, action, subject);
+        let now = self.engine.now().wall;
+        let mut admitted = |principal: Result<Principal, Denied>, subject: Subject<'_>| {
             principal.map(Arc::new).map_err(|denied| {
                 if denied == Denied::Invalid(InvalidReason::NewKey)
                     && *key_fetch == KeyFetch::Allowed
@@ -113,6 +113,12 @@ impl App {
                 }
                 self.deny(denied, subject)
             })
+        };
+        if route.permission == Permission::AnyCredential {
+            return admitted(auth.admit_if(head, now, |_| Ok(())), Subject::Node).map(Some);
+        }
+        route.permission.check(target, head.uri.query(), |action, subject| {
+            admitted(auth.admit(head, now, action, subject), subject)
         })
     }
 
@@ -153,6 +159,13 @@ impl App {
 /// The authenticated principal of a request, if authentication is on.
 pub(crate) fn principal(head: &Parts) -> Option<&Principal> {
     head.extensions.get::<Arc<Principal>>().map(Arc::as_ref)
+}
+
+/// The path of a stream for a response. `None` if the credential of the request may not read it.
+pub(crate) fn readable_path(head: &Parts, name: &StreamName) -> Option<String> {
+    let may_read = |it: &Principal| it.check(Action::Read, Subject::Stream(name)).is_ok();
+    let surface = if name.bucket().is_base() { Surface::Base } else { Surface::Root };
+    principal(head).is_none_or(may_read).then(|| path::encode(surface, name, &Resource::Stream))
 }
 
 /// The response to a denied request.

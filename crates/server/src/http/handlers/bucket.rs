@@ -2,23 +2,21 @@
 
 use std::sync::Arc;
 
-use headwater_core::access::{Action, Subject};
 use headwater_core::command::{Command, Receipt};
 use headwater_core::ids::{BucketId, StreamName};
 use headwater_core::invalid::{Invalid, code};
 use headwater_core::refusal::Refusal;
 use headwater_core::state::{ClockStep, wall_at};
 use headwater_core::wire::headers::Fields;
-use headwater_core::wire::path::{self, Resource, Surface};
-use headwater_core::wire::query::ListingQuery;
+use headwater_core::wire::path::{self, Surface};
+use headwater_core::wire::query::{self, ListingQuery};
 use headwater_engine::BucketMetadata;
 use http::request::Parts;
 use http::{StatusCode, header};
 use serde_json::{Value, json};
 
-use crate::auth::Principal;
 use crate::http::App;
-use crate::http::access::admission::principal;
+use crate::http::access::admission::readable_path;
 use crate::http::response::respond::{self, Answer, Failure};
 
 pub(crate) async fn create(
@@ -34,8 +32,12 @@ pub(crate) async fn create(
     let Receipt::BucketCreated { at } = outcome.decided()? else {
         unreachable!("creating a bucket returns a bucket receipt")
     };
-    let metadata =
-        BucketMetadata { streams: 0, created_at: at, default_rule: rule.unwrap_or_default() };
+    let metadata = BucketMetadata {
+        streams: 0,
+        subscriptions: 0,
+        created_at: at,
+        default_rule: rule.unwrap_or_default(),
+    };
     let mut reply =
         respond::json(StatusCode::CREATED, &entry(&bucket, &metadata, &app.clock_steps().await?));
     let location = app.absolute(head, &path::encode_bucket(surface, &bucket));
@@ -43,10 +45,26 @@ pub(crate) async fn create(
     Ok(reply)
 }
 
-pub(crate) async fn show(app: &Arc<App>, bucket: BucketId) -> Answer {
+pub(crate) async fn show(app: &Arc<App>, head: &Parts, bucket: BucketId) -> Answer {
     app.settle_counts().await;
     let metadata = app.engine.lookup_bucket(&bucket).wait().await??;
-    Ok(respond::json(StatusCode::OK, &entry(&bucket, &metadata, &app.clock_steps().await?)))
+    let mut shown = [entry(&bucket, &metadata, &app.clock_steps().await?)];
+    add_bytes(app, head, vec![bucket], &mut shown).await?;
+    Ok(respond::json(StatusCode::OK, &shown[0]))
+}
+
+/// Adds the member `bytes` to the entries of `buckets`, if the request asks for it.
+async fn add_bytes(
+    app: &App,
+    head: &Parts,
+    buckets: Vec<BucketId>,
+    entries: &mut [Value],
+) -> Result<(), Failure> {
+    if query::wants_bytes(head.uri.query())? {
+        let sizes = app.scan(move |engine| engine.scan_bytes(&buckets)).await?.wait().await??;
+        entries.iter_mut().zip(sizes).for_each(|(entry, bytes)| entry["bytes"] = bytes.into());
+    }
+    Ok(())
 }
 
 pub(crate) async fn delete(app: &Arc<App>, head: &Parts, bucket: BucketId) -> Answer {
@@ -82,13 +100,7 @@ async fn not_empty(
     refusal: Refusal,
 ) -> Result<Failure, Failure> {
     let found = app.engine.holders(bucket, HOLDERS_MAX).wait().await??;
-    let principal = principal(head);
-    let path = |name: &StreamName| {
-        let may_read =
-            |principal: &Principal| principal.check(Action::Read, Subject::Stream(name)).is_ok();
-        let surface = if name.bucket().is_base() { Surface::Base } else { Surface::Root };
-        principal.is_none_or(may_read).then(|| path::encode(surface, name, &Resource::Stream))
-    };
+    let path = |name: &StreamName| readable_path(head, name);
     let streams: Vec<String> = found.listed.iter().filter_map(path).collect();
     let (mut held, mut forks) = (Vec::new(), Vec::new());
     for (name, holding) in &found.soft_deleted {
@@ -138,8 +150,15 @@ pub(crate) async fn list_buckets(app: &Arc<App>, head: &Parts) -> Answer {
     found.truncate(limit);
     let next_cursor = found.last().filter(|_| has_more).map(|(id, _)| id.as_str().to_owned());
     let steps = app.clock_steps().await?;
-    let rows = found.iter().map(|(id, metadata)| entry(id, metadata, &steps));
-    let buckets: Vec<Value> = rows.collect();
+    let rows = found.iter().map(|(id, metadata)| {
+        let mut row = entry(id, metadata, &steps);
+        if metadata.subscriptions > 0 {
+            row["subscriptions"] = metadata.subscriptions.into();
+        }
+        row
+    });
+    let mut buckets: Vec<Value> = rows.collect();
+    add_bytes(app, head, found.into_iter().map(|(id, _)| id).collect(), &mut buckets).await?;
     let page = json!({
         "prefix": query.prefix,
         "bucket_count": buckets.len(),

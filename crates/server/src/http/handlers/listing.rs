@@ -1,12 +1,11 @@
 //! Listings of the streams of a bucket, or of the base surface (`protocol.md` §15).
 
-use std::cmp::Reverse;
-
 use bytes::Bytes;
 use headwater_core::ids::{BucketId, NodeTime};
 use headwater_core::invalid::{Invalid, code};
 use headwater_core::stream::read::StreamMetadata;
-use headwater_core::wire::query::{LISTING_LIMIT_MAX, ListingQuery, StreamListingQuery};
+use headwater_core::wire::query::{ListingQuery, StreamListingQuery};
+use headwater_engine::LastWriteQuery;
 use http::StatusCode;
 use http::request::Parts;
 use serde_json::{Value, json};
@@ -27,9 +26,9 @@ pub(crate) async fn list(app: &App, head: &Parts, bucket: BucketId) -> Answer {
     }
     let query = ListingQuery::parse(head.uri.query())?;
     let options = StreamListingQuery::parse(head.uri.query())?;
-    let cursor_of = |stream: &StreamMetadata| match rank(stream) {
-        (Reverse(at), name) if options.by_last_write => format!("{}-{name}", at.0),
-        (_, name) => name.to_owned(),
+    let cursor_of = |stream: &StreamMetadata| match stream.name.local() {
+        name if options.by_last_write => format!("{}-{name}", stream.written_at.0),
+        name => name.to_owned(),
     };
     let mut streams = if options.by_last_write {
         by_last_write(app, &bucket, &query).await?
@@ -46,7 +45,7 @@ pub(crate) async fn list(app: &App, head: &Parts, bucket: BucketId) -> Answer {
     streams.truncate(count);
 
     let steps = app.clock_steps().await?;
-    let name = if bucket.is_base() { "path" } else { "stream_id" };
+    let name = metadata::name_member(&bucket);
     let entries = streams.iter().map(|stream| {
         let entry = metadata::entry(app, principal(head), stream, name, &steps);
         if !options.with_attributes {
@@ -90,39 +89,30 @@ async fn by_name(
     }
 }
 
-/// Like [`by_name`]. This checks all streams with the prefix: an index would cost each append.
+/// Like [`by_name`].
 async fn by_last_write(
     app: &App,
     bucket: &BucketId,
     query: &ListingQuery,
 ) -> Result<Vec<StreamMetadata>, Failure> {
-    let cursor =
-        query.after.as_deref().filter(|text| !text.is_empty()).map(parse_rank).transpose()?;
-    let (mut newest, mut after) = (Vec::new(), String::new());
-    loop {
-        let part = app.engine.list(bucket, &query.prefix, &after, LISTING_LIMIT_MAX as usize);
-        let part = part.wait().await??;
-        newest.extend(part.streams.into_iter().filter(|stream| Some(rank(stream)) > cursor));
-        newest.sort_by(|one, other| rank(one).cmp(&rank(other)));
-        newest.truncate(query.limit as usize + 1);
-        if !part.has_more {
-            return Ok(newest);
-        }
-        after = part.last;
-        tokio::task::yield_now().await;
-    }
+    let query = LastWriteQuery {
+        bucket: bucket.clone(),
+        prefix: query.prefix.clone(),
+        after: query.after.as_deref().filter(|it| !it.is_empty()).map(parse_cursor).transpose()?,
+        limit: query.limit as usize + 1,
+    };
+    let streams = match app.engine.by_last_write(&query) {
+        Some(streams) => streams,
+        None => app.scan(move |engine| engine.scan_by_last_write(&query)).await?,
+    };
+    Ok(streams.wait().await??)
 }
 
-/// The position of a stream in the order by last write.
-fn rank(stream: &StreamMetadata) -> (Reverse<NodeTime>, &str) {
-    (Reverse(stream.written_at), stream.name.local())
-}
-
-fn parse_rank(cursor: &str) -> Result<(Reverse<NodeTime>, &str), Invalid> {
-    let rank = cursor
-        .split_once('-')
-        .and_then(|(at, name)| Some((Reverse(NodeTime(at.parse().ok()?)), name)));
-    rank.ok_or_else(|| Invalid::new(code::INVALID_QUERY, "after must be the next_cursor of a page"))
+fn parse_cursor(cursor: &str) -> Result<(NodeTime, String), Invalid> {
+    let parse = |(at, name): (&str, &str)| Some((NodeTime(at.parse().ok()?), name.to_owned()));
+    let after = cursor.split_once('-').and_then(parse);
+    after
+        .ok_or_else(|| Invalid::new(code::INVALID_QUERY, "after must be the next_cursor of a page"))
 }
 
 /// A non-empty JSON object with one more member, whose value is encoded already. Attributes thus

@@ -16,7 +16,7 @@ use crate::http::route::{Handler, Permission, Route};
 
 static DOCUMENT: OnceLock<Bytes> = OnceLock::new();
 
-pub(crate) fn get(routes: &[Route]) -> Reply {
+pub(crate) fn get(routes: &[&Route]) -> Reply {
     let mut reply = respond::status(StatusCode::OK);
     *reply.body_mut() =
         Body::Full(DOCUMENT.get_or_init(|| document(routes).to_string().into()).clone());
@@ -26,7 +26,7 @@ pub(crate) fn get(routes: &[Route]) -> Reply {
     reply
 }
 
-fn document(routes: &[Route]) -> Value {
+fn document(routes: &[&Route]) -> Value {
     let mut paths = Map::new();
     for route in routes {
         for template in templates(route) {
@@ -229,6 +229,7 @@ fn operation(route: &Route, template: &Template) -> Value {
     }
     operation["security"] = match route.permission {
         Permission::Nothing | Permission::Public => json!([]),
+        Permission::AnyCredential => json!([{ "bearer": [] }, { "link": [] }, {}]),
         Permission::Stream(headwater_core::access::Action::Read) => {
             json!([{ "bearer": [] }, { "link": [] }])
         }

@@ -46,10 +46,19 @@ pub(crate) async fn read(app: &Arc<App>, head: &Parts, stream_ref: StreamRef) ->
         }
         let start = metadata.start(query.start.as_ref())?;
         let (asked, stream, retained) = (query.start.clone(), metadata.id, metadata.retained);
-        let answer = match query.live {
-            None => catch_up(app, head, &metadata, &start, &query).await,
-            Some(Live::LongPoll) => long_poll::read(app, head, metadata, start, query).await,
-            Some(Live::Sse) => sse::read(app, head, metadata, start, query, is_relative).await,
+        let start = match asked {
+            Some(ReadStart::Since(since)) => Box::pin(app.start_since(&metadata, since)).await,
+            _ => Ok(start),
+        };
+        let answer = match (start, query.live) {
+            (Err(failure), _) => Err(failure),
+            (Ok(start), None) => catch_up(app, head, &metadata, &start, &query).await,
+            (Ok(start), Some(Live::LongPoll)) => {
+                long_poll::read(app, head, metadata, start, query).await
+            }
+            (Ok(start), Some(Live::Sse)) => {
+                sse::read(app, head, metadata, start, query, is_relative).await
+            }
         };
         if let Err(Failure::Problem(..) | Failure::Broken(_)) = &answer {
             // Data discarded during the read is no damage: the read is refused, or begins anew.

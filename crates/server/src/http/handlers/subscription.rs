@@ -281,7 +281,8 @@ impl Describer {
     }
 
     fn describe(&self, status: &SubscriptionStatus) -> Value {
-        let SubscriptionStatus { name, definition, progress, pending_streams, last_error } = status;
+        let SubscriptionStatus { name, definition, progress, pending_streams, last_error, .. } =
+            status;
         let config = &definition.config;
         let (kind, webhook) = match &config.destination {
             Destination::Webhook(url) => {
@@ -312,6 +313,7 @@ impl Describer {
             "generation": progress.generation,
             "holder": progress.wake.as_ref().and_then(|wake| wake.holder.as_ref()),
             "pending_streams": pending_streams,
+            "pending_since": status.pending_since.map(time),
             "next_attempt_at": progress.next_attempt().filter(|_| will_retry).map(time),
             "last_error": last_error,
         })

@@ -29,6 +29,9 @@ pub(crate) const NO_DOCS: Docs = Docs {
     response_headers: "",
 };
 
+pub(crate) const NO_CONTENT: Docs = Docs { success: &[(204, None)], ..NO_DOCS };
+pub(crate) const JSON_CALL: Docs = Docs { body: Some(JSON), success: JSON_PAGE, ..NO_DOCS };
+
 pub(crate) const JSON: &str = "application/json";
 pub(crate) const JSON_PAGE: &[(u16, Option<&str>)] = &[(200, Some(JSON))];
 pub(crate) const ANY: &str = "*/*";
@@ -45,10 +48,12 @@ pub(crate) const LISTINGS: &[(&str, &str)] = &[
     ("attrs", "true: entries have their attributes."),
     ("order", "name (default), or last_write: the newest first."),
 ];
+pub(crate) const BYTES: (&str, &str) = ("bytes", "true: add the bytes that a bucket holds.");
 pub(crate) const READS: &[(&str, &str)] = &[
     ("offset", "Offset at which to begin: -1, oldest, now, or a Stream-Next-Offset."),
     ("record", "JSON streams: record number at which to begin, or now."),
     ("tail_records", "JSON streams: begin this many records before the end."),
+    ("since", "JSON streams: begin at this time, in Unix milliseconds or RFC 3339."),
     ("max_records", "JSON streams: maximum number of records."),
     (
         "live",

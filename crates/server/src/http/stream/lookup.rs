@@ -5,10 +5,11 @@ use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 use headwater_core::command::{Evidence, Target};
-use headwater_core::ids::{Offset, Record, StreamName};
+use headwater_core::ids::{Offset, Record, StreamName, WallTime};
 use headwater_core::invalid::Invalid;
 use headwater_core::position::OffsetToken;
 use headwater_core::refusal::Refusal;
+use headwater_core::state::wall_at;
 use headwater_core::stream::read::{Start, StreamMetadata};
 use headwater_engine::Engine;
 use headwater_storage::{Error, Extent, Reader};
@@ -99,6 +100,37 @@ impl App {
             )
         })
         .await
+    }
+
+    /// The last message boundary at or before `offset`, which must be readable.
+    pub(crate) async fn floor(
+        &self,
+        metadata: &StreamMetadata,
+        offset: Offset,
+    ) -> Result<(Offset, Record), Failure> {
+        if offset == metadata.tail {
+            return Ok((offset, metadata.next));
+        }
+        if offset == metadata.retained {
+            return Ok((offset, metadata.first));
+        }
+        self.look_up(metadata, move |engine, metadata| {
+            engine.store().floor(metadata.id, metadata.lineage.as_deref(), offset)
+        })
+        .await
+    }
+
+    /// Where a read from a time begins.
+    pub(crate) async fn start_since(
+        &self,
+        metadata: &StreamMetadata,
+        since: WallTime,
+    ) -> Result<Start, Failure> {
+        let written_at = wall_at(&self.clock_steps().await?, metadata.written_at);
+        let first = self.look_up(metadata, move |engine, metadata| {
+            metadata.first_since(since, written_at, |record| engine.time_of(metadata, record))
+        });
+        Ok(Start::Record(first.await??))
     }
 
     /// The offset of a retained record, or of the next one.

@@ -1,17 +1,18 @@
 //! The metadata of a stream as clients get them: headers of HEAD and reads, and an entry of a
 //! listing.
 
+use headwater_core::ids::{BucketId, StreamId};
 use headwater_core::state::{ClockStep, Life, wall_at};
 use headwater_core::stream::read::StreamMetadata;
 use headwater_core::values::WaitsFor;
 use headwater_core::wire::headers as h;
 use headwater_core::wire::path::encode_segment;
-use http::{HeaderMap, HeaderValue, header};
+use http::{HeaderMap, HeaderValue, StatusCode, header};
 use serde_json::{Value, json};
 
 use crate::auth::Principal;
 use crate::http::App;
-use crate::http::response::respond;
+use crate::http::response::respond::{self, Reply};
 
 /// The headers of [`head_headers`].
 pub(crate) const HEAD: &str = "stream-closed stream-expires-at stream-extensions \
@@ -69,6 +70,11 @@ pub(crate) fn stream_headers(headers: &mut HeaderMap, metadata: &StreamMetadata)
     }
 }
 
+/// The member of an [`entry`] that holds the name of a stream.
+pub(crate) fn name_member(bucket: &BucketId) -> &'static str {
+    if bucket.is_base() { "path" } else { "stream_id" }
+}
+
 /// An entry of a listing. `name` is the member that holds the stream's name.
 pub(crate) fn entry(
     app: &App,
@@ -95,6 +101,15 @@ pub(crate) fn entry(
             waits_for.as_ref().map(|it| wait_text(app, principal, it)).into();
     }
     entry
+}
+
+impl App {
+    /// A JSON response about an incarnation.
+    pub(crate) fn json_about(&self, stream: StreamId, value: &Value) -> Reply {
+        let mut reply = respond::json(StatusCode::OK, value);
+        self.set_incarnation(reply.headers_mut(), stream);
+        reply
+    }
 }
 
 fn wait_text(app: &App, principal: Option<&Principal>, waits_for: &WaitsFor) -> String {

@@ -153,6 +153,9 @@ fn a_token_of_each_algorithm_grants_exactly_its_scopes() {
         let token = signer.token(id, "demo:read,publish /x/*:append");
         // Twice: the second time it need not be checked.
         for _ in 0..2 {
+            let me = server.send(bearer(get("/-/me"), &token)).expect(200).value();
+            assert_eq!(me["credential"], "jwt");
+            assert_eq!(me["scopes"], json!(["demo:read,publish", "/x/*:append"]));
             server.send(bearer(get("/demo/s"), &token)).expect(200);
             server.send(bearer(post("/demo/s").text("x"), &token)).problem(403, "FORBIDDEN");
             server.send(bearer(put("/demo/s/snapshot/5").text("x"), &token)).expect(204);

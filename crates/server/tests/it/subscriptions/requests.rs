@@ -14,7 +14,7 @@ fn a_subscription_has_the_same_members_in_a_bucket_and_on_the_base_surface() {
         "webhook": null, "wake_stream": "wakes", "lease_ttl_ms": 30_000, "description": null,
         "created_at": "2026-12-01T00:00:00.000Z", "status": "active", "generation": 0,
         "holder": null, "pending_streams": 0, "next_attempt_at": null, "last_error": null,
-        "next_cursor": null, "has_more": false, "paused": false,
+        "next_cursor": null, "has_more": false, "paused": false, "pending_since": null,
         "streams": [{
             "path": "b", "link_type": "explicit", "has_pending": false,
             "acked_offset": offset(0), "tail_offset": offset(0),

@@ -129,6 +129,7 @@ impl Subscription {
             "generation": self.generation,
             "holder": self.wake.as_ref().and_then(|wake| wake.holder.as_ref()),
             "pending_streams": self.pending.len(),
+            "pending_since": (!self.pending.is_empty()).then_some(ANY),
             "next_attempt_at": (is_failed && !self.paused && self.retry.is_some()).then_some(ANY),
             "last_error": is_failed.then_some(ANY),
         })

@@ -9,7 +9,6 @@ use prometheus_client::registry::Unit;
 
 use crate::descriptors;
 use crate::http::App;
-use crate::http::request::body::BUDGET_UNIT;
 use crate::metrics::count::{Count, Durations, Total};
 use crate::metrics::disk::KINDS;
 use crate::metrics::family::{Family, Value, level};
@@ -57,13 +56,8 @@ const ALERTED: [(&str, Refused); 5] = [
     ("UNAVAILABLE", Refused { times: 0, is_limit: false }),
 ];
 
-/// The sum of a counter over all workers.
-fn sum(metrics: &Metrics, what: impl Fn(&WorkerMetrics) -> u64) -> u64 {
-    metrics.workers.lock().iter().map(|metrics| what(metrics)).sum()
-}
-
 fn count(metrics: &Metrics, what: impl Fn(&WorkerMetrics) -> &Count) -> Value {
-    Value::Count(sum(metrics, |metrics| what(metrics).get()))
+    Value::Count(metrics.sum(|metrics| what(metrics).get()))
 }
 
 fn durations(metrics: &Metrics, what: impl Fn(&WorkerMetrics) -> &Durations) -> Value {
@@ -84,7 +78,7 @@ fn requests(metrics: &Metrics) -> [Family; 2] {
             let labels = vec![("route", *route), ("status", CLASSES[class])];
             let requests =
                 |metrics: &WorkerMetrics| same().map(|no| metrics.requests(no, class)).sum();
-            (labels, Value::Count(sum(metrics, requests)))
+            (labels, Value::Count(metrics.sum(requests)))
         })
     });
     let paces = LatencyClass::ALL.iter().map(|latency| {
@@ -162,7 +156,7 @@ fn refusals(metrics: &Metrics) -> [Family; 3] {
             .map(move |(code, refused)| (vec![(label, *code)], Value::Count(refused.times)))
     };
     let denials = (0..DENIALS.len()).map(|at| {
-        let times = sum(metrics, |metrics| metrics.denials(at));
+        let times = metrics.sum(|metrics| metrics.denials(at));
         (vec![("reason", DENIALS[at])], Value::Count(times))
     });
     [
@@ -191,13 +185,12 @@ fn connections(app: &App) -> [Family; 11] {
     let metrics = &app.metrics;
     let readers = LiveKind::ALL.iter().map(|kind| {
         let labels = vec![("kind", kind.name())];
-        (labels, level(sum(metrics, |metrics| metrics.live(*kind).get())))
+        (labels, level(metrics.sum(|metrics| metrics.live(*kind).get())))
     });
     let memory = app.config.body_bytes_in_flight_max;
-    let free = (app.body_budget.available_permits() as u64).saturating_mul(BUDGET_UNIT);
     [
         Family::gauge("headwater_connections", None, "Open connections.")
-            .only(level(sum(metrics, |metrics| metrics.connections.get()))),
+            .only(level(metrics.sum(|metrics| metrics.connections.get()))),
         Family::gauge(
             "headwater_connections_max",
             None,
@@ -225,7 +218,7 @@ fn connections(app: &App) -> [Family; 11] {
             Some(Unit::Bytes),
             "Memory of request bodies, of headwater_body_memory_max_bytes.",
         )
-        .only(level(memory.saturating_sub(free))),
+        .only(level(app.body_memory())),
         Family::gauge(
             "headwater_body_memory_max",
             Some(Unit::Bytes),

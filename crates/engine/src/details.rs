@@ -1,0 +1,104 @@
+//! What a stream has besides its metadata: forks, producers and live readers, and the times of its
+//! messages.
+
+use std::sync::Arc;
+
+use headwater_core::ids::{Offset, Record, StreamId, StreamName, WallTime};
+use headwater_core::refusal::Refusal;
+use headwater_core::state::{ProducerState, Stream};
+use headwater_core::stream::read::StreamMetadata;
+use headwater_format::times::time_of;
+use headwater_storage::Error;
+
+use super::{DurableResult, Engine};
+
+/// The other stream of a fork: the fork, or its source.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Relative {
+    /// Its incarnation.
+    pub id: StreamId,
+    /// Its name. `None` if it is deleted or has expired.
+    pub name: Option<StreamName>,
+    /// The offset up to which both streams have the same messages.
+    pub offset: Offset,
+}
+
+/// See [`Engine::details`].
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Details {
+    /// The source, if the stream is a fork.
+    pub source: Option<Relative>,
+    /// Whether [`Engine::forks`] has entries.
+    pub has_forks: bool,
+    /// The number of producers that the stream remembers.
+    pub producers: usize,
+    /// The number of live readers.
+    pub readers: usize,
+}
+
+impl Engine {
+    /// The details of an incarnation.
+    pub fn details(&self, id: StreamId) -> DurableResult<Details> {
+        let found = self.with_live(id, |stream| {
+            let source = stream.origin().map(|origin| {
+                (origin.source_id, origin.lineage.as_ref().map_or(origin.anchor, |it| it.end))
+            });
+            (source, stream.has_forks(), stream.producer_count())
+        });
+        self.after_whole_log(found.map(|(source, has_forks, producers)| Details {
+            source: source.map(|source| self.relative(source)),
+            has_forks,
+            producers,
+            readers: self.readers(id),
+        }))
+    }
+
+    /// The first `limit` direct forks of an incarnation whose ids follow `after`.
+    pub fn forks(
+        &self,
+        id: StreamId,
+        after: Option<StreamId>,
+        limit: usize,
+    ) -> DurableResult<Vec<Relative>> {
+        let forks = self.with_live(id, |it| it.forks_after(after).take(limit).collect::<Vec<_>>());
+        let forks = forks.map(|forks| forks.into_iter().map(|fork| self.relative(fork)).collect());
+        self.after_whole_log(forks)
+    }
+
+    /// The first `limit` producers of an incarnation whose ids begin with `prefix` and follow
+    /// `after`.
+    pub fn producers(
+        &self,
+        id: StreamId,
+        prefix: &str,
+        after: &str,
+        limit: usize,
+    ) -> DurableResult<Vec<(Arc<str>, ProducerState)>> {
+        self.after_whole_log(self.with_live(id, |stream| {
+            let selected = stream.producers_after(after).filter(|(id, _)| id.starts_with(prefix));
+            selected.take(limit).map(|(id, state)| (Arc::clone(id), *state)).collect()
+        }))
+    }
+
+    /// The time of a retained message, if it has one. Reads the disk.
+    pub fn time_of(
+        &self,
+        metadata: &StreamMetadata,
+        record: Record,
+    ) -> Result<Option<WallTime>, Error> {
+        let from = self.start_of(metadata, record)?;
+        let to = self.start_of(metadata, Record(record.0 + 1))?;
+        let chunk = self.range(metadata, from, to).with_times().next()?;
+        Ok(chunk.and_then(|chunk| time_of(&chunk.times, record)))
+    }
+
+    fn relative(&self, (id, offset): (StreamId, Offset)) -> Relative {
+        Relative { id, name: self.with_live(id, |stream| stream.name.clone()).ok(), offset }
+    }
+
+    fn with_live<T>(&self, id: StreamId, read: impl FnOnce(&Stream) -> T) -> Result<T, Refusal> {
+        let (now, shard) = (self.now(), self.shard(id.shard()).lock());
+        let stream = shard.state.stream(id).ok_or(Refusal::StreamNotFound)?;
+        stream.check_live(now).map(|()| read(stream))
+    }
+}

@@ -1,0 +1,42 @@
+//! `GET {stream}/forks`: the direct forks of a stream (`protocol.md` §27).
+
+use headwater_core::ids::StreamId;
+use headwater_core::invalid::{Invalid, code};
+use headwater_core::wire::query::ListingQuery;
+use headwater_engine::Relative;
+use http::request::Parts;
+use serde_json::json;
+
+use crate::http::access::admission::readable_path;
+use crate::http::response::respond::Answer;
+use crate::http::{App, StreamRef};
+
+/// A page leaves out the forks that are deleted, or that the credential may not read. It can
+/// therefore be short.
+pub(crate) async fn list(app: &App, head: &Parts, stream_ref: StreamRef) -> Answer {
+    let stream = app.requested_stream(&stream_ref).await?;
+    let query = ListingQuery::parse(head.uri.query())?;
+    let salt = app.engine.salt();
+    let after = query.after.filter(|after| !after.is_empty()).map(|after| {
+        let wrong =
+            |_| Invalid::new(code::INVALID_QUERY, "after must be the next_cursor of a page");
+        u64::from_str_radix(&after, 16).map(|id| StreamId(id ^ salt)).map_err(wrong)
+    });
+    let limit = query.limit as usize;
+    let mut forks = app.engine.forks(stream.id, after.transpose()?, limit + 1).wait().await??;
+    let has_more = forks.len() > limit;
+    forks.truncate(limit);
+    let entry = |fork: &Relative| {
+        let path = readable_path(head, fork.name.as_ref()?)?;
+        let incarnation = app.incarnation(fork.id).to_string();
+        Some(json!({ "path": path, "incarnation": incarnation, "offset": fork.offset.0 }))
+    };
+    let entries: Vec<_> = forks.iter().filter_map(entry).collect();
+    let page = json!({
+        "fork_count": entries.len(),
+        "forks": entries,
+        "next_cursor": forks.last().filter(|_| has_more).map(|it| format!("{:x}", it.id.0 ^ salt)),
+        "has_more": has_more,
+    });
+    Ok(app.json_about(stream.id, &page))
+}

@@ -1,0 +1,76 @@
+//! `GET /-/stats`: the last 15 minutes, and how much of each limit is in use.
+
+use std::sync::Arc;
+
+use headwater_core::wire::query::ListingQuery;
+use headwater_engine::Remote;
+use http::StatusCode;
+use http::request::Parts;
+use serde_json::{Value, json};
+
+use super::{health, store};
+use crate::blocking;
+use crate::http::App;
+use crate::http::response::respond::{self, Answer, Failure};
+use crate::metrics::history::SAMPLE_INTERVAL;
+
+pub(crate) async fn get(app: &Arc<App>, head: &Parts) -> Answer {
+    let limit = ListingQuery::parse(head.uri.query())?.limit as usize;
+    let (_, readiness) = health::ready_state(app, None, true).await?;
+    let app = Arc::clone(app);
+    // Like a scrape, this reads the disk, and does not wait behind requests.
+    let reply = blocking::watch(move || {
+        respond::json(StatusCode::OK, &gather(&app, &readiness["status"], limit))
+    });
+    reply.await.map_err(|_panicked| Failure::panicked())
+}
+
+fn gather(app: &App, status: &Value, limit: usize) -> Value {
+    let (metrics, disk, contents) = (&app.metrics, app.engine.store(), app.engine.contents());
+    let usage = |used: u64, max: u64| json!({ "used": used, "max": max });
+    let connections = metrics.sum(|worker| worker.connections.get());
+    let subscriptions = app.engine.subscription_stats();
+    // The thread that accepts connections takes this lock too, so no disk call is under it.
+    let (errors, samples) = {
+        let history = metrics.history.lock();
+        (history.errors(), history.newest(limit).cloned().collect::<Vec<_>>())
+    };
+    json!({
+        "status": status,
+        "paused": app.config.paused,
+        "version": env!("CARGO_PKG_VERSION"),
+        "started_at_ms": metrics.began_at_ms(),
+        "now_ms": metrics.now_ms(),
+        "streams": contents.streams,
+        "buckets": contents.buckets,
+        "subscriptions": subscriptions.subscriptions,
+        "oldest_pending_ms": subscriptions.oldest_pending_ms,
+        "damage_found": metrics.damage.get(),
+        "disk": {
+            "free_bytes": disk.available().ok(),
+            "reserve_bytes": disk.reserve_bytes().ok(),
+            "total_bytes": disk.disk_bytes().ok(),
+        },
+        "connections": usage(connections, app.shares.connections as u64),
+        "body_memory": usage(app.body_memory(), app.config.body_bytes_in_flight_max),
+        "answer_memory": usage(app.response_memory.taken(), app.config.answer_bytes_in_flight_max),
+        "store": app.engine.remote().map(store_health),
+        "errors": errors,
+        "interval_ms": SAMPLE_INTERVAL.as_millis(),
+        "samples": samples,
+    })
+}
+
+/// What the server knows about its object store without a request to it.
+fn store_health(remote: &Remote) -> Value {
+    let lag_ms = match remote {
+        Remote::Owner(_) => 0,
+        Remote::Replicator(replicator) => replicator.lag().ms,
+    };
+    json!({
+        "mode": store::mode(remote),
+        "lag_ms": lag_ms,
+        "missing_objects": remote.health().missing_objects,
+        "upload_blocked": remote.health().is_blocked,
+    })
+}

@@ -1,0 +1,72 @@
+//! `GET /-/store`: the state of the object store, as `headwater cluster status` reads it.
+
+use std::sync::Arc;
+
+use headwater_engine::Remote;
+use headwater_remote::Status;
+use headwater_storage::Error;
+use http::StatusCode;
+use serde_json::json;
+use tokio::sync::Mutex;
+use tokio::time::Instant;
+
+use crate::blocking;
+use crate::http::App;
+use crate::http::response::respond::{self, Answer, Failure};
+
+/// The last read of the store, and when it ended. Requests that arrive during a read share it.
+pub(crate) type LastStatus = Mutex<Option<(Instant, Result<Status, String>)>>;
+
+pub(crate) async fn get(app: &App) -> Answer {
+    let (Some(remote), Some(url)) = (app.engine.remote(), app.config.store.url()) else {
+        let detail = "This server has neither --durable-in nor --replicate.";
+        return Err(Failure::problem(
+            StatusCode::NOT_FOUND,
+            "NOT_FOUND",
+            "No object store",
+            detail,
+        ));
+    };
+    let Status { version, heartbeat, restorable, .. } = read(app, remote.clone()).await?;
+    let lag = match remote {
+        Remote::Owner(_) => None,
+        Remote::Replicator(replicator) => Some(replicator.lag()),
+    };
+    let store = json!({
+        "mode": mode(remote),
+        "url": url.to_string(),
+        "owner_url": version.url,
+        "epoch": version.epoch,
+        "heartbeat_at_ms": heartbeat.map(|it| it.wall.0),
+        "lag_ms": lag.map_or(0, |lag| lag.ms),
+        "lag_bytes": lag.map_or(0, |lag| lag.bytes),
+        "missing_objects": remote.health().missing_objects,
+        "restorable_from_ms": restorable.as_ref().map(|range| range.start().0),
+        "restorable_to_ms": restorable.as_ref().map(|range| range.end().0),
+    });
+    Ok(respond::json(StatusCode::OK, &store))
+}
+
+pub(super) fn mode(remote: &Remote) -> &'static str {
+    match remote {
+        Remote::Owner(_) => "durable",
+        Remote::Replicator(_) => "replica",
+    }
+}
+
+async fn read(app: &App, remote: Remote) -> Result<Status, Failure> {
+    let asked_at = Instant::now();
+    let mut last = Arc::clone(&app.store_status).lock_owned().await;
+    let read = blocking::spawn(move || {
+        last.take_if(|(ended_at, _)| *ended_at < asked_at);
+        let read = || {
+            let status = Status::read(remote.client()).map_err(|error: Error| error.to_string());
+            (Instant::now(), status)
+        };
+        last.get_or_insert_with(read).1.clone()
+    });
+    read.await.map_err(|_panicked| Failure::panicked())?.map_err(|error| {
+        let (status, title) = (StatusCode::SERVICE_UNAVAILABLE, "The object store cannot be read");
+        Failure::problem(status, "UNAVAILABLE", title, error).retry_after(1)
+    })
+}

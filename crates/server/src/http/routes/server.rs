@@ -1,0 +1,244 @@
+//! The routes of the server itself: health, monitoring, credentials and the console.
+
+use std::future::ready;
+
+use headwater_core::access::Action;
+use http::Method;
+
+use crate::http::handlers::{
+    console, health, keys, links, me, metrics, openapi, static_files, stats, store, top,
+};
+use crate::http::route::docs::{
+    ANY, Docs, JSON, JSON_CALL, JSON_PAGE, METRICS, NO_CONTENT, NO_DOCS, PAGES,
+};
+use crate::http::route::{Handler, Permission, Route};
+use crate::metrics::LatencyClass;
+
+pub(super) const ROUTES: &[Route] = &[
+    Route {
+        method: Method::GET,
+        path: "/",
+        name: "version",
+        permission: Permission::Nothing,
+        latency: LatencyClass::Other,
+        handler: Handler::Server(|call| Box::pin(ready(Ok(console::root(call.app, call.head))))),
+        docs: Docs {
+            id: "Root",
+            success: &[(200, Some(JSON)), (307, None)],
+            response_headers: "location",
+            ..VERSION
+        },
+    },
+    Route {
+        method: Method::GET,
+        path: "/-/version",
+        name: "version",
+        permission: Permission::Nothing,
+        latency: LatencyClass::Other,
+        handler: Handler::Server(|call| Box::pin(ready(Ok(health::version(call.app))))),
+        docs: Docs { id: "Version", ..VERSION },
+    },
+    Route {
+        method: Method::GET,
+        path: "/-/healthz",
+        name: "alive",
+        permission: Permission::Nothing,
+        latency: LatencyClass::Other,
+        handler: Handler::Server(|_| Box::pin(ready(Ok(health::alive())))),
+        docs: Docs {
+            id: "Health",
+            summary: "Whether the process answers",
+            success: JSON_PAGE,
+            ..NO_DOCS
+        },
+    },
+    Route {
+        method: Method::GET,
+        path: "/-/readyz",
+        name: "ready",
+        permission: Permission::Nothing,
+        latency: LatencyClass::Other,
+        handler: Handler::Server(|call| Box::pin(health::ready(call.app, call.head.uri.query()))),
+        docs: Docs {
+            id: "Ready",
+            summary: "Whether the server takes requests",
+            query: &[(
+                "role",
+                "any: a standby that reaches the owner is ready too. standby: only that.",
+            )],
+            success: &[(200, Some(JSON)), (503, Some(JSON))],
+            ..NO_DOCS
+        },
+    },
+    Route {
+        method: Method::GET,
+        path: "/-/openapi.json",
+        name: "openapi",
+        permission: Permission::Nothing,
+        latency: LatencyClass::Other,
+        handler: Handler::Server(|_| Box::pin(ready(Ok(openapi::get(super::ROUTES))))),
+        docs: Docs { id: "OpenApi", summary: "This document", success: JSON_PAGE, ..NO_DOCS },
+    },
+    Route {
+        method: Method::GET,
+        path: "/-/metrics",
+        name: "metrics",
+        permission: Permission::Metrics,
+        latency: LatencyClass::Other,
+        handler: Handler::Server(|call| Box::pin(metrics::scrape(call.app, call.head))),
+        docs: Docs {
+            id: "Metrics",
+            summary: "Metrics for Prometheus",
+            success: &[(200, Some(METRICS))],
+            ..NO_DOCS
+        },
+    },
+    Route {
+        method: Method::GET,
+        path: "/-/stats",
+        name: "stats",
+        permission: Permission::Metrics,
+        latency: LatencyClass::Other,
+        handler: Handler::Server(|call| Box::pin(stats::get(call.app, call.head))),
+        docs: Docs {
+            id: "Stats",
+            summary: "Rates, latencies and errors of the last 15 minutes, and what is in use",
+            query: &[("limit", "Only this many of the newest samples.")],
+            success: JSON_PAGE,
+            ..NO_DOCS
+        },
+    },
+    Route {
+        method: Method::GET,
+        path: "/-/store",
+        name: "store",
+        permission: Permission::Node(Action::Admin),
+        latency: LatencyClass::Other,
+        handler: Handler::Server(|call| Box::pin(store::get(call.app))),
+        docs: Docs {
+            id: "Store",
+            summary: "The owner of the object store, its lag, and the times that can be restored",
+            success: JSON_PAGE,
+            ..NO_DOCS
+        },
+    },
+    Route {
+        method: Method::GET,
+        path: "/-/me",
+        name: "me",
+        permission: Permission::AnyCredential,
+        latency: LatencyClass::Other,
+        handler: Handler::Server(|call| Box::pin(ready(Ok(me::get(call.app, call.head))))),
+        docs: Docs {
+            id: "Me",
+            summary: "What the credential of the request may do",
+            success: JSON_PAGE,
+            ..NO_DOCS
+        },
+    },
+    Route {
+        method: Method::GET,
+        path: "/-/top",
+        name: "top",
+        permission: Permission::Node(Action::Admin),
+        latency: LatencyClass::Other,
+        handler: Handler::Server(|call| Box::pin(ready(top::show(call.app, call.head)))),
+        docs: Docs {
+            id: "Top",
+            summary: "The busiest streams and buckets of the last minute",
+            query: &[
+                ("by", "Order: requests (default), received or sent bytes."),
+                ("limit", "Maximum number of entries, 1 to 1000. Default: 20."),
+            ],
+            success: JSON_PAGE,
+            ..NO_DOCS
+        },
+    },
+    Route {
+        method: Method::POST,
+        path: "/-/links",
+        name: "sign_link",
+        permission: Permission::ByHandler,
+        latency: LatencyClass::Other,
+        handler: Handler::Server(|call| Box::pin(links::sign(call))),
+        docs: Docs {
+            id: "SignedLink",
+            summary: "Sign a link that reads one stream: path, expires_in_seconds",
+            ..JSON_CALL
+        },
+    },
+    Route {
+        method: Method::GET,
+        path: "/-/keys",
+        name: "list_keys",
+        permission: Permission::Node(Action::Admin),
+        latency: LatencyClass::Other,
+        handler: Handler::Server(|call| Box::pin(keys::list(call.app, call.head))),
+        docs: Docs {
+            id: "Keys",
+            summary: "List the API keys",
+            query: PAGES.split_at(1).1,
+            success: JSON_PAGE,
+            ..NO_DOCS
+        },
+    },
+    Route {
+        method: Method::POST,
+        path: "/-/keys",
+        name: "create_key",
+        permission: Permission::Node(Action::Admin),
+        latency: LatencyClass::Other,
+        handler: Handler::Server(|call| Box::pin(keys::create(call.app, call.body))),
+        docs: Docs {
+            id: "Keys",
+            summary: "Create an API key; only this response has its secret",
+            body: Some(JSON),
+            success: &[(201, Some(JSON))],
+            response_headers: "location",
+            ..NO_DOCS
+        },
+    },
+    Route {
+        method: Method::DELETE,
+        path: "/-/keys/{key_id}",
+        name: "revoke_key",
+        permission: Permission::Node(Action::Admin),
+        latency: LatencyClass::Other,
+        handler: Handler::Server(|call| Box::pin(keys::revoke(call.app, call.last_segment()))),
+        docs: Docs { id: "Key", summary: "Revoke an API key", ..NO_CONTENT },
+    },
+    Route {
+        method: Method::GET,
+        path: "/-/app/{path}",
+        name: "static_file",
+        permission: Permission::Public,
+        latency: LatencyClass::Other,
+        handler: Handler::Server(|call| Box::pin(static_files::get(call.app, call.head))),
+        docs: Docs {
+            id: "StaticFile",
+            summary: "A file of headwater dev --static",
+            success: &[(200, Some(ANY)), (307, None)],
+            response_headers: "location",
+            ..NO_DOCS
+        },
+    },
+    Route {
+        method: Method::GET,
+        path: "/-/console/{path}",
+        name: "console",
+        permission: Permission::Public,
+        latency: LatencyClass::Other,
+        handler: Handler::Server(|call| Box::pin(ready(console::get(call.app, call.head)))),
+        docs: Docs {
+            id: "Console",
+            summary: "The console, for browsers",
+            request_headers: "if-none-match",
+            success: &[(200, Some(ANY)), (304, None)],
+            response_headers: "etag",
+            ..NO_DOCS
+        },
+    },
+];
+
+const VERSION: Docs =
+    Docs { summary: "Name, version and commit of the server", success: JSON_PAGE, ..NO_DOCS };

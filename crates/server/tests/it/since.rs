@@ -1,0 +1,68 @@
+//! Reads from a time (`protocol.md` §18.2).
+
+use headwater_engine::clock::Clock as _;
+use serde_json::{Value, json};
+
+use crate::clock::ManualClock;
+use crate::support::{Headwater, get, put};
+
+const JSON: &str = "application/json";
+
+/// A stream with the messages 0 to 59, of which each three share a time. Returns that of the first.
+fn filled(server: &Headwater, clock: &ManualClock) -> u64 {
+    let began = clock.wall().0;
+    server.create("/demo/a", JSON, "");
+    for no in (0..60).step_by(3) {
+        server.append("/demo/a", JSON, json!([no, no + 1]).to_string());
+        server.append("/demo/a", JSON, (no + 2).to_string());
+        clock.pass(10);
+    }
+    began
+}
+
+#[test]
+fn since_begins_at_the_first_message_of_that_time_also_in_a_fork_and_after_a_restart() {
+    let clock = ManualClock::new();
+    let mut server = Headwater::at(clock.clone());
+    let began = filled(&server, &clock);
+    server.send(put("/demo/fork").header("Stream-Forked-From", "/demo/a")).expect(201);
+    for path in ["/demo/a", "/demo/fork"] {
+        for ms in [0_u64, 1, 9, 10, 11, 100, 189, 190, 191, 5_000] {
+            let page = server.send(get(format!("{path}?since={}", began + ms))).expect(200);
+            assert_eq!(page.value(), Value::from_iter(ms.div_ceil(10) * 3..60), "{path} {ms}");
+            page.has(&[("cache-control", "no-store")]);
+        }
+        server.restart_from_checkpoint();
+    }
+    let first = server.send(get("/demo/a?since=1970-01-01T00:00:00Z&max_records=2")).expect(200);
+    assert_eq!(first.value(), json!([0, 1]));
+    let mut live = server.sse(&format!("/demo/a?since={}&live=sse", began + 190));
+    assert_eq!(live.pair().0, "[57,58,59]");
+}
+
+#[test]
+fn since_is_410_if_messages_of_that_time_may_be_discarded() {
+    let clock = ManualClock::new();
+    let server = Headwater::at(clock.clone());
+    let began = filled(&server, &clock);
+    let since = |ms| server.send(get(format!("/demo/a?since={}", began + ms)));
+    server.send(put("/ds/demo/a/snapshot?record=31").json("0")).expect(204);
+    for ms in [0, 99, 100] {
+        since(ms).problem(410, "OFFSET_TRIMMED");
+    }
+    assert_eq!(since(101).expect(200).value()[0], 33);
+    server.send(put("/ds/demo/a/snapshot?record=60").json("0")).expect(204);
+    since(190).problem(410, "OFFSET_TRIMMED");
+    assert_eq!(since(191).expect(200).value(), json!([]));
+}
+
+#[test]
+fn since_needs_a_time_and_a_json_stream() {
+    let server = Headwater::start();
+    server.create("/demo/a", JSON, "1");
+    server.create("/demo/text", "text/plain", "x");
+    server.send(get("/demo/text?since=0")).problem(400, "RECORDS_NEED_JSON");
+    for query in ["since=", "since=-1", "since=15m", "since=2026-01-01", "since=1&offset=-1"] {
+        server.send(get(format!("/demo/a?{query}"))).problem(400, "INVALID_QUERY");
+    }
+}
