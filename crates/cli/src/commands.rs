@@ -5,6 +5,7 @@ mod attrs;
 mod backup;
 mod bench;
 mod bootstrap;
+mod boundary;
 mod bucket;
 mod changes;
 mod check;
@@ -16,23 +17,28 @@ mod delete;
 mod dev;
 mod export;
 mod fork;
+mod forks;
 mod generate;
 mod head;
 mod import;
+mod info;
 mod inspect;
 mod key;
 mod ls;
+mod producers;
 mod read;
 mod restore_stream;
 mod retain;
 mod retention_rule;
 mod serve;
 mod snapshot;
+mod stats;
 mod subscription;
 mod tail;
 mod top;
 mod torture;
 mod verify;
+mod whoami;
 
 use std::net::SocketAddr;
 
@@ -70,12 +76,17 @@ pub(crate) enum Verb {
     Read(read::Args),
     Tail(tail::Args),
     Head(head::Args),
+    Info(info::Args),
+    Boundary(boundary::Args),
+    Producers(producers::Args),
     Close(close::Args),
     Delete(delete::Args),
     Fork(fork::Args),
+    Forks(forks::Args),
     Ls(ls::Args),
     Changes(changes::Args),
     Top(top::Args),
+    Stats(stats::Args),
     Snapshot(snapshot::Args),
     Retain(retain::Args),
     RetentionRule(retention_rule::Args),
@@ -84,6 +95,7 @@ pub(crate) enum Verb {
     Subscription(subscription::Args),
     Key(key::Args),
     Link(key::LinkArgs),
+    Whoami(whoami::Args),
     Import(import::Args),
     Export(export::Args),
     Bench(bench::Args),
@@ -142,12 +154,17 @@ pub(crate) fn run(
         Verb::Read(args) => read::run(&args),
         Verb::Tail(args) => tail::run(args),
         Verb::Head(args) => head::run(&args, screen),
+        Verb::Info(args) => info::run(&args, screen),
+        Verb::Boundary(args) => boundary::run(&args, screen),
+        Verb::Producers(args) => producers::run(&args, screen),
         Verb::Close(args) => close::run(&args, screen),
         Verb::Delete(args) => delete::run(&args),
         Verb::Fork(args) => fork::run(&args, screen),
+        Verb::Forks(args) => forks::run(&args, screen),
         Verb::Ls(args) => ls::run(&args, screen),
         Verb::Changes(args) => changes::run(&args, screen),
         Verb::Top(args) => top::run(&args, screen),
+        Verb::Stats(args) => stats::run(&args, screen),
         Verb::Snapshot(args) => snapshot::run(args, screen),
         Verb::Retain(args) => retain::run(&args, screen),
         Verb::RetentionRule(args) => retention_rule::run(&args, screen),
@@ -156,6 +173,7 @@ pub(crate) fn run(
         Verb::Subscription(args) => subscription::run(args, screen),
         Verb::Key(args) => key::run(args, screen),
         Verb::Link(args) => key::link(&args),
+        Verb::Whoami(args) => whoami::run(&args, screen),
         Verb::Import(args) => import::run(&args, screen),
         Verb::Export(args) => export::run(&args, screen),
         Verb::Bench(args) => bench::run(args, screen),

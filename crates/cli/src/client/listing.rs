@@ -3,6 +3,7 @@
 use serde_json::Value;
 use ureq::http::Method;
 
+use crate::address::StreamAddress;
 use crate::client::{Client, Payload, retry};
 use crate::failure::Outcome;
 use crate::failure::hint::Subject;
@@ -24,6 +25,23 @@ pub(crate) struct Listing<'a> {
 }
 
 impl Listing<'_> {
+    /// The listing at `{stream}/{resource}`, whose entries have the name of the resource.
+    pub(crate) fn of_stream(
+        client: &Client,
+        stream: &StreamAddress,
+        resource: &'static str,
+        columns: &'static [Column],
+    ) -> Self {
+        Self {
+            path: stream.path_at(&client.base, stream.sub_path(resource)),
+            entries: resource,
+            columns,
+            prefix: None,
+            subject: Subject::stream(stream, client.bucket(stream)),
+            what: format!("list the {resource} of {stream}"),
+        }
+    }
+
     /// Prints each page as it arrives.
     pub(crate) fn print(&self, client: &Client, screen: Screen, json: bool) -> Outcome {
         let mut table = Table::new(self.columns, screen, json);

@@ -8,6 +8,7 @@ use crate::client::{Client, bucket, confirm, delete, retry};
 use crate::commands::ls;
 use crate::failure::Outcome;
 use crate::output::screen::{Screen, say};
+use crate::output::table::{Column, Kind};
 
 /// Create, list, show and remove buckets.
 #[derive(Debug, clap::Args)]
@@ -63,6 +64,10 @@ struct List {
     #[arg(long, value_name = "TEXT")]
     prefix: Option<String>,
 
+    /// Print the bytes that each bucket holds, in place of its time and rule.
+    #[arg(long)]
+    bytes: bool,
+
     /// Print one JSON object per line.
     #[arg(long)]
     json: bool,
@@ -94,6 +99,12 @@ Examples:
   headwater bucket create demo
   headwater bucket ls";
 
+const SIZES: &[Column] = &[
+    Column::new("bucket_id", Kind::Text),
+    Column::new("streams", Kind::Number),
+    Column::new("bytes", Kind::Number),
+];
+
 pub(crate) fn run(args: Args, screen: Screen) -> Outcome {
     match args.verb {
         Verb::Create(Create { retention, one }) => {
@@ -106,7 +117,12 @@ pub(crate) fn run(args: Args, screen: Screen) -> Outcome {
         }
         Verb::Ls(args) => {
             let client = Client::new(&args.server)?;
-            ls::buckets(args.prefix.as_deref()).print(&client, screen, args.json)
+            let mut listing = ls::buckets(args.prefix.as_deref());
+            if args.bytes {
+                listing.path += "?bytes=true";
+                listing.columns = SIZES;
+            }
+            listing.print(&client, screen, args.json)
         }
         Verb::Rm(args) => remove(args),
     }

@@ -121,6 +121,7 @@ headwater {version}
   data        {data_dir}
   durability  every acknowledged write is on disk (fdatasync) before its response
   url         {url}
+  console     {url}/-/console
 {shown}
 {next} {step}
 ",

@@ -1,5 +1,6 @@
 //! `headwater read`: reads a stream up to its current end.
 
+use headwater_offline::WallTime;
 use ureq::http::Method;
 
 use crate::address::StreamAddress;
@@ -10,6 +11,7 @@ use crate::client::{Answer, Call, Client, EARLIEST, Payload, snapshot};
 use crate::failure::hint::shell;
 use crate::failure::{Exit, Failure, Outcome};
 use crate::output::screen::{print, pump, say};
+use crate::source::point_in_time::time;
 
 /// Read a stream up to its current end.
 ///
@@ -51,6 +53,11 @@ struct Start {
     /// Read only the last K records; JSON streams only.
     #[arg(long, short = 'n', value_name = "K")]
     tail_records: Option<u64>,
+
+    /// Start at a time, such as 2026-03-01T14:30:00Z, or a duration ago, such as 15m; JSON streams
+    /// only.
+    #[arg(long, value_name = "TIME", value_parser = time)]
+    since: Option<WallTime>,
 }
 
 const EXAMPLES: &str = "\
@@ -69,7 +76,7 @@ pub(crate) fn run(args: &Args) -> Outcome {
     let client = Client::new(&args.server)?;
     let page_at = |offset: Option<&str>| page(&client, args, offset).send(Payload::none());
     let mut answer = match &args.start {
-        Start { offset, record: None, tail_records: None }
+        Start { offset, record: None, tail_records: None, since: None }
             if offset.as_deref().is_none_or(|offset| [EARLIEST, OLDEST].contains(&offset)) =>
         {
             earliest_page(&args.stream, |offset| page_at(Some(offset)))?
@@ -156,6 +163,7 @@ fn page<'a>(client: &'a Client, args: &Args, offset: Option<&str>) -> Call<'a> {
         (Some(offset), _) => call.query("offset", offset),
         (None, Start { record: Some(record), .. }) => call.query("record", record),
         (None, Start { tail_records: Some(count), .. }) => call.query("tail_records", count),
+        (None, Start { since: Some(time), .. }) => call.query("since", time.0),
         (None, Start { offset, .. }) => call.query_if("offset", offset.as_deref()),
     }
 }

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
+use headwater_offline::WallTime;
 use ureq::http::Method;
 
 use crate::address::StreamAddress;
@@ -21,6 +22,7 @@ use crate::failure::hint::shell;
 use crate::failure::{Failure, Outcome, unless_missing};
 use crate::interrupt;
 use crate::output::screen::{end_line, print, say};
+use crate::source::point_in_time::time;
 
 /// Follow a stream: print what is appended, as it is appended.
 ///
@@ -68,6 +70,11 @@ struct Start {
     /// Start with the last K records; JSON streams only.
     #[arg(long, short = 'n', value_name = "K")]
     tail_records: Option<u64>,
+
+    /// Start at a time, such as 2026-03-01T14:30:00Z, or a duration ago, such as 15m; JSON streams
+    /// only.
+    #[arg(long, value_name = "TIME", value_parser = time)]
+    since: Option<WallTime>,
 }
 
 const EXAMPLES: &str = "\
@@ -92,11 +99,15 @@ pub(crate) fn run(args: Args) -> Outcome {
         return Err(no_json_lines(&args.stream, content_type));
     }
     let at_snapshot = args.bootstrap
-        && matches!(args.start, Start { offset: None, record: None, tail_records: None });
+        && matches!(
+            args.start,
+            Start { offset: None, record: None, tail_records: None, since: None }
+        );
     let position = match args.start {
         Start { .. } if at_snapshot => Position::Start("offset", EARLIEST.to_owned()),
         Start { offset: Some(offset), .. } => Position::Start("offset", offset),
         Start { record: Some(record), .. } => Position::Start("record", record.to_string()),
+        Start { since: Some(time), .. } => Position::Start("since", time.0.to_string()),
         Start { tail_records, .. } if json => {
             Position::Start("tail_records", tail_records.unwrap_or(TAIL_RECORDS).to_string())
         }

@@ -31,7 +31,8 @@ impl PointInTimeArgs {
     }
 }
 
-fn time(text: &str) -> Result<WallTime, &'static str> {
+/// Parses a time, or a duration ago.
+pub(crate) fn time(text: &str) -> Result<WallTime, &'static str> {
     let text = text.trim();
     if let Ok(DurationArg(ago)) = text.strip_suffix(" ago").unwrap_or(text).parse() {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();

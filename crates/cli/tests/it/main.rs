@@ -5,6 +5,7 @@ mod bench;
 mod changes;
 mod config;
 mod copies;
+mod details;
 mod environment;
 mod export;
 mod fake;

@@ -118,7 +118,7 @@ pub(super) fn links(target: &Target) -> Listing<'static> {
     }
 }
 
-pub(super) fn fields(subscription: &Value) -> [Field; 16] {
+pub(super) fn fields(subscription: &Value) -> [Field; 17] {
     let field = |name| (name, subscription[name].clone());
     [
         field("subscription_id"),
@@ -137,5 +137,6 @@ pub(super) fn fields(subscription: &Value) -> [Field; 16] {
         field("next_attempt_at"),
         field("last_error"),
         field("paused"),
+        field("pending_since"),
     ]
 }

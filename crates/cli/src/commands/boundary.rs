@@ -1,0 +1,42 @@
+//! `headwater boundary`: where a read can begin near an offset.
+
+use ureq::http::Method;
+
+use crate::address::StreamAddress;
+use crate::client::server_args::ServerArgs;
+use crate::client::{Client, Payload};
+use crate::failure::Outcome;
+use crate::output::screen::Screen;
+
+/// Show the offset of the message that has the byte at a position.
+#[derive(Debug, clap::Args)]
+#[command(after_help = EXAMPLES)]
+pub(crate) struct Args {
+    /// BUCKET/STREAM, or a path under /v1/stream/ or /ds/.
+    #[arg(value_name = "STREAM")]
+    stream: StreamAddress,
+
+    /// Any position in the stream, in bytes.
+    #[arg(value_name = "OFFSET")]
+    offset: u64,
+
+    /// Print one JSON object.
+    #[arg(long)]
+    json: bool,
+
+    #[command(flatten)]
+    server: ServerArgs,
+}
+
+const EXAMPLES: &str = "\
+Examples:
+  headwater boundary demo/hello 4096";
+
+pub(crate) fn run(args: &Args, screen: Screen) -> Outcome {
+    let (client, stream) = (Client::new(&args.server)?, &args.stream);
+    let what = format!("look at {stream}");
+    let call = client.stream_call(Method::GET, stream.sub_path("boundary"), stream, what);
+    let found = call.query("offset", args.offset).send(Payload::none())?.into_json()?;
+    let offset = found["offset"].as_u64().map(|offset| format!("{offset:020}"));
+    screen.record(&[("offset", offset.into()), ("record", found["record"].clone())], args.json)
+}

@@ -1,0 +1,42 @@
+//! `headwater forks`: the forks of a stream.
+
+use crate::address::StreamAddress;
+use crate::client::Client;
+use crate::client::listing::Listing;
+use crate::client::server_args::ServerArgs;
+use crate::failure::Outcome;
+use crate::output::screen::Screen;
+use crate::output::table::{Column, Kind};
+
+/// List the forks of a stream, and the offsets at which they leave it.
+#[derive(Debug, clap::Args)]
+#[command(after_help = EXAMPLES)]
+pub(crate) struct Args {
+    /// BUCKET/STREAM, or a path under /v1/stream/ or /ds/.
+    #[arg(value_name = "STREAM")]
+    stream: StreamAddress,
+
+    /// Print one JSON object per line.
+    #[arg(long)]
+    json: bool,
+
+    #[command(flatten)]
+    server: ServerArgs,
+}
+
+const EXAMPLES: &str = "\
+Columns: path, offset, incarnation
+
+Examples:
+  headwater forks demo/hello";
+
+pub(crate) fn run(args: &Args, screen: Screen) -> Outcome {
+    let client = Client::new(&args.server)?;
+    Listing::of_stream(&client, &args.stream, "forks", COLUMNS).print(&client, screen, args.json)
+}
+
+const COLUMNS: &[Column] = &[
+    Column::new("path", Kind::Text),
+    Column::new("offset", Kind::Number),
+    Column::new("incarnation", Kind::Text),
+];

@@ -1,0 +1,50 @@
+//! `headwater info`: live readers, source and times of a stream.
+
+use ureq::http::Method;
+
+use crate::address::StreamAddress;
+use crate::client::server_args::ServerArgs;
+use crate::client::{Client, Payload};
+use crate::failure::Outcome;
+use crate::output::screen::Screen;
+
+/// Show the live readers of a stream, its times, and its source if it is a fork.
+#[derive(Debug, clap::Args)]
+#[command(after_help = EXAMPLES)]
+pub(crate) struct Args {
+    /// BUCKET/STREAM, or a path under /v1/stream/ or /ds/.
+    #[arg(value_name = "STREAM")]
+    stream: StreamAddress,
+
+    /// Print one JSON object.
+    #[arg(long)]
+    json: bool,
+
+    #[command(flatten)]
+    server: ServerArgs,
+}
+
+const EXAMPLES: &str = "\
+Examples:
+  headwater info demo/hello
+  headwater info demo/hello --json | jq .live_readers";
+
+pub(crate) fn run(args: &Args, screen: Screen) -> Outcome {
+    let (client, stream) = (Client::new(&args.server)?, &args.stream);
+    let what = format!("look at {stream}");
+    let call = client.stream_call(Method::GET, stream.sub_path("info"), stream, what);
+    let info = call.send(Payload::none())?.into_json()?;
+    let field = |name| (name, info[name].clone());
+    let fields = [
+        ("stream", stream.to_string().into()),
+        field("incarnation"),
+        field("created_at_ms"),
+        field("last_write_at_ms"),
+        field("live_readers"),
+        field("producers"),
+        field("has_forks"),
+        ("source_path", info["source"]["path"].clone()),
+        ("source_offset", info["source"]["offset"].clone()),
+    ];
+    screen.record(&fields, args.json)
+}

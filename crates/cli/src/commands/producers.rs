@@ -1,0 +1,46 @@
+//! `headwater producers`: the producers of a stream.
+
+use crate::address::StreamAddress;
+use crate::client::Client;
+use crate::client::listing::Listing;
+use crate::client::server_args::ServerArgs;
+use crate::failure::Outcome;
+use crate::output::screen::Screen;
+use crate::output::table::{Column, Kind};
+
+/// List the idempotent producers of a stream.
+///
+/// Requires the action `append` if the server uses --auth.
+#[derive(Debug, clap::Args)]
+#[command(after_help = EXAMPLES)]
+pub(crate) struct Args {
+    /// BUCKET/STREAM, or a path under /v1/stream/ or /ds/.
+    #[arg(value_name = "STREAM")]
+    stream: StreamAddress,
+
+    /// Print one JSON object per line.
+    #[arg(long)]
+    json: bool,
+
+    #[command(flatten)]
+    server: ServerArgs,
+}
+
+const EXAMPLES: &str = "\
+Columns: producer_id, epoch, seq, last_write_at_ms
+
+Examples:
+  headwater producers demo/hello";
+
+pub(crate) fn run(args: &Args, screen: Screen) -> Outcome {
+    let client = Client::new(&args.server)?;
+    Listing::of_stream(&client, &args.stream, "producers", COLUMNS)
+        .print(&client, screen, args.json)
+}
+
+const COLUMNS: &[Column] = &[
+    Column::new("producer_id", Kind::Text),
+    Column::new("epoch", Kind::Number),
+    Column::new("seq", Kind::Number),
+    Column::new("last_write_at_ms", Kind::Time),
+];

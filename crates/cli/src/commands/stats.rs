@@ -1,0 +1,59 @@
+//! `headwater stats`: rates and latencies of the last minutes.
+
+use crate::client::Client;
+use crate::client::listing::Listing;
+use crate::client::server_args::ServerArgs;
+use crate::failure::Outcome;
+use crate::failure::hint::Subject;
+use crate::output::screen::Screen;
+use crate::output::table::{Column, Kind};
+
+/// List rates, latencies and errors, one row for every 2 seconds of up to 15 minutes.
+///
+/// Requires a key with the scope `*:admin` if the server uses --auth.
+#[derive(Debug, clap::Args)]
+#[command(after_help = EXAMPLES)]
+pub(crate) struct Args {
+    /// Number of rows; the newest one is last.
+    #[arg(long, value_name = "COUNT", default_value_t = 10)]
+    limit: u32,
+
+    /// Print one JSON object per line.
+    #[arg(long)]
+    json: bool,
+
+    #[command(flatten)]
+    server: ServerArgs,
+}
+
+const EXAMPLES: &str = "\
+Columns: at_ms, appends_per_second, messages_per_second, bytes_per_second, live_readers, ack_p50_ms,
+ack_p99_ms, refused, failed
+
+Examples:
+  watch headwater stats
+  headwater stats --limit 450 --json | jq .ack_p99_ms";
+
+pub(crate) fn run(args: &Args, screen: Screen) -> Outcome {
+    let listing = Listing {
+        path: format!("/-/stats?limit={}", args.limit),
+        entries: "samples",
+        columns: COLUMNS,
+        prefix: None,
+        subject: Subject::default(),
+        what: "list the rates".to_owned(),
+    };
+    listing.print(&Client::new(&args.server)?, screen, args.json)
+}
+
+const COLUMNS: &[Column] = &[
+    Column::new("at_ms", Kind::Time),
+    Column::new("appends_per_second", Kind::Number),
+    Column::new("messages_per_second", Kind::Number).optional(1),
+    Column::new("bytes_per_second", Kind::Number),
+    Column::new("live_readers", Kind::Number).optional(2),
+    Column::new("ack_p50_ms", Kind::Number),
+    Column::new("ack_p99_ms", Kind::Number),
+    Column::new("refused", Kind::Number),
+    Column::new("failed", Kind::Number),
+];
