@@ -4,7 +4,7 @@ import { useEffect, useMemo, useRef } from "preact/hooks"
 import { decode, NO_BUCKET, parsePath } from "./api/paths"
 import { Permissions, PermissionsContext } from "./api/permissions"
 import { type Polled, usePolled } from "./api/polling"
-import { statusOf } from "./api/session"
+import { credential, statusOf } from "./api/session"
 import type { Me, Stats } from "./api/types"
 import { Bar, OfflineBanner } from "./bar"
 import { useValue } from "./observable"
@@ -29,17 +29,20 @@ export function App() {
   const query = { limit: path === "/" ? undefined : 1 }
   const stats = usePolled<Stats>(!!may?.onServer("admin") && "/-/stats", { query, everyMs: 2000 })
   const main = useRef<HTMLElement>(null)
-  // Screen readers and the keyboard continue in the new view.
-  useEffect(() => {
-    if (number > 1) main.current?.focus({ preventScroll: true })
-  }, [number])
 
   const isRefused = statusOf(me.error) === 401
   const hasNothing = me.data?.credential === "anonymous" && me.data.scopes.length === 0
   const signsIn = isRefused || hasNothing || (path === "/-/sign-in" && me.data?.auth)
+  const token = useValue(credential)
+  const opened = useRef(JSON.stringify([number, token]))
+  // Screen readers and the keyboard continue in the new view.
+  useEffect(() => {
+    const isFirst = opened.current === JSON.stringify([number, token])
+    if (!isFirst) main.current?.focus({ preventScroll: true })
+  }, [number, token])
   return (
     <>
-      <Bar path={path} may={signsIn ? undefined : may} stats={stats.data} />
+      <Bar path={path} may={signsIn ? undefined : may} stats={stats} />
       <OfflineBanner />
       <main ref={main} tabIndex={-1}>
         {signsIn ? (
@@ -65,7 +68,7 @@ function view(path: string, may: Permissions, stats: Polled<Stats>) {
   }
   if (path === "/-/subscriptions") return <Subscriptions />
   if (path === "/-/keys") return <Keys />
-  if (path === "/-/store") return <ObjectStore />
+  if (path === "/-/store") return <ObjectStore health={stats.data?.store} />
   if (path === "/" && may.onServer("admin")) return <Overview {...stats} />
   if (path === "/" || path.startsWith("/-/")) return <Buckets />
   const name = parsePath(path)

@@ -2,7 +2,7 @@
 
 import { useEffect, useLayoutEffect, useState } from "preact/hooks"
 import type { Permissions } from "./api/permissions"
-import { refresh } from "./api/polling"
+import { type Polled, refresh } from "./api/polling"
 import { offlineSince, setCredential } from "./api/session"
 import type { Me, Stats } from "./api/types"
 import { time } from "./format"
@@ -17,9 +17,14 @@ const OFFLINE_GRACE_MS = 3000
 
 const THEME_KEY = "headwater theme"
 
-export function Bar({ path, may, stats }: { path: string; may?: Permissions; stats?: Stats }) {
+export function Bar(props: { path: string; may?: Permissions; stats: Polled<Stats> }) {
+  const {
+    path,
+    may,
+    stats: { data: stats, error },
+  } = props
   const isOffline = useOfflineSince() !== null
-  const problem = isOffline ? "No answer" : stats && problemsOf(stats)[0]?.label
+  const problem = isOffline ? "No answer" : stats && problemsOf(stats, error)[0]?.label
   return (
     <header class="bar">
       <Link class="brand" to="/">

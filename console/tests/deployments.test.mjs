@@ -1,5 +1,6 @@
 // The console behind a proxy with a path prefix, and with the object store in $STORE_URL.
 
+import assert from "node:assert/strict"
 import { randomUUID } from "node:crypto"
 import { once } from "node:events"
 import { createServer, request } from "node:http"
@@ -66,4 +67,19 @@ test("a replica shows its mode and its lag", async (t) => {
   await open("/-/store")
   await sees(panel(page, "State"), "the store has a replica")
   await sees(panel(page, "State"), "Lagnone")
+})
+
+test("a store that cannot be read is shown, and counts as no failed request", async (t) => {
+  const away = createServer((_, response) => response.writeHead(500).end())
+  await once(away.listen(0, "127.0.0.1"), "listening")
+  t.after(() => away.close().closeAllConnections())
+  process.env.AWS_ENDPOINT_URL_S3 = `http://127.0.0.1:${away.address().port}`
+  t.after(() => delete process.env.AWS_ENDPOINT_URL_S3)
+  const flags = ["--replicate", "s3://away", "--store-timeout", "1s"]
+  const { page, open, send, server } = await setUp(t, ...flags)
+  // A stop with an incomplete replica would fail.
+  server.stop = () => server.kill()
+  await open("/-/store")
+  await sees(panel(page, "State").getByRole("alert"), "manifest/")
+  assert.match((await send("GET", "/-/metrics")).text, /refusals_total\{code="UNAVAILABLE"\} 0/)
 })

@@ -75,21 +75,27 @@ test("a limit that was reached replaces the good news, a wrong request does not"
   await shows(page.locator(".health"), "Limit reached")
 })
 
-test("a full disk is reported with what helps", async (t) => {
-  const { page, open } = await setUp(t, "--paused")
+test("a full disk, a waiting subscription and a missing owner are reported", async (t) => {
+  const { page, open } = await setUp(t)
   await page.route("**/-/stats*", async (route) => {
     const stats = await (await route.fetch()).json()
-    await route.fulfill({ json: { ...stats, status: "disk_full" } })
+    await route.fulfill({ json: { ...stats, status: "disk_full", oldest_pending_ms: 600_000 } })
   })
   await open("/")
   await shows(
     page.locator("h1, .problems h2"),
     "The disk is full: writes are refused",
-    "The server runs with --paused",
+    "A subscription has acknowledged nothing for 10 min",
   )
   await inspect(page, "trouble")
   await page.getByLabel("Theme").selectOption("dark")
   await page.reload()
+  await sees(page, "The disk is full")
   await until(() => page.evaluate(() => getComputedStyle(document.body).colorScheme === "dark"))
+  const body = JSON.stringify({ code: "UNAVAILABLE", detail: "No owner." })
+  await page.route("**/-/stats*", (it) =>
+    it.fulfill({ status: 503, contentType: "application/problem+json", body }),
+  )
+  await shows(page.locator(".health, h1"), "No status", "The server does not report its status")
   await page.unrouteAll({ behavior: "ignoreErrors" })
 })

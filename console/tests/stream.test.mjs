@@ -152,9 +152,9 @@ inBothModes(
 
     await press(page, "Pause")
     await send("POST", "/demo/a", [40, 5])
-    await sees(page, "Follow (2 messages new)")
+    await sees(page, "Follow (2 messages behind)")
     await shows(contents(page), ...first)
-    await press(page, "Follow (2 messages new)")
+    await press(page, "Follow (2 messages behind)")
     await shows(contents(page), ...first, "40", "5")
 
     await server.crash(() => sees(page, "No answer from the server since"))
@@ -165,11 +165,16 @@ inBothModes(
     await page.getByPlaceholder("Filter").fill("40")
     await send("POST", "/demo/a", [7, 400])
     await shows(contents(page), "40", "400")
+    await page.reload()
+    await shows(contents(page), "40", "400")
 
     await send("DELETE", "/demo/a")
     await sees(page, "There is no such stream")
     await send("PUT", "/demo/a", '"again"')
-    await shows(contents(page), '"again"')
+    await sees(page, "deleted and created again")
+    await page.getByPlaceholder("Filter").fill("")
+    await send("POST", "/demo/a", "8")
+    await shows(contents(page), '"again"', "8")
   },
 )
 
@@ -189,6 +194,9 @@ test("a jump finds a number or a time, and scrolling back pauses the tail", asyn
   await page.locator(".messages").hover()
   await page.mouse.wheel(0, -300)
   await shows(heading(page), "#350 to 449")
+  await press(page, "Follow")
+  await send("POST", "/demo/a", "450")
+  await shows(contents(page).last(), "450")
   await goTo(page, between)
   await shows(heading(page), "#300 to 399")
   await goTo(page, "#17")

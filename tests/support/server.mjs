@@ -44,6 +44,11 @@ export async function startServer(binary, args) {
         running = await start(binary, args, home, new URL(url).host)
       }
     },
+    /** Like `stop`, with `kill -9`. */
+    async kill() {
+      await running.kill()
+      rmSync(home, { recursive: true })
+    },
     async stop() {
       await running.stop()
       rmSync(home, { recursive: true })

@@ -3,11 +3,13 @@
 import type { RequestOptions } from "headwater-client"
 import { useEffect, useState } from "preact/hooks"
 import { Observable, useValue } from "../observable"
-import { credential, isTemporary, request } from "./session"
+import { credential, isTemporary, request, statusOf } from "./session"
 import type { Page } from "./types"
 
 /** The pause after a request without an answer. */
 const RETRY_MS = 1000
+/** Polls step back under a rate limit, so that the user's own requests get through. */
+const RATE_LIMITED_MS = 3000
 const PAGE_ROWS = 100
 
 const revision = new Observable(0)
@@ -51,7 +53,7 @@ export function usePolled<T>(path: string | false, options: PollOptions<T> = {})
         if (signal.aborted) return
         const keeps = isTemporary(error)
         setState((old) => ({ ...(keeps && old.source === source && old), error, source }))
-        if (keeps) pauseMs = RETRY_MS
+        if (keeps) pauseMs = statusOf(error) === 429 ? everyMs + RATE_LIMITED_MS : RETRY_MS
       }
       if (!signal.aborted) timer = setTimeout(() => document.hidden || poll(path), pauseMs)
     }

@@ -57,8 +57,10 @@ export interface Stats {
 export interface Store {
   mode: "durable" | "replica"
   url: string
-  owner_url: string
-  epoch: number
+  /** Why the store could not be read. */
+  error: string | null
+  owner_url: string | null
+  epoch: number | null
   heartbeat_at_ms: number | null
   lag_ms: number
   lag_bytes: number

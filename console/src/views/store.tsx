@@ -1,11 +1,11 @@
 import { usePermissions } from "../api/permissions"
 import { usePolled } from "../api/polling"
 import { statusOf } from "../api/session"
-import type { Store } from "../api/types"
+import type { Stats, Store } from "../api/types"
 import { ago, bytes, count, dateTime, number } from "../format"
 import { Command } from "../ui/clipboard"
 import { Pairs, Panel, Top } from "../ui/layout"
-import { ErrorText, Name } from "../ui/text"
+import { Alert, ErrorText, Name } from "../ui/text"
 import { Refused } from "./refused"
 
 const MODES = {
@@ -13,7 +13,8 @@ const MODES = {
   replica: "Data is durable on the disk, and the store has a replica",
 }
 
-export function ObjectStore() {
+/** `health` is current also while a read of the store waits. */
+export function ObjectStore({ health }: { health?: Stats["store"] }) {
   const isAdmin = usePermissions().onServer("admin")
   // Each poll costs requests to the store.
   const { data, error } = usePolled<Store>(isAdmin && "/-/store", { everyMs: 10_000 })
@@ -26,7 +27,8 @@ export function ObjectStore() {
       ) : (
         <ErrorText error={error} />
       )}
-      {data && <State {...data} />}
+      {health && !data && !error && <p role="status">Reading the store…</p>}
+      {data && <State {...data} lag_ms={health?.lag_ms ?? data.lag_ms} />}
     </>
   )
 }
@@ -36,9 +38,13 @@ function State(store: Store) {
   const pairs = {
     Store: <Name text={store.url} />,
     Mode: MODES[store.mode],
-    Owner: <Name text={`${store.owner_url}, epoch ${store.epoch}`} />,
-    "Last heartbeat": store.heartbeat_at_ms ? ago(store.heartbeat_at_ms) : "none",
-    Lag: store.lag_bytes ? `${number(store.lag_ms / 1000)} s, ${bytes(store.lag_bytes)}` : "none",
+    Error: store.error && <Alert text={store.error} />,
+    Owner: store.owner_url && <Name text={`${store.owner_url}, epoch ${store.epoch}`} />,
+    "Last heartbeat": !!store.heartbeat_at_ms && ago(store.heartbeat_at_ms),
+    Lag:
+      store.lag_bytes + store.lag_ms > 0
+        ? `${number(store.lag_ms / 1000)} s, ${bytes(store.lag_bytes)}`
+        : "none",
     Lost: missing > 0 && <span class="error">{count(missing, "object")}</span>,
   }
   const url = `'${store.url.replaceAll("'", "'\\''")}'`
@@ -56,7 +62,7 @@ function State(store: Store) {
             />
           </>
         ) : (
-          <p>Only the newest state. The store has no times yet.</p>
+          <p>{store.error ? "Unknown." : "Only the newest state. The store has no times yet."}</p>
         )}
       </Panel>
     </div>

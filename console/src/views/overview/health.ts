@@ -1,10 +1,14 @@
 /** Whether all is well: the server is ready, and has had no failure and no limit for 15 minutes. */
 
+import { describe } from "../../api/session"
 import type { Errors, Stats } from "../../api/types"
 import { bytes, count, duration, time } from "../../format"
 
 /** A replica that is further behind is a problem, as in the alert `HeadwaterReplicaBehind`. */
 const LAG_MAX_MS = 60_000
+
+/** A subscription that has pending messages without an ack for longer is a problem. */
+const PENDING_MAX_MS = 300_000
 
 /** The share of the disk that should be free besides the reserve. */
 const FREE_SHARE_MIN = 0.02
@@ -22,6 +26,7 @@ const STATUSES: Record<string, Problem> = {
     label: "Disk full",
     title: "The disk is full: writes are refused",
     detail:
+      "Only the reserve of --disk-reserve is left. " +
       "Reads and deletes go on, and writes resume by themselves when there is room. Delete " +
       "streams, discard what snapshots cover, or enlarge the disk. Buckets shows their sizes.",
   },
@@ -43,11 +48,16 @@ const STATUSES: Record<string, Problem> = {
 }
 
 /** The most urgent one first. */
-export function problemsOf(stats: Stats): Problem[] {
+export function problemsOf(stats: Stats, error?: unknown): Problem[] {
   const { status, store, damage_found: damage } = stats
   const free = (stats.disk.free_bytes ?? Infinity) - (stats.disk.reserve_bytes ?? 0)
   const errors = (cause: string) => stats.errors.filter((it) => it.cause === cause).map(ofErrors)
   const problems = [
+    !!error && {
+      label: "No status",
+      title: "The server does not report its status",
+      detail: `${describe(error)} The figures are from ${time(stats.now_ms)}.`,
+    },
     status !== "ready" && (STATUSES[status] ?? { label: "Not ready", title: status, detail: "" }),
     damage > 0 && {
       label: "Damaged data",
@@ -77,6 +87,12 @@ export function problemsOf(stats: Stats): Problem[] {
         label: "Disk almost full",
         title: "The disk is almost full",
         detail: `Writes are refused after ${bytes(Math.max(free, 0))} more.`,
+      },
+    !stats.paused &&
+      stats.oldest_pending_ms > PENDING_MAX_MS && {
+        label: "Subscription behind",
+        title: `A subscription has acknowledged nothing for ${duration(stats.oldest_pending_ms)}`,
+        detail: "Its consumer fails or is away. The view of subscriptions shows the last error.",
       },
     stats.paused && {
       label: "Paused",

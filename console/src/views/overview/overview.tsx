@@ -18,7 +18,7 @@ const EMPTY = {
 export function Overview({ data: stats, error }: Polled<Stats>) {
   useTitle("Overview")
   if (!stats) return <ErrorText error={error} />
-  const [worst, ...others] = problemsOf(stats)
+  const [worst, ...others] = problemsOf(stats, error)
   const lastAck = stats.samples.findLast((sample) => sample.ack_p50_ms)?.ack_p50_ms
   const isEmpty = !worst && stats.streams === 0 && !lastAck
   const ack = lastAck ? `An append is durable after ${number(lastAck)} ms (median). ` : ""
@@ -33,7 +33,6 @@ export function Overview({ data: stats, error }: Polled<Stats>) {
           <p>{summary.detail}</p>
         </div>
       </div>
-      <ErrorText error={error} />
       {isEmpty ? (
         <FirstSteps />
       ) : (
@@ -44,7 +43,7 @@ export function Overview({ data: stats, error }: Polled<Stats>) {
           </div>
           <div class="aside">
             <Resources {...stats} />
-            <Busiest />
+            {stats.status !== "store_unavailable" && <Busiest />}
             <ErrorCodes {...stats} />
             <Server {...stats} />
           </div>
@@ -69,7 +68,7 @@ const Problems = ({ problems }: { problems: Problem[] }) =>
 function Resources({ disk, connections, body_memory, answer_memory }: Stats) {
   const [free, max] = [disk.free_bytes ?? 0, disk.total_bytes ?? 0]
   const usages: [string, Usage, (value: number) => string][] = [
-    ["Disk", { used: max - free, max }, bytes],
+    ["Disk and reserve", { used: max - free + (disk.reserve_bytes ?? 0), max }, bytes],
     ["Connections", connections, number],
     ["Memory for requests", body_memory, bytes],
     ["Memory for responses", answer_memory, bytes],
@@ -97,7 +96,7 @@ function Busiest() {
   const written = data?.streams.filter((it) => it.received_bytes > 0)
   if (!written?.length) return null
   return (
-    <Panel title="Most written in the last minute">
+    <Panel title="Busiest in the last minute">
       <ul class="busiest">
         {written.map(({ stream, received_bytes }) => (
           <li key={stream}>

@@ -23,7 +23,7 @@ const NAME_CHARS_MAX = 30
 
 /** `path` is null if the stream is deleted, or may not be read. */
 export function StreamLink({ path }: { path: string | null }) {
-  if (!path) return <>an unavailable stream</>
+  if (!path) return <>a deleted or hidden stream</>
   const name = parsePath(path)
   return (
     <Link to={streamPath(name)}>

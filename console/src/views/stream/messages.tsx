@@ -1,7 +1,7 @@
 /** The messages under the timeline, with their tools and their `curl` command. */
 
 import { useEffect, useLayoutEffect, useMemo, useRef, useState } from "preact/hooks"
-import { resourcePath, streamPath } from "../../api/paths"
+import { offsetText, resourcePath, streamPath } from "../../api/paths"
 import { curl } from "../../api/session"
 import { number, parseTime } from "../../format"
 import { useValue } from "../../observable"
@@ -38,12 +38,12 @@ export function Messages(stream: StreamProps) {
   const [format, setFormat] = useState(
     Object.values(formats).find((it) => it === parameter("as")) ?? usual,
   )
-  const position = mode === "page" && !state.isDiscarded ? start : undefined
+  const position = mode === "page" && !state.isDiscarded && !state.error ? start : undefined
   useEffect(() => {
     if (isLoading) return
     const as = format === usual ? undefined : format
-    setParameters({ [extent.isJson ? "record" : "offset"]: position, as })
-  }, [position, format, isLoading])
+    setParameters({ [extent.isJson ? "record" : "offset"]: position, as, filter: reader.filter })
+  }, [position, format, isLoading, reader.filter])
 
   useEffect(() => {
     // The messages have to follow the snapshot that is shown, also after a publish.
@@ -56,18 +56,18 @@ export function Messages(stream: StreamProps) {
   useLayoutEffect(() => {
     section.current?.style.setProperty("--above", `${section.current.offsetTop}px`)
   }, [info])
-  useLayoutEffect(() => {
-    if (mode === "page") box.current?.scrollTo(0, 0)
-    else box.current?.scrollTo(0, box.current.scrollHeight)
+  function scrollToEnd() {
+    box.current?.scrollTo(0, box.current.scrollHeight)
     scrolledTo.current = box.current?.scrollTop ?? 0
-  }, [rows])
+  }
+  useLayoutEffect(() => (mode === "page" ? box.current?.scrollTo(0, 0) : scrollToEnd()), [rows])
   useLayoutEffect(() => {
-    const observer = new ResizeObserver(() => {
-      if (reader.state.value.mode === "following") box.current?.scrollTo(0, box.current.scrollHeight)
-    })
-    if (box.current) observer.observe(box.current)
+    if (mode !== "following" || !box.current) return
+    scrollToEnd()
+    const observer = new ResizeObserver(scrollToEnd)
+    observer.observe(box.current)
     return () => observer.disconnect()
-  }, [reader])
+  }, [mode])
   function pauseIfScrolledBack(event: Event) {
     const { scrollTop, scrollHeight, clientHeight } = event.currentTarget as HTMLElement
     const isBack =
@@ -96,6 +96,7 @@ export function Messages(stream: StreamProps) {
           <input
             type="search"
             placeholder="Filter"
+            value={reader.filter}
             onInput={(it) => reader.setFilter(it.currentTarget.value)}
           />
         </label>
@@ -121,15 +122,19 @@ export function Messages(stream: StreamProps) {
           <More text="Later" onClick={() => reader.read(state.end)} />
         )}
       </section>
+      {mode === "following" && state.error && <p class="command">Waiting: {state.error}</p>}
       <Command text={command(props)} isBoxed={false} />
     </section>
   )
 }
 
-function heading({ extent, state: { mode, start, end, isDiscarded } }: Props): string {
+function heading({ extent, state: { mode, rows, start, end, isDiscarded } }: Props): string {
   if (isDiscarded) return "Discarded"
-  if (mode === "following") return "Following the end"
-  return end > start ? `${extent.label(start)} to ${number(end - 1)}` : "Messages"
+  const hasGap = rows.some((row) => "gap" in row)
+  if (mode === "following") return hasGap ? "Following, with gaps" : "Following the end"
+  if (end <= start) return "Messages"
+  const range = extent.label(start) + (end - start > 1 ? ` to ${number(end - 1)}` : "")
+  return start < extent.first ? `${range}, discarded before ${number(extent.first)}` : range
 }
 
 function command({ source, reader, extent, state }: Props): string {
@@ -139,20 +144,29 @@ function command({ source, reader, extent, state }: Props): string {
   }
   if (state.isDiscarded) return curl("", `${path}?offset=oldest`)
   if (state.mode === "following") {
-    const start = extent.isJson ? `tail_records=${reader.pageCount}` : "offset=now"
+    const start = extent.isJson
+      ? `tail_records=${reader.pageCount}`
+      : `offset=${offsetText(state.start)}`
     return curl("-N", `${path}?${start}&live=sse`)
   }
   const query = Object.entries(source.query(state.start, Math.max(state.end - state.start, 1)))
   return curl("", `${path}?${query.map((pair) => pair.join("=")).join("&")}`)
 }
 
-const More = ({ text, onClick }: { text: string; onClick: () => void }) => (
-  <p class="more">
-    <button type="button" class="plain" onClick={onClick}>
-      {text}
-    </button>
-  </p>
-)
+function More({ text, onClick }: { text: string; onClick: () => void }) {
+  function click(event: MouseEvent) {
+    // The button is gone on the first and the last page.
+    ;(event.currentTarget as HTMLElement).closest("section")?.focus()
+    onClick()
+  }
+  return (
+    <p class="more">
+      <button type="button" class="plain" onClick={click}>
+        {text}
+      </button>
+    </p>
+  )
+}
 
 function GoTo({ extent, reader }: Props) {
   const hint = extent.isJson
@@ -190,7 +204,7 @@ function GoTo({ extent, reader }: Props) {
 function FollowButton({ info, extent, reader, state: { mode, end } }: Props) {
   const unseen = mode === "paused" ? extent.next - end : 0
   if (info.status === "Closed" && unseen <= 0) return null
-  const follow = unseen > 0 ? `Follow (${extent.amount(unseen)} new)` : "Follow"
+  const follow = unseen > 0 ? `Follow (${extent.amount(unseen)} behind)` : "Follow"
   return (
     <button type="button" onClick={() => (mode === "following" ? reader.pause() : reader.resume())}>
       {mode === "following" ? "Pause" : follow}
@@ -206,7 +220,7 @@ function Nothing({ extent, reader, state }: Props) {
       {text}
     </button>
   )
-  if (state.error) {
+  if (state.error && state.mode === "page") {
     return (
       <Notice title="The messages could not be read">
         <Alert text={state.error} />

@@ -6,7 +6,7 @@
  * the rate of the stream.
  */
 
-import { describe, hasCode, isTemporary } from "../../api/session"
+import { describe, hasCode, isTemporary, statusOf } from "../../api/session"
 import { Observable } from "../../observable"
 import type { Extent } from "./extent"
 import type { Message, Page, Source } from "./source"
@@ -16,8 +16,8 @@ const PAGE_COUNT = 100
 const FILTERED_COUNT = 1000
 
 /** The most messages that the tail reads in one step, and those that it reads after a jump. */
-const STEP_COUNT = 250
-const JUMP_COUNT = 20
+const STEP_COUNT = 500
+const JUMP_COUNT = 100
 
 const STEP_MS = 250
 const JUMP_MS = 500
@@ -61,12 +61,14 @@ export class Reader {
     end: 0,
     isLoading: true,
   })
-  filter = ""
   /** Whether a long-poll is open, which the server counts as a live reader. */
   isWaiting = false
   #task = new AbortController()
 
-  constructor(readonly source: Source) {}
+  constructor(
+    readonly source: Source,
+    public filter: string,
+  ) {}
 
   get pageCount(): number {
     return this.filter ? FILTERED_COUNT : PAGE_COUNT
@@ -185,6 +187,7 @@ export class Reader {
       } catch (error) {
         if (signal.aborted || !(isTemporary(error) || hasCode(error, "OFFSET_TRIMMED"))) throw error
         isAtTail = false
+        if (statusOf(error) > 0 && isTemporary(error)) this.#update({ error: describe(error) })
         await sleep(RETRY_MS)
       }
       signal.throwIfAborted()
@@ -211,7 +214,7 @@ export class Reader {
     const all = [...old, ...added]
     const rows = added.length > 0 ? all.slice(-ROWS_MAX) : old
     const first = all.length > ROWS_MAX ? rows[0]?.position : undefined
-    this.#update({ rows, start: first ?? start, end, isLoading: false })
+    this.#update({ rows, start: first ?? start, end, isLoading: false, error: undefined })
   }
 }
 

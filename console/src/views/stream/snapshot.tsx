@@ -12,6 +12,9 @@ import type { StreamProps } from "./context"
 
 const PREVIEW_BYTES = 16_000
 
+const NONE = "None. With one, newcomers need not read everything from the start."
+const PLACEHOLDER = "None. A rule has discarded messages, so newcomers get an empty placeholder."
+
 const resourceOf = (offset: number) => `snapshot/${offsetText(offset)}`
 
 export function SnapshotPanel(props: StreamProps) {
@@ -27,8 +30,7 @@ export function SnapshotPanel(props: StreamProps) {
         {snapshot && at !== undefined ? (
           <>
             <p>
-              At {extent.label(at)}, {bytes(snapshot.bytes)}. A newcomer gets it and the{" "}
-              {extent.amount(extent.next - at)} since.
+              At {extent.label(at)}, {bytes(snapshot.bytes)}. Newcomers start from it.
             </p>
             <div class="row">
               <button type="button" onClick={() => reader.read(at, true)}>
@@ -39,7 +41,7 @@ export function SnapshotPanel(props: StreamProps) {
             {at > extent.first && may("snapshot") && <Discard {...props} />}
           </>
         ) : (
-          <p class="soft">None. With one, newcomers need not read everything from the start.</p>
+          <p class="soft">{snapshot ? PLACEHOLDER : NONE}</p>
         )}
         {may("publish") && <Publish {...props} />}
       </div>

@@ -27,7 +27,12 @@ const FORKS_ON_PAGE = 10
 export function Stream({ name }: { name: StreamName }) {
   const mayRead = usePermissions().onStream("read", name)
   const { data, error } = usePolled<Info>(mayRead && resourcePath(name, "info"), { everyMs: 1000 })
-  if (data) return <Incarnation key={data.incarnation} name={name} info={data} error={error} />
+  const first = useRef<string | undefined>(undefined)
+  first.current ??= data?.incarnation
+  if (data) {
+    const props = { name, info: data, error, isReplaced: data.incarnation !== first.current }
+    return <Incarnation key={data.incarnation} {...props} />
+  }
   return (
     <>
       <Top title={name.id} parent={parentOf(name)} />
@@ -50,13 +55,21 @@ const parentOf = ({ bucket }: StreamName): [string, string] => [
   bucketLabel(bucket),
 ]
 
-function Incarnation({ name, info, error }: { name: StreamName; info: Info; error: unknown }) {
+interface IncarnationProps {
+  name: StreamName
+  info: Info
+  error: unknown
+  /** Another stream had the name when the view was opened. */
+  isReplaced: boolean
+}
+
+function Incarnation({ name, info, error, isReplaced }: IncarnationProps) {
   const permissions = usePermissions()
-  const [reader] = useState(() => new Reader(new Source(name, info)))
+  const [reader] = useState(() => new Reader(new Source(name, info), parameter("filter") ?? ""))
   const extent = useMemo(() => new Extent(info), [info])
   useEffect(() => {
     const wanted = parameter(extent.isJson ? "record" : "offset") ?? ""
-    if (/^\d{1,20}$/.test(wanted)) reader.read(Math.min(Number(wanted), extent.last))
+    if (/^\d{1,20}$/.test(wanted) && !isReplaced) reader.read(Math.min(Number(wanted), extent.last))
     else reader.follow()
     return () => reader.stop()
   }, [reader])
@@ -71,6 +84,7 @@ function Incarnation({ name, info, error }: { name: StreamName; info: Info; erro
           <Actions {...props} />
         </Heading>
         <Facts {...props} />
+        <p role="status">{isReplaced && "This stream was deleted and created again."}</p>
         <Timeline {...props} forks={forks.data?.forks ?? []} />
       </div>
       <ErrorText error={error} />

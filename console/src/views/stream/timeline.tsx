@@ -60,12 +60,12 @@ function Marks({ info, extent, reader, scale }: StreamProps & { scale: Scale }) 
 
 function Band(props: StreamProps & { scale: Scale }) {
   const { info, extent, reader, scale } = props
-  const { mode, rows, start, end, isDiscarded } = useValue(reader.state)
+  const { mode, rows, start, end, isDiscarded, isLoading } = useValue(reader.state)
   const [hoverX, setHoverX] = useState<number>()
   const { first, last } = extent
   const shown = clamp(start, first, last)
-  const [from, to] = [scale.xOf(Math.max(start, first)), scale.xOf(Math.max(end, first))]
-  const hasFrame = extent.next > first && !isDiscarded
+  const [from, to] = [scale.xOf(start), scale.xOf(end)]
+  const hasFrame = extent.next > first && !isDiscarded && (end > start || !isLoading)
 
   function xOf(event: MouseEvent): number {
     const box = (event.currentTarget as HTMLElement).getBoundingClientRect()
