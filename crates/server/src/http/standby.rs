@@ -170,7 +170,9 @@ impl App {
                     auth.admit(head, self.engine.now().wall, Action::Admin, Subject::Node);
                 !matches!(admitted, Err(Denied::Invalid(_)))
             }
-            ("console", _) => !self.config.console,
+            // The page also loads without an owner, unless its requests would be redirected.
+            ("console", _) => !(self.config.console && self.config.store.redirect),
+            ("version", _) => route.path == "/" && !self.config.console,
             (name, _) => matches!(name, "alive" | "ready" | "metrics"),
         }
     }

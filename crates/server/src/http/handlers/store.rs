@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use headwater_engine::Remote;
 use headwater_remote::Status;
-use headwater_storage::Error;
 use http::StatusCode;
 use serde_json::json;
 use tokio::sync::Mutex;
@@ -27,7 +26,9 @@ pub(crate) async fn get(app: &App) -> Answer {
             detail,
         ));
     };
-    let Status { version, heartbeat, restorable, .. } = read(app, remote.clone()).await?;
+    let read = read(app, remote.clone()).await?;
+    let status = read.as_ref().ok();
+    let restorable = status.and_then(|it| it.restorable.as_ref());
     let lag = match remote {
         Remote::Owner(_) => None,
         Remote::Replicator(replicator) => Some(replicator.lag()),
@@ -35,14 +36,15 @@ pub(crate) async fn get(app: &App) -> Answer {
     let store = json!({
         "mode": mode(remote),
         "url": url.to_string(),
-        "owner_url": version.url,
-        "epoch": version.epoch,
-        "heartbeat_at_ms": heartbeat.map(|it| it.wall.0),
+        "error": read.as_ref().err(),
+        "owner_url": status.map(|it| &it.version.url),
+        "epoch": status.map(|it| it.version.epoch),
+        "heartbeat_at_ms": status.and_then(|it| it.heartbeat).map(|it| it.wall.0),
         "lag_ms": lag.map_or(0, |lag| lag.ms),
         "lag_bytes": lag.map_or(0, |lag| lag.bytes),
         "missing_objects": remote.health().missing_objects,
-        "restorable_from_ms": restorable.as_ref().map(|range| range.start().0),
-        "restorable_to_ms": restorable.as_ref().map(|range| range.end().0),
+        "restorable_from_ms": restorable.map(|range| range.start().0),
+        "restorable_to_ms": restorable.map(|range| range.end().0),
     });
     Ok(respond::json(StatusCode::OK, &store))
 }
@@ -54,19 +56,17 @@ pub(super) fn mode(remote: &Remote) -> &'static str {
     }
 }
 
-async fn read(app: &App, remote: Remote) -> Result<Status, Failure> {
+/// An error of the store is a result: the request has not failed.
+async fn read(app: &App, remote: Remote) -> Result<Result<Status, String>, Failure> {
     let asked_at = Instant::now();
     let mut last = Arc::clone(&app.store_status).lock_owned().await;
     let read = blocking::spawn(move || {
         last.take_if(|(ended_at, _)| *ended_at < asked_at);
         let read = || {
-            let status = Status::read(remote.client()).map_err(|error: Error| error.to_string());
+            let status = Status::read(remote.client()).map_err(|error| error.to_string());
             (Instant::now(), status)
         };
         last.get_or_insert_with(read).1.clone()
     });
-    read.await.map_err(|_panicked| Failure::panicked())?.map_err(|error| {
-        let (status, title) = (StatusCode::SERVICE_UNAVAILABLE, "The object store cannot be read");
-        Failure::problem(status, "UNAVAILABLE", title, error).retry_after(1)
-    })
+    read.await.map_err(|_panicked| Failure::panicked())
 }
