@@ -4,7 +4,7 @@ import { test } from "node:test"
 import { setTimeout as sleep } from "node:timers/promises"
 import { browser, press, range, sees, setUp, shows, until } from "./support.mjs"
 
-const MESSAGES_PER_SECOND = Number(process.env.TAIL_RATE ?? 50_000)
+const MESSAGES_PER_SECOND = 50_000
 const BATCH = MESSAGES_PER_SECOND / 50
 const SECONDS = Number(process.env.TAIL_SECONDS ?? 8)
 
@@ -42,6 +42,9 @@ test("50,000 messages a second take less than half a core and 200 MB", async (t)
 
   // Rows and gaps account for each message since the first row.
   await shows(page.locator("summary .at:first-child").last(), `#${(sent - 1).toLocaleString("en")}`)
+  await shows(page.locator(".tools h2"), "Following, with gaps")
+  await press(page, "Pause")
+  await sees(page, "left out to keep up")
   const rows = await page.locator(".messages > :is(details, .gap)").allTextContents()
   assert.ok(rows.length <= 500)
   let next
@@ -50,8 +53,6 @@ test("50,000 messages a second take less than half a core and 200 MB", async (t)
     if (row.startsWith("#")) assert.equal(number, next ?? number)
     next = row.startsWith("#") ? number + 1 : next && next + number
   }
-  if (process.env.SCREENSHOTS)
-    await page.screenshot({ path: `${process.env.SCREENSHOTS}/fast.png` })
   await press(page.locator(".gap").last(), "Read them")
   await until(async () => (await page.locator("summary").count()) === 100)
 })

@@ -44,7 +44,7 @@ test("the root leads to the console, whose plots move under load", async (t) => 
   await sees(page, "This stream is empty")
   await follow(page, "Overview")
 
-  const bench = ["bench", "append", "--url", server.url, "--connections", "2", "--seconds", "5"]
+  const bench = ["bench", "append", "--url", server.url, "--connections", "2", "--seconds", "120"]
   const running = run(process.env.HEADWATER_BINARY, bench)
   const line = page.locator(".plot path:not([class])").first()
   const drawn = new Set()
@@ -53,7 +53,8 @@ test("the root leads to the console, whose plots move under load", async (t) => 
       drawn.add(await line.getAttribute("d"))
     return drawn.size >= 2
   })
-  await running
+  running.child.kill("SIGINT")
+  await running.catch((error) => assert.equal(error.code, 130))
   await inspect(page, "overview")
   const plots = page.getByRole("slider")
   await plots.press("Home")

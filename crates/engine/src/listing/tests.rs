@@ -195,7 +195,9 @@ fn paging_by_last_write_takes_few_scans_and_skips_only_streams_that_have_changed
     let mut expected = Vec::new();
     for group in 0..800 {
         let ids: Vec<_> = (0..10).map(|no| format!("s{}-{no}", group * 7 % 800)).collect();
-        ids.iter().for_each(|id| _ = create(&engine, id, None));
+        for id in &ids {
+            create(&engine, id, None);
+        }
         expected.splice(..0, ids);
         engine.commit().unwrap();
         time.pass(1);

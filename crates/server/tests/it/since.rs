@@ -29,7 +29,7 @@ fn since_begins_at_the_first_message_of_that_time_also_in_a_fork_and_after_a_res
     for path in ["/demo/a", "/demo/fork"] {
         for ms in [0_u64, 1, 9, 10, 11, 100, 189, 190, 191, 5_000] {
             let page = server.send(get(format!("{path}?since={}", began + ms))).expect(200);
-            assert_eq!(page.value(), Value::from_iter(ms.div_ceil(10) * 3..60), "{path} {ms}");
+            assert_eq!(page.value(), (ms.div_ceil(10) * 3..60).collect::<Value>(), "{path} {ms}");
             page.has(&[("cache-control", "no-store")]);
         }
         server.restart_from_checkpoint();
