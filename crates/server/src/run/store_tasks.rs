@@ -138,9 +138,9 @@ impl StoreTasks {
         }
     }
 
-    /// Stops the tasks, uploads the last files and audits the store. Unless objects are missing, it
-    /// waits only for [`LAST_UPLOAD_WAIT`]: the upload only saves the successor requests, and does
-    /// no harm if it ends after the seal.
+    /// Stops the tasks, uploads the last files and audits the store. Unless the store has lost
+    /// objects, it waits only for [`LAST_UPLOAD_WAIT`]: the upload only saves the successor
+    /// requests, and does no harm if it ends after the seal.
     fn upload_rest(self, owner: &Arc<Owner>) {
         let (uploader, now, (done, ended)) =
             (Arc::clone(owner), self.shared.now(), mpsc::channel::<()>());
@@ -149,7 +149,9 @@ impl StoreTasks {
             drop((uploader.upload_rest(now), done));
         }));
         let _ended_or_not = ended.recv_timeout(LAST_UPLOAD_WAIT).is_ok();
-        if owner.health().missing_objects > 0 {
+        // After a repair at the start, only the audit shows whether files are lost too.
+        let health = owner.health();
+        if health.missing_objects > 0 || health.repairs > 0 {
             let _ended_or_not = ended.recv_timeout(owner.client().settings().timeout).is_ok();
         }
     }
