@@ -64,6 +64,16 @@ def pause(node):
     os.waitid(os.P_PID, node.pid, os.WSTOPPED)
 
 
+@contextlib.contextmanager
+def paused(node):
+    """Keeps a node from changing its files."""
+    pause(node)
+    try:
+        yield
+    finally:
+        os.kill(node.pid, signal.SIGCONT)
+
+
 def metric(node, name):
     lines = node.ask("GET", "/-/metrics").body.decode().splitlines()
     return next(float(line.split()[-1]) for line in lines if line.startswith(name + " "))

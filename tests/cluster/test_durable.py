@@ -3,16 +3,23 @@
 import concurrent.futures
 import contextlib
 import json
-import os
 import random
 import shutil
-import signal
 import subprocess
 import threading
 import time
 
 from gateway import CUT, IGNORE_CONDITION, LOSE_RESPONSE
-from nodes import GUARD_SECONDS, StoreTest, is_ready, metric, pause, read_all, readiness, wait_until
+from nodes import (
+    GUARD_SECONDS,
+    StoreTest,
+    is_ready,
+    metric,
+    paused,
+    read_all,
+    readiness,
+    wait_until,
+)
 
 BINARY_TYPE = {"Content-Type": "application/octet-stream"}
 
@@ -133,8 +140,9 @@ class Durable(StoreTest):
     def test_a_copy_of_the_directory_fences_the_original_only_with_its_url(self):
         original = self.durable("a")
         self.assertEqual(original.ask("PUT", "/demo/a", b"kept").status, 201)
-        for name in ["clone", "copy"]:
-            shutil.copytree(original.data, self.folder / name)
+        with paused(original):
+            for name in ["clone", "copy"]:
+                shutil.copytree(original.data, self.folder / name)
         clone = self.durable("clone", "--takeover-after", "1h")
         self.assertEqual(readiness(clone)["status"], "standby")
         self.assertEqual(clone.stop(), 0)
@@ -154,7 +162,8 @@ class Durable(StoreTest):
     def test_an_owner_whose_disk_is_gone_lets_the_standby_take_over(self):
         owner, standby = (self.durable(name, "--takeover-after", "3s") for name in "ab")
         self.assertEqual(owner.ask("PUT", "/demo/a", b"kept").status, 201)
-        shutil.rmtree(owner.data)
+        with paused(owner):
+            shutil.rmtree(owner.data)
         self.assertEqual(owner.process.wait(GUARD_SECONDS), 6)
         wait_until("the take-over", lambda: is_ready(standby))
         self.assertEqual(read_all(standby, "/demo/a"), b"kept")
@@ -176,14 +185,13 @@ class Durable(StoreTest):
         gateway.requests.clear()
         self.assertEqual(read_all(node, "/demo/a"), data)
         self.assertEqual(node.ask("GET", at_end).body, snapshot)
-        ranges = [headers["Range"] for _, path, headers in gateway.requests if "/file/" in path]
+        downloads = [(path, headers) for verb, path, headers in gateway.requests if verb == "GET"]
+        ranges = [headers["Range"] for path, headers in downloads if "/file/" in path]
         self.assertTrue(ranges and all(ranges), ranges)
 
         def bytes_on_disk():
-            pause(node)
-            total = sum(file.stat().st_size for file in (self.folder / "a").rglob("*"))
-            os.kill(node.pid, signal.SIGCONT)
-            return total
+            with paused(node):
+                return sum(file.stat().st_size for file in (self.folder / "a").rglob("*"))
 
         # The segments of a compaction stay on the disk until their upload.
         wait_until("less than half of the data on disk", lambda: bytes_on_disk() < 6 << 20)

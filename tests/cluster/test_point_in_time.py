@@ -14,7 +14,7 @@ from workload import AUTH, Writer, now_ms
 
 EPOCH = datetime.datetime.fromtimestamp(0, datetime.timezone.utc)
 MILLISECOND = datetime.timedelta(milliseconds=1)
-FLAGS = (*AUTH, "--log-file-size", "64KiB", "--replay-max", "128KiB", "--takeover-after", "1s")
+FLAGS = (*AUTH, "--log-file-size", "64KiB", "--replay-max", "128KiB")
 CHANGES_A_ROUND = 80
 RESTORES = 12
 
@@ -107,7 +107,7 @@ class RandomMoments(StoreTest):
 
     def test_durable_restores_have_what_was_acknowledged_across_take_overs(self):
         small = ("--store-window", "5ms", "--store-cache-size", "1MiB")
-        nodes = [self.durable(name, *FLAGS, *small) for name in "ab"]
+        nodes = [self.durable(name, *FLAGS, *small, "--takeover-after", "5s") for name in "ab"]
 
         def find_owner():
             running, ready = [node for node in nodes if node.is_running()], []
@@ -130,7 +130,7 @@ class RandomMoments(StoreTest):
     def test_replica_restores_have_what_was_acknowledged_across_crashes_and_outages(self):
         gateway = self.gateway()
         times = ("--store-window", "100ms", "--store-timeout", "25s")
-        node = self.replicating("0", *FLAGS, *times, gateway=gateway)
+        node = self.replicating("0", *FLAGS, *times, "--takeover-after", "1s", gateway=gateway)
         catch_up(node)
         self.start_writers(node)
 
@@ -180,7 +180,9 @@ class WrongDelete(StoreTest):
         for path in ["/demo/a", "/shop/a", "/shop/b", "/shop"]:
             self.assertEqual(node.ask("DELETE", path).status, 204)
         newest = ["inspect", "streams", self.url]
-        wait_until("the deletes", lambda: "shop/" not in self.tool(*newest).stdout)
+        self.assertEqual(node.ask("PUT", "/demo/last", b"").status, 201)
+        wait_until("the deletes", lambda: "demo/last" in self.tool(*newest).stdout)
+        self.assertNotIn("shop/", self.tool(*newest).stdout)
 
         for name in ["demo/a", "shop"]:
             self.tool("restore-stream", self.url, name, *at, *server)
@@ -216,6 +218,7 @@ class WrongDelete(StoreTest):
 class Range(StoreTest):
     def test_a_time_outside_the_range_is_refused_with_the_range(self):
         node = self.durable("a")
+        wait_until("a range", lambda: self.status()["restorable_from"])
         self.assertEqual(node.ask("PUT", "/demo/a", b"kept").status, 201)
         written_ms, status = moment(), self.status()
         first, last = status["restorable_from"], status["restorable_to"]

@@ -52,6 +52,11 @@ class StandbyTest(StoreTest):
     def node(self, name, *flags, **options):
         return self.durable(name, *flags, environment=NO_TAKEOVER, **options)
 
+    def hasty(self, name, *flags, **options):
+        """A standby that soon gives up on the owner. So would its first start on a slow store."""
+        self.node(name, *flags, **options).kill()
+        return self.node(name, *flags, "--store-timeout", "300ms", **options)
+
     def pair(self, *flags):
         """An owner with an empty stream, and a standby."""
         owner = self.node("a", *flags)
@@ -270,10 +275,9 @@ class Forwarding(StandbyTest):
     def test_an_owner_that_is_gone_and_no_loops(self):
         port = free_port()
         self.node("a", "--advertise-url", f"http://127.0.0.1:{port}").kill()
-        flags = ("--store-timeout", "300ms")
-        other = self.node("b", *flags)
+        other = self.hasty("b")
         self.assert_unavailable(other.ask("PUT", STREAM, b"x"), "not-applied", "cannot connect")
-        same_url = self.node("c", *flags, port=port)
+        same_url = self.hasty("c", port=port)
         self.assert_unavailable(same_url.ask("GET", STREAM), "not-applied", "this node's")
         self.assert_unavailable(other.ask("GET", STREAM), "not-applied", "is not the owner")
         looped = other.ask("GET", STREAM, headers={"Via": "1.1 headwater-standby"})
@@ -289,6 +293,8 @@ class Peer(http.server.BaseHTTPRequestHandler):
         body = b"" if value is None else json.dumps(value).encode()
         self.send_response_only(status)
         self.send_header("Content-Length", len(body))
+        if not self.server.is_owner:
+            self.send_header("Connection", "close")
         self.end_headers()
         self.wfile.write(body)
 
@@ -296,6 +302,7 @@ class Peer(http.server.BaseHTTPRequestHandler):
         self.respond(204)
 
     def do_GET(self):
+        self.server.checks += 1
         self.respond(200, {"recovered": self.server.is_owner})
 
     def do_POST(self):
@@ -306,6 +313,7 @@ class Peer(http.server.BaseHTTPRequestHandler):
             if not chunk:
                 break
         self.server.bodies.append(body)
+        self.server.is_owner = body != b"once"
         self.respond(*self.server.script.pop(0))
 
     do_PUT = do_POST
@@ -344,9 +352,9 @@ class Identity(StandbyTest):
 
     def test_another_server_at_the_address_of_the_owner_gets_no_request(self):
         owner = self.node("a", "--access-log")
-        redirecting = self.node("b", "--store-timeout", "300ms", "--redirect")
+        redirecting = self.hasty("b", "--redirect")
         wait_until("its first check", lambda: "OPTIONS" in owner.log())
-        standby = self.node("c", "--store-timeout", "300ms")
+        standby = self.hasty("c")
         self.assertEqual(standby.ask("PUT", STREAM).status, 201)
         owner.kill()
         for name, flags in [("alone", ()), ("cluster", ("--durable-in", self.url + "-other"))]:
@@ -368,12 +376,12 @@ class Identity(StandbyTest):
 
     def test_only_a_write_that_was_not_applied_is_sent_again_also_to_an_older_release(self):
         peer = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Peer)
-        peer.is_owner, peer.bodies, peer.block_on_close = False, [], False
+        peer.is_owner, peer.bodies, peer.checks, peer.block_on_close = False, [], 0, False
         threading.Thread(target=peer.serve_forever, args=[0.05], daemon=True).start()
         self.addCleanup(peer.server_close)
         self.addCleanup(peer.shutdown)
         self.node("a", "--advertise-url", f"http://127.0.0.1:{peer.server_port}").kill()
-        hasty, standby = self.node("b", "--store-timeout", "300ms"), self.node("c", *LONG_HOLD)
+        hasty, standby = self.hasty("b"), self.node("c", *LONG_HOLD)
         self.assert_unavailable(hasty.ask("POST", STREAM, b"x"), "not-applied", "not the owner")
         self.assertEqual(peer.bodies, [])
 
@@ -397,9 +405,19 @@ class Identity(StandbyTest):
         self.run_tool(f"{curl} -d ab")
         self.assertEqual(peer.bodies, [b"ab"] * 6)
 
-        peer.script = [declined] * 1000
-        taker = self.node("d", *LONG_HOLD, "--takeover-after", "1s")
-        self.assertEqual(taker.ask("PUT", STREAM, b"once").status, 201)
+        # A take-over during an attempt would leave its effect unknown, so the claim waits.
+        peer.script, gateway = [declined], self.gateway()
+        gateway.fault = lambda verb, path: 503 if verb == "PUT" and "/manifest/" in path else None
+        hasty.kill()
+        standby.kill()
+        taker = self.node("d", *LONG_HOLD, "--takeover-after", "1s", gateway=gateway)
+        with concurrent.futures.ThreadPoolExecutor() as pool:
+            answer = pool.submit(taker.ask, "PUT", STREAM, b"once")
+            wait_until("the declined attempt", lambda: not peer.script)
+            checks = peer.checks
+            wait_until("the next attempts", lambda: peer.checks > checks + 1)
+            gateway.fail_with(None)
+            self.assertEqual(answer.result().status, 201)
         self.assertEqual((peer.bodies[-1], read_all(taker, STREAM)), (b"once", b"once"))
 
 
@@ -491,9 +509,9 @@ class Restart(StandbyTest):
         file.write_text(f'durable-in = "{self.url}"')
         piped = ("bash", "-c", 'exec "$@" --config <(echo)', "bash")
         first = self.serve("a", "--config", file)
-        second = self.node("b", "--takeover-after", "1s", wrap=piped)
         file.write_text("")
         pause(first)
+        second = self.node("b", "--takeover-after", "1s", wrap=piped)
         wait_until("the take-over", lambda: is_ready(second))
         self.replace(second, "c")
         for node, reason in [(first, "has lost durable-in"), (second, "cannot read a pipe")]:
@@ -566,7 +584,7 @@ class Promotion(StandbyTest):
             read_until(events, b"kept")
 
     def test_a_write_waits_until_an_owner_has_accepted_its_connection(self):
-        owner, standby = self.node("a"), self.node("b", "--store-timeout", "100ms")
+        owner, standby = self.node("a"), self.hasty("b")
         pause(owner)
         self.assert_unavailable(standby.ask("PUT", STREAM, b"x"), "not-applied", "cannot connect")
         os.kill(owner.pid, signal.SIGCONT)
@@ -605,7 +623,7 @@ class StartAndStop(StandbyTest):
 
     def test_without_the_store_a_standby_forwards_and_stops(self):
         gateway, _owner = self.gateway(), self.node("a")
-        standby = self.node("b", "--store-timeout", "300ms", gateway=gateway)
+        standby = self.hasty("b", gateway=gateway)
         gateway.fail_with(CUT)
         wait_until("noticed", lambda: readiness(standby)["status"] == "store_unavailable")
         self.assertEqual(standby.ask("PUT", STREAM, b"x").status, 201)
@@ -651,8 +669,8 @@ class Tls(StandbyTest):
 
     def through_standby(self, name, certificate, *flags):
         """The response of a new standby to a client with the same certificate."""
-        node = self.node(name, *certificate, *flags, "--store-timeout", "300ms")
-        self.assertEqual(readiness(node)["status"], "standby")
+        node = self.hasty(name, *certificate, *flags)
+        wait_until("a standby", lambda: readiness(node)["status"] == "standby")
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         context.check_hostname = False
         context.load_verify_locations(certificate[1])
