@@ -15,7 +15,7 @@ use headwater_core::wire::headers::{
 use headwater_core::wire::path::{self, PathError, Target};
 use headwater_core::wire::query::{
     LISTING_LIMIT_MAX, ListingQuery, OffsetToken, ReadQuery, ReadStart, boundary_record,
-    refuse_live,
+    near_offset, refuse_live,
 };
 use headwater_core::wire::range::ByteRange;
 use http::{HeaderMap, HeaderName, HeaderValue};
@@ -131,6 +131,10 @@ fn query(raw: Option<&str>) {
                 offset(token);
             }
         }
+    }
+    match near_offset(raw) {
+        Err(invalid) => refused(&invalid),
+        Ok(token) => offset(&token),
     }
     match ListingQuery::parse(raw) {
         Err(invalid) => refused(&invalid),
