@@ -31,7 +31,7 @@ export class Headwater {
    * are retried.
    */
   request(path: string, options: RequestOptions = {}): Promise<Response> {
-    if (!path.startsWith("/")) throw new TypeError("the path must begin with a slash")
+    if (!/^\/[^?#]*$/.test(path)) throw new TypeError("expected a path like /-/me, without a query")
     const isRead = /^(GET|HEAD)$/i.test(options.method ?? "GET")
     const request = { retryForMs: isRead ? undefined : 0, ...options }
     return this.#connection.open(path, request, async (incoming) => toResponse(incoming))

@@ -78,11 +78,11 @@ test("request sends the credential, returns the response, and throws a refusal",
   const client = new Headwater(server.url, key)
   const me = await (await client.request("/-/me")).json()
   assert.deepEqual(me.scopes, ["*:read,append,create"])
-  const path = newPath(SURFACES[0])
+  const path = "/demo/request"
   const write = { headers: { "content-type": "text/plain" }, body: new TextEncoder().encode("a") }
   assert.equal((await client.request(path, { method: "PUT", ...write })).status, 201)
   assert.equal((await client.request(path, { method: "POST", ...write })).status, 204)
   assert.equal(await (await client.request(path, { query: { offset: 1 } })).text(), "a")
   await assert.rejects(client.request("/-/keys"), { status: 403, code: "FORBIDDEN" })
-  assert.throws(() => client.request(".example/"), TypeError)
+  for (const wrong of ["-/me", "/-/me?a=1"]) assert.throws(() => client.request(wrong), TypeError)
 })
