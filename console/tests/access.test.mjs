@@ -96,3 +96,18 @@ test("a shared link reads its stream in a program and in the console, until its 
   await send("DELETE", `/-/keys/${key.key_id}`)
   await sees(guest, "Your key or link is revoked or expired")
 })
+
+test("without --auth, keys can be prepared, and a link is the plain URL", async (t) => {
+  const { page, open, send, server } = await setUp(t)
+  await open("/-/keys")
+  await sees(page, "runs without --auth")
+  await page.getByLabel("Where").fill("demo/a* /b")
+  await press(page, "Create key")
+  await shows(page.locator("tbody code"), "demo/a*:read /b:read")
+  await submit(page, "Revoke…", {}, "Revoke key")
+  await sees(page, "No keys yet")
+  await send("PUT", "/demo/a")
+  await open("/demo/a")
+  await submit(page, "Share…", {}, "Create link")
+  await shows(page.getByRole("dialog").locator("code").first(), `${server.url}/demo/a`)
+})

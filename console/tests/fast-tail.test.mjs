@@ -20,7 +20,7 @@ async function usage() {
   }
 }
 
-test("50,000 messages a second take less than half a core and 200 MB", async (t) => {
+test("50,000 messages a second leave the page usable, below half a core and 200 MB", async (t) => {
   const { page, open, send } = await setUp(t)
   await send("PUT", "/demo/fast")
   await open("/demo/fast")
@@ -29,10 +29,18 @@ test("50,000 messages a second take less than half a core and 200 MB", async (t)
   const [before, began] = [await usage(), performance.now()]
   const elapsed = () => (performance.now() - began) / 1000
   let sent = 0
-  for (; elapsed() < SECONDS; sent += BATCH) {
+  let hasResponded = false
+  const used = sleep(2000)
+    .then(() => press(page, "Delete…"))
+    .then(() => press(page.getByRole("dialog"), "Cancel"))
+    .finally(() => {
+      hasResponded = true
+    })
+  for (; elapsed() < SECONDS || !hasResponded; sent += BATCH) {
     await send("POST", "/demo/fast", batch)
     await sleep(Math.max(0, 1000 * ((sent + BATCH) / MESSAGES_PER_SECOND - elapsed())))
   }
+  await used
   const [after, seconds] = [await usage(), elapsed()]
   const cores = (after.seconds - before.seconds) / seconds
   t.diagnostic(
@@ -40,6 +48,8 @@ test("50,000 messages a second take less than half a core and 200 MB", async (t)
   )
   assert.ok(cores < 0.5 && after.bytes < 200e6)
 
+  await send("POST", "/demo/fast", range(2000, Number))
+  sent += 2000
   // Rows and gaps account for each message since the first row.
   await shows(page.locator("summary .at:first-child").last(), `#${(sent - 1).toLocaleString("en")}`)
   await shows(page.locator(".tools h2"), "Following, with gaps")

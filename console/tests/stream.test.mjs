@@ -30,7 +30,9 @@ async function goTo(page, text) {
 
 /** Clicks at a share of a range of the timeline. */
 async function clickIn(page, kind, share) {
-  const box = await page.locator(`.range.${kind}`).boundingBox()
+  const range = page.locator(`.range.${kind}`)
+  await range.click({ trial: true })
+  const box = await range.boundingBox()
   await page.mouse.click(box.x + box.width * share, box.y + 5)
 }
 
@@ -60,51 +62,54 @@ async function createRun(send) {
   await send("PUT", "/demo/run/retention?record=412")
 }
 
-test("the timeline agrees with HEAD, and a click or a key reads from there", async (t) => {
-  const { page, open, send } = await setUp(t)
-  await createRun(send)
-  await open("/demo/run")
-  const { headers } = await send("HEAD", "/demo/run")
-  const [first, next] = ["first", "next"].map((it) => Number(headers.get(`stream-record-${it}`)))
-  await shows(
-    page.locator(".tl-mark b"),
-    `#${first}`,
-    "Snapshot at #900",
-    `Next: #${next.toLocaleString("en")}`,
-  )
-  await shows(page.locator(".range em"), "412", "488 messages", "384 messages")
-  await shows(
-    page.locator(".tl-forks li"),
-    "fork polite from #1,102",
-    "fork retry from #900",
-    "fork first-try from a discarded place",
-  )
-  await sees(panel(page, "Producers"), "worker-3 epoch 2, batch 0")
-  await inspect(page, "stream")
+inBothModes(
+  test,
+  "the timeline agrees with HEAD, and a click or a key reads from there",
+  async ({ page, open, send }) => {
+    await createRun(send)
+    await open("/demo/run")
+    const { headers } = await send("HEAD", "/demo/run")
+    const [first, next] = ["first", "next"].map((it) => Number(headers.get(`stream-record-${it}`)))
+    await shows(
+      page.locator(".tl-mark b"),
+      `#${first}`,
+      "Snapshot at #900",
+      `Next: #${next.toLocaleString("en")}`,
+    )
+    await shows(page.locator(".range em"), "412", "488 messages", "384 messages")
+    await shows(
+      page.locator(".tl-forks li"),
+      "fork polite from #1,102",
+      "fork retry from #900",
+      "fork first-try from a discarded place",
+    )
+    await sees(panel(page, "Producers"), "worker-3 epoch 2, batch 0")
+    await inspect(page, "stream")
 
-  await clickIn(page, "covered", 0.5)
-  await until(async () => /^#65[4-7] to 75/.test(await heading(page).textContent()))
-  const timeline = page.getByRole("slider")
-  for (const key of ["Home", "ArrowRight", "ArrowRight"]) await timeline.press(key)
-  await shows(heading(page), "#414 to 513")
-  await shows(contents(page).first(), JSON.stringify(event(414)))
-  await press(page, "Later")
-  await shows(heading(page), "#514 to 613")
-  await page.getByLabel("Hex").check()
-  await until(() => page.url().endsWith("/demo/run?record=514&as=hex"))
-  await page.reload()
-  await sees(contents(page), "7b 22 74 79 70 65")
-  await press(page, "Earlier")
-  await shows(heading(page), "#414 to 513")
+    await clickIn(page, "covered", 0.5)
+    await until(async () => /^#65[4-7] to 75/.test(await heading(page).textContent()))
+    const timeline = page.getByRole("slider")
+    for (const key of ["Home", "ArrowRight", "ArrowRight"]) await timeline.press(key)
+    await shows(heading(page), "#414 to 513")
+    await shows(contents(page).first(), JSON.stringify(event(414)))
+    await press(page, "Later")
+    await shows(heading(page), "#514 to 613")
+    await page.getByLabel("Hex").check()
+    await until(() => page.url().endsWith("/demo/run?record=514&as=hex"))
+    await page.reload()
+    await sees(contents(page), "7b 22 74 79 70 65")
+    await press(page, "Earlier")
+    await shows(heading(page), "#414 to 513")
 
-  await clickIn(page, "discarded", 0.5)
-  await press(page, "Read as a newcomer")
-  await shows(page.locator(".snapshot pre"), '{\n  "open_parcels": 1\n}')
-  await shows(heading(page), "#900 to 999")
-  await sees(page, "/demo/run/bootstrap'")
-  await follow(panel(page, "Forks"), "retry")
-  await shows(page.locator(".tl-forks li"), "the same as run before #900")
-})
+    await clickIn(page, "discarded", 0.5)
+    await press(page, "Read as a newcomer")
+    await shows(page.locator(".snapshot pre"), '{\n  "open_parcels": 1\n}')
+    await shows(heading(page), "#900 to 999")
+    await sees(page, "/demo/run/bootstrap'")
+    await follow(panel(page, "Forks"), "retry")
+    await shows(page.locator(".tl-forks li"), "the same as run before #900")
+  },
+)
 
 inBothModes(
   test,
@@ -165,6 +170,7 @@ inBothModes(
     await page.getByPlaceholder("Filter").fill("40")
     await send("POST", "/demo/a", [7, 400])
     await shows(contents(page), "40", "400")
+    await until(() => page.url().includes("filter=40"))
     await page.reload()
     await shows(contents(page), "40", "400")
 
@@ -210,6 +216,7 @@ test("text and bytes are read from the boundary before a click", async (t) => {
   await send("PUT", "/demo/text", "a".repeat(100), TEXT_TYPE)
   for (const letter of "bcd") await send("POST", "/demo/text", letter.repeat(100), TEXT_TYPE)
   await open("/demo/text")
+  await sees(page.locator(".messages"), "ddd")
   await clickIn(page, "recent", 0.6)
   await shows(page.locator(".messages pre"), "c".repeat(100) + "d".repeat(100))
   await sees(page, `/demo/text?offset=${offset(200)}`)
