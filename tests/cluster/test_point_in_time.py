@@ -73,8 +73,14 @@ class RandomMoments(StoreTest):
             writer.settle(node)
         self.quiet_moments.append(moment())
 
-    def check_restores(self):
-        wait_until("compaction", lambda: ".seg" in self.tool("inspect", "dir", self.url).stdout)
+    def check_restores(self, node):
+        def write_and_find_segment():
+            """Random changes do not always leave something to compact."""
+            self.write_until(node, lambda _more: None)
+            self.settle(node)
+            return ".seg" in self.tool("inspect", "dir", self.url).stdout
+
+        wait_until("compaction", write_and_find_segment)
         changes = [change for writer in self.writers for change in writer.changes[1:]]
         moments = [self.began_ms, *self.quiet_moments]
         for change in self.random.sample(changes, RESTORES):
@@ -125,7 +131,7 @@ class RandomMoments(StoreTest):
             owner.start()
             owner = find_owner()
             self.settle(owner)
-        self.check_restores()
+        self.check_restores(owner)
 
     def test_replica_restores_have_what_was_acknowledged_across_crashes_and_outages(self):
         gateway = self.gateway()
@@ -164,7 +170,7 @@ class RandomMoments(StoreTest):
             catch_up(node)
             self.outages += [(start, now_ms()) for start in began]
             self.settle(node)
-        self.check_restores()
+        self.check_restores(node)
 
 
 class WrongDelete(StoreTest):

@@ -293,7 +293,7 @@ class Peer(http.server.BaseHTTPRequestHandler):
         body = b"" if value is None else json.dumps(value).encode()
         self.send_response_only(status)
         self.send_header("Content-Length", len(body))
-        if not self.server.is_owner:
+        if self.command == "PUT" and not self.server.is_owner:
             self.send_header("Connection", "close")
         self.end_headers()
         self.wfile.write(body)
