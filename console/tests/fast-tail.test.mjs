@@ -26,29 +26,41 @@ test("50,000 messages a second leave the page usable, below half a core and 200 
   await open("/demo/fast")
   await sees(page, "This stream is empty")
   const batch = JSON.stringify(range(BATCH, (no) => ({ hPa: 1013 + no / 10, sensor: "tunnel-7" })))
-  const [before, began] = [await usage(), performance.now()]
-  const elapsed = () => (performance.now() - began) / 1000
   let sent = 0
-  let hasResponded = false
-  const used = sleep(2000)
-    .then(() => press(page, "Delete…"))
-    .then(() => press(page.getByRole("dialog"), "Cancel"))
-    .finally(() => {
-      hasResponded = true
+  /** Appends at the rate until `task` has ended. */
+  async function during(task) {
+    let isDone = false
+    const done = task.finally(() => {
+      isDone = true
     })
-  for (; elapsed() < SECONDS || !hasResponded; sent += BATCH) {
-    await send("POST", "/demo/fast", batch)
-    await sleep(Math.max(0, 1000 * ((sent + BATCH) / MESSAGES_PER_SECOND - elapsed())))
+    for (let due = performance.now(); !isDone; sent += BATCH) {
+      await send("POST", "/demo/fast", batch)
+      due += (1000 * BATCH) / MESSAGES_PER_SECOND
+      await sleep(Math.max(0, due - performance.now()))
+    }
+    await done
   }
-  await used
-  const [after, seconds] = [await usage(), elapsed()]
+  async function use() {
+    await sees(page, "Following, with gaps")
+    await press(page, "Delete…")
+    await press(page.getByRole("dialog"), "Cancel")
+  }
+  await during(use())
+
+  const [before, began, sentBefore] = [await usage(), performance.now(), sent]
+  await during(sleep(SECONDS * 1000))
+  const [after, seconds] = [await usage(), (performance.now() - began) / 1000]
   const cores = (after.seconds - before.seconds) / seconds
   t.diagnostic(
-    `${Math.round(sent / seconds)} a second: ${cores.toFixed(2)} cores, ${Math.round(after.bytes / 1e6)} MB`,
+    `${Math.round((sent - sentBefore) / seconds)} a second: ${cores.toFixed(2)} cores, ${Math.round(after.bytes / 1e6)} MB`,
   )
   assert.ok(cores < 0.5 && after.bytes < 200e6)
 
-  await send("POST", "/demo/fast", range(2000, Number))
+  await send(
+    "POST",
+    "/demo/fast",
+    range(2000, (no) => ({ no })),
+  )
   sent += 2000
   // Rows and gaps account for each message since the first row.
   await shows(page.locator("summary .at:first-child").last(), `#${(sent - 1).toLocaleString("en")}`)
