@@ -16,7 +16,7 @@ const LOOKUPS_MAX: usize = 4096;
 
 /// A scan for a later page also finds the next pages: this fraction of the bucket. So paging
 /// through a bucket of any size takes at most this many scans.
-const SCANS_MAX: usize = 8;
+const SCANS_PER_LISTING_MAX: usize = 8;
 
 /// The most orders that are kept for further pages, and for how long. Together they have at most
 /// one entry for each stream of the server.
@@ -108,7 +108,7 @@ impl Engine {
         let shard = self.shard(query.bucket.shard()).lock();
         let streams = shard.state.bucket(&query.bucket).map_or(0, Bucket::streams);
         drop(shard);
-        let share = usize::try_from(streams).unwrap_or(usize::MAX).div_ceil(SCANS_MAX);
+        let share = usize::try_from(streams).unwrap_or(usize::MAX).div_ceil(SCANS_PER_LISTING_MAX);
         // Most clients want only the first page.
         let mut count = query.limit + if query.after.is_some() { share } else { 0 };
         loop {

@@ -110,6 +110,13 @@ impl ListingQuery {
         let prefix = prefix.map(Cow::into_owned).unwrap_or_default();
         Ok(Self { prefix, after: after.map(Cow::into_owned), limit })
     }
+
+    /// `after` for a listing whose cursor is not a name. An empty one asks for the first page.
+    pub fn cursor<T>(&self, parse: impl FnOnce(&str) -> Option<T>) -> Result<Option<T>, Invalid> {
+        let wrong = || Invalid::new(code::INVALID_QUERY, "after must be the next_cursor of a page");
+        let after = self.after.as_deref().filter(|after| !after.is_empty());
+        after.map(|after| parse(after).ok_or_else(wrong)).transpose()
+    }
 }
 
 /// The parameters that only listings of streams have.

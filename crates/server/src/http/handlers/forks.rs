@@ -1,7 +1,6 @@
 //! `GET {stream}/forks`: the direct forks of a stream (`protocol.md` §27).
 
 use headwater_core::ids::StreamId;
-use headwater_core::invalid::{Invalid, code};
 use headwater_core::wire::query::ListingQuery;
 use headwater_engine::Relative;
 use http::request::Parts;
@@ -17,13 +16,9 @@ pub(crate) async fn list(app: &App, head: &Parts, stream_ref: StreamRef) -> Answ
     let stream = app.requested_stream(&stream_ref).await?;
     let query = ListingQuery::parse(head.uri.query())?;
     let salt = app.engine.salt();
-    let after = query.after.filter(|after| !after.is_empty()).map(|after| {
-        let wrong =
-            |_| Invalid::new(code::INVALID_QUERY, "after must be the next_cursor of a page");
-        u64::from_str_radix(&after, 16).map(|id| StreamId(id ^ salt)).map_err(wrong)
-    });
+    let after = query.cursor(|id| Some(StreamId(u64::from_str_radix(id, 16).ok()? ^ salt)))?;
     let limit = query.limit as usize;
-    let mut forks = app.engine.forks(stream.id, after.transpose()?, limit + 1).wait().await??;
+    let mut forks = app.engine.forks(stream.id, after, limit + 1).wait().await??;
     let has_more = forks.len() > limit;
     forks.truncate(limit);
     let entry = |fork: &Relative| {

@@ -7,7 +7,6 @@ use std::time::Duration;
 use headwater_core::access::{Key, KeyId, LABEL_BYTES_MAX, Scopes, is_over};
 use headwater_core::command::Command;
 use headwater_core::ids::WallTime;
-use headwater_core::invalid::{Invalid, code};
 use headwater_core::refusal::Refusal;
 use headwater_core::state::{ClockStep, wall_at};
 use headwater_core::wire::query::ListingQuery;
@@ -29,11 +28,7 @@ const BODY_MAX: SizeLimit = SizeLimit::fixed(64 * 1024);
 pub(crate) async fn list(app: &Arc<App>, head: &Parts) -> Answer {
     let query = ListingQuery::parse(head.uri.query())?;
     let limit = usize::try_from(query.limit).unwrap_or(usize::MAX);
-    let after = query.after.as_deref().filter(|id| !id.is_empty()).map(|id| {
-        let wrong = || Invalid::new(code::INVALID_QUERY, "after must be the next_cursor of a page");
-        KeyId::parse(id).ok_or_else(wrong)
-    });
-    let after = after.transpose()?;
+    let after = query.cursor(KeyId::parse)?;
     let keys = app.engine.keys().wait().await??;
     let (wall, steps) = (app.engine.now().wall, app.clock_steps().await?);
     let mut rest = keys.iter().filter(|key| after.is_none_or(|after| key.id > after));

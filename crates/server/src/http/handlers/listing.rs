@@ -2,7 +2,6 @@
 
 use bytes::Bytes;
 use headwater_core::ids::{BucketId, NodeTime};
-use headwater_core::invalid::{Invalid, code};
 use headwater_core::stream::read::StreamMetadata;
 use headwater_core::wire::query::{ListingQuery, StreamListingQuery};
 use headwater_engine::LastWriteQuery;
@@ -98,7 +97,7 @@ async fn by_last_write(
     let query = LastWriteQuery {
         bucket: bucket.clone(),
         prefix: query.prefix.clone(),
-        after: query.after.as_deref().filter(|it| !it.is_empty()).map(parse_cursor).transpose()?,
+        after: query.cursor(parse_cursor)?,
         limit: query.limit as usize + 1,
     };
     let streams = match app.engine.by_last_write(&query) {
@@ -108,11 +107,9 @@ async fn by_last_write(
     Ok(streams.wait().await??)
 }
 
-fn parse_cursor(cursor: &str) -> Result<(NodeTime, String), Invalid> {
-    let parse = |(at, name): (&str, &str)| Some((NodeTime(at.parse().ok()?), name.to_owned()));
-    let after = cursor.split_once('-').and_then(parse);
-    after
-        .ok_or_else(|| Invalid::new(code::INVALID_QUERY, "after must be the next_cursor of a page"))
+fn parse_cursor(cursor: &str) -> Option<(NodeTime, String)> {
+    let (at, name) = cursor.split_once('-')?;
+    Some((NodeTime(at.parse().ok()?), name.to_owned()))
 }
 
 /// A non-empty JSON object with one more member, whose value is encoded already. Attributes thus
