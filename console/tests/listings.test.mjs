@@ -59,33 +59,36 @@ inBothModes(
   },
 )
 
-test("streams are paged by name and by last write, and found by prefix", async (t) => {
-  const { page, open, send } = await setUp(t)
-  const ids = range(130, (no) => `run-${1000 + no}`)
-  await Promise.all(ids.map((id, no) => send("PUT", `/demo/${id}`, range(no, String))))
-  await send("PUT", "/demo/run-1007/snapshot?record=5", "{}")
-  await send("PUT", "/v1/stream/any/depth", "1")
-  await open("/demo")
-  await shows(names(page), ...ids.slice(0, 100))
-  await press(page, "Next page")
-  await shows(names(page), ...ids.slice(100))
-  await page.getByLabel("Name begins with").fill("run-100")
-  await shows(names(page), ...ids.slice(0, 10))
-  await inspect(page, "streams")
-  await send("POST", "/demo/run-1004", "1")
-  await page.getByLabel("By last write").check()
-  await page.reload()
-  await shows(names(page).first(), "run-1004")
-  assert.equal(await names(page).count(), 10)
+inBothModes(
+  test,
+  "streams are paged by name and by last write, and found by prefix",
+  async ({ page, open, send }) => {
+    const ids = range(130, (no) => `run-${1000 + no}`)
+    await Promise.all(ids.map((id, no) => send("PUT", `/demo/${id}`, range(no, String))))
+    await send("PUT", "/demo/run-1007/snapshot?record=5", "{}")
+    await send("PUT", "/v1/stream/any/depth", "1")
+    await open("/demo")
+    await shows(names(page), ...ids.slice(0, 100))
+    await press(page, "Next page")
+    await shows(names(page), ...ids.slice(100))
+    await page.getByLabel("Name begins with").fill("run-100")
+    await shows(names(page), ...ids.slice(0, 10))
+    await inspect(page, "streams")
+    await send("POST", "/demo/run-1004", "1")
+    await page.getByLabel("By last write").check()
+    await page.reload()
+    await shows(names(page).first(), "run-1004")
+    assert.equal(await names(page).count(), 10)
 
-  await follow(page.getByRole("navigation"), "Buckets")
-  await sees(page, "130")
-  await inspect(page, "buckets")
-  await follow(page, "/v1/stream")
-  await follow(page, "any/depth")
-  await page.reload()
-  await shows(page.locator(".messages .content"), "1")
-})
+    await follow(page.getByRole("navigation"), "Buckets")
+    await sees(page, "130")
+    await inspect(page, "buckets")
+    await follow(page, "/v1/stream")
+    await follow(page, "any/depth")
+    await page.reload()
+    await shows(page.locator(".messages .content"), "1")
+  },
+)
 
 test("names and content stay text in the page and in the copied command", async (t) => {
   const { page, open, send } = await setUp(t)

@@ -184,64 +184,70 @@ inBothModes(
   },
 )
 
-test("a jump finds a number or a time, and scrolling back pauses the tail", async (t) => {
-  const { page, open, send } = await setUp(t)
-  await send("PUT", "/demo/a", range(300, Number))
-  await sleep(5)
-  const between = new Date().toISOString()
-  await send(
-    "POST",
-    "/demo/a",
-    range(150, (no) => 300 + no),
-  )
-  await open("/demo/a")
-  await shows(contents(page).last(), "449")
-  assert.match(await page.locator("summary").last().textContent(), /\d\d:\d\d:\d\d\.\d{3}/)
-  await page.locator(".messages").hover()
-  await page.mouse.wheel(0, -300)
-  await shows(heading(page), "#350 to 449")
-  await press(page, "Follow")
-  await send("POST", "/demo/a", "450")
-  await shows(contents(page).last(), "450")
-  await goTo(page, between)
-  await shows(heading(page), "#300 to 399")
-  await goTo(page, "#17")
-  await shows(heading(page), "#17 to 116")
-  await goTo(page, "1h")
-  await shows(heading(page), "#0 to 99")
-})
+inBothModes(
+  test,
+  "a jump finds a number or a time, and scrolling back pauses the tail",
+  async ({ page, open, send }) => {
+    await send("PUT", "/demo/a", range(300, Number))
+    await sleep(5)
+    const between = new Date().toISOString()
+    await send(
+      "POST",
+      "/demo/a",
+      range(150, (no) => 300 + no),
+    )
+    await open("/demo/a")
+    await shows(contents(page).last(), "449")
+    assert.match(await page.locator("summary").last().textContent(), /\d\d:\d\d:\d\d\.\d{3}/)
+    await page.locator(".messages").hover()
+    await page.mouse.wheel(0, -300)
+    await shows(heading(page), "#350 to 449")
+    await press(page, "Follow")
+    await send("POST", "/demo/a", "450")
+    await shows(contents(page).last(), "450")
+    await goTo(page, between)
+    await shows(heading(page), "#300 to 399")
+    await goTo(page, "#17")
+    await shows(heading(page), "#17 to 116")
+    await goTo(page, "1h")
+    await shows(heading(page), "#0 to 99")
+  },
+)
 
-test("text and bytes are read from the boundary before a click", async (t) => {
-  const { page, open, send } = await setUp(t)
-  await send("PUT", "/demo/text", "a".repeat(100), TEXT_TYPE)
-  for (const letter of "bcd") await send("POST", "/demo/text", letter.repeat(100), TEXT_TYPE)
-  await open("/demo/text")
-  await sees(page.locator(".messages"), "ddd")
-  await clickIn(page, "recent", 0.6)
-  await shows(page.locator(".messages pre"), "c".repeat(100) + "d".repeat(100))
-  await sees(page, `/demo/text?offset=${offset(200)}`)
-  await inspect(page, "text")
-  await page.getByRole("slider").press("ArrowLeft")
-  await shows(heading(page), "byte 100 to 399")
-  await page.getByRole("slider").press("ArrowRight")
-  await shows(heading(page), "byte 200 to 399")
+inBothModes(
+  test,
+  "text and bytes are read from the boundary before a click",
+  async ({ page, open, send }) => {
+    await send("PUT", "/demo/text", "a".repeat(100), TEXT_TYPE)
+    for (const letter of "bcd") await send("POST", "/demo/text", letter.repeat(100), TEXT_TYPE)
+    await open("/demo/text")
+    await sees(page.locator(".messages"), "ddd")
+    await clickIn(page, "recent", 0.6)
+    await shows(page.locator(".messages pre"), "c".repeat(100) + "d".repeat(100))
+    await sees(page, `/demo/text?offset=${offset(200)}`)
+    await inspect(page, "text")
+    await page.getByRole("slider").press("ArrowLeft")
+    await shows(heading(page), "byte 100 to 399")
+    await page.getByRole("slider").press("ArrowRight")
+    await shows(heading(page), "byte 200 to 399")
 
-  const long = "x".repeat(1_000_000)
-  await send("PUT", "/demo/bytes", long, { "content-type": "application/octet-stream" })
-  await open("/demo/bytes")
-  await sees(contents(page), "78 78 78")
-  await page.locator("summary").click()
-  await sees(page, "The first 2.0 kB of 1.0 MB")
-  assert.ok((await downloaded(page, () => press(page.locator(".messages"), "Download"))) === long)
-  await press(page, "Copy link")
-  assert.match(await clipboard(page), /\/-\/console\/demo\/bytes\?offset=0$/)
-  await page.getByLabel("Text", { exact: true }).check()
-  await page.locator("summary").click()
-  await press(page, "Show all")
-  await until(() =>
-    page.evaluate(() => document.querySelector(".messages pre").textContent.length === 1e6),
-  )
-})
+    const long = "x".repeat(1_000_000)
+    await send("PUT", "/demo/bytes", long, { "content-type": "application/octet-stream" })
+    await open("/demo/bytes")
+    await sees(contents(page), "78 78 78")
+    await page.locator("summary").click()
+    await sees(page, "The first 2.0 kB of 1.0 MB")
+    assert.ok((await downloaded(page, () => press(page.locator(".messages"), "Download"))) === long)
+    await press(page, "Copy link")
+    assert.match(await clipboard(page), /\/-\/console\/demo\/bytes\?offset=0$/)
+    await page.getByLabel("Text", { exact: true }).check()
+    await page.locator("summary").click()
+    await press(page, "Show all")
+    await until(() =>
+      page.evaluate(() => document.querySelector(".messages pre").textContent.length === 1e6),
+    )
+  },
+)
 
 test("Earlier leaves out nothing between two pages of short messages", async (t) => {
   const { page, open, send } = await setUp(t)
@@ -253,21 +259,24 @@ test("Earlier leaves out nothing between two pages of short messages", async (t)
   await shows(heading(page), "byte 2,600 to 2,999")
 })
 
-test("a dialog changes only what it showed when it was opened", async (t) => {
-  const { page, open, send } = await setUp(t)
-  await send("PUT", "/demo/a", range(10, Number))
-  await send("PUT", "/demo/a/snapshot?record=2", '"two"')
-  await open("/demo/a")
-  await press(page, "View")
-  await press(page, "Discard the 2 messages that it covers…")
-  await send("PUT", "/demo/a/snapshot?record=8", '"eight"')
-  await shows(page.locator(".snapshot pre, .messages .content"), '"eight"', "8", "9")
-  await press(page, "Discard them")
-  await shows(page.locator(".range.discarded em"), "2")
+inBothModes(
+  test,
+  "a dialog changes only what it showed when it was opened",
+  async ({ page, open, send }) => {
+    await send("PUT", "/demo/a", range(10, Number))
+    await send("PUT", "/demo/a/snapshot?record=2", '"two"')
+    await open("/demo/a")
+    await press(page, "View")
+    await press(page, "Discard the 2 messages that it covers…")
+    await send("PUT", "/demo/a/snapshot?record=8", '"eight"')
+    await shows(page.locator(".snapshot pre, .messages .content"), '"eight"', "8", "9")
+    await press(page, "Discard them")
+    await shows(page.locator(".range.discarded em"), "2")
 
-  await press(page, "Change attributes…")
-  await send("PUT", "/demo/a/attrs", { owner: "app" })
-  await press(page, "Save attributes")
-  await sees(page.getByRole("alert"), "have changed meanwhile")
-  assert.deepEqual((await send("GET", "/demo/a/attrs")).json(), { owner: "app" })
-})
+    await press(page, "Change attributes…")
+    await send("PUT", "/demo/a/attrs", { owner: "app" })
+    await press(page, "Save attributes")
+    await sees(page.getByRole("alert"), "have changed meanwhile")
+    assert.deepEqual((await send("GET", "/demo/a/attrs")).json(), { owner: "app" })
+  },
+)
