@@ -54,7 +54,7 @@ impl ContentType {
     /// The content type of most requests. It needs no check and no memory.
     pub(crate) fn usual(text: &[u8]) -> Option<Self> {
         match text {
-            b"application/json" => Some(Self(literal!("application/json"))),
+            b"application/json" => Some(Self::json()),
             b"application/octet-stream" => Some(Self::octet_stream()),
             b"text/plain" => Some(Self(literal!("text/plain"))),
             _ => None,
@@ -64,6 +64,11 @@ impl ContentType {
     /// Whether the type is a constant, which needs no memory per stream.
     pub(crate) fn is_static(&self) -> bool {
         ArcStr::is_static(&self.0)
+    }
+
+    /// `application/json`.
+    pub fn json() -> Self {
+        Self(literal!("application/json"))
     }
 
     /// `application/octet-stream`, the type of a body without a content type.

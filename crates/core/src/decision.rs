@@ -157,6 +157,8 @@ pub enum Body {
     Empty,
     /// One message, as sent.
     Message(Bytes),
+    /// Messages that are not JSON, from the frames of a multi-stream append.
+    Several(Messages),
     /// A JSON body as separate messages, or the error in it.
     Json(Result<Messages, JsonError>),
 }
@@ -179,7 +181,16 @@ impl Body {
         match self {
             Self::Empty | Self::Json(Err(_)) => 0,
             Self::Message(bytes) => bytes.len(),
-            Self::Json(Ok(messages)) => messages.bytes.len(),
+            Self::Several(messages) | Self::Json(Ok(messages)) => messages.bytes.len(),
+        }
+    }
+
+    /// The number of messages. 0 if the body is invalid.
+    pub fn count(&self) -> usize {
+        match self {
+            Self::Empty | Self::Json(Err(_)) => 0,
+            Self::Message(_) => 1,
+            Self::Several(messages) | Self::Json(Ok(messages)) => messages.lens.len(),
         }
     }
 }

@@ -122,7 +122,8 @@ impl fmt::Display for InLine {
 /// The whole body is checked before anything is returned. Nesting uses no stack.
 pub fn split(body: &[u8]) -> Result<Messages, JsonError> {
     let mut scan = begin(body)?;
-    let mut messages = Builder::with_room_for(body);
+    // Each message of an array is followed by a separator in the body, except for the last one.
+    let mut messages = Builder::with_room_for(body.len() + 1);
     scan.white_space();
     if scan.open_array()? {
         scan.white_space();
@@ -140,6 +141,18 @@ pub fn split(body: &[u8]) -> Result<Messages, JsonError> {
         messages.push(scan.position(), scan.value()?)?;
     }
     scan.end()?;
+    Ok(messages.finish())
+}
+
+/// Checks that each text is one JSON value, and makes it a message. An array is one message too.
+pub fn join(texts: &[&[u8]]) -> Result<Messages, JsonError> {
+    let mut messages = Builder::with_room_for(texts.iter().map(|text| text.len() + 1).sum());
+    for text in texts {
+        let mut scan = begin(text)?;
+        scan.white_space();
+        messages.push(scan.position(), scan.element()?)?;
+        scan.end()?;
+    }
     Ok(messages.finish())
 }
 
@@ -173,13 +186,12 @@ pub fn object(text: &[u8]) -> Result<&str, JsonError> {
 /// Collects messages.
 struct Builder {
     bytes: Vec<u8>,
-    lens: Vec<u32>,
+    lens: SmallVec<[u32; 2]>,
 }
 
 impl Builder {
-    fn with_room_for(body: &[u8]) -> Self {
-        // Each message of an array is followed by a separator in the body, except for the last one.
-        Self { bytes: Vec::with_capacity(body.len() + 1), lens: Vec::new() }
+    fn with_room_for(bytes: usize) -> Self {
+        Self { bytes: Vec::with_capacity(bytes), lens: SmallVec::new() }
     }
 
     fn push(&mut self, at: usize, text: &[u8]) -> Result<(), JsonError> {
@@ -198,7 +210,7 @@ impl Builder {
         if self.bytes.len() < self.bytes.capacity() / 2 {
             self.bytes.shrink_to_fit();
         }
-        Messages { bytes: self.bytes.into(), lens: self.lens.into() }
+        Messages { bytes: self.bytes.into(), lens: self.lens }
     }
 }
 

@@ -19,6 +19,7 @@ pub mod json;
 mod keys;
 pub mod lifetime;
 mod messages;
+pub mod multi_append;
 pub mod position;
 pub mod refusal;
 pub mod retention_rule;

@@ -21,6 +21,13 @@ impl Messages {
         Self { bytes, lens: smallvec![len] }
     }
 
+    /// Messages with exactly these bytes, each of them shorter than 4 GiB.
+    pub fn of(messages: &[&[u8]]) -> Self {
+        let len =
+            |message: &&[u8]| u32::try_from(message.len()).expect("a frame has a 32-bit length");
+        Self { bytes: messages.concat().into(), lens: messages.iter().map(len).collect() }
+    }
+
     /// The number of messages.
     pub fn count(&self) -> u64 {
         self.lens.len() as u64

@@ -48,6 +48,22 @@ impl OffsetToken {
         })
     }
 
+    /// Parses the offset at which a writer expects the tail: an offset, or `-1` for the beginning.
+    /// An offset greater than any stream can reach becomes the largest one.
+    pub fn parse_expected(text: &str) -> Result<Offset, Invalid> {
+        match Self::parse(text)? {
+            Self::Start => Ok(Offset::ZERO),
+            Self::At(offset) => Ok(offset),
+            Self::Beyond(_) => Ok(Offset(u64::MAX)),
+            Self::Oldest | Self::Now => {
+                let detail = format!(
+                    "an expected offset must be exactly as the server returned it, or -1, got {text}"
+                );
+                Err(Invalid::new(code::INVALID_OFFSET, detail))
+            }
+        }
+    }
+
     /// Refuses an offset in the form of other servers, unless it is the beginning.
     pub fn check_own_form(text: &str) -> Result<(), Invalid> {
         if text.contains('_') && Self::position(text).is_some_and(|at| at != Self::At(Offset::ZERO))

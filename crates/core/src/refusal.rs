@@ -103,6 +103,9 @@ pub enum Refusal {
         /// The maximum number of producers per stream.
         limit: usize,
     },
+    /// An atomic multi-stream append repeats a producer's batch, and would store another append that
+    /// has no producer.
+    AtomicRepetition,
     /// `Stream-Seq` is not greater than the last one.
     StreamSeq {
         /// The last accepted value.
@@ -305,6 +308,9 @@ impl Refusal {
             }
             Self::ProducerLimit { .. } => {
                 (429, "PRODUCER_LIMIT", "The stream has too many producers")
+            }
+            Self::AtomicRepetition => {
+                (409, "ATOMIC_REPETITION", "A part of the atomic request was stored before")
             }
             Self::StreamSeq { .. } => {
                 (409, "STREAM_SEQ_CONFLICT", "Stream-Seq is not greater than the last one")

@@ -56,7 +56,7 @@ pub use reader::{StreamLookup, StreamWatch};
 pub use recovery::OpenError;
 pub use remote::{LeaseWaiter, Remote};
 pub use scan::LastWriteQuery;
-pub use submit::Outcome;
+pub use submit::{MultiOutcome, Outcome};
 pub use subscriptions::{
     Acknowledged, Delivery, DeliveryCounts, Lease, SubscriptionCounts, SubscriptionLimits,
     SubscriptionStats, SubscriptionStatus, Unlocated,

@@ -5,8 +5,9 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use headwater_core::command::{Command, PublishReceipt};
+use headwater_core::command::PublishReceipt;
 use headwater_core::ids::{BucketId, StreamId};
+use headwater_core::multi_append::Growth;
 use headwater_core::refusal::Refusal;
 use headwater_core::state::{State, Stream};
 use headwater_core::stream::read::StreamMetadata;
@@ -129,28 +130,22 @@ impl Usage {
         self.bytes_of(bucket).fetch_add(change, Ordering::Relaxed);
     }
 
-    /// The refusal of a command that would exceed a quota. `bucket_streams` is the number of
-    /// streams in its bucket.
-    pub(super) fn refuse(&self, command: &Command, bucket_streams: u64) -> Option<Refusal> {
-        let (name, creates) = match command {
-            Command::Create(create) => (&create.name, true),
-            Command::Append(append) => (&append.name, false),
-            _ => return None,
-        };
-        let reached = |max: Option<u64>, has: u64| max.filter(|max| has >= *max);
-        if creates {
-            let streams = self.streams.load(Ordering::Relaxed);
-            if let Some(limit) = reached(self.quotas.streams_max, streams) {
-                return Some(Refusal::StreamLimit { limit });
-            }
-            if let Some(limit) = reached(self.quotas.bucket_streams_max, bucket_streams) {
-                return Some(Refusal::BucketStreamLimit { limit });
-            }
+    /// The refusal of one more stream in a bucket that has `bucket_streams` before `growth`.
+    pub(super) fn refuse_stream(&self, bucket_streams: u64, growth: Growth) -> Option<Refusal> {
+        let reached = |max: Option<u64>, has: u64| max.filter(|max| has + growth.streams >= *max);
+        if let Some(limit) = reached(self.quotas.streams_max, self.streams.load(Ordering::Relaxed))
+        {
+            return Some(Refusal::StreamLimit { limit });
         }
-        self.quotas.bucket_bytes_max?;
-        let bytes = self.bytes_of(&name.bucket()).load(Ordering::Relaxed);
-        reached(self.quotas.bucket_bytes_max, bytes)
-            .map(|limit| Refusal::BucketBytesLimit { limit })
+        let limit = reached(self.quotas.bucket_streams_max, bucket_streams)?;
+        Some(Refusal::BucketStreamLimit { limit })
+    }
+
+    /// The refusal of a create or an append, if `bucket` is full after `growth`.
+    pub(super) fn refuse_bytes(&self, bucket: &BucketId, growth: Growth) -> Option<Refusal> {
+        let limit = self.quotas.bucket_bytes_max?;
+        let bytes = self.bytes_of(bucket).load(Ordering::Relaxed).saturating_add(growth.bytes);
+        (bytes >= limit).then_some(Refusal::BucketBytesLimit { limit })
     }
 
     /// The refusal of a snapshot of `len` bytes. It replaces one of `replaced` bytes, and `covered`

@@ -2,12 +2,15 @@
 //! log, apply, queue. Nothing changes before the space is reserved, so on a full disk a command is
 //! refused as a whole.
 
+mod multi;
+
 use std::sync::Arc;
 
 use headwater_core::batch::Batch;
 use headwater_core::command::{Command, Decision, Logged, Receipt, Undecided, View};
 use headwater_core::entry::{Effects, Entry as Logical};
 use headwater_core::ids::{BucketId, Lsn, ShardNo, StreamId, StreamName};
+use headwater_core::multi_append::Growth;
 use headwater_core::refusal::Refusal;
 use headwater_core::state::{Bucket, Now, State};
 use headwater_core::stream::append::Append;
@@ -17,6 +20,7 @@ use headwater_system::abort::AbortOnPanic;
 use parking_lot::MutexGuard;
 use smallvec::{SmallVec, smallvec};
 
+pub use self::multi::MultiOutcome;
 use super::publish::PostCommit;
 use super::quota::{StreamUsage, Usage};
 use super::shard::Shard;
@@ -55,8 +59,29 @@ impl Locked<'_> {
     }
 
     pub(super) fn shard(&mut self, no: ShardNo) -> &mut Shard {
-        let found = self.0.iter_mut().find(|(held, _)| *held == no);
-        &mut found.expect("a decision writes only to locked shards").1
+        let at = self.position(no).expect("a decision writes only to locked shards");
+        &mut self.0[at].1
+    }
+
+    fn position(&self, no: ShardNo) -> Option<usize> {
+        match &*self.0 {
+            [(held, _)] => (*held == no).then_some(0),
+            all => all.binary_search_by_key(&no, |(held, _)| *held).ok(),
+        }
+    }
+
+    /// The refusal of a write to `bucket` after `growth`. If it `creates` a stream, the shard of the
+    /// bucket is locked.
+    fn over_quota(
+        &self,
+        usage: &Usage,
+        bucket: &BucketId,
+        creates: bool,
+        growth: Growth,
+    ) -> Option<Refusal> {
+        let streams = || self.get(bucket.shard())?.bucket(bucket).ok().map(Bucket::streams);
+        let too_many = creates.then(|| usage.refuse_stream(streams().unwrap_or(0), growth));
+        too_many.flatten().or_else(|| usage.refuse_bytes(bucket, growth))
     }
 
     fn touched(&self, command: &Command) -> Lsn {
@@ -64,7 +89,7 @@ impl Locked<'_> {
     }
 
     pub(super) fn get(&self, no: ShardNo) -> Option<&State> {
-        self.0.iter().find(|(held, _)| *held == no).map(|(_, shard)| &shard.state)
+        self.position(no).map(|at| &self.0[at].1.state)
     }
 }
 
@@ -209,16 +234,12 @@ impl Engine {
         if let Receipt::Published(published) = receipt {
             return usage.refuse_published(locked.get(published.stream.shard())?, published);
         }
-        let command = command.unconditional();
-        let bucket_streams = match command {
-            Command::Create(create) => {
-                let bucket = create.name.bucket();
-                let found = locked.get(bucket.shard()).and_then(|state| state.bucket(&bucket).ok());
-                found.map_or(0, Bucket::streams)
-            }
-            _ => 0,
+        let (name, creates) = match command.unconditional() {
+            Command::Create(create) => (&create.name, true),
+            Command::Append(append) => (&append.name, false),
+            _ => return None,
         };
-        usage.refuse(command, bucket_streams)
+        locked.over_quota(usage, &name.bucket(), creates, Growth::default())
     }
 
     fn lock(&self, needed: &[ShardNo]) -> Locked<'_> {

@@ -348,6 +348,28 @@ impl Principal {
         })
     }
 
+    /// Checks that `action` is permitted on some stream of `bucket`.
+    pub(crate) fn check_within(&self, action: Action, bucket: &BucketId) -> Result<(), Denied> {
+        let (own, anonymous) = (&self.holder.scopes, &self.auth.anonymous.scopes);
+        let is_replaced = self.successor(Subject::Bucket(bucket)).is_some();
+        let remaining = is_replaced.then(|| own.without(bucket));
+        let own = remaining.as_ref().unwrap_or(own);
+        let (is_known, is_allowed) = match &self.link {
+            None => (own.touch_within(bucket), own.allow_within(action, bucket)),
+            Some(name) if is_replaced || name.bucket_str() != bucket.as_str() => (false, false),
+            Some(name) => (true, self.allows(action, Subject::Stream(name))),
+        };
+        if is_allowed || anonymous.allow_within(action, bucket) {
+            Ok(())
+        } else if self.is_anonymous() {
+            Err(Denied::Missing)
+        } else if self.auth.rules.conceal && !is_known && !anonymous.touch_within(bucket) {
+            Err(Denied::ConcealedBucket)
+        } else {
+            Err(Denied::Forbidden)
+        }
+    }
+
     fn allows(&self, action: Action, subject: Subject<'_>) -> bool {
         let is_linked = |name| action == Action::Read && subject == Subject::Stream(name);
         if !self.link.as_ref().is_none_or(is_linked) {

@@ -26,6 +26,8 @@ pub struct Limits {
     /// The most live readers of one stream: 429. Readers that connect at the same time may exceed
     /// it slightly.
     pub stream_readers_max: Option<usize>,
+    /// The most streams of all live multi-stream reads together: 503.
+    pub followed_streams_max: usize,
     /// The rate limit of each client: 429.
     pub rate: Option<Rate>,
     /// Quotas for stored data: 409 and 507.
@@ -50,6 +52,7 @@ impl Default for Limits {
             requests_max: 8192,
             live_readers_max: None,
             stream_readers_max: None,
+            followed_streams_max: 250_000,
             rate: None,
             quotas: Quotas::default(),
             subscriptions: SubscriptionLimits::default(),

@@ -26,7 +26,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::FutureExt as _;
-use headwater_core::wire::query;
 use http::{HeaderValue, Method, Version, header};
 use http_body::Body as _;
 use hyper::Request;
@@ -50,7 +49,7 @@ pub(crate) use self::worker::{Workers, count};
 use crate::certificates::Current;
 use crate::http::{
     App, CLOSE, ConnectionSignals, DetachedBody, Peer, Reply, SendfileBody, allow_sendfile,
-    closing_response, header_elements, health, is_owner_check, skip,
+    closing_response, header_elements, health, is_live_read, is_owner_check, skip,
 };
 use crate::metrics::OpenGuard;
 
@@ -284,7 +283,7 @@ async fn requests(
         if is_owner_check(&request) {
             is_of_standby.store(true, Ordering::Relaxed);
         }
-        let is_live = is_live(&request);
+        let is_live = is_live_read(request.method(), request.uri());
         let in_chunks = !is_live || takes_chunks(&request);
         if is_live {
             request.extensions_mut().insert(Arc::clone(signals));
@@ -384,11 +383,6 @@ fn goes_on(request: &Request<Incoming>) -> bool {
         && request.version() == Version::HTTP_11
         && request.body().is_end_stream()
         && connection_options(request).all(|option| option.eq_ignore_ascii_case(b"keep-alive"))
-}
-
-/// Whether a request is a live read, which waits for new data.
-fn is_live(request: &Request<Incoming>) -> bool {
-    request.method() == Method::GET && query::is_live(request.uri().query())
 }
 
 /// Whether events may use chunked encoding. Not if the client sends `Connection: close`: PHP

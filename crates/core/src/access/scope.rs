@@ -100,7 +100,11 @@ impl Scope {
 
     /// Whether the scope allows `action` on `subject`.
     pub fn allows(&self, action: Action, subject: Subject<'_>) -> bool {
-        self.actions.iter().any(|own| own.includes(action)) && self.pattern.covers(subject)
+        self.includes(action) && self.pattern.covers(subject)
+    }
+
+    fn includes(&self, action: Action) -> bool {
+        self.actions.iter().any(|own| own.includes(action))
     }
 }
 
@@ -156,6 +160,16 @@ impl Pattern {
             StreamName::in_bucket(&bucket, local)
         };
         name.map(Self::Stream).map_err(|_invalid| bad_name)
+    }
+
+    /// Whether it matches some streams of `bucket`.
+    fn is_within(&self, bucket: &BucketId) -> bool {
+        match self {
+            Self::Everything => true,
+            Self::Bucket(own) => own == bucket,
+            Self::Prefix(prefix) => prefix.split('/').next() == Some(bucket.as_str()),
+            Self::Stream(name) => name.bucket_str() == bucket.as_str(),
+        }
     }
 
     fn covers(&self, subject: Subject<'_>) -> bool {
@@ -223,6 +237,16 @@ impl Scopes {
     /// Whether any scope allows `action` on `subject`.
     pub fn allow(&self, action: Action, subject: Subject<'_>) -> bool {
         self.0.iter().any(|scope| scope.allows(action, subject))
+    }
+
+    /// Whether any scope allows `action` on some stream of `bucket`.
+    pub fn allow_within(&self, action: Action, bucket: &BucketId) -> bool {
+        self.0.iter().any(|scope| scope.includes(action) && scope.pattern.is_within(bucket))
+    }
+
+    /// Whether any scope allows any action on some stream of `bucket`.
+    pub fn touch_within(&self, bucket: &BucketId) -> bool {
+        self.0.iter().any(|scope| scope.pattern.is_within(bucket))
     }
 
     /// The scopes that do not name the bucket or something in it.

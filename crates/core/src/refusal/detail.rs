@@ -37,6 +37,10 @@ impl fmt::Display for Refusal {
                 "The stream exists, but its {part} differs from the request. Request the existing \
                  configuration, or delete the stream first."
             ),
+            Self::AtomicRepetition => f.write_str(
+                "This batch of the producer was stored before, so the appends without a producer \
+                 may have been stored with it. Nothing was changed. Give each append a producer.",
+            ),
             Self::StreamReplaced => f.write_str(
                 "The request is for another incarnation than the stream that has this name \
                  now. Nothing was changed. Read the new stream first.",

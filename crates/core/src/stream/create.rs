@@ -59,6 +59,16 @@ pub struct Demands {
 
 impl Create {
     pub(crate) fn decide(&self, view: &View<'_>, now: Now) -> Result<Decision, Undecided> {
+        self.decide_after(0, view, now)
+    }
+
+    /// Decides for a group whose earlier entries create `created` streams in the same shard.
+    pub(crate) fn decide_after(
+        &self,
+        created: u64,
+        view: &View<'_>,
+        now: Now,
+    ) -> Result<Decision, Undecided> {
         let shard = view.shard(self.name.shard())?;
         let mut group = Vec::new();
         match shard.find(&self.name) {
@@ -74,7 +84,7 @@ impl Create {
             Some(fork) => fork.inherit(view, self.content.as_ref(), now)?,
             None => self.copy.beginning(self.content.clone().unwrap_or_default()),
         };
-        let id = StreamId::new(shard.shard, shard.next_stream);
+        let id = StreamId::new(shard.shard, shard.next_stream + created);
         let provenance = self.copy.entry(id, &inherited);
         let (begun, receipt) = self.begin(id, inherited, now)?;
         group.extend(begun.into_iter().flatten());
@@ -254,6 +264,7 @@ impl Create {
                 crate::json::split(bytes).map_err(Refusal::Json)
             }
             Body::Message(bytes) => Ok(Messages::one(bytes.clone())),
+            Body::Several(messages) => Ok(messages.clone()),
             Body::Json(parsed) => parsed.clone().map_err(Refusal::Json),
         }
     }

@@ -448,21 +448,9 @@ impl<'a> Fields<'a> {
         Some(IfMatch::Tags(tags.collect()))
     }
 
-    /// `Stream-Expected-Offset`: an offset, or `-1` for the beginning. An offset greater than any
-    /// stream can reach becomes the largest one.
+    /// `Stream-Expected-Offset`.
     fn expected_offset(self) -> Result<Option<Offset>, Invalid> {
-        let Some(text) = self.own(&STREAM_EXPECTED_OFFSET)? else {
-            return Ok(None);
-        };
-        match OffsetToken::parse(text)? {
-            OffsetToken::Start => Ok(Some(Offset::ZERO)),
-            OffsetToken::At(offset) => Ok(Some(offset)),
-            OffsetToken::Beyond(_) => Ok(Some(Offset(u64::MAX))),
-            OffsetToken::Oldest | OffsetToken::Now => {
-                let expected = "an offset exactly as the server returned it, or -1";
-                Err(malformed(code::INVALID_OFFSET, &STREAM_EXPECTED_OFFSET, expected, text))
-            }
-        }
+        self.own(&STREAM_EXPECTED_OFFSET)?.map(OffsetToken::parse_expected).transpose()
     }
 
     /// Whether `If-None-Match` matches `etag`, so that the answer is 304.

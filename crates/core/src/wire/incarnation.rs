@@ -31,6 +31,18 @@ pub fn requested(query: Option<&str>) -> Result<Option<Cow<'_, str>>, Invalid> {
     Ok(value)
 }
 
+/// The stream that `text` names in the data directory with this `salt`. Any other text except the
+/// empty one gives an id that no stream has.
+pub fn parse(text: &str, salt: u64) -> Result<StreamId, Invalid> {
+    if text.is_empty() {
+        let detail = "an incarnation must be that of an earlier response, not empty";
+        return Err(Invalid::new(code::INVALID_REQUEST, detail));
+    }
+    let id = text.split_once('-').and_then(|(_, id)| u64::from_str_radix(id, 16).ok());
+    let stream = id.map(StreamId).filter(|&stream| Incarnation { salt, stream }.matches(text));
+    Ok(stream.unwrap_or(StreamId(u64::MAX)))
+}
+
 impl Incarnation {
     /// Whether `text` is exactly the text of this incarnation.
     pub fn matches(self, text: &str) -> bool {

@@ -14,6 +14,7 @@ pub mod etag;
 pub mod headers;
 pub mod incarnation;
 mod list;
+pub mod multi;
 pub mod multipart;
 pub mod path;
 pub mod problem;

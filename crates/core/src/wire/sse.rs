@@ -106,6 +106,14 @@ pub fn data_json_array(out: &mut BytesMut, messages: &[u8]) {
     out.put_slice(b"]\n\n");
 }
 
+/// Writes the `streams` event of a multi-stream read, whose data is a JSON object.
+pub fn streams(out: &mut BytesMut, object: &[u8]) {
+    out.reserve(object.len() + 32);
+    out.put_slice(b"event: streams\ndata:");
+    put_lines(out, object);
+    out.put_slice(b"\n\n");
+}
+
 /// Writes a `data` event with `payload` in base64 (standard alphabet, with padding).
 pub fn data_base64(out: &mut BytesMut, payload: &[u8]) {
     out.put_slice(b"event: data\ndata:");

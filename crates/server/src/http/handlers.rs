@@ -19,6 +19,8 @@ pub(super) mod listing;
 pub(super) mod long_poll;
 pub(super) mod me;
 pub(super) mod metrics;
+pub(super) mod multi_append;
+pub(super) mod multi_read;
 pub(super) mod openapi;
 pub(super) mod producers;
 pub(super) mod read;

@@ -19,6 +19,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
 use headwater_core::access::KeyId;
+use headwater_core::command::Receipt;
 use headwater_core::ids::{BucketId, StreamId, StreamName};
 use headwater_core::stream::read::StreamMetadata;
 use headwater_core::wire::path::Surface;
@@ -37,7 +38,7 @@ pub(crate) use handlers::health;
 use handlers::sse;
 use handlers::store::LastStatus;
 pub(crate) use request::body::{BUDGET_UNIT, RequestBody, skip};
-pub(crate) use request::head::header_elements;
+pub(crate) use request::head::{header_elements, is_live_read, is_read};
 #[cfg(test)]
 pub(crate) use request::unread::UNREAD_BYTES_MAX;
 pub(crate) use request::unread::{UnreadBodies, UnreadBody};
@@ -83,6 +84,8 @@ pub(crate) struct Shared {
     files: Arc<Semaphore>,
     /// Permits for concurrent requests over HTTP/2.
     pub(crate) streams: Arc<Semaphore>,
+    /// Permits for the streams of live multi-stream reads.
+    followed: Arc<Semaphore>,
     /// Permits for concurrent compressions.
     encoders: Arc<Semaphore>,
     /// Held while the cursors of a new subscription with many streams are collected. This limits
@@ -137,6 +140,7 @@ impl App {
         let files = Arc::new(Semaphore::new(shares.files.min(Semaphore::MAX_PERMITS)));
         let streams =
             Arc::new(Semaphore::new(config.http2_streams_max.min(Semaphore::MAX_PERMITS)));
+        let followed = config.limits.followed_streams_max.min(Semaphore::MAX_PERMITS);
         let events = sse::Events::default();
         let created_at = {
             let engine = Arc::clone(&engine);
@@ -160,6 +164,7 @@ impl App {
             shares,
             files,
             streams,
+            followed: Arc::new(Semaphore::new(followed)),
             encoders,
             large_subscription: Arc::default(),
             scans: Arc::new(Semaphore::new(stream::scan::SCANS_MAX)),
@@ -238,10 +243,23 @@ impl App {
 
     /// Counts the outcome of an append with a body of `bytes` bytes.
     fn count_append(&self, stream_ref: &StreamRef, outcome: &Outcome, bytes: usize) {
-        let messages = self.worker_metrics.appended(outcome, bytes);
-        if messages > 0
-            && let Some(bucket_metrics) = self.bucket_metrics(&stream_ref.name)
-        {
+        match outcome {
+            Outcome::Accepted(Receipt::Appended(receipt)) if receipt.repeated => {
+                self.worker_metrics.repeated_append(receipt.producer.is_some());
+            }
+            Outcome::Accepted(Receipt::Appended(receipt)) if bytes > 0 => {
+                let messages = receipt.records.map_or(1, |(start, next)| next.0 - start.0);
+                self.count_messages(&stream_ref.name, messages, bytes);
+            }
+            Outcome::Refused(refusal) => self.worker_metrics.refused_append(refusal),
+            Outcome::Accepted(_) | Outcome::Stale => {}
+        }
+    }
+
+    /// Counts messages that were appended to `stream`.
+    fn count_messages(&self, stream: &StreamName, messages: u64, bytes: usize) {
+        self.worker_metrics.appended(messages, bytes);
+        if let Some(bucket_metrics) = self.bucket_metrics(stream) {
             bucket_metrics.appended(messages, bytes);
         }
     }

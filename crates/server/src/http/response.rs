@@ -10,6 +10,7 @@ pub(super) mod messages;
 pub(super) mod respond;
 pub(super) mod sendfile;
 pub(super) mod signals;
+pub(super) mod stream_failure;
 
 /// The longest piece of a response that is read or encoded at a time, in bytes.
 pub(super) const PIECE_BYTES_MAX: usize = 256 * 1024;

@@ -54,6 +54,8 @@ pub(crate) enum Permission {
     Metrics,
     /// An action on the bucket in the path.
     Bucket(Action),
+    /// An action on some stream of the bucket in the path. The handler checks each stream.
+    Within(Action),
     /// To read the listed streams.
     Listing,
     /// To read the streams that the query of a change feed selects.
@@ -130,8 +132,8 @@ impl Route {
 
     /// Whether a request is a live read, which waits for new data.
     pub(super) fn is_live(&self, head: &Parts) -> bool {
-        head.method == Method::GET
-            && matches!(self.name, "read" | "changes")
+        matches!(self.name, "read" | "changes" | "multi_read")
+            && head.method != Method::HEAD
             && query::is_live(head.uri.query())
     }
 
@@ -185,7 +187,14 @@ impl Permission {
     ) -> Result<Option<T>, Failure> {
         let base = BucketId::base();
         let (action, subject) = match (self, target) {
-            (Self::Nothing | Self::Public | Self::AnyCredential | Self::ByHandler, _) => {
+            (
+                Self::Nothing
+                | Self::Public
+                | Self::AnyCredential
+                | Self::ByHandler
+                | Self::Within(_),
+                _,
+            ) => {
                 return Ok(None);
             }
             (Self::Node(action), _) => (action, Subject::Node),

@@ -136,6 +136,7 @@ mod tests {
                 Permission::Nothing
                 | Permission::Public
                 | Permission::AnyCredential
+                | Permission::Within(_)
                 | Permission::ByHandler => None,
                 Permission::Node(_) | Permission::Metrics => Some(true),
                 _ => Some(false),

@@ -81,6 +81,11 @@ impl AdmissionControl {
         self.rates.is_none()
     }
 
+    /// The token buckets, if there is a rate limit.
+    pub(crate) fn rates(&self) -> Option<&Rates> {
+        self.rates.as_ref()
+    }
+
     /// Applies the rate limit to a request of `client`. The error is the time to wait.
     pub(crate) fn count_request(&self, client: RateKey, now: NodeTime) -> Result<(), Duration> {
         self.rates.as_ref().map_or(Ok(()), |rates| rates.take(client, now))

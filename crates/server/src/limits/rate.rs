@@ -44,7 +44,7 @@ impl RateKey {
 
 /// The buckets: for each client the time at which its bucket is full, in nanoseconds of node time.
 #[derive(Debug)]
-pub(super) struct Rates {
+pub(crate) struct Rates {
     token_ns: u64,
     /// How far in the future that time may be for a request to be accepted.
     debt_max_ns: u64,
@@ -66,8 +66,7 @@ impl Rates {
     /// Takes a token. The error is the time until the next one.
     pub(super) fn take(&self, client: RateKey, now: NodeTime) -> Result<(), Duration> {
         let now_ns = now.0.saturating_mul(1_000_000);
-        let part = usize::try_from(self.hasher.hash_one(client) % PARTS as u64);
-        let mut part = self.parts[part.expect("there are few parts")].lock();
+        let mut part = self.part(client).lock();
         let known = part.get(&client).copied();
         let full_at = known.unwrap_or(0).max(now_ns);
         let debt_ns = full_at - now_ns;
@@ -79,6 +78,33 @@ impl Rates {
         }
         part.insert(client, full_at.saturating_add(self.token_ns));
         Ok(())
+    }
+
+    /// The number of tokens that a client has.
+    pub(crate) fn available(&self, client: RateKey, now: NodeTime) -> usize {
+        let full_at = self.part(client).lock().get(&client).copied().unwrap_or(0);
+        let debt_ns = full_at.saturating_sub(now.0.saturating_mul(1_000_000));
+        let tokens =
+            (self.debt_max_ns + self.token_ns).saturating_sub(debt_ns).checked_div(self.token_ns);
+        tokens.and_then(|tokens| usize::try_from(tokens).ok()).unwrap_or(usize::MAX)
+    }
+
+    /// Takes more tokens for a request that has taken one, even if the client has fewer.
+    pub(crate) fn charge(&self, client: RateKey, now: NodeTime, tokens: usize) {
+        if let Some(full_at) = self.part(client).lock().get_mut(&client) {
+            let from_ns = (*full_at).max(now.0.saturating_mul(1_000_000));
+            *full_at = from_ns.saturating_add(self.token_ns.saturating_mul(tokens as u64));
+        }
+    }
+
+    /// The time in which a client gets this many tokens.
+    pub(crate) fn refill_time(&self, tokens: usize) -> Duration {
+        Duration::from_nanos(self.token_ns.saturating_mul(tokens as u64))
+    }
+
+    fn part(&self, client: RateKey) -> &Mutex<HashMap<RateKey, u64>> {
+        let part = usize::try_from(self.hasher.hash_one(client) % PARTS as u64);
+        &self.parts[part.expect("there are few parts")]
     }
 }
 

@@ -13,6 +13,7 @@ use std::cmp::Reverse;
 use std::collections::HashMap;
 use std::time::Duration;
 
+use headwater_core::ids::BucketId;
 use headwater_core::wire::query::BusyBy;
 use parking_lot::Mutex;
 
@@ -164,10 +165,12 @@ fn slice_no(since: Duration) -> u64 {
 }
 
 /// The stream that a path refers to, as clients write it: `{bucket}/{stream}` or
-/// `/v1/stream/{path}`. The bucket if the path refers to that, otherwise `None`.
+/// `/v1/stream/{path}`. The bucket if the path refers to that or to many of its streams, otherwise
+/// `None`.
 fn stream_of(path: &str) -> Option<&str> {
     if path == "/" || path.starts_with("/-/") {
-        return None;
+        let bucket = path.strip_prefix("/-/append/").or_else(|| path.strip_prefix("/-/read/"))?;
+        return BucketId::parse(bucket).is_ok().then_some(bucket);
     }
     let whole = if path.starts_with(BASE) {
         path.split("/~/").next().unwrap_or(path)

@@ -5,9 +5,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use headwater_core::command::{AppendReceipt, Receipt};
 use headwater_core::refusal::Refusal;
-use headwater_engine::Outcome;
 use parking_lot::Mutex;
 
 use super::BucketMetrics;
@@ -126,32 +124,24 @@ impl WorkerMetrics {
         self.requests[route.unwrap_or(no_route)][class].add(1);
     }
 
-    /// Counts the outcome of an append with a body of `bytes` bytes. Returns the number of stored
-    /// messages.
-    pub(crate) fn appended(&self, outcome: &Outcome, bytes: usize) -> u64 {
-        match outcome {
-            Outcome::Accepted(Receipt::Appended(receipt)) => {
-                return self.accepted_append(receipt, bytes);
-            }
-            Outcome::Refused(Refusal::ProducerFenced { .. }) => self.producer_fenced.add(1),
-            Outcome::Refused(Refusal::ProducerGap { .. }) => self.producer_gaps.add(1),
-            _ => {}
-        }
-        0
+    /// Counts messages that were appended, and their stored size in bytes.
+    pub(crate) fn appended(&self, messages: u64, bytes: usize) {
+        self.appended_bytes.add(bytes as u64);
+        self.appended_messages.add(messages);
     }
 
-    fn accepted_append(&self, receipt: &AppendReceipt, bytes: usize) -> u64 {
-        if receipt.repeated {
-            self.producer_duplicates.add(u64::from(receipt.producer.is_some()));
-            return 0;
+    /// Counts an append that was accepted before.
+    pub(crate) fn repeated_append(&self, has_producer: bool) {
+        self.producer_duplicates.add(u64::from(has_producer));
+    }
+
+    /// Counts the refusal of an append, if it concerns a producer.
+    pub(crate) fn refused_append(&self, refusal: &Refusal) {
+        match refusal {
+            Refusal::ProducerFenced { .. } => self.producer_fenced.add(1),
+            Refusal::ProducerGap { .. } => self.producer_gaps.add(1),
+            _ => {}
         }
-        if bytes == 0 {
-            return 0;
-        }
-        self.appended_bytes.add(bytes as u64);
-        let messages = receipt.records.map_or(1, |(start, next)| next.0 - start.0);
-        self.appended_messages.add(messages);
-        messages
     }
 
     /// Counts a denied request.

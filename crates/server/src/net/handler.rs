@@ -10,7 +10,7 @@ use http::Method;
 use http::request::Parts;
 use tokio::runtime;
 
-use crate::http::{App, Peer, Reply, RequestBody};
+use crate::http::{App, Peer, Reply, RequestBody, is_read};
 
 /// The future of a response, which the task of the connection polls. If the client disconnects, a
 /// handler that may change something still runs to its end in a task of its own. So it can clean
@@ -42,7 +42,7 @@ pub(super) fn handle(
     body: RequestBody,
     peer: Option<Peer>,
 ) -> Handler<impl OnPanic> {
-    let only_reads = matches!(head.method, Method::GET | Method::HEAD | Method::OPTIONS);
+    let only_reads = is_read(&head.method, &head.uri) || head.method == Method::OPTIONS;
     let current = Arc::clone(app.current());
     let answer: Answering = if current.is_standby() {
         answer_as_standby(current, head, body, peer)

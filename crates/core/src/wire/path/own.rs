@@ -44,10 +44,15 @@ pub fn encode_subscription(name: &SubscriptionName) -> String {
     path
 }
 
-/// Parses the part of a path after `/-/`, if it names a bucket.
+/// Parses the part of a path after `/-/`, if it names a bucket or the base namespace.
 fn of_bucket(rest: &str) -> Result<Option<Target<'static>>, Invalid> {
     let id = |raw| bucket_id(&segment(raw)?);
+    let of_base = |template| Target::BucketResource { template, bucket: BucketId::base() };
     let (template, bucket) = match *rest.splitn(3, '/').collect::<Segments<'_>>() {
+        ["append"] => return Ok(Some(of_base("/-/append"))),
+        ["read"] => return Ok(Some(of_base("/-/read"))),
+        ["append", bucket] => ("/-/append/{bucket}", bucket),
+        ["read", bucket] => ("/-/read/{bucket}", bucket),
         ["changes", bucket] => ("/-/changes/{bucket}", bucket),
         ["retention-rule", bucket] => ("/-/retention-rule/{bucket}", bucket),
         ["subscriptions", bucket, ref rest @ ..] => {

@@ -117,6 +117,12 @@ impl App {
         if route.permission == Permission::AnyCredential {
             return admitted(auth.admit_if(head, now, |_| Ok(())), Subject::Node).map(Some);
         }
+        if let (Permission::Within(action), Target::BucketResource { bucket, .. }) =
+            (route.permission, target)
+        {
+            let principal = auth.admit_if(head, now, |it| it.check_within(action, bucket));
+            return admitted(principal, Subject::Bucket(bucket)).map(Some);
+        }
         route.permission.check(target, head.uri.query(), |action, subject| {
             admitted(auth.admit(head, now, action, subject), subject)
         })

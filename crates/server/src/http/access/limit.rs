@@ -2,21 +2,23 @@
 
 use std::net::IpAddr;
 use std::sync::Arc;
+use std::time::Duration;
 
 use headwater_core::ids::StreamId;
 use http::request::Parts;
 use http::{Request, StatusCode};
 use tokio::net::TcpStream;
+use tokio::sync::OwnedSemaphorePermit;
 
 use super::admission::principal;
 use crate::auth::Principal;
 use crate::config::Config;
 use crate::forwarded;
 use crate::http::App;
-use crate::http::request::head::is_get;
+use crate::http::request::head::is_read;
 use crate::http::response::respond::Failure;
 use crate::http::route::Route;
-use crate::limits::{LiveReaderPermit, RateKey, RequestPermit};
+use crate::limits::{LiveReaderPermit, Rate, RateKey, RequestPermit};
 
 /// The IP address of the client or proxy at the other end of a connection. Known only where it is
 /// needed.
@@ -32,6 +34,28 @@ impl Peer {
     /// Stores the address in a request.
     pub(crate) fn mark<B>(self, request: &mut Request<B>) {
         request.extensions_mut().insert(self);
+    }
+}
+
+/// A request, or its later appends, above the rate limit.
+pub(crate) struct RateLimited {
+    /// The number of appends within the limit.
+    pub(crate) admitted: usize,
+    rate: Rate,
+    wait: Duration,
+}
+
+impl RateLimited {
+    pub(crate) fn failure(&self) -> Failure {
+        let (limit, burst) = (u64::from(self.rate.per_second.get()), self.rate.burst);
+        let detail = format!(
+            "This client may send {limit} requests a second on average, and {burst} at once. A \
+             request on many streams counts once for each."
+        );
+        let status = StatusCode::TOO_MANY_REQUESTS;
+        Failure::limit(status, "RATE_LIMITED", "Too many requests", detail, limit)
+            .named("max-request-rate")
+            .retry_after(self.wait.as_secs() + 1)
     }
 }
 
@@ -58,7 +82,7 @@ impl App {
         if route.is_live(head) {
             return Ok(None);
         }
-        let permit = self.admission.admit(!is_get(&head.method)).map_err(|limit| {
+        let permit = self.admission.admit(!is_read(&head.method, &head.uri)).map_err(|limit| {
             let detail = "Too many concurrent requests. Reads may be accepted when writes are not.";
             Failure::busy(detail, limit as u64).named("max-requests").closing()
         });
@@ -82,16 +106,51 @@ impl App {
                 self.auth.as_ref().and_then(|auth| auth.client(head, self.engine.now().wall))
             }
         };
+        let taken =
+            self.admission.count_request(self.rate_key(head, client), self.engine.now().node);
+        taken.map_err(|wait| RateLimited { admitted: 0, rate, wait }.failure())
+    }
+
+    fn rate_key(&self, head: &Parts, credential: Option<RateKey>) -> RateKey {
         // The connection may have closed before its address was read.
         let address = || self.client(head).map_or([0; 4].into(), |client| client.address);
-        let client = client.unwrap_or_else(|| RateKey::at(address()));
-        self.admission.count_request(client, self.engine.now().node).map_err(|wait| {
-            let limit = u64::from(rate.per_second.get());
-            let detail = format!("This client may send {limit} requests a second on average.");
-            let status = StatusCode::TOO_MANY_REQUESTS;
-            Failure::limit(status, "RATE_LIMITED", "Too many requests", detail, limit)
-                .named("max-request-rate")
-                .retry_after(wait.as_secs() + 1)
+        credential.unwrap_or_else(|| RateKey::at(address()))
+    }
+
+    /// Applies the rate limit to each append of an admitted request. If not all fit, an atomic
+    /// request counts as one.
+    pub(crate) fn count_appends(
+        &self,
+        head: &Parts,
+        appends: usize,
+        is_atomic: bool,
+    ) -> Option<RateLimited> {
+        let (rate, rates) = self.config.limits.rate.zip(self.admission.rates())?;
+        let client = self.rate_key(head, principal(head).and_then(Principal::client));
+        let now = self.engine.now().node;
+        let admitted = appends.min(rates.available(client, now).saturating_add(1));
+        if admitted == appends || !is_atomic {
+            rates.charge(client, now, admitted - 1);
+        }
+        let wait = rates.refill_time(appends - admitted);
+        (admitted < appends).then_some(RateLimited { admitted, rate, wait })
+    }
+
+    /// Counts each stream of an admitted read in the rate limit. Later requests wait for that.
+    pub(crate) fn count_reads(&self, head: &Parts, streams: usize) {
+        if let Some(rates) = self.admission.rates() {
+            let client = self.rate_key(head, principal(head).and_then(Principal::client));
+            rates.charge(client, self.engine.now().node, streams - 1);
+        }
+    }
+
+    /// Takes permits for the streams of a live multi-stream read, or refuses it.
+    pub(crate) fn follow_permit(&self, streams: usize) -> Result<OwnedSemaphorePermit, Failure> {
+        let streams = u32::try_from(streams).unwrap_or(u32::MAX);
+        Arc::clone(&self.followed).try_acquire_many_owned(streams).map_err(|_too_few| {
+            let limit = self.config.limits.followed_streams_max as u64;
+            Failure::busy("Live readers follow too many streams.", limit)
+                .named("max-followed-streams")
         })
     }
 
@@ -113,6 +172,11 @@ impl App {
         stream: StreamId,
     ) -> Result<LiveReaderPermit, Failure> {
         let permit = self.live_permit(head)?;
+        self.check_stream_readers(stream).map(|()| permit)
+    }
+
+    /// Refuses another live reader of a stream that has the most.
+    pub(crate) fn check_stream_readers(&self, stream: StreamId) -> Result<(), Failure> {
         let max = self.config.limits.stream_readers_max;
         if let Some(max) = max.filter(|max| self.engine.readers(stream) >= *max) {
             let detail = "The stream has reached its limit of live readers.";
@@ -126,6 +190,6 @@ impl App {
             );
             return Err(failure.named("max-stream-readers").retry_after(1));
         }
-        Ok(permit)
+        Ok(())
     }
 }

@@ -166,11 +166,14 @@ pub(crate) fn stream_seq(fields: Fields<'_>) -> Result<Option<Bytes>, Failure> {
     Ok(fields.stream_seq()?.map(|seq| Bytes::copy_from_slice(seq.as_bytes())))
 }
 
-fn reply(app: &App, receipt: &AppendReceipt, has_messages: bool) -> Reply {
-    // A new batch of a producer gets 200, so that it can be distinguished from a repetition.
+/// A new batch of a producer gets 200, so that it can be distinguished from a repetition.
+pub(crate) fn status(receipt: &AppendReceipt, has_messages: bool) -> StatusCode {
     let fresh_batch = receipt.producer.is_some() && !receipt.repeated && has_messages;
-    let mut reply =
-        respond::status(if fresh_batch { StatusCode::OK } else { StatusCode::NO_CONTENT });
+    if fresh_batch { StatusCode::OK } else { StatusCode::NO_CONTENT }
+}
+
+fn reply(app: &App, receipt: &AppendReceipt, has_messages: bool) -> Reply {
+    let mut reply = respond::status(status(receipt, has_messages));
     let headers: &mut HeaderMap = reply.headers_mut();
     if receipt.records.is_some() || receipt.producer.is_some() {
         headers.reserve(HEADERS_EXPECTED);

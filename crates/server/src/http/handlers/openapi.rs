@@ -4,6 +4,7 @@
 use std::sync::OnceLock;
 
 use bytes::Bytes;
+use headwater_core::access::Action;
 use headwater_core::wire::headers::{self, Described};
 use headwater_core::wire::incarnation;
 use headwater_core::wire::path::Surface;
@@ -222,7 +223,7 @@ fn operation(route: &Route, template: &Template) -> Value {
         operation["description"] = publishing(template.at).into();
     }
     if let Some(media) = docs.body {
-        operation["requestBody"] = json!({ "content": { media: {} } });
+        operation["requestBody"] = json!({ "content": content(media) });
     }
     if route.method == Method::HEAD {
         without_bodies(&mut operation);
@@ -230,7 +231,7 @@ fn operation(route: &Route, template: &Template) -> Value {
     operation["security"] = match route.permission {
         Permission::Nothing | Permission::Public => json!([]),
         Permission::AnyCredential => json!([{ "bearer": [] }, { "link": [] }, {}]),
-        Permission::Stream(headwater_core::access::Action::Read) => {
+        Permission::Stream(Action::Read) | Permission::Within(Action::Read) => {
             json!([{ "bearer": [] }, { "link": [] }])
         }
         _ => json!([{ "bearer": [] }]),
@@ -251,10 +252,14 @@ fn answer(status: u16, media: Option<&str>) -> Value {
     let reason = StatusCode::from_u16(status).ok().and_then(|status| status.canonical_reason());
     let mut answer = json!({ "description": reason.unwrap_or_default() });
     if let Some(media) = media {
-        let all = media.split(", ").map(|media| (media.to_owned(), json!({})));
-        answer["content"] = Value::Object(all.collect());
+        answer["content"] = content(media);
     }
     answer
+}
+
+/// The `content` member for media types that are separated by commas.
+fn content(media: &str) -> Value {
+    Value::Object(media.split(", ").map(|media| (media.to_owned(), json!({}))).collect())
 }
 
 /// The description of HEAD for a route with GET: the same without bodies.

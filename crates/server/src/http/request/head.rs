@@ -1,7 +1,8 @@
 //! Small questions about the head of a request.
 
 use headwater_core::wire::headers::Fields;
-use http::{HeaderValue, Method, StatusCode, header};
+use headwater_core::wire::query;
+use http::{HeaderValue, Method, StatusCode, Uri, header};
 
 use crate::http::response::respond::Failure;
 
@@ -16,6 +17,21 @@ pub(crate) fn header_elements(
 
 pub(crate) fn is_get(method: &Method) -> bool {
     method == Method::GET || method == Method::HEAD
+}
+
+/// Whether a request changes nothing. A multi-stream read uses `POST` for its body.
+pub(crate) fn is_read(method: &Method, uri: &Uri) -> bool {
+    is_get(method) || is_multi_read(method, uri)
+}
+
+/// Whether a request waits for new data, if it is valid.
+pub(crate) fn is_live_read(method: &Method, uri: &Uri) -> bool {
+    query::is_live(uri.query()) && (method == Method::GET || is_multi_read(method, uri))
+}
+
+fn is_multi_read(method: &Method, uri: &Uri) -> bool {
+    let rest = uri.path().strip_prefix("/-/read");
+    rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/')) && method == Method::POST
 }
 
 /// Refuses a body with a content coding. It would be stored as sent, and misread later.

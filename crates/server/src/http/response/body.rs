@@ -159,7 +159,18 @@ impl Body {
 impl App {
     /// Reserves response memory for `bytes` bytes, or for the first piece of a longer response.
     pub(crate) async fn room(&self, bytes: u64) -> Result<MemoryPermit, Failure> {
-        let room = self.response_memory.for_piece(bytes.min(PIECE_BYTES_MAX as u64));
+        self.in_time(self.response_memory.for_piece(bytes.min(PIECE_BYTES_MAX as u64))).await
+    }
+
+    /// Reserves response memory for a text of `bytes` bytes, and for the messages that it is made of.
+    pub(crate) async fn room_for_event(&self, bytes: u64) -> Result<MemoryPermit, Failure> {
+        self.in_time(self.response_memory.for_event(bytes)).await
+    }
+
+    async fn in_time(
+        &self,
+        room: impl Future<Output = MemoryPermit>,
+    ) -> Result<MemoryPermit, Failure> {
         tokio::time::timeout(MEMORY_TIMEOUT, room).await.map_err(|_elapsed| {
             let detail = "Responses that clients have not read yet use all response memory.";
             let limit = self.config.answer_bytes_in_flight_max;

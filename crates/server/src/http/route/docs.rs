@@ -10,7 +10,7 @@ pub(crate) struct Docs {
     pub(crate) query: &'static [(&'static str, &'static str)],
     /// Names of request headers, separated by spaces.
     pub(crate) request_headers: &'static str,
-    /// The media type of the request's body, if it may have one.
+    /// The media types of the request's body, separated by commas, if it may have one.
     pub(crate) body: Option<&'static str>,
     /// The statuses of success, each with the media types of its body, separated by commas.
     pub(crate) success: &'static [(u16, Option<&'static str>)],

@@ -19,7 +19,7 @@ use super::{headers, response};
 use crate::cluster::{CONTACT_TIMEOUT, Claim, Cluster, Role};
 use crate::http::App;
 use crate::http::request::body::RequestBody;
-use crate::http::request::head::is_get;
+use crate::http::request::head::{is_get, is_read};
 use crate::http::response::respond::{self, Failure, Reply};
 use crate::http::response::signals::ConnectionSignals;
 use crate::limits::LiveReaderPermit;
@@ -71,9 +71,9 @@ struct Held<'a> {
 
 impl Forwarder<'_> {
     pub(super) async fn run(&self, body: &mut RequestBody) -> Result<Forwarded, Failure> {
-        let is_read = is_get(&self.head.method);
-        // The body of a read has no meaning, and could not be sent again.
-        let body = if is_read { &mut RequestBody::empty() } else { body };
+        let is_read = is_read(&self.head.method, &self.head.uri);
+        // The body of a `GET` has no meaning, and could not be sent again.
+        let body = if is_get(&self.head.method) { &mut RequestBody::empty() } else { body };
         let reader = self.is_live.then(|| self.app.live_permit(self.head).map(Arc::new));
         let mut held = Held { body, copy: BodyCopy::default(), reader: reader.transpose()? };
         let mut deadline = None;
@@ -85,7 +85,9 @@ impl Forwarder<'_> {
                 Err(Failed::Unanswered(reason)) if !is_read => {
                     return Err(unavailable(&reason, Effect::Unknown));
                 }
-                Err(Failed::Declined(reason)) if !held.copy.rewind(held.body) => {
+                Err(Failed::Declined(reason) | Failed::Unanswered(reason))
+                    if !held.copy.rewind(held.body) =>
+                {
                     return Err(unavailable(&reason, Effect::NotApplied));
                 }
                 Err(Failed::Declined(reason)) if !self.is_live => {
@@ -211,8 +213,7 @@ impl Forwarder<'_> {
             response.map(|body| response::pieces(body, connection, permits, pool, interrupted));
         let reply = response::reply(self.app, response, self.is_live).await;
         let reply = reply.map_err(|error| Failed::Unanswered(broken(&error)))?;
-        response::declined(&self.head.method, &reply)
-            .map_or(Ok(reply), |it| Err(Failed::Declined(it)))
+        response::declined(self.head, &reply).map_or(Ok(reply), |it| Err(Failed::Declined(it)))
     }
 
     /// Resolves when the owner of `epoch` must not be waited for any longer, with the reason.

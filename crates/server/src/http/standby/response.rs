@@ -7,6 +7,7 @@ use std::task::Poll;
 
 use futures_util::{TryStreamExt as _, stream};
 use headwater_core::wire::problem::Effect;
+use http::request::Parts;
 use http::{Method, Response, StatusCode, header};
 use http_body::Body as _;
 use hyper::body::Incoming;
@@ -16,7 +17,7 @@ use super::connection::Connection;
 use super::headers::remove_hop_by_hop;
 use super::pool::Pool;
 use crate::http::App;
-use crate::http::request::head::is_get;
+use crate::http::request::head::is_read;
 use crate::http::response::PIECE_BYTES_MAX;
 use crate::http::response::body::{Body, Stream};
 use crate::http::response::respond::Reply;
@@ -81,19 +82,20 @@ pub(super) async fn reply(
 
 /// The owner's reason, if `reply` shows that it cannot serve and the request may be sent again.
 /// Refusals under overload are not meant: they must reach the client.
-pub(super) fn declined(method: &Method, reply: &Reply) -> Option<String> {
+pub(super) fn declined(head: &Parts, reply: &Reply) -> Option<String> {
     if reply.status() != StatusCode::SERVICE_UNAVAILABLE {
         return None;
     }
     let body = match reply.body() {
         // Without a body, the reason is unknown.
-        _ if method == Method::HEAD => return Some("it has answered 503".into()),
+        _ if head.method == Method::HEAD => return Some("it has answered 503".into()),
         Body::Full(bytes) => bytes.to_vec(),
         Body::Several(pieces) => pieces.iter().rev().flatten().copied().collect(),
         _ => return None,
     };
     let problem: Value = serde_json::from_slice(&body).ok()?;
-    let is_repeatable = is_get(method) || problem["effect"] == Effect::NotApplied.as_str();
+    let is_repeatable =
+        is_read(&head.method, &head.uri) || problem["effect"] == Effect::NotApplied.as_str();
     let title = problem["title"].as_str()?;
     (problem["code"] == "UNAVAILABLE" && is_repeatable)
         .then(|| format!("it has answered 503 ({title})"))

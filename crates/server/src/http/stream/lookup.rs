@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 use headwater_core::command::{Evidence, Target};
-use headwater_core::ids::{Offset, Record, StreamName, WallTime};
+use headwater_core::ids::{BucketId, Offset, Record, StreamName, WallTime};
 use headwater_core::invalid::Invalid;
 use headwater_core::position::OffsetToken;
 use headwater_core::refusal::Refusal;
@@ -75,6 +75,14 @@ impl App {
             return Ok(());
         }
         self.metadata(&stream_ref.name).await.map(|_metadata| ())
+    }
+
+    /// Refuses a request if its bucket is missing.
+    pub(crate) async fn bucket_must_exist(&self, bucket: &BucketId) -> Result<(), Failure> {
+        if !bucket.is_base() && self.engine.bucket_created_at(bucket).is_none() {
+            self.engine.lookup_bucket(bucket).wait().await??;
+        }
+        Ok(())
     }
 
     /// The number of the message that starts at `offset`, between the retention boundary and the

@@ -1,0 +1,263 @@
+//! A multi-stream append (`protocol.md` §28.1): appends to streams of one bucket, decided in order
+//! by the rules of a single append or create. Their entries are one group, so a crash keeps all of
+//! them or none.
+
+use std::collections::HashMap;
+use std::ops::Range;
+
+use bytes::Bytes;
+
+use crate::command::{Body, Command, Decision, Logged, Receipt, Undecided, View};
+use crate::ids::{BucketId, SHARD_COUNT, ShardNo, StreamName};
+use crate::lifetime::Lifetime;
+use crate::refusal::Refusal;
+use crate::retention_rule::RetentionRule;
+use crate::state::{Now, State};
+use crate::stream::append::Append;
+use crate::stream::condition::Conditions;
+use crate::stream::copy::CopyOptions;
+use crate::stream::create::{Create, Demands};
+
+/// The appends of one request.
+#[derive(Debug, Clone)]
+pub struct MultiAppend {
+    /// The bucket of all streams, or the base namespace.
+    pub bucket: BucketId,
+    /// In the order in which they are decided. A stream may have several.
+    pub appends: Vec<StreamAppend>,
+    /// Whether one refusal refuses all.
+    pub is_atomic: bool,
+}
+
+/// One append of a [`MultiAppend`].
+#[derive(Debug, Clone)]
+pub struct StreamAppend {
+    name: StreamName,
+    shard: ShardNo,
+    /// The append with its conditions.
+    command: Command,
+    /// What is decided instead if the stream is missing.
+    create: Option<Box<Create>>,
+}
+
+/// The configuration of a stream that an append creates. Its content type is that of the append.
+#[derive(Debug, Clone, Default)]
+pub struct NewStream {
+    /// When it expires.
+    pub lifetime: Option<Lifetime>,
+    /// Its retention rule. Without one, it gets the default of its bucket.
+    pub rule: Option<RetentionRule>,
+    /// A JSON object, already checked.
+    pub attributes: Option<Bytes>,
+}
+
+/// What earlier appends of a group add to their bucket, for the quotas.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Growth {
+    /// Created streams.
+    pub streams: u64,
+    /// Stored bytes.
+    pub bytes: u64,
+}
+
+/// Returns the refusal of a write by a quota. Its arguments are whether the write creates a stream,
+/// and the growth before it.
+pub type QuotaCheck<'a> = &'a dyn Fn(bool, Growth) -> Option<Refusal>;
+
+/// The decision on several appends.
+#[derive(Debug, Clone, PartialEq)]
+pub enum MultiDecision {
+    /// The entries to log as one group, if there are any, and the result of each append.
+    Write(Vec<Logged>, Vec<Result<Receipt, Refusal>>),
+    /// The append with this index refuses an atomic request.
+    Refuse(usize, Refusal),
+}
+
+impl StreamAppend {
+    /// With `new`, the append creates its stream if that is missing, unless it names an
+    /// incarnation.
+    pub fn new(append: Append, conditions: Conditions, new: Option<NewStream>) -> Self {
+        let create = new.filter(|_| conditions.incarnation.is_none()).map(|new| {
+            Box::new(Create {
+                name: append.name.clone(),
+                content: append.content.clone(),
+                body: append.body.clone(),
+                lifetime: new.lifetime,
+                rule: new.rule,
+                closed: append.close,
+                attributes: new.attributes,
+                fork: None,
+                copy: CopyOptions::default(),
+                demands: Demands {
+                    producer: append.producer.clone(),
+                    stream_seq: append.stream_seq.clone(),
+                    record_match: append.record_match,
+                    expected_offset: conditions.expected_offset,
+                },
+            })
+        });
+        let (name, shard) = (append.name.clone(), append.name.shard());
+        Self { name, shard, command: Command::Append(append).only_if(conditions), create }
+    }
+
+    /// The name of its stream.
+    pub fn name(&self) -> &StreamName {
+        &self.name
+    }
+
+    /// The shard of its stream.
+    pub fn shard(&self) -> ShardNo {
+        self.shard
+    }
+
+    /// Whether it creates its stream if that is missing.
+    pub fn may_create(&self) -> bool {
+        self.create.is_some()
+    }
+
+    /// The append without its conditions.
+    pub fn append(&self) -> &Append {
+        match self.command.unconditional() {
+            Command::Append(append) => append,
+            _ => unreachable!("the constructor takes an append"),
+        }
+    }
+
+    /// The create, if the append has nothing else to do. It is then decided like `PUT`, also for an
+    /// existing stream.
+    fn bare_create(&self) -> Option<&Create> {
+        self.create.as_deref().filter(|create| create.body == Body::Empty && !create.closed)
+    }
+}
+
+/// Decides `appends` in order, each as if the accepted ones before it were applied. The error is a
+/// shard that `view` lacks.
+pub fn decide(
+    appends: &[StreamAppend],
+    is_atomic: bool,
+    view: &View<'_>,
+    now: Now,
+    over_quota: QuotaCheck<'_>,
+) -> Result<MultiDecision, ShardNo> {
+    let mut draft = Draft {
+        view,
+        now,
+        over_quota,
+        group: Vec::with_capacity(appends.len()),
+        changed: HashMap::with_capacity(appends.len()),
+        created: [0; SHARD_COUNT],
+        growth: Growth::default(),
+    };
+    let mut results = Vec::with_capacity(appends.len());
+    let (mut repetition, mut writes_without_producer) = (None, false);
+    for (index, append) in appends.iter().enumerate() {
+        let entries = draft.group.len();
+        let result = match draft.add(append) {
+            Ok(receipt) => Ok(receipt),
+            Err(Undecided::Refuse(refusal)) if is_atomic => {
+                return Ok(MultiDecision::Refuse(index, refusal));
+            }
+            Err(Undecided::Refuse(refusal)) => Err(refusal),
+            Err(Undecided::Widen(shard)) => return Err(shard),
+            Err(Undecided::Stale) => unreachable!("appends and plain creates need no evidence"),
+        };
+        if is_atomic {
+            let has_written = draft.group.len() > entries;
+            writes_without_producer |= has_written && append.append().producer.is_none();
+            if matches!(&result, Ok(Receipt::Appended(it)) if it.repeated && it.producer.is_some())
+            {
+                repetition.get_or_insert(index);
+            }
+        }
+        results.push(result);
+    }
+    Ok(match repetition {
+        // The whole request was probably stored before, so the others would be stored twice.
+        Some(index) if writes_without_producer => {
+            MultiDecision::Refuse(index, Refusal::AtomicRepetition)
+        }
+        _ => MultiDecision::Write(draft.group, results),
+    })
+}
+
+/// Entries that are decided, but not applied yet.
+struct Draft<'a> {
+    view: &'a View<'a>,
+    now: Now,
+    over_quota: QuotaCheck<'a>,
+    group: Vec<Logged>,
+    changed: HashMap<&'a StreamName, Changed>,
+    /// For each shard, the number of streams that the group creates in it.
+    created: [u64; SHARD_COUNT],
+    growth: Growth,
+}
+
+/// A stream that the group changes.
+#[derive(Default)]
+struct Changed {
+    /// A shard with a copy of this stream only. It is made for the second append to the stream.
+    copy: Option<Box<State>>,
+    /// The entries of the group that the copy lacks.
+    unapplied: Range<usize>,
+}
+
+impl<'a> Draft<'a> {
+    fn add(&mut self, append: &'a StreamAppend) -> Result<Receipt, Undecided> {
+        let (entries, receipt) = match self.decide(append)? {
+            Decision::Repeat(receipt) => return Ok(receipt),
+            Decision::Write(entries, receipt) => (entries, receipt),
+        };
+        let creates = matches!(receipt, Receipt::Created(_));
+        if (creates || !append.append().is_close_only())
+            && let Some(refusal) = (self.over_quota)(creates, self.growth)
+        {
+            return Err(refusal.into());
+        }
+        self.growth.streams += u64::from(creates);
+        self.growth.bytes += append.append().body.stored_bytes() as u64;
+        self.created[append.shard.index()] += u64::from(creates);
+        let start = self.group.len();
+        self.group.extend(entries);
+        self.changed.entry(&append.name).or_default().unapplied = start..self.group.len();
+        Ok(receipt)
+    }
+
+    fn decide(&mut self, append: &StreamAppend) -> Result<Decision, Undecided> {
+        let (shard, now) = (self.view.shard(append.shard)?, self.now);
+        let state = match self.changed.get_mut(&append.name) {
+            Some(changed) => changed.state(shard, &append.name, &self.group),
+            None => {
+                if let Some(create) = &append.create
+                    && shard.live(&append.name, now).is_err()
+                {
+                    return create.decide_after(self.created[append.shard.index()], self.view, now);
+                }
+                shard
+            }
+        };
+        let view = View(&[(append.shard, state)]);
+        match append.bare_create() {
+            Some(create) if state.live(&append.name, now).is_ok() => create.decide(&view, now),
+            _ => append.command.decide(&view, now),
+        }
+    }
+}
+
+impl Changed {
+    /// The stream `name` of `shard` after the entries of `group`.
+    fn state(&mut self, shard: &State, name: &StreamName, group: &[Logged]) -> &State {
+        let copy = self.copy.get_or_insert_with(|| {
+            let mut copy = Box::new(State::new(shard.shard));
+            if let Some(stream) = shard.find(name) {
+                copy.streams.insert(stream.clone());
+            }
+            copy
+        });
+        for Logged { entry, .. } in &group[std::mem::take(&mut self.unapplied)] {
+            if entry.stream().is_some_and(|id| id.shard() == shard.shard) {
+                copy.apply(entry);
+            }
+        }
+        copy
+    }
+}

@@ -1,0 +1,245 @@
+//! The body of a multi-stream append, as JSON or as frames (`protocol.md` §28.1).
+//!
+//! ```text
+//! JSON     {"appends":[{"stream":"a","messages":[1,2]}]}
+//! frames   len {"appends":[{"stream":"a","frames":2}]} len message len message
+//! ```
+
+use std::borrow::Cow;
+
+use bytes::{Buf as _, Bytes};
+use serde::Deserialize;
+use serde_json::value::RawValue;
+
+use super::{Limited, invalid, invalid_at, message, request, stream_name, too_many};
+use crate::command::Body;
+use crate::content::{ContentType, Mode};
+use crate::ids::BucketId;
+use crate::invalid::{Invalid, code};
+use crate::json::{self, MESSAGES_MAX, Messages};
+use crate::lifetime::{ExpiresAt, Lifetime, Ttl};
+use crate::multi_append::{MultiAppend, NewStream, StreamAppend};
+use crate::position::OffsetToken;
+use crate::retention_rule::RetentionRule;
+use crate::state::ProducerStamp;
+use crate::stream::append::Append;
+use crate::stream::condition::Conditions;
+use crate::wire::headers::{ATTRIBUTES_BYTES_MAX, NUMBER_MAX, PRODUCER_ID_BYTES_MAX};
+use crate::wire::incarnation;
+use crate::wire::problem::Problem;
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Request<'a> {
+    #[serde(borrow)]
+    appends: Limited<Element<'a>>,
+    atomic: Option<bool>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields, expecting = "an append")]
+struct Element<'a> {
+    #[serde(borrow)]
+    stream: Cow<'a, str>,
+    messages: Option<&'a RawValue>,
+    frames: Option<usize>,
+    content_type: Option<String>,
+    producer: Option<Producer<'a>>,
+    expected_offset: Option<String>,
+    incarnation: Option<String>,
+    close: Option<bool>,
+    create: Option<&'a RawValue>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields, expecting = "an object with id, epoch and seq")]
+struct Producer<'a> {
+    #[serde(borrow)]
+    id: Cow<'a, str>,
+    epoch: u64,
+    seq: u64,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields, expecting = "true, false or an object")]
+struct Configuration<'a> {
+    ttl_seconds: Option<u64>,
+    expires_at: Option<String>,
+    retention_rule: Option<String>,
+    #[serde(borrow)]
+    attrs: Option<&'a RawValue>,
+}
+
+/// Parses a body of JSON. `salt` is the one in incarnations.
+pub fn parse_append(
+    bucket: &BucketId,
+    body: &[u8],
+    salt: u64,
+) -> Result<MultiAppend, Box<Problem>> {
+    parse(bucket, body, None, salt)
+}
+
+/// Parses a body of frames: the first one has the JSON, each other one a message.
+pub fn parse_framed_append(
+    bucket: &BucketId,
+    mut body: &[u8],
+    salt: u64,
+) -> Result<MultiAppend, Box<Problem>> {
+    let head = frame(&mut body).map_err(|bad| invalid(bad.detail))?;
+    let parsed = parse(bucket, head, Some(&mut body), salt)?;
+    if !body.is_empty() {
+        return Err(invalid("the body has more frames than its appends name"));
+    }
+    Ok(parsed)
+}
+
+fn parse(
+    bucket: &BucketId,
+    text: &[u8],
+    mut frames: Option<&mut &[u8]>,
+    salt: u64,
+) -> Result<MultiAppend, Box<Problem>> {
+    let Request { appends: elements, atomic } = request(text)?;
+    let elements = elements.checked("appends")?;
+    let (mut appends, mut messages) = (Vec::with_capacity(elements.len()), 0_usize);
+    let check_count = |messages| match messages {
+        ..=MESSAGES_MAX => Ok(()),
+        _ => Err(too_many("TOO_MANY_MESSAGES", "Too many messages", "messages", MESSAGES_MAX)),
+    };
+    for (index, element) in elements.iter().enumerate() {
+        check_count(messages.saturating_add(element.frames.unwrap_or(0)))?;
+        let append = element.append(bucket, frames.as_deref_mut(), salt);
+        let append = append.map_err(|bad| invalid_at(format_args!("appends[{index}]"), &bad))?;
+        messages += append.append().body.count();
+        check_count(messages)?;
+        appends.push(append);
+    }
+    Ok(MultiAppend { bucket: bucket.clone(), appends, is_atomic: atomic.unwrap_or(false) })
+}
+
+impl Element<'_> {
+    fn append(
+        &self,
+        bucket: &BucketId,
+        frames: Option<&mut &[u8]>,
+        salt: u64,
+    ) -> Result<StreamAppend, Invalid> {
+        let name = stream_name(bucket, &self.stream)?;
+        let content = match (&self.content_type, self.frames) {
+            (Some(text), _) => ContentType::parse(text)?,
+            (None, Some(_)) => ContentType::octet_stream(),
+            (None, None) => ContentType::json(),
+        };
+        let append = Append {
+            name,
+            body: self.body(&content, frames)?,
+            content: Some(content),
+            producer: self.producer.as_ref().map(Producer::stamp).transpose()?,
+            stream_seq: None,
+            close: self.close.unwrap_or(false),
+            record_match: None,
+        };
+        let incarnation = self.incarnation.as_deref().map(|text| incarnation::parse(text, salt));
+        let expected_offset = self.expected_offset.as_deref().map(OffsetToken::parse_expected);
+        let conditions = Conditions {
+            incarnation: incarnation.transpose()?,
+            expected_offset: expected_offset.transpose()?,
+            ..Conditions::default()
+        };
+        Ok(StreamAppend::new(append, conditions, self.new_stream()?))
+    }
+
+    fn body(&self, content: &ContentType, rest: Option<&mut &[u8]>) -> Result<Body, Invalid> {
+        let is_json = content.mode() == Mode::Json;
+        let body = match (self.messages.map(RawValue::get), self.frames, rest) {
+            (None, None, _) => return Ok(Body::Empty),
+            (Some(_), Some(_), _) => return Err(bad("an append has messages or frames, not both")),
+            (None, Some(_), None) => {
+                return Err(bad("frames needs Content-Type: application/vnd.headwater.frames"));
+            }
+            (Some(array), None, _) if !array.starts_with('[') => {
+                return Err(bad("messages must be an array"));
+            }
+            (Some(_), None, _) if !is_json => {
+                return Err(bad("messages are JSON: send other content types as frames"));
+            }
+            (Some(array), None, _) => Body::Json(json::split(array.as_bytes())),
+            (None, Some(count), Some(rest)) => {
+                let frames: Vec<_> = (0..count).map(|_| frame(rest)).collect::<Result<_, _>>()?;
+                if is_json {
+                    Body::Json(json::join(&frames))
+                } else {
+                    Body::Several(Messages::of(&frames))
+                }
+            }
+        };
+        Ok(match body {
+            Body::Json(Ok(none)) | Body::Several(none) if none.is_empty() => Body::Empty,
+            body => body,
+        })
+    }
+
+    fn new_stream(&self) -> Result<Option<NewStream>, Invalid> {
+        match self.create.map(RawValue::get) {
+            None | Some("false") => Ok(None),
+            Some("true") => Ok(Some(NewStream::default())),
+            Some(text) => match serde_json::from_str::<Configuration<'_>>(text) {
+                Ok(configuration) => configuration.new_stream().map(Some),
+                Err(error) => Err(bad(format!("in create, {}", message(&error)))),
+            },
+        }
+    }
+}
+
+impl Producer<'_> {
+    /// The id has the characters of `Producer-Id`, so that a producer can use both routes.
+    fn stamp(&self) -> Result<ProducerStamp, Invalid> {
+        let Self { id, epoch, seq } = self;
+        let is_printable = id.bytes().all(|byte| byte == b'\t' || (b' '..=b'~').contains(&byte));
+        let detail = if !(1..=PRODUCER_ID_BYTES_MAX).contains(&id.len()) || !is_printable {
+            format!("a producer's id must be 1 to {PRODUCER_ID_BYTES_MAX} bytes of printable ASCII")
+        } else if *epoch.max(seq) > NUMBER_MAX {
+            format!("a producer's epoch and seq must be at most {NUMBER_MAX}")
+        } else {
+            return Ok(ProducerStamp { id: id.as_ref().into(), epoch: *epoch, seq: *seq });
+        };
+        Err(Invalid::new(code::INVALID_PRODUCER, detail))
+    }
+}
+
+impl Configuration<'_> {
+    fn new_stream(&self) -> Result<NewStream, Invalid> {
+        let lifetime = match (self.ttl_seconds, &self.expires_at) {
+            (None, None) => None,
+            (Some(seconds), None) => Some(Lifetime::Ttl(Ttl::parse(&seconds.to_string())?)),
+            (None, Some(at)) => Some(Lifetime::ExpiresAt(ExpiresAt::parse(at)?)),
+            (Some(_), Some(_)) => {
+                let detail = "ttl_seconds and expires_at must not be sent together";
+                return Err(Invalid::new(code::INVALID_LIFETIME, detail));
+            }
+        };
+        let attributes = self.attrs.map(|attrs| match json::object(attrs.get().as_bytes()) {
+            Ok(text) if text.len() <= ATTRIBUTES_BYTES_MAX => Ok(Bytes::from(text.to_owned())),
+            _ => Err(Invalid::new(
+                code::INVALID_ATTRIBUTES,
+                format!("attrs must be a JSON object of at most {ATTRIBUTES_BYTES_MAX} bytes"),
+            )),
+        });
+        let rule = self.retention_rule.as_deref().map(RetentionRule::parse);
+        Ok(NewStream { lifetime, rule: rule.transpose()?, attributes: attributes.transpose()? })
+    }
+}
+
+/// Takes the next frame: a length in four bytes, big-endian, and a payload.
+fn frame<'a>(rest: &mut &'a [u8]) -> Result<&'a [u8], Invalid> {
+    let len = rest.try_get_u32().ok().and_then(|len| usize::try_from(len).ok());
+    match len.and_then(|len| rest.split_off(..len)) {
+        None => Err(bad("a frame is missing or incomplete")),
+        Some([]) => Err(bad("a frame is empty")),
+        Some(payload) => Ok(payload),
+    }
+}
+
+fn bad(detail: impl Into<String>) -> Invalid {
+    Invalid::new(code::INVALID_REQUEST, detail)
+}

@@ -1,0 +1,111 @@
+//! Submits a multi-stream append. It locks the shards of its streams and writes one group, which
+//! takes one reservation and one place in the queue however many appends it has.
+
+use headwater_core::command::Receipt;
+use headwater_core::ids::{BucketId, SHARD_COUNT, ShardNo};
+use headwater_core::multi_append::{self, MultiAppend, MultiDecision, StreamAppend};
+use headwater_core::refusal::Refusal;
+use headwater_storage::Use;
+
+use super::{Needed, add};
+use crate::{Durable, Engine, EngineError};
+
+/// A request that is not atomic is split into groups, so that other requests wait only briefly for
+/// its shards. A group ends after this many appends, or after the append that reaches these bytes.
+const GROUP_APPENDS_MAX: usize = 256;
+const GROUP_BYTES: usize = 1 << 20;
+
+/// The result of a multi-stream append.
+#[derive(Debug)]
+pub enum MultiOutcome {
+    /// The result of each append, in order. After an error, the later appends have none, and are
+    /// not applied.
+    Results(Vec<Result<Receipt, Refusal>>, Option<EngineError>),
+    /// The append with this index has refused an atomic request.
+    Refused(usize, Refusal),
+}
+
+impl Engine {
+    /// Decides and applies the appends of `request`. The outcome may be sent once it is durable.
+    /// After an error, nothing was applied.
+    pub fn submit_multi(
+        &self,
+        request: &MultiAppend,
+    ) -> Result<(MultiOutcome, Durable), EngineError> {
+        let MultiAppend { bucket, appends, is_atomic } = request;
+        let (mut results, mut error) = (Vec::new(), None);
+        while error.is_none() && results.len() < appends.len() {
+            let rest = &appends[results.len()..];
+            let group = if *is_atomic { rest } else { next_group(rest) };
+            match self.submit_group(bucket, group, *is_atomic) {
+                Ok(MultiDecision::Write(_, decided)) if results.is_empty() => results = decided,
+                Ok(MultiDecision::Write(_, decided)) => results.extend(decided),
+                Ok(MultiDecision::Refuse(index, refusal)) => {
+                    let durable = self.durable(self.store.enqueued());
+                    return Ok((MultiOutcome::Refused(index, refusal), durable));
+                }
+                Err(first) if results.is_empty() => return Err(first),
+                Err(later) => error = Some(later),
+            }
+        }
+        Ok((MultiOutcome::Results(results, error), self.durable(self.store.enqueued())))
+    }
+
+    fn submit_group(
+        &self,
+        bucket: &BucketId,
+        appends: &[StreamAppend],
+        is_atomic: bool,
+    ) -> Result<MultiDecision, EngineError> {
+        let (mut needed, mut purgeable) = (shards(bucket, appends), Vec::new());
+        let submitted = loop {
+            let mut locked = self.lock(&needed);
+            let now = self.now();
+            let names = appends.iter().map(StreamAppend::name);
+            let decided = self.settle(&mut locked, names, now, &mut purgeable).and_then(|()| {
+                let over_quota =
+                    |creates, growth| locked.over_quota(self.usage.get()?, bucket, creates, growth);
+                locked.view(|view| multi_append::decide(appends, is_atomic, view, now, &over_quota))
+            });
+            let decision = match decided {
+                Ok(decision) => decision,
+                Err(shard) => {
+                    add(&mut needed, shard);
+                    continue;
+                }
+            };
+            if let MultiDecision::Write(group, _) = &decision
+                && !group.is_empty()
+                && let Err(error) = self.write(&mut locked, group, Use::Normal, now, &mut purgeable)
+            {
+                break Err(error);
+            }
+            break Ok(decision);
+        };
+        if !purgeable.is_empty() {
+            self.purge(purgeable);
+        }
+        submitted
+    }
+}
+
+/// The first appends, up to the limits of a group.
+fn next_group(appends: &[StreamAppend]) -> &[StreamAppend] {
+    let mut bytes = 0;
+    let fits = |append: &&StreamAppend| {
+        let has_room = bytes < GROUP_BYTES;
+        bytes += append.append().body.stored_bytes();
+        has_room
+    };
+    &appends[..appends.iter().take(GROUP_APPENDS_MAX).take_while(fits).count()]
+}
+
+/// The shards of the streams and, for a create, that of their bucket.
+fn shards(bucket: &BucketId, appends: &[StreamAppend]) -> Needed {
+    let mut is_needed = [false; SHARD_COUNT];
+    is_needed[bucket.shard().index()] = appends.iter().any(StreamAppend::may_create);
+    for append in appends {
+        is_needed[append.shard().index()] = true;
+    }
+    ShardNo::all().filter(|no| is_needed[no.index()]).collect()
+}

@@ -1,0 +1,176 @@
+//! `POST /-/read/{bucket}` (`protocol.md` §28.2): reads many streams in one request, at once, by
+//! long-poll or as server-sent events.
+
+mod page;
+mod source;
+mod watch;
+
+use std::sync::Arc;
+
+use bytes::{Bytes, BytesMut};
+use futures_util::future::OptionFuture;
+use futures_util::{StreamExt as _, stream};
+use headwater_core::access::{Action, Subject};
+use headwater_core::ids::BucketId;
+use headwater_core::wire::headers::Fields;
+use headwater_core::wire::multi::{live, parse_read};
+use headwater_core::wire::query::Live;
+use headwater_core::wire::sse::{RETRY, streams as streams_event};
+use http::StatusCode;
+use http::request::Parts;
+use tokio::time::Instant;
+
+use self::page::{Entries, MultiPage};
+use self::source::Source;
+use self::watch::{Watches, Woken};
+use super::{long_poll, sse};
+use crate::http::App;
+use crate::http::request::body::{RequestBody, SizeLimit};
+use crate::http::request::head::check_encoding;
+use crate::http::response::body::Body;
+use crate::http::response::encode::{Candidate, encode};
+use crate::http::response::respond::{self, Answer, Failure, Reply};
+use crate::http::response::signals::ConnectionSignals;
+use crate::metrics::LiveKind;
+
+/// The size limit of a body. It has room for the most streams with the longest names.
+const BODY: SizeLimit = SizeLimit::fixed(2 << 20);
+
+/// The size of a page in an event, in bytes. A client that does not read keeps it in memory.
+const EVENT_BYTES_MAX: u64 = 256 * 1024;
+
+pub(crate) async fn read(
+    app: &Arc<App>,
+    head: &Parts,
+    body: &mut RequestBody,
+    bucket: BucketId,
+) -> Answer {
+    let live = live(head.uri.query())?;
+    check_encoding(Fields::of(&head.headers))?;
+    // A live read has no permit of a request, so it takes its own before the body.
+    let permit = live.map(|_| app.live_permit(head)).transpose()?;
+    let check_bucket = app.same_bucket(&bucket);
+    let reads = parse_read(&bucket, &app.take_body(body, BODY).await?.bytes, app.engine.salt())?;
+    app.bucket_must_exist(&bucket).await?;
+    check_bucket()?;
+    app.count_reads(head, reads.len());
+    let source = |read| {
+        let mut source = Source::new(read);
+        if let Err(denied) = app.check(head, Action::Read, Subject::Stream(source.name())) {
+            source.fail(app, denied);
+        }
+        source
+    };
+    let mut sources: Vec<Source> = reads.into_iter().map(source).collect();
+    let Some((live, permit)) = live.zip(permit) else {
+        return Ok(reply(
+            app,
+            head,
+            page::read(app, &mut sources, Entries::All, app.config.read_page_bytes).await?,
+        ));
+    };
+    let kind = if live == Live::Sse { LiveKind::Sse } else { LiveKind::LongPoll };
+    let watches = Watches::new(app, head, &bucket, (permit, kind), sources.len())?;
+    let follower = Follower { app: Arc::clone(app), sources, watches };
+    match live {
+        Live::LongPoll => follower.long_poll(head).await,
+        Live::Sse => follower.events().await,
+    }
+}
+
+fn reply(app: &App, head: &Parts, page: MultiPage) -> Reply {
+    let candidate = Candidate { bytes: page.text.len() as u64, compressible: true };
+    let mut reply = respond::json_body(StatusCode::OK, Body::Full(page.memory.fit(page.text)));
+    if let Some(encoder_permit) = app.encoder(app.coding(head, &candidate)) {
+        encode(&mut reply, encoder_permit);
+    }
+    app.vary_by(reply.headers_mut(), true);
+    reply
+}
+
+/// A client that waits for messages of many streams.
+struct Follower {
+    app: Arc<App>,
+    sources: Vec<Source>,
+    watches: Watches,
+}
+
+impl Follower {
+    async fn long_poll(mut self, head: &Parts) -> Answer {
+        let (deadline, wait) = long_poll::deadline(&self.app, head);
+        let signals = head.extensions.get::<Arc<ConnectionSignals>>();
+        let (app, page_bytes) = (&self.app, self.app.config.read_page_bytes);
+        let mut page = page::read(app, &mut self.sources, Entries::All, page_bytes).await?;
+        while !page.has_news && Instant::now() < deadline {
+            // A page without news is made again later, so that a waiting client takes no memory.
+            drop(page);
+            self.watches.update(app, &mut self.sources);
+            let woken = tokio::select! {
+                woken = self.watches.wait(app, &mut self.sources, deadline) => woken?,
+                Some(()) = OptionFuture::from(signals.map(|signals| signals.closed())) => Woken::Over,
+            };
+            page = page::read(app, &mut self.sources, Entries::All, page_bytes).await?;
+            self.watches.check_access(app)?;
+            if woken == Woken::Over {
+                break;
+            }
+        }
+        let mut reply = reply(app, head, page);
+        long_poll::confirm_wait(&mut reply, wait);
+        Ok(reply)
+    }
+
+    async fn events(mut self) -> Answer {
+        let until = sse::deadline(&self.app);
+        let first = self.event(Entries::All).await?;
+        let later = stream::unfold(self, move |mut follower| async move {
+            match follower.next_event(until).await {
+                Ok(event) => Some((Ok(event?), follower)),
+                // The client gets the reason when it reconnects.
+                Err(failure) => {
+                    failure.broke_off(&follower.app.worker_metrics);
+                    None
+                }
+            }
+        });
+        let begin = stream::iter([Bytes::from_static(RETRY)].into_iter().chain(first).map(Ok));
+        let mut reply = sse::reply();
+        *reply.body_mut() = Body::Live(Box::pin(begin.chain(later)));
+        Ok(reply)
+    }
+
+    /// The next event, which has no streams if it is a keep-alive. `None` ends the response.
+    async fn next_event(&mut self, until: Instant) -> Result<Option<Bytes>, Failure> {
+        let keep_alive = Instant::now() + self.app.config.sse_keep_alive;
+        while Instant::now() < until && !self.sources.iter().all(Source::has_ended) {
+            let deadline = keep_alive.min(until);
+            if self.watches.wait(&self.app, &mut self.sources, deadline).await? == Woken::Over {
+                break;
+            }
+            let event = self.event(Entries::Changed).await?;
+            self.watches.check_access(&self.app)?;
+            self.app.engine.check_lease()?;
+            if event.is_some() {
+                return Ok(event);
+            }
+            if Instant::now() >= keep_alive {
+                return Ok(Some(event_of(br#"{"streams":[]}"#)));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Reads a page, and watches the streams that may have more. `None` if it has no entries.
+    async fn event(&mut self, entries: Entries) -> Result<Option<Bytes>, Failure> {
+        let page_bytes = self.app.config.read_page_bytes.min(EVENT_BYTES_MAX);
+        let page = page::read(&self.app, &mut self.sources, entries, page_bytes).await?;
+        self.watches.update(&self.app, &mut self.sources);
+        Ok(page.has_entries.then(|| page.memory.fit(event_of(&page.text))))
+    }
+}
+
+fn event_of(object: &[u8]) -> Bytes {
+    let mut event = BytesMut::new();
+    streams_event(&mut event, object);
+    event.freeze()
+}

@@ -1,0 +1,298 @@
+//! One page of a multi-stream read: a JSON object with an entry for each stream. The streams share
+//! the size of the page, and are read side by side, since each may wait for an object store.
+
+use std::io::Write as _;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use bytes::Bytes;
+use futures_util::future::join_all;
+use futures_util::{StreamExt as _, stream};
+use headwater_core::json::without_separator;
+use headwater_core::refusal::Refusal;
+use headwater_core::stream::read::{Start, StreamMetadata};
+use headwater_core::wire::multi::shares;
+use headwater_system::random;
+use serde_json::{Map, Value};
+
+use super::source::{Found, Source};
+use crate::http::App;
+use crate::http::response::format::Page;
+use crate::http::response::respond::Failure;
+use crate::http::stream::lookup::Collected;
+use crate::limits::MemoryPermit;
+
+/// The most streams of a page that storage reads at a time.
+const CONCURRENT_READS_MAX: usize = 64;
+
+/// About how many bytes an entry has besides its messages.
+const ENTRY_BYTES: u64 = 256;
+
+/// The most bytes that base64, quotes and a comma add to a message, besides a third of its length.
+const BASE64_BYTES: u64 = 6;
+
+const IN_MEMORY: &str = "a buffer in memory takes any text";
+
+/// Which streams a page has.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Entries {
+    All,
+    /// Those of which the client lacks something.
+    Changed,
+}
+
+/// The text of a response or an event.
+pub(super) struct MultiPage {
+    pub(super) text: Bytes,
+    /// The response memory that was reserved for it.
+    pub(super) memory: MemoryPermit,
+    pub(super) has_entries: bool,
+    /// Whether it has messages, the end of a stream, or a failure: anything that ends a long-poll.
+    pub(super) has_news: bool,
+}
+
+/// The entry of one stream while the page is made.
+struct Entry<'a> {
+    source: &'a mut Source,
+    found: Found,
+    /// The messages to send. `None` if the client waits beyond the tail.
+    range: Option<Page>,
+    messages: Option<Collected>,
+}
+
+/// Reads about `page_bytes` bytes of `sources`, and moves their offsets.
+pub(super) async fn read(
+    app: &App,
+    sources: &mut [Source],
+    which: Entries,
+    page_bytes: u64,
+) -> Result<MultiPage, Failure> {
+    let sources = sources.iter_mut().filter(|source| which == Entries::All || source.is_due);
+    // All lookups begin before the first wait, so that they wait for the same commit.
+    let lookups: Vec<_> = sources.map(|source| (source.lookup(app), source)).collect();
+    let mut entries = Vec::with_capacity(lookups.len());
+    for (lookup, source) in lookups {
+        let stream = match lookup {
+            Some(lookup) => Some(lookup.wait().await?),
+            None => None,
+        };
+        entries.push(Entry {
+            found: source.find(app, stream),
+            source,
+            range: None,
+            messages: None,
+        });
+    }
+    let unread: Vec<u64> = entries.iter().map(Entry::unread).collect();
+    // Tiny messages are several times as long in base64, so their number is limited too.
+    let readable = unread.iter().filter(|bytes| **bytes > 0).count() as u64;
+    let messages_max = (page_bytes / BASE64_BYTES / readable.max(1)).max(1);
+    let plans = entries.iter_mut().zip(shares(&unread, page_bytes));
+    side_by_side(plans.map(|(entry, share)| entry.plan(app, share, messages_max)).collect()).await;
+    postpone_long_messages(&mut entries, page_bytes);
+    let bytes = entries.iter().map(|entry| ENTRY_BYTES + entry.text_bytes()).sum();
+    let memory = app.room_for_event(bytes).await?;
+    let with_messages = entries.iter_mut().filter(|entry| entry.text_bytes() > 0);
+    side_by_side(with_messages.map(|entry| entry.collect(app)).collect()).await;
+    // All at once, so that the renewals share a commit.
+    let with_ttl = entries.iter_mut().filter(|entry| entry.has_ttl());
+    join_all(with_ttl.map(|entry| entry.renew(app))).await;
+    let has_news = entries.iter().any(Entry::is_news);
+    let (mut out, mut has_entries) =
+        (Vec::with_capacity(usize::try_from(bytes).unwrap_or(0)), false);
+    out.extend_from_slice(b"{\"streams\":[");
+    for mut entry in entries {
+        if which == Entries::All || entry.is_change() {
+            if std::mem::replace(&mut has_entries, true) {
+                out.push(b',');
+            }
+            entry.write(app, &mut out);
+        }
+        entry.advance();
+    }
+    out.extend_from_slice(b"]}");
+    Ok(MultiPage { text: out.into(), memory, has_entries, has_news })
+}
+
+async fn side_by_side(reads: Vec<impl Future<Output = ()>>) {
+    stream::iter(reads).buffer_unordered(CONCURRENT_READS_MAX).collect::<()>().await;
+}
+
+/// Each stream has at least one message, which may be longer than its share. Once the page has
+/// twice its size, the other streams wait for the next one. A random stream is first, so that none
+/// waits for ever.
+fn postpone_long_messages(entries: &mut [Entry<'_>], page_bytes: u64) {
+    let first = usize::try_from(random::number() % entries.len().max(1) as u64).unwrap_or(0);
+    let (before, from_first) = entries.split_at_mut(first);
+    let mut bytes = 0;
+    for range in from_first.iter_mut().chain(before).filter_map(|entry| entry.range.as_mut()) {
+        if bytes > page_bytes.saturating_mul(2) {
+            range.to = range.from;
+        }
+        bytes += range.to.0.since(range.from.0);
+    }
+}
+
+impl Entry<'_> {
+    fn unread(&self) -> u64 {
+        match &self.found {
+            Found::Stream(stream, Start::At(offset)) => stream.tail.since(*offset),
+            _ => 0,
+        }
+    }
+
+    /// The length of the messages as JSON text.
+    fn text_bytes(&self) -> u64 {
+        let (Found::Stream(stream, _), Some(Page { from, to })) = (&self.found, self.range) else {
+            return 0;
+        };
+        let bytes = to.0.since(from.0);
+        if stream.is_json() {
+            bytes
+        } else {
+            bytes + bytes / 3 + BASE64_BYTES * (to.1.0 - from.1.0)
+        }
+    }
+
+    fn has_ttl(&self) -> bool {
+        matches!(&self.found, Found::Stream(stream, _) if stream.life.window_ms().is_some())
+    }
+
+    fn is_up_to_date(&self, stream: &StreamMetadata) -> bool {
+        self.range.is_none_or(|range| range.to.0 == stream.tail)
+    }
+
+    fn is_news(&self) -> bool {
+        match &self.found {
+            Found::Stream(stream, _) => self.unread() > 0 || stream.closed,
+            Found::Missing => false,
+            Found::Failure(_) => true,
+        }
+    }
+
+    /// Whether the entry differs from the last one of its stream.
+    fn is_change(&self) -> bool {
+        match &self.found {
+            Found::Stream(stream, _) => {
+                self.text_bytes() > 0
+                    || self.source.is_new()
+                    || (stream.closed && self.is_up_to_date(stream))
+            }
+            Found::Missing => false,
+            Found::Failure(_) => true,
+        }
+    }
+
+    /// Finds the messages that fit into `share` bytes, or the next one. `messages_max` applies unless
+    /// they are JSON.
+    async fn plan(&mut self, app: &App, share: u64, messages_max: u64) {
+        let Found::Stream(stream, start) = &self.found else { return };
+        let planned = match self.source.place(app, stream, start).await {
+            Ok(Some(from)) => {
+                let messages_max = (!stream.is_json()).then_some(messages_max);
+                app.page(stream, from, share.max(1), messages_max).await.map(Some)
+            }
+            other => other.map(|_beyond| None),
+        };
+        match planned {
+            Ok(range) => self.range = range,
+            Err(failure) => Box::pin(self.fail(app, failure)).await,
+        }
+    }
+
+    async fn collect(&mut self, app: &App) {
+        let (Found::Stream(stream, _), Some(range)) = (&self.found, self.range) else { return };
+        match app.collect(stream, range.from.0, range.to.0).await {
+            Ok(messages) => {
+                app.count_read(stream, range.to.0.since(range.from.0));
+                self.messages = Some(messages);
+            }
+            Err(failure) => Box::pin(self.fail(app, failure)).await,
+        }
+    }
+
+    async fn renew(&mut self, app: &App) {
+        if let Found::Stream(stream, _) = &self.found
+            && let Err(failure) = app.renew(stream).await
+        {
+            Box::pin(self.fail(app, failure)).await;
+        }
+    }
+
+    /// Data that was discarded during the read is no damage: the client gets that refusal instead.
+    async fn fail(&mut self, app: &App, mut failure: Failure) {
+        if let Found::Stream(stream, Start::At(offset)) = &self.found
+            && let Ok(now) = app.engine.lookup_by_id(stream.id).wait().await
+            && let Err(refusal) = now.and_then(|now| now.at(*offset))
+        {
+            failure = refusal.into();
+        }
+        (self.found, self.range) = (Found::Failure(app.stream_failure(failure)), None);
+    }
+
+    fn advance(&mut self) {
+        match &self.found {
+            Found::Stream(stream, _) => self.source.advance(stream, self.range.map(|it| it.to)),
+            Found::Missing => {}
+            Found::Failure(_) => self.source.finish(),
+        }
+    }
+
+    fn write(&self, app: &App, out: &mut Vec<u8>) {
+        out.extend_from_slice(b"{\"stream\":");
+        serde_json::to_writer(&mut *out, self.source.name().local()).expect(IN_MEMORY);
+        match &self.found {
+            Found::Stream(stream, start) => self.write_stream(app, stream, start, out),
+            Found::Missing => {
+                write_failure(&app.stream_failure(Refusal::StreamNotFound.into()), out)
+            }
+            Found::Failure(members) => write_failure(members, out),
+        }
+        out.push(b'}');
+    }
+
+    fn write_stream(&self, app: &App, stream: &StreamMetadata, start: &Start, out: &mut Vec<u8>) {
+        out.extend_from_slice(b",\"status\":200,\"messages\":[");
+        match &self.messages {
+            Some(json) if stream.is_json() => out.extend_from_slice(without_separator(&json.bytes)),
+            Some(bytes) => write_base64(bytes, out),
+            None => {}
+        }
+        let next_offset = match (self.range, start) {
+            (Some(range), _) => range.to.0.to_string(),
+            (None, Start::Beyond(beyond)) => beyond.to_string(),
+            (None, _) => stream.tail.to_string(),
+        };
+        let (incarnation, is_up_to_date) = (app.incarnation(stream.id), self.is_up_to_date(stream));
+        write!(
+            out,
+            r#"],"next_offset":"{next_offset}","up_to_date":{is_up_to_date},"closed":{},"incarnation":"{incarnation}""#,
+            stream.closed && is_up_to_date
+        )
+        .expect(IN_MEMORY);
+        if !stream.is_json() {
+            out.extend_from_slice(b",\"encoding\":\"base64\",\"content_type\":");
+            serde_json::to_writer(&mut *out, stream.content.as_str()).expect(IN_MEMORY);
+        } else if let Some(Page { from, to }) = self.range {
+            write!(out, r#","record_start":{},"record_next":{}"#, from.1, to.1).expect(IN_MEMORY);
+        }
+    }
+}
+
+/// A failure has no messages and no `next_offset`, so that no client skips what it has not read.
+fn write_failure(members: &Map<String, Value>, out: &mut Vec<u8>) {
+    out.extend_from_slice(b",\"messages\":[]");
+    for (name, value) in members.iter().filter(|(name, _)| *name != "next_offset") {
+        write!(out, ",\"{name}\":{value}").expect(IN_MEMORY);
+    }
+}
+
+fn write_base64(messages: &Collected, out: &mut Vec<u8>) {
+    let mut start = 0;
+    for end in &messages.ends {
+        let comma = if start == 0 { "" } else { "," };
+        write!(out, "{comma}\"{}\"", STANDARD.encode(&messages.bytes[start..*end]))
+            .expect(IN_MEMORY);
+        start = *end;
+    }
+}

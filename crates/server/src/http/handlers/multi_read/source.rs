@@ -1,0 +1,162 @@
+//! One stream of a multi-stream read: where the client is in it, and what to read next.
+
+use headwater_core::ids::{Offset, Record, StreamId, StreamName};
+use headwater_core::position::{OffsetToken, ReadStart};
+use headwater_core::refusal::Refusal;
+use headwater_core::stream::read::{Start, StreamMetadata};
+use headwater_core::wire::multi::StreamRead;
+use headwater_engine::StreamLookup;
+use serde_json::{Map, Value};
+
+use crate::http::App;
+use crate::http::response::respond::Failure;
+
+/// The state of one stream during a response.
+pub(super) struct Source {
+    /// Its offset moves with each page, and its incarnation is set by the first lookup.
+    read: StreamRead,
+    /// The record at the offset, once it is known.
+    record: Option<Record>,
+    phase: Phase,
+    /// Whether the stream may have something that the client lacks.
+    pub(super) is_due: bool,
+}
+
+enum Phase {
+    /// The client has no entry yet.
+    New,
+    /// The stream does not exist, and the client waits for its creation.
+    Missing,
+    Reading,
+    /// The next page has this failure.
+    Failed(Map<String, Value>),
+    /// The client has the end of the stream, or a failure.
+    Ended,
+}
+
+/// What the next page has of a stream.
+pub(super) enum Found {
+    /// The stream, and where the client is in it.
+    Stream(Box<StreamMetadata>, Start),
+    /// The stream does not exist yet. That is no reason to end a long-poll.
+    Missing,
+    /// The members of its failure.
+    Failure(Map<String, Value>),
+}
+
+impl Source {
+    pub(super) fn new(read: StreamRead) -> Self {
+        Self { read, record: None, phase: Phase::New, is_due: true }
+    }
+
+    pub(super) fn name(&self) -> &StreamName {
+        &self.read.name
+    }
+
+    /// The incarnation, while more of it may follow.
+    pub(super) fn followed(&self) -> Option<StreamId> {
+        self.read.incarnation.filter(|_| matches!(self.phase, Phase::Reading))
+    }
+
+    pub(super) fn is_missing(&self) -> bool {
+        matches!(self.phase, Phase::Missing)
+    }
+
+    /// Whether the client has no entry with the position in the stream.
+    pub(super) fn is_new(&self) -> bool {
+        matches!(self.phase, Phase::New | Phase::Missing)
+    }
+
+    pub(super) fn has_ended(&self) -> bool {
+        matches!(self.phase, Phase::Ended)
+    }
+
+    /// Makes `failure` the last entry of the stream.
+    pub(super) fn fail(&mut self, app: &App, failure: Failure) {
+        (self.phase, self.is_due) = (Phase::Failed(app.stream_failure(failure)), true);
+    }
+
+    /// Begins the lookup for the next page, unless the stream has failed.
+    pub(super) fn lookup(&self, app: &App) -> Option<StreamLookup> {
+        match (&self.phase, self.followed()) {
+            (Phase::Failed(_) | Phase::Ended, _) => None,
+            (_, Some(id)) => Some(app.engine.lookup_by_id(id)),
+            (_, None) => Some(app.engine.lookup(self.name())),
+        }
+    }
+
+    /// Takes the result of [`Self::lookup`].
+    pub(super) fn find(
+        &mut self,
+        app: &App,
+        stream: Option<Result<StreamMetadata, Refusal>>,
+    ) -> Found {
+        self.is_due = false;
+        let has_position = self.read.incarnation.is_some()
+            || matches!(self.read.offset, OffsetToken::At(_) | OffsetToken::Beyond(_));
+        match stream.map(|stream| stream.and_then(|stream| Ok((self.start(&stream)?, stream)))) {
+            Some(Ok((start, stream))) => return Found::Stream(Box::new(stream), start),
+            Some(Err(Refusal::StreamNotFound)) if !has_position => {
+                // All messages of the stream will be later than this request.
+                if self.read.offset == OffsetToken::Now {
+                    self.read.offset = OffsetToken::Start;
+                }
+                self.phase = Phase::Missing;
+                return Found::Missing;
+            }
+            Some(Err(refusal)) => self.fail(app, refusal.into()),
+            None => {}
+        }
+        match self.end() {
+            Phase::Failed(members) => Found::Failure(members),
+            _ => Found::Failure(Map::new()),
+        }
+    }
+
+    fn start(&self, stream: &StreamMetadata) -> Result<Start, Refusal> {
+        if self.read.incarnation.is_some_and(|id| id != stream.id) {
+            return Err(Refusal::StreamReplaced);
+        }
+        if let Some(foreign) = self.read.foreign_form.as_ref().filter(|_| stream.is_imported()) {
+            return Err(Refusal::Invalid((**foreign).clone()));
+        }
+        stream.start(Some(&ReadStart::Offset(self.read.offset.clone())))
+    }
+
+    /// The message boundary of `start`. `None` beyond the tail.
+    pub(super) async fn place(
+        &self,
+        app: &App,
+        stream: &StreamMetadata,
+        start: &Start,
+    ) -> Result<Option<(Offset, Record)>, Failure> {
+        match (start, self.record) {
+            (Start::Beyond(_), _) => Ok(None),
+            (Start::At(offset), Some(record)) => Ok(Some((*offset, record))),
+            _ => app.place(stream, start).await.map(Some),
+        }
+    }
+
+    /// Records that the client has everything of `stream` before `next`, or waits beyond its tail.
+    pub(super) fn advance(&mut self, stream: &StreamMetadata, next: Option<(Offset, Record)>) {
+        self.read.incarnation = Some(stream.id);
+        // At the beginning, a snapshot can still make the client begin with that.
+        let is_at_beginning = self.read.offset == OffsetToken::Start
+            && next.is_some_and(|(offset, _)| offset == Offset::ZERO);
+        if let Some((offset, record)) = next.filter(|_| !is_at_beginning) {
+            (self.read.offset, self.record) = (OffsetToken::At(offset), Some(record));
+        }
+        self.is_due = next.is_some_and(|(offset, _)| offset < stream.tail);
+        self.phase = if stream.closed && !self.is_due { Phase::Ended } else { Phase::Reading };
+    }
+
+    /// Records that the client has a failure of the stream.
+    pub(super) fn finish(&mut self) {
+        self.end();
+    }
+
+    fn end(&mut self) -> Phase {
+        self.is_due = false;
+        std::mem::replace(&mut self.phase, Phase::Ended)
+    }
+}

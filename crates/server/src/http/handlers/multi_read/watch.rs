@@ -1,0 +1,152 @@
+//! What a live multi-stream read waits for: a change of one of its streams, the creation of a
+//! missing one, or its own end.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use futures_util::future::{BoxFuture, OptionFuture};
+use futures_util::stream::FuturesUnordered;
+use futures_util::{FutureExt as _, StreamExt as _};
+use headwater_core::access::Subject;
+use headwater_core::ids::{BucketId, WallTime};
+use headwater_core::refusal::Refusal;
+use headwater_core::wire::changes::Selection;
+use headwater_engine::{FeedWatch, StreamWatch};
+use http::request::Parts;
+use tokio::sync::OwnedSemaphorePermit;
+use tokio::time::Instant;
+
+use super::source::Source;
+use crate::auth::{CredentialWatch, Denied, InvalidReason};
+use crate::http::App;
+use crate::http::response::respond::Failure;
+use crate::limits::LiveReaderPermit;
+use crate::metrics::{LiveKind, OpenGuard};
+
+/// Why a wait has ended.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Woken {
+    /// Streams are due, or the deadline has passed.
+    Continue,
+    /// The server drains, the credential has ended, or the client has left.
+    Over,
+}
+
+/// The registrations of a live reader. They end when it is dropped.
+pub(super) struct Watches {
+    bucket: BucketId,
+    /// The registration at each source that is followed.
+    streams: Vec<Option<StreamWatch>>,
+    /// One future for each registration. It resolves to the index of its source.
+    changes: FuturesUnordered<BoxFuture<'static, usize>>,
+    /// The registration for the sources that were missing.
+    creations: Option<FeedWatch>,
+    /// Identifies the bucket for which the permissions were checked.
+    bucket_created_at: Option<WallTime>,
+    credential: Option<Box<CredentialWatch>>,
+    _held: (LiveReaderPermit, OwnedSemaphorePermit, OpenGuard),
+}
+
+impl Watches {
+    pub(super) fn new(
+        app: &App,
+        head: &Parts,
+        bucket: &BucketId,
+        (permit, kind): (LiveReaderPermit, LiveKind),
+        sources: usize,
+    ) -> Result<Self, Failure> {
+        let counted = OpenGuard::reader(&app.worker_metrics, kind, None);
+        Ok(Self {
+            bucket: bucket.clone(),
+            streams: std::iter::repeat_with(|| None).take(sources).collect(),
+            changes: FuturesUnordered::new(),
+            creations: None,
+            bucket_created_at: app.engine.bucket_created_at(bucket),
+            credential: app.credential_watch(head),
+            _held: (permit, app.follow_permit(sources)?, counted),
+        })
+    }
+
+    /// Registers the sources that were found, and those that are missing. Each is then due once,
+    /// since it may have changed before its registration.
+    pub(super) fn update(&mut self, app: &App, sources: &mut [Source]) {
+        for (index, (source, watch)) in sources.iter_mut().zip(&mut self.streams).enumerate() {
+            match source.followed() {
+                None => *watch = None,
+                Some(_) if watch.is_some() => {}
+                Some(id) => match app.check_stream_readers(id) {
+                    Ok(()) => {
+                        self.changes.push(next_change(watch.insert(app.engine.watch(id)), index));
+                        source.is_due = true;
+                    }
+                    Err(failure) => source.fail(app, failure),
+                },
+            }
+        }
+        if self.creations.is_none() && sources.iter().any(Source::is_missing) {
+            let names = mark_missing(sources).map(|source| source.name().clone());
+            let selection = Selection::Streams(names.collect::<BTreeSet<_>>());
+            self.creations = Some(app.engine.watch_feed(self.bucket.clone(), selection));
+        }
+        self.creations.take_if(|_| !sources.iter().any(Source::is_missing));
+    }
+
+    /// Waits until some of `sources` are due, at most until `deadline`.
+    pub(super) async fn wait(
+        &mut self,
+        app: &App,
+        sources: &mut [Source],
+        deadline: Instant,
+    ) -> Result<Woken, Failure> {
+        let (engine, mut draining) = (Arc::clone(&app.engine), app.draining.clone());
+        let is_due = sources.iter().any(|source| source.is_due);
+        let created = OptionFuture::from(self.creations.as_ref().map(FeedWatch::changed));
+        let (mut changed, mut woken) = (None, Woken::Continue);
+        tokio::select! {
+            biased;
+            () = CredentialWatch::over_if_any(&mut self.credential) => woken = Woken::Over,
+            _ = draining.wait_for(|is_draining| *is_draining || engine.lacks_lease()) => {
+                woken = Woken::Over;
+            }
+            Some(()) = created => mark_missing(sources).for_each(drop),
+            Some(index) = self.changes.next() => changed = Some(index),
+            () = std::future::ready(()), if is_due => {}
+            // This finds streams whose expiry could not be logged because the disk is full.
+            () = tokio::time::sleep_until(deadline) => {
+                sources.iter_mut().for_each(|source| source.is_due = !source.has_ended());
+            }
+        }
+        engine.check_lease()?;
+        while let Some(index) = changed.take().or_else(|| self.changes.next().now_or_never()?) {
+            // Registered again before the lookup, so that no change is missed.
+            if let Some(watch) = &self.streams[index] {
+                self.changes.push(next_change(watch, index));
+                sources[index].is_due = true;
+            }
+        }
+        Ok(woken)
+    }
+
+    /// Fails if the permissions of the request have ended: with its credential, or with its bucket.
+    pub(super) fn check_access(&self, app: &App) -> Result<(), Failure> {
+        if self.credential.as_ref().is_some_and(|credential| credential.is_over()) {
+            return Err(app.deny(Denied::Invalid(InvalidReason::Unknown), Subject::Node));
+        }
+        if app.engine.bucket_created_at(&self.bucket) != self.bucket_created_at {
+            return Err(Refusal::BucketNotFound.into());
+        }
+        Ok(())
+    }
+}
+
+fn next_change(watch: &StreamWatch, index: usize) -> BoxFuture<'static, usize> {
+    watch.changed().map(move |()| index).boxed()
+}
+
+/// Makes the missing sources due, and returns them.
+fn mark_missing(sources: &mut [Source]) -> impl Iterator<Item = &mut Source> {
+    sources.iter_mut().filter(|source| source.is_missing()).map(|source| {
+        source.is_due = true;
+        source
+    })
+}
