@@ -27,7 +27,8 @@ pub mod code {
     pub const INVALID_FORK: &str = "INVALID_FORK";
     /// The attributes are not a JSON object, or are too long for a header.
     pub const INVALID_ATTRIBUTES: &str = "INVALID_ATTRIBUTES";
-    /// The id or the body of a request on a subscription or a signed link is malformed.
+    /// The id or the body of a request on a subscription, a signed link or many streams is
+    /// malformed.
     pub const INVALID_REQUEST: &str = "INVALID_REQUEST";
     /// `Stream-Retention` is malformed or missing.
     pub const INVALID_RETENTION_RULE: &str = "INVALID_RETENTION_RULE";

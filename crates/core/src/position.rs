@@ -57,7 +57,7 @@ impl OffsetToken {
             Self::Beyond(_) => Ok(Offset(u64::MAX)),
             Self::Oldest | Self::Now => {
                 let detail = format!(
-                    "an expected offset must be exactly as the server returned it, or -1, got {text}"
+                    "an expected offset must be one that the server returned, or -1, got {text}"
                 );
                 Err(Invalid::new(code::INVALID_OFFSET, detail))
             }

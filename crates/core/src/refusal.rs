@@ -103,8 +103,8 @@ pub enum Refusal {
         /// The maximum number of producers per stream.
         limit: usize,
     },
-    /// An atomic multi-stream append repeats a producer's batch, and would store another append that
-    /// has no producer.
+    /// An atomic multi-stream append repeats a producer's batch, and would store another append
+    /// that has no producer.
     AtomicRepetition,
     /// `Stream-Seq` is not greater than the last one.
     StreamSeq {

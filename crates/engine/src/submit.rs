@@ -70,8 +70,8 @@ impl Locked<'_> {
         }
     }
 
-    /// The refusal of a write to `bucket` after `growth`. If it `creates` a stream, the shard of the
-    /// bucket is locked.
+    /// The refusal of a write to `bucket` after `growth`. If it `creates` a stream, the shard of
+    /// the bucket is locked.
     fn over_quota(
         &self,
         usage: &Usage,

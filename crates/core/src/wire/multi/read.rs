@@ -117,7 +117,8 @@ mod tests {
             let shares = shares(&unread, page);
             prop_assert_eq!(shares.iter().sum::<u64>(), page.min(unread.iter().sum()));
             for (share, needed) in shares.iter().zip(&unread) {
-                prop_assert!(share == needed || (page / unread.len() as u64..*needed).contains(share));
+                let equal = page / unread.len() as u64;
+                prop_assert!(share == needed || (equal..*needed).contains(share));
             }
         }
     }

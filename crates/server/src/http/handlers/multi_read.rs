@@ -105,9 +105,10 @@ impl Follower {
             // A page without news is made again later, so that a waiting client takes no memory.
             drop(page);
             self.watches.update(app, &mut self.sources);
+            let closed = OptionFuture::from(signals.map(|signals| signals.closed()));
             let woken = tokio::select! {
                 woken = self.watches.wait(app, &mut self.sources, deadline) => woken?,
-                Some(()) = OptionFuture::from(signals.map(|signals| signals.closed())) => Woken::Over,
+                Some(()) = closed => Woken::Over,
             };
             page = page::read(app, &mut self.sources, Entries::All, page_bytes).await?;
             self.watches.check_access(app)?;

@@ -162,7 +162,7 @@ impl App {
         self.in_time(self.response_memory.for_piece(bytes.min(PIECE_BYTES_MAX as u64))).await
     }
 
-    /// Reserves response memory for a text of `bytes` bytes, and for the messages that it is made of.
+    /// Reserves response memory for a text of `bytes` bytes, and for the messages in it.
     pub(crate) async fn room_for_event(&self, bytes: u64) -> Result<MemoryPermit, Failure> {
         self.in_time(self.response_memory.for_event(bytes)).await
     }

@@ -183,8 +183,8 @@ impl Entry<'_> {
         }
     }
 
-    /// Finds the messages that fit into `share` bytes, or the next one. `messages_max` applies unless
-    /// they are JSON.
+    /// Finds the messages that fit into `share` bytes, or the next one. `messages_max` applies
+    /// unless they are JSON.
     async fn plan(&mut self, app: &App, share: u64, messages_max: u64) {
         let Found::Stream(stream, start) = &self.found else { return };
         let planned = match self.source.place(app, stream, start).await {
@@ -264,12 +264,10 @@ impl Entry<'_> {
             (None, _) => stream.tail.to_string(),
         };
         let (incarnation, is_up_to_date) = (app.incarnation(stream.id), self.is_up_to_date(stream));
-        write!(
-            out,
-            r#"],"next_offset":"{next_offset}","up_to_date":{is_up_to_date},"closed":{},"incarnation":"{incarnation}""#,
-            stream.closed && is_up_to_date
-        )
-        .expect(IN_MEMORY);
+        let is_closed = stream.closed && is_up_to_date;
+        write!(out, r#"],"next_offset":"{next_offset}","incarnation":"{incarnation}""#)
+            .expect(IN_MEMORY);
+        write!(out, r#","up_to_date":{is_up_to_date},"closed":{is_closed}"#).expect(IN_MEMORY);
         if !stream.is_json() {
             out.extend_from_slice(b",\"encoding\":\"base64\",\"content_type\":");
             serde_json::to_writer(&mut *out, stream.content.as_str()).expect(IN_MEMORY);
