@@ -14,6 +14,7 @@ use headwater_core::entry::{Effects, Entry};
 use headwater_core::ids::{
     BlobId, Lsn, NodeTime, Offset, Record, ShardNo, StreamId, StreamName, WallTime,
 };
+use headwater_core::multi_append::{self, MultiAppend, MultiDecision};
 use headwater_core::refusal::Refusal;
 use headwater_core::state::{Listings, Names, Now, Origin, State, Stream};
 use headwater_core::stream::fork::{Anchor, Cut, Fork, ForkEvidence};
@@ -174,6 +175,18 @@ impl World {
             }
             decided => self.conclude(decided),
         }
+    }
+
+    /// Decides the appends with all shards, and applies their group.
+    pub(crate) fn submit_multi(&mut self, request: &MultiAppend) -> MultiDecision {
+        let (states, now) = (Vec::from_iter(ShardNo::all().zip(&self.states)), self.now);
+        let MultiAppend { appends, is_atomic, .. } = request;
+        let decision =
+            multi_append::decide(appends, *is_atomic, &View(&states), now, &|_, _| None).unwrap();
+        if let MultiDecision::Write(group, _) = &decision {
+            self.write(group);
+        }
+        decision
     }
 
     fn conclude(&mut self, decided: Result<Decision, Undecided>) -> Outcome {

@@ -1,6 +1,6 @@
 //! The change feed (`protocol.md` §24). This file has what its tests share.
 
-mod live;
+pub(crate) mod live;
 mod polls;
 mod scopes;
 mod tokens;

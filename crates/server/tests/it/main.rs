@@ -32,6 +32,8 @@ mod listing_order;
 mod live;
 mod me;
 mod metrics;
+mod multi_append;
+mod multi_read;
 mod offsets;
 mod oldest;
 mod paging;

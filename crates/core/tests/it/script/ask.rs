@@ -9,6 +9,7 @@ use headwater_core::content::ContentType;
 use headwater_core::ids::{
     BlobId, NodeTime, Offset, Record, ShardNo, StreamId, StreamName, SubscriptionName,
 };
+use headwater_core::multi_append::MultiDecision;
 use headwater_core::refusal::Refusal;
 use headwater_core::state::{Digest, ProducerStamp, State};
 use headwater_core::stream::append::Append;
@@ -22,6 +23,7 @@ use headwater_core::stream::retention::Retain;
 use headwater_core::stream::snapshot::Publish;
 use headwater_core::values::WaitsFor;
 use headwater_core::wire::headers::{Fields, STREAM_EXPECTED_OFFSET};
+use headwater_core::wire::multi::parse_append;
 use headwater_core::wire::query::{OffsetToken, ReadQuery};
 use http::{HeaderMap, HeaderValue, header};
 
@@ -98,6 +100,7 @@ impl Session {
             "producers" => self.producers(&mut words),
             "chain" => self.chain(&mut words),
             "keys" => self.keys(),
+            "multi" => self.multi(&mut words),
             "check-rule" => self.check_rule(&words.stream(), words.number("grace").unwrap_or(0)),
             "subscription" => self.subscription(&mut words),
             "keys-to" => self.keys_to(words.next()),
@@ -217,6 +220,22 @@ impl Session {
         };
         self.produced.insert(word.to_owned());
         outcome
+    }
+
+    /// `json=` is the body of a multi-stream append. The answer has a line for each append.
+    fn multi(&mut self, words: &mut Words<'_>) -> String {
+        let (bucket, body) = (bucket_id(words.next()), words.take("json").expect(words.place));
+        let request = parse_append(&bucket, body.as_bytes(), 0).expect(words.place);
+        match self.world.submit_multi(&request) {
+            MultiDecision::Refuse(index, refusal) => format!("{index}: {}", self.refuse(&refusal)),
+            MultiDecision::Write(_, results) => {
+                let line = |result| match result {
+                    Ok(receipt) => answer::outcome(&Outcome::Wrote(receipt)),
+                    Err(refusal) => Refusal::code(&refusal).code.to_owned(),
+                };
+                results.into_iter().map(line).collect::<Vec<_>>().join("\n")
+            }
+        }
     }
 
     fn refuse(&mut self, refusal: &Refusal) -> String {

@@ -8,10 +8,10 @@ use super::{Follower, event, feed, followers, ids, next_token};
 use crate::metrics::reaches;
 use crate::support::{Connection, Headwater, LONG_POLL, Sse, delete};
 
-pub(super) const LONG_POLLS: &str = "headwater_live_readers{kind=\"long_poll\"}";
+pub(crate) const LONG_POLLS: &str = "headwater_live_readers{kind=\"long_poll\"}";
 
 /// No timer of the server ends a wait before the test fails.
-pub(super) fn no_timeouts(config: &mut Config) {
+pub(crate) fn no_timeouts(config: &mut Config) {
     let long = Duration::from_mins(5);
     (config.long_poll_timeout, config.sse_max_duration, config.sse_keep_alive) = (long, long, long);
 }

@@ -1,0 +1,325 @@
+//! `POST /-/read/{bucket}`: many streams in one response, at once or live.
+
+use std::time::Duration;
+
+use headwater_server::auth::sign;
+use headwater_server::config::Config;
+use serde_json::{Map, Value, json};
+
+use crate::auth::{ROOT, bearer, in_an_hour, key, name, rules, stream, token};
+use crate::changes::live::{LONG_POLLS, no_timeouts};
+use crate::clock::ManualClock;
+use crate::metrics::reaches;
+use crate::multi_append::{appends, creating, statuses};
+use crate::support::{
+    Connection, Headwater, PAGE, Request, Sse, column, delete, eventually, has_members, head,
+    offset, post, put,
+};
+
+const JSON: &str = "application/json";
+
+fn read(query: &str, streams: impl Into<Value>) -> Request {
+    post(format!("/-/read/demo{query}")).json(json!({ "streams": streams.into() }).to_string())
+}
+
+fn entries(server: &Headwater, request: Request) -> Vec<Value> {
+    server.send(request).expect(200).value()["streams"].as_array().unwrap().clone()
+}
+
+fn follow(server: &Headwater, streams: Value) -> Sse {
+    Sse::open_with(server.connect(), &read("?live=sse", streams))
+}
+
+fn event(sse: &mut Sse) -> Vec<Value> {
+    let event = sse.next().expect("an event");
+    assert_eq!(event.name, "streams");
+    serde_json::from_str::<Value>(&event.data).unwrap()["streams"].as_array().unwrap().clone()
+}
+
+/// The only entry of the next event.
+fn entry(sse: &mut Sse) -> Value {
+    let [entry] = event(sse).try_into().unwrap();
+    entry
+}
+
+/// Sends a long-poll, and returns when it waits.
+fn waiting(server: &Headwater, request: &Request) -> Connection {
+    let mut poll = server.connect();
+    poll.send(request);
+    reaches(server, LONG_POLLS, 1.0);
+    poll
+}
+
+#[test]
+fn each_stream_has_its_messages_or_its_own_failure() {
+    let server = Headwater::start();
+    let old = server.create("/demo/again", JSON, "0").need("stream-incarnation").to_owned();
+    server.send(delete("/demo/again")).expect(204);
+    for path in ["/demo/again", "/demo/beyond", "/demo/inside", "/demo/json", "/demo/trimmed"] {
+        server.create(path, JSON, "[10,20]");
+    }
+    server.publish("/ds/demo/trimmed/snapshot/00000000000000000003", "state");
+    server.text_stream("/demo/text", &["a", "bc"]);
+    server.send(post("/demo/text").header("Stream-Closed", "true")).expect(204);
+    let got = entries(
+        &server,
+        read(
+            "",
+            json!({
+                "again": { "offset": "-1", "incarnation": old }, "beyond": offset(9),
+                "inside": offset(1), "json": offset(3), "missing": "-1", "text": "-1", "trimmed": "-1",
+            }),
+        ),
+    );
+    let expected = [
+        json!({ "stream": "again", "status": 409, "code": "STREAM_REPLACED", "messages": [] }),
+        json!({ "stream": "beyond", "status": 200, "messages": [], "next_offset": offset(9) }),
+        json!({ "stream": "inside", "status": 400, "code": "OFFSET_NOT_A_BOUNDARY" }),
+        json!({ "messages": [20], "next_offset": offset(6), "up_to_date": true }),
+        json!({ "stream": "missing", "status": 404 }),
+        json!({ "messages": ["YQ==", "YmM="], "encoding": "base64", "closed": true }),
+        json!({ "status": 410, "retained_offset": offset(3), "snapshot_offset": offset(3) }),
+    ];
+    assert_eq!(got.len(), expected.len());
+    got.iter().zip(&expected).for_each(|(got, expected)| has_members(got, expected));
+    assert_eq!(got[6].get("next_offset"), None, "a client must not skip the discarded messages");
+}
+
+#[test]
+fn a_malformed_request_is_refused_as_a_whole() {
+    let server = Headwater::start();
+    for (body, code) in [
+        (r#"{"streams":{}}"#, "INVALID_REQUEST"),
+        (r#"{"streams":{"a":-1}}"#, "INVALID_REQUEST"),
+        (r#"{"streams":{"a":"-1","a":"now"}}"#, "INVALID_REQUEST"),
+        (r#"{"streams":{"a":"-1"},"live":"sse"}"#, "INVALID_REQUEST"),
+        (r#"{"streams":{"a":"x"}}"#, "INVALID_OFFSET"),
+        (r#"{"streams":{"a/b":"-1"}}"#, "INVALID_STREAM_ID"),
+    ] {
+        server.send(post("/-/read/demo").json(body)).problem(400, code);
+    }
+    server.send(read("?live=maybe", json!({ "a": "-1" }))).problem(400, "INVALID_QUERY");
+    let many: Map<_, _> = (0..1001).map(|n| (n.to_string(), "-1".into())).collect();
+    server.send(read("", many)).problem(413, "TOO_MANY_STREAMS");
+}
+
+#[test]
+fn a_long_stream_leaves_room_for_the_others_and_pages_continue_without_a_gap() {
+    let server = Headwater::start();
+    let numbers = Value::from_iter(0..50_000);
+    server.create("/demo/a-long", JSON, numbers.to_string());
+    server.create("/demo/b-short", JSON, "1");
+    let (mut at, mut messages) = (Value::from("-1"), Vec::new());
+    for _ in 0..20 {
+        let answer = server.send(read("", json!({ "a-long": at, "b-short": "-1" })));
+        assert!(answer.body.len() < PAGE + 1000, "{}", answer.body.len());
+        let page = answer.value()["streams"].take();
+        assert_eq!(page[1]["messages"], json!([1]));
+        messages.extend(page[0]["messages"].as_array().unwrap().clone());
+        at = page[0]["next_offset"].clone();
+    }
+    assert_eq!(Value::from(messages), numbers);
+}
+
+#[test]
+fn messages_longer_than_a_page_are_sent_in_turn_and_bound_the_response() {
+    let server = Headwater::start();
+    let mut unread = Map::new();
+    for n in 0..8 {
+        server.create(&format!("/demo/{n}"), JSON, json!("x".repeat(PAGE)).to_string());
+        unread.insert(n.to_string(), "-1".into());
+    }
+    while !unread.is_empty() {
+        let page = entries(&server, read("?live=long-poll", unread.clone()));
+        let sent = Vec::from_iter(page.iter().filter(|entry| entry["up_to_date"] == true));
+        assert!((1..=3).contains(&sent.len()), "{}", sent.len());
+        unread.retain(|name, _| sent.iter().all(|entry| entry["stream"] != **name));
+    }
+}
+
+#[test]
+fn a_long_poll_waits_beside_a_missing_stream_and_returns_every_offset() {
+    let server = Headwater::with(no_timeouts);
+    server.create("/demo/a", JSON, "1");
+    server.create("/demo/b", JSON, "1");
+    let streams = json!({ "a": "now", "b": offset(2), "missing": "-1" });
+    let mut poll = waiting(&server, &read("?live=long-poll", streams));
+    server.append("/demo/b", JSON, "2");
+    let page = poll.answer("POST").expect(200).value()["streams"].take();
+    has_members(&page[0], &json!({ "messages": [], "next_offset": offset(2) }));
+    has_members(&page[1], &json!({ "messages": [2], "next_offset": offset(4) }));
+    assert_eq!(page[2]["status"], 404);
+}
+
+#[test]
+fn a_long_poll_ends_at_its_timeout_with_a_creation_and_with_a_deletion() {
+    let server = Headwater::with(no_timeouts);
+    let timed_out = read("?live=long-poll", json!({ "a": "-1" })).header("Prefer", "wait=0");
+    assert_eq!(statuses(&entries(&server, timed_out)), [404]);
+    let mut poll = waiting(&server, &read("?live=long-poll", json!({ "a": "-1" })));
+    server.create("/demo/a", JSON, "1");
+    assert_eq!(poll.answer("POST").value()["streams"][0]["messages"], json!([1]));
+    reaches(&server, LONG_POLLS, 0.0);
+    let mut poll = waiting(&server, &read("?live=long-poll", json!({ "a": offset(2) })));
+    server.send(delete("/demo/a")).expect(204);
+    assert_eq!(poll.answer("POST").value()["streams"][0]["status"], 404);
+}
+
+#[test]
+fn a_long_poll_ends_when_its_client_leaves_also_after_a_late_body() {
+    let server = Headwater::with(no_timeouts);
+    server.create("/demo/a", JSON, "");
+    let (mut poll, body) = (server.connect(), r#"{"streams":{"a":"-1"}}"#);
+    let head = "POST /-/read/demo?live=long-poll HTTP/1.1\r\nHost: localhost\r\nContent-Length";
+    poll.write(format!("{head}: {}\r\n\r\n", body.len()).as_bytes());
+    server.send(post("/demo/b")).expect(404);
+    poll.write(body.as_bytes());
+    reaches(&server, LONG_POLLS, 1.0);
+    drop(poll);
+    reaches(&server, LONG_POLLS, 0.0);
+}
+
+#[test]
+fn events_have_the_changed_streams_until_all_have_ended() {
+    let server = Headwater::with(no_timeouts);
+    for path in ["/demo/closed", "/demo/deleted", "/demo/trimmed"] {
+        server.create(path, JSON, "1");
+    }
+    let mut sse = follow(
+        &server,
+        json!({ "closed": "-1", "deleted": "now", "later": "now", "trimmed": "-1" }),
+    );
+    assert_eq!(statuses(&event(&mut sse)), [200, 200, 404, 200]);
+    server.append("/demo/closed", JSON, "{\"two\":\r\n\"lines\"}");
+    has_members(&entry(&mut sse), &json!({ "stream": "closed", "messages": [{ "two": "lines" }] }));
+    server.send(delete("/demo/deleted")).expect(204);
+    server.create("/demo/deleted", JSON, "\"of another stream\"");
+    has_members(&entry(&mut sse), &json!({ "stream": "deleted", "status": 404 }));
+    server.send(put("/demo/later").json("2").header("Stream-Closed", "true")).expect(201);
+    has_members(&entry(&mut sse), &json!({ "stream": "later", "messages": [2], "closed": true }));
+    // The reader is at the tail, so the trim discards nothing that it lacks.
+    server.publish("/ds/demo/trimmed/snapshot/00000000000000000002", "state");
+    for stream in ["closed", "trimmed"] {
+        server.send(post(format!("/demo/{stream}")).header("Stream-Closed", "true")).expect(204);
+        has_members(&entry(&mut sse), &json!({ "stream": stream, "messages": [], "closed": true }));
+    }
+    sse.ends();
+}
+
+#[test]
+fn a_follower_of_a_thousand_streams_gets_each_message_once_and_in_order() {
+    const ROUNDS: usize = 5;
+    let server = Headwater::with(no_timeouts);
+    let names = Vec::from_iter((0..1000).map(|n| n.to_string()));
+    server.send(appends(Vec::from_iter(names[..500].iter().cloned().map(creating)))).expect(200);
+    let mut sse = follow(&server, names.iter().map(|name| (name, "now")).collect());
+    let mut received = vec![Vec::new(); names.len()];
+    std::thread::scope(|scope| {
+        scope.spawn(|| {
+            for round in 0..ROUNDS {
+                let append = |name| json!({ "stream": name, "messages": [round], "create": true });
+                server.send(appends(Vec::from_iter(names.iter().map(append)))).expect(200);
+            }
+        });
+        while received.iter().any(|messages| messages.len() < ROUNDS) {
+            for entry in event(&mut sse) {
+                let stream: usize = entry["stream"].as_str().unwrap().parse().unwrap();
+                received[stream].extend(entry["messages"].as_array().unwrap().clone());
+            }
+        }
+    });
+    assert!(received.iter().all(|messages| *messages == [0, 1, 2, 3, 4]));
+}
+
+#[test]
+fn an_idle_follower_gets_events_without_streams() {
+    let server = Headwater::with(|config| {
+        no_timeouts(config);
+        config.sse_keep_alive = Duration::from_millis(20);
+    });
+    server.create("/demo/a", JSON, "");
+    let mut sse = follow(&server, json!({ "a": "-1" }));
+    assert_eq!([event(&mut sse).len(), event(&mut sse).len()], [1, 0]);
+}
+
+#[test]
+fn a_read_renews_a_ttl_and_a_follower_holds_it() {
+    let clock = ManualClock::new();
+    let server = Headwater::at_with(clock.clone(), no_timeouts);
+    server.send(put("/demo/a").json("").header("Stream-TTL", 10)).expect(201);
+    clock.pass(9_000);
+    entries(&server, read("", json!({ "a": "-1" })));
+    clock.pass(9_000);
+    let mut sse = follow(&server, json!({ "a": "-1" }));
+    assert_eq!(entry(&mut sse)["status"], 200);
+    clock.pass(60_000);
+    server.send(head("/demo/a")).expect(200);
+    drop(sse);
+    eventually("the stream expires", || {
+        clock.pass(11_000);
+        server.send(head("/demo/a")).status == 404
+    });
+}
+
+fn with_keys(config: &mut Config) {
+    no_timeouts(config);
+    (config.auth, config.public_metrics) = (Some(rules()), true);
+}
+
+#[test]
+fn a_key_or_a_link_reads_only_its_streams() {
+    let server = Headwater::with(with_keys);
+    stream(&server, "/demo/a");
+    stream(&server, "/demo/b");
+    let both = || json!({ "a": "-1", "b": "-1" });
+    let got = entries(&server, bearer(read("", both()), &token(&server, &["demo/b:read"])));
+    assert_eq!((statuses(&got), &got[0]["messages"]), (vec![403, 200], &json!([])));
+    let link = sign(&token(&server, &["demo:read"]), &name("demo/a"), in_an_hour()).unwrap();
+    assert_eq!(statuses(&entries(&server, read(&format!("?token={link}"), both()))), [200, 403]);
+    server.send(read("", both())).problem(401, "UNAUTHORIZED");
+}
+
+#[test]
+fn live_readers_get_nothing_after_their_key_is_revoked() {
+    let server = Headwater::with(with_keys);
+    stream(&server, "/demo/a");
+    let key = key(&server, &["demo:read"]);
+    let live = |query| bearer(read(query, json!({ "a": "now" })), key["token"].as_str().unwrap());
+    let mut poll = waiting(&server, &live("?live=long-poll"));
+    let mut sse = Sse::open_with(server.connect(), &live("?live=sse"));
+    event(&mut sse);
+    let revoke = delete(format!("/-/keys/{}", key["key_id"].as_str().unwrap()));
+    server.send(bearer(revoke, ROOT)).expect(204);
+    sse.ends();
+    poll.answer("POST").problem(401, "INVALID_CREDENTIAL");
+}
+
+#[test]
+fn a_follower_of_a_missing_stream_gets_nothing_of_a_later_bucket() {
+    let server = Headwater::with(no_timeouts);
+    let mut sse = follow(&server, json!({ "a": "-1" }));
+    event(&mut sse);
+    server.send(delete("/demo")).expect(204);
+    server.send(put("/demo")).expect(201);
+    server.create("/demo/a", JSON, "\"secret\"");
+    while sse.next().is_some() {}
+    assert!(!String::from_utf8_lossy(&sse.raw).contains("secret"));
+}
+
+#[test]
+fn followed_streams_count_in_the_limits_of_live_readers() {
+    let server = Headwater::with(|config| {
+        no_timeouts(config);
+        (config.limits.followed_streams_max, config.limits.stream_readers_max) = (3, Some(1));
+    });
+    server.send(appends(["a", "b"].map(creating))).expect(200);
+    let _first = follow(&server, json!({ "a": "now" }));
+    let three = read("?live=sse", json!({ "a": "now", "b": "now", "c": "now" }));
+    let refused = server.send(three).problem(503, "OVERLOADED");
+    assert_eq!(refused.value()["limit_name"], "max-followed-streams");
+    let mut second = follow(&server, json!({ "a": "now", "b": "now" }));
+    assert_eq!(column(&event(&mut second).into(), "stream"), ["a", "b"]);
+    has_members(&entry(&mut second), &json!({ "stream": "a", "code": "TOO_MANY_READERS" }));
+    server.append("/demo/b", JSON, "2");
+    assert_eq!(entry(&mut second)["messages"], json!([2]));
+}
