@@ -47,11 +47,12 @@ pub enum Bug {
     LogGrowsAtRest,
     FeedOmitsDeletion,
     FeedResumesAtTheEnd,
+    AtomicAppendSplit,
 }
 
 impl Bug {
     /// All bugs.
-    pub const ALL: [Self; 38] = [
+    pub const ALL: [Self; 39] = [
         Self::SyncDoesNothing,
         Self::DirectorySyncDoesNothing,
         Self::LengthNotSynced,
@@ -90,6 +91,7 @@ impl Bug {
         Self::LogGrowsAtRest,
         Self::FeedOmitsDeletion,
         Self::FeedResumesAtTheEnd,
+        Self::AtomicAppendSplit,
     ];
 
     /// Maximum number of seeds until it must be detected.

@@ -1,6 +1,7 @@
 //! Generates the commands of clients: random, mostly valid, and with few names, so that commands
 //! interact.
 
+mod multi;
 mod rules;
 mod subscriptions;
 
@@ -23,6 +24,7 @@ use headwater_core::stream::snapshot::Publish;
 use headwater_core::values::Provenance;
 use headwater_testkit::{Rng, hash_of};
 
+pub(crate) use self::multi::Element;
 use crate::clock::EPOCH_MS;
 use crate::model::{Action, Model, Stream};
 
@@ -248,6 +250,10 @@ impl Workload {
 
     fn append(&mut self, model: &Model, close: bool) -> Action {
         let name = self.name(model);
+        self.append_to(name, model, close)
+    }
+
+    fn append_to(&mut self, name: StreamName, model: &Model, close: bool) -> Action {
         let found = model.streams.get(&name);
         let content = match found {
             Some(stream) if !self.rng.one_in(40) => stream.content.clone(),

@@ -8,6 +8,7 @@ mod deadlines;
 mod exhaustive;
 mod features;
 mod feed;
+mod multi;
 mod nth;
 mod perturb;
 mod progress;
@@ -330,7 +331,8 @@ impl World {
             }
         }
         match self.rng.below(100) {
-            0..=49 => self.submit_next(),
+            0..=45 => self.submit_next(),
+            46..=49 => self.submit_multi(),
             50..=52 => self.submit_batch(),
             53..=69 => self.commit(),
             70..=75 => self.maintain_a_while(),

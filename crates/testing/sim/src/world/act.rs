@@ -106,17 +106,27 @@ impl World {
     }
 
     /// Records a change that the engine has queued, with its position.
-    fn happened(&mut self, engine: &Engine, mut change: Change) -> (Lsn, Option<PendingAppend>) {
+    fn happened(&mut self, engine: &Engine, change: Change) -> (Lsn, Option<PendingAppend>) {
+        let lsn = self.next_group().map_or(engine.positions().1, |group| group.lsn);
+        (lsn, self.record_change(engine, change, lsn))
+    }
+
+    /// Records a change of the group at `lsn`.
+    pub(super) fn record_change(
+        &mut self,
+        engine: &Engine,
+        mut change: Change,
+        lsn: Lsn,
+    ) -> Option<PendingAppend> {
         if let Change::Created(name, stream) = &mut change
             && let Some((id, _)) = engine.peek(name)
         {
             stream.id = id;
         }
-        let lsn = self.next_group().map_or(engine.positions().1, |group| group.lsn);
         self.trace.line(format_args!("  queued as {}", lsn.0));
         let asked = self.note_asked(&change);
         self.history.push(change, lsn);
-        (lsn, asked)
+        asked
     }
 
     /// Records the request for the history checker.

@@ -1,12 +1,14 @@
 //! The rare events that simulations count.
 
 /// Rare events that a large number of seeds must reach. Without them, a run proves little.
-pub const SOMETIMES: [&str; 85] = [
+pub const SOMETIMES: [&str; 87] = [
     "ack inside a message",
     "ack skipped a stream",
     "answered after several in one frame",
     "at rest at the link limit",
     "at rest with secondary events",
+    "atomic append refused after its first part",
+    "atomic append stored",
     "batch appended",
     "bucket deleted",
     "bucket deleted with subscriptions",
