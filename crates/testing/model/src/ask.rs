@@ -106,6 +106,9 @@ impl Ask {
         let resource = escaped.concat();
         if self.stream.is_none() && !matches!(resource.as_str(), "" | "/streams") {
             return match self.surface {
+                Surface::Base if matches!(resource.as_str(), "/append" | "/read") => {
+                    format!("/-{resource}")
+                }
                 Surface::Base => format!("/v1/stream/__ds{resource}"),
                 _ => format!("/-/{}/{}{}", escaped[1], self.bucket, escaped[2..].concat()),
             };
@@ -174,6 +177,24 @@ pub enum Body {
     Parts(Vec<(String, Vec<u8>)>),
     /// The events of an SSE response: all data, and the last control event without its cursor.
     Events(Vec<u8>, serde_json::Value),
+    /// The entries of a multi-stream read, and the size of the page that they share.
+    Entries(Vec<Entry>, u64),
+}
+
+/// The name of a stream, and what a client lacks of it or the problem of a read.
+pub type Entry = (String, Result<Unread, Body>);
+
+/// What a stream has from an offset on.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Unread {
+    /// That offset.
+    pub from: u64,
+    /// Each message as JSON text, and its end.
+    pub messages: Vec<(String, u64)>,
+    /// Whether the stream is closed.
+    pub closed: bool,
+    /// Its incarnation.
+    pub incarnation: String,
 }
 
 /// The expected response. Of the headers in [`checked`], it must have exactly these.

@@ -1,5 +1,7 @@
 //! Compares responses of the server with the model.
 
+mod entries;
+
 use std::io;
 use std::net::SocketAddr;
 
@@ -134,6 +136,7 @@ pub fn check(answer: &Answer, ask: &Ask, expect: &Expect, host: SocketAddr) -> R
             let got: Value = serde_json::from_slice(&answer.body).unwrap_or_default();
             if covers(&got, wanted) { Ok(()) } else { Err(format!("the body is not {wanted}")) }
         }
+        Body::Entries(wanted, page_bytes) => entries::check(&answer.body, wanted, *page_bytes),
         Body::Parts(wanted) => check_parts(answer, wanted),
         Body::Events(data, control) => check_events(answer, data, control),
     }
@@ -146,7 +149,7 @@ pub fn covers(got: &Value, wanted: &Value) -> bool {
             got.len() == wanted.len() && got.iter().zip(wanted).all(|(got, it)| covers(got, it))
         }
         (Value::Object(got), Value::Object(wanted)) => {
-            (got.len() == wanted.len() || got.contains_key("error"))
+            (got.len() == wanted.len() || got.contains_key("error") || got.contains_key("detail"))
                 && wanted.iter().all(|(name, it)| got.get(name).is_some_and(|got| covers(got, it)))
         }
         _ => got == wanted || wanted == UNCHECKED || (wanted == ANY && !got.is_null()),

@@ -6,6 +6,7 @@ use crate::model::{EPOCH_MS, Model, Stream, key, offset};
 use crate::rng::Rng;
 
 pub mod mixed;
+mod multi;
 pub mod subscription;
 
 const JSON: &str = "application/json";

@@ -16,6 +16,7 @@ mod create;
 mod extras;
 mod feed;
 mod identity;
+mod multi;
 mod quota;
 mod read;
 mod rule;
@@ -374,6 +375,7 @@ impl Model {
         let body = serde_json::from_slice(&answer.body).unwrap_or_default();
         match ask.subscription().and_then(|(key, _)| self.subscriptions.get_mut(&key)) {
             Some(subscription) => subscription.learn(body),
+            None if ask.resource == "append" => self.learn_created(ask, &body),
             None if ask.resource == "changes" => self.learn_changes(ask, &body),
             None => Ok(()),
         }
@@ -388,7 +390,13 @@ impl Model {
         if let Some((key, verb)) = ask.subscription() {
             return self.subscription(ask, &key, verb);
         }
-        let Some(id) = &ask.stream else { return self.bucket(ask) };
+        let Some(id) = &ask.stream else {
+            return match ask.resource.as_str() {
+                "append" => self.multi_append(ask),
+                "read" => Ok(self.multi_read(ask)),
+                _ => self.bucket(ask),
+            };
+        };
         if ask.surface != Surface::Base && id.contains("..") {
             return Err(Expect::problem(400, "INVALID_STREAM_ID"));
         }

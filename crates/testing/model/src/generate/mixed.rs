@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use super::{any, append, bucket, create, head, named, parameters, publish, subscription};
+use super::{any, append, bucket, create, head, multi, named, parameters, publish, subscription};
 use crate::ask::{Ask, Surface};
 use crate::model::{Key, Model, Stream, key};
 use crate::rng::Rng;
@@ -79,6 +79,8 @@ pub fn ask(rng: &mut Rng<'_>, model: &Model, scope: &Scope) -> Ask {
             bucket(rng, &mut ask);
             ask
         }
+        42..48 => multi::append(rng, model, scope, scope.on_bucket("POST", "append")),
+        48..51 => multi::read(rng, model, scope, scope.on_bucket("POST", "read")),
         _ => {
             let id = rng.pick(&STREAMS);
             let mut missing =

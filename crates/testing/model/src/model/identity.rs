@@ -29,19 +29,25 @@ impl Model {
         key: &Key,
         answer: &check::Answer,
     ) -> Result<(), String> {
-        let Some(stream) = self.streams.get_mut(key) else { return Ok(()) };
         if let (201, Some(text)) = (answer.status, answer.header("stream-incarnation")) {
-            text.clone_into(&mut stream.incarnation);
-            if self.incarnations.contains(&stream.incarnation) {
-                return Err(format!("an earlier stream had the incarnation {text}"));
-            }
-            self.incarnations.push(text.to_owned());
+            self.learn_incarnation(key, text)?;
         }
+        let Some(stream) = self.streams.get_mut(key) else { return Ok(()) };
         let is_of_state = ask.method != "GET" && !ask.resource.starts_with("snapshot");
         if let Some(tag) = answer.header("etag").filter(|_| is_of_state) {
             let is_outdated = std::mem::take(&mut stream.sends_outdated_tag);
             stream.tag = Some((tag.to_owned(), (!is_outdated).then(|| stream.state())));
         }
+        Ok(())
+    }
+
+    pub(super) fn learn_incarnation(&mut self, key: &Key, text: &str) -> Result<(), String> {
+        let Some(stream) = self.streams.get_mut(key) else { return Ok(()) };
+        text.clone_into(&mut stream.incarnation);
+        if self.incarnations.contains(&stream.incarnation) {
+            return Err(format!("an earlier stream had the incarnation {text}"));
+        }
+        self.incarnations.push(text.to_owned());
         Ok(())
     }
 }

@@ -60,6 +60,11 @@ impl Model {
 }
 
 impl Stream {
+    /// The offset at which a read begins that is not refused.
+    pub(super) fn start_of(&self, ask: &Ask) -> u64 {
+        start(ask).and_then(|(start, _)| self.locate(&start)).expect("the read has succeeded")
+    }
+
     /// The rest of an SSE read after the event `last`, or the 204 if there is none.
     fn reconnect(
         &self,

@@ -59,7 +59,7 @@ fn agree_on_mixed_cases(seed: u64, cases: u64) -> Coverage {
 #[test]
 fn mixed_cases_agree_on_the_fixed_seed_and_reach_every_counted_situation() {
     let Coverage(counts) = agree_on_mixed_cases(1, 50);
-    assert_eq!(counts.values().filter(|cases| **cases > 0).count(), 24, "{counts:#?}");
+    assert_eq!(counts.values().filter(|cases| **cases > 0).count(), 25, "{counts:#?}");
 }
 
 #[test]

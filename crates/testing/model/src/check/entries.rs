@@ -1,0 +1,60 @@
+//! Compares the response to a multi-stream read. The server chooses how its streams share a page,
+//! so each entry may end at any message.
+
+use std::collections::BTreeMap;
+
+use serde_json::value::RawValue;
+
+use crate::ask::{Body, Entry, Unread};
+
+/// An object whose members keep their text.
+type Object<'a> = BTreeMap<&'a str, &'a RawValue>;
+
+pub(super) fn check(body: &[u8], wanted: &[Entry], page_bytes: u64) -> Result<(), String> {
+    let parsed: Result<BTreeMap<&str, Vec<Object<'_>>>, _> = serde_json::from_slice(body);
+    let entries = parsed.map_err(|error| error.to_string())?.remove("streams").unwrap_or_default();
+    if entries.len() != wanted.len() {
+        return Err(format!("{} entries, not {}", entries.len(), wanted.len()));
+    }
+    let (mut sent, mut left) = (0, 0);
+    for (entry, (name, wanted)) in entries.iter().zip(wanted) {
+        has(entry, "stream", &format!("\"{name}\""))?;
+        match wanted {
+            Ok(unread) => {
+                let end = check_messages(entry, unread).map_err(|why| format!("{name}: {why}"))?;
+                sent += end - unread.from;
+                left += unread.messages.last().map_or(0, |(_, tail)| tail - end);
+            }
+            Err(Body::Problem(code)) => has(entry, "code", &format!("\"{code}\""))?,
+            Err(other) => unreachable!("a refusal has a problem, not {other:?}"),
+        }
+    }
+    // Base64 makes a tiny message up to seven times as long.
+    if left > 0 && (sent == 0 || (sent + left) * 7 * wanted.len() as u64 <= page_bytes) {
+        return Err(format!("the page ends after {sent} bytes, and lacks {left}"));
+    }
+    Ok(())
+}
+
+/// Returns the offset after the messages.
+fn check_messages(entry: &Object<'_>, unread: &Unread) -> Result<u64, String> {
+    let text = entry.get("messages").map_or("", |messages| messages.get());
+    let messages: Vec<&RawValue> = serde_json::from_str(text).map_err(|error| error.to_string())?;
+    let wanted = unread.messages.get(..messages.len()).ok_or("too many messages")?;
+    if !messages.iter().map(|it| it.get()).eq(wanted.iter().map(|(text, _)| text)) {
+        return Err(format!("the messages are not {wanted:?}"));
+    }
+    let end = wanted.last().map_or(unread.from, |(_, end)| *end);
+    let is_up_to_date = wanted.len() == unread.messages.len();
+    has(entry, "status", "200")?;
+    has(entry, "next_offset", &format!("\"{end:020}\""))?;
+    has(entry, "incarnation", &format!("\"{}\"", unread.incarnation))?;
+    has(entry, "up_to_date", &is_up_to_date.to_string())?;
+    has(entry, "closed", &(is_up_to_date && unread.closed).to_string())?;
+    Ok(end)
+}
+
+fn has(entry: &Object<'_>, member: &str, text: &str) -> Result<(), String> {
+    let got = entry.get(member).map(|value| value.get());
+    if got == Some(text) { Ok(()) } else { Err(format!("{member} is {got:?}, not {text}")) }
+}

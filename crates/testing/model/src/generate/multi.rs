@@ -1,0 +1,76 @@
+//! Generates requests on many streams.
+
+use serde_json::{Map, Value, json};
+
+use super::mixed::{STREAMS, Scope};
+use super::{JSON, body, head, own_kind, place};
+use crate::ask::Ask;
+use crate::model::{Model, Stream, offset};
+use crate::rng::Rng;
+
+/// Fills in the body of `POST /-/append`.
+pub(super) fn append(rng: &mut Rng<'_>, model: &Model, scope: &Scope, mut ask: Ask) -> Ask {
+    let (mut appends, mut frames) = (Vec::new(), Vec::new());
+    for _ in 0..=rng.below(3) {
+        let key = scope.key(rng.pick(&STREAMS));
+        let stream = model.streams.get(&key);
+        let kind = own_kind(rng, stream);
+        let mut element = json!({ "stream": key.1, "content_type": kind });
+        if rng.one_in(25) {
+            element["close"] = true.into();
+        }
+        if kind.to_ascii_lowercase().starts_with(JSON) {
+            element["messages"] =
+                [json!([1]), json!([{ "a": [2] }, [3], "é"])][usize::from(rng.one_in(2))].clone();
+        } else {
+            element["frames"] = 1.into();
+            frames.push(body(rng, &kind));
+        }
+        element["create"] = (rng.one_in(4) != stream.is_none()).into();
+        add_condition(rng, model, stream, &mut element);
+        appends.push(element);
+    }
+    ask.body = json!({ "appends": appends, "atomic": rng.one_in(2) }).to_string().into_bytes();
+    if !frames.is_empty() {
+        head(&mut ask, "Content-Type", "application/vnd.headwater.frames".to_owned());
+        frames.insert(0, std::mem::take(&mut ask.body));
+    }
+    for frame in frames {
+        ask.body.extend(u32::try_from(frame.len()).expect("a short frame").to_be_bytes());
+        ask.body.extend(frame);
+    }
+    ask
+}
+
+fn add_condition(rng: &mut Rng<'_>, model: &Model, stream: Option<&Stream>, element: &mut Value) {
+    match rng.below(10) {
+        0..4 => {
+            let known = stream.and_then(|stream| stream.producers.get("p"));
+            let (epoch, next) = known.map_or((0, 0), |known| (known.epoch, known.seq + 1));
+            let seq = rng.pick(&[next, next, next, next.saturating_sub(1), next + 1]);
+            element["producer"] = json!({ "id": "p", "epoch": epoch, "seq": seq });
+        }
+        4 => {
+            let tail = stream.map_or(0, Stream::tail);
+            element["expected_offset"] = offset(tail + u64::from(rng.one_in(4))).into();
+        }
+        5 if !model.incarnations.is_empty() => {
+            let earlier: Vec<&str> = model.incarnations.iter().map(String::as_str).collect();
+            let own = stream.filter(|_| !rng.one_in(3)).map(|it| it.incarnation.as_str());
+            element["incarnation"] = own.unwrap_or(rng.pick(&earlier)).into();
+        }
+        _ => {}
+    }
+}
+
+/// Fills in the body of `POST /-/read`.
+pub(super) fn read(rng: &mut Rng<'_>, model: &Model, scope: &Scope, ask: Ask) -> Ask {
+    let mut streams = Map::new();
+    for _ in 0..=rng.below(5) {
+        let key = scope.key(rng.pick(&STREAMS));
+        let word = rng.one_in(2).then(|| rng.pick(&["-1", "-1", "oldest", "now"]).to_owned());
+        let at = word.unwrap_or_else(|| place(rng, model.streams.get(&key)));
+        streams.insert(key.1, at.into());
+    }
+    Ask { body: json!({ "streams": streams }).to_string().into_bytes(), ..ask }
+}

@@ -1,0 +1,176 @@
+//! Requests on many streams. Each of their parts is the same request on one stream.
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use serde_json::{Value, json};
+
+use super::{Answer, Key, Model, PAGE_BYTES, Settings, frames};
+use crate::ask::{ANY, Ask, Body, Expect, Surface, Unread};
+
+/// The members of a result, each with its header in the response to a single append.
+const MEMBERS: [(&str, &str); 8] = [
+    ("next_offset", "stream-next-offset"),
+    ("closed", "stream-closed"),
+    ("record_start", "stream-record-start"),
+    ("record_next", "stream-record-next"),
+    ("producer_epoch", "producer-epoch"),
+    ("producer_seq", "producer-seq"),
+    ("producer_expected_seq", "producer-expected-seq"),
+    ("producer_received_seq", "producer-received-seq"),
+];
+
+impl Model {
+    pub(super) fn multi_append(&mut self, ask: &Ask) -> Answer {
+        let (request, mut payloads) = parse(ask);
+        let is_atomic = request["atomic"] == true;
+        let (mut after, mut results) = (self.clone(), Vec::new());
+        let (mut repeats, mut writes_without_producer) = (false, false);
+        for element in request["appends"].as_array().into_iter().flatten() {
+            let key = key_in(ask, &element["stream"]);
+            let writes = after.streams.get(&key).map(|stream| stream.writes);
+            let single = single_append(&key, element, &mut payloads);
+            let answer = after.append_or_create(&single, &key, element["create"] == true);
+            let expect = match answer {
+                Err(refusal) if is_atomic => return Err(refusal),
+                Ok(expect) | Err(expect) => expect,
+            };
+            let mut result = result(&expect);
+            if let Some(stream) = after.streams.get_mut(&key).filter(|_| expect.status < 300) {
+                stream.sends_outdated_tag = false;
+                let is_new = stream.incarnation == "*";
+                result["incarnation"] = if is_new { ANY } else { &stream.incarnation }.into();
+                let (has_producer, has_written) =
+                    (element["producer"].is_object(), writes != Some(stream.writes));
+                if has_producer && !has_written {
+                    (result["duplicate"], repeats) = (true.into(), true);
+                }
+                writes_without_producer |= has_written && !has_producer;
+            }
+            results.push(result);
+        }
+        if is_atomic && repeats && writes_without_producer {
+            return Err(Expect::problem(409, "ATOMIC_REPETITION"));
+        }
+        *self = after;
+        self.coverage.count("atomic append is stored", is_atomic);
+        Ok(Expect::json(200, json!({ "results": results })))
+    }
+
+    fn append_or_create(&mut self, single: &Ask, key: &Key, creates: bool) -> Answer {
+        self.check_query(single, key)?;
+        if !creates || self.stream(key).is_ok() {
+            return self.append(single, key);
+        }
+        // The quotas are checked last, and once.
+        let unlimited = Settings { bucket_bytes: None, bucket_streams: None, ..self.settings };
+        let mut after = Self { settings: unlimited, ..self.clone() };
+        let headers = single.headers.iter().filter(|(name, _)| *name == "Content-Type").cloned();
+        let create = Ask { method: "PUT", headers: headers.collect(), ..Ask::of_key(key) };
+        after.create(&create, key.clone())?;
+        let appended = after.append(single, key)?;
+        self.check_create_quota(&key.0)?;
+        *self = Self { settings: self.settings, ..after };
+        Ok(Expect { status: 201, ..appended })
+    }
+
+    /// Records the incarnations of the streams that a request has created.
+    pub(super) fn learn_created(&mut self, ask: &Ask, response: &Value) -> Result<(), String> {
+        let request = parse(ask).0;
+        let elements = request["appends"].as_array().into_iter().flatten();
+        for (element, result) in elements.zip(response["results"].as_array().into_iter().flatten())
+        {
+            if let Some(text) = result["incarnation"].as_str().filter(|_| result["status"] == 201) {
+                self.learn_incarnation(&key_in(ask, &element["stream"]), text)?;
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) fn multi_read(&mut self, ask: &Ask) -> Expect {
+        let (request, mut entries) = (parse(ask).0, Vec::new());
+        for (name, offset) in request["streams"].as_object().into_iter().flatten() {
+            let key = key_in(ask, &name.as_str().into());
+            let mut single = Ask::of_key(&key);
+            single.query.push(("offset", offset.as_str().unwrap_or_default().to_owned()));
+            let entry = match self.read(&single, &key) {
+                Ok(_page) => Ok(self.unread(&single, &key)),
+                Err(refusal) => Err(refusal.body),
+            };
+            entries.push((name.clone(), entry));
+        }
+        Expect { body: Body::Entries(entries, PAGE_BYTES), ..Expect::json(200, Value::Null) }
+    }
+
+    /// What a stream has from the offset of a read that succeeds.
+    fn unread(&self, single: &Ask, key: &Key) -> Unread {
+        let stream = &self.streams[key];
+        let from = stream.start_of(single);
+        let text = |message: &Vec<u8>| {
+            if stream.is_json() {
+                String::from_utf8_lossy(&message[..message.len() - 1]).into_owned()
+            } else {
+                format!("\"{}\"", STANDARD.encode(message))
+            }
+        };
+        let ends = stream.boundaries().into_iter().skip(1);
+        let messages = stream.messages.iter().map(text).zip(ends).filter(|(_, end)| *end > from);
+        let (closed, incarnation) = (stream.closed, stream.incarnation.clone());
+        Unread { from, messages: messages.collect(), closed, incarnation }
+    }
+}
+
+/// The JSON object of a request that the generator has written, and its further frames.
+fn parse(ask: &Ask) -> (Value, impl Iterator<Item = &[u8]>) {
+    let is_framed = ask.header("content-type").is_some_and(|kind| kind.ends_with("frames"));
+    let parts = frames(&ask.body).filter(|_| is_framed).unwrap_or(vec![&ask.body]);
+    (serde_json::from_slice(parts[0]).unwrap_or_default(), parts.into_iter().skip(1))
+}
+
+fn key_in(ask: &Ask, stream: &Value) -> Key {
+    let bucket = if ask.surface == Surface::Base { "" } else { &ask.bucket };
+    (bucket.to_owned(), stream.as_str().unwrap_or_default().to_owned())
+}
+
+/// The request on one stream that `element` stands for. It has at most one frame.
+fn single_append<'a>(
+    key: &Key,
+    element: &Value,
+    frames: &mut impl Iterator<Item = &'a [u8]>,
+) -> Ask {
+    let text = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+    let producer = &element["producer"];
+    let headers = [
+        ("Content-Type", &element["content_type"]),
+        ("Stream-Closed", &element["close"]),
+        ("Stream-Expected-Offset", &element["expected_offset"]),
+        ("Producer-Id", &producer["id"]),
+        ("Producer-Epoch", &producer["epoch"]),
+        ("Producer-Seq", &producer["seq"]),
+    ];
+    let headers = headers.into_iter().filter(|(_, value)| !value.is_null());
+    Ask {
+        method: "POST",
+        headers: headers.map(|(name, value)| (name, text(value))).collect(),
+        query: Vec::from_iter(element.get("incarnation").map(|it| ("incarnation", text(it)))),
+        body: match (element.get("messages"), element.get("frames")) {
+            (Some(messages), _) => messages.to_string().into_bytes(),
+            (None, frame) => frame.and_then(|_| frames.next()).unwrap_or_default().to_vec(),
+        },
+        ..Ask::of_key(key)
+    }
+}
+
+/// The result of an append that gets this response alone.
+fn result(expect: &Expect) -> Value {
+    let mut result = json!({ "status": expect.status });
+    if let Body::Problem(code) = expect.body {
+        result["code"] = code.into();
+    }
+    for (name, value) in &expect.headers {
+        if let Some((member, _)) = MEMBERS.iter().find(|(_, header)| header == name) {
+            let number_or_flag = value.parse().ok().filter(|_| *member != "next_offset");
+            result[member] = number_or_flag.unwrap_or_else(|| value.as_str().into());
+        }
+    }
+    result
+}
