@@ -14,6 +14,7 @@ mod http;
 mod input;
 mod json;
 mod log;
+mod multi;
 mod multipart;
 mod mutate;
 mod objects;
@@ -46,7 +47,7 @@ impl Target {
 }
 
 /// All targets.
-pub const TARGETS: [Target; 15] = [
+pub const TARGETS: [Target; 16] = [
     Target {
         name: "log",
         demand: "log files: decoded groups encode to the same bytes, and the core accepts them",
@@ -101,6 +102,11 @@ pub const TARGETS: [Target; 15] = [
         name: "subscription",
         demand: "subscriptions, patterns, URLs and rules: what is accepted can be stored and sent",
         run: subscription::run,
+    },
+    Target {
+        name: "multi",
+        demand: "requests on many streams: messages are unchanged, a group acts like its parts",
+        run: multi::run,
     },
     Target {
         name: "multipart",

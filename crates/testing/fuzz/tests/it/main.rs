@@ -85,6 +85,6 @@ macro_rules! targets {
 
 targets! {
     log segment manifest checkpoint blob backup directory objects
-    json sse subscription multipart head
+    json sse subscription multi multipart head
     http session
 }
