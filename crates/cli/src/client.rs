@@ -8,6 +8,7 @@ pub(crate) mod incarnation;
 pub(crate) mod json;
 pub(crate) mod json_body;
 pub(crate) mod listing;
+pub(crate) mod multi_append;
 pub(crate) mod multipart;
 pub(crate) mod receipt;
 pub(crate) mod retry;
@@ -18,6 +19,7 @@ pub(crate) mod snapshot;
 use std::fmt::Display;
 use std::fs::File;
 use std::io::{self, Read};
+use std::sync::OnceLock;
 
 use serde_json::Value;
 use ureq::http::{Method, Request, Response, StatusCode, request};
@@ -45,6 +47,8 @@ pub(crate) struct Client {
     authorization: Option<String>,
     /// See [`Client::into_source`].
     is_source: bool,
+    /// Set once the server has refused `/-/append` as an unknown path.
+    lacks_multi_append: OnceLock<()>,
 }
 
 /// A request that has not been sent.
@@ -75,8 +79,8 @@ pub(crate) struct Answer {
     what: String,
 }
 
-/// The most requests that a command sends at a time.
-pub(crate) const CONNECTIONS_MAX: usize = 8;
+/// The most requests that a command sends at a time. macOS allows 256 open files by default.
+pub(crate) const CONNECTIONS_MAX: usize = 128;
 /// Larger bodies are sent with `Expect: 100-continue`.
 const SMALL_BYTES_MAX: usize = 256 * 1024;
 /// Maximum JSON response. A page of 1000 streams with the longest names is well below it.
@@ -91,6 +95,7 @@ impl Client {
             .http_status_as_error(false)
             .redirect_auth_headers(ureq::config::RedirectAuthHeaders::SameHost)
             .user_agent(concat!("headwater/", env!("CARGO_PKG_VERSION")))
+            .max_idle_connections(CONNECTIONS_MAX)
             .max_idle_connections_per_host(CONNECTIONS_MAX)
             .timeout_connect(timeout)
             .timeout_recv_response(timeout)
@@ -108,6 +113,7 @@ impl Client {
             base: args.url.clone(),
             authorization: args.auth.clone(),
             is_source: false,
+            lacks_multi_append: OnceLock::new(),
         })
     }
 

@@ -50,8 +50,8 @@ pub(crate) struct Report {
     pub(crate) causes: Vec<String>,
     pub(crate) hint: Option<String>,
     pub(crate) exit: Exit,
-    /// The server answered 429: this request had no effect.
-    is_rate_limited: bool,
+    /// The status of the response, if there was one.
+    status: Option<StatusCode>,
     is_snapshot_replaced: bool,
     retained_offset: Option<String>,
     code: Option<String>,
@@ -66,7 +66,7 @@ impl Failure {
             causes,
             hint: None,
             exit,
-            is_rate_limited: false,
+            status: None,
             is_snapshot_replaced: false,
             retained_offset: None,
             code: None,
@@ -109,7 +109,7 @@ impl Failure {
             .causes([cause])
             .hint(hint::for_refusal(status, problem, subject));
         if let Self::Reported(report) = &mut failure {
-            report.is_rate_limited = status == StatusCode::TOO_MANY_REQUESTS;
+            report.status = Some(status);
             report.code.clone_from(&problem.code);
             report.retained_offset.clone_from(&problem.retained_offset);
         }
@@ -165,9 +165,21 @@ impl Failure {
         matches!(self, Self::Reported(report) if report.exit == Exit::Corrupt)
     }
 
-    /// Whether the server answered 429, so that the same request can succeed later.
+    /// Whether the server has refused the request because it gets too many. The same request can
+    /// succeed later.
     pub(crate) fn is_rate_limited(&self) -> bool {
-        matches!(self, Self::Reported(report) if report.is_rate_limited)
+        self.status() == Some(StatusCode::TOO_MANY_REQUESTS) || self.code() == Some("OVERLOADED")
+    }
+
+    /// Whether the server has answered that the request has changed nothing.
+    pub(crate) fn is_refusal(&self) -> bool {
+        self.status()
+            .is_some_and(|it| it.is_client_error() || it == StatusCode::INSUFFICIENT_STORAGE)
+    }
+
+    fn status(&self) -> Option<StatusCode> {
+        let Self::Reported(report) = self else { return None };
+        report.status
     }
 
     /// Where the stream begins now, if the requested messages were discarded.

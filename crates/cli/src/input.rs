@@ -1,9 +1,12 @@
 //! Reads input from the command line or stdin, as a whole or by lines.
 
+mod read_ahead;
+
 use std::fs::File;
 use std::io::{self, Cursor, IsTerminal as _, Read, Seek as _, SeekFrom};
 use std::os::fd::AsFd as _;
 
+use self::read_ahead::ReadAhead;
 use crate::failure::{Exit, Failure, Outcome};
 use crate::output::screen::say;
 
@@ -26,8 +29,8 @@ pub(crate) fn whole(data: Option<&str>) -> Result<Vec<u8>, Failure> {
 }
 
 /// Returns the lines of `data`, or of stdin if it is absent or `-`.
-pub(crate) fn lines(data: Option<&str>) -> Lines<Box<dyn Read>> {
-    Lines::new(open(data))
+pub(crate) fn lines(data: Option<&str>) -> Lines<ReadAhead> {
+    Lines::new(ReadAhead::new(open(data)))
 }
 
 /// If stdin is a file, lets `read` read all of it, then seeks back to the start.
@@ -82,7 +85,7 @@ impl<R: Read> Lines<R> {
     }
 }
 
-fn open(data: Option<&str>) -> Box<dyn Read> {
+fn open(data: Option<&str>) -> Box<dyn Read + Send> {
     match data {
         Some(text) if text != "-" => Box::new(Cursor::new(text.as_bytes().to_vec())),
         _ => {

@@ -15,6 +15,7 @@ mod failure;
 mod input;
 mod interrupt;
 mod output;
+mod parallel;
 mod platform;
 mod settings;
 mod source;

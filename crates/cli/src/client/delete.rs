@@ -1,7 +1,5 @@
 //! Requests that delete one stream or many.
 
-use std::thread;
-
 use ureq::http::Method;
 
 use crate::address::StreamAddress;
@@ -10,6 +8,7 @@ use crate::client::selection::Selection;
 use crate::client::{CONNECTIONS_MAX, Client, Payload, retry};
 use crate::failure::{Outcome, unless_missing};
 use crate::output::screen::say;
+use crate::parallel;
 
 pub(crate) fn one(client: &Client, stream: &StreamAddress, pin: &Pin) -> Outcome {
     let what = format!("delete {stream}");
@@ -28,12 +27,7 @@ pub(crate) fn all(client: &Client, selection: &Selection) -> Outcome {
     let mut count = 0;
     selection.each_page(client, |streams| {
         count += streams.len();
-        let parts = streams.chunks(streams.len().div_ceil(CONNECTIONS_MAX).max(1));
-        thread::scope(|scope| {
-            let threads: Vec<_> =
-                parts.map(|part| scope.spawn(move || part.iter().try_for_each(delete))).collect();
-            threads.into_iter().try_for_each(|thread| thread.join().expect("it does not panic"))
-        })
+        parallel::in_order(streams, CONNECTIONS_MAX, delete, |_, deleted| deleted)
     })?;
     say(format_args!("deleted {count} {}", if count == 1 { "stream" } else { "streams" }));
     Ok(())

@@ -33,6 +33,16 @@ pub(crate) fn as_one_message(text: &[u8]) -> Cow<'_, [u8]> {
     if is_array(text) { [b"[", text, b"]"].concat().into() } else { text.into() }
 }
 
+/// The messages that the server makes of the JSON value `text`: the elements of an array, or else
+/// the value.
+pub(crate) fn messages(text: &[u8]) -> Result<Vec<&[u8]>, serde_json::Error> {
+    if !is_array(text) {
+        return Ok(vec![text]);
+    }
+    let elements: Vec<&RawValue> = serde_json::from_slice(text)?;
+    Ok(elements.into_iter().map(|element| element.get().as_bytes()).collect())
+}
+
 /// Appends each element of the JSON array `text` to `out`, one per line.
 pub(crate) fn array_to_lines(text: &[u8], out: &mut Vec<u8>) -> Result<(), serde_json::Error> {
     let elements: Vec<&RawValue> = serde_json::from_slice(text)?;

@@ -1,12 +1,13 @@
 //! Repeats requests that can succeed later.
 
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use crate::failure::Failure;
 use crate::output::screen::say;
 
-/// Retries after a 429 response, and the wait before each.
+/// Retries while the server gets too many requests, and the wait before each.
 const REPEATS_MAX: usize = 120;
 const REPEAT_AFTER: Duration = Duration::from_millis(500);
 
@@ -24,9 +25,21 @@ pub(crate) fn while_stale<T>(copy: impl Fn() -> Result<T, Failure>) -> Result<T,
     repeat(copy, Failure::is_stale, STALE_RETRIES_MAX, BACKOFF_MIN)
 }
 
-/// Sends a request, and repeats it after 429 responses, which have no effect.
+/// Sends a request, and repeats it while the server gets too many. The retries begin anew if other
+/// threads of the command were served meanwhile, since those use up the same limit.
 pub(crate) fn while_rate_limited<T>(send: impl Fn() -> Result<T, Failure>) -> Result<T, Failure> {
-    repeat(send, Failure::is_rate_limited, REPEATS_MAX, REPEAT_AFTER)
+    static SERVED: AtomicU64 = AtomicU64::new(0);
+    loop {
+        let served = SERVED.load(Ordering::Relaxed);
+        match repeat(&send, Failure::is_rate_limited, REPEATS_MAX, REPEAT_AFTER) {
+            Err(failure)
+                if failure.is_rate_limited() && SERVED.load(Ordering::Relaxed) > served => {}
+            sent => {
+                SERVED.fetch_add(u64::from(sent.is_ok()), Ordering::Relaxed);
+                return sent;
+            }
+        }
+    }
 }
 
 fn repeat<T>(

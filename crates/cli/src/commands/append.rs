@@ -3,11 +3,12 @@
 use std::borrow::Cow;
 use std::fs::File;
 
-use serde_json::Value;
+use serde_json::{Value, json};
 use ureq::http::{Method, StatusCode};
 
 use crate::address::StreamAddress;
 use crate::client::incarnation::Pin;
+use crate::client::multi_append::{APPENDS_MAX, AtomicAppend};
 use crate::client::server_args::ServerArgs;
 use crate::client::{Answer, Call, Client, Payload, batch, json, receipt};
 use crate::failure::hint::Subject;
@@ -89,7 +90,7 @@ struct Pieces {
     #[arg(long)]
     lines: bool,
 
-    /// Like --lines, but send all lines that have arrived in one request. This saves round trips.
+    /// Like --lines, but as batches: the server goes on after a line that it refuses.
     #[arg(long)]
     batch: bool,
 }
@@ -177,9 +178,7 @@ pub(crate) fn run(args: &Args, screen: Screen) -> Outcome {
                 appender.batch(batch)?;
             }
         } else {
-            for line in lines {
-                appender.one(line, false)?;
-            }
+            lines.chunks(APPENDS_MAX).try_for_each(|lines| appender.each(lines))?;
         }
         if let Some(wrong) = wrong {
             return Err(appender.progress(wrong));
@@ -278,6 +277,51 @@ impl Appender<'_> {
         let mut fields = receipt::fields(&answer);
         fields.push(("duplicate", duplicate.into()));
         self.appended(fields)
+    }
+
+    /// Appends each line separately, up to the first one that is refused. Lines share a request if
+    /// the server accepts all of them.
+    fn each(&mut self, mut lines: &[&[u8]]) -> Outcome {
+        // The first response names the incarnation, and shows that the server is Headwater.
+        if let (None, [first, rest @ ..]) = (self.args.pin.incarnation(), lines) {
+            self.one(first, false)?;
+            lines = rest;
+        }
+        let sent = self.atomic(lines).map_or(Ok(None), |request| request.send(&self.what));
+        let results = match sent {
+            Ok(Some(results)) => results,
+            Err(failure) if !failure.is_refusal() => return Err(self.progress(failure)),
+            Ok(None) | Err(_) => return lines.iter().try_for_each(|line| self.one(line, false)),
+        };
+        self.sent += results.len() as u64;
+        results.iter().try_for_each(|result| {
+            let mut fields = Vec::from(
+                ["next_offset", "record_start", "record_next"]
+                    .map(|name| (name, result[name].clone())),
+            );
+            fields
+                .extend(["closed", "duplicate"].map(|name| (name, (result[name] == true).into())));
+            self.appended(fields)
+        })
+    }
+
+    /// The request for several lines, if the server may have its route.
+    fn atomic(&self, lines: &[&[u8]]) -> Option<AtomicAppend<'_>> {
+        let Args { stream, pin, producer: Producer { id, epoch, seq }, .. } = self.args;
+        let request = AtomicAppend::new(&self.client, stream, pin, &self.content_type);
+        let mut request = request.filter(|_| lines.len() > 1)?;
+        for (line, number) in lines.iter().zip(self.sent..) {
+            let append = if json::is_json(&self.content_type) {
+                request.push(&json::messages(line).ok()?)
+            } else {
+                request.push(&[line])
+            };
+            if let Some(seq) = seq {
+                append["producer"] =
+                    json!({ "id": id, "epoch": epoch, "seq": seq.saturating_add(number) });
+            }
+        }
+        Some(request)
     }
 
     /// Sends many appends in one request. If one is refused, the server still processes the later

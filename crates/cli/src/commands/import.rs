@@ -6,13 +6,14 @@ mod source;
 mod text;
 
 use std::collections::{HashMap, HashSet};
+use std::sync::Arc;
 
 use self::source::{Source, SourceUrl};
 use crate::address::StreamAddress;
 use crate::client::incarnation::Pin;
 use crate::client::selection::{Name, Namespace, Selection, prefix_needs_bucket};
 use crate::client::server_args::{Authorities, ServerArgs};
-use crate::client::{Client, bucket, retry};
+use crate::client::{CONNECTIONS_MAX, Client, bucket, retry};
 use crate::copy::differences::Difference;
 use crate::copy::differences::namespace::NamespaceSettings;
 use crate::copy::original::Rules;
@@ -20,6 +21,7 @@ use crate::copy::stream_reader::{Location, StreamReader};
 use crate::copy::transfer::Results;
 use crate::failure::{Exit, Failure, Outcome, unless_missing};
 use crate::output::screen::{Screen, say};
+use crate::parallel::{self, Semaphore};
 
 /// Copy streams from any server of the Durable Streams protocol.
 ///
@@ -78,9 +80,10 @@ pub(crate) fn run(args: &Args, screen: Screen) -> Outcome {
     }
     let results = Results::new(copy::COLUMNS, screen, args.json);
     let client = Client::new(&args.server)?;
-    let mut import =
-        Import { args, client, results, sources: HashMap::new(), compared: HashSet::new() };
-    let outcome = args.sources.iter().try_for_each(|url| import.url(url));
+    let (sources, compared, queued) = Default::default();
+    let mut import = Import { args, client: &client, results, sources, compared, queued };
+    let queued = args.sources.iter().try_for_each(|url| import.url(url));
+    let outcome = import.copy_queued().and(queued);
     import.results.finish(outcome)
 }
 
@@ -90,13 +93,30 @@ fn one_name_for_many() -> Failure {
 
 struct Import<'a> {
     args: &'a Args,
-    client: Client,
+    client: &'a Client,
     results: Results,
     /// The path on another server for each name of a copy.
     sources: HashMap<String, String>,
     /// The namespaces of sources that the summary has.
     compared: HashSet<String>,
+    /// The streams to copy next, at the same time.
+    queued: Vec<Job>,
 }
+
+/// One stream to copy.
+struct Job {
+    source: Arc<Source>,
+    stream: StreamAddress,
+    target: StreamAddress,
+}
+
+/// The most streams that are copied at a time. Each has a connection to both servers.
+const COPIES_MAX: usize = CONNECTIONS_MAX / 2;
+
+/// Of these, the most that are longer than [`SHORT_BYTES`] or of unknown length. Each has a page
+/// and a batch in memory.
+const LONG_COPIES_MAX: usize = 16;
+const SHORT_BYTES: u64 = 1 << 20;
 
 impl Import<'_> {
     fn url(&mut self, url: &SourceUrl) -> Outcome {
@@ -105,14 +125,19 @@ impl Import<'_> {
             let server = server.other(base, source_auth.clone(), source_ca.clone());
             Client::new(&server).map(Client::into_source)
         })?;
+        let source = Arc::new(source);
+        // Each source keeps its connection until its streams are copied.
+        if self.queued.len() >= COPIES_MAX {
+            self.copy_queued()?;
+        }
         match &source.name {
             Name::Namespace(namespace) => self.namespace(&source, namespace),
             Name::Stream(_) if prefix.is_some() => Err(prefix_needs_bucket()),
-            Name::Stream(stream) => self.stream(&source, stream),
+            Name::Stream(stream) => self.queue(&source, stream),
         }
     }
 
-    fn namespace(&mut self, source: &Source, namespace: &Namespace) -> Outcome {
+    fn namespace(&mut self, source: &Arc<Source>, namespace: &Namespace) -> Outcome {
         let target = match &self.args.new_name {
             Some(Name::Stream(_)) => return Err(one_name_for_many()),
             Some(Name::Namespace(target)) => target,
@@ -122,7 +147,7 @@ impl Import<'_> {
         if let (Namespace::Bucket(from), Namespace::Bucket(to), None) = (namespace, target, prefix)
             && !self.args.server.url.is_of_base()
         {
-            bucket::create_if_missing(&self.client, to, || {
+            bucket::create_if_missing(self.client, to, || {
                 Ok(bucket::get(&source.client, from)?["retention_rule"].as_str().map(str::to_owned))
             })?;
             self.compare(source, namespace.clone(), target.clone());
@@ -130,7 +155,8 @@ impl Import<'_> {
         let mut names = HashSet::new();
         Selection::new(namespace, prefix, &source.base).each_page(&source.client, |streams| {
             names.extend(streams.iter().map(StreamAddress::relative_name));
-            streams.iter().try_for_each(|stream| self.stream(source, stream))
+            streams.iter().try_for_each(|stream| self.queue(source, stream))?;
+            self.copy_queued()
         })?;
         self.note_other_streams(target, &names);
         Ok(())
@@ -145,7 +171,7 @@ impl Import<'_> {
             stream.relative_name().get(skip..).is_some_and(|name| !names.contains(name))
         };
         let selection = Selection::new(target, prefix.as_deref(), &server.url);
-        let listed = selection.each_page(&self.client, |streams| {
+        let listed = selection.each_page(self.client, |streams| {
             for stream in streams.iter().filter(is_other) {
                 self.results.summary.add_one(stream, Difference::NotInSource);
             }
@@ -160,7 +186,7 @@ impl Import<'_> {
     fn compare(&mut self, source: &Source, from: Namespace, to: Namespace) {
         if self.compared.insert(format!("{} {from}", source.base)) {
             let from = source.path.is_none().then(|| NamespaceSettings::read(&source.client, from));
-            let to = NamespaceSettings::read(&self.client, to);
+            let to = NamespaceSettings::read(self.client, to);
             self.results.summary.compare(from.as_ref(), Some(&to));
         }
     }
@@ -180,24 +206,47 @@ impl Import<'_> {
             .hint("import it alone, and name the copy with --as".to_owned()))
     }
 
-    fn stream(&mut self, source: &Source, stream: &StreamAddress) -> Outcome {
+    fn queue(&mut self, source: &Arc<Source>, stream: &StreamAddress) -> Outcome {
         let target = match &self.args.new_name {
             Some(Name::Stream(target)) => target.clone(),
             Some(Name::Namespace(namespace)) => namespace.stream(&stream.relative_name())?,
             None => stream.clone(),
         };
-        let location = source.path.as_deref().map_or(Location::Headwater(stream), Location::Other);
-        let row = self.check_name(source, &target).and_then(|()| {
+        let checked = self.check_name(source, &target);
+        if checked.is_err() || self.queued.iter().any(|job| job.target == target) {
+            self.copy_queued()?;
+        }
+        if let Err(failure) = checked {
+            return self.results.add(stream, Err(failure));
+        }
+        self.queued.push(Job { source: Arc::clone(source), stream: stream.clone(), target });
+        Ok(())
+    }
+
+    fn copy_queued(&mut self) -> Outcome {
+        let (jobs, client, rules) =
+            (std::mem::take(&mut self.queued), self.client, self.args.rules);
+        let long_copies = Semaphore::new(LONG_COPIES_MAX);
+        let copy = |Job { source, stream, target }: &Job| {
+            let location =
+                source.path.as_deref().map_or(Location::Headwater(stream), Location::Other);
             let pin = Pin::default();
             retry::while_stale(|| {
                 let reader = StreamReader::open_pinned(&source.client, location, pin.clone())?;
-                copy::run(&reader, &self.client, &target, self.args.rules)
+                let is_long = reader.len().is_none_or(|len| len > SHORT_BYTES);
+                let _permit = is_long.then(|| long_copies.acquire());
+                copy::run(&reader, client, target, rules)
             })
-        });
-        if row.is_ok() {
-            let to = Namespace::of(&self.client, &target);
-            self.compare(source, Namespace::of(&source.client, stream), to);
-        }
-        self.results.add(if row.is_ok() { &target } else { stream }, row)
+        };
+        parallel::in_order(&jobs, COPIES_MAX, copy, |Job { source, stream, target }, row| {
+            if row.is_ok() {
+                self.compare(
+                    source,
+                    Namespace::of(&source.client, stream),
+                    Namespace::of(client, target),
+                );
+            }
+            self.results.add(if row.is_ok() { target } else { stream }, row)
+        })
     }
 }

@@ -1,9 +1,12 @@
 //! Writes the copy of a stream to a server, for `restore-stream` and `import`.
 
+use std::borrow::Cow;
+
 use ureq::http::{Method, StatusCode};
 
 use crate::address::StreamAddress;
 use crate::client::incarnation::Pin;
+use crate::client::multi_append::AtomicAppend;
 use crate::client::{
     Answer, Call, Client, NO_RETENTION_RULE, Payload, batch, bucket, delete, json, retry,
 };
@@ -33,7 +36,8 @@ pub(crate) struct StreamWriter<'a> {
     unsent_len: usize,
 }
 
-/// Batches are sent as a producer, so that the server appends no message after a refused one.
+/// To older servers, batches are sent as a producer, so that they append no message after a refused
+/// one.
 const PRODUCER: &str = "headwater-copy";
 
 impl<'a> StreamWriter<'a> {
@@ -92,7 +96,11 @@ impl<'a> StreamWriter<'a> {
         };
         let answer = match (send(create), client.bucket(address)) {
             (Err(failure), Some(name)) if failure.is_missing() => {
-                send(|| bucket::create(client, name, None))?;
+                match send(|| bucket::create(client, name, None)) {
+                    // The copy of another stream has created it meanwhile.
+                    Err(failure) if failure.code() == Some("BUCKET_EXISTS") => {}
+                    created => drop(created?),
+                }
                 send(create)?
             }
             (created, _) => created?,
@@ -140,11 +148,7 @@ impl<'a> StreamWriter<'a> {
         }
         let is_json = json::is_json(self.content_type);
         self.unsent_len += message.len() + usize::from(is_json);
-        self.unsent.push(if is_json {
-            json::as_one_message(message).into()
-        } else {
-            message.into()
-        });
+        self.unsent.push(message.into());
         Ok(())
     }
 
@@ -153,7 +157,10 @@ impl<'a> StreamWriter<'a> {
         match &self.unsent[..] {
             [] => {}
             // Without a frame, since a message can be as long as the server's limit.
-            [message] => drop(send(|| self.append(None).send(Payload::Bytes(message)))?),
+            [message] => {
+                drop(send(|| self.append(None).send(Payload::Bytes(&self.body(message))))?)
+            }
+            _ if self.send_atomic()? => {}
             _ => self.send_batch()?,
         }
         self.tail += std::mem::take(&mut self.unsent_len) as u64;
@@ -212,8 +219,29 @@ impl<'a> StreamWriter<'a> {
         Ok(())
     }
 
+    /// The body that appends exactly this message.
+    fn body<'b>(&self, message: &'b [u8]) -> Cow<'b, [u8]> {
+        if json::is_json(self.content_type) {
+            json::as_one_message(message)
+        } else {
+            message.into()
+        }
+    }
+
+    /// Sends the unsent messages as one append. Returns false if the server lacks that route.
+    fn send_atomic(&self) -> Result<bool, Failure> {
+        let Self { client, address, content_type, pin, .. } = self;
+        let Some(mut request) = AtomicAppend::new(client, address, pin, content_type) else {
+            return Ok(false);
+        };
+        let append = request.push(&Vec::from_iter(self.unsent.iter().map(Vec::as_slice)));
+        append["expected_offset"] = format!("{:020}", self.tail).into();
+        Ok(send(|| request.send(&format!("append to {address}")))?.is_some())
+    }
+
     fn send_batch(&self) -> Outcome {
-        let body = batch::frames(&self.unsent.iter().map(Vec::as_slice).collect::<Vec<_>>());
+        let bodies = Vec::from_iter(self.unsent.iter().map(|message| self.body(message)));
+        let body = batch::frames(&Vec::from_iter(bodies.iter().map(AsRef::as_ref)));
         let answer = send(|| {
             self.append(Some("append-batch"))
                 .header("producer-id", PRODUCER)

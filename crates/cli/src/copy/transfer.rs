@@ -1,6 +1,8 @@
-//! Progress and results of a command that copies streams one after the other.
+//! Progress and results of a command that copies streams.
 
-use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
+use std::sync::LazyLock;
+
+use indicatif::{MultiProgress, ProgressBar, ProgressFinish, ProgressStyle};
 use serde_json::{Value, json};
 
 use crate::address::StreamAddress;
@@ -9,6 +11,9 @@ use crate::failure::{Failure, Outcome};
 use crate::output::screen::{Screen, say};
 use crate::output::table::{Column, Table};
 use crate::text::escape_bidi;
+
+/// The progress bars of all streams that are being copied.
+static BARS: LazyLock<MultiProgress> = LazyLock::new(MultiProgress::new);
 
 /// Prints a row for each copied stream, and counts the skipped ones.
 pub(crate) struct Results {
@@ -41,12 +46,14 @@ impl Results {
                 self.summary.add(stream, &differences);
                 row["differences"] = json!(differences);
                 self.copied += 1;
-                self.table.print(&[row])
+                BARS.suspend(|| self.table.print(&[row]))
             }
             Err(failure)
                 if failure.is_missing() || failure.is_conflict() || failure.is_damage() =>
             {
-                say(format_args!("skipped {}: {}", stream.printable(), failure.reason()));
+                BARS.suspend(|| {
+                    say(format_args!("skipped {}: {}", stream.printable(), failure.reason()))
+                });
                 self.skipped += 1;
                 self.first_failure.get_or_insert(failure);
                 Ok(())
@@ -82,7 +89,8 @@ pub(crate) fn progress(verb: &str, stream: &StreamAddress, len: Option<u64>) -> 
         None => (ProgressBar::no_length(), "{bytes}, {bytes_per_sec}: {wide_msg}"),
     };
     let style = ProgressStyle::with_template(template).expect("a template that is well formed");
-    bar.with_style(style.progress_chars("=> "))
+    BARS.add(bar)
+        .with_style(style.progress_chars("=> "))
         .with_message(format!("{verb} {}", escape_bidi(&stream.printable())))
         .with_finish(ProgressFinish::AndClear)
 }

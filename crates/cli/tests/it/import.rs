@@ -92,7 +92,8 @@ fn existing_streams_with_other_content_are_skipped_and_not_changed() {
 fn an_import_stopped_by_a_quota_resumes_without_a_gap() {
     let (from, to) = (Directory::new(), Directory::new());
     let source = Server::start(&from, DEMO);
-    let array = json!([1, "x".repeat(5_000), 3]).to_string();
+    // Two batches, of which the first fills the bucket.
+    let array = Value::from_iter(0..5_000).to_string();
     source.create_json("demo/a", &array);
     let import = ["import", &format!("{}/ds/demo/a", source.url)];
     let output = Server::start(&to, &["--max-bucket-size=1KiB"]).run(&import).fails_with(6);

@@ -1,0 +1,77 @@
+//! Sends several appends to one stream as an atomic multi-stream append (`protocol.md` §28.1).
+
+use serde_json::{Value, json};
+use ureq::http::Method;
+
+use crate::address::{StreamAddress, encode};
+use crate::client::incarnation::Pin;
+use crate::client::{Client, Payload, batch};
+use crate::failure::Failure;
+use crate::failure::hint::Subject;
+
+/// Maximum appends per request.
+pub(crate) const APPENDS_MAX: usize = 1000;
+
+/// Appends that are stored together or not at all.
+pub(crate) struct AtomicAppend<'a> {
+    client: &'a Client,
+    stream: &'a StreamAddress,
+    /// The members that all appends have.
+    common: Value,
+    appends: Vec<Value>,
+    frames: Vec<u8>,
+}
+
+impl<'a> AtomicAppend<'a> {
+    /// `None` if the server is known to lack the route, or has not named the stream's incarnation.
+    pub(crate) fn new(
+        client: &'a Client,
+        stream: &'a StreamAddress,
+        pin: &Pin,
+        content_type: &str,
+    ) -> Option<Self> {
+        let incarnation =
+            pin.incarnation().filter(|_| client.lacks_multi_append.get().is_none())?;
+        let name = match (stream.bucket(), client.bucket(stream)) {
+            (Some(folder), None) => format!("{folder}/{}", stream.relative_name()),
+            _ => stream.relative_name(),
+        };
+        let common =
+            json!({ "stream": name, "content_type": content_type, "incarnation": incarnation });
+        Some(Self { client, stream, common, appends: Vec::new(), frames: Vec::new() })
+    }
+
+    /// Adds an append of `messages`. Returns its object, for more members.
+    pub(crate) fn push(&mut self, messages: &[&[u8]]) -> &mut Value {
+        self.frames.extend(batch::frames(messages));
+        let append = self.appends.push_mut(self.common.clone());
+        append["frames"] = messages.len().into();
+        append
+    }
+
+    /// Returns the result of each append. `None` if the server lacks the route.
+    pub(crate) fn send(&self, what: &str) -> Result<Option<Vec<Value>>, Failure> {
+        let Self { client, stream, appends, frames, .. } = self;
+        let head = json!({ "appends": appends, "atomic": true }).to_string();
+        let body = [&batch::frames(&[head.as_bytes()])[..], frames].concat();
+        let bucket = client.bucket(stream);
+        let path = bucket.map_or("/-/append".to_owned(), |it| format!("/-/append/{}", encode(it)));
+        let call = client.call(Method::POST, path, Subject::stream(stream, bucket), what);
+        let call = call.header("content-type", "application/vnd.headwater.frames");
+        let answer = match call.send(Payload::Bytes(&body)) {
+            // Older versions, and proxies that pass on only the paths of streams.
+            Err(failure)
+                if failure.is_refusal() && matches!(failure.code(), None | Some("NOT_FOUND")) =>
+            {
+                client.lacks_multi_append.get_or_init(|| ());
+                return Ok(None);
+            }
+            sent => sent?,
+        };
+        let protocol_error = answer.protocol_error("the response lacks the result of an append");
+        match answer.into_json()?.get_mut("results").map(Value::take) {
+            Some(Value::Array(results)) if results.len() == appends.len() => Ok(Some(results)),
+            _ => Err(protocol_error),
+        }
+    }
+}

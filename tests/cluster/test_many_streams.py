@@ -1,0 +1,68 @@
+"""Requests and commands on many streams, with an object store: commits, standbys, take-overs."""
+
+import json
+import subprocess
+
+from nodes import GUARD_SECONDS, StoreTest, is_ready, wait_until
+from server import BINARY
+
+JSON = {"Content-Type": "application/json"}
+#: Long enough for the requests of a busy machine to meet in one commit.
+WINDOW = ("--store-window", "250ms")
+
+
+def post(node, path, **members):
+    answer = node.ask("POST", path, json.dumps(members).encode(), JSON)
+    assert answer.status == 200, answer.body
+    return json.loads(answer.body)
+
+
+def creating(names, **members):
+    return [{"stream": name, "messages": [1, 2], "create": True, **members} for name in names]
+
+
+def slots(gateway):
+    return sum(method == "PUT" and "/log/" in path for method, path, _ in gateway.requests)
+
+
+class ManyStreams(StoreTest):
+    def test_bulk_commands_share_commits(self):
+        gateway = self.gateway()
+        node, source = self.durable("a", *WINDOW, gateway=gateway), self.serve("source")
+        post(source, "/-/append/demo", appends=creating(map(str, range(64)), close=True))
+        post(node, "/-/append/demo", appends=creating(["log", *(f"old{n}" for n in range(512))]))
+        line = b'"' + b"x" * 250 + b'"\n'
+        # One stream or one pipe's content at a time would take 192, 64, 200 and 40 commits.
+        for most, arguments, lines in [
+            (40, ["import", f"http://127.0.0.1:{source.port}/demo"], 0),
+            (30, ["delete", "demo", "--prefix", "old", "--yes"], 0),
+            (5, ["append", "demo/log", "--lines"], 200),
+            (15, ["append", "demo/log", "--batch"], 10_000),
+        ]:
+            before = slots(gateway)
+            command = [BINARY, *arguments, "--url", f"http://127.0.0.1:{node.port}"]
+            options = {"check": True, "capture_output": True, "timeout": GUARD_SECONDS}
+            subprocess.run(command, input=line * lines, **options)
+            self.assertIn(slots(gateway) - before, range(1, most + 1), arguments)
+        self.assertEqual(node.ask("HEAD", "/demo/log")["stream-record-next"], "10202")
+        self.assertEqual(json.loads(node.ask("GET", "/demo/streams").body)["stream_count"], 65)
+
+    def test_a_standby_passes_both_routes_on_and_has_the_atomic_append_after_a_kill(self):
+        owner = self.durable("a")
+        standby = self.durable("b", "--takeover-after", "2s")
+        names = [str(n) for n in range(1000)]
+        offsets = dict.fromkeys(names, "-1")
+        connection = standby.connect()
+        self.addCleanup(connection.close)
+        connection.request("POST", "/-/read/demo?live=sse", json.dumps({"streams": {"7": "-1"}}))
+        events = connection.getresponse()
+        self.addCleanup(events.close)
+        appends = creating(names, producer={"id": "p", "epoch": 0, "seq": 0})
+        post(standby, "/-/append/demo", appends=appends, atomic=True)
+        self.assertTrue(any(b'"messages":[1,2]' in line for line in events))
+        owner.kill()
+        wait_until("the take-over", lambda: is_ready(standby))
+        again = post(standby, "/-/append/demo", appends=appends, atomic=True)["results"]
+        self.assertEqual([result["duplicate"] for result in again], [True] * 1000)
+        entries = post(standby, "/-/read/demo?live=long-poll", streams=offsets)["streams"]
+        self.assertEqual([entry["messages"] for entry in entries], [[1, 2]] * 1000)
