@@ -39,8 +39,8 @@ pub(crate) const EARLIEST: &str = "-1";
 /// The retention rule that keeps everything.
 pub(crate) const NO_RETENTION_RULE: &str = "none";
 
-/// HTTP client for one server.
-#[derive(Debug)]
+/// HTTP client for one server. Clones share their connections.
+#[derive(Debug, Clone)]
 pub(crate) struct Client {
     agent: Agent,
     base: BaseUrl,
@@ -81,6 +81,8 @@ pub(crate) struct Answer {
 
 /// The most requests that a command sends at a time. macOS allows 256 open files by default.
 pub(crate) const CONNECTIONS_MAX: usize = 128;
+/// More would keep the places of a server near its limit, while other requests wait for one.
+const IDLE_CONNECTIONS_MAX: usize = 8;
 /// Larger bodies are sent with `Expect: 100-continue`.
 const SMALL_BYTES_MAX: usize = 256 * 1024;
 /// Maximum JSON response. A page of 1000 streams with the longest names is well below it.
@@ -95,8 +97,7 @@ impl Client {
             .http_status_as_error(false)
             .redirect_auth_headers(ureq::config::RedirectAuthHeaders::SameHost)
             .user_agent(concat!("headwater/", env!("CARGO_PKG_VERSION")))
-            .max_idle_connections(CONNECTIONS_MAX)
-            .max_idle_connections_per_host(CONNECTIONS_MAX)
+            .max_idle_connections_per_host(IDLE_CONNECTIONS_MAX)
             .timeout_connect(timeout)
             .timeout_recv_response(timeout)
             .timeout_per_read(timeout)

@@ -80,8 +80,9 @@ pub(crate) fn run(args: &Args, screen: Screen) -> Outcome {
     }
     let results = Results::new(copy::COLUMNS, screen, args.json);
     let client = Client::new(&args.server)?;
-    let (sources, compared, queued) = Default::default();
-    let mut import = Import { args, client: &client, results, sources, compared, queued };
+    let (sources, compared, queued, source_clients) = Default::default();
+    let mut import =
+        Import { args, client: &client, results, sources, compared, queued, source_clients };
     let queued = args.sources.iter().try_for_each(|url| import.url(url));
     let outcome = import.copy_queued().and(queued);
     import.results.finish(outcome)
@@ -101,6 +102,8 @@ struct Import<'a> {
     compared: HashSet<String>,
     /// The streams to copy next, at the same time.
     queued: Vec<Job>,
+    /// The clients of their servers, by URL.
+    source_clients: HashMap<String, Client>,
 }
 
 /// One stream to copy.
@@ -121,15 +124,18 @@ const SHORT_BYTES: u64 = 1 << 20;
 impl Import<'_> {
     fn url(&mut self, url: &SourceUrl) -> Outcome {
         let Args { server, source_auth, source_ca, prefix, .. } = self.args;
-        let source = url.connect(|base| {
-            let server = server.other(base, source_auth.clone(), source_ca.clone());
-            Client::new(&server).map(Client::into_source)
-        })?;
-        let source = Arc::new(source);
-        // Each source keeps its connection until its streams are copied.
         if self.queued.len() >= COPIES_MAX {
             self.copy_queued()?;
         }
+        let source = Arc::new(url.connect(|base| {
+            let key = base.to_string();
+            if let Some(client) = self.source_clients.get(&key) {
+                return Ok(client.clone());
+            }
+            let server = server.other(base, source_auth.clone(), source_ca.clone());
+            let client = Client::new(&server)?.into_source();
+            Ok(self.source_clients.entry(key).or_insert(client).clone())
+        })?);
         match &source.name {
             Name::Namespace(namespace) => self.namespace(&source, namespace),
             Name::Stream(_) if prefix.is_some() => Err(prefix_needs_bucket()),
@@ -226,6 +232,7 @@ impl Import<'_> {
     fn copy_queued(&mut self) -> Outcome {
         let (jobs, client, rules) =
             (std::mem::take(&mut self.queued), self.client, self.args.rules);
+        self.source_clients.clear();
         let long_copies = Semaphore::new(LONG_COPIES_MAX);
         let copy = |Job { source, stream, target }: &Job| {
             let location =

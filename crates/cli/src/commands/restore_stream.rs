@@ -11,13 +11,14 @@ use crate::client::server_args::ServerArgs;
 use crate::client::{Client, Payload, bucket};
 use crate::commands::verify::failed;
 use crate::copy::differences::namespace::NamespaceSettings;
-use crate::copy::differences::{Difference, Summary};
+use crate::copy::differences::{Difference, Differences, Summary};
 use crate::copy::original::{Original, Rules};
 use crate::copy::stream_reader::{Location, StreamReader};
 use crate::copy::stream_writer::StreamWriter;
 use crate::failure::{Exit, Failure, Outcome};
 use crate::interrupt;
 use crate::output::screen::{Field, Screen, say};
+use crate::parallel;
 use crate::source::point_in_time::PointInTimeArgs;
 
 /// Restore a stream or bucket from a backup or store to a running server.
@@ -63,6 +64,11 @@ Examples:
   headwater restore-stream /backup/headwater demo
   headwater restore-stream s3://streams/production demo/deleted --at 15m";
 
+/// The most streams that are restored at a time. Each has a batch in memory.
+const COPIES_MAX: usize = 32;
+/// The most streams whose settings are in memory.
+const STREAMS_A_STEP: usize = 1024;
+
 pub(crate) fn run(args: &Args, screen: Screen) -> Outcome {
     let Args { backup, name: only, store, server, .. } = args;
     let archive = store.source(backup).and_then(|from| Archive::open(&from));
@@ -99,27 +105,36 @@ fn restore_all(
     screen: Screen,
     summary: &mut Summary,
 ) -> Result<Vec<Failure>, Failure> {
-    let mut left_out = Vec::new();
-    for stream in streams {
-        let (address, original) = (args.address_of(stream)?, original(archive, stream));
-        let copy = Copy { client, archive, stream, original, rules: args.rules, address };
-        match copy.run(summary) {
-            Ok(fields) => screen.record(&fields, args.json)?,
-            Err(failure) if failure.is_conflict() && copy.set_omitted_rule()? => {
-                say(format_args!("{} already exists, and has its rule now", copy.address));
+    let (mut left_out, is_only) = (Vec::new(), streams.len() == 1);
+    for streams in streams.chunks(STREAMS_A_STEP) {
+        let copies = streams.iter().map(|stream| {
+            let (address, original) = (args.address_of(stream)?, original(archive, stream));
+            Ok(Copy { client, archive, stream, original, rules: args.rules, address })
+        });
+        let copies: Vec<Copy<'_>> = copies.collect::<Result<_, Failure>>()?;
+        parallel::in_order(&copies, COPIES_MAX, Copy::run, |copy, copied| {
+            match copied {
+                Ok((fields, differences)) => {
+                    summary.add(&copy.address, &differences);
+                    screen.record(&fields, args.json)?;
+                }
+                Err(failure) if failure.is_conflict() && copy.set_omitted_rule()? => {
+                    say(format_args!("{} already exists, and has its rule now", copy.address));
+                }
+                Err(failure) if is_only && copy.stream.name() == key_of(&args.name) => {
+                    return Err(failure);
+                }
+                Err(failure) if failure.is_conflict() && copy.is_there(summary)? => {
+                    say(format_args!("{} already exists", copy.address));
+                }
+                Err(failure) if failure.is_conflict() || failure.is_damage() => {
+                    say(format_args!("skipped {}: {}", copy.address, failure.reason()));
+                    left_out.push(failure);
+                }
+                Err(failure) => return Err(failure),
             }
-            Err(failure) if streams.len() == 1 && stream.name() == key_of(&args.name) => {
-                return Err(failure);
-            }
-            Err(failure) if failure.is_conflict() && copy.is_there(summary)? => {
-                say(format_args!("{} already exists", copy.address));
-            }
-            Err(failure) if failure.is_conflict() || failure.is_damage() => {
-                say(format_args!("skipped {}: {}", copy.address, failure.reason()));
-                left_out.push(failure);
-            }
-            Err(failure) => return Err(failure),
-        }
+            Ok(())
+        })?;
     }
     Ok(left_out)
 }
@@ -193,21 +208,21 @@ struct Copy<'a> {
 
 impl Copy<'_> {
     /// Copies the stream, and returns the result. After an error, removes the incomplete copy.
-    fn run(&self, summary: &mut Summary) -> Result<[Field; 5], Failure> {
+    fn run(&self) -> Result<([Field; 5], Differences), Failure> {
         let mut writer = self.create()?;
         let shift = self.original.retained().saturating_sub(writer.tail());
         let messages = self.fill(&mut writer, shift).inspect_err(|_| writer.remove())?;
         let mut differences = self.original.differences(self.rules, shift);
         let lacks_mark = self.original.is_imported && writer.is_on_older_server();
         differences.add_if(lacks_mark, Difference::OldOffsetsAccepted);
-        summary.add(&self.address, &differences);
-        Ok([
+        let fields = [
             ("stream", self.address.to_string().into()),
             ("messages", messages.into()),
             ("offsets_less", shift.into()),
             ("snapshot", self.original.has_snapshot.into()),
             ("differences", json!(differences)),
-        ])
+        ];
+        Ok((fields, differences))
     }
 
     /// The stream on the server, if it has the same end and the same kind of snapshot.

@@ -40,6 +40,9 @@ pub(crate) struct StreamWriter<'a> {
 /// one.
 const PRODUCER: &str = "headwater-copy";
 
+/// The most bytes that a request has besides its messages: their lengths, and the first frame.
+const FRAMING_BYTES: usize = 4 * batch::FRAMES_MAX + 8192;
+
 impl<'a> StreamWriter<'a> {
     fn new(client: &'a Client, address: &'a StreamAddress, content_type: &'a str) -> Self {
         Self {
@@ -142,7 +145,7 @@ impl<'a> StreamWriter<'a> {
     pub(crate) fn push(&mut self, message: &[u8]) -> Outcome {
         self.has_pushed = true;
         self.set_rule(None)?;
-        let is_full = self.unsent_len + message.len() > batch::BYTES_MAX;
+        let is_full = self.unsent_len + message.len() + FRAMING_BYTES > batch::BYTES_MAX;
         if is_full || self.unsent.len() == batch::FRAMES_MAX {
             self.flush()?;
         }

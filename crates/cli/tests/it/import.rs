@@ -103,6 +103,24 @@ fn an_import_stopped_by_a_quota_resumes_without_a_gap() {
     assert_eq!(target.run(&["read", "demo/a"]).ok(), array);
 }
 
+#[test]
+fn import_and_delete_work_with_fewer_connections_than_streams() {
+    let (from, to) = (Directory::new(), Directory::new());
+    let flags = ["--bucket=demo", "--max-connections=16", "--idle-timeout=1h"];
+    let (source, target) = (Server::start(&from, &flags), Server::start(&to, &flags));
+    let deepest = format!("{}1{}", "{\"a\":".repeat(128), "}".repeat(128));
+    source.create_json("demo/s", &deepest);
+    source.run(&["append", "demo/s", &deepest]).ok();
+    for n in 0..40 {
+        source.run(&["fork", "demo/s", &format!("demo/s{n}")]).ok();
+    }
+    let rows = lines(&target.run(&["import", &format!("{}/demo", source.url), "--json"]).ok());
+    assert!(rows.len() == 41 && rows.iter().map(|row| row["stream"].as_str()).is_sorted());
+    assert_eq!(target.run(&["read", "demo/s39"]).ok(), format!("[{deepest},{deepest}]"));
+    target.run(&["delete", "demo", "--prefix=s", "--yes"]).ok();
+    assert_eq!(target.json(&["ls"])["stream_count"], 0);
+}
+
 fn page(content_type: &str, next: &str, more: &str, body: &str) -> String {
     let headers = format!("Content-Type: {content_type}\r\nStream-Next-Offset: {next}\r\n{more}");
     answer("200 OK", &headers, body)

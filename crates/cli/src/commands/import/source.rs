@@ -39,7 +39,7 @@ impl SourceUrl {
     /// Looks for Headwater under each prefix of the path, since a proxy can add one.
     pub(super) fn connect(
         &self,
-        client_for: impl Fn(BaseUrl) -> Result<Client, Failure>,
+        mut client_for: impl FnMut(BaseUrl) -> Result<Client, Failure>,
     ) -> Result<Source, Failure> {
         let client = client_for(self.origin.clone())?;
         let base_at = format!("{}/", self.path).find(&format!("{BASE}/"));
