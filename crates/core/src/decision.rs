@@ -158,7 +158,7 @@ pub enum Body {
     /// One message, as sent.
     Message(Bytes),
     /// Messages that are not JSON, from the frames of a multi-stream append.
-    Several(Messages),
+    Frames(Messages),
     /// A JSON body as separate messages, or the error in it.
     Json(Result<Messages, JsonError>),
 }
@@ -181,7 +181,7 @@ impl Body {
         match self {
             Self::Empty | Self::Json(Err(_)) => 0,
             Self::Message(bytes) => bytes.len(),
-            Self::Several(messages) | Self::Json(Ok(messages)) => messages.bytes.len(),
+            Self::Frames(messages) | Self::Json(Ok(messages)) => messages.bytes.len(),
         }
     }
 
@@ -190,7 +190,7 @@ impl Body {
         match self {
             Self::Empty | Self::Json(Err(_)) => 0,
             Self::Message(_) => 1,
-            Self::Several(messages) | Self::Json(Ok(messages)) => messages.lens.len(),
+            Self::Frames(messages) | Self::Json(Ok(messages)) => messages.lens.len(),
         }
     }
 }

@@ -150,7 +150,7 @@ pub fn join(texts: &[&[u8]]) -> Result<Messages, JsonError> {
     for text in texts {
         let mut scan = begin(text)?;
         scan.white_space();
-        messages.push(scan.position(), scan.element()?)?;
+        messages.push(scan.position(), scan.value()?)?;
         scan.end()?;
     }
     Ok(messages.finish())

@@ -125,7 +125,7 @@ impl StreamAppend {
 
     /// The create, if the append has nothing else to do. It is then decided like `PUT`, also for an
     /// existing stream.
-    fn bare_create(&self) -> Option<&Create> {
+    fn create_only(&self) -> Option<&Create> {
         self.create.as_deref().filter(|create| create.body == Body::Empty && !create.closed)
     }
 }
@@ -236,7 +236,7 @@ impl<'a> Draft<'a> {
             }
         };
         let view = View(&[(append.shard, state)]);
-        match append.bare_create() {
+        match append.create_only() {
             Some(create) if state.live(&append.name, now).is_ok() => create.decide(&view, now),
             _ => append.command.decide(&view, now),
         }

@@ -46,14 +46,6 @@ impl<'a> Scan<'a> {
         Ok(array)
     }
 
-    /// Like [`Self::value`], with the depth that the value has in a page.
-    pub(super) fn element(&mut self) -> Result<&'a [u8], JsonError> {
-        self.open(Container::Array)?;
-        let value = self.value()?;
-        self.close();
-        Ok(value)
-    }
-
     /// Reads one value and returns its text, from its first byte to its last.
     pub(super) fn value(&mut self) -> Result<&'a [u8], JsonError> {
         let (start, base) = (self.at, self.depth);

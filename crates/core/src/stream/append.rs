@@ -114,7 +114,7 @@ impl Append {
                     got: content.media_type(),
                 });
             }
-            if let Body::Message(bytes) | Body::Several(Messages { bytes, .. }) = &self.body
+            if let Body::Message(bytes) | Body::Frames(Messages { bytes, .. }) = &self.body
                 && !content.reads_the_same_in(&stream.content, bytes)
             {
                 return Err(Refusal::ContentTypeMismatch {
@@ -138,7 +138,7 @@ impl Append {
             Body::Empty => Ok(Messages::default()),
             Body::Message(bytes) => Ok(Messages::one(bytes.clone())),
             Body::Json(Ok(messages)) if messages.is_empty() => Err(Refusal::EmptyArray),
-            Body::Several(messages) | Body::Json(Ok(messages)) => Ok(messages.clone()),
+            Body::Frames(messages) | Body::Json(Ok(messages)) => Ok(messages.clone()),
             Body::Json(Err(error)) => Err(Refusal::Json(*error)),
         }
     }

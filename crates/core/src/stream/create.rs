@@ -264,7 +264,7 @@ impl Create {
                 crate::json::split(bytes).map_err(Refusal::Json)
             }
             Body::Message(bytes) => Ok(Messages::one(bytes.clone())),
-            Body::Several(messages) => Ok(messages.clone()),
+            Body::Frames(messages) => Ok(messages.clone()),
             Body::Json(parsed) => parsed.clone().map_err(Refusal::Json),
         }
     }

@@ -284,6 +284,19 @@ impl<'a> Fields<'a> {
         !self.is_plain && self.map.get_all(CONTENT_ENCODING).iter().any(is_coded)
     }
 
+    /// Refuses conditions and headers of the protocol in a request on many streams. Ignoring them
+    /// would store what their sender does not want.
+    pub fn refuse_of_one_stream(self) -> Result<(), Invalid> {
+        let Some(name) =
+            self.map.keys().find(|name| is_special(name) && **name != CONTENT_ENCODING)
+        else {
+            return Ok(());
+        };
+        let name = shown(name.as_str());
+        let detail = format!("the header {name} is for one stream: use the members of an append");
+        Err(Invalid::new(code::INVALID_HEADER, detail))
+    }
+
     /// `Producer-Id`, `Producer-Epoch` and `Producer-Seq`: all or none.
     pub fn producer(self) -> Result<Option<ProducerFields<'a>>, Invalid> {
         let id = self.own(&PRODUCER_ID)?;

@@ -184,6 +184,8 @@ fn a_malformed_part_refuses_the_whole_request() {
     for frames in [&[&one[..]][..], &[one, b""], &[one, b"x", b"y"], &[]] {
         server.send(framed(frames)).problem(400, "INVALID_REQUEST");
     }
+    let conditional = appends([creating("a")]).header("Stream-Expected-Offset", "-1");
+    server.send(conditional).problem(400, "INVALID_HEADER");
     server.send(appends(json!([]))).problem(400, "INVALID_REQUEST");
     let too_many = server.send(appends(vec![creating("a"); 1001])).problem(413, "TOO_MANY_STREAMS");
     assert_eq!(too_many.value()["limit"], 1000);

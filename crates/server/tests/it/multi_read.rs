@@ -67,7 +67,7 @@ fn each_stream_has_its_messages_or_its_own_failure() {
             "",
             json!({
                 "again": { "offset": "-1", "incarnation": old }, "beyond": offset(9),
-                "inside": offset(1), "json": offset(3), "missing": "-1", "text": "-1", "trimmed": "-1",
+                "inside": offset(1), "json": offset(3), "missing": "now", "text": "-1", "trimmed": "-1",
             }),
         ),
     );
@@ -76,7 +76,7 @@ fn each_stream_has_its_messages_or_its_own_failure() {
         json!({ "stream": "beyond", "status": 200, "messages": [], "next_offset": offset(9) }),
         json!({ "stream": "inside", "status": 400, "code": "OFFSET_NOT_A_BOUNDARY" }),
         json!({ "messages": [20], "next_offset": offset(6), "up_to_date": true }),
-        json!({ "stream": "missing", "status": 404 }),
+        json!({ "stream": "missing", "status": 404, "next_offset": "-1" }),
         json!({ "messages": ["YQ==", "YmM="], "encoding": "base64", "closed": true }),
         json!({ "status": 410, "retained_offset": offset(3), "snapshot_offset": offset(3) }),
     ];
@@ -129,8 +129,12 @@ fn messages_longer_than_a_page_are_sent_in_turn_and_bound_the_response() {
         server.create(&format!("/demo/{n}"), JSON, json!("x".repeat(PAGE)).to_string());
         unread.insert(n.to_string(), "-1".into());
     }
+    server.create("/demo/short", JSON, "1");
     while !unread.is_empty() {
-        let page = entries(&server, read("?live=long-poll", unread.clone()));
+        let mut all = unread.clone();
+        all.insert("short".to_owned(), "-1".into());
+        let mut page = entries(&server, read("?live=long-poll", all));
+        assert_eq!(page.pop().unwrap()["messages"], json!([1]));
         let sent = Vec::from_iter(page.iter().filter(|entry| entry["up_to_date"] == true));
         assert!((1..=3).contains(&sent.len()), "{}", sent.len());
         unread.retain(|name, _| sent.iter().all(|entry| entry["stream"] != **name));

@@ -41,7 +41,7 @@ fn accepted<T>(parsed: Result<T, Box<Problem>>) -> Option<T> {
 fn check_messages(append: &StreamAppend, body: &[u8]) {
     let (messages, separator) = match &append.append().body {
         Body::Json(Ok(messages)) => (messages, 1),
-        Body::Several(messages) => (messages, 0),
+        Body::Frames(messages) => (messages, 0),
         _ => return,
     };
     let mut rest = &messages.bytes[..];

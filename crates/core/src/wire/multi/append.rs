@@ -169,12 +169,12 @@ impl Element<'_> {
                 if is_json {
                     Body::Json(json::join(&frames))
                 } else {
-                    Body::Several(Messages::of(&frames))
+                    Body::Frames(Messages::of(&frames))
                 }
             }
         };
         Ok(match body {
-            Body::Json(Ok(none)) | Body::Several(none) if none.is_empty() => Body::Empty,
+            Body::Json(Ok(none)) | Body::Frames(none) if none.is_empty() => Body::Empty,
             body => body,
         })
     }

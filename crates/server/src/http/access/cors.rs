@@ -13,7 +13,7 @@ use crate::cors::OriginDecision;
 use crate::forwarded::X_FORWARDED_HOST;
 use crate::hosts::authority;
 use crate::http::App;
-use crate::http::request::head::is_get;
+use crate::http::request::head::{is_get, is_read};
 use crate::http::response::respond::{self, Failure};
 
 /// The relation between the page and the server, such as `same-origin`, according to the browser
@@ -115,7 +115,7 @@ impl App {
         head: &Parts,
         target: &Target<'_>,
     ) -> Result<(), Failure> {
-        if self.config.cors.is_open() || is_get(&head.method) {
+        if self.config.cors.is_open() || is_read(&head.method, &head.uri) {
             return Ok(());
         }
         let origin = origin_of(head).map(shown);

@@ -46,6 +46,7 @@ pub(crate) async fn append(
 ) -> Answer {
     let fields = Fields::of(&head.headers);
     check_encoding(fields)?;
+    fields.refuse_of_one_stream()?;
     let frames = Representation::Frames.media_type();
     let is_framed = fields.content_type()?.is_some_and(|it| it.media_type() == frames);
     let check_bucket = app.same_bucket(&bucket);

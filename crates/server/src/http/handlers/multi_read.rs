@@ -22,7 +22,7 @@ use tokio::time::Instant;
 
 use self::page::{Entries, MultiPage};
 use self::source::Source;
-use self::watch::{Watches, Woken};
+use self::watch::{WaitResult, Watches};
 use super::{long_poll, sse};
 use crate::http::App;
 use crate::http::request::body::{RequestBody, SizeLimit};
@@ -66,12 +66,12 @@ pub(crate) async fn read(
         return Ok(reply(
             app,
             head,
-            page::read(app, &mut sources, Entries::All, app.config.read_page_bytes).await?,
+            page::read(app, &mut sources, Entries::Plain, app.config.read_page_bytes).await?,
         ));
     };
     let kind = if live == Live::Sse { LiveKind::Sse } else { LiveKind::LongPoll };
     let watches = Watches::new(app, head, &bucket, (permit, kind), sources.len())?;
-    let follower = Follower { app: Arc::clone(app), sources, watches };
+    let follower = Follower { app: Arc::clone(app), sources, watches, must_reconnect: false };
     match live {
         Live::LongPoll => follower.long_poll(head).await,
         Live::Sse => follower.events().await,
@@ -93,6 +93,8 @@ struct Follower {
     app: Arc<App>,
     sources: Vec<Source>,
     watches: Watches,
+    /// A stream has failed for a while. The response ends, so that the client asks for it again.
+    must_reconnect: bool,
 }
 
 impl Follower {
@@ -106,13 +108,13 @@ impl Follower {
             drop(page);
             self.watches.update(app, &mut self.sources);
             let closed = OptionFuture::from(signals.map(|signals| signals.closed()));
-            let woken = tokio::select! {
-                woken = self.watches.wait(app, &mut self.sources, deadline) => woken?,
-                Some(()) = closed => Woken::Over,
+            let result = tokio::select! {
+                result = self.watches.wait(app, &mut self.sources, deadline) => result?,
+                Some(()) = closed => WaitResult::Stop,
             };
             page = page::read(app, &mut self.sources, Entries::All, page_bytes).await?;
             self.watches.check_access(app)?;
-            if woken == Woken::Over {
+            if result == WaitResult::Stop {
                 break;
             }
         }
@@ -143,9 +145,11 @@ impl Follower {
     /// The next event, which has no streams if it is a keep-alive. `None` ends the response.
     async fn next_event(&mut self, until: Instant) -> Result<Option<Bytes>, Failure> {
         let keep_alive = Instant::now() + self.app.config.sse_keep_alive;
-        while Instant::now() < until && !self.sources.iter().all(Source::has_ended) {
+        let has_ended = |it: &Self| it.must_reconnect || it.sources.iter().all(Source::has_ended);
+        while Instant::now() < until && !has_ended(self) {
             let deadline = keep_alive.min(until);
-            if self.watches.wait(&self.app, &mut self.sources, deadline).await? == Woken::Over {
+            if self.watches.wait(&self.app, &mut self.sources, deadline).await? == WaitResult::Stop
+            {
                 break;
             }
             let event = self.event(Entries::Changed).await?;
@@ -166,6 +170,7 @@ impl Follower {
         let page_bytes = self.app.config.read_page_bytes.min(EVENT_BYTES_MAX);
         let page = page::read(&self.app, &mut self.sources, entries, page_bytes).await?;
         self.watches.update(&self.app, &mut self.sources);
+        self.must_reconnect = page.has_temporary_failure;
         Ok(page.has_entries.then(|| page.memory.fit(event_of(&page.text))))
     }
 }

@@ -190,7 +190,7 @@ impl Maker {
             producer.filter(|stamp| stamp.seq == metadata.next.0 && metadata.lineage.is_none());
         let body = Body::read(body, Some(&content));
         let bytes = match &body {
-            Body::Several(messages) | Body::Json(Ok(messages)) => messages.bytes.clone(),
+            Body::Frames(messages) | Body::Json(Ok(messages)) => messages.bytes.clone(),
             Body::Message(message) => message.clone(),
             other => unreachable!("{other:?} is no body of ours"),
         };

@@ -38,7 +38,7 @@ impl Workload {
             && self.rng.one_in(3)
         {
             action.messages.push(first.slice(..first.len().div_ceil(2)));
-            append.body = Body::Several(Messages::of(&[&action.messages[0], &action.messages[1]]));
+            append.body = Body::Frames(Messages::of(&[&action.messages[0], &action.messages[1]]));
         }
     }
 

@@ -2,12 +2,14 @@
 //! the size of the page, and are read side by side, since each may wait for an object store.
 
 use std::io::Write as _;
+use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
+use futures_util::StreamExt as _;
 use futures_util::future::join_all;
-use futures_util::{StreamExt as _, stream};
+use futures_util::stream::FuturesUnordered;
 use headwater_core::json::without_separator;
 use headwater_core::refusal::Refusal;
 use headwater_core::stream::read::{Start, StreamMetadata};
@@ -22,8 +24,9 @@ use crate::http::response::respond::Failure;
 use crate::http::stream::lookup::Collected;
 use crate::limits::MemoryPermit;
 
-/// The most streams of a page that storage reads at a time.
-const CONCURRENT_READS_MAX: usize = 64;
+/// If storage finishes no stream for this long, a page leaves without the remaining ones. Their
+/// downloads go on, so a later page finds their data in the cache.
+const STALL_MAX: Duration = Duration::from_millis(500);
 
 /// About how many bytes an entry has besides its messages.
 const ENTRY_BYTES: u64 = 256;
@@ -36,6 +39,9 @@ const IN_MEMORY: &str = "a buffer in memory takes any text";
 /// Which streams a page has.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Entries {
+    /// All, and the page waits until at least one has messages or has failed.
+    Plain,
+    /// All, for a live reader, which soon reads another page.
     All,
     /// Those of which the client lacks something.
     Changed,
@@ -49,13 +55,17 @@ pub(super) struct MultiPage {
     pub(super) has_entries: bool,
     /// Whether it has messages, the end of a stream, or a failure: anything that ends a long-poll.
     pub(super) has_news: bool,
+    /// Whether a stream has failed in a way that a later request may not.
+    pub(super) has_temporary_failure: bool,
 }
 
 /// The entry of one stream while the page is made.
 struct Entry<'a> {
     source: &'a mut Source,
     found: Found,
-    /// The messages to send. `None` if the client waits beyond the tail.
+    /// Its share of the page, in bytes.
+    share: u64,
+    /// The messages to send. `None` if the client waits beyond the tail, or storage was slow.
     range: Option<Page>,
     messages: Option<Collected>,
 }
@@ -67,7 +77,7 @@ pub(super) async fn read(
     which: Entries,
     page_bytes: u64,
 ) -> Result<MultiPage, Failure> {
-    let sources = sources.iter_mut().filter(|source| which == Entries::All || source.is_due);
+    let sources = sources.iter_mut().filter(|source| which != Entries::Changed || source.is_due);
     // All lookups begin before the first wait, so that they wait for the same commit.
     let lookups: Vec<_> = sources.map(|source| (source.lookup(app), source)).collect();
     let mut entries = Vec::with_capacity(lookups.len());
@@ -79,6 +89,7 @@ pub(super) async fn read(
         entries.push(Entry {
             found: source.find(app, stream),
             source,
+            share: 0,
             range: None,
             messages: None,
         });
@@ -88,21 +99,25 @@ pub(super) async fn read(
     let readable = unread.iter().filter(|bytes| **bytes > 0).count() as u64;
     let messages_max = (page_bytes / BASE64_BYTES / readable.max(1)).max(1);
     let plans = entries.iter_mut().zip(shares(&unread, page_bytes));
-    side_by_side(plans.map(|(entry, share)| entry.plan(app, share, messages_max)).collect()).await;
+    side_by_side(plans.map(|(entry, share)| entry.plan(app, share, messages_max)).collect(), which)
+        .await;
     postpone_long_messages(&mut entries, page_bytes);
     let bytes = entries.iter().map(|entry| ENTRY_BYTES + entry.text_bytes()).sum();
     let memory = app.room_for_event(bytes).await?;
     let with_messages = entries.iter_mut().filter(|entry| entry.text_bytes() > 0);
-    side_by_side(with_messages.map(|entry| entry.collect(app)).collect()).await;
+    side_by_side(with_messages.map(|entry| entry.collect(app)).collect(), which).await;
     // All at once, so that the renewals share a commit.
     let with_ttl = entries.iter_mut().filter(|entry| entry.has_ttl());
     join_all(with_ttl.map(|entry| entry.renew(app))).await;
     let has_news = entries.iter().any(Entry::is_news);
+    let has_temporary_failure = entries
+        .iter()
+        .any(|entry| matches!(&entry.found, Found::Failure(it) if it["status"] == 503));
     let (mut out, mut has_entries) =
         (Vec::with_capacity(usize::try_from(bytes).unwrap_or(0)), false);
     out.extend_from_slice(b"{\"streams\":[");
     for mut entry in entries {
-        if which == Entries::All || entry.is_change() {
+        if which != Entries::Changed || entry.is_change() {
             if std::mem::replace(&mut has_entries, true) {
                 out.push(b',');
             }
@@ -111,25 +126,36 @@ pub(super) async fn read(
         entry.advance();
     }
     out.extend_from_slice(b"]}");
-    Ok(MultiPage { text: out.into(), memory, has_entries, has_news })
+    Ok(MultiPage { text: out.into(), memory, has_entries, has_news, has_temporary_failure })
 }
 
-async fn side_by_side(reads: Vec<impl Future<Output = ()>>) {
-    stream::iter(reads).buffer_unordered(CONCURRENT_READS_MAX).collect::<()>().await;
+/// Runs `reads`, and drops those that stall. Each returns whether its entry has news.
+async fn side_by_side(mut reads: FuturesUnordered<impl Future<Output = bool>>, which: Entries) {
+    let mut may_leave = which != Entries::Plain;
+    while !reads.is_empty() {
+        match tokio::time::timeout(STALL_MAX, reads.next()).await {
+            Ok(is_news) => may_leave |= is_news == Some(true),
+            Err(_stalled) if may_leave => return,
+            Err(_stalled) => {}
+        }
+    }
 }
 
-/// Each stream has at least one message, which may be longer than its share. Once the page has
-/// twice its size, the other streams wait for the next one. A random stream is first, so that none
-/// waits for ever.
+/// A stream gets its next message even if that is longer than its share. Once such messages have
+/// filled a second page, the other ones wait for the next request. A random stream is first, so
+/// that none waits for ever.
 fn postpone_long_messages(entries: &mut [Entry<'_>], page_bytes: u64) {
     let first = usize::try_from(random::number() % entries.len().max(1) as u64).unwrap_or(0);
     let (before, from_first) = entries.split_at_mut(first);
-    let mut bytes = 0;
-    for range in from_first.iter_mut().chain(before).filter_map(|entry| entry.range.as_mut()) {
-        if bytes > page_bytes.saturating_mul(2) {
+    let mut excess = 0;
+    for Entry { range, share, .. } in from_first.iter_mut().chain(before) {
+        let Some(range) = range.as_mut().filter(|it| it.to.0.since(it.from.0) > *share) else {
+            continue;
+        };
+        if excess > page_bytes {
             range.to = range.from;
         }
-        bytes += range.to.0.since(range.from.0);
+        excess += range.to.0.since(range.from.0).saturating_sub(*share);
     }
 }
 
@@ -158,13 +184,16 @@ impl Entry<'_> {
         matches!(&self.found, Found::Stream(stream, _) if stream.life.window_ms().is_some())
     }
 
+    /// Whether the client has everything that the stream has.
     fn is_up_to_date(&self, stream: &StreamMetadata) -> bool {
-        self.range.is_none_or(|range| range.to.0 == stream.tail)
+        self.range.map_or(self.unread() == 0, |range| range.to.0 == stream.tail)
     }
 
     fn is_news(&self) -> bool {
         match &self.found {
-            Found::Stream(stream, _) => self.unread() > 0 || stream.closed,
+            Found::Stream(stream, _) => {
+                self.text_bytes() > 0 || (stream.closed && self.is_up_to_date(stream))
+            }
             Found::Missing => false,
             Found::Failure(_) => true,
         }
@@ -172,21 +201,14 @@ impl Entry<'_> {
 
     /// Whether the entry differs from the last one of its stream.
     fn is_change(&self) -> bool {
-        match &self.found {
-            Found::Stream(stream, _) => {
-                self.text_bytes() > 0
-                    || self.source.is_new()
-                    || (stream.closed && self.is_up_to_date(stream))
-            }
-            Found::Missing => false,
-            Found::Failure(_) => true,
-        }
+        self.is_news() || (self.source.is_new() && !matches!(self.found, Found::Missing))
     }
 
     /// Finds the messages that fit into `share` bytes, or the next one. `messages_max` applies
     /// unless they are JSON.
-    async fn plan(&mut self, app: &App, share: u64, messages_max: u64) {
-        let Found::Stream(stream, start) = &self.found else { return };
+    async fn plan(&mut self, app: &App, share: u64, messages_max: u64) -> bool {
+        self.share = share;
+        let Found::Stream(stream, start) = &self.found else { return false };
         let planned = match self.source.place(app, stream, start).await {
             Ok(Some(from)) => {
                 let messages_max = (!stream.is_json()).then_some(messages_max);
@@ -198,17 +220,22 @@ impl Entry<'_> {
             Ok(range) => self.range = range,
             Err(failure) => Box::pin(self.fail(app, failure)).await,
         }
+        self.is_news()
     }
 
-    async fn collect(&mut self, app: &App) {
-        let (Found::Stream(stream, _), Some(range)) = (&self.found, self.range) else { return };
+    /// Reads the planned messages. If it is dropped before, the entry has none.
+    async fn collect(&mut self, app: &App) -> bool {
+        let (Found::Stream(stream, _), Some(range)) = (&self.found, self.range.take()) else {
+            return false;
+        };
         match app.collect(stream, range.from.0, range.to.0).await {
             Ok(messages) => {
                 app.count_read(stream, range.to.0.since(range.from.0));
-                self.messages = Some(messages);
+                (self.range, self.messages) = (Some(range), Some(messages));
             }
             Err(failure) => Box::pin(self.fail(app, failure)).await,
         }
+        true
     }
 
     async fn renew(&mut self, app: &App) {
@@ -232,6 +259,9 @@ impl Entry<'_> {
 
     fn advance(&mut self) {
         match &self.found {
+            Found::Stream(stream, _) if self.range.is_none() && self.unread() > 0 => {
+                self.source.retry(stream)
+            }
             Found::Stream(stream, _) => self.source.advance(stream, self.range.map(|it| it.to)),
             Found::Missing => {}
             Found::Failure(_) => self.source.finish(),
@@ -243,9 +273,7 @@ impl Entry<'_> {
         serde_json::to_writer(&mut *out, self.source.name().local()).expect(IN_MEMORY);
         match &self.found {
             Found::Stream(stream, start) => self.write_stream(app, stream, start, out),
-            Found::Missing => {
-                write_failure(&app.stream_failure(Refusal::StreamNotFound.into()), out)
-            }
+            Found::Missing => write_missing(out),
             Found::Failure(members) => write_failure(members, out),
         }
         out.push(b'}');
@@ -261,6 +289,7 @@ impl Entry<'_> {
         let next_offset = match (self.range, start) {
             (Some(range), _) => range.to.0.to_string(),
             (None, Start::Beyond(beyond)) => beyond.to_string(),
+            (None, Start::At(offset)) => offset.to_string(),
             (None, _) => stream.tail.to_string(),
         };
         let (incarnation, is_up_to_date) = (app.incarnation(stream.id), self.is_up_to_date(stream));
@@ -283,6 +312,14 @@ fn write_failure(members: &Map<String, Value>, out: &mut Vec<u8>) {
     for (name, value) in members.iter().filter(|(name, _)| *name != "next_offset") {
         write!(out, ",\"{name}\":{value}").expect(IN_MEMORY);
     }
+}
+
+/// The client continues at the beginning, so that it misses nothing even if it has asked for `now`.
+fn write_missing(out: &mut Vec<u8>) {
+    let (refusal, code) = (Refusal::StreamNotFound, Refusal::StreamNotFound.code().code);
+    write!(out, r#","status":404,"messages":[],"next_offset":"-1""#).expect(IN_MEMORY);
+    write!(out, r#","code":"{code}","detail":{}"#, Value::from(refusal.to_string()))
+        .expect(IN_MEMORY);
 }
 
 fn write_base64(messages: &Collected, out: &mut Vec<u8>) {

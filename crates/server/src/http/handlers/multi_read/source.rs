@@ -107,8 +107,8 @@ impl Source {
             Some(Err(refusal)) => self.fail(app, refusal.into()),
             None => {}
         }
-        match self.end() {
-            Phase::Failed(members) => Found::Failure(members),
+        match &self.phase {
+            Phase::Failed(members) => Found::Failure(members.clone()),
             _ => Found::Failure(Map::new()),
         }
     }
@@ -152,11 +152,11 @@ impl Source {
 
     /// Records that the client has a failure of the stream.
     pub(super) fn finish(&mut self) {
-        self.end();
+        (self.phase, self.is_due) = (Phase::Ended, false);
     }
 
-    fn end(&mut self) -> Phase {
-        self.is_due = false;
-        std::mem::replace(&mut self.phase, Phase::Ended)
+    /// Records that the client has got nothing, because storage was slow.
+    pub(super) fn retry(&mut self, stream: &StreamMetadata) {
+        (self.read.incarnation, self.phase, self.is_due) = (Some(stream.id), Phase::Reading, true);
     }
 }

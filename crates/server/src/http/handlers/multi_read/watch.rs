@@ -1,7 +1,6 @@
 //! What a live multi-stream read waits for: a change of one of its streams, the creation of a
 //! missing one, or its own end.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use futures_util::future::{BoxFuture, OptionFuture};
@@ -23,13 +22,13 @@ use crate::http::response::respond::Failure;
 use crate::limits::LiveReaderPermit;
 use crate::metrics::{LiveKind, OpenGuard};
 
-/// Why a wait has ended.
+/// What a live reader does after a wait.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Woken {
+pub(super) enum WaitResult {
     /// Streams are due, or the deadline has passed.
-    Continue,
+    Read,
     /// The server drains, the credential has ended, or the client has left.
-    Over,
+    Stop,
 }
 
 /// The registrations of a live reader. They end when it is dropped.
@@ -39,8 +38,9 @@ pub(super) struct Watches {
     streams: Vec<Option<StreamWatch>>,
     /// One future for each registration. It resolves to the index of its source.
     changes: FuturesUnordered<BoxFuture<'static, usize>>,
-    /// The registration for the sources that were missing.
+    /// The registration for the sources that are missing, and their number.
     creations: Option<FeedWatch>,
+    missing: usize,
     /// Identifies the bucket for which the permissions were checked.
     bucket_created_at: Option<WallTime>,
     credential: Option<Box<CredentialWatch>>,
@@ -61,6 +61,7 @@ impl Watches {
             streams: std::iter::repeat_with(|| None).take(sources).collect(),
             changes: FuturesUnordered::new(),
             creations: None,
+            missing: 0,
             bucket_created_at: app.engine.bucket_created_at(bucket),
             credential: app.credential_watch(head),
             _held: (permit, app.follow_permit(sources)?, counted),
@@ -83,12 +84,14 @@ impl Watches {
                 },
             }
         }
-        if self.creations.is_none() && sources.iter().any(Source::is_missing) {
+        let missing = sources.iter().filter(|source| source.is_missing()).count();
+        if missing != self.missing {
             let names = mark_missing(sources).map(|source| source.name().clone());
-            let selection = Selection::Streams(names.collect::<BTreeSet<_>>());
-            self.creations = Some(app.engine.watch_feed(self.bucket.clone(), selection));
+            let selection = Selection::Streams(names.collect());
+            self.creations =
+                (missing > 0).then(|| app.engine.watch_feed(self.bucket.clone(), selection));
+            self.missing = missing;
         }
-        self.creations.take_if(|_| !sources.iter().any(Source::is_missing));
     }
 
     /// Waits until some of `sources` are due, at most until `deadline`.
@@ -97,16 +100,16 @@ impl Watches {
         app: &App,
         sources: &mut [Source],
         deadline: Instant,
-    ) -> Result<Woken, Failure> {
+    ) -> Result<WaitResult, Failure> {
         let (engine, mut draining) = (Arc::clone(&app.engine), app.draining.clone());
         let is_due = sources.iter().any(|source| source.is_due);
         let created = OptionFuture::from(self.creations.as_ref().map(FeedWatch::changed));
-        let (mut changed, mut woken) = (None, Woken::Continue);
+        let (mut changed, mut result) = (None, WaitResult::Read);
         tokio::select! {
             biased;
-            () = CredentialWatch::over_if_any(&mut self.credential) => woken = Woken::Over,
+            () = CredentialWatch::over_if_any(&mut self.credential) => result = WaitResult::Stop,
             _ = draining.wait_for(|is_draining| *is_draining || engine.lacks_lease()) => {
-                woken = Woken::Over;
+                result = WaitResult::Stop;
             }
             Some(()) = created => mark_missing(sources).for_each(drop),
             Some(index) = self.changes.next() => changed = Some(index),
@@ -124,7 +127,7 @@ impl Watches {
                 sources[index].is_due = true;
             }
         }
-        Ok(woken)
+        Ok(result)
     }
 
     /// Fails if the permissions of the request have ended: with its credential, or with its bucket.
