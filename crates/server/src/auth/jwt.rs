@@ -5,15 +5,16 @@
 //! Each key is only used with the algorithms of its type, so a token cannot choose a weaker one.
 //! Tokens need `exp`, an `aud` that names this server, and one of the two claims for scopes.
 
+mod cache;
 mod provider;
 mod source;
 
-use std::collections::HashMap;
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 use headwater_core::access::{KeyHash, Scopes, is_over};
 use headwater_core::ids::WallTime;
+use headwater_system::platform;
 use jsonwebtoken::errors::ErrorKind;
 use jsonwebtoken::jwk::{Jwk, JwkSet, KeyAlgorithm, PublicKeyUse};
 use jsonwebtoken::{Algorithm, DecodingKey, Validation};
@@ -21,6 +22,7 @@ use parking_lot::{Mutex, RwLock};
 use serde::Deserialize;
 use tokio::sync::{oneshot, watch};
 
+use self::cache::{TokenCache, TokenHash, Verified};
 use super::{Credential, Denied, INVALID, InvalidReason};
 
 pub(crate) use source::Watcher;
@@ -30,8 +32,10 @@ pub use source::{BadKeys, Source};
 const TOKEN_BYTES_MAX: usize = 8 * 1024;
 /// The most keys of a set that are used. Further ones are ignored.
 const KEYS_MAX: usize = 100;
-/// The most cached tokens, whose signatures need not be verified again.
-const CHECKED_MAX: usize = 10_000;
+/// The memory for verified tokens, in bytes: about 150,000 with one scope each.
+const CHECKED_BYTES_MAX: u64 = 64 << 20;
+/// They get at most the memory limit of the process divided by this number.
+const LIMIT_DIVISOR: u64 = 32;
 /// The allowed clock difference between the issuer and this server, in seconds.
 const LEEWAY_SECONDS: u32 = 30;
 
@@ -50,8 +54,8 @@ pub struct JwtRules {
 pub(crate) struct Jwt {
     rules: JwtRules,
     keys: RwLock<Vec<VerificationKey>>,
-    /// Verified tokens by their hash. Cleared when it is full, and whenever the keys change.
-    checked: Mutex<HashMap<[u8; 32], Arc<Credential>>>,
+    /// Tokens that were verified with the current keys.
+    checked: Mutex<TokenCache>,
     /// Requests to fetch the JWK set at once. The reply says whether that succeeded.
     asks: mpsc::Sender<oneshot::Sender<bool>>,
     /// Changes with the keys.
@@ -64,6 +68,12 @@ struct VerificationKey {
     signer: Signer,
     key: DecodingKey,
     algorithms: Vec<Algorithm>,
+}
+
+impl PartialEq for VerificationKey {
+    fn eq(&self, other: &Self) -> bool {
+        (&self.id, self.signer, &self.algorithms) == (&other.id, other.signer, &other.algorithms)
+    }
 }
 
 /// The fingerprint of a key that signs tokens.
@@ -106,7 +116,10 @@ impl Jwt {
         revoked: watch::Sender<()>,
     ) -> Self {
         provider::install();
-        Self { rules, keys: RwLock::default(), checked: Mutex::default(), asks, revoked }
+        let limit = platform::current().memory_limit().unwrap_or(u64::MAX);
+        let bytes_max = CHECKED_BYTES_MAX.min(limit / LIMIT_DIVISOR);
+        let checked = Mutex::new(TokenCache::new(bytes_max));
+        Self { rules, keys: RwLock::default(), checked, asks, revoked }
     }
 
     /// Makes the [`Watcher`] update the keys. Returns false if the JWK set cannot be fetched, or if
@@ -132,27 +145,29 @@ impl Jwt {
             return Err(INVALID);
         }
         let hash = *blake3::hash(token.as_bytes()).as_bytes();
-        let lately = self.checked.lock().get(&hash).cloned();
+        let lately = self.checked.lock().get(&hash);
         let holder = match lately {
             Some(holder) => holder,
-            None => self.check_uncached(token, hash)?,
+            None => self.check_uncached(token, hash, wall)?,
         };
         if is_over(holder.expires_at, wall) { Err(INVALID) } else { Ok(holder) }
     }
 
-    fn check_uncached(&self, token: &str, hash: [u8; 32]) -> Result<Arc<Credential>, Denied> {
+    fn check_uncached(
+        &self,
+        token: &str,
+        hash: TokenHash,
+        wall: WallTime,
+    ) -> Result<Arc<Credential>, Denied> {
         // The lock is held to the end, so that each cached result belongs to the current keys.
         let keys = self.keys.read();
-        let holder = Arc::new(self.decode(token, &keys)?);
-        let mut checked = self.checked.lock();
-        if checked.len() >= CHECKED_MAX {
-            checked.clear();
-        }
-        checked.insert(hash, Arc::clone(&holder));
+        let verified = self.decode(token, &keys)?;
+        let holder = Arc::clone(&verified.holder);
+        self.checked.lock().insert(hash, verified, wall);
         Ok(holder)
     }
 
-    fn decode(&self, token: &str, keys: &[VerificationKey]) -> Result<Credential, Denied> {
+    fn decode(&self, token: &str, keys: &[VerificationKey]) -> Result<Verified, Denied> {
         let header = jsonwebtoken::decode_header(token).map_err(|_no_token| INVALID)?;
         let known = key(keys, header.kid.as_deref(), header.alg)?;
         let mut rules = Validation::new(header.alg);
@@ -190,7 +205,9 @@ impl Jwt {
         let made_at =
             iat.and_then(|at| wall(at.floor() + 1.0)).map(|at| WallTime(at.0.saturating_sub(1)));
         let token = Some(Issued { made_at, signer: known.signer, subject });
-        Ok(Credential { hash: KeyHash([0; 32]), scopes, expires_at: Some(ends_at), token })
+        let holder =
+            Credential { hash: KeyHash([0; 32]), scopes, expires_at: Some(ends_at), token };
+        Ok(Verified::new(holder, header.kid.and_then(|id| position(keys, &id))))
     }
 
     /// Replaces all keys with those of a new set.
@@ -198,8 +215,15 @@ impl Jwt {
         let known: Vec<VerificationKey> =
             set.keys.iter().filter_map(known).take(KEYS_MAX).collect();
         let mut keys = self.keys.write();
+        if *keys == known {
+            return;
+        }
+        let moved = |old: &VerificationKey| {
+            position(&known, old.id.as_deref()?).filter(|at| known[*at] == *old)
+        };
+        let moved: Vec<_> = keys.iter().map(moved).collect();
+        self.checked.lock().keep_with_keys(|at| moved.get(at).copied().flatten());
         *keys = known;
-        self.checked.lock().clear();
         drop(keys);
         self.revoked.send_replace(());
     }
@@ -213,6 +237,11 @@ fn wall(seconds: f64) -> Option<WallTime> {
     u64::try_from(since_epoch.as_millis()).ok().map(WallTime)
 }
 
+/// The position of the key that tokens name with `id`.
+fn position(keys: &[VerificationKey], id: &str) -> Option<usize> {
+    keys.iter().position(|known| known.id.as_deref() == Some(id))
+}
+
 /// The key that the token names. If it names none, the only key that fits.
 fn key<'a>(
     keys: &'a [VerificationKey],
@@ -220,8 +249,8 @@ fn key<'a>(
     algorithm: Algorithm,
 ) -> Result<&'a VerificationKey, Denied> {
     let suits = |known: &&VerificationKey| known.algorithms.contains(&algorithm);
-    if id.is_some() {
-        let named = keys.iter().find(|known| known.id.as_deref() == id).ok_or(NEW_KEY)?;
+    if let Some(id) = id {
+        let named = &keys[position(keys, id).ok_or(NEW_KEY)?];
         return Some(named).filter(suits).ok_or(INVALID);
     }
     let mut suitable = keys.iter().filter(suits);
