@@ -11,7 +11,7 @@ use crate::changes::ChangeSet;
 /// The most changes in one journal, and the most that wait for its next poll.
 const JOURNAL_CHANGES_MAX: usize = 16 * 1024;
 
-/// The most changes in all journals. Beyond it, all are dropped.
+/// The most changes in all journals. Beyond it, those that were polled longest ago are dropped.
 const CHANGES_MAX: usize = 512 * 1024;
 
 #[derive(Default)]
@@ -25,6 +25,8 @@ pub(super) struct Journals {
 struct Journal {
     /// Changes up to this position are not in the journal.
     floor: Lsn,
+    /// The position of the last poll.
+    polled_at: Lsn,
     /// Changed streams, oldest first, each with the position of the first poll after its change.
     /// Only polls issue tokens, so no more exact position is needed.
     polled: VecDeque<(Lsn, StreamName)>,
@@ -48,7 +50,20 @@ impl Journals {
             }
         }
         if self.len > CHANGES_MAX {
-            *self = Self::default();
+            self.make_room();
+        }
+    }
+
+    /// Frees an eighth of the limit, so that the journals are seldom sorted.
+    fn make_room(&mut self) {
+        let by_poll = self.buckets.iter().map(|(bucket, it)| (it.polled_at, bucket.clone()));
+        let mut by_poll: Vec<_> = by_poll.collect();
+        by_poll.sort_unstable();
+        for (_, bucket) in by_poll {
+            if self.len <= CHANGES_MAX - CHANGES_MAX / 8 {
+                return;
+            }
+            self.remove(&bucket);
         }
     }
 
@@ -69,6 +84,7 @@ impl Journals {
     ) -> Option<Vec<StreamName>> {
         let new = || Journal { floor: position, ..Journal::default() };
         let journal = self.buckets.entry(bucket.clone()).or_insert_with(new);
+        journal.polled_at = position;
         for name in std::mem::take(&mut journal.unpolled).into_values() {
             if journal.polled.len() == JOURNAL_CHANGES_MAX
                 && let Some((oldest, _)) = journal.polled.pop_front()
@@ -114,8 +130,10 @@ mod tests {
     }
 
     #[test]
-    fn all_journals_together_are_bounded() {
-        let mut journals = Journals::default();
+    fn all_journals_together_are_bounded_and_those_in_use_are_kept() {
+        let (mut journals, busy) = (Journals::default(), BucketId::parse("busy").unwrap());
+        journals.poll(&busy, "", None, Lsn(2));
+        journals.add(&changes(&busy, 3));
         for no in 0..=CHANGES_MAX / JOURNAL_CHANGES_MAX {
             let bucket = BucketId::parse(&format!("demo{no}")).unwrap();
             journals.poll(&bucket, "", None, Lsn(1));
@@ -123,5 +141,7 @@ mod tests {
             let stored = journals.buckets.values().map(|journal| journal.unpolled.len());
             assert!(stored.sum::<usize>() <= CHANGES_MAX);
         }
+        assert_eq!(journals.poll(&busy, "", Some(Lsn(2)), Lsn(3)).unwrap().len(), 3);
+        assert!(journals.len > CHANGES_MAX / 2, "{}", journals.len);
     }
 }
