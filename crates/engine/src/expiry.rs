@@ -156,6 +156,9 @@ impl Engine {
             return false;
         }
         let mut busy = false;
+        // An idle log would begin a commit with the first renewal alone.
+        let has_renewals = !self.expiry.work.lock().renewed.is_empty();
+        let _one_commit = has_renewals.then(|| self.committing.try_lock());
         for _ in 0..STREAMS_A_STEP {
             let mut work = self.expiry.work.lock();
             let (expired, held) = (work.expired.pop_front(), work.renewed.pop_first());

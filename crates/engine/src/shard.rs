@@ -10,8 +10,8 @@ use super::feed::Tombstones;
 use super::timers::Timers;
 use super::watermark::{QueueNo, Readers};
 
-/// While a stream has live readers, its sliding TTL is renewed in the log this many times per TTL.
-/// That is twice as often as recovery requires, so that an entry may be late.
+/// While a stream has live readers, its sliding TTL is renewed in the log at least this many times
+/// per TTL. That is twice as often as recovery requires, so that an entry may be late.
 const HELD_RENEWALS: u64 = 16;
 
 pub(super) struct Shard {
@@ -91,8 +91,7 @@ impl Shard {
             (Some(Deadline::Node(at)), _) => self.node_timers.set(id, at),
             (Some(Deadline::Wall(at)), _) => self.wall_timers.set(id, at),
             (None, Some(window)) if !stream.is_soft_deleted() => {
-                let wait_ms = (window / HELD_RENEWALS).max(1);
-                self.node_timers.set(id, now.node.plus(wait_ms));
+                self.node_timers.set(id, next_renewal(window, now.node));
             }
             (None, _) => return false,
         }
@@ -109,4 +108,11 @@ impl Shard {
     pub(super) fn pop_due(&mut self, now: Now) -> Option<StreamId> {
         self.node_timers.pop(now.node).or_else(|| self.wall_timers.pop(now.wall))
     }
+}
+
+/// When live readers renew a TTL next: at a multiple of a power of two. Renewals of all streams
+/// thus fall on the same times and share commits, whatever their TTLs and whenever readers came.
+fn next_renewal(window_ms: u64, now: NodeTime) -> NodeTime {
+    let period_ms = 1 << (window_ms / HELD_RENEWALS).max(1).ilog2();
+    now.plus(period_ms - now.0 % period_ms)
 }
