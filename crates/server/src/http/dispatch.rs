@@ -184,10 +184,10 @@ impl App {
         if self.auth.is_some() && head.uri.path() != path::JWKS {
             respond::keep_private(reply.headers_mut());
         }
-        self.add_cors_headers(head, reply.headers_mut());
         if let Some(id) = given(&head.headers) {
             reply.headers_mut().insert(X_REQUEST_ID, id.clone());
         }
+        self.add_cors_headers(head, reply);
         if head.method == Method::HEAD {
             keep_head_only(reply);
         }

@@ -252,14 +252,31 @@ fn a_preflight_has_a_max_age_of_a_day_and_does_not_reveal_existence() {
 }
 
 #[test]
-fn all_protocol_response_headers_are_exposed_to_cors() {
+fn one_token_by_long_poll_takes_at_most_750_bytes_and_exposes_all_headers() {
     let server = server(&[]);
+    server.create("/demo/s", "application/json", r#"{"type":"token","text":" word"}"#);
+    let poll = get("/demo/s?offset=-1&live=long-poll").header("Origin", APP);
+    let mut wire = server.connect();
+    wire.send(&poll.clone().header("Connection", "close"));
+    let bytes = wire.rest();
+    assert!(bytes.len() <= 750, "{}", String::from_utf8_lossy(&bytes));
+    let answer =
+        server.send(poll.clone()).expect(200).has(&[("access-control-expose-headers", "*")]);
+    // The list of a 304 also applies to the headers of the stored response.
+    let known = server.send(poll.header("If-None-Match", answer.need("etag"))).expect(304);
+    assert!(all(&known, "access-control-expose-headers").contains(&"content-encoding"));
+}
+
+#[test]
+fn all_protocol_response_headers_are_exposed_by_name_to_a_page_with_credentials() {
+    let server = server(&[&format!("demo={APP}")]);
     server.connect().round(&put("/demo/s").json("[1,2]")).expect(201);
     server.connect().round(&put("/demo/s/snapshot/2").text("x")).expect(204);
     // What browsers show without being told, and what is for them or for machines on the way.
     let others = [
         "cache-control",
         "connection",
+        "content-length",
         "content-security-policy",
         "content-type",
         "cross-origin-resource-policy",

@@ -6,7 +6,7 @@ use headwater_core::ids::BucketId;
 use headwater_core::wire::headers::{Fields, rare};
 use headwater_core::wire::path::{self, Target};
 use http::request::Parts;
-use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode, header};
+use http::{HeaderName, HeaderValue, Method, StatusCode, header};
 
 use super::admission::principal;
 use crate::cors::OriginDecision;
@@ -14,7 +14,7 @@ use crate::forwarded::X_FORWARDED_HOST;
 use crate::hosts::authority;
 use crate::http::App;
 use crate::http::request::head::{is_get, is_read};
-use crate::http::response::respond::{self, Failure};
+use crate::http::response::respond::{self, Failure, Reply};
 
 /// The relation between the page and the server, such as `same-origin`, according to the browser
 /// (Fetch Metadata).
@@ -24,8 +24,9 @@ const SEC_FETCH_SITE: HeaderName = HeaderName::from_static("sec-fetch-site");
 const ORIGIN: HeaderValue = HeaderValue::from_static("origin");
 
 impl App {
-    /// Adds the CORS headers to a response.
-    pub(crate) fn add_cors_headers(&self, head: &Parts, headers: &mut HeaderMap) {
+    /// Adds the CORS headers to a response that has all its other headers.
+    pub(crate) fn add_cors_headers(&self, head: &Parts, reply: &mut Reply) {
+        let (status, headers) = (reply.status(), reply.headers_mut());
         let origin = origin_of(head);
         let allowed = match (self.decision(head, origin), origin) {
             (OriginDecision::Any, _) => HeaderValue::from_static("*"),
@@ -50,7 +51,7 @@ impl App {
         // Browsers send `Origin` with cross-origin requests. Responses to reads get the header in
         // any case, since a cache may give them to another page.
         if is_get(&head.method) || origin.is_some() {
-            respond::expose(headers);
+            respond::expose(status, headers);
         }
     }
 

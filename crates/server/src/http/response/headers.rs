@@ -2,12 +2,13 @@
 
 use std::fmt;
 use std::io::Write as _;
+use std::sync::LazyLock;
 
 use headwater_core::ids::Offset;
 use headwater_core::state::Snapshot;
 use headwater_core::wire::{cors, headers as h};
 use http::header::{self, HeaderName};
-use http::{HeaderMap, HeaderValue};
+use http::{HeaderMap, HeaderValue, StatusCode};
 use smallvec::SmallVec;
 
 /// The longest offset, number or digest in a header, in bytes.
@@ -98,7 +99,30 @@ pub(crate) fn keep_private(headers: &mut HeaderMap) {
 }
 
 /// Sets `Access-Control-Expose-Headers`. Responses that do not need it omit it, since it is longer
-/// than most of them.
-pub(crate) fn expose(headers: &mut HeaderMap) {
-    headers.insert(header::ACCESS_CONTROL_EXPOSE_HEADERS, cors::EXPOSE_HEADERS.clone());
+/// than most of them. For the same reason, a successful read or write of a stream has `*`. If the
+/// page may send credentials, for which browsers ignore `*`, it names the headers that it has.
+/// A 304 names all, since its list replaces that of a stored response.
+pub(crate) fn expose(status: StatusCode, headers: &mut HeaderMap) {
+    let is_frequent = status.is_success() && headers.contains_key(h::STREAM_NEXT_OFFSET);
+    let short = match (is_frequent, headers.contains_key(header::ACCESS_CONTROL_ALLOW_CREDENTIALS))
+    {
+        (false, _) => None,
+        (true, false) => Some(HeaderValue::from_static("*")),
+        (true, true) => exposed_among(headers),
+    };
+    let list = short.unwrap_or_else(|| cors::EXPOSE_HEADERS.clone());
+    headers.insert(header::ACCESS_CONTROL_EXPOSE_HEADERS, list);
+}
+
+/// The headers in `headers` that a page can read only if they are exposed.
+fn exposed_among(headers: &HeaderMap) -> Option<HeaderValue> {
+    static EXPOSED: LazyLock<HeaderMap<()>> = LazyLock::new(|| {
+        let names = cors::EXPOSE_HEADERS.to_str().unwrap_or_default().split(", ");
+        let safelisted = [header::CONTENT_TYPE, header::CONTENT_LENGTH];
+        let names = names.filter_map(|name| name.parse::<HeaderName>().ok());
+        names.filter(|name| !safelisted.contains(name)).map(|name| (name, ())).collect()
+    });
+    let names = headers.keys().filter(|name| EXPOSED.contains_key(*name));
+    let names: SmallVec<[&str; 16]> = names.map(HeaderName::as_str).collect();
+    HeaderValue::try_from(names.join(", ")).ok()
 }
