@@ -1,11 +1,11 @@
 //! Compressed answers (RFC 9110 §8.4, §12.5.3): which bodies are compressed for whom, and that
 //! caches and clients can tell them apart.
 
-use std::io::Read as _;
+use std::io::{Read as _, Write as _};
 
 use headwater_testkit::Rng;
 
-use crate::support::{Answer, Headwater, SURFACES, get, head, put};
+use crate::support::{Answer, Headwater, SURFACES, get, head, post, put};
 
 /// More than a page of the test servers, of bytes that compress.
 fn long_text() -> String {
@@ -159,7 +159,7 @@ fn a_bootstrap_is_compressed_and_head_has_the_same_headers() {
 }
 
 #[test]
-fn snapshots_and_their_ranges_and_live_events_are_sent_as_they_are() {
+fn snapshots_and_their_ranges_and_events_without_a_backlog_are_sent_as_they_are() {
     let server = Headwater::start();
     server.create("/demo/s", "text/plain", long_text());
     server.publish("/demo/s/snapshot/0", &long_text());
@@ -168,9 +168,66 @@ fn snapshots_and_their_ranges_and_live_events_are_sent_as_they_are() {
     assert_eq!(whole.body, long_text().as_bytes());
     let part = server.send(snapshot.header("Range", "bytes=10-4999")).expect(206);
     assert_eq!(part.clone().lacks(&["content-encoding"]).body, long_text().as_bytes()[10..5000]);
+    for (start, accept) in [("now", "gzip, zstd"), ("-1", "zstd"), ("-1", "gzip;q=0, *")] {
+        let mut live = server.connect();
+        live.send(
+            &get(format!("/demo/s?offset={start}&live=sse")).header("Accept-Encoding", accept),
+        );
+        live.answer_head().expect(200).lacks(&["content-encoding", "vary"]);
+    }
+}
+
+#[test]
+fn a_backlog_by_sse_takes_at_most_twice_the_bytes_of_a_compressed_read() {
+    let server = Headwater::with(|config| config.read_page_bytes = 4 << 20);
+    let mut rng = Rng::new(1);
+    let tokens: Vec<_> =
+        (0..10_000).map(|_| format!(r#"{{"token":"w{}"}}"#, rng.below(500))).collect();
+    let create = put("/demo/s").json(format!("[{}]", tokens.join(",")));
+    server.send(create.header("Stream-Closed", "true")).expect(201);
+    let ask = |query: &str, accept: &str| {
+        server.send(get(format!("/demo/s?offset=-1{query}")).header("Accept-Encoding", accept))
+    };
+    let (read, events) = (ask("", "gzip"), ask("&live=sse", "gzip, deflate, br, zstd"));
+    let events = events.has(&[("content-encoding", "gzip"), ("vary", "accept-encoding")]);
+    assert!(events.body.len() <= 2 * read.body.len(), "{} {}", events.body.len(), read.body.len());
+    let without_cursors = |body: &[u8]| {
+        let lines = std::str::from_utf8(body).unwrap().lines();
+        lines.filter(|line| !line.contains("streamCursor")).collect::<String>()
+    };
+    assert_eq!(without_cursors(&decoded(&events)), without_cursors(&ask("&live=sse", "").body));
+}
+
+#[test]
+fn events_after_a_compressed_backlog_arrive_at_once_and_hold_no_encoder() {
+    let server = Headwater::with(|config| {
+        config.encoders_max = 1;
+        config.sse_max_duration = std::time::Duration::from_hours(1);
+    });
+    server.create("/demo/s", "application/octet-stream", Rng::new(1).bytes(200_000));
     let mut live = server.connect();
-    live.send(&get("/demo/s?offset=-1&live=sse").header("Accept-Encoding", "gzip, zstd"));
-    live.answer_head().expect(200).lacks(&["content-encoding", "vary"]);
+    live.send(&get("/demo/s?offset=-1&live=sse").header("Accept-Encoding", "gzip"));
+    live.answer_head().has(&[("content-encoding", "gzip")]);
+    let mut decoder = flate2::write::GzDecoder::new(Vec::new());
+    let mut read_until = |end: &str| {
+        while !String::from_utf8_lossy(decoder.get_ref()).contains(end) {
+            decoder.write_all(&live.chunk().unwrap().unwrap()).unwrap();
+            decoder.flush().unwrap();
+        }
+    };
+    read_until("upToDate");
+    let page = server.send(get("/demo/s").header("Accept-Encoding", "gzip"));
+    page.has(&[("content-encoding", "gzip")]);
+    for len in [1, 100_000] {
+        let end = server.append("/demo/s", "application/octet-stream", vec![7; len]);
+        read_until(&format!(r#""streamNextOffset":"{end}""#));
+    }
+    server.send(post("/demo/s").header("Stream-Closed", "true")).expect(204);
+    while let Some(chunk) = live.chunk().unwrap() {
+        decoder.write_all(&chunk).unwrap();
+    }
+    // This verifies the length and the checksum.
+    assert!(String::from_utf8(decoder.finish().unwrap()).unwrap().contains("streamClosed"));
 }
 
 #[test]

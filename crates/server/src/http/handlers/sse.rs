@@ -2,6 +2,7 @@
 //! then new ones as they arrive. Each data event is sent together with its control event. On binary
 //! streams each message has such a pair; text and JSON values are joined.
 
+mod gzip;
 mod shared;
 
 use std::pin::pin;
@@ -10,7 +11,7 @@ use std::time::Duration;
 use std::{io, mem};
 
 use bytes::{Bytes, BytesMut};
-use futures_util::stream;
+use futures_util::{StreamExt as _, stream};
 use headwater_core::content::Mode;
 use headwater_core::ids::{Offset, Record};
 use headwater_core::stream::read::{Beyond, Start, StreamMetadata};
@@ -25,10 +26,12 @@ use http::{HeaderName, HeaderValue, Response, StatusCode, header};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
+use self::gzip::Gzip;
 use self::shared::{Event, EventKey};
 use crate::auth::CredentialWatch;
 use crate::http::App;
 use crate::http::response::body::Body;
+use crate::http::response::encode::Candidate;
 use crate::http::response::format::Page;
 use crate::http::response::respond::{self, Answer, Failure, Reply};
 use crate::http::stream::metadata::stream_headers;
@@ -73,13 +76,25 @@ pub(crate) async fn read(
         headers.insert(h::STREAM_SSE_DATA_ENCODING, HeaderValue::from_static("base64"));
     }
     stream_headers(headers, &metadata);
+    let backlog = match position {
+        Position::At(offset, _) => metadata.tail.since(offset),
+        Position::Beyond(_) => 0,
+    };
+    let gzip = Gzip::for_backlog(app, head, &Candidate::new(backlog, &[&metadata.content]));
+    if gzip.is_some() {
+        headers.insert(header::CONTENT_ENCODING, HeaderValue::from_static("gzip"));
+        headers.insert(header::VARY, HeaderValue::from_static("accept-encoding"));
+    }
     let mut reader = LiveReader::new(app, (watch, permit), metadata, position, query);
     if is_relative && let Position::At(_, first) = reader.position {
         reader.end_in_id = reader.records_left.map(|count| first.0.saturating_add(count));
     }
     reader.text = text;
     reader.credential_watch = app.credential_watch(head);
-    *reply.body_mut() = Body::Live(Box::pin(events(reader)));
+    *reply.body_mut() = Body::Live(match gzip {
+        Some(gzip) => Box::pin(gzip_events(reader, gzip)),
+        None => Box::pin(events(reader)),
+    });
     Ok(reply)
 }
 
@@ -179,26 +194,29 @@ enum Step {
 }
 
 fn events(reader: LiveReader) -> impl futures_util::Stream<Item = io::Result<Bytes>> + Send {
-    stream::unfold(reader, |mut reader| async move {
-        if reader.ended {
-            return None;
-        }
-        if !mem::replace(&mut reader.has_begun, true) {
-            return Some((Ok(Bytes::from_static(sse::RETRY)), reader));
-        }
-        match reader.step().await {
-            // Another node may have newer messages, so not even a keep-alive is true for sure.
-            Ok(Step::Send(_)) if reader.app.engine.lacks_lease() => None,
-            Ok(Step::Send(bytes)) => Some((Ok(bytes), reader)),
-            // The response ends if the stream is deleted, trimmed or unreadable. The client gets
-            // the reason when it reconnects.
-            Ok(Step::End) => None,
-            Err(failure) => {
-                failure.broke_off(&reader.app.worker_metrics);
-                None
+    stream::unfold(reader, |mut reader| async move { Some((Ok(reader.next().await?), reader)) })
+}
+
+fn gzip_events(
+    reader: LiveReader,
+    gzip: Gzip,
+) -> impl futures_util::Stream<Item = io::Result<Bytes>> + Send {
+    // Boxed, so that the future of each step does not have to hold them again.
+    let pieces = stream::unfold(Some(Box::new((reader, gzip))), |state| async move {
+        let mut state = state?;
+        loop {
+            let (reader, gzip) = &mut *state;
+            if gzip.is_compressing() {
+                tokio::task::yield_now().await;
             }
+            if let Some(piece) = gzip.take() {
+                return Some((piece, Some(state)));
+            }
+            let Some(events) = reader.next().await else { return Some((Ok(gzip.finish()), None)) };
+            gzip.give(events, reader.at_end());
         }
-    })
+    });
+    stream::iter([Ok(Gzip::header())]).chain(pieces)
 }
 
 impl LiveReader {
@@ -233,6 +251,28 @@ impl LiveReader {
             ended: false,
             counted,
             app: Arc::clone(app),
+        }
+    }
+
+    /// The next events. `None` at the end of the response.
+    async fn next(&mut self) -> Option<Bytes> {
+        if self.ended {
+            return None;
+        }
+        if !mem::replace(&mut self.has_begun, true) {
+            return Some(Bytes::from_static(sse::RETRY));
+        }
+        match self.step().await {
+            // Another node may have newer messages, so not even a keep-alive is true for sure.
+            Ok(Step::Send(_)) if self.app.engine.lacks_lease() => None,
+            Ok(Step::Send(bytes)) => Some(bytes),
+            // The response ends if the stream is deleted, trimmed or unreadable. The client gets
+            // the reason when it reconnects.
+            Ok(Step::End) => None,
+            Err(failure) => {
+                failure.broke_off(&self.app.worker_metrics);
+                None
+            }
         }
     }
 

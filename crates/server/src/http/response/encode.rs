@@ -26,10 +26,10 @@ const CODED_BYTES_MIN: u64 = 1024;
 
 /// Bytes compressed before the worker serves its other connections. That takes less than a
 /// millisecond for any data.
-const STEP_BYTES: usize = 32 * 1024;
+pub(crate) const STEP_BYTES: usize = 32 * 1024;
 
 /// This level has most of gzip's compression for a third of the cost of its best level.
-const GZIP_LEVEL: u32 = 4;
+pub(crate) const GZIP_LEVEL: u32 = 4;
 
 /// This level is faster than gzip and compresses better.
 const ZSTD_LEVEL: i32 = 1;
@@ -84,9 +84,14 @@ impl App {
     /// uncompressed, which every client can read.
     pub(crate) fn encoder(&self, coding: Coding) -> Option<EncoderPermit> {
         let name = coding.name()?;
-        let permit = Arc::clone(&self.encoders).try_acquire_owned().ok()?;
+        let permit = self.encoder_permit()?;
         let encoder = Encoder::new(coding).ok()?;
         Some(EncoderPermit { encoder, coding: name, permit })
+    }
+
+    /// The permit for one encoder, if one is free.
+    pub(crate) fn encoder_permit(&self) -> Option<OwnedSemaphorePermit> {
+        Arc::clone(&self.encoders).try_acquire_owned().ok()
     }
 
     /// Sets `Vary`: the request headers that select the response, whether it is compressed or not.
