@@ -196,6 +196,35 @@ class Durable(StoreTest):
         # The segments of a compaction stay on the disk until their upload.
         wait_until("less than half of the data on disk", lambda: bytes_on_disk() < 6 << 20)
 
+    def test_reads_that_wait_for_downloads_delay_no_others(self):
+        gateway, waiting, released = self.gateway(), threading.Event(), threading.Event()
+        self.addCleanup(released.set)
+        # Each cold reader would take a thread, and 384 KiB of the memory for answers.
+        flags = ["--store-timeout", "1h", "--max-answer-memory", "64MiB", "--store-cache-size", "0"]
+        node = self.durable("a", *flags, "--log-file-size", "64KiB", gateway=gateway)
+        data = random.randbytes(100_000)
+        for path in ["/demo/cold", "/demo/other"]:
+            self.assertEqual(node.ask("PUT", path, data * 20, BINARY_TYPE).status, 201)
+        self.assertEqual(node.stop(), 0)
+        node.start()
+        self.assertEqual(node.ask("PUT", "/demo/hot", b"1", BINARY_TYPE).status, 201)
+        self.assertEqual(node.ask("POST", "/demo/hot", data, BINARY_TYPE).status, 204)
+
+        def hold_downloads(method, path):
+            if method == "GET" and ("/file/" in path or "/segment/" in path):
+                waiting.set()
+                released.wait(GUARD_SECONDS)
+
+        gateway.fault = hold_downloads
+        with contextlib.ExitStack() as stack:
+            for _ in range(600):
+                reader = stack.enter_context(contextlib.closing(node.connect()))
+                reader.request("GET", "/demo/cold")
+            self.assertTrue(waiting.wait(GUARD_SECONDS))
+            wait_until("readers", lambda: metric(node, "headwater_connections") > 600)
+            self.assertEqual(node.ask("GET", f"/demo/hot?offset={1:020}").body, data)
+            self.assertEqual(node.ask("PUT", f"/demo/hot/snapshot/{1:020}", b"state").status, 204)
+
     def test_a_small_disk_refuses_writes_only_while_it_is_full(self):
         disk, piece = self.folder / "disk", random.randbytes(1 << 18)
         disk.mkdir()

@@ -12,6 +12,7 @@ use headwater_format::error::{Error, Result};
 use parking_lot::Mutex;
 
 use self::blocks::{BlockId, Blocks};
+use crate::cached_only::check_download;
 use crate::client::Client;
 use crate::copies::Copies;
 use crate::layout::{
@@ -173,6 +174,7 @@ impl Cache {
 
     /// Downloads a block until its `wanted` pages are intact.
     fn download(&self, id: BlockId, wanted: &Range<u64>) -> Result<Pages> {
+        check_download(self.reader.client.settings().timeout)?;
         let (name, block) = id;
         let (key, first) = (name.key(block / PART_BLOCKS), block * BLOCK_PAGES);
         let mut hasher = DefaultHasher::new();

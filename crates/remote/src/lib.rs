@@ -19,6 +19,7 @@
 mod audit;
 mod auditor;
 mod cache;
+mod cached_only;
 mod claim;
 mod client;
 mod clock;
@@ -49,6 +50,7 @@ mod uploader;
 mod versions;
 mod view;
 
+pub use cached_only::{CacheMiss, cached_only};
 pub use client::{Client, Operation};
 pub use clock::Clock;
 pub use health::Health;

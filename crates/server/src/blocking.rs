@@ -1,20 +1,28 @@
-//! Blocking disk work. It runs on a thread pool that all workers share, or on the worker itself if
-//! that has only one connection.
+//! Blocking work. It runs on thread pools that all workers share, or on the worker itself if that
+//! has only one connection. Work that waits for an object store has pools of its own.
 
 use std::sync::LazyLock;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
 
 use tokio::runtime::{Builder, Runtime};
+use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::task::JoinHandle;
 
 /// The size of the pool for disk work. Further work waits for a free thread.
 pub(crate) const THREADS_MAX: usize = 512;
+
+/// The size of the pool for reads that need a download, and of the one for uploads of snapshots.
+pub(crate) const STORE_THREADS_MAX: usize = 128;
 
 /// The size of the pool for metrics. It is separate, so that scrapes are answered when all other
 /// threads wait.
 const WATCH_THREADS_MAX: usize = 1;
 
 static DISK: LazyLock<Runtime> = LazyLock::new(|| pool("disk", THREADS_MAX));
+static DOWNLOAD: LazyLock<Runtime> = LazyLock::new(|| pool("download", STORE_THREADS_MAX));
+static DOWNLOAD_THREADS: Semaphore = Semaphore::const_new(STORE_THREADS_MAX);
+static UPLOAD: LazyLock<Runtime> = LazyLock::new(|| pool("upload", STORE_THREADS_MAX));
 static WATCH: LazyLock<Runtime> = LazyLock::new(|| pool("watch", WATCH_THREADS_MAX));
 
 /// A thread pool for blocking work. It is a runtime that nobody drives. Idle threads end after a
@@ -28,6 +36,34 @@ fn pool(name: &str, threads_max: usize) -> Runtime {
 /// Runs blocking work of a request.
 pub(crate) fn spawn<T: Send + 'static>(work: impl FnOnce() -> T + Send + 'static) -> JoinHandle<T> {
     DISK.spawn_blocking(work)
+}
+
+/// Runs blocking work that may upload to the object store.
+pub(crate) fn upload<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> JoinHandle<T> {
+    UPLOAD.spawn_blocking(work)
+}
+
+/// A free thread for a read that needs a download. Reads wait for one in their tasks, where they
+/// can time out or be dropped.
+pub(crate) struct DownloadThread(SemaphorePermit<'static>);
+
+impl DownloadThread {
+    /// `None` if no thread becomes free in time.
+    pub(crate) async fn acquire(timeout: Duration) -> Option<Self> {
+        tokio::time::timeout(timeout, DOWNLOAD_THREADS.acquire()).await.ok()?.ok().map(Self)
+    }
+
+    pub(crate) fn run<T: Send + 'static>(
+        self,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> JoinHandle<T> {
+        DOWNLOAD.spawn_blocking(move || {
+            let _until_done = self.0;
+            work()
+        })
+    }
 }
 
 /// Runs blocking work of a scrape.

@@ -10,7 +10,7 @@ use std::num::NonZeroU32;
 pub(crate) use admission::{AdmissionControl, LiveReaderPermit, RequestPermit};
 pub(crate) use rate::RateKey;
 pub(crate) use response_memory::{
-    MemoryPermit, PACE_BYTES, PACE_DIVISOR, ResponseMemory, SMALL_BYTES,
+    MemoryPermit, PACE_BYTES, PACE_DIVISOR, ResponseMemory, SMALL_BYTES, released_during,
 };
 
 use headwater_engine::{Quotas, SubscriptionLimits};

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use std::sync::Arc;
 
-use headwater_remote::{Clock, Operation, Settings};
+use headwater_remote::{Clock, Operation, Settings, cached_only};
 use headwater_storage::{Disk, Kind, MemDisk};
 
 use crate::support::{
@@ -142,4 +142,16 @@ fn a_replaced_snapshot_is_deleted_after_a_wrong_download_of_its_length() {
         world.settle(&owner).unwrap();
         assert_eq!(world.keys("blob/").len(), 1);
     }
+}
+
+#[test]
+fn a_read_without_downloads_reports_a_miss_until_its_blocks_are_cached() {
+    let (world, history) = filled();
+    let (owner, store) = world.owner();
+    let before = owner.client().requests(Operation::Get);
+    let miss = cached_only(|| history.check(&store)).unwrap_err();
+    assert_eq!(miss.timeout, settings().timeout);
+    assert_eq!(owner.client().requests(Operation::Get), before);
+    history.assert_complete(&store);
+    assert_eq!(cached_only(|| history.check(&store)).unwrap().unwrap(), history.lsn());
 }

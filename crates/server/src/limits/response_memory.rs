@@ -5,6 +5,8 @@
 //! belong to clients that would not read either. While any response waits, slow clients are
 //! disconnected sooner than usual, as they hold the memory.
 
+use std::cell::Cell;
+use std::pin::pin;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -22,6 +24,11 @@ const BUFFER_BYTES: u64 = 384 * 1024;
 /// many bytes they must read until then.
 pub(crate) const PACE_DIVISOR: u32 = 8;
 pub(crate) const PACE_BYTES: usize = 64 * 1024;
+
+tokio::task_local! {
+    /// The permit for the data that the current read will return.
+    static UNFILLED: Cell<MemoryPermit>;
+}
 
 /// The memory budget of all responses.
 #[derive(Debug, Clone)]
@@ -129,7 +136,30 @@ impl State {
     }
 }
 
+/// Gives up the permit that [covers](MemoryPermit::covering) the current read while `wait` runs,
+/// and takes it again afterwards. Otherwise, reads that wait for their turn to download could take
+/// the whole budget.
+pub(crate) async fn released_during<T>(wait: impl Future<Output = Option<T>>) -> Option<T> {
+    let permit = UNFILLED.try_with(Cell::take).unwrap_or_default();
+    let (bytes, response_memory) = (permit.bytes, permit.response_memory.clone());
+    drop(permit);
+    let turn = wait.await?;
+    if let Some(response_memory) = response_memory {
+        let permit = response_memory.take(bytes).await;
+        UNFILLED.with(|unfilled| unfilled.set(permit));
+    }
+    Some(turn)
+}
+
 impl MemoryPermit {
+    /// Runs the read whose data the permit is for. See [`released_during`].
+    pub(crate) async fn covering<T>(&mut self, read: impl Future<Output = T>) -> T {
+        let mut read = pin!(UNFILLED.scope(Cell::new(std::mem::take(self)), read));
+        let result = read.as_mut().await;
+        *self = read.take_value().map(Cell::into_inner).unwrap_or_default();
+        result
+    }
+
     /// Attaches the permit to `bytes`. It is returned when the last reference to them is dropped.
     pub(crate) fn hold(self, bytes: Bytes) -> Bytes {
         if self.bytes == 0 || bytes.len() as u64 <= SMALL_BYTES {
@@ -213,6 +243,20 @@ mod tests {
         let long = response_memory.for_event(MIB).await.fit(bytes(5 * MIB));
         assert_eq!(response_memory.taken(), 5 * MIB);
         drop(long);
+        assert_eq!(response_memory.taken(), 0);
+    }
+
+    #[tokio::test]
+    async fn a_read_holds_no_memory_while_it_waits_for_its_turn() {
+        let response_memory = ResponseMemory::new(MIB);
+        let mut permit = response_memory.for_piece(MIB).await;
+        let read = async {
+            let waiting = released_during(async { Some(response_memory.taken()) }).await;
+            (waiting, response_memory.taken())
+        };
+        assert_eq!(permit.covering(read).await, (Some(0), MIB));
+        assert_eq!(response_memory.taken(), MIB);
+        drop(permit);
         assert_eq!(response_memory.taken(), 0);
     }
 

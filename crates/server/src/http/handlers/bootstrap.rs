@@ -26,6 +26,7 @@ use crate::http::response::respond::{self, Answer, Failure, Reply};
 use crate::http::stream::lookup::ATTEMPTS_MAX;
 use crate::http::stream::metadata::stream_headers;
 use crate::http::{App, StreamRef};
+use crate::limits::SMALL_BYTES;
 use crate::metrics::WorkerMetrics;
 
 /// The content type of the first part when there is no snapshot.
@@ -162,16 +163,18 @@ async fn body(
         Framing::Frames { snapshot_len } => opening.put_u32(*snapshot_len),
     }
     let opening = stream::iter([Ok(opening.freeze())]);
-    let room = app.room(candidate(&metadata).bytes).await?;
+    let mut room = app.room(candidate(&metadata).bytes).await?;
     // The first piece of each part is read before the headers are sent, so that damaged data gets
     // its own status.
     let snapshot = match blob {
         Some((reader, len)) => {
-            Some(blob_pieces(reader, 0, len, Arc::clone(&app.worker_metrics)).await?)
+            Some(room.covering(blob_pieces(reader, 0, len, Arc::clone(&app.worker_metrics))).await?)
         }
         None => None,
     };
-    let (ready, reader) = next(reader).await?.unzip();
+    let has_long_piece = metadata.snapshot.as_ref().is_some_and(|it| it.len > SMALL_BYTES);
+    let first = if has_long_piece { next(reader).await } else { room.covering(next(reader)).await };
+    let (ready, reader) = first?.unzip();
     let updates = updates(Updates {
         framing,
         content: metadata.content.as_str().to_owned(),

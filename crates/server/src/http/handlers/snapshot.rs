@@ -27,10 +27,11 @@ use http::request::Parts;
 use http::{HeaderValue, Response, StatusCode, header};
 
 use crate::auth::{Principal, link};
+use crate::blocking::upload;
 use crate::http::access::admission::principal;
 use crate::http::request::body::{BodyChunks, RequestBody};
 use crate::http::request::head::check_encoding;
-use crate::http::response::blocking::blocking;
+use crate::http::response::blocking::{blocking, joined, read};
 use crate::http::response::body::Body;
 use crate::http::response::respond::{self, Answer, Failure, Reply};
 use crate::http::stream::lookup::ATTEMPTS_MAX;
@@ -144,8 +145,8 @@ async fn store(
     }
     let (writer, hasher) = write(writer, hasher, buffer.freeze()).await?;
     let engine = Arc::clone(&app.engine);
-    let finished = blocking(move || Ok((writer.finish()?, StoredBody { engine, blob })));
-    let (len, body) = finished.await?;
+    let finished = upload(move || Ok((writer.finish()?, StoredBody { engine, blob })));
+    let (len, body) = joined(finished).await?;
     Ok((StoredBlob { blob, len, digest: Digest(*hasher.finalize().as_bytes()) }, body))
 }
 
@@ -266,8 +267,9 @@ async fn view(
     *reply.status_mut() = status;
     if head.method == http::Method::GET {
         let Some(reader) = app.open_blob(metadata, snapshot).await? else { return Ok(None) };
-        let room = app.room(end - start).await?;
-        let pieces = blob_pieces(reader, start, end, Arc::clone(&app.worker_metrics)).await?;
+        let mut room = app.room(end - start).await?;
+        let pieces = blob_pieces(reader, start, end, Arc::clone(&app.worker_metrics));
+        let pieces = room.covering(pieces).await?;
         *reply.body_mut() = Body::bounded(&app.response_memory, room, pieces);
         app.renew(metadata).await?;
     }
@@ -309,7 +311,7 @@ impl App {
     ) -> Result<Option<BlobReader>, Failure> {
         let Some(blob) = snapshot.stored_blob() else { return Ok(Some(BlobReader::empty())) };
         let engine = Arc::clone(&self.engine);
-        let opened = blocking(move || engine.store().blobs().open(blob)).await;
+        let opened = read(engine, move |engine| engine.store().blobs().open(blob)).await;
         if opened.is_err() {
             // The missing body of a superseded snapshot is no damage.
             let now = self.engine.lookup_by_id(metadata.id).wait().await??;
@@ -317,7 +319,7 @@ impl App {
                 return Ok(None);
             }
         }
-        opened.map(Some)
+        opened.map(|(reader, _)| Some(reader))
     }
 }
 
@@ -358,10 +360,7 @@ async fn piece(
         return Ok(None);
     }
     let max = usize::try_from(end - at).unwrap_or(usize::MAX).min(PIECE_BYTES);
-    blocking(move || {
-        let bytes = reader.read(at, max)?;
-        let next = at + bytes.len() as u64;
-        Ok(Some((bytes, reader, next)))
-    })
-    .await
+    let (bytes, reader) = read(reader, move |reader| reader.read(at, max)).await?;
+    let next = at + bytes.len() as u64;
+    Ok(Some((bytes, reader, next)))
 }

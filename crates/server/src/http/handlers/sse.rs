@@ -369,8 +369,9 @@ impl LiveReader {
             Mode::Json | Mode::Text => (len, 1),
             Mode::Binary => (len.div_ceil(3) * 4, page.to.1.0 - record.0),
         };
-        let room = self.room(page, len + events * AROUND_BYTES).await;
-        let messages = self.app.collect(&self.metadata, offset, page.to.0).await?;
+        let mut room = self.room(page, len + events * AROUND_BYTES).await;
+        let messages =
+            room.covering(pin!(self.app.collect(&self.metadata, offset, page.to.0))).await?;
         let cursor = self.cursor();
         let capacity = text_len + events * AROUND_BYTES;
         let mut out = BytesMut::with_capacity(usize::try_from(capacity).unwrap_or(0));

@@ -30,7 +30,7 @@ use serde_json::{Value, json};
 use crate::http::App;
 use crate::http::request::body::SizeLimit;
 use crate::http::request::call::Call;
-use crate::http::response::blocking::blocking;
+use crate::http::response::blocking;
 use crate::http::response::respond::{self, Answer, Failure};
 use crate::wake::links_json;
 use crate::wake::signing::SigningKey;
@@ -246,7 +246,7 @@ impl App {
     ) -> Result<(Vec<Position>, Vec<StreamName>), Failure> {
         let (unlocated, engine) = (prepared.wait().await??, Arc::clone(&self.engine));
         let all = if unlocated.needs_storage() {
-            blocking(move || engine.locate(unlocated)).await?
+            blocking::read(unlocated, move |unlocated| engine.locate(unlocated.clone())).await?.0
         } else {
             engine.locate(unlocated)?
         };

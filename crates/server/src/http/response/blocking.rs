@@ -1,9 +1,12 @@
 //! Blocking work for a response, such as reads of the disk.
 
+use headwater_remote::cached_only;
 use headwater_storage::{Chunk, Error, Reader};
+use tokio::task::JoinHandle;
 
 use super::failure::Failure;
-use crate::blocking;
+use crate::blocking::{self, DownloadThread};
+use crate::limits::released_during;
 
 /// Reads the next chunk, and returns it with the reader.
 pub(crate) async fn next(mut reader: Reader) -> Result<Option<(Chunk, Reader)>, Failure> {
@@ -13,10 +16,31 @@ pub(crate) async fn next(mut reader: Reader) -> Result<Option<(Chunk, Reader)>, 
     if let Some(chunk) = reader.next_now()? {
         return Ok(Some((chunk, reader)));
     }
-    blocking(move || Ok(reader.next()?.map(|chunk| (chunk, reader)))).await
+    // Boxed, since most chunks come from memory.
+    let (chunk, reader) = Box::pin(read(reader, Reader::next)).await?;
+    Ok(chunk.map(|chunk| (chunk, reader)))
 }
 
-/// Runs blocking work. A panic in it fails only this request.
+/// Reads stored data from `source`, and returns that too. A read that needs a download is repeated
+/// on a thread for downloads, so that it delays no work that needs none.
+pub(crate) async fn read<S: Send + 'static, T: Send + 'static>(
+    mut source: S,
+    read: impl Fn(&mut S) -> Result<T, Error> + Send + 'static,
+) -> Result<(T, S), Failure> {
+    let attempt = blocking(move || Ok((cached_only(|| read(&mut source)), source, read)));
+    let (cached, mut source, read) = attempt.await?;
+    let miss = match cached {
+        Ok(result) => return Ok((result?, source)),
+        Err(miss) => miss,
+    };
+    // Boxed, since few reads get here.
+    let thread = Box::pin(released_during(DownloadThread::acquire(miss.timeout))).await;
+    let thread =
+        thread.ok_or_else(|| Error::unavailable("", "earlier downloads have not ended in time"))?;
+    joined(thread.run(move || Ok((read(&mut source)?, source)))).await
+}
+
+/// Runs blocking work that does not wait for an object store.
 pub(crate) async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, Error> + Send + 'static,
 ) -> Result<T, Failure> {
@@ -28,7 +52,12 @@ pub(crate) async fn blocking<T: Send + 'static>(
         }
         work()
     };
-    match blocking::spawn(work).await {
+    joined(blocking::spawn(work)).await
+}
+
+/// The result of blocking work. A panic in it fails only this request.
+pub(crate) async fn joined<T>(work: JoinHandle<Result<T, Error>>) -> Result<T, Failure> {
+    match work.await {
         Ok(result) => Ok(result?),
         Err(_panicked) => Err(Failure::panicked()),
     }

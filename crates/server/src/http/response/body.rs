@@ -83,11 +83,11 @@ impl Body {
     ) -> Self {
         let state = (response_memory.clone(), Some(first), Box::pin(pieces));
         Self::pieces(stream::unfold(state, |(response_memory, ready, mut pieces)| async move {
-            let room = match ready {
+            let mut room = match ready {
                 Some(room) => room,
                 None => response_memory.for_piece(PIECE_BYTES_MAX as u64).await,
             };
-            match pieces.next().await? {
+            match room.covering(pieces.next()).await? {
                 // The permit covers a buffer for reading files. A longer piece is in the tail
                 // cache, whose memory all readers share.
                 Ok(piece) if piece.len() as u64 > SMALL_BYTES => {

@@ -113,8 +113,9 @@ impl SendfileBody {
             return Ok(Some(self.shortened(range)));
         }
         // Memory is reserved before it is filled.
-        let room = self.response_memory.for_piece(PIECE_BYTES_MAX as u64).await;
-        let read = next(reader).await.map_err(|failure| failure.broke_off(&self.worker_metrics))?;
+        let mut room = self.response_memory.for_piece(PIECE_BYTES_MAX as u64).await;
+        let read = room.covering(next(reader)).await;
+        let read = read.map_err(|failure| failure.broke_off(&self.worker_metrics))?;
         let Some((chunk, reader)) = read else { return Ok(None) };
         self.rest = Some(reader);
         self.form.give(chunk);

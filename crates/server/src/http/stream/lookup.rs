@@ -1,6 +1,7 @@
 //! Lookups before a decision or a read: whether a stream exists, and where its messages are in
 //! storage. They may read the disk, so they run where blocking is allowed.
 
+use std::pin::pin;
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
@@ -14,9 +15,10 @@ use headwater_core::stream::read::{Start, StreamMetadata};
 use headwater_engine::Engine;
 use headwater_storage::{Error, Extent, Reader};
 
-use crate::http::response::blocking::{blocking, next};
+use crate::http::response::blocking::{self, next};
 use crate::http::response::respond::Failure;
 use crate::http::{App, StreamRef};
+use crate::limits::MemoryPermit;
 
 /// The most attempts to decide a request. Another one is needed if the stream was recreated, or
 /// grew past the requested offset, since the lookup.
@@ -198,10 +200,11 @@ impl App {
         from: Offset,
         to: Offset,
     ) -> Result<Collected, Failure> {
-        let mut reader = self.reader(metadata, from, to);
+        let reader = self.reader(metadata, from, to);
         let mut all = BytesMut::new();
         let mut ends = Vec::new();
-        while let Some((chunk, rest)) = next(reader).await? {
+        let mut read = next(reader).await?;
+        while let Some((chunk, rest)) = read {
             let start = all.len();
             ends.extend(chunk.ends.iter().map(|end| start + *end as usize));
             // Usually there is one chunk, from memory, which needs no copy.
@@ -209,7 +212,8 @@ impl App {
                 return Ok(Collected { bytes: chunk.bytes, ends });
             }
             all.extend_from_slice(&chunk.bytes);
-            reader = rest;
+            // The caller's permit now counts memory in use, and must not be given up.
+            read = MemoryPermit::default().covering(pin!(next(rest))).await?;
         }
         Ok(Collected { bytes: all.freeze(), ends })
     }
@@ -278,9 +282,10 @@ impl App {
     async fn look_up<T: Send + 'static>(
         &self,
         metadata: &StreamMetadata,
-        read: impl FnOnce(&Engine, &StreamMetadata) -> Result<T, Error> + Send + 'static,
+        read: impl Fn(&Engine, &StreamMetadata) -> Result<T, Error> + Send + 'static,
     ) -> Result<T, Failure> {
-        let (engine, metadata) = (Arc::clone(&self.engine), metadata.clone());
-        blocking(move || read(&engine, &metadata)).await
+        let source = (Arc::clone(&self.engine), metadata.clone());
+        let found = blocking::read(source, move |(engine, metadata)| read(engine, metadata));
+        Ok(Box::pin(found).await?.0)
     }
 }

@@ -273,10 +273,10 @@ async fn body(
         );
         return Ok(Body::Sendfile(Box::new(page)));
     }
-    let room = app.room(len).await?;
+    let mut room = app.room(len).await?;
     // The first chunk is read before the headers are sent, so that damaged data gets its own
     // status.
-    let Some((first, mut reader)) = next(reader).await? else {
+    let Some((first, mut reader)) = room.covering(next(reader)).await? else {
         return Ok(Body::Full(form.empty()));
     };
     form.give(first);
