@@ -34,6 +34,7 @@ mod submit;
 mod subscriptions;
 mod timers;
 pub mod token;
+mod uncommitted;
 mod watermark;
 
 use std::collections::{HashMap, VecDeque};
@@ -73,6 +74,7 @@ use quota::Usage;
 use rules::Rules;
 use shard::Shard;
 use subscriptions::Subscriptions;
+use uncommitted::Uncommitted;
 use watermark::DurableWatermark;
 
 /// What an engine needs from its environment.
@@ -113,6 +115,8 @@ pub struct Engine {
     /// Held during a commit and its publication, so that changes are published in their order.
     committing: Mutex<()>,
     recent_changes: RecentChanges,
+    /// Locked after any shard.
+    uncommitted: Mutex<Uncommitted>,
     feeds: Mutex<Feeds>,
     subscriptions: Subscriptions,
     /// Locked after `feeds`, and before any shard.

@@ -164,6 +164,7 @@ impl Engine {
                 self.follow_up(effects);
             }
         }
+        self.uncommitted.lock().publish(self.store.durable(), &self.watermark);
         self.watermark.advance(self.store.durable());
     }
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::task::{Poll, ready};
 
 use headwater_core::command::Command;
-use headwater_core::ids::{StreamId, StreamName};
+use headwater_core::ids::{Lsn, StreamId, StreamName};
 use headwater_core::refusal::Refusal;
 use headwater_core::state::{Life, Stream};
 use headwater_core::stream::read::StreamMetadata;
@@ -21,6 +21,8 @@ use super::{Durable, Engine, EngineError};
 pub struct StreamLookup {
     metadata: Result<StreamMetadata, Refusal>,
     durable: Durable,
+    /// The incarnation, with the newest entry that the result depends on.
+    newest: Option<(StreamId, Lsn)>,
 }
 
 impl StreamLookup {
@@ -29,12 +31,17 @@ impl StreamLookup {
     pub fn wait(
         self,
     ) -> impl Future<Output = Result<Result<StreamMetadata, Refusal>, EngineError>> + Send {
-        let Self { metadata, mut durable } = self;
+        let Self { metadata, mut durable, .. } = self;
         let mut metadata = Some(metadata);
         poll_fn(move |cx| {
             ready!(Pin::new(&mut durable).poll(cx))?;
             Poll::Ready(Ok(metadata.take().expect("a future must not be polled after it is ready")))
         })
+    }
+
+    /// Whether the metadata is durable already.
+    pub fn is_durable(&self) -> bool {
+        matches!(self.durable, Durable::Now)
     }
 
     /// The metadata of an existing stream without a wait. It is not durable, so it must not be sent
@@ -91,10 +98,11 @@ impl Engine {
             let shard = self.shard(bucket.shard()).lock();
             if let Err(refusal) = shard.state.bucket(&bucket) {
                 let durable = self.durable(shard.state.bucket_touched(&bucket));
-                return StreamLookup { metadata: Err(refusal), durable };
+                return StreamLookup { metadata: Err(refusal), durable, newest: None };
             }
         }
-        StreamLookup { metadata, durable }
+        let newest = metadata.as_ref().ok().map(|it| (it.id, it.lsn));
+        StreamLookup { metadata, durable, newest }
     }
 
     /// Looks up an incarnation, for live readers: its name may belong to another stream by then.
@@ -105,7 +113,25 @@ impl Engine {
         let metadata = stream.and_then(|stream| stream.check_live(now).map(|()| stream.metadata()));
         let lsn = shard.state.stream(id).map_or(shard.applied, Stream::touched);
         let durable = self.durable(lsn);
-        StreamLookup { metadata, durable }
+        StreamLookup { metadata, durable, newest: Some((id, lsn)) }
+    }
+
+    /// Lets a lookup that waits for uncommitted entries return the durable state instead. A read of
+    /// it is linearizable, since none of these entries has been acknowledged or shown. Its
+    /// `written_at` may be that of a later append.
+    ///
+    /// If that state is not known, this returns the next commit. Call it again after that.
+    pub fn skip_uncommitted(&self, lookup: &mut StreamLookup) -> Option<Durable> {
+        let (id, newest) = lookup.newest.filter(|_| !lookup.is_durable())?;
+        match self.durable_metadata(id) {
+            (lsn, _) if lsn >= newest => None,
+            (lsn, Some(metadata)) => {
+                let durable = self.durable(lsn);
+                *lookup = StreamLookup { metadata: Ok(metadata), durable, newest: None };
+                None
+            }
+            (lsn, None) => Some(self.durable(Lsn(lsn.0 + 1))),
+        }
     }
 
     /// Whether a stream is usable at the moment. The result is not durable, so it must not be sent
@@ -126,10 +152,17 @@ impl Engine {
 
     /// Like [`Engine::renew`], for an incarnation.
     pub fn renew_incarnation(&self, id: StreamId) -> Durable {
-        let due = self.shard(id.shard()).lock().state.renew(id, self.now());
-        // On a full disk, reads still succeed.
-        let recorded = due.then(|| self.submit(&Command::Renew(id)).ok()).flatten();
-        recorded.map_or(Durable::Now, |pending| pending.durable)
+        let mut shard = self.shard(id.shard()).lock();
+        let now = self.now();
+        if shard.state.renew(id, now) {
+            drop(shard);
+            // On a full disk, reads still succeed.
+            return self.submit(&Command::Renew(id)).map_or(Durable::Now, |it| it.durable);
+        }
+        // The newest recorded renewal may be in an uncommitted entry.
+        let stream = shard.state.stream(id).filter(|it| it.touched() > self.store.durable());
+        let stream = stream.filter(|it| self.lacks_durable_renewal(it, now));
+        stream.map_or(Durable::Now, |it| self.durable(it.touched()))
     }
 
     /// The number of live readers of an incarnation.
@@ -143,6 +176,11 @@ impl Engine {
         let mut shard = self.shard(id.shard()).lock();
         let queue = self.watermark.queue_no();
         let readers = shard.waiters.entry(id).or_default().join(queue);
+        let touched = shard.state.stream(id).map_or(shard.applied, Stream::touched);
+        if touched > self.store.durable() {
+            // If the commit has passed meanwhile, the reader's lookup sees the entries.
+            self.uncommitted.lock().wake_until(touched, (id, queue), Arc::clone(&readers));
+        }
         shard.state.count_reader(id, true, now);
         self.schedule_expiry(&mut shard, id, now);
         StreamWatch { engine: Arc::clone(self), id, queue, readers }
@@ -165,7 +203,7 @@ impl StreamWatch {
         self.readers.next_call()
     }
 
-    /// The number of publications. While it is unchanged, a lookup returns the same messages.
+    /// The number of publications. It changes after each commit that changes the messages.
     pub fn publications(&self) -> u64 {
         self.readers.calls()
     }

@@ -63,6 +63,7 @@ pub(super) fn open(
         ownership: owner.map(Ownership::new),
         remote,
         recent_changes: RecentChanges::new(store.durable()),
+        uncommitted: Mutex::default(),
         store: Arc::new(store),
         shards: shards.into_iter().map(Mutex::new).collect(),
         clock,

@@ -304,6 +304,7 @@ impl Engine {
         // uses this state.
         let half_done = AbortOnPanic::new("a state change");
         let (mut done, mut ended) = (PostCommit::default(), Vec::new());
+        let mut replaced = Vec::new();
         for logged in group {
             let shard = locked.shard(logged.entry.shard());
             if let Some(change) = shard.state.change_by(&logged.entry) {
@@ -312,6 +313,7 @@ impl Engine {
                 }
                 done.changes.push(change);
             }
+            shard.save_metadata(&logged.entry, &mut replaced);
             let effects = match self.usage.get() {
                 None => shard.state.apply(&logged.entry),
                 Some(usage) => apply_counted(usage, &mut shard.state, &logged.entry),
@@ -327,6 +329,9 @@ impl Engine {
         }
         headwater_system::abort::provoke::panic_at("write");
         let lsn = self.store.enqueue(reservation, &entries, done);
+        if !replaced.is_empty() {
+            self.uncommitted.lock().add(lsn, replaced);
+        }
         if let Some(observer) = self.log_observer.get() {
             observer(lsn, group);
         }

@@ -37,7 +37,7 @@ pub(super) struct DurableWatermark {
 }
 
 /// The index of a wake queue.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct QueueNo(usize);
 
 /// The waiting tasks of one thread.

@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ops::Range;
 use std::sync::Arc;
 
-use headwater_core::ids::{NodeTime, SHARD_COUNT, ShardNo, StreamId};
+use headwater_core::ids::{Lsn, NodeTime, Offset, Record, SHARD_COUNT, ShardNo, StreamId};
 use headwater_format::disk::{Disk, DiskFile};
 use headwater_format::entry::Placed;
 use headwater_format::error::{Error, Result};
@@ -67,6 +67,8 @@ pub(crate) struct Location {
 type Heads = Vec<HashMap<StreamId, FileNo, IdHash>>;
 
 struct Index {
+    /// The last group of the newest frame.
+    newest: Lsn,
     heads: Heads,
     /// Files whose index is in memory.
     warm: BTreeMap<FileNo, FileIndex>,
@@ -127,6 +129,7 @@ enum Cached {
 impl Location {
     pub(crate) fn new(disk: Arc<dyn Disk>, footer_cache_bytes: u64, open_files_max: usize) -> Self {
         let index = Index {
+            newest: Lsn::ZERO,
             heads: (0..SHARD_COUNT).map(|_| HashMap::default()).collect(),
             warm: BTreeMap::new(),
             indexed: BTreeMap::new(),
@@ -157,7 +160,8 @@ impl Location {
         placed: &[Placed],
     ) -> Result<(), String> {
         let mut index = self.index.write();
-        let Index { heads, warm, .. } = &mut *index;
+        let Index { newest, heads, warm, .. } = &mut *index;
+        *newest = summary.last_lsn;
         let live = warm.entry(file.no).or_insert_with(|| FileIndex {
             file: Arc::clone(file),
             summary,
@@ -176,6 +180,13 @@ impl Location {
             run.push(entry)?;
         }
         Ok(())
+    }
+
+    /// The newest group in the index, and where `stream` ends there, if that is in memory.
+    pub(crate) fn end_of(&self, stream: StreamId) -> (Lsn, Option<(Offset, Record)>) {
+        let index = self.index.read();
+        let run = index.warm.get(&index.head(stream)).and_then(|file| file.runs.get(&stream));
+        (index.newest, run.map(|run| (run.span.end(), run.span.record_end())))
     }
 
     /// Marks file `no` as finished: no more frames are added.

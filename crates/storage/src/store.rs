@@ -249,6 +249,16 @@ impl<T: Send> Store<T> {
 
     // ---- reading ---------------------------------------------------------------------------
 
+    /// The newest group that is durable, and the offset and the ordinal after the last message that
+    /// `stream` has there. These are known if the message was written recently. This never waits
+    /// for the disk.
+    pub fn durable_end(&self, stream: StreamId) -> (Lsn, Option<(Offset, Record)>) {
+        // After a start, the index may have no frame yet.
+        let durable = self.durable();
+        let (indexed, end) = self.location.end_of(stream);
+        (durable.max(indexed), end)
+    }
+
     /// The ordinal of the message that starts at `offset`, if there is one. The end of the stream,
     /// `tail`, counts as the start of message `next`. Bytes below `lineage.end` belong to the
     /// ancestors.

@@ -18,6 +18,7 @@ pub enum Bug {
     ReadBitFlipped,
     RenameNotDurable,
     AnswerBeforeDurable,
+    UncommittedRead,
     DuplicateStored,
     AppendedTwice,
     CloseForgotten,
@@ -52,7 +53,7 @@ pub enum Bug {
 
 impl Bug {
     /// All bugs.
-    pub const ALL: [Self; 39] = [
+    pub const ALL: [Self; 40] = [
         Self::SyncDoesNothing,
         Self::DirectorySyncDoesNothing,
         Self::LengthNotSynced,
@@ -62,6 +63,7 @@ impl Bug {
         Self::ReadBitFlipped,
         Self::RenameNotDurable,
         Self::AnswerBeforeDurable,
+        Self::UncommittedRead,
         Self::DuplicateStored,
         Self::AppendedTwice,
         Self::CloseForgotten,

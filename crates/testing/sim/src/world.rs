@@ -5,6 +5,7 @@ mod background;
 mod crash;
 mod damage;
 mod deadlines;
+mod durable_reads;
 mod exhaustive;
 mod features;
 mod feed;
@@ -277,6 +278,7 @@ impl World {
             let steps = self.rng.within(1, u64::from(config.steps));
             for _ in 0..steps.max(u64::from(config.steps / 2)) {
                 let stepped = self.step().and_then(|()| self.poll());
+                let stepped = stepped.and_then(|()| self.check_durable_states());
                 // Results of a process that is killed during a call are ignored.
                 self.down |= self.disk.with(|medium| medium.dead);
                 if self.down {

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::OptionFuture;
-use headwater_core::refusal::Refusal;
 use headwater_core::stream::read::{Start, StreamMetadata};
 use headwater_core::wire::cursor;
 use headwater_core::wire::headers::{self as h, Fields};
@@ -54,7 +53,7 @@ pub(crate) async fn read(
     let mut over = false;
     loop {
         let changed = watch.changed();
-        metadata = again(app, &metadata).await?;
+        metadata = app.metadata_again(metadata.id).await?;
         if let Start::Beyond(beyond) = &start
             && let Some(reached) = App::reached(&metadata, beyond)
         {
@@ -76,7 +75,8 @@ pub(crate) async fn read(
                 let page = app
                     .page(&metadata, from, app.config.read_page_bytes, query.max_records)
                     .await?;
-                let mut reply = app.page_reply(head, &metadata, page, ReadKind::by(&query)).await?;
+                let reply = app.page_reply(head, &metadata, page, ReadKind::by(&query));
+                let mut reply = Box::pin(reply).await?;
                 add_cursor(&mut reply, app, &query);
                 confirm_wait(&mut reply, wait);
                 return Ok(reply);
@@ -127,16 +127,7 @@ pub(crate) fn confirm_wait(reply: &mut Reply, wait: Option<Duration>) {
 
 /// Whether data arrived at the same time as the timeout. It is then delivered.
 async fn grew(app: &App, metadata: &StreamMetadata) -> Result<bool, Failure> {
-    Ok(again(app, metadata).await?.tail > metadata.tail)
-}
-
-/// Reads the metadata of the same incarnation again.
-async fn again(app: &App, metadata: &StreamMetadata) -> Result<StreamMetadata, Failure> {
-    match app.engine.lookup_by_id(metadata.id).wait().await? {
-        Ok(metadata) => Ok(metadata),
-        Err(refusal @ (Refusal::StreamNotFound | Refusal::StreamDeleted)) => Err(refusal.into()),
-        Err(other) => Err(other.into()),
-    }
+    Ok(app.metadata_again(metadata.id).await?.tail > metadata.tail)
 }
 
 /// The response without data. It names the tail, also to a client that has waited beyond it.

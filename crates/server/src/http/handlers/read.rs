@@ -26,8 +26,12 @@ use crate::http::{App, StreamRef};
 
 pub(crate) async fn read(app: &Arc<App>, head: &Parts, stream_ref: StreamRef) -> Answer {
     for _ in 0..ATTEMPTS_MAX {
-        let metadata = app.requested_stream(&stream_ref).await?;
+        let mut metadata = stream_ref.check(app.metadata_for_read(&stream_ref.name).await?)?;
         let mut query = ReadQuery::parse(head.uri.query())?;
+        if let Some(ReadStart::Since(_)) = query.start {
+            // The search needs the exact time of the last write.
+            metadata = Box::pin(app.requested_stream(&stream_ref)).await?;
+        }
         if metadata.is_imported() {
             let offset = query::first(head.uri.query(), "offset");
             offset.as_deref().map_or(Ok(()), OffsetToken::check_own_form)?;
@@ -52,7 +56,8 @@ pub(crate) async fn read(app: &Arc<App>, head: &Parts, stream_ref: StreamRef) ->
         };
         let answer = match (start, query.live) {
             (Err(failure), _) => Err(failure),
-            (Ok(start), None) => catch_up(app, head, &metadata, &start, &query).await,
+            // Boxed, since each waiting long-poll would have memory for it.
+            (Ok(start), None) => Box::pin(catch_up(app, head, &metadata, &start, &query)).await,
             (Ok(start), Some(Live::LongPoll)) => {
                 long_poll::read(app, head, metadata, start, query).await
             }

@@ -288,7 +288,7 @@ impl LiveReader {
             let mut changed = pin!(self.watch.changed());
             let publications = Some(self.watch.publications());
             if self.seen != publications {
-                self.metadata = self.app.engine.lookup_by_id(self.metadata.id).wait().await??;
+                self.metadata = self.app.metadata_again(self.metadata.id).await?;
                 let events = self.next_events().await?;
                 self.seen = publications.filter(|_| self.at_end() && self.records_left.is_none());
                 if let Some(bytes) = events {

@@ -18,6 +18,16 @@ use super::lookup::ATTEMPTS_MAX;
 use crate::http::response::respond::{self, Answer, Failure};
 use crate::http::{App, StreamRef};
 
+impl StreamRef {
+    /// Refuses the metadata of another incarnation than the request names.
+    pub(crate) fn check(&self, metadata: StreamMetadata) -> Result<StreamMetadata, Failure> {
+        if self.incarnation.is_some_and(|id| id != metadata.id) {
+            return Err(Refusal::StreamReplaced.into());
+        }
+        Ok(metadata)
+    }
+}
+
 impl App {
     pub(crate) fn incarnation(&self, stream: StreamId) -> Incarnation {
         Incarnation { salt: self.engine.salt(), stream }
@@ -51,11 +61,7 @@ impl App {
         &self,
         stream_ref: &StreamRef,
     ) -> Result<StreamMetadata, Failure> {
-        let metadata = self.metadata(&stream_ref.name).await?;
-        if stream_ref.incarnation.is_some_and(|id| id != metadata.id) {
-            return Err(Refusal::StreamReplaced.into());
-        }
-        Ok(metadata)
+        stream_ref.check(self.metadata(&stream_ref.name).await?)
     }
 
     /// Submits a command whose receipt has no data. The 204 names the incarnation that has changed.

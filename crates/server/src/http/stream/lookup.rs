@@ -5,14 +5,15 @@ use std::pin::pin;
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
+use futures_util::future::Either;
 use headwater_core::command::{Evidence, Target};
-use headwater_core::ids::{BucketId, Offset, Record, StreamName, WallTime};
+use headwater_core::ids::{BucketId, Offset, Record, StreamId, StreamName, WallTime};
 use headwater_core::invalid::Invalid;
 use headwater_core::position::OffsetToken;
 use headwater_core::refusal::Refusal;
 use headwater_core::state::wall_at;
 use headwater_core::stream::read::{Start, StreamMetadata};
-use headwater_engine::Engine;
+use headwater_engine::{Engine, EngineError, StreamLookup};
 use headwater_storage::{Error, Extent, Reader};
 
 use crate::http::response::blocking::{self, next};
@@ -35,6 +36,39 @@ impl App {
     /// The metadata of a stream, or the refusal if it does not exist.
     pub(crate) async fn metadata(&self, name: &StreamName) -> Result<StreamMetadata, Failure> {
         Ok(self.engine.lookup(name).wait().await??)
+    }
+
+    /// The metadata for a read of messages: the durable state, without a wait for uncommitted
+    /// writes.
+    pub(crate) async fn metadata_for_read(
+        &self,
+        name: &StreamName,
+    ) -> Result<StreamMetadata, Failure> {
+        Ok(self.durable_state(self.engine.lookup(name)).await??)
+    }
+
+    /// The same for the incarnation of a live reader, which is woken by later commits.
+    pub(crate) async fn metadata_again(&self, id: StreamId) -> Result<StreamMetadata, Failure> {
+        Ok(self.durable_state(self.engine.lookup_by_id(id)).await??)
+    }
+
+    /// Not an `async fn`, which would store the lookup twice in each live reader.
+    fn durable_state(
+        &self,
+        mut lookup: StreamLookup,
+    ) -> impl Future<Output = Result<Result<StreamMetadata, Refusal>, EngineError>> + Send {
+        let Some(mut commit) = self.engine.skip_uncommitted(&mut lookup) else {
+            return Either::Left(lookup.wait());
+        };
+        Either::Right(Box::pin(async move {
+            loop {
+                commit.await?;
+                match self.engine.skip_uncommitted(&mut lookup) {
+                    Some(next) => commit = next,
+                    None => return lookup.wait().await,
+                }
+            }
+        }))
     }
 
     /// Like [`Self::metadata`], to prepare a write. It does not wait for earlier writes, so that

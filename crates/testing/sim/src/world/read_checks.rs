@@ -72,6 +72,13 @@ impl World {
 
     pub(super) fn read_something(&mut self) -> Check {
         let name = self.rng.pick(&self.workload.names).clone();
+        if self.rng.one_in(3) {
+            let metadata = self.read_durable(&name)?;
+            if let Some(metadata) = metadata.filter(|it| it.life.window().is_some()) {
+                self.renew(&metadata);
+            }
+            return Ok(());
+        }
         let Some(metadata) = self.checked_metadata(&name)? else { return Ok(()) };
         let Some(stream) = self.history.live.streams.get(&name).cloned() else { return Ok(()) };
         let span = stream.next() - stream.first;
@@ -157,7 +164,7 @@ impl World {
     }
 
     /// Whether the process was killed during a read.
-    fn has_died(&mut self) -> bool {
+    pub(super) fn has_died(&mut self) -> bool {
         self.down |= self.disk.with(|medium| medium.dead);
         self.down
     }
@@ -171,7 +178,12 @@ impl World {
             return Ok(());
         }
         let name = self.rng.pick(&self.workload.names).clone();
-        let Some(metadata) = self.checked_metadata(&name)? else { return Ok(()) };
+        // Entries that are queued already must wake the reader, too.
+        let metadata = match self.read_durable(&name)? {
+            None if !self.down => self.checked_metadata(&name)?,
+            durable => durable,
+        };
+        let Some(metadata) = metadata else { return Ok(()) };
         self.renew(&metadata);
         let since = engine.now().node.0;
         self.history.watched.insert(metadata.id);

@@ -1,7 +1,7 @@
 //! The rare events that simulations count.
 
 /// Rare events that a large number of seeds must reach. Without them, a run proves little.
-pub const SOMETIMES: [&str; 87] = [
+pub const SOMETIMES: [&str; 91] = [
     "ack inside a message",
     "ack skipped a stream",
     "answered after several in one frame",
@@ -47,6 +47,10 @@ pub const SOMETIMES: [&str; 87] = [
     "purged with the last fork",
     "quota reached",
     "read across other work",
+    "read before an uncommitted close",
+    "read before an uncommitted delete",
+    "read before an uncommitted trim",
+    "read before another uncommitted change",
     "replayed state compared",
     "request refused at the link limit",
     "restarted after the clock was set",

@@ -47,7 +47,7 @@ fn every_injected_bug_is_detected() {
     for bug in Bug::ALL {
         let config = Config { bug: Some(bug), ..Config::default() };
         // Only saves time. `headwater-sim bugs` prints the current seeds.
-        let likely = (bug == Bug::SegmentReclaimed).then_some(206);
+        let likely = (bug == Bug::SegmentReclaimed).then_some(159);
         let mut seeds = likely.into_iter().chain(0..bug.seeds_max());
         let noticed = seeds.any(|seed| run(seed, &config).violation.is_some());
         assert!(noticed, "{bug} went unnoticed in {} seeds", bug.seeds_max());

@@ -1,0 +1,140 @@
+//! The durable state of a stream that has uncommitted entries. The state in a shard is ahead of the
+//! log, so a reader of it has to wait for the newest entry, and gets older messages late.
+//!
+//! The durable state is put together from two parts. Storage knows where the durable messages end.
+//! The other metadata are saved before an entry changes them, and kept until its commit. So nothing
+//! is saved for an ordinary append.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::ops::Bound;
+use std::sync::Arc;
+
+use headwater_core::entry::Entry;
+use headwater_core::ids::{Lsn, NodeTime, StreamId};
+use headwater_core::state::{Life, Now, Stream};
+use headwater_core::stream::read::StreamMetadata;
+
+use super::Engine;
+use super::shard::Shard;
+use super::watermark::{DurableWatermark, QueueNo, Readers};
+
+/// The most saved metadata. Beyond it, readers wait for commits until the log has caught up.
+const SAVED_MAX: usize = 16 * 1024;
+
+/// An append renews a TTL. It saves the metadata only if it is the first renewal in a period of the
+/// TTL divided by this number. The durable renewal is thus known to within a period.
+const PERIODS_A_TTL: u64 = 32;
+
+/// What readers need to know about entries that are applied, but not published.
+#[derive(Default)]
+pub(super) struct Uncommitted {
+    /// The metadata of streams before a group changed them.
+    saved: BTreeMap<(StreamId, Lsn), StreamMetadata>,
+    /// The keys of `saved`, nearly in the order of the log.
+    order: VecDeque<(StreamId, Lsn)>,
+    /// The metadata before this group and earlier ones may be missing.
+    floor: Lsn,
+    /// Live readers that came after entries of their stream were queued, with the newest of these.
+    /// The entries do not know them, so each commit up to that one wakes them.
+    late_readers: BTreeMap<(StreamId, QueueNo), (Lsn, Arc<Readers>)>,
+}
+
+impl Shard {
+    /// Adds the metadata that `entry` is about to replace to `saved`, unless storage can tell them.
+    #[inline]
+    pub(super) fn save_metadata(&self, entry: &Entry, saved: &mut Vec<StreamMetadata>) {
+        // Each stream with a TTL has a timer.
+        if !matches!(entry, Entry::Appended(it) if !it.close && self.node_timers.len() == 0) {
+            saved.extend(self.replaced_by(entry).map(Stream::metadata));
+        }
+    }
+
+    fn replaced_by(&self, entry: &Entry) -> Option<&Stream> {
+        let stream = self.state.stream(entry.stream()?).filter(|it| !it.is_soft_deleted())?;
+        let is_needed = match (entry, stream.life()) {
+            (Entry::Appended(it), Life::Ttl { window, renewed_at, .. }) if !it.close => {
+                period_start(it.at, window.millis()) > *renewed_at
+            }
+            (Entry::Appended(it), _) => it.close,
+            _ => true,
+        };
+        is_needed.then_some(stream)
+    }
+}
+
+impl Uncommitted {
+    /// Keeps the metadata that group `lsn` has replaced: for each stream the first ones.
+    pub(super) fn add(&mut self, lsn: Lsn, replaced: Vec<StreamMetadata>) {
+        for metadata in replaced {
+            if self.order.len() >= SAVED_MAX {
+                self.floor = self.floor.max(lsn);
+                return;
+            }
+            self.order.push_back((metadata.id, lsn));
+            self.saved.entry((metadata.id, lsn)).or_insert(metadata);
+        }
+    }
+
+    /// Lets each commit up to `touched` wake `readers`.
+    pub(super) fn wake_until(
+        &mut self,
+        touched: Lsn,
+        key: (StreamId, QueueNo),
+        readers: Arc<Readers>,
+    ) {
+        self.late_readers.insert(key, (touched, readers));
+    }
+
+    /// Forgets what is durable, and registers the late readers to be woken.
+    pub(super) fn publish(&mut self, durable: Lsn, watermark: &DurableWatermark) {
+        while let Some((id, lsn)) = self.order.pop_front_if(|(_, lsn)| *lsn <= durable) {
+            self.saved.remove(&(id, lsn));
+            self.floor = self.floor.max(lsn);
+        }
+        if !self.late_readers.is_empty() {
+            self.late_readers.retain(|(_, queue), (touched, readers)| {
+                watermark.note(*queue, Arc::clone(readers));
+                *touched > durable
+            });
+        }
+    }
+
+    /// The first metadata that were saved after `lsn`.
+    fn first_after(&self, id: StreamId, lsn: Lsn) -> Option<&StreamMetadata> {
+        let later = (Bound::Excluded((id, lsn)), Bound::Included((id, Lsn(u64::MAX))));
+        self.saved.range(later).next().map(|(_, metadata)| metadata)
+    }
+}
+
+impl Engine {
+    /// The newest durable position, and the metadata of a stream there. They are `None` if the
+    /// stream has ended, or if they are not known.
+    pub(super) fn durable_metadata(&self, id: StreamId) -> (Lsn, Option<StreamMetadata>) {
+        let (lsn, end) = self.store.durable_end(id);
+        let Some((tail, next)) = end else { return (lsn, None) };
+        let (now, shard) = (self.now(), self.shard(id.shard()).lock());
+        let uncommitted = self.uncommitted.lock();
+        if lsn < uncommitted.floor {
+            return (lsn, None);
+        }
+        let metadata = uncommitted.first_after(id, lsn).cloned().or_else(|| {
+            shard.state.stream(id).filter(|it| it.check_live(now).is_ok()).map(Stream::metadata)
+        });
+        (lsn, metadata.map(|it| StreamMetadata { tail, next, lsn: it.lsn.min(lsn), ..it }))
+    }
+
+    /// Whether a crash would undo a renewal of the TTL that a read at `now` relies on: the durable
+    /// one may be older than the eighth of the TTL that recovery adds. Its shard is locked.
+    pub(super) fn lacks_durable_renewal(&self, stream: &Stream, now: Now) -> bool {
+        let uncommitted = self.uncommitted.lock();
+        let durable = self.store.durable();
+        let life = uncommitted.first_after(stream.id, durable).map_or(stream.life(), |it| &it.life);
+        let Life::Ttl { window, renewed_at, .. } = life else { return false };
+        let earliest = period_start(*renewed_at, window.millis());
+        durable < uncommitted.floor || now.node > earliest.plus(window.millis() / 8)
+    }
+}
+
+fn period_start(at: NodeTime, window_ms: u64) -> NodeTime {
+    NodeTime(at.0 - at.0 % (window_ms / PERIODS_A_TTL).max(1))
+}
