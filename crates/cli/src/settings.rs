@@ -153,6 +153,13 @@ pub(crate) struct Settings {
     )]
     sse_keep_alive: DurationArg,
 
+    /// Maximum wait of a producer's append for the next missing one (then 409). 0s disables it.
+    #[arg(
+        long, env = "HEADWATER_PRODUCER_WAIT", value_name = "DURATION",
+        default_value_t = DurationArg(DEFAULTS.producer_wait), help_heading = TIMES
+    )]
+    producer_wait: DurationArg,
+
     /// Disconnect clients that read nothing for this long.
     #[arg(
         long, env = "HEADWATER_SLOW_READER_TIMEOUT", value_name = "DURATION",
@@ -363,6 +370,7 @@ impl Settings {
             long_poll_timeout: self.long_poll_timeout.0,
             sse_max_duration: self.sse_max_duration.0,
             sse_keep_alive: self.sse_keep_alive.0,
+            producer_wait: self.producer_wait.0,
             slow_reader_timeout: self.slow_reader_timeout.0,
             response_max_duration: self.response_max_duration.0,
             header_timeout: self.header_timeout.0,
@@ -467,6 +475,7 @@ mod tests {
             long_poll_timeout: seconds(1),
             sse_max_duration: seconds(2),
             sse_keep_alive: seconds(3),
+            producer_wait: seconds(59),
             slow_reader_timeout: seconds(4),
             response_max_duration: seconds(5),
             header_timeout: seconds(6),
@@ -517,7 +526,7 @@ mod tests {
         let flags = "--listen [::1]:7 --data-dir d --public-url https://x --bucket demo \
             --long-poll-timeout 1s --sse-max-duration 2s --sse-keep-alive 3s \
             --slow-reader-timeout 4s --response-max-duration 5s --header-timeout 6s \
-            --idle-timeout 27s --shutdown-delay 28s \
+            --idle-timeout 27s --shutdown-delay 28s --producer-wait 59s \
             --body-timeout 7s --drain-timeout 8s --max-append-size 9 --max-snapshot-size 10 \
             --max-header-size 11 --read-page-size 12 --max-body-memory 13 --max-connections 14 \
             --log-file-size 15 --disk-reserve 16 --must-exist \

@@ -15,6 +15,7 @@ mod changes;
 pub mod clock;
 mod details;
 pub mod digest;
+mod early;
 mod error;
 mod expiry;
 mod feed;
@@ -47,6 +48,7 @@ use headwater_storage::{CheckpointWriter, Disk, Options, Recovery, Store};
 use parking_lot::Mutex;
 
 pub use details::{Details, Relative};
+pub use early::EarlyBatch;
 pub use error::{Effect, EngineError};
 pub use feed::{FeedItem, FeedScan, FeedWatch};
 pub use inspect::{BucketNow, BucketSize, Contents};

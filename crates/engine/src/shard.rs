@@ -6,6 +6,7 @@ use std::sync::Arc;
 use headwater_core::ids::{Lsn, NodeTime, ShardNo, StreamId, WallTime};
 use headwater_core::state::{Deadline, Now, State};
 
+use super::early::EarlyBatches;
 use super::feed::Tombstones;
 use super::timers::Timers;
 use super::watermark::{QueueNo, Readers};
@@ -27,6 +28,7 @@ pub(super) struct Shard {
     /// Expiry timers of streams with a fixed expiry time, in wall clock time.
     pub(super) wall_timers: Timers<StreamId, WallTime>,
     pub(super) tombstones: Tombstones,
+    pub(super) early: EarlyBatches,
 }
 
 /// The live readers of one stream, grouped by wake queue.
@@ -80,6 +82,7 @@ impl Shard {
             node_timers: Timers::default(),
             wall_timers: Timers::default(),
             tombstones: Tombstones::default(),
+            early: EarlyBatches::default(),
         }
     }
 

@@ -319,6 +319,9 @@ impl Engine {
                 Some(usage) => apply_counted(usage, &mut shard.state, &logged.entry),
             };
             self.begin(shard, &effects, now);
+            if !shard.early.is_empty() {
+                shard.early.wake(&shard.state, &logged.entry);
+            }
             purgeable.extend(effects.purgeable);
             let waiter = effects.changed.and_then(|id| shard.waiters.get(&id));
             let groups = waiter.into_iter().flat_map(|waiter| &waiter.groups);

@@ -59,6 +59,8 @@ pub struct Config {
     pub sse_max_duration: Duration,
     /// How often an idle SSE response repeats its control event.
     pub sse_keep_alive: Duration,
+    /// How long a batch of a producer waits for the next missing one before it: 409.
+    pub producer_wait: Duration,
     /// A client that reads no byte of a response for this long is disconnected.
     pub slow_reader_timeout: Duration,
     /// The longest duration of any response. At least `sse_max_duration` applies to SSE responses.
@@ -282,6 +284,7 @@ impl Default for Config {
             long_poll_timeout: Duration::from_secs(30),
             sse_max_duration: Duration::from_mins(1),
             sse_keep_alive: Duration::from_secs(15),
+            producer_wait: Duration::from_millis(500),
             slow_reader_timeout: Duration::from_secs(30),
             response_max_duration: Duration::from_hours(1),
             header_timeout: Duration::from_secs(30),

@@ -51,6 +51,19 @@ pub(crate) fn judge(stream: &Stream, stamp: &ProducerStamp, now: Now) -> Result<
     }
 }
 
+impl Stream {
+    /// The number of the batch that has to come next, if the batch of `stamp` is a later one. The
+    /// missing batches may only have been overtaken, so that it can be accepted after them.
+    pub fn missing_batch(&self, stamp: &ProducerStamp) -> Option<u64> {
+        let expected = match state(self, &stamp.id) {
+            Some(known) if stamp.epoch < known.epoch => return None,
+            Some(known) if stamp.epoch == known.epoch => known.seq + 1,
+            _ => 0,
+        };
+        (stamp.seq > expected && !self.closed() && !self.is_soft_deleted()).then_some(expected)
+    }
+}
+
 /// Checks that this can be the first batch of a producer.
 pub(crate) fn judge_first(stamp: &ProducerStamp) -> Result<(), Refusal> {
     match stamp.seq {

@@ -93,6 +93,7 @@ pub(crate) struct Shared {
     large_subscription: Arc<Mutex<()>>,
     /// Permits for scans of all streams, see [`App::scan`].
     scans: Arc<Semaphore>,
+    held_batches: Arc<stream::producer::HeldBatches>,
     store_status: Arc<LastStatus>,
     browser_readers: Arc<BrowserReaders>,
     pub(crate) metrics: Arc<Metrics>,
@@ -168,6 +169,7 @@ impl App {
             encoders,
             large_subscription: Arc::default(),
             scans: Arc::new(Semaphore::new(stream::scan::SCANS_MAX)),
+            held_batches: Arc::default(),
             store_status: Arc::default(),
             browser_readers: Arc::default(),
             metrics,

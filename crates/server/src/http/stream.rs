@@ -4,4 +4,5 @@ pub(super) mod incarnation;
 pub(super) mod lookup;
 pub(super) mod metadata;
 pub(super) mod page;
+pub(super) mod producer;
 pub(super) mod scan;

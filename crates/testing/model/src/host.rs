@@ -101,6 +101,7 @@ pub(crate) fn config() -> Config {
         listen: SocketAddr::from(([127, 0, 0, 1], 0)),
         long_poll_timeout: LONG_POLL,
         sse_max_duration: SSE_MAX,
+        producer_wait: Duration::from_millis(1),
         drain_timeout: Duration::from_millis(5),
         header_timeout: Duration::from_mins(5),
         read_page_bytes: PAGE_BYTES,

@@ -61,6 +61,11 @@ pub(crate) async fn append(
             return Err(failure);
         }
     };
+    if let Command::Append(Append { name, producer: Some(stamp), .. }) = command.unconditional()
+        && let Some(wait) = app.wait_for_predecessor(name, stamp, bytes)
+    {
+        wait.await;
+    }
     let submitted = Instant::now();
     let pending = submit(app, head, &command)?;
     // The log has a copy of the body. Its memory permit is kept until the copy is written.

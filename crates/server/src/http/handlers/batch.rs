@@ -44,8 +44,13 @@ pub(crate) async fn append(
         let body = read_body(payload, Some(&batch.content)).await?;
         appends.push(batch.append(stream_ref.name.clone(), index, body)?);
     }
-    let submitted = Instant::now();
     let sizes: Vec<usize> = appends.iter().map(|append| append.body.stored_bytes()).collect();
+    if let Some(stamp) = appends.first().and_then(|first| first.producer.as_ref())
+        && let Some(wait) = app.wait_for_predecessor(&stream_ref.name, stamp, sizes.iter().sum())
+    {
+        wait.await;
+    }
+    let submitted = Instant::now();
     let asked = appends.len();
     let (results, durable) = app.engine.submit_batch(appends, conditions);
     durable.await?;

@@ -36,6 +36,7 @@ pub(super) fn gather(app: &App) -> Vec<Family> {
 /// The metrics of the streams and their storage.
 fn data(app: &App) -> Vec<Family> {
     let mut families = Vec::from(appends(&app.metrics));
+    families.push(held_appends(app));
     families.extend(log(app));
     families.extend(storage(app));
     families.extend(contents(app));
@@ -140,6 +141,15 @@ fn appends(metrics: &Metrics) -> [Family; 6] {
         )
         .only(count(metrics, |metrics| &metrics.producer_gaps)),
     ]
+}
+
+fn held_appends(app: &App) -> Family {
+    Family::gauge(
+        "headwater_held_appends",
+        None,
+        "Appends that wait for earlier ones of the producer.",
+    )
+    .only(level(app.held_batches.count() as u64))
 }
 
 fn refusals(metrics: &Metrics) -> [Family; 3] {

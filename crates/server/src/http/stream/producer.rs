@@ -1,0 +1,101 @@
+//! Holds a batch of a producer that has overtaken its predecessor (`protocol.md` §8). After a
+//! refusal, a client with several requests in flight sends each of them twice, one commit apart.
+
+use std::pin::Pin;
+
+use headwater_core::ids::StreamName;
+use headwater_core::state::ProducerStamp;
+use parking_lot::Mutex;
+
+use crate::config::Config;
+use crate::http::App;
+
+/// A batch is held for at most this many times `producer_wait`, while its predecessors arrive.
+const WAITS_MAX: usize = 10;
+
+/// Held batches may use the limits of requests and of body memory divided by this number. The rest
+/// is for their predecessors and other clients.
+const LIMIT_DIVISOR: u8 = 4;
+
+/// The batches that are held, over all workers.
+#[derive(Default)]
+pub(crate) struct HeldBatches(Mutex<Held>);
+
+#[derive(Default)]
+struct Held {
+    requests: usize,
+    bytes: u64,
+}
+
+/// Counts a batch until it is dropped.
+struct HoldPermit<'a> {
+    batches: &'a HeldBatches,
+    bytes: u64,
+}
+
+impl HeldBatches {
+    pub(crate) fn count(&self) -> usize {
+        self.0.lock().requests
+    }
+
+    fn admit(&self, bytes: u64, config: &Config) -> Option<HoldPermit<'_>> {
+        let mut held = self.0.lock();
+        let fits = held.requests < config.limits.requests_max / usize::from(LIMIT_DIVISOR)
+            && held.bytes + bytes <= config.body_bytes_in_flight_max / u64::from(LIMIT_DIVISOR);
+        fits.then(|| {
+            held.requests += 1;
+            held.bytes += bytes;
+            HoldPermit { batches: self, bytes }
+        })
+    }
+}
+
+impl Drop for HoldPermit<'_> {
+    fn drop(&mut self) {
+        let mut held = self.batches.0.lock();
+        held.requests -= 1;
+        held.bytes -= self.bytes;
+    }
+}
+
+impl App {
+    /// The wait of an early batch with a body of `bytes` bytes. `None` if it is not early, or at a
+    /// limit. The caller submits the batch afterwards in any case; a gap is refused then.
+    pub(crate) fn wait_for_predecessor<'a>(
+        &'a self,
+        name: &StreamName,
+        stamp: &'a ProducerStamp,
+        bytes: usize,
+    ) -> Option<Pin<Box<impl Future<Output = ()> + Send + use<'a>>>> {
+        let wait = Some(self.config.producer_wait).filter(|wait| !wait.is_zero())?;
+        let mut early = self.engine.early_batch(name, stamp)?;
+        let permit = self.held_batches.admit(bytes as u64, &self.config)?;
+        Some(Box::pin(async move {
+            let _until_submitted = permit;
+            for _ in 0..WAITS_MAX {
+                let is_due = tokio::time::timeout(wait, early.due()).await.is_ok();
+                if is_due || !early.has_advanced() || *self.draining.borrow() {
+                    return;
+                }
+            }
+        }))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn held_batches_take_a_quarter_of_the_requests_and_of_the_body_memory() {
+        let mut config = Config { body_bytes_in_flight_max: 400, ..Config::default() };
+        config.limits.requests_max = 8;
+        let batches = HeldBatches::default();
+        let first = batches.admit(60, &config).unwrap();
+        assert!(batches.admit(41, &config).is_none());
+        let _second = batches.admit(40, &config).unwrap();
+        assert!(batches.admit(0, &config).is_none());
+        drop(first);
+        assert!(batches.admit(60, &config).is_some());
+    }
+}
