@@ -11,6 +11,7 @@ mod bootstrap;
 mod changes;
 mod clients;
 mod clock;
+mod commits;
 mod compression;
 mod conditions;
 mod console;
