@@ -61,11 +61,6 @@ pub(crate) async fn append(
             return Err(failure);
         }
     };
-    if let Command::Append(Append { name, producer: Some(stamp), .. }) = command.unconditional()
-        && let Some(wait) = app.wait_for_predecessor(name, stamp, bytes)
-    {
-        wait.await;
-    }
     let submitted = Instant::now();
     let pending = submit(app, head, &command)?;
     // The log has a copy of the body. Its memory permit is kept until the copy is written.
@@ -112,6 +107,11 @@ async fn read(
         Body::read(bytes, content.as_ref())
     };
     let bytes = body.stored_bytes();
+    if let Some(stamp) = headers.as_ref().and_then(|headers| headers.producer.as_ref())
+        && let Some(wait) = app.wait_for_predecessor(&stream_ref.name, stamp, bytes)
+    {
+        wait.await;
+    }
     let append = Append {
         name: stream_ref.name.clone(),
         content,
