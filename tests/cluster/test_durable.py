@@ -224,6 +224,10 @@ class Durable(StoreTest):
             wait_until("readers", lambda: metric(node, "headwater_connections") > 600)
             self.assertEqual(node.ask("GET", f"/demo/hot?offset={1:020}").body, data)
             self.assertEqual(node.ask("PUT", f"/demo/hot/snapshot/{1:020}", b"state").status, 204)
+            both = json.dumps({"streams": {"cold": "-1", "hot": "-1"}}).encode()
+            cold, hot = json.loads(node.ask("POST", "/-/read/demo", both).body)["streams"]
+            self.assertEqual((cold["up_to_date"], int(cold["next_offset"])), (False, 0))
+            self.assertEqual(len(hot["messages"]), 2)
 
     def test_a_small_disk_refuses_writes_only_while_it_is_full(self):
         disk, piece = self.folder / "disk", random.randbytes(1 << 18)

@@ -10,8 +10,10 @@ use headwater_server::config::Config;
 use headwater_storage::{MemDisk, Options};
 use headwater_testkit::{Call, with_hook};
 use parking_lot::{Condvar, Mutex};
+use serde_json::json;
 
 use crate::clock::{HOUR, ManualClock, SECOND};
+use crate::multi_append::{appends, creating};
 use crate::support::{
     Answer, Connection, Request, Sse, delete, eventually, get, offset, post, put,
 };
@@ -312,4 +314,31 @@ fn an_early_append_is_refused_at_once_if_it_may_not_be_held() {
         server.ask(&put("/demo/s").text("")).expect(201);
         server.ask(&produce("/demo/s", 0, 1)).problem(409, "PRODUCER_GAP");
     }
+}
+
+#[test]
+fn a_multi_stream_append_is_held_for_the_predecessor_of_its_producer() {
+    let server = Gated::start();
+    let request = |seqs: &[u64]| {
+        let append = |seq: &u64| {
+            let producer = json!({ "id": "p", "epoch": 0, "seq": seq });
+            json!({ "stream": "s", "messages": [seq], "producer": producer })
+        };
+        appends(Vec::from_iter(seqs.iter().map(append)))
+    };
+    server.ask(&put("/demo/s").json("")).expect(201);
+    let mut early = server.send(&request(&[2, 3]));
+    server.wait_for_held(1);
+    server.ask(&request(&[0, 1])).expect(200);
+    early.answer("POST").expect(200);
+    assert_eq!(server.ask(&get("/demo/s")).text(), "[0,1,2,3]");
+}
+
+#[test]
+fn a_multi_stream_read_does_not_wait_for_an_uncommitted_append() {
+    let server = Gated::start();
+    server.ask(&appends(["a", "b"].map(creating))).expect(200);
+    let _uncommitted = server.begin_commit(&appends([creating("a")]));
+    let page = server.ask(&post("/-/read/demo").json(r#"{"streams":{"a":"-1","b":"-1"}}"#)).value();
+    assert_eq!([0, 1].map(|n| page["streams"][n]["messages"].to_string()), ["[1]", "[1]"]);
 }

@@ -53,8 +53,11 @@ pub(crate) async fn append(
     let BufferedBody { bytes, share } = app.take_body(body, app.longest_append()).await?;
     let mut request = parse(app, bucket.clone(), bytes, is_framed).await?;
     app.bucket_must_exist(&bucket).await?;
-    check_bucket()?;
     let denied = admit(app, head, &mut request)?;
+    if request.appends.iter().any(|it| it.append().producer.is_some()) {
+        Box::pin(app.wait_for_predecessors(&request.appends)).await;
+    }
+    check_bucket()?;
     let submitted = Instant::now();
     let (outcome, durable) = app.engine.submit_multi(&request)?;
     // The log has a copy of the messages. Their memory permit is kept until the copy is written.

@@ -74,7 +74,7 @@ pub(crate) async fn read(
     let follower = Follower { app: Arc::clone(app), sources, watches, must_reconnect: false };
     match live {
         Live::LongPoll => follower.long_poll(head).await,
-        Live::Sse => follower.events().await,
+        Live::Sse => follower.events(head).await,
     }
 }
 
@@ -87,6 +87,9 @@ fn reply(app: &App, head: &Parts, page: MultiPage) -> Reply {
     app.vary_by(reply.headers_mut(), true);
     reply
 }
+
+/// The text of an event, and whether it reaches the tail of all its streams.
+type Event = (Bytes, bool);
 
 /// A client that waits for messages of many streams.
 struct Follower {
@@ -123,12 +126,17 @@ impl Follower {
         Ok(reply)
     }
 
-    async fn events(mut self) -> Answer {
+    async fn events(mut self, head: &Parts) -> Answer {
         let until = sse::deadline(&self.app);
         let first = self.event(Entries::All).await?;
+        let backlog = Candidate {
+            bytes: first.as_ref().map_or(0, |(text, _)| text.len() as u64),
+            compressible: true,
+        };
+        let gzip = sse::Gzip::for_backlog(&self.app, head, &backlog);
         let later = stream::unfold(self, move |mut follower| async move {
             match follower.next_event(until).await {
-                Ok(event) => Some((Ok(event?), follower)),
+                Ok(event) => Some((event?, follower)),
                 // The client gets the reason when it reconnects.
                 Err(failure) => {
                     failure.broke_off(&follower.app.worker_metrics);
@@ -136,14 +144,17 @@ impl Follower {
                 }
             }
         });
-        let begin = stream::iter([Bytes::from_static(RETRY)].into_iter().chain(first).map(Ok));
-        let mut reply = sse::reply();
-        *reply.body_mut() = Body::Live(Box::pin(begin.chain(later)));
+        let begin = [(Bytes::from_static(RETRY), false)].into_iter().chain(first);
+        let (events, mut reply) = (stream::iter(begin).chain(later), sse::reply());
+        match gzip {
+            Some(gzip) => gzip.set_body(&mut reply, events),
+            None => *reply.body_mut() = Body::Live(Box::pin(events.map(|(text, _)| Ok(text)))),
+        }
         Ok(reply)
     }
 
     /// The next event, which has no streams if it is a keep-alive. `None` ends the response.
-    async fn next_event(&mut self, until: Instant) -> Result<Option<Bytes>, Failure> {
+    async fn next_event(&mut self, until: Instant) -> Result<Option<Event>, Failure> {
         let keep_alive = Instant::now() + self.app.config.sse_keep_alive;
         let has_ended = |it: &Self| it.must_reconnect || it.sources.iter().all(Source::has_ended);
         while Instant::now() < until && !has_ended(self) {
@@ -159,19 +170,19 @@ impl Follower {
                 return Ok(event);
             }
             if Instant::now() >= keep_alive {
-                return Ok(Some(event_of(br#"{"streams":[]}"#)));
+                return Ok(Some((event_of(br#"{"streams":[]}"#), true)));
             }
         }
         Ok(None)
     }
 
     /// Reads a page, and watches the streams that may have more. `None` if it has no entries.
-    async fn event(&mut self, entries: Entries) -> Result<Option<Bytes>, Failure> {
+    async fn event(&mut self, entries: Entries) -> Result<Option<Event>, Failure> {
         let page_bytes = self.app.config.read_page_bytes.min(EVENT_BYTES_MAX);
         let page = page::read(&self.app, &mut self.sources, entries, page_bytes).await?;
         self.watches.update(&self.app, &mut self.sources);
         self.must_reconnect = page.has_temporary_failure;
-        Ok(page.has_entries.then(|| page.memory.fit(event_of(&page.text))))
+        Ok(page.has_entries.then(|| (page.memory.fit(event_of(&page.text)), page.is_up_to_date)))
     }
 }
 

@@ -11,7 +11,7 @@ use std::time::Duration;
 use std::{io, mem};
 
 use bytes::{Bytes, BytesMut};
-use futures_util::{StreamExt as _, stream};
+use futures_util::stream;
 use headwater_core::content::Mode;
 use headwater_core::ids::{Offset, Record};
 use headwater_core::stream::read::{Beyond, Start, StreamMetadata};
@@ -26,7 +26,6 @@ use http::{HeaderName, HeaderValue, Response, StatusCode, header};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use self::gzip::Gzip;
 use self::shared::{Event, EventKey};
 use crate::auth::CredentialWatch;
 use crate::http::App;
@@ -38,6 +37,7 @@ use crate::http::stream::metadata::stream_headers;
 use crate::limits::{LiveReaderPermit, MemoryPermit, SMALL_BYTES};
 use crate::metrics::{LiveKind, OpenGuard};
 
+pub(super) use self::gzip::Gzip;
 pub(crate) use self::shared::Events;
 
 /// `is_relative`: whether the URL names a relative start. A reconnect cannot find that again, so
@@ -81,20 +81,16 @@ pub(crate) async fn read(
         Position::Beyond(_) => 0,
     };
     let gzip = Gzip::for_backlog(app, head, &Candidate::new(backlog, &[&metadata.content]));
-    if gzip.is_some() {
-        headers.insert(header::CONTENT_ENCODING, HeaderValue::from_static("gzip"));
-        headers.insert(header::VARY, HeaderValue::from_static("accept-encoding"));
-    }
     let mut reader = LiveReader::new(app, (watch, permit), metadata, position, query);
     if is_relative && let Position::At(_, first) = reader.position {
         reader.end_in_id = reader.records_left.map(|count| first.0.saturating_add(count));
     }
     reader.text = text;
     reader.credential_watch = app.credential_watch(head);
-    *reply.body_mut() = Body::Live(match gzip {
-        Some(gzip) => Box::pin(gzip_events(reader, gzip)),
-        None => Box::pin(events(reader)),
-    });
+    match gzip {
+        Some(gzip) => gzip.set_body(&mut reply, events_with_progress(reader)),
+        None => *reply.body_mut() = Body::Live(Box::pin(events(reader))),
+    }
     Ok(reply)
 }
 
@@ -197,26 +193,14 @@ fn events(reader: LiveReader) -> impl futures_util::Stream<Item = io::Result<Byt
     stream::unfold(reader, |mut reader| async move { Some((Ok(reader.next().await?), reader)) })
 }
 
-fn gzip_events(
+/// Like [`events`], each with whether it reaches the tail.
+fn events_with_progress(
     reader: LiveReader,
-    gzip: Gzip,
-) -> impl futures_util::Stream<Item = io::Result<Bytes>> + Send {
-    // Boxed, so that the future of each step does not have to hold them again.
-    let pieces = stream::unfold(Some(Box::new((reader, gzip))), |state| async move {
-        let mut state = state?;
-        loop {
-            let (reader, gzip) = &mut *state;
-            if gzip.is_compressing() {
-                tokio::task::yield_now().await;
-            }
-            if let Some(piece) = gzip.take() {
-                return Some((piece, Some(state)));
-            }
-            let Some(events) = reader.next().await else { return Some((Ok(gzip.finish()), None)) };
-            gzip.give(events, reader.at_end());
-        }
-    });
-    stream::iter([Ok(Gzip::header())]).chain(pieces)
+) -> impl futures_util::Stream<Item = (Bytes, bool)> + Send {
+    stream::unfold(reader, |mut reader| async move {
+        let events = reader.next().await?;
+        Some(((events, reader.at_end()), reader))
+    })
 }
 
 impl LiveReader {

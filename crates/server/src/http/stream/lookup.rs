@@ -52,8 +52,9 @@ impl App {
         Ok(self.durable_state(self.engine.lookup_by_id(id)).await??)
     }
 
-    /// Not an `async fn`, which would store the lookup twice in each live reader.
-    fn durable_state(
+    /// The result of `lookup` without a wait for uncommitted writes. Not an `async fn`, which would
+    /// store the lookup twice in each live reader.
+    pub(crate) fn durable_state(
         &self,
         mut lookup: StreamLookup,
     ) -> impl Future<Output = Result<Result<StreamMetadata, Refusal>, EngineError>> + Send {

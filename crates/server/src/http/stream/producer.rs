@@ -1,9 +1,11 @@
 //! Holds a batch of a producer that has overtaken its predecessor (`protocol.md` §8). After a
 //! refusal, a client with several requests in flight sends each of them twice, one commit apart.
 
+use std::collections::HashSet;
 use std::pin::Pin;
 
 use headwater_core::ids::StreamName;
+use headwater_core::multi_append::StreamAppend;
 use headwater_core::state::ProducerStamp;
 use parking_lot::Mutex;
 
@@ -11,7 +13,7 @@ use crate::config::Config;
 use crate::http::App;
 
 /// A batch is held for at most this many times `producer_wait`, while its predecessors arrive.
-const WAITS_MAX: usize = 10;
+const WAITS_MAX: u32 = 10;
 
 /// Held batches may use the limits of requests and of body memory divided by this number. The rest
 /// is for their predecessors and other clients.
@@ -79,6 +81,30 @@ impl App {
                 }
             }
         }))
+    }
+
+    /// Holds a multi-stream append until none of its producers is early, as long as for one batch.
+    pub(crate) async fn wait_for_predecessors(&self, appends: &[StreamAppend]) {
+        let bytes = appends.iter().map(|it| it.append().body.stored_bytes()).sum();
+        // The predecessor of a producer's later append is in the request itself.
+        let mut seen = HashSet::new();
+        let stamps =
+            appends.iter().filter_map(|it| Some((it.name(), it.append().producer.as_ref()?)));
+        let first: Vec<_> =
+            stamps.filter(|(name, stamp)| seen.insert((*name, &stamp.id))).collect();
+        let all = async {
+            for (name, stamp) in first {
+                let Some(wait) = self.wait_for_predecessor(name, stamp, bytes) else { continue };
+                wait.await;
+                if self.engine.early_batch(name, stamp).is_some() {
+                    return;
+                }
+            }
+        };
+        let _too_long =
+            tokio::time::timeout(self.config.producer_wait.saturating_mul(WAITS_MAX), all)
+                .await
+                .is_err();
     }
 }
 

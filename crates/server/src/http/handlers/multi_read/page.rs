@@ -48,6 +48,7 @@ pub(super) enum Entries {
 }
 
 /// The text of a response or an event.
+#[expect(clippy::struct_excessive_bools, reason = "they are independent of each other")]
 pub(super) struct MultiPage {
     pub(super) text: Bytes,
     /// The response memory that was reserved for it.
@@ -55,6 +56,8 @@ pub(super) struct MultiPage {
     pub(super) has_entries: bool,
     /// Whether it has messages, the end of a stream, or a failure: anything that ends a long-poll.
     pub(super) has_news: bool,
+    /// Whether it reaches the tail of all its streams.
+    pub(super) is_up_to_date: bool,
     /// Whether a stream has failed in a way that a later request may not.
     pub(super) has_temporary_failure: bool,
 }
@@ -79,11 +82,13 @@ pub(super) async fn read(
 ) -> Result<MultiPage, Failure> {
     let sources = sources.iter_mut().filter(|source| which != Entries::Changed || source.is_due);
     // All lookups begin before the first wait, so that they wait for the same commit.
-    let lookups: Vec<_> = sources.map(|source| (source.lookup(app), source)).collect();
+    let lookups: Vec<_> = sources
+        .map(|source| (source.lookup(app).map(|it| app.durable_state(it)), source))
+        .collect();
     let mut entries = Vec::with_capacity(lookups.len());
     for (lookup, source) in lookups {
         let stream = match lookup {
-            Some(lookup) => Some(lookup.wait().await?),
+            Some(lookup) => Some(lookup.await?),
             None => None,
         };
         entries.push(Entry {
@@ -110,6 +115,10 @@ pub(super) async fn read(
     let with_ttl = entries.iter_mut().filter(|entry| entry.has_ttl());
     join_all(with_ttl.map(|entry| entry.renew(app))).await;
     let has_news = entries.iter().any(Entry::is_news);
+    let is_up_to_date = entries.iter().all(|entry| match &entry.found {
+        Found::Stream(stream, _) => entry.is_up_to_date(stream),
+        Found::Missing | Found::Failure(_) => true,
+    });
     let has_temporary_failure = entries
         .iter()
         .any(|entry| matches!(&entry.found, Found::Failure(it) if it["status"] == 503));
@@ -126,7 +135,14 @@ pub(super) async fn read(
         entry.advance();
     }
     out.extend_from_slice(b"]}");
-    Ok(MultiPage { text: out.into(), memory, has_entries, has_news, has_temporary_failure })
+    Ok(MultiPage {
+        text: out.into(),
+        memory,
+        has_entries,
+        has_news,
+        is_up_to_date,
+        has_temporary_failure,
+    })
 }
 
 /// Runs `reads`, and drops those that stall. Each returns whether its entry has news.

@@ -8,13 +8,16 @@ use std::io;
 
 use bytes::{Buf as _, BufMut as _, Bytes};
 use flate2::{Compress, Compression, Crc, FlushCompress};
+use futures_util::{Stream, StreamExt as _, stream};
 use headwater_core::wire::coding::{Accepted, Coding};
-use http::header;
 use http::request::Parts;
+use http::{HeaderValue, header};
 use tokio::sync::OwnedSemaphorePermit;
 
 use crate::http::App;
+use crate::http::response::body::Body;
 use crate::http::response::encode::{Candidate, GZIP_LEVEL, STEP_BYTES};
+use crate::http::response::respond::Reply;
 use crate::limits::SMALL_BYTES;
 
 /// Deflate, without a name, a time or an operating system.
@@ -24,7 +27,7 @@ const HEADER: [u8; 10] = [0x1f, 0x8b, 8, 0, 0, 0, 0, 0, 0, 255];
 const LAST_BLOCK: [u8; 5] = [1, 0, 0, 0xff, 0xff];
 
 /// The coding of one response.
-pub(super) struct Gzip {
+pub(crate) struct Gzip {
     /// The encoder, until the backlog is sent.
     encoder: Option<Box<(Compress, OwnedSemaphorePermit)>>,
     /// The events that are not coded yet.
@@ -37,7 +40,7 @@ pub(super) struct Gzip {
 impl Gzip {
     /// The coding for a response with this backlog. `None` if the client does not accept gzip, the
     /// backlog is not worth it, or no encoder is free.
-    pub(super) fn for_backlog(app: &App, head: &Parts, backlog: &Candidate) -> Option<Self> {
+    pub(crate) fn for_backlog(app: &App, head: &Parts, backlog: &Candidate) -> Option<Self> {
         // Of two qualities of a coding, the first one counts.
         let lines = head.headers.get_all(header::ACCEPT_ENCODING).iter();
         let lines = ["zstd;q=0"].into_iter().chain(lines.filter_map(|line| line.to_str().ok()));
@@ -56,23 +59,43 @@ impl Gzip {
         })
     }
 
-    /// The first bytes of the body.
-    pub(super) fn header() -> Bytes {
-        Bytes::from_static(&HEADER)
+    /// Makes `events` the body of `reply`. With each comes whether the backlog ends there.
+    pub(crate) fn set_body(
+        self,
+        reply: &mut Reply,
+        events: impl Stream<Item = (Bytes, bool)> + Send + 'static,
+    ) {
+        // Boxed, so that the future of each step does not have to hold them again.
+        let pieces = stream::unfold(Some((Box::new(self), Box::pin(events))), |state| async move {
+            let (mut gzip, mut events) = state?;
+            loop {
+                if gzip.encoder.is_some() {
+                    tokio::task::yield_now().await;
+                }
+                if let Some(piece) = gzip.take() {
+                    return Some((piece, Some((gzip, events))));
+                }
+                let Some((events, is_caught_up)) = events.next().await else {
+                    return Some((Ok(gzip.finish()), None));
+                };
+                gzip.give(events, is_caught_up);
+            }
+        });
+        let start = stream::iter([Ok(Bytes::from_static(&HEADER))]);
+        *reply.body_mut() = Body::Live(Box::pin(start.chain(pieces)));
+        let headers = reply.headers_mut();
+        headers.insert(header::CONTENT_ENCODING, HeaderValue::from_static("gzip"));
+        headers.insert(header::VARY, HeaderValue::from_static("accept-encoding"));
     }
 
     /// Takes the next events, when [`Self::take`] has returned all earlier ones.
-    pub(super) fn give(&mut self, events: Bytes, is_caught_up: bool) {
+    fn give(&mut self, events: Bytes, is_caught_up: bool) {
         self.crc.update(&events);
         (self.input, self.is_caught_up) = (events, is_caught_up);
     }
 
-    pub(super) fn is_compressing(&self) -> bool {
-        self.encoder.is_some()
-    }
-
     /// The next piece of the body. `None` if all events are coded.
-    pub(super) fn take(&mut self) -> Option<io::Result<Bytes>> {
+    fn take(&mut self) -> Option<io::Result<Bytes>> {
         if self.input.is_empty() {
             return None;
         }
@@ -96,7 +119,7 @@ impl Gzip {
     }
 
     /// The last bytes of the body.
-    pub(super) fn finish(&self) -> Bytes {
+    fn finish(&self) -> Bytes {
         let mut out = LAST_BLOCK.to_vec();
         out.put_u32_le(self.crc.sum());
         out.put_u32_le(self.crc.amount());
