@@ -149,6 +149,11 @@ impl Summary {
     }
 }
 
+/// A guess at where the footer of a file begins, for a reader to whom each read is slow.
+pub fn likely_start(file_len: u64) -> u64 {
+    file_len.saturating_sub((file_len / 64).clamp(64 << 10, 256 << 10))
+}
+
 /// Encodes a footer.
 pub fn encode(summary: &Summary, runs: &Runs) -> Vec<u8> {
     let mut streams: Vec<_> = runs.iter().collect();

@@ -41,7 +41,7 @@ pub use compaction::NeededData;
 pub use epochs::EpochGuard;
 pub use log::capacity::Reservation;
 pub use log::writer::CommitTurn;
-pub use mirror::Mirror;
+pub use mirror::{Downloads, Mirror};
 pub use read::{Chunk, Ends, Extent, FileRange, Reader};
 pub use recovery::{InvalidItem, RecoveredItem, Recovery, Visitor};
 pub use space::Use;

@@ -5,10 +5,13 @@
 //! other files, these positions are in footers and segment tables on disk.
 //!
 //! A lookup starts at the newest file of a stream and follows `prev_file` backwards. If a log file
-//! was compacted, the lookup uses the segment that replaces it.
+//! was compacted, the lookup uses the segment that replaces it. In an object store, `search.rs`
+//! skips these steps.
 
 mod checked;
+mod download;
 mod lookup;
+mod search;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ops::Range;
@@ -29,7 +32,10 @@ use self::checked::Checked;
 use crate::buffer_pool::BufferPool;
 use crate::log::file::LogFile;
 use crate::lru::Lru;
+use crate::mirror::Downloads;
+pub(crate) use download::Miss;
 pub(crate) use lookup::{Blocking, IndexedBlock, Key, Layout, Limit};
+pub(crate) use search::Found;
 
 /// A file with bytes of streams: log file `file_no`, or the segment that replaces it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -47,15 +53,16 @@ impl FileRef {
         self.segment.map_or(HandleKey::Log(self.file_no), HandleKey::Segment)
     }
 
-    /// The path of the file, for messages.
+    /// The path of the file.
     pub(crate) fn path(self) -> String {
-        self.segment.map_or_else(|| log_file::path(self.file_no), segment::path)
+        self.handle().path()
     }
 }
 
 /// The positions of all streams, and their files.
 pub(crate) struct Location {
     disk: Arc<dyn Disk>,
+    downloads: Option<Arc<dyn Downloads>>,
     index: RwLock<Index>,
     footers: Mutex<Lru<CacheKey, Cached>>,
     handles: Mutex<Lru<HandleKey, Arc<dyn DiskFile>>>,
@@ -107,6 +114,15 @@ enum HandleKey {
     Segment(SegmentNo),
 }
 
+impl HandleKey {
+    fn path(self) -> String {
+        match self {
+            Self::Log(no) => log_file::path(no),
+            Self::Segment(no) => segment::path(no),
+        }
+    }
+}
+
 /// Parts of footers and segment tables in the cache.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 enum CacheKey {
@@ -127,7 +143,12 @@ enum Cached {
 }
 
 impl Location {
-    pub(crate) fn new(disk: Arc<dyn Disk>, footer_cache_bytes: u64, open_files_max: usize) -> Self {
+    pub(crate) fn new(
+        disk: Arc<dyn Disk>,
+        downloads: Option<Arc<dyn Downloads>>,
+        footer_cache_bytes: u64,
+        open_files_max: usize,
+    ) -> Self {
         let index = Index {
             newest: Lsn::ZERO,
             heads: (0..SHARD_COUNT).map(|_| HashMap::default()).collect(),
@@ -139,6 +160,7 @@ impl Location {
         };
         Self {
             disk,
+            downloads,
             index: RwLock::new(index),
             footers: Mutex::new(Lru::new(footer_cache_bytes)),
             handles: Mutex::new(Lru::new(open_files_max as u64)),
@@ -345,7 +367,7 @@ mod tests {
     #[test]
     fn the_index_of_an_old_file_is_dropped_once_it_has_a_footer() {
         let disk = Arc::new(MemDisk::new());
-        let location = Location::new(Arc::clone(&disk) as _, 0, 1);
+        let location = Location::new(Arc::clone(&disk) as _, None, 0, 1);
         for no in 1..=5 {
             let handle = disk.create(&no.to_string()).unwrap();
             let (log_id, lsn) = (7, Lsn(no.into()));

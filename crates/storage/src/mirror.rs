@@ -1,5 +1,8 @@
 //! The interface to a second copy of the log and the files, in an object store.
 
+use std::ops::Range;
+use std::sync::Arc;
+
 use headwater_core::ids::Lsn;
 use headwater_format::error::Result;
 use headwater_format::footer::Summary;
@@ -11,6 +14,11 @@ pub trait Mirror: Send + Sync {
     /// Whether data is durable only when the mirror has it. The disk is then a cache, and commits
     /// and reads of files may wait for the network.
     fn is_primary(&self) -> bool;
+
+    /// How to plan reads, if files may be only in the mirror.
+    fn downloads(&self) -> Option<Arc<dyn Downloads>> {
+        None
+    }
 
     /// A frame with groups was written. It counts as durable when this returns.
     ///
@@ -33,4 +41,21 @@ pub trait Mirror: Send + Sync {
 
     /// Whether compaction should pause, because its output waits on the disk for the mirror.
     fn has_backlog(&self) -> bool;
+}
+
+/// The cache in front of log files and segments that are only in an object store. A read of the
+/// disk downloads what it lacks, but one request after another.
+pub trait Downloads: Send + Sync {
+    /// Whether `bytes` of the file at `path` can be read without a download.
+    fn is_local(&self, path: &str, bytes: &Range<u64>) -> bool;
+
+    /// How many bytes one call of [`Downloads::prefetch`] should ask for.
+    fn budget(&self) -> u64;
+
+    /// Downloads ranges of files side by side, and returns when they are cached. Damaged and
+    /// missing objects are left to the reads.
+    ///
+    /// # Errors
+    /// `Unavailable` if the first download fails.
+    fn prefetch(&self, ranges: &[(String, Range<u64>)]) -> Result<()>;
 }

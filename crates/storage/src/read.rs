@@ -6,6 +6,7 @@
 mod chunk;
 mod context;
 mod file_range;
+mod prefetch;
 mod walk;
 
 use std::collections::VecDeque;
@@ -17,7 +18,7 @@ use headwater_format::error::{Error, Kind, Result};
 use headwater_format::group::Head;
 
 use crate::epochs::{EpochGuard, EpochGuards, Protects, RemainingData};
-use crate::location::{Blocking, FileRef, IndexedBlock, Key, Layout, Limit};
+use crate::location::{Blocking, FileRef, IndexedBlock, Key, Layout, Limit, Miss};
 pub use chunk::{Chunk, Ends};
 use chunk::{OpenEntry, Trust, Want, entry_chunk, join, matches, payload_chunk};
 pub use context::Extent;
@@ -25,6 +26,7 @@ pub(crate) use context::ReadContext;
 use context::{LineageRange, pieces};
 pub use file_range::FileRange;
 pub(crate) use file_range::SENDFILE_BYTES_MIN;
+pub(crate) use prefetch::RecentPlans;
 use walk::Walk;
 
 /// The maximum length of one read from a file, and of a chunk that is not from memory.
@@ -61,6 +63,8 @@ pub struct Reader {
     open: Option<OpenEntry>,
     /// Chunks that were read together with the last one.
     ready: VecDeque<Chunk>,
+    /// The end of the bytes that it has prefetched from an object store.
+    planned: Offset,
     blocking: Blocking,
     want: Want,
 }
@@ -120,6 +124,7 @@ impl Reader {
             lookahead: LOOKAHEAD_MIN,
             open: None,
             ready: VecDeque::new(),
+            planned: Offset::ZERO,
             blocking: Blocking::Allowed,
             want: Want::Messages,
         }
@@ -146,6 +151,18 @@ impl Reader {
     /// same bytes again.
     #[expect(clippy::should_implement_trait, reason = "a failed call does not end the range")]
     pub fn next(&mut self) -> Result<Option<Chunk>> {
+        // Compaction reads all streams of its files, so the read-ahead of the cache suits it.
+        if self.hold.is_some() && self.context.location.downloads().is_some() {
+            match self.next_with(Blocking::DiskOnly) {
+                Err(error) if Miss::of(&error).is_some() => self.prefetch()?,
+                next => return next,
+            }
+        }
+        self.next_with(Blocking::Allowed)
+    }
+
+    fn next_with(&mut self, blocking: Blocking) -> Result<Option<Chunk>> {
+        self.blocking = blocking;
         for _ in 1..LOOKUPS_MAX {
             // A remembered path is from an earlier call, so any removal may have outdated it.
             let removals = if self.path.is_empty() { self.removals() } else { 0 };
@@ -217,10 +234,7 @@ impl Reader {
     /// # Errors
     /// Like [`Reader::next`].
     pub fn next_now(&mut self) -> Result<Option<Chunk>> {
-        self.blocking = Blocking::Forbidden;
-        let next = self.next();
-        self.blocking = Blocking::Allowed;
-        match next {
+        match self.next_with(Blocking::Forbidden) {
             Err(error) if error.kind == Kind::WouldWait => Ok(None),
             next => next,
         }

@@ -120,15 +120,18 @@ impl Directory {
 
 /// The newest run of `stream` in `page`, which must be the last page that can have one.
 pub fn newest(page: &[RunEntry], stream: StreamId) -> Option<&RunEntry> {
-    let after = page.partition_point(|run| run.stream <= stream);
-    page.get(after.checked_sub(1)?).filter(|run| run.stream == stream)
+    last_up_to(page, stream, FileNo::MAX)
 }
 
 /// The run of `stream` for log file `file_no` in `page`.
 pub fn find(page: &[RunEntry], stream: StreamId, file_no: FileNo) -> Option<&RunEntry> {
+    last_up_to(page, stream, file_no).filter(|run| file_no <= run.files[1])
+}
+
+/// The same, or else the last run of `stream` before that log file.
+pub fn last_up_to(page: &[RunEntry], stream: StreamId, file_no: FileNo) -> Option<&RunEntry> {
     let after = page.partition_point(|run| (run.stream, run.files[0]) <= (stream, file_no));
-    let run = page.get(after.checked_sub(1)?)?;
-    (run.stream == stream && file_no <= run.files[1]).then_some(run)
+    page.get(after.checked_sub(1)?).filter(|run| run.stream == stream)
 }
 
 /// The length of the head of one block.

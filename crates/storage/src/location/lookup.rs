@@ -5,12 +5,13 @@ use std::sync::Arc;
 use bytes::Bytes;
 use headwater_core::ids::{Offset, Record, StreamId};
 use headwater_format::disk::DiskFile;
-use headwater_format::error::{Error, Result};
+use headwater_format::error::{Error, Kind, Result};
 use headwater_format::footer::{Item, StreamPart, Table};
 use headwater_format::log_file::{self, FileNo};
 use headwater_format::segment::{self, BlockItem, Directory, Page, RunEntry, SegmentNo};
 
-use super::{CacheKey, Cached, FileRef, HandleKey, Index, Location};
+use super::download::LocalPart;
+use super::{CacheKey, Cached, FileRef, Found, HandleKey, Index, Location, Miss};
 
 /// The smallest part of a stream in an index, which has its own head: an entry in the log, or a
 /// block in a segment.
@@ -60,6 +61,8 @@ impl Limit {
 pub(crate) enum Blocking {
     /// The read may wait.
     Allowed,
+    /// It may wait for the disk. Instead of a download, it fails with a [`Miss`].
+    DiskOnly,
     /// Instead of waiting, the read fails with `WouldWait`.
     Forbidden,
 }
@@ -68,7 +71,7 @@ impl Blocking {
     /// Must be called before each access to the disk.
     fn check(self) -> Result<()> {
         match self {
-            Self::Allowed => Ok(()),
+            Self::Allowed | Self::DiskOnly => Ok(()),
             Self::Forbidden => Err(Error::would_wait()),
         }
     }
@@ -115,7 +118,9 @@ impl Location {
         let Some(file_ref) = self.path(stream, key, Blocking::Allowed)?.pop() else {
             return Ok(None);
         };
-        let blocks = self.indexed_blocks(stream, file_ref, key, Limit::ONE, Blocking::Allowed)?;
+        let blocks = self.with_downloads(|blocking| {
+            self.indexed_blocks(stream, file_ref, key, Limit::ONE, blocking)
+        })?;
         Ok(blocks.into_iter().next())
     }
 
@@ -136,13 +141,25 @@ impl Location {
     }
 
     /// The files from the newest bytes of `stream` back to those with `key`. Empty if no file has
-    /// it.
+    /// it. With an object store, the newer files may be left out.
     pub(crate) fn path(
         &self,
         stream: StreamId,
         key: Key,
         blocking: Blocking,
     ) -> Result<Vec<FileRef>> {
+        if self.downloads.is_some() {
+            let local = if blocking == Blocking::Allowed { Blocking::DiskOnly } else { blocking };
+            match self.walk(stream, key, Prefer::Live, local) {
+                Ok(Some(path)) => return Ok(path),
+                Err(error) if error.kind == Kind::WouldWait || Miss::of(&error).is_some() => {
+                    if let Some(part) = self.search(stream, [key; 2], blocking)?.first() {
+                        return Ok(vec![part.file]);
+                    }
+                }
+                Ok(None) | Err(_) => {}
+            }
+        }
         if let Some(path) = self.walk(stream, key, Prefer::Live, blocking)? {
             return Ok(path);
         }
@@ -207,6 +224,30 @@ impl Location {
         Ok(None)
     }
 
+    /// The newest part of `stream` in a file, up to the log file that `file` names.
+    pub(super) fn newest_part(
+        &self,
+        stream: StreamId,
+        file: FileRef,
+        blocking: Blocking,
+    ) -> Result<Option<Found>> {
+        let no = file.file_no;
+        if let Some(segment) = file.segment {
+            let run = self.last_run(segment, stream, no, blocking)?;
+            return Ok(run.map(|RunEntry { files: [oldest, file_no], span, .. }| Found {
+                file: FileRef { file_no, ..file },
+                oldest,
+                span,
+            }));
+        }
+        let warm = self.index.read().warm.get(&no).map(|it| it.runs.get(&stream).map(|it| it.span));
+        let span = match warm {
+            Some(span) => span,
+            None => self.table(no, blocking)?.find(stream).map(|entry| entry.span),
+        };
+        Ok(span.map(|span| Found { file, oldest: no, span }))
+    }
+
     /// The parts of `stream` in the file `file_ref`, starting with the one that has `key`.
     pub(crate) fn indexed_blocks(
         &self,
@@ -240,7 +281,7 @@ impl Location {
             return Ok(of(entry.span, &items));
         }
         blocking.check()?;
-        let items = table.load_items(entry, &*self.log_handle(no, blocking)?)?;
+        let items = table.load_items(entry, &*self.handle(HandleKey::Log(no), blocking)?)?;
         self.keep(cache_key, Cached::Items(Arc::clone(&items)), size_of_val(&*items) as u64);
         Ok(of(entry.span, &items))
     }
@@ -262,7 +303,8 @@ impl Location {
             items
         } else {
             blocking.check()?;
-            let items = directory.load_items(&run, &*self.segment_handle(no)?)?;
+            let items =
+                directory.load_items(&run, &*self.handle(HandleKey::Segment(no), blocking)?)?;
             let weight = size_of_val(&*items) as u64;
             self.keep(cache_key, Cached::Blocks(Arc::clone(&items)), weight);
             items
@@ -284,6 +326,17 @@ impl Location {
         file_no: FileNo,
         blocking: Blocking,
     ) -> Result<Option<RunEntry>> {
+        Ok(self.last_run(no, stream, file_no, blocking)?.filter(|run| file_no <= run.files[1]))
+    }
+
+    /// The same, or else the last run of `stream` before that log file.
+    fn last_run(
+        &self,
+        no: SegmentNo,
+        stream: StreamId,
+        file_no: FileNo,
+        blocking: Blocking,
+    ) -> Result<Option<RunEntry>> {
         let directory = self.directory(no, blocking)?;
         let Some(number) = directory.page_of(stream, file_no) else { return Ok(None) };
         let key = CacheKey::Page(no, number);
@@ -291,11 +344,12 @@ impl Location {
             page
         } else {
             blocking.check()?;
-            let page = directory.load_page(number, &*self.segment_handle(no)?)?;
+            let page =
+                directory.load_page(number, &*self.handle(HandleKey::Segment(no), blocking)?)?;
             self.keep(key, Cached::Page(Arc::clone(&page)), size_of_val(&*page) as u64);
             page
         };
-        Ok(segment::find(&page, stream, file_no).copied())
+        Ok(segment::last_up_to(&page, stream, file_no).copied())
     }
 
     /// The table in the footer of a file.
@@ -304,7 +358,7 @@ impl Location {
             return Ok(table);
         }
         blocking.check()?;
-        let table = Arc::new(Table::load(no, &*self.log_handle(no, blocking)?)?);
+        let table = Arc::new(Table::load(no, &*self.handle(HandleKey::Log(no), blocking)?)?);
         self.keep(CacheKey::Table(no), Cached::Table(Arc::clone(&table)), table.weight());
         Ok(table)
     }
@@ -316,7 +370,8 @@ impl Location {
             return Ok(directory);
         }
         blocking.check()?;
-        let directory = Arc::new(Directory::load(no, &*self.segment_handle(no)?)?);
+        let directory =
+            Arc::new(Directory::load(no, &*self.handle(HandleKey::Segment(no), blocking)?)?);
         self.keep(key, Cached::Directory(Arc::clone(&directory)), directory.weight());
         Ok(directory)
     }
@@ -339,15 +394,15 @@ impl Location {
         len: usize,
         blocking: Blocking,
     ) -> Result<Bytes> {
-        let handle = self.file(file_ref, blocking)?;
+        let handle = self.handle(file_ref.handle(), blocking)?;
         self.buffers.read(len, |bytes| {
             let read = match blocking {
-                Blocking::Allowed => handle.read_at(bytes, position).map(Some),
+                Blocking::Allowed | Blocking::DiskOnly => handle.read_at(bytes, position).map(Some),
                 Blocking::Forbidden => handle.read_now(bytes, position),
             };
             match read.map_err(|e| Error::io(&file_ref.path(), "reading stream bytes", e))? {
                 Some(read) if read == len => Ok(()),
-                Some(read) if blocking == Blocking::Allowed => {
+                Some(read) if blocking != Blocking::Forbidden => {
                     let end = position + read as u64;
                     Err(Error::corrupt(&file_ref.path(), end, "the file ends inside an entry"))
                 }
@@ -367,32 +422,32 @@ impl Location {
         if reach == start {
             return None;
         }
-        Some((self.file(file_ref, Blocking::Forbidden).ok()?, reach))
-    }
-
-    fn file(&self, file_ref: FileRef, blocking: Blocking) -> Result<Arc<dyn DiskFile>> {
-        match file_ref.segment {
-            Some(no) => self.handle(HandleKey::Segment(no), &segment::path(no), blocking),
-            None => self.log_handle(file_ref.file_no, blocking),
-        }
-    }
-
-    fn log_handle(&self, no: FileNo, blocking: Blocking) -> Result<Arc<dyn DiskFile>> {
-        if let Some(live) = self.index.read().warm.get(&no) {
-            return Ok(Arc::clone(&live.file.handle));
-        }
-        self.handle(HandleKey::Log(no), &log_file::path(no), blocking)
+        Some((self.handle(file_ref.handle(), Blocking::Forbidden).ok()?, reach))
     }
 
     pub(crate) fn segment_handle(&self, no: SegmentNo) -> Result<Arc<dyn DiskFile>> {
-        self.handle(HandleKey::Segment(no), &segment::path(no), Blocking::Allowed)
+        self.handle(HandleKey::Segment(no), Blocking::Allowed)
     }
 
-    fn handle(&self, key: HandleKey, path: &str, blocking: Blocking) -> Result<Arc<dyn DiskFile>> {
+    fn handle(&self, key: HandleKey, blocking: Blocking) -> Result<Arc<dyn DiskFile>> {
+        let file = self.open(key, blocking)?;
+        Ok(match self.downloads.as_ref().filter(|_| blocking == Blocking::DiskOnly) {
+            Some(downloads) => Arc::new(LocalPart { file, key, downloads: Arc::clone(downloads) }),
+            None => file,
+        })
+    }
+
+    fn open(&self, key: HandleKey, blocking: Blocking) -> Result<Arc<dyn DiskFile>> {
+        if let HandleKey::Log(no) = key
+            && let Some(live) = self.index.read().warm.get(&no)
+        {
+            return Ok(Arc::clone(&live.file.handle));
+        }
         if let Some(handle) = self.handles.lock().get(key) {
             return Ok(handle);
         }
         blocking.check()?;
+        let path = &key.path();
         let handle = self.disk.open(path).map_err(|error| match error.kind() {
             std::io::ErrorKind::NotFound => Error::corrupt(path, 0, "the file is missing"),
             _ => Error::io(path, "opening a file of stream bytes", error),
@@ -513,7 +568,7 @@ fn indexed_block(
 impl Key {
     /// Whether a file's span of the stream starts at or before this position, and whether it ends
     /// after it.
-    fn against(self, span: &StreamPart) -> (bool, bool) {
+    pub(super) fn against(self, span: &StreamPart) -> (bool, bool) {
         match self {
             Self::Byte(byte) => (span.first <= byte, span.end() > byte),
             Self::Message(record) => (span.first_record <= record, span.record_end() > record),

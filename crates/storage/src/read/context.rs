@@ -8,7 +8,7 @@ use headwater_format::error::{Error, Result};
 use headwater_format::group::{HEAD_PREFIX_MAX, Head};
 
 use super::walk::Walk;
-use super::{between, damaged, missing_data, parse_head};
+use super::{RecentPlans, between, damaged, missing_data, parse_head};
 use crate::location::{Blocking, IndexedBlock, Key, Layout, Location};
 use crate::tail_cache::TailCache;
 
@@ -27,6 +27,7 @@ pub struct Extent {
 pub(crate) struct ReadContext {
     pub(crate) location: Arc<Location>,
     pub(crate) tail_cache: Arc<TailCache>,
+    pub(crate) recent_plans: RecentPlans,
 }
 
 /// The part of a range that one stream stores: the stream itself or an ancestor.
@@ -206,7 +207,7 @@ impl ReadContext {
             let head = parse_head(block, &bytes)?;
             return Ok(Walk::new(&head, &bytes));
         }
-        let bytes = self.read_head(block, Blocking::Allowed)?;
+        let bytes = self.location.with_downloads(|blocking| self.read_head(block, blocking))?;
         let head = parse_head(block, &bytes)?;
         Ok(Walk::new(&head, &bytes))
     }

@@ -102,9 +102,7 @@ impl Reader {
     /// The entry or block at the start of `piece`. It remains the next one.
     fn peek(&mut self, piece: LineageRange) -> Option<IndexedBlock> {
         self.blocking = Blocking::Forbidden;
-        let block = self.next_indexed(piece);
-        self.blocking = Blocking::Allowed;
-        let block = block.ok()?;
+        let block = self.next_indexed(piece).ok()?;
         self.indexed_blocks.push(block);
         Some(block)
     }

@@ -21,7 +21,7 @@ use crate::location::Location;
 use crate::log::allocator::Allocator;
 use crate::log::writer::{Framing, LogWriter};
 use crate::mirror::Mirror;
-use crate::read::ReadContext;
+use crate::read::{ReadContext, RecentPlans};
 use crate::recovery::{Recover, Recovered, Repair, Visitor};
 use crate::replay_backlog::ReplayBacklog;
 use crate::space::Space;
@@ -98,7 +98,8 @@ impl<T: Send> Store<T> {
         let disk: Arc<dyn Disk> = Arc::new(OpenFiles::new(disk, options.open_files_max));
         let manifest = manifest(&*disk, start.directory_id)?;
         let cache = options.footer_cache_bytes;
-        let location = Location::new(Arc::clone(&disk), cache, options.open_files_max);
+        let downloads = mirror.as_ref().and_then(|mirror| mirror.downloads());
+        let location = Location::new(Arc::clone(&disk), downloads, cache, options.open_files_max);
         restore(&*disk, &manifest, &location, visitor)?;
         let backlog = Arc::new(ReplayBacklog::default());
         let (disk_ref, location_ref) = (&*disk, &location);
@@ -190,6 +191,7 @@ impl<T: Send> Store<T> {
             ),
             space,
             context: Arc::new(ReadContext {
+                recent_plans: RecentPlans::default(),
                 location: Arc::clone(&location),
                 tail_cache: Arc::clone(&tail_cache),
             }),
