@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use crate::client::Client;
 use crate::disk::TieredDisk;
 use crate::health::Health;
-use crate::layout::{FileName, PART_BYTES, Slot, StoredFile, stored_len};
+use crate::layout::{FULL_PART_MULTIPLE, FileName, PART_BYTES, Slot, StoredFile};
 use crate::log::{RemoteLog, SlotContent};
 use crate::upload::FileUploads;
 use crate::{parallel, repair};
@@ -61,9 +61,9 @@ impl Audit {
             len: Some(slot.bytes.end - slot.bytes.start + Slot::OVERHEAD_BYTES),
             object: Object::Slot(number, slot),
         });
-        let mut files: Vec<_> = disk.inventory.lock().stored.values().copied().collect();
+        let mut files: Vec<_> = disk.inventory.lock().stored.values().cloned().collect();
         files.sort_unstable_by_key(|file| file.name);
-        let pending = slots.chain(files.into_iter().flat_map(parts)).collect();
+        let pending = slots.chain(files.iter().flat_map(parts)).collect();
         Self { pending, blobs_from: Bound::Unbounded, listed: None, pages: 0, lost: 0, repaired: 0 }
     }
 
@@ -95,10 +95,9 @@ impl Audit {
         let mut later_parts = Vec::new();
         for it in &covered {
             if let (None, Object::Part(name, _)) = (it.len, &it.object)
-                && page.get(&it.key) == Some(&stored_len(PART_BYTES))
+                && page.get(&it.key).is_some_and(|len| len.is_multiple_of(FULL_PART_MULTIPLE))
             {
-                let file = subject.uploads.measure(*name)?;
-                later_parts.extend(file.into_iter().flat_map(parts).skip(1));
+                later_parts.extend(measure(subject, *name)?.iter().flat_map(parts).skip(1));
             }
         }
 
@@ -113,12 +112,11 @@ impl Audit {
     fn add_blobs(&mut self, disk: &TieredDisk) {
         let inventory = disk.inventory.lock();
         let blobs = inventory.blobs.range((self.blobs_from, Bound::Unbounded));
-        for (id, len) in blobs.take(PAGE_OBJECTS_MAX) {
+        for (id, lens) in blobs.take(PAGE_OBJECTS_MAX) {
             let name = FileName::Blob(*id);
-            match *len {
-                Some(len) => self.pending.extend(parts(StoredFile { name, len: len.get() })),
-                None => self.pending.push_back(Expected::part(name, 0, None)),
-            }
+            let known = (0..).zip(lens).map(|(part, len)| Expected::part(name, part, Some(*len)));
+            self.pending.extend(known);
+            self.pending.extend(lens.is_empty().then(|| Expected::part(name, 0, None)));
             self.blobs_from = Bound::Excluded(*id);
         }
     }
@@ -144,21 +142,39 @@ impl Expected {
     }
 }
 
-fn parts(StoredFile { name, len }: StoredFile) -> impl Iterator<Item = Expected> {
-    (0..len.div_ceil(PART_BYTES)).map(move |part| {
-        Expected::part(name, part, Some(stored_len(PART_BYTES.min(len - part * PART_BYTES))))
-    })
+fn parts(file: &StoredFile) -> impl Iterator<Item = Expected> {
+    let expected = |part| Expected::part(file.name, part, Some(file.object_len(part)));
+    (0..file.len.div_ceil(PART_BYTES)).map(expected)
+}
+
+/// Reads the lengths of a file's objects from their indexes, and keeps them if all are readable.
+fn measure(subject: Subject<'_>, name: FileName) -> Result<Option<StoredFile>> {
+    let file = subject.uploads.reader().measure(name)?;
+    if let Some(file) = file.as_ref().filter(|file| !file.object_lens.contains(&0)) {
+        subject.disk.inventory.lock().update(file.clone());
+    }
+    Ok(file)
 }
 
 /// Those of `suspects` that are lost. The listing may have been late.
 fn confirm_loss<'a>(subject: Subject<'_>, suspects: &[&'a Expected]) -> Result<Vec<&'a Expected>> {
     let lost = parallel::map(suspects, threads(subject.client), |it| {
-        let is_intact = |bytes: bytes::Bytes| Ok(it.has_len(bytes.len() as u64));
-        let is_lost =
-            it.is_in_use(subject) && subject.client.get(&it.key, is_intact)? != Some(true);
-        Ok(is_lost.then_some(*it))
+        Ok((it.is_in_use(subject) && !is_stored(subject, it)?).then_some(*it))
     })?;
     Ok(lost.into_iter().flatten().collect())
+}
+
+fn is_stored(subject: Subject<'_>, expected: &Expected) -> Result<bool> {
+    let Some(object) = subject.client.get(&expected.key, Ok)? else { return Ok(false) };
+    match expected.object {
+        _ if expected.has_len(object.len() as u64) => Ok(true),
+        Object::Slot(..) => Ok(false),
+        // A repair may have uploaded it with other pages: plain ones, or those of another zstd.
+        Object::Part(name, part) => {
+            let checked = subject.uploads.reader().part(name, part).check(&object);
+            Ok(checked.damaged_at.is_none() && measure(subject, name).map(|_| true)?)
+        }
+    }
 }
 
 /// Returns the number of the `lost` objects that it could upload.

@@ -1,9 +1,13 @@
 //! Reads stored files through a cache of blocks on the local disk. Each read checks its pages, so a
 //! damaged block is downloaded again, and the cache needs no syncs.
+//!
+//! A *block* is a range of the pages of one part, as long as its download was. It stays compressed.
 
+mod block_map;
 mod blocks;
+mod download;
+mod in_flight;
 
-use std::hash::{DefaultHasher, Hash, Hasher};
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -11,21 +15,25 @@ use bytes::Bytes;
 use headwater_format::error::{Error, Result};
 use parking_lot::Mutex;
 
-use self::blocks::{BlockId, Blocks};
-use crate::cached_only::check_download;
+use self::block_map::{BlockId, BlockMap};
+use self::blocks::Blocks;
+use self::download::Downloader;
 use crate::client::Client;
 use crate::copies::Copies;
 use crate::layout::{
-    BLOCK_BYTES, FileName, PAGE_BYTES, PART_BYTES, Pages, StoredFile, Version, index, stored_len,
+    FileName, Layout, PAGE_BYTES, PART_BYTES, PART_PAGES, Pages, Part, StoredFile, Version, index,
 };
 use crate::reader::Reader;
 use crate::{parallel, versions};
 
-const BLOCK_PAGES: u64 = BLOCK_BYTES / PAGE_BYTES;
-const PART_BLOCKS: u64 = PART_BYTES / BLOCK_BYTES;
+/// A read decodes at most this many pages at a time. If nobody has prefetched them, it downloads at
+/// least these.
+const STEP_PAGES: u64 = 64;
 
-/// The most concurrent downloads for readers.
-const DOWNLOADS_MAX: usize = 32;
+/// A read that continues cached pages downloads this many times as many ahead, up to a share of
+/// the budget for prefetching.
+const READ_AHEAD_GROWTH: u64 = 4;
+const READ_AHEAD_SHARE: u64 = 8;
 
 /// Whether a read may wait for the disk or the store.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -39,10 +47,33 @@ pub(crate) enum Blocking {
 pub(crate) struct Cache {
     reader: Reader,
     blocks: Blocks,
+    /// The newest downloads. So their readers get them even if the disk has no space.
+    recent: Mutex<BlockMap<Block>>,
     pub(crate) copies: Arc<Copies>,
-    /// A download holds the lock that its block hashes to, and leaves the block there. So readers
-    /// of one block share a request, even if the disk has no space for it.
-    downloads: [Mutex<Option<(BlockId, Bytes)>>; DOWNLOADS_MAX],
+    downloader: Downloader,
+}
+
+/// Pages as they are in the store.
+#[derive(Clone)]
+struct Block {
+    layout: Arc<Layout>,
+    stored: Bytes,
+}
+
+/// Some pages of a stored file.
+#[derive(Clone)]
+pub(crate) struct FilePages {
+    name: FileName,
+    file_len: u64,
+    pages: Range<u64>,
+}
+
+impl FilePages {
+    /// The pages with those of `bytes` that the file has.
+    pub(crate) fn with(name: FileName, file_len: u64, bytes: &Range<u64>) -> Self {
+        let pages = bytes.start / PAGE_BYTES..bytes.end.min(file_len).div_ceil(PAGE_BYTES);
+        Self { name, file_len, pages }
+    }
 }
 
 impl Cache {
@@ -50,7 +81,8 @@ impl Cache {
     pub(crate) fn open(client: &Arc<Client>, store_id: u128, copies: &Arc<Copies>) -> Result<Self> {
         let blocks = Blocks::open(Arc::clone(&copies.disk), client.settings())?;
         let (reader, copies) = (Reader::new(client, store_id), Arc::clone(copies));
-        Ok(Self { reader, blocks, copies, downloads: Default::default() })
+        let downloader = Downloader::new(client.settings());
+        Ok(Self { reader, blocks, recent: Mutex::default(), copies, downloader })
     }
 
     /// Evicts the blocks and copies of earlier runs, unless `claim` continues their history. After
@@ -86,71 +118,90 @@ impl Cache {
         }
     }
 
-    /// The length of a stored file.
+    /// The length of a stored file. Its reader will need the first part anyway.
     pub(crate) fn file_len(&self, name: FileName) -> Result<u64> {
-        Ok(self.pages(name, 0..1, Blocking::Allowed)?.file_len)
+        let first = self.cached(name, &(0..1), Blocking::Allowed);
+        Ok(first.map_or_else(|| self.download_checked(name, &(0..1)), Ok)?.file_len)
     }
 
-    /// Fills `buf` from `position` of a stored file, which must have these bytes.
+    /// Fills `buf` from `position` of a stored file with its length, which must have these bytes.
     pub(crate) fn read(
         &self,
-        name: FileName,
+        (name, file_len): (FileName, u64),
         mut buf: &mut [u8],
         mut position: u64,
         blocking: Blocking,
     ) -> Result<()> {
         while !buf.is_empty() {
-            let len = (buf.len() as u64).min(BLOCK_BYTES - position % BLOCK_BYTES);
-            let pages = position / PAGE_BYTES..(position + len).div_ceil(PAGE_BYTES);
-            let Pages { data, .. } = self.pages(name, pages, blocking)?;
-            let start = position % PAGE_BYTES;
-            let wanted = data.get(index(start)..index(start + len));
+            let step_end = (position + 1).next_multiple_of(STEP_PAGES * PAGE_BYTES);
+            let bytes = position..step_end.min(position + buf.len() as u64);
+            let Pages { data, .. } =
+                self.pages(&FilePages::with(name, file_len, &bytes), blocking)?;
+            let found = data.get(index(position % PAGE_BYTES)..).filter(|it| !it.is_empty());
             let short = || Error::corrupt(&name.key(0), position, "the stored file is too short");
-            let (filled, rest) = buf.split_at_mut(index(len));
-            filled.copy_from_slice(wanted.ok_or_else(short)?);
-            (buf, position) = (rest, position + len);
+            let found = found.ok_or_else(short)?;
+            let (filled, rest) = buf.split_at_mut(found.len().min(buf.len()));
+            filled.copy_from_slice(&found[..filled.len()]);
+            (buf, position) = (rest, position + filled.len() as u64);
         }
         Ok(())
     }
 
-    /// Caches a part of a file, as it is in the store.
-    pub(crate) fn insert_part(&self, name: FileName, part: u64, stored: &[u8]) {
-        let blocks = stored.chunks(index(stored_len(BLOCK_BYTES)));
-        for (block, bytes) in (part * PART_BLOCKS..).zip(blocks) {
-            self.blocks.insert((name, block), bytes);
+    /// Whether all pages are cached. They may be damaged.
+    pub(crate) fn contains(&self, wanted: &FilePages) -> bool {
+        self.first_missing(wanted.name, wanted.pages.clone()).is_none()
+    }
+
+    /// Caches the object of a part.
+    pub(crate) fn insert_part(&self, name: FileName, part: u64, file_len: u64, object: &Bytes) {
+        let layout = Arc::new(self.reader.part(name, part).layout_of_object(object));
+        if let Some((id, block)) = Block::cut(&layout, file_len, None, object) {
+            self.blocks.insert(id, &block.layout, &block.stored);
         }
     }
 
-    /// A part as it was in the store, if all its blocks are cached and intact.
+    /// An object for a part, if all its pages are cached and intact.
     pub(crate) fn part(&self, name: FileName, part: u64) -> Option<Vec<u8>> {
-        let read = |block| {
-            self.blocks.read((name, block), 0, index(stored_len(BLOCK_BYTES)), Blocking::Allowed)
-        };
-        let blocks = part * PART_BLOCKS..(part + 1) * PART_BLOCKS;
-        let stored = blocks.map_while(read).collect::<Vec<_>>().concat();
-        self.reader.check_part(name, part, &stored).damage.is_none().then_some(stored)
+        let part = self.reader.part(name, part);
+        let Range { start, end } = part.pages();
+        let read = |first| self.blocks.read(part, [first, end], Blocking::Allowed);
+        let (layout, mut next, stored) = read(start)?;
+        let mut object = [layout.encoded_index(), &stored].concat();
+        while let Some((_, after, stored)) = (next < end).then(|| read(next)).flatten() {
+            object.extend(stored);
+            next = after;
+        }
+        object.extend(layout.suffix());
+        part.check(&object).damaged_at.is_none().then_some(object)
     }
 
     /// Evicts all blocks of a file.
     pub(crate) fn remove(&self, name: FileName) {
         self.blocks.remove_file(name);
+        let mut recent = self.recent.lock();
+        for id in recent.starting_in(BlockId::whole(name)).collect::<Vec<_>>() {
+            recent.remove(id);
+        }
     }
 
     /// Downloads the parts of `files` that are not cached, side by side, as far as they fit.
-    pub(crate) fn prefetch<'a>(&self, files: impl Iterator<Item = &'a StoredFile>) -> Result<()> {
+    pub(crate) fn preload<'a>(&self, files: impl Iterator<Item = &'a StoredFile>) -> Result<()> {
         let (mut parts, mut room) = (Vec::new(), self.reader.client.settings().cache_bytes);
-        for StoredFile { name, len } in files {
-            let Some(left) = room.checked_sub(stored_len(*len)) else { break };
+        for file @ &StoredFile { name, len, .. } in files {
+            let numbers = 0..len.div_ceil(PART_BYTES);
+            let bytes = numbers.clone().map(|part| file.object_len(part)).sum();
+            let Some(left) = room.checked_sub(bytes) else { break };
             room = left;
-            let is_missing = |block: &u64| !self.blocks.contains((*name, *block));
-            let missing = (0..len.div_ceil(BLOCK_BYTES)).filter(is_missing);
-            parts.extend(missing.map(|block| (*name, block / PART_BLOCKS)));
+            let is_missing = |part: &u64| {
+                let bytes = part * PART_BYTES..(part + 1) * PART_BYTES;
+                !self.contains(&FilePages::with(name, len, &bytes))
+            };
+            parts.extend(numbers.filter(is_missing).map(|part| (name, part, len)));
         }
-        parts.dedup();
-        let download = |(name, part): &(FileName, u64)| {
+        let download = |&(name, part, len): &(FileName, u64, u64)| {
             // A missing or damaged part is reported by the read that needs it.
-            if let (_, Some(stored)) = self.reader.download_part(*name, *part)? {
-                self.insert_part(*name, *part, &stored);
+            if let (_, Some(object)) = self.reader.download_part(name, part)? {
+                self.insert_part(name, part, len, &object);
             }
             Ok(())
         };
@@ -158,43 +209,105 @@ impl Cache {
             .map(drop)
     }
 
-    /// Checked pages of one block.
-    fn pages(&self, name: FileName, pages: Range<u64>, blocking: Blocking) -> Result<Pages> {
-        let id = (name, pages.start / BLOCK_PAGES);
-        let start = stored_len(pages.start % BLOCK_PAGES * PAGE_BYTES);
-        let len = stored_len((pages.end - pages.start) * PAGE_BYTES);
-        let decode =
-            |stored: Vec<u8>| self.reader.decode(name, (pages.start, &stored), pages.clone());
-        match self.blocks.read(id, start, index(len), blocking).and_then(decode) {
-            Some(pages) => Ok(pages),
-            None if blocking == Blocking::Forbidden => Err(Error::would_wait()),
-            None => self.download(id, &pages),
+    /// One or more checked pages from the start of `wanted`, which is inside one part.
+    fn pages(&self, wanted: &FilePages, blocking: Blocking) -> Result<Pages> {
+        let FilePages { name, pages, .. } = wanted;
+        match self.cached(*name, pages, blocking) {
+            Some(found) => return Ok(found),
+            None if blocking == Blocking::Forbidden => return Err(Error::would_wait()),
+            None => {}
         }
+        if self.find(*name, pages.start).is_none() {
+            self.prefetch([self.with_read_ahead(wanted)].into_iter())?;
+        }
+        let found = self.cached(*name, pages, blocking);
+        found.map_or_else(|| self.download_checked(*name, pages), Ok)
     }
 
-    /// Downloads a block until its `wanted` pages are intact.
-    fn download(&self, id: BlockId, wanted: &Range<u64>) -> Result<Pages> {
-        check_download(self.reader.client.settings().timeout)?;
-        let (name, block) = id;
-        let (key, first) = (name.key(block / PART_BLOCKS), block * BLOCK_PAGES);
-        let mut hasher = DefaultHasher::new();
-        name.hash(&mut hasher);
-        // Neighbouring blocks get different locks, so that a whole log file fits.
-        let lock =
-            &self.downloads[index(hasher.finish().wrapping_add(block) % DOWNLOADS_MAX as u64)];
-        let mut last = lock
-            .try_lock_for(self.reader.client.settings().timeout)
-            .ok_or_else(|| Error::unavailable(&key, "earlier downloads have not ended in time"))?;
-        let shared = last.as_ref().filter(|(last_id, _)| *last_id == id);
-        let decode =
-            |(_, bytes): &(_, Bytes)| self.reader.decode(name, (first, bytes), wanted.clone());
-        if let Some(pages) = shared.and_then(decode) {
-            return Ok(pages);
+    /// Like [`Self::pages`], without a download.
+    fn cached(&self, name: FileName, pages: &Range<u64>, blocking: Blocking) -> Option<Pages> {
+        let recent = self.recent.lock().get(name, pages.start);
+        recent.and_then(|(id, block)| block.decode(id, pages)).or_else(|| {
+            let part = self.part_with(name, pages.start);
+            let (layout, end, stored) =
+                self.blocks.read(part, [pages.start, pages.end], blocking)?;
+            layout.decode(pages.start..end, &stored)
+        })
+    }
+
+    /// What to download for pages that nobody has prefetched.
+    fn with_read_ahead(&self, wanted: &FilePages) -> FilePages {
+        let FilePages { name, file_len, pages: Range { start, .. } } = *wanted;
+        let ahead_max = self.budget() / READ_AHEAD_SHARE / PAGE_BYTES;
+        let mut cached_from = start;
+        while (start - cached_from) * READ_AHEAD_GROWTH < ahead_max
+            && let Some(block) = cached_from.checked_sub(1).and_then(|page| self.find(name, page))
+        {
+            cached_from = block.first;
         }
-        let (pages, bytes) =
-            self.reader.download_pages(name, first..first + BLOCK_PAGES, wanted)?;
-        self.blocks.insert(id, &bytes);
-        *last = Some((id, bytes));
-        Ok(pages)
+        let ahead = ((start - cached_from) * READ_AHEAD_GROWTH).min(ahead_max);
+        let [first, last] = [start, start + ahead.saturating_sub(1)].map(|page| page / STEP_PAGES);
+        let bytes = first * STEP_PAGES * PAGE_BYTES..(last + 1) * STEP_PAGES * PAGE_BYTES;
+        FilePages::with(name, file_len, &bytes)
+    }
+
+    /// Keeps a download.
+    fn keep(&self, id: BlockId, block: &Block) {
+        let (mut recent, bytes_max) =
+            (self.recent.lock(), self.reader.client.settings().memory_cache_bytes);
+        recent.insert(id, block.clone(), block.stored.len() as u64);
+        while let Some(oldest) =
+            recent.oldest().filter(|it| *it != id && recent.bytes() > bytes_max)
+        {
+            recent.remove(oldest);
+        }
+        drop(recent);
+        self.blocks.insert(id, &block.layout, &block.stored);
+    }
+
+    /// A block with a page.
+    fn find(&self, name: FileName, page: u64) -> Option<BlockId> {
+        let recent = || self.recent.lock().get(name, page).map(|(id, _)| id);
+        self.blocks.find(name, page).or_else(recent)
+    }
+
+    fn first_missing(&self, name: FileName, mut pages: Range<u64>) -> Option<u64> {
+        while !pages.is_empty() {
+            let Some(block) = self.find(name, pages.start) else { return Some(pages.start) };
+            pages.start = block.end;
+        }
+        None
+    }
+
+    fn part_with(&self, name: FileName, page: u64) -> Part {
+        self.reader.part(name, page / PART_PAGES)
+    }
+}
+
+impl Block {
+    /// The complete pages in a download, if it has any. It begins with page `first`, or else with
+    /// the object.
+    fn cut(
+        layout: &Arc<Layout>,
+        file_len: u64,
+        first: Option<u64>,
+        bytes: &Bytes,
+    ) -> Option<(BlockId, Self)> {
+        let skipped = if first.is_some() { 0 } else { layout.encoded_index().len() };
+        let (first, len) =
+            (first.unwrap_or(layout.pages().start), bytes.len().checked_sub(skipped)?);
+        let end = layout.pages_in(first, len as u64, file_len).end;
+        let len = len.min(index(layout.position(end) - layout.position(first)));
+        let block =
+            Self { layout: Arc::clone(layout), stored: bytes.slice(skipped..skipped + len) };
+        (first < end).then_some((BlockId { name: layout.part.name, first, end }, block))
+    }
+
+    /// Decodes those of `pages` that it has. `None` if it lacks the first one, or one is damaged.
+    fn decode(&self, id: BlockId, pages: &Range<u64>) -> Option<Pages> {
+        let start =
+            self.layout.position(pages.start).checked_sub(self.layout.position(id.first))?;
+        let pages = Some(pages.start..pages.end.min(id.end)).filter(|it| !it.is_empty())?;
+        self.layout.decode(pages, self.stored.get(index(start)..)?)
     }
 }

@@ -8,13 +8,16 @@ mod file;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
+use std::ops::Range;
 use std::sync::{Arc, Weak};
 
 use headwater_format::disk::{Disk, DiskFile};
+use headwater_format::error::Result;
+use headwater_storage::Downloads;
 use parking_lot::Mutex;
 
 use self::file::{Content, TieredFile};
-use crate::cache::Cache;
+use crate::cache::{Cache, FilePages};
 use crate::client::Client;
 use crate::garbage::{Garbage, GarbageQueue};
 use crate::inventory::{Inventory, UploadQueue};
@@ -81,7 +84,7 @@ impl TieredDisk {
     /// Records the upload of a file. With a cache, this removes the local file.
     pub(crate) fn uploaded(&self, file: &StoredFile) {
         let (path, open) = (file.name.path(), self.open.lock());
-        self.inventory.lock().add_stored(*file);
+        self.inventory.lock().add_stored(file.clone());
         if let Some(cache) = &self.cache {
             if let Some(handle) = open.get(&path) {
                 handle.replace(Content::stored(cache, file.name, Some(file.len)));
@@ -103,6 +106,12 @@ impl TieredDisk {
     /// Whether a reader has the file open. Unlike a local file, a deleted object is gone for it.
     pub(crate) fn is_open(&self, name: FileName) -> bool {
         self.open.lock().get(&name.path()).is_some()
+    }
+
+    /// The pages with `bytes` of a file. `None` unless it is read from the store.
+    fn stored_pages(&self, path: &str, bytes: &Range<u64>) -> Option<FilePages> {
+        let inventory = self.inventory.lock();
+        inventory.stored.get(path).map(|file| FilePages::with(file.name, file.len, bytes))
     }
 
     fn content(&self, cache: &Arc<Cache>, path: &str) -> io::Result<Content> {
@@ -196,6 +205,22 @@ impl Disk for TieredDisk {
 
     fn copies_on_write(&self) -> bool {
         self.local.copies_on_write()
+    }
+}
+
+impl Downloads for TieredDisk {
+    fn is_local(&self, path: &str, bytes: &Range<u64>) -> bool {
+        let stored = self.cache.as_ref().zip(self.stored_pages(path, bytes));
+        stored.is_none_or(|(cache, pages)| cache.contains(&pages))
+    }
+
+    fn budget(&self) -> Result<u64> {
+        self.cache.as_ref().map_or(Ok(0), |cache| cache.check_download().map(|()| cache.budget()))
+    }
+
+    fn prefetch(&self, ranges: &[(String, Range<u64>)]) -> Result<()> {
+        let stored = ranges.iter().filter_map(|(path, bytes)| self.stored_pages(path, bytes));
+        self.cache.as_ref().map_or(Ok(()), |cache| cache.prefetch(stored))
     }
 }
 

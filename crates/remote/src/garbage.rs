@@ -98,7 +98,7 @@ impl Garbage {
     /// The keys of its objects. `measure` finds the length of a blob.
     pub(crate) fn keys(
         &self,
-        measure: impl Fn(FileName) -> Result<Option<StoredFile>>,
+        measure: impl Fn(FileName) -> Result<Option<u64>>,
     ) -> Result<Vec<String>> {
         let (name, len) = match self {
             Self::Slots(log, slots) => {
@@ -106,7 +106,7 @@ impl Garbage {
             }
             Self::Body(body) => return Ok(vec![body.key()]),
             Self::File(file) => (file.name, file.len),
-            Self::Blob(name, _) => (*name, measure(*name)?.map_or(0, |file| file.len)),
+            Self::Blob(name, _) => (*name, measure(*name)?.unwrap_or(0)),
         };
         Ok((0..len.div_ceil(PART_BYTES)).map(|part| name.key(part)).collect())
     }

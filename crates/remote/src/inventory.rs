@@ -2,7 +2,6 @@
 //! has.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::num::NonZeroU64;
 use std::ops::Range;
 use std::sync::Arc;
 
@@ -36,8 +35,8 @@ pub(crate) struct Inventory {
     pub(crate) held: Option<UploadQueue>,
     /// The files in the store, except for blobs.
     pub(crate) stored: BTreeMap<String, StoredFile>,
-    /// The blobs in use that the store has, with their lengths if those are known.
-    pub(crate) blobs: BTreeMap<BlobId, Option<NonZeroU64>>,
+    /// The blobs in use that the store has, with the lengths of their objects if those are known.
+    pub(crate) blobs: BTreeMap<BlobId, Box<[u64]>>,
     /// The files of earlier epochs that this process has used.
     pub(crate) inherited: BTreeSet<FileName>,
     /// The blobs that this process has used, until the sweep has listed the others.
@@ -120,17 +119,24 @@ impl Inventory {
     pub(crate) fn add_stored(&mut self, file: StoredFile) {
         self.queued.remove(&file.name.path());
         match file.name {
-            FileName::Blob(id) => drop(self.blobs.insert(id, NonZeroU64::new(file.len))),
+            FileName::Blob(id) => drop(self.blobs.insert(id, file.object_lens)),
             name => drop(self.stored.insert(name.path(), file)),
         }
     }
 
     /// Adds a file that an earlier epoch has stored. The length of a blob may be 0 for unknown.
     pub(crate) fn inherit(&mut self, file: StoredFile) {
-        self.add_stored(file);
         match file.name {
             FileName::Blob(id) => self.keep_blob(id),
             name => drop(self.inherited.insert(name)),
+        }
+        self.add_stored(file);
+    }
+
+    /// Replaces what is known about the objects of a file, if it is still in use.
+    pub(crate) fn update(&mut self, file: StoredFile) {
+        if self.has_stored(file.name) {
+            self.add_stored(file);
         }
     }
 

@@ -3,15 +3,18 @@
 mod file;
 mod heartbeat;
 mod manifest;
+mod part;
 mod record;
 mod slot;
 mod unused;
 
-pub use file::{
-    BLOB_PREFIX, BLOCK_BYTES, FILE_PREFIXES, FileName, PAGE_BYTES, PART_BYTES, Pages, stored_len,
-};
+pub use file::{BLOB_PREFIX, FILE_PREFIXES, FileName};
 pub use heartbeat::{Heartbeat, Lag};
 pub use manifest::{Body, BodyName, History, Mode, StoredFile, TailLog, Version};
+pub use part::{
+    Checked, FULL_PART_MULTIPLE, INDEX_BYTES_MAX, Layout, PAGE_BYTES, PART_BYTES, PART_PAGES,
+    Pages, Part, plain_len,
+};
 pub use slot::{Batch, LogName, Slot};
 pub use unused::UnusedBlobs;
 

@@ -35,6 +35,7 @@ mod log;
 mod owner;
 mod parallel;
 mod position;
+mod preload;
 mod reader;
 mod repair;
 mod replicator;

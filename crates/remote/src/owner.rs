@@ -11,7 +11,7 @@ use headwater_format::footer::Summary;
 use headwater_format::frame;
 use headwater_format::log_file::FileNo;
 use headwater_format::manifest::{IndexedFile, Manifest};
-use headwater_storage::Mirror;
+use headwater_storage::{Downloads, Mirror};
 
 use crate::cache::Cache;
 use crate::claim::{Claim, Progress};
@@ -20,11 +20,11 @@ use crate::clock::millis;
 use crate::disk::TieredDisk;
 use crate::health::Health;
 use crate::layout::{
-    BLOCK_BYTES, Batch, Body, BodyName, FileName, Heartbeat, Lag, LogName, Mode, Slot, StoredFile,
-    index,
+    Batch, Body, BodyName, FileName, Heartbeat, Lag, LogName, Mode, Slot, StoredFile, index,
 };
 use crate::lease::Lease;
 use crate::log::{LogEnd, RemoteLog, SlotContent};
+use crate::preload::preload;
 use crate::restore::Restore;
 use crate::start_repair::StartRepair;
 use crate::uploader::Uploader;
@@ -135,7 +135,7 @@ impl Owner {
         restore.require(self.last_heartbeat)?;
         if let Some(cache) = &self.disk.cache {
             cache.copies.set_version(version);
-            cache.prefetch(body.files.iter().filter(|file| is_needed_soon(&body, file)))?;
+            preload(self.client(), cache, &body)?;
         }
         let (name, lsn) = (LogName { epoch: version.epoch, id: version.owner }, restore.last_lsn);
         let log = RemoteLog::new(name, lsn, Mode::Durable);
@@ -147,7 +147,7 @@ impl Owner {
     /// Names the blobs that the restored state refers to. The sweep deletes other old blobs.
     pub fn keep_blobs(&self, blobs: impl Iterator<Item = BlobId>) {
         let mut inventory = self.disk.inventory.lock();
-        blobs.for_each(|id| inventory.inherit(StoredFile { name: FileName::Blob(id), len: 0 }));
+        blobs.for_each(|id| inventory.inherit(StoredFile::new(FileName::Blob(id), 0)));
         self.opened_at.get_or_init(|| self.client().now());
     }
 
@@ -259,23 +259,13 @@ impl Owner {
     }
 }
 
-/// Whether recovery reads a file, or it is a small log file. A read of a stream follows its log
-/// files one by one, which would cost a request each.
-fn is_needed_soon(body: &Body, file: &StoredFile) -> bool {
-    match file.name {
-        FileName::Log(_, no) => {
-            let listed = body.manifest.files.iter().find(|(listed, _)| *listed == no);
-            let is_replayed = listed.is_none_or(|(_, log)| log.last_lsn > body.manifest.saved());
-            is_replayed || file.len <= BLOCK_BYTES
-        }
-        FileName::Checkpoint(..) => true,
-        FileName::Segment(..) | FileName::Blob(_) => false,
-    }
-}
-
 impl Mirror for Owner {
     fn is_primary(&self) -> bool {
         true
+    }
+
+    fn downloads(&self) -> Option<Arc<dyn Downloads>> {
+        Some(Arc::clone(&self.disk) as _)
     }
 
     /// A long frame takes several slots, so that no request is larger than those of the probe.

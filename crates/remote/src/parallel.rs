@@ -29,14 +29,48 @@ pub(crate) fn map<I: Sync, O: Send>(
     results.into_iter().map(|(_, result)| result).collect()
 }
 
+/// Calls `work` for each number below `count`, until one call returns false. Beside the caller's
+/// thread, it uses those that `threads` has free, now or later.
+pub(crate) fn for_each(count: usize, threads: &Semaphore, work: impl Fn(usize) -> bool + Sync) {
+    let next = AtomicUsize::new(0);
+    let step = &|| {
+        let at = next.fetch_add(1, Ordering::Relaxed);
+        if at < count && !work(at) {
+            next.store(count, Ordering::Relaxed);
+        }
+    };
+    let has_next = &|| next.load(Ordering::Relaxed) < count;
+    thread::scope(|scope| {
+        let mut started = 1;
+        while has_next() {
+            while started < count
+                && let Some(permit) = threads.take(1, Duration::ZERO)
+            {
+                started += 1;
+                spawn(scope, move || {
+                    while has_next() {
+                        step();
+                    }
+                    drop(permit);
+                });
+            }
+            step();
+        }
+    });
+}
+
 fn run_on(threads: usize, work: &(dyn Fn() + Sync)) {
     thread::scope(|scope| {
         for _ in 1..threads {
-            // If the system refuses a thread, the others do its share.
-            drop(thread::Builder::new().name("store_request".to_owned()).spawn_scoped(scope, work));
+            spawn(scope, work);
         }
         work();
     });
+}
+
+/// If the system refuses the thread, the others do its share.
+fn spawn<'a>(scope: &'a thread::Scope<'a, '_>, work: impl FnOnce() + Send + 'a) {
+    drop(thread::Builder::new().name("store_request".to_owned()).spawn_scoped(scope, work));
 }
 
 /// The first number from `low` on that does not exist. The numbers that exist must have no gaps.
@@ -65,25 +99,48 @@ pub(crate) fn first_missing(
 
 /// Limits how many threads do something at a time.
 pub(crate) struct Semaphore {
-    free: Mutex<usize>,
+    /// Negative if the last thread has taken more than was free.
+    free: Mutex<isize>,
     released: Condvar,
 }
 
+/// Returns permits when it is dropped.
+struct Permits<'a>(&'a Semaphore, isize);
+
 impl Semaphore {
     pub(crate) fn new(permits: usize) -> Self {
-        Self { free: Mutex::new(permits), released: Condvar::new() }
+        Self { free: Mutex::new(permits.cast_signed()), released: Condvar::new() }
     }
 
-    /// Runs `work` with a permit. `None` if none becomes free within `timeout`.
-    pub(crate) fn run<T>(&self, timeout: Duration, work: impl FnOnce() -> T) -> Option<T> {
+    /// Runs `work` with some permits. It waits only for one of them, so that threads that need
+    /// fewer do not pass it for ever. `None` if none becomes free within `timeout`.
+    pub(crate) fn run<T>(
+        &self,
+        permits: usize,
+        timeout: Duration,
+        work: impl FnOnce() -> T,
+    ) -> Option<T> {
+        self.take(permits.cast_signed(), timeout).map(|_permits| work())
+    }
+
+    fn take(&self, permits: isize, timeout: Duration) -> Option<Permits<'_>> {
         let mut free = self.free.lock();
-        self.released.wait_while_for(&mut free, |free| *free == 0, timeout);
-        *free = free.checked_sub(1)?;
-        drop(free);
-        let result = work();
-        *self.free.lock() += 1;
-        self.released.notify_one();
-        Some(result)
+        if !timeout.is_zero() {
+            self.released.wait_while_for(&mut free, |free| *free <= 0, timeout);
+        }
+        (*free > 0).then(|| {
+            *free -= permits;
+            Permits(self, permits)
+        })
+    }
+}
+
+impl Drop for Permits<'_> {
+    fn drop(&mut self) {
+        *self.0.free.lock() += self.1;
+        for _ in 0..self.1 {
+            self.0.released.notify_one();
+        }
     }
 }
 

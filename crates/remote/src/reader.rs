@@ -1,18 +1,14 @@
-//! The one reader of stored files: it downloads their pages and checks them. The cache of an owner
-//! and the view of an offline command only decide what to download, and what to keep.
+//! Downloads and checks whole parts of stored files, and their indexes.
 
 use std::cell::Cell;
-use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use headwater_format::error::{Error, Result};
 
 use crate::client::Client;
-use crate::layout::{FileName, PAGE_BYTES, PART_BYTES, Pages, index, stored_len};
-use crate::versions;
-
-const PART_PAGES: u64 = PART_BYTES / PAGE_BYTES;
+use crate::layout::{Checked, FileName, Layout, PART_BYTES, Part, StoredFile};
+use crate::{parallel, versions};
 
 /// Reads the files of one store.
 pub(crate) struct Reader {
@@ -20,21 +16,17 @@ pub(crate) struct Reader {
     store_id: u128,
 }
 
-/// Checked pages.
-#[derive(Default)]
-pub(crate) struct Checked {
-    /// The bytes up to the last intact page, with zeros for damaged pages.
-    pub(crate) data: Vec<u8>,
-    /// `None` if no page is intact.
-    pub(crate) file_len: Option<u64>,
-    pub(crate) damage: Option<Damage>,
+/// What the store has of a part.
+pub(crate) struct Download {
+    pub(crate) checked: Checked,
+    pub(crate) is_missing: bool,
 }
 
 /// What is wrong with an object.
 #[derive(Clone, Copy)]
 pub(crate) enum Damage {
     Missing,
-    /// The position of its first damaged page.
+    /// The position of its first damaged page or index.
     At(u64),
 }
 
@@ -43,52 +35,8 @@ impl Reader {
         Self { client: Arc::clone(client), store_id }
     }
 
-    /// Decodes `wanted` from `stored`, which begins with page `first`. `None` if a page is damaged.
-    pub(crate) fn decode(
-        &self,
-        name: FileName,
-        (first, stored): (u64, &[u8]),
-        wanted: Range<u64>,
-    ) -> Option<Pages> {
-        let start = stored_len((wanted.start - first) * PAGE_BYTES);
-        name.decode(self.store_id, wanted, stored.get(index(start)..)?)
-    }
-
-    /// Checks each page of a part.
-    pub(crate) fn check_part(&self, name: FileName, part: u64, stored: &[u8]) -> Checked {
-        let mut checked = Checked { data: Vec::with_capacity(stored.len()), ..Checked::default() };
-        let first = part * PART_PAGES;
-        for page in first..first + PART_PAGES {
-            if checked.file_len.is_some_and(|len| page * PAGE_BYTES >= len) {
-                break;
-            }
-            let at = (page - first) * PAGE_BYTES;
-            if let Some(intact) = self.decode(name, (first, stored), page..page + 1) {
-                checked.data.resize(index(at), 0);
-                checked.data.extend_from_slice(&intact.data);
-                checked.file_len = Some(intact.file_len);
-            } else {
-                checked.damage.get_or_insert(Damage::At(stored_len(at)));
-            }
-        }
-        checked
-    }
-
-    /// Downloads `pages` of one part until those of them that are `wanted` are intact. Returns
-    /// these, and the whole download.
-    pub(crate) fn download_pages(
-        &self,
-        name: FileName,
-        pages: Range<u64>,
-        wanted: &Range<u64>,
-    ) -> Result<(Pages, Bytes)> {
-        let key = name.key(pages.start / PART_PAGES);
-        let start = stored_len(pages.start % PART_PAGES * PAGE_BYTES);
-        let bytes = start..start + stored_len((pages.end - pages.start) * PAGE_BYTES);
-        self.client.require(&key, Some(bytes), |stored| {
-            let intact = self.decode(name, (pages.start, &stored), wanted.clone());
-            Ok((intact.ok_or_else(|| Damage::At(start).error(&key))?, stored))
-        })
+    pub(crate) fn part(&self, name: FileName, number: u64) -> Part {
+        Part::new(self.store_id, name, number)
     }
 
     /// Downloads a part until it is intact, and returns it with the object. If it stays damaged,
@@ -97,22 +45,59 @@ impl Reader {
         &self,
         name: FileName,
         part: u64,
-    ) -> Result<(Checked, Option<Bytes>)> {
+    ) -> Result<(Download, Option<Bytes>)> {
         let key = name.key(part);
-        let damaged = Cell::new(Checked { damage: Some(Damage::Missing), ..Checked::default() });
-        let intact = self.client.require(&key, None, |stored| {
-            let checked = self.check_part(name, part, &stored);
-            let Some(damage) = checked.damage else { return Ok((checked, Some(stored))) };
-            damaged.set(checked);
+        let damaged = Cell::new(Download { checked: Checked::default(), is_missing: true });
+        let intact = self.client.require(&key, None, |object| {
+            let checked = self.part(name, part).check(&object);
+            let download = Download { checked, is_missing: false };
+            let Some(damage) = download.damage() else { return Ok((download, Some(object))) };
+            damaged.set(download);
             Err(damage.error(&key))
         });
         Ok(versions::unless_unreadable(intact)?.unwrap_or_else(|| (damaged.into_inner(), None)))
     }
 
-    /// Reads the length of a file from its first page. `None` if that is unreadable.
+    /// Reads the length of a file from the start of its first part. `None` if that is unreadable.
     pub(crate) fn file_len(&self, name: FileName) -> Result<Option<u64>> {
-        let first = versions::unless_unreadable(self.download_pages(name, 0..1, &(0..1)))?;
-        Ok(first.map(|(page, _)| page.file_len))
+        Ok(self.layout(name, 0)?.map(|(_, file_len)| file_len))
+    }
+
+    /// Like [`Self::file_len`], with the lengths that its objects should have. That of an
+    /// unreadable one is 0.
+    pub(crate) fn measure(&self, name: FileName) -> Result<Option<StoredFile>> {
+        let Some((first, len)) = self.layout(name, 0)? else { return Ok(None) };
+        let later: Vec<_> = (1..len.div_ceil(PART_BYTES).min(FileName::PARTS_MAX)).collect();
+        let mut object_lens = parallel::map(&later, self.client.settings().concurrency, |part| {
+            Ok(self.layout(name, *part)?.map_or(0, |(layout, _)| layout.object_len(len)))
+        })?;
+        object_lens.insert(0, first.object_len(len));
+        Ok(Some(StoredFile { name, len, object_lens: object_lens.into() }))
+    }
+
+    /// The layout of a part, and the length of its file.
+    fn layout(&self, name: FileName, number: u64) -> Result<Option<(Layout, u64)>> {
+        let (part, key) = (self.part(name, number), name.key(number));
+        let first = part.pages().start;
+        let parse = |prefix: &[u8]| {
+            let layout = part.layout_or_plain(prefix);
+            let in_page = || Some(layout.decode(first..first + 1, prefix)?.file_len);
+            let file_len = layout.file_len().or_else(in_page)?;
+            Some((layout, file_len))
+        };
+        versions::unless_unreadable(self.client.require(&key, Some(part.prefix(first + 1)), |it| {
+            parse(&it).ok_or_else(|| Damage::At(0).error(&key))
+        }))
+    }
+}
+
+impl Download {
+    pub(crate) fn damage(&self) -> Option<Damage> {
+        if self.is_missing {
+            Some(Damage::Missing)
+        } else {
+            self.checked.damaged_at.map(Damage::At)
+        }
     }
 }
 

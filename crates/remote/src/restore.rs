@@ -66,7 +66,7 @@ impl<'a> Restore<'a> {
         body.manifest.store(disk)?;
         let mut next_no = body.manifest.floor;
         for file in &body.files {
-            disk.inventory.lock().inherit(*file);
+            disk.inventory.lock().inherit(file.clone());
             if let FileName::Log(_, no) = file.name {
                 next_no = next_no.max(no + 1);
             }

@@ -28,12 +28,15 @@ pub struct Settings {
     pub delete_after: Duration,
     /// The most bytes of stored files that are cached on the local disk.
     pub cache_bytes: u64,
+    /// The most bytes of the newest downloads that stay in memory too.
+    pub memory_cache_bytes: u64,
     /// The cache shrinks to keep this many bytes of the local disk free.
     pub free_bytes_min: u64,
     /// A log file ends after this many slots. A take-over needs one request for each slot of the
     /// last file.
     pub file_slots_max: u64,
-    /// The most concurrent requests of one task. With 1, no thread is started.
+    /// The most concurrent requests of one task. All readers together have twice as many. With
+    /// 1, no thread is started.
     pub concurrency: usize,
 }
 
@@ -45,6 +48,7 @@ impl Default for Settings {
             window: Duration::ZERO,
             delete_after: Duration::from_mins(10),
             cache_bytes: 8 << 30,
+            memory_cache_bytes: 32 << 20,
             free_bytes_min: 0,
             file_slots_max: 500,
             concurrency: 32,

@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 
 use crate::claim::Claim;
 use crate::disk::{Pinned, TieredDisk};
-use crate::layout::{FileName, PAGE_BYTES, PART_BYTES, Pages, StoredFile};
+use crate::layout::{FileName, PART_BYTES, Pages, StoredFile};
 use crate::local;
 use crate::parallel::{self, Semaphore};
 use crate::reader::Reader;
@@ -77,49 +77,58 @@ impl FileUploads {
         })
     }
 
-    /// Reads the length of a stored file from its first page. `None` if that is unreadable.
-    pub(crate) fn measure(&self, name: FileName) -> Result<Option<StoredFile>> {
-        let reader = Reader::new(&self.claim.client, self.claim.version.store_id);
-        Ok(reader.file_len(name)?.map(|len| StoredFile { name, len }))
+    /// The reader of uploaded files.
+    pub(crate) fn reader(&self) -> Reader {
+        Reader::new(&self.claim.client, self.claim.version.store_id)
     }
 
     fn upload_as(&self, name: FileName) -> Result<StoredFile> {
         let path = &name.path();
         let failed = |source| Error::io(path, "opening a file for its upload", source);
         let file = self.disk.local.open(path).map_err(failed)?;
-        let stored = StoredFile { name, len: file.len().map_err(failed)? };
+        let len = file.len().map_err(failed)?;
         local::verify_file(&*self.disk.local, path)?;
-        let upload = |part: &u64| self.upload_part(&*file, &stored, *part);
+        let upload = |part: &u64| self.upload_part(&*file, (name, len), *part);
         let threads = self.claim.client.settings().concurrency.min(FILE_PARTS_MAX);
-        let later_parts: Vec<_> = (1..stored.len.div_ceil(PART_BYTES)).collect();
-        parallel::map(&later_parts, threads, upload)?;
+        let later_parts: Vec<_> = (1..len.div_ceil(PART_BYTES)).collect();
+        let mut object_lens = parallel::map(&later_parts, threads, upload)?;
         // Last, so that a listing shows which files are complete.
-        upload(&0)?;
+        object_lens.insert(0, upload(&0)?);
+        let stored = StoredFile { name, len, object_lens: object_lens.into() };
         self.disk.uploaded(&stored);
         Ok(stored)
     }
 
-    fn upload_part(&self, file: &dyn DiskFile, stored: &StoredFile, part: u64) -> Result<()> {
-        let (StoredFile { name, len: file_len }, start) = (*stored, part * PART_BYTES);
+    /// Returns the length of the object.
+    fn upload_part(
+        &self,
+        file: &dyn DiskFile,
+        (name, file_len): (FileName, u64),
+        part: u64,
+    ) -> Result<u64> {
+        let start = part * PART_BYTES;
         let (client, key) = (&self.claim.client, name.key(part));
         let is_blob = matches!(name, FileName::Blob(_));
         let is_awaited = is_blob && self.disk.cache.is_some();
         let upload = || {
             let data = local::read(file, &name.path(), start..file_len.min(start + PART_BYTES))?;
-            let store_id = self.claim.version.store_id;
-            let bytes =
-                Bytes::from(name.encode(store_id, start / PAGE_BYTES, &Pages { data, file_len }));
+            let (codec, pages) = (self.reader().part(name, part), Pages { data, file_len });
+            let bytes = Bytes::from(codec.encode(&pages));
             if is_awaited {
                 client.put_in_foreground(&key, &bytes)?;
             } else {
                 client.put(&key, &bytes)?;
             }
-            self.disk.cache.iter().for_each(|cache| cache.insert_part(name, part, &bytes));
-            Ok(())
+            if let Some(cache) = &self.disk.cache {
+                // Compaction reads a log file entry by entry, and would decompress a page for each.
+                let plain = matches!(name, FileName::Log(..)).then(|| codec.encode_plain(&pages));
+                cache.insert_part(name, part, file_len, &plain.map_or(bytes.clone(), Bytes::from));
+            }
+            Ok(bytes.len() as u64)
         };
         let permits = if is_blob { &self.blob_parts } else { &self.other_parts };
         let timeout = if is_awaited { client.settings().timeout } else { Duration::MAX };
         let busy = || Error::unavailable(&key, "earlier uploads have not ended in time");
-        permits.run(timeout, upload).ok_or_else(busy)?
+        permits.run(1, timeout, upload).ok_or_else(busy)?
     }
 }

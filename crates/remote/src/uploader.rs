@@ -171,7 +171,7 @@ impl Uploader {
         let Some(file_set) = inventory.file_set.clone().filter(is_due) else { return Ok(None) };
         let (paths, stored) = (file_set.files.keys(), &inventory.stored);
         let mut files: Vec<_> =
-            paths.clone().filter_map(|path| stored.get(path).copied()).collect();
+            paths.clone().filter_map(|path| stored.get(path).cloned()).collect();
         let missing = self.disk.pin(paths.filter(|path| !stored.contains_key(*path)));
         drop(inventory);
         files.extend(self.files.upload_all(missing)?);
@@ -231,7 +231,7 @@ impl Uploader {
             self.claim.confirm()?;
         }
         let client = &*self.claim.client;
-        let keys = |garbage: &Garbage| garbage.keys(|blob| self.files.measure(blob));
+        let keys = |garbage: &Garbage| garbage.keys(|blob| self.files.reader().file_len(blob));
         let keys = parallel::map(unused, client.settings().concurrency, keys)?;
         garbage::delete_keys(client, &keys.concat())?;
         if let Some(cache) = &self.disk.cache {

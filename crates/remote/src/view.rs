@@ -147,7 +147,7 @@ impl StoreView {
 
     /// Adds a blob with `len` bytes of data to the listing and to the read-ahead.
     pub fn add_blob(&self, id: BlobId, len: u64) {
-        self.disk.add(StoredFile { name: FileName::Blob(id), len: blob::HEADER_BYTES + len });
+        self.disk.add(StoredFile::new(FileName::Blob(id), blob::HEADER_BYTES + len));
     }
 
     /// Limits the read-ahead to some paths. At first, it expects that each directory is read

@@ -50,7 +50,10 @@ pub trait Downloads: Send + Sync {
     fn is_local(&self, path: &str, bytes: &Range<u64>) -> bool;
 
     /// How many bytes one call of [`Downloads::prefetch`] should ask for.
-    fn budget(&self) -> u64;
+    ///
+    /// # Errors
+    /// `WouldWait` on a thread that must not download, so that it plans nothing.
+    fn budget(&self) -> Result<u64>;
 
     /// Downloads ranges of files side by side, and returns when they are cached. Damaged and
     /// missing objects are left to the reads.

@@ -1,15 +1,17 @@
-//! The cached blocks: one local file each. The least recently used ones are evicted.
+//! The cached blocks: one local file each, with the index of its part and then its pages. The
+//! least recently used ones are evicted.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use hashlink::LinkedHashMap;
 use headwater_format::disk::Disk;
 use headwater_format::error::{Error, Result};
 use parking_lot::Mutex;
 
 use super::Blocking;
-use crate::layout::FileName;
+use super::block_map::{BlockId, BlockMap, CHARGED_BYTES_MIN};
+use crate::layout::{
+    FileName, INDEX_BYTES_MAX, Layout, PAGE_BYTES, PART_PAGES, Part, index, plain_len,
+};
 use crate::settings::Settings;
 
 const DIR: &str = "block";
@@ -17,11 +19,8 @@ const DIR: &str = "block";
 /// The beginning of the name of an empty file, whose rest is the [`Origin`].
 const ORIGIN: &str = "origin.";
 
-/// Each block counts as at least this many bytes, which limits the number of files.
-const CHARGED_BYTES_MIN: u64 = 64 << 10;
-
-/// A stored file, and the number of a block in it.
-pub(super) type BlockId = (FileName, u64);
+/// The pages of a block whose name has only its number, as up to format 2.
+const NUMBERED_BLOCK_PAGES: u64 = 64;
 
 /// The number and the owner of the last claim under which blocks were cached.
 pub(super) type Origin = (u64, u128);
@@ -36,12 +35,9 @@ pub(super) struct Blocks {
 
 #[derive(Default)]
 struct Index {
-    /// The length of each block, the least recently used one first.
-    blocks: LinkedHashMap<BlockId, u64>,
-    /// The same blocks, sorted by file.
-    ids: BTreeSet<BlockId>,
+    /// The length of each block's file.
+    blocks: BlockMap<u64>,
     origin: Option<Origin>,
-    bytes: u64,
 }
 
 impl Blocks {
@@ -49,12 +45,17 @@ impl Blocks {
         let names = disk.create_dir(DIR).and_then(|()| disk.list(DIR));
         let mut index = Index::default();
         for name in names.map_err(|e| Error::io(DIR, "opening the cache", e))? {
-            match parse_name(&name).filter(|(id, _)| !index.blocks.contains_key(id)) {
-                Some((id, len)) => index.insert(id, len),
+            let found = format!("{DIR}/{name}");
+            match parse_name(&name).filter(|(id, _)| index.blocks.nested(*id).is_empty()) {
+                Some((id, len))
+                    if path(id, len) == found || disk.rename(&found, &path(id, len)).is_ok() =>
+                {
+                    index.blocks.insert(id, len, len);
+                }
                 None if index.origin.is_none() && parse_origin(&name).is_some() => {
                     index.origin = parse_origin(&name);
                 }
-                None => drop(disk.remove(&format!("{DIR}/{name}"))),
+                _ => drop(disk.remove(&found)),
             }
         }
         let Settings { cache_bytes: bytes_max, free_bytes_min, .. } = *settings;
@@ -76,7 +77,7 @@ impl Blocks {
             names
                 .try_for_each(|name| self.disk.remove(&format!("{DIR}/{name}")))
                 .map_err(failed)?;
-            if !blocks.is_empty() {
+            if blocks.bytes() > 0 {
                 tracing::info!("cleared the cache, which may be of another history of the store");
             }
         }
@@ -90,42 +91,70 @@ impl Blocks {
     }
 
     pub(super) fn bytes(&self) -> u64 {
-        self.index.lock().bytes
+        self.index.lock().blocks.bytes()
     }
 
-    pub(super) fn contains(&self, id: BlockId) -> bool {
-        self.index.lock().touch(id).is_some()
+    /// The block with a page.
+    pub(super) fn find(&self, name: FileName, page: u64) -> Option<BlockId> {
+        self.index.lock().blocks.get(name, page).map(|(id, _)| id)
     }
 
-    /// Up to `len` bytes from `start` of a block. They are not checked.
+    /// The number of blocks that begin among the pages of `id`.
+    pub(super) fn count(&self, id: BlockId) -> usize {
+        self.index.lock().blocks.starting_in(id).count()
+    }
+
+    /// The pages from `first` to `end`, or to the end of the block with `first`: their layout,
+    /// their end, and their stored bytes. These are not checked.
     pub(super) fn read(
         &self,
-        id: BlockId,
-        start: u64,
-        len: usize,
+        part: Part,
+        [first, end]: [u64; 2],
         blocking: Blocking,
-    ) -> Option<Vec<u8>> {
-        let block_len = self.index.lock().touch(id)?;
-        let file = self.disk.open(&path(id, block_len)).ok()?;
-        let mut bytes = vec![0; len];
-        let read = match blocking {
-            Blocking::Allowed => file.read_at(&mut bytes, start).ok()?,
-            Blocking::Forbidden => file.read_now(&mut bytes, start).ok()??,
+    ) -> Option<(Layout, u64, Vec<u8>)> {
+        let (id, len) = self.index.lock().blocks.get(part.name, first)?;
+        let file = self.disk.open(&path(id, len)).ok()?;
+        let read = |start, len| {
+            let mut bytes = vec![0; index(len)];
+            let read = match blocking {
+                Blocking::Allowed => file.read_at(&mut bytes, start).ok()?,
+                Blocking::Forbidden => file.read_now(&mut bytes, start).ok()??,
+            };
+            bytes.truncate(read);
+            Some(bytes)
         };
-        bytes.truncate(read);
-        Some(bytes)
+        let (layout, end) = (part.layout_or_plain(&read(0, INDEX_BYTES_MAX)?), end.min(id.end));
+        let [block_at, first_at, end_at] = [id.first, first, end].map(|it| layout.position(it));
+        let start = layout.encoded_index().len() as u64 + first_at - block_at;
+        let stored = read(start, end_at - first_at)?;
+        Some((layout, end, stored))
     }
 
-    /// Adds or replaces a block, if there is space for it.
-    pub(super) fn insert(&self, id: BlockId, bytes: &[u8]) {
-        let len = bytes.len() as u64;
-        self.remove(id);
+    /// Adds a block if there is space for it, unless a longer one has its pages. It replaces the
+    /// blocks inside it.
+    pub(super) fn insert(&self, id: BlockId, layout: &Layout, stored: &[u8]) {
+        let head = layout.encoded_index();
+        let len = (head.len() + stored.len()) as u64;
+        let nested = self.index.lock().blocks.nested(id);
+        if nested.iter().any(|other| !id.contains(*other)) {
+            return;
+        }
+        self.remove_all(nested);
         if !self.make_room(len.max(CHARGED_BYTES_MIN)) {
             return;
         }
         let path = path(id, len);
-        match self.disk.create(&path).and_then(|file| file.write_at(bytes, 0)) {
-            Ok(()) => self.index.lock().insert(id, len),
+        let written = self.disk.create(&path).and_then(|file| {
+            file.write_at(head, 0)?;
+            file.write_at(stored, head.len() as u64)
+        });
+        match written {
+            Ok(()) => {
+                let replaced = self.index.lock().blocks.insert(id, len, len);
+                for (other, len) in replaced.into_iter().filter(|other| *other != (id, len)) {
+                    drop(self.disk.remove(&self::path(other, len)));
+                }
+            }
             Err(_no_space) => drop(self.disk.remove(&path)),
         }
         // Other threads may have used the same room.
@@ -133,11 +162,8 @@ impl Blocks {
     }
 
     pub(super) fn remove_file(&self, name: FileName) {
-        let all = (name, 0)..=(name, u64::MAX);
-        let ids: Vec<_> = self.index.lock().ids.range(all).copied().collect();
-        for id in ids {
-            self.remove(id);
-        }
+        let ids = self.index.lock().blocks.starting_in(BlockId::whole(name)).collect();
+        self.remove_all(ids);
     }
 
     /// Evicts blocks until `bytes` more are within the limits. Returns false if that is impossible.
@@ -146,7 +172,7 @@ impl Blocks {
         while self.bytes() + bytes > self.bytes_max
             || free < self.free_bytes_min.saturating_add(bytes)
         {
-            let oldest = self.index.lock().blocks.keys().next().copied();
+            let oldest = self.index.lock().blocks.oldest();
             let Some(oldest) = oldest else { return false };
             free += self.remove(oldest);
         }
@@ -155,36 +181,22 @@ impl Blocks {
 
     /// Removes a block, and returns its length.
     fn remove(&self, id: BlockId) -> u64 {
-        let Some(len) = self.index.lock().remove(id) else { return 0 };
+        let Some(len) = self.index.lock().blocks.remove(id) else { return 0 };
         drop(self.disk.remove(&path(id, len)));
         len
     }
-}
 
-impl Index {
-    fn insert(&mut self, id: BlockId, len: u64) {
-        self.remove(id);
-        self.blocks.insert(id, len);
-        self.ids.insert(id);
-        self.bytes += len.max(CHARGED_BYTES_MIN);
-    }
-
-    fn remove(&mut self, id: BlockId) -> Option<u64> {
-        let len = self.blocks.remove(&id)?;
-        self.ids.remove(&id);
-        self.bytes -= len.max(CHARGED_BYTES_MIN);
-        Some(len)
-    }
-
-    /// Makes a block the most recently used one, and returns its length.
-    fn touch(&mut self, id: BlockId) -> Option<u64> {
-        self.blocks.to_back(&id).copied()
+    fn remove_all(&self, ids: Vec<BlockId>) {
+        for id in ids {
+            self.remove(id);
+        }
     }
 }
 
-/// The name includes the length, so that a start needs only a listing.
-fn path((name, block): BlockId, len: u64) -> String {
-    format!("{DIR}/{}.{len}", name.key(block).replace('/', "."))
+/// The name includes the pages and the length, so that a start needs only a listing.
+fn path(BlockId { name, first, end }: BlockId, len: u64) -> String {
+    let key = name.key(first / PART_PAGES).replace('/', ".");
+    format!("{DIR}/{key}.{first}+{}.{len}", end - first)
 }
 
 fn origin_path((number, owner): Origin) -> String {
@@ -197,6 +209,17 @@ fn parse_origin(name: &str) -> Option<Origin> {
 }
 
 fn parse_name(name: &str) -> Option<(BlockId, u64)> {
+    let number = |digits: &str| digits.parse::<u32>().ok().map(u64::from);
+    let file = |key: &str| FileName::of_key(&key.replace('.', "/"));
     let (id, len) = name.rsplit_once('.')?;
-    Some((FileName::of_key(&id.replace('.', "/"))?, len.parse::<u32>().ok()?.into()))
+    let len = number(len)?;
+    let (name, first, count) = if let Some((id, count)) = id.split_once('+') {
+        let (key, first) = id.rsplit_once('.')?;
+        (file(key)?.0, number(first)?, number(count)?)
+    } else {
+        let (name, block) = file(id)?;
+        (name, block.checked_mul(NUMBERED_BLOCK_PAGES)?, len.div_ceil(plain_len(PAGE_BYTES)))
+    };
+    let is_in_one_part = count > 0 && first % PART_PAGES + count <= PART_PAGES;
+    is_in_one_part.then_some((BlockId { name, first, end: first.checked_add(count)? }, len))
 }

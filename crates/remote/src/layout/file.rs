@@ -1,27 +1,8 @@
-//! Stored files: complete log files, segments, checkpoint files and blobs.
-//!
-//! ```text
-//! file    part │ part │ …            one object each
-//! part    block │ block │ …          one ranged GET and one file in the cache each
-//! block   page │ page │ …            checked at each read
-//! page    data │ file length │ crc
-//! ```
-
-use std::ops::Range;
+//! The names of stored files: complete log files, segments, checkpoint files and blobs.
 
 use headwater_core::ids::BlobId;
 use headwater_format::log_file::{self, FileNo};
 use headwater_format::{blob, checkpoint, segment};
-
-const PAGE_LEN: usize = 16 << 10;
-const PAGE_TRAILER_LEN: usize = 8 + 4;
-
-/// The bytes of a file in one page.
-pub const PAGE_BYTES: u64 = PAGE_LEN as u64;
-/// The bytes of a file in one block.
-pub const BLOCK_BYTES: u64 = 1 << 20;
-/// The bytes of a file in one part.
-pub const PART_BYTES: u64 = 4 << 20;
 
 /// The prefixes of the stored files whose names have an epoch.
 pub const FILE_PREFIXES: [&str; 3] = ["file/", "segment/", "checkpoint/"];
@@ -41,21 +22,10 @@ pub enum FileName {
     Blob(BlobId),
 }
 
-/// Checked bytes of a stored file.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct Pages {
-    /// The bytes.
-    pub data: Vec<u8>,
-    /// The length of the whole file.
-    pub file_len: u64,
-}
-
-/// The length of the pages for `len` bytes of a file.
-pub fn stored_len(len: u64) -> u64 {
-    len + len.div_ceil(PAGE_BYTES) * PAGE_TRAILER_LEN as u64
-}
-
 impl FileName {
+    /// The number of a part has six digits.
+    pub const PARTS_MAX: u64 = 1_000_000;
+
     /// The name for the file at `path` of a data directory. `None` for files that are not stored.
     pub fn new(path: &str, epoch: u64) -> Option<Self> {
         Some(match path.split_once('/')? {
@@ -111,47 +81,6 @@ impl FileName {
         match self {
             Self::Log(epoch, _) | Self::Segment(epoch, _) | Self::Checkpoint(epoch, _) => epoch,
             Self::Blob(_) => 0,
-        }
-    }
-
-    /// Encodes the bytes of this file from the start of page `first` on.
-    pub fn encode(self, store_id: u128, first: u64, pages: &Pages) -> Vec<u8> {
-        let (checksum, chunks) = (self.checksum(store_id), pages.data.chunks(PAGE_LEN));
-        let mut out = Vec::with_capacity(pages.data.len() + chunks.len() * PAGE_TRAILER_LEN);
-        for (page, data) in (first..).zip(chunks) {
-            let start = out.len();
-            out.extend_from_slice(data);
-            out.extend_from_slice(&pages.file_len.to_le_bytes());
-            out.extend_from_slice(&checksum(page, &out[start..]));
-        }
-        out
-    }
-
-    /// Decodes pages of this file from the start of `stored`. `None` if one is damaged or missing.
-    pub fn decode(self, store_id: u128, pages: Range<u64>, stored: &[u8]) -> Option<Pages> {
-        let checksum = self.checksum(store_id);
-        let mut chunks = stored.chunks(PAGE_LEN + PAGE_TRAILER_LEN);
-        let mut out = Pages::default();
-        for page in pages {
-            let (checked, crc) = chunks.next()?.split_last_chunk()?;
-            let (data, file_len) = checked.split_last_chunk()?;
-            out.file_len = u64::from_le_bytes(*file_len);
-            let len = out.file_len.checked_sub(page.checked_mul(PAGE_BYTES)?)?.min(PAGE_BYTES);
-            if checksum(page, checked) != *crc || data.len() as u64 != len {
-                return None;
-            }
-            out.data.extend_from_slice(data);
-        }
-        Some(out)
-    }
-
-    /// The checksum of pages. It covers the store, the file and the page's number, so that an
-    /// intact page in the wrong place is refused too.
-    fn checksum(self, store_id: u128) -> impl Fn(u64, &[u8]) -> [u8; 4] {
-        let file = crc32c::crc32c(&[&store_id.to_le_bytes(), self.key(0).as_bytes()].concat());
-        move |page, bytes| {
-            let place = crc32c::crc32c_append(file, &page.to_le_bytes());
-            crc32c::crc32c_append(place, bytes).to_le_bytes()
         }
     }
 }

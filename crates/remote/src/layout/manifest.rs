@@ -7,6 +7,8 @@ use headwater_format::manifest::{self, Manifest};
 
 use super::file::FileName;
 use super::heartbeat::Heartbeat;
+use super::index;
+use super::part::{PART_BYTES, plain_len};
 use super::record::{self, Reader, Writer};
 use super::slot::LogName;
 
@@ -95,12 +97,27 @@ pub struct Body {
 }
 
 /// A file in the store.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct StoredFile {
     /// Its name.
     pub name: FileName,
     /// Its length in a data directory.
     pub len: u64,
+    /// The length of each part's object. Empty if it is not known, as up to format 2.
+    pub object_lens: Box<[u64]>,
+}
+
+impl StoredFile {
+    /// A file whose objects have unknown lengths.
+    pub fn new(name: FileName, len: u64) -> Self {
+        Self { name, len, object_lens: Box::default() }
+    }
+
+    /// The length that the object of a part should have. An unknown one is that of plain pages.
+    pub fn object_len(&self, part: u64) -> u64 {
+        let plain = || plain_len(self.len.saturating_sub(part * PART_BYTES).min(PART_BYTES));
+        self.object_lens.get(index(part)).copied().unwrap_or_else(plain)
+    }
 }
 
 impl Version {
@@ -213,8 +230,12 @@ impl Body {
     pub fn encode(&self) -> Bytes {
         let mut out = Writer::new(BODY_MAGIC);
         out.bytes(&self.manifest.encode()).number(self.last_lsn.0).number(self.files.len() as u64);
-        for StoredFile { name, len } in &self.files {
+        for StoredFile { name, len, object_lens } in &self.files {
             out.bytes(name.path().as_bytes()).number(name.epoch()).number(*len);
+            out.number(object_lens.len() as u64);
+            for len in object_lens {
+                out.number(*len);
+            }
         }
         out.finish()
     }
@@ -228,7 +249,9 @@ impl Body {
             let (manifest, last_lsn) = (fields.bytes()?, Lsn(fields.number()?));
             let files = fields.list(|fields| {
                 let name = FileName::new(&fields.text()?, fields.number()?)?;
-                Some(StoredFile { name, len: fields.number()? })
+                let len = fields.number()?;
+                let lens = if fields.format > 2 { fields.list(Reader::number)? } else { vec![] };
+                Some(StoredFile { name, len, object_lens: lens.into() })
             })?;
             Some((manifest, last_lsn, files))
         })?;

@@ -4,8 +4,8 @@ use bytes::Bytes;
 use headwater_format::codec::{self, Cursor};
 use headwater_format::error::{Error, Result};
 
-/// The format that is written. Format 1 is read too.
-const FORMAT: u32 = 2;
+/// The format that is written. Earlier ones are read too.
+const FORMAT: u32 = 3;
 
 /// Larger numbers are damage. So decoded numbers can be added without overflow.
 pub(super) const NUMBER_MAX: u64 = 1 << 60;

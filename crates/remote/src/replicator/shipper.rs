@@ -107,7 +107,7 @@ impl Shipper {
                 if let Some((name, 0)) = FileName::of_key(&object.key)
                     && inventory.queued.remove(&name.path())
                 {
-                    inventory.inherit(StoredFile { name, len: 0 });
+                    inventory.inherit(StoredFile::new(name, 0));
                 }
                 progress.listed = object.key;
             }

@@ -28,24 +28,24 @@ impl ViewDisk {
         let parts = Arc::new(Mutex::new(parts));
         let disk = Self { local, stored: Mutex::default(), parts };
         for file in files {
-            disk.add(*file);
+            disk.add(file.clone());
         }
         disk
     }
 
     pub(super) fn add(&self, file: StoredFile) {
-        self.stored.lock().insert(file.name.path(), file);
         self.parts.lock().read_ahead.insert(file.name, file.len);
+        self.stored.lock().insert(file.name.path(), file);
     }
 
     pub(super) fn stored(&self, path: &str) -> Option<StoredFile> {
-        self.stored.lock().get(path).copied()
+        self.stored.lock().get(path).cloned()
     }
 
     /// Reads the exact length of a blob from its pages.
     fn blob(&self, name: FileName) -> io::Result<StoredFile> {
-        let len = self.parts.lock().get((name, 0)).map_err(io::Error::other)?.file_len;
-        Ok(StoredFile { name, len: len.ok_or(NotFound)? })
+        let len = self.parts.lock().get((name, 0)).map_err(io::Error::other)?.checked.file_len;
+        Ok(StoredFile::new(name, len.ok_or(NotFound)?))
     }
 }
 
@@ -100,7 +100,7 @@ impl DiskFile for ViewFile {
         let (mut parts, mut at) = (self.parts.lock(), position);
         while at < end {
             let part = parts.get((self.file.name, at / PART_BYTES)).map_err(io::Error::other)?;
-            let data = part.data.get(index(at % PART_BYTES)..).unwrap_or_default();
+            let data = part.checked.data.get(index(at % PART_BYTES)..).unwrap_or_default();
             let len = (end - at).min(PART_BYTES - at % PART_BYTES);
             let wanted = &mut buf[index(at - position)..][..index(len)];
             let (found, lost) = wanted.split_at_mut(data.len().min(index(len)));

@@ -8,7 +8,7 @@ use headwater_format::error::{Error, Result};
 
 use crate::client::Client;
 use crate::layout::{Body, BodyName, FileName, PART_BYTES, Version};
-use crate::reader::{Checked, Damage, Reader};
+use crate::reader::{Damage, Download, Reader};
 use crate::{parallel, versions};
 
 /// A stored file, and the number of a part in it.
@@ -31,7 +31,7 @@ pub(super) struct Parts {
     /// The files that will be read, each with a length that it has at least.
     pub(super) read_ahead: BTreeMap<FileName, u64>,
     /// The most recently used part is the first one.
-    cached: VecDeque<(PartId, Checked)>,
+    cached: VecDeque<(PartId, Download)>,
     damage: BTreeMap<PartId, Damage>,
     /// All later reads fail at once, instead of waiting for the store again.
     failure: Option<Error>,
@@ -44,7 +44,7 @@ impl Parts {
         Self { reader, version: version.number, read_ahead, cached, damage, failure: None }
     }
 
-    pub(super) fn get(&mut self, id: PartId) -> Result<&Checked> {
+    pub(super) fn get(&mut self, id: PartId) -> Result<&Download> {
         self.check()?;
         if let Some(used) = self.position(id).and_then(|at| self.cached.remove(at)) {
             self.cached.push_front(used);
@@ -53,7 +53,7 @@ impl Parts {
             self.check()?;
         }
         let (_, part) = &self.cached[0];
-        self.damage.extend(part.damage.map(|damage| (id, damage)));
+        self.damage.extend(part.damage().map(|damage| (id, damage)));
         Ok(part)
     }
 
@@ -85,16 +85,16 @@ impl Parts {
             self.cached.push_front(loaded);
         }
         let mut fits = budget(CACHE_BYTES);
-        self.cached.retain(|(_, part)| fits(part.data.len() as u64));
+        self.cached.retain(|(_, part)| fits(part.checked.data.len() as u64));
         Ok(())
     }
 
-    fn download(&self, (name, part): PartId) -> Result<Checked> {
-        let (checked, _) = self.reader.download_part(name, part)?;
-        if matches!(checked.damage, Some(Damage::Missing)) && self.is_dropped(name)? {
+    fn download(&self, (name, part): PartId) -> Result<Download> {
+        let (download, _) = self.reader.download_part(name, part)?;
+        if download.is_missing && self.is_dropped(name)? {
             return Err(outdated(&name.key(part)));
         }
-        Ok(checked)
+        Ok(download)
     }
 
     /// Whether a newer version no longer names the file, or is already replaced itself.

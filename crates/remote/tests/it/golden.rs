@@ -47,7 +47,7 @@ fn load(format: &str) -> (Arc<World>, History) {
 
 #[test]
 fn a_store_of_each_format_is_restored_and_taken_over() {
-    for format in ["v1", "v2"] {
+    for format in ["v1", "v2", "v3"] {
         let (world, mut history) = load(format);
         history.assert_complete(&world.view().unwrap());
         let (owner, store) = world.owner();

@@ -5,6 +5,7 @@
 mod audit;
 mod cache;
 mod commits;
+mod compression;
 mod golden;
 mod point_in_time;
 mod position;

@@ -10,6 +10,7 @@ use bytes::Bytes;
 use headwater_core::ids::{BlobId, Lsn, NodeTime, Offset, Record, ShardNo, StreamId, WallTime};
 use headwater_core::state::Now;
 use headwater_objects::{self as objects, Created, ErrorKind, Listed, MemoryStore, ObjectStore};
+use headwater_remote::layout::FileName;
 use headwater_remote::{Client, Clock, Node, Owner, Replicator, Settings, Standby, StoreView};
 use headwater_storage::{
     Data, DataHead, Disk, Entry, MemDisk, Mirror, NeededData, Options, Result, Start, Store, Use,
@@ -47,6 +48,8 @@ pub(crate) struct World {
     faults: Mutex<Option<Faults>>,
     time: Mutex<Duration>,
     ids: AtomicU64,
+    /// The number and the bytes of the downloads from stored files.
+    downloads: Mutex<(u64, u64)>,
 }
 
 impl World {
@@ -89,6 +92,11 @@ impl World {
     pub(crate) fn settle(&self, owner: &Owner) -> Result<()> {
         while owner.upload(self.moment())? || owner.collect_garbage(self.moment())? {}
         owner.heartbeat(self.moment())
+    }
+
+    /// The number and the bytes of all downloads from stored files so far.
+    pub(crate) fn downloads(&self) -> (u64, u64) {
+        *self.downloads.lock()
     }
 
     pub(crate) fn keys(&self, prefix: &str) -> Vec<String> {
@@ -151,6 +159,15 @@ impl World {
             compact_bytes: 8 << 10,
             ..Options::default()
         };
+        self.open_with(disk, mirror, options)
+    }
+
+    pub(crate) fn open_with(
+        &self,
+        disk: Arc<dyn Disk>,
+        mirror: Option<Arc<dyn Mirror>>,
+        options: Options,
+    ) -> Result<Store<()>> {
         let start = Start { log_id: self.id(), directory_id: self.id(), now: NOW.node };
         Store::open_mirrored(disk, mirror, options, start, &mut AcceptAll)
     }
@@ -206,7 +223,15 @@ impl ObjectStore for World {
         range: Option<Range<u64>>,
         timeout: Duration,
     ) -> objects::Result<Option<Bytes>> {
-        let get = || self.memory.get(key, range, timeout);
+        let get = || {
+            let found = self.memory.get(key, range, timeout)?;
+            if FileName::of_key(key).is_some() {
+                let (count, bytes) = &mut *self.downloads.lock();
+                *count += 1;
+                *bytes += found.as_ref().map_or(0, |it| it.len() as u64);
+            }
+            Ok(found)
+        };
         match self.fault("get", key) {
             Some(Fault::Page) => Ok(Some("<html>Back in a moment</html>".into())),
             Some(Fault::NotFound) => Ok(None),

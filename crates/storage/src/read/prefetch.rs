@@ -93,7 +93,7 @@ impl Reader {
         if next.from < self.planned {
             return Ok(());
         }
-        let budget = downloads.budget();
+        let budget = downloads.budget()?;
         let mut end = self.context.recent_plans.end_for(last.stream, next.from..last.to);
         end = end.min(plus(next.from, budget.clamp(1, STREAM_BYTES_MAX)));
         let mut plan = Plan { ranges: Vec::new(), bytes_left: budget, entries_left: ENTRIES_MAX };

@@ -2,10 +2,14 @@
 
 use headwater_remote::Position;
 use headwater_remote::layout::{
-    Body, FileName, Heartbeat, PAGE_BYTES, Pages, Slot, UnusedBlobs, Version,
+    Body, FileName, Heartbeat, PAGE_BYTES, PART_BYTES, Pages, Part, Slot, UnusedBlobs, Version,
 };
 
 use crate::fixup;
+
+const STORE_ID: u128 = 1;
+const NAME: FileName = FileName::Segment(1, 1);
+const PART_MAGIC: &[u8] = b"HWATRPRT";
 
 /// The input is an object, a key, or a directory's position. The checksum at its end is recomputed
 /// for the small objects.
@@ -34,20 +38,55 @@ pub(crate) fn run(data: &[u8]) {
     let position = Position::parse(data);
     assert_eq!(Position::parse(position.to_string().as_bytes()), position);
     pages(data);
+    frame(data);
+    index(data);
 }
 
 /// The input as a file: its pages are accepted only intact and in their place.
 fn pages(data: &[u8]) {
     let Some(last) = data.last() else { return };
-    let (name, file_len) = (FileName::Segment(1, 1), data.len() as u64);
-    let decode = |name: FileName, it: &[u8]| name.decode(1, 0..file_len.div_ceil(PAGE_BYTES), it);
-    drop(decode(name, data));
-    let pages = Pages { data: data.to_vec(), file_len };
-    let mut stored = name.encode(1, 0, &pages);
-    assert_eq!(decode(name, &stored), Some(pages));
-    assert_eq!(decode(FileName::Segment(2, 1), &stored), None);
-    let at = usize::from(*last) * stored.len() / 256;
-    assert_eq!(decode(name, &stored[..at]), None);
-    stored[at] ^= 1;
-    assert_eq!(decode(name, &stored), None);
+    let data = &data[..data.len().min(usize::try_from(PART_BYTES).expect("a part fits in memory"))];
+    let (part, file_len) = (Part::new(STORE_ID, NAME, 0), data.len() as u64);
+    drop(part.check(data));
+    let mut object = part.encode(&Pages { data: data.to_vec(), file_len });
+    let checked = part.check(&object);
+    assert_eq!(
+        (&*checked.data, checked.file_len, checked.damaged_at),
+        (data, Some(file_len), None)
+    );
+    assert_eq!(Part::new(STORE_ID, FileName::Segment(2, 1), 0).check(&object).file_len, None);
+    let at = usize::from(*last) * object.len() / 256;
+    assert!(part.check(&object[..at]).damaged_at.is_some());
+    object[at] ^= 1;
+    assert!(part.check(&object).damaged_at.is_some());
+}
+
+/// The input as the length of a file (2) and its one page, with valid checksums: no zstd frame
+/// gives another length.
+fn frame(data: &[u8]) {
+    let Some((len, page)) = data.split_first_chunk() else { return };
+    let Ok(page_len) = u16::try_from(page.len()) else { return };
+    let file_len = u64::from(u16::from_le_bytes(*len)) % PAGE_BYTES + 1;
+    let index = with_crc(&[PART_MAGIC, &file_len.to_le_bytes(), &page_len.to_le_bytes()].concat());
+    let object = [&*index, &with_crc(page), &index].concat();
+    let checked = Part::new(STORE_ID, NAME, 0).check(&object);
+    assert_eq!(checked.data.len() as u64, if checked.damaged_at.is_none() { file_len } else { 0 });
+}
+
+/// The input as the fields of an index with a valid checksum: its pages stay inside a part.
+fn index(data: &[u8]) {
+    let part = Part::new(STORE_ID, NAME, 0);
+    let object = with_crc(&[PART_MAGIC, data].concat());
+    drop(part.check(&object));
+    if let Some((layout, file_len)) =
+        part.layout(&object).and_then(|it| Some((it.clone(), it.file_len()?)))
+    {
+        assert!(layout.object_len(file_len) <= part.prefix(part.pages().end).end);
+    }
+}
+
+/// Adds the checksum of the first page, which is also that of the first index.
+fn with_crc(bytes: &[u8]) -> Vec<u8> {
+    let place = [&STORE_ID.to_le_bytes()[..], NAME.key(0).as_bytes(), &[0; 8]].concat();
+    [bytes, &crc32c::crc32c_append(crc32c::crc32c(&place), bytes).to_le_bytes()].concat()
 }

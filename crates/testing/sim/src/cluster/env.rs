@@ -48,6 +48,7 @@ pub const EVENTS: &[&str] = &[
     "fault: write applied twice",
     "node: clean stop",
     "node: clean stop before serving",
+    "node: compressed part downloaded",
     "node: crash",
     "node: cut off",
     "node: evicted block downloaded",

@@ -3,7 +3,7 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use headwater_remote::layout::{FileName, PAGE_BYTES, stored_len};
+use headwater_remote::layout::{FileName, Part};
 use headwater_storage::{Disk, MemDisk};
 
 use super::network::LATE_MAX;
@@ -157,8 +157,7 @@ fn wait_for_file(nodes: &mut Nodes, owner: &Process, prefix: &str) -> Check<(Fil
 }
 
 fn stored_byte(nodes: &Nodes, name: FileName, at: u64) -> Option<u8> {
-    let (bucket, page) = (nodes.env.bucket.lock(), at / PAGE_BYTES);
-    let stored = bucket.get_range(&name.key(0), Some(stored_len(page * PAGE_BYTES)..u64::MAX))?;
-    let pages = name.decode(bucket.newest.as_ref()?.store_id, page..page + 1, &stored)?;
-    pages.data.get(usize::try_from(at % PAGE_BYTES).ok()?).copied()
+    let bucket = nodes.env.bucket.lock();
+    let part = Part::new(bucket.newest.as_ref()?.store_id, name, 0);
+    part.check(&bucket.get(&part.key())?).data.get(usize::try_from(at).ok()?).copied()
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use headwater_objects::{Created, Error, ErrorKind, Listed, ObjectStore, PAGE_OBJECTS_MAX, Result};
-use headwater_remote::layout::{self, FileName};
+use headwater_remote::layout::{self, FileName, Part};
 use headwater_testkit::hash_of;
 
 use super::Focus;
@@ -50,6 +50,7 @@ impl ObjectStore for Host {
             self.log(format_args!("get {key}: {:?}", object.as_ref().map(Bytes::len)));
             object.inspect(|_| self.count_download(key))
         })?;
+        let object = object.inspect(|bytes| self.count_compressed(key, bytes));
         Ok(object.and_then(|bytes| self.falsify(key, range.is_some(), bytes)))
     }
 
@@ -201,6 +202,16 @@ impl Host {
         let is_own = || self.epoch().is_some_and(|epoch| layout::epoch_of(key) == Some(epoch));
         if self.env.setup.settings.cache_bytes > 0 && is_own() && FileName::of_key(key).is_some() {
             self.env.count("node: evicted block downloaded");
+        }
+    }
+
+    /// Counts the download of a part that is shorter than its content.
+    fn count_compressed(&self, key: &str, bytes: &[u8]) {
+        let store_id = self.env.bucket.lock().newest.as_ref().map(|newest| newest.store_id);
+        let Some((store_id, (name, part))) = store_id.zip(FileName::of_key(key)) else { return };
+        let layout = Part::new(store_id, name, part).layout_or_plain(bytes);
+        if layout.file_len().is_some_and(|len| layout.object_len(len) < len) {
+            self.env.count("node: compressed part downloaded");
         }
     }
 

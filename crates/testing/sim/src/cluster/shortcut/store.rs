@@ -6,9 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use headwater_objects::{Created, Listed, ObjectStore, Result};
-use headwater_remote::layout::{
-    self, FileName, LogName, PAGE_BYTES, Slot, UnusedBlobs, Version, stored_len,
-};
+use headwater_remote::layout::{self, FileName, LogName, Pages, Part, Slot, UnusedBlobs, Version};
 use parking_lot::Mutex;
 
 use super::Shortcut;
@@ -272,12 +270,12 @@ impl ShortcutStore {
     fn replace_in_other_epochs(&self, key: &str, body: &[u8]) -> Option<()> {
         let ((name, part), bucket) = (FileName::of_key(key)?, &self.host.env.bucket);
         let Version { store_id, epoch: newest, .. } = bucket.lock().newest.clone()?;
-        let pages =
-            name.decode(store_id, 0..(body.len() as u64).div_ceil(stored_len(PAGE_BYTES)), body)?;
+        let checked = Part::new(store_id, name, part).check(body);
+        let pages = Pages { file_len: checked.file_len?, data: checked.data };
         for other in (1..=newest).filter_map(|epoch| FileName::new(&name.path(), epoch)) {
             if other != name && bucket.lock().get(&other.key(part)).is_some() {
-                self.host
-                    .apply(&other.key(part), &Write::Put(other.encode(store_id, 0, &pages).into()));
+                let object = Part::new(store_id, other, part).encode(&pages);
+                self.host.apply(&other.key(part), &Write::Put(object.into()));
             }
         }
         Some(())
