@@ -4,6 +4,7 @@
 
 mod audit;
 mod cache;
+mod cold_reads;
 mod commits;
 mod compression;
 mod golden;
