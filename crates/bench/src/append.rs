@@ -2,14 +2,16 @@
 
 use std::rc::Rc;
 
+use bytes::Bytes;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use crate::checker::Checker;
 use crate::failure::{Exit, Failure};
+use crate::http2::Http2Connection;
 use crate::load::{Load, at_least_one};
 use crate::progress::Progress;
-use crate::report::{Report, mb_per_second, per_second};
+use crate::report::Report;
 use crate::request_counts::{RequestCounts, SharedTally};
 use crate::session::{RESPONSE_TIMEOUT, Session};
 use crate::window::Window;
@@ -33,6 +35,10 @@ pub(crate) struct Args {
     #[arg(long, conflicts_with = "batch")]
     check: bool,
 
+    /// Use HTTP/2, with one request in flight on each connection.
+    #[arg(long, conflicts_with_all = ["batch", "check"])]
+    http2: bool,
+
     #[command(flatten)]
     timing: Timing,
 
@@ -52,10 +58,13 @@ pub(crate) async fn run(args: Args, session: &Session) -> Result<Report, Failure
         refuse_without_batches(session, &requests).await?;
     }
     let tally = RequestCounts::shared();
-    let window = Window::after(args.timing.warm_up(), args.timing.length());
     let checker = args.check.then(|| Rc::new(Checker::new(requests.len(), args.load.unit())));
     let checker = checker.as_ref();
-    let workers = start(session, args.load.connections, &requests, window, &tally, checker).await?;
+    let (workers, window) = if args.http2 {
+        start_http2(session, &args.load, args.timing, &tally).await?
+    } else {
+        start(session, args.load.connections, &requests, args.timing, &tally, checker).await?
+    };
     let _bar = Progress::timed("append", window, &tally);
 
     session.wait_until(window.from).await;
@@ -78,10 +87,7 @@ pub(crate) async fn run(args: Args, session: &Session) -> Result<Report, Failure
     let mut report = Report::new("append");
     args.load.add_to(&mut report);
     report.add("batch", args.batch);
-    report.number("seconds", Some(elapsed.as_secs_f64()), 3);
-    report.add("appends", messages);
-    report.number("appends_per_s", per_second(messages as f64, elapsed), 1);
-    report.number("mb_per_s", mb_per_second(bytes, elapsed), 2);
+    report.appends(messages, bytes, elapsed);
     report.latency(&tally.latency);
     tally.add_to(&mut report);
     report.extend(usage);
@@ -91,18 +97,22 @@ pub(crate) async fn run(args: Args, session: &Session) -> Result<Report, Failure
     Ok(report)
 }
 
-/// Starts a task per connection, which runs until the end of the window.
+/// Starts a task per connection, which runs until the end of the window. The warm-up begins when
+/// all are open, since TLS handshakes take long.
 async fn start(
     session: &Session,
     connections: usize,
     requests: &Rc<[Vec<u8>]>,
-    window: Window,
+    timing: Timing,
     tally: &SharedTally,
     checker: Option<&Rc<Checker>>,
-) -> Result<JoinSet<()>, Failure> {
-    let mut workers = JoinSet::new();
-    for first in 0..connections {
-        let mut worker = session.worker(tally).await?;
+) -> Result<(JoinSet<()>, Window), Failure> {
+    let mut opened = Vec::new();
+    for _ in 0..connections {
+        opened.push(session.worker(tally).await?);
+    }
+    let (mut workers, window) = (JoinSet::new(), Window::after(timing.warm_up(), timing.length()));
+    for (first, mut worker) in opened.into_iter().enumerate() {
         let (requests, checker) = (Rc::clone(requests), checker.cloned());
         workers.spawn_local(async move {
             let mut n = first;
@@ -130,7 +140,48 @@ async fn start(
             }
         });
     }
-    Ok(workers)
+    Ok((workers, window))
+}
+
+/// Like [`start`], over HTTP/2. A task ends with its connection.
+async fn start_http2(
+    session: &Session,
+    load: &Load,
+    timing: Timing,
+    tally: &SharedTally,
+) -> Result<(JoinSet<()>, Window), Failure> {
+    let (target, media_type) = (&session.target, load.content_type.media_type());
+    let message = Bytes::from(load.content_type.message(load.size.0));
+    let requests: Rc<[_]> = (0..load.streams)
+        .map(|n| target.post(&target.stream(n), media_type, message.clone()))
+        .collect::<Result<_, _>>()
+        .map_err(|error| Failure::because(Exit::Usage, "cannot make a request", &error))?;
+    let failed = |error| Failure::because(Exit::Unavailable, "cannot connect with HTTP/2", &error);
+    let mut opened = Vec::new();
+    for _ in 0..load.connections {
+        opened.push(Http2Connection::open(&target.endpoint).await.map_err(failed)?);
+    }
+    let (mut workers, window) = (JoinSet::new(), Window::after(timing.warm_up(), timing.length()));
+    for (first, mut connection) in opened.into_iter().enumerate() {
+        let (requests, tally, step) = (Rc::clone(&requests), Rc::clone(tally), load.connections);
+        workers.spawn_local(async move {
+            for n in (first..).step_by(step) {
+                let sent = Instant::now();
+                if sent >= window.until {
+                    return;
+                }
+                let status = connection.exchange(requests[n % requests.len()].clone()).await;
+                let (now, mut tally) = (Instant::now(), tally.borrow_mut());
+                match status {
+                    Err(error) => return tally.failed(error),
+                    Ok(_) if sent < window.from || now > window.until => {}
+                    Ok(200..300) => tally.succeeded(now - sent, 0),
+                    Ok(status) => tally.refused(status),
+                }
+            }
+        });
+    }
+    Ok((workers, window))
 }
 
 /// Sends one batch, to distinguish a server without batches from a failing one.

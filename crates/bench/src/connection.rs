@@ -1,11 +1,11 @@
 //! A keep-alive connection with one request in flight.
 
 use std::io;
-use std::net::SocketAddr;
 
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::TcpStream;
 
+use crate::endpoint::{Endpoint, Socket};
+use crate::redis::Reply;
 use crate::wire::{Framing, Head, Step};
 
 /// For responses with a small body.
@@ -16,8 +16,8 @@ pub(crate) const LARGE_BUFFER: usize = 256 * 1024;
 /// A connection to the server, with received bytes that were not parsed yet.
 #[derive(Debug)]
 pub(crate) struct Connection {
-    address: SocketAddr,
-    stream: TcpStream,
+    endpoint: Endpoint,
+    stream: Box<dyn Socket>,
     /// `buffer[start..end]` has the received bytes.
     buffer: Vec<u8>,
     start: usize,
@@ -26,35 +26,52 @@ pub(crate) struct Connection {
 
 impl Connection {
     /// Opens a connection that reads up to `buffer` bytes at a time.
-    pub(crate) async fn open(address: SocketAddr, buffer: usize) -> io::Result<Self> {
-        let stream = connect(address).await?;
-        Ok(Self { address, stream, buffer: vec![0; buffer], start: 0, end: 0 })
+    pub(crate) async fn open(endpoint: &Endpoint, buffer: usize) -> io::Result<Self> {
+        let (endpoint, stream) = (endpoint.clone(), endpoint.connect().await?);
+        Ok(Self { endpoint, stream, buffer: vec![0; buffer], start: 0, end: 0 })
     }
 
     /// Replaces the connection with a new one.
     pub(crate) async fn reopen(&mut self) -> io::Result<()> {
-        self.stream = connect(self.address).await?;
+        self.stream = self.endpoint.connect().await?;
         (self.start, self.end) = (0, 0);
         Ok(())
     }
 
     /// Sends a request, or a part of one.
     pub(crate) async fn send(&mut self, bytes: &[u8]) -> io::Result<()> {
-        self.stream.write_all(bytes).await
+        self.stream.write_all(bytes).await?;
+        self.stream.flush().await
     }
 
     /// Reads the head of the next response. 1xx responses are skipped.
     pub(crate) async fn head(&mut self) -> io::Result<Head> {
         loop {
-            if let Some((head, len)) = Head::parse(&self.buffer[self.start..self.end])? {
-                self.start += len;
-                if head.status >= 200 {
-                    return Ok(head);
-                }
-            } else {
-                self.fill().await?;
+            let head = self.next(|bytes| Ok(Head::parse(bytes)?)).await?;
+            if head.status >= 200 {
+                return Ok(head);
             }
         }
+    }
+
+    /// Reads until `parse` finds a complete item, and its length.
+    pub(crate) async fn next<T>(
+        &mut self,
+        parse: impl Fn(&[u8]) -> io::Result<Option<(T, usize)>>,
+    ) -> io::Result<T> {
+        loop {
+            if let Some((item, len)) = parse(&self.buffer[self.start..self.end])? {
+                self.start += len;
+                return Ok(item);
+            }
+            self.fill().await?;
+        }
+    }
+
+    /// Sends a command to Redis and reads the reply.
+    pub(crate) async fn command(&mut self, command: &[u8]) -> io::Result<Reply> {
+        self.send(command).await?;
+        self.next(Reply::parse).await
     }
 
     /// Reads the next piece of a body; `None` at its end.
@@ -86,15 +103,27 @@ impl Connection {
 
     /// Reads the response to a request that was already sent, like [`Self::exchange`].
     pub(crate) async fn answer(&mut self) -> io::Result<(Head, u64)> {
-        let mut head = self.head().await?;
         let mut len = 0;
+        let head = self.answer_to(|piece| len += piece.len() as u64).await?;
+        Ok((head, len))
+    }
+
+    /// Like [`Self::answer`], and keeps the body.
+    pub(crate) async fn whole_answer(&mut self) -> io::Result<(Head, Vec<u8>)> {
+        let mut body = Vec::new();
+        let head = self.answer_to(|piece| body.extend_from_slice(piece)).await?;
+        Ok((head, body))
+    }
+
+    async fn answer_to(&mut self, mut on_piece: impl FnMut(&[u8])) -> io::Result<Head> {
+        let mut head = self.head().await?;
         while let Some(piece) = self.piece(&mut head.framing).await? {
-            len += piece.len() as u64;
+            on_piece(piece);
         }
         if !head.keep_alive {
             self.reopen().await?;
         }
-        Ok((head, len))
+        Ok(head)
     }
 
     async fn fill(&mut self) -> io::Result<()> {
@@ -116,12 +145,6 @@ impl Connection {
             }
         }
     }
-}
-
-async fn connect(address: SocketAddr) -> io::Result<TcpStream> {
-    let stream = TcpStream::connect(address).await?;
-    stream.set_nodelay(true)?;
-    Ok(stream)
 }
 
 fn is_end(error: &io::Error) -> bool {

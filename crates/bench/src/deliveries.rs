@@ -88,6 +88,12 @@ impl Deliveries {
         self.line.extend_from_slice(bytes);
     }
 
+    /// Like [`Self::take`], for an entry of a Redis stream. Its id is the next offset.
+    pub(crate) fn take_entry(&mut self, id: &[u8], message: &[u8], mut on_first: impl FnMut(Mark)) {
+        self.take_marks(message, &mut on_first);
+        self.offset = Some(String::from_utf8_lossy(id).into_owned());
+    }
+
     /// Also records pages, for [`Self::pages`].
     pub(crate) fn in_pages() -> Self {
         Self { page: Some(Page::default()), ..Self::default() }
@@ -106,9 +112,9 @@ impl Deliveries {
         }
     }
 
-    /// The offset for the next request; `-1` before the first control event.
-    pub(crate) fn offset(&self) -> &str {
-        self.offset.as_deref().unwrap_or("-1")
+    /// The offset for the next request; `None` before the first control event.
+    pub(crate) fn offset(&self) -> Option<&str> {
+        self.offset.as_deref()
     }
 
     /// Number of distinct messages received.
@@ -134,7 +140,7 @@ impl Deliveries {
     }
 
     fn take_line(&mut self, line: &[u8], on_first: &mut impl FnMut(Mark)) {
-        let Some(mut data) = line.strip_prefix(b"data:") else {
+        let Some(data) = line.strip_prefix(b"data:") else {
             return;
         };
         if let Some(offset) = next_offset(data) {
@@ -146,6 +152,10 @@ impl Deliveries {
             self.offset = Some(offset);
             return;
         }
+        self.take_marks(data, on_first);
+    }
+
+    fn take_marks(&mut self, mut data: &[u8], on_first: &mut impl FnMut(Mark)) {
         while let Some(at) = memchr(b'@', data) {
             data = &data[at..];
             match Mark::parse(data) {
@@ -224,8 +234,8 @@ mod tests {
         let deliveries = deliver(&[0, 1, 2]);
         assert_eq!((deliveries.lost(3), deliveries.doubled(), deliveries.reordered()), (0, 0, 0));
         assert_eq!(deliveries.distinct(), 3);
-        assert_eq!(deliveries.offset(), "0002");
-        assert_eq!(Deliveries::default().offset(), "-1");
+        assert_eq!(deliveries.offset(), Some("0002"));
+        assert_eq!(Deliveries::default().offset(), None);
     }
 
     #[test]
@@ -260,7 +270,7 @@ mod tests {
                 deliveries.take(piece, |mark| seen.push(mark));
             }
             assert_eq!(seen, [mark(0), mark(1), mark(2)], "{piece}");
-            assert_eq!((deliveries.doubled(), deliveries.offset()), (1, "0002"), "{piece}");
+            assert_eq!((deliveries.doubled(), deliveries.offset()), (1, Some("0002")), "{piece}");
         }
     }
 

@@ -1,6 +1,6 @@
-//! `headwater bench fan-out`: delivery latency of one stream to many readers.
+//! `headwater bench fan-out`: delivery latency from writers to live readers.
 
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, Ref, RefCell};
 use std::io;
 use std::rc::Rc;
 use std::time::Duration;
@@ -16,6 +16,7 @@ use crate::latency::Latency;
 use crate::load::{Content, MessageSize, at_least_one};
 use crate::platform::Timer;
 use crate::progress::Progress;
+use crate::redis;
 use crate::report::{Report, per_second};
 use crate::request_counts::{RequestCounts, SharedTally};
 use crate::session::{RESPONSE_TIMEOUT, Session};
@@ -25,16 +26,21 @@ use crate::{Common, Timing, positive};
 
 /// Measure live delivery to many readers.
 ///
-/// Each reader follows the same JSON stream with server-sent events. Messages contain their number
-/// and scheduled time. Lost and duplicate messages are counted.
+/// Each JSON stream has one writer, and readers that follow it with server-sent events. With a
+/// redis:// URL they use XADD and XREAD BLOCK. Messages contain their number and scheduled time.
+/// Lost and duplicate messages are counted.
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Args {
-    /// SSE readers, each with one connection.
+    /// Streams, each with its own writer and readers.
+    #[arg(long, value_name = "N", default_value_t = 1, value_parser = at_least_one)]
+    streams: usize,
+
+    /// Readers of each stream, each with one connection.
     #[arg(long, value_name = "N", default_value_t = 1000, value_parser = at_least_one)]
     readers: usize,
 
-    /// Appends per second.
+    /// Appends per second to each stream.
     #[arg(long, value_name = "N", default_value_t = 10.0, value_parser = positive)]
     rate: f64,
 
@@ -56,20 +62,24 @@ pub(crate) struct Args {
 const EXAMPLES: &str = "\
 Examples:
   headwater bench fan-out
-  headwater bench fan-out --readers 100 --rate 50 --json";
+  headwater bench fan-out --readers 100 --rate 50 --json
+  headwater bench fan-out --streams 1000 --readers 1 --rate 5";
 
-/// State shared by the readers and the writer.
+/// State shared by the readers and the writers.
 #[derive(Debug)]
 struct SharedState {
     target: Rc<Target>,
-    path: String,
     /// Time zero of the marks.
     epoch: Instant,
     /// Latencies are recorded only for messages scheduled after this.
     from: Cell<Instant>,
     ready: Cell<usize>,
     reconnects: Cell<u64>,
+    /// What each reader has received. Readers follow the streams in turn.
     deliveries: Vec<RefCell<Deliveries>>,
+    /// The number of acknowledged messages of each stream.
+    written: Vec<Cell<u64>>,
+    append_latency: RefCell<Latency>,
     tally: SharedTally,
     checker: Option<Checker>,
 }
@@ -86,37 +96,46 @@ const JSON_SEPARATOR: u64 = 1;
 const AROUND_BYTES: usize = 8;
 
 pub(crate) async fn run(args: Args, session: &Session) -> Result<Report, Failure> {
-    Session::make_room(args.readers)?;
+    if args.check && session.target.is_redis() {
+        return Err(Failure::new(Exit::Usage, "--check needs offsets, which Redis does not have"));
+    }
+    // A writer has a connection and a timer.
+    Session::make_room(args.streams * (args.readers + 2))?;
     let padding = args.padding()?;
-    let stream = session.create(1, Content::Json.media_type()).await?.start;
+    let streams = session.create(args.streams, Content::Json.media_type()).await?;
     let tally = RequestCounts::shared();
     let far = Instant::now() + Duration::from_hours(24);
     let shared = Rc::new(SharedState {
         target: Rc::clone(&session.target),
-        path: session.target.stream(stream),
         epoch: Instant::now(),
         from: Cell::new(far),
         ready: Cell::new(0),
         reconnects: Cell::new(0),
-        deliveries: (0..args.readers).map(|_| args.deliveries()).collect(),
+        deliveries: (0..args.streams * args.readers).map(|_| args.deliveries()).collect(),
+        written: vec![Cell::new(0); args.streams],
+        append_latency: RefCell::new(Latency::new()),
         tally: Rc::clone(&tally),
-        checker: args.check.then(|| Checker::new(1, args.size.bytes() + JSON_SEPARATOR)),
+        checker: args.check.then(|| Checker::new(args.streams, args.size.bytes() + JSON_SEPARATOR)),
     });
     let readers = start_readers(session, &shared).await?;
+    let mut connections = Vec::new();
+    for _ in streams {
+        connections.push(session.worker(&tally).await?.connection);
+    }
     let window = Window::after(args.timing.warm_up(), args.timing.length());
     shared.from.set(window.from);
-    let written = Rc::new(Written::default());
-    let mut writer = JoinSet::new();
-    writer
-        .spawn_local(Rc::clone(&written).write(Rc::clone(&shared), args.writing(padding, window)));
+    let mut writers = JoinSet::new();
+    for (connection, writing) in connections.into_iter().zip(args.writings(padding, window)) {
+        writers.spawn_local(Rc::clone(&shared).write(connection, writing));
+    }
     let _bar = Progress::timed("fan-out", window, &tally);
 
     session.wait_until(window.from).await;
     let meter = session.meter()?;
     session.wait_until(window.until).await;
     let elapsed = window.elapsed();
-    session.finish(writer, Some(window.until + RESPONSE_TIMEOUT)).await;
-    shared.until_all_have(session, written.count.get()).await;
+    session.finish(writers, Some(window.until + RESPONSE_TIMEOUT)).await;
+    shared.until_all_have(session).await;
     let mut usage = Report::default();
     meter.add_to(&mut usage, tally.borrow().done(), 0);
     drop(readers);
@@ -124,11 +143,12 @@ pub(crate) async fn run(args: Args, session: &Session) -> Result<Report, Failure
     let tally = tally.borrow();
     tally.any_succeeded("deliver")?;
     let mut report = Report::new("fan-out");
+    report.add("streams", args.streams);
     report.add("readers", args.readers);
     report.number("rate", Some(args.rate), 1);
     report.add("size", args.size.bytes());
     report.number("seconds", Some(elapsed.as_secs_f64()), 3);
-    shared.add_to(&mut report, &written, elapsed);
+    shared.add_to(&mut report, elapsed);
     tally.add_to(&mut report);
     report.extend(usage);
     if let Some(checker) = &shared.checker {
@@ -180,73 +200,76 @@ impl Args {
         RefCell::new(if self.check { Deliveries::in_pages() } else { Deliveries::default() })
     }
 
-    fn writing(&self, padding: usize, window: Window) -> Writing {
-        let interval = Duration::from_secs_f64(1.0 / self.rate);
-        Writing { interval, padding, until: window.until }
+    /// The writers begin one after another, so that appends are spread evenly over time.
+    fn writings(&self, padding: usize, window: Window) -> impl Iterator<Item = Writing> {
+        let (now, interval) = (Instant::now(), Duration::from_secs_f64(1.0 / self.rate));
+        (0..self.streams).map(move |stream| {
+            let first = now + interval.mul_f64(stream as f64 / self.streams as f64);
+            Writing { stream, first, interval, padding, until: window.until }
+        })
     }
 }
 
-/// Settings of the writer.
+/// Settings of a writer.
 #[derive(Debug, Clone, Copy)]
 struct Writing {
+    stream: usize,
+    first: Instant,
     interval: Duration,
     padding: usize,
     until: Instant,
 }
 
-/// Results of the writer.
-#[derive(Debug)]
-struct Written {
-    count: Cell<u64>,
-    latency: RefCell<Latency>,
-}
-
-impl Default for Written {
-    fn default() -> Self {
-        Self { count: Cell::new(0), latency: RefCell::new(Latency::new()) }
-    }
-}
-
-impl Written {
-    /// Appends messages on schedule. Only acknowledged messages must be delivered. So the writer
-    /// stops at the first failure, whose outcome is unknown.
-    async fn write(self: Rc<Self>, shared: Rc<SharedState>, writing: Writing) {
-        if let Err(error) = self.append_all(&shared, writing).await {
-            shared.tally.borrow_mut().failed(format_args!("the writer failed: {error}"));
+impl SharedState {
+    /// Appends messages on schedule. Only acknowledged messages must be delivered. So a writer
+    /// stops at its first failure, whose outcome is unknown.
+    async fn write(self: Rc<Self>, mut connection: Connection, writing: Writing) {
+        if let Err(error) = self.append_all(&mut connection, writing).await {
+            self.tally.borrow_mut().failed(format_args!("the writer failed: {error}"));
         }
     }
 
-    async fn append_all(&self, shared: &SharedState, writing: Writing) -> io::Result<()> {
-        let mut connection =
-            Connection::open(shared.target.address, crate::connection::SMALL_BUFFER).await?;
-        let pace = Timer::new()?;
-        let mut due = Instant::now();
+    async fn append_all(&self, connection: &mut Connection, writing: Writing) -> io::Result<()> {
+        let (pace, written) = (Timer::new()?, &self.written[writing.stream]);
+        let mut due = writing.first;
         let padding = "x".repeat(writing.padding);
         while due < writing.until {
             pace.until(due).await?;
-            let mark = Mark { sequence: self.count.get(), due: due - shared.epoch };
+            let mark = Mark { sequence: written.get(), due: due - self.epoch };
             let body = format!("{{\"m\":\"{}{padding}\"}}", mark.text());
-            let media_type = Content::Json.media_type();
-            let request =
-                shared.target.with_body("POST", &shared.path, media_type, body.as_bytes());
-            let checker = shared.checker.as_ref();
-            let noted = checker.map(|checker| checker.append(0, mark.sequence));
-            let (head, _) = connection.exchange(&request).await?;
-            if let Some((checker, noted)) = checker.zip(noted) {
-                checker.appended(&noted, &head);
-            }
-            if !head.is_success() {
-                return Err(io::Error::other(format!("the server answered {}", head.status)));
-            }
-            self.count.set(self.count.get() + 1);
-            self.latency.borrow_mut().record(due.elapsed());
+            self.append(connection, writing.stream, mark.sequence, body.as_bytes()).await?;
+            written.set(written.get() + 1);
+            self.append_latency.borrow_mut().record(due.elapsed());
             due += writing.interval;
         }
         Ok(())
     }
-}
 
-impl SharedState {
+    async fn append(
+        &self,
+        connection: &mut Connection,
+        stream: usize,
+        sequence: u64,
+        body: &[u8],
+    ) -> io::Result<()> {
+        if self.target.is_redis() {
+            let reply = connection.command(&redis::xadd(&self.target.name(stream), body)).await?;
+            return reply.entry_id().map(drop);
+        }
+        let (path, media_type) = (self.target.stream(stream), Content::Json.media_type());
+        let request = self.target.with_body("POST", &path, media_type, body);
+        let checker = self.checker.as_ref();
+        let noted = checker.map(|checker| checker.append(stream, sequence));
+        let (head, _) = connection.exchange(&request).await?;
+        if let Some((checker, noted)) = checker.zip(noted) {
+            checker.appended(&noted, &head);
+        }
+        if !head.is_success() {
+            return Err(io::Error::other(format!("the server answered {}", head.status)));
+        }
+        Ok(())
+    }
+
     /// Follows the stream, and reconnects when a response ends.
     async fn read(self: Rc<Self>, reader: usize) {
         let mut was_ready = false;
@@ -261,61 +284,98 @@ impl SharedState {
     }
 
     async fn follow(&self, reader: usize, was_ready: &mut bool) -> io::Result<()> {
-        let offset = self.deliveries[reader].borrow().offset().to_owned();
-        let path = format!("{}?offset={offset}&live=sse", self.path);
-        let mut connection = Connection::open(self.target.address, READER_BUFFER).await?;
+        let mut connection = Connection::open(&self.target.endpoint, READER_BUFFER).await?;
+        if self.target.is_redis() {
+            // Redis does not confirm that a reader waits. It misses nothing: it begins at id 0.
+            self.count_ready(was_ready);
+            return self.follow_redis(reader, connection).await;
+        }
+        let stream = self.stream_of(reader);
+        let offset = self.deliveries[reader].borrow().offset().unwrap_or("-1").to_owned();
+        let path = format!("{}?offset={offset}&live=sse", self.target.stream(stream));
         connection.send(&self.target.request("GET", &path)).await?;
         let mut head = connection.head().await?;
         if head.status != 200 {
             return Err(io::Error::other(format!("the server answered {}", head.status)));
         }
-        if !std::mem::replace(was_ready, true) {
-            self.ready.set(self.ready.get() + 1);
-        }
+        self.count_ready(was_ready);
         while let Some(piece) = connection.piece(&mut head.framing).await? {
-            let now = Instant::now() - self.epoch;
-            let from = self.from.get() - self.epoch;
+            let now = Instant::now();
             let mut deliveries = self.deliveries[reader].borrow_mut();
-            deliveries.take(piece, |mark| {
-                if mark.due >= from {
-                    self.tally.borrow_mut().succeeded(now.saturating_sub(mark.due), 0);
-                }
-            });
+            deliveries.take(piece, |mark| self.count_delivery(mark, now));
             if let Some(checker) = &self.checker {
                 for Page { from, to, messages } in deliveries.pages() {
                     let from = from.and_then(|from| from.parse().ok()).unwrap_or(0);
-                    checker.read(0, from, &to, &messages, self.epoch + now);
+                    checker.read(stream, from, &to, &messages, now);
                 }
             }
         }
         Ok(())
     }
 
+    async fn follow_redis(&self, reader: usize, mut connection: Connection) -> io::Result<()> {
+        let (name, deliveries) =
+            (self.target.name(self.stream_of(reader)), &self.deliveries[reader]);
+        loop {
+            let read = redis::xread(&name, deliveries.borrow().offset().unwrap_or("0").as_bytes());
+            let reply = connection.command(&read).await?;
+            let now = Instant::now();
+            for (id, message) in reply.entries()? {
+                deliveries
+                    .borrow_mut()
+                    .take_entry(id, message, |mark| self.count_delivery(mark, now));
+            }
+        }
+    }
+
+    fn stream_of(&self, reader: usize) -> usize {
+        reader % self.written.len()
+    }
+
+    fn count_ready(&self, was_ready: &mut bool) {
+        if !std::mem::replace(was_ready, true) {
+            self.ready.set(self.ready.get() + 1);
+        }
+    }
+
+    fn count_delivery(&self, mark: Mark, now: Instant) {
+        let due = self.epoch + mark.due;
+        if due >= self.from.get() {
+            self.tally.borrow_mut().succeeded(now.saturating_duration_since(due), 0);
+        }
+    }
+
+    /// What each reader has received, and how many messages its stream has.
+    fn readers(&self) -> impl Iterator<Item = (Ref<'_, Deliveries>, u64)> {
+        let written = self.written.iter().cycle().map(Cell::get);
+        self.deliveries.iter().map(RefCell::borrow).zip(written)
+    }
+
     /// Waits until every reader has every message, or until a timeout.
-    async fn until_all_have(&self, session: &Session, written: u64) {
+    async fn until_all_have(&self, session: &Session) {
         let limit = Instant::now() + RESPONSE_TIMEOUT;
-        let has_all = |reader: &RefCell<Deliveries>| reader.borrow().distinct() >= written;
+        let all_have = || self.readers().all(|(reader, written)| reader.distinct() >= written);
         let all = async {
-            while !self.deliveries.iter().all(has_all) && Instant::now() < limit {
+            while !all_have() && Instant::now() < limit {
                 sleep(CHECK_INTERVAL).await;
             }
         };
         session.wait_for(all).await;
     }
 
-    fn add_to(&self, report: &mut Report, written: &Written, elapsed: Duration) {
+    fn add_to(&self, report: &mut Report, elapsed: Duration) {
         let total = |count: &dyn Fn(&Deliveries) -> u64| -> u64 {
             self.deliveries.iter().map(|reader| count(&reader.borrow())).sum()
         };
         let delivered = self.tally.borrow().done();
-        report.add("written", written.count.get());
+        report.add("written", self.written.iter().map(Cell::get).sum::<u64>());
         report.add("deliveries", delivered);
         report.number("deliveries_per_s", per_second(delivered as f64, elapsed), 1);
-        report.add("lost", total(&|reader| reader.lost(written.count.get())));
+        report.add("lost", self.readers().map(|(reader, all)| reader.lost(all)).sum::<u64>());
         report.add("doubled", total(&Deliveries::doubled));
         report.add("reordered", total(&Deliveries::reordered));
         report.add("reconnects", self.reconnects.get());
         report.latency(&self.tally.borrow().latency);
-        report.number("append_p99_ms", written.latency.borrow().quantile_ms(0.99), 3);
+        report.number("append_p99_ms", self.append_latency.borrow().quantile_ms(0.99), 3);
     }
 }

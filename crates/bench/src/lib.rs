@@ -4,11 +4,13 @@
 //! and its report. Shared parts: `session` (streams, workers, Ctrl-C), `request_counts` and
 //! `latency` (results of requests), `meter` (resources that the server used), `checker`
 //! (consistency of responses), `report`, and `connection` over `wire`. The last two are a minimal
-//! HTTP client, since client and server often share a machine. Everything runs on one thread.
+//! HTTP client, since client and server often share a machine; `redis` is the same for Redis.
+//! Everything runs on one thread.
 
 #![expect(clippy::cast_precision_loss, reason = "figures for people have three digits")]
 
 mod append;
+mod append_many;
 mod bootstrap;
 mod catch_up;
 mod checker;
@@ -16,8 +18,10 @@ mod connection;
 mod create;
 mod deliveries;
 mod descriptors;
+mod endpoint;
 mod failure;
 mod fan_out;
+mod http2;
 mod idle;
 mod latency;
 mod load;
@@ -26,6 +30,7 @@ mod open_loop;
 mod pages;
 mod platform;
 mod progress;
+mod redis;
 mod replay;
 mod report;
 mod request_counts;
@@ -36,6 +41,7 @@ mod window;
 mod wire;
 
 use std::ops::RangeInclusive;
+use std::path::PathBuf;
 use std::time::Duration;
 
 use headwater_core::units::{SIZE_EXPECTED, SIZES};
@@ -63,6 +69,7 @@ pub struct Args {
 #[derive(Debug, clap::Subcommand)]
 enum Work {
     Append(append::Args),
+    AppendMany(append_many::Args),
     OpenLoop(open_loop::Args),
     FanOut(fan_out::Args),
     CatchUp(catch_up::Args),
@@ -84,6 +91,10 @@ pub(crate) struct Common {
     /// Value of the Authorization header, for example "Bearer TOKEN".
     #[arg(long, env = "STREAM_AUTH", value_name = "VALUE", hide_env_values = true)]
     auth: Option<String>,
+
+    /// PEM file with the trusted CAs [default: the CAs that browsers trust].
+    #[arg(long, env = "STREAM_CA", value_name = "FILE")]
+    ca: Option<PathBuf>,
 
     /// Process ID of the server on this machine. Its resource usage is then reported.
     #[arg(long, value_name = "PID")]
@@ -140,6 +151,7 @@ impl Work {
     fn common(&self) -> &Common {
         match self {
             Self::Append(args) => &args.common,
+            Self::AppendMany(args) => &args.common,
             Self::OpenLoop(args) => &args.common,
             Self::FanOut(args) => &args.common,
             Self::CatchUp(args) => &args.common,
@@ -156,9 +168,16 @@ impl Work {
         self,
         interrupted: watch::Receiver<bool>,
     ) -> Result<(Report, Outcome), Failure> {
+        if self.common().url.is_redis() && !matches!(self, Self::AppendMany(_) | Self::FanOut(_)) {
+            return Err(Failure::new(
+                Exit::Usage,
+                "only append-many and fan-out can measure Redis",
+            ));
+        }
         let session = Session::open(self.common().clone(), interrupted).await?;
         let report = match self {
             Self::Append(args) => append::run(args, &session).await,
+            Self::AppendMany(args) => append_many::run(args, &session).await,
             Self::OpenLoop(args) => open_loop::run(args, &session).await,
             Self::FanOut(args) => fan_out::run(args, &session).await,
             Self::CatchUp(args) => catch_up::run(args, &session).await,

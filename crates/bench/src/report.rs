@@ -30,6 +30,14 @@ impl Report {
         self.add(name, number.map_or(Value::Null, Value::Number));
     }
 
+    /// Adds the length of the measurement, and what was appended in it.
+    pub(crate) fn appends(&mut self, messages: u64, bytes: u64, elapsed: Duration) {
+        self.number("seconds", Some(elapsed.as_secs_f64()), 3);
+        self.add("appends", messages);
+        self.number("appends_per_s", per_second(messages as f64, elapsed), 1);
+        self.number("mb_per_s", mb_per_second(bytes, elapsed), 2);
+    }
+
     pub(crate) fn latency(&mut self, latency: &Latency) {
         for (name, quantile) in
             [("p50_ms", 0.5), ("p90_ms", 0.9), ("p99_ms", 0.99), ("p999_ms", 0.999)]

@@ -5,6 +5,7 @@
 
 use std::cell::Cell;
 use std::future::Future;
+use std::io;
 use std::ops::Range;
 use std::rc::Rc;
 use std::time::Duration;
@@ -19,6 +20,7 @@ use crate::descriptors;
 use crate::failure::{Exit, Failure};
 use crate::meter::Meter;
 use crate::progress::Progress;
+use crate::redis;
 use crate::request_counts::{RequestCounts, SharedTally};
 use crate::target::Target;
 use crate::wire::Head;
@@ -65,11 +67,14 @@ impl Session {
         common: Common,
         interrupted: watch::Receiver<bool>,
     ) -> Result<Self, Failure> {
-        let target = Rc::new(Target::new(&common.url, common.auth.clone())?);
-        Connection::open(target.address, SMALL_BUFFER).await.map_err(|error| {
+        let target = Rc::new(Target::new(&common.url, common.auth.clone(), common.ca.as_deref())?);
+        Connection::open(&target.endpoint, SMALL_BUFFER).await.map_err(|error| {
             let what = format!("cannot connect to {}", common.url);
-            let hint = "start a server, for example with `headwater dev`, or set --url".to_owned();
-            Failure::because(Exit::Unavailable, what, &error).hint(hint)
+            let hint = match error.kind() {
+                io::ErrorKind::InvalidData => "--ca or STREAM_CA sets the CA to trust",
+                _ => "start a server, for example with `headwater dev`, or set --url",
+            };
+            Failure::because(Exit::Unavailable, what, &error).hint(hint.to_owned())
         })?;
         Ok(Self { target, common, interrupted, streams: Cell::new(0) })
     }
@@ -94,13 +99,16 @@ impl Session {
         self.streams.set(self.streams.get().min(first));
     }
 
-    /// Creates `count` streams.
+    /// Creates `count` streams. Redis creates a stream with its first entry.
     pub(crate) async fn create(
         &self,
         count: usize,
         content_type: &'static str,
     ) -> Result<Range<usize>, Failure> {
         let names = self.reserve(count);
+        if self.target.is_redis() {
+            return Ok(names);
+        }
         let job = Job::preparing("create streams", count);
         let (target, first) = (Rc::clone(&self.target), names.start);
         let tally = self
@@ -115,6 +123,13 @@ impl Session {
     /// Deletes the streams of this session. Failed deletions are ignored.
     pub(crate) async fn clean_up(&self) -> Result<(), Failure> {
         if self.common.keep || self.streams.get() == 0 {
+            return Ok(());
+        }
+        if self.target.is_redis() {
+            let mut connection = self.worker(&RequestCounts::shared()).await?.connection;
+            for name in (0..self.streams.get()).map(|n| self.target.name(n)) {
+                drop(connection.command(&redis::command(&[b"DEL", name.as_bytes()])).await);
+            }
             return Ok(());
         }
         let target = Rc::clone(&self.target);
@@ -198,10 +213,11 @@ impl Session {
         tally: &SharedTally,
         buffer: usize,
     ) -> Result<Worker, Failure> {
-        let connection = Connection::open(self.target.address, buffer).await.map_err(|error| {
-            let what = format!("cannot open another connection to {}", self.common.url);
-            Failure::because(Exit::Unavailable, what, &error)
-        })?;
+        let connection =
+            Connection::open(&self.target.endpoint, buffer).await.map_err(|error| {
+                let what = format!("cannot open another connection to {}", self.common.url);
+                Failure::because(Exit::Unavailable, what, &error)
+            })?;
         Ok(Worker { connection, tally: Rc::clone(tally), broken_in_a_row: 0 })
     }
 

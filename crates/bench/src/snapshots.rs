@@ -154,7 +154,7 @@ impl Publisher {
     async fn refuse_unsupported(&self) -> Result<(), Failure> {
         let small = Self { snapshot_len: 1, ..self.clone() };
         let lost = |error| Failure::because(Exit::Unavailable, "cannot publish", &error);
-        let open = Connection::open(self.target.address, SMALL_BUFFER);
+        let open = Connection::open(&self.target.endpoint, SMALL_BUFFER);
         let mut connection = open.await.map_err(lost)?;
         let head = small.publish(&mut connection, &[0]).await.map_err(lost)?;
         refuse_unsupported(head.status, "snapshot")
@@ -173,7 +173,7 @@ impl Publisher {
     /// Publishes snapshots until `is_over` is set. Returns their number.
     async fn publish_until(&self, is_over: &AtomicBool) -> io::Result<u64> {
         let block = vec![0x5a; BLOCK_BYTES];
-        let mut connection = Connection::open(self.target.address, SMALL_BUFFER).await?;
+        let mut connection = Connection::open(&self.target.endpoint, SMALL_BUFFER).await?;
         let mut count = 0;
         while !is_over.load(Ordering::Relaxed) {
             let head = self.publish(&mut connection, &block).await?;

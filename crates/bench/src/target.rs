@@ -1,24 +1,35 @@
 //! The server under test: its address, and the format of requests.
 
 use std::fmt::{self, Write as _};
-use std::net::{SocketAddr, ToSocketAddrs as _};
+use std::net::ToSocketAddrs as _;
+use std::path::Path;
 use std::str::FromStr;
 use std::time::SystemTime;
 
-use http::Uri;
+use bytes::Bytes;
+use http::{Request, Uri, header};
 
+use crate::endpoint::{Endpoint, Tls};
 use crate::failure::{Exit, Failure};
 
 /// A server, and a unique prefix for the streams of this run.
 #[derive(Debug, Clone)]
 pub(crate) struct Target {
-    pub(crate) address: SocketAddr,
+    pub(crate) endpoint: Endpoint,
+    scheme: Scheme,
     host: String,
     /// Path of the streams, without a slash at its end.
     prefix: String,
     /// Part of every stream's name, unique for each run.
     run: String,
     authorization: Option<String>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Scheme {
+    Http,
+    Https,
+    Redis,
 }
 
 /// Default path prefix for a URL without a path: the base protocol.
@@ -34,11 +45,17 @@ impl FromStr for ServerUrl {
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let text = text.trim_end_matches('/');
         let is_valid = text.parse::<Uri>().is_ok_and(|uri| {
-            matches!(uri.scheme_str(), Some("http" | "https"))
+            matches!(uri.scheme_str(), Some("http" | "https" | "redis"))
                 && uri.host().is_some_and(|host| !host.is_empty())
                 && uri.query().is_none()
         });
         is_valid.then(|| Self(text.to_owned())).ok_or("expected a URL like http://127.0.0.1:4437")
+    }
+}
+
+impl ServerUrl {
+    pub(crate) fn is_redis(&self) -> bool {
+        self.0.starts_with("redis:")
     }
 }
 
@@ -49,21 +66,26 @@ impl fmt::Display for ServerUrl {
 }
 
 impl Target {
-    /// `url` is the prefix of stream URLs.
-    pub(crate) fn new(url: &ServerUrl, authorization: Option<String>) -> Result<Self, Failure> {
+    /// `url` is the prefix of stream URLs. `ca` is the file with the CAs to trust.
+    pub(crate) fn new(
+        url: &ServerUrl,
+        authorization: Option<String>,
+        ca: Option<&Path>,
+    ) -> Result<Self, Failure> {
         let uri: Uri = format!("{url}/").parse().expect("checked when it was made");
-        if uri.scheme_str() != Some("http") {
-            let what = format!("cannot measure {url}: only plain http:// is supported");
-            let hint = "set --url to the server itself, not to a proxy with TLS".to_owned();
-            return Err(Failure::new(Exit::Usage, what).hint(hint));
-        }
+        let (scheme, port) = match uri.scheme_str() {
+            Some("https") => (Scheme::Https, 443),
+            Some("redis") => (Scheme::Redis, 6379),
+            _ => (Scheme::Http, 80),
+        };
         let host = uri.authority().map_or("", |authority| authority.as_str()).to_owned();
         let bare = uri.host().unwrap_or_default().trim_matches(['[', ']']);
         let unknown = |error| {
             let what = format!("cannot resolve {bare}");
             Failure::because(Exit::Unavailable, what, &error)
         };
-        let mut found = (bare, uri.port_u16().unwrap_or(80)).to_socket_addrs().map_err(unknown)?;
+        let mut found =
+            (bare, uri.port_u16().unwrap_or(port)).to_socket_addrs().map_err(unknown)?;
         let address = found.next().ok_or_else(|| {
             Failure::new(Exit::Unavailable, format!("cannot resolve {bare}: it has no address"))
         })?;
@@ -71,12 +93,28 @@ impl Target {
             "" => BASE_SURFACE,
             path => path,
         };
-        Ok(Self { address, host, prefix: prefix.to_owned(), run: run_name(), authorization })
+        let tls = (scheme == Scheme::Https).then(|| Tls::new(bare, ca)).transpose()?;
+        let (endpoint, prefix) = (Endpoint { address, tls }, prefix.to_owned());
+        Ok(Self { endpoint, scheme, host, prefix, run: run_name(), authorization })
+    }
+
+    pub(crate) fn is_redis(&self) -> bool {
+        self.scheme == Scheme::Redis
+    }
+
+    /// The bucket, if the URL is that of one.
+    pub(crate) fn bucket(&self) -> Option<&str> {
+        self.prefix.strip_prefix('/').filter(|bucket| !bucket.contains('/'))
+    }
+
+    /// The name of stream `n` in its bucket, or its key in Redis.
+    pub(crate) fn name(&self, n: usize) -> String {
+        format!("{}-{n}", self.run)
     }
 
     /// The path of stream `n`.
     pub(crate) fn stream(&self, n: usize) -> String {
-        format!("{}/{}-{n}", self.prefix, self.run)
+        format!("{}/{}", self.prefix, self.name(n))
     }
 
     /// The path of a sub-resource of `stream`. Base-protocol streams have `~` before it.
@@ -117,6 +155,23 @@ impl Target {
         format!("{head}Content-Type: {content_type}\r\nContent-Length: {len}\r\n\r\n").into_bytes()
     }
 
+    /// A POST for HTTP/2, with the headers of [`Self::with_body`].
+    pub(crate) fn post(
+        &self,
+        path: &str,
+        content_type: &str,
+        body: Bytes,
+    ) -> Result<Request<Bytes>, http::Error> {
+        let scheme = if self.scheme == Scheme::Https { "https" } else { "http" };
+        let mut request = Request::post(format!("{scheme}://{}{path}", self.host))
+            .header(header::CONTENT_TYPE, content_type)
+            .header(header::CONTENT_LENGTH, body.len());
+        if let Some(value) = &self.authorization {
+            request = request.header(header::AUTHORIZATION, value);
+        }
+        request.body(body)
+    }
+
     fn head(&self, method: &str, path: &str) -> String {
         let mut head = format!("{method} {path} HTTP/1.1\r\nHost: {}\r\n", self.host);
         if let Some(value) = &self.authorization {
@@ -137,7 +192,7 @@ mod tests {
 
     fn target(url: &str) -> Target {
         let url = url.parse().expect("a URL");
-        Target::new(&url, Some("Bearer x".to_owned())).expect("a loopback address")
+        Target::new(&url, Some("Bearer x".to_owned()), None).expect("a loopback address")
     }
 
     #[test]
@@ -175,9 +230,12 @@ mod tests {
     }
 
     #[test]
-    fn an_https_url_is_refused_with_a_hint() {
-        let url = "https://127.0.0.1".parse().expect("a URL");
-        let failure = Target::new(&url, None).expect_err("no TLS here");
-        assert!(format!("{failure:?}").contains("only plain http://"), "{failure:?}");
+    fn the_scheme_selects_the_default_port_and_tls() {
+        for (scheme, port, has_tls) in
+            [("http", 80, false), ("https", 443, true), ("redis", 6379, false)]
+        {
+            let Endpoint { address, tls } = target(&format!("{scheme}://127.0.0.1")).endpoint;
+            assert_eq!((address.port(), tls.is_some()), (port, has_tls), "{scheme}");
+        }
     }
 }

@@ -2,18 +2,22 @@
 
 use std::io::{BufReader, Read as _, Write as _};
 use std::net::{TcpListener, TcpStream};
-use std::process::Stdio;
+use std::process::{Child, Command, Stdio};
 use std::thread;
 
 use headwater_torture::http::Received;
 use serde_json::Value;
 
-use crate::support::{Directory, Server, finish, headwater, signal};
+use crate::support::{Directory, Server, eventually, finish, headwater, json, signal};
 
 /// Runs a work with `--json` and returns what it told.
 fn bench(server: &Server, args: &str) -> Value {
+    bench_at(&server.url, args)
+}
+
+fn bench_at(url: &str, args: &str) -> Value {
     let args: Vec<&str> = args.split_whitespace().collect();
-    let out = server.run(&[&["bench"], args.as_slice(), &["--json"]].concat()).ok();
+    let out = finish(headwater().arg("bench").args(&args).args(["--json", "--url", url])).ok();
     let report: Value = serde_json::from_str(&out).expect("one JSON object");
     assert_eq!(report["work"], args[0]);
     assert!(report["failed"].is_null() || report["failed"] == 0, "{report}");
@@ -79,6 +83,94 @@ fn fan_out_delivers_every_message_once() {
     let deliveries = report["deliveries"].as_u64().expect("a count");
     assert!((19 * 20..=21 * 20).contains(&deliveries), "{report}");
     assert_eq!(streams(&server), "");
+}
+
+/// Five writers, each with two readers.
+const SEVERAL_STREAMS: &str = "fan-out --streams 5 --readers 2 --rate 50 --seconds 0.4 --warm-up 0";
+
+#[track_caller]
+fn assert_each_of_two_readers_got_all(report: &Value) {
+    assert_eq!((&report["lost"], &report["doubled"]), (&0.into(), &0.into()), "{report}");
+    let count = |name: &str| report[name].as_u64().expect("a count");
+    assert!((19 * 5..=21 * 5).contains(&count("written")), "{report}");
+    assert_eq!(count("deliveries"), 2 * count("written"), "{report}");
+}
+
+#[test]
+fn fan_out_has_a_writer_and_readers_for_each_stream() {
+    let directory = Directory::new();
+    let server = Server::start(&directory, &[]);
+    assert_each_of_two_readers_got_all(&bench(&server, &format!("{SEVERAL_STREAMS} --check")));
+    assert_eq!(streams(&server), "");
+}
+
+/// Requests that do not divide the streams of a connection evenly.
+const APPEND_MANY: &str = "append-many --connections 2 --streams 25 --batch 10 --warm-up 0";
+
+#[test]
+fn append_many_writes_to_the_streams_of_a_bucket() {
+    let directory = Directory::new();
+    let server = Server::start(&directory, &["--bucket", "demo"]);
+    let report = bench_at(&format!("{}/demo", server.url), &format!("{APPEND_MANY} --seconds 2"));
+    let appends = report["appends"].as_u64().expect("a count");
+    assert!(appends > 0 && appends.is_multiple_of(10), "{report}");
+    assert_eq!(server.run(&["ls", "demo"]).ok(), "");
+    let refusal = server.run(&["bench", "append-many"]).fails_with(2);
+    assert!(refusal.contains("must name a bucket"), "{refusal}");
+}
+
+#[test]
+fn appends_are_measured_with_tls_and_http2() {
+    let (directory, files) = (Directory::new(), Directory::new());
+    let made = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).expect("a certificate");
+    let [certificate, key] = ["pem", "key"].map(|kind| format!("{}/server.{kind}", files.text()));
+    std::fs::write(&certificate, made.cert.pem()).expect("room");
+    std::fs::write(&key, made.signing_key.serialize_pem()).expect("room");
+    let secret = "x".repeat(32);
+    let mut binary = headwater();
+    binary.env("HEADWATER_ROOT_KEY", &secret);
+    let flags = ["--tls-cert", &certificate, "--tls-key", &key, "--auth", "--listen=127.0.0.1:0"];
+    let server = Server::of(binary, &directory, &[&["serve"], flags.as_slice()].concat());
+    let append = || server.client(&["bench", "append", "--connections=4", "--streams=3", "--json"]);
+    for version in [&[][..], &["--http2"]] {
+        let mut append = append();
+        append.args(["--ca", &certificate, "--auth", &format!("Bearer {secret}")]);
+        let report = json(&finish(append.args(["--seconds=2", "--warm-up=0"]).args(version)).ok());
+        positive(&report, &["appends"]);
+        assert_eq!(report["failed"], 0, "{report}");
+    }
+    let untrusted = finish(&mut append()).fails_with(6);
+    assert!(untrusted.contains("--ca"), "{untrusted}");
+}
+
+/// A Redis on loopback that keeps nothing.
+struct Redis(Child);
+
+impl Drop for Redis {
+    fn drop(&mut self) {
+        drop(self.0.kill().and_then(|()| self.0.wait()));
+    }
+}
+
+#[test]
+#[ignore = "needs redis-server"]
+fn redis_gets_the_same_appends_and_deliveries() {
+    let directory = Directory::new();
+    let free = TcpListener::bind("127.0.0.1:0").expect("a port").local_addr().expect("bound");
+    let mut command = Command::new("redis-server");
+    command.args(["--bind", "127.0.0.1", "--port", &free.port().to_string(), "--save", ""]);
+    command.current_dir(directory.path()).stdout(Stdio::null());
+    let _redis = Redis(command.spawn().expect("Redis starts"));
+    eventually("Redis listens", || TcpStream::connect(free).is_ok());
+    let url = format!("redis://{free}");
+    positive(&bench_at(&url, &format!("{APPEND_MANY} --seconds 1")), &["appends"]);
+    assert_each_of_two_readers_got_all(&bench_at(&url, SEVERAL_STREAMS));
+    finish(headwater().args(["bench", "create", "--url", &url])).fails_with(2);
+
+    let (mut connection, mut keys) = (TcpStream::connect(free).expect("Redis listens"), [0; 4]);
+    connection.write_all(b"DBSIZE\r\n").expect("a connection");
+    connection.read_exact(&mut keys).expect("a reply");
+    assert_eq!(&keys, b":0\r\n", "nothing is left behind");
 }
 
 #[test]
