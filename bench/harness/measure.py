@@ -7,7 +7,7 @@ import subprocess
 
 from .quiet import Moment, say, wait_until_quiet
 from .restarts import filled_and_restarted
-from .servers import NotThere, running
+from .servers import BUCKET, NotThere, client_flags, home, serving
 
 #: Beyond the measured seconds: creating streams, filling them, waiting for what is late.
 OVERHEAD_SECONDS_MAX = 240
@@ -39,10 +39,11 @@ def interleaved(works, servers, options):
 def measure(installation, work, name, options, folder):
     """The figures of one run, or `{"error": why}`."""
 
-    def ask(process, url):
+    def ask(process, url, *flags):
+        url += f"/{BUCKET}" if work.in_bucket and name != "redis" else ""
         # Its data directory goes with the server: nothing needs to be deleted over HTTP.
         command = [str(installation.headwater), "bench", *arguments_of(work, options)]
-        command += ["--url", url, "--pid", str(process.pid), "--keep", "--json"]
+        command += ["--url", url, "--pid", str(process.pid), "--keep", "--json", *flags]
         figures = _figures(command, options.seconds if work.takes_seconds else 0)
         if process.poll() is not None:
             return {"error": f"the server ended with {process.returncode}"}
@@ -51,8 +52,8 @@ def measure(installation, work, name, options, folder):
     try:
         if work.restarts:
             return filled_and_restarted(installation, name, folder, ask)
-        with running(installation, name, folder) as server:
-            return ask(*server)
+        with home(name, folder) as path, serving(installation, name, path) as server:
+            return ask(*server, *client_flags(name, path))
     except NotThere as error:
         return {"error": str(error)}
 

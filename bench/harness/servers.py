@@ -10,9 +10,18 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
+from . import credentials
+
 ROOT = Path(__file__).resolve().parents[2]
 DS_RUST_VERSION = "0.1.5"
 NODE_VERSION = "0.3.7"
+#: Headwater has this bucket, for the works that need one.
+BUCKET = "bench"
+#: Each write is synced before its reply. Redis has no other work: no dumps, no rewrites of its log.
+REDIS_SETTINGS = (
+    *("--appendonly", "yes", "--appendfsync", "always"),
+    *("--save", "", "--auto-aof-rewrite-percentage", "0", "--tcp-backlog", "4096"),
+)
 
 #: With a million streams in its data directory, the slowest takes some seconds for either.
 START_SECONDS_MAX = 60
@@ -32,8 +41,10 @@ SERVERS = {
     for server in [
         Server("headwater", "this repository, built for packages (`--profile dist`)"),
         Server("headwater-before", "the binary that `--before` names"),
+        Server("headwater-tls", "`headwater` with TLS, HTTP/2 and a JWT (ES256) in each request"),
         Server("ds-rust", f"crate `durable-streams` {DS_RUST_VERSION}, durable mode (its default)"),
         Server("node", f"npm's `@durable-streams/server` {NODE_VERSION}, with files (100 open)"),
+        Server("redis", "the installed Redis, `appendfsync always`, no dumps or log rewrites"),
         Server("ceiling", "hyper that answers 204 and keeps nothing"),
         Server("ceiling-fsync", "hyper that group-commits bodies by `fdatasync`, then answers 204"),
         Server("ceiling-cores", "the same with a runtime for each core and a prepared file"),
@@ -62,6 +73,9 @@ class Installation:
         """Installs `name` if it is a rival and not there yet."""
         if name == "headwater-before" and self.before is None:
             raise NotThere("--before names no binary")
+        program = {"redis": "redis-server", "headwater-tls": "openssl"}.get(name)
+        if program and not shutil.which(program):
+            raise NotThere(f"{program} is not installed")
         if name == "ds-rust":
             self._install_ds_rust()
         elif name == "node":
@@ -78,10 +92,17 @@ class Installation:
         """The command line that serves `127.0.0.1:port` and keeps its data in `data`."""
         listen = f"127.0.0.1:{port}"
         ceiling = [self.target / "dist" / "headwater-ceiling", "--listen", listen]
+        serve = ["serve", "--listen", listen, "--data-dir", data, "--bucket", BUCKET]
         match name:
-            case "headwater" | "headwater-before":
-                binary = self.headwater if name == "headwater" else self.before
-                return [binary, "serve", "--listen", listen, "--data-dir", data]
+            case "headwater":
+                return [self.headwater, *serve]
+            case "headwater-before":
+                return [self.before, *serve]
+            case "headwater-tls":
+                return [self.headwater, *serve, *credentials.server_flags(data.parent)]
+            case "redis":
+                place = ["--bind", "127.0.0.1", "--port", port, "--dir", data]
+                return ["redis-server", *place, *REDIS_SETTINGS]
             case "ds-rust":
                 return [self._ds_rust, "--port", str(port), "--data-dir", data]
             case "node":
@@ -139,16 +160,21 @@ def serving(installation, name, path, *more):
             raise NotThere(f"{name} does not start: {error}") from error
         try:
             _wait_until_ready(name, process, port, path / "output.txt")
-            yield process, f"http://127.0.0.1:{port}"
+            scheme = {"redis": "redis", "headwater-tls": "https"}.get(name, "http")
+            yield process, f"{scheme}://127.0.0.1:{port}"
         finally:
             _stop(process)
 
 
-@contextmanager
-def running(installation, name, folder):
-    """A server on a fresh data directory below `folder` and a free port: its process and URL."""
-    with home(name, folder) as path, serving(installation, name, path) as server:
-        yield server
+def client_flags(name: str, path: Path) -> list[str]:
+    """What `headwater bench` needs besides the URL of the server in `path`."""
+    return ["--http2", *credentials.client_flags(path, BUCKET)] if name == "headwater-tls" else []
+
+
+def redis_version() -> str:
+    """Of the installed Redis."""
+    told = subprocess.check_output(["redis-server", "--version"], text=True)
+    return told.partition(" v=")[2].split()[0]
 
 
 def _build(package: str) -> None:

@@ -5,7 +5,7 @@ from statistics import median
 from .chart import Bar, chart
 from .measure import arguments_of
 from .servers import SERVERS
-from .works import STORES, WORKS
+from .works import COMPARED, CPU, WORKS
 
 UNITS = {
     "appends_per_s": "messages/s",
@@ -38,7 +38,12 @@ UNITS = {
 }
 
 #: Of the figures that lead a work. Higher is better for the others.
-LOWER_IS_BETTER = {"p99_ms", "bytes_per_stream"}
+LOWER_IS_BETTER = {"p99_ms", "bytes_per_stream", CPU}
+
+#: A table has the ratio to each of these.
+RIVALS = ("ds-rust", "redis", "ceiling-fsync", "headwater-before")
+
+SERVERS_HEAD = "| server | |"
 
 #: From here on other work on the machine is told beside the figures that it may have changed.
 OTHERS_CORES_MAX = 0.3
@@ -83,31 +88,43 @@ class Results:
         return {number: value for number, value in told.items() if isinstance(value, (int, float))}
 
 
-def page(lines, options, machine, image):
-    """The whole page as Markdown. `image` is the name of the file that has its chart."""
-    results = Results(lines)
-    measured = [work for work in WORKS.values() if results.servers(work.name)]
-    parts = [_comparison(results, image), _method(options, machine)]
-    parts += [_section(work, results, options) for work in measured]
+def page(lines, options, machine, image, earlier=None):
+    """The whole page as Markdown. `image` is the name of the file that has its chart.
+
+    Works that were not measured keep what the page `earlier` says of them.
+    """
+    results, sections = Results(lines), dict(earlier.sections) if earlier else {}
+    for work in WORKS.values():
+        if results.servers(work.name):
+            run = _run(options, machine, earlier) if earlier else ""
+            sections[work.title] = _section(work, results, options) + run
+    method = sections.get("Method", _method(options, machine)).partition(SERVERS_HEAD)[0]
+    parts = [_comparison(_rows(results, earlier), image), method + _servers()]
+    parts += [sections[work.title] for work in WORKS.values() if work.title in sections]
     return "\n".join(parts)
 
 
-def page_chart(lines):
+def page_chart(lines, earlier=None):
     """The chart of the comparison as SVG."""
-    results, groups = Results(lines), []
-    for work, figures in _compared(results):
-        bars = [Bar(name, value, _number(value)) for name, value in figures.items()]
-        groups.append((f"{work.title}: {_unit(work)}", bars))
+    groups = []
+    for row in _rows(Results(lines), earlier):
+        texts = {name: row[name] for name in COMPARED if row.get(name, "-") != "-"}
+        bars = [Bar(name, float(text.replace(",", "")), text) for name, text in texts.items()]
+        groups.append((f"{row['work']}: {row['figure']}", bars))
     return chart(groups)
 
 
-def _compared(results):
-    """Each work that Headwater and a rival have done, with its first figure by server."""
+def _rows(results, earlier):
+    """The cells by column for each work that Headwater and a rival have done."""
     for work in WORKS.values():
-        figures = {name: results.figure(work.name, name, work.figures[0]) for name in STORES}
+        figures = {name: results.figure(work.name, name, work.figures[0]) for name in COMPARED}
         figures = {name: value for name, value in figures.items() if value is not None}
         if "headwater" in figures and len(figures) > 1:
-            yield work, figures
+            numbers = figures | {"lead": _lead(work, figures, results)}
+            cells = {column: _number(value) for column, value in numbers.items()}
+            yield {"work": work.title, "figure": _unit(work), **cells}
+        elif earlier and work.title in earlier.rows and not results.servers(work.name):
+            yield earlier.rows[work.title]
 
 
 def _unit(work):
@@ -115,12 +132,10 @@ def _unit(work):
     return UNITS[figure] + (" (lower is better)" if figure in LOWER_IS_BETTER else "")
 
 
-def _comparison(results, image):
-    lines = ["# Benchmarks", "", _row("work", "figure", *STORES, "lead")]
-    lines.append("| --- | --- |" + " ---: |" * (len(STORES) + 1))
-    for work, figures in _compared(results):
-        cells = [_number(figures.get(name)) for name in STORES]
-        lines.append(_row(work.title, _unit(work), *cells, _number(_lead(work, figures, results))))
+def _comparison(rows, image):
+    columns = ("work", "figure", *COMPARED, "lead")
+    lines = ["# Benchmarks", "", _row(*columns), "| --- | --- |" + " ---: |" * (len(columns) - 2)]
+    lines += [_row(*(row.get(column, "-") for column in columns)) for row in rows]
     legend = "The lead is the factor by which Headwater is ahead of the best rival."
     image = f"![The figures of the table as bars]({image})"
     return "\n".join([*lines, "", f"{legend} Below 1, it is behind.", "", image, ""])
@@ -135,8 +150,6 @@ def _lead(work, names, results):
 
 
 def _method(options, machine):
-    servers = "\n".join(f"| {server.name} | {server.what} |" for server in SERVERS.values())
-    rounds = f"{options.rounds} round{'s' if options.rounds != 1 else ''}"
     return f"""## Method
 
 This command builds or installs every server, measures all of them on the same work in turn, and
@@ -151,11 +164,27 @@ than throughput. Compare figures within one page only.
 
 - Machine: {machine}
 - Date: {options.date}, Headwater {options.revision}
-- {rounds} of {options.seconds:g} s, the servers interleaved, each run on a fresh server and data
+- {_rounds(options)}, the servers interleaved, each run on a fresh server and data
   directory. Figures are medians of the rounds, ratios are medians of the ratios within a round.
 - MB are 10^6 bytes. Every acknowledged write of every server but `ceiling` is on disk.
 
-| server | |
+"""
+
+
+def _rounds(options):
+    return f"{options.rounds} round{'s' if options.rounds != 1 else ''} of {options.seconds:g} s"
+
+
+def _run(options, machine, earlier):
+    """How a section was measured that is newer than the rest of its page."""
+    where = "" if machine in earlier.sections.get("Method", "") else f" Machine: {machine}."
+    when = f"{options.date}, Headwater {options.revision}, {_rounds(options)}"
+    return f"\nFrom another run ({when}): `{options.command}`.{where}\n"
+
+
+def _servers():
+    servers = "\n".join(f"| {server.name} | {server.what} |" for server in SERVERS.values())
+    return f"""{SERVERS_HEAD}
 | --- | --- |
 {servers}
 
@@ -166,7 +195,8 @@ Each command below needs a running server: give its URL with `--url`, and its pr
 
 def _section(work, results, options):
     names = results.servers(work.name)
-    rivals = [name for name in ("ds-rust", "ceiling-fsync", "headwater-before") if name in names]
+    rivals = [name for name in RIVALS if name in names]
+    rivals += ["headwater"] if "headwater-tls" in names else []
     columns = ["server", *(UNITS.get(figure, figure) for figure in work.figures)]
     columns += [f"× {name}" for name in rivals]
     command = f"`headwater bench {' '.join(arguments_of(work, options))}`"

@@ -1,11 +1,13 @@
 """What is measured, and on which servers."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 STORES = ("headwater", "ds-rust", "node")
 DURABLE = (*STORES, "ceiling-fsync")
 EVERY = (*DURABLE, "ceiling-cores", "ceiling")
 OURS = ("headwater",)
+#: The columns of the comparison.
+COMPARED = (*STORES, "redis")
 VERSIONS = (*OURS, "headwater-before")
 
 
@@ -25,10 +27,17 @@ class Work:
     takes_warm_up: bool = False
     #: Then the server is stopped and started again on what it has: see `restarts.py`.
     restarts: bool = False
+    #: Whether the streams are in a bucket, and not below `/v1/stream`.
+    in_bucket: bool = False
 
 
 CPU = "server_cpu_us_per_op"
 APPEND_FIGURES = ("appends_per_s", "p50_ms", "p99_ms", CPU, "server_rss_mb", "failed")
+CPU_FIGURES = (CPU, *(figure for figure in APPEND_FIGURES if figure != CPU))
+DELIVERY_FIGURES = (
+    *("p99_ms", "p50_ms", "max_ms", "deliveries"),
+    *(CPU, "server_rss_mb", "lost", "doubled", "failed"),
+)
 
 
 def _append(name, title, streams, *more, size=256, connections=64, servers=DURABLE):
@@ -42,7 +51,7 @@ def _many_appends(streams):
         f"append-{streams}",
         f"Append 256 B, 64 connections, {streams:,} stream{'s' if streams > 1 else ''}",
         streams,
-        servers=EVERY,
+        servers=(*EVERY, "headwater-before"),
     )
 
 
@@ -88,21 +97,34 @@ WORKS = {
             servers=OURS,
         ),
         Work(
+            "append-many",
+            "Append 256 B to 100 of 1,000 streams in each request or pipeline, one connection",
+            ("append-many", "--connections", 1, "--streams", 1000, "--batch", 100, "--size", 256),
+            CPU_FIGURES,
+            (*OURS, "redis"),
+            takes_warm_up=True,
+            in_bucket=True,
+        ),
+        replace(
+            _append("append-tls", "Append 256 B with TLS, HTTP/2 and a JWT, 64 connections", 64),
+            figures=CPU_FIGURES,
+            servers=(*OURS, "headwater-tls"),
+            in_bucket=True,
+        ),
+        Work(
             "fan-out",
             "Deliver 10 messages/s to 1,000 SSE readers of one stream",
             ("fan-out", "--readers", 1000, "--rate", 10),
-            (
-                "p99_ms",
-                "p50_ms",
-                "max_ms",
-                "deliveries",
-                CPU,
-                "server_rss_mb",
-                "lost",
-                "doubled",
-                "failed",
-            ),
+            DELIVERY_FIGURES,
             STORES,
+            takes_warm_up=True,
+        ),
+        Work(
+            "pairs",
+            "Deliver 5 messages/s from each of 1,000 writers to its own reader",
+            ("fan-out", "--streams", 1000, "--readers", 1, "--rate", 5),
+            DELIVERY_FIGURES,
+            (*OURS, "ds-rust", "redis"),
             takes_warm_up=True,
         ),
         _catch_up(1),

@@ -8,6 +8,8 @@ from xml.etree import ElementTree
 
 sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
 
+from harness.credentials import plain_signature
+from harness.earlier import read_page
 from harness.measure import interleaved
 from harness.servers import SERVERS
 from harness.table import Results, page, page_chart
@@ -55,8 +57,8 @@ class PageTest(unittest.TestCase):
             *(line(0, "create", name, creates_per_s=value) for name, value in values.items()),
             *(line(0, "fan-out", name, p99_ms=value) for name, value in values.items()),
         )
-        self.assertIn("| streams/s | 40 | 10 | 20 | 2 |", text)
-        self.assertIn("| p99 ms (lower is better) | 40 | 10 | 20 | 0.25 |", text)
+        self.assertIn("| streams/s | 40 | 10 | 20 | - | 2 |", text)
+        self.assertIn("| p99 ms (lower is better) | 40 | 10 | 20 | - | 0.25 |", text)
 
     def test_the_chart_has_proportional_bars_for_works_with_a_rival(self):
         image = page_chart(
@@ -77,6 +79,43 @@ class PageTest(unittest.TestCase):
     def test_every_section_has_the_command_that_repeats_it(self):
         told = page_of(line(0, "create", "headwater", creates_per_s=1))
         self.assertIn("`headwater bench create --connections 64 --streams 100000 ", told)
+
+
+class UpdateTest(unittest.TestCase):
+    FIRST = (
+        line(0, "create", "headwater", creates_per_s=3000),
+        line(0, "create", "node", creates_per_s=1000),
+        line(0, "append-many", "headwater", server_cpu_us_per_op=8),
+        line(0, "append-many", "redis", server_cpu_us_per_op=4),
+    )
+    LATER = (
+        line(0, "append-many", "headwater", server_cpu_us_per_op=2),
+        line(0, "append-many", "redis", server_cpu_us_per_op=4),
+    )
+
+    def test_an_update_without_results_changes_nothing(self):
+        first = page_of(*self.FIRST)
+        self.assertEqual(page([], OPTIONS, "another", "chart.svg", read_page(first)), first)
+
+    def test_an_update_replaces_its_works_and_says_how_they_were_measured(self):
+        earlier = read_page(page_of(*self.FIRST))
+        options = SimpleNamespace(**vars(OPTIONS) | {"revision": "def"})
+        updated = read_page(page(self.LATER, options, "another", "chart.svg", earlier))
+        merged = self.FIRST[:2] + self.LATER
+        self.assertEqual(updated.rows, read_page(page_of(*merged)).rows)
+        self.assertEqual(page_chart(self.LATER, earlier), page_chart(merged))
+        for title in ("Method", WORKS["create"].title):
+            self.assertEqual(updated.sections[title], earlier.sections[title])
+        title = WORKS["append-many"].title
+        self.assertEqual(updated.rows[title]["lead"], "2")
+        self.assertRegex(updated.sections[title], r"Headwater def.* Machine: another")
+
+
+class CredentialsTest(unittest.TestCase):
+    def test_both_numbers_of_a_signature_get_32_bytes(self):
+        long, short = b"\x80" * 32, b"\x01" * 31
+        der = b"\x30\x44\x02\x21\0" + long + b"\x02\x1f" + short
+        self.assertEqual(plain_signature(der), long + b"\0" + short)
 
 
 class PlanTest(unittest.TestCase):
