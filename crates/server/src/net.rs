@@ -21,7 +21,7 @@ use std::future::poll_fn;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::task::Poll;
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -49,7 +49,8 @@ pub(crate) use self::worker::{Workers, count};
 use crate::certificates::Current;
 use crate::http::{
     App, CLOSE, ConnectionSignals, DetachedBody, Peer, Reply, SendfileBody, allow_sendfile,
-    closing_response, header_elements, health, is_live_read, is_owner_check, skip,
+    closing_response, connection_waker, header_elements, health, is_live_read, is_owner_check,
+    skip,
 };
 use crate::metrics::OpenGuard;
 
@@ -307,7 +308,10 @@ async fn requests(
     });
     let mut connection = builder(app).serve_connection(TokioIo::new(io), service);
     let (mut shutting_down, mut is_drained) = (false, false);
-    poll_fn(|cx| {
+    // This future stays in the task of its connection.
+    let waker = poll_fn(|cx| Poll::Ready(connection_waker(cx.waker()))).await;
+    poll_fn(|_| {
+        let cx = &mut Context::from_waker(&waker);
         if state.is_overdue() {
             return Poll::Ready(());
         }

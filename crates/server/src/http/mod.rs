@@ -38,6 +38,7 @@ pub(crate) use handlers::health;
 use handlers::sse;
 use handlers::store::LastStatus;
 pub(crate) use request::body::{BUDGET_UNIT, RequestBody, skip};
+pub(crate) use request::body_wake::connection_waker;
 pub(crate) use request::head::{header_elements, is_live_read, is_read};
 #[cfg(test)]
 pub(crate) use request::unread::UNREAD_BYTES_MAX;

@@ -1,6 +1,7 @@
 //! The head and the body of a request.
 
 pub(super) mod body;
+pub(super) mod body_wake;
 pub(super) mod call;
 pub(super) mod head;
 pub(super) mod ids;

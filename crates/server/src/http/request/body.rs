@@ -16,6 +16,7 @@ use hyper::body::Incoming;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, Sleep};
 
+use super::body_wake::hold_wake;
 use super::unread::UnreadBody;
 use crate::auth::{Denied, InvalidReason, Principal};
 use crate::forwarded::X_FORWARDED_FOR;
@@ -168,10 +169,14 @@ impl RequestBody {
     /// The whole of a short body that arrived together with its head, as most do.
     fn arrived(&mut self, cx: &mut Context<'_>, bytes_max: u64) -> Option<Bytes> {
         self.declared_len().filter(|len| (1..=bytes_max).contains(len))?;
-        match self.poll_next(cx) {
+        let (piece, connection) = hold_wake(|| self.poll_next(cx));
+        match piece {
             Poll::Ready(Some(Ok(data))) if self.is_end() => return Some(data),
             Poll::Ready(data) => self.early = data,
             Poll::Pending => {}
+        }
+        if let Some(connection) = connection {
+            connection.wake();
         }
         None
     }
