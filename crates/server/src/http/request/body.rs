@@ -244,7 +244,7 @@ impl RequestBody {
         bytes_max: u64,
     ) -> bool {
         if let Source::Http2(_) = self.source {
-            drop(tokio::spawn(async move { self.discard(bytes_max).await }));
+            self.discard_in_background(bytes_max);
             return false;
         }
         if is_last {
@@ -278,6 +278,11 @@ impl RequestBody {
         })
         .await;
         false
+    }
+
+    /// Like [`Self::leave`], for a body over HTTP/2.
+    pub(crate) fn discard_in_background(mut self, bytes_max: u64) {
+        drop(tokio::spawn(async move { self.discard(bytes_max).await }));
     }
 
     /// Reads and discards the rest, within the limits of [`skip`].

@@ -1,15 +1,18 @@
 //! One HTTP/2 stream: a request and its response.
 
+use std::cell::RefCell;
 use std::future::poll_fn;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::Poll;
+use std::time::UNIX_EPOCH;
 
 use futures_util::FutureExt as _;
+use futures_util::future::{Either, lazy};
 use h2::server::SendResponse;
 use h2::{Reason, RecvStream, SendStream};
+use headwater_core::wire::headers::STREAM_NEXT_OFFSET;
 use headwater_engine::clock;
-use http::request::Parts;
 use http::{HeaderValue, Method, Request, Response, StatusCode, header};
 use http_body::Body as _;
 use tokio::time::Instant;
@@ -17,7 +20,7 @@ use tokio::time::Instant;
 use super::super::accept::ConnectionPermit;
 use super::super::handler::handle;
 use super::streams::{ResponseChunk, ResponseChunks, SendProgress};
-use crate::http::{App, Peer, Reply, RequestBody, UnreadBody};
+use crate::http::{App, Body, Peer, Reply, RequestBody, UnreadBody};
 
 /// What a stream needs besides its request.
 pub(super) struct Exchange {
@@ -33,80 +36,120 @@ pub(super) struct Exchange {
 
 impl Exchange {
     /// Answers a request.
-    pub(super) async fn run(
+    #[expect(clippy::manual_async_fn, reason = "that would store its arguments twice")]
+    pub(super) fn run(
         self,
-        mut request: Request<RecvStream>,
+        request: Request<RecvStream>,
         mut answer: SendResponse<ResponseChunk>,
-    ) {
-        if let Some(peer) = self.peer.filter(|_| self.app.needs_client_address()) {
-            peer.mark(&mut request);
-        }
-        let (head, stream) = request.into_parts();
-        let config = &self.app.config;
-        let longest = config.response_max_duration.max(config.sse_max_duration);
-        let progress = Arc::clone(&self.progress);
-        let Some(reply) = self.reply(head, stream, &mut answer).await else { return };
-        progress.answered(Instant::now() + longest);
-        let (mut head, body) = reply.into_parts();
-        // HTTP/2 has no `Connection` header.
-        head.headers.remove(header::CONNECTION);
-        if let Ok(now) = HeaderValue::try_from(httpdate::fmt_http_date(clock::wall_time())) {
-            head.headers.insert(header::DATE, now);
-        }
-        let is_over = body.is_end_stream();
-        if !is_over && let Some(len) = body.size_hint().exact() {
-            head.headers.entry(header::CONTENT_LENGTH).or_insert_with(|| len.into());
-        }
-        let sent = answer.send_response(Response::from_parts(head, ()), is_over);
-        if let Ok(stream) = sent
-            && !is_over
-        {
-            send(stream, ResponseChunks::new(body, progress)).await;
+    ) -> impl Future<Output = ()> {
+        async move {
+            let config = &self.app.config;
+            let longest = config.response_max_duration.max(config.sse_max_duration);
+            let progress = Arc::clone(&self.progress);
+            let wanted = expects_continue(&request).then(Arc::<AtomicBool>::default);
+            let handler = self.begin(request, wanted.clone());
+            let sending = match reply(handler, wanted, &mut answer).await {
+                Some(reply) => {
+                    progress.answered(Instant::now() + longest);
+                    send_head(reply, &mut answer)
+                }
+                None => None,
+            };
+            if let Some((stream, body)) = sending {
+                send(stream, ResponseChunks::new(body, progress)).await;
+            }
         }
     }
 
-    /// The response. `None` if the client has reset the stream.
-    async fn reply(
+    /// The handler of a request, or its refusal. `wanted` is set when it needs the body.
+    fn begin(
         self,
-        head: Parts,
-        stream: RecvStream,
-        answer: &mut SendResponse<ResponseChunk>,
-    ) -> Option<Reply> {
+        mut request: Request<RecvStream>,
+        wanted: Option<Arc<AtomicBool>>,
+    ) -> impl Future<Output = Reply> + Unpin {
         let Self { app, connection_permit, peer, is_closing, progress, counted } = self;
-        let expected = head.headers.get(header::EXPECT);
-        let expects =
-            expected.is_some_and(|it| it.as_bytes().eq_ignore_ascii_case(b"100-continue"));
-        let wanted = expects.then(Arc::<AtomicBool>::default);
-        let mut body = RequestBody::http2(stream, &head.headers, wanted.clone(), counted);
+        if let Some(peer) = peer.filter(|_| app.needs_client_address()) {
+            peer.mark(&mut request);
+        }
+        let (head, stream) = request.into_parts();
+        let mut body = RequestBody::http2(stream, &head.headers, wanted, counted);
         if matches!(head.method, Method::GET | Method::HEAD) && !body.is_end() {
             // The response may take long, so the unused body is read and discarded now.
             let unused = std::mem::replace(&mut body, RequestBody::empty());
-            unused.leave(&head.headers, false, app.config.longest_body()).await;
+            unused.discard_in_background(app.config.longest_body());
         }
         let permit = Arc::clone(&app.streams).try_acquire_owned();
         let (Ok(permit), false) = (permit, is_closing) else {
-            body.leave(&head.headers, false, app.config.longest_body()).await;
-            return Some(if is_closing {
-                app.connection_closing()
-            } else {
-                app.too_many_streams()
-            });
+            body.discard_in_background(app.config.longest_body());
+            let refuse = if is_closing { App::connection_closing } else { App::too_many_streams };
+            return Either::Left(lazy(move |_| refuse(&app)));
         };
         progress.hold(permit);
-        let mut handler = handle(app, (connection_permit, progress), head, body, peer);
-        poll_fn(|cx| {
-            if let Poll::Ready(reply) = handler.poll_unpin(cx) {
-                return Poll::Ready(Some(reply));
-            }
-            if wanted.as_ref().is_some_and(|wanted| wanted.swap(false, Ordering::Relaxed)) {
-                let mut go_on = Response::new(());
-                *go_on.status_mut() = StatusCode::CONTINUE;
-                let _gone = answer.send_informational(go_on).is_err();
-            }
-            answer.poll_reset(cx).map(|_reason| None)
-        })
-        .await
+        Either::Right(handle(app, (connection_permit, progress), head, body, peer))
     }
+}
+
+fn expects_continue(request: &Request<RecvStream>) -> bool {
+    let expected = request.headers().get(header::EXPECT);
+    expected.is_some_and(|it| it.as_bytes().eq_ignore_ascii_case(b"100-continue"))
+}
+
+/// The response. `None` if the client has reset the stream.
+fn reply(
+    mut handler: impl Future<Output = Reply> + Unpin,
+    wanted: Option<Arc<AtomicBool>>,
+    answer: &mut SendResponse<ResponseChunk>,
+) -> impl Future<Output = Option<Reply>> {
+    poll_fn(move |cx| {
+        if let Poll::Ready(reply) = handler.poll_unpin(cx) {
+            return Poll::Ready(Some(reply));
+        }
+        if wanted.as_ref().is_some_and(|wanted| wanted.swap(false, Ordering::Relaxed)) {
+            let mut go_on = Response::new(());
+            *go_on.status_mut() = StatusCode::CONTINUE;
+            let _gone = answer.send_informational(go_on).is_err();
+        }
+        answer.poll_reset(cx).map(|_reason| None)
+    })
+}
+
+/// Sends the head of a response. Returns its body, if there is one to send.
+fn send_head(
+    reply: Reply,
+    answer: &mut SendResponse<ResponseChunk>,
+) -> Option<(SendStream<ResponseChunk>, Body)> {
+    let (mut head, body) = reply.into_parts();
+    // HTTP/2 has no `Connection` header.
+    head.headers.remove(header::CONNECTION);
+    if let Some(now) = date() {
+        head.headers.insert(header::DATE, now);
+    }
+    // Offsets rarely repeat. In the table of HPACK they would displace the values that do, and each
+    // new one would be compared with all others.
+    if let Some(offset) = head.headers.get_mut(STREAM_NEXT_OFFSET) {
+        offset.set_sensitive(true);
+    }
+    let is_over = body.is_end_stream();
+    if !is_over && let Some(len) = body.size_hint().exact() {
+        head.headers.entry(header::CONTENT_LENGTH).or_insert_with(|| len.into());
+    }
+    let stream = answer.send_response(Response::from_parts(head, ()), is_over).ok()?;
+    (!is_over).then_some((stream, body))
+}
+
+/// The value of `Date`. Each thread formats it once a second.
+fn date() -> Option<HeaderValue> {
+    thread_local! {
+        static LAST: RefCell<Option<(u64, HeaderValue)>> = const { RefCell::new(None) };
+    }
+    let now = clock::wall_time();
+    let second = now.duration_since(UNIX_EPOCH).ok()?.as_secs();
+    LAST.with_borrow_mut(|last| {
+        if last.as_ref().is_none_or(|(formatted, _)| *formatted != second) {
+            *last = Some((second, httpdate::fmt_http_date(now).try_into().ok()?));
+        }
+        last.as_ref().map(|(_, value)| value.clone())
+    })
 }
 
 /// Sends a body as fast as the client reads it.
