@@ -136,7 +136,7 @@ impl Jwt {
 
     /// Whether a token has the form of a JWT.
     pub(super) fn is_one(token: &str) -> bool {
-        token.bytes().filter(|byte| *byte == b'.').count() == 2
+        token.matches('.').count() == 2
     }
 
     /// Verifies a token, and returns its scopes and expiry.

@@ -26,7 +26,8 @@ use crate::http::{App, StreamRef};
 /// too.
 const JSON_BYTES_ON_WORKER_MAX: usize = 128 * 1024;
 
-/// About how many headers a response with records or a producer has. Others fit into a new map.
+/// About how many headers a response with records, a producer or a credential has. Others fit into
+/// a new map.
 const HEADERS_EXPECTED: usize = 12;
 
 /// The protocol headers of an append.
@@ -180,7 +181,7 @@ pub(crate) fn status(receipt: &AppendReceipt, has_messages: bool) -> StatusCode 
 fn reply(app: &App, receipt: &AppendReceipt, has_messages: bool) -> Reply {
     let mut reply = respond::status(status(receipt, has_messages));
     let headers: &mut HeaderMap = reply.headers_mut();
-    if receipt.records.is_some() || receipt.producer.is_some() {
+    if receipt.records.is_some() || receipt.producer.is_some() || app.auth.is_some() {
         headers.reserve(HEADERS_EXPECTED);
     }
     app.set_state_tag(headers, receipt.tag);
