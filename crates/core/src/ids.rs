@@ -244,7 +244,7 @@ impl StreamName {
         } else if bucket.as_str().len() + 1 + local.len() > 122 {
             "{bucket}/{stream} must have at most 122 bytes together"
         } else {
-            return Ok(Self(format!("{}/{local}", bucket.as_str()).into()));
+            return Ok(Self([bucket.as_str(), "/", local].concat().into()));
         };
         Err(InvalidName { rule })
     }

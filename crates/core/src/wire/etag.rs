@@ -7,7 +7,7 @@ use crate::ids::{Offset, StreamId};
 use crate::position::ReadTag;
 use crate::wire::accept::Representation;
 use crate::wire::coding::Coding;
-use crate::wire::incarnation::hex;
+use crate::wire::incarnation::{Hex, Incarnation};
 
 /// The usual maximum length of a read's tag.
 const USUAL_BYTES: usize = 64;
@@ -101,14 +101,11 @@ impl StateTag {
     /// `salt` is that of the data directory.
     pub fn new(salt: u64, state: ReadTag) -> Self {
         let mut tag = Self { bytes: [b'"'; USUAL_BYTES], len: 1, incarnation_end: 0 };
-        tag.push(hex(salt));
-        tag.push(*b"-");
-        tag.push(hex(state.stream.0));
+        Incarnation { salt, stream: state.stream }.write(|text| tag.push(text));
         tag.incarnation_end = tag.len;
-        tag.push(*b"-0-");
-        tag.push(hex(state.end.0));
-        tag.push(state.closed.then_some(b's'));
-        tag.push(*b"\"");
+        tag.push(b"-0-");
+        tag.push(Hex::of(state.end.0).digits());
+        tag.push(if state.closed { b"s\"" } else { b"\"" });
         tag
     }
 
@@ -117,12 +114,9 @@ impl StateTag {
         1..self.incarnation_end
     }
 
-    fn push(&mut self, text: impl IntoIterator<Item = u8, IntoIter: ExactSizeIterator>) {
-        let (text, free) = (text.into_iter(), &mut self.bytes[self.len..]);
+    fn push(&mut self, text: &[u8]) {
+        self.bytes[self.len..][..text.len()].copy_from_slice(text);
         self.len += text.len();
-        for (place, byte) in free.iter_mut().zip(text) {
-            *place = byte;
-        }
     }
 }
 
@@ -162,7 +156,6 @@ impl fmt::Display for ETag {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::wire::incarnation::Incarnation;
     use proptest::prelude::*;
 
     fn forms() -> impl Iterator<Item = (Representation, Coding)> {

@@ -46,15 +46,36 @@ pub fn parse(text: &str, salt: u64) -> Result<StreamId, Invalid> {
 impl Incarnation {
     /// Whether `text` is exactly the text of this incarnation.
     pub fn matches(self, text: &str) -> bool {
-        let is = |digits: &str, number| hex(number).eq(digits.bytes());
+        let is = |digits: &str, number| Hex::of(number).digits() == digits.as_bytes();
         text.split_once('-').is_some_and(|(salt, id)| is(salt, self.salt) && is(id, self.stream.0))
+    }
+
+    /// Passes its text to `put` in parts, at a fraction of the cost of formatting.
+    pub fn write(self, mut put: impl FnMut(&[u8])) {
+        put(Hex::of(self.salt).digits());
+        put(b"-");
+        put(Hex::of(self.stream.0).digits());
     }
 }
 
-/// The digits of `{number:x}`, at a fraction of the cost of formatting.
-pub(super) fn hex(number: u64) -> impl ExactSizeIterator<Item = u8> {
-    let count = (number | 1).ilog2() / 4 + 1;
-    (0..count).rev().map(move |place| b"0123456789abcdef"[(number >> (4 * place) & 0xf) as usize])
+/// The text of `{number:x}`.
+pub(super) struct Hex {
+    padded: [u8; 16],
+    zeros: usize,
+}
+
+impl Hex {
+    pub(super) fn of(number: u64) -> Self {
+        let digit = |at: usize| b"0123456789abcdef"[(number >> (60 - 4 * at) & 0xf) as usize];
+        Self {
+            padded: std::array::from_fn(digit),
+            zeros: (number | 1).leading_zeros() as usize / 4,
+        }
+    }
+
+    pub(super) fn digits(&self) -> &[u8] {
+        &self.padded[self.zeros..]
+    }
 }
 
 impl fmt::Display for Incarnation {

@@ -1,6 +1,5 @@
 //! `POST /-/append/{bucket}` (`protocol.md` §28.1): appends to many streams in one request.
 
-use std::io::Write as _;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -216,12 +215,16 @@ impl Accepted {
         out.extend_from_slice(self.status.as_str().as_bytes());
         out.extend_from_slice(b",\"next_offset\":\"");
         out.extend_from_slice(&self.next_offset.digits());
-        write!(out, "\",\"incarnation\":\"{}\"", app.incarnation(self.stream)).expect(IN_MEMORY);
+        out.extend_from_slice(b"\",\"incarnation\":\"");
+        app.incarnation(self.stream).write(|text| out.extend_from_slice(text));
+        out.push(b'"');
         if let Some((start, next)) = self.records {
-            write!(out, ",\"record_start\":{start},\"record_next\":{next}").expect(IN_MEMORY);
+            write_number(out, ",\"record_start\":", start.0);
+            write_number(out, ",\"record_next\":", next.0);
         }
         if let Some((epoch, seq)) = self.producer {
-            write!(out, ",\"producer_epoch\":{epoch},\"producer_seq\":{seq}").expect(IN_MEMORY);
+            write_number(out, ",\"producer_epoch\":", epoch);
+            write_number(out, ",\"producer_seq\":", seq);
             if self.is_repeated {
                 out.extend_from_slice(b",\"duplicate\":true");
             }
@@ -233,4 +236,8 @@ impl Accepted {
     }
 }
 
-const IN_MEMORY: &str = "a buffer in memory takes any text";
+/// Writes `before` and a number, at a fraction of the cost of formatting.
+fn write_number(out: &mut Vec<u8>, before: &str, number: u64) {
+    out.extend_from_slice(before.as_bytes());
+    serde_json::to_writer(out, &number).expect("a buffer in memory takes any text");
+}
