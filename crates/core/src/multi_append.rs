@@ -144,15 +144,15 @@ pub fn decide(
         now,
         over_quota,
         group: Vec::with_capacity(appends.len()),
-        changed: HashMap::with_capacity(appends.len()),
         created: [0; SHARD_COUNT],
         growth: Growth::default(),
     };
+    let mut streams: HashMap<&StreamName, Changed> = HashMap::with_capacity(appends.len());
     let mut results = Vec::with_capacity(appends.len());
     let (mut repetition, mut writes_without_producer) = (None, false);
     for (index, append) in appends.iter().enumerate() {
         let entries = draft.group.len();
-        let result = match draft.add(append) {
+        let result = match draft.add(append, streams.entry(&append.name).or_default()) {
             Ok(receipt) => Ok(receipt),
             Err(Undecided::Refuse(refusal)) if is_atomic => {
                 return Ok(MultiDecision::Refuse(index, refusal));
@@ -186,13 +186,12 @@ struct Draft<'a> {
     now: Now,
     over_quota: QuotaCheck<'a>,
     group: Vec<Logged>,
-    changed: HashMap<&'a StreamName, Changed>,
     /// For each shard, the number of streams that the group creates in it.
     created: [u64; SHARD_COUNT],
     growth: Growth,
 }
 
-/// A stream that the group changes.
+/// What the group changes in one stream.
 #[derive(Default)]
 struct Changed {
     /// A shard with a copy of this stream only. It is made for the second append to the stream.
@@ -201,9 +200,9 @@ struct Changed {
     unapplied: Range<usize>,
 }
 
-impl<'a> Draft<'a> {
-    fn add(&mut self, append: &'a StreamAppend) -> Result<Receipt, Undecided> {
-        let (entries, receipt) = match self.decide(append)? {
+impl Draft<'_> {
+    fn add(&mut self, append: &StreamAppend, changed: &mut Changed) -> Result<Receipt, Undecided> {
+        let (entries, receipt) = match self.decide(append, changed)? {
             Decision::Repeat(receipt) => return Ok(receipt),
             Decision::Write(entries, receipt) => (entries, receipt),
         };
@@ -218,22 +217,20 @@ impl<'a> Draft<'a> {
         self.created[append.shard.index()] += u64::from(creates);
         let start = self.group.len();
         self.group.extend(entries);
-        self.changed.entry(&append.name).or_default().unapplied = start..self.group.len();
+        changed.unapplied = start..self.group.len();
         Ok(receipt)
     }
 
-    fn decide(&mut self, append: &StreamAppend) -> Result<Decision, Undecided> {
+    fn decide(&self, append: &StreamAppend, changed: &mut Changed) -> Result<Decision, Undecided> {
         let (shard, now) = (self.view.shard(append.shard)?, self.now);
-        let state = match self.changed.get_mut(&append.name) {
-            Some(changed) => changed.state(shard, &append.name, &self.group),
-            None => {
-                if let Some(create) = &append.create
-                    && shard.live(&append.name, now).is_err()
-                {
-                    return create.decide_after(self.created[append.shard.index()], self.view, now);
-                }
-                shard
-            }
+        let state = if changed.copy.is_some() || !changed.unapplied.is_empty() {
+            changed.state(shard, &append.name, &self.group)
+        } else if let Some(create) = &append.create
+            && shard.live(&append.name, now).is_err()
+        {
+            return create.decide_after(self.created[append.shard.index()], self.view, now);
+        } else {
+            shard
         };
         let view = View(&[(append.shard, state)]);
         match append.create_only() {

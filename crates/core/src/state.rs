@@ -55,7 +55,7 @@ pub struct State {
     pub(crate) keys_lsn: Lsn,
 }
 
-/// The shards that a decision can use, locked together.
+/// The shards that a decision can use, locked together, in ascending order.
 #[derive(Debug)]
 pub struct View<'a>(pub &'a [(ShardNo, &'a State)]);
 
@@ -63,8 +63,8 @@ impl<'a> View<'a> {
     /// The state of `shard`, or [`Undecided::Widen`](crate::decision::Undecided::Widen) if it is
     /// not locked.
     pub fn shard(&self, shard: ShardNo) -> Result<&'a State, crate::decision::Undecided> {
-        let found = self.0.iter().find(|(no, _)| *no == shard);
-        found.map(|(_, state)| *state).ok_or(crate::decision::Undecided::Widen(shard))
+        let found = self.0.binary_search_by_key(&shard, |(no, _)| *no).ok();
+        found.map(|at| self.0[at].1).ok_or(crate::decision::Undecided::Widen(shard))
     }
 }
 

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use headwater_core::ids::{Lsn, NodeTime, ShardNo, StreamId, WallTime};
 use headwater_core::state::{Deadline, Now, State};
+use headwater_format::hash::IdHash;
 
 use super::early::EarlyBatches;
 use super::feed::Tombstones;
@@ -22,7 +23,7 @@ pub(super) struct Shard {
     /// The newest entry in the last checkpoint.
     pub(super) checkpointed: Lsn,
     /// The live readers of each stream that has any.
-    pub(super) waiters: HashMap<StreamId, StreamReaders>,
+    pub(super) waiters: HashMap<StreamId, StreamReaders, IdHash>,
     /// Expiry timers of streams with a sliding TTL, in node time.
     pub(super) node_timers: Timers<StreamId, NodeTime>,
     /// Expiry timers of streams with a fixed expiry time, in wall clock time.
@@ -78,7 +79,7 @@ impl Shard {
             state: State::new(no),
             applied: Lsn::ZERO,
             checkpointed: Lsn::ZERO,
-            waiters: HashMap::new(),
+            waiters: HashMap::default(),
             node_timers: Timers::default(),
             wall_timers: Timers::default(),
             tombstones: Tombstones::default(),

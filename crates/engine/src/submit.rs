@@ -143,11 +143,7 @@ impl Engine {
             // The clock is read under the locks, so that the entries of a shard have ascending
             // times.
             let now = self.now();
-            if let Err(shard) = self.settle(&mut locked, command.streams(), now, purgeable) {
-                add(&mut needed, shard);
-                continue;
-            }
-            match locked.view(|view| command.decide(view, now)) {
+            match self.decide(&mut locked, command, now, purgeable) {
                 Err(Undecided::Widen(shard)) => {
                     add(&mut needed, shard);
                 }
@@ -177,6 +173,24 @@ impl Engine {
                 }
             }
         }
+    }
+
+    /// Decides a command after the expiry of its streams is logged.
+    fn decide(
+        &self,
+        locked: &mut Locked<'_>,
+        command: &Command,
+        now: Now,
+        purgeable: &mut Vec<StreamId>,
+    ) -> Result<Decision, Undecided> {
+        // The stream of an accepted append has not expired, and need not be looked up for that.
+        if matches!(command.unconditional(), Command::Append(_))
+            && let accepted @ Ok(_) = locked.view(|view| command.decide(view, now))
+        {
+            return accepted;
+        }
+        self.settle(locked, command.streams(), now, purgeable).map_err(Undecided::Widen)?;
+        locked.view(|view| command.decide(view, now))
     }
 
     /// Submits a [`Batch`]. An error ends it: that is the last result, and later appends are not
@@ -305,6 +319,7 @@ impl Engine {
         let half_done = AbortOnPanic::new("a state change");
         let (mut done, mut ended) = (PostCommit::default(), Vec::new());
         let mut replaced = Vec::new();
+        done.changes.reserve(group.len());
         for logged in group {
             let shard = locked.shard(logged.entry.shard());
             if let Some(change) = shard.state.change_by(&logged.entry) {

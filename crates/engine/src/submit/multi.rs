@@ -7,7 +7,7 @@ use headwater_core::multi_append::{self, MultiAppend, MultiDecision, StreamAppen
 use headwater_core::refusal::Refusal;
 use headwater_storage::Use;
 
-use super::{Needed, add};
+use super::{Locked, Needed, add};
 use crate::{Durable, Engine, EngineError};
 
 /// A request that is not atomic is split into groups, so that other requests wait only briefly for
@@ -61,11 +61,17 @@ impl Engine {
         let submitted = loop {
             let mut locked = self.lock(&needed);
             let now = self.now();
-            let names = appends.iter().map(StreamAppend::name);
-            let decided = self.settle(&mut locked, names, now, &mut purgeable).and_then(|()| {
+            let decide = |locked: &Locked<'_>| {
                 let over_quota =
                     |creates, growth| locked.over_quota(self.usage.get()?, bucket, creates, growth);
                 locked.view(|view| multi_append::decide(appends, is_atomic, view, now, &over_quota))
+            };
+            // The streams of accepted appends have not expired, unless they are created anew.
+            let first = (!appends.iter().any(StreamAppend::may_create)).then(|| decide(&locked));
+            let decided = first.filter(accepts_all).unwrap_or_else(|| {
+                let names = appends.iter().map(StreamAppend::name);
+                self.settle(&mut locked, names, now, &mut purgeable)?;
+                decide(&locked)
             });
             let decision = match decided {
                 Ok(decision) => decision,
@@ -87,6 +93,10 @@ impl Engine {
         }
         submitted
     }
+}
+
+fn accepts_all(decided: &Result<MultiDecision, ShardNo>) -> bool {
+    matches!(decided, Ok(MultiDecision::Write(_, results)) if results.iter().all(Result::is_ok))
 }
 
 /// The first appends, up to the limits of a group.
