@@ -121,9 +121,32 @@ impl fmt::Display for InLine {
 ///
 /// The whole body is checked before anything is returned. Nesting uses no stack.
 pub fn split(body: &[u8]) -> Result<Messages, JsonError> {
-    let mut scan = begin(body)?;
+    let scan = begin(body)?;
     // Each message of an array is followed by a separator in the body, except for the last one.
     let mut messages = Builder::with_room_for(body.len() + 1);
+    split_into(scan, &mut messages)?;
+    Ok(messages.finish())
+}
+
+/// Like [`split`], for many texts of one request. Their messages share one allocation.
+pub(crate) struct Splitter(Builder);
+
+impl Splitter {
+    /// `bytes` is the length of the request.
+    pub(crate) fn with_room_for(bytes: usize) -> Self {
+        Self(Builder::with_room_for(bytes))
+    }
+
+    pub(crate) fn split(&mut self, text: &str) -> Result<Messages, JsonError> {
+        let checked = split_into(Scan::of_text(text), &mut self.0);
+        let Builder { bytes, lens } = &mut self.0;
+        // Also after an error, so that the next text does not get these messages.
+        let messages = Messages { bytes: bytes.split().freeze(), lens: std::mem::take(lens) };
+        checked.map(|()| messages)
+    }
+}
+
+fn split_into(mut scan: Scan<'_>, messages: &mut Builder) -> Result<(), JsonError> {
     scan.white_space();
     if scan.open_array()? {
         scan.white_space();
@@ -140,8 +163,7 @@ pub fn split(body: &[u8]) -> Result<Messages, JsonError> {
     } else {
         messages.push(scan.position(), scan.value()?)?;
     }
-    scan.end()?;
-    Ok(messages.finish())
+    scan.end()
 }
 
 /// Checks that each text is one JSON value, and makes it a message. An array is one message too.
@@ -185,13 +207,13 @@ pub fn object(text: &[u8]) -> Result<&str, JsonError> {
 
 /// Collects messages.
 struct Builder {
-    bytes: Vec<u8>,
+    bytes: BytesMut,
     lens: SmallVec<[u32; 2]>,
 }
 
 impl Builder {
     fn with_room_for(bytes: usize) -> Self {
-        Self { bytes: Vec::with_capacity(bytes), lens: SmallVec::new() }
+        Self { bytes: BytesMut::with_capacity(bytes), lens: SmallVec::new() }
     }
 
     fn push(&mut self, at: usize, text: &[u8]) -> Result<(), JsonError> {
@@ -200,17 +222,18 @@ impl Builder {
         }
         let len = u32::try_from(text.len() + 1).map_err(|_too_large| JsonError::TooLong { at })?;
         self.bytes.extend_from_slice(text);
-        self.bytes.push(SEPARATOR);
+        self.bytes.extend_from_slice(&[SEPARATOR]);
         self.lens.push(len);
         Ok(())
     }
 
-    fn finish(mut self) -> Messages {
+    fn finish(self) -> Messages {
+        let mut bytes = Vec::from(self.bytes);
         // If the body is mostly white space, the unused memory is released.
-        if self.bytes.len() < self.bytes.capacity() / 2 {
-            self.bytes.shrink_to_fit();
+        if bytes.len() < bytes.capacity() / 2 {
+            bytes.shrink_to_fit();
         }
-        Messages { bytes: self.bytes.into(), lens: self.lens }
+        Messages { bytes: bytes.into(), lens: self.lens }
     }
 }
 

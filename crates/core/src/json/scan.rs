@@ -24,12 +24,16 @@ impl<'a> Scan<'a> {
     /// UTF-8 is checked first, in one fast pass. After that, only ASCII bytes matter.
     pub(super) fn new(text: &'a [u8]) -> Result<Self, JsonError> {
         match std::str::from_utf8(text) {
-            Ok(_) => Ok(Self { text, at: 0, depth: 0, objects: 0 }),
+            Ok(text) => Ok(Self::of_text(text)),
             Err(error) => {
                 let at = error.valid_up_to();
                 Err(JsonError::Utf8 { at, line: line_of(text, at) })
             }
         }
+    }
+
+    pub(super) fn of_text(text: &'a str) -> Self {
+        Self { text: text.as_bytes(), at: 0, depth: 0, objects: 0 }
     }
 
     /// The number of bytes read.

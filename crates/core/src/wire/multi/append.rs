@@ -16,7 +16,7 @@ use crate::command::Body;
 use crate::content::{ContentType, Mode};
 use crate::ids::BucketId;
 use crate::invalid::{Invalid, code};
-use crate::json::{self, MESSAGES_MAX, Messages};
+use crate::json::{self, MESSAGES_MAX, Messages, Splitter};
 use crate::lifetime::{ExpiresAt, Lifetime, Ttl};
 use crate::multi_append::{MultiAppend, NewStream, StreamAppend};
 use crate::position::OffsetToken;
@@ -102,13 +102,14 @@ fn parse(
     let Request { appends: elements, atomic } = request(text)?;
     let elements = elements.checked("appends")?;
     let (mut appends, mut messages) = (Vec::with_capacity(elements.len()), 0_usize);
+    let mut splitter = Splitter::with_room_for(text.len());
     let check_count = |messages| match messages {
         ..=MESSAGES_MAX => Ok(()),
         _ => Err(too_many("TOO_MANY_MESSAGES", "Too many messages", "messages", MESSAGES_MAX)),
     };
     for (index, element) in elements.iter().enumerate() {
         check_count(messages.saturating_add(element.frames.unwrap_or(0)))?;
-        let append = element.append(bucket, frames.as_deref_mut(), salt);
+        let append = element.append(bucket, &mut splitter, frames.as_deref_mut(), salt);
         let append = append.map_err(|bad| invalid_at(format_args!("appends[{index}]"), &bad))?;
         messages += append.append().body.count();
         check_count(messages)?;
@@ -121,6 +122,7 @@ impl Element<'_> {
     fn append(
         &self,
         bucket: &BucketId,
+        splitter: &mut Splitter,
         frames: Option<&mut &[u8]>,
         salt: u64,
     ) -> Result<StreamAppend, Invalid> {
@@ -132,7 +134,7 @@ impl Element<'_> {
         };
         let append = Append {
             name,
-            body: self.body(&content, frames)?,
+            body: self.body(&content, splitter, frames)?,
             content: Some(content),
             producer: self.producer.as_ref().map(Producer::stamp).transpose()?,
             stream_seq: None,
@@ -149,7 +151,12 @@ impl Element<'_> {
         Ok(StreamAppend::new(append, conditions, self.new_stream()?))
     }
 
-    fn body(&self, content: &ContentType, rest: Option<&mut &[u8]>) -> Result<Body, Invalid> {
+    fn body(
+        &self,
+        content: &ContentType,
+        splitter: &mut Splitter,
+        rest: Option<&mut &[u8]>,
+    ) -> Result<Body, Invalid> {
         let is_json = content.mode() == Mode::Json;
         let body = match (self.messages.map(RawValue::get), self.frames, rest) {
             (None, None, _) => return Ok(Body::Empty),
@@ -163,7 +170,7 @@ impl Element<'_> {
             (Some(_), None, _) if !is_json => {
                 return Err(bad("messages are JSON: send other content types as frames"));
             }
-            (Some(array), None, _) => Body::Json(json::split(array.as_bytes())),
+            (Some(array), None, _) => Body::Json(splitter.split(array)),
             (None, Some(count), Some(rest)) => {
                 let frames: Vec<_> = (0..count).map(|_| frame(rest)).collect::<Result<_, _>>()?;
                 if is_json {
