@@ -60,21 +60,28 @@ impl Incarnation {
 
 /// The text of `{number:x}`.
 pub(super) struct Hex {
-    padded: [u8; 16],
+    padded: [[u8; 2]; 8],
     zeros: usize,
 }
 
+/// The two hexadecimal digits of each byte.
+static PAIRS: [[u8; 2]; 256] = {
+    let (digits, mut pairs, mut byte) = (b"0123456789abcdef", [[0; 2]; 256], 0);
+    while byte < pairs.len() {
+        pairs[byte] = [digits[byte / 16], digits[byte % 16]];
+        byte += 1;
+    }
+    pairs
+};
+
 impl Hex {
     pub(super) fn of(number: u64) -> Self {
-        let digit = |at: usize| b"0123456789abcdef"[(number >> (60 - 4 * at) & 0xf) as usize];
-        Self {
-            padded: std::array::from_fn(digit),
-            zeros: (number | 1).leading_zeros() as usize / 4,
-        }
+        let padded = number.to_be_bytes().map(|byte| PAIRS[usize::from(byte)]);
+        Self { padded, zeros: (number | 1).leading_zeros() as usize / 4 }
     }
 
     pub(super) fn digits(&self) -> &[u8] {
-        &self.padded[self.zeros..]
+        &self.padded.as_flattened()[self.zeros..]
     }
 }
 
