@@ -171,7 +171,10 @@ impl RequestBody {
         self.declared_len().filter(|len| (1..=bytes_max).contains(len))?;
         let (piece, connection) = hold_wake(|| self.poll_next(cx));
         match piece {
-            Poll::Ready(Some(Ok(data))) if self.is_end() => return Some(data),
+            Poll::Ready(Some(Ok(data))) if self.is_end() => {
+                self.is_over = true;
+                return Some(data);
+            }
             Poll::Ready(data) => self.early = data,
             Poll::Pending => {}
         }
