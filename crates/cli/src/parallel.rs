@@ -81,7 +81,7 @@ mod tests {
 
     #[test]
     fn all_threads_work_at_once_and_results_keep_their_order() {
-        let (items, all_at_once) = (Vec::from_iter(0..64), Barrier::new(16));
+        let (items, all_at_once) = ((0..64).collect::<Vec<_>>(), Barrier::new(16));
         let work = |item: &u32| (all_at_once.wait(), item * 2).1;
         let mut results = Vec::new();
         let finish = |item: &u32, result| {
@@ -89,6 +89,6 @@ mod tests {
             if *item == 63 { Err(Failure::Interrupted) } else { Ok(()) }
         };
         assert!(in_order(&items, 16, work, finish).is_err());
-        assert_eq!(results, Vec::from_iter((0..64).map(|item| (item, item * 2))));
+        assert_eq!(results, (0..64).map(|item| (item, item * 2)).collect::<Vec<_>>());
     }
 }

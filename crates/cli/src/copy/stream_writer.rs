@@ -161,7 +161,7 @@ impl<'a> StreamWriter<'a> {
             [] => {}
             // Without a frame, since a message can be as long as the server's limit.
             [message] => {
-                drop(send(|| self.append(None).send(Payload::Bytes(&self.body(message))))?)
+                drop(send(|| self.append(None).send(Payload::Bytes(&self.body(message))))?);
             }
             _ if self.send_atomic()? => {}
             _ => self.send_batch()?,
@@ -237,14 +237,14 @@ impl<'a> StreamWriter<'a> {
         let Some(mut request) = AtomicAppend::new(client, address, pin, content_type) else {
             return Ok(false);
         };
-        let append = request.push(&Vec::from_iter(self.unsent.iter().map(Vec::as_slice)));
+        let append = request.push(&self.unsent.iter().map(Vec::as_slice).collect::<Vec<_>>());
         append["expected_offset"] = format!("{:020}", self.tail).into();
         Ok(send(|| request.send(&format!("append to {address}")))?.is_some())
     }
 
     fn send_batch(&self) -> Outcome {
-        let bodies = Vec::from_iter(self.unsent.iter().map(|message| self.body(message)));
-        let body = batch::frames(&Vec::from_iter(bodies.iter().map(AsRef::as_ref)));
+        let bodies = self.unsent.iter().map(|message| self.body(message)).collect::<Vec<_>>();
+        let body = batch::frames(&bodies.iter().map(AsRef::as_ref).collect::<Vec<_>>());
         let answer = send(|| {
             self.append(Some("append-batch"))
                 .header("producer-id", PRODUCER)

@@ -52,7 +52,7 @@ impl Results {
                 if failure.is_missing() || failure.is_conflict() || failure.is_damage() =>
             {
                 BARS.suspend(|| {
-                    say(format_args!("skipped {}: {}", stream.printable(), failure.reason()))
+                    say(format_args!("skipped {}: {}", stream.printable(), failure.reason()));
                 });
                 self.skipped += 1;
                 self.first_failure.get_or_insert(failure);

@@ -93,7 +93,7 @@ fn an_import_stopped_by_a_quota_resumes_without_a_gap() {
     let (from, to) = (Directory::new(), Directory::new());
     let source = Server::start(&from, DEMO);
     // Two batches, of which the first fills the bucket.
-    let array = Value::from_iter(0..5_000).to_string();
+    let array = (0..5_000).collect::<Value>().to_string();
     source.create_json("demo/a", &array);
     let import = ["import", &format!("{}/ds/demo/a", source.url)];
     let output = Server::start(&to, &["--max-bucket-size=1KiB"]).run(&import).fails_with(6);

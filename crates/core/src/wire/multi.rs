@@ -1,6 +1,8 @@
 //! The bodies of requests on many streams (`protocol.md` §28). A malformed part refuses the whole
 //! request, and so does an unknown member: a misspelled condition must not be ignored.
 
+#![expect(clippy::unnecessary_box_returns, reason = "a boxed problem keeps each `Result` small")]
+
 mod append;
 mod read;
 

@@ -179,7 +179,7 @@ impl World {
 
     /// Decides the appends with all shards, and applies their group.
     pub(crate) fn submit_multi(&mut self, request: &MultiAppend) -> MultiDecision {
-        let (states, now) = (Vec::from_iter(ShardNo::all().zip(&self.states)), self.now);
+        let (states, now) = (ShardNo::all().zip(&self.states).collect::<Vec<_>>(), self.now);
         let MultiAppend { appends, is_atomic, .. } = request;
         let decision =
             multi_append::decide(appends, *is_atomic, &View(&states), now, &|_, _| None).unwrap();

@@ -229,7 +229,7 @@ impl Downloads for Counting {
         self.owner.downloads().unwrap().is_local(path, bytes)
     }
 
-    fn budget(&self) -> u64 {
+    fn budget(&self) -> Result<u64> {
         self.owner.downloads().unwrap().budget()
     }
 

@@ -324,7 +324,7 @@ fn a_multi_stream_append_is_held_for_the_predecessor_of_its_producer() {
             let producer = json!({ "id": "p", "epoch": 0, "seq": seq });
             json!({ "stream": "s", "messages": [seq], "producer": producer })
         };
-        appends(Vec::from_iter(seqs.iter().map(append)))
+        appends(seqs.iter().map(append).collect::<Vec<_>>())
     };
     server.ask(&put("/demo/s").json("")).expect(201);
     let mut early = server.send(&request(&[2, 3]));

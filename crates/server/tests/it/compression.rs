@@ -290,7 +290,7 @@ fn pages_around_buffer_sizes_decompress_to_the_original_bytes() {
 #[test]
 fn a_multi_stream_read_is_compressed_as_a_page_and_as_events() {
     let server = Headwater::start();
-    let numbers = serde_json::Value::from_iter(0..1000).to_string();
+    let numbers = (0..1000).collect::<serde_json::Value>().to_string();
     server.send(put("/demo/s").json(&numbers).header("Stream-Closed", "true")).expect(201);
     for query in ["", "?live=sse"] {
         let read = post(format!("/-/read/demo{query}")).json(r#"{"streams":{"s":"-1"}}"#);

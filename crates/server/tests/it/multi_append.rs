@@ -144,11 +144,13 @@ fn a_refused_atomic_request_has_the_status_of_its_append_and_stores_nothing() {
 fn a_thousand_appends_survive_a_restart_and_an_atomic_repetition_stores_nothing() {
     for restart in RESTARTS {
         let mut server = Headwater::start();
-        let all = Vec::from_iter((0..1000).map(|n| {
-            let producer = json!({ "id": "p", "epoch": 0, "seq": 0 });
-            let stream = format!("s{n}");
-            json!({ "stream": stream, "messages": [n], "create": true, "producer": producer })
-        }));
+        let all = (0..1000)
+            .map(|n| {
+                let producer = json!({ "id": "p", "epoch": 0, "seq": 0 });
+                let stream = format!("s{n}");
+                json!({ "stream": stream, "messages": [n], "create": true, "producer": producer })
+            })
+            .collect::<Vec<_>>();
         assert_eq!(statuses(&results(&server, atomic(all.clone()))), [201; 1000]);
         restart(&mut server);
         assert!(results(&server, atomic(all.clone())).iter().all(|it| it["duplicate"] == true));
@@ -225,7 +227,7 @@ fn permissions_are_checked_for_each_stream() {
 #[test]
 fn with_conceal_a_foreign_bucket_or_stream_looks_like_a_missing_one() {
     let server = Headwater::with(|config| {
-        config.auth = Some(headwater_server::auth::Rules { conceal: true, ..rules() })
+        config.auth = Some(headwater_server::auth::Rules { conceal: true, ..rules() });
     });
     server.send(bearer(put("/demo/b").json(""), ROOT)).expect(201);
     let stranger = token(&server, &["other:append"]);

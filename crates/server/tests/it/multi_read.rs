@@ -106,7 +106,7 @@ fn a_malformed_request_is_refused_as_a_whole() {
 #[test]
 fn a_long_stream_leaves_room_for_the_others_and_pages_continue_without_a_gap() {
     let server = Headwater::start();
-    let numbers = Value::from_iter(0..50_000);
+    let numbers = (0..50_000).collect::<Value>();
     server.create("/demo/a-long", JSON, numbers.to_string());
     server.create("/demo/b-short", JSON, "1");
     let (mut at, mut messages) = (Value::from("-1"), Vec::new());
@@ -135,7 +135,7 @@ fn messages_longer_than_a_page_are_sent_in_turn_and_bound_the_response() {
         all.insert("short".to_owned(), "-1".into());
         let mut page = entries(&server, read("?live=long-poll", all));
         assert_eq!(page.pop().unwrap()["messages"], json!([1]));
-        let sent = Vec::from_iter(page.iter().filter(|entry| entry["up_to_date"] == true));
+        let sent = page.iter().filter(|entry| entry["up_to_date"] == true).collect::<Vec<_>>();
         assert!((1..=3).contains(&sent.len()), "{}", sent.len());
         unread.retain(|name, _| sent.iter().all(|entry| entry["stream"] != **name));
     }
@@ -214,15 +214,17 @@ fn events_have_the_changed_streams_until_all_have_ended() {
 fn a_follower_of_a_thousand_streams_gets_each_message_once_and_in_order() {
     const ROUNDS: usize = 5;
     let server = Headwater::with(no_timeouts);
-    let names = Vec::from_iter((0..1000).map(|n| n.to_string()));
-    server.send(appends(Vec::from_iter(names[..500].iter().cloned().map(creating)))).expect(200);
+    let names = (0..1000).map(|n| n.to_string()).collect::<Vec<_>>();
+    server
+        .send(appends(names[..500].iter().cloned().map(creating).collect::<Vec<_>>()))
+        .expect(200);
     let mut sse = follow(&server, names.iter().map(|name| (name, "now")).collect());
     let mut received = vec![Vec::new(); names.len()];
     std::thread::scope(|scope| {
         scope.spawn(|| {
             for round in 0..ROUNDS {
                 let append = |name| json!({ "stream": name, "messages": [round], "create": true });
-                server.send(appends(Vec::from_iter(names.iter().map(append)))).expect(200);
+                server.send(appends(names.iter().map(append).collect::<Vec<_>>())).expect(200);
             }
         });
         while received.iter().any(|messages| messages.len() < ROUNDS) {

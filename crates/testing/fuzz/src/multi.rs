@@ -65,7 +65,7 @@ fn check_decision(request: &MultiAppend) {
         if together.0.iter().flat_map(State::streams).any(|stream| stream.expired(now())) {
             return;
         }
-        let each = request.appends.chunks(1).flat_map(|one| separately.submit(one, false));
+        let each = request.appends.chunks(1).filter_map(|one| separately.submit(one, false));
         assert_eq!(results, each.flatten().collect::<Vec<_>>());
         assert!(together.0 == separately.0, "the states differ");
     }
@@ -88,7 +88,7 @@ impl Shards {
     }
 
     fn view<T>(&self, read: impl FnOnce(&View<'_>) -> T) -> T {
-        read(&View(&Vec::from_iter(ShardNo::all().zip(&self.0))))
+        read(&View(&ShardNo::all().zip(&self.0).collect::<Vec<_>>()))
     }
 
     fn submit(

@@ -4,7 +4,7 @@ use headwater_core::access::Action;
 use http::Method;
 
 use crate::http::handlers::{multi_append, multi_read};
-use crate::http::route::docs::{Docs, JSON, JSON_CALL, NO_DOCS};
+use crate::http::route::docs::{Docs, JSON, JSON_CALL};
 use crate::http::route::{Handler, Permission, Route};
 use crate::metrics::LatencyClass;
 
@@ -52,7 +52,6 @@ const fn read(path: &'static str, id: &'static str) -> Route {
             body: Some(JSON),
             success: &[(200, Some("application/json, text/event-stream"))],
             response_headers: "preference-applied",
-            ..NO_DOCS
         },
     }
 }

@@ -54,7 +54,7 @@ impl World {
         } else if expected.is_err_and(|(index, _)| index > 0) {
             self.sometimes("atomic append refused after its first part");
         }
-        let needs = self.history.touched(&Vec::from_iter(names.into_iter().map(Key::Stream)));
+        let needs = self.history.touched(&names.into_iter().map(Key::Stream).collect::<Vec<_>>());
         self.clients.replies.push((Box::new(move || matches!(durable.poll(), Ok(true))), needs));
         self.poll()
     }

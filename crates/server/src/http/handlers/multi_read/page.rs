@@ -276,7 +276,7 @@ impl Entry<'_> {
     fn advance(&mut self) {
         match &self.found {
             Found::Stream(stream, _) if self.range.is_none() && self.unread() > 0 => {
-                self.source.retry(stream)
+                self.source.retry(stream);
             }
             Found::Stream(stream, _) => self.source.advance(stream, self.range.map(|it| it.to)),
             Found::Missing => {}

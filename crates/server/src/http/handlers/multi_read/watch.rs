@@ -86,7 +86,8 @@ impl Watches {
         }
         let missing = sources.iter().filter(|source| source.is_missing()).count();
         if missing != self.missing {
-            let names = mark_missing(sources).map(|source| source.name().clone());
+            make_missing_due(sources);
+            let names = sources.iter().filter(|it| it.is_missing()).map(|it| it.name().clone());
             let selection = Selection::Streams(names.collect());
             self.creations =
                 (missing > 0).then(|| app.engine.watch_feed(self.bucket.clone(), selection));
@@ -111,12 +112,14 @@ impl Watches {
             _ = draining.wait_for(|is_draining| *is_draining || engine.lacks_lease()) => {
                 result = WaitResult::Stop;
             }
-            Some(()) = created => mark_missing(sources).for_each(drop),
+            Some(()) = created => make_missing_due(sources),
             Some(index) = self.changes.next() => changed = Some(index),
             () = std::future::ready(()), if is_due => {}
             // This finds streams whose expiry could not be logged because the disk is full.
             () = tokio::time::sleep_until(deadline) => {
-                sources.iter_mut().for_each(|source| source.is_due = !source.has_ended());
+                for source in sources.iter_mut() {
+                    source.is_due = !source.has_ended();
+                }
             }
         }
         engine.check_lease()?;
@@ -146,10 +149,8 @@ fn next_change(watch: &StreamWatch, index: usize) -> BoxFuture<'static, usize> {
     watch.changed().map(move |()| index).boxed()
 }
 
-/// Makes the missing sources due, and returns them.
-fn mark_missing(sources: &mut [Source]) -> impl Iterator<Item = &mut Source> {
-    sources.iter_mut().filter(|source| source.is_missing()).map(|source| {
-        source.is_due = true;
-        source
-    })
+fn make_missing_due(sources: &mut [Source]) {
+    for source in sources {
+        source.is_due |= source.is_missing();
+    }
 }
