@@ -118,7 +118,7 @@ fn import_and_delete_work_with_fewer_connections_than_streams() {
     assert!(rows.len() == 41 && rows.iter().map(|row| row["stream"].as_str()).is_sorted());
     assert_eq!(target.run(&["read", "demo/s39"]).ok(), format!("[{deepest},{deepest}]"));
     target.run(&["delete", "demo", "--prefix=s", "--yes"]).ok();
-    assert_eq!(target.json(&["ls"])["stream_count"], 0);
+    assert_eq!(target.run(&["ls", "demo"]).ok(), "");
 }
 
 fn page(content_type: &str, next: &str, more: &str, body: &str) -> String {

@@ -37,7 +37,10 @@ pub(crate) fn example(directory: &Directory) -> Vec<(String, Vec<u8>)> {
     for name in ["care/a", "care/b", "care/c"] {
         let text = numbered(300, |n| format!("{name} {n} {}", "x".repeat(300)));
         server.run(&["create", name, "--content-type", "text/plain"]).ok();
-        server.run_with(&["append", name, "--lines"], text.as_bytes()).ok();
+        // In several commits, since a commit does not span log files.
+        for lines in text.split_inclusive('\n').collect::<Vec<_>>().chunks(50) {
+            server.run_with(&["append", name, "--lines"], lines.concat().as_bytes()).ok();
+        }
         model.push((name.to_owned(), text.into_bytes()));
     }
     let put = ["snapshot", "put", "care/a", "-", "--offset", &format!("{:020}", model[0].1.len())];

@@ -67,7 +67,8 @@ fn each_stream_has_its_messages_or_its_own_failure() {
             "",
             json!({
                 "again": { "offset": "-1", "incarnation": old }, "beyond": offset(9),
-                "inside": offset(1), "json": offset(3), "missing": "now", "text": "-1", "trimmed": "-1",
+                "inside": offset(1), "json": offset(3), "missing": "now", "text": "-1",
+                "trimmed": "-1",
             }),
         ),
     );

@@ -15,8 +15,10 @@ const ROOT: &str = "a-root-key-that-only-tests-have-0123456789";
 const ACTIONS: [&str; 8] =
     ["read", "append", "create", "delete", "publish", "snapshot", "subscribe", "admin"];
 
-/// The one operation that names its stream in the body.
+/// The operations that name their streams in the body.
 const LINKS: &str = "/-/links";
+const MULTI_APPEND: &str = "/-/append";
+const MULTI_READ: &str = "/-/read";
 
 /// An operation of the description, and what the table says of it.
 #[derive(Debug, Clone)]
@@ -91,7 +93,8 @@ fn operations(server: &Headwater) -> Vec<Operation> {
         };
         let rows = [table.get(template), table.get(&general)];
         let about = match template.as_str() {
-            LINKS => About::Stream,
+            LINKS | "/-/append/{bucket}" | "/-/read/{bucket}" => About::Stream,
+            MULTI_APPEND | MULTI_READ => About::BaseStream,
             "/-/streams" => About::BaseListing,
             path if path.contains("/__ds/") => About::BaseListing,
             path if path.contains("{id}") => About::Subscription,
@@ -159,7 +162,7 @@ impl Credential {
             return if is_bad { End::Unknown } else { End::Allowed };
         }
         let Some(scopes) = &self.scopes else { return End::Unknown };
-        let reads_stream = needs == "read" && *about == About::Stream && operation.path != LINKS;
+        let reads_stream = needs == "read" && *about == About::Stream && operation.method != "POST";
         let is_covered = !self.is_link || reads_stream;
         let is_allowed = scopes.iter().any(|own| allows(*own, needs, *about));
         if is_covered && is_allowed { End::Allowed } else { End::Forbidden }
@@ -263,11 +266,22 @@ fn holes(
             if let Some(header) = &credential.header {
                 request = request.header("Authorization", header);
             }
+            let mut own_status = None;
             if path == LINKS {
                 request = request.json(r#"{"path":"/demo/s"}"#);
+            } else if path.starts_with(MULTI_APPEND) {
+                request = request.json(r#"{"appends":[{"stream":"s","messages":[1]}]}"#);
+                own_status = Some("/results/0/status");
+            } else if path.starts_with(MULTI_READ) && method == "POST" {
+                request = request.json(r#"{"streams":{"s":"-1"}}"#);
+                own_status = Some("/streams/0/status");
             }
             let answer = ask(operation, credential, request);
-            let end = match answer.status {
+            let status = match own_status.filter(|_| answer.status == 200) {
+                Some(pointer) => answer.value().pointer(pointer).unwrap().as_u64().unwrap(),
+                None => u64::from(answer.status),
+            };
+            let end = match status {
                 401 => End::Unknown,
                 403 => End::Forbidden,
                 _ => End::Allowed,
