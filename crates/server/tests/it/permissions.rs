@@ -162,7 +162,7 @@ impl Credential {
             return if is_bad { End::Unknown } else { End::Allowed };
         }
         let Some(scopes) = &self.scopes else { return End::Unknown };
-        let reads_stream = needs == "read" && *about == About::Stream && operation.method != "POST";
+        let reads_stream = needs == "read" && *about == About::Stream && operation.path != LINKS;
         let is_covered = !self.is_link || reads_stream;
         let is_allowed = scopes.iter().any(|own| allows(*own, needs, *about));
         if is_covered && is_allowed { End::Allowed } else { End::Forbidden }
