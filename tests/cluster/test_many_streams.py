@@ -1,7 +1,9 @@
 """Requests and commands on many streams, with an object store: commits, standbys, take-overs."""
 
 import json
+import random
 import subprocess
+import threading
 
 from nodes import GUARD_SECONDS, StoreTest, is_ready, wait_until
 from server import BINARY
@@ -66,3 +68,34 @@ class ManyStreams(StoreTest):
         self.assertEqual([result["duplicate"] for result in again], [True] * 1000)
         entries = post(standby, "/-/read/demo?live=long-poll", streams=offsets)["streams"]
         self.assertEqual([entry["messages"] for entry in entries], [[1, 2]] * 1000)
+
+    def test_a_live_read_gets_a_slow_stream_later_or_its_failure(self):
+        gateway, released = self.gateway(), threading.Event()
+        self.addCleanup(released.set)
+        flags = ["--store-timeout", "3s", "--store-cache-size", "0", "--log-file-size", "64KiB"]
+        node = self.durable("a", *flags, gateway=gateway)
+        for name in ["cold", "other"]:
+            data = json.dumps(random.randbytes(1_000_000).hex()).encode()
+            self.assertEqual(node.ask("PUT", f"/demo/{name}", data, JSON).status, 201)
+        self.assertEqual(node.stop(), 0)
+        node.start()
+
+        def hold_downloads(method, path):
+            if method == "GET" and ("/file/" in path or "/segment/" in path):
+                released.wait(GUARD_SECONDS)
+
+        gateway.fault = hold_downloads
+        (entry,) = post(node, "/-/read/demo?live=long-poll", streams={"cold": "-1"})["streams"]
+        self.assertEqual((entry["status"], entry["code"]), (503, "UNAVAILABLE"))
+
+        connection = node.connect()
+        self.addCleanup(connection.close)
+        body = json.dumps({"streams": {"cold": "-1"}})
+        connection.request("POST", "/-/read/demo?live=sse", body)
+        events = connection.getresponse()
+        self.addCleanup(events.close)
+        pages = (json.loads(line[5:]) for line in events if line.startswith(b"data:"))
+        entries = (entry for page in pages for entry in page["streams"])
+        self.assertEqual(next(entries)["messages"], [])
+        released.set()
+        self.assertEqual([len(message) for message in next(entries)["messages"]], [2_000_000])

@@ -3,6 +3,7 @@
 
 mod page;
 mod source;
+mod stalled;
 mod watch;
 
 use std::sync::Arc;

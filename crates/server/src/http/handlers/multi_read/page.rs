@@ -18,14 +18,14 @@ use headwater_system::random;
 use serde_json::{Map, Value};
 
 use super::source::{Found, Source};
+use super::stalled::{StalledRead, cause};
 use crate::http::App;
 use crate::http::response::format::Page;
 use crate::http::response::respond::Failure;
 use crate::http::stream::lookup::Collected;
 use crate::limits::MemoryPermit;
 
-/// If storage finishes no stream for this long, a page leaves without the remaining ones. Their
-/// downloads go on, so a later page finds their data in the cache.
+/// If storage finishes no stream for this long, a page leaves without the remaining ones.
 const STALL_MAX: Duration = Duration::from_millis(500);
 
 /// About how many bytes an entry has besides its messages.
@@ -224,7 +224,9 @@ impl Entry<'_> {
     /// unless they are JSON.
     async fn plan(&mut self, app: &App, share: u64, messages_max: u64) -> bool {
         self.share = share;
-        let Found::Stream(stream, start) = &self.found else { return false };
+        let (Found::Stream(stream, start), false) = (&self.found, self.source.is_stalled()) else {
+            return false;
+        };
         let planned = match self.source.place(app, stream, start).await {
             Ok(Some(from)) => {
                 let messages_max = (!stream.is_json()).then_some(messages_max);
@@ -262,21 +264,18 @@ impl Entry<'_> {
         }
     }
 
-    /// Data that was discarded during the read is no damage: the client gets that refusal instead.
     async fn fail(&mut self, app: &App, mut failure: Failure) {
-        if let Found::Stream(stream, Start::At(offset)) = &self.found
-            && let Ok(now) = app.engine.lookup_by_id(stream.id).wait().await
-            && let Err(refusal) = now.and_then(|now| now.at(*offset))
-        {
-            failure = refusal.into();
+        if let Found::Stream(stream, start) = &self.found {
+            failure = cause(app, stream, start, failure).await;
         }
         (self.found, self.range) = (Found::Failure(app.stream_failure(failure)), None);
     }
 
     fn advance(&mut self) {
         match &self.found {
-            Found::Stream(stream, _) if self.range.is_none() && self.unread() > 0 => {
-                self.source.retry(stream);
+            Found::Stream(stream, start) if self.range.is_none() && self.unread() > 0 => {
+                let (stream, start) = ((**stream).clone(), start.clone());
+                self.source.stall(StalledRead { stream, start, bytes: self.share.max(1) });
             }
             Found::Stream(stream, _) => self.source.advance(stream, self.range.map(|it| it.to)),
             Found::Missing => {}

@@ -8,6 +8,7 @@ use headwater_core::wire::multi::StreamRead;
 use headwater_engine::StreamLookup;
 use serde_json::{Map, Value};
 
+use super::stalled::StalledRead;
 use crate::http::App;
 use crate::http::response::respond::Failure;
 
@@ -28,6 +29,8 @@ enum Phase {
     /// The stream does not exist, and the client waits for its creation.
     Missing,
     Reading,
+    /// Pages leave the stream out until a read has ended, which is here until it begins.
+    Stalled(Option<Box<StalledRead>>),
     /// The next page has this failure.
     Failed(Map<String, Value>),
     /// The client has the end of the stream, or a failure.
@@ -55,7 +58,7 @@ impl Source {
 
     /// The incarnation, while more of it may follow.
     pub(super) fn followed(&self) -> Option<StreamId> {
-        self.read.incarnation.filter(|_| matches!(self.phase, Phase::Reading))
+        self.read.incarnation.filter(|_| matches!(self.phase, Phase::Reading | Phase::Stalled(_)))
     }
 
     pub(super) fn is_missing(&self) -> bool {
@@ -156,7 +159,28 @@ impl Source {
     }
 
     /// Records that the client has got nothing, because storage was slow.
-    pub(super) fn retry(&mut self, stream: &StreamMetadata) {
-        (self.read.incarnation, self.phase, self.is_due) = (Some(stream.id), Phase::Reading, true);
+    pub(super) fn stall(&mut self, read: StalledRead) {
+        if !self.is_stalled() {
+            self.read.incarnation = Some(read.stream.id);
+            self.phase = Phase::Stalled(Some(Box::new(read)));
+        }
+    }
+
+    pub(super) fn is_stalled(&self) -> bool {
+        matches!(self.phase, Phase::Stalled(_))
+    }
+
+    /// The stalled read, if it has not begun. The caller gives its result to [`Self::resume`].
+    pub(super) fn take_stalled(&mut self) -> Option<Box<StalledRead>> {
+        if let Phase::Stalled(read) = &mut self.phase { read.take() } else { None }
+    }
+
+    /// Takes the result of the stalled read.
+    pub(super) fn resume(&mut self, app: &App, result: Result<(), Failure>) {
+        match result {
+            _ if !self.is_stalled() => {}
+            Ok(()) => (self.phase, self.is_due) = (Phase::Reading, true),
+            Err(failure) => self.fail(app, failure),
+        }
     }
 }

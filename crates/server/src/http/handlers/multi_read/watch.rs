@@ -1,5 +1,5 @@
 //! What a live multi-stream read waits for: a change of one of its streams, the creation of a
-//! missing one, or its own end.
+//! missing one, the end of a stalled read, or its own end.
 
 use std::sync::Arc;
 
@@ -13,6 +13,7 @@ use headwater_core::wire::changes::Selection;
 use headwater_engine::{FeedWatch, StreamWatch};
 use http::request::Parts;
 use tokio::sync::OwnedSemaphorePermit;
+use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use super::source::Source;
@@ -41,6 +42,8 @@ pub(super) struct Watches {
     /// The registration for the sources that are missing, and their number.
     creations: Option<FeedWatch>,
     missing: usize,
+    /// The stalled reads. They are tasks, so that they end even while the client does not read.
+    stalled: JoinSet<(usize, Result<(), Failure>)>,
     /// Identifies the bucket for which the permissions were checked.
     bucket_created_at: Option<WallTime>,
     credential: Option<Box<CredentialWatch>>,
@@ -62,6 +65,7 @@ impl Watches {
             changes: FuturesUnordered::new(),
             creations: None,
             missing: 0,
+            stalled: JoinSet::new(),
             bucket_created_at: app.engine.bucket_created_at(bucket),
             credential: app.credential_watch(head),
             _held: (permit, app.follow_permit(sources)?, counted),
@@ -69,9 +73,13 @@ impl Watches {
     }
 
     /// Registers the sources that were found, and those that are missing. Each is then due once,
-    /// since it may have changed before its registration.
-    pub(super) fn update(&mut self, app: &App, sources: &mut [Source]) {
+    /// since it may have changed before its registration. Begins the stalled reads.
+    pub(super) fn update(&mut self, app: &Arc<App>, sources: &mut [Source]) {
         for (index, (source, watch)) in sources.iter_mut().zip(&mut self.streams).enumerate() {
+            if let Some(read) = source.take_stalled() {
+                let app = Arc::clone(app);
+                self.stalled.spawn(async move { (index, read.finish(&app).await) });
+            }
             match source.followed() {
                 None => *watch = None,
                 Some(_) if watch.is_some() => {}
@@ -105,13 +113,14 @@ impl Watches {
         let (engine, mut draining) = (Arc::clone(&app.engine), app.draining.clone());
         let is_due = sources.iter().any(|source| source.is_due);
         let created = OptionFuture::from(self.creations.as_ref().map(FeedWatch::changed));
-        let (mut changed, mut result) = (None, WaitResult::Read);
+        let (mut changed, mut stalled, mut result) = (None, None, WaitResult::Read);
         tokio::select! {
             biased;
             () = CredentialWatch::over_if_any(&mut self.credential) => result = WaitResult::Stop,
             _ = draining.wait_for(|is_draining| *is_draining || engine.lacks_lease()) => {
                 result = WaitResult::Stop;
             }
+            Some(ended) = self.stalled.join_next() => stalled = Some(ended),
             Some(()) = created => make_missing_due(sources),
             Some(index) = self.changes.next() => changed = Some(index),
             () = std::future::ready(()), if is_due => {}
@@ -123,6 +132,10 @@ impl Watches {
             }
         }
         engine.check_lease()?;
+        while let Some(ended) = stalled.take().or_else(|| self.stalled.try_join_next()) {
+            let (index, result) = ended.map_err(|_panicked| Failure::panicked())?;
+            sources[index].resume(app, result);
+        }
         while let Some(index) = changed.take().or_else(|| self.changes.next().now_or_never()?) {
             // Registered again before the lookup, so that no change is missed.
             if let Some(watch) = &self.streams[index] {
