@@ -12,10 +12,11 @@ use headwater_testkit::{Call, with_hook};
 use parking_lot::{Condvar, Mutex};
 use serde_json::json;
 
+use crate::auth::{ROOT, bearer, rules};
 use crate::clock::{HOUR, ManualClock, SECOND};
 use crate::multi_append::{appends, creating};
 use crate::support::{
-    Answer, Connection, Request, Sse, delete, eventually, get, offset, post, put,
+    Answer, Connection, Headwater, Request, Sse, delete, eventually, get, offset, post, put,
 };
 
 /// Counts the writes of the log, and lets only some of them pass.
@@ -318,20 +319,49 @@ fn an_early_append_is_refused_at_once_if_it_may_not_be_held() {
 
 #[test]
 fn a_multi_stream_append_is_held_for_the_predecessor_of_its_producer() {
-    let server = Gated::start();
-    let request = |seqs: &[u64]| {
-        let append = |seq: &u64| {
+    let request = |seqs: [u64; 2]| {
+        appends(seqs.map(|seq| {
             let producer = json!({ "id": "p", "epoch": 0, "seq": seq });
-            json!({ "stream": "s", "messages": [seq], "producer": producer })
-        };
-        appends(seqs.iter().map(append).collect::<Vec<_>>())
+            json!({ "stream": "s", "messages": [seq], "producer": producer, "create": true })
+        }))
     };
-    server.ask(&put("/demo/s").json("")).expect(201);
-    let mut early = server.send(&request(&[2, 3]));
-    server.wait_for_held(1);
-    server.ask(&request(&[0, 1])).expect(200);
-    early.answer("POST").expect(200);
-    assert_eq!(server.ask(&get("/demo/s")).text(), "[0,1,2,3]");
+    for exists in [true, false] {
+        let server = Gated::start();
+        if exists {
+            server.ask(&put("/demo/s").json("")).expect(201);
+        }
+        let mut early = server.send(&request([2, 3]));
+        server.wait_for_held(1);
+        server.ask(&request([0, 1])).expect(200);
+        server.engine.distribute_changes();
+        early.answer("POST").expect(200);
+        assert_eq!(server.ask(&get("/demo/s")).text(), "[0,1,2,3]");
+    }
+}
+
+#[test]
+fn a_held_append_is_refused_when_its_key_is_revoked() {
+    let server = Headwater::with(|config| {
+        (config.auth, config.producer_wait) = (Some(rules()), Duration::from_hours(1));
+    });
+    let as_root = |request| server.send(bearer(request, ROOT));
+    as_root(put("/demo/s").text("")).expect(201);
+    as_root(put("/demo/json").json("")).expect(201);
+    let producer = json!({ "id": "p", "epoch": 0, "seq": 1 });
+    let multi = appends([json!({ "stream": "json", "messages": [1], "producer": producer })]);
+    let key = as_root(post("/-/keys").json(r#"{"scopes":["demo:append"]}"#)).expect(201).value();
+    let held = [produce("/demo/s", 0, 1), produce("/demo/s/append-batch", 0, 1), multi].map(|it| {
+        let mut connection = server.connect();
+        connection.send(&bearer(it, key["token"].as_str().unwrap()));
+        connection
+    });
+    eventually("all are held", || {
+        as_root(get("/-/metrics")).text().lines().any(|line| line == "headwater_held_appends 3")
+    });
+    as_root(delete(format!("/-/keys/{}", key["key_id"].as_str().unwrap()))).expect(204);
+    for mut connection in held {
+        connection.answer("POST").expect(401);
+    }
 }
 
 #[test]

@@ -109,9 +109,9 @@ async fn read(
     };
     let bytes = body.stored_bytes();
     if let Some(stamp) = headers.as_ref().and_then(|headers| headers.producer.as_ref())
-        && let Some(wait) = app.wait_for_predecessor(&stream_ref.name, stamp, bytes)
+        && let Some(wait) = app.wait_for_predecessor(head, &stream_ref.name, stamp, bytes)
     {
-        wait.await;
+        wait.await?;
     }
     let append = Append {
         name: stream_ref.name.clone(),

@@ -46,9 +46,10 @@ pub(crate) async fn append(
     }
     let sizes: Vec<usize> = appends.iter().map(|append| append.body.stored_bytes()).collect();
     if let Some(stamp) = appends.first().and_then(|first| first.producer.as_ref())
-        && let Some(wait) = app.wait_for_predecessor(&stream_ref.name, stamp, sizes.iter().sum())
+        && let Some(wait) =
+            app.wait_for_predecessor(head, &stream_ref.name, stamp, sizes.iter().sum())
     {
-        wait.await;
+        wait.await?;
     }
     let submitted = Instant::now();
     let asked = appends.len();

@@ -54,7 +54,7 @@ pub(crate) async fn append(
     app.bucket_must_exist(&bucket).await?;
     let denied = admit(app, head, &mut request)?;
     if request.appends.iter().any(|it| it.append().producer.is_some()) {
-        Box::pin(app.wait_for_predecessors(&request.appends)).await;
+        Box::pin(app.wait_for_predecessors(head, &request.appends)).await?;
     }
     check_bucket()?;
     let submitted = Instant::now();

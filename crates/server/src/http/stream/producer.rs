@@ -4,13 +4,19 @@
 use std::collections::HashSet;
 use std::pin::Pin;
 
+use futures_util::FutureExt as _;
+use headwater_core::access::Subject;
 use headwater_core::ids::StreamName;
 use headwater_core::multi_append::StreamAppend;
 use headwater_core::state::ProducerStamp;
+use headwater_core::wire::changes::Selection;
+use http::request::Parts;
 use parking_lot::Mutex;
 
+use crate::auth::{CredentialWatch, Denied, InvalidReason};
 use crate::config::Config;
 use crate::http::App;
+use crate::http::response::respond::Failure;
 
 /// A batch is held for at most this many times `producer_wait`, while its predecessors arrive.
 const WAITS_MAX: u32 = 10;
@@ -62,17 +68,59 @@ impl Drop for HoldPermit<'_> {
 
 impl App {
     /// The wait of an early batch with a body of `bytes` bytes. `None` if it is not early, or at a
-    /// limit. The caller submits the batch afterwards in any case; a gap is refused then.
+    /// limit. The caller submits the batch afterwards, and a gap is refused then. The wait fails if
+    /// the credential of the request ends.
     pub(crate) fn wait_for_predecessor<'a>(
+        &'a self,
+        head: &Parts,
+        name: &StreamName,
+        stamp: &'a ProducerStamp,
+        bytes: usize,
+    ) -> Option<Pin<Box<impl Future<Output = Result<(), Failure>> + Send + use<'a>>>> {
+        let wait = self.wait_until_due(name, stamp, bytes)?;
+        Some(Box::pin(self.while_valid(self.credential_watch(head), wait)))
+    }
+
+    /// Holds a multi-stream append until none of its producers is early, as long as for one batch.
+    pub(crate) async fn wait_for_predecessors(
+        &self,
+        head: &Parts,
+        appends: &[StreamAppend],
+    ) -> Result<(), Failure> {
+        let bytes = appends.iter().map(|it| it.append().body.stored_bytes()).sum();
+        // The predecessor of a producer's later append is in the request itself.
+        let mut seen = HashSet::new();
+        let stamps = appends.iter().filter_map(|it| Some((it, it.append().producer.as_ref()?)));
+        let first: Vec<_> =
+            stamps.filter(|(append, stamp)| seen.insert((append.name(), &stamp.id))).collect();
+        let all = async {
+            for (append, stamp) in first {
+                let name = append.name();
+                if append.may_create() && stamp.seq > 0 && !self.is_created(name, bytes).await {
+                    return;
+                }
+                let Some(wait) = self.wait_until_due(name, stamp, bytes) else { continue };
+                wait.await;
+                if self.engine.early_batch(name, stamp).is_some() {
+                    return;
+                }
+            }
+        };
+        let limited =
+            tokio::time::timeout(self.config.producer_wait.saturating_mul(WAITS_MAX), all);
+        self.while_valid(self.credential_watch(head), limited.map(drop)).await
+    }
+
+    fn wait_until_due<'a>(
         &'a self,
         name: &StreamName,
         stamp: &'a ProducerStamp,
         bytes: usize,
-    ) -> Option<Pin<Box<impl Future<Output = ()> + Send + use<'a>>>> {
+    ) -> Option<impl Future<Output = ()> + Send + use<'a>> {
         let wait = Some(self.config.producer_wait).filter(|wait| !wait.is_zero())?;
         let mut early = self.engine.early_batch(name, stamp)?;
         let permit = self.held_batches.admit(bytes as u64, &self.config)?;
-        Some(Box::pin(async move {
+        Some(async move {
             let _until_submitted = permit;
             for _ in 0..WAITS_MAX {
                 let is_due = tokio::time::timeout(wait, early.due()).await.is_ok();
@@ -80,31 +128,42 @@ impl App {
                     return;
                 }
             }
-        }))
+        })
     }
 
-    /// Holds a multi-stream append until none of its producers is early, as long as for one batch.
-    pub(crate) async fn wait_for_predecessors(&self, appends: &[StreamAppend]) {
-        let bytes = appends.iter().map(|it| it.append().body.stored_bytes()).sum();
-        // The predecessor of a producer's later append is in the request itself.
-        let mut seen = HashSet::new();
-        let stamps =
-            appends.iter().filter_map(|it| Some((it.name(), it.append().producer.as_ref()?)));
-        let first: Vec<_> =
-            stamps.filter(|(name, stamp)| seen.insert((*name, &stamp.id))).collect();
-        let all = async {
-            for (name, stamp) in first {
-                let Some(wait) = self.wait_for_predecessor(name, stamp, bytes) else { continue };
-                wait.await;
-                if self.engine.early_batch(name, stamp).is_some() {
-                    return;
+    /// Whether a stream exists, after a wait for the predecessor that creates it.
+    async fn is_created(&self, name: &StreamName, bytes: usize) -> bool {
+        let exists = || self.engine.peek(name).is_some();
+        if !exists()
+            && let Some(_permit) = self.held_batches.admit(bytes as u64, &self.config)
+        {
+            let selection = Selection::Streams([name.clone()].into());
+            let watch = self.engine.watch_feed(name.bucket().clone(), selection);
+            let created = async {
+                while !exists() {
+                    watch.changed().await;
                 }
-            }
+            };
+            return tokio::time::timeout(self.config.producer_wait, created).await.is_ok();
+        }
+        exists()
+    }
+
+    /// Runs `wait`, unless the credential ends first.
+    async fn while_valid(
+        &self,
+        mut credential: Option<Box<CredentialWatch>>,
+        wait: impl Future<Output = ()>,
+    ) -> Result<(), Failure> {
+        let has_waited = tokio::select! {
+            biased;
+            () = CredentialWatch::over_if_any(&mut credential) => false,
+            () = wait => true,
         };
-        let _too_long =
-            tokio::time::timeout(self.config.producer_wait.saturating_mul(WAITS_MAX), all)
-                .await
-                .is_err();
+        if has_waited && !credential.is_some_and(|credential| credential.is_over()) {
+            return Ok(());
+        }
+        Err(self.deny(Denied::Invalid(InvalidReason::Unknown), Subject::Node))
     }
 }
 
