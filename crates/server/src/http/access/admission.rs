@@ -145,6 +145,11 @@ impl App {
         principal.check(action, subject).map_err(|denied| self.deny(denied, subject))
     }
 
+    /// The refusal of a request whose credential has ended while it waited.
+    pub(crate) fn deny_ended_credential(&self) -> Failure {
+        self.deny(Denied::Invalid(InvalidReason::Unknown), Subject::Node)
+    }
+
     /// Returns a check for the time after a wait: that the bucket was not created anew meanwhile. A
     /// permission for a bucket does not extend to a later bucket of the same name.
     pub(crate) fn same_bucket(&self, bucket: &BucketId) -> impl Fn() -> Result<(), Refusal> {

@@ -18,7 +18,7 @@ use tokio::time::{Instant, Sleep};
 
 use super::body_wake::hold_wake;
 use super::unread::UnreadBody;
-use crate::auth::{Denied, InvalidReason, Principal};
+use crate::auth::Principal;
 use crate::forwarded::X_FORWARDED_FOR;
 use crate::http::response::failure::BrokenBody;
 use crate::http::response::respond::Failure;
@@ -568,7 +568,7 @@ impl<'a> BodyChunks<'a> {
     fn poll_data(&mut self, cx: &mut Context<'_>) -> Poll<Result<Option<Received>, Failure>> {
         let over = self.waiting.as_mut().and_then(|waiting| waiting.over.as_mut());
         if over.is_some_and(|over| over.as_mut().poll(cx).is_ready()) {
-            return Poll::Ready(Err(self.app.deny_body()));
+            return Poll::Ready(Err(self.app.deny_ended_credential().closing()));
         }
         if let Poll::Ready(data) = self.body.poll_next(cx) {
             if let Some(Waiting { began, .. }) = self.waiting.take() {
@@ -589,18 +589,10 @@ impl<'a> BodyChunks<'a> {
             }
         });
         if waiting.over.as_mut().is_some_and(|over| over.as_mut().poll(cx).is_ready()) {
-            return Poll::Ready(Err(self.app.deny_body()));
+            return Poll::Ready(Err(self.app.deny_ended_credential().closing()));
         }
         ready!(waiting.late.as_mut().poll(cx));
         Poll::Ready(Err(Failure::body_timeout(self.app.config.body_timeout).closing()))
-    }
-}
-
-impl App {
-    /// The refusal if the credential expired before the body was complete.
-    fn deny_body(&self) -> Failure {
-        self.deny(Denied::Invalid(InvalidReason::Unknown), headwater_core::access::Subject::Node)
-            .closing()
     }
 }
 

@@ -5,7 +5,6 @@ use std::collections::HashSet;
 use std::pin::Pin;
 
 use futures_util::FutureExt as _;
-use headwater_core::access::Subject;
 use headwater_core::ids::StreamName;
 use headwater_core::multi_append::StreamAppend;
 use headwater_core::state::ProducerStamp;
@@ -13,7 +12,7 @@ use headwater_core::wire::changes::Selection;
 use http::request::Parts;
 use parking_lot::Mutex;
 
-use crate::auth::{CredentialWatch, Denied, InvalidReason};
+use crate::auth::CredentialWatch;
 use crate::config::Config;
 use crate::http::App;
 use crate::http::response::respond::Failure;
@@ -163,7 +162,7 @@ impl App {
         if has_waited && !credential.is_some_and(|credential| credential.is_over()) {
             return Ok(());
         }
-        Err(self.deny(Denied::Invalid(InvalidReason::Unknown), Subject::Node))
+        Err(self.deny_ended_credential())
     }
 }
 

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use futures_util::future::{BoxFuture, OptionFuture};
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt as _, StreamExt as _};
-use headwater_core::access::Subject;
 use headwater_core::ids::{BucketId, WallTime};
 use headwater_core::refusal::Refusal;
 use headwater_core::wire::changes::Selection;
@@ -17,7 +16,7 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use super::source::Source;
-use crate::auth::{CredentialWatch, Denied, InvalidReason};
+use crate::auth::CredentialWatch;
 use crate::http::App;
 use crate::http::response::respond::Failure;
 use crate::limits::LiveReaderPermit;
@@ -149,7 +148,7 @@ impl Watches {
     /// Fails if the permissions of the request have ended: with its credential, or with its bucket.
     pub(super) fn check_access(&self, app: &App) -> Result<(), Failure> {
         if self.credential.as_ref().is_some_and(|credential| credential.is_over()) {
-            return Err(app.deny(Denied::Invalid(InvalidReason::Unknown), Subject::Node));
+            return Err(app.deny_ended_credential());
         }
         if app.engine.bucket_created_at(&self.bucket) != self.bucket_created_at {
             return Err(Refusal::BucketNotFound.into());
