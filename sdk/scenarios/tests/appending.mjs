@@ -1,0 +1,167 @@
+import assert from "node:assert/strict"
+import { base64, range, sleep, TEXT, until } from "./context.mjs"
+import { afterServer, cutAfter, delayed, drop, hang, refuse } from "./proxy.mjs"
+
+const SHARED = /^POST \/-\/append/
+
+/** A client whose appends take long enough to overlap. */
+async function slowClient({ client, proxy }, options) {
+  proxy.always(/^POST/, delayed(100))
+  return client(options)
+}
+
+const appendToEach = (call, paths) =>
+  paths.map((path, number) => call("append", { path, messages: [number] }))
+
+async function assertEachOnce({ stored }, paths) {
+  for (const [number, path] of paths.entries()) assert.deepEqual(await stored(path), [number])
+}
+
+/** Stores one append each for 10,000 temporary producers, as so many page loads do. */
+async function fillProducers({ direct, bucket }, name, label) {
+  for (const thousand of range(10)) {
+    const appends = range(1000).map((number) => ({
+      stream: name,
+      messages: [0],
+      producer: { id: `hw-tmp-${label}-${thousand}-${number}`, epoch: 0, seq: 0 },
+    }))
+    const { results } = (await direct("POST", `/-/append/${bucket}`, { appends })).body
+    assert.ok(results.every(({ status }) => status === 200))
+  }
+}
+
+const FAULTS = { "is lost": afterServer(drop), "breaks off": cutAfter(40), "is 503": refuse(503) }
+
+const forEachFault = Object.entries(FAULTS).map(([name, fault]) => [
+  `each append is stored once if the shared response ${name}`,
+  async (context) => {
+    const [call, paths] = [await slowClient(context), await context.streams(30)]
+    const unused = context.proxy.inject(SHARED, fault)
+    await Promise.all(appendToEach(call, paths))
+    await assertEachOnce(context, paths)
+    assert.deepEqual(unused, [])
+  },
+])
+
+export default {
+  async "an append and a key work after 10,000 clients have appended"(context) {
+    const { client, proxy, stream, stored } = context
+    const [call, path] = [await client({ retry_for_ms: 30_000 }), await stream("votes")]
+    await fillProducers(context, "votes", "a")
+    proxy.inject(/^POST/, afterServer(drop))
+    await call("append", { path, messages: [1] })
+    await call("append", { path, messages: [2], key: "two" })
+    assert.deepEqual((await stored(path)).filter(Boolean), [1, 2])
+  },
+
+  async "a retry fails instead of storing twice if its producer is forgotten"(context) {
+    const { client, proxy, stream, stored } = context
+    const [call, path] = [await client({ timeout_ms: 100_000 }), await stream("votes")]
+    const lateLoss = (exchange) => fillProducers(context, "votes", "b").then(() => drop(exchange))
+    proxy.inject(/^POST/, afterServer(lateLoss))
+    await assert.rejects(call("append", { path, messages: [1] }), { code: "PRODUCER_FORGOTTEN" })
+    assert.deepEqual((await stored(path)).filter(Boolean), [1])
+  },
+
+  ...Object.fromEntries(forEachFault),
+
+  async "100 concurrent appends share requests, and each gets its offset"(context) {
+    const [call, paths] = [await slowClient(context), await context.streams(100)]
+    const offsets = await Promise.all(appendToEach(call, paths))
+    await assertEachOnce(context, paths)
+    assert.deepEqual(
+      offsets.map(Number),
+      range(100).map((number) => `${number},`.length),
+    )
+    assert.ok(context.proxy.requests.length <= 30)
+  },
+
+  async "concurrent appends to one stream are stored once through a lost response"(context) {
+    const [call, path] = [await slowClient(context), await context.stream()]
+    context.proxy.inject(SHARED, afterServer(drop))
+    await Promise.all(range(30).map((number) => call("append", { path, messages: [number] })))
+    const stored = await context.stored(path)
+    assert.deepEqual(
+      stored.sort((a, b) => a - b),
+      range(30),
+    )
+  },
+
+  async "writers of text keep their order through lost responses"(context) {
+    const { proxy, bucket, stored } = context
+    const call = await slowClient(context)
+    const streams = range(10).map((number) => ({ path: `/${bucket}/${number}`, ...TEXT }))
+    for (const stream of streams) await call("create", stream)
+    const { rule } = proxy
+    let posts = 0
+    proxy.rule = (seen) =>
+      seen.line.startsWith("POST") && ++posts % 3 === 0 ? afterServer(drop) : rule(seen)
+    const words = range(60).map((number) => `${number} `)
+    const messages = words.map(base64)
+    await Promise.all(streams.map((stream) => call("write", { ...stream, messages, pause_ms: 10 })))
+    for (const { path } of streams) assert.equal(await stored(path), words.join(""))
+    assert.ok(proxy.matching(SHARED).length > 0)
+  },
+
+  async "a refused append does not fail the others of its request"(context) {
+    const { bucket, stream, streams, close } = context
+    const [call, paths, closed] = [await slowClient(context), await streams(20), await stream()]
+    await close(closed)
+    const appends = appendToEach(call, paths)
+    const refused = (code, members) =>
+      assert.rejects(call("append", { path: paths[0], messages: [9], ...members }), { code })
+    await Promise.all([
+      refused("STREAM_CLOSED", { path: closed }),
+      refused("STREAM_NOT_FOUND", { path: `/${bucket}/missing` }),
+      refused("OFFSET_MISMATCH", { expect_offset: "00000000000000000099" }),
+      // The server refuses a whole request for this one.
+      refused("INVALID_STREAM_ID", { path: `/${bucket}/${"x".repeat(200)}` }),
+      ...appends,
+    ])
+    await assertEachOnce(context, paths)
+  },
+
+  async "a key stores once, alone or in a shared request"(context) {
+    const [call, paths] = [await slowClient(context), await context.streams(20)]
+    const keyed = (path, number) => call("append", { path, messages: [number], key: "ü 7%" })
+    await Promise.all(paths.map(keyed))
+    await keyed(paths[19], 0)
+    await Promise.all(paths.toReversed().map(keyed))
+    await assertEachOnce(context, paths)
+  },
+
+  async "appends go alone to an older server"(context) {
+    const [call, paths] = [await slowClient(context), await context.streams(40)]
+    context.proxy.always(SHARED, refuse(404))
+    await Promise.all(appendToEach(call, paths))
+    await assertEachOnce(context, paths)
+    const tries = context.proxy.matching(SHARED).length
+    await Promise.all(appendToEach(call, paths))
+    assert.equal(context.proxy.matching(SHARED).length, tries)
+  },
+
+  async "requests without a response do not block later appends"(context) {
+    const { client, proxy, streams } = context
+    const [call, [path]] = [await client({ timeout_ms: 3_600_000 }), await streams(1)]
+    for (const _ of range(2)) {
+      const unused = proxy.inject(/^POST/, hang)
+      call("append", { path, messages: [0] })
+      await until(() => unused.length === 0)
+    }
+    await sleep(50)
+    await call("append", { path, messages: [1] })
+  },
+
+  async "a repeated update does not return what was never stored"({ client, stream, stored }) {
+    const [call, path] = [await client(), await stream()]
+    assert.equal(await call("update", { path, key: "request-1" }), 1)
+    assert.equal(await call("update", { path, key: "request-1" }), 1)
+    assert.deepEqual(await stored(path), [{ seat: 1 }])
+  },
+
+  async "an update returns its events if its response is lost"({ client, proxy, stream }) {
+    const [call, path] = [await client(), await stream()]
+    proxy.inject(/^POST/, afterServer(drop))
+    assert.equal(await call("update", { path, key: "request-1" }), 1)
+  },
+}

@@ -1,0 +1,223 @@
+import assert from "node:assert/strict"
+import { BINARY, base64, range, received, receives, sleep, TEXT, until } from "./context.mjs"
+import { buffered, cutAfter, refuse } from "./proxy.mjs"
+
+const openRequests = (proxy) => proxy.requests.filter(({ isOpen }) => isOpen).length
+
+/** Appends to each stream in turn, and waits until its follower has the message. */
+async function deliver({ append }, paths, followers, count) {
+  for (const number of range(count)) {
+    await Promise.all(paths.map((path) => append(path, number)))
+    for (const follower of followers) await receives(follower, range(number + 1))
+  }
+}
+
+const WITHOUT_THE_ROUTE = {
+  "an older server": refuse(404),
+  "a proxy that allows no POST": refuse(403),
+  "a proxy that returns its start page": refuse(200),
+}
+
+const forEachRefusal = Object.entries(WITHOUT_THE_ROUTE).map(([name, fault]) => [
+  `followers long-poll behind ${name}`,
+  async (context) => {
+    const { client, proxy, streams } = context
+    const [call, paths] = [await client(), await streams(3)]
+    proxy.always(/\/-\/read/, fault)
+    const followers = paths.map((path) => call("follow", { path }))
+    await deliver(context, paths, followers, 10)
+    assert.ok(proxy.matching(/\/-\/read/).length <= 3)
+  },
+])
+
+export default {
+  async "followers share a long-poll behind a proxy that buffers"(context) {
+    const { client, proxy, streams } = context
+    const [call, paths] = [await client(), await streams(10)]
+    proxy.always(/./, buffered)
+    const followers = paths.map((path) => call("follow", { path }))
+    await deliver(context, paths, followers, 5)
+    await until(() => openRequests(proxy) === 1)
+  },
+
+  async "the change feed long-polls behind a proxy that buffers"(context) {
+    const { client, proxy, bucket, stream } = context
+    proxy.always(/./, buffered)
+    const changes = (await client())("changes", { bucket })
+    for (const name of ["a", "b", "c"]) {
+      await stream(name)
+      await until(() => changes.items.flat().includes(name))
+    }
+  },
+
+  ...Object.fromEntries(forEachRefusal),
+
+  async "40 messages take two requests, and the close ends the follower"(context) {
+    const { client, proxy, stream, close } = context
+    const path = await stream()
+    const follower = (await client())("follow", { path })
+    await deliver(context, [path], [follower], 40)
+    await close(path)
+    await follower
+    assert.ok(proxy.requests.length <= 2)
+  },
+
+  async "20 changes take two requests"({ client, proxy, bucket, stream }) {
+    const changes = (await client())("changes", { bucket })
+    for (const name of range(20).map(String)) {
+      await stream(name)
+      await until(() => changes.items.flat().includes(name))
+    }
+    assert.ok(proxy.requests.length <= 2)
+  },
+
+  async "50 streams share one connection, also if they join later"(context) {
+    const { client, proxy, streams, isStreaming } = context
+    const [call, paths] = [await client(), await streams(50)]
+    const followers = paths.slice(0, 25).map((path) => call("follow", { path }))
+    await isStreaming()
+    followers.push(...paths.slice(25).map((path) => call("follow", { path })))
+    await deliver(context, paths, followers, 3)
+    await until(() => openRequests(proxy) === 1)
+    assert.equal(proxy.matching(/long-poll/).length, 0)
+  },
+
+  async "followers of one stream get the messages behind their own offsets"(context) {
+    const { client, proxy, stream, append } = context
+    const [call, path] = [await client(), await stream()]
+    const followers = []
+    for (const number of range(40)) {
+      const { headers } = await append(path, number)
+      const offset = headers.get("stream-next-offset")
+      if (number % 5 === 0) followers.push([number + 1, call("follow", { path, offset })])
+    }
+    for (const [first, follower] of followers) await receives(follower, range(40).slice(first))
+    await append(path, 40)
+    for (const [first, follower] of followers) await receives(follower, range(41).slice(first))
+    await until(() => openRequests(proxy) === 1)
+  },
+
+  async "streams of each surface are followed"(context) {
+    const { client, bucket, direct } = context
+    const paths = [`/${bucket}/ü ?%`, `/ds/${bucket}/__proto__`, `/v1/stream/${bucket}/a b/ü`]
+    const encoded = paths.map((path) => path.split("/").map(encodeURIComponent).join("/"))
+    for (const path of encoded) await direct("PUT", path)
+    const call = await client()
+    const followers = paths.map((path) => call("follow", { path }))
+    await deliver(context, encoded, followers, 3)
+    assert.equal(context.proxy.matching(/long-poll/).length, 0)
+  },
+
+  async "text and bytes arrive exactly, as separate messages"({ client, bucket, isStreaming }) {
+    const call = await client()
+    const cases = [
+      [TEXT, ["a\r\n", "\r", " ü\n\ndata: x", "\uFEFF🐄"].map(base64)],
+      [BINARY, [[0], [255, 10, 13], range(256)].map(base64)],
+    ]
+    for (const [index, [type, messages]] of cases.entries()) {
+      const stream = { path: `/${bucket}/${index}`, ...type }
+      await call("create", stream)
+      const follower = call("follow", stream)
+      await isStreaming()
+      await call("write", { ...stream, messages })
+      await receives(follower, messages)
+    }
+  },
+
+  async "JSON with line breaks arrives as it was sent"({ client, stream, append, isStreaming }) {
+    const path = await stream()
+    const follower = (await client())("follow", { path })
+    await isStreaming()
+    const messages = [[1, 2], "a\nb\u2028c\u0085", null, { "data:": "🐄".repeat(30_000) }]
+    await append(path, ...messages)
+    await receives(follower, messages)
+  },
+
+  async "a response can break off inside any event"({ client, proxy, stream, append }) {
+    const path = await stream()
+    await append(path, 0)
+    proxy.inject(/^GET/, cutAfter(1), cutAfter(4))
+    const follower = (await client())("follow", { path })
+    await receives(follower, [0])
+    for (const [index, bytes] of [5, 30, 90, 140, 200, 260, 320, 380].entries()) {
+      const unused = proxy.inject(/live=sse/, cutAfter(bytes))
+      proxy.disconnect()
+      await until(() => unused.length === 0)
+      await append(path, index + 1)
+      await receives(follower, range(index + 2))
+    }
+  },
+
+  async "a deleted or replaced stream ends only its own follower"(context) {
+    const { client, proxy, streams, direct, append } = context
+    const [call, paths] = [await client(), await streams(3)]
+    const followers = paths.map((path) => call("follow", { path }))
+    await deliver(context, paths, followers, 1)
+    await direct("DELETE", paths[0])
+    await assert.rejects(followers[0], { status: 404 })
+    const { rule } = proxy
+    proxy.always(/./, refuse(502))
+    proxy.disconnect()
+    await direct("DELETE", paths[1])
+    await direct("PUT", paths[1], [7, 8, 9])
+    proxy.rule = rule
+    await assert.rejects(followers[1], { code: "STREAM_REPLACED" })
+    await append(paths[2], 1)
+    await receives(followers[2], [0, 1])
+    assert.deepEqual(received(followers[1]), [0])
+  },
+
+  async "messages that are discarded during an outage are an error or a gap"(context) {
+    const { client, proxy, stream, direct, append } = context
+    const [call, path] = [await client(), await stream()]
+    const followers = [false, true].map((skip_gaps) => call("follow", { path, skip_gaps }))
+    await deliver(context, [path], followers, 1)
+    const { rule } = proxy
+    proxy.always(/./, refuse(502))
+    proxy.disconnect()
+    const offset = (await append(path, 1)).headers.get("stream-next-offset")
+    await direct("PUT", `${path}/snapshot/${offset}`, 1)
+    await direct("PUT", `${path}/retention/${offset}`)
+    await append(path, 2)
+    proxy.rule = rule
+    await assert.rejects(followers[0], { code: "OFFSET_TRIMMED" })
+    await receives(followers[1], [0, 2])
+    assert.equal(followers[1].items.filter(({ gap }) => gap).length, 1)
+  },
+
+  async "a slow follower gets all messages, and does not delay the others"(context) {
+    const { client, streams, append, isStreaming } = context
+    const [call, [busy, quiet]] = [await client(), await streams(2)]
+    const slow = call("follow", { path: busy, pause_ms: 40 })
+    const stuck = call("follow", { path: busy, pause_ms: 3_600_000 })
+    const other = call("follow", { path: quiet })
+    await isStreaming()
+    const messages = range(60).map((number) => `${number}`.padEnd(60_000))
+    for (const message of messages) await append(busy, message)
+    await append(quiet, 1)
+    await receives(other, [1])
+    await receives(slow, messages)
+    assert.equal(stuck.items.length, 1)
+  },
+
+  async "a follower from now misses nothing after its first batch"(context) {
+    const { client, proxy, stream, append } = context
+    const path = await stream()
+    await append(path, 0)
+    proxy.inject(/live=/, refuse(502), refuse(502))
+    const follower = (await client())("follow", { path, offset: "now" })
+    await until(() => follower.items.length > 0)
+    await append(path, 1)
+    await receives(follower, [1])
+  },
+
+  async "without multiplex, only the URLs of streams are used"(context) {
+    const { client, proxy, streams } = context
+    const [call, paths] = [await client({ multiplex: false }), await streams(10)]
+    const followers = paths.map((path) => call("follow", { path }))
+    await sleep(200)
+    await Promise.all(paths.map((path) => call("append", { path, messages: [1] })))
+    for (const follower of followers) await receives(follower, [1])
+    assert.deepEqual(proxy.matching(/\/-\//), [])
+  },
+}

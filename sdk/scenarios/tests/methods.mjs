@@ -1,0 +1,128 @@
+import assert from "node:assert/strict"
+import { text } from "node:stream/consumers"
+import { range, received, receives, sleep, until } from "./context.mjs"
+import { afterServer, drop, listen, refuse } from "./proxy.mjs"
+
+/** A pull-wake subscription for the streams `job-*`. */
+async function subscribe({ client, bucket, stream }, lease_ms) {
+  const [call, subscription] = [await client(), { bucket, subscription: "jobs" }]
+  await stream("wakes")
+  await call("subscribe", { ...subscription, pattern: "job-*", wake_stream: "wakes", lease_ms })
+  return (options) => call("work", { ...subscription, ...options })
+}
+
+const isAcknowledged = ({ direct, bucket }) =>
+  until(async () => {
+    const { body } = await direct("GET", `/-/subscriptions/${bucket}/jobs`)
+    return body.pending_streams === 0
+  })
+
+export default {
+  async "a handler that outlasts the lease gets its messages once"(context) {
+    const work = await subscribe(context, 2000)
+    const workers = [work({ pause_ms: 5000 }), work({ pause_ms: 5000 })]
+    await context.append(await context.stream("job-1"), 1)
+    await isAcknowledged(context)
+    assert.deepEqual(workers.flatMap(received), [1])
+  },
+
+  async "a worker gets the messages again after its handler throws"(context) {
+    const worker = (await subscribe(context))({ fail_once: true })
+    await context.append(await context.stream("job-1"), 1)
+    await receives(worker, [1])
+    await isAcknowledged(context)
+  },
+
+  async "a worker processes and acknowledges each stream through failures"(context) {
+    const { proxy, stream, append } = context
+    const work = await subscribe(context, 5000)
+    const [first, second] = [await stream("job-1"), await stream("job-2")]
+    await append(first, 1, 2)
+    proxy.inject(/\/claim/, refuse(502))
+    proxy.inject(/\/ack/, afterServer(drop))
+    const worker = work()
+    await receives(worker, [1, 2])
+    await append(second, 3)
+    await receives(worker, [1, 2, 3])
+    await isAcknowledged(context)
+    assert.deepEqual(
+      worker.items.map(({ stream }) => stream),
+      ["job-1", "job-2"],
+    )
+  },
+
+  async "a webhook is accepted only with its signature"({ t, client, bucket, stream, append }) {
+    const webhooks = []
+    const webhook_url = await listen(t, async (request, response) => {
+      webhooks.push({ body: await text(request), signature: request.headers["webhook-signature"] })
+      response.end('{"done":true}')
+    })
+    const call = await client()
+    await call("subscribe", { bucket, subscription: "hook", pattern: "*", webhook_url })
+    await append(await stream("ü"), 1)
+    await until(() => webhooks.length > 0)
+    const [{ body, signature }] = webhooks
+    assert.deepEqual(await call("verify_webhook", { body, signature }), ["ü"])
+    const forged = [
+      { body: body.replace("hook", "hoop"), signature },
+      { body, signature: signature.replace(/t=\d+/, `t=${Math.floor(Date.now() / 1000) + 100}`) },
+      { body, signature: signature.replace(/kid=/, "kid=x") },
+      { body, signature: "" },
+    ]
+    for (const webhook of forged) {
+      await assert.rejects(call("verify_webhook", webhook), { code: "INVALID_SIGNATURE" })
+    }
+  },
+
+  async "a fork has its source up to an offset"({ client, bucket, stream, append, stored }) {
+    const [call, path] = [await client(), await stream()]
+    const offset = (await append(path, 1)).headers.get("stream-next-offset")
+    await append(path, 2)
+    await call("fork", { path, to: `/${bucket}/part`, offset })
+    await call("fork", { path, to: `/${bucket}/whole` })
+    assert.deepEqual(await stored(`/${bucket}/part`), [1])
+    assert.deepEqual(await stored(`/${bucket}/whole`), [1, 2])
+  },
+
+  async "the last records are read, over several pages"({ client, stream, append }) {
+    const [call, path] = [await client(), await stream()]
+    const messages = range(10).map((number) => `${number}`.padEnd(30_000))
+    await append(path, ...messages)
+    assert.deepEqual((await call("read", { path, last: 7 })).messages, messages.slice(3))
+    assert.deepEqual((await call("read", { path, last: 99 })).messages, messages)
+    assert.deepEqual((await call("read", { path, last: 0 })).messages, [])
+  },
+
+  async "messages have times, and a read starts at a time"({ client, stream, append }) {
+    const [call, path, start] = [await client(), await stream(), Date.now()]
+    await append(path, 1)
+    await sleep(20)
+    await append(path, "a\nb", [3])
+    const { messages, times } = await call("read", { path, times: true })
+    assert.deepEqual(messages, [1, "a\nb", [3]])
+    assert.ok(start - 1000 <= times[0] && times[0] < times[1] && times[2] <= Date.now() + 1000)
+    assert.deepEqual((await call("read", { path, since_ms: times[1] })).messages, ["a\nb", [3]])
+  },
+
+  async "attributes are created, replaced and read"({ client, bucket }) {
+    const [call, path] = [await client(), `/${bucket}/a`]
+    await call("create", { path, attrs: { title: "Grüße 🐄" } })
+    assert.deepEqual(await call("attrs", { path }), { title: "Grüße 🐄" })
+    await call("set_attrs", { path, attrs: { pinned: true } })
+    assert.deepEqual(await call("attrs", { path }), { pinned: true })
+  },
+
+  async "a key is created once, listed and revoked"({ client, proxy, bucket, stream }) {
+    const [call, path] = [await client(), await stream()]
+    const wanted = { scopes: [`${bucket}:read`], label: bucket }
+    const { id, token } = await call("create_key", wanted)
+    const reader = await client({ token })
+    await reader("read", { path })
+    assert.ok((await call("list_keys")).includes(bucket))
+    await call("revoke_key", { key_id: id })
+    await assert.rejects(reader("read", { path }), { status: 401 })
+    proxy.inject(/^POST/, afterServer(drop))
+    await assert.rejects(call("create_key", wanted))
+    assert.equal((await call("list_keys")).filter((label) => label === bucket).length, 1)
+  },
+}

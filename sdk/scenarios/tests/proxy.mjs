@@ -1,0 +1,109 @@
+// A reverse proxy that records requests and injects faults.
+
+import { once } from "node:events"
+import { createServer, request } from "node:http"
+import { buffer } from "node:stream/consumers"
+
+/** A fault gets the response to the client, and `forward`, which returns the server's. */
+export const refuse =
+  (status, headers = {}) =>
+  ({ response }) =>
+    response.writeHead(status, { "content-type": "text/html", ...headers }).end("<h1>Sorry</h1>")
+
+/** The server gets the request, and `fault` replaces its response. */
+export const afterServer = (fault) => async (exchange) => {
+  const upstream = await exchange.forward()
+  upstream.destroy()
+  await fault(exchange)
+}
+
+export const drop = ({ response }) => response.destroy()
+export const hang = () => {}
+
+/** Ends the response after so many bytes. Without a length, it looks complete to the client. */
+export const cutAfter =
+  (bytes) =>
+  async ({ response, forward }) => {
+    const upstream = await forward()
+    const { "content-length": _, "transfer-encoding": __, ...headers } = upstream.headers
+    response.useChunkedEncodingByDefault = false
+    response.writeHead(upstream.statusCode, { ...headers, connection: "close" })
+    let rest = bytes
+    for await (const chunk of upstream) {
+      response.write(chunk.subarray(0, rest))
+      rest -= chunk.length
+      if (rest <= 0) break
+    }
+    response.end()
+  }
+
+/** Sends nothing until the server's response has ended. */
+export async function buffered({ response, forward }) {
+  const upstream = await forward()
+  const body = await buffer(upstream)
+  response.writeHead(upstream.statusCode, upstream.headers).end(body)
+}
+
+export async function pass({ response, forward }) {
+  const upstream = await forward()
+  response.writeHead(upstream.statusCode, upstream.headers).flushHeaders()
+  upstream.on("error", () => response.destroy()).pipe(response)
+}
+
+export const delayed = (ms) => async (exchange) => {
+  await new Promise((resolve) => setTimeout(resolve, ms))
+  await pass(exchange)
+}
+
+export async function listen(t, handler) {
+  const listener = createServer(handler).listen({ port: 0, host: "127.0.0.1", backlog: 4096 })
+  await once(listener, "listening")
+  t.after(() => listener.close().closeAllConnections())
+  return `http://127.0.0.1:${listener.address().port}`
+}
+
+export async function openProxy(t, target) {
+  const proxy = {
+    /** Each has `method`, `url`, `headers`, `time` and `isOpen`. */
+    requests: [],
+    /** Returns the fault for a request, or nothing. */
+    rule: () => undefined,
+    /** The fault while the server cannot be reached. */
+    whenDown: refuse(502),
+    matching: (pattern) => proxy.requests.filter(({ line }) => pattern.test(line)),
+    /** Applies each fault to one request whose method and URL match. Returns those not used yet. */
+    inject(pattern, ...faults) {
+      const { rule } = proxy
+      proxy.rule = (seen) => (pattern.test(seen.line) && faults.shift()) || rule(seen)
+      return faults
+    },
+    always(pattern, fault) {
+      const { rule } = proxy
+      proxy.rule = (seen) => (pattern.test(seen.line) ? fault : rule(seen))
+    },
+    /** Breaks all open responses. */
+    disconnect() {
+      for (const { isOpen, response } of proxy.requests) if (isOpen) response.destroy()
+    },
+  }
+  proxy.url = await listen(t, async (incoming, response) => {
+    const { method, url, headers } = incoming
+    const seen = { line: `${method} ${url}`, headers, time: Date.now(), isOpen: true, response }
+    proxy.requests.push(seen)
+    response.on("close", () => Object.assign(seen, { isOpen: false }))
+    async function forward() {
+      const plain = { ...headers, "accept-encoding": "identity" }
+      const outgoing = request(target + url, { method, headers: plain })
+      outgoing.on("error", () => {})
+      response.on("close", () => outgoing.destroy())
+      return (await once(incoming.pipe(outgoing), "response"))[0]
+    }
+    try {
+      await (proxy.rule(seen) ?? pass)({ response, forward })
+    } catch {
+      if (response.headersSent) response.destroy()
+      else proxy.whenDown({ response })
+    }
+  })
+  return proxy
+}

@@ -1,0 +1,34 @@
+// Runs each scenario against the driver in $DRIVER. $ONLY selects scenarios by a pattern.
+
+import { after, describe, test } from "node:test"
+import answers from "./answers.mjs"
+import appending from "./appending.mjs"
+import cancellation from "./cancellation.mjs"
+import { newContext, newServer } from "./context.mjs"
+import credentials from "./credentials.mjs"
+import { startDriver } from "./driver.mjs"
+import following from "./following.mjs"
+import methods from "./methods.mjs"
+import retries from "./retries.mjs"
+
+const TABLE = { following, appending, retries, credentials, cancellation, answers, methods }
+const selected = new RegExp(process.env.ONLY ?? "")
+
+const driver = startDriver(process.env.DRIVER)
+const shared = await newServer()
+after(() => Promise.all([driver.stop(), shared.stop()]))
+
+// Most scenarios wait, so that many can run at once.
+describe(process.env.CLIENT, { concurrency: 12 }, () => {
+  for (const [topic, scenarios] of Object.entries(TABLE)) {
+    for (const [name, scenario] of Object.entries(scenarios)) {
+      if (!selected.test(`${topic}: ${name}`)) continue
+      test(`${topic}: ${name}`, { timeout: 120_000 }, async (t) => {
+        const server = name.includes("kill -9") ? await newServer() : shared
+        const context = await newContext(t, driver, server)
+        if (server !== shared) t.after(() => server.kill())
+        await scenario(context)
+      })
+    }
+  }
+})
