@@ -3,7 +3,7 @@
 
 use std::sync::LazyLock;
 
-use http::HeaderValue;
+use http::{HeaderName, HeaderValue};
 
 use super::headers::{self, Described};
 
@@ -19,13 +19,29 @@ const ALLOW_OTHERS: &str = "content-type, authorization, if-match, if-none-match
 const EXPOSE_OTHERS: &str = "etag, location, content-type, content-encoding, vary, retry-after, \
     link, accept-ranges, content-range, content-length, allow, www-authenticate, x-request-id";
 
-/// `Access-Control-Allow-Headers`
-pub static ALLOW_HEADERS: LazyLock<HeaderValue> =
+/// How the headers begin that only proxies and other nodes may set.
+const RESERVED: [&str; 4] = ["x-forwarded-", "forwarded", "x-real-ip", "headwater-"];
+
+static ALLOW_HEADERS: LazyLock<HeaderValue> =
     LazyLock::new(|| list(ALLOW_OTHERS, headers::REQUEST));
 
 /// `Access-Control-Expose-Headers`
 pub static EXPOSE_HEADERS: LazyLock<HeaderValue> =
     LazyLock::new(|| list(EXPOSE_OTHERS, headers::RESPONSE));
+
+/// `Access-Control-Allow-Headers` for a preflight with these `Access-Control-Request-Headers`.
+/// Monitoring libraries add headers of their own to each request of a page, so unknown ones pass.
+pub fn allow_headers(requested: Option<&HeaderValue>) -> HeaderValue {
+    let known = ALLOW_HEADERS.to_str().unwrap_or_default();
+    let requested = requested.and_then(|names| names.to_str().ok()).unwrap_or_default();
+    let others = requested
+        .split(',')
+        .filter_map(|name| HeaderName::from_bytes(name.trim().as_bytes()).ok())
+        .filter(|name| !RESERVED.iter().any(|start| name.as_str().starts_with(start)))
+        .filter(|name| !known.split(", ").any(|known| known == name));
+    let all = others.fold(known.to_owned(), |all, name| all + ", " + name.as_str());
+    HeaderValue::try_from(all).unwrap_or_else(|_| ALLOW_HEADERS.clone())
+}
 
 /// Made once, so that it is static: cloning one for a response then counts no references.
 fn list(others: &str, own: &[Described]) -> HeaderValue {
@@ -37,6 +53,15 @@ fn list(others: &str, own: &[Described]) -> HeaderValue {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_preflight_allows_requested_headers_except_those_of_proxies() {
+        let requested = "Sentry-Trace,authorization, x-forwarded-for,,a b,headwater-epoch,x-b3";
+        let allowed = allow_headers(Some(&HeaderValue::from_static(requested)));
+        let others = allowed.as_bytes().strip_prefix(ALLOW_HEADERS.as_bytes());
+        assert_eq!(others, Some(&b", sentry-trace, x-b3"[..]));
+        assert_eq!(allow_headers(None), *ALLOW_HEADERS);
+    }
 
     #[test]
     fn cors_header_lists_have_valid_names_and_no_duplicates() {

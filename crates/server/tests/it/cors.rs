@@ -340,3 +340,12 @@ fn pages_vary_on_origin_and_sse_has_the_allow_origin_header() {
     live.send(&get("/demo/s?offset=-1&live=sse").header("Origin", APP));
     assert_eq!(live.answer_head().expect(200).need("access-control-allow-origin"), APP);
 }
+
+#[test]
+fn a_preflight_allows_the_headers_of_monitoring_libraries() {
+    let requested = "sentry-trace,x-datadog-trace-id,x-forwarded-for";
+    let preflight = preflight("/demo/s").header("Access-Control-Request-Headers", requested);
+    let answer = from(&server(&[]), APP, preflight).expect(204);
+    let allowed = all(&answer, "access-control-allow-headers");
+    assert!(allowed.ends_with(&["sentry-trace", "x-datadog-trace-id"]), "{allowed:?}");
+}

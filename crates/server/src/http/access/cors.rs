@@ -46,7 +46,7 @@ impl App {
         };
         headers.insert(header::ACCESS_CONTROL_ALLOW_ORIGIN, allowed);
         if head.method == Method::OPTIONS {
-            respond::allow(headers);
+            respond::allow(&head.headers, headers);
         }
         // Browsers send `Origin` with cross-origin requests. Responses to reads get the header in
         // any case, since a cache may give them to another page.

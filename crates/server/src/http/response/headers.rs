@@ -56,10 +56,11 @@ pub(crate) fn snapshot_offset(headers: &mut HeaderMap, visible: &Snapshot) {
 }
 
 /// Sets the headers of a response to a CORS preflight request.
-pub(crate) fn allow(headers: &mut HeaderMap) {
+pub(crate) fn allow(request: &HeaderMap, headers: &mut HeaderMap) {
     let list = HeaderValue::from_static;
+    let requested = request.get(header::ACCESS_CONTROL_REQUEST_HEADERS);
     headers.insert(header::ACCESS_CONTROL_ALLOW_METHODS, list(cors::ALLOW_METHODS));
-    headers.insert(header::ACCESS_CONTROL_ALLOW_HEADERS, cors::ALLOW_HEADERS.clone());
+    headers.insert(header::ACCESS_CONTROL_ALLOW_HEADERS, cors::allow_headers(requested));
     headers.insert(header::ACCESS_CONTROL_MAX_AGE, list("86400"));
 }
 
