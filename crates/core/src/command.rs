@@ -287,6 +287,7 @@ mod tests {
                 content,
                 body,
                 producer,
+                retry_age_ms: None,
                 stream_seq,
                 close,
                 record_match,

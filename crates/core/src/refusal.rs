@@ -103,6 +103,8 @@ pub enum Refusal {
         /// The maximum number of producers per stream.
         limit: usize,
     },
+    /// A temporary producer retries an append, and the stream may have forgotten the first attempt.
+    ProducerForgotten,
     /// An atomic multi-stream append repeats a producer's batch, and would store another append
     /// that has no producer.
     AtomicRepetition,
@@ -306,6 +308,7 @@ impl Refusal {
             Self::ProducerGap { .. } => {
                 (409, "PRODUCER_GAP", "Earlier producer batches are missing")
             }
+            Self::ProducerForgotten => (409, "PRODUCER_FORGOTTEN", "The producer is forgotten"),
             Self::ProducerLimit { .. } => {
                 (429, "PRODUCER_LIMIT", "The stream has too many producers")
             }

@@ -101,6 +101,10 @@ impl fmt::Display for Refusal {
                 "The stream has {limit} producers, the maximum, and none of them has been idle for \
                  seven days. Reuse a Producer-Id, or wait."
             ),
+            Self::ProducerForgotten => f.write_str(
+                "The stream may have forgotten this temporary producer since its first attempt. \
+                 Read the stream to see whether the messages are stored.",
+            ),
             Self::StreamSeq { last, got, .. } => write!(
                 f,
                 // Some clients search for the word "sequence".

@@ -25,6 +25,8 @@ pub struct Append {
     pub body: Body,
     /// The `Producer-*` headers.
     pub producer: Option<ProducerStamp>,
+    /// In a retry of a temporary producer: the time since the first attempt began.
+    pub retry_age_ms: Option<u32>,
     /// `Stream-Seq`.
     pub stream_seq: Option<Bytes>,
     /// `Stream-Closed: true`.
@@ -53,7 +55,7 @@ impl Append {
         }
         self.check_content(stream)?;
         let verdict = match &self.producer {
-            Some(stamp) => producer::judge(stream, stamp, now)?,
+            Some(stamp) => producer::judge(stream, stamp, self.retry_age_ms, now)?,
             None => Verdict::Accept { evicted: None },
         };
         let evicted = match verdict {

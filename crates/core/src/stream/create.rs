@@ -98,7 +98,7 @@ impl Create {
     fn decide_existing(&self, stream: &Stream, now: Now) -> Result<Decision, Undecided> {
         let Demands { producer, stream_seq, record_match, expected_offset } = &self.demands;
         if let Some(stamp) = producer.as_ref().filter(|_| self.writes())
-            && let Verdict::Repeat(state) = producer::judge(stream, stamp, now)?
+            && let Verdict::Repeat(state) = producer::judge(stream, stamp, None, now)?
         {
             let mut receipt = CreateReceipt::of(stream);
             receipt.producer = Some((state.epoch, state.seq));

@@ -13,6 +13,12 @@ pub const PRODUCERS_MAX: usize = 10_000;
 /// After this idle time, a producer may be forgotten to make room for a new one: seven days.
 pub const PRODUCER_IDLE_MS: u64 = 7 * 24 * 60 * 60 * 1000;
 
+/// The beginning of the id of a temporary producer, which may be forgotten after any idle time.
+pub const TEMPORARY_PREFIX: &str = "hw-tmp-";
+
+/// How long a retry may have been on its way, in addition to the age that it states.
+const TRANSIT_MS: u64 = 1000;
+
 /// The result of checking a producer's headers on an open stream.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) enum Verdict {
@@ -29,9 +35,19 @@ pub(crate) fn state(stream: &Stream, id: &str) -> Option<ProducerState> {
     stream.extra.as_ref()?.producers.get(id).copied()
 }
 
-pub(crate) fn judge(stream: &Stream, stamp: &ProducerStamp, now: Now) -> Result<Verdict, Refusal> {
+pub(crate) fn judge(
+    stream: &Stream,
+    stamp: &ProducerStamp,
+    retry_age_ms: Option<u32>,
+    now: Now,
+) -> Result<Verdict, Refusal> {
     let Some(known) = state(stream, &stamp.id) else {
         judge_first(stamp)?;
+        if is_temporary(&stamp.id)
+            && retry_age_ms.is_some_and(|age| may_have_evicted(stream, age.into(), now))
+        {
+            return Err(Refusal::ProducerForgotten);
+        }
         return Ok(Verdict::Accept { evicted: room_for_one(stream, now)? });
     };
     if stamp.epoch < known.epoch {
@@ -72,21 +88,38 @@ pub(crate) fn judge_first(stamp: &ProducerStamp) -> Result<(), Refusal> {
     }
 }
 
-/// The producer to forget at the limit: the one that has been idle longest, if that is long enough.
+fn is_temporary(id: &str) -> bool {
+    id.starts_with(TEMPORARY_PREFIX)
+}
+
+/// The producers of a stream, if it has no room for another one.
+fn at_limit(stream: &Stream) -> Option<impl Iterator<Item = (&Arc<str>, &ProducerState)>> {
+    let producers = &stream.extra.as_ref()?.producers;
+    (producers.len() >= PRODUCERS_MAX).then(|| producers.iter())
+}
+
+/// For how many milliseconds a producer could have been forgotten. `None` if it has to be kept.
+fn evictable_for(id: &str, state: &ProducerState, now: Now) -> Option<u64> {
+    let kept_for = if is_temporary(id) { 0 } else { PRODUCER_IDLE_MS };
+    now.node.0.saturating_sub(state.at.0).checked_sub(kept_for)
+}
+
+/// The producer to forget at the limit: of those that may be forgotten, the one idle longest.
 fn room_for_one(stream: &Stream, now: Now) -> Result<Option<Arc<str>>, Refusal> {
-    let Some(extra) = &stream.extra else {
-        return Ok(None);
-    };
-    if extra.producers.len() < PRODUCERS_MAX {
-        return Ok(None);
-    }
-    extra
-        .producers
-        .iter()
+    let Some(producers) = at_limit(stream) else { return Ok(None) };
+    producers
+        .filter(|(id, state)| evictable_for(id, state, now).is_some())
         .min_by_key(|(_, state)| state.at)
-        .filter(|(_, state)| now.node.0.saturating_sub(state.at.0) >= PRODUCER_IDLE_MS)
         .map(|(id, _)| Some(Arc::clone(id)))
         .ok_or(Refusal::ProducerLimit { limit: PRODUCERS_MAX })
+}
+
+/// Whether a producer that wrote in the last `age_ms` may be forgotten by now. It is not if a
+/// remaining one was evictable for all that time, because that one would have gone first.
+fn may_have_evicted(stream: &Stream, age_ms: u64, now: Now) -> bool {
+    at_limit(stream).is_some_and(|mut producers| {
+        !producers.any(|(id, state)| evictable_for(id, state, now) > Some(age_ms + TRANSIT_MS))
+    })
 }
 
 pub(crate) fn accept(stream: &mut Stream, stamp: &ProducerStamp, at: NodeTime, first: Record) {

@@ -144,6 +144,7 @@ fn append(
         body: Body::read(message.into(), Some(&stream.content)),
         content: Some(stream.content.clone()),
         producer: None,
+        retry_age_ms: None,
         stream_seq: None,
         close: false,
         record_match: None,

@@ -27,18 +27,20 @@ pub struct BatchFields {
     pub content: ContentType,
     /// The stamp of the first frame.
     producer: Option<ProducerStamp>,
+    retry_age_ms: Option<u32>,
 }
 
 impl BatchFields {
-    /// Parses the headers.
-    pub fn parse(headers: &HeaderMap) -> Result<Self, Refusal> {
+    /// Parses the headers and the query.
+    pub fn parse(headers: &HeaderMap, query: Option<&str>) -> Result<Self, Refusal> {
         if let Some(name) = OF_SINGLE_APPEND.iter().find(|name| headers.contains_key(*name)) {
             let detail = format!("the header {name} belongs to a single append");
             return Err(Invalid::new(code::INVALID_HEADER, detail).into());
         }
         let fields = Fields::of(headers);
         let producer = fields.producer()?.map(ProducerStamp::from);
-        Ok(Self { content: fields.content_type()?.ok_or(Refusal::ContentTypeMissing)?, producer })
+        let content = fields.content_type()?.ok_or(Refusal::ContentTypeMissing)?;
+        Ok(Self { content, producer, retry_age_ms: super::query::retry_age_ms(query)? })
     }
 
     /// Refuses the whole batch for its content type. A closed stream refuses each frame instead.
@@ -65,6 +67,7 @@ impl BatchFields {
             body,
             content,
             producer,
+            retry_age_ms: self.retry_age_ms,
             stream_seq: None,
             close: false,
             record_match: None,

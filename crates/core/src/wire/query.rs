@@ -153,6 +153,21 @@ pub fn wants_bytes(raw: Option<&str>) -> Result<bool, Invalid> {
     switch("bytes", bytes.as_deref())
 }
 
+/// The `retry_age_ms` of an append. More than 49 days count as 49.
+pub fn retry_age_ms(raw: Option<&str>) -> Result<Option<u32>, Invalid> {
+    const NAME: &str = "retry_age_ms";
+    let mut values = repeated(raw, NAME);
+    let Some(text) = values.next().transpose()? else { return Ok(None) };
+    if values.next().is_some() {
+        return Err(malformed(NAME, "given once", &text));
+    }
+    Ok(Some(saturated(count(NAME, &text)?)))
+}
+
+pub(super) fn saturated(age_ms: u64) -> u32 {
+    u32::try_from(age_ms).unwrap_or(u32::MAX)
+}
+
 /// The `offset` for which the nearest message boundary is wanted.
 pub fn near_offset(raw: Option<&str>) -> Result<OffsetToken, Invalid> {
     let [offset] = parameters(raw, ["offset"])?;

@@ -3,6 +3,8 @@
 use std::thread;
 use std::time::Duration;
 
+use serde_json::json;
+
 use crate::support::{Headwater, delete, eventually, get, head, offset, post, put};
 
 #[test]
@@ -160,6 +162,38 @@ fn a_stream_remembers_ten_thousand_producers() {
     // Those that are known go on.
     one_more("0-0", 1).expect(200);
     assert_eq!(server.send(head("/demo/s")).next_offset(), offset(10_001));
+}
+
+#[test]
+fn a_retry_of_a_replaced_temporary_producer_is_refused_on_each_route() {
+    let server = Headwater::start();
+    server.send(put("/demo/s").json("[]")).expect(201);
+    let append = |path: &str| {
+        let append = post(path).header("Producer-Id", "hw-tmp-first").header("Producer-Epoch", 0);
+        append.header("Producer-Seq", 0)
+    };
+    let multi = |producers: Vec<serde_json::Value>| {
+        let each = |producer| json!({ "stream": "s", "messages": [0], "producer": producer });
+        let body = json!({ "appends": producers.into_iter().map(each).collect::<Vec<_>>() });
+        server.send(post("/-/append/demo").json(&body.to_string())).expect(200).value()
+    };
+    server.send(append("/demo/s").json("1")).expect(200);
+    server.send(append("/demo/s?retry_age_ms=600000").json("1")).expect(204);
+    for thousand in 0..10 {
+        let producer = |n| json!({ "id": format!("hw-tmp-x{thousand}-{n}"), "epoch": 0, "seq": 0 });
+        assert_eq!(multi((0..1000).map(producer).collect())["results"][999]["status"], 200);
+    }
+
+    let retry = server.send(append("/demo/s?retry_age_ms=600000").json("1"));
+    retry.problem(409, "PRODUCER_FORGOTTEN");
+    let batch = append("/demo/s/append-batch?retry_age_ms=99999999999").json("\0\0\0\u{1}1");
+    assert_eq!(server.send(batch).value()[0]["code"], "PRODUCER_FORGOTTEN");
+    let retry = json!({ "id": "hw-tmp-first", "epoch": 0, "seq": 0, "retry_age_ms": 600_000 });
+    assert_eq!(multi(vec![retry])["results"][0]["code"], "PRODUCER_FORGOTTEN");
+    for query in ["retry_age_ms=-1", "retry_age_ms=1&retry_age_ms=1"] {
+        server.send(append(&format!("/demo/s?{query}")).json("1")).problem(400, "INVALID_QUERY");
+    }
+    assert_eq!(server.send(head("/demo/s")).need("stream-record-next"), "10001");
 }
 
 #[test]

@@ -150,6 +150,7 @@ impl Workload {
                     body,
                     content: Some(content.clone()),
                     producer: produced.then_some(stamp),
+                    retry_age_ms: None,
                     stream_seq: None,
                     close: false,
                     record_match: None,
@@ -271,6 +272,7 @@ impl Workload {
             content: Some(content),
             body,
             producer: self.rng.one_in(3).then(|| self.stamp(found)),
+            retry_age_ms: None,
             stream_seq: self.rng.one_in(8).then(|| self.stream_seq(found)),
             close,
             record_match: (json && self.rng.one_in(8))

@@ -27,6 +27,7 @@ use crate::stream::condition::Conditions;
 use crate::wire::headers::{ATTRIBUTES_BYTES_MAX, NUMBER_MAX, PRODUCER_ID_BYTES_MAX};
 use crate::wire::incarnation;
 use crate::wire::problem::Problem;
+use crate::wire::query::saturated;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -58,6 +59,7 @@ struct Producer<'a> {
     id: Cow<'a, str>,
     epoch: u64,
     seq: u64,
+    retry_age_ms: Option<u64>,
 }
 
 #[derive(Deserialize)]
@@ -137,6 +139,7 @@ impl Element<'_> {
             body: self.body(&content, splitter, frames)?,
             content: Some(content),
             producer: self.producer.as_ref().map(Producer::stamp).transpose()?,
+            retry_age_ms: self.producer.as_ref().and_then(|it| it.retry_age_ms).map(saturated),
             stream_seq: None,
             close: self.close.unwrap_or(false),
             record_match: None,
@@ -201,7 +204,7 @@ impl Element<'_> {
 impl Producer<'_> {
     /// The id has the characters of `Producer-Id`, so that a producer can use both routes.
     fn stamp(&self) -> Result<ProducerStamp, Invalid> {
-        let Self { id, epoch, seq } = self;
+        let Self { id, epoch, seq, .. } = self;
         let is_printable = id.bytes().all(|byte| byte == b'\t' || (b' '..=b'~').contains(&byte));
         let detail = if !(1..=PRODUCER_ID_BYTES_MAX).contains(&id.len()) || !is_printable {
             format!("a producer's id must be 1 to {PRODUCER_ID_BYTES_MAX} bytes of printable ASCII")

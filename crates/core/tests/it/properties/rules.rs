@@ -49,6 +49,7 @@ fn append(name: &StreamName, len: u8) -> Command {
         content: Some(ContentType::default()),
         body: Body::Message(vec![0; len.into()].into()),
         producer: None,
+        retry_age_ms: None,
         stream_seq: None,
         close: false,
         record_match: None,

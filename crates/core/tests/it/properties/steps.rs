@@ -258,6 +258,7 @@ impl Step {
                         epoch: epoch.into(),
                         seq: seq.into(),
                     }),
+                    retry_age_ms: None,
                     stream_seq: None,
                     close,
                     record_match: None,

@@ -275,6 +275,7 @@ impl Session {
             body: Body::read(words.body(), content.as_ref()),
             content,
             producer: words.producer(),
+            retry_age_ms: words.number("retry-age").map(|ms| ms.try_into().unwrap()),
             stream_seq: words.take("seq").map(|seq| Bytes::copy_from_slice(seq.as_bytes())),
             close: words.flag("close"),
             record_match: words.number("match"),
@@ -445,12 +446,15 @@ impl Session {
     /// So many producers `p0`, `p1` … append one byte each.
     fn producers(&mut self, words: &mut Words<'_>) -> String {
         let (name, count) = (words.stream(), words.number("count").unwrap());
+        let prefix = words.take("prefix").map_or("p".to_owned(), |prefix| prefix.to_string());
         for number in 0..count {
+            let id = format!("{prefix}{number}").into();
             let append = Append {
                 name: name.clone(),
                 content: Some(ContentType::default()),
                 body: Body::Message(Bytes::from_static(b".")),
-                producer: Some(ProducerStamp { id: format!("p{number}").into(), epoch: 0, seq: 0 }),
+                producer: Some(ProducerStamp { id, epoch: 0, seq: 0 }),
+                retry_age_ms: None,
                 stream_seq: None,
                 close: false,
                 record_match: None,

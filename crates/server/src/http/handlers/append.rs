@@ -10,6 +10,7 @@ use headwater_core::state::ProducerStamp;
 use headwater_core::stream::append::Append;
 use headwater_core::stream::condition::Conditions;
 use headwater_core::wire::headers::{self as h, Fields};
+use headwater_core::wire::query;
 use headwater_engine::{EngineError, PendingOutcome};
 use http::request::Parts;
 use http::{HeaderMap, StatusCode, Version};
@@ -30,10 +31,11 @@ const JSON_BYTES_ON_WORKER_MAX: usize = 128 * 1024;
 /// a new map.
 const HEADERS_EXPECTED: usize = 12;
 
-/// The protocol headers of an append.
+/// The protocol headers of an append, and the parameter that goes with a producer.
 #[derive(Default)]
 struct AppendHeaders {
     producer: Option<ProducerStamp>,
+    retry_age_ms: Option<u32>,
     stream_seq: Option<Bytes>,
     close: bool,
     record_match: Option<u64>,
@@ -95,8 +97,9 @@ async fn read(
     let fields = Fields::of(&head.headers);
     // Most appends have none of these headers, and then need no memory for them while the body
     // arrives.
-    let headers =
-        (!fields.is_plain()).then(|| AppendHeaders::read(fields, app.engine.salt())).transpose()?;
+    let headers = (!fields.is_plain())
+        .then(|| AppendHeaders::read(fields, head.uri.query(), app.engine.salt()))
+        .transpose()?;
     check_encoding(fields)?;
     let (taken, incarnation) = app.take_body_of(stream_ref, body, app.longest_append()).await?;
     let BufferedBody { bytes, share } = taken;
@@ -118,6 +121,7 @@ async fn read(
         content,
         body,
         producer: None,
+        retry_age_ms: None,
         stream_seq: None,
         close: false,
         record_match: None,
@@ -132,9 +136,10 @@ async fn read(
 }
 
 impl AppendHeaders {
-    fn read(fields: Fields<'_>, salt: u64) -> Result<Box<Self>, Failure> {
+    fn read(fields: Fields<'_>, query: Option<&str>, salt: u64) -> Result<Box<Self>, Failure> {
         Ok(Box::new(Self {
             producer: fields.producer()?.map(Into::into),
+            retry_age_ms: query::retry_age_ms(query)?,
             stream_seq: stream_seq(fields)?,
             close: fields.closed()?,
             record_match: fields.record_match()?,
@@ -144,8 +149,8 @@ impl AppendHeaders {
 
     /// The command of an append to the incarnation of the stream that the request was sent for.
     fn of(self, append: Append, incarnation: Option<StreamId>) -> Command {
-        let Self { producer, stream_seq, close, record_match, conditions } = self;
-        let append = Append { producer, stream_seq, close, record_match, ..append };
+        let Self { producer, retry_age_ms, stream_seq, close, record_match, conditions } = self;
+        let append = Append { producer, retry_age_ms, stream_seq, close, record_match, ..append };
         Command::Append(append).only_if(Conditions { incarnation, ..conditions })
     }
 }

@@ -28,7 +28,8 @@ pub(crate) async fn append(
     stream_ref: StreamRef,
 ) -> Answer {
     let metadata = app.metadata_for_write(&stream_ref.name).await?;
-    let (fields, batch) = (Fields::of(&head.headers), BatchFields::parse(&head.headers)?);
+    let fields = Fields::of(&head.headers);
+    let batch = BatchFields::parse(&head.headers, head.uri.query())?;
     check_encoding(fields)?;
     if let Err(mismatch) = batch.check_content(&metadata) {
         // The refusal shows the metadata, which has to be durable for that.

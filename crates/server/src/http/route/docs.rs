@@ -64,6 +64,8 @@ pub(crate) const READS: &[(&str, &str)] = &[
     ("times", "true: lines of application/vnd.durable-stream-records+ndjson have time_ms."),
     ("cursor", "Stream-Cursor of the previous response."),
 ];
+pub(crate) const RETRY: &[(&str, &str)] =
+    &[("retry_age_ms", "In a retry of a temporary producer: the time since the first attempt.")];
 pub(crate) const RECORD: &[(&str, &str)] =
     &[("record", "Record number, if the path has no offset.")];
 

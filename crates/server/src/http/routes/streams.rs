@@ -10,7 +10,7 @@ use crate::http::handlers::{
 use crate::http::request::call::with_file;
 use crate::http::route::docs::{
     ANY, APPENDS, CONDITIONS, CREATES, Docs, JSON, JSON_PAGE, NO_CONTENT, NO_DOCS, PAGES,
-    PUBLISHES, READ, READS, RECORD,
+    PUBLISHES, READ, READS, RECORD, RETRY,
 };
 use crate::http::route::{Handler, Permission, Route};
 use crate::http::stream::metadata;
@@ -29,6 +29,7 @@ pub(super) const ROUTES: &[Route] = &[
         docs: Docs {
             id: "Stream",
             summary: "Append to a stream, close it, or both",
+            query: RETRY,
             request_headers: APPENDS,
             body: Some(ANY),
             success: &[(200, None), (204, None)],
@@ -121,6 +122,7 @@ pub(super) const ROUTES: &[Route] = &[
         docs: Docs {
             id: "AppendBatch",
             summary: "Append many messages, each behind its length (4 bytes, big-endian)",
+            query: RETRY,
             request_headers: "prefer stream-expected-offset if-match producer-id producer-epoch \
                 producer-seq",
             body: Some(ANY),

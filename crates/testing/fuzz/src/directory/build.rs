@@ -200,6 +200,7 @@ impl Maker {
             body,
             content: Some(content),
             producer,
+            retry_age_ms: None,
             stream_seq: None,
             close,
             record_match: None,

@@ -194,6 +194,7 @@ impl World {
             content: Some(ContentType::octet_stream()),
             body: Body::Message(message.clone()),
             producer,
+            retry_age_ms: None,
             stream_seq: None,
             close,
             record_match: None,
