@@ -103,6 +103,20 @@ export default {
     assert.ok(proxy.matching(SHARED).length > 0)
   },
 
+  // `append-batch` takes a producer number for each message, and `/-/append` one for all. A client
+  // can send the shared form with the next epoch: `PRODUCER_FENCED` then means that it is stored.
+  async "text is stored once if the shared route fails after a lost response"(context) {
+    const { proxy, bucket, stored } = context
+    const call = await slowClient(context)
+    const streams = range(10).map((number) => ({ path: `/${bucket}/${number}`, ...TEXT }))
+    for (const stream of streams) await call("create", stream)
+    proxy.always(SHARED, refuse(404))
+    proxy.inject(SHARED, afterServer(drop))
+    const messages = ["a", "b", "c"].map(base64)
+    await Promise.all(streams.map((stream) => call("write", { ...stream, messages })))
+    for (const { path } of streams) assert.equal(await stored(path), "abc")
+  },
+
   async "a refused append does not fail the others of its request"(context) {
     const { bucket, stream, streams, close } = context
     const [call, paths, closed] = [await slowClient(context), await streams(20), await stream()]

@@ -1,58 +1,37 @@
 /** The answer of a language model as one JSON stream: a start, tokens, and an end. */
 
 import type { Bucket } from "./bucket.js"
-import { hasCode, ignore, STREAM_ENDED } from "./errors.js"
+import { ignore, STREAM_ENDED } from "./errors.js"
+import { type End, type EndReason, relay, type Source, withGrace } from "./relay.js"
 import type { Stream } from "./stream.js"
 
-export type EndReason = "complete" | "stopped" | "error" | "interrupted"
+export type { EndReason }
 
-export type AnswerEvent =
-  { type: "start" } | { type: "token"; text: string } | { type: "end"; reason: EndReason }
+export type AnswerEvent = { type: "start" } | { type: "token"; text: string } | End
 
 /**
  * Writes an answer to an empty stream, and closes it. Throws `Conflict` if another writer has
  * started. If `tokens` throws, the answer ends with `error`, and the error is thrown again.
+ * If `tokens` is a function, it gets a signal that is aborted when the answer ends.
  */
-export async function writeAnswer(
+export function writeAnswer(
   stream: Stream<AnswerEvent>,
-  tokens: AsyncIterable<string> | Iterable<string>,
+  tokens: Source<string> | ((signal: AbortSignal) => Source<string>),
   { signal }: { signal?: AbortSignal } = {},
 ): Promise<"complete" | "stopped"> {
   const answer = stream.withIncarnation()
-  try {
-    await answer.append([{ type: "start" }], { expectOffset: "-1" })
-    return await writeTokens(answer, tokens, signal)
-  } catch (error) {
-    if (hasCode(error, "STREAM_CLOSED")) return "stopped"
-    throw error
-  }
+  return withGrace(signal, stream.retryForMs, async (abandon) => {
+    await answer.append([{ type: "start" }], { expectOffset: "-1", signal: abandon })
+    return relay(answer, {
+      source: typeof tokens === "function" ? tokens : () => tokens,
+      toEvent: (text): AnswerEvent => ({ type: "token", text }),
+      signal,
+      abandon,
+    })
+  })
 }
 
-async function writeTokens(
-  stream: Stream<AnswerEvent>,
-  tokens: AsyncIterable<string> | Iterable<string>,
-  signal?: AbortSignal,
-) {
-  const writer = stream.writer({ retryForMs: Infinity })
-  let reason: EndReason = "error"
-  try {
-    for await (const text of tokens) {
-      signal?.throwIfAborted()
-      writer.append({ type: "token", text })
-    }
-    signal?.throwIfAborted()
-    reason = "complete"
-  } catch (error) {
-    if (!signal?.aborted) throw error
-    reason = "stopped"
-  } finally {
-    await writer.flush()
-    await stream.close({ type: "end", reason })
-  }
-  return reason
-}
-
-/** Ends an answer from any process. `writeAnswer` returns after its next append is refused. */
+/** Ends an answer from any process. Its `writeAnswer` returns within two seconds. */
 export async function stopAnswer(stream: Stream<AnswerEvent>): Promise<void> {
   await stream.close({ type: "end", reason: "stopped" }).catch(ignore("STREAM_CLOSED"))
 }

@@ -1,17 +1,26 @@
-/** The request that appends encoded messages. */
+/** An append of encoded messages, with its retries. */
 
 import {
   PRODUCER_EPOCH_HEADER,
   PRODUCER_ID_HEADER,
   PRODUCER_SEQ_HEADER,
+  STREAM_CLOSED_HEADER,
 } from "@durable-streams/client"
 import { utf8 } from "./codec.js"
 import type { Request } from "./connection.js"
 import { type Endpoint, nextOffset } from "./endpoint.js"
 import { refusal } from "./errors.js"
-import { readJson } from "./exchange.js"
-import { type Bytes, concat, frame } from "./frames.js"
+import { type Incoming, readAll, readJson } from "./exchange.js"
+import { type Bytes, byteLength, concat, frame } from "./frames.js"
+import { replaced } from "./pin.js"
 import { encodeId, type Producer } from "./producer.js"
+import { type Appended, MAX_SHARED_BYTES } from "./shared-append.js"
+
+export interface AppendRequest extends Pick<Request, "signal" | "retryForMs" | "keepalive"> {
+  expectOffset?: string
+  expectRecord?: number
+  close?: boolean
+}
 
 interface FrameResult {
   status: number
@@ -21,36 +30,136 @@ interface FrameResult {
 }
 
 /**
- * Returns the offset behind the messages, and advances the producer. The default producer is
- * one of the pool. With `null`, a retry can store the messages again.
+ * Stores the messages, and advances the producer. The default producer is one of the pool. With
+ * `null`, a retry can store the messages again.
  */
 export async function append<T>(
   endpoint: Endpoint<T>,
   messages: Bytes[],
-  request: Request,
+  request: AppendRequest,
   producer?: Producer | null,
-): Promise<string> {
-  const { connection, path, codec, pin } = endpoint
+): Promise<Appended> {
+  const { connection, path } = endpoint
   if (producer === undefined) {
-    return connection.producers.use((pooled) => append(endpoint, messages, request, pooled))
+    const withPooled = (pooled: Producer) => append(endpoint, messages, request, pooled)
+    return connection.producers.use(path.name, withPooled)
   }
-  const headers = {
-    ...request.headers,
-    "content-type": codec.contentType,
-    [PRODUCER_ID_HEADER]: producer && encodeId(producer.id),
-    [PRODUCER_EPOCH_HEADER]: producer?.epoch,
-    [PRODUCER_SEQ_HEADER]: producer?.sequence,
+  const operation = new Append(endpoint, messages, request, producer)
+  const appended = await connection.retry(request, (isRetry) => operation.attempt(isRetry))
+  if (producer) producer.sequence += operation.isBatch ? messages.length : 1
+  return appended
+}
+
+class Append<T> {
+  /** Alone, it goes to `append-batch`, where each message takes a number of the producer. */
+  readonly isBatch: boolean
+  readonly #endpoint: Endpoint<T>
+  readonly #messages: Bytes[]
+  readonly #request: AppendRequest
+  readonly #producer: Producer | null
+  readonly #startedAt = performance.now()
+  /** A shared request takes one number for a batch, so its retries have to keep their form. */
+  #form?: "alone" | "shared"
+  #wasShared = false
+  #isRetry = false
+
+  constructor(
+    endpoint: Endpoint<T>,
+    messages: Bytes[],
+    request: AppendRequest,
+    producer: Producer | null,
+  ) {
+    this.#endpoint = endpoint
+    this.#messages = messages
+    this.#request = request
+    this.#producer = producer
+    this.isBatch = !endpoint.codec.isJson && messages.length > 1
+    if (!this.#canShare()) this.#form = "alone"
   }
-  const post = { ...request, method: "POST", headers, pin }
-  const isBatch = !codec.isJson && messages.length > 1
-  if (producer) producer.sequence += isBatch ? messages.length : 1
-  if (isBatch) {
-    const batch = { ...post, body: concat(messages.map(frame)) }
-    const target = `${path.resources}/append-batch`
-    return endOfBatch(await connection.open(target, batch, readJson<FrameResult[]>))
+
+  async attempt(isRetry: boolean): Promise<Appended> {
+    const { connection, path, pin } = this.#endpoint
+    this.#isRetry = isRetry
+    if (this.#form === "alone") return this.#sendAlone()
+    const appended = await connection.appends.send(path.scope, {
+      messages: this.#messages,
+      element: () => this.#element(),
+      alone: () => this.#sendAlone(),
+      keepsSharedForm: this.#form === "shared",
+      onShared: () => {
+        this.#keep("shared")
+        this.#wasShared = true
+      },
+      signal: this.#request.signal,
+    })
+    if (pin && !pin.matches(appended.incarnation)) throw replaced()
+    return appended
   }
-  const body = codec.isJson ? jsonArray(messages) : messages[0]
-  return nextOffset((await connection.send(path.encoded, { ...post, body })).headers)
+
+  #canShare(): boolean {
+    const { keepalive, expectRecord } = this.#request
+    const bytes = byteLength(this.#messages)
+    if (keepalive || expectRecord !== undefined || !(bytes > 0 && bytes <= MAX_SHARED_BYTES)) {
+      return false
+    }
+    // The numbers of a key or a named producer must not depend on the form.
+    return !this.isBatch || this.#producer === null || Boolean(this.#producer.isTemporary)
+  }
+
+  #keep(form: "alone" | "shared") {
+    if (this.isBatch) this.#form = form
+  }
+
+  /** With it, the server refuses a retry if it may have forgotten the first attempt. */
+  #retryAgeMs(): number | undefined {
+    if (!this.#isRetry || !this.#producer?.isTemporary) return undefined
+    return Math.ceil(performance.now() - this.#startedAt)
+  }
+
+  #element(): object {
+    const { path, codec, pin } = this.#endpoint
+    const producer = this.#producer && {
+      id: encodeId(this.#producer.id),
+      // If this is stored, the higher epoch fences a later attempt by `append-batch`.
+      epoch: this.#producer.epoch + Number(this.isBatch),
+      seq: this.#producer.sequence,
+      retry_age_ms: this.#retryAgeMs(),
+    }
+    return {
+      stream: path.id,
+      frames: this.#messages.length,
+      content_type: codec.contentType,
+      producer: producer ?? undefined,
+      expected_offset: this.#request.expectOffset,
+      incarnation: pin?.incarnation,
+      close: this.#request.close,
+    }
+  }
+
+  #sendAlone(): Promise<Appended> {
+    const { connection, path, codec, pin } = this.#endpoint
+    const { expectOffset, expectRecord, close, signal, keepalive } = this.#request
+    const [producer, messages] = [this.#producer, this.#messages]
+    const headers = {
+      "content-type": codec.contentType,
+      "stream-expected-offset": expectOffset,
+      "stream-record-match": expectRecord,
+      [STREAM_CLOSED_HEADER]: close,
+      [PRODUCER_ID_HEADER]: producer && encodeId(producer.id),
+      [PRODUCER_EPOCH_HEADER]: producer?.epoch,
+      [PRODUCER_SEQ_HEADER]: producer?.sequence,
+    }
+    const query = { retry_age_ms: this.#retryAgeMs() }
+    const post = { method: "POST", headers, query, pin, signal, keepalive }
+    this.#keep("alone")
+    if (this.isBatch) {
+      const batch = { ...post, body: concat(messages.map(frame)) }
+      const consume = (incoming: Incoming) => readBatch(incoming, this.#wasShared)
+      return connection.attempt(`${path.resources}/append-batch`, batch, consume)
+    }
+    const body = codec.isJson ? jsonArray(messages) : messages[0]
+    return connection.attempt(path.encoded, { ...post, body }, readAppended)
+  }
 }
 
 function jsonArray(elements: Bytes[]): Bytes {
@@ -59,11 +168,22 @@ function jsonArray(elements: Bytes[]): Bytes {
   return concat([utf8("["), ...separated, utf8("]")])
 }
 
-function endOfBatch(results: FrameResult[]): string {
-  let offset = ""
-  for (const { status, code, error = "", stream_next_offset } of results) {
-    if (code) throw refusal(status, code, error)
-    offset = stream_next_offset
+async function readAppended(incoming: Incoming): Promise<Appended> {
+  const { headers } = await readAll(incoming)
+  const record = (name: string) => Number(headers.get(`stream-record-${name}`) ?? NaN)
+  return {
+    offset: nextOffset(headers),
+    isDuplicate: incoming.status === 204 && headers.has(PRODUCER_SEQ_HEADER),
+    records: { start: record("start"), next: record("next") },
   }
-  return offset
+}
+
+async function readBatch(incoming: Incoming, wasShared: boolean): Promise<Appended> {
+  let offset = ""
+  for (const result of await readJson<FrameResult[]>(incoming)) {
+    const isStored = wasShared && result.code === "PRODUCER_FENCED"
+    if (result.code && !isStored) throw refusal(result.status, result.code, result.error ?? "")
+    offset = result.stream_next_offset
+  }
+  return { offset }
 }

@@ -1,12 +1,14 @@
 import { formatOffset } from "./codec.js"
-import type { Connection, Request } from "./connection.js"
+import type { CallOptions, Request } from "./connection.js"
 import { hasCode, ignore, STREAM_ENDED } from "./errors.js"
 import { readJson } from "./exchange.js"
 import { type LiveOptions, live } from "./live.js"
 import { encodeSegment } from "./path.js"
 import { type Position, Positions } from "./positions.js"
 import type { Batch } from "./reader.js"
+import type { Session } from "./session.js"
 import { Stream, type StreamOptions } from "./stream.js"
+import { listSubscriptions, Subscription, type SubscriptionInfo } from "./subscription.js"
 
 export interface StreamEntry {
   id: string
@@ -36,7 +38,7 @@ export interface BucketBatch<T> extends Batch<T> {
   replaced?: boolean
 }
 
-interface ListOptions {
+interface ListOptions extends CallOptions {
   prefix?: string
   attrs?: boolean
   /** Sorts by the last write instead of by id. */
@@ -75,36 +77,48 @@ type WirePage = { streams: WireEntry[]; next_cursor: string | null }
 type WireChanges = { streams: WireEntry[]; complete: boolean; next: string }
 
 export class Bucket {
-  readonly #connection: Connection
+  readonly #connection: Session
   readonly #path: string
 
   /** @internal */
-  constructor(connection: Connection, id: string) {
+  constructor(connection: Session, id: string) {
     this.#connection = connection
     this.#path = `/${encodeSegment(id)}`
   }
 
   /** Also succeeds if the bucket exists. */
-  async create(): Promise<this> {
-    await this.#connection.send(this.#path, { method: "PUT" }).catch(ignore("BUCKET_EXISTS"))
+  async create({ signal }: CallOptions = {}): Promise<this> {
+    await this.#connection
+      .send(this.#path, { method: "PUT", signal })
+      .catch(ignore("BUCKET_EXISTS"))
     return this
   }
 
   /** Deletes an empty bucket. Also succeeds if it does not exist. */
-  async delete(): Promise<void> {
-    await this.#connection.send(this.#path, { method: "DELETE" }).catch(ignore("BUCKET_NOT_FOUND"))
+  async delete({ signal }: CallOptions = {}): Promise<void> {
+    await this.#connection
+      .send(this.#path, { method: "DELETE", signal })
+      .catch(ignore("BUCKET_NOT_FOUND"))
   }
 
   stream<T = unknown>(id: string, options: StreamOptions = {}): Stream<T> {
     return new Stream(this.#connection, `${this.#path}/${id}`, options)
   }
 
+  subscription(id: string): Subscription {
+    return new Subscription(this.#connection, this.#path, id)
+  }
+
+  subscriptions(options: CallOptions = {}): AsyncGenerator<SubscriptionInfo, void> {
+    return listSubscriptions(this.#connection, this.#path, options)
+  }
+
   async *list(options: ListOptions = {}): AsyncGenerator<StreamEntry, void> {
-    const { prefix, attrs, newestFirst, pageSize } = options
+    const { prefix, attrs, newestFirst, pageSize, signal } = options
     const selection = { prefix, attrs, order: newestFirst && "last_write", limit: pageSize }
     let after: string | null = null
     do {
-      const request: Request = { query: { ...selection, after } }
+      const request: Request = { query: { ...selection, after }, signal }
       const page = await this.#connection.open(`${this.#path}/streams`, request, readJson<WirePage>)
       yield* page.streams.map(toEntry)
       after = page.next_cursor
@@ -148,13 +162,8 @@ export class Bucket {
 
   async *#changes({ prefix, after }: ChangesOptions, request: Request) {
     const path = `/-/changes${this.#path}`
-    for (let method: "open" | "poll" = "open"; ; method = "poll") {
-      const query = { prefix, after }
-      const feed = await this.#connection[method](
-        path,
-        { ...request, query },
-        readJson<WireChanges>,
-      )
+    const current = () => ({ ...request, query: { prefix, after } })
+    for await (const feed of this.#connection.live.answers<WireChanges>(path, current)) {
       after = feed.next
       yield toChanges(feed)
     }

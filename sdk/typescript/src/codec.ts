@@ -9,6 +9,18 @@ export const utf8 = (text: string): Bytes => encoder.encode(text)
 export const parseJson = <T>(bytes: Uint8Array): T => JSON.parse(decoder.decode(bytes))
 export const formatOffset = (position: number): string => String(position).padStart(20, "0")
 
+/** Also decodes base64url. */
+export function fromBase64(text: string): Bytes {
+  const binary = atob(text.replaceAll("-", "+").replaceAll("_", "/"))
+  const bytes = new Uint8Array(binary.length)
+  for (let index = 0; index < bytes.length; index++) bytes[index] = binary.charCodeAt(index)
+  return bytes
+}
+
+export function jsonBody(value: unknown) {
+  return { headers: { "content-type": JSON_TYPE }, body: new Codec(JSON_TYPE).encode(value) }
+}
+
 /** JSON for a header value, which has to be ASCII. */
 export function asciiJson(value: object): string {
   const escaped = (unit: string) => `\\u${unit.charCodeAt(0).toString(16).padStart(4, "0")}`

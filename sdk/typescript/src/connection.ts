@@ -1,59 +1,77 @@
-/** Requests to one server: credentials, retries and long-polls. */
+/** Requests to one server, with credentials and retries. */
 
-import { createFetchWithBackoff } from "@durable-streams/client"
-import { HeadwaterError, unreachable } from "./errors.js"
-import { childController, exchange, type Incoming, readAll } from "./exchange.js"
+import { Credential, type Token, TokenFailure } from "./credential.js"
+import { hasCode, hasStatus } from "./errors.js"
+import { exchange, type Incoming, readAll } from "./exchange.js"
 import type { Bytes } from "./frames.js"
 import { LINK_PREFIX } from "./link.js"
 import type { Pin } from "./pin.js"
-import { ProducerPool } from "./producer.js"
+import { Backoff, isFromProxy, isTemporary, MAX_RETRY_AFTER_MS, retryAfterMs } from "./retry.js"
+import { sleep } from "./signals.js"
 
-const BACKOFF = { initialDelay: 100, maxDelay: 2000, multiplier: 2 }
-const RETRIED_STATUSES = [0, 429, 502, 503, 504]
-const HIDDEN_TAB_POLL_MS = 1000
-
-/** An API key, a JWT or the token of a signed link. A function is called again after a 401. */
-export type Token = string | (() => string | null | Promise<string | null>)
+/** A live reader fails when the server has refused so many new tokens in a row. */
+const MAX_REFUSED_TOKENS = 3
 
 export type ConnectionState = "live" | "retrying" | "gone"
+
+export type Fields = Record<string, string | number | boolean | null | undefined>
 
 export interface ClientOptions {
   /** How long a request is retried. Default: 60,000. Live readers retry without a limit. */
   retryForMs?: number
   /** How long a connection may be silent before it counts as broken. Default: 40,000. */
   timeoutMs?: number
+  /** Replaces the global `fetch`, for example to send cookies or to use a proxy. */
+  fetch?: (url: URL, init: RequestInit) => Promise<Response>
+  /** Sent with each request. */
+  headers?: Fields
+  /** With false, streams share no requests, and only their own URLs are used. */
+  multiplex?: boolean
+  /** Called with each failure that is retried. */
+  onRetry?: (error: unknown) => void
 }
 
-export type Fields = Record<string, string | number | boolean | null | undefined>
+export interface CallOptions {
+  /** Ends the call, which then throws the signal's reason. A write may have been applied. */
+  signal?: AbortSignal
+}
 
-export interface Request {
+export interface Request extends CallOptions {
   method?: string
   query?: Fields
   headers?: Fields
   body?: Bytes
   pin?: Pin
   keepalive?: boolean
-  signal?: AbortSignal
   retryForMs?: number
-  onRetry?: () => void
+  onRetry?: (error: unknown) => void
+  /** Replaces the client's credential. */
+  token?: string
+  /** A shorter timeout for the beginning of the response. */
+  firstChunkMs?: number
+  /** Older servers and proxies may lack this route, so its 404 is not an outage. */
+  isOptional?: boolean
 }
 
+export type Consumer<R> = (incoming: Incoming) => Promise<R>
+
 export class Connection {
-  readonly producers = new ProducerPool()
   readonly url: string
-  readonly #retryForMs: number
-  readonly #timeoutMs: number
-  readonly #renew?: Exclude<Token, string>
-  #token?: string | null
+  readonly retryForMs: number
+  readonly timeoutMs: number
+  readonly #options: ClientOptions
+  readonly #credential: Credential
+  /** Until then, the URL may be wrong. */
+  #hasAnswered = false
 
   constructor(url: string | URL, token: Token | null | undefined, options: ClientOptions) {
     const { protocol, origin, pathname } = new URL(url)
     if (!/^https?:$/.test(protocol)) throw new TypeError("the URL must begin with http or https")
     this.url = origin + pathname.replace(/\/+$/, "")
-    this.#retryForMs = options.retryForMs ?? 60_000
-    this.#timeoutMs = options.timeoutMs ?? 40_000
-    if (typeof token === "function") this.#renew = token
-    else this.#token = token
+    this.retryForMs = options.retryForMs ?? 60_000
+    this.timeoutMs = options.timeoutMs ?? 40_000
+    this.#options = options
+    this.#credential = new Credential(token, this.timeoutMs)
   }
 
   send(path: string, request: Request = {}) {
@@ -61,81 +79,64 @@ export class Connection {
   }
 
   /** Retries until `consume` has taken what it needs from a response. */
-  async open<R>(path: string, request: Request, consume: (incoming: Incoming) => Promise<R>) {
-    const deadline = performance.now() + (request.retryForMs ?? this.#retryForMs)
-    let { query } = request
-    let result: R | undefined
-    let failure: unknown
-    const attempt = async () => {
+  open<R>(path: string, request: Request, consume: Consumer<R>): Promise<R> {
+    return this.retry(request, () => this.attempt(path, request, consume))
+  }
+
+  async attempt<R>(path: string, request: Request, consume: Consumer<R>): Promise<R> {
+    const send = (token?: string | null) => this.#exchange(path, request, token)
+    const { token, signal } = request
+    const result = await consume(await (token ? send(token) : this.#credential.use(send, signal)))
+    this.#hasAnswered = true
+    return result
+  }
+
+  async retry<R>(request: Request, attempt: (isRetry: boolean) => Promise<R>): Promise<R> {
+    const { signal, retryForMs = this.retryForMs } = request
+    const deadline = performance.now() + retryForMs
+    const backoff = new Backoff()
+    for (let isRetry = false, refusedTokens = 0; ; isRetry = true) {
       try {
-        result = await consume(await this.#authorized(path, { ...request, query }))
-        return new Response()
+        signal?.throwIfAborted()
+        return await attempt(isRetry)
       } catch (error) {
-        failure = error
-        throw error
+        signal?.throwIfAborted()
+        refusedTokens = hasStatus(error, 401) ? refusedTokens + 1 : 0
+        const canRetry =
+          isTemporary(error) ||
+          (retryForMs === Infinity && this.#canPass(error, request, refusedTokens))
+        const pauseMs = retryAfterMs(error)
+        if (!canRetry || performance.now() + pauseMs >= deadline) {
+          throw error instanceof TokenFailure ? error.final : error
+        }
+        request.onRetry?.(error)
+        this.#options.onRetry?.(error)
+        await sleep(Math.min(pauseMs, MAX_RETRY_AFTER_MS) + backoff.next(), signal)
       }
     }
-    const onFailedAttempt = () => {
-      request.signal?.throwIfAborted()
-      if (!canRetry(failure, deadline)) throw failure
-      // A retry does not wait for messages, so that the caller sees at once that it succeeded.
-      query = { ...query, live: undefined }
-      request.onRetry?.()
-    }
-    await createFetchWithBackoff(attempt, { ...BACKOFF, onFailedAttempt })(this.url)
-    return result as R
   }
 
-  /** Long-polls. A hidden tab polls instead, to free one of the browser's six connections. */
-  async poll<R>(path: string, request: Request, consume: (incoming: Incoming) => Promise<R>) {
-    const page: Document | undefined = globalThis.document
-    if (!page?.hidden) {
-      const visible = childController(request.signal)
-      const { signal } = visible
-      page?.addEventListener("visibilitychange", () => visible.abort(), { signal })
-      const query = { ...request.query, live: "long-poll" }
-      const headers = { ...request.headers, prefer: `wait=${Math.ceil(this.#timeoutMs / 2000)}` }
-      try {
-        return await this.open(path, { ...request, query, headers, signal }, consume)
-      } catch (error) {
-        if (!signal.aborted || request.signal?.aborted) throw error
-      } finally {
-        visible.abort()
-      }
+  /** Failures that end a single request, but not a sync. */
+  #canPass(error: unknown, request: Request, refusedTokens: number): boolean {
+    if (refusedTokens > 0) {
+      return this.#credential.isRenewable && !request.token && refusedTokens < MAX_REFUSED_TOKENS
     }
-    await new Promise((resolve) => setTimeout(resolve, HIDDEN_TAB_POLL_MS))
-    return this.open(path, request, consume)
+    const isOutage = this.#hasAnswered && !request.isOptional && isFromProxy(error, request.method)
+    return isOutage || hasCode(error, "DISK_FULL")
   }
 
-  async #authorized(path: string, request: Request): Promise<Incoming> {
-    if (!this.#renew) return this.#exchange(path, request)
-    try {
-      if (this.#token !== undefined) return await this.#exchange(path, request)
-    } catch (error) {
-      if (!(error instanceof HeadwaterError && error.status === 401)) throw error
-    }
-    try {
-      this.#token = await this.#renew()
-    } catch (error) {
-      // `fetch` reports a network failure as a TypeError.
-      throw error instanceof TypeError ? unreachable(error) : error
-    }
-    return this.#exchange(path, request)
-  }
-
-  #exchange(path: string, { method, body, keepalive, signal, pin, ...request }: Request) {
+  #exchange(path: string, request: Request, token?: string | null) {
+    const { method, body, keepalive, signal, pin, firstChunkMs } = request
     const url = new URL(`${this.url}${path}?${new URLSearchParams(present(request.query))}`)
     if (pin?.incarnation) url.searchParams.set("incarnation", pin.incarnation)
-    const headers = new Headers(present(request.headers))
-    if (this.#token?.startsWith(LINK_PREFIX)) url.searchParams.set("token", this.#token)
-    else if (this.#token) headers.set("authorization", `Bearer ${this.#token}`)
-    return exchange(url, { method, headers, body, keepalive, signal }, this.#timeoutMs, pin)
+    const headers = new Headers(present(this.#options.headers))
+    for (const [name, value] of present(request.headers)) headers.set(name, value)
+    if (token?.startsWith(LINK_PREFIX)) url.searchParams.set("token", token)
+    else if (token) headers.set("authorization", `Bearer ${token}`)
+    const { fetch = globalThis.fetch } = this.#options
+    const options = { fetch, timeoutMs: this.timeoutMs, firstChunkMs, pin }
+    return exchange(url, { method, headers, body, keepalive, signal }, options)
   }
-}
-
-function canRetry(error: unknown, deadline: number): boolean {
-  if (!(error instanceof HeadwaterError && RETRIED_STATUSES.includes(error.status))) return false
-  return performance.now() + 1000 * (Number(error.headers["retry-after"]) || 0) < deadline
 }
 
 function present(fields: Fields = {}): [string, string][] {

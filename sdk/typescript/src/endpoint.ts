@@ -1,12 +1,13 @@
 import { STREAM_OFFSET_HEADER } from "@durable-streams/client"
 import type { Codec } from "./codec.js"
-import type { Connection } from "./connection.js"
+import { ForeignResponse } from "./errors.js"
 import type { StreamPath } from "./path.js"
 import { Pin } from "./pin.js"
+import type { Session } from "./session.js"
 
 /** What requests to one stream need. */
 export interface Endpoint<T> {
-  connection: Connection
+  connection: Session
   path: StreamPath
   codec: Codec<T>
   /** Without it, a request goes to the stream that has the name at that time. */
@@ -20,6 +21,6 @@ export function pinned<T>(endpoint: Endpoint<T>): Endpoint<T> {
 
 export function nextOffset(headers: Headers): string {
   const offset = headers.get(STREAM_OFFSET_HEADER)
-  if (!offset) throw new Error(`the response has no ${STREAM_OFFSET_HEADER}: check the URL`)
+  if (!offset) throw new ForeignResponse(`has no ${STREAM_OFFSET_HEADER}`)
   return offset
 }

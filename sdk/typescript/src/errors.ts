@@ -20,6 +20,23 @@ export class Conflict extends HeadwaterError {
   override name = "Conflict"
 }
 
+/** A successful response that Headwater would not send. */
+export class ForeignResponse extends Error {
+  constructor(detail: string) {
+    super(`the response ${detail}: check the URL and the server's version`)
+  }
+}
+
+export class Timeout extends Error {
+  constructor() {
+    super("timed out")
+  }
+}
+
+export function isTimeout(error: unknown): boolean {
+  return error instanceof HeadwaterError && error.cause instanceof Timeout
+}
+
 export function refusal(status: number, code: string, detail: string, headers?: Headers) {
   const Kind = status === 412 || code === "OFFSET_MISMATCH" ? Conflict : HeadwaterError
   return new Kind(status, code, detail, headers)

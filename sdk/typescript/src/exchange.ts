@@ -1,9 +1,10 @@
 /** One HTTP request and its response, with a timeout on every wait for the network. */
 
 import { parseJson } from "./codec.js"
-import { refusal, unreachable } from "./errors.js"
+import { ForeignResponse, refusal, Timeout, unreachable } from "./errors.js"
 import { type Bytes, concat } from "./frames.js"
 import { type Pin, replaced } from "./pin.js"
+import { childController, unlessAborted } from "./signals.js"
 
 /** `fetch` reports no upload progress, so a body lengthens the timeout at this rate. */
 const SLOWEST_UPLOAD_BYTES_PER_MS = 16
@@ -12,38 +13,28 @@ export interface Incoming {
   status: number
   headers: Headers
   chunks: AsyncGenerator<Uint8Array, void>
+  /** Closes the response, also if `chunks` has not been started. */
+  cancel: () => void
 }
 
-/** A controller that `parent` also aborts. `AbortSignal.any` leaks memory in Node.js 20. */
-export function childController(parent?: AbortSignal | null): AbortController {
-  const child = new AbortController()
-  const abort = () => child.abort(parent?.reason)
-  child.signal.addEventListener("abort", () => parent?.removeEventListener("abort", abort))
-  parent?.addEventListener("abort", abort)
-  if (parent?.aborted) abort()
-  return child
-}
-
-/** In Node.js 20, a read of a body can stay pending for ever after an abort. */
-function unlessAborted<T>(step: Promise<T>, signal: AbortSignal): Promise<T> {
-  return new Promise((resolve, reject) => {
-    const abort = () => reject(signal.reason)
-    signal.addEventListener("abort", abort)
-    if (signal.aborted) abort()
-    step.then(resolve, reject).finally(() => signal.removeEventListener("abort", abort))
-  })
+interface ExchangeOptions {
+  fetch: (url: URL, init: RequestInit) => Promise<Response>
+  timeoutMs: number
+  firstChunkMs?: number
+  pin?: Pin
 }
 
 export async function exchange(
   url: URL,
   init: RequestInit & { body?: Bytes },
-  timeoutMs: number,
-  pin?: Pin,
+  { fetch, timeoutMs, firstChunkMs = timeoutMs, pin }: ExchangeOptions,
 ): Promise<Incoming> {
   const controller = childController(init.signal)
+  const cancel = () => controller.abort()
+  let limitMs = Math.min(firstChunkMs, timeoutMs)
 
   async function timed<T>(step: Promise<T>, extraMs = 0): Promise<T> {
-    const timer = setTimeout(() => controller.abort(new Error("timed out")), timeoutMs + extraMs)
+    const timer = setTimeout(() => controller.abort(new Timeout()), limitMs + extraMs)
     try {
       return await unlessAborted(step, controller.signal)
     } catch (cause) {
@@ -59,6 +50,7 @@ export async function exchange(
       while (reader) {
         const { done, value } = await timed(reader.read())
         if (done) return
+        limitMs = timeoutMs
         yield value
       }
     } finally {
@@ -67,14 +59,14 @@ export async function exchange(
   }
 
   // With their cache, browsers make a second reader of the same URL wait for the first.
-  const sent = fetch(url, { ...init, cache: "no-store", signal: controller.signal })
-  const response = await timed(sent, (init.body?.length ?? 0) / SLOWEST_UPLOAD_BYTES_PER_MS)
+  const send = async () => fetch(url, { ...init, cache: "no-store", signal: controller.signal })
+  const response = await timed(send(), (init.body?.length ?? 0) / SLOWEST_UPLOAD_BYTES_PER_MS)
   if (pin && !pin.accept(response, init.method)) {
     controller.abort()
     throw replaced()
   }
   const { status, headers } = response
-  if (response.ok) return { status, headers, chunks: chunks(response.body?.getReader()) }
+  if (response.ok) return { status, headers, chunks: chunks(response.body?.getReader()), cancel }
   const hasProblem = init.method !== "HEAD" && headers.get("content-type")?.includes("problem+json")
   const problem = hasProblem ? await timed(response.json()) : {}
   controller.abort()
@@ -83,14 +75,14 @@ export async function exchange(
 }
 
 /** The rest of a response, whose body is read on demand. */
-export function toResponse({ status, headers, chunks }: Incoming): Response {
+export function toResponse({ status, headers, chunks, cancel }: Incoming): Response {
   const body = new ReadableStream<Uint8Array>({
     async pull(controller) {
       const { done, value } = await chunks.next()
       if (done) controller.close()
       else controller.enqueue(value)
     },
-    cancel: () => void chunks.return().catch(() => {}),
+    cancel,
   })
   return new Response(status === 204 ? null : body, { status, headers })
 }
@@ -102,7 +94,8 @@ export async function readAll({ headers, chunks }: Incoming) {
 }
 
 export async function readJson<T>(incoming: Incoming): Promise<T> {
-  const { body } = await readAll(incoming)
+  const { headers, body } = await readAll(incoming)
+  if (!headers.get("content-type")?.includes("json")) throw new ForeignResponse("is not JSON")
   try {
     return parseJson(body)
   } catch (cause) {

@@ -2,10 +2,16 @@
 
 export type Bytes = Uint8Array<ArrayBuffer>
 
+export const FRAMES_TYPE = "application/vnd.headwater.frames"
+
 const PREFIX_BYTES = 4
 
+export function byteLength(parts: readonly Uint8Array[]): number {
+  return parts.reduce((sum, part) => sum + part.length, 0)
+}
+
 export function concat(parts: readonly Uint8Array[]): Bytes {
-  const joined = new Uint8Array(parts.reduce((sum, part) => sum + part.length, 0))
+  const joined = new Uint8Array(byteLength(parts))
   let position = 0
   for (const part of parts) {
     joined.set(part, position)

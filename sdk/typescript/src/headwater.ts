@@ -1,7 +1,13 @@
 import { Bucket } from "./bucket.js"
-import { type ClientOptions, Connection, type Request, type Token } from "./connection.js"
+import type { ClientOptions, Request } from "./connection.js"
+import type { Token } from "./credential.js"
 import { toResponse } from "./exchange.js"
+import { Keys } from "./keys.js"
+import { Session } from "./session.js"
 import { Stream, type StreamOptions } from "./stream.js"
+import { Subscription } from "./subscription.js"
+import type { Wake } from "./wake.js"
+import { WebhookVerifier } from "./webhook.js"
 
 export type RequestOptions = Pick<
   Request,
@@ -10,10 +16,14 @@ export type RequestOptions = Pick<
 
 /** A client for one server. Create it once and share it. */
 export class Headwater {
-  readonly #connection: Connection
+  readonly keys: Keys
+  readonly #connection: Session
+  readonly #webhooks: WebhookVerifier
 
   constructor(url: string | URL, token?: Token | null, options: ClientOptions = {}) {
-    this.#connection = new Connection(url, token, options)
+    this.#connection = new Session(url, token, options)
+    this.keys = new Keys(this.#connection)
+    this.#webhooks = new WebhookVerifier(this.#connection)
   }
 
   bucket(id: string): Bucket {
@@ -23,6 +33,19 @@ export class Headwater {
   /** `path` is not percent-encoded: `/demo/a`, `/ds/demo/a` or `/v1/stream/any/depth`. */
   stream<T = unknown>(path: string, options: StreamOptions = {}): Stream<T> {
     return new Stream(this.#connection, path, options)
+  }
+
+  /** A subscription to streams below `/v1/stream`. For those of a bucket, see `Bucket`. */
+  subscription(id: string): Subscription {
+    return new Subscription(this.#connection, "", id)
+  }
+
+  /**
+   * Returns the wake of a webhook, given its exact body and its header `Webhook-Signature`.
+   * Throws `INVALID_SIGNATURE` unless the server has signed it within five minutes.
+   */
+  verifyWebhook(body: string | Uint8Array, signature?: string | null): Promise<Wake> {
+    return this.#webhooks.verify(body, signature ?? "")
   }
 
   /**

@@ -9,6 +9,10 @@ export interface StreamPath {
   resources: string
   /** The name in signed links, which is the same on root and `/ds`. */
   name: string
+  /** What follows `/-/read` and `/-/append`: `/demo`, or nothing for `/v1/stream`. */
+  scope: string
+  /** The name in the bodies of these requests. */
+  id: string
 }
 
 /** Refuses names that would make a URL address another resource. */
@@ -21,5 +25,8 @@ export function parsePath(path: string): StreamPath {
   const name = (BASE_SURFACE.exec(path) ?? BUCKET_SURFACES.exec(path))?.[1]
   if (!name) throw new TypeError(`${JSON.stringify(path)} is not the path of a stream`)
   const encoded = `/${path.replace(/^\//, "").split("/").map(encodeSegment).join("/")}`
-  return { encoded, resources: name.startsWith("/") ? `${encoded}/~` : encoded, name }
+  const bucket = name.slice(0, name.indexOf("/"))
+  const scope = bucket && `/${encodeSegment(bucket)}`
+  const id = name.slice(bucket.length + 1)
+  return { encoded, resources: bucket ? encoded : `${encoded}/~`, name, scope, id }
 }

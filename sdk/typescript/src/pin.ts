@@ -15,7 +15,10 @@ export class Pin {
   accept({ ok, status, headers }: Response, method?: string): boolean {
     // A response to HEAD has no body with an error code.
     if (!ok) return !(method === "HEAD" && status === 409)
-    const received = incarnationOf(headers)
+    return this.matches(incarnationOf(headers))
+  }
+
+  matches(received?: string): boolean {
     this.incarnation ??= received
     return received === undefined || received === this.incarnation
   }

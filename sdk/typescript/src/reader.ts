@@ -1,21 +1,25 @@
-/** Reads a stream in batches: from pages, long-polls and bootstraps. */
+/** Reads a stream in batches: from pages, the shared connection and bootstraps. */
 
 import {
   STREAM_CLOSED_HEADER,
   STREAM_CURSOR_HEADER,
   STREAM_UP_TO_DATE_HEADER,
 } from "@durable-streams/client"
-import { formatOffset } from "./codec.js"
+import { formatOffset, fromBase64 } from "./codec.js"
 import type { Fields, Request } from "./connection.js"
 import { type Endpoint, nextOffset, pinned } from "./endpoint.js"
 import { hasCode, unreachable } from "./errors.js"
-import { type Incoming, readAll } from "./exchange.js"
-import { type Bytes, Unframer } from "./frames.js"
+import type { Incoming } from "./exchange.js"
+import type { Entry } from "./follower.js"
+import { type Bytes, FRAMES_TYPE, Unframer } from "./frames.js"
 import type { LiveOptions } from "./live.js"
+import { lengthInStream, type Page, RECORDS_TYPE, readPage, requireType } from "./page.js"
 import { incarnationOf } from "./pin.js"
 import { type Gap, gapBetween, hasPlaceholder, historyLost, retainedOffset } from "./retention.js"
+import { sleep } from "./signals.js"
 
-const FRAMES_TYPE = "application/vnd.headwater.frames"
+/** How often a reader asks for a missing stream if it has no shared connection. */
+const CREATION_POLL_MS = 1000
 
 export interface Batch<T> {
   /** Only in a bootstrap. It stands for everything before `messages`. */
@@ -24,6 +28,8 @@ export interface Batch<T> {
   gap?: Gap
   /** Can be empty. */
   messages: T[]
+  /** With the option `times`: when each message was appended, in Unix milliseconds. */
+  times?: (number | null)[]
   /** Where to continue after this batch. */
   offset: string
   /** Identifies the stream of `offset`: see `Stream.withIncarnation`. */
@@ -35,6 +41,14 @@ export interface Batch<T> {
 export interface ReadOptions {
   /** The `offset` of an earlier batch, `oldest` or `now`. Default: the beginning. */
   offset?: string
+  /** Instead of `offset`, on JSON streams: begins this many messages before the tail. */
+  last?: number
+  /** Instead of `offset`, on JSON streams: begins with the first message from this time on. */
+  since?: Date | number
+  /** Instead of `offset`, on JSON streams: begins with this message, counted from 0. */
+  record?: number
+  /** Adds `times` to the batches of a JSON stream. Such a follower long-polls. */
+  times?: boolean
   /** Begins with the snapshot if there is no `offset`, and whenever the offset was discarded. */
   bootstrap?: boolean
   /**
@@ -45,32 +59,75 @@ export interface ReadOptions {
   signal?: AbortSignal
 }
 
-export type FollowOptions = ReadOptions & LiveOptions
+export interface FollowOptions extends ReadOptions, LiveOptions {
+  /** Waits for a stream that does not exist yet, instead of throwing `STREAM_NOT_FOUND`. */
+  waitForCreation?: boolean
+}
 
-/** Ends only when the stream is closed. Sends no request until the next batch is asked for. */
-export async function* batches<T>(endpoint: Endpoint<T>, options: ReadOptions, base: Request) {
-  const request = { ...base, headers: { accept: FRAMES_TYPE }, pin: pinned(endpoint).pin }
+/** Reads up to the tail. */
+export async function* read<T>(endpoint: Endpoint<T>, options: ReadOptions, base: Request = {}) {
+  for await (const batch of batches(endpoint, options, { ...base, signal: options.signal })) {
+    yield batch
+    if (batch.upToDate) return
+  }
+}
+
+/** Ends only when the stream is closed. Sends no request until the first batch is asked for. */
+export async function* batches<T>(endpoint: Endpoint<T>, options: FollowOptions, base: Request) {
+  if (options.times && options.bootstrap) throw new TypeError("a bootstrap has no times")
+  const accept = options.times ? RECORDS_TYPE : FRAMES_TYPE
+  const request = {
+    ...base,
+    headers: { accept },
+    query: { times: options.times },
+    pin: pinned(endpoint).pin,
+  }
   let { offset } = options
+  let start = startOf(options)
   const { skipGaps = options.bootstrap || offset === "oldest" } = options
+  let mayBeMissing = options.waitForCreation && !request.pin?.incarnation
   // `isBehind` holds until a new start has yielded a batch, so that a failed one is not repeated.
-  for (let isBehind = options.bootstrap && offset === undefined; ; isBehind = true) {
+  for (let isBehind = options.bootstrap && !start; ; ) {
     try {
       const source =
         options.bootstrap && isBehind
           ? bootstrapAndPages(endpoint, offset, request)
-          : pages(endpoint, isBehind ? "oldest" : (offset ?? "-1"), offset, request)
+          : pages(endpoint, isBehind ? { offset: "oldest" } : start, offset, request)
       for await (const batch of source) {
         if (batch.gap && !skipGaps) throw historyLost(batch.gap)
         offset = batch.offset
-        isBehind = false
+        isBehind = mayBeMissing = false
         yield batch
       }
       return
     } catch (error) {
+      if (mayBeMissing && hasCode(error, "STREAM_NOT_FOUND")) {
+        yield* untilCreated(endpoint, request)
+        if (offset === "now") start = offset = undefined
+        continue
+      }
       const canContinue = (options.bootstrap || skipGaps) && !isBehind
       if (!(canContinue && hasCode(error, "OFFSET_TRIMMED"))) throw error
+      isBehind = true
     }
   }
+}
+
+/** The parameters of the first page. The server refuses more than one. */
+function startOf({ offset, last, since, record }: ReadOptions): Fields | undefined {
+  const start = { offset, tail_records: last, since: since && Math.floor(Number(since)), record }
+  return Object.values(start).some((value) => value !== undefined) ? start : undefined
+}
+
+/** Yields empty batches, which show that the reader is connected. */
+async function* untilCreated<T>({ connection, path }: Endpoint<T>, request: Request) {
+  const empty = (): Batch<T> => ({ messages: [], offset: "-1", upToDate: true, closed: false })
+  yield empty()
+  for await (const { status } of connection.reads.follow(path, { offset: "-1" }, request)) {
+    if (status === 200) return
+    yield empty()
+  }
+  await sleep(CREATION_POLL_MS, request.signal)
 }
 
 async function* bootstrapAndPages<T>(
@@ -84,56 +141,52 @@ async function* bootstrapAndPages<T>(
     yield batch
     if (batch.closed) return
   }
-  yield* pages(endpoint, offset, offset, request)
+  yield* pages(endpoint, { offset }, offset, request)
 }
 
+/** Reads pages up to the tail. Then it follows on the shared connection, or else long-polls. */
 async function* pages<T>(
   endpoint: Endpoint<T>,
-  start: string,
+  start: Fields | undefined,
   wanted: string | undefined,
   base: Request,
 ): AsyncGenerator<Batch<T>, void> {
   const { connection, path, codec } = endpoint
-  let query: Fields = { offset: start }
-  const consume = (incoming: Incoming) => readPage(incoming, String(query.offset))
-  const fetchPage = (method: "open" | "poll") =>
-    connection[method](path.encoded, { ...base, query }, consume)
-  for (let upToDate = false, closed = false; !closed; ) {
-    const { headers, frames } = await fetchPage(upToDate ? "poll" : "open")
-    const offset = nextOffset(headers)
-    upToDate = headers.has(STREAM_UP_TO_DATE_HEADER)
-    closed = headers.has(STREAM_CLOSED_HEADER)
+  let query = start ?? { offset: "-1" }
+  const consume = (incoming: Incoming) => readPage(incoming, codec, base, query)
+  for (let upToDate = false; ; ) {
+    const request: Request = { ...base, query: { ...base.query, ...query } }
+    const page: Page<T> = await (upToDate
+      ? connection.live.poll(path.encoded, request, consume)
+      : connection.open(path.encoded, request, consume))
+    const { headers, ...content } = page
+    const position = { offset: nextOffset(headers), incarnation: incarnationOf(headers) }
+    const closed = headers.has(STREAM_CLOSED_HEADER)
     const gap = query.offset === "oldest" ? gapBetween(wanted, retainedOffset(headers)) : undefined
-    query = { offset, cursor: headers.get(STREAM_CURSOR_HEADER) }
-    const messages = frames.map((bytes) => codec.decode(bytes))
-    yield {
-      messages,
-      offset,
-      incarnation: incarnationOf(headers),
-      upToDate,
-      closed,
-      ...(gap && { gap }),
+    upToDate = headers.has(STREAM_UP_TO_DATE_HEADER)
+    query = { offset: position.offset, cursor: headers.get(STREAM_CURSOR_HEADER) }
+    yield { ...content, ...position, upToDate, closed, ...(gap && { gap }) }
+    if (closed) return
+    // Entries have no times, and JSON only as values.
+    const fitsEntries = !content.times && (codec.isJson || !headers.has("stream-record-next"))
+    if (!upToDate || !fitsEntries) continue
+    for await (const entry of connection.reads.follow(path, position, base)) {
+      query = { offset: entry.next_offset }
+      yield toBatch(endpoint, entry)
+      if (entry.closed) return
     }
   }
 }
 
-/** Compares the page with its offsets: without keep-alive, a cut response can look complete. */
-async function readPage(incoming: Incoming, offset: string) {
-  const { headers, body } = await readAll(incoming)
-  if (body.length > 0) requireFrames(headers)
-  const frames = new Unframer().push(body)
-  const start = offset === "oldest" ? retainedOffset(headers) : Number(offset)
-  // For `now`, `start` is NaN and the page is empty.
-  if (Math.max(start, 0) + lengthInStream(frames, headers) < Number(nextOffset(headers))) {
-    throw unreachable("the response ended inside a page")
+function toBatch<T>({ codec }: Endpoint<T>, entry: Entry): Batch<T> {
+  const decode = (text: unknown) => codec.decode(fromBase64(String(text)))
+  return {
+    messages: entry.encoding ? entry.messages.map(decode) : (entry.messages as T[]),
+    offset: entry.next_offset,
+    incarnation: entry.incarnation,
+    upToDate: Boolean(entry.up_to_date),
+    closed: Boolean(entry.closed),
   }
-  return { headers, frames }
-}
-
-/** Offsets count one separator behind each message of a JSON stream. */
-function lengthInStream(frames: Bytes[], headers: Headers): number {
-  const separator = headers.has("stream-record-next") ? 1 : 0
-  return frames.reduce((sum, bytes) => sum + bytes.length + separator, 0)
 }
 
 /** Yields a batch for each chunk. Ends early if the connection breaks behind the snapshot. */
@@ -169,18 +222,13 @@ async function* bootstrap<T>(
   }
 }
 
-async function readSnapshot({ headers, chunks }: Incoming) {
-  requireFrames(headers)
+async function readSnapshot(incoming: Incoming) {
+  const { headers, chunks } = incoming
+  requireType(incoming, FRAMES_TYPE)
   const unframer = new Unframer()
   for (let chunk = await chunks.next(); !chunk.done; chunk = await chunks.next()) {
     const [snapshot, ...frames] = unframer.push(chunk.value)
     if (snapshot) return { headers, chunks, unframer, snapshot, frames }
   }
   throw unreachable("the response ended inside the snapshot")
-}
-
-function requireFrames(headers: Headers) {
-  if (!headers.get("content-type")?.startsWith(FRAMES_TYPE)) {
-    throw new Error(`the response is not ${FRAMES_TYPE}: check the URL and the server's version`)
-  }
 }

@@ -1,31 +1,37 @@
 import { STREAM_CLOSED_HEADER, STREAM_TTL_HEADER } from "@durable-streams/client"
 import { append } from "./append.js"
-import { asciiJson, Codec, JSON_TYPE, parseJson } from "./codec.js"
-import type { Connection, Request } from "./connection.js"
+import { asciiJson, Codec, JSON_TYPE, jsonBody, parseJson } from "./codec.js"
+import type { CallOptions, Request } from "./connection.js"
 import { type Endpoint, nextOffset, pinned } from "./endpoint.js"
-import { Conflict, HeadwaterError, hasCode, ignore } from "./errors.js"
+import { hasCode, ignore } from "./errors.js"
 import { LINK_SECONDS } from "./link.js"
 import { live } from "./live.js"
 import { encodeSegment, parsePath } from "./path.js"
 import { incarnationOf, Pin } from "./pin.js"
-import { type Batch, batches, type FollowOptions, type ReadOptions } from "./reader.js"
+import { keyed } from "./producer.js"
+import { type Batch, batches, type FollowOptions, type ReadOptions, read } from "./reader.js"
 import { hasPlaceholder } from "./retention.js"
+import type { Session } from "./session.js"
+import { type Update, update } from "./update.js"
 import { Writer, type WriterOptions } from "./writer.js"
-
-const UPDATE_ATTEMPTS = 1000
 
 export interface StreamOptions {
   /** Messages are values for JSON (the default), strings for `text/*`, else `Uint8Array`. */
   contentType?: string
 }
 
-export interface CreateOptions {
+export interface CreateOptions extends CallOptions {
   attrs?: object
   ttlSeconds?: number
   /** For example `max-age=7d, max-bytes=1GiB`. */
   retentionRule?: string
   /** With false, a new stream does not get its bucket's rule. An existing one keeps its rule. */
   inheritRule?: boolean
+}
+
+export interface ForkOptions extends Omit<CreateOptions, "inheritRule"> {
+  /** The fork has the messages before this offset. Default: the tail. */
+  offset?: string
 }
 
 export interface AppendOptions {
@@ -36,14 +42,6 @@ export interface AppendOptions {
   /** Idempotency key: a later append with the same key succeeds and stores nothing. */
   key?: string
   signal?: AbortSignal
-}
-
-export interface Update<T, S> extends Pick<AppendOptions, "key" | "signal"> {
-  /** The state of an empty stream. A snapshot, parsed as JSON, replaces it. */
-  initial: S
-  fold: (state: S, message: T) => S
-  /** Returns the messages to append. Runs again after a conflict, up to 1,000 times. */
-  decide: (state: S) => T[] | Promise<T[]>
 }
 
 export interface StreamHead {
@@ -74,7 +72,7 @@ export class Stream<T = unknown> {
 
   /** @internal */
   constructor(
-    connection: Connection,
+    connection: Session,
     path: string,
     { contentType = JSON_TYPE }: StreamOptions,
     pin?: Pin,
@@ -82,6 +80,16 @@ export class Stream<T = unknown> {
     this.#path = path
     this.#endpoint = { connection, path: parsePath(path), codec: new Codec(contentType), pin }
     this.url = connection.url + this.#endpoint.path.encoded
+  }
+
+  /** @internal The client's limit on the retries of a request. */
+  get retryForMs(): number {
+    return this.#endpoint.connection.retryForMs
+  }
+
+  /** @internal The incarnation that this handle is tied to. */
+  get incarnation(): string | undefined {
+    return this.#endpoint.pin?.incarnation
   }
 
   /**
@@ -95,14 +103,9 @@ export class Stream<T = unknown> {
 
   /** Also succeeds if the stream exists with the same configuration. */
   async create(options: CreateOptions = {}): Promise<this> {
-    const { attrs, ttlSeconds, retentionRule, inheritRule = true } = options
-    const headers = {
-      "content-type": this.#endpoint.codec.contentType,
-      "stream-attrs": attrs && asciiJson(attrs),
-      "stream-retention": retentionRule,
-      [STREAM_TTL_HEADER]: ttlSeconds,
-    }
-    const put = (more = {}) => this.#send("PUT", "", { headers: { ...headers, ...more } })
+    const { retentionRule, inheritRule = true, signal } = options
+    const headers = { "content-type": this.#endpoint.codec.contentType, ...configuration(options) }
+    const put = (more = {}) => this.#send("PUT", "", { headers: { ...headers, ...more }, signal })
     const declinesRule = !inheritRule && retentionRule === undefined
     try {
       await put(declinesRule ? { "stream-retention": "none" } : {})
@@ -114,8 +117,18 @@ export class Stream<T = unknown> {
     return this
   }
 
-  async head(): Promise<StreamHead> {
-    const { headers } = await this.#send("HEAD")
+  /** Creates a stream that begins with this one's messages. `to` is a path, as in `stream`. */
+  async fork(to: string, options: ForkOptions = {}): Promise<Stream<T>> {
+    const { connection, path, codec } = this.#endpoint
+    const fork = new Stream<T>(connection, to, codec)
+    const source = { "stream-forked-from": path.encoded, "stream-fork-offset": options.offset }
+    const headers = { ...source, ...configuration(options) }
+    await fork.#send("PUT", "", { headers, signal: options.signal })
+    return fork
+  }
+
+  async head({ signal }: CallOptions = {}): Promise<StreamHead> {
+    const { headers } = await this.#send("HEAD", "", { signal })
     return {
       offset: nextOffset(headers),
       incarnation: incarnationOf(headers),
@@ -128,45 +141,30 @@ export class Stream<T = unknown> {
     }
   }
 
-  async attrs(): Promise<Record<string, unknown>> {
-    return parseJson((await this.#send("GET", "/attrs")).body)
+  async attrs({ signal }: CallOptions = {}): Promise<Record<string, unknown>> {
+    return parseJson((await this.#send("GET", "/attrs", { signal })).body)
   }
 
   /** Replaces all attributes. */
-  async setAttrs(attrs: object): Promise<void> {
-    await this.#send("PUT", "/attrs", jsonBody(attrs))
+  async setAttrs(attrs: object, { signal }: CallOptions = {}): Promise<void> {
+    await this.#send("PUT", "/attrs", { ...jsonBody(attrs), signal })
   }
 
   /** Stores the messages once, also through retries. Returns an offset behind them. */
   async append(messages: readonly T[], options: AppendOptions = {}): Promise<string> {
     if (!Array.isArray(messages)) throw new TypeError("append takes an array of messages")
     const { expectOffset, expectRecord, key, signal } = options
-    const headers = { "stream-expected-offset": expectOffset, "stream-record-match": expectRecord }
-    const producer = key === undefined ? undefined : { id: key, epoch: 0, sequence: 0 }
     const encoded = messages.map((message) => this.#endpoint.codec.encode(message))
-    return append(this.#endpoint, encoded, { headers, signal }, producer)
+    const request = { expectOffset, expectRecord, signal }
+    return (await append(this.#endpoint, encoded, request, keyed(key))).offset
   }
 
-  /** Reads, decides, and appends unless another writer came first. Returns the last decision. */
-  async update<S>({ initial, fold, decide, key, signal }: Update<T, S>): Promise<T[]> {
-    const stream = this.withIncarnation()
-    let state = initial
-    let offset: string | undefined
-    for (let attempt = 1; ; attempt++) {
-      for await (const batch of stream.read({ offset, bootstrap: true, skipGaps: false, signal })) {
-        if (batch.snapshot) state = parseState(batch.snapshot)
-        for (const message of batch.messages) state = fold(state, message)
-        offset = batch.offset
-      }
-      const messages = await decide(state)
-      try {
-        if (messages.length === 0) return messages
-        await stream.append(messages, { expectOffset: offset, key, signal })
-        return messages
-      } catch (error) {
-        if (!(error instanceof Conflict) || attempt === UPDATE_ATTEMPTS) throw error
-      }
-    }
+  /**
+   * Reads, decides, and appends unless another writer came first. Returns the stored messages:
+   * for a repeated `key`, those of the first time.
+   */
+  update<S>(options: Update<T, S>): Promise<T[]> {
+    return update(pinned(this.#endpoint), options)
   }
 
   writer(options: WriterOptions = {}): Writer<T> {
@@ -174,11 +172,8 @@ export class Stream<T = unknown> {
   }
 
   /** Reads up to the tail. */
-  async *read(options: ReadOptions = {}): AsyncGenerator<Batch<T>, void> {
-    for await (const batch of batches(this.#endpoint, options, { signal: options.signal })) {
-      yield batch
-      if (batch.upToDate) return
-    }
+  read(options: ReadOptions = {}): AsyncGenerator<Batch<T>, void> {
+    return read(this.#endpoint, options)
   }
 
   /** Reads the snapshot and the messages behind it, as they arrive. */
@@ -195,30 +190,33 @@ export class Stream<T = unknown> {
   }
 
   /** Publishes the state before `offset`: a `Uint8Array` as it is, any other value as JSON. */
-  async publishSnapshot(offset: string, state: unknown): Promise<void> {
+  async publishSnapshot(
+    offset: string,
+    state: unknown,
+    { signal }: CallOptions = {},
+  ): Promise<void> {
     const request = state instanceof Uint8Array ? { body: new Uint8Array(state) } : jsonBody(state)
-    await this.#send("PUT", `/snapshot/${encodeSegment(offset)}`, request)
+    await this.#send("PUT", `/snapshot/${encodeSegment(offset)}`, { ...request, signal })
   }
 
   /** Discards the messages before `offset`. A snapshot has to cover them. */
-  async retain(offset: string): Promise<void> {
-    await this.#send("PUT", `/retention/${encodeSegment(offset)}`)
+  async retain(offset: string, { signal }: CallOptions = {}): Promise<void> {
+    await this.#send("PUT", `/retention/${encodeSegment(offset)}`, { signal })
   }
 
   /** Sets a rule such as `max-age=7d`. `none` removes it. */
-  async setRetentionRule(rule: string): Promise<void> {
-    await this.#send("PUT", "/retention-rule", { headers: { "stream-retention": rule } })
+  async setRetentionRule(rule: string, { signal }: CallOptions = {}): Promise<void> {
+    await this.#send("PUT", "/retention-rule", { headers: { "stream-retention": rule }, signal })
   }
 
   /** Has the server sign a link that reads this stream. */
   async link({
     expiresInSeconds = LINK_SECONDS,
-  }: {
-    expiresInSeconds?: number
-  } = {}): Promise<Link> {
+    signal,
+  }: CallOptions & { expiresInSeconds?: number } = {}): Promise<Link> {
     const { connection, path } = this.#endpoint
     const request = jsonBody({ path: path.encoded, expires_in_seconds: expiresInSeconds })
-    const { body } = await connection.send("/-/links", { method: "POST", ...request })
+    const { body } = await connection.send("/-/links", { method: "POST", ...request, signal })
     const link = parseJson<{ url: string; token: string | null; expires_at_ms: number | null }>(
       body,
     )
@@ -226,15 +224,18 @@ export class Stream<T = unknown> {
   }
 
   /** Closes the stream, in one step with the message `last`. */
-  async close(last?: T): Promise<void> {
-    const request = { headers: { [STREAM_CLOSED_HEADER]: true } }
-    if (last === undefined) await this.#send("POST", "", request)
-    else await append(this.#endpoint, [this.#endpoint.codec.encode(last)], request)
+  async close(last?: T, options: Pick<Request, "signal" | "retryForMs"> = {}): Promise<void> {
+    const request = { signal: options.signal, retryForMs: options.retryForMs }
+    if (last === undefined) {
+      await this.#send("POST", "", { ...request, headers: { [STREAM_CLOSED_HEADER]: true } })
+    } else {
+      await append(this.#endpoint, [this.#endpoint.codec.encode(last)], { ...request, close: true })
+    }
   }
 
   /** Also succeeds if the stream does not exist. */
-  async delete(): Promise<void> {
-    await this.#send("DELETE").catch(ignore("STREAM_NOT_FOUND", "STREAM_DELETED"))
+  async delete({ signal }: CallOptions = {}): Promise<void> {
+    await this.#send("DELETE", "", { signal }).catch(ignore("STREAM_NOT_FOUND", "STREAM_DELETED"))
   }
 
   #send(method: string, resource = "", request: Request = {}) {
@@ -244,11 +245,10 @@ export class Stream<T = unknown> {
   }
 }
 
-function jsonBody(value: unknown): Request {
-  return { headers: { "content-type": JSON_TYPE }, body: new Codec(JSON_TYPE).encode(value) }
-}
-
-function parseState<S>(snapshot: Uint8Array): S {
-  if (snapshot.length > 0) return parseJson(snapshot)
-  throw new HeadwaterError(410, "OFFSET_TRIMMED", "history is discarded, and the snapshot is empty")
+function configuration({ attrs, ttlSeconds, retentionRule }: CreateOptions) {
+  return {
+    "stream-attrs": attrs && asciiJson(attrs),
+    "stream-retention": retentionRule,
+    [STREAM_TTL_HEADER]: ttlSeconds,
+  }
 }

@@ -81,7 +81,7 @@ test("a shared log that was offline neither reads nor writes a new stream", asyn
     makeSnapshot: () => Uint8Array.of(1),
   }
   const { log, events } = watched(t, (options) => openSharedLog(stream, { ...options, ...replica }))
-  await until(() => proxy.requests.some(({ url }) => url.includes("long-poll")))
+  await until(() => proxy.requests.some(({ url }) => url.includes("live=")))
   assert.equal(log.incarnation, (await direct.head()).incarnation)
   proxy.blocks = () => true
   await direct.append([1])

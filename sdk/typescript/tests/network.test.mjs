@@ -57,7 +57,12 @@ test("a page that breaks off behind a proxy without keep-alive loses no message"
     proxy.faults.push(cut)
     assert.deepEqual(await messagesOf(stream.read()), [10, 20])
     proxy.faults.push(cut)
-    assert.equal((await proxy.client.bucket("demo").changes().next()).value.complete, true)
+    assert.ok((await all(proxy.client.bucket("demo").list())).length > 0)
+    if (bytes < 11) continue
+    proxy.faults.push(cut)
+    const changes = proxy.client.bucket("demo").changes()
+    assert.equal((await changes.next()).value.complete, true)
+    await changes.return()
   }
 })
 
@@ -92,14 +97,15 @@ test("a reader in a hidden tab holds no connection, and still gets messages", as
   globalThis.document = new EventTarget()
   t.after(() => delete globalThis.document)
   const read = messagesOf(stream.follow())
-  const longPolls = () => proxy.requests.filter(({ url }) => url.includes("long-poll"))
-  await until(() => longPolls().length > 0)
+  const liveReads = () => proxy.requests.filter(({ url }) => url.includes("live="))
+  await until(() => liveReads().length > 0)
   document.hidden = true
   document.dispatchEvent(new Event("visibilitychange"))
-  await until(() => longPolls()[0].socket.destroyed)
+  await until(() => liveReads().at(-1).socket.destroyed)
+  const { length } = liveReads()
   await direct.close(1)
   assert.deepEqual(await read, [1])
-  assert.equal(longPolls().length, 1)
+  assert.equal(liveReads().length, length)
 })
 
 // The guides name these faults. If one of these tests fails after an upgrade, correct the guides.

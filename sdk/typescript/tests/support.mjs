@@ -53,11 +53,12 @@ export const cutAfter = (bytes) => (response, upstream, body) => {
   response.write(body.subarray(0, bytes), () => response.socket.end())
 }
 
-/** A proxy that applies each of `faults` to one response, and answers 503 while it `blocks`. */
+/**
+ * A proxy that applies each of `faults` to one response. While it `blocks`, it answers 503, and
+ * ends SSE behind the next event.
+ */
 export async function openProxy(t, server, options) {
   const proxy = { faults: [], requests: [], blocks: () => false }
-  const pass = (response, { statusCode, headers }, body) =>
-    response.writeHead(statusCode, headers).end(body)
   const listener = createServer(async (incoming, response) => {
     proxy.requests.push(incoming)
     if (proxy.blocks(incoming)) return response.writeHead(503).end()
@@ -65,8 +66,15 @@ export async function openProxy(t, server, options) {
     const outgoing = request(server.url + incoming.url, { method: incoming.method, headers })
     try {
       const [upstream] = await once(incoming.pipe(outgoing), "response")
-      const respond = proxy.faults.shift() ?? pass
-      respond(response, upstream, await buffer(upstream))
+      const fault = proxy.faults.shift()
+      if (fault) return fault(response, upstream, await buffer(upstream))
+      response.on("close", () => upstream.destroy())
+      response.writeHead(upstream.statusCode, upstream.headers)
+      for await (const chunk of upstream) {
+        response.write(chunk)
+        if (incoming.url.includes("live=sse") && proxy.blocks(incoming)) break
+      }
+      response.end()
     } catch {
       response.destroy()
     }

@@ -1,0 +1,128 @@
+/** Requests that wait for news: SSE, long-polls, and the polls of a hidden tab. */
+
+import { createParser } from "eventsource-parser"
+import type { Connection, Consumer, Request } from "./connection.js"
+import { ForeignResponse, hasCode, isTimeout, unreachable } from "./errors.js"
+import { type Incoming, readJson } from "./exchange.js"
+import { Backoff } from "./retry.js"
+import { childController, sleep } from "./signals.js"
+import { Suspensions } from "./suspensions.js"
+
+/** The server sends the first event at once, so a longer wait means a proxy that buffers. */
+const FIRST_EVENT_MS = 5000
+/** A response that ends sooner is opened again only after a delay. */
+const SHORT_RESPONSE_MS = 1000
+const HIDDEN_TAB_POLL_MS = 1000
+
+export class LiveRequests {
+  readonly #connection: Connection
+  readonly #withoutEvents = new Suspensions()
+
+  constructor(connection: Connection) {
+    this.#connection = connection
+  }
+
+  /** Long-polls. A hidden tab polls instead, to free one of the browser's six connections. */
+  async poll<R>(path: string, request: Request, consume: Consumer<R>): Promise<R> {
+    const connection = this.#connection
+    const visible = whileVisible(request.signal)
+    const plain = { ...request, signal: visible.signal }
+    const waiting = {
+      ...plain,
+      query: { ...request.query, live: "long-poll" },
+      headers: { ...request.headers, prefer: `wait=${Math.ceil(connection.timeoutMs / 2000)}` },
+    }
+    try {
+      // A retry does not wait for messages, so that the caller sees at once that it succeeded.
+      return await connection.retry(plain, (isRetry) =>
+        connection.attempt(path, isRetry ? plain : waiting, consume),
+      )
+    } catch (error) {
+      if (!visible.signal.aborted) throw error
+    } finally {
+      visible.abort()
+    }
+    await sleep(HIDDEN_TAB_POLL_MS, request.signal)
+    return connection.open(path, request, consume)
+  }
+
+  /**
+   * Yields the answers of a route that has both SSE and long-poll, without end. The first one comes
+   * at once. `current` returns the request that continues behind the last answer.
+   */
+  async *answers<T>(path: string, current: () => Request): AsyncGenerator<T, void> {
+    const backoff = new Backoff()
+    for (let isPolling = false; ; ) {
+      const request = current()
+      if (isHidden() || this.#withoutEvents.has(path)) {
+        yield await (isPolling
+          ? this.poll(path, request, readJson<T>)
+          : this.#connection.open(path, request, readJson<T>))
+        isPolling = true
+        continue
+      }
+      const start = performance.now()
+      yield* this.#events<T>(path, request)
+      isPolling = false
+      if (performance.now() - start > SHORT_RESPONSE_MS) backoff.reset()
+      else await sleep(backoff.next(), request.signal)
+    }
+  }
+
+  /** Ends with its response, or when SSE is not possible. */
+  async *#events<T>(path: string, request: Request): AsyncGenerator<T, void> {
+    const visible = whileVisible(request.signal)
+    const streaming: Request = {
+      ...request,
+      query: { ...request.query, live: "sse" },
+      signal: visible.signal,
+      firstChunkMs: FIRST_EVENT_MS,
+      onRetry: (error) => {
+        if (!isTimeout(error)) return request.onRetry?.(error)
+        this.#withoutEvents.add(path)
+        visible.abort()
+      },
+    }
+    try {
+      const { first, rest } = await this.#connection.open(path, streaming, firstEvent<T>)
+      yield first
+      yield* rest
+    } catch (error) {
+      request.signal?.throwIfAborted()
+      if (!visible.signal.aborted && !hasCode(error, "UNREACHABLE")) throw error
+    } finally {
+      visible.abort()
+    }
+  }
+}
+
+const isHidden = () => Boolean(globalThis.document?.hidden)
+
+function whileVisible(signal?: AbortSignal): AbortController {
+  const visible = childController(signal)
+  const check = () => isHidden() && visible.abort()
+  globalThis.document?.addEventListener("visibilitychange", check, { signal: visible.signal })
+  check()
+  return visible
+}
+
+async function firstEvent<T>({ headers, chunks, cancel }: Incoming) {
+  if (!headers.get("content-type")?.startsWith("text/event-stream")) {
+    cancel()
+    throw new ForeignResponse("is not an event stream")
+  }
+  const rest = parseEvents<T>(chunks)
+  const first = await rest.next()
+  if (first.done) throw unreachable("the response ended before its first event")
+  return { first: first.value, rest }
+}
+
+async function* parseEvents<T>(chunks: AsyncIterable<Uint8Array>): AsyncGenerator<T, void> {
+  const decoder = new TextDecoder()
+  const texts: string[] = []
+  const parser = createParser({ onEvent: ({ data }) => texts.push(data) })
+  for await (const chunk of chunks) {
+    parser.feed(decoder.decode(chunk, { stream: true }))
+    for (const text of texts.splice(0)) yield JSON.parse(text)
+  }
+}

@@ -1,0 +1,132 @@
+/** Copies the output of a model into a stream, and ends the stream with the reason. */
+
+import { hasCode, hasStatus, STREAM_ENDED } from "./errors.js"
+import { childController, sleep, unlessAborted } from "./signals.js"
+import type { Stream } from "./stream.js"
+
+/** While the model is silent, the writer checks this often whether the answer was stopped. */
+const SILENCE_MS = 1000
+/** After an abort, the caller waits this long for the end to be stored. */
+const GRACE_MS = 2000
+
+export type EndReason = "complete" | "stopped" | "error" | "interrupted"
+export type End = { type: "end"; reason: EndReason }
+export type Source<T> = AsyncIterable<T> | Iterable<T>
+
+type Outcome = "complete" | "stopped"
+
+interface Relay<T, E> {
+  source: (signal: AbortSignal) => Source<T>
+  toEvent: (item: T) => E
+  /** Appended while the model is silent, so that readers can tell when the writer has died. */
+  heartbeat?: E
+  /** Stops the model. */
+  signal?: AbortSignal
+  /** Ends the requests. */
+  abandon?: AbortSignal
+}
+
+/**
+ * Returns "stopped" soon after an abort, also while the server is down. `write` goes on in the
+ * background for `retryForMs`, until its own signal is aborted.
+ */
+export function withGrace(
+  signal: AbortSignal | undefined,
+  retryForMs: number,
+  write: (abandon: AbortSignal) => Promise<Outcome>,
+): Promise<Outcome> {
+  const [abandon, done] = [new AbortController(), new AbortController()]
+  return new Promise((resolve, reject) => {
+    const afterAbort = async () => {
+      await sleep(GRACE_MS, done.signal)
+      resolve("stopped")
+      if (retryForMs < Infinity) await sleep(retryForMs, done.signal).then(() => abandon.abort())
+    }
+    const onAbort = () => afterAbort().catch(() => {})
+    signal?.addEventListener("abort", onAbort, { signal: done.signal })
+    if (signal?.aborted) onAbort()
+    write(abandon.signal)
+      .then(resolve, (error) =>
+        hasCode(error, "STREAM_CLOSED") ? resolve("stopped") : reject(error),
+      )
+      .finally(() => done.abort())
+  })
+}
+
+/** Throws `STREAM_CLOSED` if another process has ended the stream. */
+export async function relay<T, E>(stream: Stream<E | End>, options: Relay<T, E>): Promise<Outcome> {
+  const { toEvent, heartbeat, abandon } = options
+  const request = { retryForMs: Infinity, signal: abandon }
+  const writer = stream.writer(request)
+  const model = childController(options.signal)
+  const { signal } = model
+  let isSilent = true
+
+  function append(event: E) {
+    writer.append(event)
+    if (writer.unsent === 1) writer.flush().catch((error) => model.abort(error))
+  }
+
+  async function watchSilence() {
+    for (;;) {
+      isSilent = true
+      await sleep(SILENCE_MS, signal)
+      if (!isSilent || writer.unsent > 0) continue
+      if (heartbeat) append(heartbeat)
+      else if (await hasEnded(stream, signal)) model.abort()
+    }
+  }
+
+  let reason: EndReason = "error"
+  watchSilence().catch(() => {})
+  try {
+    for await (const item of untilAborted(options.source(signal), signal)) {
+      isSilent = false
+      append(toEvent(item))
+    }
+    reason = "complete"
+  } catch (error) {
+    if (!signal.aborted) throw error
+    reason = "stopped"
+  } finally {
+    model.abort()
+    // These throw the failure of the stream, if that was the cause.
+    await writer.flush()
+    await stream.close({ type: "end", reason }, request)
+  }
+  return reason
+}
+
+async function hasEnded<E>(stream: Stream<E>, signal: AbortSignal): Promise<boolean> {
+  try {
+    return (await stream.head({ signal })).closed
+  } catch (error) {
+    // A credential that cannot read learns of a stop only by its next append.
+    if (hasStatus(error, 403)) throw error
+    return hasCode(error, "STREAM_REPLACED") || isGone(stream, signal)
+  }
+}
+
+/** A 404 to HEAD has no error code, and may be that of a proxy. */
+function isGone<E>(stream: Stream<E>, signal: AbortSignal): Promise<boolean> {
+  const isEnded = (error: unknown) => hasCode(error, ...STREAM_ENDED)
+  return stream.attrs({ signal }).then(() => false, isEnded)
+}
+
+/** Does not wait for a silent source: a generator ends only at its next `yield`. */
+async function* untilAborted<T>(source: Source<T>, signal: AbortSignal): AsyncGenerator<T, void> {
+  const items =
+    Symbol.asyncIterator in Object(source)
+      ? (source as AsyncIterable<T>)[Symbol.asyncIterator]()
+      : (source as Iterable<T>)[Symbol.iterator]()
+  try {
+    for (;;) {
+      signal.throwIfAborted()
+      const { done, value } = await unlessAborted(Promise.resolve(items.next()), signal)
+      if (done) return
+      yield value
+    }
+  } finally {
+    Promise.resolve(items.return?.()).catch(() => {})
+  }
+}

@@ -1,0 +1,177 @@
+/** Concurrent appends to the streams of a bucket share requests, `POST /-/append`. */
+
+import { utf8 } from "./codec.js"
+import type { Connection } from "./connection.js"
+import { ForeignResponse, hasStatus, refusal } from "./errors.js"
+import { readJson } from "./exchange.js"
+import { type Bytes, byteLength, concat, FRAMES_TYPE, frame } from "./frames.js"
+import { isTemporary } from "./retry.js"
+import { unlessAborted } from "./signals.js"
+import type { Suspensions } from "./suspensions.js"
+
+const MAX_IN_FLIGHT = 2
+/** A request that takes longer no longer delays others. */
+const MAX_WAIT_MS = 250
+const MAX_APPENDS = 1000
+const MAX_REQUEST_BYTES = 1 << 20
+export const MAX_SHARED_BYTES = 256 << 10
+
+/** The members of a result that stand for the headers of a refusal. */
+const HEADERS = {
+  next_offset: "stream-next-offset",
+  closed: "stream-closed",
+  producer_epoch: "producer-epoch",
+  producer_expected_seq: "producer-expected-seq",
+  producer_received_seq: "producer-received-seq",
+  retry_after: "retry-after",
+}
+
+export interface Appended {
+  offset: string
+  incarnation?: string
+  /** An earlier attempt, or an earlier append with the same key, has stored it. */
+  isDuplicate?: boolean
+  /** On JSON streams: the numbers of the first record, and of the one behind the last. */
+  records?: { start: number; next: number }
+}
+
+/** One attempt of an append, in both forms. */
+export interface Attempt {
+  messages: Bytes[]
+  /** Its element in the request, made when that is sent. */
+  element: () => object
+  /** Sends it to the stream's own URL. */
+  alone: () => Promise<Appended>
+  /** It goes alone only if the server refuses the shared request. */
+  keepsSharedForm: boolean
+  /** Called if a shared request may have stored it. */
+  onShared: () => void
+  signal?: AbortSignal
+}
+
+interface Waiting extends Attempt {
+  settle: (result: Promise<Appended>) => void
+}
+
+interface Result extends Record<string, unknown> {
+  status: number
+  next_offset: string
+  incarnation?: string
+  duplicate?: boolean
+  record_start?: number
+  record_next?: number
+  code?: string
+  detail?: string
+}
+
+type Results = { results: Result[] }
+
+export class SharedAppends {
+  readonly #connection: Connection
+  readonly #suspended: Suspensions
+  readonly #queues = new Map<string, { waiting: Waiting[]; inFlight: number }>()
+
+  constructor(connection: Connection, suspended: Suspensions) {
+    this.#connection = connection
+    this.#suspended = suspended
+  }
+
+  send(scope: string, attempt: Attempt): Promise<Appended> {
+    const route = `/-/append${scope}`
+    if (this.#suspended.has(route)) return attempt.alone()
+    const queue = this.#queues.get(route) ?? { waiting: [], inFlight: 0 }
+    this.#queues.set(route, queue)
+    const result = new Promise<Appended>((settle) => queue.waiting.push({ ...attempt, settle }))
+    // Appends of the same turn of the event loop join it.
+    if (queue.waiting.length === 1) queueMicrotask(() => this.#flush(route))
+    return unlessAborted(result, attempt.signal)
+  }
+
+  #flush(route: string) {
+    const queue = this.#queues.get(route)
+    if (!queue) return
+    while (queue.inFlight < MAX_IN_FLIGHT && queue.waiting.length > 0) {
+      const batch = takeBatch(queue.waiting).filter(({ signal }) => !signal?.aborted)
+      if (batch.length === 0) continue
+      queue.inFlight++
+      void withinWait(this.#sendBatch(route, batch)).then(() => {
+        queue.inFlight--
+        this.#flush(route)
+      })
+    }
+    if (queue.inFlight === 0) this.#queues.delete(route)
+  }
+
+  /** Resolves when the batch has its results. */
+  #sendBatch(route: string, batch: Waiting[]): Promise<unknown> {
+    let response: Promise<Result[]> | undefined
+    const results = batch.map((attempt, index) => {
+      if (batch.length === 1 && !attempt.keepsSharedForm) return attempt.alone()
+      response ??= this.#request(route, batch)
+      return resultOf(attempt, response, index)
+    })
+    for (const [index, result] of results.entries()) batch[index]?.settle(result)
+    return Promise.allSettled(results)
+  }
+
+  async #request(route: string, batch: Attempt[]): Promise<Result[]> {
+    const head = utf8(JSON.stringify({ appends: batch.map(({ element }) => element()) }))
+    const body = concat([head, ...batch.flatMap(({ messages }) => messages)].map(frame))
+    const request = { method: "POST", headers: { "content-type": FRAMES_TYPE }, body }
+    try {
+      return (await this.#connection.attempt(route, request, readJson<Results>)).results
+    } catch (error) {
+      if (!isTemporary(error) && !hasStatus(error, 400, 413)) this.#suspended.add(route)
+      throw error
+    }
+  }
+}
+
+async function resultOf(attempt: Attempt, response: Promise<Result[]>, index: number) {
+  let results: Result[]
+  try {
+    results = await response
+  } catch (error) {
+    // The server has stored nothing of a request that it refuses. Another append may be the cause.
+    if (!isTemporary(error)) return attempt.alone()
+    attempt.onShared()
+    throw error
+  }
+  attempt.onShared()
+  return toAppended(results[index])
+}
+
+function takeBatch(waiting: Waiting[]): Waiting[] {
+  let bytes = 0
+  const end = waiting.findIndex(({ messages }, index) => {
+    bytes += byteLength(messages)
+    return index === MAX_APPENDS || (index > 0 && bytes > MAX_REQUEST_BYTES)
+  })
+  return waiting.splice(0, end < 0 ? waiting.length : end)
+}
+
+function withinWait(request: Promise<unknown>): Promise<void> {
+  return new Promise((resolve) => {
+    const timer = setTimeout(resolve, MAX_WAIT_MS)
+    void request.then(() => {
+      clearTimeout(timer)
+      resolve()
+    })
+  })
+}
+
+function toAppended(result?: Result): Appended {
+  if (!result) throw new ForeignResponse("has too few results")
+  const { status, code, detail = "", record_start, record_next } = result
+  if (code) {
+    const present = Object.entries(HEADERS).filter(([member]) => member in result)
+    const headers = present.map(([member, name]): [string, string] => [name, `${result[member]}`])
+    throw refusal(status, code, detail, new Headers(headers))
+  }
+  return {
+    offset: result.next_offset,
+    incarnation: result.incarnation,
+    isDuplicate: result.duplicate === true,
+    records: { start: Number(record_start), next: Number(record_next) },
+  }
+}

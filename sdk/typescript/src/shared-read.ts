@@ -1,0 +1,188 @@
+/** The live readers of a bucket share one connection, `POST /-/read`. */
+
+import { jsonBody } from "./codec.js"
+import type { Request } from "./connection.js"
+import { type Entry, Follower } from "./follower.js"
+import type { LiveRequests } from "./live-requests.js"
+import type { StreamPath } from "./path.js"
+import type { Position } from "./positions.js"
+import type { Suspensions } from "./suspensions.js"
+
+/** The server's limit for one request. */
+const MAX_STREAMS = 1000
+/** A new stream needs a new request with all streams, so those that join in this time share one. */
+const reopenDelayMs = (streams: number) => 20 + streams / 4
+
+/** Where the connection is in one stream. Its followers are there, or further. */
+interface Cursor extends Position {
+  followers: Set<Follower>
+}
+
+export class SharedReads {
+  readonly #live: LiveRequests
+  readonly #suspended: Suspensions
+  readonly #groups = new Map<string, Group[]>()
+
+  constructor(live: LiveRequests, suspended: Suspensions) {
+    this.#live = live
+    this.#suspended = suspended
+  }
+
+  /**
+   * Yields the entries behind a position. Ends if the reader has to send a request of its own,
+   * which gets the messages or the error that this connection does not give it.
+   */
+  async *follow(path: StreamPath, position: Position, { signal, onRetry }: Request) {
+    const route = `/-/read${path.scope}`
+    if (this.#suspended.has(route) || signal?.aborted) return
+    const group = this.#groupFor(route, path.id)
+    const follower = new Follower(position.offset, () => group.leave(path.id, follower), onRetry)
+    // The caller may be busy with a batch when the signal comes, and never ask for the next one.
+    signal?.addEventListener("abort", follower.release)
+    try {
+      group.join(path.id, position, follower)
+      yield* follower.entries(signal)
+    } finally {
+      signal?.removeEventListener("abort", follower.release)
+      follower.release()
+    }
+  }
+
+  #groupFor(route: string, id: string): Group {
+    const groups = this.#groups.get(route) ?? []
+    const found = groups.find((group) => group.has(id)) ?? groups.find((group) => group.hasRoom)
+    if (found) return found
+    const group: Group = new Group({
+      answers: (current) => this.#live.answers(route, current),
+      onRefusal: () => this.#suspended.add(route),
+      onEmpty: () => {
+        groups.splice(groups.indexOf(group), 1)
+        if (groups.length === 0) this.#groups.delete(route)
+      },
+    })
+    groups.push(group)
+    this.#groups.set(route, groups)
+    return group
+  }
+}
+
+interface GroupOwner {
+  answers: (current: () => Request) => AsyncIterable<{ streams: Entry[] }>
+  onRefusal: () => void
+  onEmpty: () => void
+}
+
+/** The streams of one connection. */
+class Group {
+  readonly #owner: GroupOwner
+  readonly #cursors = new Map<string, Cursor>()
+  #running?: AbortController
+  #reopening?: ReturnType<typeof setTimeout>
+  #openedAt = -Infinity
+
+  constructor(owner: GroupOwner) {
+    this.#owner = owner
+  }
+
+  get hasRoom(): boolean {
+    return this.#cursors.size < MAX_STREAMS
+  }
+
+  has(id: string): boolean {
+    return this.#cursors.has(id)
+  }
+
+  join(id: string, { offset, incarnation }: Position, follower: Follower): void {
+    const cursor = this.#cursors.get(id)
+    if (!cursor) {
+      this.#cursors.set(id, { offset, incarnation, followers: new Set([follower]) })
+      this.#reopenSoon()
+    } else if (cursor.incarnation === incarnation && Number(cursor.offset) <= Number(offset)) {
+      cursor.followers.add(follower)
+    } else {
+      follower.release()
+    }
+  }
+
+  leave(id: string, follower: Follower): void {
+    const followers = this.#cursors.get(id)?.followers
+    if (!followers?.delete(follower) || followers.size > 0) return
+    this.#cursors.delete(id)
+    if (this.#cursors.size > 0) return
+    clearTimeout(this.#reopening)
+    this.#running?.abort()
+    this.#owner.onEmpty()
+  }
+
+  #followers(): Follower[] {
+    return [...this.#cursors.values()].flatMap(({ followers }) => [...followers])
+  }
+
+  #reopenSoon() {
+    const delayMs = this.#openedAt + reopenDelayMs(this.#cursors.size) - performance.now()
+    this.#reopening ??= setTimeout(() => this.#run(), Math.max(delayMs, 0))
+  }
+
+  async #run() {
+    this.#running?.abort()
+    this.#running = new AbortController()
+    this.#reopening = undefined
+    this.#openedAt = performance.now()
+    const { signal } = this.#running
+    // A stream that leaves and joins again has a new cursor, which this request does not move.
+    let requested = new Map<string, Cursor>()
+    const current = () => {
+      this.#releaseIdle()
+      requested = new Map(this.#cursors)
+      return this.#request(signal)
+    }
+    try {
+      for await (const { streams } of this.#owner.answers(current)) {
+        signal.throwIfAborted()
+        if (streams.length === 0) this.#releaseIdle()
+        for (const entry of streams) this.#deliver(entry, requested.get(entry.stream))
+      }
+    } catch {
+      if (signal.aborted) return
+      this.#owner.onRefusal()
+      for (const follower of this.#followers()) follower.release()
+    }
+  }
+
+  #request(signal: AbortSignal): Request {
+    const streams = [...this.#cursors].map(([id, { offset, incarnation }]) => [
+      id,
+      { offset, incarnation },
+    ])
+    return {
+      method: "POST",
+      ...jsonBody({ streams: Object.fromEntries(streams) }),
+      signal,
+      retryForMs: Infinity,
+      isOptional: true,
+      onRetry: (error) => {
+        for (const follower of this.#followers()) follower.reportRetry(error)
+      },
+    }
+  }
+
+  #deliver(entry: Entry, cursor?: Cursor) {
+    if (!cursor?.followers.size) {
+      if (entry.messages.length > 0 && this.#cursors.size > 0) this.#reopenSoon()
+      return
+    }
+    const start = cursor.offset
+    // A stream that is not created yet has the status 404, and the offset -1.
+    const hasFailed = entry.status !== 200 && !(start === "-1" && entry.next_offset === start)
+    if (!hasFailed) cursor.offset = entry.next_offset
+    for (const [index, follower] of [...cursor.followers].entries()) {
+      if (hasFailed) follower.release()
+      // Each reader may change its messages.
+      else follower.offer(index === 0 ? entry : structuredClone(entry), start)
+    }
+  }
+
+  #releaseIdle() {
+    for (const follower of this.#followers()) if (follower.isIdle) follower.release()
+  }
+}

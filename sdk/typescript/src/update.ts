@@ -1,0 +1,107 @@
+/** Read, decide and append on a condition. */
+
+import { append } from "./append.js"
+import { parseJson } from "./codec.js"
+import type { Endpoint } from "./endpoint.js"
+import { Conflict, HeadwaterError, ignore } from "./errors.js"
+import type { Bytes } from "./frames.js"
+import { keyed } from "./producer.js"
+import { type ReadOptions, read } from "./reader.js"
+import type { Appended } from "./shared-append.js"
+
+const MAX_ATTEMPTS = 1000
+
+export interface Update<T, S> {
+  /**
+   * The state of an empty stream. A snapshot, parsed as JSON, replaces it. `fold` gets a copy of
+   * its objects, arrays, maps and sets, but not of instances of other classes.
+   */
+  initial: S
+  fold: (state: S, message: T) => S
+  /** Returns the messages to append. Runs again after a conflict, up to 1,000 times. */
+  decide: (state: S) => T[] | Promise<T[]>
+  /** Idempotency key: a later update with the same key stores nothing. */
+  key?: string
+  signal?: AbortSignal
+}
+
+export async function update<T, S>(endpoint: Endpoint<T>, options: Update<T, S>): Promise<T[]> {
+  const { fold, decide, key, signal } = options
+  let state = copy(options.initial)
+  let offset: string | undefined
+  for (let attempt = 1; ; attempt++) {
+    for await (const batch of read(endpoint, {
+      offset,
+      bootstrap: true,
+      skipGaps: false,
+      signal,
+    })) {
+      if (batch.snapshot) state = parseState(batch.snapshot)
+      for (const message of batch.messages) state = fold(state, message)
+      offset = batch.offset
+    }
+    const messages = await decide(state)
+    if (!Array.isArray(messages)) throw new TypeError("decide returns an array of messages")
+    if (messages.length === 0) return messages
+    const encoded = messages.map((message) => endpoint.codec.encode(message))
+    let appended: Appended
+    try {
+      appended = await append(endpoint, encoded, { expectOffset: offset, signal }, keyed(key))
+    } catch (error) {
+      if (error instanceof Conflict && attempt < MAX_ATTEMPTS) continue
+      throw error
+    }
+    if (key === undefined || appended.isDuplicate === false) return messages
+    if (endpoint.codec.isJson) {
+      const { start = NaN, next = NaN } = appended.records ?? {}
+      return take(endpoint, { record: start, signal }, next - start)
+    }
+    // Other streams do not show where the first append went, only whether it was this one.
+    const found = await take(endpoint, { offset, signal }, messages.length)
+    const isSame = (bytes: Bytes, index: number) =>
+      index < found.length && `${endpoint.codec.encode(found[index] as T)}` === `${bytes}`
+    return encoded.every(isSame) ? messages : []
+  }
+}
+
+/** The first messages from a position on. None if they are discarded. */
+async function take<T>(endpoint: Endpoint<T>, from: ReadOptions, count: number): Promise<T[]> {
+  let taken: T[] = []
+  if (!(count > 0)) return taken
+  try {
+    for await (const { messages } of read(endpoint, from)) {
+      taken = taken.concat(messages.slice(0, count - taken.length))
+      if (taken.length === count) break
+    }
+    return taken
+  } catch (error) {
+    return ignore("OFFSET_TRIMMED")(error) ?? []
+  }
+}
+
+function parseState<S>(snapshot: Uint8Array): S {
+  if (snapshot.length > 0) return parseJson(snapshot)
+  throw new HeadwaterError(410, "OFFSET_TRIMMED", "history is discarded, and the snapshot is empty")
+}
+
+/** `structuredClone` would drop the methods of a class, and refuse functions. */
+function copy<S>(value: S, copies = new Map<unknown, unknown>()): S {
+  if (typeof value !== "object" || value === null) return value
+  if (copies.has(value)) return copies.get(value) as S
+  const inner = (item: unknown) => copy(item, copies)
+  const start = <C>(empty: C): C => copies.set(value, empty).get(value) as C
+  const prototype = Object.getPrototypeOf(value)
+  if (prototype === Map.prototype) {
+    const map = start(new Map())
+    for (const [key, item] of value as unknown as Map<unknown, unknown>) map.set(key, inner(item))
+    return map as S
+  }
+  if (prototype === Set.prototype) return start(new Set(value as unknown as Set<unknown>)) as S
+  if (![Array.prototype, Object.prototype, null].includes(prototype)) return value
+  const object = start(Array.isArray(value) ? [...value] : Object.create(prototype))
+  for (const [name, item] of Object.entries(value)) {
+    const property = { value: inner(item), writable: true, enumerable: true, configurable: true }
+    Object.defineProperty(object, name, property)
+  }
+  return object
+}

@@ -1,0 +1,172 @@
+/** Processes the wakes of a subscription: claim, read, call the handler, acknowledge. */
+
+import { Codec, JSON_TYPE, jsonBody } from "./codec.js"
+import type { CallOptions } from "./connection.js"
+import type { Endpoint } from "./endpoint.js"
+import { hasCode, ignore, STREAM_ENDED } from "./errors.js"
+import { readJson } from "./exchange.js"
+import { parsePath } from "./path.js"
+import { Pin } from "./pin.js"
+import { randomId } from "./producer.js"
+import { type Batch, batches, read } from "./reader.js"
+import { Backoff } from "./retry.js"
+import type { Session } from "./session.js"
+import { childController, sleep, unlessAborted } from "./signals.js"
+import { type Cursor, toWake, type Wake, type WireWake } from "./wake.js"
+
+/** A worker also claims without a wake event, which it may have missed or may not read. */
+const CLAIM_INTERVAL_MS = 5000
+const DEFAULT_LEASE_MS = 30_000
+const NOTHING_TO_CLAIM = ["NO_PENDING_WORK", "ALREADY_CLAIMED", "SUBSCRIPTION_PAUSED"]
+const WAKE_ENDED = ["FENCED", "TOKEN_EXPIRED", "TOKEN_INVALID"]
+
+/** `signal` is aborted when the worker stops or has lost its lease. */
+export type Handler<T> = (batch: Batch<T> & { id: string }, signal: AbortSignal) => unknown
+
+export interface ProcessOptions extends CallOptions {
+  /** As in `stream(id, { contentType })`. */
+  contentType?: string
+  /** Gets the handler's exceptions. Their messages come again. Default: `console.error`. */
+  onError?: (error: unknown) => void
+  /** For a webhook, the `leaseMs` of the subscription. Default: 30,000. */
+  leaseMs?: number
+}
+
+export interface WorkOptions extends Omit<ProcessOptions, "leaseMs"> {
+  /** Shown as the holder of the lease. */
+  worker?: string
+}
+
+/** `bucket` is empty for streams below `/v1/stream`. */
+type Address = { path: string; bucket: string; id: string }
+type Claim = WireWake & { token: string; lease_ttl_ms: number }
+type Ack = { stream: string; offset: string; incarnation?: string }
+
+export class Worker {
+  readonly #connection: Session
+  readonly #address: Address
+
+  constructor(connection: Session, address: Address) {
+    this.#connection = connection
+    this.#address = address
+  }
+
+  async work<T>(handler: Handler<T>, options: WorkOptions): Promise<void> {
+    const running = childController(options.signal)
+    const { signal } = running
+    const body = jsonBody({ worker: options.worker ?? randomId() })
+    const request = { method: "POST", ...body, signal, retryForMs: Infinity }
+    const backoff = new Backoff()
+    let idle = new AbortController()
+    // Without the wake stream, the worker still claims at intervals.
+    this.#followWakes(() => idle.abort(), signal).catch(() => {})
+    try {
+      while (!signal.aborted) {
+        idle.abort()
+        idle = childController(signal)
+        const claim = await this.#connection
+          .open(`${this.#address.path}/claim`, request, readJson<Claim>)
+          .catch(ignore(...NOTHING_TO_CLAIM))
+        if (!claim) await sleep(CLAIM_INTERVAL_MS, idle.signal).catch(() => {})
+        else if (await this.#processClaim(claim, handler, { ...options, signal })) backoff.reset()
+        else await sleep(backoff.next(), signal)
+      }
+    } catch (error) {
+      if (!signal.aborted) throw error
+    } finally {
+      running.abort()
+    }
+  }
+
+  async processWebhook<T>(wake: Wake, handler: Handler<T>, options: ProcessOptions) {
+    const { bucket, id } = this.#address
+    if ((wake.bucket ?? "") !== bucket || wake.subscription !== id) {
+      throw new TypeError("the wake belongs to another subscription")
+    }
+    await this.#process(wake, "callback", handler, options)
+  }
+
+  async #followWakes(onWake: () => void, signal: AbortSignal) {
+    const request = { signal, retryForMs: Infinity }
+    const { wake_stream } = await this.#connection.open(
+      this.#address.path,
+      { ...request, query: { limit: 1 } },
+      readJson<{ wake_stream: string }>,
+    )
+    const options = { offset: "now", skipGaps: true, waitForCreation: true }
+    for await (const _ of batches(this.#endpoint(wake_stream), options, request)) onWake()
+  }
+
+  #processClaim<T>(claim: Claim, handler: Handler<T>, options: ProcessOptions) {
+    const wake = toWake(claim, { subscription: this.#address.id, token: claim.token })
+    return this.#process(wake, "ack", handler, { ...options, leaseMs: claim.lease_ttl_ms })
+  }
+
+  /** Returns whether all streams were processed. */
+  async #process<T>(wake: Wake, route: string, handler: Handler<T>, options: ProcessOptions) {
+    const { leaseMs = DEFAULT_LEASE_MS, onError = console.error } = options
+    const lease = childController(options.signal)
+    const { signal } = lease
+    const send = (members: { acks: Ack[]; done?: boolean }, more = {}) => {
+      const body = jsonBody({ wake_id: wake.id, generation: wake.generation, ...members })
+      const request = { method: "POST", ...body, token: wake.token, retryForMs: Infinity, signal }
+      return this.#connection.send(`${this.#address.path}/${route}`, { ...request, ...more })
+    }
+    const ack = (acks: Ack[], done?: boolean) =>
+      send({ acks, done }).catch((error) => {
+        if (hasCode(error, ...WAKE_ENDED)) lease.abort(error)
+        throw error
+      })
+    const extendLease = async () => {
+      for (;;) await sleep(leaseMs / 3, signal).then(() => ack([]))
+    }
+    extendLease().catch(() => {})
+    let isComplete = true
+    for (const cursor of wake.streams.filter(({ isPending }) => isPending)) {
+      try {
+        await this.#processStream(cursor, handler, ack, { ...options, signal })
+      } catch (error) {
+        if (signal.aborted) break
+        if (hasCode(error, ...STREAM_ENDED)) continue
+        isComplete = false
+        onError(error)
+      }
+    }
+    if (options.signal?.aborted) {
+      // Another worker then need not wait for the end of the lease.
+      send({ acks: [], done: true }, { signal: undefined, retryForMs: 0 }).catch(() => {})
+    } else {
+      await ack([], true).catch(() => {})
+    }
+    lease.abort()
+    return isComplete
+  }
+
+  async #processStream<T>(
+    cursor: Cursor,
+    handler: Handler<T>,
+    ack: (acks: Ack[]) => Promise<unknown>,
+    { signal, contentType }: ProcessOptions & { signal: AbortSignal },
+  ) {
+    const { id, offset, tail } = cursor
+    const endpoint = { ...this.#endpoint<T>(id, contentType), pin: new Pin(cursor.incarnation) }
+    let earlierGap = cursor.gap
+    const options = { offset, skipGaps: true, signal }
+    for await (const batch of read(endpoint, options, { retryForMs: Infinity })) {
+      const gap = earlierGap ? { ...(batch.gap ?? earlierGap), from: earlierGap.from } : batch.gap
+      earlierGap = undefined
+      if (gap || batch.messages.length > 0) {
+        const handled = handler({ ...batch, id, ...(gap && { gap }) }, signal)
+        await unlessAborted(Promise.resolve(handled), signal)
+      }
+      await ack([{ stream: id, offset: batch.offset, incarnation: batch.incarnation }])
+      // Later messages come with the next wake, so that a busy stream does not starve the others.
+      if (Number(batch.offset) >= Number(tail)) return
+    }
+  }
+
+  #endpoint<T>(id: string, contentType = JSON_TYPE): Endpoint<T> {
+    const path = parsePath(`/${this.#address.bucket || "v1/stream"}/${id}`)
+    return { connection: this.#connection, path, codec: new Codec(contentType) }
+  }
+}

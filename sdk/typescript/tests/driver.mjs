@@ -1,0 +1,116 @@
+// The driver for sdk/scenarios, whose README describes its requests.
+
+import { createInterface } from "node:readline"
+import { setTimeout as sleep } from "node:timers/promises"
+import { Headwater, stopAnswer, writeAnswer } from "headwater-client"
+
+const clients = new Map()
+const running = new Map()
+
+function connect({ client, url, token, token_url, retry_for_ms, timeout_ms, headers, multiplex }) {
+  async function renew() {
+    const response = await fetch(token_url)
+    if (response.status === 500) throw new Error("the token endpoint failed")
+    return response.text()
+  }
+  const options = { retryForMs: retry_for_ms, timeoutMs: timeout_ms, headers, multiplex }
+  clients.set(client, new Headwater(url, token_url ? renew : token, options))
+}
+
+function operations(request, signal, emit) {
+  const { path, content_type: contentType, pause_ms } = request
+  const client = clients.get(request.client)
+  const stream = path && client.stream(path, { contentType })
+  const subscription = () => client.bucket(request.bucket).subscription(request.subscription)
+  const pause = () => pause_ms && sleep(pause_ms, undefined, { signal })
+  const messages = () =>
+    request.messages.map((message) => (contentType ? Buffer.from(message, "base64") : message))
+  const shown = (batch) =>
+    batch.messages.map((message) =>
+      contentType ? Buffer.from(message).toString("base64") : message,
+    )
+  return {
+    client: () => connect(request),
+    cancel: () => running.get(request.target)?.abort(),
+    create: async () => void (await stream.create({ attrs: request.attrs })),
+    append: () =>
+      stream.append(messages(), { key: request.key, expectOffset: request.expect_offset, signal }),
+    async write() {
+      const writer = stream.writer({ signal })
+      for (const message of messages()) {
+        writer.append(message)
+        await pause()
+      }
+      await writer.flush()
+    },
+    async read() {
+      const { last, since_ms: since, times } = request
+      const batches = []
+      for await (const batch of stream.read({ last, since, times, signal })) batches.push(batch)
+      return { messages: batches.flatMap(shown), times: batches.flatMap((batch) => batch.times) }
+    },
+    async follow() {
+      const options = { offset: request.offset, skipGaps: request.skip_gaps, signal }
+      for await (const batch of stream.follow(options)) {
+        emit({ messages: shown(batch), gap: Boolean(batch.gap) })
+        await pause()
+      }
+    },
+    async changes() {
+      for await (const { streams } of client.bucket(request.bucket).changes({ signal })) {
+        emit(streams.map(({ id }) => id))
+      }
+    },
+    async update() {
+      const [fold, decide] = [(count) => count + 1, (count) => [{ seat: count + 1 }]]
+      const stored = await stream.update({ initial: 0, fold, decide, key: request.key })
+      return Math.max(0, ...stored.map(({ seat }) => seat))
+    },
+    fork: async () => void (await stream.fork(request.to, { offset: request.offset })),
+    attrs: () => stream.attrs(),
+    set_attrs: () => stream.setAttrs(request.attrs),
+    answer() {
+      async function* model() {
+        yield* request.tokens
+        if (request.silent) await new Promise(() => {})
+      }
+      return writeAnswer(stream, model(), { signal })
+    },
+    stop_answer: () => stopAnswer(stream),
+    async subscribe() {
+      const { pattern, wake_stream: wakeStream, webhook_url: webhookUrl } = request
+      await subscription().create({ pattern, wakeStream, webhookUrl, leaseMs: request.lease_ms })
+    },
+    work() {
+      let calls = 0
+      async function handler({ id, messages }) {
+        if (request.fail_once && calls++ === 0) throw new Error("the first call fails")
+        emit({ stream: id, messages })
+        await pause()
+      }
+      return subscription().work(handler, { signal, onError() {} })
+    },
+    verify_webhook: async () =>
+      (await client.verifyWebhook(request.body, request.signature)).streams.map(({ id }) => id),
+    create_key: () => client.keys.create({ scopes: request.scopes, label: request.label }),
+    list_keys: async () => (await client.keys.list()).map(({ label }) => label),
+    revoke_key: () => client.keys.revoke(request.key_id),
+  }
+}
+
+async function run(request) {
+  const { id, op } = request
+  const reply = (members) => op === "cancel" || console.log(JSON.stringify({ id, ...members }))
+  const cancel = new AbortController()
+  running.set(id, cancel)
+  try {
+    const value = await operations(request, cancel.signal, (item) => reply({ item }))[op]()
+    reply({ value: value ?? null })
+  } catch (error) {
+    reply({ error: { status: error.status, code: error.code, detail: error.stack } })
+  }
+  running.delete(id)
+}
+
+for await (const line of createInterface({ input: process.stdin })) run(JSON.parse(line))
+process.exit()
