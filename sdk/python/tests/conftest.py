@@ -13,6 +13,7 @@ ROOT_KEY = "a-root-key-that-only-tests-have-0123456789"
 @pytest.fixture(scope="session")
 def server(tmp_path_factory):
     flags = ["--auth", "--read-page-size", "64KiB", "--long-poll-timeout", "300ms"]
+    flags += ["--sse-keep-alive", "1s"]
     # A bound socket keeps other programs from getting the port while the server is down.
     with socket.socket() as reserved:
         reserved.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)

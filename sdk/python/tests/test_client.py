@@ -1,11 +1,11 @@
 """Buckets, credentials, retries and bad arguments."""
 
-import time
 from concurrent.futures import ThreadPoolExecutor
 
 import httpx
 import pytest
 from headwater_client import Headwater, HeadwaterError
+from headwater_client._scheduler import Scheduler
 
 
 def test_the_change_feed_continues_through_a_crash(server, client):
@@ -73,8 +73,12 @@ def test_retries_wait_as_long_as_the_server_asks(client, monkeypatch):
         httpx.Response(429, headers={"Retry-After": "86400"}),
     ]
     delays = []
+
+    async def sleep(_, seconds):
+        delays.append(seconds)
+
     monkeypatch.setattr(httpx.HTTPTransport, "handle_request", lambda *_: answers.pop(0))
-    monkeypatch.setattr(time, "sleep", delays.append)
+    monkeypatch.setattr(Scheduler, "sleep", sleep)
     with pytest.raises(HeadwaterError, match="429"):
         client.stream("demo/a").create()
     assert list(map(int, delays)) == [0, 7]

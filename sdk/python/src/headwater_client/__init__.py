@@ -1,25 +1,66 @@
 """Client for Headwater, a server for durable streams over HTTP."""
 
-from ._bucket import Bucket
-from ._client import Headwater
-from ._errors import Conflict, HeadwaterError
-from ._results import Appended, Batch, Bootstrap, Changes, Gap, Head, Link, StreamEntry
-from ._stream import Stream
-from ._writer import Writer
+from ._answer_functions import finish_interrupted, stop_answer, write_answer
+from ._blocking.bucket import Bucket
+from ._blocking.cancellation import Cancellation
+from ._blocking.client import Headwater
+from ._blocking.stream import Stream
+from ._blocking.subscription import Subscription
+from ._blocking.writer import Writer
+from ._bucket import AsyncBucket
+from ._client import AsyncHeadwater
+from ._errors import Cancelled, ClientClosed, Conflict, HeadwaterError
+from ._http import Response
+from ._results import (
+    Appended,
+    AsyncBootstrap,
+    Batch,
+    Bootstrap,
+    Changes,
+    Cursor,
+    Gap,
+    Head,
+    Key,
+    Link,
+    StreamEntry,
+    SubscriptionInfo,
+    Wake,
+)
+from ._stream import AsyncStream
+from ._subscription import AsyncSubscription
+from ._writer import AsyncWriter
 
 __all__ = [
     "Appended",
+    "AsyncBootstrap",
+    "AsyncBucket",
+    "AsyncHeadwater",
+    "AsyncStream",
+    "AsyncSubscription",
+    "AsyncWriter",
     "Batch",
     "Bootstrap",
     "Bucket",
+    "Cancellation",
+    "Cancelled",
     "Changes",
+    "ClientClosed",
     "Conflict",
+    "Cursor",
     "Gap",
     "Head",
     "Headwater",
     "HeadwaterError",
+    "Key",
     "Link",
+    "Response",
     "Stream",
     "StreamEntry",
+    "Subscription",
+    "SubscriptionInfo",
+    "Wake",
     "Writer",
+    "finish_interrupted",
+    "stop_answer",
+    "write_answer",
 ]

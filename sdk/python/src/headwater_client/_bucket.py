@@ -1,18 +1,24 @@
 """Buckets, their listings and their change feeds."""
 
+import builtins
 import re
-from collections.abc import Iterator
+from collections.abc import AsyncGenerator
 from typing import Any
 
+from ._address import BUCKET_ID
+from ._changes import ChangeFeed
 from ._errors import ignoring
+from ._http import Request
+from ._listing import entries, pages
 from ._messages import JSON
-from ._results import Changes, StreamEntry
-from ._session import PREFER_WAIT, Session
-from ._stream import BUCKET_ID, Stream
+from ._results import Changes, StreamEntry, SubscriptionInfo
+from ._session import Session
+from ._stream import AsyncStream
+from ._subscription import AsyncSubscription, list_subscriptions
 
 
-class Bucket:
-    """A named group of streams, from `Headwater.bucket`."""
+class AsyncBucket:
+    """A named group of streams, from `AsyncHeadwater.bucket`."""
 
     def __init__(self, session: Session, bucket_id: str) -> None:
         if not re.fullmatch(BUCKET_ID, bucket_id):
@@ -20,50 +26,64 @@ class Bucket:
         self._session = session
         self._id = bucket_id
 
-    def create(self) -> None:
+    async def create(self) -> None:
         """Creates the bucket, unless it exists."""
         with ignoring("BUCKET_EXISTS"):
-            self._session.request("PUT", f"/{self._id}")
+            await self._session.request(Request("PUT", f"/{self._id}"))
 
-    def delete(self) -> None:
+    async def delete(self) -> None:
         """Deletes the bucket, if it exists. It must be empty."""
         with ignoring("BUCKET_NOT_FOUND"):
-            self._session.request("DELETE", f"/{self._id}")
+            await self._session.request(Request("DELETE", f"/{self._id}"))
 
-    def stream(self, stream_id: str, content_type: str = JSON) -> Stream:
+    def stream(self, stream_id: str, content_type: str = JSON) -> AsyncStream:
         """A handle of a stream. Sends no request."""
-        return Stream(self._session, f"{self._id}/{stream_id}", content_type)
+        return AsyncStream(self._session, f"{self._id}/{stream_id}", content_type)
 
     def list(
         self, *, prefix: str = "", attrs: bool = False, newest_first: bool = False
-    ) -> Iterator[StreamEntry]:
+    ) -> AsyncGenerator[StreamEntry, None]:
         """The streams by name or by last write. Fetches pages as they are needed."""
+        return entries(self._pages(prefix, attrs, newest_first))
+
+    async def changes(
+        self, after: str | None = None, *, prefix: str = "", retry_for: float | None = None
+    ) -> AsyncGenerator[Changes, None]:
+        """The changes since a token at once, or all streams without one. Then waits for more.
+
+        `retry_for` limits the seconds of retries after a failure.
+        """
+        feed = ChangeFeed(self._session, self._id, prefix, after)
+        try:
+            while True:
+                page = await self._session.retry(feed.next_page, self._session.following(retry_for))
+                changed = page["streams"]
+                yield Changes(
+                    streams=[_entry(each) for each in changed if each["status"] != "Deleted"],
+                    deleted=[each["stream_id"] for each in changed if each["status"] == "Deleted"],
+                    next=page["next"],
+                    complete=page["complete"],
+                )
+        finally:
+            feed.close()
+
+    def subscription(self, subscription_id: str) -> AsyncSubscription:
+        """A handle of a subscription to streams of this bucket. Sends no request."""
+        return AsyncSubscription(self._session, self._id, subscription_id)
+
+    def subscriptions(self) -> AsyncGenerator[SubscriptionInfo, None]:
+        """The subscriptions of this bucket, without their streams."""
+        return list_subscriptions(self._session, self._id)
+
+    def _pages(
+        self, prefix: str, attrs: bool, newest_first: bool
+    ) -> AsyncGenerator[builtins.list[StreamEntry], None]:
         query = {"prefix": prefix}
         if attrs:
             query["attrs"] = "true"
         if newest_first:
             query["order"] = "last_write"
-        while True:
-            page = self._session.request("GET", f"/{self._id}/streams", params=query).json()
-            yield from map(_entry, page["streams"])
-            if not page["has_more"]:
-                return
-            query["after"] = page["next_cursor"]
-
-    def changes(self, after: str | None = None, *, prefix: str = "") -> Iterator[Changes]:
-        """The changes since a token at once, or all streams without one. Then waits for more."""
-        path = f"/-/changes/{self._id}"
-        query = {"prefix": prefix, "after": after} if after else {"prefix": prefix}
-        while True:
-            page = self._session.request("GET", path, params=query, headers=PREFER_WAIT).json()
-            entries = page["streams"]
-            yield Changes(
-                streams=[_entry(entry) for entry in entries if entry["status"] != "Deleted"],
-                deleted=[entry["stream_id"] for entry in entries if entry["status"] == "Deleted"],
-                next=page["next"],
-                complete=page["complete"],
-            )
-            query |= {"after": page["next"], "live": "long-poll"}
+        return pages(self._session, f"/{self._id}/streams", query, "streams", _entry)
 
 
 def _entry(entry: dict[str, Any]) -> StreamEntry:

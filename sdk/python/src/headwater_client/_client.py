@@ -1,46 +1,189 @@
-"""The entry point."""
+"""The entry point for asyncio."""
 
+import math
 import ssl
+from collections.abc import AsyncGenerator, Mapping, Sequence
+from typing import TYPE_CHECKING, Any
 
-from ._bucket import Bucket
-from ._messages import JSON
-from ._session import Session, Token
-from ._stream import Stream
+import httpx
+
+from ._address import segment
+from ._bucket import AsyncBucket
+from ._credentials import AsyncToken, Credentials
+from ._errors import ignoring
+from ._http import Request, Response, Transport, json_request
+from ._http.with_httpx import HttpxTransport
+from ._listing import entries, pages
+from ._messages import JSON, to_json
+from ._results import Key, SubscriptionInfo, Wake
+from ._retries import NEVER
+from ._runtime import Runtime
+from ._session import RETRY_SECONDS, TIMEOUT_SECONDS, Session
+from ._stream import AsyncStream
+from ._subscription import AsyncSubscription, list_subscriptions
+from ._wakes import Delays, ErrorHandler, Handler, WakeRun
+from ._webhooks import WebhookVerifier
+
+if TYPE_CHECKING:
+    import aiohttp
+
+IDEMPOTENT_METHODS = ("GET", "HEAD", "PUT", "DELETE")
 
 
-class Headwater:
-    """A client of one server. Threads can share it.
+class AsyncHeadwater:
+    """A client of one server, for one event loop at a time. It can be made outside the loop.
 
-    `token` is an API key or JWT, or a function that returns one for each request.
-    A request is repeated for `retry_for` seconds while the server is unavailable.
+    `token` is an API key, a JWT or the token of a link, or a function that returns one.
+    The function can be `async`. Its result is used until the server refuses it.
+    Without `cache_token`, it is called for each request, and requests are not shared.
+
+    A single request is repeated for `retry_for` seconds while the server is unavailable.
+    An attempt fails after `timeout` seconds of silence. `headers` are added to each request.
+    Without `multiplex`, each reader and each append has its own request.
+    `http` is the application's HTTP client, which `close` leaves open.
     """
 
     def __init__(
         self,
         url: str,
-        token: Token = None,
+        token: AsyncToken = None,
         *,
-        retry_for: float = 60,
+        retry_for: float = RETRY_SECONDS,
+        timeout: float = TIMEOUT_SECONDS,
         tls: ssl.SSLContext | None = None,
+        headers: Mapping[str, str] | None = None,
+        multiplex: bool = True,
+        cache_token: bool = True,
+        http: "aiohttp.ClientSession | httpx.AsyncClient | None" = None,
     ) -> None:
-        if not url.startswith(("http://", "https://")):
-            raise ValueError("the URL must begin with http:// or https://")
-        self._session = Session(url, token, retry_for, tls)
+        # The import takes long, and the blocking client does not need it.
+        import aiohttp
 
-    def bucket(self, bucket_id: str) -> Bucket:
+        from ._http.with_aiohttp import AiohttpTransport
+
+        if not isinstance(http, aiohttp.ClientSession | httpx.AsyncClient | None):
+            raise TypeError("http must be an aiohttp.ClientSession or an httpx.AsyncClient")
+        if http and tls:
+            raise ValueError("with http, set TLS on that client")
+
+        def new_transport() -> Transport:
+            if isinstance(http, httpx.AsyncClient):
+                return HttpxTransport(http)
+            return AiohttpTransport(url, tls, http)
+
+        runtime = Runtime()
+        self._session = Session(
+            url,
+            Credentials(token, cache_token, runtime),
+            runtime,
+            new_transport,
+            retry_for=retry_for,
+            follow_for=math.inf,
+            timeout=timeout,
+            headers=headers,
+            multiplex=multiplex,
+        )
+
+    @classmethod
+    def _of(cls, session: Session) -> "AsyncHeadwater":
+        client = cls.__new__(cls)
+        client._session = session
+        return client
+
+    def bucket(self, bucket_id: str) -> AsyncBucket:
         """A handle of a bucket. Sends no request."""
-        return Bucket(self._session, bucket_id)
+        return AsyncBucket(self._session, bucket_id)
 
-    def stream(self, path: str, content_type: str = JSON) -> Stream:
+    def stream(self, path: str, content_type: str = JSON) -> AsyncStream:
         """A handle of `demo/a`, `ds/demo/a` or `v1/stream/a/b`. Sends no request."""
-        return Stream(self._session, path, content_type)
+        return AsyncStream(self._session, path, content_type)
 
-    def close(self) -> None:
-        """Closes the connections."""
-        self._session.http.close()
+    def subscription(self, subscription_id: str) -> AsyncSubscription:
+        """A handle of a subscription to streams below `v1/stream/`. Sends no request."""
+        return AsyncSubscription(self._session, None, subscription_id)
 
-    def __enter__(self) -> "Headwater":
+    def subscriptions(self) -> AsyncGenerator[SubscriptionInfo, None]:
+        """The subscriptions to streams below `v1/stream/`, without their streams."""
+        return list_subscriptions(self._session, None)
+
+    async def verify_webhook(self, body: bytes | str, signature: str | None) -> Wake:
+        """The wake in the unchanged body of a webhook, with its header `Webhook-Signature`.
+
+        Raises `INVALID_SIGNATURE` unless this server has signed it within five minutes.
+        Needs the extra `webhooks`.
+        """
+        return await self._session.part(WebhookVerifier).verify(body, signature)
+
+    async def process_wake(
+        self, wake: Wake, handler: Handler, *, on_error: ErrorHandler | None = None
+    ) -> None:
+        """Processes the wake of a webhook as `AsyncSubscription.work` does, and ends it.
+
+        Do not answer the webhook with `{"done":true}`, which would acknowledge failed batches.
+        """
+        await WakeRun(self._session, wake, None, handler, on_error, Delays()).run()
+
+    async def create_key(
+        self,
+        scopes: Sequence[str],
+        *,
+        label: str | None = None,
+        expires_in_seconds: int | None = None,
+    ) -> Key:
+        """Creates an API key with scopes such as `demo:read`. The request is not retried."""
+        if isinstance(scopes, str):
+            raise ValueError("scopes is a list")
+        members = {"scopes": list(scopes), "label": label, "expires_in_seconds": expires_in_seconds}
+        body = {name: value for name, value in members.items() if value is not None}
+        return _key(await self._session.json(json_request("POST", "/-/keys", body), NEVER))
+
+    def list_keys(self) -> AsyncGenerator[Key, None]:
+        """The API keys, without their tokens."""
+        return entries(pages(self._session, "/-/keys", {}, "keys", _key))
+
+    async def revoke_key(self, key_id: str) -> None:
+        """Revokes an API key, if it exists."""
+        with ignoring("KEY_NOT_FOUND"):
+            await self._session.request(Request("DELETE", f"/-/keys/{segment(key_id)}"))
+
+    async def request(
+        self,
+        method: str,
+        path: str,
+        *,
+        params: Mapping[str, str] | None = None,
+        headers: Mapping[str, str] | None = None,
+        json: object = None,
+        content: bytes | None = None,
+        retry: bool | None = None,
+    ) -> Response:
+        """Any request with the client's credential. Raises unless the status is a success.
+
+        `path` is percent-encoded and has no query. By default, POST and PATCH are not retried.
+        """
+        if not path.startswith("/") or "?" in path or "#" in path:
+            raise ValueError("the path must begin with /, and the query belongs in params")
+        named = {name.title(): value for name, value in (headers or {}).items()}
+        if json is not None:
+            named, content = {"Content-Type": JSON, **named}, to_json(json)
+        request = Request(method.upper(), path, dict(params or {}), named, content)
+        retries = request.method in IDEMPOTENT_METHODS if retry is None else retry
+        return await self._session.request(request, None if retries else NEVER)
+
+    async def close(self) -> None:
+        """Gives writers two seconds for their queues, then ends all waits and connections.
+
+        Operations that are running raise `ClientClosed`.
+        """
+        await self._session.close()
+
+    async def __aenter__(self) -> "AsyncHeadwater":
         return self
 
-    def __exit__(self, *_: object) -> None:
-        self.close()
+    async def __aexit__(self, *_: object) -> None:
+        await self.close()
+
+
+def _key(key: dict[str, Any]) -> Key:
+    times = key["created_at_ms"], key["expires_at_ms"]
+    return Key(key["key_id"], key["scopes"], key["label"], *times, key.get("token"))

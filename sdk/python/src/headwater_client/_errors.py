@@ -1,9 +1,12 @@
-"""Errors, and how responses and network failures become them."""
+"""The exceptions of the package."""
 
+import logging
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-import httpx
+log = logging.getLogger("headwater_client")
+
+STREAM_ENDED = ("STREAM_NOT_FOUND", "STREAM_DELETED", "STREAM_REPLACED")
 
 
 class HeadwaterError(Exception):
@@ -14,10 +17,35 @@ class HeadwaterError(Exception):
         self.status = status
         self.code = code
         self.retry_after = 0
+        # False for the error page of a proxy. The server's answer to a HEAD has no code either.
+        self._is_from_server = code is not None
+        # The number of the token that a 401 has refused, if a function can return a new one.
+        self._refused_token: int | None = None
 
 
 class Conflict(HeadwaterError):
     """The stream does not end at the expected offset. Nothing was appended."""
+
+
+class Cancelled(Exception):
+    """A `Cancellation` has ended the operation. An append may be stored."""
+
+
+class ClientClosed(Cancelled, RuntimeError):
+    """The client was closed before or during the operation."""
+
+    def __init__(self, detail: str = "the client is closed") -> None:
+        super().__init__(detail)
+
+
+def refusal(detail: str, status: int, code: str | None, retry_after: int = 0) -> HeadwaterError:
+    error = (Conflict if code == "OFFSET_MISMATCH" else HeadwaterError)(detail, status, code)
+    error.retry_after = retry_after
+    return error
+
+
+def incomplete(cause: object) -> HeadwaterError:
+    return HeadwaterError(f"no complete answer from the server: {cause}")
 
 
 def replaced() -> HeadwaterError:
@@ -27,35 +55,6 @@ def replaced() -> HeadwaterError:
 def history_lost(offset: str) -> HeadwaterError:
     detail = f"retention has discarded the messages before {offset}, and no snapshot covers them"
     return HeadwaterError(f"the state cannot be loaded: {detail}", 410, "OFFSET_TRIMMED")
-
-
-def raise_for_status(response: httpx.Response) -> None:
-    if response.is_success:
-        return
-    response.read()
-    if (response.request.method, response.status_code) == ("HEAD", 409):
-        raise replaced()
-    try:
-        problem = response.json()
-        code, detail = problem["code"], problem["detail"]
-    except (ValueError, KeyError, TypeError):  # The answer to a HEAD, or of a proxy.
-        code, detail = None, response.reason_phrase
-    kind = Conflict if code == "OFFSET_MISMATCH" else HeadwaterError
-    error = kind(detail, response.status_code, code)
-    if (seconds := response.headers.get("Retry-After", "")).isdecimal():
-        error.retry_after = int(seconds)
-    raise error
-
-
-@contextmanager
-def network_errors() -> Iterator[None]:
-    try:
-        yield
-    except httpx.LocalProtocolError:
-        # Its text could show the token.
-        raise ValueError("the token, content type or rule is not valid in a header") from None
-    except httpx.RequestError as error:
-        raise HeadwaterError(f"no complete answer from the server: {error!r}") from error
 
 
 @contextmanager

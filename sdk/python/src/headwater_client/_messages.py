@@ -1,49 +1,68 @@
 """Messages as request bodies and as length-prefixed frames."""
 
 import json
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Sequence
 from typing import Any
 
-from ._errors import HeadwaterError, network_errors
+from ._errors import incomplete
 
 JSON = "application/json"
-ACCEPT_FRAMES = {"Accept": "application/vnd.headwater.frames"}
+FRAMES = "application/vnd.headwater.frames"
 LENGTH_BYTES = 4
 
+_encoder = json.JSONEncoder(ensure_ascii=False, allow_nan=False, separators=(",", ":"))
 
-def encode(messages: Sequence[object], content_type: str) -> bytes:
-    """The body of one append."""
-    if content_type.partition(";")[0].strip().lower() == JSON:
-        text = json.dumps(messages, ensure_ascii=False, allow_nan=False, separators=(",", ":"))
-        return text.encode()
+
+def media_type(content_type: str) -> str:
+    return content_type.partition(";")[0].strip().lower()
+
+
+def to_json(value: object) -> bytes:
+    return _encoder.encode(value).encode()
+
+
+def encode(messages: Sequence[object], content_type: str) -> list[bytes]:
+    """The bytes of each message of one append."""
+    if content_type == JSON or media_type(content_type) == JSON:
+        return [to_json(message) for message in messages]
     match messages:
         case [str(text)] if text:
-            return text.encode()
+            return [text.encode()]
         case [bytes(data)] if data:
-            return data
+            return [data]
     raise ValueError(f"an append of {content_type} takes one str or bytes that is not empty")
 
 
-def decode(frames: Iterator[bytes], headers: Mapping[str, str]) -> Iterator[Any]:
-    is_json = "stream-record-next" in headers
-    return map(json.loads, frames) if is_json else frames
+def json_array(values: Iterable[bytes]) -> bytes:
+    return b"[%b]" % b",".join(values)
 
 
-def frame(body: bytes) -> bytes:
-    return len(body).to_bytes(LENGTH_BYTES, "big") + body
+def decode(frames: list[bytes], is_json: bool) -> list[Any]:
+    return json.loads(json_array(frames)) if is_json else frames
 
 
-def split_frames(chunks: Iterable[bytes]) -> Iterator[bytes]:
-    buffer = bytearray()
-    with network_errors():
-        for chunk in chunks:
-            buffer += chunk
-            while len(buffer) >= (end := _frame_size(buffer)):
-                yield bytes(buffer[LENGTH_BYTES:end])
-                del buffer[:end]
-    if buffer:
-        raise HeadwaterError("the answer ends inside a message")
+def join_frames(frames: Iterable[bytes]) -> bytes:
+    return b"".join([len(frame).to_bytes(LENGTH_BYTES, "big") + frame for frame in frames])
 
 
-def _frame_size(buffer: bytearray) -> int:
-    return LENGTH_BYTES + int.from_bytes(buffer[:LENGTH_BYTES], "big")
+class FrameParser:
+    """Splits a body that arrives in chunks."""
+
+    def __init__(self) -> None:
+        self._buffer = bytearray()
+
+    def feed(self, chunk: bytes) -> list[bytes]:
+        buffer, frames, start = self._buffer, [], 0
+        buffer += chunk
+        while (content := start + LENGTH_BYTES) <= len(buffer):
+            end = content + int.from_bytes(buffer[start:content], "big")
+            if end > len(buffer):
+                break
+            frames.append(bytes(buffer[content:end]))
+            start = end
+        del buffer[:start]
+        return frames
+
+    def end(self) -> None:
+        if self._buffer:
+            raise incomplete("it ends inside a message")

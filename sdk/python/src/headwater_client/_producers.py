@@ -1,13 +1,14 @@
-"""Producer headers, with which the server stores a repeated append once."""
+"""Producers, with which the server stores a repeated append once."""
 
-import os
+import itertools
+import secrets
 import string
-import uuid
-from collections.abc import Iterator
-from contextlib import contextmanager
 from typing import NamedTuple
 from urllib.parse import quote
 
+from ._address import Address
+
+TEMPORARY = "hw-tmp-"
 # A key such as `order:7` stays the same as in requests of other clients.
 UNESCAPED = string.punctuation.replace("%", "")
 
@@ -17,31 +18,32 @@ class Producer(NamedTuple):
     epoch: int = 0
     seq: int = 0
 
-    def headers(self) -> dict[str, str]:
-        return {
-            "Producer-Id": quote(self.id, safe=UNESCAPED),
-            "Producer-Epoch": str(self.epoch),
-            "Producer-Seq": str(self.seq),
-        }
+
+def named_producer(name: str, epoch: int = 0) -> Producer:
+    return Producer(quote(name, safe=UNESCAPED), epoch)
 
 
 class ProducerPool:
-    """Reuses ids, because a stream keeps only 10,000.
+    """Temporary producers. A stream sees as many ids as it has concurrent appends.
 
-    Each use has a new epoch. That needs no state for each stream, and a failure leaves no gap.
+    Each use has a new epoch. That needs no state for an idle stream, and a failure leaves no gap.
     """
 
     def __init__(self) -> None:
-        self._idle: list[Producer] = []
+        self._prefix = f"{TEMPORARY}{secrets.token_hex(12)}-"
+        self._epochs = itertools.count()
+        self._in_flight: dict[tuple[str, str], set[str]] = {}
 
-    @contextmanager
-    def borrow(self) -> Iterator[Producer]:
-        try:
-            producer = self._idle.pop()
-        except IndexError:
-            producer = Producer(uuid.uuid4().hex)
-        try:
-            # Forked processes have copies of the pool.
-            yield Producer(f"{producer.id}-{os.getpid()}", producer.epoch)
-        finally:
-            self._idle.append(Producer(producer.id, producer.epoch + 1))
+    def take(self, address: Address) -> Producer:
+        taken = self._in_flight.setdefault((address.bucket, address.name), set())
+        slot = 0
+        while (name := f"{self._prefix}{slot}") in taken:
+            slot += 1
+        taken.add(name)
+        return Producer(name, next(self._epochs))
+
+    def give_back(self, address: Address, producer: Producer) -> None:
+        stream = address.bucket, address.name
+        self._in_flight[stream].remove(producer.id)
+        if not self._in_flight[stream]:
+            del self._in_flight[stream]

@@ -1,70 +1,125 @@
-"""Single attempts to read a page or a bootstrap."""
+"""Reads a stream: pages until it is up to date, then the shared connection or long-polls."""
 
-from collections.abc import Iterator, Mapping
-from contextlib import contextmanager
+import json
+import math
+from collections.abc import Mapping
+from typing import Any
 
-import durable_streams
-import httpx
-
-from ._errors import HeadwaterError, history_lost
-from ._messages import ACCEPT_FRAMES, decode, split_frames
+from ._address import Address
+from ._errors import HeadwaterError, history_lost, incomplete
+from ._follower import Follower
+from ._http import Request, Response
+from ._messages import FRAMES, FrameParser, decode, json_array
 from ._pin import INCARNATION, Pin
-from ._results import Batch, Bootstrap, Gap
-from ._session import PREFER_WAIT, TIMEOUT
+from ._results import Batch, Gap
+from ._retries import Retries
+from ._session import Session
+from ._shared_reads import Connection, SharedReads
 
 OLDEST = "oldest"
-PLACEHOLDER = "Stream-Snapshot-Placeholder"
+RECORDS = "application/vnd.durable-stream-records+ndjson"
+
+
+def start_of(offset: str, last: int | None, since_ms: int | None) -> dict[str, str]:
+    """The query of a reader's first page."""
+    if (offset != "-1") + (last is not None) + (since_ms is not None) > 1:
+        raise ValueError("a read starts at only one of offset, last and since_ms")
+    if last is not None:
+        return {"tail_records": str(last)}
+    return {"offset": offset} if since_ms is None else {"since": str(since_ms)}
 
 
 class Reader:
-    """A position in a stream, which advances only when a whole page has arrived."""
+    """A position in a stream, which advances only over whole messages."""
 
     def __init__(
-        self, http: httpx.Client, path: str, offset: str, pin: Pin, skip_gaps: bool
+        self,
+        session: Session,
+        address: Address,
+        pin: Pin,
+        start: dict[str, str],
+        retries: Retries,
+        *,
+        skip_gaps: bool | None,
+        times: bool = False,
     ) -> None:
+        self._session = session
+        self._address = address
         self._pin = pin
-        self._skip_gaps = skip_gaps
-        self._http = http
-        self._path = path
-        self._offset = offset
+        self._position = start
+        self._retries = retries
+        self._skip_gaps = start.get("offset") == OLDEST if skip_gaps is None else skip_gaps
+        self._times = times
         self._cursor: str | None = None
         # The first request never waits: a repeated wait at `now` would skip messages.
         self._waits = False
+        self._joined: tuple[Connection, Follower] | None = None
 
-    def next_batch(self) -> Batch:
+    async def next_batch(self) -> Batch:
+        batch = await self._shared_batch()
+        batch = batch or await self._session.retry(self._own_batch, self._retries)
+        self._position, self._waits = {"offset": batch.offset}, batch.up_to_date
+        return batch
+
+    def close(self) -> None:
+        if self._joined:
+            connection, follower = self._joined
+            connection.remove(follower)
+            self._joined = None
+
+    async def _shared_batch(self) -> Batch | None:
+        session, offset = self._session, self._position.get("offset", "")
+        can_join = session.shares_requests and not self._times and offset.isdecimal()
+        if not self._joined and self._waits and can_join:
+            has_limit = self._retries.seconds < math.inf
+            follower = Follower(self._address.name, offset, self._pin.incarnation, has_limit)
+            if connection := session.part(SharedReads).join(self._address.bucket, follower):
+                self._joined = connection, follower
+        if not self._joined:
+            return None
+        follower = self._joined[1]
+        if not (batch := await follower.next_batch(session.scheduler)):
+            self._joined, self._waits = None, not follower.was_slow
+        return batch
+
+    async def _own_batch(self) -> Batch:
         try:
-            return self._page(self._offset, self._waits)
+            return await self._page(self._position, self._waits)
         except HeadwaterError as error:
             if not (self._skip_gaps and error.code == "OFFSET_TRIMMED"):
                 raise
-        return self._page(OLDEST, waits=False)
+        return await self._page({"offset": OLDEST}, waits=False)
 
-    def _page(self, offset: str, waits: bool) -> Batch:
-        # One page at a time: the official client's loop ends at a network error, but not at
-        # the end of a closed stream.
-        with durable_streams.stream(
-            self._path,
-            offset=offset,
-            live="long-poll" if waits else False,
-            cursor=self._cursor,
-            headers={**ACCEPT_FRAMES, **PREFER_WAIT},
-            params={**self._pin.query()},
-            client=self._http,
-            timeout=TIMEOUT,
-        ) as page:
-            self._pin.check(page.headers)
-            event = next(page.iter_events("bytes"), None) if page.status == 200 else None
-        messages = list(decode(split_frames([event.data]), page.headers)) if event else []
-        gap = _gap(self._offset, page.headers, self._skip_gaps) if offset == OLDEST else None
-        self._offset, self._cursor, self._waits = page.offset, page.cursor, page.up_to_date
-        closed, incarnation = "stream-closed" in page.headers, page.headers.get(INCARNATION)
-        return Batch(messages, page.offset, page.up_to_date, closed, incarnation, gap)
+    async def _page(self, start: dict[str, str], waits: bool) -> Batch:
+        request = Request("GET", self._address.path, dict(start), {"Accept": FRAMES})
+        if self._times:
+            request.query["times"], request.headers["Accept"] = "true", RECORDS
+        if waits:
+            request.query["live"] = "long-poll"
+            request.headers |= self._session.prefer_wait
+            if self._cursor:
+                request.query["cursor"] = self._cursor
+        response = await self._session.send(request, self._pin)
+        headers, offset = response.headers, start.get("offset", "")
+        if (end := headers.get("Stream-Next-Offset")) is None:
+            raise HeadwaterError("the answer has no Stream-Next-Offset", response.status)
+        messages: list[Any] = []
+        times: list[int | None] | None = [] if self._times else None
+        if response.status == 200 and self._times:
+            messages, times = _parse_records(response)
+        elif response.status == 200:
+            messages = _parse_frames(response, offset)
+        wanted = self._position.get("offset", "")
+        gap = gap_before(wanted, headers, self._skip_gaps) if offset == OLDEST else None
+        self._cursor = headers.get("Stream-Cursor")
+        up_to_date, closed = "Stream-Up-To-Date" in headers, "Stream-Closed" in headers
+        return Batch(messages, end, up_to_date, closed, headers.get(INCARNATION), gap, times)
 
 
-def _gap(wanted: str, headers: Mapping[str, str], skip_gaps: bool) -> Gap | None:
+def gap_before(wanted: str, headers: Mapping[str, str], skip_gaps: bool) -> Gap | None:
     """What lies between the offset `wanted` and a response that begins at the retained offset."""
     position = int(wanted) if wanted.isdecimal() else 0
-    retained = headers.get("stream-retained-offset", "0")
+    retained = headers.get("Stream-Retained-Offset", "0")
     if position >= int(retained):
         return None
     if not skip_gaps:
@@ -72,25 +127,31 @@ def _gap(wanted: str, headers: Mapping[str, str], skip_gaps: bool) -> Gap | None
     return Gap(f"{position:020}", retained)
 
 
-@contextmanager
-def open_bootstrap(http: httpx.Client, path: str, pin: Pin, skip_gaps: bool) -> Iterator[Bootstrap]:
-    # A small compressed chunk can expand to any size.
-    accept = {**ACCEPT_FRAMES, "Accept-Encoding": "identity"}
-    with http.stream("GET", path, params=pin.query(), headers=accept) as response:
-        pin.check(response.headers)
-        headers, frames = response.headers, split_frames(response.iter_bytes())
-        if headers.get("Content-Type") != accept["Accept"]:
-            raise HeadwaterError("the bootstrap does not come as frames", response.status_code)
-        if (snapshot := next(frames, None)) is None:
-            raise HeadwaterError("the answer ends before the snapshot")
-        # An empty snapshot at offset 0 only makes a retention rule wait.
-        covers_messages = int(headers["Stream-Snapshot-Offset"]) > 0
-        has_snapshot = (covers_messages or bool(snapshot)) and PLACEHOLDER not in headers
-        yield Bootstrap(
-            snapshot=snapshot if has_snapshot else None,
-            messages=decode(frames, headers),
-            offset=headers["Stream-Next-Offset"],
-            closed="Stream-Closed" in headers,
-            incarnation=headers.get(INCARNATION),
-            gap=None if has_snapshot else _gap("-1", headers, skip_gaps),
-        )
+def _parse_frames(response: Response, offset: str) -> list[Any]:
+    """A response without a length can break off and look complete, so the messages are counted."""
+    headers, parser = response.headers, FrameParser()
+    frames = parser.feed(response.body)
+    parser.end()
+    if is_json := "Stream-Record-Next" in headers:
+        _count_records(headers, len(frames))
+    else:
+        known = {"-1": "0", OLDEST: headers.get("Stream-Retained-Offset", "0")}
+        start, end = known.get(offset, offset), headers["Stream-Next-Offset"]
+        if start.isdecimal() and int(start) + sum(map(len, frames)) < int(end):
+            raise incomplete("messages are missing")
+    return decode(frames, is_json)
+
+
+def _parse_records(response: Response) -> tuple[list[Any], list[int | None]]:
+    if "Stream-Record-Next" not in response.headers:
+        raise HeadwaterError("only messages of JSON streams have times", 400, "RECORDS_NEED_JSON")
+    lines = response.body.split(b"\n")[:-1]
+    _count_records(response.headers, len(lines))
+    records = json.loads(json_array(lines))
+    return [record["value"] for record in records], [record.get("time_ms") for record in records]
+
+
+def _count_records(headers: Mapping[str, str], count: int) -> None:
+    end = headers["Stream-Record-Next"]
+    if int(headers.get("Stream-Record-Start", end)) + count < int(end):
+        raise incomplete("messages are missing")

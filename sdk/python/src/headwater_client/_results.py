@@ -1,6 +1,6 @@
 """What requests return. `incarnation` is for `Stream.with_incarnation`; `==` ignores it."""
 
-from collections.abc import Iterator
+from collections.abc import AsyncIterator, Iterator
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -38,7 +38,10 @@ class Appended:
 
 @dataclass(frozen=True)
 class Batch:
-    """Messages, and the offset behind them. A `gap` lies before the messages."""
+    """Messages, and the offset behind them. A `gap` lies before the messages.
+
+    `times` has the Unix milliseconds of each message, if the read has asked for them.
+    """
 
     messages: list[Any]
     offset: str
@@ -46,6 +49,7 @@ class Batch:
     closed: bool
     incarnation: str | None = field(default=None, compare=False)
     gap: Gap | None = None
+    times: list[int | None] | None = None
 
 
 @dataclass(frozen=True)
@@ -57,6 +61,18 @@ class Bootstrap:
 
     snapshot: bytes | None
     messages: Iterator[Any]
+    offset: str
+    closed: bool
+    incarnation: str | None = field(default=None, compare=False)
+    gap: Gap | None = None
+
+
+@dataclass(frozen=True)
+class AsyncBootstrap:
+    """Like `Bootstrap`, with messages for `async for`."""
+
+    snapshot: bytes | None
+    messages: AsyncIterator[Any]
     offset: str
     closed: bool
     incarnation: str | None = field(default=None, compare=False)
@@ -94,3 +110,56 @@ class Changes:
     deleted: list[str]
     next: str
     complete: bool
+
+
+@dataclass(frozen=True)
+class Key:
+    """An API key. Only the result of its creation has the `token`."""
+
+    key_id: str
+    scopes: list[str]
+    label: str | None
+    created_at_ms: int
+    expires_at_ms: int | None
+    token: str | None = field(default=None, repr=False)
+
+
+@dataclass(frozen=True)
+class Cursor:
+    """How far a subscription has processed a stream. A `gap` was discarded unprocessed."""
+
+    stream_id: str
+    acked_offset: str
+    tail_offset: str
+    pending: bool
+    incarnation: str | None = field(default=None, compare=False)
+    gap: Gap | None = None
+
+
+@dataclass(frozen=True)
+class SubscriptionInfo:
+    """The state of a subscription. `status` is `active`, `paused` or `failed`."""
+
+    subscription_id: str
+    status: str
+    pattern: str | None
+    wake_stream: str | None
+    webhook_url: str | None
+    lease_ms: int
+    description: str | None
+    pending_streams: int
+    holder: str | None
+    last_error: str | None
+    streams: list[Cursor]
+
+
+@dataclass(frozen=True)
+class Wake:
+    """The request to process streams. `bucket_id` is None on the base surface."""
+
+    bucket_id: str | None
+    subscription_id: str
+    wake_id: str
+    generation: int
+    streams: list[Cursor]
+    token: str = field(repr=False)

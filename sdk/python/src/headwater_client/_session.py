@@ -1,77 +1,212 @@
-"""Connections, credentials and retries."""
+"""What all handles of a client share: settings, connections, credentials and retries."""
 
-import random
-import ssl
-import time
-from collections.abc import Callable, Iterator
+import asyncio
+import math
+import os
+from collections.abc import Awaitable, Callable, Mapping
 from typing import Any, TypeVar
+from urllib.parse import urlencode
 
-import httpx
-
-from ._errors import HeadwaterError, network_errors, raise_for_status
-from ._pin import Pin
+from ._credentials import Credentials
+from ._errors import ClientClosed, HeadwaterError
+from ._http import OpenResponse, Prepared, Request, Response, Transport, error_of
+from ._pin import INCARNATION, Pin
 from ._producers import ProducerPool
+from ._retries import Failures, Retries
+from ._runtime import Runtime
+from ._scheduler import Scheduler
 
 T = TypeVar("T")
-Token = str | Callable[[], str] | None
 
-TIMEOUT = httpx.Timeout(60, connect=10)
-# A long-poll ends before the timeout, whatever the server's setting.
-PREFER_WAIT = {"Prefer": "wait=30"}
-TRANSIENT_STATUSES = {None, 408, 429, 502, 503, 504}
-FIRST_DELAY_SECONDS = 0.02
-MAX_DELAY_SECONDS = 2.0
+RETRY_SECONDS = 60.0
+TIMEOUT_SECONDS = 40.0
+MAX_LONG_POLL_SECONDS = 30
+MAX_ERROR_BYTES = 64 << 10
+SIGNED_LINK = "hwl_"
 
 
-def backoff() -> Iterator[float]:
-    """Growing delays in seconds, with jitter."""
-    delay = FIRST_DELAY_SECONDS
-    while True:
-        yield delay * random.uniform(0.5, 1)
-        delay = min(2 * delay, MAX_DELAY_SECONDS)
+class LoopState:
+    """What belongs to one event loop in one process."""
+
+    def __init__(self, transport: Transport) -> None:
+        self.pid = os.getpid()
+        self.scheduler = Scheduler()
+        self.transport = transport
+        self.producers = ProducerPool()
+        self.parts: dict[object, Any] = {}
 
 
 class Session:
-    """What all handles of a client share."""
-
     def __init__(
-        self, url: str, token: Token, retry_for: float, tls: ssl.SSLContext | None
+        self,
+        url: str,
+        credentials: Credentials,
+        runtime: Runtime,
+        new_transport: Callable[[], Transport],
+        *,
+        retry_for: float,
+        follow_for: float,
+        timeout: float,
+        headers: Mapping[str, str] | None,
+        multiplex: bool,
     ) -> None:
-        self._token = token
-        self._retry_for = retry_for
-        self.producers = ProducerPool()
-        # The hook raises before the official client would replace the server's error code.
-        self.http = httpx.Client(
-            base_url=url,
-            timeout=TIMEOUT,
-            verify=tls or True,
-            # Each thread uses one connection. With a limit, followers would block writers.
-            limits=httpx.Limits(max_connections=None, max_keepalive_connections=20),
-            event_hooks={"request": [self._authorize], "response": [raise_for_status]},
-        )
+        if not url.startswith(("http://", "https://")):
+            raise ValueError("the URL must begin with http:// or https://")
+        if not 0 < timeout < math.inf:
+            raise ValueError("the timeout must be a positive number of seconds")
+        self.credentials = credentials
+        self.runtime = runtime
+        self.timeout = timeout
+        self.single = Retries(retry_for)
+        # A request that several users share could have only one of their tokens.
+        self.shares_requests = multiplex and not credentials.is_per_request
+        # A long-poll ends before the timeout, whatever the server's setting.
+        wait = max(1, min(MAX_LONG_POLL_SECONDS, int(0.75 * timeout)))
+        self.prefer_wait = {"Prefer": f"wait={wait}"}
+        self.is_closed = False
+        # Counts the responses to requests that can change something.
+        self.writes = 0
+        self._url = url.rstrip("/")
+        self._headers = {name.title(): value for name, value in (headers or {}).items()}
+        self._follow_for = follow_for
+        self._new_transport = new_transport
+        self._has_answered = False
+        self._state: LoopState | None = None
+        self._inherited: list[LoopState] = []
 
-    def _authorize(self, request: httpx.Request) -> None:
-        if token := self._token() if callable(self._token) else self._token:
-            request.headers["Authorization"] = f"Bearer {token}"
+    @property
+    def state(self) -> LoopState:
+        """It is made at the first use, and again after a fork or the end of its event loop."""
+        if self.is_closed:
+            raise ClientClosed
+        state = self._state
+        if state and state.scheduler.loop is asyncio.get_running_loop():
+            return state
+        if state and state.pid != os.getpid():
+            # Finalizers must not act on the connections and the event loop of the parent.
+            self._inherited.append(state)
+        elif state and not state.scheduler.loop.is_closed():
+            raise RuntimeError("the client is in use on another event loop")
+        self._state = LoopState(self._new_transport())
+        return self._state
 
-    def request(self, method: str, path: str, **options: Any) -> httpx.Response:
-        return self.retry(lambda: self.http.request(method, path, **options))
+    @property
+    def scheduler(self) -> Scheduler:
+        return self.state.scheduler
 
-    def pinned_request(self, pin: Pin, method: str, path: str, **options: Any) -> httpx.Response:
-        response = self.request(method, path, params=pin.query(), **options)
-        pin.check(response.headers)
-        return response
+    def part(self, kind: Callable[["Session"], T]) -> T:
+        """The one object of a class for this event loop."""
+        parts = self.state.parts
+        if kind not in parts:
+            parts[kind] = kind(self)
+        part: T = parts[kind]
+        return part
 
-    def retry(self, attempt: Callable[[], T]) -> T:
-        """Repeats an idempotent request for `retry_for` seconds from its first failure."""
-        deadline, delays = None, backoff()
+    def following(self, retry_for: float | None) -> Retries:
+        return Retries(self._follow_for if retry_for is None else retry_for, is_live=True)
+
+    async def retry(self, attempt: Callable[[], Awaitable[T]], retries: Retries | None = None) -> T:
+        """Repeats an idempotent attempt. By default, it is a single request."""
+        old_token, failures = self.credentials.number, None
         while True:
             try:
-                with network_errors():
-                    return attempt()
+                return await attempt()
             except HeadwaterError as error:
-                deadline = deadline or time.monotonic() + self._retry_for
-                delay = error.retry_after + next(delays)
-                if error.status not in TRANSIENT_STATUSES or time.monotonic() + delay > deadline:
+                failures = failures or Failures(retries or self.single, old_token)
+                delay = failures.delay_after(error, self._has_answered, self.credentials.number)
+                if delay is None:
                     raise
-            time.sleep(delay)
+            await self.scheduler.sleep(delay)
+
+    async def request(
+        self, request: Request, retries: Retries | None = None, pin: Pin | None = None
+    ) -> Response:
+        return await self.retry(lambda: self.send(request, pin), retries)
+
+    async def json(
+        self, request: Request, retries: Retries | None = None, pin: Pin | None = None
+    ) -> Any:
+        """The value of the response. A body that breaks off is retried."""
+
+        async def attempt() -> Any:
+            return (await self.send(request, pin)).json()
+
+        return await self.retry(attempt, retries)
+
+    async def send(self, request: Request, pin: Pin | None = None) -> Response:
+        """One attempt. Raises unless the status is a success."""
+        state = self.state
+        prepared, token_number = await self._prepare(request, pin)
+        response = await state.scheduler.run(state.transport.send(prepared))
+        self.writes += request.method not in ("GET", "HEAD")
+        self._check(request, response, token_number)
+        if pin:
+            pin.check(response.headers.get(INCARNATION))
+        return response
+
+    async def open(self, request: Request, pin: Pin | None = None) -> OpenResponse:
+        """Like `send`, but returns before the body has arrived. The caller closes the response."""
+        state = self.state
+        prepared, token_number = await self._prepare(request, pin)
+        response: OpenResponse | None = None
+
+        async def start() -> OpenResponse:
+            nonlocal response
+            response, body = await state.transport.open(prepared), b""
+            while response.status >= 300 and len(body) < MAX_ERROR_BYTES:
+                if not (chunk := await response.read()):
+                    break
+                body += chunk
+            self._check(request, Response(response.status, response.headers, body), token_number)
+            if pin:
+                pin.check(response.headers.get(INCARNATION))
+            return response
+
+        try:
+            return await state.scheduler.run(start())
+        except BaseException:
+            if response:
+                response.close()
+            raise
+
+    async def close(self) -> None:
+        state = self._state
+        if (
+            self.is_closed
+            or not state
+            or state.pid != os.getpid()
+            or state.scheduler.loop.is_closed()
+        ):
+            self.is_closed = True
+            return
+        try:
+            await self.scheduler.close()
+        finally:
+            self.is_closed = True
+            await state.transport.close()
+
+    async def _prepare(self, request: Request, pin: Pin | None) -> tuple[Prepared, int]:
+        if (token := request.bearer) is None:
+            token = await self.credentials.get(self.scheduler, self.timeout)
+        query = request.query | pin.query() if pin else dict(request.query)
+        headers = self._headers | request.headers
+        if token.startswith(SIGNED_LINK):
+            query["token"] = token
+        elif token:
+            headers["Authorization"] = f"Bearer {token}"
+        if not all(value.isascii() and value.isprintable() for value in headers.values()):
+            raise ValueError("the token, content type or rule is not valid in a header")
+        url = self._url + request.path + (f"?{urlencode(query)}" if query else "")
+        prepared = Prepared(request.method, url, headers, request.body, self.timeout)
+        return prepared, self.credentials.number
+
+    def _check(self, request: Request, response: Response, token_number: int) -> None:
+        if 200 <= response.status < 300:
+            self._has_answered = True
+            return
+        error = error_of(request.method, response)
+        self._has_answered |= error._is_from_server
+        if error.status == 401 and request.bearer is None and self.credentials.is_renewable:
+            self.credentials.refuse(token_number)
+            error._refused_token = token_number
+        raise error

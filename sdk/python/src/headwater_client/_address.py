@@ -1,0 +1,48 @@
+"""The names and URLs of streams."""
+
+import re
+from typing import NamedTuple
+from urllib.parse import quote
+
+BUCKET_ID = r"[a-z0-9_-]{4,64}"
+
+
+class Address(NamedTuple):
+    """`path` and `resources` are percent-encoded. `bucket` is empty on the base surface."""
+
+    path: str
+    resources: str
+    bucket: str
+    name: str
+
+
+def parse_address(path: str) -> Address:
+    """Refuses a path that would lead to another resource than a stream."""
+    path = path.removeprefix("/")
+    encoded = f"/{quote(path)}"
+    match path.split("/"):
+        case ["v1", "stream", *names] if names:
+            if names[0] != "__ds" and not {"", ".", "..", "~"}.intersection(names):
+                return Address(encoded, f"{encoded}/~", "", "/".join(names))
+        case ["ds", bucket, name] | [bucket, name] if re.fullmatch(BUCKET_ID, bucket):
+            if name not in ("", ".", "..", "streams"):
+                return Address(encoded, encoded, bucket, name)
+    raise ValueError(f"{path!r} is not BUCKET/NAME, ds/BUCKET/NAME or v1/stream/PATH")
+
+
+def shared_path(operation: str, bucket: str) -> str:
+    """The URL that reads, or appends to, many streams."""
+    return f"/-/{operation}/{bucket}" if bucket else f"/-/{operation}"
+
+
+def segment(name: str) -> str:
+    """A name as one segment of a path."""
+    if name in ("", ".", ".."):
+        raise ValueError(f"{name!r} is not a valid name")
+    return quote(name, safe="")
+
+
+def checked_offset(offset: str) -> str:
+    if not offset.isdecimal():
+        raise ValueError(f"{offset!r} is not an offset that the server has returned")
+    return offset

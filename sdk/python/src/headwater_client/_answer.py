@@ -1,0 +1,153 @@
+"""The answer of a language model as one JSON stream: a start, tokens, and an end."""
+
+import asyncio
+from collections.abc import AsyncIterable, Iterable
+from contextlib import suppress
+from typing import Literal
+
+from ._bucket import AsyncBucket
+from ._errors import STREAM_ENDED, Cancelled, HeadwaterError, ignoring
+from ._http import Request
+from ._messages import to_json
+from ._retries import LIVE, NEVER
+from ._scheduler import GRACE_SECONDS, Signal
+from ._stream import AsyncStream
+
+Tokens = AsyncIterable[str] | Iterable[str]
+Outcome = Literal["complete", "stopped"]
+
+SILENCE_SECONDS = 1.0
+# The answer to a HEAD has no body with the code.
+GONE: dict[int | None, str] = {
+    404: "STREAM_NOT_FOUND",
+    409: "STREAM_REPLACED",
+    410: "STREAM_DELETED",
+}
+
+
+async def write(stream: AsyncStream, tokens: Tokens) -> Outcome:
+    # The work is a task of its own, which outlives a caller that is cancelled again and again.
+    scheduler, answer = stream._session.scheduler, _Answer(stream, tokens)
+    task = scheduler.spawn(answer.write())
+    try:
+        await scheduler.join(task)
+    except asyncio.CancelledError:
+        answer.stop()
+        scheduler.finish_before_close(task)
+        scheduler.loop.call_later(GRACE_SECONDS, task.cancel)
+        with suppress(Cancelled):
+            await scheduler.join(task, GRACE_SECONDS)
+        raise
+    return task.result()
+
+
+async def stop(stream: AsyncStream) -> None:
+    with ignoring("STREAM_CLOSED"):
+        await stream.close({"type": "end", "reason": "stopped"})
+
+
+async def finish_interrupted(bucket: AsyncBucket, prefix: str) -> None:
+    if not isinstance(prefix, str):
+        raise TypeError("finish_interrupted needs a prefix")
+    async for entry in bucket.list(prefix=prefix):
+        if not entry.closed and int(entry.offset):
+            answer = bucket.stream(entry.stream_id).with_incarnation(entry.incarnation)
+            with ignoring("STREAM_CLOSED", *STREAM_ENDED):
+                await answer.close({"type": "end", "reason": "interrupted"})
+
+
+class _Answer:
+    def __init__(self, stream: AsyncStream, tokens: Tokens) -> None:
+        self._stream = stream.with_incarnation()
+        self._session = stream._session
+        self._scheduler = stream._session.scheduler
+        self._tokens = tokens
+        self._outbox = self._stream._outbox(LIVE)
+        self._changed = Signal()
+        self._is_stopped = False
+        self._token_count = 0
+        self._model: asyncio.Task[None] | None = None
+
+    def stop(self) -> None:
+        self._is_stopped = True
+        self._changed.notify()
+
+    async def write(self) -> Outcome:
+        outcome: Outcome = "stopped"
+        model_error = None
+        try:
+            with ignoring("STREAM_CLOSED"):
+                await self._stream.append({"type": "start"}, expect_offset="-1")
+                is_complete, model_error = await self._copy_tokens()
+                reason = "error" if model_error else "complete" if is_complete else "stopped"
+                await self._outbox.flush()
+                await self._stream._close_with([{"type": "end", "reason": reason}], LIVE)
+                outcome = "complete" if is_complete else "stopped"
+        except Exception:
+            if not model_error:
+                raise
+        finally:
+            self._outbox.discard()
+            await self._end_model()
+        if model_error:
+            raise model_error
+        return outcome
+
+    async def _copy_tokens(self) -> tuple[bool, BaseException | None]:
+        """Whether the model has finished, and its error. Raises the errors of the stream."""
+        if self._is_stopped:
+            return False, None
+        copying = self._session.runtime.copy(self._tokens, self._encode, self._outbox)
+        model = self._model = self._scheduler.spawn(copying)
+        watch = self._scheduler.spawn(self._watch())
+        model.add_done_callback(self._changed.notify)
+        watch.add_done_callback(self._changed.notify)
+        try:
+            await self._scheduler.until(
+                self._changed, lambda: self._is_stopped or model.done() or watch.done()
+            )
+        finally:
+            model.cancel()
+            watch.cancel()
+        if watch.done():
+            watch.result()
+        if not model.done() or model.cancelled():
+            return False, None
+        error = model.exception()
+        if self._outbox.error and error is self._outbox.error:
+            raise self._outbox.error
+        return not error, error
+
+    def _encode(self, text: str) -> bytes:
+        self._token_count += 1
+        return b'{"type":"token","text":%b}' % to_json(text)
+
+    async def _watch(self) -> None:
+        """Raises when the stream takes no more tokens. Without tokens, no append would show it."""
+        can_read = True
+        while True:
+            count = self._token_count
+            await self._scheduler.sleep(SILENCE_SECONDS)
+            if self._outbox.error:
+                raise self._outbox.error
+            if can_read and count == self._token_count:
+                can_read = await self._check_open()
+
+    async def _check_open(self) -> bool:
+        """Returns false if the credential may not ask."""
+        try:
+            head = Request("HEAD", self._stream._address.path)
+            response = await self._session.request(head, NEVER, self._stream._pin)
+        except HeadwaterError as error:
+            if error._is_from_server and (code := GONE.get(error.status)):
+                raise HeadwaterError("the stream has ended", error.status, code) from None
+            return error.status != 403
+        if "Stream-Closed" in response.headers:
+            raise HeadwaterError("the stream is closed", 409, "STREAM_CLOSED")
+        return True
+
+    async def _end_model(self) -> None:
+        with suppress(Cancelled):
+            if not self._model:
+                self._model = self._scheduler.spawn(self._session.runtime.end(self._tokens))
+            await self._scheduler.join(self._model, GRACE_SECONDS)

@@ -1,0 +1,57 @@
+"""The functions for answers. With an asynchronous handle, their result is awaited."""
+
+from collections.abc import Coroutine, Iterable
+from typing import Any, overload
+
+from . import _answer
+from ._answer import Outcome, Tokens
+from ._blocking.bucket import Bucket
+from ._blocking.calls import run
+from ._blocking.stream import Stream
+from ._bucket import AsyncBucket
+from ._stream import AsyncStream
+
+
+@overload
+def write_answer(stream: Stream, tokens: Iterable[str]) -> Outcome: ...
+@overload
+def write_answer(stream: AsyncStream, tokens: Tokens) -> Coroutine[Any, Any, Outcome]: ...
+def write_answer(
+    stream: Stream | AsyncStream, tokens: Tokens
+) -> Outcome | Coroutine[Any, Any, Outcome]:
+    """Writes an answer to an empty JSON stream, and closes it. Returns `complete` or `stopped`.
+
+    Raises `Conflict` if another writer has started. If `tokens` raises, the answer ends with
+    `error`, and the exception is raised again. A cancellation ends it with `stopped`.
+    With a blocking stream, `tokens` is iterated in another thread.
+    """
+    if isinstance(stream, AsyncStream):
+        return _answer.write(stream, tokens)
+    return run(_answer.write(stream._stream, tokens))
+
+
+@overload
+def stop_answer(stream: Stream) -> None: ...
+@overload
+def stop_answer(stream: AsyncStream) -> Coroutine[Any, Any, None]: ...
+def stop_answer(stream: Stream | AsyncStream) -> Coroutine[Any, Any, None] | None:
+    """Ends an answer from any process. Its `write_answer` returns within about two seconds."""
+    if isinstance(stream, AsyncStream):
+        return _answer.stop(stream)
+    return run(_answer.stop(stream._stream))
+
+
+@overload
+def finish_interrupted(bucket: Bucket, prefix: str) -> None: ...
+@overload
+def finish_interrupted(bucket: AsyncBucket, prefix: str) -> Coroutine[Any, Any, None]: ...
+def finish_interrupted(
+    bucket: Bucket | AsyncBucket, prefix: str
+) -> Coroutine[Any, Any, None] | None:
+    """Ends all started, open answers whose ids begin with `prefix`.
+
+    Call it when the only writer of these answers starts.
+    """
+    if isinstance(bucket, AsyncBucket):
+        return _answer.finish_interrupted(bucket, prefix)
+    return run(_answer.finish_interrupted(bucket._bucket, prefix))

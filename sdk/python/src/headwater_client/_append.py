@@ -1,0 +1,113 @@
+"""One append: its request alone, and its part of a shared request."""
+
+import time
+from dataclasses import dataclass
+from typing import Any
+
+from ._address import Address
+from ._errors import HeadwaterError, refusal
+from ._http import Request
+from ._messages import JSON, join_frames, json_array, media_type
+from ._pin import INCARNATION, Pin
+from ._producers import TEMPORARY, Producer
+from ._results import Appended
+from ._session import Session
+
+
+@dataclass(slots=True)
+class Append:
+    """`numbers_each` is for a producer whose numbers count messages, as in `append-batch`."""
+
+    address: Address
+    content_type: str
+    messages: list[bytes]
+    pin: Pin
+    producer: Producer | None = None
+    expect_offset: str | None = None
+    closes: bool = False
+    numbers_each: bool = False
+    # When the first attempt began.
+    sent_at: float | None = None
+    # `append-batch` uses a producer number for each message, `/-/append` one for all.
+    # So several messages that may have reached the server on one route stay on it.
+    must_go_alone: bool = False
+    must_share: bool = False
+
+    @property
+    def size(self) -> int:
+        return sum(map(len, self.messages))
+
+    @property
+    def is_batch(self) -> bool:
+        """Whether its request alone is `append-batch`."""
+        if len(self.messages) < 2:
+            return False
+        return self.numbers_each or media_type(self.content_type) != JSON
+
+    async def send_alone(self, session: Session) -> Appended:
+        assert self.producer
+        headers = {
+            "Content-Type": self.content_type,
+            "Producer-Id": self.producer.id,
+            "Producer-Epoch": str(self.producer.epoch),
+            "Producer-Seq": str(self.producer.seq),
+        }
+        if self.expect_offset is not None:
+            headers["Stream-Expected-Offset"] = self.expect_offset
+        if self.closes:
+            headers["Stream-Closed"] = "true"
+        # The age must not leave out the wait for a new token.
+        if session.credentials.is_renewable:
+            await session.credentials.get(session.scheduler, session.timeout)
+        query = {name: str(age) for name, age in self._begin_attempt().items()}
+        is_json = media_type(self.content_type) == JSON
+        if not self.is_batch:
+            body = json_array(self.messages) if is_json else self.messages[0]
+            request = Request("POST", self.address.path, query, headers, body)
+            response = await session.send(request, self.pin)
+            if (offset := response.headers.get("Stream-Next-Offset")) is None:
+                raise HeadwaterError("the answer has no Stream-Next-Offset", response.status)
+            return Appended(offset, response.status == 204, response.headers.get(INCARNATION))
+        self.must_go_alone = True
+        frames = [json_array([each]) for each in self.messages] if is_json else self.messages
+        path = f"{self.address.resources}/append-batch"
+        request = Request("POST", path, query, headers, join_frames(frames))
+        results = (await session.send(request, self.pin)).json()
+        for result in results:
+            if "code" in result:
+                raise refusal(result["error"], result["status"], result["code"])
+        return Appended(results[-1]["stream_next_offset"], False, self.pin.incarnation)
+
+    def shared_entry(self) -> dict[str, object]:
+        """Its element of `appends`. Its messages follow as frames."""
+        assert self.producer
+        name, epoch, seq = self.producer
+        entry: dict[str, object] = {
+            "stream": self.address.name,
+            "frames": len(self.messages),
+            "content_type": self.content_type,
+            "producer": {"id": name, "epoch": epoch, "seq": seq, **self._begin_attempt()},
+        }
+        if self.pin.incarnation:
+            entry["incarnation"] = self.pin.incarnation
+        if self.expect_offset is not None:
+            entry["expected_offset"] = self.expect_offset
+        if self.closes:
+            entry["close"] = True
+        return entry
+
+    def shared_result(self, result: dict[str, Any]) -> Appended:
+        if result["status"] >= 400:
+            retry_after = int(result.get("retry_after", 0))
+            raise refusal(result["detail"], result["status"], result["code"], retry_after)
+        self.pin.check(result.get("incarnation"))
+        return Appended(result["next_offset"], "duplicate" in result, result.get("incarnation"))
+
+    def _begin_attempt(self) -> dict[str, int]:
+        """With the age of a retry, the server knows if it may have forgotten the producer."""
+        now = time.monotonic()
+        if self.sent_at is None:
+            self.sent_at = now
+        elif self.producer and self.producer.id.startswith(TEMPORARY):
+            return {"retry_age_ms": int(1000 * (now - self.sent_at)) + 1}
+        return {}

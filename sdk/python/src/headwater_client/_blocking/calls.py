@@ -1,0 +1,179 @@
+"""Runs a coroutine on the background loop while the calling thread waits.
+
+The waiting thread also runs the application's functions for that coroutine, so that they see
+its thread-local state.
+"""
+
+import asyncio
+import queue
+import sys
+import threading
+import time
+from collections.abc import AsyncGenerator, Callable, Coroutine, Generator
+from contextlib import suppress
+from contextvars import ContextVar
+from typing import Any, Generic, TypeVar
+
+from .._errors import Cancelled
+from .._scheduler import GRACE_SECONDS
+from .cancellation import active
+from .threads import Threads, settle, threads
+
+T = TypeVar("T")
+
+# After Ctrl-C, an operation gets this time to end, which includes the end of an answer.
+INTERRUPT_SECONDS = GRACE_SECONDS + 0.5
+
+_caller: ContextVar["_Call[Any] | None"] = ContextVar("caller", default=None)
+_running: set[asyncio.Task[Any]] = set()
+
+
+def run(work: Coroutine[Any, Any, T], is_cancellable: bool = True) -> T:
+    if sys.is_finalizing() or threading.current_thread() is threads().loop_thread:
+        work.close()
+        raise RuntimeError("a blocking client cannot be used in this finalizer")
+    call, cancellations = _Call(work), active.get() if is_cancellable else ()
+    try:
+        for cancellation in cancellations:
+            cancellation._callbacks.add(call.cancel)
+        if any(cancellation.cancelled for cancellation in cancellations):
+            work.close()
+            raise Cancelled("the operation was cancelled")
+        return call.run()
+    finally:
+        for cancellation in cancellations:
+            cancellation._callbacks.discard(call.cancel)
+
+
+def iterate(items: AsyncGenerator[T, None]) -> Generator[T, None, None]:
+    """The items, which must not be None."""
+    owner = threads()
+
+    async def next_item() -> T | None:
+        return await anext(items, None)
+
+    try:
+        while (item := run(next_item())) is not None:
+            yield item
+            if threads() is not owner:
+                raise RuntimeError("an iterator cannot be continued after a fork")
+    finally:
+        # The garbage collector can get here in any thread, so this must not wait.
+        soon(owner, lambda: _keep(owner.loop.create_task(_close(items))))
+
+
+def soon(owner: Threads, function: Callable[[], object]) -> None:
+    """Calls a function on the event loop, unless that belongs to the parent process."""
+    if not sys.is_finalizing() and owner.loop_thread.is_alive():
+        owner.loop.call_soon_threadsafe(function)
+
+
+async def call_in_caller(function: Callable[..., T], *arguments: object) -> T:
+    """Calls a function in the thread that waits for this task, or else in the pool."""
+    if not (call := _caller.get()) or call.has_ended:
+        return await threads().pool.call(function, *arguments)
+    job = _Job(function, arguments)
+    call.jobs.put(job)
+    try:
+        await asyncio.shield(job.outcome)
+    except asyncio.CancelledError:
+        job.is_wanted = False
+        if job.has_started:
+            # The caller cannot return before. A worker keeps its lease for that time.
+            await job.outcome
+        raise
+    value, error = job.outcome.result()
+    if error:
+        raise error
+    result: T = value
+    return result
+
+
+class _Job:
+    def __init__(self, function: Callable[..., Any], arguments: tuple[object, ...]) -> None:
+        self.outcome: asyncio.Future[tuple[Any, Exception | None]] = asyncio.Future()
+        self.is_wanted = True
+        self.has_started = False
+        self._function = function
+        self._arguments = arguments
+
+    def run(self, cancel_call: Callable[[], None]) -> None:
+        result: tuple[Any, Exception | None] = None, Cancelled("the operation was cancelled")
+        try:
+            self.has_started = True
+            if self.is_wanted:
+                result = self._function(*self._arguments), None
+        except Exception as error:
+            result = None, error
+        except BaseException:
+            cancel_call()
+            raise
+        finally:
+            settle(self.outcome, result)
+
+
+class _Call(Generic[T]):
+    def __init__(self, work: Coroutine[Any, Any, T]) -> None:
+        # None follows the last job.
+        self.jobs: queue.SimpleQueue[_Job | None] = queue.SimpleQueue()
+        self.has_ended = False
+        self._work = work
+        self._loop = threads().loop
+        self._task: asyncio.Task[T] | None = None
+        self._is_cancelled = False
+
+    def run(self) -> T:
+        try:
+            self._loop.call_soon_threadsafe(self._start)
+            while job := self.jobs.get():
+                job.run(self.cancel)
+        except BaseException:
+            self.cancel()
+            self._wait_after_interrupt()
+            raise
+        # The task's context refers to this call. A cycle would keep the result in memory.
+        task, self._task = self._task, None
+        if not task or task.cancelled():
+            raise Cancelled("the operation was cancelled")
+        return task.result()
+
+    def cancel(self) -> None:
+        self._loop.call_soon_threadsafe(self._cancel)
+
+    def _wait_after_interrupt(self) -> None:
+        deadline = time.monotonic() + INTERRUPT_SECONDS
+        with suppress(queue.Empty):
+            while not self.has_ended:
+                if job := self.jobs.get(timeout=max(deadline - time.monotonic(), 0)):
+                    job.run(self.cancel)
+
+    def _start(self) -> None:
+        _caller.set(self)
+        self._task = _keep(self._loop.create_task(self._work))
+        self._task.add_done_callback(self._end)
+        if self._is_cancelled:
+            self._task.cancel()
+
+    def _cancel(self) -> None:
+        if (task := self._task) and not self._is_cancelled:
+            task.cancel()
+        self._is_cancelled = True
+
+    def _end(self, task: asyncio.Task[T]) -> None:
+        if not task.cancelled():
+            task.exception()
+        self.has_ended = True
+        self.jobs.put(None)
+
+
+async def _close(items: AsyncGenerator[Any, None]) -> None:
+    # After a second Ctrl-C, the generator can still be running. Its cancellation ends it.
+    with suppress(RuntimeError):
+        await items.aclose()
+
+
+def _keep(task: asyncio.Task[T]) -> asyncio.Task[T]:
+    """The event loop has only a weak reference to a task."""
+    _running.add(task)
+    task.add_done_callback(_running.discard)
+    return task

@@ -1,0 +1,74 @@
+"""Runs the code of a blocking application outside the event loop."""
+
+import inspect
+from collections.abc import AsyncIterable, Awaitable, Callable, Iterable
+from contextlib import suppress
+from typing import TypeVar, cast
+
+from .._runtime import Runtime, Sink
+from .calls import call_in_caller, run
+from .threads import threads
+
+T = TypeVar("T")
+
+
+class BlockingRuntime(Runtime):
+    async def call(self, function: Callable[..., T | Awaitable[T]], *arguments: object) -> T:
+        return _not_awaitable(await call_in_caller(function, *arguments))
+
+    async def call_shared(self, function: Callable[[], T | Awaitable[T]]) -> T:
+        return _not_awaitable(await threads().pool.call(function))
+
+    async def copy(
+        self, source: AsyncIterable[T] | Iterable[T], encode: Callable[[T], bytes], sink: Sink
+    ) -> None:
+        """A thread cannot be interrupted, so a silent generator ends at its next item."""
+        if isinstance(source, AsyncIterable) and not isinstance(source, Iterable):
+            raise TypeError("an asynchronous iterator needs AsyncHeadwater")
+        is_wanted, has_ended = True, False
+
+        def copy_all() -> None:
+            nonlocal has_ended
+            iterator = iter(source)
+            try:
+                for item in iterator:
+                    if not is_wanted:
+                        return
+                    if not sink.offer(data := encode(item)):
+                        run(sink.put(data))
+            finally:
+                has_ended = True
+                _close(iterator)
+                if iterator is not source:
+                    _close(source)
+
+        try:
+            await threads().pool.call(copy_all)
+        finally:
+            is_wanted = False
+            if not has_ended and not inspect.isgenerator(source):
+                # Closing the response of a model ends the read that waits for it.
+                with suppress(Exception):
+                    await self.end(source)
+
+    async def end(self, source: object) -> None:
+        await threads().pool.call(_close, source)
+
+    def start_writing(self, writer: object, start: Callable[[], None]) -> None:
+        threads().loop.call_soon_threadsafe(start)
+        threads().exit_guard.add(writer)
+
+    def end_writing(self, writer: object) -> None:
+        threads().exit_guard.remove(writer)
+
+
+def _close(source: object) -> None:
+    if close := getattr(source, "close", None):
+        close()
+
+
+def _not_awaitable(result: T | Awaitable[T]) -> T:
+    if inspect.iscoroutine(result):
+        result.close()
+        raise TypeError("an async function needs AsyncHeadwater")
+    return cast(T, result)

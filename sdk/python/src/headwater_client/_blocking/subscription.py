@@ -1,0 +1,84 @@
+"""The blocking operations on a subscription."""
+
+from collections.abc import Mapping, Sequence
+from typing import NoReturn
+
+from .._results import SubscriptionInfo
+from .._subscription import AsyncSubscription
+from .._wakes import ErrorHandler, Handler
+from .calls import run
+
+
+class Subscription:
+    """Durable cursors on streams, from `Bucket.subscription` or `Headwater.subscription`.
+
+    Streams are named without their bucket, or without `v1/stream/`.
+    """
+
+    def __init__(self, subscription: AsyncSubscription) -> None:
+        self._subscription = subscription
+
+    def create(
+        self,
+        *,
+        pattern: str | None = None,
+        streams: Sequence[str] = (),
+        wake_stream: str | None = None,
+        webhook_url: str | None = None,
+        lease_ms: int | None = None,
+        description: str | None = None,
+    ) -> None:
+        """Creates the subscription, unless it exists with this configuration.
+
+        It needs a `pattern` or `streams`, and either a `wake_stream` or a `webhook_url`.
+        The application creates the wake stream.
+        """
+        run(
+            self._subscription.create(
+                pattern=pattern,
+                streams=streams,
+                wake_stream=wake_stream,
+                webhook_url=webhook_url,
+                lease_ms=lease_ms,
+                description=description,
+            )
+        )
+
+    def info(self) -> SubscriptionInfo:
+        """The state of the subscription, with the cursors of all its streams."""
+        return run(self._subscription.info())
+
+    def pause(self) -> None:
+        """Stops new wakes. The cursors stay."""
+        run(self._subscription.pause())
+
+    def resume(self) -> None:
+        """Ends a pause."""
+        run(self._subscription.resume())
+
+    def seek(self, offsets: Mapping[str, str]) -> None:
+        """Sets the cursor of each named stream to an offset, `-1`, `oldest` or `now`."""
+        run(self._subscription.seek(offsets))
+
+    def link(self, *streams: str) -> None:
+        """Adds streams. Those that exist start at their end."""
+        run(self._subscription.link(*streams))
+
+    def unlink(self, stream: str) -> None:
+        """Removes a stream that was added by name."""
+        run(self._subscription.unlink(stream))
+
+    def delete(self) -> None:
+        """Deletes the subscription, if it exists."""
+        run(self._subscription.delete())
+
+    def work(
+        self, handler: Handler, *, on_error: ErrorHandler | None = None, name: str | None = None
+    ) -> NoReturn:
+        """Calls `handler(stream_id, batch)` for new messages, at least once, until it is cancelled.
+
+        A batch is acknowledged when the handler returns. If it raises, the batch comes again after
+        a delay, and `on_error(stream_id, error)` is called. By default, the error is logged.
+        An exception in `on_error` ends the loop. `name` is shown as the subscription's `holder`.
+        """
+        run(self._subscription.work(handler, on_error=on_error, name=name))

@@ -1,0 +1,35 @@
+"""Appends in the background, in batches."""
+
+from .._errors import Cancelled
+from .._messages import encode
+from .._outbox import Outbox
+from .calls import run
+
+
+class Writer:
+    """Stores messages in order and once, from `Stream.writer`. Threads can share it.
+
+    Leaving a `with` block flushes, except by Ctrl-C or `Cancelled`: the messages are then sent in
+    the background. The program does not exit before its writers have stored their messages, or
+    have failed. After a failed request, queued messages are dropped and each call raises the error.
+    """
+
+    def __init__(self, outbox: Outbox) -> None:
+        self._outbox = outbox
+
+    def append(self, message: object) -> None:
+        """Queues a message. Blocks while the queue is full."""
+        data = encode([message], self._outbox.content_type)[0]
+        if not self._outbox.offer(data):
+            run(self._outbox.put(data))
+
+    def flush(self) -> None:
+        """Waits until all queued messages are on the server's disk."""
+        run(self._outbox.flush())
+
+    def __enter__(self) -> "Writer":
+        return self
+
+    def __exit__(self, kind: type[BaseException] | None = None, *_: object) -> None:
+        if kind is None or not issubclass(kind, KeyboardInterrupt | Cancelled):
+            self.flush()

@@ -1,0 +1,89 @@
+"""Reads a bootstrap while it arrives."""
+
+from collections.abc import AsyncIterator
+from typing import Any
+
+from ._address import Address
+from ._errors import HeadwaterError, incomplete
+from ._http import OpenResponse, Request
+from ._messages import FRAMES, FrameParser, decode
+from ._pin import INCARNATION, Pin
+from ._reader import gap_before
+from ._results import Gap
+from ._session import Session
+
+PLACEHOLDER = "Stream-Snapshot-Placeholder"
+
+
+class OpenBootstrap:
+    """The snapshot, and the response with the later messages. The owner closes it."""
+
+    def __init__(self, session: Session, response: OpenResponse) -> None:
+        headers = response.headers
+        self.snapshot: bytes | None = None
+        self.gap: Gap | None = None
+        self.offset = headers["Stream-Next-Offset"]
+        self.closed = "Stream-Closed" in headers
+        self.incarnation = headers.get(INCARNATION)
+        self._session = session
+        self._response = response
+        self._parser = FrameParser()
+        self._frames: list[bytes] = []
+        self._is_json = "Stream-Record-Next" in headers
+        self._position = max(
+            int(headers["Stream-Snapshot-Offset"]), int(headers.get("Stream-Retained-Offset", "0"))
+        )
+
+    @classmethod
+    async def open(
+        cls, session: Session, address: Address, pin: Pin, skip_gaps: bool
+    ) -> "OpenBootstrap":
+        """One attempt."""
+        # A small compressed chunk can expand to any size.
+        accept = {"Accept": FRAMES, "Accept-Encoding": "identity"}
+        request = Request("GET", f"{address.resources}/bootstrap", {}, accept)
+        response = await session.open(request, pin)
+        try:
+            if response.headers.get("Content-Type") != FRAMES:
+                raise HeadwaterError("the bootstrap does not come as frames", response.status)
+            bootstrap = cls(session, response)
+            await bootstrap._read_snapshot(skip_gaps)
+        except BaseException:
+            response.close()
+            raise
+        return bootstrap
+
+    async def next_messages(self) -> list[Any]:
+        """The messages that arrive next, or none at the end."""
+        frames, self._frames = self._frames or await self._next_frames(), []
+        self._position += sum(map(len, frames)) + self._is_json * len(frames)
+        if not frames and self._position < int(self.offset):
+            raise incomplete("messages are missing")
+        return decode(frames, self._is_json)
+
+    async def messages(self) -> AsyncIterator[Any]:
+        while messages := await self.next_messages():
+            for message in messages:
+                yield message
+
+    def close(self) -> None:
+        self._response.close()
+
+    async def _read_snapshot(self, skip_gaps: bool) -> None:
+        if not (frames := await self._next_frames()):
+            raise incomplete("it ends before the snapshot")
+        snapshot, *self._frames = frames
+        headers = self._response.headers
+        # An empty snapshot at offset 0 only makes a retention rule wait.
+        covers_messages = int(headers["Stream-Snapshot-Offset"]) > 0
+        if (covers_messages or snapshot) and PLACEHOLDER not in headers:
+            self.snapshot = snapshot
+        else:
+            self.gap = gap_before("-1", headers, skip_gaps)
+
+    async def _next_frames(self) -> list[bytes]:
+        while chunk := await self._session.scheduler.run(self._response.read()):
+            if frames := self._parser.feed(chunk):
+                return frames
+        self._parser.end()
+        return []

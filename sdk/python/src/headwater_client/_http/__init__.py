@@ -1,0 +1,103 @@
+"""Requests, responses, and what the package needs from an HTTP library."""
+
+import json
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from http.client import responses
+from typing import Any, NamedTuple, Protocol
+
+from .._errors import HeadwaterError, incomplete, refusal, replaced
+from .._messages import JSON, media_type, to_json
+
+PROBLEM = "application/problem+json"
+
+
+@dataclass(slots=True)
+class Request:
+    """`path` is percent-encoded. `bearer` replaces the client's credential, also if empty."""
+
+    method: str
+    path: str
+    query: dict[str, str] = field(default_factory=dict)
+    headers: dict[str, str] = field(default_factory=dict)
+    body: bytes | None = None
+    bearer: str | None = field(default=None, repr=False)
+
+
+def json_request(method: str, path: str, value: object, bearer: str | None = None) -> Request:
+    return Request(method, path, {}, {"Content-Type": JSON}, to_json(value), bearer)
+
+
+@dataclass(frozen=True)
+class Response:
+    """A complete response. The names of `headers` are case-insensitive."""
+
+    status: int
+    headers: Mapping[str, str]
+    body: bytes
+
+    def json(self) -> Any:
+        """The value of a JSON body."""
+        if not media_type(self.headers.get("Content-Type", "")).endswith("+json"):
+            require_type(self, JSON)
+        try:
+            return json.loads(self.body)
+        except ValueError:
+            raise incomplete("the JSON breaks off") from None
+
+
+class Prepared(NamedTuple):
+    """A request as it is sent. `timeout` is the longest silence in seconds."""
+
+    method: str
+    url: str
+    headers: dict[str, str]
+    body: bytes | None
+    timeout: float
+
+
+class OpenResponse(Protocol):
+    """A response whose body is still arriving."""
+
+    status: int
+    headers: Mapping[str, str]
+
+    async def read(self) -> bytes:
+        """The next bytes, or none at the end."""
+
+    def close(self) -> None:
+        """Frees the connection. It can be called again, and during a read."""
+
+
+class Transport(Protocol):
+    """Network failures are a `HeadwaterError` without a status. Cancelling ends the request."""
+
+    async def send(self, request: Prepared) -> Response: ...
+
+    async def open(self, request: Prepared) -> OpenResponse: ...
+
+    async def close(self) -> None:
+        """Closes the HTTP client, unless it is the application's."""
+
+
+def require_type(response: Response | OpenResponse, expected: str) -> None:
+    if (received := media_type(response.headers.get("Content-Type", ""))) != expected:
+        raise HeadwaterError(f"the answer is {received!r}, not {expected!r}", response.status)
+
+
+def error_of(method: str, response: Response) -> HeadwaterError:
+    """The error for a status that is no success."""
+    is_problem = media_type(response.headers.get("Content-Type", "")) == PROBLEM
+    if (method, response.status) == ("HEAD", 409):
+        return replaced()
+    try:
+        problem = json.loads(response.body)
+        code, detail = problem["code"], problem["detail"]
+    except (ValueError, KeyError, TypeError):  # The answer to a HEAD, or of a proxy.
+        if is_problem and method != "HEAD" and not response.body.rstrip().endswith(b"}"):
+            return incomplete(f"the body of a {response.status} breaks off")
+        code, detail = None, responses.get(response.status, "")
+    seconds = response.headers.get("Retry-After", "")
+    error = refusal(detail, response.status, code, int(seconds) if seconds.isdecimal() else 0)
+    error._is_from_server |= is_problem
+    return error

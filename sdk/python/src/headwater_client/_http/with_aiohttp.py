@@ -1,0 +1,99 @@
+"""The default transport of the asynchronous client."""
+
+import asyncio
+import ssl
+import urllib.request
+from collections.abc import Mapping
+
+import aiohttp
+from yarl import URL
+
+from .._errors import incomplete
+from . import Prepared, Response
+
+NETWORK_ERRORS = (
+    aiohttp.ClientError,
+    aiohttp.http.HttpProcessingError,
+    asyncio.TimeoutError,
+    OSError,
+)
+# aiohttp has no timeout while it sends. A body gets one more second for each of these.
+SLOWEST_UPLOAD_BYTES = 16 << 10
+
+
+class AiohttpTransport:
+    def __init__(
+        self, url: str, tls: ssl.SSLContext | None, own: aiohttp.ClientSession | None
+    ) -> None:
+        self._is_own = own is not None
+        # `trust_env` would read the environment in a thread, for each request.
+        self._http = own or aiohttp.ClientSession(
+            # With a limit, followers that long-poll would block writers.
+            connector=aiohttp.TCPConnector(limit=0, ssl=tls or True),
+            cookie_jar=aiohttp.DummyCookieJar(),
+            proxy=_proxy_of_environment(URL(url)),
+        )
+
+    async def send(self, request: Prepared) -> Response:
+        try:
+            async with await self._start(request) as response:
+                return Response(response.status, response.headers, await response.read())
+        except NETWORK_ERRORS as error:
+            raise incomplete(_describe(error)) from None
+
+    async def open(self, request: Prepared) -> "_OpenResponse":
+        try:
+            return _OpenResponse(await self._start(request))
+        except NETWORK_ERRORS as error:
+            raise incomplete(_describe(error)) from None
+
+    async def close(self) -> None:
+        if not self._is_own:
+            await self._http.close()
+
+    async def _start(self, request: Prepared) -> aiohttp.ClientResponse:
+        seconds = request.timeout
+        starting = self._http.request(
+            request.method,
+            URL(request.url, encoded=True),
+            headers=request.headers,
+            data=request.body,
+            timeout=aiohttp.ClientTimeout(total=None, connect=seconds, sock_read=seconds),
+            skip_auto_headers=None if "Content-Type" in request.headers else ["Content-Type"],
+            allow_redirects=False,
+            raise_for_status=False,
+        )
+        if upload_seconds := len(request.body or b"") // SLOWEST_UPLOAD_BYTES:
+            return await asyncio.wait_for(starting, seconds + upload_seconds)
+        return await starting
+
+
+class _OpenResponse:
+    def __init__(self, response: aiohttp.ClientResponse) -> None:
+        self.status = response.status
+        self.headers: Mapping[str, str] = response.headers
+        self._response = response
+
+    async def read(self) -> bytes:
+        try:
+            return await self._response.content.readany()
+        except NETWORK_ERRORS as error:
+            raise incomplete(_describe(error)) from None
+
+    def close(self) -> None:
+        self._response.close()
+
+
+def _describe(error: Exception) -> str:
+    """aiohttp's errors can hold the request's headers and URL, and so its credential."""
+    return (
+        f"{type(error).__name__}: {error}" if isinstance(error, OSError) else type(error).__name__
+    )
+
+
+def _proxy_of_environment(url: URL) -> str | None:
+    proxies = urllib.request.getproxies()
+    proxy = proxies.get(url.scheme) or proxies.get("all")
+    if not proxy or urllib.request.proxy_bypass(f"{url.host}:{url.port}"):
+        return None
+    return proxy if "://" in proxy else f"http://{proxy}"

@@ -1,0 +1,69 @@
+"""The transport for an application's `httpx.AsyncClient`."""
+
+import asyncio
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+
+import httpx
+
+from .._errors import incomplete
+from . import Prepared, Response
+
+MAX_CONNECT_SECONDS = 10
+
+
+class HttpxTransport:
+    def __init__(self, http: httpx.AsyncClient) -> None:
+        self._http = http
+        self._closing: set[asyncio.Task[None]] = set()
+
+    async def send(self, request: Prepared) -> Response:
+        with network_errors():
+            response = await self._http.send(build(self._http, request), follow_redirects=False)
+        return Response(response.status_code, response.headers, response.content)
+
+    async def open(self, request: Prepared) -> "_OpenResponse":
+        with network_errors():
+            built = build(self._http, request)
+            response = await self._http.send(built, stream=True, follow_redirects=False)
+        return _OpenResponse(response, self._closing)
+
+    async def close(self) -> None:
+        await asyncio.gather(*self._closing, return_exceptions=True)
+
+
+class _OpenResponse:
+    def __init__(self, response: httpx.Response, closing: set[asyncio.Task[None]]) -> None:
+        self.status = response.status_code
+        self.headers: Mapping[str, str] = response.headers
+        self._response = response
+        self._chunks = response.aiter_bytes()
+        self._closing = closing
+        self._loop = asyncio.get_running_loop()
+
+    async def read(self) -> bytes:
+        with network_errors():
+            return await anext(self._chunks, b"")
+
+    def close(self) -> None:
+        task = self._loop.create_task(self._response.aclose())
+        self._closing.add(task)
+        task.add_done_callback(self._closing.discard)
+
+
+def build(http: httpx.Client | httpx.AsyncClient, request: Prepared) -> httpx.Request:
+    timeout = httpx.Timeout(request.timeout, connect=min(request.timeout, MAX_CONNECT_SECONDS))
+    return http.build_request(
+        request.method, request.url, headers=request.headers, content=request.body, timeout=timeout
+    )
+
+
+@contextmanager
+def network_errors() -> Iterator[None]:
+    try:
+        yield
+    except httpx.LocalProtocolError:
+        # Its text could show the token.
+        raise ValueError("the token, content type or rule is not valid in a header") from None
+    except httpx.RequestError as error:
+        raise incomplete(repr(error)) from error

@@ -1,0 +1,299 @@
+"""The driver for sdk/scenarios: `driver.py blocking` or `driver.py async`.
+
+Each operation is written once, as a coroutine. In the blocking form it never suspends,
+and runs in a thread of its own.
+"""
+
+import asyncio
+import base64
+import inspect
+import json
+import math
+import sys
+import threading
+import urllib.error
+import urllib.request
+from contextlib import aclosing, closing
+
+import aiohttp
+from headwater_client import (
+    AsyncHeadwater,
+    Cancellation,
+    Cancelled,
+    Headwater,
+    stop_answer,
+    write_answer,
+)
+
+JSON = "application/json"
+MAX_LINE_BYTES = 64 << 20
+clients = {}
+output = threading.Lock()
+
+
+def reply(**line):
+    with output:
+        print(json.dumps(line), flush=True)
+
+
+async def result(value):
+    return await value if inspect.isawaitable(value) else value
+
+
+def complete(coroutine):
+    """The result of a coroutine that never suspends."""
+    try:
+        coroutine.send(None)
+    except StopIteration as end:
+        return end.value
+    raise AssertionError("a blocking operation has suspended")
+
+
+class Operation:
+    """One request. Its members are attributes, which are None if they are missing."""
+
+    def __init__(self, request):
+        self.request = request
+
+    def __getattr__(self, name):
+        return self.request.get(name)
+
+    async def respond(self):
+        try:
+            reply(id=self.id, value=await getattr(self, f"do_{self.op}")())
+        except (Exception, asyncio.CancelledError) as error:
+            status, code = getattr(error, "status", None), getattr(error, "code", None)
+            reply(id=self.id, error={"status": status, "code": code, "detail": repr(error)})
+
+    @property
+    def headwater(self):
+        return clients[self.client]
+
+    @property
+    def stream(self):
+        return self.headwater.stream(self.path, self.content_type or JSON)
+
+    @property
+    def subscribed(self):
+        return self.headwater.bucket(self.bucket).subscription(self.subscription)
+
+    def incoming(self):
+        return [base64.b64decode(each) if self.content_type else each for each in self.messages]
+
+    def outgoing(self, messages):
+        return [base64.b64encode(each).decode() if self.content_type else each for each in messages]
+
+    async def collect(self, items):
+        collected = []
+
+        async def add(item):
+            collected.append(item)
+
+        await self.each(items, add)
+        return collected
+
+    async def do_client(self):
+        options = {"headers": self.headers, "multiplex": self.multiplex is not False}
+        if self.retry_for_ms is not None:
+            options["retry_for"] = self.retry_for_ms / 1000
+        if self.timeout_ms is not None:
+            options["timeout"] = self.timeout_ms / 1000
+        token = self.fetch_token if self.token_url else self.token
+        clients[self.client] = self.client_class(self.url, token, cache_token=True, **options)
+
+    async def do_create(self):
+        await result(self.stream.create(attrs=self.attrs))
+
+    async def do_append(self):
+        options = {"key": self.key, "expect_offset": self.expect_offset}
+        return (await result(self.stream.append(*self.incoming(), **options))).offset
+
+    async def do_write(self):
+        writer = self.stream.writer()
+        for message in self.incoming():
+            await result(writer.append(message))
+            await self.pause()
+        await result(writer.flush())
+
+    async def do_read(self):
+        options = {"last": self.last, "since_ms": self.since_ms, "times": bool(self.times)}
+        batches = await self.collect(self.stream.read(**options))
+        return {
+            "messages": [each for batch in batches for each in self.outgoing(batch.messages)],
+            "times": [each for batch in batches for each in batch.times or []],
+        }
+
+    async def do_follow(self):
+        async def show(batch):
+            item = {"messages": self.outgoing(batch.messages), "gap": bool(batch.gap)}
+            reply(id=self.id, item=item)
+            await self.pause()
+
+        options = {"skip_gaps": self.skip_gaps, "retry_for": math.inf}
+        await self.each(self.stream.follow(self.offset or "-1", **options), show)
+
+    async def do_changes(self):
+        async def show(changes):
+            reply(id=self.id, item=[each.stream_id for each in changes.streams] + changes.deleted)
+
+        await self.each(self.headwater.bucket(self.bucket).changes(retry_for=math.inf), show)
+
+    async def do_update(self):
+        def fold(seats, event):
+            return [*seats, event["seat"]]
+
+        def decide(seats):
+            return [{"seat": len(seats) + 1}]
+
+        return max(await result(self.stream.update([], fold, decide, key=self.key)), default=0)
+
+    async def do_fork(self):
+        await result(self.stream.fork(self.to, self.offset))
+
+    async def do_attrs(self):
+        return await result(self.stream.attrs())
+
+    async def do_set_attrs(self):
+        await result(self.stream.set_attrs(self.attrs))
+
+    async def do_answer(self):
+        return await result(write_answer(self.stream, self.model()))
+
+    async def do_stop_answer(self):
+        await result(stop_answer(self.stream))
+
+    async def do_subscribe(self):
+        names = ["pattern", "wake_stream", "webhook_url", "lease_ms"]
+        await result(self.subscribed.create(**{name: self.request.get(name) for name in names}))
+
+    async def do_work(self):
+        failures = [RuntimeError("the first call fails")] if self.fail_once else []
+
+        async def handle(stream_id, batch):
+            if failures:
+                raise failures.pop()
+            reply(id=self.id, item={"stream": stream_id, "messages": batch.messages})
+            await self.pause()
+
+        await result(self.subscribed.work(self.handler(handle), on_error=lambda *_: None))
+
+    async def do_verify_webhook(self):
+        wake = await result(self.headwater.verify_webhook(self.body, self.signature))
+        return [cursor.stream_id for cursor in wake.streams]
+
+    async def do_create_key(self):
+        key = await result(self.headwater.create_key(self.scopes, label=self.label))
+        return {"id": key.key_id, "token": key.token}
+
+    async def do_list_keys(self):
+        return [key.label for key in await self.collect(self.headwater.list_keys())]
+
+    async def do_revoke_key(self):
+        await result(self.headwater.revoke_key(self.key_id))
+
+
+class BlockingOperation(Operation):
+    client_class = Headwater
+
+    def start(self):
+        self.cancellation, self.is_cancelled = Cancellation(), threading.Event()
+        threading.Thread(target=self.run, daemon=True).start()
+
+    def run(self):
+        with self.cancellation:
+            complete(self.respond())
+
+    def cancel(self):
+        self.cancellation.cancel()
+        self.is_cancelled.set()
+
+    async def pause(self):
+        if self.pause_ms and self.is_cancelled.wait(self.pause_ms / 1000):
+            raise Cancelled
+
+    async def each(self, items, function):
+        with closing(items):
+            for item in items:
+                await function(item)
+
+    def handler(self, function):
+        return lambda *arguments: complete(function(*arguments))
+
+    def model(self):
+        yield from self.tokens
+        if self.silent:
+            threading.Event().wait()
+
+    def fetch_token(self):
+        try:
+            response = urllib.request.urlopen(self.token_url)
+        except urllib.error.HTTPError as error:
+            if (response := error).status == 500:
+                raise
+        with response:
+            return response.read().decode()
+
+
+class AsyncOperation(Operation):
+    client_class = AsyncHeadwater
+
+    def start(self):
+        self.task = asyncio.create_task(self.respond())
+
+    def cancel(self):
+        # The task has to start first, or it would not reply.
+        asyncio.get_running_loop().call_soon(self.task.cancel)
+
+    async def pause(self):
+        if self.pause_ms:
+            await asyncio.sleep(self.pause_ms / 1000)
+
+    async def each(self, items, function):
+        async with aclosing(items):
+            async for item in items:
+                await function(item)
+
+    def handler(self, function):
+        return function
+
+    async def model(self):
+        for token in self.tokens:
+            yield token
+        if self.silent:
+            await asyncio.Event().wait()
+
+    async def fetch_token(self):
+        async with aiohttp.request("GET", self.token_url) as response:
+            if response.status == 500:
+                raise RuntimeError("the token endpoint has failed")
+            return await response.text()
+
+
+def dispatch(kind, operations, line):
+    request = json.loads(line)
+    if request["op"] == "cancel":
+        operations[request["target"]].cancel()
+    else:
+        operations[request["id"]] = kind(request)
+        operations[request["id"]].start()
+
+
+def serve_blocking():
+    operations = {}
+    for line in sys.stdin:
+        dispatch(BlockingOperation, operations, line)
+    for client in clients.values():
+        client.close()
+
+
+async def serve_async():
+    operations, lines = {}, asyncio.StreamReader(MAX_LINE_BYTES)
+    protocol = asyncio.StreamReaderProtocol(lines)
+    await asyncio.get_running_loop().connect_read_pipe(lambda: protocol, sys.stdin)
+    async for line in lines:
+        dispatch(AsyncOperation, operations, line)
+    await asyncio.gather(*(client.close() for client in clients.values()))
+
+
+if __name__ == "__main__":
+    {"blocking": serve_blocking, "async": lambda: asyncio.run(serve_async())}[sys.argv[1]]()
