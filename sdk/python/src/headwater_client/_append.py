@@ -29,9 +29,9 @@ class Append:
     # When the first attempt began.
     sent_at: float | None = None
     # `append-batch` uses a producer number for each message, `/-/append` one for all.
-    # So several messages that may have reached the server on one route stay on it.
+    # So the retries of a batch stay on its route, unless `/-/append` is refused.
     must_go_alone: bool = False
-    must_share: bool = False
+    was_shared: bool = False
 
     @property
     def size(self) -> int:
@@ -43,6 +43,10 @@ class Append:
         if len(self.messages) < 2:
             return False
         return self.numbers_each or media_type(self.content_type) != JSON
+
+    @property
+    def must_share(self) -> bool:
+        return self.was_shared and self.is_batch and not self.must_go_alone
 
     async def send_alone(self, session: Session) -> Appended:
         assert self.producer
@@ -74,7 +78,8 @@ class Append:
         request = Request("POST", path, query, headers, join_frames(frames))
         results = (await session.send(request, self.pin)).json()
         for result in results:
-            if "code" in result:
+            is_stored = self.was_shared and result.get("code") == "PRODUCER_FENCED"
+            if "code" in result and not is_stored:
                 raise refusal(result["error"], result["status"], result["code"])
         return Appended(results[-1]["stream_next_offset"], False, self.pin.incarnation)
 
@@ -82,6 +87,9 @@ class Append:
         """Its element of `appends`. Its messages follow as frames."""
         assert self.producer
         name, epoch, seq = self.producer
+        # If a batch is stored this way, the higher epoch fences an attempt by `append-batch`.
+        epoch += self.is_batch
+        self.was_shared = True
         entry: dict[str, object] = {
             "stream": self.address.name,
             "frames": len(self.messages),

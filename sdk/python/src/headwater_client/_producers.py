@@ -26,12 +26,12 @@ def named_producer(name: str, epoch: int = 0) -> Producer:
 class ProducerPool:
     """Temporary producers. A stream sees as many ids as it has concurrent appends.
 
-    Each use has a new epoch. That needs no state for an idle stream, and a failure leaves no gap.
+    Each use has two new epochs. That needs no state for an idle stream, and leaves no gap.
     """
 
     def __init__(self) -> None:
         self._prefix = f"{TEMPORARY}{secrets.token_hex(12)}-"
-        self._epochs = itertools.count()
+        self._epochs = itertools.count(step=2)
         self._in_flight: dict[tuple[str, str], set[str]] = {}
 
     def take(self, address: Address) -> Producer:

@@ -155,11 +155,12 @@ class SharedAppends:
     async def _send(self, bucket: str, tickets: list[_Ticket]) -> None:
         session = self._session
         await session.credentials.get(self._scheduler, session.timeout)
-        were_bound = [ticket.append.must_share for ticket in tickets]
+        # An append that is cancelled by now has given back its producer.
+        if not (tickets := [ticket for ticket in tickets if not ticket.is_done]):
+            return
         frames = [to_json({"appends": [ticket.append.shared_entry() for ticket in tickets]})]
         for ticket in tickets:
             frames += ticket.append.messages
-            ticket.append.must_share = ticket.append.is_batch
         headers = {"Content-Type": FRAMES}
         request = Request("POST", shared_path("append", bucket), {}, headers, join_frames(frames))
         try:
@@ -167,20 +168,8 @@ class SharedAppends:
         except HeadwaterError as error:
             if is_temporary(error):
                 raise
-            is_about_content = error.status in (400, 413)
-            if not is_about_content and error._refused_token is None:
+            if error.status not in (400, 413) and error._refused_token is None:
                 self._refused.add(bucket)
-            # The server has stored nothing of this request.
-            bound = []
-            for ticket, was_bound in zip(tickets, were_bound, strict=True):
-                ticket.append.must_share = was_bound
-                if was_bound and is_about_content and len(tickets) > 1:
-                    bound.append(ticket)
-                else:
-                    ticket.error = error if was_bound else None
-                    ticket.finish()
-            for ticket in bound:
-                await self._send(bucket, [ticket])
         else:
             for ticket, result in zip(tickets, results, strict=True):
                 ticket.result = result
