@@ -194,7 +194,6 @@ impl World {
         Ok(Appended {
             messages: vec![message.clone()],
             stamp: None,
-            retry_age_ms: None,
             stream_seq: None,
             close: false,
             is_secondary_event,
