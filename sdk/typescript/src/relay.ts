@@ -1,7 +1,7 @@
 /** Copies the output of a model into a stream, and ends the stream with the reason. */
 
 import { hasCode, hasStatus, STREAM_ENDED } from "./errors.js"
-import { childController, sleep, unlessAborted } from "./signals.js"
+import { childController, onAbort, sleep, unlessAborted } from "./signals.js"
 import type { Stream } from "./stream.js"
 
 /** While the model is silent, the writer checks this often whether the answer was stopped. */
@@ -42,14 +42,15 @@ export function withGrace(
       resolve("stopped")
       if (retryForMs < Infinity) await sleep(retryForMs, done.signal).then(() => abandon.abort())
     }
-    const onAbort = () => afterAbort().catch(() => {})
-    signal?.addEventListener("abort", onAbort, { signal: done.signal })
-    if (signal?.aborted) onAbort()
+    const remove = onAbort(signal, () => afterAbort().catch(() => {}))
     write(abandon.signal)
       .then(resolve, (error) =>
         hasCode(error, "STREAM_CLOSED") ? resolve("stopped") : reject(error),
       )
-      .finally(() => done.abort())
+      .finally(() => {
+        remove()
+        done.abort()
+      })
   })
 }
 

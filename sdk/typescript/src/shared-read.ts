@@ -6,6 +6,7 @@ import { type Entry, Follower } from "./follower.js"
 import type { LiveRequests } from "./live-requests.js"
 import type { StreamPath } from "./path.js"
 import type { Position } from "./positions.js"
+import { onAbort } from "./signals.js"
 import type { Suspensions } from "./suspensions.js"
 
 /** The server's limit for one request. */
@@ -38,12 +39,12 @@ export class SharedReads {
     const group = this.#groupFor(route, path.id)
     const follower = new Follower(position.offset, () => group.leave(path.id, follower), onRetry)
     // The caller may be busy with a batch when the signal comes, and never ask for the next one.
-    signal?.addEventListener("abort", follower.release)
+    const remove = onAbort(signal, follower.release)
     try {
       group.join(path.id, position, follower)
       yield* follower.entries(signal)
     } finally {
-      signal?.removeEventListener("abort", follower.release)
+      remove()
       follower.release()
     }
   }
