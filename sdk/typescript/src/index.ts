@@ -16,6 +16,7 @@ export type { Replica, SharedLog, SharedLogOptions } from "./shared-log.js"
 export { openSharedLog } from "./shared-log.js"
 export type {
   AppendOptions,
+  CloseOptions,
   CreateOptions,
   ForkOptions,
   Link,

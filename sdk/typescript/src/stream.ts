@@ -44,6 +44,11 @@ export interface AppendOptions {
   signal?: AbortSignal
 }
 
+export interface CloseOptions extends Pick<AppendOptions, "expectOffset" | "signal"> {
+  /** Replaces the client's option for this call. */
+  retryForMs?: number
+}
+
 export interface StreamHead {
   /** The tail. */
   offset: string
@@ -224,12 +229,13 @@ export class Stream<T = unknown> {
   }
 
   /** Closes the stream, in one step with the message `last`. */
-  async close(last?: T, options: Pick<Request, "signal" | "retryForMs"> = {}): Promise<void> {
-    const request = { signal: options.signal, retryForMs: options.retryForMs }
+  async close(last?: T, { expectOffset, signal, retryForMs }: CloseOptions = {}): Promise<void> {
     if (last === undefined) {
-      await this.#send("POST", "", { ...request, headers: { [STREAM_CLOSED_HEADER]: true } })
+      const headers = { [STREAM_CLOSED_HEADER]: true, "stream-expected-offset": expectOffset }
+      await this.#send("POST", "", { headers, signal, retryForMs })
     } else {
-      await append(this.#endpoint, [this.#endpoint.codec.encode(last)], { ...request, close: true })
+      const request = { close: true, expectOffset, signal, retryForMs }
+      await append(this.#endpoint, [this.#endpoint.codec.encode(last)], request)
     }
   }
 

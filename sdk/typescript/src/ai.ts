@@ -1,0 +1,5 @@
+export type { ChatEvent } from "./ai/events.js"
+export type { ChatStoreOptions } from "./ai/store.js"
+export { ChatStore } from "./ai/store.js"
+export type { SyncedChat, SyncOptions } from "./ai/sync.js"
+export { HeadwaterChatTransport } from "./ai/transport.js"

@@ -1,0 +1,71 @@
+/** What a page asks its backend about one chat, and the streams that it may read. */
+
+import { Connection, type Fields, type Request } from "../connection.js"
+import { HeadwaterError } from "../errors.js"
+import { readAll, readJson } from "../exchange.js"
+import { Headwater } from "../headwater.js"
+import type { Stream } from "../stream.js"
+import type { ChatEvent, Turn } from "./events.js"
+
+/** Where to read a stream. The token is null on a server without `--auth`. */
+export interface Address {
+  url: string
+  token: string | null
+  offset: string
+}
+
+export type AnswerAddress = Address & { id: string; closed: boolean }
+export type ChatAddress = { chat: Address; answer: AnswerAddress | null }
+
+export class Backend {
+  readonly #connection: Connection
+  readonly #path: string
+  readonly #query: Fields
+
+  /** `fetch` adds the application's credentials. Headwater gets only signed links. */
+  constructor(api: string, id: string, fetch: (url: URL, init: RequestInit) => Promise<Response>) {
+    const { origin, pathname, searchParams } = new URL(api, globalThis.location?.href)
+    this.#connection = new Connection(origin, null, { fetch })
+    this.#path = pathname
+    this.#query = { ...Object.fromEntries(searchParams), id }
+  }
+
+  locate(request: Request, answer?: string): Promise<ChatAddress> {
+    const query = { ...this.#query, answer }
+    return this.#connection.open(this.#path, { ...request, query }, readJson<ChatAddress>)
+  }
+
+  async stop({ id }: AnswerAddress): Promise<void> {
+    await this.#delete({ answer: id }, { keepalive: true })
+  }
+
+  /** Ends the answer as interrupted, if it still ends at `offset`. */
+  async reportSilence({ id }: AnswerAddress, offset: string, signal: AbortSignal): Promise<void> {
+    await this.#delete({ answer: id, silentAt: offset }, { signal, retryForMs: 0 })
+  }
+
+  turns(chat: Address): Stream<Turn> {
+    return open(chat, async () => (await this.locate({ retryForMs: 0 })).chat)
+  }
+
+  events(answer: AnswerAddress): Stream<ChatEvent> {
+    return open(answer, async () => (await this.locate({ retryForMs: 0 }, answer.id)).answer)
+  }
+
+  #delete(parameters: Fields, request: Request) {
+    const query = { ...this.#query, ...parameters }
+    return this.#connection.open(this.#path, { ...request, method: "DELETE", query }, readAll)
+  }
+}
+
+function open<T>(first: Address, renew: () => Promise<Address | null>): Stream<T> {
+  let unused: Address | undefined = first
+  async function token() {
+    const address = unused ?? (await renew())
+    unused = undefined
+    if (!address) throw new HeadwaterError(404, "STREAM_NOT_FOUND", "the answer is deleted")
+    return address.token
+  }
+  const [, server = "", path = ""] = /^(.*)(\/[^/]+\/[^/]+)$/.exec(first.url) ?? []
+  return new Headwater(server, token).stream(path)
+}

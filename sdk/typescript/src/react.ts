@@ -1,0 +1,130 @@
+"use client"
+
+/** Hooks for React. They send no request on the server, and none after their component is gone. */
+
+import { useEffect, useRef, useState } from "react"
+import type { ConnectionState } from "./connection.js"
+import type { Batch, FollowOptions } from "./reader.js"
+import type { Gap } from "./retention.js"
+import type { Stream } from "./stream.js"
+
+export interface UseStreamOptions
+  extends Pick<FollowOptions, "offset" | "last" | "bootstrap" | "skipGaps" | "waitForCreation"> {
+  /** Keeps only so many of the newest messages. Default: all. */
+  maxMessages?: number
+}
+
+export interface StreamState<T> {
+  messages: T[]
+  /** With `bootstrap`: it stands for everything before `messages`. */
+  snapshot?: Uint8Array
+  /** The latest gap, with `skipGaps`. */
+  gap?: Gap
+  /** `live` means that the messages have reached the tail. `idle` is for a missing `stream`. */
+  status: "idle" | "connecting" | ConnectionState | "closed" | "failed"
+  /** With `gone` and `failed`. */
+  error?: unknown
+}
+
+const IDLE: StreamState<never> = { messages: [], status: "idle" }
+const CONNECTING: StreamState<never> = { messages: [], status: "connecting" }
+
+/**
+ * Follows a stream while the component is mounted. The handle may be created on each render:
+ * the hook starts again only if the stream's URL, its incarnation or an option changes.
+ */
+export function useStream<T>(
+  stream: Stream<T> | null | undefined,
+  options: UseStreamOptions = {},
+): StreamState<T> {
+  const { offset, last, bootstrap, skipGaps, waitForCreation, maxMessages } = options
+  const settings = { offset, last, bootstrap, skipGaps, waitForCreation, maxMessages }
+  const key = stream && JSON.stringify([stream.url, stream.incarnation, settings])
+  const latest = useLatest({ stream, settings })
+  const [current, setCurrent] = useState<{ key: string; state: StreamState<T> }>()
+  useEffect(() => {
+    const { stream, settings } = latest.current
+    if (!key || !stream) return
+    const mounted = new AbortController()
+    void follow(stream, settings, mounted.signal, (state) => setCurrent({ key, state }))
+    return () => {
+      mounted.abort()
+      setCurrent(undefined)
+    }
+  }, [key, latest])
+  if (!key) return IDLE
+  return current?.key === key ? current.state : CONNECTING
+}
+
+async function follow<T>(
+  stream: Stream<T>,
+  { maxMessages = Infinity, ...options }: UseStreamOptions,
+  signal: AbortSignal,
+  render: (state: StreamState<T>) => void,
+) {
+  let state: StreamState<T> = CONNECTING
+  const change = (members: Partial<StreamState<T>>) => {
+    state = { ...state, ...members }
+    if (!signal.aborted) render(state)
+  }
+  const onState = (status: ConnectionState) => status === "live" || change({ status })
+  try {
+    for await (const batch of stream.follow({ ...options, signal, onState })) {
+      change(afterBatch(state, batch, maxMessages))
+    }
+  } catch (error) {
+    change({ status: state.status === "gone" ? "gone" : "failed", error })
+  }
+}
+
+function afterBatch<T>(state: StreamState<T>, batch: Batch<T>, maxMessages: number) {
+  const { snapshot = state.snapshot, gap = state.gap, upToDate, closed } = batch
+  const earlier = batch.snapshot ? [] : state.messages
+  const all = batch.messages.length > 0 ? earlier.concat(batch.messages) : earlier
+  const messages = all.length > maxMessages ? all.slice(all.length - maxMessages) : all
+  const status = closed ? "closed" : upToDate ? "live" : state.status
+  return { messages, snapshot, gap, status } as const
+}
+
+interface ChatSyncOptions {
+  onLoaded: () => void
+  onError: (error: unknown) => void
+}
+
+/**
+ * Keeps the result of `useChat` equal to the stored chat: after a reload, and with other tabs.
+ * `transport` is the `HeadwaterChatTransport` of that `useChat`.
+ */
+export function useChatSync<C extends { id: string }>(
+  transport: { sync(chat: NoInfer<C>, options: ChatSyncOptions): () => void },
+  chat: C,
+): { isLoaded: boolean; error?: unknown } {
+  const { id } = chat
+  const latest = useLatest({ transport, chat })
+  const [state, setState] = useState<{ id: string; isLoaded: boolean; error?: unknown }>()
+  useEffect(() => {
+    const { transport, chat } = latest.current
+    let isLoaded = false
+    const end = transport.sync(chat, {
+      onLoaded() {
+        isLoaded = true
+        setState({ id, isLoaded })
+      },
+      onError: (error) => setState({ id, isLoaded, error }),
+    })
+    return () => {
+      end()
+      setState(undefined)
+    }
+  }, [id, latest])
+  return state?.id === id ? state : { isLoaded: false }
+}
+
+/** Gives later effects the value of this render, without making it their dependency. */
+function useLatest<V>(value: V) {
+  const latest = useRef(value)
+  useEffect(() => {
+    latest.current = value
+  })
+  return latest
+}

@@ -1,0 +1,244 @@
+import assert from "node:assert/strict"
+import { randomBytes, randomUUID } from "node:crypto"
+import { describe, test } from "node:test"
+import { setTimeout as sleep } from "node:timers/promises"
+import { isDeepStrictEqual } from "node:util"
+import { Chat } from "@ai-sdk/react"
+import { lastAssistantMessageIsCompleteWithToolCalls } from "ai"
+import { Headwater } from "headwater-client"
+import { HeadwaterChatTransport } from "headwater-client/ai"
+import { shown, startBackend } from "./chat-backend.mjs"
+import { all, openProxy, setUp, until } from "./support.mjs"
+
+const rootKey = randomBytes(32).toString("hex")
+process.env.HEADWATER_ROOT_KEY = rootKey
+const shared = await setUp("--auth")
+
+async function start(t, server = shared.server, url = server.url) {
+  const scopes = ["demo:read,create,append,delete"]
+  const key = await new Headwater(server.url, rootKey).keys.create({ scopes })
+  const bucket = new Headwater(url, key.token, { retryForMs: 5000 }).bucket("demo")
+  const [backend, id] = [await startBackend(t, bucket), randomUUID()]
+
+  /** The chat of a new page. */
+  function open({ sync = true, transport: options, ...init } = {}) {
+    const transport = new HeadwaterChatTransport({ api: backend.api, ...options })
+    const chat = new Chat({ id, transport, ...init })
+    const setMessages = (messages) => Object.assign(chat, { messages })
+    const onError = (syncError) => Object.assign(chat, { syncError })
+    if (sync) chat.leave = transport.sync({ ...chat, setMessages }, { onError })
+    t.after(() => chat.leave?.())
+    return chat
+  }
+
+  async function ask(chat, text) {
+    void chat.sendMessage({ text })
+    return backend.call()
+  }
+
+  async function converse(chat, question, answer) {
+    const call = await ask(chat, question)
+    call.say(answer)
+    call.finish()
+    await until(() => chat.status === "ready")
+  }
+  return { backend, bucket, id, open, ask, converse }
+}
+
+async function shows(chats, status, ...expected) {
+  for (const chat of chats) {
+    const actual = () => [chat.status, ...shown(chat.messages)]
+    await until(() => isDeepStrictEqual(actual(), [status, ...expected])).catch(() => {})
+    assert.deepEqual(actual(), [status, ...expected])
+  }
+}
+
+describe("chat", { concurrency: true }, () => {
+  test("an answer whose writer died ends with an error, and one that is silent does not", async (t) => {
+    const proxy = await openProxy(t, shared.server)
+    const [dead, silent] = [await start(t, shared.server, proxy.url), await start(t)]
+    const [first, second] = [dead.open(), silent.open()]
+    const calls = [await dead.ask(first, "Hi"), await silent.ask(second, "Hi")]
+    for (const call of calls) call.say("a")
+    await shows([first, second], "streaming", "Hi", "a")
+    proxy.blocks = ({ url, headers }) => /^\/demo\/answer/.test(url) && !headers["stream-closed"]
+    await shows([first], "error", "Hi", "a")
+    assert.match(first.error.message, /interrupted/)
+    proxy.blocks = () => false
+    await until(() => calls[0].abortSignal.aborted)
+    await sleep(1000)
+    calls[1].say("b")
+    calls[1].finish()
+    await shows([second], "ready", "Hi", "ab")
+    await shows([dead.open()], "ready", "Hi", "a")
+  })
+
+  test("reasoning, tools and text reach all tabs through a reload and kill -9", async (t) => {
+    const { server } = await setUp("--auth")
+    const { backend, id, open, ask } = await start(t, server)
+    const [first, second] = [open(), open()]
+    const step = await ask(first, "Weather?")
+    step.think("hm")
+    step.use("weather")
+    const last = await backend.call()
+    const before = "reasoning:hm|tool-weather:sun in Oslo"
+    last.say("Sun")
+    const reloaded = open()
+    await shows([first, second, reloaded], "streaming", "Weather?", `${before}|Sun`)
+    await server.crash(() => last.say("ny"))
+    last.finish()
+    const tabs = [first, second, reloaded, open()]
+    await shows(tabs, "ready", "Weather?", `${before}|Sunny`)
+    const stored = JSON.stringify(await backend.store.load(id))
+    for (const { messages } of tabs) assert.equal(JSON.stringify(messages), stored)
+    assert.deepEqual(backend.errors, [])
+  })
+
+  test("a stop in any tab ends the answer and a silent model", async (t) => {
+    const { open, ask } = await start(t)
+    const tabs = [open(), open()]
+    const expected = []
+    for (const stopping of tabs) {
+      const call = await ask(tabs[0], "Hi")
+      call.say("a")
+      expected.push("Hi", "a")
+      await shows(tabs, "streaming", ...expected)
+      await stopping.stop()
+      await shows(tabs, "ready", ...expected)
+      await until(() => call.abortSignal.aborted)
+    }
+  })
+
+  test("a stop before the backend has responded ends the answer", async (t) => {
+    const { backend, open, ask } = await start(t)
+    const chat = open({ sync: false })
+    backend.intercept = ({ method }) => (method === "POST" ? chat.stop() : undefined)
+    const call = await ask(chat, "Hi")
+    await until(() => call.abortSignal.aborted)
+  })
+
+  test("a page that leaves does not stop the answer", async (t) => {
+    const { open, ask } = await start(t)
+    const [first, second] = [open(), open()]
+    const call = await ask(first, "Hi")
+    call.say("a")
+    await shows([second], "streaming", "Hi", "a")
+    second.leave()
+    await shows([second], "ready", "Hi", "a")
+    call.say("b")
+    call.finish()
+    await shows([first], "ready", "Hi", "ab")
+  })
+
+  test("resumeStream replays a running answer, also if it is called twice", async (t) => {
+    const { open, ask } = await start(t)
+    const first = open({ sync: false })
+    const call = await ask(first, "Hi")
+    call.say("a")
+    await shows([first], "streaming", "Hi", "a")
+    const resumed = open({ sync: false, messages: first.messages })
+    for (const _ of [1, 2]) {
+      void resumed.resumeStream()
+      await shows([resumed], "streaming", "Hi", "a")
+    }
+    await sleep(200)
+    call.say("b")
+    call.finish()
+    await shows([first, resumed], "ready", "Hi", "ab")
+    const late = open({ sync: false })
+    await late.resumeStream()
+    await shows([late], "ready")
+  })
+
+  test("a message that goes on after a tool of the page is whole in each tab", async (t) => {
+    const { backend, open, ask } = await start(t)
+    const first = open({ sendAutomaticallyWhen: lastAssistantMessageIsCompleteWithToolCalls })
+    const step = await ask(first, "Go?")
+    step.use("confirm")
+    await shows([first], "ready", "Go?", "tool-confirm:input-available")
+    await first.addToolOutput({ tool: "confirm", toolCallId: "confirm", output: "yes" })
+    const last = await backend.call()
+    last.say("Go")
+    const second = open()
+    await shows([first, second], "streaming", "Go?", "tool-confirm:yes|Go")
+    last.finish()
+    const toolCalls = []
+    const later = open({ onToolCall: (call) => toolCalls.push(call) })
+    await shows([first, second, later], "ready", "Go?", "tool-confirm:yes|Go")
+    assert.deepEqual(toolCalls, [])
+  })
+
+  test("a regenerated answer replaces the old one, and two answers stay stored", async (t) => {
+    const { backend, bucket, id, open, converse } = await start(t)
+    const [first, second] = [open(), open()]
+    await converse(first, "1", "one")
+    await shows([second], "ready", "1", "one")
+    await converse(second, "2", "two")
+    await shows([first], "ready", "1", "one", "2", "two")
+    void first.regenerate()
+    const call = await backend.call()
+    call.say("again")
+    call.finish()
+    await shows([first, second, open()], "ready", "1", "one", "2", "again")
+    const answers = () => all(bucket.list({ prefix: `answer-${id}` }))
+    await until(async () => (await answers()).length === 2)
+    await backend.store.delete(id)
+    assert.deepEqual([await answers(), await backend.store.load(id)], [[], []])
+  })
+
+  test("a new question stops the running answer", async (t) => {
+    const { open, ask } = await start(t)
+    const [first, second] = [open(), open({ sync: false })]
+    const old = await ask(first, "1")
+    old.say("one")
+    await shows([first], "streaming", "1", "one")
+    const call = await ask(second, "2")
+    call.say("two")
+    await shows([first, second], "streaming", "2", "two")
+    await until(() => old.abortSignal.aborted)
+    call.finish()
+  })
+
+  test("a question before the chat has loaded keeps the stored messages", async (t) => {
+    const { open, converse } = await start(t)
+    await converse(open({ sync: false }), "1", "one")
+    const hasty = open()
+    await converse(hasty, "2", "two")
+    await shows([hasty, open()], "ready", "1", "one", "2", "two")
+  })
+
+  test("an error of the model is the chat's error, and the next question works", async (t) => {
+    const { open, ask, converse } = await start(t)
+    const chat = open()
+    const call = await ask(chat, "1")
+    call.say("o")
+    await shows([chat], "streaming", "1", "o")
+    call.fail(new Error("secret"))
+    await shows([chat], "error", "1", "o")
+    assert.doesNotMatch(chat.error.message, /secret/)
+    await converse(chat, "2", "two")
+    await shows([chat, open()], "ready", "1", "o", "2", "two")
+  })
+
+  test("the sync retries a 502 of the backend, sends its headers, and ends at a 403", async (t) => {
+    const { backend, open, converse } = await start(t)
+    await converse(open({ sync: false }), "1", "one")
+    const statuses = [502, 502]
+    backend.intercept = () => statuses[0] && new Response(null, { status: statuses.shift() })
+    const chat = open({ transport: { headers: async () => ({ "x-user": "ada" }) } })
+    await shows([chat], "ready", "1", "one")
+    assert.equal(backend.requests.at(-1).headers.get("x-user"), "ada")
+    backend.intercept = () => new Response(null, { status: 403 })
+    const refused = open()
+    await until(() => refused.syncError?.status === 403)
+  })
+
+  test("the backend refuses ids that could name another stream", async (t) => {
+    const { backend } = await start(t)
+    for (const query of ["", "id=a/b", "id=a.b", "id=a&answer=../x"]) {
+      assert.equal((await fetch(`${backend.api}?${query}`)).status, 400)
+    }
+    const body = JSON.stringify({ id: "a.b", messages: [] })
+    assert.equal((await fetch(backend.api, { method: "POST", body })).status, 400)
+  })
+})

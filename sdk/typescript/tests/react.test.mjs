@@ -1,0 +1,130 @@
+import assert from "node:assert/strict"
+import { test } from "node:test"
+import { useChat } from "@ai-sdk/react"
+import { Window } from "happy-dom"
+import { Headwater } from "headwater-client"
+import { HeadwaterChatTransport } from "headwater-client/ai"
+import { useChatSync, useStream } from "headwater-client/react"
+import { createElement, StrictMode } from "react"
+import { renderToString } from "react-dom/server"
+import { shown, startBackend } from "./chat-backend.mjs"
+import { newPath, openProxy, setUp, until } from "./support.mjs"
+
+const { server, client } = await setUp()
+globalThis.window = new Window()
+globalThis.document = window.document
+globalThis.navigator ??= window.navigator
+const { hydrateRoot } = await import("react-dom/client")
+
+function Messages({ on = client, path, record, ...options }) {
+  const { status, messages, error } = useStream(path && on.stream(path), options)
+  return record(`${status} ${messages}${error?.code ?? ""}`)
+}
+
+function Conversation({ id, transport, resume, page, record }) {
+  const chat = useChat({ id, transport, resume })
+  const { isLoaded } = useChatSync(transport, chat)
+  page.chat = chat
+  return record(`${isLoaded} ${chat.status} ${shown(chat.messages)}`)
+}
+
+/** Renders on the server, and hydrates under StrictMode. Records the text of each render. */
+function mount(t, Component, props) {
+  const renders = []
+  const record = (text) => renders.push(text) && text
+  const element = (changed) =>
+    createElement(StrictMode, null, createElement(Component, { ...props, ...changed, record }))
+  const container = document.createElement("div")
+  container.innerHTML = renderToString(element(props))
+  const errors = []
+  const onRecoverableError = (error) => errors.push(error)
+  const root = hydrateRoot(container, element(props), { onRecoverableError })
+  t.after(() => {
+    root.unmount()
+    assert.deepEqual(errors, [])
+  })
+  return {
+    renders,
+    unmount: () => root.unmount(),
+    render: (given) => root.render(element(given)),
+    shows: (text) => until(() => container.textContent === text),
+  }
+}
+
+test("useStream has each message once through kill -9, and ends with its stream", async (t) => {
+  const path = newPath()
+  const stream = await client.stream(path).create()
+  await stream.append([1])
+  const page = mount(t, Messages, { path })
+  assert.equal(page.renders[0], "connecting ")
+  await page.shows("live 1")
+  await server.crash(() => page.shows("retrying 1"))
+  await page.shows("live 1")
+  await stream.close(2)
+  await page.shows("closed 1,2")
+  assert.ok(!page.renders.includes("live "))
+})
+
+test("useStream sends no request on the server, and holds none after unmount", async (t) => {
+  const [proxy, path] = [await openProxy(t, server), newPath()]
+  await client.stream(path).create()
+  const fetch = t.mock.fn()
+  const on = new Headwater(server.url, null, { fetch })
+  assert.equal(renderToString(createElement(Messages, { on, path, record: String })), "connecting ")
+  const page = mount(t, Messages, { on: proxy.client, path })
+  const live = () => proxy.requests.filter(({ url }) => url.includes("live="))
+  await until(() => live().length > 0)
+  page.unmount()
+  await until(() => live().every(({ socket }) => socket.destroyed))
+  assert.deepEqual([live().length, fetch.mock.callCount()], [1, 0])
+})
+
+test("useStream never shows the messages of its previous stream", async (t) => {
+  const [a, b] = [newPath(), newPath()]
+  await (await client.stream(a).create()).append(["a"])
+  await (await client.stream(b).create()).append(["b"])
+  const page = mount(t, Messages, { path: a })
+  await page.shows("live a")
+  const { length } = page.renders
+  page.render({ path: b })
+  await page.shows("live b")
+  assert.ok(!page.renders.slice(length).includes("live a"))
+  page.render({ path: null })
+  await page.shows("idle ")
+})
+
+test("useStream waits for a creation, keeps the newest messages, and reports a delete", async (t) => {
+  const path = newPath()
+  const page = mount(t, Messages, { path, waitForCreation: true, maxMessages: 2 })
+  await mount(t, Messages, { path }).shows("gone STREAM_NOT_FOUND")
+  await page.shows("live ")
+  const stream = await client.stream(path).create()
+  await stream.append([1, 2, 3])
+  await page.shows("live 2,3")
+  await stream.delete()
+  await page.shows("gone 2,3STREAM_NOT_FOUND")
+})
+
+test("useChatSync loads a running answer once, and follows a change of the id", async (t) => {
+  const backend = await startBackend(t, client.bucket("demo"))
+  const open = (resume) => {
+    const transport = new HeadwaterChatTransport({ api: backend.api })
+    const page = {}
+    return Object.assign(page, mount(t, Conversation, { id: "one", transport, resume, page }))
+  }
+  const first = open(false)
+  await first.shows("true ready ")
+  void first.chat.sendMessage({ text: "Hi" })
+  const call = await backend.call()
+  call.say("a")
+  await first.shows("true streaming Hi,a")
+  const second = open(true)
+  await second.shows("true streaming Hi,a")
+  second.render({ id: "two" })
+  await second.shows("true ready ")
+  call.say("b")
+  call.finish()
+  await first.shows("true ready Hi,ab")
+  second.render({ id: "one" })
+  await second.shows("true ready Hi,ab")
+})
