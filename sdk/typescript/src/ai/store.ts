@@ -74,7 +74,10 @@ export class ChatStore {
 
   /** Answers the GET and DELETE of the transport. The chat is in the query parameter `id`. */
   readonly handle = async (request: Request): Promise<Response> => {
-    const { id, answer, silentAt } = Object.fromEntries(new URL(request.url).searchParams)
+    const query = new URL(request.url).searchParams
+    const { id, answer, silentAt } = Object.fromEntries(query)
+    // The application may have checked another one of several ids.
+    if (query.getAll("id").length > 1) return badRequest()
     if (!matches(CHAT_ID, id) || (answer !== undefined && !matches(ANSWER_ID, answer))) {
       return badRequest()
     }
