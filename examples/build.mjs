@@ -1,17 +1,27 @@
-// Bundles the pages into dist/pages, and the chat's worker into dist/worker.js.
+// Bundles the pages that `headwater dev` serves into dist/pages, the chat's page into dist/chat,
+// and its backend into dist/backend.js.
 
 import { build } from "esbuild"
 
-const options = { bundle: true, format: "esm", sourcemap: true }
-const pages = ["chat", "editor", "orders"].flatMap((name) => [
-  `${name}/index.html`,
-  `${name}/page.ts`,
-])
+/** @type {import("esbuild").BuildOptions} */
+const options = { bundle: true, format: "esm", sourcemap: true, loader: { ".html": "copy" } }
+const pages = ["editor", "orders"].flatMap((name) => [`${name}/index.html`, `${name}/page.ts`])
 
 await build({
   ...options,
   entryPoints: ["index.html", "style.css", ...pages],
-  loader: { ".html": "copy" },
   outdir: "dist/pages",
 })
-await build({ ...options, entryPoints: ["chat/worker.ts"], platform: "node", outdir: "dist" })
+await build({
+  ...options,
+  entryPoints: ["chat/index.html", "chat/page.tsx", "style.css"],
+  entryNames: "[name]",
+  outdir: "dist/chat",
+})
+await build({
+  ...options,
+  entryPoints: ["chat/backend.ts"],
+  platform: "node",
+  packages: "external",
+  outdir: "dist",
+})

@@ -1,9 +1,47 @@
-import { setTimeout } from "node:timers/promises"
+// A stand-in for a language model: it reasons, calls a tool, and sends a fixed text.
 
-/** A stand-in for a language model: it sends a fixed text. Replace it by your model's tokens. */
-export async function* standInModel(question: string) {
-  const text = `You asked “${question}”. This is a stand-in, not a language model. Each word is
-    on disk before you see it. Reload the page, open a second tab, or kill the server and start it
-    again: the answer continues, and no word is lost or repeated. Press Stop to end it early.`
-  for (const word of text.split(/\s+/)) yield await setTimeout(100, `${word} `)
+import { type LanguageModel, simulateReadableStream } from "ai"
+import { MockLanguageModelV3 } from "ai/test"
+
+type Result = Awaited<ReturnType<MockLanguageModelV3["doStream"]>>
+type Part = Result["stream"] extends ReadableStream<infer P> ? P : never
+
+const usage = {
+  inputTokens: { total: 0, noCache: 0, cacheRead: 0, cacheWrite: 0 },
+  outputTokens: { total: 0, text: 0, reasoning: 0 },
 }
+
+function countWords(question: string): Part[] {
+  const input = JSON.stringify({ text: question })
+  return [
+    { type: "reasoning-start", id: "plan" },
+    { type: "reasoning-delta", id: "plan", delta: "I count the words first." },
+    { type: "reasoning-end", id: "plan" },
+    { type: "tool-call", toolCallId: crypto.randomUUID(), toolName: "countWords", input },
+    { type: "finish", finishReason: { unified: "tool-calls", raw: undefined }, usage },
+  ]
+}
+
+function answer(question: string): Part[] {
+  const text = `You asked “${question}”. Each word is on disk before you see it. Reload the page,
+    open a second tab, or kill the server and start it again: the answer continues.`
+  return [
+    { type: "text-start", id: "text" },
+    ...text
+      .split(/\s+/)
+      .map((word): Part => ({ type: "text-delta", id: "text", delta: `${word} ` })),
+    { type: "text-end", id: "text" },
+    { type: "finish", finishReason: { unified: "stop", raw: undefined }, usage },
+  ]
+}
+
+/** Replace it by the model of a provider. */
+export const model: LanguageModel = new MockLanguageModelV3({
+  async doStream({ prompt, tools }) {
+    const parts = prompt.findLast((message) => message.role === "user")?.content ?? []
+    const question = parts.map((part) => (part.type === "text" ? part.text : "")).join("")
+    const usesTool = tools?.length && prompt.at(-1)?.role !== "tool"
+    const chunks = usesTool ? countWords(question) : answer(question)
+    return { stream: simulateReadableStream({ chunks, chunkDelayInMs: 100 }) }
+  },
+})

@@ -1,4 +1,6 @@
 import assert from "node:assert/strict"
+import { spawn } from "node:child_process"
+import { randomUUID } from "node:crypto"
 import { join } from "node:path"
 import { after } from "node:test"
 import { Headwater } from "headwater-client"
@@ -13,9 +15,8 @@ const browser = await chromium.launch({ executablePath: process.env.CHROMIUM })
 after(() => browser.close())
 
 /** A server with the pages. An uncaught error in a page fails the test. */
-export async function setUp(t) {
-  const dev = ["dev", "--static", join(DIST, "pages")]
-  const server = await startServer(process.env.HEADWATER_BINARY, dev)
+export async function setUp(t, args = ["dev", "--static", join(DIST, "pages")]) {
+  const server = await startServer(process.env.HEADWATER_BINARY, args)
   const errors = []
   t.after(async () => {
     for (const context of browser.contexts()) await context.close()
@@ -33,6 +34,32 @@ export async function setUp(t) {
     return page
   }
   return { server, open, bucket: new Headwater(server.url).bucket("demo") }
+}
+
+/** A server with `--auth`, and the environment of a backend that uses it. */
+export async function setUpWithKey(t) {
+  process.env.HEADWATER_ROOT_KEY = randomUUID()
+  const rootKey = process.env.HEADWATER_ROOT_KEY
+  const { server, open } = await setUp(t, ["serve", "--auth", "--bucket", "demo"])
+  const scopes = ["demo:read,create,append,delete"]
+  const { token } = await new Headwater(server.url, rootKey).keys.create({ scopes })
+  return { server, open, env: { STREAM_URL: server.url, STREAM_KEY: token } }
+}
+
+/** Starts a program, and waits until it prints its URL. */
+export async function startBackend(t, [program, ...args], env) {
+  const backend = spawn(program, args, { cwd: join(DIST, ".."), env })
+  t.after(() => backend.kill("SIGKILL"))
+  let output = ""
+  for (const stream of [backend.stdout, backend.stderr]) {
+    stream.on("data", (chunk) => {
+      output += chunk
+    })
+  }
+  const url = () => /running on (http\S+)/.exec(output)?.[1]
+  await until(() => url() || backend.exitCode !== null)
+  assert.ok(url(), output)
+  return Object.assign(backend, { url: url() })
 }
 
 /** Waits until `read` returns `expected`. */

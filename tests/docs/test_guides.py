@@ -4,6 +4,7 @@
 `EventSource`, in a browser.
 """
 
+import itertools
 import re
 import textwrap
 import unittest
@@ -12,6 +13,7 @@ import urllib.request
 from terminal import ROOT, Terminal, blocks, code_blocks, set_up
 
 PAGES = [f"docs/guides/{name}.md" for name in ("ai-answers", "documents", "events")]
+EXCERPTS = ("ts", "python")
 GUIDES = "".join((ROOT / page).read_text() for page in PAGES)
 
 
@@ -20,25 +22,40 @@ def setUpModule():
 
 
 class Guides(Terminal):
-    def test_all_blocks_but_one_are_excerpts_of_the_examples(self):
-        others = [name for name in re.findall(r"^```(\w+)", GUIDES, re.M) if name != "ts"]
-        self.assertEqual(others, ["js"])
-        for block in [block for page in PAGES for block in code_blocks(page, "ts")]:
-            comment, excerpt = block.split("\n", 1)
-            source = (ROOT / comment.removeprefix("// ")).read_text()
-            self.assertTrue(excerpt in source or textwrap.indent(excerpt, "  ") in source, block)
+    def test_blocks_that_examples_test_does_not_run_are_excerpts_of_the_examples(self):
+        languages = re.findall(r"^```(\w+)", GUIDES, re.M)
+        others = [name for name in languages if name not in EXCERPTS]
+        self.assertEqual(others, ["diff", "diff", "js"])
+        for page, language in itertools.product(PAGES, EXCERPTS):
+            for block in code_blocks(page, language):
+                comment, excerpt = block.split("\n", 1)
+                source = (ROOT / comment.split()[1]).read_text()
+                indented = textwrap.indent(excerpt, "  ")
+                self.assertTrue(excerpt in source or indented in source, block)
 
     def test_the_examples_start_and_have_the_pages_that_the_guides_name(self):
-        build, (serve,), (work,) = blocks("examples/README.md")
+        build, (dev,), (key, serve), (node,), (_, fastapi) = blocks("examples/README.md")
         self.assertIn("\n".join(build), (ROOT / "examples/test").read_text())
         self.assertTrue((ROOT / "examples/dist").is_dir(), "run examples/test first")
-        (self.work / "examples").symlink_to(ROOT / "examples")
+        for name in ("examples/dist", "examples/chat", "sdk/python/.venv"):
+            (self.work / name.rpartition("/")[2]).symlink_to(ROOT / name)
+        token = self.token(key)
+        self.leave_open(dev, "listening on")
         self.leave_open(serve, "listening on")
-        self.leave_open(work, "waiting for questions")
+        backend = self.leave_open(node.replace("hw_…", token), "running on")
         pages = re.findall(r"<(http://127\S+)>", GUIDES)
         for url, title in zip(pages, ("Chat", "Editor", "Orders"), strict=True):
-            with urllib.request.urlopen(url) as page:
-                self.assertIn(f"<h1>{title}</h1>", page.read().decode())
+            self.assertIn(f"<title>{title} ", fetch(url))
+        self.assertIn('"hwl_', fetch(f"{pages[0]}api/token"))
+        backend.kill()
+        backend.wait()
+        self.leave_open(fastapi.replace("hw_…", token) + " 2>&1", "running on")
+        self.assertIn('"hwl_', fetch(f"{pages[0]}api/token"))
+
+
+def fetch(url):
+    with urllib.request.urlopen(url) as response:
+        return response.read().decode()
 
 
 if __name__ == "__main__":

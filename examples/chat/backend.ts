@@ -1,0 +1,73 @@
+// The backend has the API key. It decides who may use a chat, and runs the model.
+
+import { createHash, randomUUID } from "node:crypto"
+import { serve } from "@hono/node-server"
+import { serveStatic } from "@hono/node-server/serve-static"
+import { convertToModelMessages, stepCountIs, streamText, tool, type UIMessage } from "ai"
+import { Headwater } from "headwater-client"
+import { ChatStore } from "headwater-client/ai"
+import { type Context, Hono } from "hono"
+import { getCookie, setCookie } from "hono/cookie"
+import { HTTPException } from "hono/http-exception"
+import { z } from "zod"
+import { model } from "./model"
+
+const { STREAM_URL = "http://127.0.0.1:4438", STREAM_KEY, PORT = "3000" } = process.env
+const bucket = new Headwater(STREAM_URL, STREAM_KEY).bucket("demo")
+const chats = new ChatStore(bucket)
+const conversationsOf = (user: string) => bucket.stream(`conversations-${user}`)
+
+const countWords = tool({
+  inputSchema: z.object({ text: z.string() }),
+  execute: ({ text }) => text.trim().split(/\s+/).length,
+})
+
+/** A stand-in for a login: each browser is a user. */
+function userOf(context: Context): string {
+  const secret = getCookie(context, "session") ?? randomUUID()
+  setCookie(context, "session", secret, { httpOnly: true, sameSite: "Strict" })
+  return createHash("sha256").update(secret).digest("hex").slice(0, 24)
+}
+
+function authorize(context: Context, chatId: unknown): string {
+  const user = userOf(context)
+  if (typeof chatId === "string" && chatId.startsWith(`${user}-`)) return user
+  throw new HTTPException(403, { message: "This conversation belongs to another user." })
+}
+
+/** The key makes a repeated first question add no second entry. */
+async function addToList(user: string, id: string, [first]: UIMessage[]) {
+  const title = first?.parts.find((part) => part.type === "text")?.text.slice(0, 100)
+  const list = await conversationsOf(user).create({ inheritRule: false })
+  await list.append([{ id, title }], { key: id })
+}
+
+const app = new Hono()
+
+app.get("/api/token", async (context) => {
+  const user = userOf(context)
+  const { token } = await conversationsOf(user).link()
+  return context.json({ user, server: STREAM_URL, token }, 200, { "cache-control": "no-store" })
+})
+
+app.post("/api/chat", async (context) => {
+  const { id, messages } = await context.req.json<{ id: string; messages: UIMessage[] }>()
+  const user = authorize(context, id)
+  if (messages.length === 1) await addToList(user, id, messages)
+  const prompt = await convertToModelMessages(messages, { ignoreIncompleteToolCalls: true })
+  const options = { model, prompt, tools: { countWords }, stopWhen: stepCountIs(2) }
+  return chats.respond(id, messages, (abortSignal) =>
+    streamText({ ...options, abortSignal }).toUIMessageStream(),
+  )
+})
+
+app.on(["GET", "DELETE"], "/api/chat", (context) => {
+  authorize(context, context.req.query("id"))
+  return chats.handle(context.req.raw)
+})
+
+app.use(serveStatic({ root: `${import.meta.dirname}/chat` }))
+
+serve({ fetch: app.fetch, hostname: "127.0.0.1", port: Number(PORT) }, ({ port }) =>
+  console.log(`running on http://127.0.0.1:${port}`),
+)

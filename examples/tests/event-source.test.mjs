@@ -1,0 +1,54 @@
+import assert from "node:assert/strict"
+import { readFileSync } from "node:fs"
+import { test } from "node:test"
+import { setUp, shows, until } from "./support.mjs"
+
+test("the guide's EventSource resumes after a refusal and kill -9", async (t) => {
+  const { server, open, bucket } = await setUp(t)
+  const guide = readFileSync(new URL("../../docs/guides/ai-answers.md", import.meta.url), "utf8")
+  const page = await open("")
+  await page.setContent("<body></body>")
+  const refused = page.waitForResponse((response) => response.url().includes("live=sse"))
+  await page.addScriptTag({ content: /^```js\n(.*?)^```$/ms.exec(guide)[1] })
+  assert.equal((await refused).status(), 404)
+  const answer = await bucket.stream("answer-1").create()
+  await answer.append([{ type: "start" }, { type: "token", text: "one " }])
+  await shows(page, "body", "one ")
+  await server.crash()
+  await answer.close({ type: "token", text: "two" })
+  await shows(page, "body", "one two")
+  await page.addScriptTag({ content: 'follow("/demo/answer-1?with=query")' })
+  await shows(page, "body", "one twoone two")
+})
+
+test("EventSource starts on a trimmed log at oldest, and resumes after kill -9", async (t) => {
+  const { server, open, bucket } = await setUp(t)
+  const log = await bucket.stream("log").create({ retentionRule: "max-messages=2" })
+  await log.append([1, 2, 3, 4])
+  await until(async () => (await log.head()).snapshotIsPlaceholder)
+  const page = await open("")
+  await page.setContent("<body></body>")
+  await page.evaluate(() => {
+    const events = new EventSource("/demo/log?offset=oldest&live=sse")
+    events.addEventListener("data", ({ data }) => document.body.append(...JSON.parse(data)))
+  })
+  await shows(page, "body", "34")
+  await server.crash()
+  await log.append([5])
+  await shows(page, "body", "345")
+})
+
+test("the README's EventSource resumes after kill -9", async (t) => {
+  const { server, open, bucket } = await setUp(t)
+  const readme = readFileSync(new URL("../../README.md", import.meta.url), "utf8")
+  const code = /^```js\n(.*?)^```$/ms.exec(readme)[1]
+  const greetings = await bucket.stream("greetings", { contentType: "text/plain" }).create()
+  await greetings.append(["hello"])
+  const page = await open("")
+  await page.setContent("<body></body>")
+  await page.addScriptTag({ content: code.replace("http://127.0.0.1:4437", server.url) })
+  await shows(page, "body", "hello")
+  await server.crash()
+  await greetings.append([" world"])
+  await shows(page, "body", "hello world")
+})
