@@ -1,21 +1,164 @@
-import type { LoroDoc } from "loro-crdt"
-import { openSharedLog, type SharedLogOptions } from "./shared-log.js"
+import type { LoroDoc, PeerID } from "loro-crdt"
+import { Backlog } from "./backlog.js"
+import { idsBefore, isTooOld, LoroHistory } from "./loro-history.js"
+import { Ranges, span } from "./ranges.js"
+import { type Binding, SharedLog, type SharedLogOptions } from "./shared-log.js"
 import type { Stream } from "./stream.js"
 
-/** Syncs a Loro document through a binary stream. Content that it already has is sent too. */
+/** Loro has no event for an import that is detached, or that leaves the state as it was. */
+const IMPORT_POLL_MS = 250
+
+/**
+ * Syncs a Loro document through a binary stream. Content that the document imports, before or
+ * later, is sent if the stream lacks it.
+ */
 export function syncLoroDoc(
   doc: LoroDoc,
   stream: Stream<Uint8Array>,
   options: SharedLogOptions = {},
 ) {
-  const log = openSharedLog(stream, {
-    ...options,
-    load: (snapshot) => doc.import(snapshot),
-    apply: (updates) => doc.importBatch(updates),
-    makeSnapshot: () => doc.export({ mode: "snapshot" }),
+  return new SharedLog<Uint8Array>(stream, options, (log) => bind(doc, log))
+}
+
+function bind(doc: LoroDoc, log: SharedLog<Uint8Array>): Binding<Uint8Array> {
+  const history = new LoroHistory(doc)
+  const backlog = new Backlog(log, encode)
+  /** The document's `opCount` when the backlog last had all of its operations. */
+  let seenOps = 0
+
+  const commit = () => doc.getPendingTxnLength() > 0 && doc.commit()
+  const lacksBase = () =>
+    doc.isShallow() && !backlog.lacking(idsBefore(doc.shallowSinceVV())).isEmpty
+
+  function findImports() {
+    if (doc.opCount() === seenOps) return
+    const ids = idsBefore(doc.oplogVersion())
+    // The version includes uncommitted operations. Their commit sends them.
+    const end = ownCounter(doc)
+    const uncommitted = new Ranges().add(doc.peerIdStr, end - doc.getPendingTxnLength(), end)
+    backlog.add(ids.without(uncommitted))
+    seenOps = uncommitted.isEmpty ? doc.opCount() : -1
+  }
+
+  function encode(ids: Ranges): Uint8Array {
+    if (lacksBase()) {
+      // Only a snapshot has the state that stands for the discarded operations.
+      const snapshot = doc.export({ mode: "snapshot" })
+      if (history.ids.isEmpty && history.leftOut().length === 0) return snapshot
+      throw new Error("the document is shallow, and the stream lacks its earlier history")
+    }
+    const spans = [...ids.entries()].map(([peer, ranges]) => {
+      const [counter, end] = span(ranges)
+      return { id: { peer: peer as PeerID, counter }, len: end - counter }
+    })
+    return doc.export({ mode: "updates-in-range", spans })
+  }
+
+  /** Throws unless the document then has all that the stream has. */
+  function importAll(updates: Uint8Array[]) {
+    // `importBatch` leaves a shallow snapshot pending, also in an empty document.
+    const alone = updates.length === 1 || doc.opCount() === 0 ? updates.slice(0, 1) : []
+    const rest = updates.slice(alone.length)
+    const statuses = alone.map((update) => doc.import(update))
+    if (rest.length > 0) statuses.push(doc.importBatch(rest))
+    if (statuses.every(({ pending }) => !pending)) return
+    if (history.ids.without(idsBefore(doc.oplogVersion())).isEmpty) return
+    throw new Error("the stream's history is shallow, and the document has other content")
+  }
+
+  function merge(snapshot: Uint8Array | undefined, updates: Uint8Array[]) {
+    if (snapshot) {
+      backlog.markStored(history.load(snapshot))
+      importAll([snapshot])
+    }
+    const errors: unknown[] = []
+    const tooOld: Uint8Array[] = []
+    const good = updates.filter((update) => {
+      try {
+        backlog.markStored(history.add(update))
+        return true
+      } catch (error) {
+        if (isTooOld(error) && !doc.isShallow()) tooOld.push(update)
+        else errors.push(error)
+        return false
+      }
+    })
+    history.prune()
+    importAll([...good, ...tooOld])
+    for (const error of errors) log.report(toError(error))
+  }
+
+  commit()
+  findImports()
+  const unsubscribe = doc.subscribeLocalUpdates((update) => {
+    // An early edit is left to the backlog, because it can depend on imported content.
+    if (log.loaded && !backlog.holdsEdits && !lacksBase()) log.send(update)
+    else findImports()
   })
-  if (doc.opCount() > 0) log.send(doc.export({ mode: "update" }))
-  const unsubscribe = doc.subscribeLocalUpdates((update) => log.send(update))
-  log.signal.addEventListener("abort", () => unsubscribe())
-  return log
+
+  const poll = () => {
+    try {
+      findImports()
+    } catch (error) {
+      // Loro has no event for `doc.free` either.
+      log.fail(error)
+    }
+  }
+  const timer = setInterval(poll, IMPORT_POLL_MS)
+  log.signal.addEventListener("abort", () => {
+    clearInterval(timer)
+    unsubscribe()
+    // A subscriber can close the log during `merge`.
+    queueMicrotask(() => history.free())
+  })
+
+  return {
+    merge({ snapshot, messages }) {
+      try {
+        merge(snapshot, messages)
+      } catch (error) {
+        throw toError(error)
+      }
+    },
+    makeSnapshot: () => history.makeSnapshot(),
+    appendBeforeSnapshot: () => history.leftOut(),
+    onSend(update) {
+      try {
+        backlog.markStored(history.add(update))
+      } catch {
+        // It is reported when it is read.
+      }
+    },
+    onStatus(status) {
+      if (status === "live") findImports()
+      backlog.onStatus(status)
+    },
+    hasBacklog() {
+      try {
+        findImports()
+        return !backlog.isEmpty || doc.getPendingTxnLength() > 0
+      } catch {
+        // The document was freed.
+        return !backlog.isEmpty
+      }
+    },
+    async flushBacklog() {
+      if (log.signal.aborted) return
+      commit()
+      findImports()
+      await backlog.flush()
+    },
+  }
+}
+
+function ownCounter(doc: LoroDoc): number {
+  const version = doc.oplogVersion()
+  const end = version.get(doc.peerIdStr) ?? 0
+  version.free()
+  return end
+}
+
+/** Loro throws strings. */
+function toError(thrown: unknown): Error {
+  return thrown instanceof Error ? thrown : new Error(String(thrown))
 }

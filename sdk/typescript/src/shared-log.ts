@@ -1,70 +1,135 @@
 /** Keeps a replica, such as a CRDT document, in sync through one stream with snapshots. */
 
-import type { ConnectionState } from "./connection.js"
-import { hasCode, ignore } from "./errors.js"
+import type { ConnectionState, Request } from "./connection.js"
+import type { Endpoint } from "./endpoint.js"
+import { hasCode, hasStatus } from "./errors.js"
+import type { Batch } from "./reader.js"
 import { protectFromRule } from "./retention.js"
+import { Snapshots } from "./snapshots.js"
 import type { Stream } from "./stream.js"
 import type { Writer, WriterOptions } from "./writer.js"
 
-const SNAPSHOT_EVERY_BYTES = 256 << 10
+/** How long the request of `sendLast` can outlast `close`. */
+const LAST_UPDATE_MS = 2000
 
 /** Local state. Merging an update or a snapshot twice must change nothing. */
 export interface Replica<T> {
-  /** Merges a snapshot into the state. It must keep local changes. */
+  /** Merges a snapshot into the state, and keeps local changes. An exception closes the log. */
   load: (snapshot: Uint8Array) => void
-  /** Merges updates, including this client's own. */
+  /**
+   * Merges updates, including this client's own. After an exception it gets each update again,
+   * alone. An update that fails then is reported and skipped.
+   */
   apply: (updates: T[]) => void
   makeSnapshot: () => Uint8Array
 }
 
-type Status = "connecting" | ConnectionState | "closed"
+/** `live` means that the replica has reached the tail, since the start or the last outage. */
+export type Status = "connecting" | ConnectionState | "closed"
 
 export interface SharedLogOptions {
-  /** Bytes of updates after which a client that writes publishes a snapshot. Default: 256 KiB. */
+  /**
+   * Bytes of updates after which one of the clients that write publishes a snapshot.
+   * Default: 256 KiB, or a quarter of the snapshot's size if that is more.
+   */
   snapshotEvery?: number
   /** History to keep behind a new snapshot. Default: back to the `previous` snapshot. */
   keep?: "all" | "previous" | "none"
   /** For state that needs no history, such as presence: a rule may discard its updates. */
   skipGaps?: boolean
   onStatus?: (status: Status) => void
-  /** Failures that retries cannot fix. All close the log, except those of snapshots. */
+  /** Failures that retries cannot fix, skipped updates, and exceptions of callbacks. */
   onError?: (error: unknown) => void
+}
+
+/** @internal What a log needs from one kind of state. */
+export interface Binding<T> {
+  /** Reports and skips bad updates. An exception closes the log. */
+  merge(batch: Batch<T>): void
+  makeSnapshot(): Uint8Array
+  /** Pending updates to append again: those that only the snapshot has, or that it lacks. */
+  appendBeforeSnapshot?(): T[]
+  onSend?(update: T): void
+  /** Called before the application's `onStatus`. */
+  onStatus?(status: Status): void
+  /** Whether the state has content that is neither stored nor queued. */
+  hasBacklog?(): boolean
+  /** Waits until that content is queued, or the log is closed. */
+  flushBacklog?(): Promise<void>
 }
 
 /** Follows an existing stream until `close` is called. */
 export function openSharedLog<T>(stream: Stream<T>, options: Replica<T> & SharedLogOptions) {
-  return new SharedLog(stream, options)
+  return new SharedLog<T>(stream, options, (log) => ({
+    merge({ snapshot, messages }) {
+      if (snapshot?.length) options.load(snapshot)
+      if (messages.length > 0) applyOrSkip(log, messages, (updates) => options.apply(updates))
+    },
+    makeSnapshot: () => options.makeSnapshot(),
+  }))
+}
+
+function applyOrSkip<T>(log: SharedLog<T>, updates: T[], apply: (updates: T[]) => void) {
+  try {
+    apply([...updates])
+  } catch (error) {
+    const results = updates.map((update) => log.guard(() => apply([update])))
+    if (results.every(Boolean)) log.report(error)
+  }
 }
 
 export class SharedLog<T> {
+  /** Resolves when the log is first `live`. Rejects if it closes before that. */
+  readonly whenLoaded: Promise<void>
   readonly #stream: Stream<T>
-  readonly #options: Replica<T> & SharedLogOptions
+  readonly #options: SharedLogOptions
+  readonly #binding: Binding<T>
+  readonly #snapshots: Snapshots<T>
   readonly #writer: Writer<T>
   readonly #closed = new AbortController()
   #status: Status = "connecting"
-  #offset = "0"
   #incarnation?: string
-  /** The offset from which `snapshotEvery` counts. */
-  #countFrom = "0"
-  #hasSent = false
-  #publishing = false
+  #loaded = false
+  #onLoaded = () => {}
+  #hasEdits = false
+  /** The server's 403 for updates that were only offered. */
+  #refusal?: unknown
+  /** Updates that the writer did not take. */
+  #dropped = 0
 
   /** @internal */
-  constructor(stream: Stream<T>, options: Replica<T> & SharedLogOptions) {
+  constructor(
+    stream: Stream<T>,
+    options: SharedLogOptions,
+    bind: (log: SharedLog<T>) => Binding<T>,
+  ) {
     this.#stream = stream.withIncarnation()
     this.#options = options
+    this.whenLoaded = new Promise((resolve, reject) => {
+      this.#onLoaded = resolve
+      this.signal.addEventListener("abort", () => reject(this.signal.reason))
+    })
+    // An application need not await it.
+    this.whenLoaded.catch(() => {})
     // Repeated updates are harmless, and a producer for each page load would reach their limit.
     this.#writer = this.#stream.writer({
       producerId: null,
       retryForMs: Infinity,
       signal: this.signal,
-      prepare: options.skipGaps ? undefined : this.#protect,
+      prepare: this.#prepare as WriterOptions["prepare"],
     })
-    this.#follow().catch(this.#fail)
+    this.#binding = bind(this)
+    this.#snapshots = new Snapshots(this, this.#stream, this.#binding, options)
+    this.#follow().catch((error) => this.fail(error))
   }
 
   get status(): Status {
     return this.#status
+  }
+
+  /** Whether the replica has received the stored content. It stays true through outages. */
+  get loaded(): boolean {
+    return this.#loaded
   }
 
   /** Known once the log has loaded. Save it with a local copy: see `Stream.withIncarnation`. */
@@ -72,116 +137,150 @@ export class SharedLog<T> {
     return this.#incarnation
   }
 
+  /** Updates that the server has not acknowledged. Content that is not queued counts as one. */
   get unsent(): number {
-    return this.#writer.unsent
+    return this.#writer.unsent + this.#dropped + Number(this.#binding.hasBacklog?.() ?? false)
   }
 
-  /** Aborted when the log closes. */
+  /** Aborted when the log closes. After a failure, that is its `reason`. */
   get signal(): AbortSignal {
     return this.#closed.signal
   }
 
+  /** @internal Whether the credential has turned out not to append. */
+  get isReadOnly(): boolean {
+    return this.#refusal !== undefined
+  }
+
   /** Queues an update that the replica already contains. */
   send(update: T): void {
-    this.#hasSent = true
+    this.#hasEdits = true
+    this.offer(update)
+    if (this.isReadOnly) this.fail(this.#refusal)
+  }
+
+  /** @internal Like `send`, for an update that is no edit of this client: a viewer stays live. */
+  offer(update: T): void {
+    this.#binding.onSend?.(update)
     try {
+      this.signal.throwIfAborted()
       this.#writer.append(update)
-      if (this.unsent === 1) this.flush().catch(this.#fail)
+      if (this.#writer.unsent === 1) this.#writer.flush().catch(this.#onWriteFailure)
+      this.#snapshots.onSend(update)
     } catch (error) {
-      this.#fail(error)
+      this.#dropped++
+      this.#onWriteFailure(error)
     }
   }
 
   /** Sends an update from a page that is closing, ahead of the queue. It can get lost. */
   sendLast(update: T): void {
-    this.#stream.writer({ producerId: null, retryForMs: 0, keepalive: true }).append(update)
+    const signal = AbortSignal.timeout(LAST_UPDATE_MS)
+    this.#stream.writer({ producerId: null, retryForMs: 0, keepalive: true, signal }).append(update)
   }
 
-  flush(): Promise<void> {
-    return this.#writer.flush()
+  /** Waits until the stream has all that the replica has now. Rejects if that cannot happen. */
+  async flush(): Promise<void> {
+    await this.#binding.flushBacklog?.()
+    if (!this.signal.aborted) await this.#writer.flush()
+    if (this.signal.aborted && this.unsent > 0) throw this.signal.reason
   }
 
   /** Publishes a snapshot, unless the stream has one that is as new. */
-  async publish(): Promise<void> {
-    await this.#publishAfter(1)
+  publish(): Promise<void> {
+    return this.#snapshots.publish()
   }
 
   /** Stops reading and writing. Await `flush` first to keep unsent updates. */
   close(): void {
-    if (this.signal.aborted) return
-    this.#closed.abort()
-    if (this.#status !== "gone") this.#setStatus("closed")
+    this.#end()
+  }
+
+  /** @internal Reports the error, and closes the log. */
+  fail(error: unknown): void {
+    this.report(error)
+    this.#end(error)
+  }
+
+  /** @internal */
+  report(error: unknown): void {
+    const { onError = console.error } = this.#options
+    try {
+      if (!this.signal.aborted) onError(error)
+    } catch (thrown) {
+      console.error(thrown)
+    }
+  }
+
+  /** @internal Runs `step`. If it throws, reports that and returns false. */
+  guard(step: () => void): boolean {
+    try {
+      step()
+      return true
+    } catch (error) {
+      this.report(error)
+      return false
+    }
   }
 
   async #follow() {
     const { skipGaps = false } = this.#options
-    const options = { bootstrap: true, skipGaps, signal: this.signal, onState: this.#setStatus }
+    // The reader is `live` with its first batch, which can be far from the tail.
+    const onState = (state: ConnectionState) => state !== "live" && this.#setStatus(state)
+    const options = { bootstrap: true, skipGaps, signal: this.signal, onState }
     for await (const batch of this.#stream.follow(options)) {
-      const { snapshot, messages, offset, upToDate } = batch
-      this.#incarnation = batch.incarnation
-      if (snapshot?.length) this.#options.load(snapshot)
-      if (messages.length > 0) this.#options.apply(messages)
-      this.#offset = offset
-      if (upToDate && this.#hasSent && !this.#publishing) void this.#publishIfDue()
+      this.#incarnation = batch.incarnation ?? this.#incarnation
+      this.#binding.merge(batch)
+      if (this.signal.aborted) return
+      this.#snapshots.onBatch(batch)
+      if (batch.upToDate) this.#setStatus("live")
     }
     this.close()
   }
 
-  async #publishIfDue() {
-    const bytes = Math.max(this.#options.snapshotEvery ?? SNAPSHOT_EVERY_BYTES, 1)
-    this.#publishing = true
-    try {
-      while (this.#bytesSince(this.#countFrom) >= bytes) await this.#publishAfter(bytes)
-    } catch (error) {
-      this.#report(error)
+  #end(reason?: unknown) {
+    if (this.signal.aborted) return
+    this.#closed.abort(reason)
+    this.#setStatus(this.#status === "gone" ? "gone" : "closed", true)
+  }
+
+  #setStatus(status: Status, isLast = false) {
+    const isNew = status !== this.#status
+    if (!isLast && (!isNew || this.signal.aborted)) return
+    this.#status = status
+    this.#binding.onStatus?.(status)
+    // The binding can have closed the log.
+    if (!isNew || this.#status !== status) return
+    if (status === "live") {
+      this.#loaded = true
+      this.#onLoaded()
     }
-    this.#publishing = false
-  }
-
-  async #publishAfter(bytes: number) {
-    const { snapshotOffset, snapshotIsPlaceholder } = await this.#stream.head()
-    // The replica has all updates before its offset, so its snapshot may replace a placeholder.
-    const previous = snapshotIsPlaceholder || Number(snapshotOffset) === 0 ? null : snapshotOffset
-    this.#countFrom = previous ?? "0"
-    if (this.#bytesSince(this.#countFrom) < bytes) return
-    const offset = this.#offset
-    const snapshot = this.#options.makeSnapshot()
-    // The snapshot contains unsent updates. It may be published only once the stream has them.
-    await this.flush()
-    this.signal.throwIfAborted()
-    this.#countFrom = offset
-    const boundary = { all: null, previous, none: offset }[this.#options.keep ?? "previous"]
-    await this.#stream
-      .publishSnapshot(offset, snapshot)
-      .then(() => (boundary ? this.#stream.retain(boundary) : undefined))
-      .catch(ignore("SNAPSHOT_STALE", "SNAPSHOT_CONFLICT", "RETENTION_BACKWARDS"))
-  }
-
-  #bytesSince(offset: string): number {
-    return Number(this.#offset) - Number(offset)
-  }
-
-  readonly #protect: WriterOptions["prepare"] = async (endpoint, request) => {
     try {
-      await protectFromRule(endpoint, request)
+      this.#options.onStatus?.(status)
+    } catch (error) {
+      if (isLast) console.error(error)
+      else this.report(error)
+    }
+  }
+
+  readonly #onWriteFailure = (error: unknown) => {
+    if (this.isReadOnly) return
+    if (this.#hasEdits || !hasStatus(error, 403)) return this.fail(error)
+    this.#refusal = error
+    this.report(error)
+  }
+
+  readonly #prepare = async (endpoint: Endpoint<T>, request: Request) => {
+    const { connection, path, pin } = endpoint
+    this.#snapshots.onFirstAppend(endpoint)
+    try {
+      if (!this.#options.skipGaps) await protectFromRule(endpoint, request)
+      else if (!pin?.incarnation) {
+        await connection.send(path.encoded, { ...request, method: "HEAD", pin })
+      }
     } catch (error) {
       // The append and the reader report a stream that is gone, and with a precise code.
-      if (!hasCode(error, "HTTP_404", "HTTP_410", "STREAM_REPLACED")) this.#report(error)
+      if (!hasCode(error, "HTTP_404", "HTTP_410", "STREAM_REPLACED")) this.report(error)
     }
-  }
-
-  readonly #setStatus = (status: Status) => {
-    this.#status = status
-    this.#options.onStatus?.(status)
-  }
-
-  readonly #report = (error: unknown) => {
-    const { onError = console.error } = this.#options
-    if (!this.signal.aborted) onError(error)
-  }
-
-  readonly #fail = (error: unknown) => {
-    this.#report(error)
-    this.close()
   }
 }

@@ -1,65 +1,114 @@
-import { type Awareness, applyAwarenessUpdate, encodeAwarenessUpdate } from "y-protocols/awareness"
-import { applyUpdate, type Doc, encodeStateAsUpdate, transact } from "yjs"
-import { openSharedLog, type SharedLog, type SharedLogOptions } from "./shared-log.js"
+import {
+  applyUpdate,
+  convertUpdateFormatV2ToV1,
+  type Doc,
+  encodeStateAsUpdate,
+  type Transaction,
+  transact,
+} from "yjs"
+import { Backlog } from "./backlog.js"
+import { type Binding, SharedLog, type SharedLogOptions } from "./shared-log.js"
 import type { Stream } from "./stream.js"
+import { encodeIds, idsOfDocument, idsOfTransaction, idsOfUpdate } from "./yjs-ids.js"
 
-const PRESENCE_THROTTLE_MS = 100
-const PRESENCE_SNAPSHOT_BYTES = 32 << 10
+export { syncPresence } from "./presence.js"
 
-/** Syncs a Yjs document through a binary stream. Content that it already has is sent too. */
+/**
+ * Syncs a Yjs document through a binary stream, until `close` or `doc.destroy`. Content from a
+ * local copy or another provider is sent if the stream lacks it.
+ */
 export function syncYDoc(doc: Doc, stream: Stream<Uint8Array>, options: SharedLogOptions = {}) {
-  const load = (update: Uint8Array) => applyUpdate(doc, update, log)
-  const apply = (updates: Uint8Array[]) => transact(doc, () => updates.forEach(load), log, false)
-  const makeSnapshot = () => encodeStateAsUpdate(doc)
-  const log: SharedLog<Uint8Array> = openSharedLog(stream, {
-    ...options,
-    load,
-    apply,
-    makeSnapshot,
-  })
-  const send = (update: Uint8Array, origin: unknown) => {
-    if (origin !== log) log.send(update)
-  }
-  doc.on("update", send)
-  log.signal.addEventListener("abort", () => doc.off("update", send))
-  if (doc.store.clients.size > 0) log.send(makeSnapshot())
-  return log
+  return new SharedLog<Uint8Array>(stream, options, (log) => bind(doc, log))
 }
 
-/** Syncs names and cursors through a second binary stream. Its snapshot is the present state. */
-export function syncPresence(
-  awareness: Awareness,
-  stream: Stream<Uint8Array>,
-  options: SharedLogOptions = {},
-) {
-  const { clientID } = awareness
-  const load = (update: Uint8Array) => applyAwarenessUpdate(awareness, update, log)
-  const log: SharedLog<Uint8Array> = openSharedLog(stream, {
-    snapshotEvery: PRESENCE_SNAPSHOT_BYTES,
-    // Each client repeats its state every 15 seconds.
-    skipGaps: true,
-    ...options,
-    load,
-    apply: (updates) => updates.forEach(load),
-    makeSnapshot: () => encodeAwarenessUpdate(awareness, [...awareness.getStates().keys()]),
-  })
-  let timer: ReturnType<typeof setTimeout> | undefined
-  const announce = () => {
-    timer = undefined
-    log.send(encodeAwarenessUpdate(awareness, [clientID]))
+function bind(doc: Doc, log: SharedLog<Uint8Array>): Binding<Uint8Array> {
+  const backlog = new Backlog(log, (ids) => encodeIds(doc, ids))
+  backlog.add(idsOfDocument(doc))
+  watch(doc, log, backlog)
+
+  const apply = (update: Uint8Array) => {
+    const ids = idsOfUpdate(update)
+    applyUpdate(doc, update, log)
+    backlog.markStored(ids)
   }
-  const onUpdate = (changed: Record<string, number[]>) => {
-    const isOwn = Object.values(changed).flat().includes(clientID)
-    if (isOwn) timer ??= setTimeout(announce, PRESENCE_THROTTLE_MS)
+
+  /** Observers run at the end of a transaction. Their exceptions are reported, not thrown. */
+  function inTransaction(step: () => void) {
+    let failure: { error: unknown } | undefined = { error: new Error("Yjs began no transaction") }
+    const run = () => {
+      try {
+        step()
+        failure = undefined
+      } catch (error) {
+        failure = { error }
+      }
+    }
+    if (!log.guard(() => transact(doc, run, log, false))) {
+      // After an exception of an `update` listener, Yjs would never emit an event again.
+      doc._transactionCleanups = []
+      backlog.add(idsOfDocument(doc))
+    }
+    if (failure) throw failure.error
   }
-  const leave = () => log.sendLast(encodeAwarenessUpdate(awareness, [clientID], new Map()))
-  awareness.on("update", onUpdate)
-  globalThis.addEventListener?.("pagehide", leave, { signal: log.signal })
+
+  return {
+    merge({ snapshot, messages }) {
+      if (snapshot) inTransaction(() => apply(snapshot))
+      if (messages.length === 0) return
+      const errors: unknown[] = []
+      inTransaction(() => {
+        for (const update of messages) {
+          try {
+            apply(update)
+          } catch (error) {
+            errors.push(error)
+          }
+        }
+      })
+      for (const error of errors) log.report(error)
+    },
+    makeSnapshot: () => encodeStateAsUpdate(doc),
+    // A snapshot includes the updates that wait for a dependency, also those from a peer.
+    appendBeforeSnapshot: () =>
+      [doc.store.pendingStructs?.update, doc.store.pendingDs]
+        .flatMap((update) => (update ? convertUpdateFormatV2ToV1(update) : []))
+        .filter((update) => !backlog.lacking(idsOfUpdate(update)).isEmpty),
+    onSend(update) {
+      try {
+        backlog.markStored(idsOfUpdate(update))
+      } catch {
+        // It is reported when it is read.
+      }
+    },
+    onStatus: (status) => backlog.onStatus(status),
+    hasBacklog: () =>
+      log.signal.aborted ? !backlog.lacking(idsOfDocument(doc)).isEmpty : !backlog.isEmpty,
+    flushBacklog: () => backlog.flush(),
+  }
+}
+
+/** Sends this client's edits, and gives all other changes to the backlog. */
+function watch(doc: Doc, log: SharedLog<Uint8Array>, backlog: Backlog) {
+  let isMerging = false
+  const onUpdate = (update: Uint8Array, _origin: unknown, _doc: Doc, transaction: Transaction) => {
+    const { local, beforeState, afterState } = transaction
+    isMerging ||= !local
+    // After a merge, each client deletes redundant formatting in a local transaction.
+    const isCleanup = isMerging && beforeState.get(doc.clientID) === afterState.get(doc.clientID)
+    if (local && !isCleanup && !backlog.holdsEdits) log.send(update)
+    // This includes the log's own transactions: they can complete a peer's pending update.
+    else backlog.add(idsOfTransaction(transaction))
+  }
+  const onIdle = () => {
+    isMerging = false
+  }
+  const close = () => log.close()
+  doc.on("update", onUpdate)
+  doc.on("afterAllTransactions", onIdle)
+  doc.on("destroy", close)
   log.signal.addEventListener("abort", () => {
-    awareness.off("update", onUpdate)
-    clearTimeout(timer)
-    leave()
+    doc.off("update", onUpdate)
+    doc.off("afterAllTransactions", onIdle)
+    doc.off("destroy", close)
   })
-  announce()
-  return log
 }

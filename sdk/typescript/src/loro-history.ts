@@ -1,0 +1,97 @@
+/**
+ * The content of a stream of Loro updates, in a document of its own. The application's document
+ * cannot stand for it: that one has other content too, and can be shallow.
+ */
+
+import type { ImportStatus, LoroDoc, VersionVector } from "loro-crdt"
+import { Ranges } from "./ranges.js"
+
+export class LoroHistory {
+  readonly #create: () => LoroDoc
+  #doc: LoroDoc
+  /** Valid updates that `export` leaves out, by their bytes. Without `ids`, that is for ever. */
+  readonly #leftOut = new Map<string, { update: Uint8Array; ids?: Ranges }>()
+
+  /** Takes the class from `like`, because each build of Loro has its own WebAssembly instance. */
+  constructor(like: LoroDoc) {
+    this.#create = () => new (like.constructor as typeof LoroDoc)()
+    this.#doc = this.#create()
+  }
+
+  /** Without updates that wait for a dependency. */
+  get ids(): Ranges {
+    return idsBefore(this.#doc.oplogVersion())
+  }
+
+  /** Begins again, because only an empty document can import every shallow snapshot. */
+  load(snapshot: Uint8Array): Ranges {
+    this.free()
+    this.#doc = this.#create()
+    if (this.#import(snapshot).pending) throw new Error("the snapshot lacks its own history")
+    return this.ids
+  }
+
+  /** Returns the operations that are new or pending. Throws if Loro refuses the update. */
+  add(update: Uint8Array): Ranges {
+    const { success, pending } = this.#import(update)
+    return idsOfSpans(success).addAll(idsOfSpans(pending))
+  }
+
+  makeSnapshot(): Uint8Array {
+    return this.#doc.export({ mode: "snapshot" })
+  }
+
+  /** The updates that a snapshot lacks. */
+  leftOut(): Uint8Array[] {
+    this.prune()
+    return [...this.#leftOut.values()].map(({ update }) => update)
+  }
+
+  /** Forgets the pending updates whose dependencies have arrived. */
+  prune(): void {
+    if (this.#leftOut.size === 0) return
+    const imported = this.ids
+    for (const [key, { ids }] of this.#leftOut) {
+      if (ids?.without(imported).isEmpty) this.#leftOut.delete(key)
+    }
+  }
+
+  free(): void {
+    this.#doc.free()
+    this.#leftOut.clear()
+  }
+
+  #import(update: Uint8Array): ImportStatus {
+    try {
+      const status = this.#doc.import(update)
+      if (status.pending) this.#leaveOut(update, idsOfSpans(status.pending))
+      // A detached document computes no state, but cannot begin with a shallow snapshot.
+      if (status.success.size > 0 && !this.#doc.isDetached()) this.#doc.detach()
+      return status
+    } catch (error) {
+      // A client with the full history can still import it.
+      if (isTooOld(error)) this.#leaveOut(update)
+      throw error
+    }
+  }
+
+  #leaveOut(update: Uint8Array, ids?: Ranges) {
+    this.#leftOut.set(update.join(), { update: update.slice(), ids })
+  }
+}
+
+/** Whether Loro has refused a valid update, for a document that is shallow. */
+export const isTooOld = (error: unknown) => /shallow history/.test(String(error))
+
+export function idsBefore(version: VersionVector): Ranges {
+  const ids = new Ranges()
+  for (const [peer, end] of version.toJSON()) ids.add(peer, 0, end)
+  version.free()
+  return ids
+}
+
+function idsOfSpans(spans: ImportStatus["pending"]): Ranges {
+  const ids = new Ranges()
+  for (const [peer, { start, end }] of spans ?? []) ids.add(peer, start, end)
+  return ids
+}

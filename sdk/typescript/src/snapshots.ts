@@ -1,0 +1,220 @@
+/**
+ * Publishes the snapshots of a shared log. Behind the stream's snapshot, every `snapshotEvery`th
+ * byte is a mark. The author of the newest mark publishes at once. Other writers wait for a random
+ * time, and publish only if the stream still has the same snapshot.
+ */
+
+import { utf8 } from "./codec.js"
+import type { Endpoint } from "./endpoint.js"
+import { hasStatus, ignore } from "./errors.js"
+import type { Range } from "./ranges.js"
+import type { Batch } from "./reader.js"
+import { hasPlaceholder } from "./retention.js"
+import type { Binding, SharedLog, SharedLogOptions } from "./shared-log.js"
+import type { Stream, StreamHead } from "./stream.js"
+
+const EVERY_BYTES = 256 << 10
+/** Without `snapshotEvery`, a snapshot is at most this many times as large as its new updates. */
+const MAX_SIZE_RATIO = 4
+/** The author of the mark gets this time, plus that of an upload at `UPLOAD_BYTES_PER_MS`. */
+const AUTHOR_MS = 3000
+const UPLOAD_BYTES_PER_MS = 200
+/** Other writers add a random time of up to this many times the author's. */
+const SPREAD = 2
+
+interface Requests extends Pick<Stream, "retain"> {
+  head(): Promise<Pick<StreamHead, "snapshotOffset" | "snapshotIsPlaceholder">>
+  publishSnapshot(offset: string, snapshot: Uint8Array): Promise<void>
+}
+
+export class Snapshots<T> {
+  readonly #log: SharedLog<T>
+  readonly #binding: Binding<T>
+  readonly #options: SharedLogOptions
+  readonly #every: number
+  #requests: Requests
+  /** Set once the log writes. */
+  #endpoint?: Endpoint<T>
+  /** The replica has all updates before it. */
+  #offset = "0"
+  /** The offset of the stream's snapshot, as last seen. */
+  #previous: string | null = null
+  #size = 0
+  /** No snapshot is due before this offset. */
+  #notBefore = 0
+  /** Hashes of the sent updates that the log has not read yet. */
+  readonly #sent = new Set<number>()
+  /** Where this client's newest updates are in the stream. */
+  #own: Range[] = []
+  #hasWritten = false
+  #isRunning = false
+  #timer?: ReturnType<typeof setTimeout>
+  #isOverdue = false
+
+  constructor(
+    log: SharedLog<T>,
+    stream: Stream<T>,
+    binding: Binding<T>,
+    options: SharedLogOptions,
+  ) {
+    this.#log = log
+    this.#requests = stream
+    this.#binding = binding
+    this.#options = options
+    this.#every = Math.max(options.snapshotEvery ?? EVERY_BYTES, 1)
+    log.signal.addEventListener("abort", () => this.#stopWaiting())
+  }
+
+  onFirstAppend(endpoint: Endpoint<T>): void {
+    this.#endpoint = endpoint
+    this.#requests = requestsUntil(this.#log.signal, endpoint)
+  }
+
+  onSend(update: T): void {
+    this.#sent.add(hash(update))
+  }
+
+  /** Called when the replica has merged the batch. */
+  onBatch({ snapshot, messages, offset, upToDate }: Batch<T>): void {
+    this.#offset = offset
+    if (snapshot) this.#size = snapshot.length
+    this.#findOwn(messages)
+    if (upToDate) void this.#publishIfDue()
+  }
+
+  async publish(): Promise<void> {
+    await this.#readHead()
+    if (this.#uncovered > 0) await this.#publish(() => true)
+  }
+
+  get #uncovered(): number {
+    return Number(this.#offset) - Number(this.#previous)
+  }
+
+  get #isDue(): boolean {
+    const canPublish = this.#endpoint !== undefined && !this.#log.signal.aborted
+    return canPublish && this.#uncovered >= this.#every && Number(this.#offset) >= this.#notBefore
+  }
+
+  get #wroteMark(): boolean {
+    const mark = Number(this.#offset) - (this.#uncovered % this.#every)
+    return this.#own.some(([start, end]) => start < mark && mark <= end)
+  }
+
+  #findOwn(messages: T[]) {
+    const codec = this.#endpoint?.codec
+    if (!codec || this.#sent.size === 0) return
+    let end = Number(this.#offset)
+    const oldest = end - this.#every
+    const own: Range[] = []
+    for (const message of [...messages].reverse()) {
+      const start = end - codec.encode(message).length - Number(codec.isJson)
+      if (this.#sent.delete(hash(message))) own.push([start, end])
+      end = start
+    }
+    if (own.length === 0) return
+    this.#hasWritten = true
+    // Without automatic snapshots, the list would only grow.
+    if (this.#every === Infinity) return
+    for (const range of own.reverse()) this.#own.push(range)
+    const kept = this.#own.findIndex(([, end]) => end > oldest)
+    if (kept !== 0) this.#own = kept < 0 ? [] : this.#own.slice(kept)
+  }
+
+  async #publishIfDue() {
+    if (this.#isRunning) return
+    this.#isRunning = true
+    try {
+      // While it waits, a client looks again after its own updates: one can hold a newer mark.
+      while (this.#isDue && (this.#timer === undefined || this.#isOverdue || this.#hasWritten)) {
+        this.#hasWritten = false
+        await this.#readHead()
+        if (!this.#isDue) break
+        if (this.#isOverdue || this.#wroteMark) await this.#publish(this.#isWorthUploading)
+        else this.#wait()
+      }
+    } catch (error) {
+      this.#stopWaiting()
+      this.#notBefore = hasStatus(error, 403) ? Infinity : Number(this.#offset) + this.#every
+      this.#log.report(error)
+    }
+    this.#isRunning = false
+  }
+
+  #wait() {
+    const authorMs = AUTHOR_MS + (this.#size + this.#uncovered) / UPLOAD_BYTES_PER_MS
+    const takeOver = () => {
+      this.#isOverdue = true
+      void this.#publishIfDue()
+    }
+    this.#timer ??= setTimeout(takeOver, authorMs * (1 + SPREAD * Math.random()))
+  }
+
+  #stopWaiting() {
+    clearTimeout(this.#timer)
+    this.#timer = undefined
+    this.#isOverdue = false
+  }
+
+  async #readHead() {
+    const { snapshotOffset, snapshotIsPlaceholder } = await this.#requests.head()
+    // The replica has all updates before its offset, so its snapshot may replace a placeholder.
+    const previous = snapshotIsPlaceholder || Number(snapshotOffset) === 0 ? null : snapshotOffset
+    if (previous !== this.#previous) this.#stopWaiting()
+    this.#previous = previous
+  }
+
+  readonly #isWorthUploading = (leftOutBytes: number) => {
+    const bySize = this.#options.snapshotEvery === undefined ? this.#size / MAX_SIZE_RATIO : 0
+    // Updates that are appended again must not make the next snapshot due by themselves.
+    const needed = Math.max(this.#every, bySize) + 2 * leftOutBytes
+    this.#notBefore = Number(this.#previous) + needed
+    return this.#uncovered >= needed
+  }
+
+  async #publish(isWanted: (leftOutBytes: number) => boolean) {
+    const [offset, previous] = [this.#offset, this.#previous]
+    this.#log.signal.throwIfAborted()
+    this.#stopWaiting()
+    const snapshot = this.#binding.makeSnapshot()
+    const appended = this.#binding.appendBeforeSnapshot?.() ?? []
+    this.#size = snapshot.length
+    if (!isWanted(appended.reduce((sum, update) => sum + bytesOf(update).length, 0))) return
+    for (const update of appended) this.#log.offer(update)
+    // The snapshot contains unsent updates. It may be published only once the stream has them.
+    await this.#log.flush()
+    this.#log.signal.throwIfAborted()
+    const boundary = { all: null, previous, none: offset }[this.#options.keep ?? "previous"]
+    await this.#requests
+      .publishSnapshot(offset, snapshot)
+      .then(() => (boundary ? this.#requests.retain(boundary) : undefined))
+      .catch(ignore("SNAPSHOT_STALE", "SNAPSHOT_CONFLICT", "RETENTION_BACKWARDS"))
+    this.#previous = offset
+  }
+}
+
+/** Unlike the methods of `Stream`, these requests are retried until `signal` ends them. */
+function requestsUntil<T>(signal: AbortSignal, { connection, path, pin }: Endpoint<T>): Requests {
+  const base = { pin, signal, retryForMs: Infinity }
+  const put = async (resource: string, body?: Uint8Array<ArrayBuffer>) => {
+    await connection.send(path.resources + resource, { ...base, method: "PUT", body })
+  }
+  return {
+    async head() {
+      const { headers } = await connection.send(path.encoded, { ...base, method: "HEAD" })
+      const snapshotOffset = headers.get("stream-snapshot-offset")
+      return { snapshotOffset, snapshotIsPlaceholder: hasPlaceholder(headers) }
+    },
+    publishSnapshot: (offset, snapshot) => put(`/snapshot/${offset}`, new Uint8Array(snapshot)),
+    retain: (offset) => put(`/retention/${offset}`),
+  }
+}
+
+function bytesOf(value: unknown): Uint8Array {
+  return value instanceof Uint8Array ? value : utf8(JSON.stringify(value))
+}
+
+/** FNV-1a. A collision costs one more upload at most. */
+function hash(update: unknown): number {
+  return bytesOf(update).reduce((sum, byte) => Math.imul(sum ^ byte, 0x01000193), 0x811c9dc5)
+}

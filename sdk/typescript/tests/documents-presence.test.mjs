@@ -1,0 +1,114 @@
+import assert from "node:assert/strict"
+import { test } from "node:test"
+import { syncPresence } from "headwater-client/yjs"
+import { Awareness, encodeAwarenessUpdate } from "y-protocols/awareness"
+import { Doc } from "yjs"
+import { openRoute } from "./documents.mjs"
+import { BINARY, newPath, range, setUp, until } from "./support.mjs"
+
+const { server, client } = await setUp()
+const create = (path = newPath()) => client.stream(path, BINARY).create()
+
+/** Without its heartbeat and its timeout, so that only the log can show or remove a person. */
+function person(name) {
+  const awareness = new Awareness(new Doc())
+  clearInterval(awareness._checkInterval)
+  awareness.setLocalState({ name })
+  return awareness
+}
+
+function enter(t, stream, name, options) {
+  const [awareness, page, errors] = [person(name), new EventTarget(), []]
+  const names = () => [...awareness.getStates().values()].map((state) => state.name).sort()
+  const everSeen = new Set()
+  awareness.on("change", () => names().map((seen) => everSeen.add(seen)))
+  globalThis.addEventListener = page.addEventListener.bind(page)
+  const log = syncPresence(awareness, stream, { onError: (e) => errors.push(e), ...options })
+  delete globalThis.addEventListener
+  t.after(() => log.close())
+  const sees = (...expected) => until(() => names().join() === expected.join())
+  return { awareness, log, errors, everSeen, sees, fire: (e) => page.dispatchEvent(new Event(e)) }
+}
+
+/** The state of somebody who never leaves, and never answers. */
+function crashed(name) {
+  const awareness = person(name)
+  return encodeAwarenessUpdate(awareness, [awareness.clientID])
+}
+
+test("a newcomer sees who is there, and nobody from the snapshot or the history", async (t) => {
+  const stream = await create()
+  await stream.publishSnapshot(await stream.append([crashed("Old")]), crashed("Old"))
+  const ada = enter(t, stream, "Ada")
+  await ada.log.whenLoaded
+  await stream.append([crashed("Recent")])
+  const ben = enter(t, stream, "Ben")
+  await ben.sees("Ada", "Ben")
+  assert.deepEqual([...ben.everSeen].sort(), ["Ada", "Ben"])
+})
+
+test("a person disappears on close, on destroy and without a local state", async (t) => {
+  const stream = await create()
+  const [ada, ben, cleo, dan] = ["Ada", "Ben", "Cleo", "Dan"].map((name) => enter(t, stream, name))
+  for (const { sees } of [ada, ben]) await sees("Ada", "Ben", "Cleo", "Dan")
+  ben.log.close()
+  cleo.awareness.doc.destroy()
+  dan.awareness.setLocalState(null)
+  await ada.sees("Ada")
+  await ben.sees("Ben")
+  assert.equal(cleo.log.status, "closed")
+})
+
+test("a page disappears on pagehide, and is back on pageshow", async (t) => {
+  const stream = await create()
+  const [ada, ben] = ["Ada", "Ben"].map((name) => enter(t, stream, name))
+  await ada.sees("Ada", "Ben")
+  ben.fire("pagehide")
+  await ada.sees("Ada")
+  const cleo = enter(t, stream, "Cleo")
+  await cleo.sees("Ada", "Cleo")
+  ben.fire("pageshow")
+  for (const { sees } of [ada, ben, cleo]) await sees("Ada", "Ben", "Cleo")
+})
+
+test("after an outage, a client sees who is there, and sends only its last state", async (t) => {
+  const [path, route] = [newPath(), await openRoute(t, server)]
+  const stream = await create(path)
+  const [ada, ben] = [enter(t, route.stream(path), "Ada"), enter(t, stream, "Ben")]
+  await ada.sees("Ada", "Ben")
+  await stream.append([crashed("Before")])
+  await ada.sees("Ada", "Before", "Ben")
+  route.setOnline(false)
+  await until(() => ada.log.status === "retrying")
+  ben.log.close()
+  await stream.append([crashed("During")])
+  const cleo = enter(t, stream, "Cleo")
+  await cleo.log.whenLoaded
+  for (const name of ["Al", "Alma"]) ada.awareness.setLocalState({ name })
+  route.setOnline(true)
+  for (const { sees } of [ada, cleo]) await sees("Alma", "Cleo")
+  assert.deepEqual([ada.everSeen.has("During"), cleo.everSeen.has("Al")], [false, false])
+})
+
+test("a bad update and an exception of a listener are reported, and presence goes on", async (t) => {
+  const stream = await create()
+  const ada = enter(t, stream, "Ada")
+  await ada.log.whenLoaded
+  await stream.append([Buffer.from("not an update")])
+  ada.awareness.once("change", () => assert.fail("from the application"))
+  enter(t, stream, "Ben")
+  await ada.sees("Ada", "Ben")
+  assert.deepEqual([ada.log.status, ada.errors.length], ["live", 2])
+})
+
+test("the presence stream discards its history while people move", async (t) => {
+  const stream = await create()
+  const people = ["Ada", "Ben"].map((name) => enter(t, stream, name))
+  await people[0].sees("Ada", "Ben")
+  let moves = 0
+  await until(async () => {
+    for (const { awareness } of people) awareness.setLocalStateField("path", range(2000 + moves++))
+    return Number((await stream.head()).retainedOffset) > 100_000
+  })
+  await enter(t, stream, "Cleo").sees("Ada", "Ben", "Cleo")
+})

@@ -1,0 +1,147 @@
+import assert from "node:assert/strict"
+import { randomBytes } from "node:crypto"
+import { describe, test } from "node:test"
+import { Headwater, openSharedLog } from "headwater-client"
+import { LoroDoc } from "loro-crdt"
+import {
+  copyOf,
+  join,
+  joinLoaded,
+  LORO,
+  openRoute,
+  SET,
+  type,
+  updatesOf,
+  YJS,
+} from "./documents.mjs"
+import { BINARY, newPath, range, setUp, until } from "./support.mjs"
+
+const rootKey = randomBytes(32).toString("hex")
+process.env.HEADWATER_ROOT_KEY = rootKey
+const { server } = await setUp("--auth")
+const client = new Headwater(server.url, rootKey)
+const create = (path = newPath()) => client.stream(path, BINARY).create()
+const created = await fetch(`${server.url}/-/keys`, {
+  method: "POST",
+  headers: { authorization: `Bearer ${rootKey}`, "content-type": "application/json" },
+  body: JSON.stringify({ scopes: ["*:read,append"] }),
+})
+const appendKey = (await created.json()).token
+const letters = (count) => randomBytes(count / 2).toString("hex")
+const isCovered = async (stream) => {
+  const { offset, snapshotOffset } = await stream.head()
+  return offset === snapshotOffset
+}
+
+describe("snapshots", { concurrency: true }, () => {
+  for (const kind of [YJS, LORO, SET]) {
+    test(`${kind.name}: of 20 writers, one uploads each snapshot`, async (t) => {
+      const [path, route] = [newPath(), await openRoute(t, server, rootKey)]
+      const stream = await create(path)
+      const options = { snapshotEvery: 10_000 }
+      const editors = range(20).map(() => join(t, kind, route.stream(path), options))
+      for (const editor of editors) editor.type(letters(8))
+      await until(() => editors.every(({ text }) => text().length === 160))
+      for (const editor of editors.slice(0, 3)) {
+        editor.type(letters(12_000))
+        await editor.log.flush()
+        await until(() => isCovered(stream))
+      }
+      // A slow machine can delay an upload until another writer takes over.
+      assert.ok(route.uploads <= 6, `${route.uploads} uploads`)
+    })
+  }
+
+  for (const reason of ["leaves", "lacks the permission"]) {
+    test(`another writer publishes if the author ${reason}`, async (t) => {
+      const [path, route] = [newPath(), await openRoute(t, server, appendKey)]
+      const [stream, options] = [await create(path), { snapshotEvery: 1000 }]
+      const ben = join(t, YJS, stream, options)
+      ben.type("b")
+      await ben.log.flush()
+      const ada = await joinLoaded(t, YJS, route.stream(path), options)
+      ada.type(letters(1500))
+      await ada.log.flush()
+      if (reason === "leaves") ada.log.close()
+      await until(() => isCovered(stream))
+      assert.ok(route.uploads <= 1)
+    })
+  }
+
+  test("on a JSON stream, the author of the mark publishes without a wait", async (t) => {
+    const stream = await client.stream(newPath()).create()
+    const made = []
+    const logs = range(5).map((index) => {
+      const makeSnapshot = () => Uint8Array.of(made.push(index))
+      const log = openSharedLog(stream, { snapshotEvery: 100, apply() {}, makeSnapshot })
+      t.after(() => log.close())
+      log.send({ index })
+      return log
+    })
+    for (const log of logs) await log.flush()
+    logs[3].send({ text: "ü".repeat(30) })
+    await until(() => made.length > 0)
+    assert.equal(made[0], 3)
+  })
+
+  test("by default, a large document waits for a quarter of its size in updates", async (t) => {
+    const [path, route] = [newPath(), await openRoute(t, server, rootKey)]
+    const stream = await create(path)
+    const ada = await joinLoaded(t, YJS, route.stream(path))
+    for (const bytes of [2_000_000, 300_000, 400_000]) {
+      ada.type(letters(bytes))
+      await ada.log.flush()
+      if (bytes === 300_000) await joinLoaded(t, YJS, stream)
+      else await until(() => isCovered(stream))
+    }
+    assert.equal(route.uploads, 2)
+  })
+
+  for (const kind of [YJS, LORO]) {
+    test(`${kind.name}: an update that waits for a dependency survives snapshots`, async (t) => {
+      const stream = await create()
+      const [first, second] = updatesOf(kind, "a", "b")
+      await stream.append([second])
+      for (const _ of range(2)) {
+        const { log } = await joinLoaded(t, kind, stream, { keep: "none" })
+        await log.publish()
+        log.close()
+      }
+      assert.ok(Number((await stream.head()).retainedOffset) >= second.length)
+      await stream.append([first])
+      assert.equal((await joinLoaded(t, kind, stream)).text(), "ab")
+    })
+
+    test(`${kind.name}: a snapshot has nothing that other readers never get`, async (t) => {
+      const stream = await create()
+      const [first, second] = updatesOf(kind, "a", "b")
+      await stream.append(updatesOf(kind, "x"))
+      const [ada, ben] = [await joinLoaded(t, kind, stream), await joinLoaded(t, kind, stream)]
+      kind.merge(ada.doc, second)
+      await ada.log.publish()
+      ada.log.close()
+      await stream.append([first])
+      await ben.sees((await joinLoaded(t, kind, stream)).text())
+    })
+  }
+
+  test("Loro: a shallow, detached document publishes the full history", async (t) => {
+    const [stream, full, early] = [await create(), new LoroDoc(), new LoroDoc()]
+    const updates = updatesOf(LORO, "a", "b", "c")
+    await stream.append(updates)
+    full.importBatch(updates.slice(0, 2))
+    const doc = new LoroDoc()
+    doc.import(full.export({ mode: "shallow-snapshot", frontiers: full.frontiers() }))
+    doc.detach()
+    const ada = await joinLoaded(t, LORO, stream, { doc, keep: "none" })
+    await ada.log.publish()
+    early.import(updates[0])
+    type(LORO, early, "x")
+    const ben = join(t, LORO, stream, { doc: copyOf(LORO, early) })
+    await ben.log.flush()
+    assert.equal((await joinLoaded(t, LORO, stream)).text().length, 4)
+    // A shallow document cannot import an edit from before its history.
+    await until(() => ada.log.status === "closed")
+    assert.match(ada.errors[0].message, /shallow/)
+  })
+})

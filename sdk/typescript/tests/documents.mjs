@@ -1,0 +1,143 @@
+// What the tests of shared documents need: one interface for three kinds of state, and a proxy.
+
+import { once } from "node:events"
+import { createServer, request } from "node:http"
+import { pipeline } from "node:stream"
+import { Headwater, openSharedLog } from "headwater-client"
+import { syncLoroDoc } from "headwater-client/loro"
+import { syncYDoc } from "headwater-client/yjs"
+import { LoroDoc, LoroMap } from "loro-crdt"
+import * as Y from "yjs"
+import { BINARY, until } from "./support.mjs"
+
+export const YJS = {
+  name: "Yjs",
+  create: () => new Y.Doc(),
+  sync: syncYDoc,
+  text: (doc) => doc.getText("text").toString(),
+  edit: (doc, change) => doc.transact(() => change(doc.getText("text"), doc.getMap("map"))),
+  state: (doc) => [doc.getText("text").toString(), doc.getMap("map").toJSON()],
+  save: (doc) => Y.encodeStateAsUpdate(doc),
+  merge: (doc, update) => Y.applyUpdate(doc, update, "another provider"),
+  onEdit: (doc, send) => doc.on("update", (update, _, __, { local }) => local && send(update)),
+  nested: (map, key) => map.set(key, new Y.Map()),
+}
+
+export const LORO = {
+  name: "Loro",
+  create: () => new LoroDoc(),
+  sync: syncLoroDoc,
+  text: (doc) => doc.getText("text").toString(),
+  edit(doc, change) {
+    change(doc.getText("text"), doc.getMap("map"))
+    doc.commit()
+  },
+  state: (doc) => [doc.getText("text").toString(), doc.getMap("map").toJSON()],
+  save: (doc) => doc.export({ mode: "snapshot" }),
+  merge: (doc, update) => doc.import(update),
+  onEdit: (doc, send) => doc.subscribeLocalUpdates(send),
+  nested: (map, key) => map.setContainer(key, new LoroMap()),
+}
+
+const parse = (bytes) => JSON.parse(Buffer.from(bytes))
+const serialize = (value) => Buffer.from(JSON.stringify(value))
+
+/** A set of strings through `openSharedLog`. Its text is all of them. */
+export const SET = {
+  name: "openSharedLog",
+  create: () => Object.assign(new Set(), { listeners: [] }),
+  sync(set, stream, options) {
+    const add = (bytes) => {
+      for (const item of parse(bytes)) set.add(item)
+    }
+    const log = openSharedLog(stream, {
+      ...options,
+      load: add,
+      apply: (updates) => updates.forEach(add),
+      makeSnapshot: () => serialize([...set]),
+    })
+    set.listeners.push((update) => log.send(update))
+    return log
+  },
+  text: (set) => [...set].join(""),
+  edit(set, change) {
+    const insert = (_, item) => {
+      set.add(item)
+      for (const listener of set.listeners) listener(serialize([item]))
+    }
+    change({ insert })
+  },
+  onEdit: (set, send) => set.listeners.push(send),
+}
+
+export const type = (kind, doc, letters) =>
+  kind.edit(doc, (text) => text.insert(text.length, letters))
+
+/** The updates of a new document in which each of `texts` is typed. */
+export function updatesOf(kind, ...texts) {
+  const [doc, updates] = [kind.create(), []]
+  kind.onEdit(doc, (update) => updates.push(update))
+  for (const text of texts) type(kind, doc, text)
+  return updates
+}
+
+export function copyOf(kind, original) {
+  const doc = kind.create()
+  kind.merge(doc, kind.save(original))
+  return doc
+}
+
+/** Syncs a document until the test ends. */
+export function join(t, kind, stream, { doc = kind.create(), ...options } = {}) {
+  const errors = []
+  const log = kind.sync(doc, stream, { onError: (error) => errors.push(error), ...options })
+  t.after(() => log.close())
+  const text = () => kind.text(doc)
+  return {
+    doc,
+    log,
+    errors,
+    text,
+    type: (letters) => type(kind, doc, letters),
+    sees: (expected) => until(() => text() === expected),
+  }
+}
+
+export async function joinLoaded(...args) {
+  const editor = join(...args)
+  await editor.log.whenLoaded
+  return editor
+}
+
+export const tailOf = async (stream) => Number((await stream.head()).offset)
+
+/** A client's own way to the server. It passes responses on as they arrive. */
+export async function openRoute(t, server, token) {
+  let isOnline = true
+  const route = { uploads: 0, refuses: () => false }
+  const listener = createServer((incoming, response) => {
+    const { method, url, headers } = incoming
+    if (!isOnline) return response.destroy()
+    if (route.refuses(incoming)) return response.writeHead(503).end()
+    if (method === "PUT" && url.includes("/snapshot/")) route.uploads++
+    const outgoing = request(server.url + url, { method, headers, agent: false }, (upstream) => {
+      const { connection: _, ...passed } = upstream.headers
+      response.writeHead(upstream.statusCode, passed).flushHeaders()
+      pipeline(upstream, response, () => {})
+    })
+    outgoing.on("error", () => response.destroy())
+    response.on("close", () => outgoing.destroy())
+    incoming.pipe(outgoing)
+  })
+  await once(listener.listen(0, "127.0.0.1"), "listening")
+  t.after(() => listener.close().closeAllConnections())
+  const url = `http://127.0.0.1:${listener.address().port}`
+  return Object.assign(route, {
+    url,
+    stream: (path) => new Headwater(url, token).stream(path, BINARY),
+    setOnline(online) {
+      isOnline = online
+      if (!online) listener.closeAllConnections()
+    },
+  })
+}
