@@ -6,7 +6,7 @@ import { Headwater } from "headwater-client"
 import { syncPresence, syncYDoc } from "headwater-client/yjs"
 import { yCollab, yUndoManagerKeymap } from "y-codemirror.next"
 import { Awareness } from "y-protocols/awareness"
-import { Doc } from "yjs"
+import { applyUpdate, Doc, encodeStateAsUpdate } from "yjs"
 import { byId, element, showError, showStatus } from "../dom"
 
 const id = new URLSearchParams(location.search).get("id") ?? "notes"
@@ -63,3 +63,13 @@ byId("snapshot").onclick = async () => {
 addEventListener("beforeunload", (event) => {
   if (log.unsent > 0) event.preventDefault()
 })
+
+await log.whenLoaded
+if (doc.store.clients.size === 0) {
+  // With a fixed client ID, two people who open a new document at once make the same update.
+  const template = Object.assign(new Doc(), { clientID: 0 })
+  template.getText("text").insert(0, "# Notes\n\n")
+  const update = encodeStateAsUpdate(template)
+  applyUpdate(doc, update)
+  log.send(update)
+}

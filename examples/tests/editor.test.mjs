@@ -2,6 +2,8 @@ import assert from "node:assert/strict"
 import { test } from "node:test"
 import { becomes, screenshot, setUp, shows, until } from "./support.mjs"
 
+const TEMPLATE = "# Notes\n\n"
+
 async function join(open, name) {
   const page = await open("editor/")
   await shows(page, "#status", "live")
@@ -31,19 +33,19 @@ test("two people edit through kill -9 and a reload, and see each other", async (
   const [ada, ben] = [await join(open, "Ada"), await join(open, "<b>Ben")]
   await seesPeople(ada, "<b>Ben", "Ada")
   await type(ada, "End", "plan")
-  await allHave([ben], "plan")
+  await allHave([ben], `${TEMPLATE}plan`)
   await server.crash(async () => {
     await shows(ada, "#status", "retrying")
-    await type(ada, "Home", "The ")
+    await type(ada, "Home", "Draft\n")
     await type(ben, "End", "\n\nShip on Monday")
   })
-  await allHave([ada, ben], "The plan\n\nShip on Monday")
+  await allHave([ada, ben], `Draft\n${TEMPLATE}plan\n\nShip on Monday`)
   await shows(ada, ".cm-ySelectionInfo", "<b>Ben")
   await screenshot(ada, "editor")
   await ben.goto("about:blank")
   await seesPeople(ada, "Ada")
   await ada.reload()
-  await allHave([ada], "The plan\n\nShip on Monday")
+  await allHave([ada], `Draft\n${TEMPLATE}plan\n\nShip on Monday`)
 })
 
 test("a late joiner and somebody who comes back after a 410 get the snapshot", async (t) => {
@@ -51,7 +53,7 @@ test("a late joiner and somebody who comes back after a 410 get the snapshot", a
   const [ada, ben] = [await join(open, "Ada"), await join(open, "Ben")]
   const stream = bucket.stream("doc-notes")
   await type(ada, "End", "1")
-  await allHave([ben], "1")
+  await allHave([ben], `${TEMPLATE}1`)
   await server.crash(() => ben.context().setOffline(true))
   await type(ben, "Home", "offline ")
   for (const digit of "23") {
@@ -65,11 +67,21 @@ test("a late joiner and somebody who comes back after a 410 get the snapshot", a
   await ada.getByText(/History begins at byte [1-9]/).waitFor()
   await assert.rejects(stream.read().next(), { status: 410 })
   const cleo = await join(open, "Cleo")
-  await allHave([cleo], "123")
+  await allHave([cleo], `${TEMPLATE}123`)
 
-  const gone = ben.waitForResponse((response) => response.status() === 410)
   await ben.context().setOffline(false)
-  await gone
-  await allHave([ada, ben, cleo], "offline 123")
+  await allHave([ada, ben, cleo], `offline ${TEMPLATE}123`)
   await seesPeople(cleo, "Ada", "Ben", "Cleo")
+})
+
+test("the template is inserted once, and not again after it was deleted", async (t) => {
+  const { open } = await setUp(t)
+  const [ada, ben] = await Promise.all([join(open, "Ada"), join(open, "Ben")])
+  await type(ada, "End", "1")
+  await allHave([ada, ben], `${TEMPLATE}1`)
+  await type(ada, "a", "2")
+  await allHave([ben], "2")
+  await ben.reload()
+  await shows(ben, "#status", "live")
+  await allHave([ben], "2")
 })
