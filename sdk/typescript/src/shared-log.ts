@@ -272,7 +272,7 @@ export class SharedLog<T> {
 
   readonly #prepare = async (endpoint: Endpoint<T>, request: Request) => {
     const { connection, path, pin } = endpoint
-    this.#snapshots.onFirstAppend(endpoint)
+    this.#snapshots.onFirstAppend(endpoint.codec)
     try {
       if (!this.#options.skipGaps) await protectFromRule(endpoint, request)
       else if (!pin?.incarnation) {

@@ -4,14 +4,13 @@
  * time, and publish only if the stream still has the same snapshot.
  */
 
-import { utf8 } from "./codec.js"
-import type { Endpoint } from "./endpoint.js"
+import { type Codec, utf8 } from "./codec.js"
 import { hasStatus, ignore } from "./errors.js"
 import type { Range } from "./ranges.js"
 import type { Batch } from "./reader.js"
-import { hasPlaceholder } from "./retention.js"
+import { isTemporary } from "./retry.js"
 import type { Binding, SharedLog, SharedLogOptions } from "./shared-log.js"
-import type { Stream, StreamHead } from "./stream.js"
+import type { Stream } from "./stream.js"
 
 const EVERY_BYTES = 256 << 10
 /** Without `snapshotEvery`, a snapshot is at most this many times as large as its new updates. */
@@ -22,19 +21,14 @@ const UPLOAD_BYTES_PER_MS = 200
 /** Other writers add a random time of up to this many times the author's. */
 const SPREAD = 2
 
-interface Requests extends Pick<Stream, "retain"> {
-  head(): Promise<Pick<StreamHead, "snapshotOffset" | "snapshotIsPlaceholder">>
-  publishSnapshot(offset: string, snapshot: Uint8Array): Promise<void>
-}
-
 export class Snapshots<T> {
   readonly #log: SharedLog<T>
   readonly #binding: Binding<T>
   readonly #options: SharedLogOptions
   readonly #every: number
-  #requests: Requests
+  readonly #stream: Stream<T>
   /** Set once the log writes. */
-  #endpoint?: Endpoint<T>
+  #codec?: Codec<T>
   /** The replica has all updates before it. */
   #offset = "0"
   /** The offset of the stream's snapshot, as last seen. */
@@ -58,16 +52,15 @@ export class Snapshots<T> {
     options: SharedLogOptions,
   ) {
     this.#log = log
-    this.#requests = stream
+    this.#stream = stream
     this.#binding = binding
     this.#options = options
     this.#every = Math.max(options.snapshotEvery ?? EVERY_BYTES, 1)
     log.signal.addEventListener("abort", () => this.#stopWaiting())
   }
 
-  onFirstAppend(endpoint: Endpoint<T>): void {
-    this.#endpoint = endpoint
-    this.#requests = requestsUntil(this.#log.signal, endpoint)
+  onFirstAppend(codec: Codec<T>): void {
+    this.#codec = codec
   }
 
   onSend(update: T): void {
@@ -83,6 +76,8 @@ export class Snapshots<T> {
   }
 
   async publish(): Promise<void> {
+    // A log that has loaded nothing has nothing to publish, also after it has closed.
+    if (Number(this.#offset) === 0) return
     await this.#readHead()
     if (this.#uncovered > 0) await this.#publish(() => true)
   }
@@ -92,7 +87,7 @@ export class Snapshots<T> {
   }
 
   get #isDue(): boolean {
-    const canPublish = this.#endpoint !== undefined && !this.#log.signal.aborted
+    const canPublish = this.#codec !== undefined && !this.#log.signal.aborted
     return canPublish && this.#uncovered >= this.#every && Number(this.#offset) >= this.#notBefore
   }
 
@@ -102,7 +97,7 @@ export class Snapshots<T> {
   }
 
   #findOwn(messages: T[]) {
-    const codec = this.#endpoint?.codec
+    const codec = this.#codec
     if (!codec || this.#sent.size === 0) return
     let end = Number(this.#offset)
     const oldest = end - this.#every
@@ -135,8 +130,11 @@ export class Snapshots<T> {
       }
     } catch (error) {
       this.#stopWaiting()
-      this.#notBefore = hasStatus(error, 403) ? Infinity : Number(this.#offset) + this.#every
-      this.#log.report(error)
+      // After a long outage, the next batch begins another attempt.
+      if (!isTemporary(error)) {
+        this.#notBefore = hasStatus(error, 403) ? Infinity : Number(this.#offset) + this.#every
+        this.#log.report(error)
+      }
     }
     this.#isRunning = false
   }
@@ -157,7 +155,8 @@ export class Snapshots<T> {
   }
 
   async #readHead() {
-    const { snapshotOffset, snapshotIsPlaceholder } = await this.#requests.head()
+    const { signal } = this.#log
+    const { snapshotOffset, snapshotIsPlaceholder } = await this.#stream.head({ signal })
     // The replica has all updates before its offset, so its snapshot may replace a placeholder.
     const previous = snapshotIsPlaceholder || Number(snapshotOffset) === 0 ? null : snapshotOffset
     if (previous !== this.#previous) this.#stopWaiting()
@@ -174,7 +173,8 @@ export class Snapshots<T> {
 
   async #publish(isWanted: (leftOutBytes: number) => boolean) {
     const [offset, previous] = [this.#offset, this.#previous]
-    this.#log.signal.throwIfAborted()
+    const { signal } = this.#log
+    signal.throwIfAborted()
     this.#stopWaiting()
     const snapshot = this.#binding.makeSnapshot()
     const appended = this.#binding.appendBeforeSnapshot?.() ?? []
@@ -183,30 +183,12 @@ export class Snapshots<T> {
     for (const update of appended) this.#log.offer(update)
     // The snapshot contains unsent updates. It may be published only once the stream has them.
     await this.#log.flush()
-    this.#log.signal.throwIfAborted()
     const boundary = { all: null, previous, none: offset }[this.#options.keep ?? "previous"]
-    await this.#requests
-      .publishSnapshot(offset, snapshot)
-      .then(() => (boundary ? this.#requests.retain(boundary) : undefined))
+    await this.#stream
+      .publishSnapshot(offset, snapshot, { signal })
+      .then(() => (boundary ? this.#stream.retain(boundary, { signal }) : undefined))
       .catch(ignore("SNAPSHOT_STALE", "SNAPSHOT_CONFLICT", "RETENTION_BACKWARDS"))
     this.#previous = offset
-  }
-}
-
-/** Unlike the methods of `Stream`, these requests are retried until `signal` ends them. */
-function requestsUntil<T>(signal: AbortSignal, { connection, path, pin }: Endpoint<T>): Requests {
-  const base = { pin, signal, retryForMs: Infinity }
-  const put = async (resource: string, body?: Uint8Array<ArrayBuffer>) => {
-    await connection.send(path.resources + resource, { ...base, method: "PUT", body })
-  }
-  return {
-    async head() {
-      const { headers } = await connection.send(path.encoded, { ...base, method: "HEAD" })
-      const snapshotOffset = headers.get("stream-snapshot-offset")
-      return { snapshotOffset, snapshotIsPlaceholder: hasPlaceholder(headers) }
-    },
-    publishSnapshot: (offset, snapshot) => put(`/snapshot/${offset}`, new Uint8Array(snapshot)),
-    retain: (offset) => put(`/retention/${offset}`),
   }
 }
 
