@@ -69,24 +69,33 @@ export class Backlog {
   }
 
   #compare(maxBytes: number) {
-    this.#timer = undefined
     this.#hasCompared = this.#send(this.#waiting, maxBytes)
     this.#endFlushes()
-    if (this.#hasCompared) return
-    this.#timer = setTimeout(() => this.#compare(Infinity), Math.random() * SPREAD_MS)
+    if (!this.#hasCompared) this.#after(0, () => this.#compare(Infinity))
   }
 
   #schedule(delayMs: number) {
     if (this.#timer !== undefined || this.#log.status !== "live" || this.isEmpty) return
     // Content that arrives during the wait gets a wait of its own.
     const due = this.lacking(this.#waiting)
-    const store = () => {
-      this.#timer = undefined
+    this.#after(delayMs, () => {
       this.#send(due)
       this.#endFlushes()
       this.#schedule(AUTHOR_MS)
+    })
+  }
+
+  /** A change of the status cancels `step`. */
+  #after(delayMs: number, step: () => void) {
+    const run = async () => {
+      // A slow reader can lack what is stored. After a failure, the cost is a duplicate at most.
+      if (!this.isEmpty) await this.#log.catchUp().catch(() => {})
+      if (this.#timer !== timer) return
+      this.#timer = undefined
+      step()
     }
-    this.#timer = setTimeout(store, delayMs + Math.random() * SPREAD_MS)
+    const timer = setTimeout(run, delayMs + Math.random() * SPREAD_MS)
+    this.#timer = timer
   }
 
   /** Returns false, and sends nothing, if the update is too large. */

@@ -89,6 +89,9 @@ export class SharedLog<T> {
   readonly #closed = new AbortController()
   #status: Status = "connecting"
   #incarnation?: string
+  #offset = 0
+  /** Called once, after the next batch or on close. */
+  readonly #onProgress: (() => void)[] = []
   #loaded = false
   #onLoaded = () => {}
   #hasEdits = false
@@ -223,6 +226,14 @@ export class SharedLog<T> {
     }
   }
 
+  /** @internal Waits until the replica has what the stream has now, or the log is closed. */
+  async catchUp(): Promise<void> {
+    const { offset } = await this.#stream.head({ signal: this.signal })
+    while (!this.signal.aborted && this.#offset < Number(offset)) {
+      await new Promise<void>((resolve) => this.#onProgress.push(resolve))
+    }
+  }
+
   async #follow() {
     const { skipGaps = false } = this.#options
     // The reader is `live` with its first batch, which can be far from the tail.
@@ -232,6 +243,8 @@ export class SharedLog<T> {
       this.#incarnation = batch.incarnation ?? this.#incarnation
       this.#binding.merge(batch)
       if (this.signal.aborted) return
+      this.#offset = Number(batch.offset)
+      for (const resolve of this.#onProgress.splice(0)) resolve()
       this.#snapshots.onBatch(batch)
       if (batch.upToDate) this.#setStatus("live")
     }
@@ -241,6 +254,7 @@ export class SharedLog<T> {
   #end(reason?: unknown) {
     if (this.signal.aborted) return
     this.#closed.abort(reason)
+    for (const resolve of this.#onProgress.splice(0)) resolve()
     this.#setStatus(this.#status === "gone" ? "gone" : "closed", true)
   }
 

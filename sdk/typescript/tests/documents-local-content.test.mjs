@@ -100,21 +100,6 @@ describe("content from a local copy or a peer", { concurrency: true }, () => {
       assert.deepEqual([viewer.log.status, viewer.log.unsent], ["closed", 2])
     })
 
-    test(`${kind.name}: edits that peers also exchange directly are stored once`, async (t) => {
-      const path = newPath()
-      const stream = await create(path)
-      const editors = await Promise.all(range(4).map(() => joinLoaded(t, kind, open(path))))
-      for (const { doc } of editors) {
-        kind.onEdit(doc, (update) => {
-          for (const peer of editors) queueMicrotask(() => kind.merge(peer.doc, update))
-        })
-      }
-      for (const round of range(20)) await editors[round % 4].type("a")
-      await Promise.all(editors.map(({ log }) => log.flush()))
-      // A slow machine can delay an author beyond its time.
-      assert.ok((await messagesOf(stream.read())).length <= 23)
-    })
-
     test(`${kind.name}: a peer's pending update is stored once the stream completes it`, async (t) => {
       const stream = await create()
       const [first, second] = updatesOf(kind, "a", "b")
@@ -211,4 +196,40 @@ describe("content from a local copy or a peer", { concurrency: true }, () => {
     type(LORO, doc, "x")
     await assert.rejects(join(t, LORO, stream, { doc }).log.whenLoaded, /shallow/)
   })
+})
+
+// Not concurrent with the tests above, whose large documents would delay the authors.
+for (const kind of [YJS, LORO]) {
+  test(`${kind.name}: edits that peers also exchange directly are stored once`, async (t) => {
+    const path = newPath()
+    const stream = await create(path)
+    const editors = await Promise.all(range(4).map(() => joinLoaded(t, kind, open(path))))
+    for (const { doc } of editors) {
+      kind.onEdit(doc, (update) => {
+        for (const peer of editors) queueMicrotask(() => kind.merge(peer.doc, update))
+      })
+    }
+    for (const round of range(20)) await editors[round % 4].type("a")
+    await Promise.all(editors.map(({ log }) => log.flush()))
+    // A slow machine can delay an author beyond its time.
+    assert.ok((await messagesOf(stream.read())).length <= 23)
+  })
+}
+
+test("a client with a slow reader does not store what the stream already has", async (t) => {
+  const [path, route] = [newPath(), await openRoute(t, server, rootKey)]
+  const stream = await create(path)
+  const ada = await joinLoaded(t, YJS, route.stream(path))
+  const [update] = updatesOf(YJS, "a")
+  const resume = route.pauseResponses()
+  await stream.append([update])
+  YJS.merge(ada.doc, update)
+  let hasAsked = false
+  route.refuses = ({ method }) => {
+    hasAsked ||= method === "HEAD"
+  }
+  await until(() => hasAsked)
+  resume()
+  await ada.log.flush()
+  assert.equal(await tailOf(stream), update.length)
 })

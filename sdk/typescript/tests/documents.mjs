@@ -114,6 +114,13 @@ export const tailOf = async (stream) => Number((await stream.head()).offset)
 /** A client's own way to the server. It passes responses on as they arrive. */
 export async function openRoute(t, server, token) {
   let isOnline = true
+  let resumed
+  async function* unlessPaused(chunks) {
+    for await (const chunk of chunks) {
+      await resumed
+      yield chunk
+    }
+  }
   const route = { uploads: 0, refuses: () => false }
   const listener = createServer((incoming, response) => {
     const { method, url, headers } = incoming
@@ -123,7 +130,7 @@ export async function openRoute(t, server, token) {
     const outgoing = request(server.url + url, { method, headers, agent: false }, (upstream) => {
       const { connection: _, ...passed } = upstream.headers
       response.writeHead(upstream.statusCode, passed).flushHeaders()
-      pipeline(upstream, response, () => {})
+      pipeline(upstream, unlessPaused, response, () => {})
     })
     outgoing.on("error", () => response.destroy())
     response.on("close", () => outgoing.destroy())
@@ -135,6 +142,14 @@ export async function openRoute(t, server, token) {
   return Object.assign(route, {
     url,
     stream: (path) => new Headwater(url, token).stream(path, BINARY),
+    /** Holds back the bodies of responses, until the returned function is called. */
+    pauseResponses() {
+      let resume
+      resumed = new Promise((resolve) => {
+        resume = resolve
+      })
+      return resume
+    },
     setOnline(online) {
       isOnline = online
       if (!online) listener.closeAllConnections()
