@@ -1,10 +1,25 @@
 //! Appending and closing.
 
+mod alone;
+mod queue;
+mod shared;
+
+use std::sync::Arc;
+
+use http::Method;
+use tokio::time::Instant;
+
+pub(crate) use self::queue::Queues;
+use self::queue::Turn;
+use self::shared::Outcome;
 use crate::error::Result;
-use crate::message::{Message, encode};
+use crate::message::{self, Message};
 use crate::producer::Producer;
-use crate::session::{incarnation, next_offset};
-use crate::stream::Stream;
+use crate::retry::{Attempt, Patience, Retry};
+use crate::stream::AsyncStream;
+
+/// Larger appends are sent alone.
+const MAX_SHARED_BYTES: usize = 256 << 10;
 
 /// Conditions and effects of an append.
 #[derive(Debug, Clone, Copy, Default)]
@@ -25,36 +40,167 @@ pub struct Appended {
     pub offset: String,
     /// Whether an earlier attempt, or an append with the same key, had stored the messages.
     pub duplicate: bool,
-    /// Identifies the stream: see [`Stream::with_incarnation`].
+    /// Identifies the stream: see [`AsyncStream::with_incarnation`].
     pub incarnation: Option<String>,
 }
 
-impl Stream {
+impl AsyncStream {
     /// Stores a message, once.
-    pub fn append(&self, message: impl Into<Message>) -> Result<Appended> {
-        self.append_with([message], AppendOptions::default())
+    pub async fn append(&self, message: impl Into<Message>) -> Result<Appended> {
+        self.append_with([message.into()], AppendOptions::default()).await
     }
 
     /// Stores messages in one step, once. Only JSON streams take more than one.
-    pub fn append_with(
+    pub async fn append_with(
         &self,
         messages: impl IntoIterator<Item = impl Into<Message>>,
         options: AppendOptions<'_>,
     ) -> Result<Appended> {
-        let body = encode(messages.into_iter().map(Into::into).collect(), &self.content_type)?;
-        let response = self
-            .request("POST")
-            .body(&self.content_type, &body)
-            .header("stream-expected-offset", options.expect_offset)
-            .header("stream-closed", options.close.then_some("true"))
-            .send_as(options.key.map(|key| Producer::new(key, 0)).as_ref())?;
-        let offset = next_offset(response.headers())?;
-        let incarnation = incarnation(response.headers());
-        Ok(Appended { offset, incarnation, duplicate: response.status() == 204 })
+        let messages: Vec<_> = messages.into_iter().map(Into::into).collect();
+        message::check(&messages, &self.content_type)?;
+        let content = Content {
+            messages,
+            is_batch: false,
+            expect_offset: options.expect_offset.map(str::to_owned),
+            close: options.close,
+        };
+        let producer = options.key.map(|key| Producer::new(key, 0));
+        self.store(content, producer, self.session.patience()).await
     }
 
     /// Ends the stream for all writers and readers.
-    pub fn close(&self) -> Result<()> {
-        self.request("POST").header("stream-closed", "true").send().map(drop)
+    pub async fn close(&self) -> Result<()> {
+        self.request(Method::POST).header("stream-closed", "true").send().await.map(drop)
+    }
+
+    /// Appends checked messages as `producer`, or as one from the pool.
+    pub(crate) async fn store(
+        &self,
+        content: Content,
+        producer: Option<Producer>,
+        patience: Patience,
+    ) -> Result<Appended> {
+        let is_alone = (content.has_many_numbers() && producer.is_some())
+            || content.messages.is_empty()
+            || content.bytes() > MAX_SHARED_BYTES;
+        let (producer, _slot) = if let Some(producer) = producer {
+            (producer, None)
+        } else {
+            let (producer, slot) = self.session.settings.producers.take(&self.path)?;
+            (producer, Some(slot))
+        };
+        let mut sender = Sender {
+            append: Arc::new(Append { stream: self.clone(), content, producer }),
+            route: if is_alone { Route::Alone } else { Route::Any },
+            was_shared: false,
+            first_attempt: None,
+        };
+        let (mut retry, began) = (Retry::new(&self.session, patience), Instant::now());
+        loop {
+            match Box::pin(sender.attempt()).await {
+                Ok(appended) => return Ok(appended),
+                Err(failure) => retry.wait(failure).await?,
+            }
+            sender.first_attempt = Some(began);
+        }
+    }
+}
+
+#[derive(Default)]
+pub(crate) struct Content {
+    pub(crate) messages: Vec<Message>,
+    /// Whether it goes to `append-batch` when it is sent alone.
+    pub(crate) is_batch: bool,
+    pub(crate) expect_offset: Option<String>,
+    pub(crate) close: bool,
+}
+
+impl Content {
+    /// A batch takes a producer's number for each message, and `/-/append` one for all. So its
+    /// retries stay on one route, unless `/-/append` is refused.
+    fn has_many_numbers(&self) -> bool {
+        self.is_batch && self.messages.len() > 1
+    }
+
+    /// With the length before each message.
+    fn bytes(&self) -> usize {
+        self.messages.iter().map(|message| message.0.len() + size_of::<u32>()).sum()
+    }
+}
+
+struct Append {
+    stream: AsyncStream,
+    content: Content,
+    producer: Producer,
+}
+
+/// One attempt of an append.
+#[derive(Clone)]
+struct Try {
+    append: Arc<Append>,
+    /// `None` if this is the first one.
+    first_attempt: Option<Instant>,
+}
+
+impl Try {
+    /// With it, the server can tell whether it has forgotten the first attempt.
+    fn retry_age_ms(&self) -> Option<u128> {
+        let began = self.first_attempt.filter(|_| self.append.producer.is_temporary())?;
+        Some(began.elapsed().as_millis() + 1)
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Route {
+    Any,
+    Alone,
+    Shared,
+}
+
+/// Chooses the route of each attempt.
+struct Sender {
+    append: Arc<Append>,
+    route: Route,
+    /// Whether `/-/append` may have stored it with the next epoch.
+    was_shared: bool,
+    first_attempt: Option<Instant>,
+}
+
+impl Sender {
+    async fn attempt(&mut self) -> Attempt<Appended> {
+        let this = Try { append: self.append.clone(), first_attempt: self.first_attempt };
+        let AsyncStream { session, path, .. } = &this.append.stream;
+        let shared_route = format!("/-/append{}", path.scope);
+        let turn = match self.route {
+            Route::Shared => {
+                let outcome = shared::send(session, &shared_route, &[&this]).await.pop();
+                Some(Turn::Shared(outcome.unwrap_or_else(Outcome::lost)))
+            }
+            Route::Any if session.shares(&shared_route) => {
+                Some(queue::enter(session, &shared_route, this.clone()).await)
+            }
+            Route::Any | Route::Alone => None,
+        };
+        let keeps_route = this.append.content.has_many_numbers();
+        let _permit = match turn {
+            Some(Turn::Shared(Outcome::Sent(result))) => {
+                if keeps_route {
+                    (self.route, self.was_shared) = (Route::Shared, true);
+                }
+                return result;
+            }
+            Some(Turn::Alone(permit)) => Some(permit),
+            Some(Turn::Shared(Outcome::Refused)) | None => None,
+        };
+        if keeps_route {
+            self.route = Route::Alone;
+        }
+        match alone::send(&this).await {
+            // Only writers send batches, and they need no offset.
+            Err(failure) if self.was_shared && failure.error.code() == Some("PRODUCER_FENCED") => {
+                Ok(Appended { offset: String::new(), duplicate: true, incarnation: None })
+            }
+            result => result,
+        }
     }
 }

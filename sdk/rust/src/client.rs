@@ -1,60 +1,114 @@
-//! The entry point.
+//! The entry point of the asynchronous client.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use crate::bucket::Bucket;
-use crate::error::Result;
-use crate::session::Session;
-use crate::stream::Stream;
+use http::{Method, Response};
 
-/// A client of one server. Clones and handles share its connections, also between threads.
+use crate::bucket::AsyncBucket;
+use crate::credentials::Credentials;
+use crate::error::{BoxError, HeadwaterError, Result};
+use crate::retry::Patience;
+use crate::session::{Session, Settings};
+use crate::stream::AsyncStream;
+use crate::transport::HttpClient;
+
+/// A client of one server, on Tokio. Clones and handles share its connections.
+///
+/// Dropping a future or an [`Items`](crate::Items) cancels it. A cancelled append may be stored.
 #[derive(Debug, Clone)]
-pub struct Headwater {
-    session: Session,
+pub struct AsyncHeadwater {
+    pub(crate) session: Session,
 }
 
-impl Headwater {
-    /// A client of the server at `url`, with an API key or JWT. Sends no request.
+impl AsyncHeadwater {
+    /// A client of the server at `url`, with an API key, JWT or signed link. Sends no request.
     pub fn new(url: &str, token: Option<&str>) -> Self {
-        let client = Self { session: Session::new(url) };
-        match token.map(str::to_owned) {
-            Some(token) => client.with_token_source(move || token.clone()),
-            None => client,
-        }
+        Self { session: Session::new(url, token) }
     }
 
-    /// Calls `source` for the credential of each request, so that it can be renewed.
+    /// Calls `function` for the first request, and again after a 401. Requests share each call.
+    ///
+    /// After an error, the request is retried. [`HeadwaterError::unauthorized`] ends it.
     #[must_use]
-    pub fn with_token_source(
-        mut self,
-        source: impl Fn() -> String + Send + Sync + 'static,
-    ) -> Self {
-        self.session.token = Some(Arc::new(source));
-        self
+    pub fn with_token_function<F>(self, function: impl Fn() -> F + Send + Sync + 'static) -> Self
+    where
+        F: Future<Output = Result<String, BoxError>> + Send + 'static,
+    {
+        self.with(|it| it.credentials = Credentials::renewed(move || Box::pin(function())))
     }
 
-    /// How long a request is repeated while the server is unavailable. Default: 60 seconds.
+    /// How long a single request is repeated while the server is unavailable. Default: 60 seconds.
     #[must_use]
-    pub fn retry_for(mut self, duration: Duration) -> Self {
-        self.session.retry_for = duration;
-        self
+    pub fn retry_for(self, duration: Duration) -> Self {
+        self.with(|settings| settings.retry_for = duration)
     }
 
-    /// Uses the certificates, proxy and connection pool of `agent`.
+    /// The same for `follow` and `changes`. Default: `None`, which is no limit.
     #[must_use]
-    pub fn with_agent(mut self, agent: ureq::Agent) -> Self {
-        self.session.agent = agent;
-        self
+    pub fn retry_live_for(self, duration: Option<Duration>) -> Self {
+        self.with(|it| it.live_patience = duration.map_or(Patience::Unlimited, Patience::For))
+    }
+
+    /// How long a response or a token function may be silent. Default: 40 seconds.
+    #[must_use]
+    pub fn with_timeout(self, timeout: Duration) -> Self {
+        self.with(|settings| settings.timeout = timeout)
+    }
+
+    /// Adds a header to each request. A malformed one makes them fail.
+    #[must_use]
+    pub fn with_header(self, name: &str, value: &str) -> Self {
+        self.with(|settings| settings.headers.push((name.to_owned(), value.to_owned())))
+    }
+
+    /// Whether followers and appends of a bucket share requests. Default: true.
+    #[must_use]
+    pub fn multiplex(self, is_on: bool) -> Self {
+        self.with(|settings| settings.multiplex = is_on)
+    }
+
+    /// Uses the certificates, proxy and connection pool of `client`.
+    #[must_use]
+    pub fn with_http_client(self, client: impl HttpClient) -> Self {
+        self.with(|settings| settings.http = Arc::new(client))
+    }
+
+    pub(crate) fn with(self, change: impl FnOnce(&mut Settings)) -> Self {
+        Self { session: self.session.changed(change) }
     }
 
     /// A handle of a bucket. Checks the id, and sends no request.
-    pub fn bucket(&self, id: &str) -> Result<Bucket> {
-        Bucket::new(self.session.clone(), id)
+    pub fn bucket(&self, id: &str) -> Result<AsyncBucket> {
+        AsyncBucket::new(self.session.clone(), id)
     }
 
     /// A handle of `demo/a`, `ds/demo/a` or `v1/stream/a/b`. Checks the path, and sends no request.
-    pub fn stream(&self, path: &str) -> Result<Stream> {
-        Stream::new(self.session.clone(), path)
+    pub fn stream(&self, path: &str) -> Result<AsyncStream> {
+        AsyncStream::new(self.session.clone(), path)
+    }
+
+    /// Sends any request, with the client's credential. `path` is encoded, and can have a query.
+    ///
+    /// A status from 300 on is an error. `POST` and `PATCH` are not retried.
+    pub async fn request(
+        &self,
+        method: &str,
+        path: &str,
+        headers: &[(&str, &str)],
+        body: &[u8],
+    ) -> Result<Response<Vec<u8>>> {
+        // Anything else would continue the host's name, and send the credential there.
+        if !path.starts_with('/') {
+            return Err(HeadwaterError::Invalid(format!("{path:?} does not begin with /")));
+        }
+        let method: Method = method.parse().map_err(HeadwaterError::invalid)?;
+        let patience =
+            if method.is_idempotent() { self.session.patience() } else { Patience::NONE };
+        let mut request = self.session.request(method, path).body(None, body.to_vec());
+        for (name, value) in headers {
+            request = request.header((*name).to_owned(), *value);
+        }
+        request.patience(patience).send().await
     }
 }

@@ -1,10 +1,16 @@
 //! The error of all operations.
 
+use std::fmt;
 use std::time::Duration;
-use std::{fmt, io};
 
 pub(crate) const CONFLICT_CODE: &str = "OFFSET_MISMATCH";
 pub(crate) const TRIMMED_CODE: &str = "OFFSET_TRIMMED";
+pub(crate) const CLOSED_CODE: &str = "STREAM_CLOSED";
+/// The stream of an operation does not exist any more.
+pub(crate) const GONE_CODES: [&str; 3] = ["STREAM_NOT_FOUND", "STREAM_DELETED", "STREAM_REPLACED"];
+
+/// An error of the application's code, such as a token function or a handler.
+pub type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
 /// The result of an operation.
 pub type Result<T, E = HeadwaterError> = std::result::Result<T, E>;
@@ -31,6 +37,8 @@ pub enum HeadwaterError {
     Network(String),
     /// An argument, a message or a response is malformed.
     Invalid(String),
+    /// A [`Cancellation`](crate::Cancellation) has ended the operation. A write may be applied.
+    Cancelled,
 }
 
 impl HeadwaterError {
@@ -39,7 +47,7 @@ impl HeadwaterError {
         match self {
             Self::Conflict => Some(409),
             Self::Refused { status, .. } => Some(*status),
-            Self::Network(_) | Self::Invalid(_) => None,
+            Self::Network(_) | Self::Invalid(_) | Self::Cancelled => None,
         }
     }
 
@@ -48,19 +56,17 @@ impl HeadwaterError {
         match self {
             Self::Conflict => Some(CONFLICT_CODE),
             Self::Refused { code, .. } => code.as_deref(),
-            Self::Network(_) | Self::Invalid(_) => None,
+            Self::Network(_) | Self::Invalid(_) | Self::Cancelled => None,
         }
     }
 
-    /// The least delay before another attempt, if one can succeed.
-    pub(crate) fn retry_delay(&self) -> Option<Duration> {
-        match self {
-            Self::Network(_) => Some(Duration::ZERO),
-            Self::Refused { status: 408 | 429 | 502..=504, retry_after, .. } => {
-                Some(retry_after.unwrap_or_default())
-            }
-            _ => None,
-        }
+    /// An error with the status 401. A token function returns it to end the request.
+    pub fn unauthorized(detail: impl Into<String>) -> Self {
+        Self::refused(401, "UNAUTHORIZED", detail.into())
+    }
+
+    pub(crate) fn has_code(&self, codes: &[&str]) -> bool {
+        self.code().is_some_and(|code| codes.contains(&code))
     }
 
     pub(crate) fn replaced() -> Self {
@@ -75,7 +81,7 @@ impl HeadwaterError {
         Self::refused(410, TRIMMED_CODE, detail)
     }
 
-    fn refused(status: u16, code: &str, detail: String) -> Self {
+    pub(crate) fn refused(status: u16, code: &str, detail: String) -> Self {
         Self::Refused { status, code: Some(code.to_owned()), detail, retry_after: None }
     }
 
@@ -87,15 +93,9 @@ impl HeadwaterError {
         Self::Network(cause.to_string())
     }
 
-    pub(crate) fn of_request(error: ureq::Error) -> Self {
-        match error {
-            ureq::Error::BadUri(_) | ureq::Error::Http(_) => Self::invalid(error),
-            // A failed TLS handshake, for example with an untrusted certificate.
-            ureq::Error::Io(cause) if cause.kind() == io::ErrorKind::InvalidData => {
-                Self::invalid(cause)
-            }
-            _ => Self::network(error),
-        }
+    /// JSON that ends too early is a response that broke off.
+    pub(crate) fn of_json(error: serde_json::Error) -> Self {
+        if error.is_eof() { Self::network(error) } else { Self::invalid(error) }
     }
 }
 
@@ -106,6 +106,7 @@ impl fmt::Display for HeadwaterError {
             Self::Refused { code: Some(code), detail, .. } => write!(f, "{code}: {detail}"),
             Self::Refused { detail, .. } | Self::Invalid(detail) => f.write_str(detail),
             Self::Network(cause) => write!(f, "no complete answer from the server: {cause}"),
+            Self::Cancelled => f.write_str("the operation was cancelled"),
         }
     }
 }
@@ -115,7 +116,7 @@ impl std::error::Error for HeadwaterError {}
 /// Counts errors with one of these codes as success.
 pub(crate) fn ignoring<T>(codes: &[&str], result: Result<T>) -> Result<()> {
     match result {
-        Err(error) if !error.code().is_some_and(|code| codes.contains(&code)) => Err(error),
+        Err(error) if !error.has_code(codes) => Err(error),
         _ => Ok(()),
     }
 }

@@ -1,28 +1,57 @@
-//! A blocking client for Headwater, a server for durable streams over HTTP.
+//! A client for Headwater, a server for durable streams over HTTP.
 //!
-//! Start with [`Headwater`]. Requests are repeated while the server is unavailable, and a repeated
-//! append is stored once.
+//! Start with [`AsyncHeadwater`] on Tokio, or with the blocking [`Headwater`]. Both have the same
+//! methods. Requests are repeated while the server is unavailable, and a repeated append is stored
+//! once.
 
+mod answer;
 mod append;
+mod blocking;
+mod bootstrap;
 mod bucket;
+mod cancellation;
+mod changes;
 mod client;
+mod credentials;
 mod error;
+mod follow;
+mod items;
+mod keys;
 mod message;
+mod page;
 mod path;
 mod pin;
 mod producer;
 mod read;
+mod request;
+mod response;
+mod retry;
 mod session;
+mod sse;
 mod stream;
+mod subscription;
+mod transport;
 mod update;
 mod writer;
 
+pub use answer::{AnswerEvent, AsyncAnswer, EndReason};
 pub use append::{AppendOptions, Appended};
-pub use bucket::{Bucket, Changes, ListOptions, StreamEntry};
-pub use client::Headwater;
-pub use error::{HeadwaterError, Result};
+pub use blocking::{Answer, Bootstrap, Bucket, Headwater, Stream, Subscription, Writer};
+pub use bootstrap::AsyncBootstrap;
+pub use bucket::{AsyncBucket, ListOptions, StreamEntry};
+pub use cancellation::Cancellation;
+pub use changes::Changes;
+pub use client::AsyncHeadwater;
+pub use error::{BoxError, HeadwaterError, Result};
+pub use items::Items;
+pub use keys::{ApiKey, KeyOptions, NewApiKey};
 pub use message::Message;
-pub use read::{Batch, Bootstrap, Gap, ReadOptions};
-pub use stream::{CreateOptions, Head, Link, Stream};
+pub use page::{Batch, Gap};
+pub use read::{ReadOptions, Start};
+pub use stream::{AsyncStream, CreateOptions, Head, Link};
+pub use subscription::{
+    AsyncSubscription, Delivery, LinkedStream, SubscriptionConfig, SubscriptionInfo, Wake,
+};
+pub use transport::{HttpClient, ResponseBody, ResponseFuture};
 pub use update::State;
-pub use writer::Writer;
+pub use writer::AsyncWriter;

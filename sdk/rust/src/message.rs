@@ -1,7 +1,5 @@
 //! Messages as request bodies and as length-prefixed frames.
 
-use std::io::{BufRead, Read as _};
-
 use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
 
@@ -9,6 +7,8 @@ use crate::error::{HeadwaterError, Result};
 
 pub(crate) const JSON: &str = "application/json";
 pub(crate) const FRAMES: &str = "application/vnd.headwater.frames";
+/// What a frame can hold, less the brackets of a JSON array.
+const MAX_MESSAGE_BYTES: usize = u32::MAX as usize - 2;
 
 /// The bytes of one message. On a JSON stream, they are the text of one value.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -44,35 +44,43 @@ impl From<&str> for Message {
     }
 }
 
-/// The body of one append.
-pub(crate) fn encode(mut messages: Vec<Message>, content_type: &str) -> Result<Vec<u8>> {
-    if content_type.split(';').next().unwrap_or_default().trim().eq_ignore_ascii_case(JSON) {
-        // Unchecked, the text `1,2` would become two messages.
-        let values = messages.into_iter().map(|text| text.parse::<IgnoredAny>().map(|_| text.0));
-        let values = values.collect::<Result<Vec<_>>>()?.join(&b',');
-        return Ok([b"[", &values[..], b"]"].concat());
+/// Whether a content type is `expected`, whatever its parameters.
+pub(crate) fn is_type(content_type: &str, expected: &str) -> bool {
+    content_type.split(';').next().unwrap_or_default().trim().eq_ignore_ascii_case(expected)
+}
+
+/// Refuses messages that one append cannot store as they are.
+pub(crate) fn check(messages: &[Message], content_type: &str) -> Result<()> {
+    if messages.iter().any(|message| message.0.len() > MAX_MESSAGE_BYTES) {
+        return Err(HeadwaterError::invalid("a message has 4 GiB or more"));
     }
-    match messages.pop() {
-        Some(Message(only)) if messages.is_empty() && !only.is_empty() => Ok(only),
+    match messages {
+        // Unchecked, the text `1,2` would become two messages.
+        _ if is_type(content_type, JSON) => {
+            messages.iter().try_for_each(|text| text.parse::<IgnoredAny>().map(drop))
+        }
+        [Message(only)] if !only.is_empty() => Ok(()),
         _ => Err(HeadwaterError::invalid("without JSON, an append takes one non-empty message")),
     }
 }
 
-pub(crate) fn frame(body: &[u8]) -> Result<Vec<u8>> {
-    let length = u32::try_from(body.len()).map_err(HeadwaterError::invalid)?;
-    Ok([&length.to_be_bytes(), body].concat())
+/// The body of one append of checked messages.
+pub(crate) fn encode(messages: &[Message], content_type: &str) -> Vec<u8> {
+    let texts: Vec<_> = messages.iter().map(|message| &message.0[..]).collect();
+    if is_type(content_type, JSON) {
+        [b"[", &texts.join(&b',')[..], b"]"].concat()
+    } else {
+        texts.concat()
+    }
 }
 
-pub(crate) fn read_frame(reader: &mut impl BufRead) -> Result<Option<Message>> {
-    if reader.fill_buf().map_err(HeadwaterError::network)?.is_empty() {
-        return Ok(None);
-    }
-    let (mut length, mut bytes) = ([0; 4], Vec::new());
-    reader.read_exact(&mut length).map_err(HeadwaterError::network)?;
-    let mut body = reader.take(u32::from_be_bytes(length).into());
-    body.read_to_end(&mut bytes).map_err(HeadwaterError::network)?;
-    if body.limit() > 0 {
-        return Err(HeadwaterError::network("it ends inside a message"));
-    }
-    Ok(Some(Message(bytes)))
+pub(crate) fn push_frame(body: &mut Vec<u8>, content: &[u8]) {
+    body.extend(u32::try_from(content.len()).unwrap_or(u32::MAX).to_be_bytes());
+    body.extend(content);
+}
+
+/// The content of the first frame and the bytes behind it, if that frame is complete.
+pub(crate) fn split_frame(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
+    let (length, rest) = bytes.split_first_chunk()?;
+    rest.split_at_checked(usize::try_from(u32::from_be_bytes(*length)).ok()?)
 }

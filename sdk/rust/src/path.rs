@@ -15,17 +15,44 @@ pub(crate) fn is_bucket_id(id: &str) -> bool {
         && id.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'_' | b'-'))
 }
 
-/// Encodes a path. Refuses one that would lead to another resource than a stream.
-pub(crate) fn of_stream(path: &str) -> Result<String> {
-    let segments: Vec<_> = path.strip_prefix('/').unwrap_or(path).split('/').collect();
-    let is_stream = match segments[..] {
-        ["v1", "stream", first, ..] => first != "__ds" && !segments.contains(&"~"),
-        ["ds", bucket, name] | [bucket, name] => is_bucket_id(bucket) && name != "streams",
-        _ => false,
-    };
-    if !is_stream || segments.iter().any(|segment| ["", ".", ".."].contains(segment)) {
-        let detail = format!("{path:?} is not BUCKET/NAME, ds/BUCKET/NAME or v1/stream/PATH");
-        return Err(HeadwaterError::Invalid(detail));
+/// Encodes an id. Refuses one that would lead to another resource.
+pub(crate) fn segment(id: &str) -> Result<String> {
+    if ["", ".", ".."].contains(&id) {
+        return Err(HeadwaterError::Invalid(format!("{id:?} is not an id")));
     }
-    Ok(segments.into_iter().fold(String::new(), |path, segment| path + "/" + &escape(segment)))
+    Ok(escape(id))
+}
+
+/// Where a stream is.
+#[derive(Debug, Clone)]
+pub(crate) struct StreamPath {
+    /// The path in URLs.
+    pub(crate) encoded: String,
+    /// `/` and the bucket's id. It is empty on the base surface.
+    pub(crate) scope: String,
+    /// The stream's name in that scope.
+    pub(crate) name: String,
+}
+
+impl StreamPath {
+    /// Refuses a path that would lead to another resource than a stream.
+    pub(crate) fn new(path: &str) -> Result<Self> {
+        let segments: Vec<_> = path.strip_prefix('/').unwrap_or(path).split('/').collect();
+        let place = match segments[..] {
+            _ if segments.iter().any(|segment| ["", ".", ".."].contains(segment)) => None,
+            ["v1", "stream", first, ..] if first != "__ds" && !segments.contains(&"~") => {
+                Some((String::new(), segments[2..].join("/")))
+            }
+            ["ds", bucket, name] | [bucket, name] if is_bucket_id(bucket) && name != "streams" => {
+                Some((format!("/{bucket}"), name.to_owned()))
+            }
+            _ => None,
+        };
+        let Some((scope, name)) = place else {
+            let detail = format!("{path:?} is not BUCKET/NAME, ds/BUCKET/NAME or v1/stream/PATH");
+            return Err(HeadwaterError::Invalid(detail));
+        };
+        let encoded = segments.iter().fold(String::new(), |path, part| path + "/" + &escape(part));
+        Ok(Self { encoded, scope, name })
+    }
 }

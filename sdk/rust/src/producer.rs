@@ -1,12 +1,20 @@
 //! Producers, with which the server stores a repeated append once.
 
+use std::collections::{BTreeSet, HashMap};
+use std::sync::Arc;
+
 use parking_lot::Mutex;
 use percent_encoding::{AsciiSet, CONTROLS, utf8_percent_encode};
 
+use crate::error::{HeadwaterError, Result};
+use crate::path::StreamPath;
+
 /// A key such as `order:7` stays the same as in requests of other clients.
 const ESCAPED: &AsciiSet = &CONTROLS.add(b' ').add(b'%');
+/// A stream at its limit forgets producers with this prefix.
+const TEMPORARY_PREFIX: &str = "hw-tmp-";
 
-#[derive(Debug)]
+#[derive(Debug, Clone)]
 pub(crate) struct Producer {
     pub(crate) id: String,
     pub(crate) epoch: u64,
@@ -18,27 +26,69 @@ impl Producer {
         Self { id: utf8_percent_encode(id, ESCAPED).to_string(), epoch, seq: 0 }
     }
 
-    fn random() -> Self {
-        let mut bytes = [0; 16];
-        getrandom::fill(&mut bytes).expect("the system has random numbers");
-        Self::new(&format!("{:x}", u128::from_be_bytes(bytes)), 0)
+    pub(crate) fn is_temporary(&self) -> bool {
+        self.id.starts_with(TEMPORARY_PREFIX)
     }
 }
 
-/// Reuses ids, because a stream keeps only 10,000.
+/// Temporary producers. A stream sees as many ids as it has concurrent appends of this client.
 ///
-/// Each use has a new epoch. That needs no state for each stream, and a failure leaves no gap.
+/// Each use has two new epochs. That needs no state for idle streams, and leaves no gap.
 #[derive(Default)]
-pub(crate) struct ProducerPool {
-    idle: Mutex<Vec<Producer>>,
+pub(crate) struct ProducerPool(Mutex<Pool>);
+
+#[derive(Default)]
+struct Pool {
+    random: Option<u128>,
+    epoch: u64,
+    /// The streams with an append in flight, by scope and name.
+    streams: HashMap<String, Slots>,
+}
+
+#[derive(Default)]
+struct Slots {
+    count: usize,
+    free: BTreeSet<usize>,
+}
+
+/// Keeps other appends to the stream from using an id.
+pub(crate) struct Slot {
+    pool: Arc<ProducerPool>,
+    stream: String,
+    number: usize,
 }
 
 impl ProducerPool {
-    pub(crate) fn with<T>(&self, send: impl FnOnce(&Producer) -> T) -> T {
-        let mut producer = self.idle.lock().pop().unwrap_or_else(Producer::random);
-        let result = send(&producer);
-        producer.epoch += 1;
-        self.idle.lock().push(producer);
-        result
+    pub(crate) fn take(self: &Arc<Self>, path: &StreamPath) -> Result<(Producer, Slot)> {
+        let stream = format!("{}/{}", path.scope, path.name);
+        let mut pool = self.0.lock();
+        let random = pool.random.map_or_else(random, Ok)?;
+        pool.random = Some(random);
+        pool.epoch += 2;
+        let slots = pool.streams.entry(stream.clone()).or_default();
+        let number = slots.free.pop_first().unwrap_or(slots.count);
+        slots.count = slots.count.max(number + 1);
+        let id = format!("{TEMPORARY_PREFIX}{random:x}-{number}");
+        Ok((
+            Producer { id, epoch: pool.epoch, seq: 0 },
+            Slot { pool: self.clone(), stream, number },
+        ))
     }
+}
+
+impl Drop for Slot {
+    fn drop(&mut self) {
+        let mut pool = self.pool.0.lock();
+        let Some(slots) = pool.streams.get_mut(&self.stream) else { return };
+        slots.free.insert(self.number);
+        if slots.free.len() == slots.count {
+            pool.streams.remove(&self.stream);
+        }
+    }
+}
+
+fn random() -> Result<u128> {
+    let mut bytes = [0; 16];
+    getrandom::fill(&mut bytes).map_err(HeadwaterError::invalid)?;
+    Ok(u128::from_be_bytes(bytes))
 }

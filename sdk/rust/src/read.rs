@@ -1,17 +1,22 @@
-//! Reading pages, following, and the bootstrap.
+//! Reading and following one stream.
 
-use std::io::BufReader;
-use std::iter;
+use std::time::Duration;
 
-use ureq::BodyReader;
-use ureq::http::HeaderMap;
+use http::Method;
+use tokio::time::{Instant, sleep_until};
 
-use crate::error::{HeadwaterError, Result, TRIMMED_CODE};
-use crate::message::{FRAMES, Message, read_frame};
-use crate::session::{has_placeholder, header, incarnation, next_offset, paginate};
-use crate::stream::Stream;
+use crate::error::{Result, TRIMMED_CODE};
+use crate::follow::{Membership, News};
+use crate::items::Items;
+use crate::message::FRAMES;
+use crate::page::{Batch, Gap, OLDEST, RECORDS};
+use crate::response::header;
+use crate::retry::{FIRST_DELAY, Patience};
+use crate::stream::AsyncStream;
 
-const OLDEST: &str = "oldest";
+/// After these times without a message, a shared connection yields an empty batch.
+const FIRST_QUIET_TIME: Duration = Duration::from_secs(2);
+const QUIET_TIME: Duration = Duration::from_secs(25);
 
 /// How a stream is read.
 #[derive(Debug, Clone, Copy, Default)]
@@ -21,172 +26,191 @@ pub struct ReadOptions {
     pub skip_gaps: bool,
 }
 
-/// Messages that were discarded before the reader got them.
-#[derive(Debug, Clone, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct Gap {
-    /// The offset before them.
-    pub from_offset: String,
-    /// The offset behind them.
-    pub to_offset: String,
-}
-
-impl Gap {
-    /// What lies between the offset `wanted` and a response that begins at the retained offset.
-    fn before(headers: &HeaderMap, wanted: &str) -> Option<Self> {
-        let from: u64 = wanted.parse().unwrap_or_default();
-        let to: u64 = header(headers, "stream-retained-offset").filter(|&to| from < to)?;
-        Some(Self { from_offset: format!("{from:020}"), to_offset: format!("{to:020}") })
-    }
-}
-
-/// One page of a stream.
+/// Where a read begins, and what its batches have.
 #[derive(Debug, Clone)]
-#[non_exhaustive]
-pub struct Batch {
-    /// The messages, in order.
-    pub messages: Vec<Message>,
-    /// The offset behind them.
-    pub offset: String,
-    /// Whether that is the present end of the stream.
-    pub up_to_date: bool,
-    /// Whether no more messages will come.
-    pub closed: bool,
-    /// What is missing before the messages.
-    pub gap: Option<Gap>,
-    /// Identifies the stream: see [`Stream::with_incarnation`].
-    pub incarnation: Option<String>,
+pub struct Start {
+    parameter: &'static str,
+    value: String,
+    skips_gaps: bool,
+    has_times: bool,
 }
 
-/// The snapshot, and an iterator over the later messages as they arrive.
-pub struct Bootstrap {
-    /// `None` if the stream has none, or only the placeholder of a retention rule.
-    pub snapshot: Option<Vec<u8>>,
-    /// The offset behind the last message.
-    pub offset: String,
-    /// Whether the stream is complete.
-    pub closed: bool,
-    /// Messages that are missing, and that no snapshot stands for. State cannot be folded then.
-    pub gap: Option<Gap>,
-    /// Identifies the stream: see [`Stream::with_incarnation`].
-    pub incarnation: Option<String>,
-    body: Option<BufReader<BodyReader<'static>>>,
-}
+impl Start {
+    /// An offset. `-1` is the beginning, `oldest` the first message that is left, `now` the end.
+    pub fn offset(offset: &str) -> Self {
+        Self { skips_gaps: offset == OLDEST, ..Self::new("offset", offset.to_owned()) }
+    }
 
-impl Iterator for Bootstrap {
-    type Item = Result<Message>;
+    /// The last `count` messages of a JSON stream.
+    pub fn last(count: u64) -> Self {
+        Self::new("tail_records", count.to_string())
+    }
 
-    fn next(&mut self) -> Option<Self::Item> {
-        read_frame(self.body.as_mut()?).inspect_err(|_| self.body = None).transpose()
+    /// The first message of a JSON stream that was appended at this Unix time or later.
+    pub fn since_ms(time: u64) -> Self {
+        Self::new("since", time.to_string())
+    }
+
+    fn new(parameter: &'static str, value: String) -> Self {
+        Self { parameter, value, skips_gaps: false, has_times: false }
+    }
+
+    /// Fills [`Batch::times`], on a JSON stream. Such a follower long-polls.
+    #[must_use]
+    pub fn with_times(self) -> Self {
+        Self { has_times: true, ..self }
+    }
+
+    /// See [`ReadOptions::skip_gaps`].
+    #[must_use]
+    pub fn skip_gaps(self) -> Self {
+        Self { skips_gaps: true, ..self }
+    }
+
+    pub(crate) fn with_options(offset: &str, options: ReadOptions) -> Self {
+        if options.skip_gaps { Self::offset(offset).skip_gaps() } else { Self::offset(offset) }
+    }
+
+    fn as_offset(&self) -> Option<&str> {
+        (self.parameter == "offset").then_some(&self.value)
     }
 }
 
-struct Position {
-    offset: String,
-    cursor: Option<String>,
-    waits: bool,
-}
-
-impl Stream {
+impl AsyncStream {
     /// The messages from an offset to the present end. `-1` is the beginning, and `oldest` is
     /// the first message that retention has left.
-    pub fn read(&self, offset: &str) -> impl Iterator<Item = Result<Batch>> + use<> {
-        self.read_with(offset, ReadOptions::default())
+    pub fn read(&self, offset: &str) -> Items<Batch> {
+        self.read_from(Start::offset(offset))
     }
 
-    /// Like [`Stream::read`], with options.
-    pub fn read_with(
-        &self,
-        offset: &str,
-        options: ReadOptions,
-    ) -> impl Iterator<Item = Result<Batch>> + use<> {
-        self.batches(offset, options, |batch| batch.up_to_date)
+    /// Like [`AsyncStream::read`], with options.
+    pub fn read_with(&self, offset: &str, options: ReadOptions) -> Items<Batch> {
+        self.read_from(Start::with_options(offset, options))
     }
 
-    /// Like [`Stream::read`], then waits for messages until the stream is closed.
+    /// Like [`AsyncStream::read`], from any [`Start`].
+    pub fn read_from(&self, start: Start) -> Items<Batch> {
+        self.batches(start, self.session.patience(), |batch| batch.up_to_date)
+    }
+
+    /// Like [`AsyncStream::read`], then waits for messages until the stream is closed.
     ///
     /// A quiet stream yields an empty batch at least every 30 seconds.
-    pub fn follow(&self, offset: &str) -> impl Iterator<Item = Result<Batch>> + use<> {
-        self.follow_with(offset, ReadOptions::default())
+    pub fn follow(&self, offset: &str) -> Items<Batch> {
+        self.follow_from(Start::offset(offset))
     }
 
-    /// Like [`Stream::follow`], with options.
-    pub fn follow_with(
+    /// Like [`AsyncStream::follow`], with options.
+    pub fn follow_with(&self, offset: &str, options: ReadOptions) -> Items<Batch> {
+        self.follow_from(Start::with_options(offset, options))
+    }
+
+    /// Like [`AsyncStream::follow`], from any [`Start`].
+    pub fn follow_from(&self, start: Start) -> Items<Batch> {
+        self.batches(start, self.session.settings.live_patience, |batch| batch.closed)
+    }
+
+    pub(crate) fn batches(
         &self,
-        offset: &str,
-        options: ReadOptions,
-    ) -> impl Iterator<Item = Result<Batch>> + use<> {
-        self.batches(offset, options, |batch| batch.closed)
-    }
-
-    /// The snapshot and all later messages.
-    pub fn bootstrap(&self) -> Result<Bootstrap> {
-        self.session.retry(|| self.open_bootstrap())
-    }
-
-    pub(crate) fn open_bootstrap(&self) -> Result<Bootstrap> {
-        let request = self.resource("GET", "bootstrap").header("accept", FRAMES).long_transfer();
-        let (head, body) = request.open()?.into_parts();
-        if head.headers.get("content-type").is_none_or(|form| form != FRAMES) {
-            return Err(HeadwaterError::invalid("the bootstrap does not come as frames"));
-        }
-        let mut body = BufReader::new(body.into_reader());
-        let Message(snapshot) = read_frame(&mut body)?
-            .ok_or_else(|| HeadwaterError::network("it ends before the snapshot"))?;
-        // An empty snapshot at offset 0 only makes a retention rule wait.
-        let covered: u64 = header(&head.headers, "stream-snapshot-offset").unwrap_or_default();
-        let has_snapshot = (covered > 0 || !snapshot.is_empty()) && !has_placeholder(&head.headers);
-        Ok(Bootstrap {
-            snapshot: has_snapshot.then_some(snapshot),
-            offset: next_offset(&head.headers)?,
-            closed: head.headers.contains_key("stream-closed"),
-            gap: Gap::before(&head.headers, "-1").filter(|_| !has_snapshot),
-            incarnation: incarnation(&head.headers),
-            body: Some(body),
-        })
-    }
-
-    fn batches(
-        &self,
-        offset: &str,
-        options: ReadOptions,
+        start: Start,
+        patience: Patience,
         is_last: fn(&Batch) -> bool,
-    ) -> impl Iterator<Item = Result<Batch>> + use<> {
-        let stream = self.with_incarnation(None);
-        let skips_gaps = options.skip_gaps || offset == OLDEST;
-        // The first request never waits: a repeated wait at `now` would skip messages.
-        let first = Position { offset: offset.to_owned(), cursor: None, waits: false };
-        paginate(first, move |position| {
-            let (batch, next) = match stream.page(&position.offset, &position) {
-                Err(error) if skips_gaps && error.code() == Some(TRIMMED_CODE) => {
-                    stream.page(OLDEST, &Position { waits: false, ..position })
-                }
-                page => page,
-            }?;
-            let next = (!is_last(&batch)).then_some(next);
-            Ok((batch, next))
+    ) -> Items<Batch> {
+        let reader = Reader {
+            stream: self.with_incarnation(None),
+            position: start,
+            patience,
+            cursor: None,
+            // The first request never waits: a repeated wait at `now` would skip messages.
+            is_up_to_date: false,
+            membership: None,
+            quiet_time: FIRST_QUIET_TIME,
+        };
+        Items::unfold(Some(reader), move |reader| async move {
+            let Some(mut reader) = reader else { return Ok(None) };
+            let batch = reader.next().await?;
+            reader.position.parameter = "offset";
+            reader.position.value.clone_from(&batch.offset);
+            reader.is_up_to_date = batch.up_to_date;
+            let reader = (!is_last(&batch)).then_some(reader);
+            Ok(Some((batch, reader)))
         })
     }
+}
 
-    fn page(&self, start: &str, position: &Position) -> Result<(Batch, Position)> {
-        let response = self
-            .request("GET")
-            .query("offset", start)
-            .query("cursor", position.cursor.as_deref())
-            .long_poll(position.waits)
-            .header("accept", FRAMES)
-            .send()?;
-        let (headers, mut body) = (response.headers(), response.body().as_slice());
-        let batch = Batch {
-            messages: iter::from_fn(|| read_frame(&mut body).transpose()).collect::<Result<_>>()?,
-            offset: next_offset(headers)?,
-            up_to_date: headers.contains_key("stream-up-to-date"),
-            closed: headers.contains_key("stream-closed"),
-            gap: Gap::before(headers, &position.offset).filter(|_| start == OLDEST),
-            incarnation: incarnation(headers),
-        };
-        let cursor = header(headers, "stream-cursor");
-        let next = Position { offset: batch.offset.clone(), cursor, waits: batch.up_to_date };
-        Ok((batch, next))
+struct Reader {
+    stream: AsyncStream,
+    position: Start,
+    patience: Patience,
+    cursor: Option<String>,
+    is_up_to_date: bool,
+    membership: Option<Membership>,
+    quiet_time: Duration,
+}
+
+impl Reader {
+    async fn next(&mut self) -> Result<Batch> {
+        if let Some(batch) = self.shared_batch().await? {
+            return Ok(batch);
+        }
+        let (waits, began) = (self.is_up_to_date, Instant::now());
+        let (batch, cursor) = match self.page(&self.position, waits).await {
+            Err(error) if self.position.skips_gaps && error.code() == Some(TRIMMED_CODE) => {
+                let has_times = self.position.has_times;
+                self.page(&Start { has_times, ..Start::offset(OLDEST) }, false).await
+            }
+            page => page,
+        }?;
+        self.cursor = cursor;
+        // A server that is stopping ends each long-poll at once.
+        if waits && batch.messages.is_empty() && !batch.closed {
+            sleep_until(began + FIRST_DELAY).await;
+        }
+        Ok(batch)
+    }
+
+    /// `None` if the reader has to send its own request.
+    async fn shared_batch(&mut self) -> Result<Option<Batch>> {
+        if self.membership.is_none() && self.is_up_to_date && !self.position.has_times {
+            self.membership = Membership::join(&self.stream, &self.position.value, self.patience);
+        }
+        let Some(membership) = &self.membership else { return Ok(None) };
+        let news = membership.next(self.quiet_time).await;
+        self.quiet_time = QUIET_TIME;
+        match news {
+            News::Batch(batch) => Ok(Some(batch)),
+            News::Quiet => {
+                let incarnation = self.stream.incarnation().map(str::to_owned);
+                let empty = Batch::empty(self.position.value.clone(), incarnation);
+                Ok(Some(Batch { up_to_date: self.is_up_to_date, ..empty }))
+            }
+            News::Released => {
+                self.membership = None;
+                Ok(None)
+            }
+            News::Failed(error) => Err(error),
+        }
+    }
+
+    /// A page, and the cursor for the next long-poll.
+    async fn page(&self, start: &Start, waits: bool) -> Result<(Batch, Option<String>)> {
+        let request = self
+            .stream
+            .request(Method::GET)
+            .query(start.parameter, start.value.as_str())
+            .query("times", start.has_times.then_some("true"))
+            .query("cursor", self.cursor.as_deref())
+            .long_poll(waits)
+            .header("accept", if start.has_times { RECORDS } else { FRAMES })
+            .patience(self.patience);
+        let page = request.send_and(|response| {
+            let mut batch = Batch::of_page(&response, start.as_offset(), start.has_times)?;
+            if start.as_offset() == Some(OLDEST) {
+                let wanted = self.position.as_offset().unwrap_or_default();
+                batch.gap = Gap::before(response.headers(), wanted);
+            }
+            Ok((batch, header(response.headers(), "stream-cursor")))
+        });
+        page.await
     }
 }

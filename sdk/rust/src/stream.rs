@@ -1,23 +1,28 @@
-//! The handle of a stream: creation, state, snapshots, retention, links and deletion.
+//! The handle of a stream: creation, forks, state, snapshots, retention, links and deletion.
 
+use std::sync::Arc;
 use std::time::Duration;
 
+use http::Method;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::error::{Result, ignoring};
 use crate::message::JSON;
-use crate::path::{self, escape};
+use crate::path::{StreamPath, escape};
 use crate::pin::Pin;
-use crate::session::{Request, Session, has_placeholder, header, incarnation, next_offset};
+use crate::request::Request;
+use crate::response::{has_placeholder, header, incarnation, next_offset};
+use crate::retry::Patience;
+use crate::session::Session;
 
-/// A stream. Its content type is JSON unless [`Stream::with_content_type`] sets another.
+/// A stream. Its content type is JSON unless [`AsyncStream::with_content_type`] sets another.
 #[derive(Debug, Clone)]
-pub struct Stream {
+pub struct AsyncStream {
     pub(crate) session: Session,
     pub(crate) content_type: String,
-    path: String,
-    pin: Option<Pin>,
+    pub(crate) path: Arc<StreamPath>,
+    pub(crate) pin: Option<Pin>,
 }
 
 /// The configuration of a new stream.
@@ -27,7 +32,7 @@ pub struct CreateOptions<'a> {
     pub attrs: Option<&'a Value>,
     /// The stream expires after this time without use.
     pub ttl_seconds: Option<u64>,
-    /// See [`Stream::set_retention_rule`].
+    /// See [`AsyncStream::set_retention_rule`].
     pub retention_rule: Option<&'a str>,
 }
 
@@ -49,7 +54,7 @@ pub struct Head {
     pub retention_rule: Option<String>,
     /// Whether the snapshot is the empty one of a retention rule, which holds no state.
     pub snapshot_is_placeholder: bool,
-    /// Identifies the stream: see [`Stream::with_incarnation`].
+    /// Identifies the stream: see [`AsyncStream::with_incarnation`].
     pub incarnation: Option<String>,
 }
 
@@ -65,9 +70,10 @@ pub struct Link {
     pub expires_at_ms: Option<u64>,
 }
 
-impl Stream {
+impl AsyncStream {
     pub(crate) fn new(session: Session, path: &str) -> Result<Self> {
-        Ok(Self { session, content_type: JSON.to_owned(), path: path::of_stream(path)?, pin: None })
+        let path = Arc::new(StreamPath::new(path)?);
+        Ok(Self { session, content_type: JSON.to_owned(), path, pin: None })
     }
 
     /// Sets the type for creating and appending, such as `text/plain; charset=utf-8`.
@@ -86,39 +92,61 @@ impl Stream {
     }
 
     /// Creates the stream, unless it exists with the same configuration.
-    pub fn create(&self) -> Result<()> {
-        self.create_with(CreateOptions::default())
+    pub async fn create(&self) -> Result<()> {
+        self.create_with(CreateOptions::default()).await
     }
 
-    /// Like [`Stream::create`], with options.
-    pub fn create_with(&self, options: CreateOptions<'_>) -> Result<()> {
-        self.creation(options).send().map(drop)
+    /// Like [`AsyncStream::create`], with options.
+    pub async fn create_with(&self, options: CreateOptions<'_>) -> Result<()> {
+        self.creation(options).send().await.map(drop)
     }
 
-    /// Like [`Stream::create_with`], but a new stream does not get the retention rule of its
+    /// Like [`AsyncStream::create_with`], but a new stream does not get the retention rule of its
     /// bucket. An existing stream keeps its rule.
-    pub fn create_without_inherited_rule(&self, options: CreateOptions<'_>) -> Result<()> {
+    pub async fn create_without_inherited_rule(&self, options: CreateOptions<'_>) -> Result<()> {
         let retention_rule = options.retention_rule.or(Some("none"));
-        match self.create_with(CreateOptions { retention_rule, ..options }) {
+        match self.create_with(CreateOptions { retention_rule, ..options }).await {
             // Compares the configuration as the caller gave it, and never creates.
             Err(error) if error.code() == Some("STREAM_EXISTS") => {
-                self.creation(options).header("if-match", "*").send().map(drop)
+                self.creation(options).header("if-match", "*").send().await.map(drop)
             }
             result => result,
         }
     }
 
-    fn creation(&self, options: CreateOptions<'_>) -> Request<'_> {
-        self.request("PUT")
-            .body(&self.content_type, &[])
+    fn creation(&self, options: CreateOptions<'_>) -> Request {
+        self.request(Method::PUT)
+            .header("content-type", self.content_type.as_str())
             .header("stream-attrs", options.attrs.map(ascii_json).as_deref())
             .header("stream-ttl", options.ttl_seconds.map(|ttl| ttl.to_string()).as_deref())
             .header("stream-retention", options.retention_rule)
     }
 
+    /// Creates the stream at the path `to`, with this one's messages up to `offset` or to its end.
+    pub async fn fork(&self, to: &str, offset: Option<&str>) -> Result<Self> {
+        let fork = Self::new(self.session.clone(), to)?.with_content_type(&self.content_type);
+        // The request cannot name the incarnation of its source.
+        if self.incarnation().is_some() {
+            self.head().await?;
+        }
+        let request = fork.request(Method::PUT).header("stream-fork-offset", offset);
+        request.header("stream-forked-from", self.path.encoded.as_str()).send().await?;
+        Ok(fork)
+    }
+
+    /// The attributes: a JSON object, which is empty if none are set.
+    pub async fn attrs(&self) -> Result<Value> {
+        self.resource(Method::GET, "attrs").json().await
+    }
+
+    /// Replaces all attributes by a JSON object.
+    pub async fn set_attrs(&self, attrs: &Value) -> Result<()> {
+        self.resource(Method::PUT, "attrs").json_body(attrs).send().await.map(drop)
+    }
+
     /// The state of the stream.
-    pub fn head(&self) -> Result<Head> {
-        let response = self.request("HEAD").send()?;
+    pub async fn head(&self) -> Result<Head> {
+        let response = self.request(Method::HEAD).send().await?;
         let headers = response.headers();
         Ok(Head {
             content_type: header(headers, "content-type").unwrap_or_default(),
@@ -133,56 +161,64 @@ impl Stream {
     }
 
     /// Publishes the state after all messages before `offset`.
-    pub fn publish_snapshot(
+    pub async fn publish_snapshot(
         &self,
         offset: &str,
         snapshot: &[u8],
         content_type: &str,
     ) -> Result<()> {
-        let request = self.resource("PUT", &format!("snapshot/{}", escape(offset)));
-        request.body(content_type, snapshot).long_transfer().send().map(drop)
+        let request = self.resource(Method::PUT, &format!("snapshot/{}", escape(offset)));
+        request.body(content_type, snapshot.to_vec()).send().await.map(drop)
     }
 
     /// Discards the messages before `offset`. The snapshot must cover them.
-    pub fn retain(&self, offset: &str) -> Result<()> {
-        self.resource("PUT", &format!("retention/{}", escape(offset))).send().map(drop)
+    pub async fn retain(&self, offset: &str) -> Result<()> {
+        self.resource(Method::PUT, &format!("retention/{}", escape(offset))).send().await.map(drop)
     }
 
     /// Sets a rule such as `max-age=7d, max-bytes=1GiB`, or `none`.
-    pub fn set_retention_rule(&self, rule: &str) -> Result<()> {
-        self.resource("PUT", "retention-rule").header("stream-retention", rule).send().map(drop)
+    pub async fn set_retention_rule(&self, rule: &str) -> Result<()> {
+        self.resource(Method::PUT, "retention-rule")
+            .header("stream-retention", rule)
+            .send()
+            .await
+            .map(drop)
     }
 
     /// A signed URL that reads this stream until it expires.
-    pub fn link(&self, expires_in: Duration) -> Result<Link> {
-        let body = json!({ "path": self.path, "expires_in_seconds": expires_in.as_secs() });
-        self.session.request("POST", "/-/links").body(JSON, body.to_string().as_bytes()).json()
+    pub async fn link(&self, expires_in: Duration) -> Result<Link> {
+        let body = json!({ "path": self.path.encoded, "expires_in_seconds": expires_in.as_secs() });
+        self.session.request(Method::POST, "/-/links").json_body(&body).json().await
     }
 
     /// Deletes the stream, if it exists.
-    pub fn delete(&self) -> Result<()> {
-        ignoring(&["STREAM_NOT_FOUND", "STREAM_DELETED"], self.request("DELETE").send())
+    pub async fn delete(&self) -> Result<()> {
+        ignoring(&["STREAM_NOT_FOUND", "STREAM_DELETED"], self.request(Method::DELETE).send().await)
+    }
+
+    pub(crate) fn incarnation(&self) -> Option<&str> {
+        self.pin.as_ref().and_then(Pin::get)
     }
 
     /// Sets the pin, unless it is set or the credential cannot read.
-    pub(crate) fn fetch_incarnation(&self) -> Result<()> {
-        if self.pin.as_ref().and_then(Pin::get).is_some() {
+    pub(crate) async fn fetch_incarnation(&self, patience: Patience) -> Result<()> {
+        if self.incarnation().is_some() {
             return Ok(());
         }
-        match self.head() {
+        match self.request(Method::HEAD).patience(patience).send().await {
             Err(error) if !matches!(error.status(), Some(401 | 403..=405 | 410)) => Err(error),
             _ => Ok(()),
         }
     }
 
-    pub(crate) fn request(&self, method: &'static str) -> Request<'_> {
-        self.session.request(method, &self.path).pinned(self.pin.as_ref())
+    pub(crate) fn request(&self, method: Method) -> Request {
+        self.session.request(method, &self.path.encoded).pinned(self.pin.as_ref())
     }
 
-    pub(crate) fn resource(&self, method: &'static str, name: &str) -> Request<'_> {
-        let separator = if self.path.starts_with("/v1/") { "/~/" } else { "/" };
+    pub(crate) fn resource(&self, method: Method, name: &str) -> Request {
+        let separator = if self.path.scope.is_empty() { "/~/" } else { "/" };
         self.session
-            .request(method, &[&self.path, separator, name].concat())
+            .request(method, &[&self.path.encoded, separator, name].concat())
             .pinned(self.pin.as_ref())
     }
 }

@@ -1,17 +1,19 @@
 //! Read, decide, and append unless another writer came first.
 
-use std::thread;
+use std::time::Duration;
 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use tokio::time::sleep;
 
 use crate::append::AppendOptions;
 use crate::error::{HeadwaterError, Result, TRIMMED_CODE};
 use crate::message::Message;
-use crate::session::backoff;
-use crate::stream::Stream;
+use crate::retry::{Attempt, Backoff, Retry};
+use crate::stream::AsyncStream;
 
 const MAX_ATTEMPTS: usize = 100;
+const FIRST_CONFLICT_DELAY: Duration = Duration::from_millis(20);
 
 /// The state after the events of a JSON stream. `Default` is that of an empty stream.
 pub trait State: Default {
@@ -27,65 +29,72 @@ pub trait State: Default {
     }
 }
 
-impl Stream {
+impl AsyncStream {
     /// Loads the state and appends the events that `decide` returns for it.
     ///
     /// Decides again if another writer came first, up to 100 times. Returns the state after the
     /// append. `key` is an [idempotency key](AppendOptions::key). Fails with `OFFSET_TRIMMED` if
     /// messages are missing from the state.
-    pub fn update<S: State, E: From<HeadwaterError>>(
+    pub async fn update<S: State, E: From<HeadwaterError>>(
         &self,
         key: Option<&str>,
         mut decide: impl FnMut(&S) -> Result<Vec<S::Event>, E>,
     ) -> Result<S, E> {
         let stream = self.with_incarnation(None);
-        let (mut state, mut offset) = stream.load()?;
-        for delay in backoff().take(MAX_ATTEMPTS) {
+        let (mut state, mut offset) = stream.load().await?;
+        let mut backoff = Backoff::starting_at(FIRST_CONFLICT_DELAY);
+        for _ in 0..MAX_ATTEMPTS {
             let events = decide(&state)?.iter().map(Message::json).collect::<Result<Vec<_>>>()?;
             if events.is_empty() {
                 return Ok(state);
             }
             let options = AppendOptions { expect_offset: Some(&offset), key, close: false };
-            match stream.append_with(events, options) {
-                Ok(_) => return Ok(stream.catch_up(state, offset)?.0),
-                Err(HeadwaterError::Conflict) => thread::sleep(delay),
+            match stream.append_with(events, options).await {
+                // With a repeated key, the stream has other events than those just decided.
+                Ok(_) => return Ok(stream.catch_up(state, offset).await?.0),
+                Err(HeadwaterError::Conflict) => sleep(backoff.next_delay()).await,
                 Err(error) => return Err(error.into()),
             }
-            (state, offset) = stream.catch_up(state, offset)?;
+            (state, offset) = stream.catch_up(state, offset).await?;
         }
         Err(HeadwaterError::Conflict.into())
     }
 
-    fn load<S: State>(&self) -> Result<(S, String)> {
-        match self.session.retry(|| self.fold_bootstrap())? {
-            Some(loaded) => Ok(loaded),
-            None => self.fold_from(S::default(), "-1".to_owned()),
+    async fn load<S: State>(&self) -> Result<(S, String)> {
+        let mut retry = Retry::new(&self.session, self.session.patience());
+        loop {
+            match self.fold_bootstrap().await {
+                Ok(Some(loaded)) => return Ok(loaded),
+                Ok(None) => return self.fold_from(S::default(), "-1".to_owned()).await,
+                Err(failure) => retry.wait(failure).await?,
+            }
         }
     }
 
-    fn catch_up<S: State>(&self, state: S, offset: String) -> Result<(S, String)> {
-        match self.fold_from(state, offset) {
-            Err(error) if error.code() == Some(TRIMMED_CODE) => self.load(),
+    async fn catch_up<S: State>(&self, state: S, offset: String) -> Result<(S, String)> {
+        match self.fold_from(state, offset).await {
+            Err(error) if error.code() == Some(TRIMMED_CODE) => self.load().await,
             result => result,
         }
     }
 
     /// `None` if the snapshot cannot be restored.
-    fn fold_bootstrap<S: State>(&self) -> Result<Option<(S, String)>> {
-        let mut bootstrap = self.open_bootstrap()?;
+    async fn fold_bootstrap<S: State>(&self) -> Attempt<Option<(S, String)>> {
+        let mut bootstrap = self.open_bootstrap().await?;
         if let Some(gap) = &bootstrap.gap {
-            return Err(HeadwaterError::history_lost(&gap.to_offset));
+            return Err(HeadwaterError::history_lost(&gap.to_offset).into());
         }
         let state = bootstrap.snapshot.as_deref().map_or_else(|| Some(S::default()), S::restore);
         let Some(mut state) = state else { return Ok(None) };
-        for message in &mut bootstrap {
+        while let Some(message) = bootstrap.next().await {
             state.fold(message?.parse()?);
         }
         Ok(Some((state, bootstrap.offset)))
     }
 
-    fn fold_from<S: State>(&self, mut state: S, mut offset: String) -> Result<(S, String)> {
-        for batch in self.read(&offset) {
+    async fn fold_from<S: State>(&self, mut state: S, mut offset: String) -> Result<(S, String)> {
+        let mut batches = self.read(&offset);
+        while let Some(batch) = batches.next().await {
             let batch = batch?;
             for message in batch.messages {
                 state.fold(message.parse()?);

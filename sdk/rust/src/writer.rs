@@ -1,140 +1,187 @@
 //! Appends in the background, in batches.
 
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::{mem, thread};
+use std::{mem, slice};
 
-use parking_lot::{Condvar, Mutex, MutexGuard};
-use serde::Deserialize;
+use parking_lot::Mutex;
+use tokio::sync::Notify;
 
+use crate::append::Content;
+use crate::cancellation::{Cancellation, cancelled};
 use crate::error::{HeadwaterError, Result};
-use crate::message::{Message, encode, frame};
+use crate::message::{self, JSON, Message, is_type};
 use crate::producer::Producer;
-use crate::stream::Stream;
+use crate::retry::Patience;
+use crate::stream::AsyncStream;
 
-const MAX_QUEUED_MESSAGES: u64 = 4096;
+const MAX_QUEUED_MESSAGES: usize = 4096;
 const MAX_QUEUED_BYTES: usize = 1 << 20;
+/// A frame's length, and the brackets around a JSON message.
+const FRAME_OVERHEAD: usize = 6;
 
-/// Stores messages in order and once. Dropping it flushes, but hides an error.
+/// Stores messages in order and once. A task sends them, also after the writer is dropped.
 ///
 /// After a failed request, queued messages are dropped and each call returns the error.
 #[derive(Debug)]
-pub struct Writer(Arc<Shared>);
+pub struct AsyncWriter(Arc<Shared>);
 
 #[derive(Debug)]
 struct Shared {
-    stream: Stream,
-    producer: Mutex<Option<Producer>>,
+    stream: AsyncStream,
+    patience: Patience,
+    cancellation: Option<Cancellation>,
     queue: Mutex<Queue>,
-    changed: Condvar,
-    has_started: AtomicBool,
+    changed: Notify,
 }
 
 #[derive(Debug, Default)]
 struct Queue {
-    frames: Vec<u8>,
+    messages: Vec<Message>,
+    bytes: usize,
+    /// All messages so far, also the sent ones.
     count: u64,
+    /// With the number of the next message. `None` uses the pool.
+    producer: Option<Producer>,
+    has_started: bool,
     is_sending: bool,
     error: Option<HeadwaterError>,
 }
 
-#[derive(Deserialize)]
-struct FrameResult {
-    status: u16,
-    code: Option<String>,
-    error: Option<String>,
-}
-
-impl Stream {
+impl AsyncStream {
     /// A writer that sends in the background.
-    pub fn writer(&self) -> Writer {
-        Writer::new(self.with_incarnation(None), None)
+    pub fn writer(&self) -> AsyncWriter {
+        AsyncWriter::new(self, None, self.session.patience(), None)
     }
 
     /// A writer that fences those with the same id and a lower epoch. Use each epoch only once.
-    pub fn writer_as(&self, producer_id: &str, epoch: u64) -> Writer {
-        Writer::new(self.with_incarnation(None), Some(Producer::new(producer_id, epoch)))
+    pub fn writer_as(&self, producer_id: &str, epoch: u64) -> AsyncWriter {
+        let producer = Producer::new(producer_id, epoch);
+        AsyncWriter::new(self, Some(producer), self.session.patience(), None)
     }
 }
 
-impl Writer {
-    fn new(stream: Stream, producer: Option<Producer>) -> Self {
-        let (queue, changed, has_started) = Default::default();
-        let producer = Mutex::new(producer);
-        Self(Arc::new(Shared { stream, producer, queue, changed, has_started }))
+impl AsyncWriter {
+    pub(crate) fn new(
+        stream: &AsyncStream,
+        producer: Option<Producer>,
+        patience: Patience,
+        cancellation: Option<Cancellation>,
+    ) -> Self {
+        let stream = stream.with_incarnation(None);
+        let queue = Mutex::new(Queue { producer, ..Queue::default() });
+        Self(Arc::new(Shared { stream, patience, cancellation, queue, changed: Notify::new() }))
     }
 
-    /// Queues a message. Blocks while 4,096 messages or 1 MiB are queued.
-    pub fn append(&self, message: impl Into<Message>) -> Result<()> {
-        let frame = frame(&encode(vec![message.into()], &self.0.stream.content_type)?)?;
-        let mut queue = self.wait_until(|queue| {
-            let fits = queue.frames.len() + frame.len() <= MAX_QUEUED_BYTES;
-            queue.count == 0 || (fits && queue.count < MAX_QUEUED_MESSAGES)
-        })?;
-        if !queue.is_sending {
-            let shared = Arc::clone(&self.0);
-            thread::spawn(move || shared.drain());
-            queue.is_sending = true;
+    /// Queues a message. Waits while 4,096 messages or 1 MiB are queued.
+    pub async fn append(&self, message: impl Into<Message>) -> Result<()> {
+        let message = message.into();
+        message::check(slice::from_ref(&message), &self.0.stream.content_type)?;
+        let (length, mut message) = (message.0.len() + FRAME_OVERHEAD, Some(message));
+        let was_sending = self.wait_for(|queue| {
+            let fits = queue.bytes + length <= MAX_QUEUED_BYTES
+                && queue.messages.len() < MAX_QUEUED_MESSAGES;
+            (fits || queue.messages.is_empty()).then(|| {
+                queue.messages.extend(message.take());
+                queue.bytes += length;
+                queue.count += 1;
+                mem::replace(&mut queue.is_sending, true)
+            })
+        });
+        if !was_sending.await? {
+            tokio::spawn(Sending(Some(self.0.clone())).run());
         }
-        queue.frames.extend(frame);
-        queue.count += 1;
         Ok(())
     }
 
     /// Waits until all queued messages are on the server's disk.
-    pub fn flush(&self) -> Result<()> {
-        self.wait_until(|queue| !queue.is_sending).map(drop)
+    pub async fn flush(&self) -> Result<()> {
+        self.wait_for(|queue| (!queue.is_sending).then_some(())).await
     }
 
-    fn wait_until(&self, is_ready: impl Fn(&Queue) -> bool) -> Result<MutexGuard<'_, Queue>> {
-        let mut queue = self.0.queue.lock();
-        self.0.changed.wait_while(&mut queue, |queue| queue.error.is_none() && !is_ready(queue));
-        queue.error.clone().map_or(Ok(queue), Err)
+    pub(crate) fn count(&self) -> u64 {
+        self.0.queue.lock().count
+    }
+
+    /// Waits until a request has failed.
+    pub(crate) async fn failure(&self) -> HeadwaterError {
+        let Err(error) = self.wait_for(|_| None::<std::convert::Infallible>).await;
+        error
+    }
+
+    async fn wait_for<T>(&self, mut step: impl FnMut(&mut Queue) -> Option<T>) -> Result<T> {
+        loop {
+            let changed = self.0.changed.notified();
+            {
+                let mut queue = self.0.queue.lock();
+                if let Some(error) = &queue.error {
+                    return Err(error.clone());
+                }
+                if let Some(result) = step(&mut queue) {
+                    return Ok(result);
+                }
+            }
+            changed.await;
+        }
     }
 }
 
-impl Drop for Writer {
+/// The task that empties the queue. If it panics or its runtime drops it, the writer fails.
+struct Sending(Option<Arc<Shared>>);
+
+impl Sending {
+    async fn run(mut self) {
+        let Some(shared) = self.0.clone() else { return };
+        let result = tokio::select! {
+            biased;
+            () = cancelled(shared.cancellation.as_ref()) => Err(HeadwaterError::Cancelled),
+            result = shared.drain() => result,
+        };
+        self.0 = None;
+        if let Err(error) = result {
+            shared.fail(error);
+        }
+    }
+}
+
+impl Drop for Sending {
     fn drop(&mut self) {
-        drop(self.flush());
+        if let Some(shared) = &self.0 {
+            shared.fail(HeadwaterError::network("the sending task has ended"));
+        }
     }
 }
 
 impl Shared {
-    fn drain(&self) {
-        let mut queue = self.queue.lock();
-        while queue.count > 0 && queue.error.is_none() {
-            let (frames, count) = (mem::take(&mut queue.frames), mem::take(&mut queue.count));
-            self.changed.notify_all();
-            // A panic of the application's token source must not leave `flush` waiting.
-            let send = || catch_unwind(AssertUnwindSafe(|| self.send(&frames, count)));
-            queue.error = match MutexGuard::unlocked(&mut queue, send) {
-                Ok(result) => result.err(),
-                Err(_) => Some(HeadwaterError::network("the sending thread panicked")),
-            };
-        }
-        queue.is_sending = false;
-        self.changed.notify_all();
-    }
-
-    fn send(&self, frames: &[u8], count: u64) -> Result<()> {
+    async fn drain(&self) -> Result<()> {
         // The retries of the first append are pinned too.
-        if !self.has_started.swap(true, Ordering::Relaxed) {
-            self.stream.fetch_incarnation()?;
+        let has_started = mem::replace(&mut self.queue.lock().has_started, true);
+        if !has_started {
+            self.stream.fetch_incarnation(self.patience).await?;
         }
-        let mut producer = self.producer.lock();
-        let request = self.stream.resource("POST", "append-batch");
-        let response =
-            request.body(&self.stream.content_type, frames).send_as(producer.as_ref())?;
-        let results: Vec<FrameResult> = Message(response.into_body()).parse()?;
-        for FrameResult { status, code, error } in results {
-            if let Some(detail) = error {
-                return Err(HeadwaterError::Refused { status, code, detail, retry_after: None });
-            }
-        }
-        if let Some(producer) = producer.as_mut() {
-            producer.seq += count;
+        while let Some((messages, producer)) = self.take() {
+            // An array takes one number on each route, so that its retries can use any.
+            let is_batch = producer.is_some() || !is_type(&self.stream.content_type, JSON);
+            let content = Content { messages, is_batch, ..Content::default() };
+            self.stream.store(content, producer, self.patience).await?;
         }
         Ok(())
+    }
+
+    fn take(&self) -> Option<(Vec<Message>, Option<Producer>)> {
+        let mut queue = self.queue.lock();
+        let (messages, producer) = (mem::take(&mut queue.messages), queue.producer.clone());
+        if let Some(next) = &mut queue.producer {
+            next.seq += messages.len() as u64;
+        }
+        queue.bytes = 0;
+        queue.is_sending = !messages.is_empty();
+        drop(queue);
+        self.changed.notify_waiters();
+        (!messages.is_empty()).then_some((messages, producer))
+    }
+
+    fn fail(&self, error: HeadwaterError) {
+        *self.queue.lock() = Queue { error: Some(error), ..Queue::default() };
+        self.changed.notify_waiters();
     }
 }

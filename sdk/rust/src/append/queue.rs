@@ -1,0 +1,167 @@
+//! The appends that wait for a request of their bucket.
+
+use std::collections::HashMap;
+use std::mem;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+use tokio::sync::oneshot;
+use tokio::time::timeout;
+
+use super::Try;
+use super::shared::{self, Outcome};
+use crate::session::Session;
+
+const MAX_IN_FLIGHT: usize = 2;
+const MAX_WAIT: Duration = Duration::from_millis(250);
+const MAX_REQUEST_APPENDS: usize = 1000;
+/// With the names and producers, a request stays below the 1 MiB that many proxies allow.
+const MAX_REQUEST_BYTES: usize = 512 << 10;
+
+/// The queues with a request in flight or a waiting append, by their routes.
+#[derive(Default)]
+pub(crate) struct Queues(Mutex<HashMap<String, Queue>>);
+
+#[derive(Default)]
+struct Queue {
+    in_flight: usize,
+    /// Each has a caller that waits for it, for at most `MAX_WAIT`.
+    waiting: Vec<Waiting>,
+    /// Dropping it starts the request of the waiting appends.
+    hold: Option<oneshot::Sender<()>>,
+}
+
+struct Waiting {
+    this: Try,
+    reply: oneshot::Sender<Turn>,
+}
+
+pub(super) enum Turn {
+    /// The caller sends the append itself.
+    Alone(Permit),
+    Shared(Outcome),
+}
+
+/// Counts as a request in flight.
+pub(super) struct Permit(Place);
+
+/// Names a queue.
+#[derive(Clone)]
+struct Place {
+    session: Session,
+    route: String,
+}
+
+/// The task that sends the waiting appends. If its runtime drops it, they are retried.
+struct Dispatch(Option<Place>);
+
+pub(super) async fn enter(session: &Session, route: &str, this: Try) -> Turn {
+    let place = Place { session: session.clone(), route: route.to_owned() };
+    let ((reply, turn), (hold, released)) = (oneshot::channel(), oneshot::channel());
+    let place_in_line = place.update(|queue| {
+        if queue.in_flight < MAX_IN_FLIGHT && queue.waiting.is_empty() {
+            queue.in_flight += 1;
+            return None;
+        }
+        if queue.waiting.is_empty() {
+            queue.hold = Some(hold);
+        }
+        queue.waiting.push(Waiting { this, reply });
+        Some(queue.waiting.len())
+    });
+    match place_in_line {
+        None => return Turn::Alone(Permit(place)),
+        Some(1) => drop(tokio::spawn(Dispatch(Some(place)).run(released))),
+        Some(_) => {}
+    }
+    turn.await.unwrap_or_else(|_dropped| Turn::Shared(Outcome::lost()))
+}
+
+impl Place {
+    fn update<T>(&self, change: impl FnOnce(&mut Queue) -> T) -> T {
+        let mut queues = self.session.queues.0.lock();
+        let queue = queues.entry(self.route.clone()).or_default();
+        let result = change(queue);
+        if queue.in_flight == 0 && queue.waiting.is_empty() {
+            queues.remove(&self.route);
+        }
+        result
+    }
+}
+
+impl Drop for Permit {
+    fn drop(&mut self) {
+        self.0.update(|queue| {
+            queue.in_flight -= 1;
+            if queue.in_flight < MAX_IN_FLIGHT {
+                queue.hold = None;
+            }
+        });
+    }
+}
+
+impl Dispatch {
+    async fn run(mut self, released: oneshot::Receiver<()>) {
+        drop(timeout(MAX_WAIT, released).await);
+        let Some(place) = self.0.take() else { return };
+        let groups = place.update(|queue| {
+            let groups = split(mem::take(&mut queue.waiting));
+            queue.in_flight += groups.len();
+            groups
+        });
+        for group in groups {
+            tokio::spawn(send(Permit(place.clone()), group));
+        }
+    }
+}
+
+impl Drop for Dispatch {
+    fn drop(&mut self) {
+        if let Some(place) = &self.0 {
+            drop(place.update(|queue| mem::take(&mut queue.waiting)));
+        }
+    }
+}
+
+/// The appends of each request, without the cancelled ones.
+fn split(waiting: Vec<Waiting>) -> Vec<Vec<Waiting>> {
+    let (mut groups, mut bytes) = (Vec::<Vec<_>>::new(), 0);
+    for next in waiting.into_iter().filter(|waiting| !waiting.reply.is_closed()) {
+        let length = next.this.append.content.bytes();
+        bytes += length;
+        match groups.last_mut() {
+            Some(group) if group.len() < MAX_REQUEST_APPENDS && bytes <= MAX_REQUEST_BYTES => {
+                group.push(next);
+            }
+            _ => {
+                groups.push(vec![next]);
+                bytes = length;
+            }
+        }
+    }
+    groups
+}
+
+async fn send(permit: Permit, mut group: Vec<Waiting>) {
+    if group.len() == 1
+        && let Some(only) = group.pop()
+    {
+        return drop(only.reply.send(Turn::Alone(permit)));
+    }
+    let (tries, mut replies): (Vec<_>, Vec<_>) =
+        group.into_iter().map(|waiting| (waiting.this, waiting.reply)).unzip();
+    let all_cancelled = async {
+        for reply in &mut replies {
+            reply.closed().await;
+        }
+    };
+    let tries: Vec<_> = tries.iter().collect();
+    let outcomes = tokio::select! {
+        outcomes = shared::send(&permit.0.session, &permit.0.route, &tries) => outcomes,
+        () = all_cancelled => return,
+    };
+    drop(permit);
+    for (reply, outcome) in replies.into_iter().zip(outcomes) {
+        drop(reply.send(Turn::Shared(outcome)));
+    }
+}

@@ -1,0 +1,145 @@
+//! Several appends in one request to `/-/append`.
+
+use std::time::Duration;
+
+use http::Method;
+use serde::{Deserialize, Serialize};
+
+use super::{Append, Appended, Try};
+use crate::error::{HeadwaterError, Result};
+use crate::message::{FRAMES, JSON, push_frame};
+use crate::response::{self, broken_off, has_type, refusal};
+use crate::retry::{Attempt, Kind};
+use crate::session::Session;
+
+/// What a shared request means for one of its appends.
+#[derive(Clone)]
+pub(super) enum Outcome {
+    Sent(Attempt<Appended>),
+    /// The request was refused as a whole, and has stored nothing.
+    Refused,
+}
+
+impl Outcome {
+    pub(super) fn lost() -> Self {
+        Self::Sent(Err(broken_off().into()))
+    }
+}
+
+#[derive(Serialize)]
+struct Appends<'a> {
+    appends: Vec<Entry<'a>>,
+}
+
+#[derive(Serialize)]
+struct Entry<'a> {
+    stream: &'a str,
+    frames: usize,
+    content_type: &'a str,
+    producer: ProducerEntry<'a>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    expected_offset: Option<&'a str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    incarnation: Option<&'a str>,
+    close: bool,
+}
+
+#[derive(Serialize)]
+struct ProducerEntry<'a> {
+    id: &'a str,
+    epoch: u64,
+    seq: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    retry_age_ms: Option<u128>,
+}
+
+#[derive(Deserialize)]
+struct Results {
+    results: Vec<EntryResult>,
+}
+
+#[derive(Deserialize)]
+struct EntryResult {
+    status: u16,
+    code: Option<String>,
+    detail: Option<String>,
+    retry_after: Option<u64>,
+    next_offset: Option<String>,
+    incarnation: Option<String>,
+    #[serde(default)]
+    duplicate: bool,
+}
+
+/// One attempt. Returns an outcome for each append.
+pub(super) async fn send(session: &Session, route: &str, tries: &[&Try]) -> Vec<Outcome> {
+    let failure = match exchange(session, route, tries).await {
+        Ok(results) => {
+            let pairs = results.into_iter().zip(tries);
+            return pairs.map(|(result, it)| Outcome::Sent(result.of(&it.append))).collect();
+        }
+        Err(failure) => failure,
+    };
+    if !matches!(failure.kind, Kind::Final | Kind::Lasting) {
+        return vec![Outcome::Sent(Err(failure)); tries.len()];
+    }
+    // These two are about one of the appends, not about the route.
+    if !matches!(failure.error.status(), Some(400 | 413)) {
+        session.pauses.add(route);
+    }
+    vec![Outcome::Refused; tries.len()]
+}
+
+async fn exchange(session: &Session, route: &str, tries: &[&Try]) -> Attempt<Vec<EntryResult>> {
+    let request = session.request(Method::POST, route);
+    // The wait for a token counts in the ages.
+    let token = request.authorize().await?;
+    let request = request.body(FRAMES, encode(tries)?);
+    let (head, body) = request.open_with(token).await?.into_parts();
+    if !has_type(&head.headers, JSON) {
+        return Err(HeadwaterError::invalid("the response has no results").into());
+    }
+    let Results { results } = response::json(&body.collect().await?)?;
+    if results.len() == tries.len() { Ok(results) } else { Err(broken_off().into()) }
+}
+
+fn encode(tries: &[&Try]) -> Result<Vec<u8>> {
+    let entries = tries.iter().map(|this| {
+        let Append { stream, content, producer } = &*this.append;
+        Entry {
+            stream: &stream.path.name,
+            frames: content.messages.len(),
+            content_type: &stream.content_type,
+            producer: ProducerEntry {
+                id: &producer.id,
+                // If this stores a batch, a later attempt by `append-batch` is fenced.
+                epoch: producer.epoch + u64::from(content.has_many_numbers()),
+                seq: producer.seq,
+                retry_age_ms: this.retry_age_ms(),
+            },
+            expected_offset: content.expect_offset.as_deref(),
+            incarnation: stream.incarnation(),
+            close: content.close,
+        }
+    });
+    let head = serde_json::to_vec(&Appends { appends: entries.collect() });
+    let mut body = Vec::new();
+    push_frame(&mut body, &head.map_err(HeadwaterError::invalid)?);
+    for message in tries.iter().flat_map(|this| &this.append.content.messages) {
+        push_frame(&mut body, &message.0);
+    }
+    Ok(body)
+}
+
+impl EntryResult {
+    fn of(self, append: &Append) -> Attempt<Appended> {
+        let Self { status, code, detail, retry_after, next_offset, incarnation, duplicate } = self;
+        let Some(offset) = next_offset.filter(|_| status < 300) else {
+            let retry_after = retry_after.map(Duration::from_secs);
+            return Err(refusal(status, code, detail.unwrap_or_default(), retry_after).into());
+        };
+        if let Some((pin, received)) = append.stream.pin.as_ref().zip(incarnation.as_ref()) {
+            pin.check(received)?;
+        }
+        Ok(Appended { offset, duplicate, incarnation })
+    }
+}

@@ -1,0 +1,67 @@
+//! The blocking handle of a bucket.
+
+use super::{Runner, Stream, Subscription};
+use crate::bucket::{AsyncBucket, ListOptions, StreamEntry};
+use crate::cancellation::Cancellation;
+use crate::changes::Changes;
+use crate::error::Result;
+use crate::subscription::SubscriptionInfo;
+
+/// A named group of streams.
+#[derive(Debug, Clone)]
+pub struct Bucket {
+    pub(super) inner: AsyncBucket,
+    pub(super) runner: Runner,
+}
+
+impl Bucket {
+    /// A clone whose operations and handles end with `cancellation`.
+    #[must_use]
+    pub fn with_cancellation(&self, cancellation: &Cancellation) -> Self {
+        Self { inner: self.inner.clone(), runner: Runner::new(cancellation) }
+    }
+
+    /// Creates the bucket, unless it exists.
+    pub fn create(&self) -> Result<()> {
+        self.runner.run(self.inner.create())
+    }
+
+    /// Deletes the bucket, if it exists. It must be empty.
+    pub fn delete(&self) -> Result<()> {
+        self.runner.run(self.inner.delete())
+    }
+
+    /// A handle of a stream. Checks the name, and sends no request.
+    pub fn stream(&self, id: &str) -> Result<Stream> {
+        Ok(Stream { inner: self.inner.stream(id)?, runner: self.runner.clone() })
+    }
+
+    /// The streams. Fetches pages as they are needed.
+    pub fn list(&self, options: ListOptions<'_>) -> impl Iterator<Item = Result<StreamEntry>> {
+        self.runner.iterate(self.inner.list(options))
+    }
+
+    /// The changes since a token at once, or all streams without one. Then waits for more.
+    pub fn changes(
+        &self,
+        after: Option<&str>,
+        prefix: &str,
+    ) -> impl Iterator<Item = Result<Changes>> + use<> {
+        self.runner.iterate(self.inner.changes(after, prefix))
+    }
+
+    /// A handle of a subscription. Sends no request.
+    pub fn subscription(&self, id: &str) -> Result<Subscription> {
+        Ok(Subscription { inner: self.inner.subscription(id)?, runner: self.runner.clone() })
+    }
+
+    /// The subscriptions. Fetches pages as they are needed.
+    pub fn subscriptions(&self) -> impl Iterator<Item = Result<SubscriptionInfo>> + use<> {
+        self.runner.iterate(self.inner.subscriptions())
+    }
+
+    /// Ends the answers whose writer has died: see [`AsyncBucket::finish_interrupted`].
+    pub fn finish_interrupted(&self, prefix: &str) -> Result<()> {
+        self.runner.run(self.inner.finish_interrupted(prefix))
+    }
+}

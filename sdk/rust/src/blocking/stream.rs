@@ -1,0 +1,218 @@
+//! The blocking handle of a stream.
+
+use std::time::Duration;
+
+use serde_json::Value;
+
+use super::Runner;
+use super::runtime::CallersRuntime;
+use crate::append::{AppendOptions, Appended};
+use crate::bootstrap::AsyncBootstrap;
+use crate::cancellation::Cancellation;
+use crate::error::{HeadwaterError, Result};
+use crate::items::Items;
+use crate::message::Message;
+use crate::page::{Batch, Gap};
+use crate::read::{ReadOptions, Start};
+use crate::stream::{AsyncStream, CreateOptions, Head, Link};
+use crate::update::State;
+
+/// A stream. Its content type is JSON unless [`Stream::with_content_type`] sets another.
+#[derive(Debug, Clone)]
+pub struct Stream {
+    pub(super) inner: AsyncStream,
+    pub(super) runner: Runner,
+}
+
+/// The snapshot, and an iterator over the later messages as they arrive.
+pub struct Bootstrap {
+    /// `None` if the stream has none, or only the placeholder of a retention rule.
+    pub snapshot: Option<Vec<u8>>,
+    /// The offset behind the last message.
+    pub offset: String,
+    /// Whether the stream is complete.
+    pub closed: bool,
+    /// Messages that are missing, and that no snapshot stands for. State cannot be folded then.
+    pub gap: Option<Gap>,
+    /// Identifies the stream: see [`Stream::with_incarnation`].
+    pub incarnation: Option<String>,
+    messages: Option<Items<Message>>,
+    runner: Runner,
+}
+
+impl Iterator for Bootstrap {
+    type Item = Result<Message>;
+
+    fn next(&mut self) -> Option<Self::Item> {
+        self.runner.next(&mut self.messages)
+    }
+}
+
+impl Stream {
+    /// Sets the type for creating and appending, such as `text/plain; charset=utf-8`.
+    #[must_use]
+    pub fn with_content_type(self, content_type: &str) -> Self {
+        Self { inner: self.inner.with_content_type(content_type), ..self }
+    }
+
+    /// A handle whose requests fail with `STREAM_REPLACED` once another stream has the name.
+    ///
+    /// With `None`, it keeps this handle's incarnation, or takes that of its first response.
+    #[must_use]
+    pub fn with_incarnation(&self, incarnation: Option<&str>) -> Self {
+        Self { inner: self.inner.with_incarnation(incarnation), runner: self.runner.clone() }
+    }
+
+    /// A clone whose operations, iterators and writers end with `cancellation`.
+    #[must_use]
+    pub fn with_cancellation(&self, cancellation: &Cancellation) -> Self {
+        Self { inner: self.inner.clone(), runner: Runner::new(cancellation) }
+    }
+
+    /// Creates the stream, unless it exists with the same configuration.
+    pub fn create(&self) -> Result<()> {
+        self.runner.run(self.inner.create())
+    }
+
+    /// Like [`Stream::create`], with options.
+    pub fn create_with(&self, options: CreateOptions<'_>) -> Result<()> {
+        self.runner.run(self.inner.create_with(options))
+    }
+
+    /// Like [`Stream::create_with`], but a new stream does not get the retention rule of its
+    /// bucket. An existing stream keeps its rule.
+    pub fn create_without_inherited_rule(&self, options: CreateOptions<'_>) -> Result<()> {
+        self.runner.run(self.inner.create_without_inherited_rule(options))
+    }
+
+    /// The attributes: a JSON object, which is empty if none are set.
+    pub fn attrs(&self) -> Result<Value> {
+        self.runner.run(self.inner.attrs())
+    }
+
+    /// Replaces all attributes by a JSON object.
+    pub fn set_attrs(&self, attrs: &Value) -> Result<()> {
+        self.runner.run(self.inner.set_attrs(attrs))
+    }
+
+    /// The state of the stream.
+    pub fn head(&self) -> Result<Head> {
+        self.runner.run(self.inner.head())
+    }
+
+    /// Stores a message, once.
+    pub fn append(&self, message: impl Into<Message>) -> Result<Appended> {
+        self.runner.run(self.inner.append(message.into()))
+    }
+
+    /// Stores messages in one step, once. Only JSON streams take more than one.
+    pub fn append_with(
+        &self,
+        messages: impl IntoIterator<Item = impl Into<Message>>,
+        options: AppendOptions<'_>,
+    ) -> Result<Appended> {
+        let messages: Vec<Message> = messages.into_iter().map(Into::into).collect();
+        self.runner.run(self.inner.append_with(messages, options))
+    }
+
+    /// Ends the stream for all writers and readers.
+    pub fn close(&self) -> Result<()> {
+        self.runner.run(self.inner.close())
+    }
+
+    /// The messages from an offset to the present end. `-1` is the beginning, and `oldest` is
+    /// the first message that retention has left.
+    pub fn read(&self, offset: &str) -> impl Iterator<Item = Result<Batch>> + use<> {
+        self.runner.iterate(self.inner.read(offset))
+    }
+
+    /// Like [`Stream::read`], with options.
+    pub fn read_with(
+        &self,
+        offset: &str,
+        options: ReadOptions,
+    ) -> impl Iterator<Item = Result<Batch>> + use<> {
+        self.runner.iterate(self.inner.read_with(offset, options))
+    }
+
+    /// Like [`Stream::read`], from any [`Start`].
+    pub fn read_from(&self, start: Start) -> impl Iterator<Item = Result<Batch>> + use<> {
+        self.runner.iterate(self.inner.read_from(start))
+    }
+
+    /// Like [`Stream::read`], then waits for messages until the stream is closed.
+    ///
+    /// A quiet stream yields an empty batch at least every 30 seconds.
+    pub fn follow(&self, offset: &str) -> impl Iterator<Item = Result<Batch>> + use<> {
+        self.runner.iterate(self.inner.follow(offset))
+    }
+
+    /// Like [`Stream::follow`], with options.
+    pub fn follow_with(
+        &self,
+        offset: &str,
+        options: ReadOptions,
+    ) -> impl Iterator<Item = Result<Batch>> + use<> {
+        self.runner.iterate(self.inner.follow_with(offset, options))
+    }
+
+    /// Like [`Stream::follow`], from any [`Start`].
+    pub fn follow_from(&self, start: Start) -> impl Iterator<Item = Result<Batch>> + use<> {
+        self.runner.iterate(self.inner.follow_from(start))
+    }
+
+    /// Publishes the state after all messages before `offset`.
+    pub fn publish_snapshot(
+        &self,
+        offset: &str,
+        snapshot: &[u8],
+        content_type: &str,
+    ) -> Result<()> {
+        self.runner.run(self.inner.publish_snapshot(offset, snapshot, content_type))
+    }
+
+    /// Discards the messages before `offset`. The snapshot must cover them.
+    pub fn retain(&self, offset: &str) -> Result<()> {
+        self.runner.run(self.inner.retain(offset))
+    }
+
+    /// Sets a rule such as `max-age=7d, max-bytes=1GiB`, or `none`.
+    pub fn set_retention_rule(&self, rule: &str) -> Result<()> {
+        self.runner.run(self.inner.set_retention_rule(rule))
+    }
+
+    /// A signed URL that reads this stream until it expires.
+    pub fn link(&self, expires_in: Duration) -> Result<Link> {
+        self.runner.run(self.inner.link(expires_in))
+    }
+
+    /// Deletes the stream, if it exists.
+    pub fn delete(&self) -> Result<()> {
+        self.runner.run(self.inner.delete())
+    }
+
+    /// Creates the stream at the path `to`, with this one's messages up to `offset` or to its end.
+    pub fn fork(&self, to: &str, offset: Option<&str>) -> Result<Self> {
+        let inner = self.runner.run(self.inner.fork(to, offset))?;
+        Ok(Self { inner, runner: self.runner.clone() })
+    }
+
+    /// The snapshot and all later messages.
+    pub fn bootstrap(&self) -> Result<Bootstrap> {
+        let AsyncBootstrap { snapshot, offset, closed, gap, incarnation, messages } =
+            self.runner.run(self.inner.bootstrap())?;
+        let (messages, runner) = (Some(messages), self.runner.clone());
+        Ok(Bootstrap { snapshot, offset, closed, gap, incarnation, messages, runner })
+    }
+
+    /// Loads the state and appends the events that `decide` returns for it: see
+    /// [`AsyncStream::update`].
+    pub fn update<S: State, E: From<HeadwaterError>>(
+        &self,
+        key: Option<&str>,
+        mut decide: impl FnMut(&S) -> Result<Vec<S::Event>, E>,
+    ) -> Result<S, E> {
+        let caller = CallersRuntime::current();
+        self.runner.run_on_this_thread(self.inner.update(key, |state| caller.run(|| decide(state))))
+    }
+}

@@ -1,0 +1,95 @@
+//! The blocking handle of a subscription.
+
+use std::future::ready;
+
+use super::Runner;
+use super::runtime::CallersRuntime;
+use crate::cancellation::Cancellation;
+use crate::error::{BoxError, Result};
+use crate::subscription::{
+    AsyncSubscription, Delivery, LinkedStream, SubscriptionConfig, SubscriptionInfo,
+};
+
+/// Durable cursors for streams of one bucket, or of the base surface.
+///
+/// Its methods name a stream by its id, or by its path behind `/v1/stream/`.
+#[derive(Debug, Clone)]
+pub struct Subscription {
+    pub(super) inner: AsyncSubscription,
+    pub(super) runner: Runner,
+}
+
+impl Subscription {
+    /// A clone whose operations end with `cancellation`.
+    #[must_use]
+    pub fn with_cancellation(&self, cancellation: &Cancellation) -> Self {
+        Self { inner: self.inner.clone(), runner: Runner::new(cancellation) }
+    }
+
+    /// Creates the subscription, unless it exists with the same configuration.
+    pub fn create(&self, config: &SubscriptionConfig) -> Result<()> {
+        self.runner.run(self.inner.create(config))
+    }
+
+    /// Its configuration and state.
+    pub fn info(&self) -> Result<SubscriptionInfo> {
+        self.runner.run(self.inner.info())
+    }
+
+    /// Its streams. Fetches pages as they are needed.
+    pub fn streams(&self) -> impl Iterator<Item = Result<LinkedStream>> + use<> {
+        self.runner.iterate(self.inner.streams())
+    }
+
+    /// Begins no further wake. A running lease can finish.
+    pub fn pause(&self) -> Result<()> {
+        self.runner.run(self.inner.pause())
+    }
+
+    /// Ends a pause.
+    pub fn resume(&self) -> Result<()> {
+        self.runner.run(self.inner.resume())
+    }
+
+    /// Sends further wakes to another URL.
+    pub fn set_webhook_url(&self, url: &str) -> Result<()> {
+        self.runner.run(self.inner.set_webhook_url(url))
+    }
+
+    /// Sets the cursors of streams to offsets, all or none. It ends the current wake.
+    pub fn seek(&self, cursors: &[(&str, &str)]) -> Result<()> {
+        self.runner.run(self.inner.seek(cursors))
+    }
+
+    /// Adds streams. The cursor of an existing stream starts at its end.
+    pub fn link(&self, streams: &[&str]) -> Result<()> {
+        self.runner.run(self.inner.link(streams))
+    }
+
+    /// Removes a stream that was linked by its name.
+    pub fn unlink(&self, stream: &str) -> Result<()> {
+        self.runner.run(self.inner.unlink(stream))
+    }
+
+    /// Deletes the subscription, if it exists.
+    pub fn delete(&self) -> Result<()> {
+        self.runner.run(self.inner.delete())
+    }
+
+    /// Runs a worker on this thread: see [`AsyncSubscription::work`].
+    ///
+    /// A cancellation takes effect when the handler returns.
+    pub fn work(
+        &self,
+        worker: &str,
+        mut handler: impl FnMut(Delivery) -> Result<(), BoxError>,
+        mut on_error: impl FnMut(&str, BoxError),
+    ) -> Result<()> {
+        let caller = CallersRuntime::current();
+        self.runner.run_on_this_thread(self.inner.work(
+            worker,
+            |delivery| ready(caller.run(|| handler(delivery))),
+            |stream, error| caller.run(|| on_error(stream, error)),
+        ))
+    }
+}

@@ -1,0 +1,51 @@
+//! The blocking writer.
+
+use super::{Runner, Stream};
+use crate::error::Result;
+use crate::message::Message;
+use crate::producer::Producer;
+use crate::writer::AsyncWriter;
+
+/// Stores messages in order and once. Dropping it flushes, but hides an error.
+///
+/// After a failed request, queued messages are dropped and each call returns the error.
+#[derive(Debug)]
+pub struct Writer {
+    inner: AsyncWriter,
+    runner: Runner,
+}
+
+impl Stream {
+    /// A writer that sends in the background.
+    pub fn writer(&self) -> Writer {
+        Writer::new(self, None)
+    }
+
+    /// A writer that fences those with the same id and a lower epoch. Use each epoch only once.
+    pub fn writer_as(&self, producer_id: &str, epoch: u64) -> Writer {
+        Writer::new(self, Some(Producer::new(producer_id, epoch)))
+    }
+}
+
+impl Writer {
+    fn new(Stream { inner, runner }: &Stream, producer: Option<Producer>) -> Self {
+        let inner = AsyncWriter::new(inner, producer, inner.session.patience(), runner.0.clone());
+        Self { inner, runner: runner.clone() }
+    }
+
+    /// Queues a message. Blocks while 4,096 messages or 1 MiB are queued.
+    pub fn append(&self, message: impl Into<Message>) -> Result<()> {
+        self.runner.run(self.inner.append(message.into()))
+    }
+
+    /// Waits until all queued messages are on the server's disk.
+    pub fn flush(&self) -> Result<()> {
+        self.runner.run(self.inner.flush())
+    }
+}
+
+impl Drop for Writer {
+    fn drop(&mut self) {
+        drop(self.flush());
+    }
+}

@@ -1,0 +1,77 @@
+//! A signal that ends operations.
+
+use std::future::pending;
+use std::time::Duration;
+
+use tokio::sync::watch;
+use tokio::time::timeout;
+
+use crate::blocking::runtime::block_on;
+
+/// Ends blocking operations from another thread. Clones are the same signal.
+///
+/// Pass it to `with_cancellation` of a handle. The operations of that handle then fail with
+/// [`HeadwaterError::Cancelled`](crate::HeadwaterError::Cancelled).
+#[derive(Debug, Clone, Default)]
+pub struct Cancellation(watch::Sender<bool>);
+
+impl Cancellation {
+    /// A signal that is not cancelled.
+    pub fn new() -> Self {
+        Self::default()
+    }
+
+    /// Ends the running operations and all later ones.
+    pub fn cancel(&self) {
+        self.0.send_replace(true);
+    }
+
+    /// Whether [`Cancellation::cancel`] was called.
+    pub fn is_cancelled(&self) -> bool {
+        *self.0.borrow()
+    }
+
+    /// Blocks until the cancellation, for at most `limit`. Returns whether it is cancelled.
+    pub fn wait_timeout(&self, limit: Duration) -> bool {
+        drop(block_on(async { timeout(limit, self.cancelled()).await }));
+        self.is_cancelled()
+    }
+
+    pub(crate) async fn cancelled(&self) {
+        drop(self.0.subscribe().wait_for(|is_cancelled| *is_cancelled).await);
+    }
+}
+
+/// Without a signal, it never returns.
+pub(crate) async fn cancelled(cancellation: Option<&Cancellation>) {
+    match cancellation {
+        Some(cancellation) => cancellation.cancelled().await,
+        None => pending().await,
+    }
+}
+
+/// Cancels when it is dropped.
+#[derive(Debug, Default)]
+pub(crate) struct CancelOnDrop(pub(crate) Cancellation);
+
+impl CancelOnDrop {
+    /// Runs `work` in a task, until it ends or the result is dropped.
+    pub(crate) fn spawn(work: impl Future<Output = ()> + Send + 'static) -> Self {
+        let signal = Cancellation::new();
+        let guard = Self(signal.clone());
+        tokio::spawn(async move {
+            tokio::select! {
+                biased;
+                () = signal.cancelled() => {}
+                () = work => {}
+            }
+        });
+        guard
+    }
+}
+
+impl Drop for CancelOnDrop {
+    fn drop(&mut self) {
+        self.0.cancel();
+    }
+}

@@ -1,0 +1,154 @@
+//! The change feed of a bucket.
+
+use std::mem;
+
+use http::Method;
+use serde::Deserialize;
+use tokio::sync::mpsc;
+use tokio::time::{Instant, sleep_until};
+
+use crate::bucket::{AsyncBucket, StreamEntry};
+use crate::cancellation::CancelOnDrop;
+use crate::error::{HeadwaterError, Result};
+use crate::items::Items;
+use crate::request::Request;
+use crate::response;
+use crate::retry::{Attempt, FIRST_DELAY, Failure, Retry};
+use crate::session::Session;
+use crate::sse::{self, Events};
+
+/// With more events waiting for a slow reader, the connection is closed.
+const MAX_QUEUED_EVENTS: usize = 64;
+
+/// One answer of the change feed.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct Changes {
+    /// The streams that have changed.
+    pub streams: Vec<StreamEntry>,
+    /// The names of streams that are gone.
+    pub deleted: Vec<String>,
+    /// The token with which to continue.
+    pub next: String,
+    /// Whether `streams` has all streams that exist.
+    pub complete: bool,
+}
+
+#[derive(Deserialize)]
+struct FeedPage {
+    streams: Vec<Change>,
+    next: String,
+    complete: bool,
+}
+
+#[derive(Deserialize)]
+#[serde(tag = "status")]
+enum Change {
+    Deleted {
+        stream_id: String,
+    },
+    #[serde(untagged)]
+    Present(StreamEntry),
+}
+
+impl Changes {
+    fn parse(json: &[u8]) -> Result<Self> {
+        let FeedPage { streams: changes, next, complete } = response::json(json)?;
+        let (mut streams, mut deleted) = (Vec::new(), Vec::new());
+        for change in changes {
+            match change {
+                Change::Present(entry) => streams.push(entry),
+                Change::Deleted { stream_id } => deleted.push(stream_id),
+            }
+        }
+        Ok(Self { streams, deleted, next, complete })
+    }
+}
+
+impl AsyncBucket {
+    /// The changes since a token at once, or all streams without one. Then waits for more.
+    pub fn changes(&self, after: Option<&str>, prefix: &str) -> Items<Changes> {
+        let feed = Feed {
+            session: self.session.clone(),
+            route: format!("/-/changes{}", self.path),
+            prefix: prefix.to_owned(),
+            after: after.map(str::to_owned),
+            connection: None,
+            has_answered: false,
+            not_before: Instant::now(),
+        };
+        Items::unfold(feed, |mut feed| async move {
+            let changes = feed.next().await?;
+            feed.after = Some(changes.next.clone());
+            feed.has_answered = true;
+            Ok(Some((changes, feed)))
+        })
+    }
+}
+
+struct Feed {
+    session: Session,
+    route: String,
+    prefix: String,
+    after: Option<String>,
+    /// The events that a task receives.
+    connection: Option<(mpsc::Receiver<Vec<u8>>, CancelOnDrop)>,
+    has_answered: bool,
+    /// Keeps connections that end at once from following each other without a delay.
+    not_before: Instant,
+}
+
+impl Feed {
+    async fn next(&mut self) -> Result<Changes> {
+        // The events of a connection that has ended are out of date. One page replaces them.
+        if let Some((events, _)) = &mut self.connection
+            && !events.is_closed()
+            && let Some(event) = events.recv().await
+        {
+            return Changes::parse(&event);
+        }
+        let catches_up = mem::take(&mut self.connection).is_some();
+        let mut retry = Retry::new(&self.session, self.session.settings.live_patience);
+        if self.has_answered {
+            sleep_until(self.not_before).await;
+        }
+        loop {
+            match self.attempt(catches_up).await {
+                Ok(changes) => return Ok(changes),
+                Err(failure) => retry.wait(failure).await?,
+            }
+        }
+    }
+
+    async fn attempt(&mut self, catches_up: bool) -> Attempt<Changes> {
+        self.not_before = Instant::now() + FIRST_DELAY;
+        if !catches_up && !self.session.pauses.has(&self.route) {
+            match sse::open(self.request(), "changes").await {
+                Ok(Some((first, events))) => {
+                    let changes = Changes::parse(&first)?;
+                    let (sender, receiver) = mpsc::channel(MAX_QUEUED_EVENTS);
+                    self.connection =
+                        Some((receiver, CancelOnDrop::spawn(receive(events, sender))));
+                    return Ok(changes);
+                }
+                Ok(None) | Err(Failure { error: HeadwaterError::Invalid(_), .. }) => {
+                    self.session.pauses.add(&self.route);
+                }
+                Err(failure) => return Err(failure),
+            }
+        }
+        let request = self.request().long_poll(self.has_answered && !catches_up);
+        Ok(Changes::parse(request.attempt().await?.body())?)
+    }
+
+    fn request(&self) -> Request {
+        let request = self.session.request(Method::GET, &self.route);
+        request.query("prefix", self.prefix.as_str()).query("after", self.after.as_deref())
+    }
+}
+
+async fn receive(mut events: Events, sender: mpsc::Sender<Vec<u8>>) {
+    while let Ok(event) = events.next().await
+        && sender.try_send(event).is_ok()
+    {}
+}

@@ -1,0 +1,115 @@
+//! The response to a read of one stream.
+
+use http::header::CONTENT_LENGTH;
+use http::{HeaderMap, Response, StatusCode};
+use serde::Deserialize;
+use serde_json::value::RawValue;
+
+use crate::error::Result;
+use crate::message::{Message, split_frame};
+use crate::response::{self, broken_off, header, incarnation, next_offset};
+
+pub(crate) const OLDEST: &str = "oldest";
+pub(crate) const RECORDS: &str = "application/vnd.durable-stream-records+ndjson";
+
+/// Messages that were discarded before the reader got them.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[non_exhaustive]
+pub struct Gap {
+    /// The offset before them.
+    pub from_offset: String,
+    /// The offset behind them.
+    pub to_offset: String,
+}
+
+impl Gap {
+    /// What lies between the offset `wanted` and a response that begins at the retained offset.
+    pub(crate) fn before(headers: &HeaderMap, wanted: &str) -> Option<Self> {
+        let from: u64 = wanted.parse().unwrap_or_default();
+        let to: u64 = header(headers, "stream-retained-offset").filter(|&to| from < to)?;
+        Some(Self { from_offset: format!("{from:020}"), to_offset: format!("{to:020}") })
+    }
+}
+
+/// One page of a stream.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct Batch {
+    /// The messages, in order.
+    pub messages: Vec<Message>,
+    /// With [`Start::with_times`](crate::Start::with_times), the time of each message in Unix
+    /// milliseconds. Messages that an old version of the server has stored have `None`.
+    pub times: Vec<Option<u64>>,
+    /// The offset behind them.
+    pub offset: String,
+    /// Whether that is the present end of the stream.
+    pub up_to_date: bool,
+    /// Whether no more messages will come.
+    pub closed: bool,
+    /// What is missing before the messages.
+    pub gap: Option<Gap>,
+    /// Identifies the stream: see [`Stream::with_incarnation`](crate::Stream::with_incarnation).
+    pub incarnation: Option<String>,
+}
+
+#[derive(Deserialize)]
+struct Record<'a> {
+    time_ms: Option<u64>,
+    #[serde(borrow)]
+    value: &'a RawValue,
+}
+
+impl Batch {
+    /// No messages, at the present end of an open stream.
+    pub(crate) fn empty(offset: String, incarnation: Option<String>) -> Self {
+        let (messages, times) = Default::default();
+        Self { messages, times, offset, up_to_date: true, closed: false, gap: None, incarnation }
+    }
+
+    /// Parses frames, or records with times. `start` is the offset in the request, if any.
+    pub(crate) fn of_page(
+        response: &Response<Vec<u8>>,
+        start: Option<&str>,
+        has_times: bool,
+    ) -> Result<Self> {
+        let (headers, mut body) = (response.headers(), response.body().as_slice());
+        let mut batch = Self::empty(next_offset(headers)?, incarnation(headers));
+        batch.up_to_date = headers.contains_key("stream-up-to-date");
+        batch.closed = headers.contains_key("stream-closed");
+        if has_times {
+            for line in body.split(|&byte| byte == b'\n').filter(|line| !line.is_empty()) {
+                let Record { time_ms, value } = response::json(line)?;
+                batch.messages.push(value.get().into());
+                batch.times.push(time_ms);
+            }
+        } else {
+            while !body.is_empty() {
+                let (message, rest) = split_frame(body).ok_or_else(broken_off)?;
+                batch.messages.push(Message(message.to_vec()));
+                body = rest;
+            }
+        }
+        // Without a length, a response that breaks off between two messages looks complete.
+        let may_be_cut =
+            response.status() == StatusCode::OK && !headers.contains_key(CONTENT_LENGTH);
+        if may_be_cut && batch.lacks_messages(headers, start) == Some(true) {
+            return Err(broken_off());
+        }
+        Ok(batch)
+    }
+
+    /// `None` if the headers do not say what the page has.
+    fn lacks_messages(&self, headers: &HeaderMap, start: Option<&str>) -> Option<bool> {
+        if let Some(first) = header::<u64>(headers, "stream-record-start") {
+            let next: u64 = header(headers, "stream-record-next")?;
+            return Some((self.messages.len() as u64) < next.checked_sub(first)?);
+        }
+        let start: u64 = match start? {
+            "-1" => 0,
+            OLDEST => header(headers, "stream-retained-offset").unwrap_or_default(),
+            digits => digits.parse().ok()?,
+        };
+        let bytes: usize = self.messages.iter().map(|message| message.0.len()).sum();
+        Some((bytes as u64) < self.offset.parse::<u64>().ok()?.checked_sub(start)?)
+    }
+}

@@ -1,0 +1,224 @@
+//! A request, and its attempts.
+
+use std::borrow::Cow;
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::header::{AUTHORIZATION, CONTENT_LENGTH};
+use http::{HeaderName, HeaderValue, Method, Response, StatusCode};
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+use tokio::time::timeout;
+
+use crate::error::{HeadwaterError, Result};
+use crate::message::JSON;
+use crate::path::escape;
+use crate::pin::Pin;
+use crate::response::{self, Body, incarnation};
+use crate::retry::{Attempt, Failure, Kind, Patience, Retry};
+use crate::session::Session;
+use crate::transport::Timeout;
+
+const LINK_PREFIX: &str = "hwl_";
+const MAX_LONG_POLL_SECONDS: u64 = 30;
+/// The progress of an upload is not visible, so each such part of it adds a second to the timeout.
+const UPLOAD_BYTES_PER_SECOND: usize = 32 << 10;
+
+/// A request that can be sent several times.
+pub(crate) struct Request {
+    session: Session,
+    method: Method,
+    url: String,
+    headers: Vec<(Cow<'static, str>, String)>,
+    body: Bytes,
+    pin: Option<Pin>,
+    patience: Patience,
+    token: Option<Arc<str>>,
+}
+
+impl Request {
+    pub(crate) fn new(session: Session, method: Method, path: &str) -> Self {
+        Self {
+            url: format!("{}{path}", session.settings.url),
+            patience: session.patience(),
+            session,
+            method,
+            headers: Vec::new(),
+            body: Bytes::new(),
+            pin: None,
+            token: None,
+        }
+    }
+
+    pub(crate) fn query<'v>(mut self, name: &str, value: impl Into<Option<&'v str>>) -> Self {
+        if let Some(value) = value.into() {
+            push_query(&mut self.url, name, value);
+        }
+        self
+    }
+
+    pub(crate) fn header<'v>(
+        mut self,
+        name: impl Into<Cow<'static, str>>,
+        value: impl Into<Option<&'v str>>,
+    ) -> Self {
+        self.headers.extend(value.into().map(|value| (name.into(), value.to_owned())));
+        self
+    }
+
+    pub(crate) fn body<'v>(
+        self,
+        content_type: impl Into<Option<&'v str>>,
+        body: impl Into<Bytes>,
+    ) -> Self {
+        Self { body: body.into(), ..self }.header("content-type", content_type)
+    }
+
+    pub(crate) fn json_body(self, value: &Value) -> Self {
+        self.body(JSON, value.to_string())
+    }
+
+    pub(crate) fn pinned(self, pin: Option<&Pin>) -> Self {
+        Self { pin: pin.cloned(), ..self }.query("incarnation", pin.and_then(Pin::get))
+    }
+
+    pub(crate) fn patience(self, patience: Patience) -> Self {
+        Self { patience, ..self }
+    }
+
+    /// Replaces the client's credential.
+    pub(crate) fn token(self, token: &str) -> Self {
+        Self { token: Some(token.into()), ..self }
+    }
+
+    /// The wait ends before the timeout, whatever the server's setting.
+    pub(crate) fn long_poll(self, waits: bool) -> Self {
+        if !waits {
+            return self;
+        }
+        let seconds = (self.session.settings.timeout / 4 * 3).as_secs();
+        let wait = format!("wait={}", seconds.clamp(1, MAX_LONG_POLL_SECONDS));
+        self.query("live", "long-poll").header("prefer", wait.as_str())
+    }
+
+    /// Retries until the whole response has arrived.
+    pub(crate) async fn send(&self) -> Result<Response<Vec<u8>>> {
+        self.send_and(Ok).await
+    }
+
+    pub(crate) async fn json<T: DeserializeOwned>(&self) -> Result<T> {
+        self.send_and(|response| response::json(response.body())).await
+    }
+
+    /// Also retries if `parse` finds that the response broke off.
+    pub(crate) async fn send_and<T>(
+        &self,
+        parse: impl Fn(Response<Vec<u8>>) -> Result<T>,
+    ) -> Result<T> {
+        let mut retry = Retry::new(&self.session, self.patience);
+        loop {
+            let failure = match self.attempt().await.and_then(|response| Ok(parse(response)?)) {
+                Ok(value) => return Ok(value),
+                Err(failure) => failure,
+            };
+            retry.wait(failure).await?;
+        }
+    }
+
+    /// One attempt, up to the end of the response.
+    pub(crate) async fn attempt(&self) -> Attempt<Response<Vec<u8>>> {
+        let (head, body) = self.open().await?.into_parts();
+        Ok(Response::from_parts(head, body.collect().await?))
+    }
+
+    /// One attempt, up to the head of the response.
+    pub(crate) async fn open(&self) -> Attempt<Response<Body>> {
+        self.open_with(self.authorize().await?).await
+    }
+
+    pub(crate) async fn authorize(&self) -> Attempt<Arc<str>> {
+        let settings = &self.session.settings;
+        match &self.token {
+            Some(token) => Ok(token.clone()),
+            None => settings.credentials.token(settings.timeout).await,
+        }
+    }
+
+    /// Boxed, so that the futures of all operations stay small.
+    pub(crate) fn open_with(
+        &self,
+        token: Arc<str>,
+    ) -> impl Future<Output = Attempt<Response<Body>>> {
+        Box::pin(async move {
+            let settings = &self.session.settings;
+            let upload = Duration::from_secs((self.body.len() / UPLOAD_BYTES_PER_SECOND) as u64);
+            let limit = settings.timeout.saturating_add(upload);
+            let response = settings.http.send(self.build(&token, limit)?);
+            let response =
+                timeout(limit, response).await.map_err(|_elapsed| response::silence())??;
+            let response = response.map(|chunks| Body::new(chunks, settings.timeout));
+            if !response.status().is_success() {
+                return Err(self.refusal(response, &token).await);
+            }
+            self.session.has_answered.store(true, Ordering::Relaxed);
+            if let Some((pin, received)) = self.pin.as_ref().zip(incarnation(response.headers())) {
+                pin.check(&received)?;
+            }
+            Ok(response)
+        })
+    }
+
+    fn build(&self, token: &str, limit: Duration) -> Result<http::Request<Bytes>> {
+        let mut request = http::Request::new(self.body.clone());
+        let headers = request.headers_mut();
+        let common = self.session.settings.headers.iter().map(|(name, value)| (&**name, value));
+        for (name, value) in common.chain(self.headers.iter().map(|(name, it)| (&**name, it))) {
+            let name = HeaderName::try_from(name).map_err(HeadwaterError::invalid)?;
+            headers.insert(name, value.parse().map_err(HeadwaterError::invalid)?);
+        }
+        if !self.body.is_empty() || matches!(self.method, Method::POST | Method::PUT) {
+            headers.insert(CONTENT_LENGTH, self.body.len().into());
+        }
+        let mut url = self.url.clone();
+        if token.starts_with(LINK_PREFIX) {
+            push_query(&mut url, "token", token);
+        } else if !token.is_empty() {
+            let value = HeaderValue::try_from(format!("Bearer {token}"));
+            let mut value = value.map_err(HeadwaterError::invalid)?;
+            value.set_sensitive(true);
+            headers.insert(AUTHORIZATION, value);
+        }
+        *request.uri_mut() = url.try_into().map_err(HeadwaterError::invalid)?;
+        if !matches!(request.uri().scheme_str(), Some("http" | "https")) {
+            return Err(HeadwaterError::invalid("the URL must begin with http:// or https://"));
+        }
+        *request.method_mut() = self.method.clone();
+        request.extensions_mut().insert(Timeout(limit));
+        Ok(request)
+    }
+
+    async fn refusal(&self, response: Response<Body>, token: &Arc<str>) -> Failure {
+        let status = response.status();
+        let mut failure = Failure::from(response::error(response, &self.method).await);
+        let Self { session, .. } = self;
+        // No response to HEAD has an error code.
+        let is_missing = status == StatusCode::NOT_FOUND && self.method != Method::HEAD;
+        if failure.error.code().is_some() {
+            session.has_answered.store(true, Ordering::Relaxed);
+        } else if is_missing && session.has_answered.load(Ordering::Relaxed) {
+            failure.kind = Kind::Lasting;
+        }
+        let is_own_token = self.token.is_none() && status == StatusCode::UNAUTHORIZED;
+        if is_own_token && session.settings.credentials.forget(token) {
+            failure.kind = Kind::TokenRefused;
+        }
+        failure
+    }
+}
+
+fn push_query(url: &mut String, name: &str, value: &str) {
+    let separator = if url.contains('?') { "&" } else { "?" };
+    url.extend([separator, name, "=", &escape(value)]);
+}

@@ -1,0 +1,119 @@
+//! Which failures are retried, after which delay, and for how long.
+
+use std::time::Duration;
+
+use tokio::time::{Instant, sleep};
+
+use crate::error::{HeadwaterError, Result};
+use crate::session::Session;
+
+pub(crate) const FIRST_DELAY: Duration = Duration::from_millis(100);
+const MAX_DELAY: Duration = Duration::from_secs(2);
+const MAX_RETRY_AFTER: Duration = Duration::from_mins(1);
+/// An operation without a limit on retries fails at this refused token in a row.
+const MAX_REFUSED_TOKENS: u32 = 3;
+
+/// The result of one attempt.
+pub(crate) type Attempt<T> = Result<T, Failure>;
+
+#[derive(Debug, Clone)]
+pub(crate) struct Failure {
+    pub(crate) error: HeadwaterError,
+    pub(crate) kind: Kind,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Kind {
+    /// Each operation retries it.
+    Temporary,
+    /// Only an operation without a limit on retries does.
+    Lasting,
+    /// The server has refused a token that can be renewed.
+    TokenRefused,
+    /// The token function has ended the request.
+    Denied,
+    Final,
+}
+
+impl From<HeadwaterError> for Failure {
+    fn from(error: HeadwaterError) -> Self {
+        let kind = match (error.status(), error.code()) {
+            _ if matches!(error, HeadwaterError::Network(_)) => Kind::Temporary,
+            (_, Some("DISK_FULL")) => Kind::Lasting,
+            (Some(501 | 505 | 507), _) | (_, Some("DATA_DAMAGED")) => Kind::Final,
+            (Some(408 | 425 | 429 | 500..=599), _) => Kind::Temporary,
+            _ => Kind::Final,
+        };
+        Self { error, kind }
+    }
+}
+
+/// How long an operation is retried.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Patience {
+    /// From its first failure on.
+    For(Duration),
+    Unlimited,
+}
+
+impl Patience {
+    pub(crate) const NONE: Self = Self::For(Duration::ZERO);
+}
+
+/// Delays that double, less up to half at random.
+pub(crate) struct Backoff(Duration);
+
+impl Backoff {
+    pub(crate) fn starting_at(first: Duration) -> Self {
+        Self(first)
+    }
+
+    pub(crate) fn next_delay(&mut self) -> Duration {
+        let delay = self.0 * (51 + getrandom::u32().unwrap_or_default() % 50) / 100;
+        self.0 = MAX_DELAY.min(self.0 * 2);
+        delay
+    }
+}
+
+/// The failures in a row of one operation.
+pub(crate) struct Retry {
+    patience: Patience,
+    backoff: Backoff,
+    failed_at: Option<Instant>,
+    renewals_left: u32,
+}
+
+impl Retry {
+    pub(crate) fn new(session: &Session, patience: Patience) -> Self {
+        let renewals_left = match patience {
+            // Without a stored token, the first attempt already has a new one.
+            Patience::For(_) => session.settings.credentials.has_stored_token().into(),
+            Patience::Unlimited => MAX_REFUSED_TOKENS - 1,
+        };
+        let backoff = Backoff::starting_at(FIRST_DELAY);
+        Self { patience, backoff, failed_at: None, renewals_left }
+    }
+
+    /// Waits until the next attempt is due, or returns the error that ends the operation.
+    pub(crate) async fn wait(&mut self, failure: Failure) -> Result<()> {
+        sleep(self.delay(failure)?).await;
+        Ok(())
+    }
+
+    pub(crate) fn delay(&mut self, Failure { error, kind }: Failure) -> Result<Duration> {
+        let asked = match &error {
+            HeadwaterError::Refused { retry_after: Some(asked), .. } => *asked,
+            _ => Duration::ZERO,
+        };
+        let backoff = self.backoff.next_delay();
+        let elapsed = self.failed_at.get_or_insert_with(Instant::now).elapsed();
+        match (kind, self.patience) {
+            (Kind::TokenRefused, _) if self.renewals_left > 0 => self.renewals_left -= 1,
+            (Kind::Temporary | Kind::Lasting, Patience::Unlimited) => {}
+            (Kind::Temporary, Patience::For(limit))
+                if asked.saturating_add(backoff) <= limit.saturating_sub(elapsed) => {}
+            _ => return Err(error),
+        }
+        Ok(asked.min(MAX_RETRY_AFTER) + backoff)
+    }
+}

@@ -1,0 +1,261 @@
+//! Subscriptions: their configuration, state, links and cursors.
+
+mod delays;
+mod lease;
+mod processing;
+mod webhook;
+mod webhook_keys;
+mod worker;
+
+use std::time::Duration;
+
+use http::Method;
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+pub(crate) use self::delays::Delays;
+pub use self::processing::Delivery;
+pub use self::webhook::Wake;
+pub(crate) use self::webhook_keys::WebhookKeys;
+use crate::bucket::AsyncBucket;
+use crate::client::AsyncHeadwater;
+use crate::error::Result;
+use crate::items::Items;
+use crate::page::Gap;
+use crate::path::segment;
+use crate::request::Request;
+use crate::session::Session;
+use crate::stream::AsyncStream;
+
+/// Durable cursors for streams of one bucket, or of the base surface.
+///
+/// Its methods name a stream by its id, or by its path behind `/v1/stream/`.
+#[derive(Debug, Clone)]
+pub struct AsyncSubscription {
+    session: Session,
+    /// `/` and the bucket's id. It is empty on the base surface.
+    scope: String,
+    id: String,
+    path: String,
+}
+
+/// The configuration of a new subscription. It needs a pattern or streams.
+#[derive(Debug, Clone)]
+pub struct SubscriptionConfig(Value);
+
+impl SubscriptionConfig {
+    /// For workers, which follow the JSON stream `wake_stream`. The application creates it.
+    pub fn pull(wake_stream: &str) -> Self {
+        Self(json!({ "type": "pull-wake", "wake_stream": wake_stream }))
+    }
+
+    /// The server sends each wake to `url`.
+    pub fn webhook(url: &str) -> Self {
+        Self(json!({ "type": "webhook", "webhook": { "url": url } }))
+    }
+
+    /// Links the streams that match, such as `order-*`.
+    #[must_use]
+    pub fn pattern(self, pattern: &str) -> Self {
+        self.with("pattern", pattern)
+    }
+
+    /// Links these streams.
+    #[must_use]
+    pub fn streams(self, streams: &[&str]) -> Self {
+        self.with("streams", streams)
+    }
+
+    /// How long a wake lasts without a request of its worker: 1 to 600 seconds. Default: 30.
+    #[must_use]
+    pub fn lease(self, lease: Duration) -> Self {
+        self.with("lease_ttl_ms", u64::try_from(lease.as_millis()).unwrap_or(u64::MAX))
+    }
+
+    /// A text for people.
+    #[must_use]
+    pub fn description(self, description: &str) -> Self {
+        self.with("description", description)
+    }
+
+    fn with(mut self, name: &str, value: impl Into<Value>) -> Self {
+        self.0[name] = value.into();
+        self
+    }
+}
+
+/// The configuration and state of a subscription.
+#[derive(Debug, Clone, Deserialize)]
+#[non_exhaustive]
+pub struct SubscriptionInfo {
+    /// Its id.
+    pub id: String,
+    /// `active`, `paused` or `failed`.
+    pub status: String,
+    /// Why it has failed.
+    pub last_error: Option<String>,
+    /// The pattern of its streams.
+    pub pattern: Option<String>,
+    /// The stream that its workers follow.
+    pub wake_stream: Option<String>,
+    /// Where the server sends its wakes.
+    #[serde(default, rename = "webhook", deserialize_with = "webhook::url")]
+    pub webhook_url: Option<String>,
+    /// How long a wake lasts without a request of its worker.
+    pub lease_ttl_ms: u64,
+    /// A text for people.
+    pub description: Option<String>,
+    /// The worker that has the lease.
+    pub holder: Option<String>,
+    /// The number of streams with messages behind their cursors.
+    #[serde(default)]
+    pub pending_streams: u64,
+}
+
+/// A stream of a subscription, with its cursor.
+#[derive(Debug, Clone, Deserialize)]
+#[non_exhaustive]
+pub struct LinkedStream {
+    /// Its name.
+    #[serde(rename = "path")]
+    pub stream: String,
+    /// The cursor.
+    pub acked_offset: String,
+    /// Its end.
+    pub tail_offset: String,
+    /// Whether it has messages, or a gap, behind the cursor.
+    pub has_pending: bool,
+    /// Messages that were discarded before they were acknowledged.
+    pub discarded: Option<Gap>,
+    /// Identifies the stream: see [`AsyncStream::with_incarnation`].
+    pub incarnation: Option<String>,
+}
+
+#[derive(Deserialize)]
+struct Page<T> {
+    #[serde(alias = "subscriptions")]
+    streams: Vec<T>,
+    next_cursor: Option<String>,
+}
+
+fn collection(scope: &str) -> String {
+    if scope.is_empty() {
+        "/v1/stream/__ds/subscriptions".to_owned()
+    } else {
+        format!("/-/subscriptions{scope}")
+    }
+}
+
+fn list<T: serde::de::DeserializeOwned + Send + 'static>(
+    session: &Session,
+    path: String,
+) -> Items<T> {
+    let session = session.clone();
+    Items::of_pages(move |after| {
+        let request = session.request(Method::GET, &path).query("after", after.as_deref());
+        async move { request.json().await.map(|page: Page<T>| (page.streams, page.next_cursor)) }
+    })
+}
+
+impl AsyncHeadwater {
+    /// A handle of a subscription of the base surface. Sends no request.
+    pub fn subscription(&self, id: &str) -> Result<AsyncSubscription> {
+        AsyncSubscription::new(&self.session, "", id)
+    }
+
+    /// The subscriptions of the base surface. Fetches pages as they are needed.
+    pub fn subscriptions(&self) -> Items<SubscriptionInfo> {
+        list(&self.session, collection(""))
+    }
+}
+
+impl AsyncBucket {
+    /// A handle of a subscription. Sends no request.
+    pub fn subscription(&self, id: &str) -> Result<AsyncSubscription> {
+        AsyncSubscription::new(&self.session, &self.path, id)
+    }
+
+    /// The subscriptions. Fetches pages as they are needed.
+    pub fn subscriptions(&self) -> Items<SubscriptionInfo> {
+        list(&self.session, collection(&self.path))
+    }
+}
+
+impl AsyncSubscription {
+    fn new(session: &Session, scope: &str, id: &str) -> Result<Self> {
+        let path = format!("{}/{}", collection(scope), segment(id)?);
+        Ok(Self { session: session.clone(), scope: scope.to_owned(), id: id.to_owned(), path })
+    }
+
+    /// Creates the subscription, unless it exists with the same configuration.
+    pub async fn create(&self, config: &SubscriptionConfig) -> Result<()> {
+        self.request(Method::PUT, "").json_body(&config.0).send().await.map(drop)
+    }
+
+    /// Its configuration and state.
+    pub async fn info(&self) -> Result<SubscriptionInfo> {
+        self.info_request().json().await
+    }
+
+    /// Its streams. Fetches pages as they are needed.
+    pub fn streams(&self) -> Items<LinkedStream> {
+        list(&self.session, self.path.clone())
+    }
+
+    /// Begins no further wake. A running lease can finish.
+    pub async fn pause(&self) -> Result<()> {
+        self.patch(json!({ "paused": true })).await
+    }
+
+    /// Ends a pause.
+    pub async fn resume(&self) -> Result<()> {
+        self.patch(json!({ "paused": false })).await
+    }
+
+    /// Sends further wakes to another URL.
+    pub async fn set_webhook_url(&self, url: &str) -> Result<()> {
+        self.patch(json!({ "webhook": { "url": url } })).await
+    }
+
+    /// Sets the cursors of streams to offsets, all or none. It ends the current wake.
+    pub async fn seek(&self, cursors: &[(&str, &str)]) -> Result<()> {
+        let cursor =
+            |(stream, offset): &(&str, &str)| json!({ "stream": stream, "offset": offset });
+        let body = json!({ "cursors": cursors.iter().map(cursor).collect::<Value>() });
+        self.request(Method::POST, "/seek").json_body(&body).send().await.map(drop)
+    }
+
+    /// Adds streams. The cursor of an existing stream starts at its end.
+    pub async fn link(&self, streams: &[&str]) -> Result<()> {
+        let body = json!({ "streams": streams });
+        self.request(Method::POST, "/streams").json_body(&body).send().await.map(drop)
+    }
+
+    /// Removes a stream that was linked by its name.
+    pub async fn unlink(&self, stream: &str) -> Result<()> {
+        let resource = format!("/streams/{}", segment(stream)?);
+        self.request(Method::DELETE, &resource).send().await.map(drop)
+    }
+
+    /// Deletes the subscription, if it exists.
+    pub async fn delete(&self) -> Result<()> {
+        self.request(Method::DELETE, "").send().await.map(drop)
+    }
+
+    async fn patch(&self, change: Value) -> Result<()> {
+        self.request(Method::PATCH, "").json_body(&change).send().await.map(drop)
+    }
+
+    fn info_request(&self) -> Request {
+        self.request(Method::GET, "").query("limit", "1")
+    }
+
+    fn request(&self, method: Method, resource: &str) -> Request {
+        self.session.request(method, &format!("{}{resource}", self.path))
+    }
+
+    fn stream(&self, name: &str) -> Result<AsyncStream> {
+        let scope = if self.scope.is_empty() { "/v1/stream" } else { &self.scope };
+        AsyncStream::new(self.session.clone(), &format!("{scope}/{name}"))
+    }
+}

@@ -1,0 +1,112 @@
+//! The receiver of a webhook: its signature, and the processing of its wake.
+
+use std::fmt;
+use std::time::SystemTime;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use ring::signature::{ED25519, UnparsedPublicKey};
+use serde::{Deserialize, Deserializer};
+
+use super::LinkedStream;
+use super::lease::Grant;
+use super::processing::{Delivery, Processor};
+use crate::client::AsyncHeadwater;
+use crate::error::{BoxError, HeadwaterError, Result};
+
+const MAX_CLOCK_DIFFERENCE_SECONDS: u64 = 300;
+
+/// The body of a webhook.
+#[derive(Clone, Deserialize)]
+#[non_exhaustive]
+pub struct Wake {
+    /// The id of its subscription.
+    pub subscription_id: String,
+    /// The subscription's bucket. `None` on the base surface.
+    pub bucket_id: Option<String>,
+    /// The same in each retry of the webhook.
+    pub wake_id: String,
+    /// Counts the wakes of the subscription.
+    pub generation: u64,
+    /// The pending streams, and possibly others.
+    pub streams: Vec<LinkedStream>,
+    callback_token: String,
+}
+
+impl fmt::Debug for Wake {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Wake")
+            .field("subscription_id", &self.subscription_id)
+            .field("wake_id", &self.wake_id)
+            .field("streams", &self.streams)
+            .finish_non_exhaustive()
+    }
+}
+
+impl AsyncHeadwater {
+    /// Checks the header `Webhook-Signature` against the unchanged body of a webhook.
+    ///
+    /// Fails with `INVALID_SIGNATURE` unless this server has signed it within five minutes.
+    pub async fn verify_webhook(&self, body: &[u8], signature: &str) -> Result<Wake> {
+        let (time, key_id, signature) = parse(signature).ok_or_else(|| invalid("is malformed"))?;
+        let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default().as_secs();
+        if !time.parse().is_ok_and(|time| now.abs_diff(time) <= MAX_CLOCK_DIFFERENCE_SECONDS) {
+            return Err(invalid("has a time that is more than five minutes away"));
+        }
+        let key = self.session.webhook_keys.get(&self.session, key_id).await?;
+        let key =
+            UnparsedPublicKey::new(&ED25519, key.ok_or_else(|| invalid("has an unknown key"))?);
+        let signed = [time.as_bytes(), b".", body].concat();
+        key.verify(&signed, &signature)
+            .map_err(|_unspecified| invalid("does not match the body"))?;
+        serde_json::from_slice(body).map_err(HeadwaterError::invalid)
+    }
+
+    /// Processes one wake as [`work`](super::AsyncSubscription::work) does, and ends it.
+    ///
+    /// Answer the webhook with an empty 2xx, not with `{"done":true}`. Fails with `FENCED` if the
+    /// wake ends meanwhile: a later one has the remaining messages.
+    pub async fn process_wake<F>(
+        &self,
+        wake: &Wake,
+        handler: impl FnMut(Delivery) -> F,
+        on_error: impl FnMut(&str, BoxError),
+    ) -> Result<()>
+    where
+        F: Future<Output = Result<(), BoxError>>,
+    {
+        // Not the wake's `callback_url`: the client's own URL is known to reach the server.
+        let subscription = match &wake.bucket_id {
+            Some(bucket) => self.bucket(bucket)?.subscription(&wake.subscription_id)?,
+            None => self.subscription(&wake.subscription_id)?,
+        };
+        let grant = Grant {
+            subscription,
+            wake_id: wake.wake_id.clone(),
+            generation: wake.generation,
+            token: wake.callback_token.clone(),
+            claimed_for: None,
+        };
+        let processed = Processor { handler, on_error }.process(grant, &wake.streams).await?;
+        processed.lost.map_or(Ok(()), Err)
+    }
+}
+
+/// The time, the key's id and the signature.
+fn parse(header: &str) -> Option<(&str, &str, Vec<u8>)> {
+    let member = |name| header.split(',').find_map(|member| member.trim().strip_prefix(name));
+    Some((member("t=")?, member("kid=")?, URL_SAFE_NO_PAD.decode(member("ed25519=")?).ok()?))
+}
+
+fn invalid(problem: &str) -> HeadwaterError {
+    HeadwaterError::refused(401, "INVALID_SIGNATURE", format!("the signature {problem}"))
+}
+
+/// The URL in the member `webhook` of a subscription.
+pub(super) fn url<'de, D: Deserializer<'de>>(webhook: D) -> Result<Option<String>, D::Error> {
+    #[derive(Deserialize)]
+    struct Webhook {
+        url: String,
+    }
+    Ok(Option::<Webhook>::deserialize(webhook)?.map(|webhook| webhook.url))
+}

@@ -1,0 +1,85 @@
+//! A `ureq::Agent` as the HTTP client. Each request in flight takes a thread of a pool.
+
+use std::io::{self, Read as _};
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures_util::{StreamExt as _, stream};
+use http::header::CONTENT_LENGTH;
+use http::{Request, Response};
+use tokio::sync::{mpsc, oneshot};
+use ureq::{Agent, AsSendBody, Body};
+
+use super::{HttpClient, ResponseBody, ResponseFuture, Timeout};
+use crate::blocking::runtime;
+use crate::error::{HeadwaterError, Result};
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
+/// Longer ones can overflow ureq's deadlines.
+const MAX_TIMEOUT: Duration = Duration::from_hours(24);
+const CHUNK_BYTES: usize = 64 << 10;
+const MAX_QUEUED_CHUNKS: usize = 4;
+
+pub(crate) struct AgentClient(pub(crate) Agent);
+
+impl HttpClient for AgentClient {
+    fn send(&self, request: Request<Bytes>) -> ResponseFuture {
+        let agent = self.0.clone();
+        Box::pin(async move {
+            let (reply, response) = oneshot::channel();
+            // Not the application's runtime, whose shutdown would wait for the thread.
+            runtime::handle()?.spawn_blocking(move || exchange(&agent, request, reply));
+            response.await.map_err(|_closed| HeadwaterError::invalid("the agent panicked"))?
+        })
+    }
+}
+
+fn exchange(
+    agent: &Agent,
+    request: Request<Bytes>,
+    reply: oneshot::Sender<Result<Response<ResponseBody>>>,
+) {
+    let (head, body) = request.into_parts();
+    let response = if head.headers.contains_key(CONTENT_LENGTH) {
+        run(agent, Request::from_parts(head, &body[..]))
+    } else {
+        run(agent, Request::from_parts(head, ()))
+    };
+    let (head, body) = match response {
+        Ok(response) => response.into_parts(),
+        Err(error) => return drop(reply.send(Err(error))),
+    };
+    let (chunks, mut received) = mpsc::channel(MAX_QUEUED_CHUNKS);
+    let received = stream::poll_fn(move |context| received.poll_recv(context));
+    drop(reply.send(Ok(Response::from_parts(head, received.boxed()))));
+
+    let (mut body, mut buffer) = (body.into_reader(), vec![0; CHUNK_BYTES]);
+    while !chunks.is_closed() {
+        match body.read(&mut buffer) {
+            Ok(0) => return,
+            Ok(length) => drop(chunks.blocking_send(Ok(Bytes::copy_from_slice(&buffer[..length])))),
+            Err(error) => return drop(chunks.blocking_send(Err(HeadwaterError::network(error)))),
+        }
+    }
+}
+
+fn run(agent: &Agent, request: Request<impl AsSendBody>) -> Result<Response<Body>> {
+    let timeout = request.extensions().get::<Timeout>();
+    let longest = timeout.map_or(MAX_TIMEOUT, |timeout| timeout.0.min(MAX_TIMEOUT));
+    let request = agent
+        .configure_request(request)
+        .http_status_as_error(false)
+        .max_redirects(0)
+        .timeout_connect(Some(CONNECT_TIMEOUT))
+        .timeout_global(None)
+        .timeout_per_read(Some(longest))
+        .timeout_per_write(Some(longest));
+    agent.run(request.build()).map_err(|error| match error {
+        ureq::Error::BadUri(_) | ureq::Error::Http(_) => HeadwaterError::invalid(error),
+        // A failed TLS handshake, for example with an untrusted certificate.
+        ureq::Error::Io(cause) if cause.kind() == io::ErrorKind::InvalidData => {
+            HeadwaterError::invalid(cause)
+        }
+        _ => HeadwaterError::network(error),
+    })
+}
