@@ -1,0 +1,113 @@
+//! The operations, with the asynchronous client.
+
+use std::mem;
+use std::time::Duration;
+
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use headwater_client::{AsyncHeadwater, HeadwaterError, Result};
+use serde_json::{Value, json};
+use tokio::task::spawn_blocking;
+use tokio::time::sleep;
+
+use crate::call::{Call, Seats, fetch_token, stream_ids};
+
+pub(crate) fn client(call: &Call) -> AsyncHeadwater {
+    let mut client = AsyncHeadwater::new(&call.url, call.token.as_deref());
+    if let Some(url) = call.token_url.clone() {
+        client = client.with_token_function(move || {
+            let url = url.clone();
+            async { spawn_blocking(move || fetch_token(&url)).await? }
+        });
+    }
+    client = call
+        .retry_for_ms
+        .map(Duration::from_millis)
+        .into_iter()
+        .fold(client, AsyncHeadwater::retry_for);
+    client = call
+        .timeout_ms
+        .map(Duration::from_millis)
+        .into_iter()
+        .fold(client, AsyncHeadwater::with_timeout);
+    client = call.multiplex.into_iter().fold(client, AsyncHeadwater::multiplex);
+    call.headers.iter().fold(client, |client, (name, value)| client.with_header(name, value))
+}
+
+pub(crate) async fn run(client: &AsyncHeadwater, call: &Call) -> Result<Value> {
+    let stream = || client.stream(&call.path).map(|it| it.with_content_type(call.content_type()));
+    let subscription = || client.bucket(&call.bucket)?.subscription(&call.subscription);
+    Ok(match call.op.as_str() {
+        "create" => stream()?.create_with(call.create_options()).await?.into(),
+        "append" => {
+            stream()?.append_with(call.messages(), call.append_options()).await?.offset.into()
+        }
+        "write" => {
+            let writer = stream()?.writer();
+            for message in call.messages() {
+                writer.append(message).await?;
+                sleep(call.pause()).await;
+            }
+            writer.flush().await?.into()
+        }
+        "read" => {
+            call.read_result(&stream()?.read_from(call.start()).try_collect::<Vec<_>>().await?)
+        }
+        "follow" => {
+            let mut batches = stream()?.follow_from(call.start());
+            while let Some(batch) = batches.next().await {
+                call.send_batch(&batch?);
+                sleep(call.pause()).await;
+            }
+            Value::Null
+        }
+        "changes" => {
+            let mut feed = client.bucket(&call.bucket)?.changes(None, "");
+            while let Some(changes) = feed.next().await {
+                call.send_changes(&changes?);
+            }
+            Value::Null
+        }
+        "update" => {
+            let decide = |seats: &Seats| Ok::<_, HeadwaterError>(seats.next_events());
+            stream()?.update(call.key.as_deref(), decide).await?.highest.into()
+        }
+        "fork" => stream()?.fork(&call.to, call.offset.as_deref()).await.map(drop)?.into(),
+        "attrs" => stream()?.attrs().await?,
+        "set_attrs" => stream()?.set_attrs(&json!(call.attrs)).await?.into(),
+        "answer" => {
+            let silence = stream::pending().take(call.silent.into());
+            let tokens = stream::iter(call.tokens.clone()).chain(silence);
+            json!(stream()?.write_answer(tokens.map(Ok::<_, HeadwaterError>)).await?)
+        }
+        "stop_answer" => stream()?.stop_answer().await?.into(),
+        "subscribe" => subscription()?.create(&call.config()).await?.into(),
+        "work" => {
+            let mut fails = call.fail_once;
+            let handler = |delivery| {
+                let fails = mem::take(&mut fails);
+                async move {
+                    if fails {
+                        return Err("the first call fails".into());
+                    }
+                    call.send_delivery(&delivery);
+                    sleep(call.pause()).await;
+                    Ok(())
+                }
+            };
+            subscription()?.work("driver", handler, |_, _| {}).await?.into()
+        }
+        "verify_webhook" => {
+            stream_ids(client.verify_webhook(call.body.as_bytes(), &call.signature).await?)
+        }
+        "create_key" => {
+            let (scopes, options) = call.new_key();
+            let created = client.create_key(&scopes, options).await?;
+            json!({ "id": created.key.id, "token": created.token })
+        }
+        "list_keys" => {
+            client.list_keys().map_ok(|key| key.label).try_collect::<Vec<_>>().await?.into()
+        }
+        "revoke_key" => client.revoke_key(&call.key_id).await?.into(),
+        op => return Err(HeadwaterError::Invalid(format!("no operation {op}"))),
+    })
+}

@@ -1,0 +1,98 @@
+//! The operations, with the blocking client.
+
+use std::time::Duration;
+use std::{iter, mem};
+
+use headwater_client::{Cancellation, Headwater, HeadwaterError, Result};
+use serde_json::{Value, json};
+
+use crate::call::{Call, Seats, fetch_token, stream_ids};
+
+pub(crate) fn client(call: &Call) -> Headwater {
+    let mut client = Headwater::new(&call.url, call.token.as_deref()).retry_live_for(None);
+    if let Some(url) = call.token_url.clone() {
+        client = client.with_token_function(move || fetch_token(&url));
+    }
+    client =
+        call.retry_for_ms.map(Duration::from_millis).into_iter().fold(client, Headwater::retry_for);
+    client = call
+        .timeout_ms
+        .map(Duration::from_millis)
+        .into_iter()
+        .fold(client, Headwater::with_timeout);
+    client = call.multiplex.into_iter().fold(client, Headwater::multiplex);
+    call.headers.iter().fold(client, |client, (name, value)| client.with_header(name, value))
+}
+
+pub(crate) fn run(client: &Headwater, call: &Call, cancellation: &Cancellation) -> Result<Value> {
+    let stream = || client.stream(&call.path).map(|it| it.with_content_type(call.content_type()));
+    let subscription = || client.bucket(&call.bucket)?.subscription(&call.subscription);
+    let pause = || cancellation.wait_timeout(call.pause());
+    Ok(match call.op.as_str() {
+        "create" => stream()?.create_with(call.create_options())?.into(),
+        "append" => stream()?.append_with(call.messages(), call.append_options())?.offset.into(),
+        "write" => {
+            let writer = stream()?.writer();
+            for message in call.messages() {
+                writer.append(message)?;
+                pause();
+            }
+            writer.flush()?.into()
+        }
+        "read" => call.read_result(&stream()?.read_from(call.start()).collect::<Result<Vec<_>>>()?),
+        "follow" => {
+            for batch in stream()?.follow_from(call.start()) {
+                call.send_batch(&batch?);
+                pause();
+            }
+            Value::Null
+        }
+        "changes" => {
+            for changes in client.bucket(&call.bucket)?.changes(None, "") {
+                call.send_changes(&changes?);
+            }
+            Value::Null
+        }
+        "update" => {
+            let decide = |seats: &Seats| Ok::<_, HeadwaterError>(seats.next_events());
+            stream()?.update(call.key.as_deref(), decide)?.highest.into()
+        }
+        "fork" => stream()?.fork(&call.to, call.offset.as_deref()).map(drop)?.into(),
+        "attrs" => stream()?.attrs()?,
+        "set_attrs" => stream()?.set_attrs(&json!(call.attrs))?.into(),
+        "answer" => {
+            let is_silent = call.silent;
+            let silence = iter::from_fn(move || {
+                std::thread::sleep(Duration::from_hours(is_silent.into()));
+                None
+            });
+            let tokens = call.tokens.clone().into_iter().chain(silence);
+            json!(stream()?.write_answer(tokens.map(Ok::<_, HeadwaterError>))?)
+        }
+        "stop_answer" => stream()?.stop_answer()?.into(),
+        "subscribe" => subscription()?.create(&call.config())?.into(),
+        "work" => {
+            let mut fails = call.fail_once;
+            let handler = |delivery| {
+                if mem::take(&mut fails) {
+                    return Err("the first call fails".into());
+                }
+                call.send_delivery(&delivery);
+                pause();
+                Ok(())
+            };
+            subscription()?.work("driver", handler, |_, _| {})?.into()
+        }
+        "verify_webhook" => {
+            stream_ids(client.verify_webhook(call.body.as_bytes(), &call.signature)?)
+        }
+        "create_key" => {
+            let (scopes, options) = call.new_key();
+            let created = client.create_key(&scopes, options)?;
+            json!({ "id": created.key.id, "token": created.token })
+        }
+        "list_keys" => client.list_keys().map(|key| Ok(key?.label)).collect::<Result<_>>()?,
+        "revoke_key" => client.revoke_key(&call.key_id)?.into(),
+        op => return Err(HeadwaterError::Invalid(format!("no operation {op}"))),
+    })
+}

@@ -1,0 +1,183 @@
+//! A request of a scenario, and its replies.
+
+use std::collections::HashMap;
+use std::io::{Write as _, stdout};
+use std::time::Duration;
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use headwater_client::{
+    AppendOptions, Batch, BoxError, Changes, CreateOptions, Delivery, KeyOptions, Message, Result,
+    Start, State, SubscriptionConfig, Wake,
+};
+use serde::Deserialize;
+use serde_json::{Value, json};
+
+#[derive(Clone, Default, Deserialize)]
+#[serde(default)]
+#[expect(clippy::struct_excessive_bools, reason = "the members of all operations")]
+pub(crate) struct Call {
+    pub(crate) id: u64,
+    pub(crate) op: String,
+    pub(crate) client: String,
+    pub(crate) target: u64,
+    pub(crate) url: String,
+    pub(crate) token: Option<String>,
+    pub(crate) token_url: Option<String>,
+    pub(crate) retry_for_ms: Option<u64>,
+    pub(crate) timeout_ms: Option<u64>,
+    pub(crate) headers: HashMap<String, String>,
+    pub(crate) multiplex: Option<bool>,
+    pub(crate) path: String,
+    pub(crate) attrs: Option<Value>,
+    pub(crate) key: Option<String>,
+    pub(crate) offset: Option<String>,
+    pub(crate) bucket: String,
+    pub(crate) to: String,
+    pub(crate) tokens: Vec<String>,
+    pub(crate) silent: bool,
+    pub(crate) subscription: String,
+    pub(crate) fail_once: bool,
+    pub(crate) body: String,
+    pub(crate) signature: String,
+    pub(crate) key_id: String,
+    content_type: Option<String>,
+    messages: Vec<Value>,
+    expect_offset: Option<String>,
+    pause_ms: u64,
+    last: Option<u64>,
+    since_ms: Option<u64>,
+    times: bool,
+    skip_gaps: bool,
+    pattern: String,
+    wake_stream: String,
+    webhook_url: Option<String>,
+    lease_ms: Option<u64>,
+    scopes: Vec<String>,
+    label: String,
+}
+
+impl Call {
+    pub(crate) fn content_type(&self) -> &str {
+        self.content_type.as_deref().unwrap_or("application/json")
+    }
+
+    pub(crate) fn pause(&self) -> Duration {
+        Duration::from_millis(self.pause_ms)
+    }
+
+    pub(crate) fn messages(&self) -> Vec<Message> {
+        let decode = |value: &Value| match (&self.content_type, value) {
+            (Some(_), Value::String(text)) => Message(STANDARD.decode(text).expect("base64")),
+            _ => value.clone().into(),
+        };
+        self.messages.iter().map(decode).collect()
+    }
+
+    pub(crate) fn create_options(&self) -> CreateOptions<'_> {
+        CreateOptions { attrs: self.attrs.as_ref(), ..Default::default() }
+    }
+
+    pub(crate) fn append_options(&self) -> AppendOptions<'_> {
+        let (expect_offset, key) = (self.expect_offset.as_deref(), self.key.as_deref());
+        AppendOptions { expect_offset, key, close: false }
+    }
+
+    pub(crate) fn new_key(&self) -> (Vec<&str>, KeyOptions<'_>) {
+        let options = KeyOptions { label: &self.label, ..Default::default() };
+        (self.scopes.iter().map(String::as_str).collect(), options)
+    }
+
+    pub(crate) fn start(&self) -> Start {
+        let start = (self.last.map(Start::last))
+            .or(self.since_ms.map(Start::since_ms))
+            .unwrap_or_else(|| Start::offset(self.offset.as_deref().unwrap_or("-1")));
+        let start = if self.times { start.with_times() } else { start };
+        if self.skip_gaps { start.skip_gaps() } else { start }
+    }
+
+    pub(crate) fn config(&self) -> SubscriptionConfig {
+        let config = match &self.webhook_url {
+            Some(url) => SubscriptionConfig::webhook(url),
+            None => SubscriptionConfig::pull(&self.wake_stream),
+        };
+        let config = config.pattern(&self.pattern);
+        self.lease_ms.map(Duration::from_millis).into_iter().fold(config, SubscriptionConfig::lease)
+    }
+
+    fn shown<'a>(&self, messages: impl IntoIterator<Item = &'a Message>) -> Value {
+        let show = |message: &Message| match self.content_type {
+            Some(_) => STANDARD.encode(&message.0).into(),
+            None => message.parse::<Value>().expect("JSON"),
+        };
+        messages.into_iter().map(show).collect()
+    }
+
+    pub(crate) fn read_result(&self, batches: &[Batch]) -> Value {
+        let times: Vec<_> = batches.iter().flat_map(|batch| &batch.times).collect();
+        let messages = self.shown(batches.iter().flat_map(|batch| &batch.messages));
+        json!({ "messages": messages, "times": times })
+    }
+
+    pub(crate) fn send_batch(&self, batch: &Batch) {
+        let item = json!({ "messages": self.shown(&batch.messages), "gap": batch.gap.is_some() });
+        self.send("item", &item);
+    }
+
+    pub(crate) fn send_changes(&self, changes: &Changes) {
+        self.send("item", &changes.streams.iter().map(|it| it.stream_id.as_str()).collect());
+    }
+
+    pub(crate) fn send_delivery(&self, Delivery { stream, batch, .. }: &Delivery) {
+        self.send("item", &json!({ "stream": stream, "messages": self.shown(&batch.messages) }));
+    }
+
+    pub(crate) fn reply(&self, result: Result<Value>) {
+        match result {
+            Ok(value) => self.send("value", &value),
+            Err(error) => {
+                let (status, code, detail) = (error.status(), error.code(), error.to_string());
+                self.send("error", &json!({ "status": status, "code": code, "detail": detail }));
+            }
+        }
+    }
+
+    fn send(&self, name: &str, value: &Value) {
+        let line = format!("{}\n", json!({ "id": self.id, name: value }));
+        drop(stdout().write_all(line.as_bytes()));
+    }
+}
+
+pub(crate) fn stream_ids(wake: Wake) -> Value {
+    wake.streams.into_iter().map(|linked| linked.stream).collect()
+}
+
+/// The body of a GET. Only the status 500 is an error.
+pub(crate) fn fetch_token(url: &str) -> Result<String, BoxError> {
+    let response = ureq::get(url).config().http_status_as_error(false).build().call()?;
+    if response.status() == 500 {
+        return Err("the token endpoint has failed".into());
+    }
+    Ok(response.into_body().read_to_string()?)
+}
+
+#[derive(Default)]
+pub(crate) struct Seats {
+    count: u64,
+    pub(crate) highest: u64,
+}
+
+impl Seats {
+    pub(crate) fn next_events(&self) -> Vec<Value> {
+        vec![json!({ "seat": self.count + 1 })]
+    }
+}
+
+impl State for Seats {
+    type Event = Value;
+
+    fn fold(&mut self, event: Value) {
+        self.count += 1;
+        self.highest = self.highest.max(event["seat"].as_u64().unwrap_or_default());
+    }
+}
