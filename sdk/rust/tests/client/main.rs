@@ -1,9 +1,18 @@
 //! The client against the server's binary.
 
+mod answer;
+mod blocking;
 mod bucket;
 mod failures;
 mod incarnation;
+mod methods;
+mod options;
 mod readme;
+mod readme_more;
 mod retention;
 mod server;
+mod sharing;
 mod stream;
+mod subscription;
+mod support;
+mod webhook;

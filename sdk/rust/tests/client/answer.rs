@@ -1,0 +1,141 @@
+//! Answers of a model.
+
+use std::iter;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::mpsc;
+use std::time::Duration;
+
+use futures_util::{StreamExt as _, stream};
+use headwater_client::{AnswerEvent, BoxError, EndReason, HeadwaterError, Message, Result, Stream};
+
+use crate::server::{Server, code};
+use crate::support::{GUARD, until};
+
+const START: AnswerEvent = AnswerEvent::Start;
+
+fn token(text: &str) -> AnswerEvent {
+    AnswerEvent::Token { text: text.to_owned() }
+}
+
+fn end(reason: EndReason) -> AnswerEvent {
+    AnswerEvent::End { reason }
+}
+
+fn new_stream(server: &Server, name: &str) -> Result<Stream> {
+    let stream = server.client().bucket("demo")?.stream(name)?;
+    stream.create().map(|()| stream)
+}
+
+/// Waits until the stream is closed.
+fn events(stream: &Stream) -> Vec<AnswerEvent> {
+    until(|| stream.head().expect("a stream").closed);
+    let messages = stream.read("-1").flat_map(|batch| batch.expect("a batch").messages);
+    messages.map(|message| message.parse().expect("an event")).collect()
+}
+
+#[test]
+fn the_events_have_the_text_of_the_other_packages() -> Result<()> {
+    assert_eq!(Message::json(&token("a"))?, r#"{"type":"token","text":"a"}"#.into());
+    assert_eq!(Message::json(&end(EndReason::Error))?, r#"{"type":"end","reason":"error"}"#.into());
+    Ok(())
+}
+
+#[test]
+fn an_answer_ends_with_error_if_its_model_fails_or_panics() -> Result<()> {
+    let server = Server::new();
+    let failing = new_stream(&server, "a")?;
+    let error = failing.write_answer([Ok("a"), Err(BoxError::from("overloaded")), Ok("b")]);
+    assert_eq!(error.unwrap_err().to_string(), "overloaded");
+    assert_eq!(events(&failing), [START, token("a"), end(EndReason::Error)]);
+
+    let panicking = new_stream(&server, "b")?;
+    let model = iter::from_fn(|| -> Option<Result<String>> { panic!("a bug of the model") });
+    assert!(catch_unwind(AssertUnwindSafe(|| panicking.write_answer(model))).is_err());
+    assert_eq!(events(&panicking), [START, end(EndReason::Error)]);
+    Ok(())
+}
+
+#[test]
+fn an_answer_ends_with_error_if_a_token_is_refused() -> Result<()> {
+    let server = Server::with_flags(&["--auth", "--max-append-size=64KiB"]);
+    let stream = new_stream(&server, "a")?;
+    let written = stream.write_answer([Ok("x".repeat(70_000))]);
+    assert_eq!(code(written), "BODY_TOO_LARGE");
+    assert_eq!(events(&stream), [START, end(EndReason::Error)]);
+    Ok(())
+}
+
+#[test]
+fn an_answer_outlasts_the_limit_on_retries_during_a_crash() -> Result<()> {
+    let mut server = Server::new();
+    let direct = new_stream(&server, "a")?;
+    let answer = server.client().retry_for(Duration::ZERO).stream("demo/a")?.start_answer()?;
+    server.kill();
+    assert!(answer.write("a")?);
+    server.restart();
+    assert_eq!(answer.finish(EndReason::Complete)?, EndReason::Complete);
+    assert_eq!(events(&direct), [START, token("a"), end(EndReason::Complete)]);
+    Ok(())
+}
+
+#[test]
+fn a_started_answer_reports_a_stop_and_is_stopped_by_its_drop() -> Result<()> {
+    let server = Server::new();
+    let (stopped, dropped) = (new_stream(&server, "a")?, new_stream(&server, "b")?);
+    let answer = stopped.start_answer()?;
+    stopped.stop_answer()?;
+    until(|| answer.has_ended());
+    assert!(!answer.write("late")?);
+    assert_eq!(answer.finish(EndReason::Complete)?, EndReason::Stopped);
+    dropped.start_answer()?.write("a")?;
+    assert_eq!(events(&dropped), [START, token("a"), end(EndReason::Stopped)]);
+    Ok(())
+}
+
+#[test]
+fn an_answer_with_a_silent_model_fails_if_its_stream_is_deleted() -> Result<()> {
+    let server = Server::new();
+    let (stream, (_silence, tokens)) = (new_stream(&server, "a")?, mpsc::channel::<Result<&str>>());
+    let direct = stream.clone();
+    let model = iter::from_fn(move || {
+        direct.delete().unwrap();
+        tokens.recv_timeout(GUARD).ok()
+    });
+    assert_eq!(code(stream.write_answer(model)), "STREAM_NOT_FOUND");
+    Ok(())
+}
+
+#[tokio::test]
+async fn a_stop_during_the_start_does_not_end_the_answer_of_another_writer() -> Result<()> {
+    let server = Server::new();
+    let (taken, empty) = (new_stream(&server, "a")?, new_stream(&server, "b")?);
+    let _first = taken.start_answer()?;
+    let write = async |path| {
+        let model = stream::iter(["a"]).map(Ok::<_, HeadwaterError>);
+        server.async_client().stream(path)?.write_answer_until(model, async {}).await
+    };
+    assert!(matches!(
+        write("demo/a").await,
+        Err(HeadwaterError::Conflict) | Ok(EndReason::Stopped)
+    ));
+    assert_eq!(write("demo/b").await?, EndReason::Stopped);
+    assert!(!taken.head()?.closed);
+    assert_eq!(events(&empty), [START, end(EndReason::Stopped)]);
+    Ok(())
+}
+
+#[test]
+fn finish_interrupted_ends_only_started_open_answers_with_the_prefix() -> Result<()> {
+    let server = Server::new();
+    let [open, done, empty, other] =
+        ["a-open", "a-done", "a-empty", "b"].map(|name| new_stream(&server, name).unwrap());
+    for stream in [&open, &other] {
+        stream.append(Message::json(&START)?)?;
+    }
+    done.write_answer(iter::empty::<Result<String>>())?;
+    server.client().bucket("demo")?.finish_interrupted("a-")?;
+    assert_eq!(events(&open), [START, end(EndReason::Interrupted)]);
+    assert_eq!(events(&done), [START, end(EndReason::Complete)]);
+    assert!(!empty.head()?.closed && !other.head()?.closed);
+    Ok(())
+}
