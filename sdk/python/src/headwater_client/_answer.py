@@ -17,12 +17,6 @@ Tokens = AsyncIterable[str] | Iterable[str]
 Outcome = Literal["complete", "stopped"]
 
 SILENCE_SECONDS = 1.0
-# The answer to a HEAD has no body with the code.
-GONE: dict[int | None, str] = {
-    404: "STREAM_NOT_FOUND",
-    409: "STREAM_REPLACED",
-    410: "STREAM_DELETED",
-}
 
 
 async def write(stream: AsyncStream, tokens: Tokens) -> Outcome:
@@ -116,7 +110,9 @@ class _Answer:
         error = model.exception()
         if self._outbox.error and error is self._outbox.error:
             raise self._outbox.error
-        return not error, error
+        if type(error) is Cancelled:
+            return False, None
+        return error is None, error
 
     def _encode(self, text: str) -> bytes:
         self._token_count += 1
@@ -133,14 +129,17 @@ class _Answer:
             if can_read and count == self._token_count:
                 can_read = await self._check_open()
 
-    async def _check_open(self) -> bool:
+    async def _check_open(self, method: str = "HEAD") -> bool:
         """Returns false if the credential may not ask."""
+        request = Request(method, self._stream._address.path, {"offset": "now"})
         try:
-            head = Request("HEAD", self._stream._address.path)
-            response = await self._session.request(head, NEVER, self._stream._pin)
+            response = await self._session.request(request, NEVER, self._stream._pin)
         except HeadwaterError as error:
-            if error._is_from_server and (code := GONE.get(error.status)):
-                raise HeadwaterError("the stream has ended", error.status, code) from None
+            if error.code in STREAM_ENDED:
+                raise
+            if method == "HEAD" and error.status in (404, 410):
+                # Only a body shows whether this is the answer of the server or of a proxy.
+                return await self._check_open("GET")
             return error.status != 403
         if "Stream-Closed" in response.headers:
             raise HeadwaterError("the stream is closed", 409, "STREAM_CLOSED")

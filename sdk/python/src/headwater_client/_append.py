@@ -60,14 +60,14 @@ class Append:
             headers["Stream-Expected-Offset"] = self.expect_offset
         if self.closes:
             headers["Stream-Closed"] = "true"
-        # The age must not leave out the wait for a new token.
-        if session.credentials.is_renewable:
-            await session.credentials.get(session.scheduler, session.timeout)
+        # The age must include the wait for the token.
+        token = await session.credentials.get(session.scheduler, session.timeout)
+        bearer = token if session.credentials.is_per_request else None
         query = {name: str(age) for name, age in self._begin_attempt().items()}
         is_json = media_type(self.content_type) == JSON
         if not self.is_batch:
             body = json_array(self.messages) if is_json else self.messages[0]
-            request = Request("POST", self.address.path, query, headers, body)
+            request = Request("POST", self.address.path, query, headers, body, bearer)
             response = await session.send(request, self.pin)
             if (offset := response.headers.get("Stream-Next-Offset")) is None:
                 raise HeadwaterError("the answer has no Stream-Next-Offset", response.status)
@@ -75,7 +75,7 @@ class Append:
         self.must_go_alone = True
         frames = [json_array([each]) for each in self.messages] if is_json else self.messages
         path = f"{self.address.resources}/append-batch"
-        request = Request("POST", path, query, headers, join_frames(frames))
+        request = Request("POST", path, query, headers, join_frames(frames), bearer)
         results = (await session.send(request, self.pin)).json()
         for result in results:
             is_stored = self.was_shared and result.get("code") == "PRODUCER_FENCED"

@@ -17,8 +17,6 @@ class HeadwaterError(Exception):
         self.status = status
         self.code = code
         self.retry_after = 0
-        # False for the error page of a proxy. The server's answer to a HEAD has no code either.
-        self._is_from_server = code is not None
         # The number of the token that a 401 has refused, if a function can return a new one.
         self._refused_token: int | None = None
 

@@ -154,7 +154,7 @@ class Outbox:
         if needs_head and not self._pin.incarnation:
             try:
                 head = Request("HEAD", self._address.path)
-                await self._session.request(head, self._retries, self._pin)
+                await self._session.request(head, Retries(self._retries.seconds), self._pin)
             except HeadwaterError as error:
                 if error.status not in (401, 403, 404, 405, 410):
                     raise

@@ -59,7 +59,7 @@ class Failures:
             return delay if self._refused_tokens < limit else None
         # The token can expire while the server is unavailable.
         self._old_token = token
-        has_no_route = error.status == 404 and not error._is_from_server and has_answered
+        has_no_route = error.status == 404 and not error.code and has_answered
         if not (is_temporary(error) or (is_live and (has_no_route or error.code == "DISK_FULL"))):
             return None
         if time.monotonic() + error.retry_after + delay > self._deadline:

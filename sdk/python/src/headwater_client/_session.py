@@ -205,7 +205,7 @@ class Session:
             self._has_answered = True
             return
         error = error_of(request.method, response)
-        self._has_answered |= error._is_from_server
+        self._has_answered |= error.code is not None
         if error.status == 401 and request.bearer is None and self.credentials.is_renewable:
             self.credentials.refuse(token_number)
             error._refused_token = token_number

@@ -24,7 +24,8 @@ JOIN_SECONDS = 0.02
 JOIN_SECONDS_PER_STREAM = 0.00025
 # A long-poll has no first event, so it gets this time to answer before a join ends it.
 POLL_JOIN_SECONDS = 0.25
-KEEP_ALIVE_SECONDS = 15.0
+# Longer than the time between the keep-alive events of the server.
+KEEP_ALIVE_SECONDS = 20.0
 # So many entries with messages for streams without a reader open the connection again.
 MAX_UNWANTED_ENTRIES = 16
 

@@ -83,7 +83,7 @@ async def call_in_caller(function: Callable[..., T], *arguments: object) -> T:
             await job.outcome
         raise
     value, error = job.outcome.result()
-    if error:
+    if error is not None:
         raise error
     result: T = value
     return result

@@ -2,6 +2,7 @@
 
 import asyncio
 import contextvars
+import math
 import os
 import queue
 import threading
@@ -10,11 +11,14 @@ from collections.abc import Callable
 from contextlib import suppress
 from typing import Any, TypeVar
 
+from .._errors import log
+
 T = TypeVar("T")
 
 IDLE_THREAD_SECONDS = 60.0
 IDLE_EXIT_GUARD_SECONDS = 10.0
 EXIT_CHECK_SECONDS = 0.02
+MAX_EXIT_SECONDS = 60.0
 
 
 class Pool:
@@ -43,11 +47,11 @@ class Pool:
         self._submit(job)
         value: T
         value, error = await outcome
-        if error and not isinstance(error, Exception):
+        if isinstance(error, Exception):
+            raise error
+        if error is not None:
             # `SystemExit` would end the event loop of all clients.
             raise RuntimeError(f"the function has raised {error!r}") from error
-        if error:
-            raise error
         return value
 
     def _submit(self, job: Callable[[], Callable[[], None]]) -> None:
@@ -107,7 +111,7 @@ class ExitGuard:
             self._used_at = time.monotonic()
 
     def _wait(self) -> None:
-        main = threading.main_thread()
+        main, deadline = threading.main_thread(), math.inf
         while True:
             if main.is_alive():
                 main.join(IDLE_EXIT_GUARD_SECONDS)
@@ -118,6 +122,15 @@ class ExitGuard:
                 if not self._writers and (is_idle or not main.is_alive()):
                     self._is_running = False
                     return
+                if _is_last_thread():
+                    deadline = min(deadline, time.monotonic() + MAX_EXIT_SECONDS)
+                if time.monotonic() > deadline:
+                    log.error("the program exits, and %d writers have messages", len(self._writers))
+                    return
+
+
+def _is_last_thread() -> bool:
+    return sum(each.is_alive() and not each.daemon for each in threading.enumerate()) == 1
 
 
 class Threads:

@@ -10,8 +10,8 @@ class Writer:
     """Stores messages in order and once, from `Stream.writer`. Threads can share it.
 
     Leaving a `with` block flushes, except by Ctrl-C or `Cancelled`: the messages are then sent in
-    the background. The program does not exit before its writers have stored their messages, or
-    have failed. After a failed request, queued messages are dropped and each call raises the error.
+    the background. At its exit, the program waits up to 60 seconds for queued messages.
+    After a failed request, they are dropped and each call raises the error.
     """
 
     def __init__(self, outbox: Outbox) -> None:

@@ -98,6 +98,4 @@ def error_of(method: str, response: Response) -> HeadwaterError:
             return incomplete(f"the body of a {response.status} breaks off")
         code, detail = None, responses.get(response.status, "")
     seconds = response.headers.get("Retry-After", "")
-    error = refusal(detail, response.status, code, int(seconds) if seconds.isdecimal() else 0)
-    error._is_from_server |= is_problem
-    return error
+    return refusal(detail, response.status, code, int(seconds) if seconds.isdecimal() else 0)

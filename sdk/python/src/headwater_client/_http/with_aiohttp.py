@@ -3,7 +3,8 @@
 import asyncio
 import ssl
 import urllib.request
-from collections.abc import Mapping
+from collections.abc import AsyncGenerator, Mapping
+from contextlib import suppress
 
 import aiohttp
 from yarl import URL
@@ -33,6 +34,9 @@ class AiohttpTransport:
             cookie_jar=aiohttp.DummyCookieJar(),
             proxy=_proxy_of_environment(URL(url)),
         )
+        self._lifetime = self._live()
+        with suppress(StopIteration):
+            self._lifetime.asend(None).send(None)
 
     async def send(self, request: Prepared) -> Response:
         try:
@@ -48,8 +52,15 @@ class AiohttpTransport:
             raise incomplete(_describe(error)) from None
 
     async def close(self) -> None:
-        if not self._is_own:
-            await self._http.close()
+        await self._lifetime.aclose()
+
+    async def _live(self) -> AsyncGenerator[None, None]:
+        """`asyncio.run` ends open generators, and so the connections of a client left open."""
+        try:
+            yield
+        finally:
+            if not self._is_own:
+                await self._http.close()
 
     async def _start(self, request: Prepared) -> aiohttp.ClientResponse:
         seconds = request.timeout
