@@ -1,19 +1,44 @@
 """A server that tests can kill, and a stream on each surface."""
 
+import asyncio
+import inspect
 import socket
 import uuid
 
 import pytest
-from headwater_client import Headwater
+from headwater_client import AsyncHeadwater, Headwater
 from server import Server
+from support import GUARD_SECONDS, Silent
 
 ROOT_KEY = "a-root-key-that-only-tests-have-0123456789"
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_pyfunc_call(pyfuncitem):
+    """Runs `async` tests, and closes their `async_client`. Errors in callbacks fail them."""
+    test = pyfuncitem.obj
+    if not inspect.iscoroutinefunction(test):
+        return None
+    arguments = {name: pyfuncitem.funcargs[name] for name in inspect.signature(test).parameters}
+    unhandled = []
+
+    async def run():
+        asyncio.get_running_loop().set_exception_handler(lambda _, event: unhandled.append(event))
+        try:
+            await asyncio.wait_for(test(**arguments), GUARD_SECONDS)
+        finally:
+            if client := pyfuncitem.funcargs.get("async_client"):
+                await client.close()
+
+    asyncio.run(run())
+    assert unhandled == []
+    return True
 
 
 @pytest.fixture(scope="session")
 def server(tmp_path_factory):
     flags = ["--auth", "--read-page-size", "64KiB", "--long-poll-timeout", "300ms"]
-    flags += ["--sse-keep-alive", "1s"]
+    flags += ["--sse-keep-alive", "1s", "--webhook-loopback"]
     # A bound socket keeps other programs from getting the port while the server is down.
     with socket.socket() as reserved:
         reserved.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
@@ -33,6 +58,22 @@ def server(tmp_path_factory):
 def client(server):
     with Headwater(server.url, server.token) as client:
         yield client
+
+
+@pytest.fixture
+def async_client(server):
+    return AsyncHeadwater(server.url, server.token)
+
+
+@pytest.fixture
+def name():
+    return uuid.uuid4().hex
+
+
+@pytest.fixture
+def silent():
+    with Silent() as silent:
+        yield silent
 
 
 @pytest.fixture(params=["demo", "ds/demo", "/v1/stream/a"])

@@ -1,0 +1,127 @@
+"""Answers whose model fails, is silent or is cancelled."""
+
+import asyncio
+import threading
+
+import anyio
+import pytest
+from headwater_client import Conflict, finish_interrupted, stop_answer, write_answer
+from support import GUARD_SECONDS, collect, other_tasks, shown, until
+from test_stream import messages, refused
+
+
+class Model:
+    """Yields a token, and is then silent."""
+
+    def __init__(self):
+        self.is_silent = self.has_ended = False
+
+    async def tokens(self):
+        try:
+            yield "a"
+            self.is_silent = True
+            await asyncio.Event().wait()
+        finally:
+            self.has_ended = True
+
+
+async def silent_answer(client, name):
+    stream, model = client.stream(f"demo/{name}"), Model()
+    await stream.create()
+    answer = asyncio.create_task(write_answer(stream, model.tokens()))
+    await until(lambda: model.is_silent)
+    return stream, model, answer
+
+
+async def test_a_cancelled_answer_ends_its_model_and_stores_its_end(async_client, name):
+    before = asyncio.all_tasks()
+    stream, model, answer = await silent_answer(async_client, name)
+    answer.cancel()
+    with pytest.raises(asyncio.CancelledError):
+        await answer
+    assert model.has_ended
+    assert shown(await collect(stream.follow())) == "start,a,stopped"
+    await until(lambda: not other_tasks(before))
+
+
+async def test_an_answer_stores_its_end_if_each_wait_is_cancelled_as_in_starlette(
+    async_client, name
+):
+    stream, model = async_client.stream(f"demo/{name}"), Model()
+    await stream.create()
+    async with anyio.create_task_group() as group:
+        group.start_soon(write_answer, stream, model.tokens())
+        await until(lambda: model.is_silent)
+        group.cancel_scope.cancel()
+    assert shown(await collect(stream.follow())) == "start,a,stopped"
+    assert model.has_ended
+
+
+async def test_an_answer_fails_and_ends_its_silent_model_if_the_stream_is_deleted(
+    async_client, name
+):
+    stream, model, answer = await silent_answer(async_client, name)
+    await stream.delete()
+    with refused("STREAM_NOT_FOUND"):
+        await answer
+    assert model.has_ended
+
+
+async def test_an_answer_ends_with_error_if_its_model_raises(async_client, name):
+    async def model():
+        yield "a"
+        raise LookupError
+
+    stream = async_client.stream(f"demo/{name}")
+    await stream.create()
+    with pytest.raises(LookupError):
+        await write_answer(stream, model())
+    assert shown(await collect(stream.follow())) == "start,a,error"
+
+
+def test_a_blocking_answer_ends_with_error_if_its_model_raises(client, name):
+    stream = client.stream(f"demo/{name}")
+    stream.create()
+    with pytest.raises(ZeroDivisionError):
+        write_answer(stream, (str(1 // number) for number in [1, 0]))
+    assert shown(messages(stream.follow())) == "start,1,error"
+
+
+def test_a_stop_ends_a_blocking_model_that_never_pauses(client, name):
+    stream, has_ended = client.stream(f"demo/{name}"), threading.Event()
+
+    def model():
+        try:
+            stop_answer(stream)
+            while True:
+                yield "a"
+        finally:
+            has_ended.set()
+
+    stream.create()
+    assert write_answer(stream, model()) == "stopped"
+    assert has_ended.wait(GUARD_SECONDS)
+    assert shown(messages(stream.follow())) == "start,stopped"
+
+
+def test_the_model_of_a_second_writer_is_closed(client, name):
+    stream, model = client.stream(f"demo/{name}"), (text for text in "ab")
+    stream.create()
+    stream.append({"type": "start"})
+    with pytest.raises(Conflict):
+        write_answer(stream, model)
+    assert list(model) == []
+
+
+def test_finish_interrupted_ends_only_started_open_answers_with_the_prefix(client, name):
+    bucket = client.bucket("demo")
+    names = [f"{name}-open", f"{name}-empty", f"{name}-done", f"other-{name}"]
+    started, _, done, other = streams = [bucket.stream(each) for each in names]
+    for stream in streams:
+        stream.create()
+    started.append({"type": "start"})
+    other.append({"type": "start"})
+    write_answer(done, [])
+    finish_interrupted(bucket, name)
+    expected = ["start,interrupted", "", "start,complete", "start"]
+    assert [shown(messages(stream.read())) for stream in streams] == expected

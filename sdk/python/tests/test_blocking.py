@@ -1,0 +1,224 @@
+"""The blocking client with threads, event loops, cancellation and processes."""
+
+import asyncio
+import math
+import signal
+import subprocess
+import sys
+import textwrap
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from operator import add
+
+import httpx
+import pytest
+from headwater_client import Cancellation, Cancelled, ClientClosed, Headwater, HeadwaterError
+from server import eventually
+from support import GUARD_SECONDS, shown
+from test_stream import messages
+
+
+@pytest.fixture
+def stream(client, name):
+    stream = client.stream(f"demo/{name}")
+    stream.create()
+    return stream
+
+
+@pytest.fixture
+def program(server, name):
+    """Starts Python code that has `stream`."""
+    started = []
+
+    def start(code):
+        setup = f"""
+            from headwater_client import *
+            stream = Headwater({server.url!r}, {server.token!r}).stream("demo/{name}")
+        """
+        command = [sys.executable, "-c", textwrap.dedent(setup) + textwrap.dedent(code)]
+        started.append(subprocess.Popen(command, stderr=subprocess.PIPE, text=True))
+        return started[-1]
+
+    yield start
+    for process in started:
+        process.kill()
+        process.communicate()
+
+
+def ended(process):
+    errors = process.communicate(timeout=GUARD_SECONDS)[1]
+    return process.returncode, errors
+
+
+def test_writers_start_no_thread_for_a_token_or_a_writer(stream, monkeypatch):
+    started, start = [], threading.Thread.start
+    monkeypatch.setattr(threading.Thread, "start", lambda self: (started.append(1), start(self)))
+    writers = [stream.writer() for _ in range(30)]
+    for writer in writers * 2:
+        writer.append(1)
+        writer.flush()
+    assert len(started) <= 2
+    assert len(messages(stream.read())) == 60
+
+
+def test_threads_share_a_writer_and_keep_their_order(stream):
+    with stream.writer() as writer, ThreadPoolExecutor(4) as pool:
+        list(pool.map(lambda who: [writer.append([who, n]) for n in range(2000)], range(4)))
+    stored = messages(stream.read())
+    for who in range(4):
+        assert [number for each, number in stored if each == who] == list(range(2000))
+
+
+def test_the_client_works_in_the_thread_of_a_running_event_loop(stream):
+    async def main():
+        stream.append(1)
+        return stream.update(0, add, lambda total: [total])
+
+    assert asyncio.run(main()) == 2
+
+
+def test_each_request_has_the_token_of_its_thread(server, stream, name):
+    user = threading.local()
+
+    def append(token):
+        user.token = token
+        try:
+            return client.stream(f"demo/{name}").append(1) and 200
+        except HeadwaterError as error:
+            return error.status
+
+    with Headwater(server.url, lambda: user.token) as client, ThreadPoolExecutor(8) as pool:
+        assert list(pool.map(append, [server.token, "wrong"] * 10)) == [200, 401] * 10
+
+
+def test_the_functions_of_an_update_run_in_its_thread_and_their_errors_end_it(stream):
+    def decide(threads):
+        assert threads == [threading.current_thread()]
+        raise LookupError
+
+    stream.append(1)
+    with pytest.raises(LookupError):
+        stream.update([], lambda *_: [threading.current_thread()], decide)
+
+
+def test_a_cancellation_ends_only_its_operation_and_closes_its_connection(silent):
+    cancellation = Cancellation()
+
+    def cancellable():
+        with cancellation:
+            stream.head()
+
+    with ThreadPoolExecutor() as pool, Headwater(silent.url) as client:
+        stream = client.stream("demo/a")
+        first = pool.submit(cancellable)
+        connection = silent.next_request()
+        second = pool.submit(stream.head)
+        other_connection = silent.next_request()
+        cancellation.cancel()
+        assert type(first.exception(GUARD_SECONDS)) is Cancelled
+        assert connection.recv(1) == b""
+        with pytest.raises(Cancelled):
+            cancellable()
+        assert not second.done()
+        client.close()
+        assert type(second.exception(GUARD_SECONDS)) is ClientClosed
+        assert other_connection.recv(1) == b""
+
+
+def test_an_explicit_retry_for_limits_live_readers_unless_the_call_has_its_own(
+    server, stream, name
+):
+    with ThreadPoolExecutor() as pool, Headwater(server.url, server.token, retry_for=0.1) as client:
+        limited = client.stream(f"demo/{name}")
+        failing = [limited.follow(), client.bucket("demo").changes(prefix=name)]
+        lasting = [limited.follow(retry_for=math.inf), stream.follow()]
+        for reader in failing + lasting:
+            next(reader)
+        failures = [pool.submit(list, reader) for reader in failing]
+        results = [pool.submit(messages, reader) for reader in lasting]
+        server.kill()
+        try:
+            assert [each.exception(GUARD_SECONDS).status for each in failures] == [None, None]
+        finally:
+            server.start()
+            stream.close(1)
+        assert [each.result(GUARD_SECONDS) for each in results] == [[1], [1]]
+
+
+def test_an_own_http_client_is_used_and_left_open(server, stream, name):
+    seen = []
+    with httpx.Client(event_hooks={"request": [seen.append]}) as http:
+        with Headwater(server.url, server.token, http=http) as client:
+            client.stream(f"demo/{name}").head()
+        assert (len(seen), http.is_closed) == (1, False)
+
+
+def test_queued_messages_are_stored_before_the_program_exits(stream, program):
+    process = program("""
+        writer = stream.writer()
+        for number in range(5000):
+            writer.append(number)
+        unfinished = stream.follow()
+        next(unfinished)
+    """)
+    assert ended(process) == (0, "")
+    assert messages(stream.read()) == list(range(5000))
+
+
+def test_queued_messages_that_are_refused_at_the_exit_are_logged(program):
+    assert "1 queued messages may be missing" in ended(program("stream.writer().append(1)"))[1]
+
+
+def test_a_client_and_its_writer_work_in_parent_and_children_after_a_fork(stream, program):
+    process = program("""
+        import multiprocessing
+
+        def work(who):
+            for number in range(10):
+                stream.append(f"{who}-{number}")
+            writer.append(f"{who}-queued")
+
+        stream.append("first")
+        writer, batches = stream.writer(), stream.follow()
+        next(batches)
+        stream.append("second")
+        next(batches)
+        writer.append("before")
+        fork = multiprocessing.get_context("fork")
+        children = [fork.Process(target=work, args=[who]) for who in range(3)]
+        for child in children:
+            child.start()
+        work(3)
+        for child in children:
+            child.join()
+            assert child.exitcode == 0
+        stream.append("last")
+        assert any("last" in batch.messages for batch in batches)
+    """)
+    status, errors = ended(process)
+    assert status == 0, errors
+    expected = [f"{who}-{what}" for who in range(4) for what in [*range(10), "queued"]]
+    assert sorted(messages(stream.read())) == sorted(
+        [*expected, "first", "second", "before", "last"]
+    )
+
+
+def test_ctrl_c_ends_an_answer_and_leaves_the_client_usable(stream, program):
+    process = program("""
+        import signal, threading
+
+        def model():
+            yield "a"
+            threading.Event().wait()
+
+        signal.signal(signal.SIGINT, signal.default_int_handler)
+        try:
+            write_answer(stream, model())
+        except KeyboardInterrupt:
+            stream.set_attrs({"interrupted": True})
+    """)
+    eventually("the first token", GUARD_SECONDS, lambda: stream.head().next_record == 2)
+    process.send_signal(signal.SIGINT)
+    assert ended(process) == (0, "")
+    assert shown(messages(stream.read())) == "start,a,stopped"
+    assert stream.attrs() == {"interrupted": True}
