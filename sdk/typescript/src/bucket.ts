@@ -1,14 +1,18 @@
 import { formatOffset } from "./codec.js"
-import type { CallOptions, Request } from "./connection.js"
 import { hasCode, ignore, STREAM_ENDED } from "./errors.js"
-import { readJson } from "./exchange.js"
-import { type LiveOptions, live } from "./live.js"
+import type { CallOptions, Request } from "./http/connection.js"
+import { readJson } from "./http/exchange.js"
 import { encodeSegment } from "./path.js"
-import { type Position, Positions } from "./positions.js"
-import type { Batch } from "./reader.js"
+import { type LiveOptions, live } from "./read/live.js"
+import { type Position, Positions } from "./read/positions.js"
+import type { Batch } from "./read/reader.js"
 import type { Session } from "./session.js"
 import { Stream, type StreamOptions } from "./stream.js"
-import { listSubscriptions, Subscription, type SubscriptionInfo } from "./subscription.js"
+import {
+  listSubscriptions,
+  Subscription,
+  type SubscriptionInfo,
+} from "./subscriptions/subscription.js"
 
 export interface StreamEntry {
   id: string

@@ -1,13 +1,13 @@
 import { Bucket } from "./bucket.js"
-import type { ClientOptions, Request } from "./connection.js"
-import type { Token } from "./credential.js"
-import { toResponse } from "./exchange.js"
+import type { ClientOptions, Request } from "./http/connection.js"
+import type { Token } from "./http/credential.js"
+import { toResponse } from "./http/exchange.js"
 import { Keys } from "./keys.js"
 import { Session } from "./session.js"
 import { Stream, type StreamOptions } from "./stream.js"
-import { Subscription } from "./subscription.js"
-import type { Wake } from "./wake.js"
-import { WebhookVerifier } from "./webhook.js"
+import { Subscription } from "./subscriptions/subscription.js"
+import type { Wake } from "./subscriptions/wake.js"
+import { WebhookVerifier } from "./subscriptions/webhook.js"
 
 export type RequestOptions = Pick<
   Request,

@@ -1,9 +1,9 @@
 /** API keys. All methods need the scope `*:admin`. */
 
 import { jsonBody } from "./codec.js"
-import type { CallOptions, Connection } from "./connection.js"
 import { ignore } from "./errors.js"
-import { readJson } from "./exchange.js"
+import type { CallOptions, Connection } from "./http/connection.js"
+import { readJson } from "./http/exchange.js"
 import { encodeSegment } from "./path.js"
 
 export interface KeyOptions extends CallOptions {

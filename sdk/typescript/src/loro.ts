@@ -1,8 +1,8 @@
 import type { LoroDoc, PeerID } from "loro-crdt"
-import { Backlog } from "./backlog.js"
-import { idsBefore, isTooOld, LoroHistory } from "./loro-history.js"
-import { Ranges, span } from "./ranges.js"
-import { type Binding, SharedLog, type SharedLogOptions } from "./shared-log.js"
+import { Backlog } from "./documents/backlog.js"
+import { idsBefore, isTooOld, LoroHistory } from "./documents/loro-history.js"
+import { Ranges, span } from "./documents/ranges.js"
+import { type Binding, SharedLog, type SharedLogOptions } from "./documents/shared-log.js"
 import type { Stream } from "./stream.js"
 
 /** Loro has no event for an import that is detached, or that leaves the state as it was. */

@@ -3,9 +3,9 @@
 /** Hooks for React. They send no request on the server, and none after their component is gone. */
 
 import { useEffect, useRef, useState } from "react"
-import type { ConnectionState } from "./connection.js"
-import type { Batch, FollowOptions } from "./reader.js"
-import type { Gap } from "./retention.js"
+import type { ConnectionState } from "./http/connection.js"
+import type { Batch, FollowOptions } from "./read/reader.js"
+import type { Gap } from "./read/retention.js"
 import type { Stream } from "./stream.js"
 
 export interface UseStreamOptions

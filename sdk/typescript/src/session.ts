@@ -1,10 +1,10 @@
-import { type ClientOptions, Connection } from "./connection.js"
-import type { Token } from "./credential.js"
-import { LiveRequests } from "./live-requests.js"
-import { ProducerPool } from "./producer.js"
-import { SharedAppends } from "./shared-append.js"
-import { SharedReads } from "./shared-read.js"
-import { Suspensions } from "./suspensions.js"
+import { type ClientOptions, Connection } from "./http/connection.js"
+import type { Token } from "./http/credential.js"
+import { LiveRequests } from "./http/live-requests.js"
+import { Suspensions } from "./http/suspensions.js"
+import { SharedReads } from "./read/shared-read.js"
+import { ProducerPool } from "./write/producer.js"
+import { SharedAppends } from "./write/shared-append.js"
 
 /** What all handles of a client share. */
 export class Session extends Connection {

@@ -6,12 +6,12 @@ import {
   type Transaction,
   transact,
 } from "yjs"
-import { Backlog } from "./backlog.js"
-import { type Binding, SharedLog, type SharedLogOptions } from "./shared-log.js"
+import { Backlog } from "./documents/backlog.js"
+import { type Binding, SharedLog, type SharedLogOptions } from "./documents/shared-log.js"
+import { encodeIds, idsOfDocument, idsOfTransaction, idsOfUpdate } from "./documents/yjs-ids.js"
 import type { Stream } from "./stream.js"
-import { encodeIds, idsOfDocument, idsOfTransaction, idsOfUpdate } from "./yjs-ids.js"
 
-export { syncPresence } from "./presence.js"
+export { syncPresence } from "./documents/presence.js"
 
 /**
  * Syncs a Yjs document through a binary stream, until `close` or `doc.destroy`. Content from a

@@ -1,9 +1,9 @@
 /** What a page asks its backend about one chat, and the streams that it may read. */
 
-import { Connection, type Fields, type Request } from "../connection.js"
 import { HeadwaterError } from "../errors.js"
-import { readAll, readJson } from "../exchange.js"
 import { Headwater } from "../headwater.js"
+import { Connection, type Fields, type Request } from "../http/connection.js"
+import { readAll, readJson } from "../http/exchange.js"
 import type { Stream } from "../stream.js"
 import type { ChatEvent, Turn } from "./events.js"
 

@@ -1,7 +1,7 @@
 /** What the stream of an answer holds, and the messages that it stands for. */
 
 import { readUIMessageStream, type UIMessage, type UIMessageChunk } from "ai"
-import type { End } from "../relay.js"
+import type { End } from "../answers/relay.js"
 import type { Stream } from "../stream.js"
 
 /** `start` has the whole conversation up to the question, so the newest answer is all a page needs. */

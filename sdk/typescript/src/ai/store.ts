@@ -1,11 +1,11 @@
 /** The server half: stores answers, and tells pages where to read them. */
 
 import type { UIMessage, UIMessageChunk } from "ai"
+import { relay, type Source } from "../answers/relay.js"
 import type { Bucket } from "../bucket.js"
 import { ignore, STREAM_ENDED } from "../errors.js"
-import { randomId } from "../producer.js"
-import { relay, type Source } from "../relay.js"
 import type { Stream } from "../stream.js"
+import { randomId } from "../write/producer.js"
 import type { Address, AnswerAddress, ChatAddress } from "./backend.js"
 import { type ChatEvent, continuedMessage, readMessages, type Turn } from "./events.js"
 

@@ -2,7 +2,7 @@
 
 import type { UIMessage } from "ai"
 import { ignore, STREAM_ENDED } from "../errors.js"
-import { Backoff } from "../retry.js"
+import { Backoff } from "../http/retry.js"
 import { sleep, unlessAborted } from "../signals.js"
 import type { Address, AnswerAddress, Backend } from "./backend.js"
 import { readMessages } from "./events.js"

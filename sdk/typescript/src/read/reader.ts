@@ -5,18 +5,18 @@ import {
   STREAM_CURSOR_HEADER,
   STREAM_UP_TO_DATE_HEADER,
 } from "@durable-streams/client"
-import { formatOffset, fromBase64 } from "./codec.js"
-import type { Fields, Request } from "./connection.js"
-import { type Endpoint, nextOffset, pinned } from "./endpoint.js"
-import { hasCode, unreachable } from "./errors.js"
-import type { Incoming } from "./exchange.js"
+import { formatOffset, fromBase64 } from "../codec.js"
+import { type Endpoint, nextOffset, pinned } from "../endpoint.js"
+import { hasCode, unreachable } from "../errors.js"
+import { type Bytes, FRAMES_TYPE, Unframer } from "../frames.js"
+import type { Fields, Request } from "../http/connection.js"
+import type { Incoming } from "../http/exchange.js"
+import { incarnationOf } from "../pin.js"
+import { sleep } from "../signals.js"
 import type { Entry } from "./follower.js"
-import { type Bytes, FRAMES_TYPE, Unframer } from "./frames.js"
 import type { LiveOptions } from "./live.js"
 import { lengthInStream, type Page, RECORDS_TYPE, readPage, requireType } from "./page.js"
-import { incarnationOf } from "./pin.js"
 import { type Gap, gapBetween, hasPlaceholder, historyLost, retainedOffset } from "./retention.js"
-import { sleep } from "./signals.js"
 
 /** How often a reader asks for a missing stream if it has no shared connection. */
 const CREATION_POLL_MS = 1000

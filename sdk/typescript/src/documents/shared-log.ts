@@ -1,13 +1,13 @@
 /** Keeps a replica, such as a CRDT document, in sync through one stream with snapshots. */
 
-import type { ConnectionState, Request } from "./connection.js"
-import type { Endpoint } from "./endpoint.js"
-import { hasCode, hasStatus } from "./errors.js"
-import type { Batch } from "./reader.js"
-import { protectFromRule } from "./retention.js"
+import type { Endpoint } from "../endpoint.js"
+import { hasCode, hasStatus } from "../errors.js"
+import type { ConnectionState, Request } from "../http/connection.js"
+import type { Batch } from "../read/reader.js"
+import { protectFromRule } from "../read/retention.js"
+import type { Stream } from "../stream.js"
+import type { Writer, WriterOptions } from "../write/writer.js"
 import { Snapshots } from "./snapshots.js"
-import type { Stream } from "./stream.js"
-import type { Writer, WriterOptions } from "./writer.js"
 
 /** How long the request of `sendLast` can outlast `close`. */
 const LAST_UPDATE_MS = 2000

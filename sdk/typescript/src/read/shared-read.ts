@@ -1,13 +1,13 @@
 /** The live readers of a bucket share one connection, `POST /-/read`. */
 
-import { jsonBody } from "./codec.js"
-import type { Request } from "./connection.js"
+import { jsonBody } from "../codec.js"
+import type { Request } from "../http/connection.js"
+import type { LiveRequests } from "../http/live-requests.js"
+import type { Suspensions } from "../http/suspensions.js"
+import type { StreamPath } from "../path.js"
+import { onAbort } from "../signals.js"
 import { type Entry, Follower } from "./follower.js"
-import type { LiveRequests } from "./live-requests.js"
-import type { StreamPath } from "./path.js"
 import type { Position } from "./positions.js"
-import { onAbort } from "./signals.js"
-import type { Suspensions } from "./suspensions.js"
 
 /** The server's limit for one request. */
 const MAX_STREAMS = 1000

@@ -1,8 +1,8 @@
+import { type Endpoint, pinned } from "../endpoint.js"
+import { HeadwaterError, hasStatus } from "../errors.js"
+import type { Bytes } from "../frames.js"
+import type { Request } from "../http/connection.js"
 import { append } from "./append.js"
-import type { Request } from "./connection.js"
-import { type Endpoint, pinned } from "./endpoint.js"
-import { HeadwaterError, hasStatus } from "./errors.js"
-import type { Bytes } from "./frames.js"
 import type { Producer } from "./producer.js"
 
 const BATCH_MESSAGES = 4096

@@ -1,13 +1,13 @@
 /** Concurrent appends to the streams of a bucket share requests, `POST /-/append`. */
 
-import { utf8 } from "./codec.js"
-import type { Connection } from "./connection.js"
-import { ForeignResponse, hasStatus, refusal } from "./errors.js"
-import { readJson } from "./exchange.js"
-import { type Bytes, byteLength, concat, FRAMES_TYPE, frame } from "./frames.js"
-import { isTemporary } from "./retry.js"
-import { unlessAborted } from "./signals.js"
-import type { Suspensions } from "./suspensions.js"
+import { utf8 } from "../codec.js"
+import { ForeignResponse, hasStatus, refusal } from "../errors.js"
+import { type Bytes, byteLength, concat, FRAMES_TYPE, frame } from "../frames.js"
+import type { Connection } from "../http/connection.js"
+import { readJson } from "../http/exchange.js"
+import { isTemporary } from "../http/retry.js"
+import type { Suspensions } from "../http/suspensions.js"
+import { unlessAborted } from "../signals.js"
 
 const MAX_IN_FLIGHT = 2
 /** A request that takes longer no longer delays others. */

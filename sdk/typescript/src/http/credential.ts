@@ -1,7 +1,7 @@
 /** The token of a client, and its renewal. */
 
-import { HeadwaterError, hasStatus } from "./errors.js"
-import { unlessAborted } from "./signals.js"
+import { HeadwaterError, hasStatus } from "../errors.js"
+import { unlessAborted } from "../signals.js"
 
 /** An API key, a JWT or the token of a signed link. A function is called again after a 401. */
 export type Token = string | (() => MaybeToken | Promise<MaybeToken>)

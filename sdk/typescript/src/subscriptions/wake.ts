@@ -1,6 +1,6 @@
 /** What a subscription sends when its streams have new messages. */
 
-import type { Gap } from "./retention.js"
+import type { Gap } from "../read/retention.js"
 
 export interface Cursor {
   /** The stream's id in its bucket, or its path below `/v1/stream/`. */

@@ -1,9 +1,9 @@
 /** The answer of a language model as one JSON stream: a start, tokens, and an end. */
 
-import type { Bucket } from "./bucket.js"
-import { ignore, STREAM_ENDED } from "./errors.js"
+import type { Bucket } from "../bucket.js"
+import { ignore, STREAM_ENDED } from "../errors.js"
+import type { Stream } from "../stream.js"
 import { type End, type EndReason, relay, type Source, withGrace } from "./relay.js"
-import type { Stream } from "./stream.js"
 
 export type { EndReason }
 

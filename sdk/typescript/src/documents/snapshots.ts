@@ -4,13 +4,13 @@
  * time, and publish only if the stream still has the same snapshot.
  */
 
-import { type Codec, utf8 } from "./codec.js"
-import { hasStatus, ignore } from "./errors.js"
+import { type Codec, utf8 } from "../codec.js"
+import { hasStatus, ignore } from "../errors.js"
+import { isTemporary } from "../http/retry.js"
+import type { Batch } from "../read/reader.js"
+import type { Stream } from "../stream.js"
 import type { Range } from "./ranges.js"
-import type { Batch } from "./reader.js"
-import { isTemporary } from "./retry.js"
 import type { Binding, SharedLog, SharedLogOptions } from "./shared-log.js"
-import type { Stream } from "./stream.js"
 
 const EVERY_BYTES = 256 << 10
 /** Without `snapshotEvery`, a snapshot is at most this many times as large as its new updates. */

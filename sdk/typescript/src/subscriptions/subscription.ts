@@ -1,10 +1,10 @@
 /** A durable set of cursors, which wakes a consumer when its streams have new messages. */
 
-import { jsonBody } from "./codec.js"
-import type { CallOptions, Request } from "./connection.js"
-import { readJson } from "./exchange.js"
-import { encodeSegment } from "./path.js"
-import type { Session } from "./session.js"
+import { jsonBody } from "../codec.js"
+import type { CallOptions, Request } from "../http/connection.js"
+import { readJson } from "../http/exchange.js"
+import { encodeSegment } from "../path.js"
+import type { Session } from "../session.js"
 import { type Cursor, toCursor, type Wake, type WireCursor } from "./wake.js"
 import { type Handler, type ProcessOptions, Worker, type WorkOptions } from "./worker.js"
 

@@ -1,10 +1,10 @@
 /** One HTTP request and its response, with a timeout on every wait for the network. */
 
-import { parseJson } from "./codec.js"
-import { ForeignResponse, refusal, Timeout, unreachable } from "./errors.js"
-import { type Bytes, concat } from "./frames.js"
-import { type Pin, replaced } from "./pin.js"
-import { childController, unlessAborted } from "./signals.js"
+import { parseJson } from "../codec.js"
+import { ForeignResponse, refusal, Timeout, unreachable } from "../errors.js"
+import { type Bytes, concat } from "../frames.js"
+import { type Pin, replaced } from "../pin.js"
+import { childController, unlessAborted } from "../signals.js"
 
 /** `fetch` reports no upload progress, so a body lengthens the timeout at this rate. */
 const SLOWEST_UPLOAD_BYTES_PER_MS = 16

@@ -1,11 +1,11 @@
 /** Requests that wait for news: SSE, long-polls, and the polls of a hidden tab. */
 
 import { createParser } from "eventsource-parser"
+import { ForeignResponse, hasCode, isTimeout, unreachable } from "../errors.js"
+import { childController, sleep } from "../signals.js"
 import type { Connection, Consumer, Request } from "./connection.js"
-import { ForeignResponse, hasCode, isTimeout, unreachable } from "./errors.js"
 import { type Incoming, readJson } from "./exchange.js"
 import { Backoff } from "./retry.js"
-import { childController, sleep } from "./signals.js"
 import { Suspensions } from "./suspensions.js"
 
 /** The server sends the first event at once, so a longer wait means a proxy that buffers. */

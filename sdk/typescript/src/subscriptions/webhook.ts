@@ -1,10 +1,10 @@
 /** Verifies the signatures of webhooks. */
 
-import { fromBase64, parseJson, utf8 } from "./codec.js"
-import type { Connection } from "./connection.js"
-import { HeadwaterError } from "./errors.js"
-import { readJson } from "./exchange.js"
-import { concat } from "./frames.js"
+import { fromBase64, parseJson, utf8 } from "../codec.js"
+import { HeadwaterError } from "../errors.js"
+import { concat } from "../frames.js"
+import type { Connection } from "../http/connection.js"
+import { readJson } from "../http/exchange.js"
 import { toWake, type Wake, type WireWake } from "./wake.js"
 
 const SIGNATURE = /^t=(\d+),kid=([^,]+),ed25519=([\w-]{86})$/

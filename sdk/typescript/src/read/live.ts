@@ -1,5 +1,5 @@
-import type { ConnectionState, Request } from "./connection.js"
-import { hasCode, hasStatus } from "./errors.js"
+import { hasCode, hasStatus } from "../errors.js"
+import type { ConnectionState, Request } from "../http/connection.js"
 
 export interface LiveOptions {
   /** Ends the loop, without an error. */

@@ -1,12 +1,12 @@
 /** Read, decide and append on a condition. */
 
+import { parseJson } from "../codec.js"
+import type { Endpoint } from "../endpoint.js"
+import { Conflict, HeadwaterError, ignore } from "../errors.js"
+import type { Bytes } from "../frames.js"
+import { type ReadOptions, read } from "../read/reader.js"
 import { append } from "./append.js"
-import { parseJson } from "./codec.js"
-import type { Endpoint } from "./endpoint.js"
-import { Conflict, HeadwaterError, ignore } from "./errors.js"
-import type { Bytes } from "./frames.js"
 import { keyed } from "./producer.js"
-import { type ReadOptions, read } from "./reader.js"
 import type { Appended } from "./shared-append.js"
 
 const MAX_ATTEMPTS = 1000

@@ -1,9 +1,9 @@
 /** Messages that retention has discarded, and how state is protected from that. */
 
-import { formatOffset } from "./codec.js"
-import type { Request } from "./connection.js"
-import type { Endpoint } from "./endpoint.js"
-import { HeadwaterError, ignore } from "./errors.js"
+import { formatOffset } from "../codec.js"
+import type { Endpoint } from "../endpoint.js"
+import { HeadwaterError, ignore } from "../errors.js"
+import type { Request } from "../http/connection.js"
 
 /** The messages between these offsets were discarded before the reader got them. */
 export interface Gap {

@@ -1,11 +1,11 @@
 /** The messages of one response to a read. */
 
-import { type Codec, parseJson } from "./codec.js"
-import type { Fields, Request } from "./connection.js"
-import { nextOffset } from "./endpoint.js"
-import { ForeignResponse, unreachable } from "./errors.js"
-import { type Incoming, readAll } from "./exchange.js"
-import { type Bytes, byteLength, FRAMES_TYPE, Unframer } from "./frames.js"
+import { type Codec, parseJson } from "../codec.js"
+import { nextOffset } from "../endpoint.js"
+import { ForeignResponse, unreachable } from "../errors.js"
+import { type Bytes, byteLength, FRAMES_TYPE, Unframer } from "../frames.js"
+import type { Fields, Request } from "../http/connection.js"
+import { type Incoming, readAll } from "../http/exchange.js"
 import { retainedOffset } from "./retention.js"
 
 export const RECORDS_TYPE = "application/vnd.durable-stream-records+ndjson"

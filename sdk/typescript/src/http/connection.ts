@@ -1,13 +1,13 @@
 /** Requests to one server, with credentials and retries. */
 
+import { hasCode, hasStatus } from "../errors.js"
+import type { Bytes } from "../frames.js"
+import { LINK_PREFIX } from "../link.js"
+import type { Pin } from "../pin.js"
+import { sleep } from "../signals.js"
 import { Credential, type Token, TokenFailure } from "./credential.js"
-import { hasCode, hasStatus } from "./errors.js"
 import { exchange, type Incoming, readAll } from "./exchange.js"
-import type { Bytes } from "./frames.js"
-import { LINK_PREFIX } from "./link.js"
-import type { Pin } from "./pin.js"
 import { Backoff, isFromProxy, isTemporary, MAX_RETRY_AFTER_MS, retryAfterMs } from "./retry.js"
-import { sleep } from "./signals.js"
 
 /** A live reader fails when the server has refused so many new tokens in a row. */
 const MAX_REFUSED_TOKENS = 3

@@ -1,6 +1,6 @@
 /** Which failures are retried, and when (docs/clients.md). */
 
-import { ForeignResponse, HeadwaterError, hasCode } from "./errors.js"
+import { ForeignResponse, HeadwaterError, hasCode } from "../errors.js"
 
 const FIRST_DELAY_MS = 100
 const MAX_DELAY_MS = 2000

@@ -10,8 +10,8 @@ import {
   modifyAwarenessUpdate,
   removeAwarenessStates,
 } from "y-protocols/awareness"
+import type { Stream } from "../stream.js"
 import { type Binding, SharedLog, type SharedLogOptions } from "./shared-log.js"
-import type { Stream } from "./stream.js"
 
 const THROTTLE_MS = 100
 const SNAPSHOT_BYTES = 32 << 10

@@ -1,8 +1,8 @@
 /** Copies the output of a model into a stream, and ends the stream with the reason. */
 
-import { hasCode, hasStatus, STREAM_ENDED } from "./errors.js"
-import { childController, onAbort, sleep, unlessAborted } from "./signals.js"
-import type { Stream } from "./stream.js"
+import { hasCode, hasStatus, STREAM_ENDED } from "../errors.js"
+import { childController, onAbort, sleep, unlessAborted } from "../signals.js"
+import type { Stream } from "../stream.js"
 
 /** While the model is silent, the writer checks this often whether the answer was stopped. */
 const SILENCE_MS = 1000

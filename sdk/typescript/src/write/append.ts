@@ -6,13 +6,13 @@ import {
   PRODUCER_SEQ_HEADER,
   STREAM_CLOSED_HEADER,
 } from "@durable-streams/client"
-import { utf8 } from "./codec.js"
-import type { Request } from "./connection.js"
-import { type Endpoint, nextOffset } from "./endpoint.js"
-import { refusal } from "./errors.js"
-import { type Incoming, readAll, readJson } from "./exchange.js"
-import { type Bytes, byteLength, concat, frame } from "./frames.js"
-import { replaced } from "./pin.js"
+import { utf8 } from "../codec.js"
+import { type Endpoint, nextOffset } from "../endpoint.js"
+import { refusal } from "../errors.js"
+import { type Bytes, byteLength, concat, frame } from "../frames.js"
+import type { Request } from "../http/connection.js"
+import { type Incoming, readAll, readJson } from "../http/exchange.js"
+import { replaced } from "../pin.js"
 import { encodeId, type Producer } from "./producer.js"
 import { type Appended, MAX_SHARED_BYTES } from "./shared-append.js"
 
