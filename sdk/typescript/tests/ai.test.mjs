@@ -24,9 +24,8 @@ async function start(t, server = shared.server, url = server.url) {
   function open({ sync = true, transport: options, ...init } = {}) {
     const transport = new HeadwaterChatTransport({ api: backend.api, ...options })
     const chat = new Chat({ id, transport, ...init })
-    const setMessages = (messages) => Object.assign(chat, { messages })
     const onError = (syncError) => Object.assign(chat, { syncError })
-    if (sync) chat.leave = transport.sync({ ...chat, setMessages }, { onError })
+    if (sync) chat.leave = transport.sync(chat, { onError, onLoaded: () => onError(undefined) })
     t.after(() => chat.leave?.())
     return chat
   }
@@ -168,6 +167,67 @@ describe("chat", { concurrency: true }, () => {
     assert.deepEqual(toolCalls, [])
   })
 
+  test("tool results from three tabs start the model once", async (t) => {
+    const { backend, open, ask } = await start(t)
+    const tabs = ["a", "b", "c"].map((output, index) =>
+      open({
+        sendAutomaticallyWhen: lastAssistantMessageIsCompleteWithToolCalls,
+        onToolCall({ toolCall: { toolCallId } }) {
+          void tabs[index].addToolOutput({ tool: "confirm", toolCallId, output })
+        },
+      }),
+    )
+    const step = await ask(tabs[0], "Go?")
+    step.say("Hm")
+    await shows(tabs, "streaming", "Go?", "Hm")
+    step.use("confirm")
+    const last = await backend.call()
+    const posts = () => backend.requests.filter(({ method }) => method === "POST").length
+    await until(() => posts() === 4)
+    last.say("Go")
+    last.finish()
+    const stored = () => backend.store.load(tabs[0].id).then(shown)
+    await until(async () => (await stored())[1].endsWith("|Go"))
+    await shows(tabs, "ready", ...(await stored()))
+    assert.deepEqual([posts(), backend.waitingCalls], [4, []])
+  })
+
+  test("a stop from another tab causes no automatic request", async (t) => {
+    const { backend, open, ask } = await start(t)
+    const sendAutomaticallyWhen = () => true
+    const [first, second] = [open({ sendAutomaticallyWhen }), open({ sendAutomaticallyWhen })]
+    const call = await ask(first, "Hi")
+    call.say("a")
+    await shows([first, second], "streaming", "Hi", "a")
+    // The second tab stops reading at once, and gets this from the store.
+    backend.intercept = async ({ method }) => {
+      if (method !== "DELETE") return
+      call.say("b")
+      await shows([first], "streaming", "Hi", "ab")
+    }
+    await second.stop()
+    await shows([first, second], "ready", "Hi", "ab")
+    assert.equal(backend.requests.filter(({ method }) => method === "POST").length, 1)
+  })
+
+  test("the stop that @ai-sdk/react 4 makes on unmount does not end the answer", async (t) => {
+    const { backend, open, ask } = await start(t)
+    const [first, second] = [open(), open()]
+    const call = await ask(first, "Hi")
+    call.say("a")
+    await shows([first, second], "streaming", "Hi", "a")
+    for (const chat of [first, second]) {
+      void chat.stop()
+      chat.leave()
+    }
+    const returned = open()
+    await shows([returned], "streaming", "Hi", "a")
+    call.say("b")
+    call.finish()
+    await shows([returned], "ready", "Hi", "ab")
+    assert.ok(backend.requests.every(({ method }) => method !== "DELETE"))
+  })
+
   test("a regenerated answer replaces the old one, and two answers stay stored", async (t) => {
     const { backend, bucket, id, open, converse } = await start(t)
     const [first, second] = [open(), open()]
@@ -183,6 +243,7 @@ describe("chat", { concurrency: true }, () => {
     const answers = () => all(bucket.list({ prefix: `answer-${id}` }))
     await until(async () => (await answers()).length === 2)
     await backend.store.delete(id)
+    await shows([first, second], "ready")
     assert.deepEqual([await answers(), await backend.store.load(id)], [[], []])
   })
 
@@ -220,7 +281,7 @@ describe("chat", { concurrency: true }, () => {
     await shows([chat, open()], "ready", "1", "o", "2", "two")
   })
 
-  test("the sync retries a 502 of the backend, sends its headers, and ends at a 403", async (t) => {
+  test("the sync retries a 502 of the backend, sends its headers, and reports a 403 until it ends", async (t) => {
     const { backend, open, converse } = await start(t)
     await converse(open({ sync: false }), "1", "one")
     const statuses = [502, 502]
@@ -231,6 +292,9 @@ describe("chat", { concurrency: true }, () => {
     backend.intercept = () => new Response(null, { status: 403 })
     const refused = open()
     await until(() => refused.syncError?.status === 403)
+    backend.intercept = () => undefined
+    await shows([refused], "ready", "1", "one")
+    assert.equal(refused.syncError, undefined)
   })
 
   test("the backend refuses ids that could name another stream", async (t) => {

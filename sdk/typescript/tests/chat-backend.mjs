@@ -61,7 +61,7 @@ export async function startBackend(t, bucket) {
     },
   })
   const store = new ChatStore(bucket, { onError: (error) => errors.push(error) })
-  const backend = { store, errors, requests: [], intercept: () => undefined }
+  const backend = { store, errors, waitingCalls: calls, requests: [], intercept: () => undefined }
 
   async function route(request) {
     if (request.method !== "POST") return store.handle(request)

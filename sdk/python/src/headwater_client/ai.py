@@ -1,6 +1,7 @@
 """The server half of `HeadwaterChatTransport`, for pages that use the AI SDK's `useChat`."""
 
 import asyncio
+import hashlib
 import logging
 import re
 import secrets
@@ -45,17 +46,18 @@ class AsyncChatStore:
         """The response to the transport's POST. It stops an earlier answer of the chat.
 
         `chunks` are those of the AI SDK's UI message stream. They are written in the background.
+        They are not read if another tab has sent the results of the same tool calls.
         """
-        chat, answer_id = self._chat(chat_id), secrets.token_hex(12)
-        answer = self._answer(chat_id, answer_id).with_incarnation()
-        await asyncio.gather(self._create(chat), self._create(answer))
-        start = await answer.append({"type": "start", "messages": list(messages)})
-        await chat.append({"answer": answer_id})
-        is_continued = bool(messages) and messages[-1].get("role") == "assistant"
-        self._spawn(_write(answer, chunks, messages[-1]["id"] if is_continued else answer_id))
-        self._spawn(self._end_earlier(chat_id, answer_id))
-        address = await _address(answer, start.offset)
-        return {"answer": {**address, "id": answer_id, "closed": False}}
+        continued = messages[-1] if messages and messages[-1].get("role") == "assistant" else None
+        if continued:
+            address = await self._begin_once(chat_id, _continuation_id(continued), messages)
+        else:
+            address = await self._begin(chat_id, secrets.token_hex(12), messages)
+        if not address.get("isShared"):
+            answer = self._answer(chat_id, address["id"]).with_incarnation()
+            self._spawn(_write(answer, chunks, (continued or address)["id"]))
+            self._spawn(self._end_earlier(chat_id, address["id"]))
+        return {"answer": address}
 
     async def locate(self, chat_id: str, query: Mapping[str, str]) -> Json:
         """The response to the transport's GET. `chat_id` is its query parameter `id`."""
@@ -90,6 +92,27 @@ class AsyncChatStore:
         task = asyncio.create_task(logged())
         self._tasks.add(task)
         task.add_done_callback(self._tasks.discard)
+
+    async def _begin(self, chat_id: str, answer_id: str, messages: Sequence[Json]) -> Json:
+        """Raises `Conflict` if the answer has begun already."""
+        chat, answer = self._chat(chat_id), self._answer(chat_id, answer_id)
+        await asyncio.gather(self._create(chat), self._create(answer))
+        event = {"type": "start", "messages": list(messages)}
+        start = await answer.append(event, expect_offset="-1")
+        await chat.append({"answer": answer_id})
+        return {**await _address(answer, start.offset), "id": answer_id, "closed": False}
+
+    async def _begin_once(self, chat_id: str, answer_id: str, messages: Sequence[Json]) -> Json:
+        """Each tab runs the tools of the page and sends their results. The first one counts."""
+        answer = self._answer(chat_id, answer_id)
+        answers, _ = await self._turns(chat_id, RECENT_TURNS)
+        if answer_id not in answers[:-1]:
+            with ignoring("OFFSET_MISMATCH", "STREAM_CLOSED"):
+                return await self._begin(chat_id, answer_id, messages)
+            last = [event async for batch in answer.read(last=1) for event in batch.messages]
+            if any(event.get("reason", "complete") != "complete" for event in last):
+                return await self._begin(chat_id, secrets.token_hex(12), messages)
+        return {**await _address(answer, "-1"), "id": answer_id, "closed": False, "isShared": True}
 
     async def _create(self, stream: AsyncStream) -> None:
         with ignoring("STREAM_EXISTS"):
@@ -179,6 +202,12 @@ async def _interrupt(answer: AsyncStream, offset: str) -> None:
 async def _address(stream: AsyncStream, offset: str) -> Json:
     link = await stream.link()
     return {"url": link.url.partition("?")[0], "token": link.token, "offset": offset}
+
+
+def _continuation_id(message: Json) -> str:
+    """The same in each tab, also if their tools have returned different results."""
+    shape = [part.get("toolCallId", part.get("type")) for part in message.get("parts", [])]
+    return hashlib.sha256(repr([message["id"], shape]).encode()).hexdigest()[:24]
 
 
 def _checked(pattern: str, value: object) -> str:

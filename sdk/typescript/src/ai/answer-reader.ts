@@ -24,18 +24,29 @@ export function readAnswer(
   const reading = childController(signal)
   let isCancelled = false
   let ended = Promise.resolve()
+  let failure: { error: unknown } | undefined
+  // An error drops the queued chunks, so it waits until they are read.
+  const failIfDrained = (controller: ReadableStreamDefaultController) => {
+    if (failure && controller.desiredSize === 1) controller.error(failure.error)
+  }
   const chunks = new ReadableStream<UIMessageChunk>({
     start(controller) {
       const pump = async () => {
         for await (const chunk of follow(backend, answer, reading.signal, isResume)) {
+          if (chunk.type === "abort") throw stopped()
           controller.enqueue(chunk)
         }
-        if (!isCancelled) controller.close()
+        if (reading.signal.aborted) throw stopped()
+        controller.close()
       }
       ended = pump()
-        .catch((error) => controller.error(error))
+        .catch((error) => {
+          failure = { error }
+          if (!isCancelled) failIfDrained(controller)
+        })
         .finally(() => reading.abort())
     },
+    pull: failIfDrained,
     cancel() {
       isCancelled = true
       reading.abort()
@@ -43,6 +54,9 @@ export function readAnswer(
   })
   return { chunks, ended }
 }
+
+/** After this error `useChat` is ready. After a regular end it might also send the next request. */
+const stopped = () => new DOMException("The answer was stopped.", "AbortError")
 
 async function* follow(
   backend: Backend,

@@ -14,10 +14,12 @@ export interface Address {
   offset: string
 }
 
-export type AnswerAddress = Address & { id: string; closed: boolean }
+/** `isShared` means that another tab has asked for this answer first. */
+export type AnswerAddress = Address & { id: string; closed: boolean; isShared?: boolean }
 export type ChatAddress = { chat: Address; answer: AnswerAddress | null }
 
 export class Backend {
+  readonly chatId: string
   readonly #connection: Connection
   readonly #path: string
   readonly #query: Fields
@@ -26,6 +28,7 @@ export class Backend {
   constructor(api: string, id: string, fetch: (url: URL, init: RequestInit) => Promise<Response>) {
     const { origin, pathname, searchParams } = new URL(api, globalThis.location?.href)
     this.#connection = new Connection(origin, null, { fetch })
+    this.chatId = id
     this.#path = pathname
     this.#query = { ...Object.fromEntries(searchParams), id }
   }

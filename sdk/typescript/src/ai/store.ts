@@ -1,8 +1,11 @@
 /** The server half: stores answers, and tells pages where to read them. */
 
+import { blake3 } from "@noble/hashes/blake3.js"
+import { bytesToHex } from "@noble/hashes/utils.js"
 import type { UIMessage, UIMessageChunk } from "ai"
 import { relay, type Source } from "../answers/relay.js"
 import type { Bucket } from "../bucket.js"
+import { utf8 } from "../codec.js"
 import { ignore, STREAM_ENDED } from "../errors.js"
 import type { Stream } from "../stream.js"
 import { randomId } from "../write/producer.js"
@@ -50,22 +53,23 @@ export class ChatStore {
   ): Promise<Response> {
     if (!matches(CHAT_ID, id) || !Array.isArray(messages)) return badRequest()
     const { waitUntil, onError = console.error } = this.#options
-    const [answerId, model] = [randomId(), new AbortController()]
-    const answer = this.#answer(id, answerId).withIncarnation()
+    const model = new AbortController()
+    const continued = continuedMessage(messages)
     try {
-      // The model begins while the streams are created.
-      const chunks = await generate(model.signal)
-      const [offset, link] = await Promise.all([
-        this.#begin(id, answerId, answer, messages),
-        addressOf(answer),
-      ])
-      const messageId = continuedMessage(messages)?.id ?? answerId
+      // The model begins while the streams are created, unless another tab may start it too.
+      const early = continued ? undefined : await generate(model.signal)
+      const address = await (continued
+        ? this.#beginOnce(id, continuationId(continued), messages)
+        : this.#begin(id, randomId(), messages))
+      if (address.isShared) return json({ answer: address })
+      const chunks = async () => early ?? generate(model.signal)
+      const answer = this.#answer(id, address.id).withIncarnation()
       const writing = Promise.all([
-        write(answer, withMessageId(chunks, messageId), model).catch(onError),
-        this.#endEarlier(id, answerId).catch(onError),
+        write(answer, withMessageId(chunks, continued?.id ?? address.id), model).catch(onError),
+        this.#endEarlier(id, address.id).catch(onError),
       ])
       waitUntil?.(writing)
-      return json({ answer: { ...link, id: answerId, closed: false, offset } })
+      return json({ answer: address })
     } catch (error) {
       model.abort()
       throw error
@@ -110,15 +114,37 @@ export class ChatStore {
     }
   }
 
-  /** Returns the offset of the answer's first chunk. */
-  async #begin(id: string, answerId: string, answer: Stream<ChatEvent>, messages: UIMessage[]) {
+  /** Throws `Conflict` if the answer has begun already. */
+  async #begin(id: string, answerId: string, messages: UIMessage[]): Promise<AnswerAddress> {
+    const answer = this.#answer(id, answerId)
     const options = { inheritRule: false, ttlSeconds: this.#options.ttlSeconds }
-    const [offset] = await Promise.all([
-      answer.create(options).then(() => answer.append([{ type: "start", messages }])),
+    const start = () => answer.append([{ type: "start", messages }], { expectOffset: "-1" })
+    const [offset, link] = await Promise.all([
+      answer.create(options).then(start),
+      addressOf(answer),
       this.#chat(id).create(options).catch(ignore("STREAM_EXISTS")),
     ])
     await this.#chat(id).append([{ answer: answerId }])
-    return offset
+    return { ...link, id: answerId, closed: false, offset }
+  }
+
+  /** Each tab runs the tools of the page and sends their results. Only the first starts the model. */
+  async #beginOnce(id: string, answerId: string, messages: UIMessage[]): Promise<AnswerAddress> {
+    const answer = this.#answer(id, answerId)
+    const { answers } = await this.#turns(id, RECENT_TURNS)
+    if (!answers.slice(0, -1).includes(answerId)) {
+      const hasBegun = ignore("OFFSET_MISMATCH", "STREAM_CLOSED", "STREAM_EXISTS")
+      const begun = await this.#begin(id, answerId, messages).catch(hasBegun)
+      if (begun) return begun
+      if (await hasFailed(answer)) return this.#begin(id, randomId(), messages)
+    }
+    return {
+      ...(await addressOf(answer)),
+      id: answerId,
+      closed: false,
+      offset: "-1",
+      isShared: true,
+    }
   }
 
   /** The previous answer stays, since a page may still read it. */
@@ -199,14 +225,30 @@ async function write(
 }
 
 /** Without an id from the server, each tab would give the message another one. */
-async function* withMessageId(chunks: Chunks, messageId: string): AsyncGenerator<UIMessageChunk> {
+async function* withMessageId(
+  chunks: () => Promise<Chunks>,
+  messageId: string,
+): AsyncGenerator<UIMessageChunk> {
   let isFirst = true
-  for await (const chunk of chunks as Source<UIMessageChunk>) {
+  for await (const chunk of (await chunks()) as Source<UIMessageChunk>) {
     if (isFirst && chunk.type !== "start") yield { type: "start", messageId }
     const isStart = isFirst && chunk.type === "start"
     yield isStart ? { ...chunk, messageId: chunk.messageId ?? messageId } : chunk
     isFirst = false
   }
+}
+
+/** The same in each tab, also if their tools have returned different results. */
+function continuationId({ id, parts }: UIMessage): string {
+  const shape = parts.map((part) => ("toolCallId" in part ? part.toolCallId : part.type))
+  return bytesToHex(blake3(utf8(JSON.stringify([id, shape])), { dkLen: 12 }))
+}
+
+async function hasFailed(answer: Stream<ChatEvent>): Promise<boolean> {
+  for await (const { messages } of answer.read({ last: 1 })) {
+    if (messages.some((event) => event.type === "end" && event.reason !== "complete")) return true
+  }
+  return false
 }
 
 async function addressOf<T>(stream: Stream<T>): Promise<Omit<Address, "offset">> {

@@ -1,30 +1,41 @@
 /** Keeps the messages of one `useChat` equal to the stored chat. */
 
-import type { UIMessage } from "ai"
-import { ignore, STREAM_ENDED } from "../errors.js"
+import type { UIMessage, UIMessageChunk } from "ai"
+import { hasCode, STREAM_ENDED } from "../errors.js"
 import { Backoff } from "../http/retry.js"
 import { sleep, unlessAborted } from "../signals.js"
 import type { Address, AnswerAddress, Backend } from "./backend.js"
 import { readMessages } from "./events.js"
 
-/** These members of the result of `useChat`. */
+/** The time between tries after the backend has refused a request, for example during a login. */
+const REFUSAL_DELAY_MS = 5000
+
+/** The result of `useChat`, or an instance of `Chat`. */
 export interface SyncedChat<M extends UIMessage = UIMessage> {
   id: string
-  setMessages: (messages: M[]) => void
+  messages?: M[]
+  setMessages?: (messages: M[]) => void
   sendMessage: (message: undefined, options: { metadata: unknown }) => Promise<void>
+  clearError?: () => void
 }
 
 export interface SyncOptions {
-  /** Called once, when the chat has the stored messages. */
+  /** Called when the chat has the stored messages: at first, and again after `onError`. */
   onLoaded?: () => void
-  /** Gets a failure that has ended the sync, such as a 403. Default: `console.error`. */
+  /** Gets a refusal, such as a 403. The sync tries again every 5 s. Default: `console.error`. */
   onError?: (error: unknown) => void
+}
+
+export interface Reading {
+  chunks: ReadableStream<UIMessageChunk>
+  /** Resolves at the end: with the answer's id, or with null if the chat differs from the store. */
+  shown: Promise<string | null>
 }
 
 /** As the `metadata` of a request, it makes the transport read an answer instead of asking for one. */
 export class Attachment {
-  /** An automatic request after the answer has the same metadata. */
-  isUsed = false
+  /** Set by the first request. An automatic one after the answer has the same metadata. */
+  reading?: Reading
 
   constructor(
     readonly answer: AnswerAddress,
@@ -38,8 +49,9 @@ export class ChatSync<M extends UIMessage> {
   readonly #options: SyncOptions
   readonly #signal: AbortSignal
   #isLoaded = false
+  #hasFailed = false
   /** The answer that the chat shows. */
-  #shown?: string
+  #shown?: string | null
   /** The page's last question, until its answer has ended. */
   #question: Promise<unknown> = Promise.resolve()
 
@@ -53,21 +65,24 @@ export class ChatSync<M extends UIMessage> {
   async run(): Promise<void> {
     const { onError = console.error } = this.#options
     const backoff = new Backoff()
-    try {
-      for (;;) {
-        const hasPassed = await this.#step().catch(ignore(...STREAM_ENDED, "STREAM_REPLACED"))
-        if (hasPassed) backoff.reset()
-        else await sleep(backoff.next(), this.#signal)
+    while (!this.#signal.aborted) {
+      try {
+        await this.#step()
+        backoff.reset()
+      } catch (error) {
+        if (this.#signal.aborted) return
+        const hasEnded = hasCode(error, ...STREAM_ENDED)
+        this.#hasFailed ||= !hasEnded
+        if (!hasEnded) onError(error)
+        await sleep(hasEnded ? backoff.next() : REFUSAL_DELAY_MS, this.#signal).catch(() => {})
       }
-    } catch (error) {
-      if (!this.#signal.aborted) onError(error)
     }
   }
 
-  /** The page asks a question. `answered` resolves with the id of the answer when that has ended. */
-  expect(answered: Promise<string | undefined>): void {
-    const done = answered.then((id) => {
-      this.#shown = id ?? this.#shown
+  /** The page has an answer of its own. `shown` is that of its `Reading`, or nothing on failure. */
+  expect(shown: Promise<string | null | undefined>): void {
+    const done = shown.then((id) => {
+      if (id !== undefined) this.#shown = id
     })
     this.#question = Promise.all([this.#question, done]).then(() => {})
   }
@@ -85,22 +100,25 @@ export class ChatSync<M extends UIMessage> {
   }
 
   /** Shows the newest answer, or waits for the next one. */
-  async #step(): Promise<true> {
+  async #step(): Promise<void> {
     const [signal, question] = [this.#signal, this.#question]
     await unlessAborted(question, signal)
     const { chat, answer } = await this.#backend.locate({ signal, retryForMs: Infinity })
     const news = answer && answer.id !== this.#shown && (await this.#load(answer))
-    if (question !== this.#question) return true
+    if (question !== this.#question) return
     if (!news) {
-      this.#show()
-      await this.#nextTurn(chat)
-      return true
+      const isDeleted = !answer && this.#shown !== undefined
+      if (isDeleted) this.#shown = undefined
+      this.#show(isDeleted ? [] : undefined)
+      return this.#nextTurn(chat)
     }
     this.#shown = answer.id
     this.#show(news as M[])
-    if (answer.closed) return true
-    await this.#chat.sendMessage(undefined, { metadata: new Attachment(answer, signal) })
-    return true
+    this.#chat.clearError?.()
+    if (answer.closed) return
+    const attachment = new Attachment(answer, signal)
+    await this.#chat.sendMessage(undefined, { metadata: attachment })
+    if ((await attachment.reading?.shown) === null && this.#shown === answer.id) this.#shown = null
   }
 
   /** The chunks of a running answer go through `useChat`, which then also has its status. */
@@ -114,7 +132,8 @@ export class ChatSync<M extends UIMessage> {
   }
 
   async #nextTurn(chat: Address) {
-    const options = { offset: chat.offset, waitForCreation: true, signal: this.#signal }
+    const { offset } = chat
+    const options = { offset, waitForCreation: offset === "-1", signal: this.#signal }
     for await (const { messages } of this.#backend.turns(chat).follow(options)) {
       if (messages.length > 0) return
     }
@@ -122,8 +141,10 @@ export class ChatSync<M extends UIMessage> {
 
   #show(messages?: M[]) {
     this.#signal.throwIfAborted()
-    if (messages) this.#chat.setMessages(messages)
-    if (!this.#isLoaded) this.#options.onLoaded?.()
+    if (messages && this.#chat.setMessages) this.#chat.setMessages(messages)
+    else if (messages) this.#chat.messages = messages
+    if (!this.#isLoaded || this.#hasFailed) this.#options.onLoaded?.()
     this.#isLoaded = true
+    this.#hasFailed = false
   }
 }

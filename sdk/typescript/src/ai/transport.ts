@@ -1,10 +1,10 @@
 /** The page's half: asks the backend, and reads the answers from Headwater. */
 
 import { type ChatTransport, HttpChatTransport, type UIMessage, type UIMessageChunk } from "ai"
-import { childController, unlessAborted } from "../signals.js"
-import { type AnswerReading, readAnswer } from "./answer-reader.js"
+import { childController, onAbort, unlessAborted } from "../signals.js"
+import { readAnswer } from "./answer-reader.js"
 import { type AnswerAddress, Backend } from "./backend.js"
-import { Attachment, ChatSync, type SyncedChat, type SyncOptions } from "./sync.js"
+import { Attachment, ChatSync, type Reading, type SyncedChat, type SyncOptions } from "./sync.js"
 
 type Send<M extends UIMessage> = Parameters<ChatTransport<M>["sendMessages"]>[0]
 type Reconnect = Parameters<ChatTransport<UIMessage>["reconnectToStream"]>[0] & {
@@ -12,8 +12,16 @@ type Reconnect = Parameters<ChatTransport<UIMessage>["reconnectToStream"]>[0] & 
 }
 type Chunks = ReadableStream<UIMessageChunk>
 
-/** Counts the calls of `reconnectToStream`, in all transports: a page may create one on each render. */
-let resumes = 0
+/**
+ * Chats that the page is leaving or resuming in this turn of the event loop. `useChat` then aborts
+ * its request too, which is no stop by the user. A page may create a transport on each render.
+ */
+const switching = new Set<string>()
+
+function markSwitching(chatId: string) {
+  switching.add(chatId)
+  queueMicrotask(() => queueMicrotask(() => switching.delete(chatId)))
+}
 
 /**
  * Replaces `DefaultChatTransport`, and takes its options. The route at `api` uses `ChatStore`.
@@ -37,6 +45,7 @@ export class HeadwaterChatTransport<M extends UIMessage = UIMessage> extends Htt
     this.#syncs.set(chat.id, sync)
     void sync.run()
     return () => {
+      markSwitching(chat.id)
       running.abort()
       if (this.#syncs.get(chat.id) === sync) this.#syncs.delete(chat.id)
     }
@@ -45,23 +54,22 @@ export class HeadwaterChatTransport<M extends UIMessage = UIMessage> extends Htt
   override async sendMessages(options: Send<M>): Promise<Chunks> {
     const { chatId, metadata, abortSignal } = options
     const backend = this.#backend(chatId, options.headers)
-    if (metadata instanceof Attachment && !metadata.isUsed) {
-      metadata.isUsed = true
-      return this.#read(backend, metadata.answer, abortSignal, { signal: metadata.signal }).chunks
-    }
     const sync = this.#syncs.get(chatId)
+    if (metadata instanceof Attachment && !metadata.reading) {
+      metadata.reading = this.#read(backend, metadata.answer, abortSignal, metadata)
+      return metadata.reading.chunks
+    }
     // A stop does not abort the request, because only its response names the answer to stop.
-    const asked = this.#ask(options, sync).then((answer) => ({
-      id: answer.id,
-      ...this.#read(backend, answer, abortSignal),
-    }))
-    sync?.expect(asked.then(({ id, ended }) => ended.then(() => id)).catch(() => undefined))
+    const asked = this.#ask(options, sync).then((answer) =>
+      this.#read(backend, answer, abortSignal),
+    )
+    sync?.expect(asked.then(({ shown }) => shown).catch(() => undefined))
     return (await unlessAborted(asked, abortSignal)).chunks
   }
 
   override async reconnectToStream(options: Reconnect): Promise<Chunks | null> {
-    resumes++
     const { chatId, abortSignal: signal } = options
+    markSwitching(chatId)
     // The sync shows the running answer already.
     if (this.#syncs.has(chatId)) return null
     const backend = this.#backend(chatId, options.headers)
@@ -95,19 +103,25 @@ export class HeadwaterChatTransport<M extends UIMessage = UIMessage> extends Htt
     answer: AnswerAddress,
     stop?: AbortSignal,
     { signal, isResume }: { signal?: AbortSignal; isResume?: boolean } = {},
-  ): AnswerReading {
+  ): Reading {
     const reading = childController(signal)
-    const onStop = async () => {
-      const before = resumes
+    let stopping: Promise<void> | undefined
+    const onStop = () => {
       reading.abort()
-      await Promise.resolve()
-      // A second `resumeStream` also aborts the first one, and then calls the transport at once.
-      if (!isResume || resumes === before) await backend.stop(answer).catch(console.error)
+      stopping = Promise.resolve().then(async () => {
+        if (!switching.has(backend.chatId)) await backend.stop(answer).catch(console.error)
+      })
     }
-    stop?.addEventListener("abort", onStop, { signal: reading.signal })
-    if (stop?.aborted) void onStop()
+    const remove = onAbort(stop, onStop)
     const { chunks, ended } = readAnswer(backend, answer, { signal: reading.signal, isResume })
-    return { chunks, ended: ended.finally(() => reading.abort()) }
+    const shown = ended.then(async () => {
+      remove()
+      reading.abort()
+      await stopping
+      // The stored answer can be longer after a stop, and has another tab's tool results if shared.
+      return stopping || answer.isShared ? null : answer.id
+    })
+    return { chunks, shown }
   }
 
   #backend(chatId: string, more?: HeadersInit): Backend {
