@@ -125,3 +125,11 @@ def test_finish_interrupted_ends_only_started_open_answers_with_the_prefix(clien
     finish_interrupted(bucket, name)
     expected = ["start,interrupted", "", "start,complete", "start"]
     assert [shown(messages(stream.read())) for stream in streams] == expected
+
+
+def test_a_token_that_is_none_is_stored_as_empty_text_and_other_types_raise(client, name):
+    stream = client.stream(f"demo/{name}")
+    stream.create()
+    with pytest.raises(TypeError):
+        write_answer(stream, ["a", None, 7])
+    assert [event.get("text") for event in messages(stream.read())] == [None, "a", "", None]

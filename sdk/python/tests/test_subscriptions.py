@@ -205,3 +205,14 @@ async def test_the_key_set_is_cached_and_fetched_again_for_a_new_key(server, nam
         monkeypatch.setattr(_webhooks, "MAX_AGE_SECONDS", -1)
         with refused("INVALID_SIGNATURE"):
             await client.verify_webhook(*old)
+
+
+def test_a_handler_that_returns_after_a_cancellation_is_acknowledged(client, name):
+    bucket, shutdown = client.bucket("demo"), Cancellation()
+    job, subscription = bucket.stream(name), bucket.subscription(name)
+    job.create()
+    subscription.create(streams=[name], wake_stream=f"{name}-wakes")
+    job.append(1)
+    with pytest.raises(Cancelled), shutdown:
+        subscription.work(lambda *_: shutdown.cancel())
+    asyncio.run(until(lambda: not subscription.info().streams[0].pending))

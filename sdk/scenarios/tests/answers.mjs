@@ -1,5 +1,5 @@
 import assert from "node:assert/strict"
-import { until } from "./context.mjs"
+import { sleep, until } from "./context.mjs"
 import { afterServer, drop, refuse } from "./proxy.mjs"
 
 const shown = (events) => events.map((event) => event.text ?? event.reason ?? event.type).join()
@@ -34,10 +34,15 @@ export default {
     await until(async () => shown(await context.stored(path)) === "start,a,stopped")
   },
 
-  async "cancelling ends an answer while the server is down"(context) {
-    const { answer } = await silentAnswer(context, { retry_for_ms: 3_600_000 })
-    context.proxy.always(/./, refuse(502))
+  async "an answer that is cancelled during an outage returns, and gets its end later"(context) {
+    const { proxy, stored } = context
+    const { path, answer } = await silentAnswer(context, { retry_for_ms: 3_600_000 })
+    const { rule } = proxy
+    proxy.always(/./, refuse(502))
     await answer.cancel()
+    await sleep(2500)
+    proxy.rule = rule
+    await until(async () => shown(await stored(path)) === "start,a,stopped")
   },
 
   async "a second writer of an answer is refused"(context) {

@@ -167,6 +167,18 @@ test("a subscription is paused, linked, moved, listed and deleted", async () => 
   await assert.rejects(subscription.work(assert.fail), { code: "SUBSCRIPTION_NOT_FOUND" })
 })
 
+test("a handler that returns after the worker's abort is acknowledged", async () => {
+  const [job, stop] = [await demo.stream("job").create(), new AbortController()]
+  const options = { streams: ["job"], wakeStream: "job-wakes" }
+  const subscription = await demo.subscription("jobs").create(options)
+  await job.append([1])
+  await subscription.work(async () => {
+    stop.abort()
+    await job.head()
+  }, stop)
+  await until(async () => (await subscription.info()).pendingStreams === 0)
+})
+
 test("the wake of a webhook is processed, with a gap for discarded messages", async (t) => {
   const subscription = client.subscription("hook")
   const batches = []

@@ -1,6 +1,7 @@
 """The answer of a language model as one JSON stream: a start, tokens, and an end."""
 
 import asyncio
+import math
 from collections.abc import AsyncIterable, Iterable
 from contextlib import suppress
 from typing import Literal
@@ -28,7 +29,11 @@ async def write(stream: AsyncStream, tokens: Tokens) -> Outcome:
     except asyncio.CancelledError:
         answer.stop()
         scheduler.finish_before_close(task)
-        scheduler.loop.call_later(GRACE_SECONDS, task.cancel)
+        # The caller waits less long than the end is retried.
+        limit = max(stream._session.single.seconds, GRACE_SECONDS)
+        if limit < math.inf:
+            timer = scheduler.loop.call_later(limit, task.cancel)
+            task.add_done_callback(lambda _: timer.cancel())
         with suppress(Cancelled):
             await scheduler.join(task, GRACE_SECONDS)
         raise
@@ -114,9 +119,12 @@ class _Answer:
             return False, None
         return error is None, error
 
-    def _encode(self, text: str) -> bytes:
+    def _encode(self, text: str | None) -> bytes:
+        """Some models end with a chunk whose content is None."""
+        if not isinstance(text, str | None):
+            raise TypeError(f"a token is a str, not {type(text).__name__}")
         self._token_count += 1
-        return b'{"type":"token","text":%b}' % to_json(text)
+        return b'{"type":"token","text":%b}' % to_json(text or "")
 
     async def _watch(self) -> None:
         """Raises when the stream takes no more tokens. Without tokens, no append would show it."""

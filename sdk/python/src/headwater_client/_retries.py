@@ -2,6 +2,7 @@
 
 import math
 import random
+import ssl
 import time
 from collections.abc import Iterator
 from typing import NamedTuple
@@ -40,6 +41,13 @@ def is_temporary(error: HeadwaterError) -> bool:
     return error.status >= 500 and not is_final
 
 
+def _is_untrusted(error: BaseException | None) -> bool:
+    """Whether the server's certificate was refused. Later, a captive portal can be the cause."""
+    while error and not isinstance(error, ssl.SSLCertVerificationError):
+        error = error.__cause__ or error.__context__
+    return error is not None
+
+
 class Failures:
     """The failures of one request so far. Tokens with a number above `old_token` are new."""
 
@@ -59,6 +67,8 @@ class Failures:
             return delay if self._refused_tokens < limit else None
         # The token can expire while the server is unavailable.
         self._old_token = token
+        if not has_answered and _is_untrusted(error):
+            return None
         has_no_route = error.status == 404 and not error.code and has_answered
         if not (is_temporary(error) or (is_live and (has_no_route or error.code == "DISK_FULL"))):
             return None

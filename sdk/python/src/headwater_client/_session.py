@@ -8,7 +8,7 @@ from typing import Any, TypeVar
 from urllib.parse import urlencode
 
 from ._credentials import Credentials
-from ._errors import ClientClosed, HeadwaterError
+from ._errors import ClientClosed, HeadwaterError, log
 from ._http import OpenResponse, Prepared, Request, Response, Transport, error_of
 from ._pin import INCARNATION, Pin
 from ._producers import ProducerPool
@@ -116,6 +116,7 @@ class Session:
                 delay = failures.delay_after(error, self._has_answered, self.credentials.number)
                 if delay is None:
                     raise
+                log.info("a request is retried in %.1f s: %s", delay, error)
             await self.scheduler.sleep(delay)
 
     async def request(

@@ -1,6 +1,7 @@
 """Processes one wake of a subscription: reads, calls the handler, and acknowledges."""
 
 import asyncio
+import inspect
 import time
 from collections.abc import Callable, Iterator
 from contextlib import suppress
@@ -96,6 +97,8 @@ class WakeRun:
         self._path = f"{subscriptions_path(wake.bucket_id)}/{segment(wake.subscription_id)}"
         self._is_webhook = lease_ms is None
         self._is_lost = False
+        # The batch whose handler has returned, until it is acknowledged.
+        self._handled: list[dict[str, str]] = []
 
     async def run(self) -> None:
         scheduler = self._session.scheduler
@@ -114,7 +117,7 @@ class WakeRun:
         except BaseException:
             # Another worker need not wait for the end of the lease.
             with suppress(Cancelled):
-                release = self._acknowledge([], done=True, retries=NEVER)
+                release = self._acknowledge(self._handled, done=True, retries=NEVER)
                 task = scheduler.spawn(release)
                 scheduler.finish_before_close(task)
                 scheduler.loop.call_later(GRACE_SECONDS, task.cancel)
@@ -157,14 +160,24 @@ class WakeRun:
             if gap:
                 end = batch.gap.to_offset if batch.gap else gap.to_offset
                 batch, gap = replace(batch, gap=Gap(gap.from_offset, end)), None
+            acks = [{"stream": name, "offset": batch.offset}]
             if (batch.messages or batch.gap) and not self._is_lost:
-                await self._session.runtime.call(self._handler, name, batch)
-            answer = await self._acknowledge([{"stream": name, "offset": batch.offset}])
+                await self._session.runtime.call(self._handle, name, batch, acks)
+            self._handled = acks
+            answer = await self._acknowledge(acks)
+            self._handled = []
             self._delays.succeed(name)
             self.has_progressed = True
             if answer.get("skipped") or batch.up_to_date or batch.offset >= cursor.tail_offset:
                 return
         raise _LeaseLost
+
+    def _handle(self, name: str, batch: Batch, acks: list[dict[str, str]]) -> object:
+        """A blocking handler also runs to its end if the worker is cancelled meanwhile."""
+        result = self._handler(name, batch)
+        if not inspect.isawaitable(result):
+            self._handled = acks
+        return result
 
     async def _acknowledge(
         self, acks: list[dict[str, str]], done: bool = False, retries: Retries = LIVE

@@ -122,9 +122,18 @@ export class Worker {
     }
     extendLease().catch(() => {})
     let isComplete = true
+    let handled: Promise<Ack[]> = Promise.resolve([])
+    const handle = (batch: Batch<T> & { id: string }) => {
+      const result = Promise.resolve(handler(batch, signal))
+      handled = result.then(
+        () => [ackOf(batch.id, batch)],
+        () => [],
+      )
+      return unlessAborted(result, signal)
+    }
     for (const cursor of wake.streams.filter(({ isPending }) => isPending)) {
       try {
-        await this.#processStream(cursor, handler, ack, { ...options, signal })
+        await this.#processStream(cursor, handle, ack, { ...options, signal })
       } catch (error) {
         if (signal.aborted) break
         if (hasCode(error, ...STREAM_ENDED)) continue
@@ -133,8 +142,9 @@ export class Worker {
       }
     }
     if (options.signal?.aborted) {
-      // Another worker then need not wait for the end of the lease.
-      send({ acks: [], done: true }, { signal: undefined, retryForMs: 0 }).catch(() => {})
+      // When the last handler has ended, another worker can go on behind its batch.
+      const once = { signal: undefined, retryForMs: 0 }
+      handled.then((acks) => send({ acks, done: true }, once)).catch(() => {})
     } else {
       await ack([], true).catch(() => {})
     }
@@ -144,7 +154,7 @@ export class Worker {
 
   async #processStream<T>(
     cursor: Cursor,
-    handler: Handler<T>,
+    handle: (batch: Batch<T> & { id: string }) => Promise<unknown>,
     ack: (acks: Ack[]) => Promise<unknown>,
     { signal, contentType }: ProcessOptions & { signal: AbortSignal },
   ) {
@@ -155,11 +165,8 @@ export class Worker {
     for await (const batch of read(endpoint, options, { retryForMs: Infinity })) {
       const gap = earlierGap ? { ...(batch.gap ?? earlierGap), from: earlierGap.from } : batch.gap
       earlierGap = undefined
-      if (gap || batch.messages.length > 0) {
-        const handled = handler({ ...batch, id, ...(gap && { gap }) }, signal)
-        await unlessAborted(Promise.resolve(handled), signal)
-      }
-      await ack([{ stream: id, offset: batch.offset, incarnation: batch.incarnation }])
+      if (gap || batch.messages.length > 0) await handle({ ...batch, id, ...(gap && { gap }) })
+      await ack([ackOf(id, batch)])
       // Later messages come with the next wake, so that a busy stream does not starve the others.
       if (Number(batch.offset) >= Number(tail)) return
     }
@@ -169,4 +176,8 @@ export class Worker {
     const path = parsePath(`/${this.#address.bucket || "v1/stream"}/${id}`)
     return { connection: this.#connection, path, codec: new Codec(contentType) }
   }
+}
+
+function ackOf(stream: string, { offset, incarnation }: Batch<unknown>): Ack {
+  return { stream, offset, incarnation }
 }

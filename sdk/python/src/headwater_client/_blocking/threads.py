@@ -111,7 +111,7 @@ class ExitGuard:
             self._used_at = time.monotonic()
 
     def _wait(self) -> None:
-        main, deadline = threading.main_thread(), math.inf
+        main, deadline, has_warned = threading.main_thread(), math.inf, False
         while True:
             if main.is_alive():
                 main.join(IDLE_EXIT_GUARD_SECONDS)
@@ -124,6 +124,9 @@ class ExitGuard:
                     return
                 if _is_last_thread():
                     deadline = min(deadline, time.monotonic() + MAX_EXIT_SECONDS)
+                if not has_warned and deadline - time.monotonic() < MAX_EXIT_SECONDS - 2:
+                    log.warning("the program waits up to %d s for its writers", MAX_EXIT_SECONDS)
+                    has_warned = True
                 if time.monotonic() > deadline:
                     log.error("the program exits, and %d writers have messages", len(self._writers))
                     return
