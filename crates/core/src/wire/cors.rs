@@ -71,9 +71,7 @@ mod tests {
             names.sort_unstable();
             names.dedup();
             assert_eq!(names.len(), all, "{names:?}");
-            assert!(
-                names.iter().all(|name| http::HeaderName::from_lowercase(name.as_bytes()).is_ok())
-            );
+            assert!(names.iter().all(|name| HeaderName::from_lowercase(name.as_bytes()).is_ok()));
         }
     }
 }

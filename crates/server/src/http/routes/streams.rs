@@ -35,7 +35,6 @@ pub(super) const ROUTES: &[Route] = &[
             success: &[(200, None), (204, None)],
             response_headers: "producer-epoch producer-seq stream-closed stream-next-offset \
                 stream-record-next stream-record-start etag",
-            ..NO_DOCS
         },
     },
     Route {
@@ -128,7 +127,6 @@ pub(super) const ROUTES: &[Route] = &[
             body: Some(ANY),
             success: &[(200, Some(JSON)), (204, None)],
             response_headers: "etag preference-applied",
-            ..NO_DOCS
         },
     },
     Route {
