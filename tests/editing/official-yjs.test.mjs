@@ -1,6 +1,6 @@
 // What docs/guides/documents.md says about the official Yjs provider.
 //
-//   HEADWATER_BINARY=PATH node --test official-yjs.test.mjs
+//   HEADWATER_BINARY=PATH node --test --test-force-exit official-yjs.test.mjs
 
 import assert from "node:assert/strict"
 import { test } from "node:test"
