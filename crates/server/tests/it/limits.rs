@@ -175,7 +175,7 @@ fn a_retry_of_a_replaced_temporary_producer_is_refused_on_each_route() {
     let multi = |producers: Vec<serde_json::Value>| {
         let each = |producer| json!({ "stream": "s", "messages": [0], "producer": producer });
         let body = json!({ "appends": producers.into_iter().map(each).collect::<Vec<_>>() });
-        server.send(post("/-/append/demo").json(&body.to_string())).expect(200).value()
+        server.send(post("/-/append/demo").json(body.to_string())).expect(200).value()
     };
     server.send(append("/demo/s").json("1")).expect(200);
     server.send(append("/demo/s?retry_age_ms=600000").json("1")).expect(204);
