@@ -446,7 +446,7 @@ impl Session {
     /// So many producers `p0`, `p1` … append one byte each.
     fn producers(&mut self, words: &mut Words<'_>) -> String {
         let (name, count) = (words.stream(), words.number("count").unwrap());
-        let prefix = words.take("prefix").map_or("p".to_owned(), |prefix| prefix.to_string());
+        let prefix = words.take("prefix").unwrap_or("p").to_owned();
         for number in 0..count {
             let id = format!("{prefix}{number}").into();
             let append = Append {
