@@ -39,7 +39,8 @@ for (const library of [YJS, LORO]) {
       await until(async () => (await stream.head()).retainedOffset === offset)
       ada.type("c")
       await until(async () => (await stream.head()).retainedOffset > offset)
-      assert.deepEqual([ben.log.status, ben.log.unsent], ["retrying", 1])
+      await until(() => ben.log.status === "retrying")
+      assert.equal(ben.log.unsent, 1)
       proxy.blocks = () => false
       for (const person of [ada, ben, join(t, stream, { library })]) await person.sees("abc")
     })
