@@ -1,7 +1,7 @@
 import { formatOffset } from "./codec.js"
 import { hasCode, ignore, STREAM_ENDED } from "./errors.js"
 import type { CallOptions, Request } from "./http/connection.js"
-import { readJson } from "./http/exchange.js"
+import { listingPages } from "./http/listing.js"
 import { encodeSegment } from "./path.js"
 import { type LiveOptions, live } from "./read/live.js"
 import { type Position, Positions } from "./read/positions.js"
@@ -77,7 +77,7 @@ interface WireEntry {
   attrs?: Record<string, unknown>
 }
 
-type WirePage = { streams: WireEntry[]; next_cursor: string | null }
+type WirePage = { streams: WireEntry[] }
 type WireChanges = { streams: WireEntry[]; complete: boolean; next: string }
 
 export class Bucket {
@@ -119,14 +119,11 @@ export class Bucket {
 
   async *list(options: ListOptions = {}): AsyncGenerator<StreamEntry, void> {
     const { prefix, attrs, newestFirst, pageSize, signal } = options
-    const selection = { prefix, attrs, order: newestFirst && "last_write", limit: pageSize }
-    let after: string | null = null
-    do {
-      const request: Request = { query: { ...selection, after }, signal }
-      const page = await this.#connection.open(`${this.#path}/streams`, request, readJson<WirePage>)
+    const query = { prefix, attrs, order: newestFirst && "last_write", limit: pageSize }
+    const path = `${this.#path}/streams`
+    for await (const page of listingPages<WirePage>(this.#connection, path, { query, signal })) {
       yield* page.streams.map(toEntry)
-      after = page.next_cursor
-    } while (after !== null)
+    }
   }
 
   /** Yields which streams have changed: once immediately, then as they change. */

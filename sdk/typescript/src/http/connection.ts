@@ -104,7 +104,7 @@ export class Connection {
         refusedTokens = hasStatus(error, 401) ? refusedTokens + 1 : 0
         const canRetry =
           isTemporary(error) ||
-          (retryForMs === Infinity && this.#canPass(error, request, refusedTokens))
+          (retryForMs === Infinity && this.#isRetriedWithoutLimit(error, request, refusedTokens))
         const pauseMs = retryAfterMs(error)
         if (!canRetry || performance.now() + pauseMs >= deadline) {
           throw error instanceof TokenFailure ? error.final : error
@@ -116,8 +116,8 @@ export class Connection {
     }
   }
 
-  /** Failures that end a single request, but not a sync. */
-  #canPass(error: unknown, request: Request, refusedTokens: number): boolean {
+  /** Failures that end a single request, but not a live reader or a shared document. */
+  #isRetriedWithoutLimit(error: unknown, request: Request, refusedTokens: number): boolean {
     if (refusedTokens > 0) {
       return this.#credential.isRenewable && !request.token && refusedTokens < MAX_REFUSED_TOKENS
     }

@@ -1,8 +1,9 @@
 /** A durable set of cursors, which wakes a consumer when its streams have new messages. */
 
 import { jsonBody } from "../codec.js"
-import type { CallOptions, Request } from "../http/connection.js"
+import type { CallOptions } from "../http/connection.js"
 import { readJson } from "../http/exchange.js"
+import { listingPages } from "../http/listing.js"
 import { encodeSegment } from "../path.js"
 import type { Session } from "../session.js"
 import { type Cursor, toCursor, type Wake, type WireCursor } from "./wake.js"
@@ -43,8 +44,6 @@ interface WireSubscription {
   pending_streams: number
 }
 
-type Page = { next_cursor: string | null }
-
 /** `scope` is `/demo`, or empty for streams below `/v1/stream`. */
 const routeOf = (scope: string) =>
   scope ? `/-/subscriptions${scope}` : "/v1/stream/__ds/subscriptions"
@@ -81,9 +80,9 @@ export class Subscription {
     return toInfo(await this.#connection.open(this.#path, request, readJson<WireSubscription>))
   }
 
-  async *cursors(options: CallOptions = {}): AsyncGenerator<Cursor, void> {
-    type Cursors = Page & { streams: WireCursor[] }
-    for await (const page of pages<Cursors>(this.#connection, this.#path, options)) {
+  async *cursors({ signal }: CallOptions = {}): AsyncGenerator<Cursor, void> {
+    type Cursors = { streams: WireCursor[] }
+    for await (const page of listingPages<Cursors>(this.#connection, this.#path, { signal })) {
       yield* page.streams.map(toCursor)
     }
   }
@@ -135,21 +134,15 @@ export class Subscription {
   }
 }
 
-export async function* listSubscriptions(connection: Session, scope: string, options: CallOptions) {
-  type Subscriptions = Page & { subscriptions: WireSubscription[] }
-  for await (const page of pages<Subscriptions>(connection, routeOf(scope), options)) {
+export async function* listSubscriptions(
+  connection: Session,
+  scope: string,
+  { signal }: CallOptions,
+) {
+  type Subscriptions = { subscriptions: WireSubscription[] }
+  for await (const page of listingPages<Subscriptions>(connection, routeOf(scope), { signal })) {
     yield* page.subscriptions.map(toInfo)
   }
-}
-
-async function* pages<P extends Page>(connection: Session, path: string, { signal }: CallOptions) {
-  let after: string | null = null
-  do {
-    const request: Request = { query: { after }, signal }
-    const page: P = await connection.open(path, request, readJson<P>)
-    yield page
-    after = page.next_cursor
-  } while (after !== null)
 }
 
 function toInfo(wire: WireSubscription): SubscriptionInfo {
