@@ -124,7 +124,9 @@ export class Stream<T = unknown> {
 
   /** Creates a stream that begins with this one's messages. `to` is a path, as in `stream`. */
   async fork(to: string, options: ForkOptions = {}): Promise<Stream<T>> {
-    const { connection, path, codec } = this.#endpoint
+    const { connection, path, codec, pin } = this.#endpoint
+    // The request for a fork cannot name the incarnation of its source.
+    if (pin) await this.head(options)
     const fork = new Stream<T>(connection, to, codec)
     const source = { "stream-forked-from": path.encoded, "stream-fork-offset": options.offset }
     const headers = { ...source, ...configuration(options) }

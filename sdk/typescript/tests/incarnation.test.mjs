@@ -127,3 +127,10 @@ test("a projection survives a deletion between pages, and reports a later stream
   await recreate(one)
   assert.equal((await projection.next()).value.replaced, true)
 })
+
+test("a handle with an incarnation does not fork a later stream", async () => {
+  const stream = await client.stream(newPath()).create()
+  const pinned = stream.withIncarnation((await stream.head()).incarnation)
+  await recreate(stream)
+  await assert.rejects(pinned.fork(newPath()), REPLACED)
+})
