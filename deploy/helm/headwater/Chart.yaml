@@ -1,0 +1,6 @@
+apiVersion: v2
+name: headwater
+description: Durable streams over HTTP, on equal nodes that share an object store
+type: application
+version: 0.1.0
+kubeVersion: ">=1.27.0-0"
