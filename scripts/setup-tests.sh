@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Installs the libraries and programs of the tests into this checkout, unless they are current:
-# npm packages, a Python environment in .venv, and object stores and linters in .cache.
+# npm packages, a Python environment in .venv, and stores, linters, Helm and Compose in .cache.
 #
 #   scripts/setup-tests.sh              all of them
 #   scripts/setup-tests.sh conformance  only the conformance suite
@@ -45,8 +45,9 @@ done
 install pypi tests/python/requirements.txt .venv
 
 if command -v micromamba >/dev/null; then
+  install conda tests/deploy/conda-packages.txt .cache/deploy
   install conda tests/lint/conda-packages.txt .cache/lint
   install conda tests/stores/conda-packages.txt .cache/stores
 else
-  echo "warning: without micromamba, the steps that need MinIO or a linter are skipped" >&2
+  echo "warning: without micromamba, the steps that need MinIO, Helm or a linter are skipped" >&2
 fi

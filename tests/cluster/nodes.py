@@ -119,12 +119,17 @@ class StoreTest(unittest.TestCase):
         self.addCleanup(node.kill)
         return node
 
-    def durable(self, name, *flags, **options):
+    @contextlib.contextmanager
+    def turn_to_start(self):
         with open(__file__) as lock:
             # The probe of a new store sends hundreds of requests. Several at once would time out.
             if not self.has_owner:
                 fcntl.flock(lock, fcntl.LOCK_EX)
             self.has_owner = True
+            yield
+
+    def durable(self, name, *flags, **options):
+        with self.turn_to_start():
             return self.serve(name, "--durable-in", self.url, *flags, **options)
 
     def replicating(self, name, *flags, **options):

@@ -1,0 +1,156 @@
+"""The Helm chart and the Compose file as text. tests/cluster/test_deployments.py runs them."""
+
+import json
+import pathlib
+import re
+import tempfile
+import unittest
+
+from rendering import (
+    CHART,
+    HELM,
+    ROOT,
+    VENV,
+    Refused,
+    compose,
+    helm,
+    manifests,
+    run,
+    seconds,
+    stop_seconds,
+)
+
+KEY = "0123456789abcdef" * 2
+LEAST = {
+    "image": "headwater:1",
+    "rootKey": {"existingSecret": "root"},
+    "store": {"url": "s3://bucket/prefix"},
+}
+MOST = {
+    "image": "headwater:1",
+    "imagePullSecrets": [{"name": "registry"}],
+    "replicas": 5,
+    "rootKey": {"value": KEY},
+    "store": {"url": "s3://bucket/prefix", "credentials": {"AWS_SECRET_ACCESS_KEY": "hush"}},
+    "serviceAccountName": "streams",
+    "tlsSecret": "certificate",
+    "trustedProxies": ["10.0.0.0/8", "fd00::/8"],
+    "env": {"HEADWATER_MAX_STREAMS": 1_000_000, "HEADWATER_MUST_EXIST": True, "AWS_REGION": "a"},
+    "shutdownDelaySeconds": 60,
+    "drainTimeoutSeconds": 20,
+    "storeTimeoutSeconds": 30,
+    "readyDelaySeconds": 0,
+    "service": {"type": "LoadBalancer", "port": 443, "annotations": {"a": "b"}},
+    "resources": {"limits": {"memory": "8Gi"}},
+    "volumes": [{"name": "jwt", "configMap": {"name": "jwt"}}],
+    "volumeMounts": [{"name": "jwt", "mountPath": "/jwt"}],
+    "podAnnotations": {"a": "b"},
+    "podLabels": {"a": "b"},
+    "nodeSelector": {"a": "b"},
+    "tolerations": [{"key": "a", "operator": "Exists"}],
+}
+
+
+def pod_template(objects):
+    return objects["StatefulSet", "headwater"]["spec"]["template"]
+
+
+def variables(template):
+    return {it["name"]: it.get("value") for it in template["spec"]["containers"][0]["env"]}
+
+
+class Chart(unittest.TestCase):
+    def test_it_passes_the_linter_and_the_schemas_of_kubernetes(self):
+        self.assertEqual([*MOST], re.findall(r"^(\w+):", (CHART / "values.yaml").read_text(), re.M))
+        (oldest,) = re.findall(r'kubeVersion: ">=(\d+\.\d+)', (CHART / "Chart.yaml").read_text())
+        for values in (LEAST, MOST):
+            # A missing value is only a warning to the linter.
+            self.assertEqual(helm("lint", "--strict", values=values).stderr, "")
+            text = helm("template", "headwater", values=values).stdout
+            with tempfile.NamedTemporaryFile("w", suffix=".yaml") as file:
+                print(text, file=file, flush=True)
+                done = run(VENV / "kubernetes-validate", "--strict", "-k", oldest, file.name)
+            self.assertEqual(done.stdout.count(" passed "), text.count("\nkind: "), done.stdout)
+
+    def test_the_values_of_the_guide_are_enough(self):
+        page = (ROOT / "docs/guides/three-nodes.md").read_text()
+        (values,) = re.findall(r"^```yaml\n(.*?)^```", page, re.M | re.S)
+        run(HELM, "template", CHART, "--values", "-", text=values)
+
+    def test_a_mistake_in_the_values_is_named(self):
+        both = {**MOST["store"], "existingSecret": "store"}
+        for change, message in [
+            ({"image": ""}, "set image"),
+            ({"store": {}}, "set store.url"),
+            ({"store": {"url": "bucket"}}, "/store/url"),
+            ({"store": both}, "only one of store.existingSecret"),
+            ({"rootKey": {}}, "set rootKey.existingSecret or"),
+            ({"rootKey": {"value": "short"}}, "at least 32 characters"),
+            ({"rootKey": {"value": KEY, "existingSecret": "root"}}, "only one of rootKey"),
+            ({"replicaCount": 3}, "replicaCount"),
+        ]:
+            with self.assertRaisesRegex(Refused, message):
+                manifests({**LEAST, **change})
+
+    def test_env_cannot_repeat_what_the_chart_sets(self):
+        own = variables(pod_template(manifests({**MOST, "env": {}})))
+        for name in own.keys() - {"POD_NAME"}:
+            with self.assertRaisesRegex(Refused, f"remove env.{name}"):
+                manifests({**LEAST, "env": {name: "1"}})
+
+    def test_settings_arrive_as_written_and_the_grace_period_follows_them(self):
+        template = pod_template(manifests(MOST))
+        found = variables(template)
+        self.assertEqual(found["HEADWATER_MAX_STREAMS"], "1000000")
+        self.assertEqual(found["HEADWATER_MUST_EXIST"], "true")
+        self.assertEqual(found["HEADWATER_TRUSTED_PROXIES"], "10.0.0.0/8,fd00::/8")
+        self.assertEqual(stop_seconds(found), 110)
+        self.assertGreater(template["spec"]["terminationGracePeriodSeconds"], 110)
+
+    def test_secrets_are_only_in_secrets_and_a_change_restarts_the_pods(self):
+        objects = manifests(MOST)
+        others = [it for (kind, _), it in objects.items() if kind != "Secret"]
+        self.assertNotRegex(json.dumps(others), f"{KEY}|hush")
+        changed = manifests({**MOST, "rootKey": {"value": KEY[::-1]}})
+        self.assertNotEqual(pod_template(changed), pod_template(objects))
+
+    def test_scaling_restarts_no_pod(self):
+        three, five = (pod_template(manifests({**LEAST, "replicas": it})) for it in (3, 5))
+        self.assertEqual(three, five)
+
+    def test_services_budget_and_spreading_select_the_pods(self):
+        objects = manifests(LEAST)
+        template = pod_template(objects)
+        budget = objects["PodDisruptionBudget", "headwater"]["spec"]
+        spreads = template["spec"]["topologySpreadConstraints"]
+        selectors = [budget["selector"]["matchLabels"]]
+        selectors += [it["labelSelector"]["matchLabels"] for it in spreads]
+        (port,) = template["spec"]["containers"][0]["ports"]
+        for name in ("headwater", "headwater-nodes"):
+            service = objects["Service", name]["spec"]
+            selectors.append(service["selector"])
+            self.assertEqual([it["targetPort"] for it in service["ports"]], [port["name"]])
+        self.assertEqual(selectors, [template["metadata"]["labels"]] * 5)
+        self.assertEqual(budget["maxUnavailable"], 1)
+
+
+class Compose(unittest.TestCase):
+    def project(self, **changes):
+        folder = pathlib.Path(self.enterContext(tempfile.TemporaryDirectory()))
+        required = {"HEADWATER_DURABLE_IN": "s3://bucket/prefix", "HEADWATER_ROOT_KEY": KEY}
+        return compose(folder, {**required, **changes})
+
+    def test_the_nodes_are_equal_and_get_time_to_stop(self):
+        services = self.project(HEADWATER_BUCKET="demo")["services"]
+        nodes = [services[f"node{number}"] for number in (1, 2, 3)]
+        for node in nodes:
+            del node["environment"]["HEADWATER_ADVERTISE_URL"], node["networks"], node["volumes"]
+            self.assertEqual(node, nodes[0])
+        environment = nodes[0]["environment"]
+        self.assertEqual(environment["HEADWATER_BUCKET"], "demo")
+        self.assertGreater(seconds(nodes[0]["stop_grace_period"]), stop_seconds(environment))
+
+    def test_a_missing_variable_is_named(self):
+        for name in ("HEADWATER_DURABLE_IN", "HEADWATER_ROOT_KEY", "NODE_IMAGE"):
+            with self.assertRaisesRegex(Refused, f"{name} is missing a value: set it in .env"):
+                self.project(**{name: ""})
