@@ -10,13 +10,14 @@ import time
 
 from gateway import DENY
 from nodes import SMALL_FILES, USAGE, StoreTest, catch_up, is_ready, read_all, wait_until
-from workload import AUTH, Writer, now_ms
+from workload import AUTH, Writer, ask, now_ms
 
 EPOCH = datetime.datetime.fromtimestamp(0, datetime.timezone.utc)
 MILLISECOND = datetime.timedelta(milliseconds=1)
 FLAGS = (*AUTH, "--log-file-size", "64KiB", "--replay-max", "128KiB")
 CHANGES_A_ROUND = 80
 RESTORES = 12
+BINARY = {"Content-Type": "application/octet-stream"}
 
 
 def rfc3339(at_ms):
@@ -75,7 +76,10 @@ class RandomMoments(StoreTest):
 
     def check_restores(self, node):
         def write_and_find_segment():
-            """Random changes do not always leave something to compact."""
+            """Random changes do not always leave something to compact, so this adds log files."""
+            ask(node, "PUT", "/v1/stream/filler")
+            for _ in range(20):
+                ask(node, "POST", "/v1/stream/filler", bytes(60_000), BINARY)
             self.write_until(node, lambda _more: None)
             self.settle(node)
             return ".seg" in self.tool("inspect", "dir", self.url).stdout
