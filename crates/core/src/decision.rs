@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use serde::{Deserialize, Serialize};
 
 use crate::content::{ContentType, Mode};
 use crate::entry::Entry;
@@ -75,7 +76,7 @@ impl Data {
 }
 
 /// The answer to an accepted command.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub enum Receipt {
     /// The answer carries no data.
     Done,
@@ -99,7 +100,7 @@ pub enum Receipt {
 }
 
 /// See [`Receipt::Created`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct CreateReceipt {
     /// False if the stream already existed.
     pub fresh: bool,
@@ -120,7 +121,7 @@ pub struct CreateReceipt {
 }
 
 /// See [`Receipt::Appended`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct AppendReceipt {
     /// The state that this append has left, for the `If-Match` of the next one.
     pub tag: ReadTag,
@@ -138,7 +139,7 @@ pub struct AppendReceipt {
 }
 
 /// See [`Receipt::Published`].
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct PublishReceipt {
     /// The incarnation.
     pub stream: StreamId,
@@ -183,6 +184,11 @@ impl Body {
             Self::Message(bytes) => bytes.len(),
             Self::Frames(messages) | Self::Json(Ok(messages)) => messages.bytes.len(),
         }
+    }
+
+    /// The numbers of messages and of stored bytes.
+    pub fn size(&self) -> [usize; 2] {
+        [self.count(), self.stored_bytes()]
     }
 
     /// The number of messages. 0 if the body is invalid.

@@ -11,6 +11,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use arcstr::{ArcStr, literal};
+use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
 /// The number of shards. It is part of the on-disk format, so it is the same for all data
@@ -18,7 +19,9 @@ use xxhash_rust::xxh3::xxh3_64;
 pub const SHARD_COUNT: usize = 256;
 
 /// A byte position in a stream's canonical bytes (`protocol.md` §3.2).
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize,
+)]
 pub struct Offset(pub u64);
 
 impl Offset {
@@ -67,7 +70,9 @@ impl fmt::Display for Offset {
 
 /// The ordinal of a message in its stream, from 0 (`protocol.md` §18). All streams count messages.
 /// Only JSON streams show the ordinals to clients.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize,
+)]
 pub struct Record(pub u64);
 
 impl Record {
@@ -83,7 +88,9 @@ impl fmt::Display for Record {
 
 /// The position of an entry group in the log. The first group of a data directory has 1, and the
 /// numbers have no gaps across log files and restarts. 0 means "before all groups".
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize,
+)]
 pub struct Lsn(pub u64);
 
 impl Lsn {
@@ -99,7 +106,9 @@ impl Lsn {
 
 /// Milliseconds of node time since the Unix epoch. Node time never goes backwards, not even across
 /// restarts (`protocol.md` §14).
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize,
+)]
 pub struct NodeTime(pub u64);
 
 impl NodeTime {
@@ -111,7 +120,9 @@ impl NodeTime {
 }
 
 /// Milliseconds of the wall clock since the Unix epoch. This clock can be set, so it can jump.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Serialize, Deserialize,
+)]
 pub struct WallTime(pub u64);
 
 /// The number of a shard, from 0 to [`SHARD_COUNT`] − 1. Entries are ordered within a shard.
@@ -137,7 +148,7 @@ impl ShardNo {
 
 /// The id of one incarnation of a stream. It is never reused, even if the name is. The top byte is
 /// the shard, the rest a counter of that shard.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct StreamId(pub u64);
 
 impl StreamId {
@@ -167,7 +178,7 @@ impl StreamId {
 }
 
 /// The id of a stored snapshot body. It is random, and chosen before the body is written.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct BlobId(pub u128);
 
 impl fmt::Display for BlobId {
@@ -320,7 +331,7 @@ impl std::borrow::Borrow<str> for StreamName {
 }
 
 /// The name of a subscription: its bucket, or the base namespace, and its id there.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct SubscriptionName {
     bucket: BucketId,
     id: ArcStr,

@@ -23,6 +23,7 @@ pub mod multi_append;
 pub mod position;
 pub mod refusal;
 pub mod retention_rule;
+mod serialization;
 pub mod state;
 pub mod stream;
 pub mod subscription;

@@ -4,6 +4,7 @@ use std::fmt;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
+use serde::{Deserialize, Serialize};
 use time::{Date, Month, PrimitiveDateTime, Time};
 
 use crate::ids::WallTime;
@@ -17,7 +18,7 @@ pub const TTL_SECONDS_MAX: u64 = (1 << 53) - 1;
 pub const EXPIRES_AT_BYTES_MAX: usize = 64;
 
 /// When a stream expires. A stream without a lifetime never does.
-#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum Lifetime {
     /// The stream expires this long after the last read or write.
     Ttl(Ttl),

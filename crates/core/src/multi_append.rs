@@ -6,6 +6,7 @@ use std::collections::HashMap;
 use std::ops::Range;
 
 use bytes::Bytes;
+use serde::{Deserialize, Serialize};
 
 use crate::command::{Body, Command, Decision, Logged, Receipt, Undecided, View};
 use crate::ids::{BucketId, SHARD_COUNT, ShardNo, StreamName};
@@ -19,7 +20,7 @@ use crate::stream::copy::CopyOptions;
 use crate::stream::create::{Create, Demands};
 
 /// The appends of one request.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct MultiAppend {
     /// The bucket of all streams, or the base namespace.
     pub bucket: BucketId,
@@ -41,7 +42,7 @@ pub struct StreamAppend {
 }
 
 /// The configuration of a stream that an append creates. Its content type is that of the append.
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone, Default, Serialize, Deserialize)]
 pub struct NewStream {
     /// When it expires.
     pub lifetime: Option<Lifetime>,
@@ -121,6 +122,20 @@ impl StreamAppend {
             Command::Append(append) => append,
             _ => unreachable!("the constructor takes an append"),
         }
+    }
+
+    /// The other arguments of [`Self::new`].
+    pub(crate) fn options(&self) -> (Option<&Conditions>, Option<NewStream>) {
+        let conditions = match &self.command {
+            Command::If(conditional) => Some(&conditional.conditions),
+            _ => None,
+        };
+        let new = self.create.as_deref().map(|create| NewStream {
+            lifetime: create.lifetime.clone(),
+            rule: create.rule,
+            attributes: create.attributes.clone(),
+        });
+        (conditions, new)
     }
 
     /// The create, if the append has nothing else to do. It is then decided like `PUT`, also for an

@@ -1,5 +1,7 @@
 //! Positions in a stream, as clients send them.
 
+use serde::{Deserialize, Serialize};
+
 use crate::ids::{Offset, StreamId, WallTime};
 use crate::invalid::{Invalid, code, shown};
 
@@ -144,7 +146,7 @@ impl EventId {
 }
 
 /// The parts of a read's tag that a write can check.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReadTag {
     /// The incarnation that was read.
     pub stream: StreamId,

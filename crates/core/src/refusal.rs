@@ -2,10 +2,12 @@
 //! Each refusal has one stable code. [`Refusal::code`] is the only table of statuses, codes and
 //! titles.
 
+use std::borrow::Cow;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use http::StatusCode;
+use serde::{Deserialize, Serialize};
 
 use crate::ids::{Offset, Record, StreamId};
 use crate::invalid::Invalid;
@@ -18,8 +20,9 @@ mod subscription;
 
 pub use subscription::SubscriptionRefusal;
 
-/// A request that the protocol does not allow. Nothing was changed.
-#[derive(Debug, Clone, PartialEq)]
+/// A request that the protocol does not allow. Nothing was changed. Refusals that the owner never
+/// sends to a standby cannot be serialized.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub enum Refusal {
     /// The request is invalid, whatever the state of the stream.
     Invalid(Invalid),
@@ -45,7 +48,7 @@ pub enum Refusal {
     /// The stream exists with another configuration.
     StreamDiffers {
         /// The part of the configuration that differs.
-        part: &'static str,
+        part: Cow<'static, str>,
     },
     /// Another stream has the name of the incarnation that the request is for.
     StreamReplaced,
@@ -79,6 +82,7 @@ pub enum Refusal {
     /// The body of an append is `[]`.
     EmptyArray,
     /// The body is not valid JSON, is nested too deeply, or has too many or too long messages.
+    #[serde(skip)]
     Json(JsonError),
 
     /// The producer has a newer epoch.
@@ -218,8 +222,10 @@ pub enum Refusal {
         snapshot: Offset,
     },
     /// The sub-offset has no fork offset, or points past the data that follows the fork offset.
+    #[serde(skip)]
     ForkSubOffset {
         /// The detail for the client.
+        #[serde(skip)]
         why: &'static str,
     },
     /// The chain of forks has the maximum length.
@@ -250,6 +256,7 @@ pub enum Refusal {
     KeyLimit,
 
     /// A request on a subscription is not allowed.
+    #[serde(skip)]
     Subscription(Box<SubscriptionRefusal>),
 }
 

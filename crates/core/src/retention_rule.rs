@@ -3,11 +3,13 @@
 use std::fmt;
 use std::num::NonZeroU64;
 
+use serde::{Deserialize, Serialize};
+
 use crate::invalid::{Invalid, code, shown};
 use crate::units::{COUNTS, DURATIONS, SIZES, Units};
 
 /// A retention rule. Durations are in milliseconds. The default, `none`, keeps everything.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub struct RetentionRule {
     /// Older messages are discarded.
     pub max_age: Option<NonZeroU64>,

@@ -7,6 +7,8 @@ mod subscription;
 
 use std::sync::Arc;
 
+use serde::{Deserialize, Serialize};
+
 use crate::content::ContentType;
 use crate::ids::{BlobId, Lineage, NodeTime, Offset, Record, StreamId, StreamName, WallTime};
 pub use clock::{ClockStep, Uptime, wall_at};
@@ -67,7 +69,7 @@ pub struct Origin {
 }
 
 /// Where the messages of a copy come from (`protocol.md` §5).
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Provenance {
     /// `Stream-Imported`: from a server whose offsets mean something else.
     pub is_imported: bool,
@@ -76,7 +78,7 @@ pub struct Provenance {
 }
 
 /// The `Producer-*` headers of one request.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ProducerStamp {
     /// The producer's id, chosen by the client.
     pub id: Arc<str>,
@@ -87,7 +89,7 @@ pub struct ProducerStamp {
 }
 
 /// A BLAKE3-256 digest of a snapshot's content type and body (`protocol.md` §16.1).
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Digest(pub [u8; 32]);
 
 impl std::fmt::Display for Digest {
@@ -103,7 +105,7 @@ impl std::fmt::Debug for Digest {
 }
 
 /// The visible snapshot of a stream.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Snapshot {
     /// The position of the snapshot: it covers all messages before it.
     pub offset: Offset,

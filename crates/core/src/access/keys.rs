@@ -2,11 +2,13 @@
 
 use std::fmt;
 
+use serde::{Deserialize, Serialize};
+
 use super::Scopes;
 use crate::ids::{BucketId, NodeTime, ShardNo, WallTime};
 
 /// The id of an API key: random, and not secret.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct KeyId(pub u64);
 
 impl KeyId {
@@ -30,7 +32,7 @@ impl fmt::Display for KeyId {
 }
 
 /// A hash of a key's secret.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeyHash(pub [u8; 32]);
 
 /// The hash is left out of debug output, since it belongs to a credential.
@@ -41,7 +43,7 @@ impl fmt::Debug for KeyHash {
 }
 
 /// An API key, without its secret.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Key {
     /// Its id.
     pub id: KeyId,

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use serde::{Deserialize, Serialize};
 
 use crate::content::{ContentType, Mode};
 use crate::decision::{AppendReceipt, Body, Data, Decision, Logged, Receipt, Undecided};
@@ -15,7 +16,7 @@ use crate::state::{Now, ProducerStamp, ProducerState, State, Stream, View};
 use crate::stream::producer::{self, Verdict};
 
 /// The command.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Serialize, Deserialize)]
 pub struct Append {
     /// The name of the stream.
     pub name: StreamName,

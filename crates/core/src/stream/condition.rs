@@ -6,6 +6,8 @@
 //! configuration of the stream: a failed condition comes before them. A producer's repetition
 //! changes nothing, so it is answered in any case.
 
+use serde::{Deserialize, Serialize};
+
 use crate::ids::{Offset, StreamId};
 pub use crate::position::ReadTag;
 use crate::refusal::Refusal;
@@ -13,7 +15,7 @@ use crate::state::{Snapshot, Stream};
 use crate::stream::append;
 
 /// The conditions of a write. A request without such headers has none.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Conditions {
     /// The incarnation that the request names, or that its head was checked against. The request
     /// changes no other stream of that name, and creates none.
@@ -27,7 +29,7 @@ pub struct Conditions {
 }
 
 /// The value of `If-Match` or `If-None-Match`.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum IfMatch {
     /// `*`: any existing stream. On a publish: any visible snapshot.
     Any,
@@ -36,7 +38,7 @@ pub enum IfMatch {
 }
 
 /// An entity tag from a client.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Tag {
     /// The tag of a read of this data directory.
     Read(ReadTag),

@@ -117,7 +117,7 @@ impl Create {
             Some(stream),
         )?;
         if self.body.stored_bytes() > 0 && self.demands != Demands::default() {
-            return Err(Refusal::StreamDiffers { part: "first content" }.into());
+            return Err(Refusal::StreamDiffers { part: "first content".into() }.into());
         }
         Ok(Decision::Repeat(Receipt::Created(CreateReceipt::of(stream))))
     }
@@ -153,7 +153,7 @@ impl Create {
             ),
         ];
         match parts.into_iter().find(|(_, same)| !same) {
-            Some((part, _)) => Err(Refusal::StreamDiffers { part }),
+            Some((part, _)) => Err(Refusal::StreamDiffers { part: part.into() }),
             None => Ok(()),
         }
     }

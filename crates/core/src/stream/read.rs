@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use serde::{Deserialize, Serialize};
 
 use crate::content::{ContentType, Mode};
 use crate::ids::{Lineage, Lsn, NodeTime, Offset, Record, StreamId, StreamName, WallTime};
@@ -15,7 +16,7 @@ use crate::state::{Life, Snapshot, Stream};
 use crate::values::{Provenance, WaitsFor};
 
 /// A consistent copy of the metadata that a reader needs.
-#[derive(Debug, Clone, PartialEq)]
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct StreamMetadata {
     /// The incarnation.
     pub id: StreamId,
@@ -46,11 +47,13 @@ pub struct StreamMetadata {
     pub rule: Option<Box<(RetentionRule, Option<WaitsFor>)>>,
     /// The visible snapshot.
     pub snapshot: Option<Arc<Snapshot>>,
-    /// The application's attributes.
+    /// The application's attributes. A standby does not get them.
+    #[serde(skip)]
     pub attributes: Option<Bytes>,
     /// Its source, if it is a copy.
     pub provenance: Option<Arc<Provenance>>,
-    /// The streams that hold the inherited bytes.
+    /// The streams that hold the inherited bytes. A standby does not get them.
+    #[serde(skip)]
     pub lineage: Option<Arc<Lineage>>,
     /// The newest entry that these metadata depend on. They may be sent only once the log is
     /// durable up to this entry.

@@ -1,11 +1,13 @@
 //! The lifetime of a stream in its state, with renewals (`protocol.md` §14).
 
+use serde::{Deserialize, Serialize};
+
 use super::{Now, Volatile};
 use crate::ids::{NodeTime, WallTime};
 use crate::lifetime::{ExpiresAt, Ttl};
 
 /// When a stream expires.
-#[derive(Debug, Clone, PartialEq, Eq, Default)]
+#[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 pub enum Life {
     /// Never.
     #[default]
@@ -19,6 +21,7 @@ pub enum Life {
         /// Whether a fork inherited the window from its source.
         inherited: bool,
         /// Volatile: renewals that extend the window without a log entry.
+        #[serde(skip)]
         grace: Volatile<Grace>,
     },
     /// At a fixed time.

@@ -1,6 +1,8 @@
 //! The retention rule in the state of a stream, with the ages of its messages. A stream whose
 //! rule has an age keeps a sparse index in node time, so that a clock that is set discards nothing.
 
+use serde::{Deserialize, Serialize};
+
 use super::Volatile;
 use crate::ids::{NodeTime, Offset, Record, SubscriptionName};
 use crate::retention_rule::RetentionRule;
@@ -36,7 +38,7 @@ pub struct TimeMark {
 }
 
 /// Why a rule keeps messages that are beyond its limits.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum WaitsFor {
     /// The application's snapshot does not cover them.
     Snapshot,
