@@ -3,6 +3,7 @@
 mod file;
 mod heartbeat;
 mod manifest;
+mod member;
 mod part;
 mod record;
 mod slot;
@@ -11,6 +12,7 @@ mod unused;
 pub use file::{BLOB_PREFIX, FILE_PREFIXES, FileName};
 pub use heartbeat::{Heartbeat, Lag};
 pub use manifest::{Body, BodyName, History, Mode, StoredFile, TailLog, Version};
+pub use member::{Load, Member};
 pub use part::{
     Checked, FULL_PART_MULTIPLE, INDEX_BYTES_MAX, Layout, PAGE_BYTES, PART_BYTES, PART_PAGES,
     Pages, Part, plain_len,

@@ -17,7 +17,7 @@ use self::history::Gap;
 use self::parts::{Parts, outdated};
 use crate::client::Client;
 use crate::disk::TieredDisk;
-use crate::layout::{Body, FileName, Heartbeat, Mode, StoredFile, TailLog, Version};
+use crate::layout::{Body, FileName, Heartbeat, Member, Mode, StoredFile, TailLog, Version};
 use crate::position::Position;
 use crate::restore::Restore;
 use crate::start_repair::suggest_repair;
@@ -37,6 +37,8 @@ pub struct Status {
     pub tail_slots: u64,
     /// The moments that can be restored. `None` before the first version with a time.
     pub restorable: Option<RangeInclusive<WallTime>>,
+    /// See [`Self::nodes`].
+    pub(crate) members: Vec<Member>,
 }
 
 /// The content of a store at one time, as a data directory. It stays readable for the
@@ -62,7 +64,9 @@ impl Status {
         let tail_slots = tail.iter().filter_map(|log| log.end?.checked_sub(log.first)).sum();
         let heartbeat = versions::heartbeat(client, version.epoch)?;
         let restorable = history::range(client, &version, heartbeat);
-        Ok(Self { version, heartbeat, tail_slots, restorable })
+        let members = if version.mode == Mode::Durable { client.members()? } else { Vec::new() };
+        let members = members.into_iter().map(|(_, member)| member).collect();
+        Ok(Self { version, heartbeat, tail_slots, restorable, members })
     }
 }
 

@@ -2,7 +2,8 @@
 
 use headwater_remote::Position;
 use headwater_remote::layout::{
-    Body, FileName, Heartbeat, PAGE_BYTES, PART_BYTES, Pages, Part, Slot, UnusedBlobs, Version,
+    Body, FileName, Heartbeat, Member, PAGE_BYTES, PART_BYTES, Pages, Part, Slot, UnusedBlobs,
+    Version,
 };
 
 use crate::fixup;
@@ -25,6 +26,9 @@ pub(crate) fn run(data: &[u8]) {
     }
     if let Ok(heartbeat) = Heartbeat::decode("", &object) {
         assert_eq!(Heartbeat::decode("", &heartbeat.encode()).ok(), Some(heartbeat));
+    }
+    if let Ok(member) = Member::decode("", &object) {
+        assert_eq!(Member::decode("", &member.encode()).ok(), Some(member));
     }
     if let Ok(unused) = UnusedBlobs::decode("", &object) {
         assert_eq!(UnusedBlobs::decode("", &unused.encode()).ok(), Some(unused));

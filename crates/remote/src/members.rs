@@ -1,0 +1,95 @@
+//! The nodes of a cluster, as they describe themselves in the store.
+
+use std::time::Duration;
+
+use headwater_core::ids::WallTime;
+use headwater_format::error::{Kind, Result};
+use serde::Serialize;
+
+use crate::layout::{Load, Member};
+use crate::{Client, Status, parallel};
+
+/// The most members that are read.
+const MEMBERS_MAX: usize = 1000;
+
+/// A node as operators see it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct NodeStatus<'a> {
+    url: &'a str,
+    /// `owner`, `standby`, or `unresponsive`.
+    role: &'static str,
+    version: &'a str,
+    commit: &'a str,
+    uplinks: u64,
+    #[serde(flatten)]
+    load: Load,
+    reported_at_ms: u64,
+}
+
+impl Client {
+    /// Writes the object of this node.
+    pub fn put_member(&self, id: u128, member: &Member) -> Result<()> {
+        self.put(&Member::key(id), &member.encode())
+    }
+
+    /// The member with this id, if there is one.
+    pub fn member(&self, id: u128) -> Result<Option<Member>> {
+        self.member_at(&Member::key(id))
+    }
+
+    /// Removes the object of this node.
+    pub fn remove_member(&self, id: u128) -> Result<()> {
+        self.delete(&Member::key(id))
+    }
+
+    /// Removes the members that have not reported for `age`. A running one writes its object again.
+    pub fn remove_members_older(&self, age: Duration, now: WallTime) -> Result<()> {
+        let mut old = self.members()?.into_iter().filter(|(_, member)| member.age(now) > age);
+        old.try_for_each(|(key, _)| self.delete(&key))
+    }
+
+    /// All members with their keys.
+    pub(crate) fn members(&self) -> Result<Vec<(String, Member)>> {
+        let mut listed = self.list(Member::PREFIX, "")?;
+        listed.truncate(MEMBERS_MAX);
+        let members =
+            parallel::map(&listed, self.settings().concurrency, |it| self.member_at(&it.key))?;
+        Ok(listed
+            .into_iter()
+            .zip(members)
+            .filter_map(|(it, member)| Some((it.key, member?)))
+            .collect())
+    }
+
+    /// An object that cannot be decoded counts as missing, since nothing rests on it.
+    fn member_at(&self, key: &str) -> Result<Option<Member>> {
+        match self.get(key, |bytes| Member::decode(key, &bytes)) {
+            Err(error) if matches!(error.kind, Kind::Corrupt | Kind::Format) => Ok(None),
+            found => found,
+        }
+    }
+}
+
+impl Status {
+    /// The nodes in the order of their URLs. `now_ms` is compared with their wall clocks.
+    pub fn nodes(&self, now_ms: u64) -> Vec<NodeStatus<'_>> {
+        let nodes = self.members.iter().map(|member| NodeStatus {
+            url: &member.url,
+            role: match member.epoch {
+                _ if member.age(WallTime(now_ms)) > 3 * Member::INTERVAL => "unresponsive",
+                0 => "standby",
+                own if own >= self.version.epoch => "owner",
+                // It has not noticed its successor.
+                _ => "unresponsive",
+            },
+            version: &member.version,
+            commit: &member.commit,
+            uplinks: member.uplinks,
+            load: member.load,
+            reported_at_ms: member.wall.0,
+        });
+        let mut nodes: Vec<_> = nodes.collect();
+        nodes.sort_by_key(|node| node.url);
+        nodes
+    }
+}
