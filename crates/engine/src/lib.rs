@@ -11,6 +11,7 @@
 //! commit:                             one write, one sync  ◄────┘ → durable → replies, wake-ups
 //! ```
 
+mod access;
 mod changes;
 pub mod clock;
 mod details;
@@ -47,6 +48,7 @@ use headwater_core::state::Now;
 use headwater_storage::{CheckpointWriter, Disk, Options, Recovery, Store};
 use parking_lot::Mutex;
 
+pub use access::{AccessChange, AccessChanges};
 pub use details::{Details, Relative};
 pub use early::EarlyBatch;
 pub use error::{Effect, EngineError};
@@ -68,6 +70,7 @@ pub use watermark::CommitWaiter;
 pub use watermark::WAKE_QUEUES_MAX;
 
 use crate::clock::{Clock, NodeClock};
+use access::AccessLog;
 use changes::RecentChanges;
 use expiry::Expiry;
 use feed::Feeds;
@@ -107,7 +110,8 @@ pub struct Engine {
     /// Until this node time, in milliseconds, expiry and purges are paused after a failure for lack
     /// of disk space.
     rests_until: AtomicU64,
-    replay_bytes_max: u64,
+    /// The number of streams at the last checkpoint, or at the start.
+    checkpointed_streams: AtomicU64,
     /// Whether a write has failed for lack of disk space since the last maintenance step.
     disk_pressure: AtomicBool,
     /// Until this node time, in milliseconds, maintenance does not try again to free disk space.
@@ -117,6 +121,7 @@ pub struct Engine {
     /// Held during a commit and its publication, so that changes are published in their order.
     committing: Mutex<()>,
     recent_changes: RecentChanges,
+    access: AccessLog,
     /// Locked after any shard.
     uncommitted: Mutex<Uncommitted>,
     feeds: Mutex<Feeds>,

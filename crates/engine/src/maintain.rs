@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 
 use headwater_core::command::Command;
 use headwater_core::ids::{Lsn, Offset};
-use headwater_storage::{Error, NeededData, Task};
+use headwater_storage::{Error, NeededData, Options, Task};
 
 use super::{Engine, EngineError, PendingCheckpoint};
 
@@ -123,14 +123,13 @@ impl Engine {
         // An early checkpoint is worthwhile if it frees more bytes than its images take, and if
         // more than that was written since the last one. With many streams the images are large.
         let gain = backlog.min(self.store.waste_above_checkpoint());
-        let wanted = gain > 0 && gain > self.contents().streams * IMAGE_BYTES_A_STREAM;
+        let wanted = gain > 0 && gain > self.checkpoint_bytes();
         let under_pressure = self.has_disk_pressure();
         if under_pressure {
             // On a small disk, the newest files may be the only ones.
             self.store.forget_newest();
         }
-        let is_long = backlog >= self.replay_bytes_max || self.store.has_many_log_files();
-        if !is_long && !wanted && !under_pressure {
+        if !self.is_long_replay(backlog) && !wanted && !under_pressure {
             return Ok(false);
         }
         if backlog == 0 {
@@ -138,6 +137,30 @@ impl Engine {
         }
         self.start_checkpoint()?;
         Ok(true)
+    }
+
+    /// Whether a restart would replay too much.
+    fn is_long_replay(&self, backlog: u64) -> bool {
+        let Options { replay_bytes_max, is_replay_adaptive, .. } = *self.store.options();
+        if backlog < replay_bytes_max && !self.store.has_many_log_files(0) {
+            return false;
+        }
+        // Not earlier, since this takes the locks of all shards.
+        let bytes = if is_replay_adaptive { self.checkpoint_bytes() } else { 0 };
+        backlog >= bytes.max(replay_bytes_max) || self.store.has_many_log_files(bytes)
+    }
+
+    /// About how many bytes a checkpoint of all shards would have.
+    fn checkpoint_bytes(&self) -> u64 {
+        let before = self.checkpointed_streams.load(Ordering::Relaxed);
+        let streams = self.contents().streams;
+        let bytes_a_stream = self.store.checkpoint_bytes().div_ceil(before.max(1));
+        let old = streams.min(before);
+        old * bytes_a_stream.max(IMAGE_BYTES_A_STREAM) + (streams - old) * IMAGE_BYTES_A_STREAM
+    }
+
+    pub(super) fn note_checkpointed_streams(&self) {
+        self.checkpointed_streams.store(self.contents().streams, Ordering::Relaxed);
     }
 
     /// Whether a write has failed recently because the disk was full. Deletes may have made files
@@ -160,7 +183,7 @@ impl Engine {
     /// Writes a checkpoint at a clean stop, if a successor reads it faster than the log.
     pub fn checkpoint_for_successor(&self) -> Result<(), Error> {
         while self.commit()? {}
-        if self.store.replay_backlog() > 2 * self.contents().streams * IMAGE_BYTES_A_STREAM {
+        if self.store.replay_backlog() > 2 * self.checkpoint_bytes() {
             self.store.attempt(Task::Checkpoint, || {
                 self.begin_checkpoint()?;
                 self.finish_checkpoint()
@@ -225,6 +248,7 @@ impl Engine {
         for (no, lsn) in pending.positions {
             self.shard(no).lock().checkpointed = lsn;
         }
+        self.note_checkpointed_streams();
         self.reclaim()?;
         Ok(true)
     }
@@ -242,3 +266,6 @@ impl Engine {
         })
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -3,8 +3,10 @@
 use std::future::poll_fn;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::{Poll, ready};
 
+use futures_util::future::Either;
 use headwater_core::command::Command;
 use headwater_core::ids::{Lsn, StreamId, StreamName};
 use headwater_core::refusal::Refusal;
@@ -134,6 +136,42 @@ impl Engine {
         }
     }
 
+    /// The result of `lookup` without a wait for uncommitted writes. Not an `async fn`, which would
+    /// store the lookup twice in each live reader.
+    pub fn durable_state(
+        &self,
+        mut lookup: StreamLookup,
+    ) -> impl Future<Output = Result<Result<StreamMetadata, Refusal>, EngineError>> + Send {
+        let Some(mut commit) = self.skip_uncommitted(&mut lookup) else {
+            return Either::Left(lookup.wait());
+        };
+        Either::Right(Box::pin(async move {
+            loop {
+                commit.await?;
+                match self.skip_uncommitted(&mut lookup) {
+                    Some(next) => commit = next,
+                    None => return lookup.wait().await,
+                }
+            }
+        }))
+    }
+
+    /// Renews the sliding TTL of incarnation `id` for a read. If the TTL has ended while the read
+    /// was waiting, the read is refused: its success would imply a renewal.
+    pub async fn renew_for_read(
+        &self,
+        id: StreamId,
+        name: &StreamName,
+    ) -> Result<Result<(), Refusal>, EngineError> {
+        let renewed = self.renew_incarnation(id);
+        if !self.exists(name)
+            && let Err(refusal) = self.lookup(name).wait().await?
+        {
+            return Ok(Err(refusal));
+        }
+        renewed.await.map(Ok)
+    }
+
     /// Whether a stream is usable at the moment. The result is not durable, so it must not be sent
     /// to clients.
     pub fn exists(&self, name: &StreamName) -> bool {
@@ -183,7 +221,7 @@ impl Engine {
         }
         shard.state.count_reader(id, true, now);
         self.schedule_expiry(&mut shard, id, now);
-        StreamWatch { engine: Arc::clone(self), id, queue, readers }
+        StreamWatch { engine: Arc::clone(self), id, queue, readers, sharing: AtomicUsize::new(0) }
     }
 }
 
@@ -194,9 +232,26 @@ pub struct StreamWatch {
     id: StreamId,
     queue: QueueNo,
     readers: Arc<Readers>,
+    /// The readers besides the first one. It changes under the lock of the shard.
+    sharing: AtomicUsize,
 }
 
 impl StreamWatch {
+    /// The incarnation.
+    pub fn stream(&self) -> StreamId {
+        self.id
+    }
+
+    /// Lets it count as several readers, for those of a standby.
+    pub fn set_readers(&self, readers: usize) {
+        let mut shard = self.engine.shard(self.id.shard()).lock();
+        let sharing = readers.saturating_sub(1);
+        let before = self.sharing.swap(sharing, Ordering::Relaxed);
+        if let Some(waiter) = shard.waiters.get_mut(&self.id) {
+            waiter.sharing = waiter.sharing - before + sharing;
+        }
+    }
+
     /// Resolves at the first publication after this call. To miss nothing, call it, look up the
     /// stream, and then await it.
     pub fn changed(&self) -> impl Future<Output = ()> + Send + use<> {
@@ -211,6 +266,9 @@ impl StreamWatch {
 
 impl Drop for StreamWatch {
     fn drop(&mut self) {
+        if *self.sharing.get_mut() > 0 {
+            self.set_readers(1);
+        }
         let now = self.engine.now();
         let mut shard = self.engine.shard(self.id.shard()).lock();
         if shard.waiters.get_mut(&self.id).is_some_and(|waiter| waiter.leave(self.queue)) {

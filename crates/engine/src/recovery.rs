@@ -45,7 +45,6 @@ pub(super) fn open(
     options: Options,
 ) -> Result<Arc<Engine>, OpenError> {
     let clock = NodeClock::new(dependencies.clock);
-    let replay_bytes_max = options.replay_bytes_max;
     // Node time is known only after the log was read.
     let now = NodeTime(0);
     let start = Start { log_id: dependencies.log_id, directory_id: dependencies.directory_id, now };
@@ -63,6 +62,7 @@ pub(super) fn open(
         ownership: owner.map(Ownership::new),
         remote,
         recent_changes: RecentChanges::new(store.durable()),
+        access: crate::AccessLog::default(),
         uncommitted: Mutex::default(),
         store: Arc::new(store),
         shards: shards.into_iter().map(Mutex::new).collect(),
@@ -72,7 +72,7 @@ pub(super) fn open(
         pending_checkpoint: Mutex::new(None),
         expiry: Expiry::default(),
         rests_until: AtomicU64::new(0),
-        replay_bytes_max,
+        checkpointed_streams: AtomicU64::new(0),
         disk_pressure: AtomicBool::new(false),
         pressure_checked_until: AtomicU64::new(0),
         usage: OnceLock::new(),
@@ -84,6 +84,7 @@ pub(super) fn open(
         subscriptions: Subscriptions::new(dependencies.log_id),
     };
     engine.resume(names);
+    engine.note_checkpointed_streams();
     engine.collect_orphans().map_err(OpenError)?;
     // The first entry of this run: if a later entry survives a crash, this one does too.
     engine.record_clock_step();

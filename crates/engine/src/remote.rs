@@ -137,6 +137,11 @@ impl LeaseWaiter {
             if self.check()? {
                 return Poll::Ready(Ok(()));
             }
+            if tokio::runtime::Handle::try_current().is_err() {
+                // The simulator has no timers, and polls again by itself.
+                cx.waker().wake_by_ref();
+                return Poll::Pending;
+            }
             let timer =
                 self.timer.get_or_insert_with(|| Box::pin(tokio::time::sleep(CHECK_INTERVAL)));
             ready!(timer.as_mut().poll(cx));

@@ -36,6 +36,8 @@ pub(super) struct Shard {
 #[derive(Default)]
 pub(super) struct StreamReaders {
     pub(super) groups: Vec<Group>,
+    /// Readers that share the registration of another one.
+    pub(super) sharing: usize,
 }
 
 /// The live readers of a stream in one wake queue.
@@ -58,7 +60,7 @@ impl StreamReaders {
 
     /// The number of readers.
     pub(super) fn readers(&self) -> usize {
-        self.groups.iter().map(|group| group.count).sum()
+        self.groups.iter().map(|group| group.count).sum::<usize>() + self.sharing
     }
 
     /// Removes a reader. Returns whether it was the last one.

@@ -357,6 +357,7 @@ impl Engine {
             let shard = locked.shard(logged.entry.shard());
             shard.state.mark(&logged.entry, lsn);
             shard.applied = lsn;
+            self.access.note(&logged.entry, lsn);
         }
         for name in ended {
             locked.shard(name.shard()).tombstones.add(lsn, name);

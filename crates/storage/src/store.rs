@@ -81,6 +81,9 @@ pub struct Options {
     /// The replay backlog at which the engine writes a checkpoint. Storage only reports the
     /// backlog.
     pub replay_bytes_max: u64,
+    /// Whether that limit rises to the size of a checkpoint, so that checkpoints write no more
+    /// bytes than the log does.
+    pub is_replay_adaptive: bool,
 }
 
 impl Default for Options {
@@ -97,6 +100,7 @@ impl Default for Options {
             segment_bytes: 64 << 20,
             long_run_bytes: 64 << 10,
             replay_bytes_max: 256 << 20,
+            is_replay_adaptive: false,
         }
     }
 }

@@ -11,6 +11,9 @@ use super::Store;
 /// A checkpoint is due when a restart would replay this many log files.
 const REPLAY_FILES_MAX: FileNo = 64;
 
+/// Smaller log files count as this many bytes in that limit, so that it stays low.
+const FULL_FILE_BYTES_MIN: u64 = 16 << 20;
+
 /// The most log files with frames in the tail cache. These files are not compacted.
 const CACHED_FILES_MAX: FileNo = 16;
 
@@ -20,11 +23,14 @@ impl<T: Send> Store<T> {
         self.mirror.as_ref().is_some_and(|mirror| mirror.is_primary())
     }
 
-    /// Whether a checkpoint is due because of the number of log files after the last one.
-    pub fn has_many_log_files(&self) -> bool {
+    /// Whether a checkpoint is due because of the number of log files after the last one. The limit
+    /// is at least twice the number of full files that `log_bytes` take.
+    pub fn has_many_log_files(&self, log_bytes: u64) -> bool {
+        let needed = log_bytes / self.options.log_file_bytes.max(FULL_FILE_BYTES_MIN);
+        let files_max = FileNo::try_from(2 * needed).unwrap_or(FileNo::MAX).max(REPLAY_FILES_MAX);
         let front = self.mirror.as_ref().and_then(|_| self.allocator.front());
         front.is_some_and(|(file, _)| {
-            file.no.saturating_sub(self.upkeep.lock().manifest.floor) >= REPLAY_FILES_MAX
+            file.no.saturating_sub(self.upkeep.lock().manifest.floor) >= files_max
         })
     }
 

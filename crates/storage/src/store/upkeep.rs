@@ -169,6 +169,11 @@ impl<T: Send> Store<T> {
         Ok(())
     }
 
+    /// The bytes that a restart reads of checkpoint files.
+    pub fn checkpoint_bytes(&self) -> u64 {
+        self.upkeep.lock().manifest.blocks().map(|block| block.len).sum()
+    }
+
     /// The number of checkpoint files that the manifest refers to. If there are many (for example
     /// 8), the next checkpoint should include all shards, so that the old files can be removed.
     pub fn checkpoint_files(&self) -> usize {

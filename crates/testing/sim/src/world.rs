@@ -224,6 +224,7 @@ impl World {
             compact_step_bytes: *rng.pick(&[300, 5_000, 1 << 20]),
             long_run_bytes: *rng.pick(&[1, 300, 4_000]),
             replay_bytes_max: *rng.pick(&[10_000, 40_000, 1 << 20]),
+            is_replay_adaptive: false,
         };
         let ample_capacity = 64 << 20;
         let disk = FaultDisk::new(ample_capacity, rng.fork(), trace.clone());
