@@ -23,6 +23,7 @@ mod scan;
 mod session;
 mod sse;
 mod subscription;
+mod uplink;
 
 pub use mutate::Mutator;
 
@@ -47,7 +48,7 @@ impl Target {
 }
 
 /// All targets.
-pub const TARGETS: [Target; 16] = [
+pub const TARGETS: [Target; 17] = [
     Target {
         name: "log",
         demand: "log files: decoded groups encode to the same bytes, and the core accepts them",
@@ -87,6 +88,11 @@ pub const TARGETS: [Target; 16] = [
         name: "objects",
         demand: "objects of a store: decoded ones encode to the same, damaged pages are refused",
         run: objects::run,
+    },
+    Target {
+        name: "uplink",
+        demand: "messages between nodes: decoded ones are encoded without a loss",
+        run: uplink::run,
     },
     Target {
         name: "json",

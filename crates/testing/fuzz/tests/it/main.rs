@@ -84,7 +84,7 @@ macro_rules! targets {
 }
 
 targets! {
-    log segment manifest checkpoint blob backup directory objects
+    log segment manifest checkpoint blob backup directory objects uplink
     json sse subscription multi multipart head
     http session
 }

@@ -1,0 +1,37 @@
+//! The uplink: one connection from each worker of a standby to the owner. The standby does HTTP,
+//! TLS, authentication and fan-out, and calls the owner's engine over it.
+//!
+//! ```text
+//! requests ─► Client ── calls, pings ──────────────────► Session ─► Engine
+//!               │    ◄─ replies, updates, keys, pongs ──    │
+//!      cache, watches, AccessCopy                          Host: disk, limits, metrics
+//! ```
+//! Both ends take and return messages, and have no socket and no clock. So the server and the
+//! simulator run the same code. Their rules:
+//!
+//! 1. Replies and updates have only durable data, and replies need the owner's lease.
+//! 2. A response rests on a call that was sent after its request had arrived. Only messages are
+//!    cached, by incarnation and offset: they never change.
+//! 3. The first call of a request, and each append, names the version of the keys that has admitted
+//!    it. If that is outdated, the owner does nothing. New keys precede all later messages.
+//! 4. An append may be sent again only after a [`Fault`] that says that nothing was applied.
+//! 5. The owner makes an update when the connection has room, so a slow standby lags alone.
+//! 6. All state ends with its uplink.
+
+mod access;
+mod client;
+pub mod codec;
+mod fault;
+mod session;
+pub mod wire;
+
+pub use access::{AccessCopy, KeyChanges};
+pub use client::{Client, PING_INTERVAL, SILENCE_MAX, Watch};
+pub use fault::{Cause, Fault};
+pub use session::{Host, Session};
+
+/// The most calls of an uplink without a reply. Further ones wait at the standby.
+const CALLS_MAX: usize = 8192;
+
+/// The most bytes of a stream in one reply.
+const PIECE_BYTES_MAX: u64 = 256 << 10;

@@ -1,0 +1,176 @@
+//! Answers one call. Each result that depends on the state waits until that is durable.
+
+use std::sync::Arc;
+
+use futures_util::future::BoxFuture;
+use headwater_core::command::Command;
+use headwater_core::ids::{Offset, StreamId, StreamName};
+use headwater_core::multi_append::MultiAppend;
+use headwater_core::stream::append::Append;
+use headwater_core::stream::condition::Conditions;
+use headwater_core::stream::read::StreamMetadata;
+use headwater_engine::{MultiOutcome, PendingOutcome};
+
+use super::Host;
+use crate::wire::{AccessVersion, Answer, Call, Location, Lookup, Query, Refused, ToStandby};
+use crate::{Cause, Fault, PIECE_BYTES_MAX};
+
+/// A call that is being answered.
+pub(super) struct Caller<H: Host> {
+    pub(super) host: Arc<H>,
+    pub(super) no: u64,
+    pub(super) epoch: u64,
+    /// The keys that have admitted the request, if they are still to be confirmed.
+    pub(super) access: Option<AccessVersion>,
+    /// The memory of the call, until its reply.
+    pub(super) _memory: H::Permit,
+}
+
+/// An append that waits for its commit.
+struct Submitted {
+    pending: PendingOutcome,
+    name: StreamName,
+    size: [usize; 2],
+}
+
+impl<H: Host> Caller<H> {
+    /// Begins a call. Most appends are submitted at once, so that they are not kept in memory.
+    pub(super) fn begin(self, call: Call) -> Result<BoxFuture<'static, Option<ToStandby>>, Fault> {
+        Ok(match call {
+            Call::Append(append, conditions) if !self.is_early(&append) => {
+                let submitted = self.submit(append, conditions)?;
+                Box::pin(async move {
+                    Some(ToStandby::Reply(self.no, self.acknowledge(submitted).await))
+                })
+            }
+            call => {
+                Box::pin(async move { Some(ToStandby::Reply(self.no, self.answer(call).await)) })
+            }
+        })
+    }
+
+    async fn answer(&self, call: Call) -> Result<Answer, Fault> {
+        self.check_access()?;
+        let engine = self.host.engine();
+        // Rare calls are boxed, since each call has the memory of the largest future.
+        match call {
+            Call::Append(append, conditions) => {
+                Box::pin(self.host.hold_early(&append)).await;
+                Box::pin(self.acknowledge(self.submit(append, conditions)?)).await
+            }
+            Call::Lookup(lookup) => {
+                if let Lookup::Newest(name) | Lookup::Durable(name) = &lookup {
+                    self.host.count_request(name, 0);
+                }
+                Ok(Answer::Metadata(Box::new(self.lookup(&lookup).await?)))
+            }
+            Call::MultiAppend(request) => Box::pin(self.multi_append(request)).await,
+            Call::Query(stream, query) => Box::pin(self.query(stream, query)).await,
+            Call::Renew(stream, name) => {
+                Box::pin(engine.renew_for_read(stream, &name)).await??;
+                Ok(Answer::Done)
+            }
+            Call::Rate(client, tokens) => Ok(Answer::Rate(self.host.take_tokens(client, tokens))),
+            Call::Confirm => Ok(engine.access_durable().await.map(|()| Answer::Done)?),
+            Call::Join(..) | Call::AwaitCreation(..) => unreachable!("the session handles these"),
+        }
+    }
+
+    fn check_access(&self) -> Result<(), Fault> {
+        let engine = self.host.engine();
+        let is_current = |access: AccessVersion| {
+            let (salt, number) = (engine.salt(), engine.access_number());
+            access == AccessVersion { salt, epoch: self.epoch, number }
+        };
+        if self.access.is_none_or(is_current) { Ok(()) } else { Err(Fault::AccessChanged) }
+    }
+
+    async fn lookup(&self, lookup: &Lookup) -> Result<StreamMetadata, Fault> {
+        let engine = self.host.engine();
+        let durable = match lookup {
+            Lookup::Newest(name) => return Ok(engine.lookup(name).wait().await??),
+            Lookup::Durable(name) => engine.durable_state(engine.lookup(name)),
+            Lookup::Incarnation(id) => engine.durable_state(engine.lookup_by_id(*id)),
+        };
+        Ok(durable.await??)
+    }
+
+    /// Whether an append is the batch of a producer that has overtaken its predecessor.
+    fn is_early(&self, Append { name, producer, .. }: &Append) -> bool {
+        producer.as_ref().is_some_and(|stamp| self.host.engine().early_batch(name, stamp).is_some())
+    }
+
+    fn submit(&self, append: Append, conditions: Conditions) -> Result<Submitted, Fault> {
+        self.check_access()?;
+        let (name, size) = (append.name.clone(), append.body.size());
+        self.host.count_request(&name, size[1]);
+        let pending = self.host.engine().submit(&Command::Append(append).only_if(conditions))?;
+        Ok(Submitted { pending, name, size })
+    }
+
+    async fn acknowledge(&self, append: Submitted) -> Result<Answer, Fault> {
+        let result = self.host.timed(append.pending.wait()).await?.decided();
+        self.host.count_append(&append.name, &result, append.size);
+        Ok(Answer::Appended(result?))
+    }
+
+    async fn multi_append(&self, request: MultiAppend) -> Result<Answer, Fault> {
+        if request.appends.iter().any(|it| it.name().bucket_str() != request.bucket.as_str()) {
+            return Err(Fault::Declined);
+        }
+        self.host.hold_early_multi(&request.appends).await;
+        self.check_access()?;
+        let (outcome, durable) = self.host.engine().submit_multi(&request)?;
+        let sent =
+            request.appends.into_iter().map(|it| (it.name().clone(), it.append().body.size()));
+        let sent: Vec<_> = sent.collect();
+        self.host.timed(durable).await?;
+        let (results, error) = match outcome {
+            MultiOutcome::Results(results, error) => (results, error),
+            MultiOutcome::Refused(index, refusal) => {
+                self.host.count_append(&sent[index].0, &Err(refusal.clone()), [0; 2]);
+                return Ok(Answer::MultiRefused(index, Refused(refusal)));
+            }
+        };
+        for ((name, size), result) in sent.iter().zip(&results) {
+            self.host.count_append(name, result, *size);
+        }
+        let results = results.into_iter().map(|result| result.map_err(Refused));
+        Ok(Answer::MultiAppended(results.collect(), error.as_ref().map(Cause::of)))
+    }
+
+    async fn query(&self, id: StreamId, query: Query) -> Result<Answer, Fault> {
+        let stream = self.stream_with(id, query).await?;
+        let answer = match query {
+            Query::Locate(location) => {
+                self.host.locate(&stream, location).await.map(Answer::Position)
+            }
+            Query::Read(from, to) => {
+                let to = to.min(from.plus(PIECE_BYTES_MAX));
+                self.host.read(&stream, from, to).await.map(Answer::Piece)
+            }
+        };
+        if answer.is_err() {
+            // Data that was discarded during the read is no damage.
+            self.stream_with(id, query).await?;
+        }
+        answer
+    }
+
+    /// The metadata of a stream that still has the messages of `query`.
+    async fn stream_with(&self, id: StreamId, query: Query) -> Result<StreamMetadata, Fault> {
+        let stream = match self.lookup(&Lookup::Incarnation(id)).await {
+            Err(Fault::Refused(_)) => return Err(Fault::Discarded),
+            found => found?,
+        };
+        let has = |from: Offset, to: Offset| stream.retained <= from && to <= stream.tail;
+        let is_retained = match query {
+            Query::Locate(Location::Offset(offset)) => has(offset, offset),
+            Query::Locate(Location::Record(it)) => (stream.first..=stream.next).contains(&it),
+            Query::Locate(Location::PageEnd { from, tail: to, .. }) | Query::Read(from, to) => {
+                from < to && has(from, to)
+            }
+        };
+        if is_retained { Ok(stream) } else { Err(Fault::Discarded) }
+    }
+}
