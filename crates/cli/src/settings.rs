@@ -329,12 +329,10 @@ pub(crate) struct Settings {
     #[arg(long, env = "HEADWATER_MUST_EXIST", help_heading = STORAGE)]
     must_exist: bool,
 
-    /// Write a checkpoint when a restart would replay this much log.
-    #[arg(
-        long, env = "HEADWATER_REPLAY_MAX", value_name = "SIZE",
-        default_value_t = SizeArg(DEFAULTS.replay_bytes_max), help_heading = STORAGE
-    )]
-    replay_max: SizeArg,
+    /// Write a checkpoint when a restart would replay this much log [default: 256MiB, or more
+    /// with millions of streams].
+    #[arg(long, env = "HEADWATER_REPLAY_MAX", value_name = "SIZE", help_heading = STORAGE)]
+    replay_max: Option<SizeArg>,
 
     #[command(flatten)]
     store: ObjectStoreArgs,
@@ -401,7 +399,7 @@ impl Settings {
             disk_reserve: self.disk_reserve.map(|size| size.0),
             snapshot_grace: self.snapshot_grace.0,
             must_exist: self.must_exist,
-            replay_bytes_max: self.replay_max.0,
+            replay_bytes_max: self.replay_max.map(|size| size.0),
             store: self.store.into_settings(),
         }
     }
@@ -510,7 +508,7 @@ mod tests {
             disk_reserve: Some(16),
             snapshot_grace: seconds(35),
             must_exist: true,
-            replay_bytes_max: 17,
+            replay_bytes_max: Some(17),
             store: ObjectStore {
                 replicate: None,
                 durable_in: "s3://bucket/p".parse().ok(),

@@ -79,6 +79,9 @@ pub(crate) struct WorkerLoad(AtomicUsize);
 /// has it, and so never blocks.
 const BUSY: usize = 1 << 32;
 
+/// Added to the load of a worker for each uplink.
+const UPLINK: usize = 256;
+
 impl WorkerLoad {
     /// The initial load of one of `workers` workers.
     pub(crate) fn new(workers: usize) -> Self {
@@ -99,20 +102,26 @@ impl WorkerLoad {
         self.0.fetch_sub(1, Ordering::Relaxed);
     }
 
+    /// Counts an uplink as many connections, so that uplinks spread over the workers.
+    pub(crate) fn add_uplink(&self) -> ExtraLoad<'_> {
+        self.0.fetch_add(UPLINK, Ordering::Relaxed);
+        ExtraLoad(self, UPLINK)
+    }
+
     /// Lets the worker block on the disk if it has exactly one connection. Until the guard is
     /// dropped, new connections go to other workers.
-    pub(crate) fn block_if_alone(&self) -> Option<Blocked<'_>> {
+    pub(crate) fn block_if_alone(&self) -> Option<ExtraLoad<'_>> {
         let blocked = self.0.compare_exchange(1, 1 + BUSY, Ordering::Relaxed, Ordering::Relaxed);
-        blocked.is_ok().then(|| Blocked(self))
+        blocked.is_ok().then(|| ExtraLoad(self, BUSY))
     }
 }
 
-/// See [`WorkerLoad::block_if_alone`].
-pub(crate) struct Blocked<'a>(&'a WorkerLoad);
+/// Load of a worker besides its connections. It ends when this is dropped.
+pub(crate) struct ExtraLoad<'a>(&'a WorkerLoad, usize);
 
-impl Drop for Blocked<'_> {
+impl Drop for ExtraLoad<'_> {
     fn drop(&mut self) {
-        self.0.0.fetch_sub(BUSY, Ordering::Relaxed);
+        self.0.0.fetch_sub(self.1, Ordering::Relaxed);
     }
 }
 

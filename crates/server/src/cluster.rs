@@ -10,8 +10,11 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
+use headwater_core::ids::{BucketId, WallTime};
 use headwater_engine::Engine;
 use headwater_remote::Client;
+use headwater_system::random;
+use headwater_uplink::AccessCopy;
 use parking_lot::Mutex;
 use tokio::sync::{SetOnce, watch};
 
@@ -31,6 +34,14 @@ pub(crate) struct Cluster {
     pub(crate) first_check: SetOnce<()>,
     /// Whether this node has answered a readiness check with 200 as a standby.
     pub(crate) was_ready: AtomicBool,
+    /// The secret with which this process opens uplinks. Its object in the store has the hash.
+    pub(crate) token: [u8; 32],
+    /// Set when that object was first written.
+    pub(crate) registered: SetOnce<()>,
+    /// Held while a worker opens its uplink, so that only the first one gets all keys.
+    pub(crate) joining: tokio::sync::Mutex<()>,
+    /// The owner's keys and buckets, while this node is a standby.
+    pub(crate) access: Arc<AccessCopy>,
     role: watch::Sender<Role>,
     owner_reached_at: Mutex<Option<Instant>>,
     reaches_store: AtomicBool,
@@ -72,8 +83,13 @@ impl Cluster {
     pub(crate) fn new(url: NodeUrl) -> Arc<Self> {
         let (role, reaches_store) = (watch::Sender::new(Role::Starting), AtomicBool::new(true));
         let (client, first_check, was_ready, owner_reached_at, engine) = Default::default();
+        let (registered, joining, access) = Default::default();
         Arc::new(Self {
             url,
+            token: random::bytes(),
+            registered,
+            joining,
+            access,
             client,
             first_check,
             was_ready,
@@ -82,6 +98,12 @@ impl Cluster {
             reaches_store,
             engine,
         })
+    }
+
+    /// The id of this node's object in the store. A restart replaces the object of the last run.
+    pub(crate) fn member_id(&self) -> u128 {
+        let hash = blake3::hash(self.url.to_string().as_bytes());
+        hash.as_bytes().first_chunk().copied().map_or(0, u128::from_be_bytes)
     }
 
     pub(crate) fn role(&self) -> Role {
@@ -114,6 +136,20 @@ impl Cluster {
 
     pub(crate) fn note_owner_reached(&self) {
         *self.owner_reached_at.lock() = Some(Instant::now());
+        self.note_checked();
+    }
+
+    /// Records an attempt to reach an owner.
+    pub(crate) fn note_checked(&self) {
+        let _not_the_first = self.first_check.set(()).is_err();
+    }
+
+    /// The creation time of a bucket, if it exists.
+    pub(crate) fn bucket_created_at(&self, bucket: &BucketId) -> Option<WallTime> {
+        match self.engine() {
+            Some(engine) => engine.bucket_created_at(bucket),
+            None => self.access.bucket_created_at(bucket),
+        }
     }
 
     /// The engine, once this node is the owner.

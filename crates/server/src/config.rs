@@ -132,8 +132,9 @@ pub struct Config {
     pub snapshot_grace: Duration,
     /// Refuses to start if the data directory is new.
     pub must_exist: bool,
-    /// A checkpoint is due when a restart would replay this many bytes of log.
-    pub replay_bytes_max: u64,
+    /// A checkpoint is due when a restart would replay this many bytes of log. `None` is the
+    /// larger of 256 MiB and the size of a checkpoint.
+    pub replay_bytes_max: Option<u64>,
     /// The object store, if there is one.
     pub store: ObjectStore,
 }
@@ -314,7 +315,7 @@ impl Default for Config {
             disk_reserve: None,
             snapshot_grace: Duration::from_mins(10),
             must_exist: false,
-            replay_bytes_max: 256 * MIB,
+            replay_bytes_max: None,
             store: ObjectStore::default(),
         }
     }

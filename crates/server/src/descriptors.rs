@@ -61,9 +61,10 @@ impl DescriptorLimits {
         let (limit, connections_max) = (platform::raise_open_files_limit(), config.connections_max);
         let store = if config.store.url().is_some() { OBJECT_STORE } else { 0 };
         let workers = (workers as u64).min(limit / A_WORKER).max(1);
+        let uplinks = if config.store.forwards() { workers } else { 0 };
         // The thread that accepts connections and the notifier have runtimes too.
-        let taken =
-            platform::current().open_fds().unwrap_or(3) + (workers + 2) * RUNTIME + OWN + store;
+        let threads = (workers + 2) * RUNTIME + uplinks;
+        let taken = platform::current().open_fds().unwrap_or(3) + threads + OWN + store;
         let free = limit.saturating_sub(taken);
         let Some(shares) = divide(free, workers, connections_max) else {
             let needed = taken + STORAGE_MIN + FILES_MIN + WEBHOOKS_MIN + CONNECTIONS_MIN;

@@ -8,7 +8,8 @@ mod response_memory;
 use std::num::NonZeroU32;
 
 pub(crate) use admission::{AdmissionControl, LiveReaderPermit, RequestPermit};
-pub(crate) use rate::RateKey;
+pub(crate) use headwater_uplink::wire::RateKey;
+pub(crate) use rate::rate_key_at;
 pub(crate) use response_memory::{
     MemoryPermit, PACE_BYTES, PACE_DIVISOR, ResponseMemory, SMALL_BYTES, released_during,
 };
@@ -28,6 +29,8 @@ pub struct Limits {
     pub stream_readers_max: Option<usize>,
     /// The most streams of all live multi-stream reads together: 503.
     pub followed_streams_max: usize,
+    /// The most streams that standbys watch at the owner, counted for each uplink: 503.
+    pub watches_max: usize,
     /// The rate limit of each client: 429.
     pub rate: Option<Rate>,
     /// Quotas for stored data: 409 and 507.
@@ -53,6 +56,7 @@ impl Default for Limits {
             live_readers_max: None,
             stream_readers_max: None,
             followed_streams_max: 250_000,
+            watches_max: 1_000_000,
             rate: None,
             quotas: Quotas::default(),
             subscriptions: SubscriptionLimits::default(),

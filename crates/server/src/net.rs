@@ -26,7 +26,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::FutureExt as _;
-use http::{HeaderValue, Method, Version, header};
+use http::{HeaderValue, Method, StatusCode, Version, header};
 use http_body::Body as _;
 use hyper::Request;
 use hyper::body::Incoming;
@@ -92,6 +92,8 @@ enum Http1Outcome {
     /// The head of a response is sent, and its body comes from files (`sendfile`). Further requests
     /// may follow; the bytes already read of them are returned.
     Sendfile(TimeoutSocket, Box<SendfileBody>, Bytes),
+    /// A standby has opened an uplink.
+    Uplink(Io),
 }
 
 /// Serves one connection until it closes, with TLS if `tls` is set.
@@ -238,6 +240,12 @@ async fn http1(
         let (mut socket, page, early) = match left {
             Http1Outcome::Sendfile(socket, page, early) => (socket, page, early),
             Http1Outcome::Ended(ended) => return ended,
+            Http1Outcome::Uplink(mut io) => {
+                // An uplink has its own time limits.
+                state.step(Stage::Answering);
+                Box::pin(app.current().serve_uplink(&mut io)).await;
+                return ConnectionOutcome::Over(io);
+            }
         };
         // `sendfile` has its own time limit.
         state.step(Stage::Answering);
@@ -269,6 +277,7 @@ async fn requests(
     connection_permit: &ConnectionPermit,
 ) -> Http1Outcome {
     let (rest, is_of_standby) = (Mutex::new(None), AtomicBool::new(false));
+    let is_upgraded = AtomicBool::new(false);
     // A file in an object store could block the worker in `sendfile`.
     let may_sendfile = io.is_plain() && app.config.store.durable_in.is_none();
     let service = service_fn(|mut request: Request<Incoming>| {
@@ -291,7 +300,7 @@ async fn requests(
         }
         let (head, body) = request.into_parts();
         let handler = handle(Arc::clone(app), connection_permit.clone(), head, body.into(), peer);
-        let rest = &rest;
+        let (rest, is_upgraded) = (&rest, &is_upgraded);
         state.step(Stage::Answering);
         signals.set_waiting(is_live);
         handler.map(move |mut reply| {
@@ -300,6 +309,8 @@ async fn requests(
             state.step(Stage::Sending);
             if let Some(handed) = detach_body(&mut reply, signals, in_chunks) {
                 *rest.lock() = Some((handed, in_chunks));
+            } else if reply.status() == StatusCode::SWITCHING_PROTOCOLS {
+                is_upgraded.store(true, Ordering::Relaxed);
             } else if app.is_closing.load(Ordering::Relaxed) && !stays_open {
                 reply.headers_mut().insert(header::CONNECTION, CLOSE);
             }
@@ -344,6 +355,7 @@ async fn requests(
     let rest = rest.into_inner().filter(|_| signals.is_done());
     Http1Outcome::Ended(match (rest, io.into_inner()) {
         (_, io) if too_old => ConnectionOutcome::Cut(io),
+        (_, io) if is_upgraded.into_inner() => return Http1Outcome::Uplink(io),
         (Some((DetachedBody::Live(pieces), in_chunks)), io) => {
             ConnectionOutcome::Live(DetachedResponse { io, pieces, in_chunks })
         }

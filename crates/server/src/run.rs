@@ -10,6 +10,7 @@ mod candidate;
 mod election;
 mod error;
 mod frontend;
+mod membership;
 #[cfg(test)]
 mod panic_tests;
 mod restart;
@@ -218,6 +219,7 @@ impl Start {
             let (ends_process, shared) = (shutdown.ends_process(), Some(Arc::clone(&cluster)));
             let frontend = Frontend::start(prepared, sockets, empty_engine()?, shared, shutdown)?;
             let app = Arc::clone(&frontend.app);
+            let membership = tokio::spawn(membership::keep(Arc::clone(&app), Arc::clone(&cluster)));
             let election =
                 election.insert(Election::start(starter, store, cluster, app.draining.clone())?);
             let promotion = async {
@@ -227,7 +229,9 @@ impl Start {
                 tracing::info!("serving as the owner");
                 Ok(())
             };
-            frontend.serve(ready, promotion).await
+            let served = frontend.serve(ready, promotion).await;
+            membership::wait_for_removal(membership).await;
+            served
         });
         drop(notifier);
         backend.or_else(|| election?.finish(timeout)).map_or(Ok(()), Backend::stop).and(served)

@@ -43,6 +43,14 @@ pub(crate) struct LimitArgs {
     )]
     max_followed_streams: usize,
 
+    /// Maximum streams that standbys watch at the owner, counted for each of their workers (else
+    /// 503).
+    #[arg(
+        long, env = "HEADWATER_MAX_WATCHES", value_name = "COUNT",
+        default_value_t = DEFAULTS.watches_max, help_heading = LIMITS
+    )]
+    max_watches: usize,
+
     /// Requests per second per API key, or per address without a key (else 429) [default: no
     /// limit].
     #[arg(
@@ -100,6 +108,7 @@ impl LimitArgs {
             live_readers_max: self.max_live_readers,
             stream_readers_max: self.max_stream_readers,
             followed_streams_max: self.max_followed_streams,
+            watches_max: self.max_watches,
             rate: self.max_request_rate.map(|per_second| Rate {
                 per_second,
                 burst: self.max_request_burst.unwrap_or(per_second),
@@ -148,6 +157,7 @@ mod tests {
             live_readers_max: Some(2),
             stream_readers_max: Some(3),
             followed_streams_max: 12,
+            watches_max: 13,
             rate: Some(Rate { per_second: number(4), burst: number(5) }),
             quotas: Quotas {
                 streams_max: Some(6),
@@ -163,7 +173,7 @@ mod tests {
         let flags = "--max-requests 1 --max-live-readers 2 --max-stream-readers 3 \
             --max-request-rate 4 --max-streams 6 --max-bucket-streams 7 --max-bucket-size 8 \
             --max-subscriptions 9 --max-subscription-links 10 --max-webhook-deliveries 11 \
-            --max-followed-streams 12";
+            --max-followed-streams 12 --max-watches 13";
         assert_eq!(limits(&format!("{flags} --max-request-burst 5")), expected);
         expected.rate = Some(Rate { per_second: number(4), burst: number(4) });
         assert_eq!(limits(flags), expected);

@@ -56,15 +56,10 @@ impl App {
                     self.refuse(failure, &head, &mut ids)
                 }
             };
-            if reply.body().is_long()
-                && let Some(credential_watch) = self.credential_watch(&head)
-            {
-                reply.body_mut().end_with(*credential_watch);
-            }
             self.finish(&mut reply, &head);
             let sent = reply.body().size_hint().exact().or_else(|| respond::length(&reply));
             let load = Traffic { requests: 1, received: body.received(), sent: sent.unwrap_or(0) };
-            self.worker_metrics.busiest.count(head.uri.path(), load, || self.metrics.age());
+            self.worker_metrics.busiest.count(|| head.uri.path(), load, || self.metrics.age());
             self.note(&head, &reply, route, began.elapsed(), ids);
             if !body.is_end() {
                 Box::pin(self.discard(body, &head, &mut reply)).await;
@@ -104,7 +99,7 @@ impl App {
     }
 
     /// Finds the route, checks the permission, and runs the handler.
-    async fn route(
+    pub(super) async fn route(
         self: &Arc<Self>,
         head: &mut Parts,
         body: &mut RequestBody,
@@ -178,8 +173,13 @@ impl App {
         respond::write(&problem, headers)
     }
 
-    /// Adds the headers that all responses have in common.
+    /// Adds the headers that all responses have in common. A long body ends with its credential.
     pub(super) fn finish(&self, reply: &mut Reply, head: &Parts) {
+        if reply.body().is_long()
+            && let Some(credential_watch) = self.credential_watch(head)
+        {
+            reply.body_mut().end_with(*credential_watch);
+        }
         respond::common(reply.headers_mut());
         if self.auth.is_some() && head.uri.path() != path::JWKS {
             respond::keep_private(reply.headers_mut());

@@ -13,6 +13,7 @@ mod routes;
 mod standby;
 mod stream;
 mod telemetry;
+mod uplink;
 
 use std::ops::Deref;
 use std::sync::Arc;
@@ -20,10 +21,11 @@ use std::sync::atomic::AtomicBool;
 
 use headwater_core::access::KeyId;
 use headwater_core::command::Receipt;
-use headwater_core::ids::{BucketId, StreamId, StreamName};
+use headwater_core::ids::{BucketId, StreamId, StreamName, WallTime};
+use headwater_core::refusal::Refusal;
 use headwater_core::stream::read::StreamMetadata;
 use headwater_core::wire::path::Surface;
-use headwater_engine::{Engine, Outcome};
+use headwater_engine::Engine;
 use tokio::sync::{Mutex, OwnedSemaphorePermit, Semaphore, watch};
 
 use crate::auth::{Auth, BadKeys};
@@ -52,23 +54,25 @@ pub(crate) use response::signals::ConnectionSignals;
 pub(crate) use router::names as route_names;
 pub(crate) use standby::{Standby, closing_response, is_owner_check};
 pub(crate) use telemetry::otel::Traces;
+use uplink::UplinkRequest;
 
 /// State for the requests of one worker.
 pub(crate) struct App {
     pub(crate) engine: Arc<Engine>,
     /// Set if requests go to the owner of the object store. `engine` is empty then.
     standby: Option<Standby>,
+    /// Set for one request that a standby serves over its uplink. `engine` is empty then, too.
+    uplink: Option<Box<UplinkRequest>>,
     /// The SSE events that the worker has encoded last, shared by its live readers.
-    pub(crate) events: sse::Events,
+    pub(crate) events: Arc<sse::Events>,
     /// The metrics of this worker.
     pub(crate) worker_metrics: Arc<WorkerMetrics>,
     /// The number of connections of this worker.
     load: Arc<WorkerLoad>,
-    shared: Shared,
+    shared: Arc<Shared>,
 }
 
 /// The state that all workers share.
-#[derive(Clone)]
 pub(crate) struct Shared {
     pub(crate) config: Config,
     /// Authentication and permissions. `None` permits everything to everybody.
@@ -87,6 +91,9 @@ pub(crate) struct Shared {
     pub(crate) streams: Arc<Semaphore>,
     /// Permits for the streams of live multi-stream reads.
     followed: Arc<Semaphore>,
+    /// Permits for the streams that standbys watch.
+    watches: Arc<Semaphore>,
+    members: uplink::Members,
     /// Permits for concurrent compressions.
     encoders: Arc<Semaphore>,
     /// Held while the cursors of a new subscription with many streams are collected. This limits
@@ -143,13 +150,13 @@ impl App {
         let streams =
             Arc::new(Semaphore::new(config.http2_streams_max.min(Semaphore::MAX_PERMITS)));
         let followed = config.limits.followed_streams_max.min(Semaphore::MAX_PERMITS);
-        let events = sse::Events::default();
+        let watches = config.limits.watches_max.min(Semaphore::MAX_PERMITS);
         let created_at = {
             let engine = Arc::clone(&engine);
             let cluster = standby.as_ref().map(|standby| Arc::clone(&standby.cluster));
-            move |bucket: &BucketId| {
-                let promoted = cluster.as_ref().and_then(|cluster| cluster.engine());
-                promoted.unwrap_or(&engine).bucket_created_at(bucket)
+            move |bucket: &BucketId| match &cluster {
+                Some(cluster) => cluster.bucket_created_at(bucket),
+                None => engine.bucket_created_at(bucket),
             }
         };
         let auth = config.auth.clone().map(|rules| Auth::new(rules, Box::new(created_at)));
@@ -157,7 +164,7 @@ impl App {
         let worker_metrics = metrics.for_worker();
         let encoders = encode::encoders(config.encoders_max);
         let admission = Arc::new(AdmissionControl::new(&config.limits, shares.connections));
-        let shared = Shared {
+        let shared = Arc::new(Shared {
             config,
             auth,
             body_budget,
@@ -167,6 +174,8 @@ impl App {
             files,
             streams,
             followed: Arc::new(Semaphore::new(followed)),
+            watches: Arc::new(Semaphore::new(watches)),
+            members: uplink::Members::default(),
             encoders,
             large_subscription: Arc::default(),
             scans: Arc::new(Semaphore::new(stream::scan::SCANS_MAX)),
@@ -178,9 +187,9 @@ impl App {
             is_stopping: Arc::default(),
             is_closing: Arc::default(),
             draining,
-        };
-        let load = Arc::new(WorkerLoad::new(1));
-        let app = Self { engine, standby, events, worker_metrics, load, shared };
+        });
+        let (events, load) = (Arc::default(), Arc::new(WorkerLoad::new(1)));
+        let app = Self { engine, standby, uplink: None, events, worker_metrics, load, shared };
         app.load_from_engine();
         Ok(app)
     }
@@ -224,7 +233,8 @@ impl App {
     pub(crate) fn for_worker(&self, load: Arc<WorkerLoad>) -> Arc<Self> {
         let standby = self.standby.as_ref().map(Standby::for_worker);
         let worker_metrics = self.metrics.for_worker();
-        Arc::new(Self { standby, worker_metrics, load, ..self.with_engine(&self.engine) })
+        let events = Arc::default();
+        Arc::new(Self { standby, events, worker_metrics, load, ..self.with_engine(&self.engine) })
     }
 
     /// The same state for requests that `engine` serves.
@@ -232,10 +242,24 @@ impl App {
         Self {
             engine: Arc::clone(engine),
             standby: None,
-            events: sse::Events::default(),
+            uplink: None,
+            events: Arc::clone(&self.events),
             worker_metrics: Arc::clone(&self.worker_metrics),
             load: Arc::clone(&self.load),
-            shared: self.shared.clone(),
+            shared: Arc::clone(&self.shared),
+        }
+    }
+
+    /// The number that identifies the data in entity tags and incarnations.
+    fn salt(&self) -> u64 {
+        self.uplink.as_ref().map_or_else(|| self.engine.salt(), |uplink| uplink.client.salt())
+    }
+
+    /// The creation time of a bucket, if it exists. It may not be durable.
+    fn bucket_created_at(&self, bucket: &BucketId) -> Option<WallTime> {
+        match &self.uplink {
+            Some(uplink) => uplink.access.bucket_created_at(bucket),
+            None => self.engine.bucket_created_at(bucket),
         }
     }
 
@@ -244,26 +268,20 @@ impl App {
         self.metrics.buckets.as_ref().map(|buckets| buckets.of(stream))
     }
 
-    /// Counts the outcome of an append with a body of `bytes` bytes.
-    fn count_append(&self, stream_ref: &StreamRef, outcome: &Outcome, bytes: usize) {
-        match outcome {
-            Outcome::Accepted(Receipt::Appended(receipt)) if receipt.repeated => {
+    /// Counts an append with this many messages and bytes. Only the owner does.
+    fn count_append(&self, name: &StreamName, result: &Result<Receipt, Refusal>, size: [usize; 2]) {
+        match (result, size) {
+            (Ok(Receipt::Appended(receipt)), _) if receipt.repeated => {
                 self.worker_metrics.repeated_append(receipt.producer.is_some());
             }
-            Outcome::Accepted(Receipt::Appended(receipt)) if bytes > 0 => {
-                let messages = receipt.records.map_or(1, |(start, next)| next.0 - start.0);
-                self.count_messages(&stream_ref.name, messages, bytes);
+            (Ok(_), [0, _]) => {}
+            (Ok(_), [messages, bytes]) => {
+                self.worker_metrics.appended(messages as u64, bytes);
+                if let Some(bucket_metrics) = self.bucket_metrics(name) {
+                    bucket_metrics.appended(messages as u64, bytes);
+                }
             }
-            Outcome::Refused(refusal) => self.worker_metrics.refused_append(refusal),
-            Outcome::Accepted(_) | Outcome::Stale => {}
-        }
-    }
-
-    /// Counts messages that were appended to `stream`.
-    fn count_messages(&self, stream: &StreamName, messages: u64, bytes: usize) {
-        self.worker_metrics.appended(messages, bytes);
-        if let Some(bucket_metrics) = self.bucket_metrics(stream) {
-            bucket_metrics.appended(messages, bytes);
+            (Err(refusal), _) => self.worker_metrics.refused_append(refusal),
         }
     }
 

@@ -1,5 +1,6 @@
 //! The requests to a node that does not own the object store yet. It answers health checks, metrics
-//! and preflights itself, and passes everything else on to the owner.
+//! and preflights itself, serves appends and reads over its uplink (`serve.rs`), and proxies
+//! everything else to the owner (`forward.rs`).
 //!
 //! The [`App`] of a standby has an empty engine, which no such request uses. After the promotion,
 //! [`App::current`] is a second `App` with the real engine. Both share all limits, and connections
@@ -8,10 +9,13 @@
 mod connection;
 mod forward;
 mod headers;
+mod hold;
 mod identity;
+mod link;
 mod monitor;
 mod pool;
 mod response;
+mod serve;
 mod upload;
 
 use std::sync::atomic::Ordering;
@@ -21,12 +25,15 @@ use headwater_core::access::{Action, Subject};
 use headwater_core::wire::path;
 use http::Method;
 use http::request::Parts;
+use tokio::sync::watch;
 use tokio::time::Instant;
 
 use self::forward::{Forwarded, Forwarder};
 pub(crate) use self::identity::{closing_response, is_owner_check};
 use headwater_engine::Engine;
+use headwater_engine::token::ROOT;
 
+use self::link::Link;
 use self::pool::Pool;
 use super::access::limit::Peer;
 use super::handlers::metrics;
@@ -43,18 +50,23 @@ use crate::cluster::{Cluster, Role};
 pub(crate) struct Standby {
     pub(super) cluster: Arc<Cluster>,
     pool: Arc<Pool>,
+    link: watch::Sender<Link>,
     promoted: OnceLock<Arc<App>>,
 }
 
 impl Standby {
     /// A standby with at most `connections` to the owner, over all workers.
     pub(crate) fn new(cluster: Arc<Cluster>, tls: Option<Current>, connections: usize) -> Self {
-        Self { cluster, pool: Pool::new(tls, connections), promoted: OnceLock::new() }
+        Self::with_pool(cluster, Pool::new(tls, connections))
     }
 
     pub(super) fn for_worker(&self) -> Self {
-        let cluster = Arc::clone(&self.cluster);
-        Self { cluster, pool: self.pool.for_worker(), promoted: OnceLock::new() }
+        Self::with_pool(Arc::clone(&self.cluster), self.pool.for_worker())
+    }
+
+    fn with_pool(cluster: Arc<Cluster>, pool: Arc<Pool>) -> Self {
+        let link = watch::Sender::new(Link::Down(link::STARTING.into()));
+        Self { cluster, pool, link, promoted: OnceLock::new() }
     }
 }
 
@@ -74,6 +86,7 @@ impl App {
 
     /// Lets all workers serve from `engine`.
     pub(crate) fn promote(&self, engine: &Arc<Engine>) {
+        self.standby.iter().for_each(|standby| standby.cluster.access.close());
         self.with_engine(engine).load_from_engine();
         self.standby.iter().for_each(|standby| standby.cluster.promote(engine));
     }
@@ -109,10 +122,10 @@ impl App {
             head.extensions.insert(peer);
         }
         let Some(mut reply) = self.ask_owner(&mut head, &mut body).await else {
-            return Arc::clone(self.current()).answer(head, body, peer).await;
+            return Box::pin(Arc::clone(self.current()).answer(head, body, peer)).await;
         };
         if !body.is_end() {
-            self.discard(body, &head, &mut reply).await;
+            Box::pin(self.discard(body, &head, &mut reply)).await;
         }
         reply
     }
@@ -132,14 +145,24 @@ impl App {
         if head.method == Method::OPTIONS || route.is_some_and(|no| self.is_own(head, no.route())) {
             return None;
         }
-        let is_scrape = route.is_some_and(|no| no.route().name == "metrics");
-        let forwarder = Forwarder {
-            app: self,
-            cluster: &standby.cluster,
-            pool: &standby.pool,
-            head,
-            is_live: route.is_some_and(|no| no.route().is_live(head)),
-            redirects: self.config.store.redirect && !is_scrape,
+        let (is_scrape, is_live) = route
+            .map_or((false, false), |no| (no.route().name == "metrics", no.route().is_live(head)));
+        // The memory of a body that was read for the uplink, and is sent again.
+        let mut body_memory = None;
+        let served = self.serve_over_uplink(head, (body, &mut body_memory), route).await;
+        let head = &*head;
+        let forwarded = match served {
+            Ok(answer) => answer.map(Forwarded::Own),
+            Err(reason) => {
+                let (cluster, pool) = (&standby.cluster, &standby.pool);
+                let redirects = self.config.store.redirect && !is_scrape;
+                let forwarder = Forwarder { app: self, cluster, pool, head, is_live, redirects };
+                let forwarded = Box::pin(forwarder.run(body)).await;
+                if let Ok(Forwarded::Response(_)) = forwarded {
+                    self.worker_metrics.proxied(reason).add(1);
+                }
+                forwarded
+            }
         };
         let mut ids = None;
         let mut finish = |answer: Result<Reply, _>| {
@@ -147,13 +170,13 @@ impl App {
             self.finish(&mut reply, head);
             reply
         };
-        let reply = match forwarder.run(body).await {
+        let reply = match forwarded {
             // The owner has accepted the API key of the scraper.
             Ok(Forwarded::Response(reply)) if is_scrape && reply.status().is_success() => {
-                finish(metrics::scrape(self, head).await)
+                finish(Box::pin(metrics::scrape(self, head)).await)
             }
             Ok(Forwarded::Response(reply)) => reply,
-            Ok(Forwarded::Redirect(reply)) => finish(Ok(reply)),
+            Ok(Forwarded::Own(reply)) => finish(Ok(reply)),
             Ok(Forwarded::Promoted) => return None,
             Err(failure) => finish(Err(failure)),
         };
@@ -161,14 +184,15 @@ impl App {
         Some(reply)
     }
 
-    /// Whether a standby can answer without the owner. It knows the root key and JWTs, but no API
-    /// keys.
+    /// Whether a standby can answer without the owner. It knows the root key and JWTs. Its copy
+    /// of the API keys may be out of date.
     fn is_own(&self, head: &Parts, route: &Route) -> bool {
         match (route.name, &self.auth) {
             ("metrics", Some(auth)) if !self.config.public_metrics => {
-                let admitted =
-                    auth.admit(head, self.engine.now().wall, Action::Admin, Subject::Node);
-                !matches!(admitted, Err(Denied::Invalid(_)))
+                match auth.admit(head, self.engine.now().wall, Action::Admin, Subject::Node) {
+                    Ok(principal) => principal.key_id().is_none_or(|id| id == ROOT),
+                    Err(denied) => !matches!(denied, Denied::Invalid(_)),
+                }
             }
             // The page also loads without an owner, unless its requests would be redirected.
             ("console", _) => !(self.config.console && self.config.store.redirect),

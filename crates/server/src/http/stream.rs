@@ -6,3 +6,4 @@ pub(super) mod metadata;
 pub(super) mod page;
 pub(super) mod producer;
 pub(super) mod scan;
+pub(super) mod watch;

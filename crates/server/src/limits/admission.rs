@@ -2,12 +2,9 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::Duration;
 
-use headwater_core::ids::NodeTime;
-
+use super::Limits;
 use super::rate::Rates;
-use super::{Limits, RateKey};
 
 /// Additional permits of each kind for operators, for use when all others are taken.
 const OPERATOR_PLACES: usize = 8;
@@ -84,11 +81,6 @@ impl AdmissionControl {
     /// The token buckets, if there is a rate limit.
     pub(crate) fn rates(&self) -> Option<&Rates> {
         self.rates.as_ref()
-    }
-
-    /// Applies the rate limit to a request of `client`. The error is the time to wait.
-    pub(crate) fn count_request(&self, client: RateKey, now: NodeTime) -> Result<(), Duration> {
-        self.rates.as_ref().map_or(Ok(()), |rates| rates.take(client, now))
     }
 }
 

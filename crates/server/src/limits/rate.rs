@@ -9,8 +9,8 @@ use std::hash::{BuildHasher as _, RandomState};
 use std::net::IpAddr;
 use std::time::Duration;
 
-use headwater_core::access::KeyId;
 use headwater_core::ids::NodeTime;
+use headwater_uplink::wire::{RateKey, Shortage, Tokens};
 use parking_lot::Mutex;
 
 use super::Rate;
@@ -22,24 +22,13 @@ const PARTS: usize = 16;
 /// requests is removed, and so gets full buckets early.
 const CLIENTS_MAX: usize = 4096;
 
-/// The client that a request counts for.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub(crate) enum RateKey {
-    Key(KeyId),
-    /// The subject of a JWT, whichever token it uses.
-    Token(u64),
-    /// An IPv4 address, or the first 64 bits of an IPv6 address.
-    Address(u128),
-}
-
-impl RateKey {
-    pub(crate) fn at(address: IpAddr) -> Self {
-        Self::Address(match address.to_canonical() {
-            IpAddr::V4(v4) => v4.to_ipv6_mapped().to_bits(),
-            // A client can choose the other half of its address.
-            IpAddr::V6(v6) => v6.to_bits() & !u128::from(u64::MAX),
-        })
-    }
+/// The client at an address.
+pub(crate) fn rate_key_at(address: IpAddr) -> RateKey {
+    RateKey::Address(match address.to_canonical() {
+        IpAddr::V4(v4) => v4.to_ipv6_mapped().to_bits(),
+        // A client can choose the other half of its address.
+        IpAddr::V6(v6) => v6.to_bits() & !u128::from(u64::MAX),
+    })
 }
 
 /// The buckets: for each client the time at which its bucket is full, in nanoseconds of node time.
@@ -63,8 +52,35 @@ impl Rates {
         }
     }
 
+    /// Takes the tokens of a request. `None` if the client had all that it needs.
+    pub(crate) fn count(&self, client: RateKey, now: NodeTime, tokens: Tokens) -> Option<Shortage> {
+        match tokens {
+            Tokens::Request => {
+                self.take(client, now).err().map(|wait| Shortage { admitted: 0, wait })
+            }
+            Tokens::Appends(appends) | Tokens::AtomicAppends(appends) => {
+                let admitted = appends.min(self.available(client, now).saturating_add(1));
+                if admitted == appends || matches!(tokens, Tokens::Appends(_)) {
+                    self.charge(client, now, admitted.saturating_sub(1));
+                }
+                let wait = self.refill_time(appends - admitted);
+                (admitted < appends).then_some(Shortage { admitted, wait })
+            }
+            Tokens::Reads(streams) => {
+                self.charge(client, now, streams.saturating_sub(1));
+                None
+            }
+            Tokens::Refund(tokens) => {
+                if let Some(full_at) = self.part(client).lock().get_mut(&client) {
+                    *full_at = full_at.saturating_sub(self.token_ns.saturating_mul(tokens as u64));
+                }
+                None
+            }
+        }
+    }
+
     /// Takes a token. The error is the time until the next one.
-    pub(super) fn take(&self, client: RateKey, now: NodeTime) -> Result<(), Duration> {
+    fn take(&self, client: RateKey, now: NodeTime) -> Result<(), Duration> {
         let now_ns = now.0.saturating_mul(1_000_000);
         let mut part = self.part(client).lock();
         let known = part.get(&client).copied();
@@ -81,7 +97,7 @@ impl Rates {
     }
 
     /// The number of tokens that a client has.
-    pub(crate) fn available(&self, client: RateKey, now: NodeTime) -> usize {
+    fn available(&self, client: RateKey, now: NodeTime) -> usize {
         let full_at = self.part(client).lock().get(&client).copied().unwrap_or(0);
         let debt_ns = full_at.saturating_sub(now.0.saturating_mul(1_000_000));
         let tokens =
@@ -90,7 +106,7 @@ impl Rates {
     }
 
     /// Takes more tokens for a request that has taken one, even if the client has fewer.
-    pub(crate) fn charge(&self, client: RateKey, now: NodeTime, tokens: usize) {
+    fn charge(&self, client: RateKey, now: NodeTime, tokens: usize) {
         if let Some(full_at) = self.part(client).lock().get_mut(&client) {
             let from_ns = (*full_at).max(now.0.saturating_mul(1_000_000));
             *full_at = from_ns.saturating_add(self.token_ns.saturating_mul(tokens as u64));
@@ -98,7 +114,7 @@ impl Rates {
     }
 
     /// The time in which a client gets this many tokens.
-    pub(crate) fn refill_time(&self, tokens: usize) -> Duration {
+    fn refill_time(&self, tokens: usize) -> Duration {
         Duration::from_nanos(self.token_ns.saturating_mul(tokens as u64))
     }
 
@@ -121,6 +137,8 @@ fn make_room(part: &mut HashMap<RateKey, u64>, now_ns: u64) {
 
 #[cfg(test)]
 mod tests {
+    use headwater_core::access::KeyId;
+
     use std::num::NonZeroU32;
 
     use super::*;
@@ -131,7 +149,7 @@ mod tests {
     }
 
     fn client(n: u32) -> RateKey {
-        RateKey::at(IpAddr::V4(n.into()))
+        rate_key_at(IpAddr::V4(n.into()))
     }
 
     fn held(rates: &Rates) -> usize {
@@ -157,7 +175,7 @@ mod tests {
     fn clients_are_limited_by_ipv4_address_or_ipv6_network() {
         let rates = rates(1, 1);
         let take =
-            |address: &str| rates.take(RateKey::at(address.parse().unwrap()), NodeTime(5)).is_ok();
+            |address: &str| rates.take(rate_key_at(address.parse().unwrap()), NodeTime(5)).is_ok();
         for (address, given) in [
             ("10.0.0.1", true),
             ("10.0.0.2", true),

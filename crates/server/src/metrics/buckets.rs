@@ -112,6 +112,20 @@ impl Buckets {
         }
     }
 
+    /// Gives the buckets of `oldest_first` the series, in place of all others. For a standby.
+    pub(crate) fn replace(&self, oldest_first: &[BucketId]) {
+        let oldest = oldest_first.iter().filter(|id| !id.is_base() && id.as_str() != OTHERS);
+        let mut named = self.named.write();
+        let kept = oldest.take(self.named_max).map(|id| (id.clone(), named.remove(id)));
+        *named = kept.map(|(id, metrics)| (id, metrics.unwrap_or_default())).collect();
+    }
+
+    /// The metrics by bucket that a standby has: those of its own readers.
+    pub(crate) fn families_of_readers(&self, empty: &Engine) -> [Family; 2] {
+        let [_, _, read, readers, _] = self.families(empty);
+        [read, readers]
+    }
+
     /// All metrics by bucket.
     pub(crate) fn families(&self, engine: &Engine) -> [Family; 5] {
         let named: BTreeMap<BucketId, Arc<BucketMetrics>> = self

@@ -93,12 +93,18 @@ struct TargetCounts {
 }
 
 impl Busiest {
-    /// Counts a request for `path`. `since` returns the time since the start of the process.
-    pub(crate) fn count(&self, path: &str, load: Traffic, since: impl FnOnce() -> Duration) {
+    /// Counts a request. `path` and `since`, which returns the time since the start of the process,
+    /// are called only if it is sampled.
+    pub(crate) fn count<P: AsRef<str>>(
+        &self,
+        path: impl FnOnce() -> P,
+        load: Traffic,
+        since: impl FnOnce() -> Duration,
+    ) {
         let mut counts = self.0.lock();
         let weight = counts.weight(load);
         if weight > 0 {
-            counts.add(path, load.times(weight), since());
+            counts.add(path().as_ref(), load.times(weight), since());
         }
     }
 
@@ -260,9 +266,9 @@ mod tests {
     fn the_busiest_stream_survives_eviction_and_expires_after_a_minute() {
         let busiest = Busiest::default();
         for other in 0..400 * STREAMS_MAX {
-            busiest.count(&format!("/many/{other}"), ONE, || Duration::from_secs(5));
+            busiest.count(|| format!("/many/{other}"), ONE, || Duration::from_secs(5));
             if other % 10 == 0 {
-                busiest.count("/one/busy", ONE, || Duration::from_secs(5));
+                busiest.count(|| "/one/busy", ONE, || Duration::from_secs(5));
             }
         }
         assert!(busiest.0.lock().slices.iter().all(|slice| slice.streams.len() <= STREAMS_MAX));
@@ -280,7 +286,7 @@ mod tests {
         for count in [2, 8, 13, 16, 21, 34] {
             let busiest = Busiest::default();
             for request in 0..100_000 {
-                busiest.count(&format!("/demo/{}", request % count), ONE, || Duration::ZERO);
+                busiest.count(|| format!("/demo/{}", request % count), ONE, || Duration::ZERO);
             }
             let mut streams = HashMap::new();
             busiest.add_to(&mut streams, Duration::ZERO);
@@ -298,9 +304,9 @@ mod tests {
         let busiest = Busiest::default();
         let large = Traffic { requests: 1, received: LARGE_BYTES, sent: 0 };
         for _ in 0..10_000 {
-            busiest.count("/demo/small", ONE, || Duration::ZERO);
+            busiest.count(|| "/demo/small", ONE, || Duration::ZERO);
         }
-        busiest.count("/demo/large", large, || Duration::ZERO);
+        busiest.count(|| "/demo/large", large, || Duration::ZERO);
         let mut streams = HashMap::new();
         busiest.add_to(&mut streams, Duration::ZERO);
         assert_eq!(streams["demo/large"], large);

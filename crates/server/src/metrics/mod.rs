@@ -29,7 +29,7 @@ use self::count::{Count, Durations, Sizes};
 use self::disk::Written;
 pub(crate) use self::family::{Format, write};
 use self::history::{History, SAMPLE_INTERVAL, Totals};
-pub(crate) use self::worker::{LatencyClass, LiveKind, OpenGuard, WorkerMetrics};
+pub(crate) use self::worker::{LatencyClass, LiveKind, OpenGuard, ProxyReason, WorkerMetrics};
 use headwater_engine::clock;
 
 /// The metrics of one server.

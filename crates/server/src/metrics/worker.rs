@@ -61,6 +61,22 @@ impl LiveKind {
     }
 }
 
+/// Why a standby has proxied a request.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum ProxyReason {
+    /// Only the owner serves its route.
+    Route,
+    /// Its body or page is long, or it needs something else that only the owner has.
+    Request,
+    /// The owner has refused the uplink.
+    NoUplink,
+}
+
+impl ProxyReason {
+    pub(crate) const ALL: [(Self, &str); 3] =
+        [(Self::Route, "route"), (Self::Request, "request"), (Self::NoUplink, "no_uplink")];
+}
+
 /// The reasons for a denied request.
 pub(crate) const DENIALS: [&str; 3] = ["missing", "invalid", "forbidden"];
 
@@ -90,6 +106,11 @@ pub(crate) struct WorkerMetrics {
     live: [Gauge; LiveKind::ALL.len()],
     pub(crate) slow_readers: Count,
     pub(crate) old_answers: Count,
+    /// Open uplinks, to the owner or from standbys.
+    pub(crate) uplinks: Gauge,
+    /// Requests that this standby has served over its uplink.
+    pub(crate) uplink_requests: Count,
+    proxied: [Count; ProxyReason::ALL.len()],
     denied: [Count; DENIALS.len()],
     /// The busiest streams of the worker.
     pub(crate) busiest: Busiest,
@@ -172,6 +193,15 @@ impl WorkerMetrics {
 
     pub(crate) fn live(&self, kind: LiveKind) -> &Gauge {
         &self.live[kind as usize]
+    }
+
+    pub(crate) fn proxied(&self, reason: ProxyReason) -> &Count {
+        &self.proxied[reason as usize]
+    }
+
+    /// The number of all responses.
+    pub(crate) fn responses(&self) -> u64 {
+        self.requests.iter().flatten().map(Count::get).sum()
     }
 
     pub(crate) fn denials(&self, at: usize) -> u64 {

@@ -137,6 +137,7 @@ async fn work(context: WorkerContext) {
     let table = Arc::<ConnectionTable>::default();
     // A task of its own, so that a commit does not poll anything else.
     let _pump = tokio::spawn(wake(Arc::clone(&app)));
+    let _uplink = tokio::spawn(Arc::clone(&app).keep_uplink());
     tokio::select! {
         () = serve(&app, &table, sockets, tls, draining) => {}
         () = check_timeouts(&app, &table) => {}
@@ -170,7 +171,7 @@ async fn check_timeouts(app: &Arc<App>, table: &ConnectionTable) {
         headwater_system::abort::provoke::panic_at("worker");
         table.check_timeouts(ConnectionTimeouts { idle, head, sending });
         app.close_idle_connections();
-        app.current().events.forget();
+        app.events.forget();
     }
 }
 

@@ -111,7 +111,7 @@ impl Headwater {
     /// As [`Self::restart`], but the new server loads a checkpoint and has no log to replay.
     pub(crate) fn restart_from_checkpoint(&mut self) {
         let usual = self.config.replay_bytes_max;
-        self.restart_with(|config| config.replay_bytes_max = 1);
+        self.restart_with(|config| config.replay_bytes_max = Some(1));
         eventually("a checkpoint", || {
             self.send(get("/-/metrics")).text().lines().any(|line| {
                 line.strip_prefix("headwater_replay_bytes ")

@@ -18,7 +18,7 @@ fn a_record_keeps_the_time_of_its_append_in_the_log_in_segments_and_in_forks() {
     let clock = ManualClock::new();
     let mut server = Headwater::at(clock.clone());
     server.restart_with(|config| {
-        config.replay_bytes_max = 64 << 10;
+        config.replay_bytes_max = Some(64 << 10);
         config.read_page_bytes = 4 << 20;
     });
     server.create("/demo/a", "application/json", "0");

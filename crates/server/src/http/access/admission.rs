@@ -53,6 +53,9 @@ impl App {
                 Err(self.deny(Denied::Unchecked, Subject::Node))
             };
         }
+        if let Some(uplink) = &self.uplink {
+            Box::pin(self.count_request_at_owner(uplink)).await?;
+        }
         admitted
     }
 
@@ -153,9 +156,9 @@ impl App {
     /// Returns a check for the time after a wait: that the bucket was not created anew meanwhile. A
     /// permission for a bucket does not extend to a later bucket of the same name.
     pub(crate) fn same_bucket(&self, bucket: &BucketId) -> impl Fn() -> Result<(), Refusal> {
-        let created_at = self.engine.bucket_created_at(bucket);
+        let created_at = self.bucket_created_at(bucket);
         move || {
-            let is_same = created_at == self.engine.bucket_created_at(bucket);
+            let is_same = created_at == self.bucket_created_at(bucket);
             if is_same { Ok(()) } else { Err(Refusal::BucketNotFound) }
         }
     }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use headwater_core::ids::StreamId;
+use headwater_uplink::wire::{Shortage, Tokens};
 use http::request::Parts;
 use http::{Request, StatusCode};
 use tokio::net::TcpStream;
@@ -18,7 +19,8 @@ use crate::http::App;
 use crate::http::request::head::is_read;
 use crate::http::response::respond::Failure;
 use crate::http::route::Route;
-use crate::limits::{LiveReaderPermit, Rate, RateKey, RequestPermit};
+use crate::http::uplink::UplinkRequest;
+use crate::limits::{LiveReaderPermit, Rate, RateKey, RequestPermit, rate_key_at};
 
 /// The IP address of the client or proxy at the other end of a connection. Known only where it is
 /// needed.
@@ -97,7 +99,9 @@ impl App {
         head: &Parts,
         principal: &Result<Option<Arc<Principal>>, Failure>,
     ) -> Result<(), Failure> {
-        let Some(rate) = self.config.limits.rate else { return Ok(()) };
+        if self.admission.has_no_rate_limit() {
+            return Ok(());
+        }
         let client = match principal {
             Ok(Some(principal)) => principal.client(),
             // The credential may be known although it does not allow the request, or although the
@@ -106,42 +110,67 @@ impl App {
                 self.auth.as_ref().and_then(|auth| auth.client(head, self.engine.now().wall))
             }
         };
-        let taken =
-            self.admission.count_request(self.rate_key(head, client), self.engine.now().node);
-        taken.map_err(|wait| RateLimited { admitted: 0, rate, wait }.failure())
+        let client = self.rate_key(head, client);
+        if let Some(uplink) = &self.uplink {
+            uplink.set_rate_key(client);
+            return Ok(());
+        }
+        self.rate_limited(self.take_tokens(client, Tokens::Request))
+            .map_or(Ok(()), |it| Err(it.failure()))
+    }
+
+    /// Applies the rate limit at the owner, to a request that [`Self::count_request`] has seen.
+    pub(super) async fn count_request_at_owner(
+        &self,
+        uplink: &UplinkRequest,
+    ) -> Result<(), Failure> {
+        let shortage = uplink.take_tokens(Tokens::Request).await?;
+        self.rate_limited(shortage).map_or(Ok(()), |limited| Err(limited.failure()))
+    }
+
+    /// Applies this node's rate limit. `None` if the client had all tokens.
+    pub(crate) fn take_tokens(&self, client: RateKey, tokens: Tokens) -> Option<Shortage> {
+        self.admission.rates()?.count(client, self.engine.now().node, tokens)
+    }
+
+    fn rate_limited(&self, shortage: Option<Shortage>) -> Option<RateLimited> {
+        let (Shortage { admitted, wait }, rate) = shortage.zip(self.config.limits.rate)?;
+        Some(RateLimited { admitted, rate, wait })
+    }
+
+    /// Takes further tokens for an admitted request.
+    async fn take_more(&self, head: &Parts, tokens: Tokens) -> Result<Option<Shortage>, Failure> {
+        match &self.uplink {
+            _ if self.admission.has_no_rate_limit() => Ok(None),
+            Some(uplink) => Box::pin(uplink.take_tokens(tokens)).await,
+            None => {
+                let client = self.rate_key(head, principal(head).and_then(Principal::client));
+                Ok(self.take_tokens(client, tokens))
+            }
+        }
     }
 
     fn rate_key(&self, head: &Parts, credential: Option<RateKey>) -> RateKey {
         // The connection may have closed before its address was read.
         let address = || self.client(head).map_or([0; 4].into(), |client| client.address);
-        credential.unwrap_or_else(|| RateKey::at(address()))
+        credential.unwrap_or_else(|| rate_key_at(address()))
     }
 
     /// Applies the rate limit to each append of an admitted request. If not all fit, an atomic
     /// request counts as one.
-    pub(crate) fn count_appends(
+    pub(crate) async fn count_appends(
         &self,
         head: &Parts,
         appends: usize,
         is_atomic: bool,
-    ) -> Option<RateLimited> {
-        let (rate, rates) = self.config.limits.rate.zip(self.admission.rates())?;
-        let client = self.rate_key(head, principal(head).and_then(Principal::client));
-        let now = self.engine.now().node;
-        let admitted = appends.min(rates.available(client, now).saturating_add(1));
-        if admitted == appends || !is_atomic {
-            rates.charge(client, now, admitted - 1);
-        }
-        let wait = rates.refill_time(appends - admitted);
-        (admitted < appends).then_some(RateLimited { admitted, rate, wait })
+    ) -> Result<Option<RateLimited>, Failure> {
+        let tokens = if is_atomic { Tokens::AtomicAppends } else { Tokens::Appends };
+        Ok(self.rate_limited(self.take_more(head, tokens(appends)).await?))
     }
 
     /// Counts each stream of an admitted read in the rate limit. Later requests wait for that.
-    pub(crate) fn count_reads(&self, head: &Parts, streams: usize) {
-        if let Some(rates) = self.admission.rates() {
-            let client = self.rate_key(head, principal(head).and_then(Principal::client));
-            rates.charge(client, self.engine.now().node, streams - 1);
-        }
+    pub(crate) async fn count_reads(&self, head: &Parts, streams: usize) -> Result<(), Failure> {
+        self.take_more(head, Tokens::Reads(streams)).await.map(drop)
     }
 
     /// Takes permits for the streams of a live multi-stream read, or refuses it.
@@ -175,21 +204,15 @@ impl App {
         self.check_stream_readers(stream).map(|()| permit)
     }
 
-    /// Refuses another live reader of a stream that has the most.
+    /// Refuses another live reader of a stream that has the most. For a standby, the owner does
+    /// that when the reader registers.
     pub(crate) fn check_stream_readers(&self, stream: StreamId) -> Result<(), Failure> {
-        let max = self.config.limits.stream_readers_max;
-        if let Some(max) = max.filter(|max| self.engine.readers(stream) >= *max) {
-            let detail = "The stream has reached its limit of live readers.";
-            let status = StatusCode::TOO_MANY_REQUESTS;
-            let failure = Failure::limit(
-                status,
-                "TOO_MANY_READERS",
-                "Too many live readers",
-                detail,
-                max as u64,
-            );
-            return Err(failure.named("max-stream-readers").retry_after(1));
-        }
-        Ok(())
+        self.reached_reader_limit(stream).map_or(Ok(()), |max| Err(Failure::many_readers(max)))
+    }
+
+    /// The most live readers of a stream, if it has them.
+    pub(crate) fn reached_reader_limit(&self, stream: StreamId) -> Option<u64> {
+        let max = self.config.limits.stream_readers_max?;
+        (self.engine.readers(stream) >= max).then_some(max as u64)
     }
 }

@@ -45,8 +45,8 @@ struct AppendHeaders {
 /// An append whose body was read completely.
 struct Read {
     command: Command,
-    /// The bytes that it stores.
-    bytes: usize,
+    /// The messages and bytes that it stores.
+    size: [usize; 2],
     share: BodyMemory,
 }
 
@@ -56,7 +56,7 @@ pub(crate) async fn append(
     body: &mut RequestBody,
     stream_ref: StreamRef,
 ) -> Answer {
-    let Read { command, bytes, share } = match read(app, head, body, &stream_ref).await {
+    let Read { command, size, share } = match read(app, head, body, &stream_ref).await {
         Ok(read) => read,
         // A missing stream is reported before other errors in the request.
         Err(failure) => {
@@ -64,16 +64,21 @@ pub(crate) async fn append(
             return Err(failure);
         }
     };
-    let submitted = Instant::now();
-    let pending = submit(app, head, &command)?;
-    // The log has a copy of the body. Its memory permit is kept until the copy is written.
-    drop(command);
-    let outcome = pending.wait().await?;
+    let receipt = if let Some(uplink) = &app.uplink {
+        Box::pin(uplink.append(command)).await?
+    } else {
+        let submitted = Instant::now();
+        let pending = submit(app, head, &command)?;
+        // The log has a copy of the body. Its memory permit is kept until the copy is written.
+        drop(command);
+        let result = pending.wait().await?.decided();
+        app.worker_metrics.ack.took(submitted.elapsed());
+        app.count_append(&stream_ref.name, &result, size);
+        result?
+    };
     drop(share);
-    app.worker_metrics.ack.took(submitted.elapsed());
-    app.count_append(&stream_ref, &outcome, bytes);
-    match outcome.decided()? {
-        Receipt::Appended(receipt) => Ok(reply(app, &receipt, bytes > 0)),
+    match receipt {
+        Receipt::Appended(receipt) => Ok(reply(app, &receipt, size[1] > 0)),
         _ => unreachable!("an append returns an append receipt"),
     }
 }
@@ -98,7 +103,7 @@ async fn read(
     // Most appends have none of these headers, and then need no memory for them while the body
     // arrives.
     let headers = (!fields.is_plain())
-        .then(|| AppendHeaders::read(fields, head.uri.query(), app.engine.salt()))
+        .then(|| AppendHeaders::read(fields, head.uri.query(), app.salt()))
         .transpose()?;
     check_encoding(fields)?;
     let (taken, incarnation) = app.take_body_of(stream_ref, body, app.longest_append()).await?;
@@ -110,9 +115,9 @@ async fn read(
     } else {
         Body::read(bytes, content.as_ref())
     };
-    let bytes = body.stored_bytes();
+    let size = body.size();
     if let Some(stamp) = headers.as_ref().and_then(|headers| headers.producer.as_ref())
-        && let Some(wait) = app.wait_for_predecessor(head, &stream_ref.name, stamp, bytes)
+        && let Some(wait) = app.wait_for_predecessor(head, &stream_ref.name, stamp, size[1])
     {
         wait.await?;
     }
@@ -132,7 +137,7 @@ async fn read(
             headers.map_or_else(AppendHeaders::default, |headers| *headers).of(append, incarnation)
         }
     };
-    Ok(Read { command, bytes, share })
+    Ok(Read { command, size, share })
 }
 
 impl AppendHeaders {

@@ -46,7 +46,7 @@ pub(crate) async fn put(
         ));
     }
     check_encoding(fields)?;
-    let mut conditions = fields.conditions(app.engine.salt())?;
+    let mut conditions = fields.conditions(app.salt())?;
     let longest = SizeLimit::fixed(ATTRIBUTES_BYTES_MAX as u64);
     let (taken, incarnation) = app.take_body_of(&stream_ref, body, longest).await?;
     conditions.incarnation = incarnation;

@@ -36,7 +36,7 @@ pub(crate) async fn append(
         app.requested_stream(&stream_ref).await?;
         return Err(mismatch.into());
     }
-    let conditions = fields.conditions(app.engine.salt())?;
+    let conditions = fields.conditions(app.salt())?;
     let stream = stream_ref.incarnation.unwrap_or(metadata.id);
     let conditions = Conditions { incarnation: Some(stream), ..conditions };
     let BufferedBody { bytes, share } = app.take_body(body, app.longest_append()).await?;
@@ -45,10 +45,14 @@ pub(crate) async fn append(
         let body = read_body(payload, Some(&batch.content)).await?;
         appends.push(batch.append(stream_ref.name.clone(), index, body)?);
     }
-    let sizes: Vec<usize> = appends.iter().map(|append| append.body.stored_bytes()).collect();
+    let sizes: Vec<_> = appends.iter().map(|append| append.body.size()).collect();
     if let Some(stamp) = appends.first().and_then(|first| first.producer.as_ref())
-        && let Some(wait) =
-            app.wait_for_predecessor(head, &stream_ref.name, stamp, sizes.iter().sum())
+        && let Some(wait) = app.wait_for_predecessor(
+            head,
+            &stream_ref.name,
+            stamp,
+            sizes.iter().map(|[_, bytes]| bytes).sum(),
+        )
     {
         wait.await?;
     }
@@ -60,10 +64,10 @@ pub(crate) async fn append(
     drop(share);
     app.worker_metrics.ack.took(submitted.elapsed());
     let mut outcomes = Vec::with_capacity(asked);
-    for (result, bytes) in results.into_iter().zip(sizes) {
+    for (result, size) in results.into_iter().zip(sizes) {
         match result {
             Ok(outcome) => {
-                app.count_append(&stream_ref, &outcome, bytes);
+                app.count_append(&stream_ref.name, &outcome.clone().decided(), size);
                 outcomes.push(outcome);
             }
             // Nothing of the batch was appended, so the whole request fails.

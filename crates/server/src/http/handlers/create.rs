@@ -50,7 +50,7 @@ pub(crate) async fn create(
     }
     let attributes = fields.attributes()?.map(|json| Bytes::copy_from_slice(json.as_bytes()));
     check_encoding(fields)?;
-    let mut conditions = fields.conditions(app.engine.salt())?;
+    let mut conditions = fields.conditions(app.salt())?;
     conditions.incarnation = stream_ref.incarnation;
     let demands = Demands {
         producer: fields.producer()?.map(Into::into),
@@ -190,15 +190,15 @@ impl App {
             let target = Record(target);
             return Ok(Cut::Boundary(self.offset_of(metadata, target).await?, target));
         }
-        let message = self.extent(metadata, anchor, 1, 1).await?;
-        let len = message.end.since(anchor);
+        let (message_end, record_end) = self.page_end(metadata, anchor, 1, 1).await?;
+        let len = message_end.since(anchor);
         if sub_offset > len {
             return Ok(Cut::TooFar);
         }
         if sub_offset == len {
-            return Ok(Cut::Boundary(message.end, message.record_end));
+            return Ok(Cut::Boundary(message_end, record_end));
         }
-        let bytes = self.collect(metadata, anchor, message.end).await?.bytes;
+        let bytes = self.collect(metadata, anchor, message_end).await?.bytes;
         let cut = usize::try_from(sub_offset).expect("a message fits into memory");
         Ok(Cut::Piece(bytes.slice(..cut)))
     }

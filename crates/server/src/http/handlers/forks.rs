@@ -15,7 +15,7 @@ use crate::http::{App, StreamRef};
 pub(crate) async fn list(app: &App, head: &Parts, stream_ref: StreamRef) -> Answer {
     let stream = app.requested_stream(&stream_ref).await?;
     let query = ListingQuery::parse(head.uri.query())?;
-    let salt = app.engine.salt();
+    let salt = app.salt();
     let after = query.cursor(|id| Some(StreamId(u64::from_str_radix(id, 16).ok()? ^ salt)))?;
     let limit = query.limit as usize;
     let mut forks = app.engine.forks(stream.id, after, limit + 1).wait().await??;

@@ -21,6 +21,7 @@ use crate::http::response::respond::{self, Answer, Failure, Reply};
 use crate::http::response::signals::ConnectionSignals;
 use crate::http::stream::metadata::stream_headers;
 use crate::http::stream::page::ReadKind;
+use crate::http::stream::watch::Watch;
 use crate::metrics::{LiveKind, OpenGuard};
 
 pub(crate) async fn read(
@@ -41,7 +42,7 @@ pub(crate) async fn read(
     let _permit = app.live_reader_permit(head, metadata.id)?;
     // After all refusals, as these do not extend a sliding TTL.
     app.renew(&metadata).await?;
-    let watch = app.engine.watch(metadata.id);
+    let watch = app.watch(metadata.id).await?;
     let _counted = OpenGuard::reader(
         &app.worker_metrics,
         LiveKind::LongPoll,
@@ -51,9 +52,14 @@ pub(crate) async fn read(
     let signals = head.extensions.get::<Arc<ConnectionSignals>>();
     let mut closed = pin!(OptionFuture::from(signals.map(|signals| signals.closed())));
     let mut over = false;
+    // If the uplink of a standby ends, such a client gets its position instead of another attempt.
+    let relative = app.uplink.as_ref().filter(|_| ReadKind::by(&query) == ReadKind::Relative);
+    if let Some(uplink) = relative {
+        uplink.forbid_retry();
+    }
     loop {
         let changed = watch.changed();
-        metadata = app.metadata_again(metadata.id).await?;
+        metadata = watch.lookup(app).await??;
         if let Start::Beyond(beyond) = &start
             && let Some(reached) = App::reached(&metadata, beyond)
         {
@@ -72,6 +78,10 @@ pub(crate) async fn read(
             // there.
             metadata.start(query.start.as_ref())?;
             if from.0 < metadata.tail {
+                // A standby may get a revocation together with later messages.
+                if credential_watch.as_ref().is_some_and(|credential| credential.is_over()) {
+                    return Err(app.deny_ended_credential());
+                }
                 let page = app
                     .page(&metadata, from, app.config.read_page_bytes, query.max_records)
                     .await?;
@@ -82,6 +92,7 @@ pub(crate) async fn read(
                 return Ok(reply);
             }
         }
+        over |= relative.is_some() && app.lacks_lease();
         over |= metadata.closed || *draining.borrow_and_update();
         let timeout = if over {
             true
@@ -100,8 +111,10 @@ pub(crate) async fn read(
                 }
             }
         };
-        app.engine.check_lease()?;
-        if timeout && (over || !grew(app, &metadata).await?) {
+        if relative.is_none() {
+            app.check_lease()?;
+        }
+        if timeout && (over || !grew(app, &watch, &metadata).await?) {
             let mut reply = nothing(app, &metadata, &query);
             confirm_wait(&mut reply, wait);
             return Ok(reply);
@@ -126,8 +139,8 @@ pub(crate) fn confirm_wait(reply: &mut Reply, wait: Option<Duration>) {
 }
 
 /// Whether data arrived at the same time as the timeout. It is then delivered.
-async fn grew(app: &App, metadata: &StreamMetadata) -> Result<bool, Failure> {
-    Ok(app.metadata_again(metadata.id).await?.tail > metadata.tail)
+async fn grew(app: &App, watch: &Watch, metadata: &StreamMetadata) -> Result<bool, Failure> {
+    Ok(watch.lookup(app).await??.tail > metadata.tail)
 }
 
 /// The response without data. It names the tail, also to a client that has waited beyond it.

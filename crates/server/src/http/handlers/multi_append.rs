@@ -52,21 +52,21 @@ pub(crate) async fn append(
     let BufferedBody { bytes, share } = app.take_body(body, app.longest_append()).await?;
     let mut request = parse(app, bucket.clone(), bytes, is_framed).await?;
     app.bucket_must_exist(&bucket).await?;
-    let denied = admit(app, head, &mut request)?;
-    if request.appends.iter().any(|it| it.append().producer.is_some()) {
-        Box::pin(app.wait_for_predecessors(head, &request.appends)).await?;
-    }
-    check_bucket()?;
-    let submitted = Instant::now();
-    let (outcome, durable) = app.engine.submit_multi(&request)?;
-    // The log has a copy of the messages. Their memory permit is kept until the copy is written.
-    let sent: Vec<Sent> = request.appends.into_iter().map(|append| Sent::of(&append)).collect();
-    durable.await?;
+    let denied = admit(app, head, &mut request).await?;
+    let sent: Vec<Sent> = request.appends.iter().map(Sent::of).collect();
+    let outcome = if let Some(uplink) = &app.uplink {
+        Box::pin(uplink.multi_append(request)).await?
+    } else {
+        if request.appends.iter().any(|it| it.append().producer.is_some()) {
+            let held = app.hold_early_appends(&request.appends);
+            Box::pin(app.while_valid(app.credential_watch(head), held)).await?;
+        }
+        check_bucket()?;
+        submit(app, request, &sent).await?
+    };
     drop(share);
-    app.worker_metrics.ack.took(submitted.elapsed());
     match outcome {
         MultiOutcome::Refused(index, refusal) => {
-            app.worker_metrics.refused_append(&refusal);
             Err(of_append(refusal.into(), index, &sent[index].name))
         }
         MultiOutcome::Results(results, error) => {
@@ -77,13 +77,32 @@ pub(crate) async fn append(
     }
 }
 
+/// Submits the appends to this node's engine, and counts them when they are durable.
+async fn submit(app: &App, request: MultiAppend, sent: &[Sent]) -> Result<MultiOutcome, Failure> {
+    let submitted = Instant::now();
+    let (outcome, durable) = app.engine.submit_multi(&request)?;
+    // The log has a copy of the messages. Their memory permit is kept until the copy is written.
+    drop(request);
+    durable.await?;
+    app.worker_metrics.ack.took(submitted.elapsed());
+    match &outcome {
+        MultiOutcome::Refused(_, refusal) => app.worker_metrics.refused_append(refusal),
+        MultiOutcome::Results(results, _) => {
+            for (sent, result) in sent.iter().zip(results) {
+                app.count_append(&sent.name, result, [sent.messages, sent.bytes]);
+            }
+        }
+    }
+    Ok(outcome)
+}
+
 async fn parse(
     app: &App,
     bucket: BucketId,
     body: Bytes,
     is_framed: bool,
 ) -> Result<MultiAppend, Failure> {
-    let (salt, is_long) = (app.engine.salt(), is_long(&body));
+    let (salt, is_long) = (app.salt(), is_long(&body));
     let parse = if is_framed { parse_framed_append } else { parse_append };
     if is_long {
         return Ok(blocking(move || Ok(parse(&bucket, &body, salt))).await??);
@@ -93,12 +112,12 @@ async fn parse(
 
 /// Checks the rate limit and the permissions for each append. Removes the denied appends, and
 /// returns for each position in the request its failure, if it has one.
-fn admit(
+async fn admit(
     app: &App,
     head: &Parts,
     request: &mut MultiAppend,
 ) -> Result<Vec<Option<Map<String, Value>>>, Failure> {
-    let rate_limited = app.count_appends(head, request.appends.len(), request.is_atomic);
+    let rate_limited = app.count_appends(head, request.appends.len(), request.is_atomic).await?;
     let check = |index: usize, append: &StreamAppend| {
         if let Some(limited) = rate_limited.as_ref().filter(|limited| index >= limited.admitted) {
             return Err(limited.failure());
@@ -142,13 +161,10 @@ fn report<'a>(
     for failure in denied {
         let failure = failure.or_else(|| match decided.next() {
             Some((sent, Ok(receipt))) => {
-                Accepted::of(&receipt, sent).count_and_write(app, sent, &mut out);
+                Accepted::of(&receipt, sent).write(app, &mut out);
                 None
             }
-            Some((_, Err(refusal))) => {
-                app.worker_metrics.refused_append(&refusal);
-                Some(app.stream_failure(refusal.into()))
-            }
+            Some((_, Err(refusal))) => Some(app.stream_failure(refusal.into())),
             None => unapplied.cloned(),
         });
         if let Some(members) = failure {
@@ -205,12 +221,7 @@ impl Accepted {
         }
     }
 
-    fn count_and_write(&self, app: &App, sent: &Sent, out: &mut Vec<u8>) {
-        if self.is_repeated {
-            app.worker_metrics.repeated_append(self.producer.is_some());
-        } else if sent.messages > 0 {
-            app.count_messages(&sent.name, sent.messages as u64, sent.bytes);
-        }
+    fn write(&self, app: &App, out: &mut Vec<u8>) {
         out.extend_from_slice(b"{\"status\":");
         out.extend_from_slice(self.status.as_str().as_bytes());
         out.extend_from_slice(b",\"next_offset\":\"");

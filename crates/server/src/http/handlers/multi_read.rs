@@ -51,10 +51,10 @@ pub(crate) async fn read(
     // A live read has no permit of a request, so it takes its own before the body.
     let permit = live.map(|_| app.live_permit(head)).transpose()?;
     let check_bucket = app.same_bucket(&bucket);
-    let reads = parse_read(&bucket, &app.take_body(body, BODY).await?.bytes, app.engine.salt())?;
+    let reads = parse_read(&bucket, &app.take_body(body, BODY).await?.bytes, app.salt())?;
     app.bucket_must_exist(&bucket).await?;
     check_bucket()?;
-    app.count_reads(head, reads.len());
+    app.count_reads(head, reads.len()).await?;
     let source = |read| {
         let mut source = Source::new(read);
         if let Err(denied) = app.check(head, Action::Read, Subject::Stream(source.name())) {
@@ -110,7 +110,8 @@ impl Follower {
         while !page.has_news && Instant::now() < deadline {
             // A page without news is made again later, so that a waiting client takes no memory.
             drop(page);
-            self.watches.update(app, &mut self.sources);
+            self.watches.update(app, &mut self.sources).await;
+            app.uplink.iter().filter(|it| !it.has_ended()).for_each(|it| it.forbid_retry());
             let closed = OptionFuture::from(signals.map(|signals| signals.closed()));
             let result = tokio::select! {
                 result = self.watches.wait(app, &mut self.sources, deadline) => result?,
@@ -166,7 +167,7 @@ impl Follower {
             }
             let event = self.event(Entries::Changed).await?;
             self.watches.check_access(&self.app)?;
-            self.app.engine.check_lease()?;
+            self.app.check_lease()?;
             if event.is_some() {
                 return Ok(event);
             }
@@ -181,7 +182,7 @@ impl Follower {
     async fn event(&mut self, entries: Entries) -> Result<Option<Event>, Failure> {
         let page_bytes = self.app.config.read_page_bytes.min(EVENT_BYTES_MAX);
         let page = page::read(&self.app, &mut self.sources, entries, page_bytes).await?;
-        self.watches.update(&self.app, &mut self.sources);
+        self.watches.update(&self.app, &mut self.sources).await;
         self.must_reconnect = page.has_temporary_failure;
         Ok(page.has_entries.then(|| (page.memory.fit(event_of(&page.text)), page.is_up_to_date)))
     }

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use headwater_core::ids::Offset;
 use headwater_core::position::EventId;
 use headwater_core::stream::read::{Beyond, Start, StreamMetadata};
+use headwater_core::values::WaitsFor;
 use headwater_core::wire::accept::Representation;
 use headwater_core::wire::coding::Coding;
 use headwater_core::wire::headers::{self as h, Fields};
@@ -21,13 +22,18 @@ use crate::http::response::format::Page;
 use crate::http::response::respond::{self, Answer, Failure, Reply};
 use crate::http::stream::lookup::ATTEMPTS_MAX;
 use crate::http::stream::metadata::head_headers;
-use crate::http::stream::page::{ReadKind, page_headers, representation};
+use crate::http::stream::page::{ReadKind, SMALL_PAGE_BYTES, page_headers, representation};
 use crate::http::{App, StreamRef};
 
 pub(crate) async fn read(app: &Arc<App>, head: &Parts, stream_ref: StreamRef) -> Answer {
     for _ in 0..ATTEMPTS_MAX {
-        let mut metadata = stream_ref.check(app.metadata_for_read(&stream_ref.name).await?)?;
+        let mut metadata = stream_ref.check(app.lookup_for_read(&stream_ref.name).await??)?;
         let mut query = ReadQuery::parse(head.uri.query())?;
+        if let Some(uplink) = &app.uplink
+            && needs_storage(app, head, &metadata, &query)
+        {
+            return Err(uplink.decline());
+        }
         if let Some(ReadStart::Since(_)) = query.start {
             // The search needs the exact time of the last write.
             metadata = Box::pin(app.requested_stream(&stream_ref)).await?;
@@ -78,6 +84,20 @@ pub(crate) async fn read(app: &Arc<App>, head: &Parts, stream_ref: StreamRef) ->
         return Ok(reply);
     }
     Err(Failure::unsettled())
+}
+
+/// Whether only the owner serves a read: it needs the times of messages, or a long page, which the
+/// owner streams and reads ahead.
+fn needs_storage(app: &App, head: &Parts, metadata: &StreamMetadata, query: &ReadQuery) -> bool {
+    let page_bytes = match metadata.start(query.start.as_ref()) {
+        Ok(Start::At(offset)) if query.live != Some(Live::Sse) && query.max_records.is_none() => {
+            metadata.tail.since(offset).min(app.config.read_page_bytes)
+        }
+        _ => 0,
+    };
+    page_bytes > SMALL_PAGE_BYTES
+        || matches!(query.start, Some(ReadStart::Since(_)))
+        || query::wants_times(head.uri.query()) != Ok(false)
 }
 
 /// Finds the position of a `Last-Event-ID` in the stream.
@@ -164,6 +184,12 @@ fn nothing_yet(app: &App, head: &Parts, metadata: &StreamMetadata, beyond: &Beyo
 /// `HEAD {stream}`: metadata. It does not extend a sliding TTL.
 pub(crate) async fn head(app: &Arc<App>, head: &Parts, stream_ref: StreamRef) -> Answer {
     let metadata = app.requested_stream(&stream_ref).await?;
+    // Only the owner knows who may see the name of the subscription.
+    if let (Some(uplink), Some(_)) = (&app.uplink, principal(head))
+        && let Some((_, Some(WaitsFor::Subscription(_)))) = metadata.rule.as_deref()
+    {
+        return Err(uplink.decline());
+    }
     let mut reply = http::Response::new(Body::empty());
     let headers = reply.headers_mut();
     app.set_state_tag(headers, metadata.tag());

@@ -21,7 +21,7 @@ pub(crate) async fn retain(
     stream_ref: StreamRef,
     at: Option<String>,
 ) -> Answer {
-    let (target, conditions) = match read(head, at.as_deref(), app.engine.salt()) {
+    let (target, conditions) = match read(head, at.as_deref(), app.salt()) {
         Err(Failure::Refused(why)) => {
             // Each refusal names the current retention boundary, if there is one.
             return Err(match app.engine.lookup(&stream_ref.name).wait().await? {

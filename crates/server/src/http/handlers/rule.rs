@@ -19,7 +19,7 @@ pub(crate) async fn set(app: &App, head: &Parts, stream_ref: StreamRef) -> Answe
     if rule.delete_after.is_some() {
         app.check(head, Action::Delete, Subject::Stream(&stream_ref.name))?;
     }
-    let conditions = Fields::of(&head.headers).conditions(app.engine.salt())?;
+    let conditions = Fields::of(&head.headers).conditions(app.salt())?;
     let command = Command::SetRule(stream_ref.name.clone(), rule);
     Ok(with_rule(app.submit_to_stream(&stream_ref, command, conditions).await?, rule))
 }

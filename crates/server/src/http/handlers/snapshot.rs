@@ -58,7 +58,7 @@ pub(crate) async fn publish(
         name: stream_ref.name.clone(),
         target,
         evidence: None,
-        conditions: fields.conditions(app.engine.salt())?,
+        conditions: fields.conditions(app.salt())?,
         // A value that is no text is no digest, and matches none.
         expected: expected.map(|value| String::from_utf8_lossy(value).into_owned()),
         content,

@@ -19,7 +19,6 @@ use headwater_core::wire::cursor;
 use headwater_core::wire::headers as h;
 use headwater_core::wire::query::{OffsetToken, ReadQuery};
 use headwater_core::wire::sse::{self, Control, LOOK_BACK_BYTES, TextEvents};
-use headwater_engine::StreamWatch;
 use headwater_system::random;
 use http::request::Parts;
 use http::{HeaderName, HeaderValue, Response, StatusCode, header};
@@ -34,6 +33,7 @@ use crate::http::response::encode::Candidate;
 use crate::http::response::format::Page;
 use crate::http::response::respond::{self, Answer, Failure, Reply};
 use crate::http::stream::metadata::stream_headers;
+use crate::http::stream::watch::Watch;
 use crate::limits::{LiveReaderPermit, MemoryPermit, SMALL_BYTES};
 use crate::metrics::{LiveKind, OpenGuard};
 
@@ -69,7 +69,7 @@ pub(crate) async fn read(
     app.renew(&metadata).await?;
     // The watch begins before the headers are sent, so that the sliding TTL does not run during the
     // read.
-    let watch = app.engine.watch(metadata.id);
+    let watch = app.watch(metadata.id).await?;
     let mut reply = reply();
     let headers = reply.headers_mut();
     if metadata.content.mode() == Mode::Binary {
@@ -157,7 +157,7 @@ enum Position {
 /// The state of one SSE response.
 struct LiveReader {
     app: Arc<App>,
-    watch: StreamWatch,
+    watch: Watch,
     _permit: LiveReaderPermit,
     metadata: StreamMetadata,
     position: Position,
@@ -206,7 +206,7 @@ fn events_with_progress(
 impl LiveReader {
     fn new(
         app: &Arc<App>,
-        (watch, permit): (StreamWatch, LiveReaderPermit),
+        (watch, permit): (Watch, LiveReaderPermit),
         metadata: StreamMetadata,
         position: Position,
         query: ReadQuery,
@@ -248,7 +248,7 @@ impl LiveReader {
         }
         match self.step().await {
             // Another node may have newer messages, so not even a keep-alive is true for sure.
-            Ok(Step::Send(_)) if self.app.engine.lacks_lease() => None,
+            Ok(Step::Send(_)) if self.app.lacks_lease() => None,
             Ok(Step::Send(bytes)) => Some(bytes),
             // The response ends if the stream is deleted, trimmed or unreadable. The client gets
             // the reason when it reconnects.
@@ -272,14 +272,14 @@ impl LiveReader {
             let mut changed = pin!(self.watch.changed());
             let publications = Some(self.watch.publications());
             if self.seen != publications {
-                self.metadata = self.app.metadata_again(self.metadata.id).await?;
+                self.metadata = self.watch.lookup(&self.app).await??;
                 let events = self.next_events().await?;
                 self.seen = publications.filter(|_| self.at_end() && self.records_left.is_none());
                 if let Some(bytes) = events {
                     return Ok(Step::Send(bytes));
                 }
             }
-            if self.ended || Instant::now() >= self.until || self.app.engine.lacks_lease() {
+            if self.ended || Instant::now() >= self.until || self.app.lacks_lease() {
                 return Ok(Step::End);
             }
             if *self.draining.borrow_and_update() {
@@ -374,10 +374,10 @@ impl LiveReader {
             Mode::Binary => {
                 let mut start = 0;
                 for (end, next) in messages.ends.iter().zip(record.0 + 1..) {
-                    let to = (offset.plus(*end as u64), Record(next));
-                    let message = &messages.bytes[start..*end];
+                    let to = (offset.plus(u64::from(*end)), Record(next));
+                    let message = &messages.bytes[start..*end as usize];
                     self.event(&mut out, to, &cursor, |out| sse::data_base64(out, message));
-                    start = *end;
+                    start = *end as usize;
                 }
             }
         }

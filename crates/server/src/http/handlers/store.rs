@@ -45,6 +45,7 @@ pub(crate) async fn get(app: &App) -> Answer {
         "missing_objects": remote.health().missing_objects,
         "restorable_from_ms": restorable.map(|range| range.start().0),
         "restorable_to_ms": restorable.map(|range| range.end().0),
+        "nodes": status.map(|it| it.nodes(app.engine.now().wall.0)),
     });
     Ok(respond::json(StatusCode::OK, &store))
 }

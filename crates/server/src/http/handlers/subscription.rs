@@ -133,7 +133,7 @@ async fn with_links(
     // Links may have been added since the check above.
     app.check_streams(head, links.iter().map(|link| &link.name))?;
     let mut shown = Describer::new(app, head).await?.describe(&status);
-    shown["streams"] = json!(links_json(&links, app.engine.salt()));
+    shown["streams"] = json!(links_json(&links, app.salt()));
     shown["next_cursor"] = links.last().filter(|_| has_more).map(|link| link.name.local()).into();
     shown["has_more"] = has_more.into();
     Ok(app.engine.after_whole_log(Ok(shown)).wait().await??)

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use h2::RecvStream;
-use headwater_core::ids::StreamId;
+use headwater_core::ids::{StreamId, StreamName};
 use http::{HeaderMap, StatusCode, header};
 use http_body::Body as _;
 use hyper::body::Incoming;
@@ -65,6 +65,8 @@ pub(crate) struct RequestBody {
     received: u64,
     /// The credential of the request. When it expires, the body is refused.
     principal: Option<Arc<Principal>>,
+    /// The incarnation that an earlier attempt of a standby has bound the write to.
+    incarnation: Option<StreamId>,
 }
 
 enum Source {
@@ -92,6 +94,7 @@ impl From<Incoming> for RequestBody {
             is_broken: false,
             received: 0,
             principal: None,
+            incarnation: None,
         }
     }
 }
@@ -112,7 +115,15 @@ impl RequestBody {
         };
         let source = Http2Source { stream, declared_len, wanted, counted };
         let source = Source::Http2(Box::new(source));
-        Self { source, early: None, is_over: false, is_broken: false, received: 0, principal: None }
+        Self {
+            source,
+            early: None,
+            is_over: false,
+            is_broken: false,
+            received: 0,
+            principal: None,
+            incarnation: None,
+        }
     }
 
     /// An empty body.
@@ -124,6 +135,7 @@ impl RequestBody {
             is_broken: false,
             received: 0,
             principal: None,
+            incarnation: None,
         }
     }
 
@@ -434,14 +446,36 @@ impl App {
     ) -> Result<(BufferedBody, Option<StreamId>), Failure> {
         let short = limit.bytes.min(UNCOUNTED_BYTES);
         if let Some(bytes) = poll_fn(|cx| Poll::Ready(body.arrived(cx, short))).await {
-            return Ok((BufferedBody { bytes, share: None }, None));
+            self.uplink.iter().for_each(|uplink| uplink.keep_body(Some(&bytes)));
+            return Ok((BufferedBody { bytes, share: None }, body.incarnation));
         }
-        let mut taken = pin!(self.take_body(body, limit));
-        if let Poll::Ready(taken) = poll_fn(|cx| Poll::Ready(taken.as_mut().poll(cx))).await {
-            return Ok((taken?, None));
-        }
-        let incarnation = Box::pin(self.metadata_for_write(&stream_ref.name)).await?.id;
-        Ok((taken.await?, Some(incarnation)))
+        // Boxed, since most bodies have arrived.
+        Box::pin(self.take_late_body(&stream_ref.name, body, limit)).await
+    }
+
+    async fn take_late_body(
+        &self,
+        name: &StreamName,
+        body: &mut RequestBody,
+        limit: SizeLimit,
+    ) -> Result<(BufferedBody, Option<StreamId>), Failure> {
+        let bound = body.incarnation;
+        let (taken, incarnation) = {
+            let mut taken = pin!(self.take_body(body, limit));
+            if let Poll::Ready(taken) = poll_fn(|cx| Poll::Ready(taken.as_mut().poll(cx))).await {
+                return Ok((taken?, bound));
+            }
+            let found = match self.metadata_for_write(name).await.map(|stream| stream.id) {
+                // A standby's next attempt needs the whole body.
+                Err(failure) if !self.uplink.as_ref().is_some_and(|uplink| uplink.has_ended()) => {
+                    return Err(failure);
+                }
+                found => found,
+            };
+            (taken.await?, found?)
+        };
+        body.incarnation = Some(incarnation);
+        Ok((taken, body.incarnation))
     }
 
     /// Reads the whole body into memory.
@@ -456,6 +490,7 @@ impl App {
             if pieces.body.is_end() {
                 return Ok(BufferedBody { bytes: Bytes::new(), share: None });
             }
+            self.uplink.iter().for_each(|uplink| uplink.keep_body(None));
             let declared = pieces.body.declared_len();
             let limit = declared.unwrap_or(limit.bytes);
             let mut share = None;
@@ -477,6 +512,7 @@ impl App {
                 }
             }
             let bytes = if all.is_empty() { first } else { all.freeze() };
+            self.uplink.iter().for_each(|uplink| uplink.keep_body(Some(&bytes)));
             Ok(BufferedBody { bytes, share })
         }
     }

@@ -150,6 +150,25 @@ impl Failure {
         Self::busy(detail, limit as u64).named("http2-max-streams")
     }
 
+    /// A stream has the most live readers.
+    pub(crate) fn many_readers(limit: u64) -> Self {
+        let detail = "The stream has reached its limit of live readers.";
+        let (status, title) = (StatusCode::TOO_MANY_REQUESTS, "Too many live readers");
+        Self::limit(status, "TOO_MANY_READERS", title, detail, limit)
+            .named("max-stream-readers")
+            .retry_after(RETRY_AFTER_SECONDS)
+    }
+
+    /// A standby has no response from the owner.
+    pub(crate) fn owner_unavailable(reason: &str, effect: Effect) -> Self {
+        let detail =
+            format!("This node is a standby and has no response from the owner: {reason}.");
+        let status = StatusCode::SERVICE_UNAVAILABLE;
+        let mut problem = Problem::new(status, "UNAVAILABLE", "Owner unavailable", detail);
+        problem.effect = Some(effect);
+        Self::Problem(Box::new(problem), HeaderMap::new()).retry_after(RETRY_AFTER_SECONDS)
+    }
+
     /// The connection is closing and accepts no more requests.
     pub(crate) fn connection_closing() -> Self {
         let mut problem = Problem::new(

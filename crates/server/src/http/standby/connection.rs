@@ -70,7 +70,7 @@ impl Connection {
         let handshake = http1.max_buf_size(BUFFER_BYTES_MAX).handshake(TokioIo::new(socket));
         let (sender, connection) = handshake.await.map_err(io::Error::other)?;
         let task = tokio::spawn(async move {
-            let _reported_by_the_response = connection.await.is_err();
+            let _reported_by_the_response = connection.with_upgrades().await.is_err();
             drop(descriptor);
         });
         Ok(Self { sender, claim, task: task.abort_handle() })

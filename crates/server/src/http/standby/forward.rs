@@ -4,15 +4,14 @@
 
 use std::error::Error;
 use std::sync::Arc;
-use std::time::Duration;
 
-use futures_util::future::OptionFuture;
-use headwater_core::wire::problem::{Effect, Problem};
+use headwater_core::wire::problem::Effect;
 use http::request::Parts;
-use http::{HeaderMap, Request, StatusCode, header};
+use http::{Request, StatusCode, header};
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::connection::Connection;
+use super::hold::{self, RETRY_PAUSE};
 use super::pool::{Permit, Pool};
 use super::upload::{self, BodyCopy};
 use super::{headers, response};
@@ -21,12 +20,8 @@ use crate::http::App;
 use crate::http::request::body::RequestBody;
 use crate::http::request::head::{is_get, is_read};
 use crate::http::response::respond::{self, Failure, Reply};
-use crate::http::response::signals::ConnectionSignals;
 use crate::limits::LiveReaderPermit;
 use crate::node_url::NodeUrl;
-
-/// The pause between two attempts with the same owner.
-const RETRY_PAUSE: Duration = Duration::from_millis(250);
 
 /// A request on its way to the owner.
 pub(super) struct Forwarder<'a> {
@@ -44,7 +39,8 @@ pub(super) struct Forwarder<'a> {
 pub(super) enum Forwarded {
     /// The owner has answered.
     Response(Reply),
-    Redirect(Reply),
+    /// This node has made the response.
+    Own(Reply),
     /// This node is the owner now, and has to answer.
     Promoted,
 }
@@ -83,41 +79,34 @@ impl Forwarder<'_> {
                 Ok(forwarded) => return Ok(forwarded),
                 Err(Failed::Refused(failure)) => return Err(failure),
                 Err(Failed::Unanswered(reason)) if !is_read => {
-                    return Err(unavailable(&reason, Effect::Unknown));
+                    return Err(Failure::owner_unavailable(&reason, Effect::Unknown));
                 }
                 Err(Failed::Declined(reason) | Failed::Unanswered(reason))
                     if !held.copy.rewind(held.body) =>
                 {
-                    return Err(unavailable(&reason, Effect::NotApplied));
+                    return Err(Failure::owner_unavailable(&reason, Effect::NotApplied));
                 }
                 Err(Failed::Declined(reason)) if !self.is_live => {
                     // The time that the owner has waited for the store counts.
-                    deadline.get_or_insert(began + self.hold_time());
+                    deadline.get_or_insert(began + self.app.hold_time(self.is_live));
                     reason
                 }
                 Err(
                     Failed::Unsent(reason) | Failed::Declined(reason) | Failed::Unanswered(reason),
                 ) => reason,
             };
-            let deadline = *deadline.get_or_insert(Instant::now() + self.hold_time());
+            let deadline =
+                *deadline.get_or_insert(Instant::now() + self.app.hold_time(self.is_live));
             tokio::select! {
                 biased;
-                failure = self.cancelled() => return Err(failure),
+                failure = self.app.cancelled(self.head) => return Err(failure),
                 () = self.cluster.wait_for(|now| *now != role) => {}
                 () = sleep_until(deadline) => {
-                    tracing::warn!(reason, "cannot pass a request on to the owner");
-                    return Err(unavailable(&reason, Effect::NotApplied).named("store-timeout"));
+                    return Err(hold::expired(&reason));
                 }
                 () = sleep(RETRY_PAUSE) => {}
             }
         }
-    }
-
-    /// How long the request waits for an owner. A live read should outlast a take-over, because a
-    /// browser does not reconnect after a 503.
-    fn hold_time(&self) -> Duration {
-        let (timeout, live) = (self.app.config.store.timeout, self.app.config.long_poll_timeout);
-        if self.is_live { timeout.max(live) } else { timeout }
     }
 
     async fn attempt(&self, role: &Role, held: &mut Held<'_>) -> Result<Forwarded, Failed> {
@@ -125,7 +114,10 @@ impl Forwarder<'_> {
             Role::Owner => return Ok(Forwarded::Promoted),
             Role::Standby { .. } if headers::is_from_standby(self.head) => {
                 let reason = "the owner's URL leads to a standby";
-                return Err(Failed::Refused(unavailable(reason, Effect::NotApplied)));
+                return Err(Failed::Refused(Failure::owner_unavailable(
+                    reason,
+                    Effect::NotApplied,
+                )));
             }
             Role::Standby { claim, owner: Some(url) } if *url != self.cluster.url => (*claim, url),
             Role::Standby { .. } => {
@@ -140,7 +132,7 @@ impl Forwarder<'_> {
             if self.cluster.has_reached_owner(CONTACT_TIMEOUT) {
                 self.pool.put(self.connect(claim, owner).await?);
             }
-            return Ok(Forwarded::Redirect(self.redirect(owner)));
+            return Ok(Forwarded::Own(self.redirect(owner)));
         }
         let permit = self.pool.permit(self.is_live).map_err(Failed::Refused)?;
         let connection = self.connect(claim, owner).await?;
@@ -150,7 +142,9 @@ impl Forwarder<'_> {
             reply = self.exchange(connection, permit, owner, held) => {
                 reply.map(Forwarded::Response)
             }
-            failure = self.cancelled(), if self.is_live => Err(Failed::Refused(failure)),
+            failure = self.app.cancelled(self.head), if self.is_live => {
+                Err(Failed::Refused(failure))
+            }
             reason = self.interrupted(epoch) => Err(Failed::Unanswered(reason.into())),
             () = sleep(self.app.config.response_max_duration) => {
                 Err(Failed::Unanswered("the owner has not answered in time".into()))
@@ -229,23 +223,4 @@ impl Forwarder<'_> {
             }
         }
     }
-
-    /// Resolves when this node drains, or the client of a live read has left.
-    async fn cancelled(&self) -> Failure {
-        let signals = self.head.extensions.get::<Arc<ConnectionSignals>>();
-        let mut draining = self.app.draining.clone();
-        tokio::select! {
-            _ = draining.wait_for(|draining| *draining) => {}
-            Some(()) = OptionFuture::from(signals.map(|signals| signals.closed())) => {}
-        }
-        Failure::connection_closing().closing()
-    }
-}
-
-fn unavailable(reason: &str, effect: Effect) -> Failure {
-    let detail = format!("This node is a standby and has no response from the owner: {reason}.");
-    let status = StatusCode::SERVICE_UNAVAILABLE;
-    let mut problem = Problem::new(status, "UNAVAILABLE", "Owner unavailable", detail);
-    problem.effect = Some(effect);
-    Failure::Problem(Box::new(problem), HeaderMap::new()).retry_after(1)
 }

@@ -7,12 +7,17 @@
 //! ```
 //! A connection ends with its process, so one check covers all its requests. The answer also shows
 //! that the owner runs: its kernel accepts connections while it is paused.
+//!
+//! With `Upgrade`, the same request opens an uplink.
 
 use std::io;
 
 use headwater_core::wire::problem::MEDIA_TYPE;
 use headwater_engine::Remote;
-use http::{HeaderMap, HeaderName, Method, Request, StatusCode, header};
+use headwater_uplink::wire::PROTOCOL;
+use http::request::Builder;
+use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, StatusCode, header};
+use hyper::upgrade::Upgraded;
 use serde_json::Value;
 
 use super::connection::Connection;
@@ -39,6 +44,10 @@ impl App {
                 _ => 0,
             };
             respond::insert(reply.headers_mut(), EPOCH, epoch);
+            if epoch > 0 && headers.get(header::UPGRADE).is_some_and(|it| it == PROTOCOL) {
+                *reply.status_mut() = StatusCode::SWITCHING_PROTOCOLS;
+                reply.headers_mut().extend(upgrade_headers());
+            }
         }
         reply
     }
@@ -66,13 +75,35 @@ pub(crate) fn closing_response() -> Vec<u8> {
 /// Returns its claim, or `None` if the peer does not know this check.
 pub(super) async fn check(connection: &mut Connection, url: &NodeUrl) -> io::Result<Option<Claim>> {
     let expected = connection.claim;
-    let request = Request::options("/").header(header::HOST, url.authority.as_str());
-    let request = request.header(STORE, format!("{:032x}", expected.store));
-    let response = connection.ask(request).await?;
+    let response = connection.ask(request(expected, url)).await?;
     let Some(epoch) = response.headers().get(EPOCH) else { return Ok(None) };
     let epoch = epoch.to_str().ok().and_then(|epoch| epoch.parse().ok());
     let epoch = epoch.filter(|epoch| *epoch >= expected.epoch).ok_or_else(not_the_owner)?;
     Ok(Some(Claim { epoch, ..expected }))
+}
+
+/// Turns a checked connection into an uplink. `None` if the owner does not know this protocol.
+pub(super) async fn upgrade(
+    connection: &mut Connection,
+    url: &NodeUrl,
+) -> io::Result<Option<Upgraded>> {
+    let add = |request: Builder, (name, value)| request.header(name, value);
+    let request = upgrade_headers().into_iter().fold(request(connection.claim, url), add);
+    let response = connection.ask(request).await?;
+    if response.status() != StatusCode::SWITCHING_PROTOCOLS {
+        return Ok(None);
+    }
+    hyper::upgrade::on(response).await.map(Some).map_err(io::Error::other)
+}
+
+fn request(claim: Claim, url: &NodeUrl) -> Builder {
+    let request = Request::options("/").header(header::HOST, url.authority.as_str());
+    request.header(STORE, format!("{:032x}", claim.store))
+}
+
+fn upgrade_headers() -> [(HeaderName, HeaderValue); 2] {
+    [(header::CONNECTION, "upgrade"), (header::UPGRADE, PROTOCOL)]
+        .map(|(name, value)| (name, HeaderValue::from_static(value)))
 }
 
 /// The check for older releases. They only report that they are no standby.

@@ -35,7 +35,7 @@ impl Standby {
                     {
                         cluster.note_owner_reached();
                     }
-                    let _not_the_first = cluster.first_check.set(()).is_err();
+                    cluster.note_checked();
                 }
                 _ => {}
             }

@@ -30,7 +30,7 @@ impl StreamRef {
 
 impl App {
     pub(crate) fn incarnation(&self, stream: StreamId) -> Incarnation {
-        Incarnation { salt: self.engine.salt(), stream }
+        Incarnation { salt: self.salt(), stream }
     }
 
     /// Checks the parameters of all requests on a stream, and returns the incarnation that they
@@ -42,6 +42,9 @@ impl App {
     ) -> Result<Option<StreamId>, Refusal> {
         query::refuse_presence(Some(query))?;
         let Some(text) = incarnation::requested(Some(query))? else { return Ok(None) };
+        if self.uplink.is_some() {
+            return Ok(Some(incarnation::parse(&text, self.salt())?));
+        }
         match self.engine.peek(name) {
             Some((id, false)) if self.incarnation(id).matches(&text) => Ok(Some(id)),
             _ => Err(Refusal::StreamReplaced),
@@ -96,7 +99,7 @@ impl App {
 
     /// Sets the `ETag` that `If-Match` takes, and `Stream-Incarnation`. They share one allocation.
     pub(crate) fn set_state_tag(&self, headers: &mut HeaderMap, state: ReadTag) {
-        let tag = StateTag::new(self.engine.salt(), state);
+        let tag = StateTag::new(self.salt(), state);
         let text = Bytes::from_owner(tag);
         if let Ok(value) = HeaderValue::from_maybe_shared(text.slice(tag.incarnation())) {
             headers.insert(h::STREAM_INCARNATION, value);

@@ -1,10 +1,12 @@
 //! Lookups before a decision or a read: whether a stream exists, and where its messages are in
-//! storage. They may read the disk, so they run where blocking is allowed.
+//! storage. They may read the disk, so they run where blocking is allowed. A standby asks the owner
+//! for those that its routes need.
 
 use std::pin::pin;
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
+use futures_util::TryFutureExt as _;
 use futures_util::future::Either;
 use headwater_core::command::{Evidence, Target};
 use headwater_core::ids::{BucketId, Offset, Record, StreamId, StreamName, WallTime};
@@ -13,8 +15,9 @@ use headwater_core::position::OffsetToken;
 use headwater_core::refusal::Refusal;
 use headwater_core::state::wall_at;
 use headwater_core::stream::read::{Start, StreamMetadata};
-use headwater_engine::{Engine, EngineError, StreamLookup};
-use headwater_storage::{Error, Extent, Reader};
+use headwater_engine::Engine;
+use headwater_storage::{Error, Reader};
+use headwater_uplink::wire::{Call, Location, Lookup, Piece};
 
 use crate::http::response::blocking::{self, next};
 use crate::http::response::respond::Failure;
@@ -25,51 +28,47 @@ use crate::limits::MemoryPermit;
 /// grew past the requested offset, since the lookup.
 pub(crate) const ATTEMPTS_MAX: usize = 8;
 
+/// The metadata of a stream, or why it cannot be used.
+pub(crate) type Found = Result<StreamMetadata, Refusal>;
+
 /// Messages in memory.
 pub(crate) struct Collected {
     pub(crate) bytes: Bytes,
     /// The end of each message in `bytes`.
-    pub(crate) ends: Vec<usize>,
+    pub(crate) ends: Vec<u32>,
 }
 
 impl App {
     /// The metadata of a stream, or the refusal if it does not exist.
     pub(crate) async fn metadata(&self, name: &StreamName) -> Result<StreamMetadata, Failure> {
+        if let Some(uplink) = &self.uplink {
+            return Ok(Box::pin(uplink.lookup(Lookup::Newest(name.clone()))).await??);
+        }
         Ok(self.engine.lookup(name).wait().await??)
     }
 
     /// The metadata for a read of messages: the durable state, without a wait for uncommitted
-    /// writes.
-    pub(crate) async fn metadata_for_read(
+    /// writes. The lookup begins at once, so that several wait for the same commit.
+    pub(crate) fn lookup_for_read(
         &self,
         name: &StreamName,
-    ) -> Result<StreamMetadata, Failure> {
-        Ok(self.durable_state(self.engine.lookup(name)).await??)
+    ) -> impl Future<Output = Result<Found, Failure>> + Send + use<'_> {
+        match &self.uplink {
+            Some(uplink) => Either::Left(Box::pin(uplink.lookup(Lookup::Durable(name.clone())))),
+            None => Either::Right(self.engine.durable_state(self.engine.lookup(name)).err_into()),
+        }
     }
 
-    /// The same for the incarnation of a live reader, which is woken by later commits.
-    pub(crate) async fn metadata_again(&self, id: StreamId) -> Result<StreamMetadata, Failure> {
-        Ok(self.durable_state(self.engine.lookup_by_id(id)).await??)
-    }
-
-    /// The result of `lookup` without a wait for uncommitted writes. Not an `async fn`, which would
-    /// store the lookup twice in each live reader.
-    pub(crate) fn durable_state(
+    /// The same for an incarnation.
+    pub(crate) fn lookup_incarnation(
         &self,
-        mut lookup: StreamLookup,
-    ) -> impl Future<Output = Result<Result<StreamMetadata, Refusal>, EngineError>> + Send {
-        let Some(mut commit) = self.engine.skip_uncommitted(&mut lookup) else {
-            return Either::Left(lookup.wait());
-        };
-        Either::Right(Box::pin(async move {
-            loop {
-                commit.await?;
-                match self.engine.skip_uncommitted(&mut lookup) {
-                    Some(next) => commit = next,
-                    None => return lookup.wait().await,
-                }
-            }
-        }))
+        id: StreamId,
+    ) -> impl Future<Output = Result<Found, Failure>> + Send + use<'_> {
+        let engine = &self.engine;
+        match &self.uplink {
+            Some(uplink) => Either::Left(Box::pin(uplink.lookup(Lookup::Incarnation(id)))),
+            None => Either::Right(engine.durable_state(engine.lookup_by_id(id)).err_into()),
+        }
     }
 
     /// Like [`Self::metadata`], to prepare a write. It does not wait for earlier writes, so that
@@ -80,6 +79,7 @@ impl App {
     ) -> Result<StreamMetadata, Failure> {
         match self.engine.lookup(name).peek() {
             Some(metadata) => Ok(metadata),
+            None if self.uplink.is_some() => Ok(self.lookup_for_read(name).await??),
             None => self.metadata(name).await,
         }
     }
@@ -99,11 +99,12 @@ impl App {
     /// Renews a sliding TTL for a read. If the TTL has ended while the read was waiting, the read
     /// is refused: its success would imply a renewal.
     pub(crate) async fn renew(&self, metadata: &StreamMetadata) -> Result<(), Failure> {
-        let renewed = self.engine.renew(metadata);
-        if metadata.life.window_ms().is_some() && !self.engine.exists(&metadata.name) {
-            Box::pin(self.metadata(&metadata.name)).await?;
+        let StreamMetadata { id, name, life, .. } = metadata;
+        match &self.uplink {
+            _ if life.window().is_none() => Ok(()),
+            Some(uplink) => Box::pin(uplink.call(Call::Renew(*id, name.clone()))).await.map(drop),
+            None => Ok(Box::pin(self.engine.renew_for_read(*id, name)).await??),
         }
-        Ok(renewed.await?)
     }
 
     /// Refuses a request if its stream is missing or deleted.
@@ -111,12 +112,17 @@ impl App {
         if self.engine.exists(&stream_ref.name) {
             return Ok(());
         }
-        self.metadata(&stream_ref.name).await.map(|_metadata| ())
+        // A standby always gets here, and has not checked the incarnation yet.
+        self.requested_stream(stream_ref).await.map(|_metadata| ())
     }
 
     /// Refuses a request if its bucket is missing.
     pub(crate) async fn bucket_must_exist(&self, bucket: &BucketId) -> Result<(), Failure> {
-        if !bucket.is_base() && self.engine.bucket_created_at(bucket).is_none() {
+        if !bucket.is_base() && self.bucket_created_at(bucket).is_none() {
+            if self.uplink.is_some() {
+                // The owner confirms the standby's buckets before the response.
+                return Err(Refusal::BucketNotFound.into());
+            }
             self.engine.lookup_bucket(bucket).wait().await??;
         }
         Ok(())
@@ -135,16 +141,7 @@ impl App {
         if offset == metadata.retained {
             return Ok(Some(metadata.first));
         }
-        self.look_up(metadata, move |engine, metadata| {
-            engine.store().boundary(
-                metadata.id,
-                metadata.lineage.as_deref(),
-                offset,
-                metadata.tail,
-                metadata.next,
-            )
-        })
-        .await
+        Ok(self.find_boundary(metadata, Location::Offset(offset)).await?.map(|(_, record)| record))
     }
 
     /// The last message boundary at or before `offset`, which must be readable.
@@ -190,37 +187,32 @@ impl App {
         if record == metadata.first {
             return Ok(metadata.retained);
         }
-        self.look_up(metadata, move |engine, metadata| {
-            engine.store().offset_of(
-                metadata.id,
-                metadata.lineage.as_deref(),
-                record,
-                metadata.tail,
-                metadata.next,
-            )
-        })
-        .await
+        let found = self.find_boundary(metadata, Location::Record(record)).await?;
+        Ok(found.ok_or_else(Failure::unsettled)?.0)
     }
 
     /// The end of a page from `from`: as many whole messages as fit, and at least one.
-    pub(crate) async fn extent(
+    pub(crate) async fn page_end(
         &self,
         metadata: &StreamMetadata,
         from: Offset,
         bytes_max: u64,
         messages_max: u64,
-    ) -> Result<Extent, Failure> {
-        self.look_up(metadata, move |engine, metadata| {
-            engine.store().extent_within(
-                metadata.id,
-                metadata.lineage.as_deref(),
-                from,
-                metadata.tail,
-                bytes_max,
-                messages_max,
-            )
-        })
-        .await
+    ) -> Result<(Offset, Record), Failure> {
+        let end = Location::PageEnd { from, tail: metadata.tail, bytes_max, messages_max };
+        self.find_boundary(metadata, end).await?.ok_or_else(Failure::unsettled)
+    }
+
+    /// Finds a message boundary in storage. `None` if no message starts at an offset.
+    pub(crate) async fn find_boundary(
+        &self,
+        metadata: &StreamMetadata,
+        location: Location,
+    ) -> Result<Option<(Offset, Record)>, Failure> {
+        if let Some(uplink) = &self.uplink {
+            return Box::pin(uplink.locate(metadata.id, location)).await;
+        }
+        self.look_up(metadata, move |engine, metadata| location.find(engine, metadata)).await
     }
 
     /// A reader of the bytes between two message boundaries. It reads as the client takes them.
@@ -235,13 +227,17 @@ impl App {
         from: Offset,
         to: Offset,
     ) -> Result<Collected, Failure> {
+        if let Some(uplink) = &self.uplink {
+            let Piece { bytes, ends, .. } = Box::pin(uplink.read(metadata.id, from, to)).await?;
+            return Ok(Collected { bytes, ends });
+        }
         let reader = self.reader(metadata, from, to);
         let mut all = BytesMut::new();
         let mut ends = Vec::new();
         let mut read = next(reader).await?;
         while let Some((chunk, rest)) = read {
-            let start = all.len();
-            ends.extend(chunk.ends.iter().map(|end| start + *end as usize));
+            let start = u32::try_from(all.len()).unwrap_or(u32::MAX);
+            ends.extend(chunk.ends.iter().map(|end| start.saturating_add(*end)));
             // Usually there is one chunk, from memory, which needs no copy.
             if all.is_empty() && chunk.bytes.len() as u64 == to.since(from) {
                 return Ok(Collected { bytes: chunk.bytes, ends });

@@ -12,11 +12,12 @@ use headwater_core::wire::coding::Coding;
 use headwater_core::wire::etag::{ETag, ReadIdentity};
 use headwater_core::wire::headers::{self as h, Fields};
 use headwater_core::wire::query::{ReadQuery, wants_times};
-use headwater_storage::Reader;
+use headwater_storage::{Chunk, Ends, Reader};
 use http::request::Parts;
 use http::{HeaderMap, HeaderValue, StatusCode, header};
 use smallvec::SmallVec;
 
+use super::lookup::Collected;
 use super::metadata::stream_headers;
 use crate::http::App;
 use crate::http::response::blocking::next;
@@ -30,7 +31,7 @@ use crate::metrics::WorkerMetrics;
 
 /// A page of up to this many bytes is read before the response begins. Its length is then known,
 /// and errors get a proper status.
-const SMALL_PAGE_BYTES: u64 = 256 * 1024;
+pub(crate) const SMALL_PAGE_BYTES: u64 = 256 * 1024;
 
 /// About how many headers a page has. Reserving them at once avoids repeated growth.
 const HEADERS_EXPECTED: usize = 20;
@@ -98,8 +99,7 @@ impl App {
             return Ok(Page { from, to: (metadata.tail, metadata.next) });
         }
         let messages_max = max_records.unwrap_or(u64::MAX);
-        let extent = self.extent(metadata, from.0, bytes_max, messages_max).await?;
-        Ok(Page { from, to: (extent.end, extent.record_end) })
+        Ok(Page { from, to: self.page_end(metadata, from.0, bytes_max, messages_max).await? })
     }
 
     /// The `ETag` of a read from `start` to `end`. Both may be beyond the tail.
@@ -110,7 +110,7 @@ impl App {
         (representation, coding): (Representation, Coding),
     ) -> ETag {
         ETag::of_read(&ReadIdentity {
-            salt: self.engine.salt(),
+            salt: self.salt(),
             stream: metadata.id,
             start,
             end,
@@ -137,17 +137,21 @@ impl App {
             ConditionalResult::Coded(encoder_permit) => {
                 self.count_read(metadata, page.to.0.since(page.from.0));
                 let form = Form::new(metadata.is_json(), representation, page);
-                let mut reader = self.reader(metadata, page.from.0, page.to.0);
-                if !form.needs_messages() {
-                    reader = reader.bytes_only();
-                } else if representation == Representation::RecordNdjson
-                    && wants_times(head.uri.query())?
-                {
-                    reader = reader.with_times();
-                }
                 let len = form.len(page);
-                let allows_sendfile = encoder_permit.is_none() && sendfile::allows_sendfile(head);
-                let body = body(self, reader, page, form, allows_sendfile).await?;
+                let body = if self.uplink.is_some() {
+                    Box::pin(collected_body(self, metadata, page, form)).await?
+                } else {
+                    let mut reader = self.reader(metadata, page.from.0, page.to.0);
+                    if !form.needs_messages() {
+                        reader = reader.bytes_only();
+                    } else if representation == Representation::RecordNdjson
+                        && wants_times(head.uri.query())?
+                    {
+                        reader = reader.with_times();
+                    }
+                    let is_direct = encoder_permit.is_none() && sendfile::allows_sendfile(head);
+                    body(self, reader, page, form, is_direct).await?
+                };
                 let mut reply = http::Response::new(body);
                 reply.headers_mut().reserve(HEADERS_EXPECTED);
                 if let Some(encoder_permit) = encoder_permit {
@@ -303,6 +307,26 @@ async fn body(
     }
     let content = [form.begin()].into_iter().chain(all).chain([form.finish()]);
     Ok(Body::several(content.collect()))
+}
+
+/// The body of a page on a standby, which gets all its messages first.
+async fn collected_body(
+    app: &App,
+    metadata: &StreamMetadata,
+    Page { from: (offset, record), to: (end, _) }: Page,
+    mut form: Form,
+) -> Result<Body, Failure> {
+    if offset == end {
+        return Ok(Body::Full(form.empty()));
+    }
+    let room = app.room_for_event(end.since(offset)).await?;
+    let Collected { bytes, ends } = app.collect(metadata, offset, end).await?;
+    let (ends, times) = (Ends::Many(ends), Vec::new());
+    form.give(Chunk { offset, record, bytes, ends, continues: 0, times });
+    let mut all = vec![form.begin()];
+    all.extend(std::iter::from_fn(|| form.take()));
+    all.push(form.finish());
+    Ok(Body::Full(room.fit(all.concat().into())))
 }
 
 /// Streams a long page piece by piece. `form` has its first chunk.

@@ -4,7 +4,6 @@
 use std::collections::HashSet;
 use std::pin::Pin;
 
-use futures_util::FutureExt as _;
 use headwater_core::ids::StreamName;
 use headwater_core::multi_append::StreamAppend;
 use headwater_core::state::ProducerStamp;
@@ -81,11 +80,7 @@ impl App {
     }
 
     /// Holds a multi-stream append until none of its producers is early, as long as for one batch.
-    pub(crate) async fn wait_for_predecessors(
-        &self,
-        head: &Parts,
-        appends: &[StreamAppend],
-    ) -> Result<(), Failure> {
+    pub(crate) async fn hold_early_appends(&self, appends: &[StreamAppend]) {
         let bytes = appends.iter().map(|it| it.append().body.stored_bytes()).sum();
         // The predecessor of a producer's later append is in the request itself.
         let mut seen = HashSet::new();
@@ -105,12 +100,11 @@ impl App {
                 }
             }
         };
-        let limited =
-            tokio::time::timeout(self.config.producer_wait.saturating_mul(WAITS_MAX), all);
-        self.while_valid(self.credential_watch(head), limited.map(drop)).await
+        drop(tokio::time::timeout(self.config.producer_wait.saturating_mul(WAITS_MAX), all).await);
     }
 
-    fn wait_until_due<'a>(
+    /// Like [`Self::wait_for_predecessor`], without a credential.
+    pub(crate) fn wait_until_due<'a>(
         &'a self,
         name: &StreamName,
         stamp: &'a ProducerStamp,
@@ -149,7 +143,7 @@ impl App {
     }
 
     /// Runs `wait`, unless the credential ends first.
-    async fn while_valid(
+    pub(crate) async fn while_valid(
         &self,
         mut credential: Option<Box<CredentialWatch>>,
         wait: impl Future<Output = ()>,

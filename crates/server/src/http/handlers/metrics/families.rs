@@ -24,9 +24,14 @@ pub(super) fn gather(app: &App) -> Vec<Family> {
     if app.config.store.url().is_some() {
         families.extend(super::object_store::families(app));
     }
+    if app.config.store.durable_in.is_some() {
+        families.extend(super::object_store::uplinks(app));
+    }
     // A standby has no data. Alerts would mistake its zeros for measurements.
     if !app.is_standby() {
         families.extend(data(app));
+    } else if let Some(buckets) = &app.metrics.buckets {
+        families.extend(buckets.families_of_readers(&app.engine));
     }
     families.extend([build_info(), lost_lines(), pauses(&app.metrics), paused_mode(app)]);
     families.extend(process(&app.metrics));

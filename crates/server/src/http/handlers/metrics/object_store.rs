@@ -5,8 +5,10 @@ use std::time::Duration;
 use headwater_engine::Remote;
 use headwater_remote::Operation;
 use prometheus_client::registry::Unit;
+use tokio::sync::Semaphore;
 
 use crate::http::App;
+use crate::metrics::ProxyReason;
 use crate::metrics::family::{Family, Value, level};
 
 const OPERATIONS: [(&str, Operation); 4] = [
@@ -72,5 +74,32 @@ pub(super) fn families(app: &App) -> [Family; 10] {
             "Bytes that are still to be uploaded to the replica.",
         )
         .each(lag.map(|lag| one(level(lag.bytes)))),
+    ]
+}
+
+/// The metrics of the uplinks of a node with `--durable-in`.
+pub(super) fn uplinks(app: &App) -> [Family; 4] {
+    let (metrics, watches_max) = (&app.metrics, app.config.limits.watches_max);
+    let proxied = ProxyReason::ALL.map(|(reason, name)| {
+        (vec![("reason", name)], Value::Count(metrics.sum(|it| it.proxied(reason).get())))
+    });
+    let watches = watches_max.min(Semaphore::MAX_PERMITS) - app.watches.available_permits();
+    [
+        Family::gauge("headwater_uplinks", None, "Open uplinks, to the owner or from standbys.")
+            .only(level(metrics.sum(|it| it.uplinks.get()))),
+        Family::gauge("headwater_watches", None, "Streams that standbys watch at this owner.")
+            .only(level(watches as u64)),
+        Family::counter(
+            "headwater_uplink_requests",
+            None,
+            "Requests that this node has served as a standby, over an uplink.",
+        )
+        .only(Value::Count(metrics.sum(|it| it.uplink_requests.get()))),
+        Family::counter(
+            "headwater_proxied_requests",
+            None,
+            "Requests that this node has passed on to the owner, by reason.",
+        )
+        .each(proxied),
     ]
 }

@@ -82,9 +82,7 @@ pub(super) async fn read(
 ) -> Result<MultiPage, Failure> {
     let sources = sources.iter_mut().filter(|source| which != Entries::Changed || source.is_due);
     // All lookups begin before the first wait, so that they wait for the same commit.
-    let lookups: Vec<_> = sources
-        .map(|source| (source.lookup(app).map(|it| app.durable_state(it)), source))
-        .collect();
+    let lookups: Vec<_> = sources.map(|source| (source.lookup(app), source)).collect();
     let mut entries = Vec::with_capacity(lookups.len());
     for (lookup, source) in lookups {
         let stream = match lookup {
@@ -339,10 +337,10 @@ fn write_missing(out: &mut Vec<u8>) {
 
 fn write_base64(messages: &Collected, out: &mut Vec<u8>) {
     let mut start = 0;
-    for end in &messages.ends {
+    for end in messages.ends.iter().map(|end| *end as usize) {
         let comma = if start == 0 { "" } else { "," };
-        write!(out, "{comma}\"{}\"", STANDARD.encode(&messages.bytes[start..*end]))
+        write!(out, "{comma}\"{}\"", STANDARD.encode(&messages.bytes[start..end]))
             .expect(IN_MEMORY);
-        start = *end;
+        start = end;
     }
 }

@@ -1,16 +1,18 @@
 //! One stream of a multi-stream read: where the client is in it, and what to read next.
 
+use futures_util::future::Either;
 use headwater_core::ids::{Offset, Record, StreamId, StreamName};
 use headwater_core::position::{OffsetToken, ReadStart};
 use headwater_core::refusal::Refusal;
 use headwater_core::stream::read::{Start, StreamMetadata};
 use headwater_core::wire::multi::StreamRead;
-use headwater_engine::StreamLookup;
 use serde_json::{Map, Value};
 
 use super::stalled::StalledRead;
 use crate::http::App;
 use crate::http::response::respond::Failure;
+use crate::http::stream::lookup;
+use crate::http::stream::watch::Watch;
 
 /// The state of one stream during a response.
 pub(super) struct Source {
@@ -21,6 +23,8 @@ pub(super) struct Source {
     phase: Phase,
     /// Whether the stream may have something that the client lacks.
     pub(super) is_due: bool,
+    /// The registration of a live reader, while it follows the stream.
+    pub(super) watch: Option<Watch>,
 }
 
 enum Phase {
@@ -49,7 +53,7 @@ pub(super) enum Found {
 
 impl Source {
     pub(super) fn new(read: StreamRead) -> Self {
-        Self { read, record: None, phase: Phase::New, is_due: true }
+        Self { read, record: None, phase: Phase::New, is_due: true, watch: None }
     }
 
     pub(super) fn name(&self) -> &StreamName {
@@ -80,11 +84,14 @@ impl Source {
     }
 
     /// Begins the lookup for the next page, unless the stream has failed.
-    pub(super) fn lookup(&self, app: &App) -> Option<StreamLookup> {
-        match (&self.phase, self.followed()) {
+    pub(super) fn lookup<'a>(
+        &self,
+        app: &'a App,
+    ) -> Option<impl Future<Output = Result<lookup::Found, Failure>> + Send + use<'a>> {
+        match (&self.phase, &self.watch) {
             (Phase::Failed(_) | Phase::Ended, _) => None,
-            (_, Some(id)) => Some(app.engine.lookup_by_id(id)),
-            (_, None) => Some(app.engine.lookup(self.name())),
+            (_, Some(watch)) => Some(Either::Left(watch.lookup(app))),
+            (_, None) => Some(Either::Right(app.lookup_for_read(self.name()))),
         }
     }
 

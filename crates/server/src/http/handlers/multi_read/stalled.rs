@@ -20,6 +20,10 @@ impl StalledRead {
         let Self { stream, start, bytes } = &self;
         let read = async {
             let page = app.page(stream, app.place(stream, start).await?, *bytes, None).await?;
+            if app.uplink.is_some() {
+                let _memory = app.room_for_event(page.to.0.since(page.from.0)).await?;
+                return app.collect(stream, page.from.0, page.to.0).await.map(drop);
+            }
             let mut reader = app.reader(stream, page.from.0, page.to.0);
             while let Some((_, rest)) = next(reader).await? {
                 reader = rest;
@@ -41,7 +45,7 @@ pub(super) async fn cause(
     failure: Failure,
 ) -> Failure {
     if let Start::At(offset) = start
-        && let Ok(now) = app.engine.lookup_by_id(stream.id).wait().await
+        && let Ok(now) = app.lookup_incarnation(stream.id).await
         && let Err(refusal) = now.and_then(|now| now.at(*offset))
     {
         return refusal.into();

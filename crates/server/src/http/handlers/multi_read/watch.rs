@@ -3,13 +3,11 @@
 
 use std::sync::Arc;
 
-use futures_util::future::{BoxFuture, OptionFuture};
+use futures_util::future::{BoxFuture, OptionFuture, join_all};
 use futures_util::stream::FuturesUnordered;
 use futures_util::{FutureExt as _, StreamExt as _};
 use headwater_core::ids::{BucketId, WallTime};
 use headwater_core::refusal::Refusal;
-use headwater_core::wire::changes::Selection;
-use headwater_engine::{FeedWatch, StreamWatch};
 use http::request::Parts;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::task::JoinSet;
@@ -19,6 +17,7 @@ use super::source::Source;
 use crate::auth::CredentialWatch;
 use crate::http::App;
 use crate::http::response::respond::Failure;
+use crate::http::stream::watch::{Creations, Watch};
 use crate::limits::LiveReaderPermit;
 use crate::metrics::{LiveKind, OpenGuard};
 
@@ -34,12 +33,10 @@ pub(super) enum WaitResult {
 /// The registrations of a live reader. They end when it is dropped.
 pub(super) struct Watches {
     bucket: BucketId,
-    /// The registration at each source that is followed.
-    streams: Vec<Option<StreamWatch>>,
-    /// One future for each registration. It resolves to the index of its source.
+    /// One future for each source with a registration. It resolves to the index of that source.
     changes: FuturesUnordered<BoxFuture<'static, usize>>,
     /// The registration for the sources that are missing, and their number.
-    creations: Option<FeedWatch>,
+    creations: Option<Creations>,
     missing: usize,
     /// The stalled reads. They are tasks, so that they end even while the client does not read.
     stalled: JoinSet<(usize, Result<(), Failure>)>,
@@ -60,12 +57,11 @@ impl Watches {
         let counted = OpenGuard::reader(&app.worker_metrics, kind, None);
         Ok(Self {
             bucket: bucket.clone(),
-            streams: std::iter::repeat_with(|| None).take(sources).collect(),
             changes: FuturesUnordered::new(),
             creations: None,
             missing: 0,
             stalled: JoinSet::new(),
-            bucket_created_at: app.engine.bucket_created_at(bucket),
+            bucket_created_at: app.bucket_created_at(bucket),
             credential: app.credential_watch(head),
             _held: (permit, app.follow_permit(sources)?, counted),
         })
@@ -73,31 +69,38 @@ impl Watches {
 
     /// Registers the sources that were found, and those that are missing. Each is then due once,
     /// since it may have changed before its registration. Begins the stalled reads.
-    pub(super) fn update(&mut self, app: &Arc<App>, sources: &mut [Source]) {
-        for (index, (source, watch)) in sources.iter_mut().zip(&mut self.streams).enumerate() {
+    pub(super) async fn update(&mut self, app: &Arc<App>, sources: &mut [Source]) {
+        let mut registrations = Vec::new();
+        for (index, source) in sources.iter_mut().enumerate() {
             if let Some(read) = source.take_stalled() {
                 let app = Arc::clone(app);
                 self.stalled.spawn(async move { (index, read.finish(&app).await) });
             }
             match source.followed() {
-                None => *watch = None,
-                Some(_) if watch.is_some() => {}
+                None => source.watch = None,
+                Some(_) if source.watch.is_some() => {}
                 Some(id) => match app.check_stream_readers(id) {
-                    Ok(()) => {
-                        self.changes.push(next_change(watch.insert(app.engine.watch(id)), index));
-                        source.is_due = true;
-                    }
+                    Ok(()) => registrations.push(app.watch(id).map(move |watch| (index, watch))),
                     Err(failure) => source.fail(app, failure),
                 },
+            }
+        }
+        for (index, registration) in join_all(registrations).await {
+            let source = &mut sources[index];
+            match registration {
+                Ok(watch) => {
+                    self.changes.push(next_change(source.watch.insert(watch), index));
+                    source.is_due = true;
+                }
+                Err(failure) => source.fail(app, failure),
             }
         }
         let missing = sources.iter().filter(|source| source.is_missing()).count();
         if missing != self.missing {
             make_missing_due(sources);
             let names = sources.iter().filter(|it| it.is_missing()).map(|it| it.name().clone());
-            let selection = Selection::Streams(names.collect());
             self.creations =
-                (missing > 0).then(|| app.engine.watch_feed(self.bucket.clone(), selection));
+                (missing > 0).then(|| app.watch_creations(self.bucket.clone(), names.collect()));
             self.missing = missing;
         }
     }
@@ -109,18 +112,21 @@ impl Watches {
         sources: &mut [Source],
         deadline: Instant,
     ) -> Result<WaitResult, Failure> {
-        let (engine, mut draining) = (Arc::clone(&app.engine), app.draining.clone());
+        let mut draining = app.draining.clone();
         let is_due = sources.iter().any(|source| source.is_due);
-        let created = OptionFuture::from(self.creations.as_ref().map(FeedWatch::changed));
+        let created = OptionFuture::from(self.creations.as_mut().map(|it| it.next()));
         let (mut changed, mut stalled, mut result) = (None, None, WaitResult::Read);
         tokio::select! {
             biased;
             () = CredentialWatch::over_if_any(&mut self.credential) => result = WaitResult::Stop,
-            _ = draining.wait_for(|is_draining| *is_draining || engine.lacks_lease()) => {
+            _ = draining.wait_for(|is_draining| *is_draining || app.lacks_lease()) => {
                 result = WaitResult::Stop;
             }
             Some(ended) = self.stalled.join_next() => stalled = Some(ended),
-            Some(()) = created => make_missing_due(sources),
+            Some(Some(created)) = created => {
+                created.or_else(|failure| if app.lacks_lease() { Ok(()) } else { Err(failure) })?;
+                make_missing_due(sources);
+            }
             Some(index) = self.changes.next() => changed = Some(index),
             () = std::future::ready(()), if is_due => {}
             // This finds streams whose expiry could not be logged because the disk is full.
@@ -130,14 +136,18 @@ impl Watches {
                 }
             }
         }
-        engine.check_lease()?;
+        if app.uplink.is_some() && app.lacks_lease() {
+            // The client gets its positions, and its next request waits for an owner.
+            return Ok(WaitResult::Stop);
+        }
+        app.check_lease()?;
         while let Some(ended) = stalled.take().or_else(|| self.stalled.try_join_next()) {
             let (index, result) = ended.map_err(|_panicked| Failure::panicked())?;
             sources[index].resume(app, result);
         }
         while let Some(index) = changed.take().or_else(|| self.changes.next().now_or_never()?) {
             // Registered again before the lookup, so that no change is missed.
-            if let Some(watch) = &self.streams[index] {
+            if let Some(watch) = &sources[index].watch {
                 self.changes.push(next_change(watch, index));
                 sources[index].is_due = true;
             }
@@ -150,14 +160,14 @@ impl Watches {
         if self.credential.as_ref().is_some_and(|credential| credential.is_over()) {
             return Err(app.deny_ended_credential());
         }
-        if app.engine.bucket_created_at(&self.bucket) != self.bucket_created_at {
+        if app.bucket_created_at(&self.bucket) != self.bucket_created_at {
             return Err(Refusal::BucketNotFound.into());
         }
         Ok(())
     }
 }
 
-fn next_change(watch: &StreamWatch, index: usize) -> BoxFuture<'static, usize> {
+fn next_change(watch: &Watch, index: usize) -> BoxFuture<'static, usize> {
     watch.changed().map(move |()| index).boxed()
 }
 

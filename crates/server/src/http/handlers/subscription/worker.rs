@@ -32,7 +32,7 @@ pub(in crate::http) async fn claim(mut call: Call<'_>, name: SubscriptionName) -
         "wake_id": lease.fence.wake_id,
         "generation": lease.fence.generation,
         "token": token::issue(&lease, parent.as_deref(), app.engine.now().node),
-        "streams": links_json(&lease.links, app.engine.salt()),
+        "streams": links_json(&lease.links, app.salt()),
         "lease_ttl_ms": lease.definition.config.lease_ttl_ms,
     });
     Ok(respond::json(StatusCode::OK, &claimed))

@@ -1,0 +1,253 @@
+//! Keeps the uplink of a worker open, and moves messages between its socket and its [`Client`].
+//!
+//! ```text
+//! Down ─► Up ─► Down …        requests are held while it is down
+//!   └───► Refused             requests are proxied
+//! ```
+
+use std::io;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::StreamExt as _;
+use headwater_system::abort::AbortOnPanic;
+use headwater_uplink::wire::{AccessUpdate, Hello, Welcome};
+use headwater_uplink::{Client, KeyChanges, PING_INTERVAL, codec};
+use hyper::upgrade::Upgraded;
+use hyper_util::rt::TokioIo;
+use tokio::io::{AsyncWriteExt as _, ReadHalf, WriteHalf};
+use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tokio_util::codec::{FramedRead, LengthDelimitedCodec};
+
+use super::hold::RETRY_PAUSE;
+use super::{Standby, identity};
+use crate::cluster::{Claim, Role};
+use crate::http::App;
+use crate::http::uplink::shared_settings;
+use crate::node_url::NodeUrl;
+
+pub(super) const STARTING: &str = "this node is starting or taking over";
+
+/// How long the first uplink waits until this node has written its object to the store.
+const REGISTRATION_WAIT: Duration = Duration::from_secs(2);
+
+/// How long a worker waits while other ones open their uplinks.
+const TURN_WAIT: Duration = Duration::from_secs(1);
+
+/// How long the owner may take to answer the hello, with all keys and buckets.
+const WELCOME_TIMEOUT: Duration = Duration::from_secs(8);
+
+/// The pause after a refusal, before the same owner is asked again.
+const PAUSE_AFTER_REFUSAL: Duration = Duration::from_secs(5);
+
+/// A busy worker writes once in this time, so that the owner gets batches. A quiet one may write
+/// this many times without a pause.
+const WRITE_INTERVAL: Duration = Duration::from_millis(1);
+const WRITE_BURST: u32 = 8;
+
+/// A write has messages up to about this many bytes.
+const WRITE_BYTES: usize = 256 << 10;
+
+/// The state of an uplink.
+#[derive(Clone)]
+pub(super) enum Link {
+    /// There is none at the moment, for this reason.
+    Down(Arc<str>),
+    Up(Arc<Client>),
+    /// There will be none with this owner for a while, or this node needs none.
+    Refused,
+}
+
+type Socket = TokioIo<Upgraded>;
+
+/// An uplink that the owner has accepted. Dropping it fails its calls.
+struct Open {
+    client: Arc<Client>,
+    frames: FramedRead<ReadHalf<Socket>, LengthDelimitedCodec>,
+    writer: WriteHalf<Socket>,
+    epoch: u64,
+    opened_at: Instant,
+}
+
+impl Drop for Open {
+    fn drop(&mut self) {
+        self.client.close();
+    }
+}
+
+impl App {
+    /// Keeps the uplink of this worker open until this node is the owner.
+    pub(crate) async fn keep_uplink(self: Arc<Self>) {
+        let Some(standby) = &self.standby else { return };
+        let _needed = AbortOnPanic::new("the uplink of a worker thread");
+        let (cluster, mut last_refusal) = (&standby.cluster, None);
+        loop {
+            let role = cluster.role();
+            let changed = || cluster.wait_for(|now| *now != role);
+            let (link, pause) = match &role {
+                Role::Owner => break,
+                _ if self.config.store.redirect => break,
+                Role::Standby { claim, owner: Some(url) } if *url != cluster.url => {
+                    let opened = tokio::select! {
+                        opened = self.open(standby, url, *claim) => opened,
+                        () = changed() => continue,
+                    };
+                    match opened {
+                        Ok(Ok(open)) => {
+                            last_refusal = None;
+                            let error = self.run_uplink(standby, open).await;
+                            let reason = format!("the uplink to {url} has ended: {error}");
+                            (Link::Down(reason.into()), RETRY_PAUSE)
+                        }
+                        Ok(Err(reason)) => {
+                            if last_refusal.replace(reason.clone()).as_ref() != Some(&reason) {
+                                let owner = tracing::field::display(url);
+                                tracing::warn!(
+                                    owner,
+                                    reason,
+                                    "no uplink: all requests are proxied"
+                                );
+                            }
+                            (Link::Refused, PAUSE_AFTER_REFUSAL)
+                        }
+                        Err(error) => {
+                            let reason = format!("cannot connect to {url}: {error}");
+                            (Link::Down(reason.into()), RETRY_PAUSE)
+                        }
+                    }
+                }
+                Role::Standby { .. } => (Link::Refused, Duration::MAX),
+                Role::Starting | Role::TakingOver { .. } => {
+                    (Link::Down(STARTING.into()), Duration::MAX)
+                }
+            };
+            standby.link.send_replace(link);
+            if timeout(pause, changed()).await.is_ok() {
+                standby.link.send_replace(Link::Down("the owner has changed".into()));
+            }
+        }
+        standby.link.send_replace(Link::Refused);
+    }
+
+    /// Opens an uplink. The inner error is the owner's reason for a refusal.
+    async fn open(
+        &self,
+        Standby { cluster, pool, .. }: &Standby,
+        url: &NodeUrl,
+        claim: Claim,
+    ) -> io::Result<Result<Open, String>> {
+        if timeout(REGISTRATION_WAIT, cluster.registered.wait()).await.is_err() {
+            return Ok(Err("this node cannot write to the store".into()));
+        }
+        let _in_turn = timeout(TURN_WAIT, cluster.joining.lock()).await;
+        let mut connection = pool.connect(url, claim).await?;
+        cluster.note_owner_reached();
+        let welcome = async {
+            let Some(socket) = identity::upgrade(&mut connection, url).await? else {
+                return Ok(Err("the owner has another version, or a proxy is in between".into()));
+            };
+            let (reader, mut writer) = tokio::io::split(TokioIo::new(socket));
+            let (member, token, access) =
+                (cluster.member_id(), cluster.token, cluster.access.version());
+            let (hello, mut bytes) = (
+                Hello { member, token, settings: shared_settings(&self.config), access },
+                Vec::new(),
+            );
+            codec::encode(&hello, &mut bytes)?;
+            writer.write_all(&bytes).await?;
+            writer.flush().await?;
+            let mut frames = FramedRead::new(reader, codec::frames(codec::TO_STANDBY_BYTES_MAX));
+            let frame = frames.next().await.ok_or(io::ErrorKind::UnexpectedEof)??;
+            let update = match codec::decode::<Welcome>(&frame)? {
+                Ok(update) => update,
+                Err(reason) => return Ok(Err(format!("the owner has refused it: {reason}"))),
+            };
+            let (client, epoch) =
+                (Client::new(update.version.salt, Duration::ZERO), update.version.epoch);
+            self.apply_access(update);
+            Ok(Ok(Open { client, frames, writer, epoch, opened_at: Instant::now() }))
+        };
+        timeout(WELCOME_TIMEOUT, welcome).await?
+    }
+
+    /// Runs an uplink until it fails, or another node has claimed the store.
+    async fn run_uplink(&self, standby: &Standby, mut open: Open) -> io::Error {
+        let Open { client, frames, writer, epoch, opened_at } = &mut open;
+        let receiving = async {
+            loop {
+                let frame = frames.next().await.ok_or(io::ErrorKind::UnexpectedEof)??;
+                if let Some(update) = client.receive(codec::decode(&frame)?, opened_at.elapsed()) {
+                    self.apply_access(update);
+                }
+            }
+        };
+        let ticking = async {
+            while client.tick(opened_at.elapsed()) {
+                if client.is_usable() {
+                    standby.cluster.note_owner_reached();
+                }
+                sleep(PING_INTERVAL).await;
+            }
+        };
+        let is_replaced = |role: &Role| role.epoch().is_none_or(|newest| newest > *epoch);
+        standby.link.send_replace(Link::Up(Arc::clone(client)));
+        self.worker_metrics.uplinks.rise();
+        let ended: io::Result<()> = tokio::select! {
+            // Replies that have arrived come first. They are also read after a write has failed.
+            biased;
+            ended = receiving => ended,
+            Ok(error) = send(client, writer) => Err(error),
+            () = ticking => Err(io::ErrorKind::TimedOut.into()),
+            () = standby.cluster.wait_for(is_replaced) => Ok(()),
+        };
+        self.worker_metrics.uplinks.fall();
+        ended.err().unwrap_or_else(|| io::Error::other("the owner has changed"))
+    }
+
+    fn apply_access(&self, update: AccessUpdate) {
+        let Some(standby) = &self.standby else { return };
+        let (access, has_buckets) = (&standby.cluster.access, !update.buckets.is_empty());
+        let is_applied = access.apply(update, |changes| match (&self.auth, changes) {
+            (None, _) => {}
+            (Some(auth), KeyChanges::All(keys)) => auth.reload(|| keys),
+            (Some(auth), KeyChanges::Some(keys)) => {
+                for (id, key) in keys {
+                    auth.reload_one(id, || key);
+                }
+            }
+        });
+        if let Some(series) = self.metrics.buckets.as_ref().filter(|_| is_applied && has_buckets) {
+            series.replace(&access.buckets());
+        }
+    }
+}
+
+/// Sends the messages of `client` until a write fails. `Ok` has the error of a message that cannot
+/// be encoded.
+async fn send(client: &Client, writer: &mut WriteHalf<Socket>) -> io::Result<io::Error> {
+    let (mut bytes, mut free_at) = (Vec::new(), Instant::now());
+    loop {
+        while bytes.len() < WRITE_BYTES
+            && let Some(message) = client.next_message()
+        {
+            if let Err(error) = codec::encode(&message, &mut bytes) {
+                return Ok(error);
+            }
+        }
+        if bytes.is_empty() {
+            client.has_messages().await;
+            continue;
+        }
+        writer.write_all(&bytes).await?;
+        writer.flush().await?;
+        let (now, has_more) = (Instant::now(), bytes.len() >= WRITE_BYTES);
+        bytes.clear();
+        bytes.shrink_to(2 * WRITE_BYTES);
+        if !has_more {
+            free_at = free_at.max(now) + WRITE_INTERVAL;
+            if free_at > now + WRITE_BURST * WRITE_INTERVAL {
+                sleep_until(free_at - WRITE_BURST * WRITE_INTERVAL).await;
+            }
+        }
+    }
+}

@@ -1,0 +1,278 @@
+//! One attempt of a standby to serve a request over its uplink. The usual handlers run, and call
+//! the owner through this. If a call cannot be answered, the attempt ends with a [`Retry`].
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use headwater_core::command::{Body, Command, Receipt};
+use headwater_core::ids::{Offset, Record, StreamId};
+use headwater_core::multi_append::MultiAppend;
+use headwater_core::refusal::Refusal;
+use headwater_core::stream::append::Append;
+use headwater_core::stream::condition::Conditions;
+use headwater_core::stream::read::StreamMetadata;
+use headwater_core::wire::problem::Effect;
+use headwater_engine::{self as engine, MultiOutcome};
+use headwater_uplink::wire::{AccessVersion, Answer, Call, Location, Lookup, Piece};
+use headwater_uplink::wire::{RateKey, Shortage, Tokens};
+use headwater_uplink::{AccessCopy, Cause, Client, Fault};
+use parking_lot::Mutex;
+
+use crate::http::response::respond::Failure;
+
+/// What to do after an attempt that has changed nothing, in place of its response.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(in crate::http) enum Retry {
+    /// Serve it again, with the new keys.
+    Now,
+    /// Serve it again when an owner is available.
+    Later,
+    /// Pass it on to the owner.
+    Proxy,
+}
+
+/// The state of one attempt.
+pub(in crate::http) struct UplinkRequest {
+    pub(in crate::http) client: Arc<Client>,
+    pub(in crate::http) access: Arc<AccessCopy>,
+    /// The keys before the request was authorized.
+    version: AccessVersion,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent of each other")]
+struct State {
+    /// Whether the owner has found `version` current, under its lease.
+    is_confirmed: bool,
+    may_have_written: bool,
+    /// See [`UplinkRequest::forbid_retry`].
+    is_last_attempt: bool,
+    retry: Option<Retry>,
+    /// The client in the rate limit, if there is one, and the tokens that it has spent.
+    rate: Option<Box<(RateKey, usize)>>,
+    /// The body, once it is read.
+    body: Bytes,
+    is_body_partly_read: bool,
+}
+
+impl UplinkRequest {
+    /// `None` while this node has no keys.
+    pub(in crate::http) fn new(client: Arc<Client>, access: &Arc<AccessCopy>) -> Option<Box<Self>> {
+        let (version, access) = (access.version()?, Arc::clone(access));
+        Some(Box::new(Self { client, access, version, state: Mutex::default() }))
+    }
+
+    /// Sends a call at once, and returns the wait for its answer.
+    pub(in crate::http) fn call(
+        &self,
+        call: Call,
+    ) -> impl Future<Output = Result<Answer, Failure>> + Send {
+        let is_write = matches!(call, Call::Append(..) | Call::MultiAppend(_));
+        let confirms = !matches!(call, Call::Rate(..));
+        let state = self.state.lock();
+        let access = (is_write || !state.is_confirmed).then_some(self.version);
+        let reply = state.retry.is_none().then(|| self.client.call(access, call));
+        drop(state);
+        async move {
+            let result = match reply {
+                Some(reply) => reply.await,
+                None => Err(Fault::Unsent),
+            };
+            let mut state = self.state.lock();
+            state.is_confirmed |= confirms && matches!(result, Ok(_) | Err(Fault::Refused(_)));
+            state.may_have_written |=
+                is_write && result.as_ref().map_or_else(Fault::may_be_applied, |_| true);
+            drop(state);
+            result.map_err(|fault| self.failure(fault))
+        }
+    }
+
+    pub(in crate::http) fn lookup(
+        &self,
+        lookup: Lookup,
+    ) -> impl Future<Output = Result<Result<StreamMetadata, Refusal>, Failure>> + Send {
+        let answer = self.call(Call::Lookup(lookup));
+        async move {
+            match answer.await {
+                Ok(answer) => Client::metadata(answer).map(Ok).map_err(|it| self.failure(it)),
+                Err(Failure::Refused(refusal)) => Ok(Err(refusal)),
+                Err(failure) => Err(failure),
+            }
+        }
+    }
+
+    pub(in crate::http) async fn locate(
+        &self,
+        stream: StreamId,
+        location: Location,
+    ) -> Result<Option<(Offset, Record)>, Failure> {
+        self.client.locate(stream, location).await.map_err(|fault| self.query_failure(fault))
+    }
+
+    pub(in crate::http) async fn read(
+        &self,
+        stream: StreamId,
+        from: Offset,
+        to: Offset,
+    ) -> Result<Piece, Failure> {
+        self.client.read(stream, from, to).await.map_err(|fault| self.query_failure(fault))
+    }
+
+    /// Submits the command of an append.
+    pub(in crate::http) async fn append(&self, command: Command) -> Result<Receipt, Failure> {
+        let (command, conditions) = match command {
+            Command::If(conditional) => (conditional.command, conditional.conditions),
+            command => (command, Conditions::default()),
+        };
+        let append = match command {
+            Command::Append(append) if can_be_sent(&append) => append,
+            _ => return Err(self.decline()),
+        };
+        match self.call(Call::Append(append, conditions)).await? {
+            Answer::Appended(receipt) => Ok(receipt),
+            _ => Err(self.failure(Fault::Unanswered)),
+        }
+    }
+
+    pub(in crate::http) async fn multi_append(
+        &self,
+        request: MultiAppend,
+    ) -> Result<MultiOutcome, Failure> {
+        if !request.appends.iter().all(|append| can_be_sent(append.append())) {
+            return Err(self.decline());
+        }
+        let count = request.appends.len();
+        match self.call(Call::MultiAppend(request)).await? {
+            Answer::MultiRefused(index, refusal) if index < count => {
+                Ok(MultiOutcome::Refused(index, refusal.0))
+            }
+            Answer::MultiAppended(results, cause) => {
+                let results = results.into_iter().map(|result| result.map_err(|it| it.0));
+                let error = cause.map(|cause| cause.error(engine::Effect::NotApplied));
+                Ok(MultiOutcome::Results(results.collect(), error))
+            }
+            _ => Err(self.failure(Fault::Unanswered)),
+        }
+    }
+
+    /// Sets the client that the request counts for in the rate limit.
+    pub(in crate::http) fn set_rate_key(&self, client: RateKey) {
+        self.state.lock().rate = Some(Box::new((client, 0)));
+    }
+
+    /// Applies the owner's rate limit, if there is one. `None` if the client had all tokens.
+    pub(in crate::http) async fn take_tokens(
+        &self,
+        tokens: Tokens,
+    ) -> Result<Option<Shortage>, Failure> {
+        let Some(client) = self.state.lock().rate.as_ref().map(|it| it.0) else { return Ok(None) };
+        let Answer::Rate(shortage) = self.call(Call::Rate(client, tokens)).await? else {
+            return Err(self.failure(Fault::Unanswered));
+        };
+        if let Some(rate) = &mut self.state.lock().rate {
+            rate.1 += tokens.taken(shortage);
+        }
+        Ok(shortage)
+    }
+
+    /// Keeps the body for another attempt. `None` when its reading begins.
+    pub(in crate::http) fn keep_body(&self, body: Option<&Bytes>) {
+        let mut state = self.state.lock();
+        (state.is_body_partly_read, state.body) =
+            (body.is_none(), body.cloned().unwrap_or_default());
+    }
+
+    /// Ends the attempt, because only the owner can serve the request.
+    pub(in crate::http) fn decline(&self) -> Failure {
+        self.failure(Fault::Declined)
+    }
+
+    /// Makes this the last attempt. A reader that has waited at the tail of its time would miss
+    /// messages in a later one.
+    pub(in crate::http) fn forbid_retry(&self) {
+        self.state.lock().is_last_attempt = true;
+    }
+
+    /// Whether the attempt has ended without a response.
+    pub(in crate::http) fn has_ended(&self) -> bool {
+        self.state.lock().retry.is_some()
+    }
+
+    /// Lets the owner confirm the keys and buckets, unless an answer has done so, or the attempt
+    /// has ended.
+    pub(in crate::http) async fn confirm(&self) -> Result<(), Failure> {
+        if self.has_ended() || self.state.lock().is_confirmed {
+            return Ok(());
+        }
+        Box::pin(self.call(Call::Confirm)).await.map(drop)
+    }
+
+    /// Called when the handler has returned. `None` if its response stands. Otherwise the request
+    /// has had no effect, and this also returns the body that was read.
+    pub(in crate::http) async fn finish(&self) -> Option<(Retry, Bytes)> {
+        let (retry, body, rate) = {
+            let mut state = self.state.lock();
+            let body = std::mem::take(&mut state.body);
+            let can_retry =
+                !(state.may_have_written || state.is_last_attempt || state.is_body_partly_read);
+            (state.retry.filter(|_| can_retry)?, body, state.rate.take())
+        };
+        if let Some((client, spent @ 1..)) = rate.map(|rate| *rate) {
+            drop(Box::pin(self.client.call(None, Call::Rate(client, Tokens::Refund(spent)))).await);
+        }
+        Some((retry, body))
+    }
+
+    /// Notes whether a fault allows another attempt, and returns the response if there is none.
+    pub(in crate::http) fn failure(&self, fault: Fault) -> Failure {
+        let retry = match fault {
+            Fault::AccessChanged => Some(Retry::Now),
+            Fault::Declined => Some(Retry::Proxy),
+            Fault::Unsent | Fault::Unanswered => Some(Retry::Later),
+            Fault::Failed(cause) | Fault::Interrupted(cause) => {
+                matches!(cause, Cause::Unavailable | Cause::Stopped).then_some(Retry::Later)
+            }
+            _ => None,
+        };
+        let mut state = self.state.lock();
+        state.retry = state.retry.or(retry);
+        response(fault, state.may_have_written)
+    }
+
+    /// Like [`Self::failure`]. Messages that storage cannot read fail only their own stream.
+    fn query_failure(&self, fault: Fault) -> Failure {
+        match fault {
+            Fault::Failed(_) => response(fault, false),
+            _ => self.failure(fault),
+        }
+    }
+}
+
+/// The error in a JSON body cannot be sent. The owner has to find it again, since other refusals
+/// take precedence.
+fn can_be_sent(append: &Append) -> bool {
+    !matches!(append.body, Body::Json(Err(_)))
+}
+
+fn response(fault: Fault, may_have_written: bool) -> Failure {
+    let effect = if may_have_written { Effect::Unknown } else { Effect::NotApplied };
+    match fault {
+        Fault::Refused(refusal) => refusal.into(),
+        Fault::Discarded | Fault::AccessChanged => Failure::unsettled(),
+        Fault::ReaderLimit(limit) => Failure::many_readers(limit),
+        Fault::WatchLimit(limit) => {
+            Failure::busy("Standbys watch too many streams.", limit).named("max-watches")
+        }
+        Fault::Interrupted(cause) if may_have_written => {
+            cause.error(engine::Effect::Unknown).into()
+        }
+        Fault::Failed(cause) | Fault::Interrupted(cause) => {
+            cause.error(engine::Effect::NotApplied).into()
+        }
+        Fault::Declined => Failure::owner_unavailable("it has declined the call", effect),
+        Fault::Unsent | Fault::Unanswered => {
+            Failure::owner_unavailable("the uplink has ended", effect)
+        }
+    }
+}

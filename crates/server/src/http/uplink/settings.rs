@@ -1,0 +1,33 @@
+//! The settings that decide responses. The owner accepts an uplink only if the standby has the same
+//! ones, so that clients see one server. Limits for connections and memory are each node's own.
+
+use std::fmt::Debug;
+
+use crate::config::Config;
+
+/// The BLAKE3 context of the hashes.
+const CONTEXT: &str = "headwater 2026 shared setting";
+
+/// Their names and hashes.
+pub(in crate::http) fn shared_settings(config: &Config) -> Vec<(String, [u8; 32])> {
+    let auth = config.auth.as_ref();
+    let root_key = auth.and_then(|rules| rules.root).map(|root| root.0.0);
+    let settings: [(&str, &dyn Debug); 14] = [
+        ("auth", &auth.is_some()),
+        ("the root key", &root_key),
+        ("anonymous", &auth.map(|rules| rules.anonymous.to_string())),
+        ("jwt-*", &auth.map(|rules| &rules.jwt)),
+        ("conceal", &auth.map(|rules| rules.conceal)),
+        ("cors", &config.cors),
+        ("allowed-hosts", &config.allowed_hosts),
+        ("public-url", &config.public_url),
+        ("long-poll-timeout", &config.long_poll_timeout),
+        ("sse-max-duration", &config.sse_max_duration),
+        ("sse-keep-alive", &config.sse_keep_alive),
+        ("max-append-size", &config.append_bytes_max),
+        ("read-page-size", &config.read_page_bytes),
+        ("max-request-rate", &config.limits.rate),
+    ];
+    let hash = |value| blake3::derive_key(CONTEXT, format!("{value:?}").as_bytes());
+    settings.into_iter().map(|(name, value)| (name.to_owned(), hash(value))).collect()
+}

@@ -1,0 +1,126 @@
+//! Keeps this node's object in the store up to date, and removes it at a clean stop. The owner also
+//! removes those of nodes that are gone.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use headwater_engine::Remote;
+use headwater_remote::Client;
+use headwater_remote::layout::{Load, Member};
+use headwater_system::platform;
+use tokio::task::JoinHandle;
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::blocking;
+use crate::cluster::{Cluster, Role};
+use crate::http::App;
+use crate::metrics::{LiveKind, WorkerMetrics};
+
+/// How often the role and the uplinks are checked. A change is reported at once.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// How often the owner looks for members that have not reported for this long.
+const MEMBER_AGE_MAX: Duration = Duration::from_hours(1);
+
+/// How long a stop waits for the removal, after the drain.
+const REMOVAL_WAIT: Duration = Duration::from_millis(200);
+
+/// The counters at the time of a report.
+struct Counters {
+    at: Instant,
+    responses: u64,
+    cpu: Duration,
+}
+
+/// Runs until this node drains.
+pub(super) async fn keep(app: Arc<App>, cluster: Arc<Cluster>) {
+    let mut draining = app.draining.clone();
+    tokio::select! {
+        () = report(&app, &cluster) => {}
+        () = remove_old(&app, &cluster) => {}
+        _ = draining.wait_for(|draining| *draining) => {}
+    }
+    if cluster.registered.initialized() {
+        let id = cluster.member_id();
+        in_store(&cluster, move |client| client.remove_member(id)).await;
+    }
+}
+
+/// Gives the task of [`keep`] a short time to end.
+pub(super) async fn wait_for_removal(task: JoinHandle<()>) {
+    drop(timeout(REMOVAL_WAIT, task).await);
+}
+
+async fn report(app: &App, cluster: &Cluster) {
+    // Before the first claim, the store must stay empty.
+    let has_owner = |role: &Role| match role {
+        Role::Standby { claim, .. } => claim.epoch > 0,
+        role => *role == Role::Owner,
+    };
+    cluster.wait_for(has_owner).await;
+    let (mut before, mut reported) = (Counters::of(app), None);
+    loop {
+        let state = (cluster.engine().is_some(), app.metrics.sum(|it| it.uplinks.get()));
+        if reported != Some(state) || before.at.elapsed() >= Member::INTERVAL {
+            let (id, now) = (cluster.member_id(), Counters::of(app));
+            let member = describe(app, cluster, &before, &now);
+            if in_store(cluster, move |client| client.put_member(id, &member)).await {
+                let _not_the_first = cluster.registered.set(()).is_err();
+                (before, reported) = (now, Some(state));
+            }
+        }
+        sleep(CHECK_INTERVAL).await;
+    }
+}
+
+async fn remove_old(app: &App, cluster: &Cluster) {
+    cluster.wait_for(|role| *role == Role::Owner).await;
+    // After an outage of all nodes, the others report first.
+    sleep(4 * Member::INTERVAL).await;
+    loop {
+        let now = app.engine.now().wall;
+        in_store(cluster, move |client| client.remove_members_older(MEMBER_AGE_MAX, now)).await;
+        sleep(MEMBER_AGE_MAX).await;
+    }
+}
+
+/// Runs a blocking call of the store. Returns whether it has succeeded; the client logs failures.
+async fn in_store(
+    cluster: &Cluster,
+    call: impl FnOnce(&Client) -> Result<(), headwater_storage::Error> + Send + 'static,
+) -> bool {
+    let Some(client) = cluster.client.get().cloned() else { return false };
+    matches!(blocking::upload(move || call(&client)).await, Ok(Ok(())))
+}
+
+fn describe(app: &App, cluster: &Cluster, before: &Counters, now: &Counters) -> Member {
+    let (metrics, millis) = (&app.metrics, (now.at - before.at).as_millis().max(1));
+    let a_second = |count: u128| u64::try_from(count * 1_000 / millis).unwrap_or(u64::MAX);
+    let epoch = match cluster.engine().and_then(|engine| engine.remote()) {
+        Some(Remote::Owner(owner)) => owner.epoch(),
+        _ => 0,
+    };
+    Member {
+        url: cluster.url.to_string(),
+        token_hash: blake3::hash(&cluster.token).into(),
+        version: env!("CARGO_PKG_VERSION").into(),
+        commit: app.config.commit.into(),
+        wall: app.engine.now().wall,
+        epoch,
+        uplinks: metrics.sum(|it| it.uplinks.get()),
+        load: Load {
+            connections: metrics.sum(|it| it.connections.get()),
+            live_readers: metrics.sum(|it| LiveKind::ALL.iter().map(|of| it.live(*of).get()).sum()),
+            requests_per_second: a_second((now.responses - before.responses).into()),
+            cpu_percent: a_second(now.cpu.saturating_sub(before.cpu).as_millis()) / 10,
+        },
+    }
+}
+
+impl Counters {
+    fn of(app: &App) -> Self {
+        let cpu = platform::current().usage().cpu_seconds.unwrap_or(0.0);
+        let cpu = Duration::try_from_secs_f64(cpu).unwrap_or_default();
+        Self { at: Instant::now(), responses: app.metrics.sum(WorkerMetrics::responses), cpu }
+    }
+}
