@@ -18,6 +18,6 @@ ENV HEADWATER_LISTEN=0.0.0.0:4437
 # Certificates by ACME are kept beside it.
 ENV HEADWATER_DATA_DIR=/data/streams
 ENV HEADWATER_AUTH=true
-HEALTHCHECK --interval=10s --start-period=60s CMD ["/usr/local/bin/headwater", "check"]
+HEALTHCHECK --interval=10s --start-period=60s CMD ["/usr/local/bin/headwater", "check", "--role", "any"]
 ENTRYPOINT ["/usr/local/bin/headwater"]
 CMD ["serve"]

@@ -10,8 +10,6 @@ x-settings: &settings
   HEADWATER_SHUTDOWN_DELAY: 5s
   HEADWATER_DRAIN_TIMEOUT: 4s
   HEADWATER_STORE_TIMEOUT: 10s
-  # For the health check.
-  STREAM_AUTH: Bearer ${HEADWATER_ROOT_KEY:-}
 
 x-node: &node
   image: ${NODE_IMAGE:?set it in .env to an image built from deploy/Dockerfile}
@@ -19,9 +17,8 @@ x-node: &node
   restart: unless-stopped
   # Shutdown delay, drain timeout, store timeout, and 10 s.
   stop_grace_period: 29s
-  # The image's own check passes only on the owner. This one passes on each node that serves.
   healthcheck:
-    test: [CMD, /usr/local/bin/headwater, whoami, --url, "http://127.0.0.1:4437"]
+    test: [CMD, /usr/local/bin/headwater, check, --role, any]
     interval: 5s
     timeout: 5s
     retries: 4

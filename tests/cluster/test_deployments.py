@@ -66,9 +66,6 @@ class Clients:
                     offset = control["streamNextOffset"]
                     if control.get("streamClosed"):
                         return
-            except http.client.IncompleteRead:
-                # A standby that drains cuts off the responses that it passes on.
-                continue
             except BROKEN as error:
                 self.failures.append(("tail", repr(error)))
 

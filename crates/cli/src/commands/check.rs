@@ -19,6 +19,10 @@ use crate::output::screen::print;
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Args {
+    /// Also accept a standby that reaches an owner (any), or only such a standby.
+    #[arg(long, value_name = "ROLE", value_parser = ["any", "standby"])]
+    role: Option<String>,
+
     #[command(flatten)]
     server: ServerArgs,
 }
@@ -41,7 +45,7 @@ pub(crate) fn run(mut args: Args, own: Option<SocketAddr>) -> Outcome {
         args.server.url = BaseUrl::at(own);
     }
     let client = Client::new(&args.server)?;
-    let path = "/-/readyz".to_owned();
+    let path = args.role.map_or("/-/readyz".to_owned(), |role| format!("/-/readyz?role={role}"));
     client.call(Method::GET, path, Subject::default(), "use the server").send(Payload::none())?;
     print(b"ready\n")
 }

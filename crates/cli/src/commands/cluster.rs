@@ -4,14 +4,16 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use headwater_offline::{self as offline, Heartbeat, Mode, Status, rfc3339};
 use headwater_server::config::{ObjectStore, StoreUrl};
+use serde_json::{Value, json};
 
 use crate::commands::verify;
 use crate::failure::Outcome;
-use crate::output::screen::{Field, Screen};
+use crate::output::screen::{Field, Screen, print};
+use crate::output::table::{Column, Kind, Table};
 use crate::source::StoreArgs;
 use crate::units::DurationArg;
 
-/// Show the owner of an object store.
+/// Show the nodes that use an object store.
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Args {
@@ -24,7 +26,7 @@ enum Verb {
     Status(StatusArgs),
 }
 
-/// Show the owner of a store, its heartbeat, its lag, and the times that can be restored.
+/// Show the owner of a store, its heartbeat, its lag, the restorable times, and each node.
 ///
 /// Only reads the store, and sends no request to a server. The age of the heartbeat compares the
 /// clock of the owner with that of this machine.
@@ -58,11 +60,34 @@ Examples:
 pub(crate) fn run(Args { verb: Verb::Status(args) }: Args, screen: Screen) -> Outcome {
     let status = offline::status(&args.store.address(args.store_url));
     let status = status.map_err(|error| verify::failed(&error))?;
-    screen.record(&fields(status, args.takeover_after.0), args.json)
+    let now = u64::try_from(now().as_millis()).unwrap_or(u64::MAX);
+    let nodes: Vec<Value> = status.nodes(now).iter().map(|node| json!(node)).collect();
+    let mut fields = Vec::from(fields(status, args.takeover_after.0));
+    if args.json || !screen.stdout_is_terminal() {
+        fields.push(("nodes", nodes.into()));
+        return screen.record(&fields, args.json);
+    }
+    screen.record(&fields, false)?;
+    if nodes.is_empty() {
+        return Ok(());
+    }
+    print(b"\n")?;
+    Table::new(NODES, screen, false).print(&nodes)
 }
 
+const NODES: &[Column] = &[
+    Column::new("url", Kind::Text),
+    Column::new("role", Kind::Text),
+    Column::new("version", Kind::Text),
+    Column::new("uplinks", Kind::Number).optional(2),
+    Column::new("connections", Kind::Number).optional(3),
+    Column::new("live_readers", Kind::Number).optional(4),
+    Column::new("requests_per_second", Kind::Number).optional(1),
+    Column::new("cpu_percent", Kind::Number),
+];
+
 fn fields(status: Status, takeover_after: Duration) -> [Field; 14] {
-    let Status { version, heartbeat, tail_slots, restorable } = status;
+    let Status { version, heartbeat, tail_slots, restorable, .. } = status;
     let mode = match version.mode {
         Mode::Durable => "durable",
         Mode::Replica => "replica",
@@ -92,8 +117,11 @@ fn fields(status: Status, takeover_after: Duration) -> [Field; 14] {
 }
 
 fn age(heartbeat: Heartbeat) -> Duration {
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    now.saturating_sub(Duration::from_millis(heartbeat.wall.0))
+    now().saturating_sub(Duration::from_millis(heartbeat.wall.0))
+}
+
+fn now() -> Duration {
+    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
 }
 
 /// Seconds with up to three decimals.
