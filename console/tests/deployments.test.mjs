@@ -5,7 +5,18 @@ import { randomUUID } from "node:crypto"
 import { once } from "node:events"
 import { createServer, request } from "node:http"
 import { test } from "node:test"
-import { AUTH, follow, inspect, panel, press, sees, serve, setUp, shows } from "./support.mjs"
+import {
+  AUTH,
+  follow,
+  inspect,
+  panel,
+  press,
+  sees,
+  serve,
+  setUp,
+  shows,
+  until,
+} from "./support.mjs"
 
 const contents = (page) => page.locator(".messages .content")
 
@@ -47,11 +58,39 @@ test("a standby serves the console, and a tail on it goes on after the take-over
   const owner = await serve(...flags)
   const { page, open, send, server } = await setUp(t, ...flags)
   await send("PUT", "/demo/a", "1")
+  await until(async () => {
+    const { nodes } = (await send("GET", "/-/store")).json()
+    return nodes.length === 2 && nodes.some((it) => it.role === "standby" && it.uplinks > 0)
+  })
   await open("/")
-  await follow(page, "Object store")
+  await sees(page, "No request to the owner has failed")
+  await sees(page, "what is in use are only the owner’s")
+  await follow(page.getByRole("main").getByRole("paragraph"), "Object store")
   await sees(panel(page, "State"), `${owner.url}, epoch 1`)
   await sees(panel(page, "Can be restored"), `headwater restore '${store}' restored --at 2`)
+  const nodes = panel(page, "Nodes")
+  const row = (url) => nodes.getByRole("row").filter({ has: page.getByText(url, { exact: true }) })
+  await shows(row(owner.url).locator(".role"), "owner")
+  await shows(row(server.url).locator(".role"), "standby")
+  await sees(row(server.url), (await send("GET", "/-/stats")).json().version)
+  await sees(row(server.url), /^\d+ %$/)
+
+  // A real node takes 45 s to count as unresponsive, so these two are added to the response.
+  const state = (await send("GET", "/-/store")).json()
+  const [gone, proxying] = ["http://<b>gone</b>", "http://headwater-2.headwater.example:4437"]
+  state.nodes.push(
+    { ...state.nodes[0], url: gone, role: "unresponsive" },
+    { ...state.nodes[0], url: proxying, role: "standby", uplinks: 0 },
+  )
+  const isStore = (url) => url.pathname === "/-/store"
+  await page.route(isStore, (route) => route.fulfill({ json: state }))
+  await page.reload()
+  await shows(row(gone).getByText("–"), "–", "–", "–", "–", "–")
+  await shows(row(proxying).locator(".role"), "standby (only proxies)")
+  await sees(nodes, "The log of the standby says why")
+  assert.equal(await nodes.getByRole("link").count(), 0)
   await inspect(page, "store")
+  await page.unroute(isStore)
 
   await open("/demo/a")
   await shows(contents(page), "1")
@@ -67,6 +106,7 @@ test("a replica shows its mode and its lag", async (t) => {
   await open("/-/store")
   await sees(panel(page, "State"), "the store has a replica")
   await sees(panel(page, "State"), "Lagnone")
+  assert.equal(await panel(page, "Nodes").count(), 0)
 })
 
 test("a store that cannot be read is shown, and counts as no failed request", async (t) => {

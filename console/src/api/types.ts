@@ -67,6 +67,24 @@ export interface Store {
   missing_objects: number
   restorable_from_ms: number | null
   restorable_to_ms: number | null
+  /** Null if the store could not be read, empty for a replica, missing with an older owner. */
+  nodes?: ClusterNode[] | null
+}
+
+/** What a node has last reported about itself. */
+export interface ClusterNode {
+  url: string
+  role: "owner" | "standby" | "unresponsive"
+  version: string
+  commit: string
+  /** Open connections between standbys and the owner. A standby without one only proxies. */
+  uplinks: number
+  connections: number
+  live_readers: number
+  requests_per_second: number
+  /** In percent of one core. */
+  cpu_percent: number
+  reported_at_ms: number
 }
 
 export interface Bucket {

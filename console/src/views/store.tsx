@@ -6,6 +6,7 @@ import { ago, bytes, count, dateTime, number } from "../format"
 import { Command } from "../ui/clipboard"
 import { Pairs, Panel, Top } from "../ui/layout"
 import { Alert, ErrorText, Name } from "../ui/text"
+import { Nodes } from "./nodes"
 import { Refused } from "./refused"
 
 const MODES = {
@@ -29,6 +30,7 @@ export function ObjectStore({ health }: { health?: Stats["store"] }) {
       )}
       {health && !data && !error && <p role="status">Reading the store…</p>}
       {data && <State {...data} lag_ms={health?.lag_ms ?? data.lag_ms} />}
+      {!!data?.nodes?.length && <Nodes nodes={data.nodes} />}
     </>
   )
 }

@@ -22,7 +22,10 @@ export function Overview({ data: stats, error }: Polled<Stats>) {
   const lastAck = stats.samples.findLast((sample) => sample.ack_p50_ms)?.ack_p50_ms
   const isEmpty = !worst && stats.streams === 0 && !lastAck
   const ack = lastAck ? `An append is durable after ${number(lastAck)} ms (median). ` : ""
-  const detail = `${ack}No request has failed or reached a limit in the last 15 minutes.`
+  // Standbys serve clients too. Whether there are any would cost requests to the store.
+  const isOwner = stats.store?.mode === "durable"
+  const request = isOwner ? "request to the owner" : "request"
+  const detail = `${ack}No ${request} has failed or reached a limit in the last 15 minutes.`
   const summary = worst ?? (isEmpty ? EMPTY : { title: "All is well", detail })
   return (
     <>
@@ -40,6 +43,12 @@ export function Overview({ data: stats, error }: Polled<Stats>) {
           <div>
             <Problems problems={others} />
             <Plots stats={stats} />
+            {isOwner && (
+              <p class="below">
+                Appends are those of all nodes. Live readers, errors and what is in use are only the
+                owner’s. <Link to="/-/store">Object store</Link> shows the load of each node.
+              </p>
+            )}
           </div>
           <div class="aside">
             <Resources {...stats} />
