@@ -9,7 +9,7 @@
 //!
 //! Start reading at `chaos.rs` and `process.rs`. `ledger.rs` checks the responses, and `bucket.rs`
 //! the objects. `shortcut.rs` has bugs that these checks must find. `scenarios.rs`, `progress.rs`
-//! and `loss.rs` have planned faults.
+//! and `loss.rs` have planned faults. `uplinks.rs` has clients that use the standbys.
 
 mod bucket;
 mod chaos;
@@ -28,6 +28,7 @@ mod scenarios;
 mod setup;
 mod shortcut;
 mod task;
+mod uplinks;
 mod writer;
 mod wrong_answers;
 
@@ -39,6 +40,7 @@ pub use loss::{
 pub use progress::{crash_loop, refuse_commits, refuse_heartbeats, short_runs};
 pub use scenarios::{Ending, Interrupted, compare_successor, interrupt_takeovers, ttl_lifetimes};
 pub use shortcut::Shortcut;
+pub use uplinks::EVENTS as UPLINK_EVENTS;
 
 use self::nodes::Nodes;
 use self::setup::Setup;
@@ -52,12 +54,19 @@ pub struct Config {
     pub shortcut: Option<Shortcut>,
     /// Whether to keep the trace as text.
     pub lines: bool,
+    /// Whether clients use the standbys instead of the owner.
+    pub has_uplinks: bool,
 }
 
 /// Runs the simulation of `seed`.
 pub fn run(seed: u64, config: Config) -> Report {
-    let mut nodes = Nodes::new(Setup::random(seed), config);
-    let violation = guarded(|| chaos::run(&mut nodes)).err();
+    let mut setup = Setup::random(seed);
+    if config.has_uplinks {
+        uplinks::narrow(&mut setup);
+    }
+    let mut nodes = Nodes::new(setup, config);
+    let run = if config.has_uplinks { uplinks::run } else { chaos::run };
+    let violation = guarded(|| run(&mut nodes)).err();
     let (trace, coverage) = (&nodes.env.trace, nodes.env.counts());
     Report { trace: trace.hash(), lines: trace.lines(), coverage, happened: false, violation }
 }
@@ -65,5 +74,8 @@ pub fn run(seed: u64, config: Config) -> Report {
 /// The lost write, stale response or missing data that `shortcut` causes in the simulation of
 /// `seed`. Other violations do not count, such as two valid leases or a process that ends.
 pub fn harm(seed: u64, shortcut: Shortcut) -> Option<Violation> {
-    run(seed, Config { shortcut: Some(shortcut), lines: false }).violation.filter(env::is_harm)
+    let has_uplinks = shortcut.is_of_uplinks();
+    run(seed, Config { shortcut: Some(shortcut), lines: false, has_uplinks })
+        .violation
+        .filter(env::is_harm)
 }

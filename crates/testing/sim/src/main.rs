@@ -20,9 +20,9 @@ const USAGE: &str = "usage: headwater-sim run [--seeds N] [--start S] [--steps N
        headwater-sim faults
        headwater-sim damage [--bits 1..8] [--stride N]
        headwater-sim exhaustive [--length N] [--part P] [--parts N] [--empty]
-       headwater-sim cluster [--seeds N] [--start S] [--bug NAME]
-       headwater-sim cluster replay --seed S [--trace] [--bug NAME]
-       headwater-sim cluster meta [--seeds N] [--start S]
+       headwater-sim cluster [--seeds N] [--start S] [--uplinks] [--bug NAME]
+       headwater-sim cluster replay --seed S [--trace] [--uplinks] [--bug NAME]
+       headwater-sim cluster meta [--seeds N] [--start S] [--uplinks]
        headwater-sim cluster bugs [--seeds N] [--start S] [--bug NAME]
        headwater-sim cluster takeovers [--seed S] [--stride N]";
 
@@ -46,10 +46,13 @@ fn main() -> ExitCode {
     }
 }
 
+#[expect(clippy::struct_excessive_bools, reason = "each is a flag of its own")]
 struct Args {
     verb: String,
     /// Whether several nodes on an object store are simulated.
     is_cluster: bool,
+    /// Whether their clients use the standbys.
+    has_uplinks: bool,
     shortcut: Option<Shortcut>,
     seeds: u64,
     start: u64,
@@ -75,6 +78,7 @@ impl Args {
         let mut read = Self {
             verb: verb.to_owned(),
             is_cluster,
+            has_uplinks: false,
             shortcut: None,
             seeds: 100,
             start: 0,
@@ -97,8 +101,13 @@ impl Args {
                 read.empty = true;
                 continue;
             }
+            if flag == "--uplinks" && is_cluster {
+                read.has_uplinks = true;
+                continue;
+            }
             if flag == "--bug" && is_cluster {
                 read.shortcut = Some(Shortcut::named(rest.next()?)?);
+                read.has_uplinks |= read.shortcut.is_some_and(Shortcut::is_of_uplinks);
                 continue;
             }
             let value: u64 = rest.next()?.parse().ok()?;
@@ -140,7 +149,8 @@ impl Args {
 
     fn simulate(&self, seed: u64) -> Report {
         if self.is_cluster {
-            cluster::run(seed, cluster::Config { shortcut: self.shortcut, lines: self.trace })
+            let Self { shortcut, trace: lines, has_uplinks, .. } = *self;
+            cluster::run(seed, cluster::Config { shortcut, lines, has_uplinks })
         } else {
             run(seed, &Config { lines: self.trace, ..self.config.clone() })
         }
@@ -150,12 +160,19 @@ impl Args {
     fn replay_command(&self, seed: u64) -> String {
         let verb = if self.is_cluster { "cluster replay" } else { "replay" };
         let bug = self.shortcut.map(|shortcut| format!(" --bug {shortcut}")).unwrap_or_default();
-        format!("cargo run -p headwater-sim --release -- {verb} --seed {seed} --trace{bug}")
+        let uplinks = if self.has_uplinks { " --uplinks" } else { "" };
+        format!(
+            "cargo run -p headwater-sim --release -- {verb} --seed {seed} --trace{uplinks}{bug}"
+        )
     }
 
     fn many(&self, out: &mut impl Write) -> io::Result<bool> {
         let (start, mut failed) = (Instant::now(), 0);
-        let events = if self.is_cluster { cluster::EVENTS } else { &SOMETIMES };
+        let events = match (self.is_cluster, self.has_uplinks) {
+            (true, true) => cluster::UPLINK_EVENTS,
+            (true, false) => cluster::EVENTS,
+            (false, _) => &SOMETIMES,
+        };
         let mut coverage: BTreeMap<&str, u64> = events.iter().map(|what| (*what, 0)).collect();
         for seed in self.seeds() {
             let report = self.simulate(seed);

@@ -94,7 +94,7 @@ pub(super) struct Env {
 
 /// Whether a violation concerns the data of clients.
 pub(super) fn is_harm(violation: &Violation) -> bool {
-    ["lost:", "stale:", "missing:"].iter().any(|kind| violation.0.starts_with(kind))
+    ["lost:", "stale:", "missing:", "repeated:"].iter().any(|kind| violation.0.starts_with(kind))
 }
 
 impl Env {
@@ -160,7 +160,8 @@ impl Env {
     }
 
     pub(super) fn count(&self, event: &'static str) {
-        debug_assert!(EVENTS.binary_search(&event).is_ok(), "{event} is not listed");
+        let is_in = |events: &[&str]| events.binary_search(&event).is_ok();
+        debug_assert!(is_in(EVENTS) || is_in(super::UPLINK_EVENTS), "{event} is not listed");
         *self.counts.lock().entry(event).or_default() += 1;
     }
 

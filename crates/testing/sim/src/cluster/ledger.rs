@@ -129,6 +129,12 @@ impl Term {
 impl Ledger {
     /// Adds an engine that was just opened. It must have a state that an earlier one had.
     pub(super) fn begin_term(&mut self, host: &Host, engine: &Arc<Engine>) -> Check<Rc<Term>> {
+        if host.env.config.has_uplinks {
+            // Writes of standbys are not in the ledger.
+            let (engine, start) = (Arc::clone(engine), engine.positions().0);
+            let (model, changes) = Default::default();
+            return Ok(Rc::new(Term { engine, model, epoch: host.epoch(), start, changes }));
+        }
         let position = self.terms.partition_point(|term| term.epoch < host.epoch());
         let term = Rc::new(self.continue_one_of(&self.terms[..position], host, engine)?);
         if host.is_owner() {

@@ -53,6 +53,8 @@ pub(super) struct Process {
     pub(super) is_writing: Cell<bool>,
     /// Whether a local file was damaged on purpose.
     pub(super) has_damage: Cell<bool>,
+    /// The number and the epoch of the owner that it has last found in the store.
+    pub(super) known_owner: Cell<Option<(u128, u64)>>,
     has_failed: Cell<bool>,
     owner: OnceCell<Arc<Owner>>,
     term: OnceCell<Rc<Term>>,
@@ -86,6 +88,7 @@ impl Process {
             is_reading: Cell::default(),
             is_writing: Cell::default(),
             has_damage: Cell::default(),
+            known_owner: Cell::default(),
             has_failed: Cell::default(),
             owner: OnceCell::new(),
             term: OnceCell::new(),
@@ -184,8 +187,10 @@ impl Process {
         if !self.must_stop.get() {
             self.host.event("take-over: serving");
             self.is_serving.set(true);
-            self.spawn(Self::write);
-            self.start_readers();
+            if !self.env().config.has_uplinks {
+                self.spawn(Self::write);
+                self.start_readers();
+            }
         }
         while !self.must_stop.get() {
             task::sleep(300 * MS);
@@ -311,7 +316,8 @@ impl takeover::Candidate for Start<'_> {
         claims
     }
 
-    fn stand_by(&mut self, _: Option<&Version>) {
+    fn stand_by(&mut self, newest: Option<&Version>) {
+        self.process.known_owner.set(newest.map(|it| (it.owner, it.epoch)));
         self.is_first = false;
         if self.claim_began.take().is_some() {
             self.process.host.event("take-over: claim lost");

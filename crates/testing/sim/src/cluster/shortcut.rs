@@ -77,7 +77,29 @@ pub enum Shortcut {
     SweepBlobsUnconfirmed,
     /// The sweep deletes the slots of earlier epochs before their delay has passed.
     SweepBeforeHorizon,
+    /// A standby answers from the lookup of an earlier request.
+    LookupReused,
+    /// The owner sends an update before its commit.
+    UpdateBeforeDurability,
+    /// The owner answers pings without a check of its lease.
+    PingWithoutLease,
+    /// The owner does not check the version of a standby's keys.
+    AccessIgnored,
+    /// A standby caches messages by name instead of by incarnation.
+    CacheByName,
+    /// A standby sends an append again whose outcome it does not know.
+    AppendResent,
 }
+
+/// The shortcuts that need clients on the standbys. They do harm with any focus.
+const OF_UPLINKS: [Shortcut; 6] = [
+    Shortcut::LookupReused,
+    Shortcut::UpdateBeforeDurability,
+    Shortcut::PingWithoutLease,
+    Shortcut::AccessIgnored,
+    Shortcut::CacheByName,
+    Shortcut::AppendResent,
+];
 
 /// Each shortcut, with the focus in which it does harm most often.
 const SHORTCUTS: [(Shortcut, Focus); 32] = [
@@ -118,12 +140,19 @@ const SHORTCUTS: [(Shortcut, Focus); 32] = [
 impl Shortcut {
     /// All shortcuts.
     pub fn all() -> impl Iterator<Item = Self> {
-        SHORTCUTS.into_iter().map(|(shortcut, _)| shortcut)
+        SHORTCUTS.into_iter().map(|(shortcut, _)| shortcut).chain(OF_UPLINKS)
+    }
+
+    /// Whether it needs [`super::Config::has_uplinks`].
+    pub fn is_of_uplinks(self) -> bool {
+        OF_UPLINKS.contains(&self)
     }
 
     /// The seeds from `start` on that are most likely to show its harm.
     pub fn seeds(self, start: u64) -> impl Iterator<Item = u64> {
-        (start..u64::MAX).filter(move |seed| SHORTCUTS.contains(&(self, Focus::of(*seed))))
+        (start..u64::MAX).filter(move |seed| {
+            self.is_of_uplinks() || SHORTCUTS.contains(&(self, Focus::of(*seed)))
+        })
     }
 
     /// The shortcut that is displayed as `name`.

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 use std::time::Duration;
 
-use headwater_sim::cluster::{self, Config, Damaged, EVENTS, Ending, Shortcut};
+use headwater_sim::cluster::{self, Config, Damaged, EVENTS, Ending, Shortcut, UPLINK_EVENTS};
 
 /// Each shortcut must do harm within this many seeds of its focus. Most need fewer than ten.
 const SEEDS_MAX: usize = 500;
@@ -20,7 +20,7 @@ fn first_seed(shortcut: Shortcut) -> u64 {
         Shortcut::LeaseFromResponse => 192,
         Shortcut::LeaseFromLastAttempt => 31,
         Shortcut::ConfirmReadsTriedSlot => 501,
-        Shortcut::ShortWait => 37,
+        Shortcut::ShortWait | Shortcut::PingWithoutLease => 37,
         Shortcut::WaitFromBeforeSeal => 587,
         Shortcut::NoWaitInOwnDirectory | Shortcut::CleanSealBeforeServing => 67,
         Shortcut::FilesWithoutEpoch => 124,
@@ -51,9 +51,22 @@ fn three_nodes_on_a_failing_store_lose_nothing() {
 }
 
 #[test]
+fn clients_of_standbys_see_one_server_while_uplinks_are_cut_and_delayed() {
+    let (mut events, config) = (BTreeSet::new(), Config { has_uplinks: true, ..Config::default() });
+    for seed in seeds(60) {
+        let report = cluster::run(seed, config);
+        assert_eq!(report.violation, None, "headwater-sim cluster replay --uplinks --seed {seed}");
+        events.extend(report.coverage.into_keys().filter(|event| event.starts_with("uplink")));
+    }
+    assert_eq!(Vec::from_iter(events), UPLINK_EVENTS);
+}
+
+#[test]
 fn a_seed_repeats_its_trace() {
-    for seed in [3, 7, 8, 9] {
-        let run = |lines| cluster::run(seed, Config { lines, shortcut: None });
+    for (seed, has_uplinks) in
+        [(3, false), (7, false), (8, false), (9, false), (1, true), (2, true)]
+    {
+        let run = |lines| cluster::run(seed, Config { lines, shortcut: None, has_uplinks });
         let (plain, traced) = (run(false), run(true));
         assert_eq!((plain.trace, plain.coverage), (traced.trace, traced.coverage), "seed {seed}");
         assert!(traced.lines.iter().any(|line| line.ends_with("claim won")));
