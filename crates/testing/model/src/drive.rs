@@ -258,25 +258,25 @@ fn run_batch(host: &mut Host, plan: &Plan, numbers: &[u64], skip: &BTreeSet<u64>
             case.model.pass(ms);
             if case.failure.is_none() {
                 let lost = |error: io::Error| format!("no answer: {error}");
-                case.failure = case.settle(host.address()).map_err(lost).err();
+                case.failure = case.settle(host.address_for(case.number)).map_err(lost).err();
             }
         }
         if !skip.contains(&step) {
-            run_step(host.address(), plan, step, &mut cases);
+            run_step(host, plan, step, &mut cases);
         }
     }
     cases
 }
 
-fn run_step(host: SocketAddr, plan: &Plan, step: u64, cases: &mut [Case]) {
+fn run_step(host: &Host, plan: &Plan, step: u64, cases: &mut [Case]) {
     let mut sent = Vec::with_capacity(cases.len());
     for case in cases.iter_mut() {
         let going = case.failure.is_none();
-        sent.push(going.then(|| case.send(host, plan, step)));
+        sent.push(going.then(|| case.send(host.address_for(case.number), plan, step)));
     }
     for (case, sent) in cases.iter_mut().zip(sent) {
         if let Some(sent) = sent {
-            take_answer(case, plan.fault, host, step, sent);
+            take_answer(case, plan.fault, host.address_for(case.number), step, sent);
         }
     }
 }

@@ -20,6 +20,9 @@ const LONG_POLL: Duration = Duration::from_millis(10);
 /// Maximum duration of an SSE response in real time, if it never becomes up to date.
 const SSE_MAX: Duration = Duration::from_secs(2);
 
+/// If this variable has the URL of an object store, three nodes run below it.
+const STORE_VARIABLE: &str = "MODEL_DURABLE_IN";
+
 /// The clock that the test controls.
 #[derive(Debug, Clone)]
 pub(crate) struct TestClock(pub(crate) Arc<AtomicU64>);
@@ -36,7 +39,8 @@ impl Clock for TestClock {
 
 /// A server. Dropping it stops it and deletes its directory.
 pub struct Host {
-    server: Option<Server>,
+    /// One server, or three nodes of which the first one is the owner.
+    servers: Vec<Server>,
     clock: TestClock,
     config: Config,
     /// Number of names that [`Host::tag`] has returned.
@@ -49,27 +53,49 @@ impl Host {
     pub fn start() -> Self {
         let prefix = format!("headwater-model-{}-", std::process::id());
         let directory = TempDir::with_prefix_in(prefix, directory()).expect("a directory");
-        let config = Config { data_dir: directory.path().join("data"), ..config() };
+        let mut config = Config { data_dir: directory.path().join("data"), ..config() };
+        if let Ok(url) = std::env::var(STORE_VARIABLE) {
+            let name = directory.path().file_name().unwrap_or_default().display();
+            config.store.durable_in = Some(format!("{url}/{name}").parse().expect("a store's URL"));
+            config.store.window = Some(Duration::from_millis(1));
+        }
         let clock = TestClock(Arc::new(AtomicU64::new(EPOCH_MS)));
-        let server = serve(&config, &clock);
-        Self { server: Some(server), clock, config, tags: 0, _directory: directory }
+        let mut host = Self { servers: Vec::new(), clock, config, tags: 0, _directory: directory };
+        host.start_missing();
+        host
     }
 
-    /// Stops the server and starts a new one on the same data.
+    /// Stops the server and starts a new one on the same data. Of three nodes, the owner stays:
+    /// a take-over would add real time to the clock of the test.
     pub fn restart(&mut self) {
-        self.stop();
-        self.server = Some(serve(&self.config, &self.clock));
+        self.stop_from(usize::from(self.servers.len() > 1));
+        self.start_missing();
     }
 
-    fn stop(&mut self) {
-        if let Some(server) = self.server.take() {
+    fn start_missing(&mut self) {
+        let nodes = if self.config.store.durable_in.is_some() { 3 } else { 1 };
+        for no in self.servers.len()..nodes {
+            let data_dir = self.config.data_dir.join(no.to_string());
+            let (config, clock) = (Config { data_dir, ..self.config.clone() }, self.clock.clone());
+            self.servers.push(Server::start_at(config, Box::new(clock)).expect("a server starts"));
+        }
+    }
+
+    fn stop_from(&mut self, first: usize) {
+        for server in self.servers.drain(first..).rev() {
             server.stop().expect("the server can seal its log");
         }
     }
 
     /// Its address.
     pub fn address(&self) -> SocketAddr {
-        self.server.as_ref().expect("it runs while it is not restarted").address()
+        self.address_for(0)
+    }
+
+    /// The address for a case. Cases use different nodes.
+    pub(crate) fn address_for(&self, case: u64) -> SocketAddr {
+        let node = usize::try_from(case % self.servers.len() as u64).expect("an index");
+        self.servers[node].address()
     }
 
     /// The time of its clock, in milliseconds.
@@ -91,7 +117,7 @@ impl Host {
 
 impl Drop for Host {
     fn drop(&mut self) {
-        self.stop();
+        self.stop_from(0);
     }
 }
 
@@ -106,14 +132,10 @@ pub(crate) fn config() -> Config {
         header_timeout: Duration::from_mins(5),
         read_page_bytes: PAGE_BYTES,
         log_file_bytes: 4 * 1024 * 1024,
-        replay_bytes_max: 2 * 1024 * 1024,
+        replay_bytes_max: Some(2 * 1024 * 1024),
         disk_reserve: Some(0),
         ..Config::default()
     }
-}
-
-fn serve(config: &Config, clock: &TestClock) -> Server {
-    Server::start_at(config.clone(), Box::new(clock.clone())).expect("a server starts")
 }
 
 /// A directory in memory if available, since these tests do not test the disk.
