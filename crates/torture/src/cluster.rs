@@ -1,4 +1,4 @@
-//! Two nodes on one object store. Workers use both nodes before, during and after a [`Fault`].
+//! Three nodes on one object store. Workers use all nodes before, during and after a [`Fault`].
 //!
 //! Only the owner runs during an audit. An audit needs a response to each request, and on a slow
 //! machine a standby can take over at any time.
@@ -45,7 +45,7 @@ const FLAGS: [&str; 4] = [
     "--shutdown-delay=0s",
 ];
 
-/// Two nodes.
+/// Three nodes.
 #[derive(Debug)]
 pub struct Cluster {
     settings: Settings,
@@ -54,13 +54,14 @@ pub struct Cluster {
     addresses: Addresses,
     /// The node that was last seen as the owner.
     owner: Node,
-    other: Node,
+    /// After a take-over, the first one is the former owner.
+    standbys: [Node; 2],
     probe: Probe,
     outages: BTreeMap<Fault, Vec<Duration>>,
 }
 
 impl Cluster {
-    /// Prepares two nodes for the store at `url`, with folders in the data directory of `launch`.
+    /// Prepares three nodes for the store at `url`, with folders in the data directory of `launch`.
     pub fn new(
         settings: Settings,
         mut launch: Launch,
@@ -78,9 +79,9 @@ impl Cluster {
         let timeout = takeover_after.saturating_mul(2).saturating_add(round + TIMEOUT);
         let addresses = Addresses::new(timeout, BACKOFF);
         let node = |name| Node::new(name, launch.clone(), addresses.clone(), endpoint.clone());
-        let (owner, other) = (node("node-a")?, node("node-b")?);
+        let (owner, standbys) = (node("node-a")?, [node("node-b")?, node("node-c")?]);
         let (probe, outages) = (Probe::new(timeout), BTreeMap::new());
-        Ok(Self { settings, takeover_after, faults, addresses, owner, other, probe, outages })
+        Ok(Self { settings, takeover_after, faults, addresses, owner, standbys, probe, outages })
     }
 
     /// Whether connections to the store can be cut.
@@ -112,10 +113,10 @@ impl Cluster {
         self.outages.entry(fault).or_default().push(began.elapsed());
 
         match fault {
-            Fault::Restart => self.other.signal(Signal::CONT),
+            Fault::Restart => self.signal_standbys(Signal::CONT),
             Fault::Pause | Fault::LongCut => self.resume_old_owner(world, late, work / 2)?,
-            Fault::Terminate => self.other.await_exit(world)?,
-            Fault::Kill | Fault::KillBoth | Fault::DiskLoss | Fault::ShortCut => {}
+            Fault::Terminate => self.standbys[0].await_exit(world)?,
+            Fault::Kill | Fault::KillAll | Fault::DiskLoss | Fault::ShortCut => {}
         }
         self.await_appends(world, Duration::ZERO)
     }
@@ -124,8 +125,8 @@ impl Cluster {
     fn inject(&mut self, world: &World, fault: Fault, rng: &mut Rng) -> Result<(), String> {
         match fault {
             Fault::Restart => {
-                // Otherwise either node could win.
-                self.other.signal(Signal::STOP);
+                // Otherwise any node could win.
+                self.signal_standbys(Signal::STOP);
                 self.kill_owner(world)?;
                 self.await_owner(world)
             }
@@ -133,16 +134,16 @@ impl Cluster {
                 self.kill_owner(world)?;
                 self.await_takeover(world)
             }
-            Fault::KillBoth => {
-                self.kill_both(world)?;
-                // In this order, either node can win.
-                self.other.ensure_running(world)?;
+            Fault::KillAll => {
+                self.kill_all(world)?;
+                // In this order, any node can win.
+                self.prepare_work(world)?;
                 self.find_owner(world)
             }
             Fault::DiskLoss => {
-                self.kill_both(world)?;
+                self.kill_all(world)?;
                 self.owner.delete_data()?;
-                self.other.delete_data()?;
+                self.standbys.iter().try_for_each(Node::delete_data)?;
                 self.await_owner(world)
             }
             Fault::Pause => {
@@ -175,9 +176,13 @@ impl Cluster {
 
     /// The owner dies first. It could otherwise execute a forwarded request after its client has
     /// sent the next one, which the checkers would report as reordering.
-    fn kill_both(&mut self, world: &World) -> Result<(), String> {
+    fn kill_all(&mut self, world: &World) -> Result<(), String> {
         self.kill_owner(world)?;
-        self.other.stop(world, Signal::KILL)
+        self.standbys.iter_mut().try_for_each(|node| node.stop(world, Signal::KILL))
+    }
+
+    fn signal_standbys(&mut self, signal: Signal) {
+        self.standbys.iter_mut().for_each(|node| node.signal(signal));
     }
 
     /// Ends the pause or the cut of a replaced owner after `delay`. It must refuse the late
@@ -191,11 +196,11 @@ impl Cluster {
         let Some(mut requests) = late else { return Ok(()) };
         requests.send();
         thread::sleep(delay);
-        self.other.set_relay(Mode::Forward);
-        self.other.signal(Signal::CONT);
+        self.standbys[0].set_relay(Mode::Forward);
+        self.standbys[0].signal(Signal::CONT);
         requests.check(world);
         self.poll("the replaced owner has not become a standby", |cluster| {
-            let address = cluster.other.ensure_running(world)?;
+            let address = cluster.standbys[0].ensure_running(world)?;
             Ok(cluster.probe.is_in_service(address))
         })
     }
@@ -206,30 +211,38 @@ impl Cluster {
         let (began, before) = (Instant::now(), acked());
         self.poll("the workers make no progress", |cluster| {
             cluster.owner.ensure_running(world)?;
-            if cluster.other.address().is_some() {
-                cluster.other.ensure_running(world)?;
+            for node in cluster.standbys.iter_mut().filter(|node| node.address().is_some()) {
+                node.ensure_running(world)?;
             }
             let has_progress = acked() >= before + APPENDS_MIN || !world.breaches().is_empty();
             Ok(has_progress && began.elapsed() >= duration)
         })
     }
 
+    /// Waits until either standby serves, and sends no request to the former owner.
     fn await_takeover(&mut self, world: &World) -> Result<(), String> {
-        std::mem::swap(&mut self.owner, &mut self.other);
-        self.await_owner(world)
+        std::mem::swap(&mut self.owner, &mut self.standbys[0]);
+        self.poll("no standby has taken over", |cluster| {
+            let serves = cluster.owner_serves(world)?;
+            if !serves {
+                std::mem::swap(&mut cluster.owner, &mut cluster.standbys[1]);
+            }
+            Ok(serves)
+        })
     }
 
-    /// Waits until `owner` serves, and sends no request to the other node.
+    /// Waits until `owner` serves, and sends no request to the other nodes.
     fn await_owner(&mut self, world: &World) -> Result<(), String> {
         self.poll("the node has not taken over", |cluster| cluster.owner_serves(world))
     }
 
-    /// Waits until either node serves.
+    /// Waits until any node serves.
     fn find_owner(&mut self, world: &World) -> Result<(), String> {
         self.poll("no node serves", |cluster| {
             let serves = cluster.owner_serves(world)?;
             if !serves {
-                std::mem::swap(&mut cluster.owner, &mut cluster.other);
+                std::mem::swap(&mut cluster.owner, &mut cluster.standbys[0]);
+                cluster.standbys.rotate_left(1);
             }
             Ok(serves)
         })
@@ -265,17 +278,17 @@ impl Deployment for Cluster {
     }
 
     fn launches(&self) -> Vec<&Launch> {
-        vec![&self.owner.launch, &self.other.launch]
+        [&self.owner].into_iter().chain(&self.standbys).map(|node| &node.launch).collect()
     }
 
     fn prepare_audit(&mut self, world: &World) -> Result<(), String> {
-        self.other.stop(world, Signal::TERM)?;
+        self.standbys.iter_mut().try_for_each(|node| node.stop(world, Signal::TERM))?;
         // The write of the probe also waits for all earlier writes.
         self.await_owner(world)
     }
 
     fn prepare_work(&mut self, world: &World) -> Result<(), String> {
-        self.other.ensure_running(world).map(drop)
+        self.standbys.iter_mut().try_for_each(|node| node.ensure_running(world).map(drop))
     }
 
     fn supervise(&mut self, world: &World) -> Result<Option<&'static str>, String> {
@@ -289,7 +302,7 @@ impl Deployment for Cluster {
 
     fn abort(&mut self) {
         self.owner.reset();
-        self.other.reset();
+        self.standbys.iter_mut().for_each(Node::reset);
     }
 }
 

@@ -2,7 +2,7 @@
 //! earlier responses.
 //!
 //! - [`run`] runs the rounds: work, fault and audit. [`single`] causes the faults of one server,
-//!   and [`cluster`] those of two nodes on an object store.
+//!   and [`cluster`] those of three nodes on an object store.
 //! - [`log`] and [`life`] check the content and the state of a stream. They do not depend on HTTP,
 //!   time or processes. [`record`] keeps the whole history of a stream for the checker in
 //!   `headwater-history`.

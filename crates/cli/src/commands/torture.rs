@@ -34,9 +34,10 @@ use crate::units::DurationArg;
 /// retention rules. No wake or change may be lost. Only acks may move a cursor. Rules must act, and
 /// never early.
 ///
-/// With --durable-in, clients use two nodes on an object store. Each round has one fault: the owner
-/// is killed, stopped, paused or cut off from the store, or the data directories are deleted. Eight
-/// rounds include each kind. The report has the times until a node acknowledged a write again.
+/// With --durable-in, clients use three nodes on an object store. Each round has one fault: the
+/// owner is killed, stopped, paused or cut off from the store, or the data directories are deleted.
+/// Eight rounds include each kind. The report has the times until a node acknowledged a write
+/// again.
 ///
 /// Exit code 0: no violation. 1: a violation; the data are kept for analysis. 2: the run could not
 /// start. 130: interrupted; the completed rounds were checked.
@@ -77,7 +78,7 @@ pub(crate) struct Args {
     #[arg(long, value_name = "SIZE", default_value = "64KiB")]
     read_page_size: String,
 
-    /// Test two nodes on this object store, in a new prefix below the URL. That prefix is deleted
+    /// Test three nodes on this object store, in a new prefix below the URL. That prefix is deleted
     /// after a run without violations.
     #[arg(long, value_name = "URL", conflicts_with = "keep_images")]
     durable_in: Option<StoreUrl>,
@@ -172,7 +173,7 @@ fn fresh_prefix(url: &StoreUrl) -> Result<Prefix, Failure> {
     })
 }
 
-/// Runs the rounds with two nodes. Also returns the fields that only this report has.
+/// Runs the rounds with three nodes. Also returns the fields that only this report has.
 fn run_cluster(
     args: &Args,
     settings: &Settings,
@@ -224,7 +225,7 @@ fn launch(args: &Args, dir: &Path) -> Result<Launch, Failure> {
         ("--replay-max", &args.replay_max),
         ("--read-page-size", &args.read_page_size),
         ("--long-poll-timeout", "300ms"),
-        // A round with two nodes lasts until its responses have ended.
+        // A round with three nodes lasts until its responses have ended.
         ("--sse-max-duration", if args.durable_in.is_some() { "1s" } else { "2s" }),
         ("--drain-timeout", "2s"),
         ("--disk-reserve", "1MiB"),

@@ -7,19 +7,19 @@ use crate::rng::hash;
 pub enum Fault {
     /// SIGKILL. It restarts on its data directory.
     Restart,
-    /// SIGKILL. The standby takes over.
+    /// SIGKILL. A standby takes over.
     Kill,
-    /// SIGKILL for both nodes. Both restart.
-    KillBoth,
-    /// SIGKILL for both nodes. One restarts after both data directories were deleted.
+    /// SIGKILL for all nodes. All restart.
+    KillAll,
+    /// SIGKILL for all nodes. One restarts after all data directories were deleted.
     DiskLoss,
-    /// SIGSTOP until the standby has taken over, then SIGCONT. It becomes a standby.
+    /// SIGSTOP until a standby has taken over, then SIGCONT. It becomes a standby.
     Pause,
     /// Its connections to the store are cut for less time than a take-over needs.
     ShortCut,
-    /// Its connections to the store are cut until the standby has taken over. It becomes a standby.
+    /// Its connections to the store are cut until a standby has taken over. It becomes a standby.
     LongCut,
-    /// SIGTERM. The standby takes over.
+    /// SIGTERM. A standby takes over.
     Terminate,
 }
 
@@ -28,7 +28,7 @@ impl Fault {
     pub const ALL: [Self; 8] = [
         Self::Restart,
         Self::Kill,
-        Self::KillBoth,
+        Self::KillAll,
         Self::DiskLoss,
         Self::Pause,
         Self::ShortCut,
@@ -58,7 +58,7 @@ impl Fault {
         match self {
             Self::Restart => "takeover_restart",
             Self::Kill => "takeover_kill",
-            Self::KillBoth => "takeover_kill_both",
+            Self::KillAll => "takeover_kill_both",
             Self::DiskLoss => "takeover_disk_loss",
             Self::Pause => "takeover_pause",
             Self::ShortCut => "outage_short_cut",
