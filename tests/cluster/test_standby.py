@@ -28,6 +28,7 @@ from nodes import (
     wait_until,
 )
 from server import BINARY, Answer, free_port
+from uplinks import live_readers
 
 MIB = 1 << 20
 STREAM = "/demo/s"
@@ -36,11 +37,8 @@ ORIGIN = {"Origin": "https://page.test"}
 #: Unless a test sets it, only a released store is taken over.
 NO_TAKEOVER = {"HEADWATER_TAKEOVER_AFTER": "1h"}
 LONG_HOLD = ("--store-timeout", "1m")
-
-
-def live_readers(node):
-    lines = node.ask("GET", "/-/metrics").body.splitlines()
-    return sum(int(it.split()[1]) for it in lines if it.startswith(b"headwater_live_readers{"))
+#: With a setting that differs from the owner's, a standby gets no uplink and proxies everything.
+NO_UPLINK = {"HEADWATER_MAX_REQUEST_RATE": "1000000"}
 
 
 def read_until(response, text):
@@ -49,19 +47,20 @@ def read_until(response, text):
 
 
 class StandbyTest(StoreTest):
-    def node(self, name, *flags, **options):
-        return self.durable(name, *flags, environment=NO_TAKEOVER, **options)
+    def node(self, name, *flags, uplink=True, **options):
+        environment = NO_TAKEOVER if uplink else NO_TAKEOVER | NO_UPLINK
+        return self.durable(name, *flags, environment=environment, **options)
 
     def hasty(self, name, *flags, **options):
         """A standby that soon gives up on the owner. So would its first start on a slow store."""
         self.node(name, *flags, **options).kill()
         return self.node(name, *flags, "--store-timeout", "300ms", **options)
 
-    def pair(self, *flags):
+    def pair(self, *flags, uplink=True):
         """An owner with an empty stream, and a standby."""
         owner = self.node("a", *flags)
         self.assertEqual(owner.ask("PUT", STREAM, b"").status, 201)
-        return owner, self.node("b", *flags)
+        return owner, self.node("b", *flags, uplink=uplink)
 
     def begin(self, node, method, path, headers=None, body=None):
         """The connection of a request whose head and `body` are sent."""
@@ -179,7 +178,7 @@ class OwnAnswers(StandbyTest):
 
 class Forwarding(StandbyTest):
     def test_responses_are_those_of_the_owner_over_one_connection(self):
-        owner, standby = self.pair()
+        owner, standby = self.pair(uplink=False)
         text = os.urandom(MIB // 8).hex().encode()
         self.assertEqual(standby.ask("POST", STREAM, iter([text[:9], text[9:]])).status, 204)
         direct, passed_on = owner.connect(), standby.connect()
@@ -227,6 +226,7 @@ class Forwarding(StandbyTest):
         owner, standby = self.pair(
             *("--long-poll-timeout", "1h", "--sse-max-duration", "1h", "--sse-keep-alive", "1h"),
             *("--drain-timeout", "1h", "--shutdown-delay", "1h"),
+            uplink=False,
         )
         for reader in self.live_reads(standby, owner):
             reader.close()
@@ -246,6 +246,11 @@ class Forwarding(StandbyTest):
 
     def test_uploads_that_are_refused_expected_or_cut_short(self):
         owner, standby = self.pair("--max-append-size", "1MiB")
+        self.check_uploads(standby)
+        self.check_uploads(self.node("c", uplink=False))
+        self.assertEqual(read_all(owner, STREAM), b"okok")
+
+    def check_uploads(self, standby):
         too_long, expect = {"Content-Length": 8 * MIB}, {"Expect": "100-continue"}
         self.assertEqual(standby.ask("POST", STREAM, b"x" * 8 * MIB).status, 413)
         for headers in (too_long, too_long | expect):
@@ -259,7 +264,6 @@ class Forwarding(StandbyTest):
         self.assertIn(b" 100 ", upload.sock.recv(99))
         upload.send(b"ok")
         self.assertEqual(upload.getresponse().status, 204)
-        self.assertEqual(read_all(owner, STREAM), b"ok")
 
     def test_a_large_snapshot_takes_little_memory_and_is_whole_or_broken(self):
         owner, standby = self.pair(*LONG_HOLD)
@@ -322,7 +326,9 @@ class Peer(http.server.BaseHTTPRequestHandler):
 class Identity(StandbyTest):
     def test_restarts_of_the_owner_fail_no_write_and_repeat_none(self):
         flags, stopped = (*LONG_HOLD, "--shutdown-delay", "0s"), threading.Event()
-        nodes = [self.node(name, *flags, "--store-window", "0", port=free_port()) for name in "ab"]
+        flags += ("--store-window", "0")
+        # Their settings differ, whichever is the owner. So each write is proxied.
+        nodes = [self.node(name, *flags, port=free_port(), uplink=name == "a") for name in "ab"]
         nodes[0].ask("PUT", STREAM, b"")
 
         def write(node, name):
@@ -437,8 +443,9 @@ class Limits(StandbyTest):
     def test_live_readers_leave_connections_for_other_requests(self):
         self.node("a").ask("PUT", STREAM, b"")
         for standby, setting in [
-            (self.node("b", open_files=400), "ulimit -n"),
-            (self.node("c", "--max-connections", "16"), "max-live-readers"),
+            (self.node("b", open_files=400, uplink=False), "ulimit -n"),
+            (self.node("c", "--max-connections", "16", uplink=False), "max-live-readers"),
+            (self.node("d", open_files=400), "max-live-readers"),
         ]:
             readers, refusal = self.follow(standby)
             self.assertEqual((refusal["code"], refusal["limit_name"]), ("OVERLOADED", setting))
@@ -564,7 +571,7 @@ class Promotion(StandbyTest):
         self.assertEqual(standby.stop(), 0)
 
     def test_requests_to_a_paused_owner_end_at_the_take_over(self):
-        owner, standby = self.pair(*LONG_HOLD, "--takeover-after", "3s")
+        owner, standby = self.pair(*LONG_HOLD, "--takeover-after", "3s", uplink=False)
         events, poll = self.live_reads(standby, owner)
         write = self.begin(standby, "POST", STREAM, {"Content-Length": 4, "Expect": "100-continue"})
         self.assertIn(b" 100 ", write.sock.recv(99))
