@@ -3,8 +3,9 @@
 // The public suite knows one URL shape. With this in between, the very same tests exercise the
 // surfaces whose streams live in a bucket. It must be invisible otherwise: bodies pass through
 // unbuffered in both directions (SSE, long-poll), connections are kept alive, and a side that goes
-// away takes the other with it.
+// away takes the other with it. With several servers behind it, each request goes to a random one.
 
+import { randomInt } from "node:crypto"
 import http from "node:http"
 import { pipeline } from "node:stream"
 
@@ -14,13 +15,12 @@ const FRONT = "/v1/stream/"
 const HOP_BY_HOP = new Set(["connection", "keep-alive", "proxy-connection", "upgrade", "te"])
 
 /**
- * @param {string} upstream base URL of the server, e.g. `http://127.0.0.1:4437`
+ * @param {string[]} upstreams base URLs of the servers, e.g. `http://127.0.0.1:4437`
  * @param {string} prefix where the streams live there, e.g. `/ds/conf-ds`
  * @returns {Promise<{url: string, stop: () => Promise<void>}>}
  */
-export async function startProxy(upstream, prefix) {
+export async function startProxy(upstreams, prefix) {
   const agent = new http.Agent({ keepAlive: true })
-  const { hostname, port } = new URL(upstream)
   const behind = `${prefix}/`
   const toBack = (path) => path.replace(FRONT, behind)
   const toFront = (link) => link.replace(behind, FRONT)
@@ -32,6 +32,7 @@ export async function startProxy(upstream, prefix) {
       response.writeHead(404).end()
       return
     }
+    const { hostname, port } = new URL(upstreams[randomInt(upstreams.length)])
     const back = http.request({
       agent,
       hostname,
@@ -52,6 +53,8 @@ export async function startProxy(upstream, prefix) {
     response.on("close", () => back.destroy())
     pipeline(request, back, () => {})
   })
+  // Otherwise a client that was busy for 5 s would send its request on a closed connection.
+  server.keepAliveTimeout = 0
   server.listen(0, "127.0.0.1")
   await new Promise((resolve) => server.once("listening", resolve))
   return {

@@ -1,11 +1,12 @@
 // Runs the public conformance suite against Headwater, once for each surface.
 //
-//   node run.mjs (--binary PATH | --url URL) [--surface base|ds|root] [--subscriptions]
+//   node run.mjs (--binary PATH | --url URL...) [--surface base|ds|root] [--subscriptions]
 //                [--filter TEXT]
 //
 // `--binary` starts the server on a temporary directory; `--url` uses one that runs already
-// (its long-poll timeout must be well below 5 s). `--filter` runs only tests whose name contains
-// TEXT, for debugging. Exit code 0 means: every test of the suite ran and passed on each surface.
+// (its long-poll timeout must be well below 5 s). With one `--url` for each node of a cluster, each
+// request goes to a random node. `--filter` runs only tests whose name contains TEXT, for
+// debugging. Exit code 0 means: every test of the suite ran and passed on each surface.
 // The tests of subscriptions run on the base surface; `--subscriptions` runs only that surface.
 
 import { spawn } from "node:child_process"
@@ -36,7 +37,7 @@ const SURFACES = [
 const { values: options } = parseArgs({
   options: {
     binary: { type: "string" },
-    url: { type: "string" },
+    url: { type: "string", multiple: true, default: [] },
     surface: { type: "string" },
     subscriptions: { type: "boolean", default: false },
     filter: { type: "string" },
@@ -46,7 +47,8 @@ const only = options.subscriptions ? "base" : options.surface
 const chosen = SURFACES.filter((s) => !only || s.name === only)
 if (chosen.length === 0) throw new Error(`--surface is one of ${SURFACES.map((s) => s.name)}`)
 
-const server = await openServer(options)
+const server = await openServer({ binary: options.binary, url: options.url[0] })
+const nodes = [server.url, ...options.url.slice(1)]
 let good = true
 for (const surface of chosen) {
   good = (await runSurface(surface)) && good
@@ -55,11 +57,11 @@ await server.stop()
 process.exitCode = good ? 0 : 1
 
 async function runSurface({ name, bucket }) {
-  if (!bucket) return report(name, await runSuite(server.url, { subscriptions: true }))
-  await ensureBucket(server.url + bucket)
-  const proxy = await startProxy(server.url, bucket)
-  const tests = await runSuite(proxy.url)
-  await proxy.stop()
+  if (bucket) await ensureBucket(server.url + bucket)
+  const isDirect = !bucket && nodes.length === 1
+  const proxy = isDirect ? undefined : await startProxy(nodes, bucket ?? "/v1/stream")
+  const tests = await runSuite((proxy ?? server).url, { subscriptions: !bucket })
+  await proxy?.stop()
   return report(name, tests)
 }
 
@@ -69,6 +71,8 @@ async function runSuite(url, { subscriptions = false } = {}) {
   const json = join(scratch, "report.json")
   const args = ["node_modules/vitest/vitest.mjs", "run", "suite.test.mjs", "--no-coverage"]
   args.push("--reporter=json", `--outputFile.json=${json}`)
+  // A cluster is tested beside other tests, where the suite's own work can take 5 s for one test.
+  if (nodes.length > 1) args.push("--testTimeout=60000")
   if (options.filter) args.push("--testNamePattern", escapeRegExp(options.filter))
   const vitest = spawn(process.execPath, args, {
     cwd: HERE,
