@@ -1,0 +1,193 @@
+"""Nodes with uplinks that stop, pause or die while they have clients."""
+
+import concurrent.futures
+import contextlib
+import itertools
+import json
+import threading
+
+from nodes import is_ready, metric, pause, paused, read_all, wait_until
+from uplinks import (
+    JSON,
+    STREAM,
+    ClusterTest,
+    data,
+    events,
+    finish,
+    live_readers,
+    producer,
+    wait_for_uplinks,
+    watches,
+    workers,
+)
+
+
+class Failures(ClusterTest):
+    def test_a_standby_that_is_paused_or_killed_loses_its_watches_while_others_go_on(self):
+        owner, healthy, sleeping, dying = self.cluster("--max-stream-readers", "3", standbys=3)
+        self.expect(201, owner, "PUT", STREAM, b"")
+        reader, late, _ = (self.follow(node) for node in (healthy, sleeping, dying))
+        self.assertEqual(watches(owner), 3)
+        dying.kill()
+        wait_until("the end of a watch", lambda: watches(owner) == 2)
+
+        # Together more than the buffers of a socket hold.
+        messages, received = [f"{no:02}" * 60_000 for no in range(60)], data(reader)
+        with paused(sleeping):
+            for text in messages:
+                self.expect(204, healthy, "POST", STREAM, text)
+                self.assertTrue(next(received) == text)
+            wait_until("the end of the other", lambda: watches(owner) == 1)
+            self.assertEqual(metric(owner, "headwater_uplinks"), workers(healthy))
+            # The readers of both no longer count.
+            for other in [self.follow(owner), self.follow(owner)]:
+                other.close()
+        before = "".join(data(late))
+        self.expect(204, sleeping, "POST", STREAM, b"", {"Stream-Closed": "true"})
+        after = "".join(data(self.follow(sleeping, offset=f"{len(before):020}")))
+        self.assertTrue(before + after == "".join(messages))
+
+    def test_a_paused_owner_ends_live_reads_and_a_standby_answers_nothing_from_memory(self):
+        owner, standby = self.cluster("--store-timeout", "3s", standbys=1)
+        self.expect(201, owner, "PUT", STREAM, b"old")
+        reader, poll = data(self.follow(standby, offset="-1")), self.poll(standby)
+        self.assertEqual(next(reader), "old")
+        from_now = self.begin(standby, "GET", f"{STREAM}?offset=now&live=long-poll")
+        wait_until("all wait", lambda: live_readers(standby) == 3)
+        with paused(owner):
+            reads = [self.begin(standby, method, STREAM) for method in ("GET", "HEAD")]
+            write = self.begin(standby, "POST", STREAM, b"new", producer(0))
+            self.assertEqual(list(reader), [])
+            # If it began again later, it would skip messages.
+            ended = finish(from_now)
+            self.assertEqual((ended.status, ended["stream-next-offset"]), (204, f"{3:020}"))
+            self.assertEqual([finish(read).status for read in reads], [503, 503])
+            self.assert_problem(refusal := finish(write), 503, code="UNAVAILABLE")
+        wait_for_uplinks(standby)
+        # A body that arrives after its head is sent only after a lookup.
+        allowed = {"not-applied": [200], "unknown": [200, 204]}[json.loads(refusal.body)["effect"]]
+        self.assertIn(standby.ask("POST", STREAM, b"new", producer(0)).status, allowed)
+        self.assertEqual(read_all(standby, STREAM), b"oldnew")
+        self.assertIn(finish(poll).status, (200, 204))
+
+        reader = data(self.follow(standby))
+        pause(owner)
+        successor = self.node("successor", "--store-timeout", "3s", "--takeover-after", "1s")
+        wait_until("the take-over", lambda: is_ready(successor))
+        self.expect(204, successor, "POST", STREAM, b"!")
+        page = standby.ask("GET", STREAM)
+        self.assertTrue(page.status == 503 or page.body == b"oldnew!", page.body)
+        self.assertEqual(list(reader), [])
+        wait_until("the successor's data", lambda: standby.ask("GET", STREAM).body == b"oldnew!")
+
+    def test_the_status_lists_each_node(self):
+        owner, leaving, staying = self.cluster()
+
+        def listed():
+            return {it["url"]: it["role"] for it in self.status()["nodes"]}
+
+        def shown():
+            return json.loads(staying.ask("GET", "/-/store").body)["nodes"] or []
+
+        def roles(**each):
+            return {f"http://127.0.0.1:{node.port}": role for role, node in each.items()}
+
+        wait_until("all nodes", lambda: len(listed()) == 3)
+        self.assertEqual(listed(), roles(owner=owner, standby=leaving) | roles(standby=staying))
+        version = json.loads(owner.ask("GET", "/-/version").body)["version"]
+        wait_until("the nodes in /-/store", lambda: len(shown()) == 3)
+        self.assertEqual({it["url"]: it["role"] for it in shown()}, listed())
+        self.assertEqual({it["version"] for it in shown()}, {version})
+        self.assertEqual(leaving.stop(), 0)
+        self.assertEqual(owner.stop(), 0)
+        wait_until("the new owner", lambda: listed() == roles(owner=staying))
+
+
+class Balancer:
+    """Chooses the nodes in turn, like a load balancer that is told about each restart."""
+
+    def __init__(self, nodes):
+        self.nodes, self.turns = list(nodes), itertools.count()
+        self.sending, self.changed = [], threading.Condition()
+
+    @contextlib.contextmanager
+    def node(self):
+        with self.changed:
+            node = self.nodes[next(self.turns) % len(self.nodes)]
+            self.sending.append(node)
+        try:
+            yield node
+        finally:
+            with self.changed:
+                self.sending.remove(node)
+                self.changed.notify_all()
+
+    @contextlib.contextmanager
+    def without(self, node):
+        with self.changed:
+            self.nodes.remove(node)
+            self.changed.wait_for(lambda: node not in self.sending)
+        yield
+        with self.changed:
+            self.nodes.append(node)
+
+
+class RollingRestart(ClusterTest):
+    def test_no_request_fails_and_no_message_is_lost_or_repeated(self):
+        nodes = self.cluster()
+        self.expect(201, nodes[0], "PUT", STREAM, b"", JSON)
+        balancer, stopped, written = Balancer(nodes), threading.Event(), []
+
+        def write(name):
+            """Without a producer, so that an append that is sent twice is stored twice."""
+            for no in itertools.count():
+                if stopped.is_set():
+                    return
+                message = f"{name} {no}"
+                with balancer.node() as node:
+                    tail = self.expect(204, node, "POST", STREAM, json.dumps(message), JSON)
+                written.append(message)
+                with balancer.node() as node:
+                    head = self.expect(200, node, "HEAD", STREAM)
+                self.assertGreaterEqual(head["stream-next-offset"], tail["stream-next-offset"])
+
+        def tail():
+            seen, offset = [], "-1"
+            while True:
+                with balancer.node() as node:
+                    response = self.follow(node, offset=offset)
+                for event in events(response):
+                    offset = event.get("id", offset)
+                    if event.get("event") == "data":
+                        seen += json.loads(event["data"])
+                    elif "streamClosed" in event.get("data", ""):
+                        return seen
+
+        def wait_for_writes():
+            count = len(written) + 12
+            wait_until("writes", lambda: len(written) > count or any(it.done() for it in writers))
+
+        with concurrent.futures.ThreadPoolExecutor(10) as pool:
+            writers = [pool.submit(write, name) for name in "abcdef"]
+            tails = [pool.submit(tail) for _ in range(4)]
+            try:
+                for turn in range(4):
+                    wait_for_writes()
+                    # A standby first. Then the owner, three times.
+                    node = next(it for it in nodes if is_ready(it) == (turn > 0))
+                    with balancer.without(node):
+                        self.assertEqual(node.stop(), 0)
+                        wait_until("an owner", lambda: any(map(is_ready, balancer.nodes)))
+                        node.start()
+                        wait_for_uplinks(node)
+                wait_for_writes()
+            finally:
+                stopped.set()
+                concurrent.futures.wait(writers)
+                self.expect(204, balancer.nodes[0], "POST", STREAM, b"", {"Stream-Closed": "true"})
+        for writer in writers:
+            writer.result()
+        stored = json.loads(read_all(nodes[0], STREAM))
+        self.assertCountEqual(stored, written)
+        for it in tails:
+            self.assertEqual(it.result(), stored)
