@@ -1,39 +1,28 @@
-//! Request bodies: read within limits of size, time and memory, or discarded.
+//! The body of a request, as pieces from its connection, and the discarding of unneeded input.
+
+mod limited;
 
 use std::future::poll_fn;
-use std::pin::{Pin, pin};
+use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use h2::RecvStream;
-use headwater_core::ids::{StreamId, StreamName};
-use http::{HeaderMap, StatusCode, header};
+use headwater_core::ids::StreamId;
+use http::{HeaderMap, header};
 use http_body::Body as _;
 use hyper::body::Incoming;
-use tokio::sync::OwnedSemaphorePermit;
-use tokio::time::{Instant, Sleep};
+use tokio::time::Instant;
 
+pub(crate) use self::limited::{BUDGET_UNIT, BodyChunks, BodyMemory, BufferedBody, SizeLimit};
 use super::body_wake::hold_wake;
 use super::unread::UnreadBody;
 use crate::auth::Principal;
 use crate::forwarded::X_FORWARDED_FOR;
 use crate::http::response::failure::BrokenBody;
-use crate::http::response::respond::Failure;
-use crate::http::{App, StreamRef};
-
-/// The unit of the memory budget for request bodies, in bytes.
-pub(crate) const BUDGET_UNIT: u64 = 1024;
-
-/// The first bytes of each body are not counted in the memory budget. Most bodies are not longer,
-/// and their number is limited by the number of requests.
-const UNCOUNTED_BYTES: u64 = 4 * 1024;
-
-/// The number of bytes that count as progress of a body; its rest does too. Otherwise a client that
-/// sends a byte now and then would hold a connection and memory for ever.
-const PROGRESS_BYTES: u64 = 64 * 1024;
 
 /// A body up to this many bytes is read even if the response does not need it, so that the
 /// connection can be reused.
@@ -87,15 +76,7 @@ struct Http2Source {
 
 impl From<Incoming> for RequestBody {
     fn from(body: Incoming) -> Self {
-        Self {
-            source: Source::Http1(body),
-            early: None,
-            is_over: false,
-            is_broken: false,
-            received: 0,
-            principal: None,
-            incarnation: None,
-        }
+        Self::new(Source::Http1(body))
     }
 }
 
@@ -114,24 +95,19 @@ impl RequestBody {
             declared => declared,
         };
         let source = Http2Source { stream, declared_len, wanted, counted };
-        let source = Source::Http2(Box::new(source));
-        Self {
-            source,
-            early: None,
-            is_over: false,
-            is_broken: false,
-            received: 0,
-            principal: None,
-            incarnation: None,
-        }
+        Self::new(Source::Http2(Box::new(source)))
     }
 
     /// An empty body.
     pub(crate) fn empty() -> Self {
+        Self::new(Source::Empty)
+    }
+
+    fn new(source: Source) -> Self {
         Self {
-            source: Source::Empty,
+            is_over: matches!(source, Source::Empty),
+            source,
             early: None,
-            is_over: true,
             is_broken: false,
             received: 0,
             principal: None,
@@ -367,268 +343,6 @@ pub(crate) async fn skip(
         };
         let Ok(Some(taken)) = tokio::time::timeout(UNREAD_TIMEOUT, step).await else { return };
         left = left.saturating_sub(taken);
-    }
-}
-
-/// A request body in memory, with its permit from the memory budget.
-pub(crate) struct BufferedBody {
-    pub(crate) bytes: Bytes,
-    /// Must be kept as long as the bytes or a copy of them.
-    pub(crate) share: BodyMemory,
-}
-
-/// The permit of a body from the memory budget. `None` for a small body.
-pub(crate) type BodyMemory = Option<OwnedSemaphorePermit>;
-
-/// The size limit of a body.
-#[derive(Debug, Clone, Copy)]
-pub(crate) struct SizeLimit {
-    bytes: u64,
-    /// The setting that raises the limit, if there is one.
-    setting: Option<&'static str>,
-}
-
-impl SizeLimit {
-    /// A limit that is not configurable.
-    pub(crate) const fn fixed(bytes: u64) -> Self {
-        Self { bytes, setting: None }
-    }
-
-    /// Refuses a body whose declared length exceeds the limit, before it is read.
-    pub(crate) fn check_declared(self, body: &RequestBody) -> Result<(), Failure> {
-        match body.declared_len() {
-            Some(len) if len > self.bytes => Err(self.exceeded()),
-            _ => Ok(()),
-        }
-    }
-
-    fn exceeded(self) -> Failure {
-        let failure = Failure::limit(
-            StatusCode::PAYLOAD_TOO_LARGE,
-            "BODY_TOO_LARGE",
-            "The body is too large",
-            format!("The body has more than {} bytes.", self.bytes),
-            self.bytes,
-        );
-        let named = match self.setting {
-            Some(setting) => failure.named(setting),
-            None => failure,
-        };
-        named.closing()
-    }
-}
-
-impl App {
-    /// The size limit for the body of a create, an append or a batch. It is never more than the
-    /// memory budget, as a longer body could never be read.
-    pub(crate) fn longest_append(&self) -> SizeLimit {
-        let limit = self.config.append_bytes_max;
-        let room = self.config.body_bytes_in_flight_max.saturating_add(UNCOUNTED_BYTES);
-        if room < limit {
-            return SizeLimit { bytes: room, setting: Some("max-body-memory") };
-        }
-        SizeLimit { bytes: limit, setting: Some("max-append-size") }
-    }
-
-    /// The size limit of a snapshot.
-    pub(crate) fn longest_snapshot(&self) -> SizeLimit {
-        SizeLimit { bytes: self.config.snapshot_bytes_max, setting: Some("max-snapshot-size") }
-    }
-
-    /// Reads the body of a write to an existing stream. If the body arrives later than the head,
-    /// the write is bound to the current incarnation of the stream. Otherwise it might reach
-    /// another stream that has got the name meanwhile.
-    pub(crate) async fn take_body_of(
-        &self,
-        stream_ref: &StreamRef,
-        body: &mut RequestBody,
-        limit: SizeLimit,
-    ) -> Result<(BufferedBody, Option<StreamId>), Failure> {
-        let short = limit.bytes.min(UNCOUNTED_BYTES);
-        if let Some(bytes) = poll_fn(|cx| Poll::Ready(body.arrived(cx, short))).await {
-            self.uplink.iter().for_each(|uplink| uplink.keep_body(Some(&bytes)));
-            return Ok((BufferedBody { bytes, share: None }, body.incarnation));
-        }
-        // Boxed, since most bodies have arrived.
-        Box::pin(self.take_late_body(&stream_ref.name, body, limit)).await
-    }
-
-    async fn take_late_body(
-        &self,
-        name: &StreamName,
-        body: &mut RequestBody,
-        limit: SizeLimit,
-    ) -> Result<(BufferedBody, Option<StreamId>), Failure> {
-        let bound = body.incarnation;
-        let (taken, incarnation) = {
-            let mut taken = pin!(self.take_body(body, limit));
-            if let Poll::Ready(taken) = poll_fn(|cx| Poll::Ready(taken.as_mut().poll(cx))).await {
-                return Ok((taken?, bound));
-            }
-            let found = match self.metadata_for_write(name).await.map(|stream| stream.id) {
-                // A standby's next attempt needs the whole body.
-                Err(failure) if !self.uplink.as_ref().is_some_and(|uplink| uplink.has_ended()) => {
-                    return Err(failure);
-                }
-                found => found,
-            };
-            (taken.await?, found?)
-        };
-        body.incarnation = Some(incarnation);
-        Ok((taken, body.incarnation))
-    }
-
-    /// Reads the whole body into memory.
-    pub(crate) fn take_body<'a>(
-        &'a self,
-        body: &'a mut RequestBody,
-        limit: SizeLimit,
-    ) -> impl Future<Output = Result<BufferedBody, Failure>> + Send + 'a {
-        let mut pieces = BodyChunks::new(self, body, limit);
-        async move {
-            pieces.limit.check_declared(pieces.body)?;
-            if pieces.body.is_end() {
-                return Ok(BufferedBody { bytes: Bytes::new(), share: None });
-            }
-            self.uplink.iter().for_each(|uplink| uplink.keep_body(None));
-            let declared = pieces.body.declared_len();
-            let limit = declared.unwrap_or(limit.bytes);
-            let mut share = None;
-            // Most bodies come in one piece, which needs no copy.
-            let (mut first, mut all) = (Bytes::new(), BytesMut::new());
-            while let Some(piece) = pieces.next().await? {
-                if first.is_empty() {
-                    first = piece;
-                } else {
-                    if all.is_empty() {
-                        all.reserve(usize::try_from(declared.unwrap_or(0)).unwrap_or(0));
-                        all.extend_from_slice(&first);
-                    }
-                    all.extend_from_slice(&piece);
-                }
-                self.widen(&mut share, first.len().max(all.len()), limit)?;
-                if pieces.body.is_end() {
-                    break;
-                }
-            }
-            let bytes = if all.is_empty() { first } else { all.freeze() };
-            self.uplink.iter().for_each(|uplink| uplink.keep_body(Some(&bytes)));
-            Ok(BufferedBody { bytes, share })
-        }
-    }
-
-    /// Extends the permit to the bytes that have arrived, not to the declared length. It never
-    /// exceeds `limit`.
-    pub(crate) fn widen(
-        &self,
-        share: &mut BodyMemory,
-        arrived: usize,
-        limit: u64,
-    ) -> Result<(), Failure> {
-        let units = share.as_ref().map_or(0, OwnedSemaphorePermit::num_permits) as u64;
-        let held = UNCOUNTED_BYTES + units * BUDGET_UNIT;
-        let missing = (arrived as u64).saturating_sub(held);
-        if missing == 0 {
-            return Ok(());
-        }
-        // Doubling limits the number of extensions.
-        let more = missing.max(held.min(limit.saturating_sub(held)));
-        let units = u32::try_from(more.div_ceil(BUDGET_UNIT)).unwrap_or(u32::MAX);
-        let more =
-            Arc::clone(&self.body_budget).try_acquire_many_owned(units).map_err(|_busy| {
-                let detail = "Request bodies in progress use all memory for bodies.";
-                let limit = self.config.body_bytes_in_flight_max;
-                Failure::busy(detail, limit).named("max-body-memory").closing()
-            })?;
-        match share {
-            Some(share) => share.merge(more),
-            None => *share = Some(more),
-        }
-        Ok(())
-    }
-}
-
-/// Reads a request body piece by piece, within its limits of size and time.
-pub(crate) struct BodyChunks<'a> {
-    app: &'a App,
-    body: &'a mut RequestBody,
-    limit: SizeLimit,
-    taken: u64,
-    /// How long the client may still take until the next progress.
-    time_left: Duration,
-    /// Bytes received since the last progress.
-    progress: u64,
-    /// Set while the client has not sent the next piece.
-    waiting: Option<Waiting>,
-}
-
-/// The wait for the next piece of a body.
-struct Waiting {
-    began: Instant,
-    late: Pin<Box<Sleep>>,
-    /// Resolves when the credential of the request expires, if it has one.
-    over: Option<Pin<Box<dyn Future<Output = ()> + Send>>>,
-}
-
-impl<'a> BodyChunks<'a> {
-    pub(crate) fn new(app: &'a App, body: &'a mut RequestBody, limit: SizeLimit) -> Self {
-        let time_left = app.config.body_timeout;
-        Self { app, body, limit, taken: 0, time_left, progress: 0, waiting: None }
-    }
-
-    /// The next piece, or `None` at the end.
-    pub(crate) async fn next(&mut self) -> Result<Option<Bytes>, Failure> {
-        poll_fn(|cx| self.poll_next(cx)).await
-    }
-
-    fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Result<Option<Bytes>, Failure>> {
-        let data = match ready!(self.poll_data(cx)?) {
-            None => return Poll::Ready(Ok(None)),
-            Some(Err(broken)) => return Poll::Ready(Err(Failure::broken_body(broken).closing())),
-            Some(Ok(data)) => data,
-        };
-        self.taken += data.len() as u64;
-        if self.taken > self.limit.bytes {
-            return Poll::Ready(Err(self.limit.exceeded()));
-        }
-        self.progress += data.len() as u64;
-        if self.progress >= PROGRESS_BYTES {
-            self.progress = 0;
-            self.time_left = self.app.config.body_timeout;
-        }
-        Poll::Ready(Ok(Some(data)))
-    }
-
-    /// The next piece, if the client is in time and its credential is valid. Usually it has arrived
-    /// already, so the clock is not read.
-    fn poll_data(&mut self, cx: &mut Context<'_>) -> Poll<Result<Option<Received>, Failure>> {
-        let over = self.waiting.as_mut().and_then(|waiting| waiting.over.as_mut());
-        if over.is_some_and(|over| over.as_mut().poll(cx).is_ready()) {
-            return Poll::Ready(Err(self.app.deny_ended_credential().closing()));
-        }
-        if let Poll::Ready(data) = self.body.poll_next(cx) {
-            if let Some(Waiting { began, .. }) = self.waiting.take() {
-                self.time_left = self.time_left.saturating_sub(began.elapsed());
-            }
-            return Poll::Ready(Ok(data));
-        }
-        let (time_left, principal) = (self.time_left, &self.body.principal);
-        let waiting = self.waiting.get_or_insert_with(|| {
-            let credential_watch =
-                principal.as_ref().map(|principal| principal.watch(self.app.engine.now().wall));
-            Waiting {
-                began: Instant::now(),
-                late: Box::pin(tokio::time::sleep(time_left)),
-                over: credential_watch.map(|mut credential_watch| {
-                    Box::pin(async move { credential_watch.over().await }) as _
-                }),
-            }
-        });
-        if waiting.over.as_mut().is_some_and(|over| over.as_mut().poll(cx).is_ready()) {
-            return Poll::Ready(Err(self.app.deny_ended_credential().closing()));
-        }
-        ready!(waiting.late.as_mut().poll(cx));
-        Poll::Ready(Err(Failure::body_timeout(self.app.config.body_timeout).closing()))
     }
 }
 
