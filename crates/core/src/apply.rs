@@ -42,6 +42,8 @@ impl State {
             Entry::RuleSet { id, rule } => self.apply_rule_set(*id, *rule),
             Entry::DefaultRuleSet { bucket, rule } => self.apply_default_rule_set(bucket, *rule),
             Entry::Trimmed { id, offset, record } => self.apply_trimmed(*id, (*offset, *record)),
+            Entry::LimitsSet { bucket, limits } => self.apply_limits_set(bucket, **limits),
+            Entry::UsageAdded { bucket, usage } => self.apply_usage_added(bucket, *usage),
         }
     }
 
@@ -59,7 +61,9 @@ impl State {
             | Entry::Unlisted { name, .. } => {
                 self.mark_bucket(&name.bucket(), lsn);
             }
-            Entry::DefaultRuleSet { bucket, .. } => self.mark_bucket(bucket, lsn),
+            Entry::DefaultRuleSet { bucket, .. } | Entry::LimitsSet { bucket, .. } => {
+                self.mark_bucket(bucket, lsn);
+            }
             Entry::BucketDeleted { .. } | Entry::Removed { .. } => self.removed_lsn = lsn,
             Entry::Created(created) => self.mark_stream(created.id, lsn),
             Entry::Appended(appended) => self.mark_stream(appended.id, lsn),
@@ -78,9 +82,9 @@ impl State {
             Entry::KeyCreated(_) | Entry::KeyRevoked { .. } | Entry::WebhookKeyAdded(_) => {
                 self.keys_lsn = lsn;
             }
-            // No answer depends on a step. Answers on subscriptions depend on streams in any shard,
-            // so they wait for the whole log.
-            Entry::ClockStepped(_) | Entry::Subscription(..) => {}
+            // No answer depends on a step. Answers on subscriptions and on usage depend on streams
+            // in any shard, so they wait for the whole log.
+            Entry::ClockStepped(_) | Entry::Subscription(..) | Entry::UsageAdded { .. } => {}
         }
     }
 

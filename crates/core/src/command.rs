@@ -8,6 +8,7 @@ pub use crate::decision::{
 };
 use crate::ids::{BucketId, Lsn, ShardNo, StreamId, StreamName};
 use crate::keys;
+use crate::limits::LimitChanges;
 use crate::refusal::Refusal;
 use crate::retention_rule::RetentionRule;
 pub use crate::state::View;
@@ -29,6 +30,10 @@ pub enum Command {
     CreateBucket(BucketId, Option<RetentionRule>),
     /// `PUT /-/retention-rule/{bucket}`.
     SetDefaultRule(BucketId, RetentionRule),
+    /// `PUT`, `PATCH` or `DELETE /-/limits/{bucket}`.
+    SetLimits(BucketId, LimitChanges),
+    /// Records that this many bytes of a bucket were sent to readers.
+    CountReads(BucketId, u64),
     /// `DELETE /{bucket}`.
     DeleteBucket(BucketId),
     /// `PUT {stream}`.
@@ -139,6 +144,8 @@ impl Command {
         match self {
             Self::CreateBucket(bucket, _)
             | Self::SetDefaultRule(bucket, _)
+            | Self::SetLimits(bucket, _)
+            | Self::CountReads(bucket, _)
             | Self::DeleteBucket(bucket) => bucket.shard(),
             Self::ApplyRule(apply) => apply.id.shard(),
             Self::Create(create) => create.name.shard(),
@@ -168,6 +175,8 @@ impl Command {
             Self::CreateBucket(..)
             | Self::SetDefaultRule(..)
             | Self::DeleteBucket(_)
+            | Self::SetLimits(..)
+            | Self::CountReads(..)
             | Self::Renew(_)
             | Self::Purge(_)
             | Self::ApplyRule(_)
@@ -200,9 +209,11 @@ impl Command {
         };
         match self {
             Self::If(conditional) => conditional.command.touched(view),
-            Self::CreateBucket(id, _) | Self::SetDefaultRule(id, _) | Self::DeleteBucket(id) => {
-                bucket(id)
-            }
+            Self::CreateBucket(id, _)
+            | Self::SetDefaultRule(id, _)
+            | Self::SetLimits(id, _)
+            | Self::CountReads(id, _)
+            | Self::DeleteBucket(id) => bucket(id),
             Self::Create(_) => {
                 let newest = self.streams().map(|name| stream(name).max(bucket(&name.bucket())));
                 newest.max().unwrap_or(Lsn::ZERO)
@@ -215,7 +226,7 @@ impl Command {
     }
 
     /// Whether the command may use the disk reserve when the disk is full. Such commands remove
-    /// something, close a stream, or record a time. They store no new data.
+    /// something, close a stream, set a limit, or record a time. They store no new data.
     pub fn is_essential(&self) -> bool {
         match self {
             Self::If(conditional) => conditional.command.is_essential(),
@@ -227,6 +238,7 @@ impl Command {
             | Self::Delete(_)
             | Self::Retain(_)
             | Self::SetRule(..)
+            | Self::SetLimits(..)
             | Self::Renew(_)
             | Self::Expire(_)
             | Self::Purge(_)
@@ -236,6 +248,7 @@ impl Command {
             Self::CreateBucket(..)
             | Self::SetDefaultRule(..)
             | Self::Create(_)
+            | Self::CountReads(..)
             | Self::Publish(_)
             | Self::SetAttributes(_)
             | Self::CreateKey(_)
@@ -250,6 +263,10 @@ impl Command {
                 crate::stream::bucket::create(view, id, rule.unwrap_or_default(), now)
             }
             Self::SetDefaultRule(bucket, rule) => rule::set_default(view, bucket, *rule),
+            Self::SetLimits(bucket, changes) => crate::stream::limits::set(view, bucket, changes),
+            Self::CountReads(bucket, bytes) => {
+                crate::stream::usage::count_reads(view, bucket, *bytes)
+            }
             Self::SetRule(name, rule) => rule::set(view, name, *rule, now),
             Self::ApplyRule(apply) => apply.decide(view),
             Self::DeleteBucket(bucket) => crate::stream::bucket::delete(view, bucket),

@@ -12,10 +12,11 @@ use crate::content::ContentType;
 use crate::ids::{
     BlobId, BucketId, NodeTime, Offset, Record, ShardNo, StreamId, StreamName, SubscriptionName,
 };
+use crate::limits::BucketLimits;
 use crate::retention_rule::RetentionRule;
 use crate::values::{
-    ClockStep, Definition, Life, Origin, ProducerStamp, Progress, Provenance, Snapshot, Tail,
-    WebhookKey,
+    ClockStep, Definition, Life, Origin, ProducerStamp, Progress, Provenance, Snapshot,
+    StoredUsage, Tail, WebhookKey,
 };
 
 pub(crate) mod encoding;
@@ -173,6 +174,20 @@ pub enum Entry {
         /// The ordinal of the message there.
         record: Record,
     },
+    /// The limits of a bucket were replaced.
+    LimitsSet {
+        /// The bucket.
+        bucket: BucketId,
+        /// All limits for which it has a value.
+        limits: Box<BucketLimits>,
+    },
+    /// A stream with messages was removed, or bytes were sent to readers.
+    UsageAdded {
+        /// The bucket.
+        bucket: BucketId,
+        /// The increase.
+        usage: StoredUsage,
+    },
 }
 
 /// See [`Entry::Subscription`].
@@ -306,6 +321,8 @@ impl Entry {
         match self {
             Self::BucketCreated { bucket, .. }
             | Self::BucketDeleted { bucket }
+            | Self::LimitsSet { bucket, .. }
+            | Self::UsageAdded { bucket, .. }
             | Self::DefaultRuleSet { bucket, .. } => bucket.shard(),
             Self::Listed { name }
             | Self::ListedAsSoftDeleted { name }
@@ -352,6 +369,8 @@ impl Entry {
             Self::BucketCreated { .. }
             | Self::BucketDeleted { .. }
             | Self::DefaultRuleSet { .. }
+            | Self::LimitsSet { .. }
+            | Self::UsageAdded { .. }
             | Self::Listed { .. }
             | Self::ListedAsSoftDeleted { .. }
             | Self::Unlisted { .. }

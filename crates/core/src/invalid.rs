@@ -27,7 +27,7 @@ pub mod code {
     pub const INVALID_FORK: &str = "INVALID_FORK";
     /// The attributes are not a JSON object, or are too long for a header.
     pub const INVALID_ATTRIBUTES: &str = "INVALID_ATTRIBUTES";
-    /// The id or the body of a request on a subscription, a signed link or many streams is
+    /// The id or the body of a request on a subscription, a signed link, many streams or limits is
     /// malformed.
     pub const INVALID_REQUEST: &str = "INVALID_REQUEST";
     /// `Stream-Retention` is malformed or missing.

@@ -18,6 +18,7 @@ pub mod invalid;
 pub mod json;
 mod keys;
 pub mod lifetime;
+pub mod limits;
 mod messages;
 pub mod multi_append;
 pub mod position;

@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use crate::ids::{Offset, Record, StreamId};
 use crate::invalid::Invalid;
 use crate::json::{JsonError, MESSAGES_MAX};
+use crate::limits::EffectiveLimit;
 use crate::position::ReadTag;
 use crate::values::Snapshot;
 
@@ -242,15 +243,9 @@ pub enum Refusal {
         limit: u64,
     },
     /// The bucket has the maximum number of streams.
-    BucketStreamLimit {
-        /// The maximum.
-        limit: u64,
-    },
+    BucketStreamLimit(EffectiveLimit),
     /// The bucket retains the maximum number of bytes, or more.
-    BucketBytesLimit {
-        /// The maximum, in bytes.
-        limit: u64,
-    },
+    BucketBytesLimit(EffectiveLimit),
 
     /// The server has the maximum number of API keys.
     KeyLimit,
@@ -384,10 +379,10 @@ impl Refusal {
             Self::KeyNotFound => (404, "KEY_NOT_FOUND", "No such API key"),
             Self::KeyLimit => (409, "KEY_LIMIT", "Too many API keys"),
             Self::StreamLimit { .. } => (409, "STREAM_LIMIT", "Too many streams"),
-            Self::BucketStreamLimit { .. } => {
+            Self::BucketStreamLimit(_) => {
                 (409, "BUCKET_STREAM_LIMIT", "Too many streams in the bucket")
             }
-            Self::BucketBytesLimit { .. } => (507, "BUCKET_BYTES_LIMIT", "The bucket is full"),
+            Self::BucketBytesLimit(_) => (507, "BUCKET_BYTES_LIMIT", "The bucket is full"),
             Self::Subscription(refusal) => refusal.code(),
         };
         let status = StatusCode::from_u16(status).expect("the table has valid statuses only");
@@ -420,9 +415,8 @@ impl Refusal {
         match self {
             Self::Json(JsonError::TooMany { .. }) => Some(MESSAGES_MAX as u64),
             Self::Json(JsonError::TooLong { .. }) => Some(u64::from(u32::MAX)),
-            Self::StreamLimit { limit }
-            | Self::BucketStreamLimit { limit }
-            | Self::BucketBytesLimit { limit } => Some(*limit),
+            Self::StreamLimit { limit } => Some(*limit),
+            Self::BucketStreamLimit(limit) | Self::BucketBytesLimit(limit) => Some(limit.value),
             Self::Subscription(refusal) => refusal.limit(),
             _ => None,
         }

@@ -12,9 +12,10 @@ use bytes::Bytes;
 use crate::access::{Key, KeyId};
 use crate::content::{ContentType, Mode};
 use crate::ids::{BucketId, Lineage, Lsn, NodeTime, Offset, Record, ShardNo, StreamId, StreamName};
+use crate::limits::BucketLimits;
 use crate::refusal::Refusal;
 use crate::retention_rule::RetentionRule;
-use crate::values::{Provenance, PublishTimes, RuleState, Subscription, WebhookKey};
+use crate::values::{Provenance, PublishTimes, RuleState, StoredUsage, Subscription, WebhookKey};
 
 mod boundary;
 mod clock;
@@ -75,6 +76,10 @@ pub struct Bucket {
     pub created_at: NodeTime,
     /// The retention rule of new streams that request none.
     pub default_rule: RetentionRule,
+    /// The part of its usage that does not follow from its streams.
+    pub usage: StoredUsage,
+    /// `None` if all limits have their defaults.
+    pub(crate) limits: Option<Box<BucketLimits>>,
     /// Its subscriptions by id. They are deleted with the bucket.
     pub(crate) subscriptions: BTreeMap<String, Subscription>,
     /// Streams that listings show, ordered by name.
@@ -176,6 +181,8 @@ pub(crate) struct Rare {
     pub(crate) attributes: Option<Bytes>,
     pub(crate) origin: Option<Origin>,
     pub(crate) provenance: Option<Arc<Provenance>>,
+    /// The offset at which a copy of a trimmed stream has begun.
+    pub(crate) copy_start: Offset,
     /// The live forks of this stream, and the offsets that each inherits.
     pub(crate) forks: BTreeMap<StreamId, Range<Offset>>,
 }

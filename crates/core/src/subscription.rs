@@ -29,6 +29,7 @@ pub use self::worker::{Ack, Fence};
 use crate::decision::{Decision, Logged, Receipt, Undecided};
 use crate::entry::{Effects, Entry, SubscriptionChange as Change};
 use crate::ids::{Offset, StreamId, StreamName, SubscriptionName};
+use crate::limits::{EffectiveLimit, Limit};
 use crate::refusal::{Refusal, SubscriptionRefusal};
 use crate::state::{Bucket, Now, State, View};
 use crate::values::{Definition, Stall, Subscription, Tail};
@@ -42,7 +43,7 @@ pub struct SubscriptionCommand {
     pub verb: Verb,
     /// Random bits, for the id of a new wake and the jitter of a retry.
     pub random: u64,
-    /// How many subscriptions the bucket has.
+    /// How many subscriptions the bucket has, and the default of its limit.
     pub subscriptions: Quota,
     /// How many links they have.
     pub links: Quota,
@@ -102,7 +103,7 @@ impl SubscriptionCommand {
         let bucket = view.shard(self.name.bucket().shard())?.bucket(self.name.bucket())?;
         let Some(subscription) = bucket.subscriptions.get(self.name.id()) else {
             return match &self.verb {
-                Verb::Create(definition, tails) => Ok(self.create(definition, tails)?),
+                Verb::Create(definition, tails) => Ok(self.create(bucket, definition, tails)?),
                 Verb::Delete => Ok(Decision::Repeat(Receipt::Done)),
                 _ => Err(SubscriptionRefusal::NotFound.into()),
             };
@@ -140,11 +141,15 @@ impl SubscriptionCommand {
 
     fn create(
         &self,
+        bucket: &Bucket,
         definition: &Arc<Definition>,
         tails: &[(StreamId, Offset)],
     ) -> Result<Decision, SubscriptionRefusal> {
-        if self.subscriptions.used >= self.subscriptions.limit {
-            return Err(SubscriptionRefusal::Limit { limit: self.subscriptions.limit });
+        let Quota { used, limit: default } = self.subscriptions;
+        let own = bucket.limits().get(Limit::Subscriptions);
+        let limit = EffectiveLimit::of(own, Some(default as u64));
+        if let Some(limit) = limit.filter(|limit| used as u64 >= limit.value) {
+            return Err(SubscriptionRefusal::Limit(limit));
         }
         self.links.check_links(tails.len().max(definition.config.streams.len()))?;
         let created = Change::Created(Arc::clone(definition));

@@ -145,3 +145,12 @@ impl Snapshot {
         (!self.is_placeholder()).then_some(self.blob)
     }
 }
+
+/// The part of a bucket's usage that does not follow from its streams.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
+pub struct StoredUsage {
+    /// The bytes that were appended to streams that have been removed.
+    pub removed_bytes: u64,
+    /// The bytes that were sent to readers.
+    pub read_bytes: u64,
+}

@@ -1,4 +1,4 @@
-//! The changes of what authorization depends on: API keys, and the creation times of buckets.
+//! The changes of what admission depends on: API keys, and buckets with their limits.
 //! Standbys keep a copy of both. The changes are numbered, so that the owner can tell whether a
 //! standby has admitted a request by the current state.
 
@@ -52,7 +52,9 @@ impl AccessLog {
         match entry {
             Entry::KeyCreated(key) => self.add(AccessChange::Key(key.id), lsn),
             Entry::KeyRevoked { id } => self.add(AccessChange::Key(*id), lsn),
-            Entry::BucketCreated { bucket, .. } | Entry::BucketDeleted { bucket } => {
+            Entry::BucketCreated { bucket, .. }
+            | Entry::BucketDeleted { bucket }
+            | Entry::LimitsSet { bucket, .. } => {
                 self.add(AccessChange::Bucket(bucket.clone()), lsn);
             }
             _ => {}

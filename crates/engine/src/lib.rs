@@ -37,6 +37,7 @@ mod subscriptions;
 mod timers;
 pub mod token;
 mod uncommitted;
+mod usage;
 mod watermark;
 
 use std::collections::{HashMap, VecDeque};
@@ -66,6 +67,7 @@ pub use subscriptions::{
     Acknowledged, Delivery, DeliveryCounts, Lease, SubscriptionCounts, SubscriptionLimits,
     SubscriptionStats, SubscriptionStatus, Unlocated,
 };
+pub use usage::{BucketCounters, BucketReaders, BucketUsage};
 pub use watermark::CommitWaiter;
 pub use watermark::WAKE_QUEUES_MAX;
 
@@ -75,11 +77,11 @@ use changes::RecentChanges;
 use expiry::Expiry;
 use feed::Feeds;
 use publish::PostCommit;
-use quota::Usage;
 use rules::Rules;
 use shard::Shard;
 use subscriptions::Subscriptions;
 use uncommitted::Uncommitted;
+use usage::Usage;
 use watermark::DurableWatermark;
 
 /// What an engine needs from its environment.
@@ -116,8 +118,8 @@ pub struct Engine {
     disk_pressure: AtomicBool,
     /// Until this node time, in milliseconds, maintenance does not try again to free disk space.
     pressure_checked_until: AtomicU64,
-    /// The storage used by buckets, if there are quotas.
-    usage: OnceLock<Usage>,
+    quotas: OnceLock<Quotas>,
+    usage: Usage,
     /// Held during a commit and its publication, so that changes are published in their order.
     committing: Mutex<()>,
     recent_changes: RecentChanges,

@@ -38,6 +38,7 @@ impl Engine {
         busy |= self.settle_lifetimes();
         busy |= self.apply_rules();
         busy |= self.purge_one();
+        busy |= self.log_reads(now.node);
         self.record_clock_step();
         busy |= self.remove_blob();
         busy |= self.store.attempt(Task::Checkpoint, || self.checkpoint_if_due())?;

@@ -7,7 +7,7 @@ use std::task::{Context, Poll};
 use headwater_core::change::StreamChange;
 use headwater_core::command::Receipt;
 use headwater_core::entry::Effects;
-use headwater_core::ids::{BlobId, Lsn};
+use headwater_core::ids::{BlobId, Lsn, NodeTime};
 use headwater_core::refusal::Refusal;
 use headwater_storage::{Committed, Error};
 use smallvec::SmallVec;
@@ -144,6 +144,9 @@ impl Engine {
 
     /// Commits the queue and seals the log. Nothing can be submitted afterwards.
     pub fn seal(&self) -> Result<(), Error> {
+        while self.log_reads(NodeTime(u64::MAX)) {
+            self.commit()?;
+        }
         let now = self.now();
         // The next start needs it to distinguish a changed clock from downtime.
         self.record_clock_step();

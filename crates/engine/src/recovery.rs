@@ -28,7 +28,7 @@ use crate::clock::NodeClock;
 /// The version of the manifest, the newest kind of entry and the version of images that such a data
 /// directory may have. A new kind or image needs a new version of the manifest: earlier programs
 /// then refuse the directory instead of reporting damage.
-const FORMAT: (u32, u8, u8) = (6, 34, 5);
+const FORMAT: (u32, u8, u8) = (7, 36, 6);
 const _: () = assert!(
     FORMAT.0 == manifest::VERSION && FORMAT.1 == KIND_MAX && FORMAT.2 == IMAGE_VERSION,
     "a new kind of entry or version of images needs a new version of the manifest"
@@ -75,7 +75,8 @@ pub(super) fn open(
         checkpointed_streams: AtomicU64::new(0),
         disk_pressure: AtomicBool::new(false),
         pressure_checked_until: AtomicU64::new(0),
-        usage: OnceLock::new(),
+        quotas: OnceLock::new(),
+        usage: crate::Usage::default(),
         committing: Mutex::default(),
         feeds: Mutex::default(),
         rules: Mutex::default(),
@@ -95,6 +96,7 @@ impl Engine {
     /// Rebuilds the state that is not stored, and continues work that a crash interrupted.
     fn resume(&self, names: Vec<Names>) {
         let now = self.now();
+        self.shards.iter().for_each(|shard| self.usage.restore_buckets(&shard.lock().state));
         let share = self.shards.len().div_ceil(replay::threads());
         let mut listings = thread::scope(|scope| {
             let listings = scope.spawn(|| Listings::of(names));
@@ -115,6 +117,7 @@ impl Engine {
             let mut shard = shard.lock();
             shard.state.index_names();
             shard.state.grant_recovery_grace();
+            self.usage.restore_streams(&shard.state);
             let mut timed = Vec::new();
             for stream in shard.state.streams_unsorted() {
                 if let Some(snapshot) = stream.application_snapshot() {

@@ -1,8 +1,8 @@
-//! Results that need a look at many streams: the order by last write, and the sizes of buckets. An
-//! index for them would cost each append. A scan locks one shard at a time, and blocks its thread.
+//! The order by last write, which needs a look at many streams. An index for it would cost each
+//! append. A scan locks one shard at a time, and blocks its thread.
 
 use std::cmp::Reverse;
-use std::collections::{HashMap, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
 
 use headwater_core::ids::{BucketId, NodeTime, StreamName};
@@ -158,19 +158,6 @@ impl Engine {
         ranks.truncate(count);
         ranks.shrink_to_fit();
         Order { query: query.clone(), ranks, is_complete, scanned_at: now.node }
-    }
-
-    /// The bytes that each of `buckets` holds, as its quota counts them.
-    pub fn scan_bytes(&self, buckets: &[BucketId]) -> DurableResult<Vec<u64>> {
-        let mut bytes: HashMap<_, _> = buckets.iter().map(|id| (id.as_str(), 0)).collect();
-        for shard in &self.shards {
-            for stream in shard.lock().state.streams_unsorted() {
-                if let Some(sum) = bytes.get_mut(stream.name.bucket_str()) {
-                    *sum += stream.kept_bytes();
-                }
-            }
-        }
-        self.after_whole_log(Ok(buckets.iter().map(|id| bytes[id.as_str()]).collect()))
     }
 
     /// Frees the orders that are too old for a client that is still paging.

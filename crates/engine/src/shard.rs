@@ -10,6 +10,7 @@ use headwater_format::hash::IdHash;
 use super::early::EarlyBatches;
 use super::feed::Tombstones;
 use super::timers::Timers;
+use super::usage::CountersCache;
 use super::watermark::{QueueNo, Readers};
 
 /// While a stream has live readers, its sliding TTL is renewed in the log at least this many times
@@ -30,6 +31,7 @@ pub(super) struct Shard {
     pub(super) wall_timers: Timers<StreamId, WallTime>,
     pub(super) tombstones: Tombstones,
     pub(super) early: EarlyBatches,
+    pub(super) counters: CountersCache,
 }
 
 /// The live readers of one stream, grouped by wake queue.
@@ -86,6 +88,7 @@ impl Shard {
             wall_timers: Timers::default(),
             tombstones: Tombstones::default(),
             early: EarlyBatches::default(),
+            counters: CountersCache::default(),
         }
     }
 

@@ -8,11 +8,11 @@ use std::sync::Arc;
 
 use headwater_core::batch::Batch;
 use headwater_core::command::{Command, Decision, Logged, Receipt, Undecided, View};
-use headwater_core::entry::{Effects, Entry as Logical};
+use headwater_core::entry::Effects;
 use headwater_core::ids::{BucketId, Lsn, ShardNo, StreamId, StreamName};
 use headwater_core::multi_append::Growth;
 use headwater_core::refusal::Refusal;
-use headwater_core::state::{Bucket, Now, State};
+use headwater_core::state::{Now, State};
 use headwater_core::stream::append::Append;
 use headwater_core::stream::condition::Conditions;
 use headwater_storage::{Data, Entry, Kind, Lens, Use, group_bytes};
@@ -22,7 +22,6 @@ use smallvec::{SmallVec, smallvec};
 
 pub use self::multi::MultiOutcome;
 use super::publish::PostCommit;
-use super::quota::{StreamUsage, Usage};
 use super::shard::Shard;
 use super::{Durable, Engine, EngineError, PendingOutcome};
 
@@ -49,7 +48,7 @@ type Needed = SmallVec<[ShardNo; 4]>;
 pub(super) struct Locked<'a>(SmallVec<[(ShardNo, MutexGuard<'a, Shard>); 1]>);
 
 impl Locked<'_> {
-    fn view<T>(&self, read: impl FnOnce(&View<'_>) -> T) -> T {
+    pub(super) fn view<T>(&self, read: impl FnOnce(&View<'_>) -> T) -> T {
         if let [(no, shard)] = &*self.0 {
             return read(&View(&[(*no, &shard.state)]));
         }
@@ -68,20 +67,6 @@ impl Locked<'_> {
             [(held, _)] => (*held == no).then_some(0),
             all => all.binary_search_by_key(&no, |(held, _)| *held).ok(),
         }
-    }
-
-    /// The refusal of a write to `bucket` after `growth`. If it `creates` a stream, the shard of
-    /// the bucket is locked.
-    fn over_quota(
-        &self,
-        usage: &Usage,
-        bucket: &BucketId,
-        creates: bool,
-        growth: Growth,
-    ) -> Option<Refusal> {
-        let streams = || self.get(bucket.shard())?.bucket(bucket).ok().map(Bucket::streams);
-        let too_many = creates.then(|| usage.refuse_stream(streams().unwrap_or(0), growth));
-        too_many.flatten().or_else(|| usage.refuse_bytes(bucket, growth))
     }
 
     fn touched(&self, command: &Command) -> Lsn {
@@ -161,7 +146,7 @@ impl Engine {
                 Ok(Decision::Write(group, receipt)) => {
                     let usage = if command.is_essential() { Use::Essential } else { Use::Normal };
                     if usage == Use::Normal
-                        && let Some(refusal) = self.over_quota(&locked, command, &receipt)
+                        && let Some(refusal) = self.over_quota(&mut locked, command, &receipt)
                     {
                         // The decision depends on streams in all shards.
                         let durable = self.durable(self.store.enqueued());
@@ -212,7 +197,7 @@ impl Engine {
             let outcome = match decision {
                 Ok(Decision::Repeat(receipt)) => Ok(Outcome::Accepted(receipt)),
                 Ok(Decision::Write(group, receipt)) => {
-                    if let Some(refusal) = self.over_quota(&locked, &command, &receipt) {
+                    if let Some(refusal) = self.over_quota(&mut locked, &command, &receipt) {
                         is_over_quota = true;
                         Ok(Outcome::Refused(refusal))
                     } else {
@@ -240,23 +225,39 @@ impl Engine {
     /// The refusal of a command that would exceed a quota.
     fn over_quota(
         &self,
-        locked: &Locked<'_>,
+        locked: &mut Locked<'_>,
         command: &Command,
         receipt: &Receipt,
     ) -> Option<Refusal> {
-        let usage = self.usage.get()?;
-        if let Receipt::Published(published) = receipt {
-            return usage.refuse_published(locked.get(published.stream.shard())?, published);
+        match (receipt, command.unconditional()) {
+            (Receipt::Appended(appended), _) if self.has_byte_limit() => {
+                let id = appended.tag.stream;
+                let counters = self.usage.of_stream(locked.shard(id.shard()), id)?;
+                self.refuse_bytes(counters, Growth::default())
+            }
+            (Receipt::Published(published), _) => {
+                self.refuse_published(locked.get(published.stream.shard())?, published)
+            }
+            (_, Command::Create(create)) => {
+                let (bucket, growth) = (create.name.bucket(), Growth::default());
+                self.refuse_create(locked, &bucket, growth)
+                    .or_else(|| self.refuse_bytes(&*self.bucket_counters(bucket.as_str())?, growth))
+            }
+            _ => None,
         }
-        let (name, creates) = match command.unconditional() {
-            Command::Create(create) => (&create.name, true),
-            Command::Append(append) => (&append.name, false),
-            _ => return None,
-        };
-        locked.over_quota(usage, &name.bucket(), creates, Growth::default())
     }
 
-    fn lock(&self, needed: &[ShardNo]) -> Locked<'_> {
+    /// The refusal of one more stream in `bucket` after `growth`. The bucket's shard is locked.
+    fn refuse_create(
+        &self,
+        locked: &Locked<'_>,
+        bucket: &BucketId,
+        growth: Growth,
+    ) -> Option<Refusal> {
+        self.refuse_stream(locked.get(bucket.shard())?.bucket(bucket).ok()?, growth)
+    }
+
+    pub(super) fn lock(&self, needed: &[ShardNo]) -> Locked<'_> {
         Locked(needed.iter().map(|no| (*no, self.shard(*no).lock())).collect())
     }
 
@@ -295,7 +296,7 @@ impl Engine {
         Ok(())
     }
 
-    fn write(
+    pub(super) fn write(
         &self,
         locked: &mut Locked<'_>,
         group: &[Logged],
@@ -329,10 +330,7 @@ impl Engine {
                 done.changes.push(change);
             }
             shard.save_metadata(&logged.entry, &mut replaced);
-            let effects = match self.usage.get() {
-                None => shard.state.apply(&logged.entry),
-                Some(usage) => apply_counted(usage, &mut shard.state, &logged.entry),
-            };
+            let effects = self.usage.apply(shard, &logged.entry);
             self.begin(shard, &effects, now);
             if !shard.early.is_empty() {
                 shard.early.wake(&shard.state, &logged.entry);
@@ -357,6 +355,7 @@ impl Engine {
             let shard = locked.shard(logged.entry.shard());
             shard.state.mark(&logged.entry, lsn);
             shard.applied = lsn;
+            self.usage.count_queued(shard, &logged.entry);
             self.access.note(&logged.entry, lsn);
         }
         for name in ended {
@@ -385,18 +384,6 @@ fn add(needed: &mut Needed, shard: ShardNo) {
     if let Err(at) = needed.binary_search(&shard) {
         needed.insert(at, shard);
     }
-}
-
-/// Applies an entry and updates the quota counters.
-fn apply_counted(usage: &Usage, state: &mut State, entry: &Logical) -> Effects {
-    let stream = entry.stream();
-    let before = StreamUsage::find(state, stream);
-    let effects = state.apply(entry);
-    usage.follow(before.as_ref(), StreamUsage::find(state, stream).as_ref());
-    if let Logical::BucketDeleted { bucket } = entry {
-        usage.forget(bucket);
-    }
-    effects
 }
 
 /// Converts an entry to the form that storage writes.

@@ -18,7 +18,7 @@ pub const NEXT_PATH: &str = names::NEXT_MANIFEST;
 
 const MAGIC: [u8; 8] = *b"HWATRMAN";
 /// The version that is written. `docs/format.md` says what each version has added.
-pub const VERSION: u32 = 6;
+pub const VERSION: u32 = 7;
 /// The version without segments, which can still be read.
 const VERSION_WITHOUT_SEGMENTS: u32 = 1;
 

@@ -281,6 +281,8 @@ fn entry_fact(entry: &Entry, seen: &FoundEntry<'_>) -> Fact {
         }
         Entry::BucketCreated { bucket, .. }
         | Entry::BucketDeleted { bucket }
+        | Entry::LimitsSet { bucket, .. }
+        | Entry::UsageAdded { bucket, .. }
         | Entry::DefaultRuleSet { bucket, .. } => {
             fields.push(("name", Value::Text(bucket.as_str().to_owned().into())));
         }
@@ -333,6 +335,8 @@ fn kind(entry: &Entry) -> &'static str {
         Entry::RuleSet { .. } => "rule set",
         Entry::DefaultRuleSet { .. } => "default rule set",
         Entry::Trimmed { .. } => "trimmed",
+        Entry::LimitsSet { .. } => "limits set",
+        Entry::UsageAdded { .. } => "usage added",
         Entry::WebhookKeyAdded(_) => "webhook key added",
         Entry::Subscription(_, change) => match **change {
             SubscriptionChange::Created(_) => "subscription created",

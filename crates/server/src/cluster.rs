@@ -40,6 +40,8 @@ pub(crate) struct Cluster {
     pub(crate) registered: SetOnce<()>,
     /// Held while a worker opens its uplink, so that only the first one gets all keys.
     pub(crate) joining: tokio::sync::Mutex<()>,
+    /// Held by the worker that sends the next report of read bytes.
+    pub(crate) reporting: tokio::sync::Mutex<()>,
     /// The owner's keys and buckets, while this node is a standby.
     pub(crate) access: Arc<AccessCopy>,
     role: watch::Sender<Role>,
@@ -83,12 +85,13 @@ impl Cluster {
     pub(crate) fn new(url: NodeUrl) -> Arc<Self> {
         let (role, reaches_store) = (watch::Sender::new(Role::Starting), AtomicBool::new(true));
         let (client, first_check, was_ready, owner_reached_at, engine) = Default::default();
-        let (registered, joining, access) = Default::default();
+        let (registered, joining, reporting, access) = Default::default();
         Arc::new(Self {
             url,
             token: random::bytes(),
             registered,
             joining,
+            reporting,
             access,
             client,
             first_check,

@@ -5,11 +5,10 @@ mod admission;
 mod rate;
 mod response_memory;
 
-use std::num::NonZeroU32;
-
 pub(crate) use admission::{AdmissionControl, LiveReaderPermit, RequestPermit};
+pub use headwater_core::limits::Rate;
 pub(crate) use headwater_uplink::wire::RateKey;
-pub(crate) use rate::rate_key_at;
+pub(crate) use rate::{RateLimited, RateSubject, Refill, rate_key_at};
 pub(crate) use response_memory::{
     MemoryPermit, PACE_BYTES, PACE_DIVISOR, ResponseMemory, SMALL_BYTES, released_during,
 };
@@ -31,22 +30,13 @@ pub struct Limits {
     pub followed_streams_max: usize,
     /// The most streams that standbys watch at the owner, counted for each uplink: 503.
     pub watches_max: usize,
-    /// The rate limit of each client: 429.
+    /// The rate limit of each client: 429. A client is an API key, the subject of a JWT or, without
+    /// a credential, an address (IPv4, or the first 64 bits of IPv6).
     pub rate: Option<Rate>,
     /// Quotas for stored data: 409 and 507.
     pub quotas: Quotas,
     /// Limits for subscriptions.
     pub subscriptions: SubscriptionLimits,
-}
-
-/// The rate limit of one client: an API key, the subject of a JWT or, without a credential, an
-/// address (IPv4, or the first 64 bits of IPv6).
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Rate {
-    /// The average number of requests per second.
-    pub per_second: NonZeroU32,
-    /// The burst: requests at once after a pause.
-    pub burst: NonZeroU32,
 }
 
 impl Default for Limits {

@@ -5,10 +5,11 @@ use std::collections::HashMap;
 
 use headwater_core::access::{Key, KeyId};
 use headwater_core::ids::{BucketId, WallTime};
+use headwater_core::limits::Limit;
 use headwater_engine::{AccessChange, Engine};
 use parking_lot::RwLock;
 
-use crate::wire::{AccessUpdate, AccessVersion};
+use crate::wire::{AccessUpdate, AccessVersion, BucketAccess};
 
 /// What has changed among the API keys.
 pub enum KeyChanges {
@@ -25,7 +26,7 @@ pub struct AccessCopy(RwLock<State>);
 #[derive(Default)]
 struct State {
     version: Option<AccessVersion>,
-    buckets: HashMap<BucketId, WallTime>,
+    buckets: HashMap<BucketId, BucketAccess>,
     is_closed: bool,
 }
 
@@ -37,13 +38,19 @@ impl AccessCopy {
 
     /// The creation time of a bucket, if it exists.
     pub fn bucket_created_at(&self, bucket: &BucketId) -> Option<WallTime> {
-        self.0.read().buckets.get(bucket).copied()
+        self.bucket(bucket.as_str()).map(|bucket| bucket.created_at)
+    }
+
+    /// A bucket, if it exists.
+    pub fn bucket(&self, id: &str) -> Option<BucketAccess> {
+        self.0.read().buckets.get(id).copied()
     }
 
     /// All buckets, the oldest first.
     pub fn buckets(&self) -> Vec<BucketId> {
         let state = self.0.read();
-        let mut buckets: Vec<_> = state.buckets.iter().map(|(id, time)| (*time, id)).collect();
+        let mut buckets: Vec<_> =
+            state.buckets.iter().map(|(id, it)| (it.created_at, id)).collect();
         buckets.sort();
         buckets.into_iter().map(|(_, id)| id.clone()).collect()
     }
@@ -67,10 +74,10 @@ impl AccessCopy {
         } else {
             set_keys(KeyChanges::Some(keys));
         }
-        for (bucket, created_at) in buckets {
-            match created_at {
-                Some(time) => state.buckets.insert(bucket, time),
-                None => state.buckets.remove(&bucket),
+        for (id, bucket) in buckets {
+            match bucket {
+                Some(bucket) => state.buckets.insert(id, bucket),
+                None => state.buckets.remove(&id),
             };
         }
         state.version = Some(version);
@@ -108,7 +115,16 @@ pub(crate) fn update(engine: &Engine, epoch: u64, known: Option<AccessVersion>) 
             AccessChange::Bucket(id) => buckets.push(id),
         }
     }
-    let times: Vec<_> = buckets.iter().map(|id| engine.bucket_created_at(id)).collect();
+    let found: Vec<_> = buckets.iter().map(|id| bucket_access(engine, id)).collect();
     let version = AccessVersion { number: changes.number, ..first };
-    AccessUpdate { version, is_complete, keys, buckets: buckets.into_iter().zip(times).collect() }
+    AccessUpdate { version, is_complete, keys, buckets: buckets.into_iter().zip(found).collect() }
+}
+
+fn bucket_access(engine: &Engine, id: &BucketId) -> Option<BucketAccess> {
+    let counters = engine.bucket_counters(id.as_str())?;
+    Some(BucketAccess {
+        created_at: engine.bucket_created_at(id)?,
+        rate: counters.with_rate(|rate, _| rate),
+        has_reader_limit: counters.limit(Limit::LiveReaders).is_some(),
+    })
 }

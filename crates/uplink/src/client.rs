@@ -1,6 +1,7 @@
 //! The standby's end of an uplink. Requests make calls on it. Whoever drives the connection takes
 //! the messages for the owner, passes those of the owner in, and gives the time.
 
+mod bucket_reader;
 mod cache;
 mod calls;
 mod watch;
@@ -16,6 +17,7 @@ use headwater_core::stream::read::StreamMetadata;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 
+pub use self::bucket_reader::BucketReader;
 use self::cache::Cache;
 use self::calls::{Calls, Reply};
 pub use self::watch::Watch;
@@ -47,6 +49,8 @@ struct State {
     cache: Cache,
     /// The streams with live readers, and their numbers.
     watches: HashMap<StreamId, (Arc<Watched>, u32)>,
+    /// The buckets with live readers, and their numbers. They include those that wait to join.
+    bucket_readers: HashMap<BucketId, u32>,
     lease_known_until: Duration,
     received_at: Duration,
 }
@@ -54,9 +58,10 @@ struct State {
 impl Client {
     /// An uplink that the owner of the data with `salt` has just accepted.
     pub fn new(salt: u64, now: Duration) -> Arc<Self> {
-        let (calls, cache, watches) = Default::default();
+        let (calls, cache, watches, bucket_readers) = Default::default();
         let lease_known_until = now + LEASE_KNOWN_FOR;
-        let state = State { calls, cache, watches, lease_known_until, received_at: now };
+        let state =
+            State { calls, cache, watches, bucket_readers, lease_known_until, received_at: now };
         let (is_usable, has_messages) = (AtomicBool::new(true), Notify::new());
         Arc::new(Self { salt, state: Mutex::new(state), is_usable, has_messages })
     }

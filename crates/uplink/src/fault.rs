@@ -28,6 +28,8 @@ pub enum Fault {
     Unsent,
     /// The uplink has ended after the call was sent.
     Unanswered,
+    /// The bucket has the most live readers, which is this number.
+    BucketReaderLimit(u64),
 }
 
 /// The kind of an error of the owner's storage.

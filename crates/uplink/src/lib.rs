@@ -22,12 +22,14 @@ mod access;
 mod client;
 pub mod codec;
 mod fault;
+mod reads;
 mod session;
 pub mod wire;
 
 pub use access::{AccessCopy, KeyChanges};
-pub use client::{Client, PING_INTERVAL, SILENCE_MAX, Watch};
+pub use client::{BucketReader, Client, PING_INTERVAL, SILENCE_MAX, Watch};
 pub use fault::{Cause, Fault};
+pub use reads::ReadCounts;
 pub use session::{Host, Session};
 
 /// The most calls of an uplink without a reply. Further ones wait at the standby.

@@ -16,7 +16,7 @@ use futures_util::stream::{self, BoxStream, FuturesUnordered, SelectAll};
 use futures_util::{FutureExt as _, StreamExt as _};
 use headwater_core::ids::{BucketId, StreamId, StreamName};
 use headwater_core::wire::changes::Selection;
-use headwater_engine::{Engine, StreamWatch};
+use headwater_engine::{BucketReaders, Engine, StreamWatch};
 use tokio::sync::futures::OwnedNotified;
 
 pub use self::host::Host;
@@ -36,6 +36,8 @@ pub struct Session<H: Host> {
     /// The calls that wait for a creation.
     creations: HashMap<u64, AbortHandle>,
     watches: HashMap<StreamId, Watch<H::Permit>>,
+    /// The live readers on the standby, for each bucket that has any.
+    bucket_readers: HashMap<BucketId, BucketReaders>,
     updates: SelectAll<BoxStream<'static, ToStandby>>,
     /// Calls and updates take turns, so that neither starves.
     are_updates_first: bool,
@@ -69,6 +71,7 @@ impl<H: Host> Session<H> {
             calls: FuturesUnordered::new(),
             creations: HashMap::new(),
             watches: HashMap::new(),
+            bucket_readers: HashMap::new(),
             updates: SelectAll::new(),
             are_updates_first: false,
             last_call: 0,
@@ -98,6 +101,12 @@ impl<H: Host> Session<H> {
                 }
                 if readers == 0 {
                     self.watches.remove(&stream);
+                }
+            }
+            ToOwner::LeaveBucket(bucket, 0) => drop(self.bucket_readers.remove(&bucket)),
+            ToOwner::LeaveBucket(bucket, remaining) => {
+                if let Some(readers) = self.bucket_readers.get_mut(&bucket) {
+                    readers.truncate(remaining.into());
                 }
             }
             ToOwner::Cancel(no) => self.creations.remove(&no).iter().for_each(AbortHandle::abort),
@@ -179,6 +188,11 @@ impl<H: Host> Session<H> {
     ) -> Result<(), Fault> {
         let call = match call {
             Call::AwaitCreation(bucket, names) => return self.await_creation(no, bucket, &names),
+            Call::JoinBucket(bucket) => {
+                self.join_bucket(bucket)?;
+                self.ready.push_back(ToStandby::Reply(no, Ok(Answer::Done)));
+                return Ok(());
+            }
             Call::Join(stream, readers) => {
                 self.join(stream, readers)?;
                 Call::Lookup(Lookup::Incarnation(stream))
@@ -206,6 +220,17 @@ impl<H: Host> Session<H> {
         };
         watch.registration.set_readers(readers as usize);
         Ok(())
+    }
+
+    fn join_bucket(&mut self, bucket: BucketId) -> Result<(), Fault> {
+        let Some(counters) = self.engine().bucket_counters(bucket.as_str()) else { return Ok(()) };
+        let none = || BucketReaders::new(Arc::clone(&counters));
+        let readers = self.bucket_readers.entry(bucket).or_insert_with(none);
+        // The readers of a deleted bucket do not count for a new one of the same name.
+        if !Arc::ptr_eq(readers.counters(), &counters) {
+            *readers = none();
+        }
+        readers.add().map_err(Fault::BucketReaderLimit)
     }
 
     fn await_creation(

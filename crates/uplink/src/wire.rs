@@ -7,6 +7,7 @@ use bytes::Bytes;
 use headwater_core::access::{Key, KeyId};
 use headwater_core::command::Receipt;
 use headwater_core::ids::{BucketId, Offset, Record, StreamId, StreamName, WallTime};
+use headwater_core::limits::Rate;
 use headwater_core::multi_append::MultiAppend;
 use headwater_core::refusal::Refusal;
 use headwater_core::stream::append::Append;
@@ -48,6 +49,8 @@ pub enum ToOwner {
     Cancel(u64),
     /// Asks whether the owner has its lease. It has the time of the standby.
     Ping(Duration),
+    /// A live reader has left a bucket, and at most this many remain.
+    LeaveBucket(BucketId, u32),
 }
 
 /// A later message of the owner.
@@ -88,6 +91,12 @@ pub enum Call {
     Append(Append, Conditions),
     /// `MultiAppended` or `MultiRefused`.
     MultiAppend(MultiAppend),
+    /// Counts in the rate limit of a bucket: `Rate`.
+    BucketRate(BucketId, Tokens),
+    /// Adds a live reader to a bucket: `Done`.
+    JoinBucket(BucketId),
+    /// Adds to the bytes that readers of buckets were sent: `Done`.
+    CountReads(Vec<(BucketId, u64)>),
 }
 
 /// A request for the metadata of a stream.
@@ -188,8 +197,19 @@ pub struct AccessUpdate {
     pub is_complete: bool,
     /// API keys, with the hashes of their secrets.
     pub keys: Vec<(KeyId, Option<Key>)>,
-    /// Buckets, with the times of their creation.
-    pub buckets: Vec<(BucketId, Option<WallTime>)>,
+    /// Buckets.
+    pub buckets: Vec<(BucketId, Option<BucketAccess>)>,
+}
+
+/// What a standby needs of a bucket to admit requests.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BucketAccess {
+    /// The time of its creation.
+    pub created_at: WallTime,
+    /// Its rate limit. The owner has the tokens.
+    pub rate: Option<Rate>,
+    /// Whether it has a limit of live readers.
+    pub has_reader_limit: bool,
 }
 
 /// The client that a request counts for in the rate limit.

@@ -3,11 +3,11 @@
 //!
 //! Each folder of `tests/golden` is what `kill -9` has left of a data directory, and `index.json`:
 //! the length of each file (zeros at the ends are not kept), and requests with what the server that
-//! wrote it answered to them. `v1` to `v6` are named for the version of the manifest, `9068ca9` for
+//! wrote it answered to them. `v1` to `v7` are named for the version of the manifest, `9068ca9` for
 //! the commit since which every directory keeps working.
 //!
 //! ```text
-//! GOLDEN=v7 cargo test -p headwater --test it golden::each     # writes a folder, if there is none
+//! GOLDEN=v8 cargo test -p headwater --test it golden::each     # writes a folder, if there is none
 //! ```
 //!
 //! `GOLDEN_BINARY=PATH` has another binary write it. A folder of a format that was released stays
@@ -77,7 +77,7 @@ fn each_golden_directory_opens_with_all_its_content() {
         opens(&entry.expect("an entry").file_name().into_string().expect("UTF-8"));
         opened += 1;
     }
-    assert!(opened >= 7, "{opened} golden directories");
+    assert!(opened >= 8, "{opened} golden directories");
 }
 
 fn opens(name: &str) {
@@ -421,6 +421,16 @@ fn fill(wire: &mut Wire, bucket: &str, count: u32) {
     let copy = [("Stream-Start-Offset", "7"), ("Stream-Imported", "true"), ("Stream-Copy-Of", "a")];
     made("PUT", &at("copy"), &copy, "the rest");
 
+    // Limits, and the usage of a bucket whose streams are not read again.
+    let billed = format!("/{bucket}-billed");
+    made("PUT", &billed, &[], "");
+    made("PUT", &format!("/-/limits{billed}"), &[JSON], r#"{"max_streams":1,"max_bytes":300}"#);
+    made("PUT", &format!("{billed}/gone"), &[TEXT], "read, and deleted");
+    made("GET", &format!("{billed}/gone"), &[], "");
+    made("DELETE", &format!("{billed}/gone"), &[], "");
+    made("PUT", &format!("{billed}/copy"), &copy, "the rest");
+    made("GET", &format!("/-/usage{billed}"), &[], "");
+
     // A window that is renewed, and over. Its fork has what it had.
     let (source, heir) = (format!("/{bucket}-heirs/source"), format!("/{bucket}-heirs/heir"));
     made("PUT", &source, &[TEXT, ("Stream-TTL", "2")], "left behind;");
@@ -456,6 +466,8 @@ fn requests() -> Vec<String> {
         for rest in ["", "-deleted", "-empty"] {
             all.push(format!("GET /{bucket}{rest}"));
         }
+        all.extend(["limits", "usage"].map(|of| format!("GET /-/{of}/{bucket}-billed")));
+        all.push(format!("PUT /{bucket}-billed/second"));
         all.push(format!("GET /{bucket}/streams"));
         all.push(format!("GET /{bucket}/streams?prefix=fork&limit=1"));
         let streams = [

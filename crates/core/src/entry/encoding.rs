@@ -17,9 +17,11 @@ use crate::ids::{
     BlobId, BucketId, Lineage, NodeTime, Offset, Record, ShardNo, StreamId, StreamName, WallTime,
 };
 use crate::lifetime::{ExpiresAt, Ttl};
+use crate::limits::{BucketLimits, Limit};
 use crate::retention_rule::RetentionRule;
 use crate::values::{
-    ClockStep, Digest, FORK_DEPTH_MAX, Life, Origin, ProducerStamp, Provenance, Snapshot, Uptime,
+    ClockStep, Digest, FORK_DEPTH_MAX, Life, Origin, ProducerStamp, Provenance, Snapshot,
+    StoredUsage, Uptime,
 };
 
 const BUCKET_CREATED: u8 = 1;
@@ -57,9 +59,11 @@ const TRIMMED: u8 = 31;
 const PROGRESSED: u8 = 32;
 const SUBSCRIPTION_UPDATED: u8 = 33;
 const PROVENANCE_SET: u8 = 34;
+const LIMITS_SET: u8 = 35;
+const USAGE_ADDED: u8 = 36;
 
 /// The newest kind of entry.
-pub const KIND_MAX: u8 = PROVENANCE_SET;
+pub const KIND_MAX: u8 = USAGE_ADDED;
 
 impl Entry {
     /// Encodes the entry.
@@ -148,6 +152,12 @@ impl Entry {
                 put_id(e.byte(TRIMMED), *id);
                 e.number(offset.0).number(record.0);
             }
+            Self::LimitsSet { bucket, limits } => {
+                put_limits(e.byte(LIMITS_SET).text(bucket.as_str()), limits);
+            }
+            Self::UsageAdded { bucket, usage } => {
+                put_usage(e.byte(USAGE_ADDED).text(bucket.as_str()), *usage);
+            }
         }
         e.finish()
     }
@@ -215,6 +225,13 @@ impl Entry {
                 offset: Offset(d.number("retained offset")?),
                 record: Record(d.number("retained record")?),
             },
+            LIMITS_SET => Self::LimitsSet {
+                bucket: take_bucket(&mut d)?,
+                limits: Box::new(take_limits(&mut d)?),
+            },
+            USAGE_ADDED => {
+                Self::UsageAdded { bucket: take_bucket(&mut d)?, usage: take_usage(&mut d)? }
+            }
             _ => return Err(Damaged { what: "entry kind" }),
         };
         d.end("entry")?;
@@ -440,6 +457,29 @@ pub(crate) fn take_rule(d: &mut Decoder<'_>) -> Result<RetentionRule, Damaged> {
         *value = d.number("retention rule")?;
     }
     Ok(RetentionRule::from_values(values))
+}
+
+pub(crate) fn put_limits(e: &mut Encoder, limits: &BucketLimits) {
+    for limit in Limit::ALL {
+        e.option(limits.get(limit), |e, value| {
+            e.number(value);
+        });
+    }
+}
+
+pub(crate) fn take_limits(d: &mut Decoder<'_>) -> Result<BucketLimits, Damaged> {
+    Limit::ALL.into_iter().try_fold(BucketLimits::default(), |limits, limit| {
+        Ok(limits.with([(limit, d.option("limit", |d| d.number("limit"))?)]))
+    })
+}
+
+pub(crate) fn put_usage(e: &mut Encoder, usage: StoredUsage) {
+    e.number(usage.removed_bytes).number(usage.read_bytes);
+}
+
+pub(crate) fn take_usage(d: &mut Decoder<'_>) -> Result<StoredUsage, Damaged> {
+    let removed_bytes = d.number("removed bytes")?;
+    Ok(StoredUsage { removed_bytes, read_bytes: d.number("read bytes")? })
 }
 
 pub(crate) fn put_provenance(e: &mut Encoder, provenance: &Provenance) {

@@ -231,13 +231,17 @@ impl fmt::Display for Refusal {
             Self::StreamLimit { limit } => {
                 write!(f, "The server has {limit} streams, the maximum. Delete some streams first.")
             }
-            Self::BucketStreamLimit { limit } => {
-                write!(f, "The bucket has {limit} streams, the maximum. Delete some streams first.")
-            }
-            Self::BucketBytesLimit { limit } => write!(
+            Self::BucketStreamLimit(limit) => write!(
                 f,
-                "The bucket retains {limit} bytes or more, which is the maximum. Delete streams, \
-                 or advance their retention."
+                "The bucket has reached its limit of {} streams (max_streams). Delete some streams \
+                 first.",
+                limit.value
+            ),
+            Self::BucketBytesLimit(limit) => write!(
+                f,
+                "The bucket has reached its limit of {} bytes (max_bytes). Delete streams, or \
+                 advance their retention.",
+                limit.value
             ),
             Self::KeyLimit => f.write_str(
                 "The server has the maximum number of API keys. Revoke those that are not needed.",

@@ -5,6 +5,7 @@ use std::fmt;
 
 use super::Refusal;
 use crate::invalid::{code, shown};
+use crate::limits::EffectiveLimit;
 
 /// See [`Refusal::Subscription`].
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -46,10 +47,7 @@ pub enum SubscriptionRefusal {
         why: &'static str,
     },
     /// The bucket has the maximum number of subscriptions.
-    Limit {
-        /// The maximum.
-        limit: usize,
-    },
+    Limit(EffectiveLimit),
     /// The subscriptions of the bucket would have too many links.
     LinkLimit {
         /// The maximum.
@@ -79,7 +77,7 @@ impl SubscriptionRefusal {
             Self::Claimed { .. } => (409, "ALREADY_CLAIMED", "Another worker has the lease"),
             Self::NoPendingWork => (409, "NO_PENDING_WORK", "Nothing is pending"),
             Self::Offset { .. } => (409, code::INVALID_OFFSET, "Invalid request"),
-            Self::Limit { .. } => (409, "SUBSCRIPTION_LIMIT", "Too many subscriptions"),
+            Self::Limit(_) => (409, "SUBSCRIPTION_LIMIT", "Too many subscriptions"),
             Self::LinkLimit { .. } => (409, "SUBSCRIPTION_LINK_LIMIT", "Too many linked streams"),
             Self::KeyLimit { .. } => (409, "WEBHOOK_KEY_LIMIT", "Too many signing keys"),
         }
@@ -87,9 +85,8 @@ impl SubscriptionRefusal {
 
     pub(super) fn limit(&self) -> Option<u64> {
         match self {
-            Self::Limit { limit } | Self::LinkLimit { limit } | Self::KeyLimit { limit } => {
-                Some(*limit as u64)
-            }
+            Self::Limit(limit) => Some(limit.value),
+            Self::LinkLimit { limit } | Self::KeyLimit { limit } => Some(*limit as u64),
             _ => None,
         }
     }
@@ -139,9 +136,12 @@ impl fmt::Display for SubscriptionRefusal {
                     shown(stream)
                 )
             }
-            Self::Limit { limit } => {
-                write!(f, "The bucket has {limit} subscriptions, the maximum. Delete some first.")
-            }
+            Self::Limit(limit) => write!(
+                f,
+                "The bucket has reached its limit of {} subscriptions (max_subscriptions). Delete \
+                 some first.",
+                limit.value
+            ),
             Self::LinkLimit { limit } => write!(
                 f,
                 "The subscriptions of a bucket may link {limit} streams. Delete subscriptions or \

@@ -15,16 +15,20 @@ use crate::entry::encoding::subscription::{
     put_subscription, put_webhook_key, take_subscription, take_webhook_key,
 };
 use crate::entry::encoding::{
-    put_clock_step, put_id, put_key, put_life, put_origin, put_provenance, put_range, put_rule,
-    put_snapshot, put_stamp, take_attributes, take_bucket, take_clock_step, take_content,
-    take_counter, take_id, take_key, take_life, take_name, take_origin, take_provenance,
-    take_range, take_rule, take_seq, take_snapshot, take_stamp, take_time,
+    put_clock_step, put_id, put_key, put_life, put_limits, put_origin, put_provenance, put_range,
+    put_rule, put_snapshot, put_stamp, put_usage, take_attributes, take_bucket, take_clock_step,
+    take_content, take_counter, take_id, take_key, take_life, take_limits, take_name, take_origin,
+    take_provenance, take_range, take_rule, take_seq, take_snapshot, take_stamp, take_time,
+    take_usage,
 };
 use crate::ids::{Offset, Record, ShardNo, StreamId};
 use crate::values::{RuleState, TimeMark};
 
 /// The version of this encoding, which is its first byte.
-pub const VERSION: u8 = 5;
+pub const VERSION: u8 = 6;
+
+/// The version without limits, usage and the starts of copies.
+const VERSION_WITHOUT_USAGE: u8 = 5;
 
 /// The version whose subscriptions have no stalls, errors, pauses and wake events.
 const VERSION_WITH_SHORT_PROGRESS: u8 = 4;
@@ -59,6 +63,8 @@ impl State {
             e.text(id.as_str()).number(bucket.created_at.0);
             e.list(bucket.subscriptions.iter(), put_subscription);
             put_rule(e, bucket.default_rule);
+            put_limits(e, &bucket.limits());
+            put_usage(e, bucket.usage);
         });
         let (mut next, mut contents) = (0, Contents::default());
         e.list(self.streams(), |e, stream| {
@@ -91,15 +97,7 @@ impl State {
 
     fn read(&mut self, d: &mut Decoder<'_>, version: u8) -> Result<(), Damaged> {
         d.list("buckets", |d| {
-            let (id, created_at) = (take_bucket(d)?, take_time(d)?);
-            let mut bucket = Bucket { created_at, ..Bucket::default() };
-            if version > VERSION_WITHOUT_SUBSCRIPTIONS {
-                bucket.subscriptions = d.collect("subscriptions", |d| {
-                    take_subscription(d, version == VERSION_WITH_SHORT_PROGRESS)
-                })?;
-                bucket.default_rule = take_rule(d)?;
-            }
-            self.buckets.insert(id, bucket);
+            self.buckets.insert(take_bucket(d)?, take_bucket_state(d, version)?);
             Ok(())
         })?;
         let most = d.left() / STREAM_BYTES_MIN;
@@ -114,7 +112,7 @@ impl State {
             let (id, name) = (StreamId::new(self.shard, counter), take_name(d)?);
             let content = take_known_content(d, &mut contents)?;
             let mut stream = Stream::new(id, name, content, take_time(d)?);
-            take_stream(d, &mut stream)?;
+            take_stream(d, &mut stream, version)?;
             self.streams.restore(stream);
             Ok(())
         })?;
@@ -133,6 +131,21 @@ impl State {
             Ok(())
         })
     }
+}
+
+/// Reads the fields that follow the id of a bucket.
+fn take_bucket_state(d: &mut Decoder<'_>, version: u8) -> Result<Bucket, Damaged> {
+    let mut bucket = Bucket { created_at: take_time(d)?, ..Bucket::default() };
+    if version > VERSION_WITHOUT_SUBSCRIPTIONS {
+        bucket.subscriptions = d.collect("subscriptions", |d| {
+            take_subscription(d, version == VERSION_WITH_SHORT_PROGRESS)
+        })?;
+        bucket.default_rule = take_rule(d)?;
+    }
+    if version > VERSION_WITHOUT_USAGE {
+        (bucket.limits, bucket.usage) = (take_limits(d)?.boxed(), take_usage(d)?);
+    }
+    Ok(bucket)
 }
 
 /// The content types written so far. Each is written once as text, and by its number after that.
@@ -212,7 +225,7 @@ fn take_mark(d: &mut Decoder<'_>) -> Result<TimeMark, Damaged> {
 }
 
 /// Reads the fields that follow the time of a stream's creation.
-fn take_stream(d: &mut Decoder<'_>, stream: &mut Stream) -> Result<(), Damaged> {
+fn take_stream(d: &mut Decoder<'_>, stream: &mut Stream, version: u8) -> Result<(), Damaged> {
     stream.written_at = take_time(d)?;
     take_end(d, stream)?;
     let flags = d.byte("flags")?;
@@ -225,7 +238,10 @@ fn take_stream(d: &mut Decoder<'_>, stream: &mut Stream) -> Result<(), Damaged> 
     if is(EXTRA) {
         let life = take_life(d)?;
         let retained = take_retained(d)?;
-        let (extra, rare) = take_extra(d)?;
+        let (extra, mut rare) = take_extra(d)?;
+        if version > VERSION_WITHOUT_USAGE {
+            rare.copy_start = Offset(d.number("start of a copy")?);
+        }
         stream.extra = Some(Box::new(extra));
         stream.change_rare(|there| {
             *there = Rare { soft_deleted: is(SOFT_DELETED), expired: is(EXPIRED), ..rare }
@@ -283,6 +299,7 @@ fn put_extra(e: &mut Encoder, extra: &Extra, rare: Option<&Rare>) {
         put_id(e, *fork);
         put_range(e, inherited);
     });
+    e.number(rare.copy_start.0);
 }
 
 fn take_extra(d: &mut Decoder<'_>) -> Result<(Extra, Rare), Damaged> {

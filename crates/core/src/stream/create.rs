@@ -326,6 +326,9 @@ impl State {
                 rare.origin.clone_from(&created.origin);
             });
         }
+        if offset > Offset::ZERO && created.origin.is_none() && created.retained == created.start {
+            stream.change_rare(|rare| rare.copy_start = offset);
+        }
         stream.retain(created.retained);
         let effects = Effects {
             timed: (created.life != Life::Endless).then_some(created.id),

@@ -2,6 +2,7 @@
 //! soft-deleted first, and removed with its last fork. A chain of forks is purged from the fork to
 //! its source, one stream per group of entries.
 
+use super::usage;
 use crate::decision::{Decision, Logged, Receipt, Undecided};
 use crate::entry::{Effects, Entry};
 use crate::ids::{StreamId, StreamName};
@@ -52,6 +53,7 @@ pub(crate) fn end(view: &View<'_>, stream: &Stream) -> Result<Vec<Logged>, Undec
         view.shard(source.shard())?;
         group.push(Entry::ForkReleased { source, fork: id }.into());
     }
+    group.extend(usage::of_removed(stream).map(Logged::from));
     Ok(group)
 }
 
@@ -77,8 +79,9 @@ impl State {
         };
         // Data that no request can reach is dropped. The source and the forks are kept.
         stream.change_rare(|rare| {
-            let Rare { origin, forks, .. } = std::mem::take(rare);
-            *rare = Rare { soft_deleted: true, expired, origin, forks, ..Rare::default() };
+            let Rare { origin, copy_start, forks, .. } = std::mem::take(rare);
+            let kept = Rare { origin, copy_start, forks, ..Rare::default() };
+            *rare = Rare { soft_deleted: true, expired, ..kept };
         });
         let extra = stream.extra_mut();
         extra.producers.clear();

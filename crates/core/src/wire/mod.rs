@@ -13,6 +13,7 @@ pub mod cursor;
 pub mod etag;
 pub mod headers;
 pub mod incarnation;
+pub mod limits;
 mod list;
 pub mod multi;
 pub mod multipart;

@@ -93,6 +93,20 @@ pub enum Target<'a> {
     },
 }
 
+impl Target<'_> {
+    /// The id of the bucket that the path names, or names something in. Empty for the base surface.
+    pub fn bucket(&self) -> Option<&str> {
+        match self {
+            Self::Root | Self::Operational(_) | Self::SubscriptionApi(_) => None,
+            Self::Bucket { bucket, .. }
+            | Self::Listing { bucket, .. }
+            | Self::BucketResource { bucket, .. } => Some(bucket.as_str()),
+            Self::Subscription { name, .. } => Some(name.bucket().as_str()),
+            Self::Stream { name, .. } => Some(name.bucket_str()),
+        }
+    }
+}
+
 /// The segments of a path. Most paths need no heap memory for them.
 type Segments<'a> = SmallVec<[&'a str; 8]>;
 

@@ -17,13 +17,15 @@ use headwater_core::ids::{
     SubscriptionName, WallTime,
 };
 use headwater_core::lifetime::{ExpiresAt, Ttl};
+use headwater_core::limits::{BucketLimits, Limit};
 use headwater_core::retention_rule::RetentionRule;
 use headwater_core::state::{
     ClockStep, Digest, IMAGE_VERSION, Life, Origin, ProducerStamp, Snapshot, State, Uptime,
     Volatile,
 };
 use headwater_core::values::{
-    Definition, Progress, Provenance, Secret, Stall, Tail, Wake, WakeEvent, WakeId, WebhookKey,
+    Definition, Progress, Provenance, Secret, Stall, StoredUsage, Tail, Wake, WakeEvent, WakeId,
+    WebhookKey,
 };
 use headwater_core::wire::subscription::SubscriptionBody;
 
@@ -116,6 +118,10 @@ fn entries() -> Vec<(&'static str, Entry)> {
     let until =
         Life::Until { at: ExpiresAt::parse("2031-12-31T23:59:59Z").unwrap(), inherited: true };
     let endless = Created { life: Life::Endless, origin: None, snapshot: None, ..created() };
+    let copy = Created { retained: endless.start, ..endless.clone() };
+    let values = [Some(300), None, Some(1), Some(2), Some(0), Some(1 << 40)];
+    let limits = BucketLimits::default().with(Limit::ALL.into_iter().zip(values));
+    let usage = StoredUsage { removed_bytes: 300, read_bytes: 7 };
     let rule = "max-age=7s, max-bytes=1GiB, max-messages=9, delete-after=1d, max-unacked-age=1h";
     let rule = RetentionRule::parse(rule).unwrap();
     let provenance = Arc::new(Provenance { is_imported: true, copy_of: Some("a-7".into()) });
@@ -159,6 +165,9 @@ fn entries() -> Vec<(&'static str, Entry)> {
         ("rule-set", Entry::RuleSet { id: id(1), rule }),
         ("default-rule-set", Entry::DefaultRuleSet { bucket: bucket(), rule }),
         ("trimmed", Entry::Trimmed { id: id(1), offset: Offset(306), record: Record(8) }),
+        ("limits-set", Entry::LimitsSet { bucket: bucket(), limits: Box::new(limits) }),
+        ("usage-added", Entry::UsageAdded { bucket: bucket(), usage }),
+        ("created-copy", Entry::Created(Box::new(copy))),
     ]
     .into_iter()
     .chain(subscription_entries())
@@ -292,6 +301,8 @@ fn entries_and_images_match_the_golden_bytes_and_round_trip() {
         ("-stalled", after("bucket-created subscription-created progressed-6-stalled")),
         ("-copy", after("created provenance-set")),
         ("-publish-times", after("created")),
+        ("-limits", after("bucket-created limits-set usage-added")),
+        ("-copy-start", after("created-copy")),
     ];
     let images = states
         .each_ref()

@@ -62,8 +62,12 @@ impl Engine {
             let mut locked = self.lock(&needed);
             let now = self.now();
             let decide = |locked: &Locked<'_>| {
-                let over_quota =
-                    |creates, growth| locked.over_quota(self.usage.get()?, bucket, creates, growth);
+                let counters = self.has_byte_limit().then(|| self.bucket_counters(bucket.as_str()));
+                let over_quota = |creates: bool, growth| {
+                    let too_many = creates.then(|| self.refuse_create(locked, bucket, growth));
+                    let too_large = || self.refuse_bytes(counters.as_ref()?.as_ref()?, growth);
+                    too_many.flatten().or_else(too_large)
+                };
                 locked.view(|view| multi_append::decide(appends, is_atomic, view, now, &over_quota))
             };
             // The streams of accepted appends have not expired, unless they are created anew.

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use headwater_core::access::KeyId;
 use headwater_core::ids::{BucketId, NodeTime, Offset, StreamId, StreamName, SubscriptionName};
+use headwater_core::limits::Limit;
 use headwater_core::refusal::Refusal;
 use headwater_core::state::Stream;
 use headwater_core::subscription::{Fence, Link, LinkPage, PageSize, Quota};
@@ -105,7 +106,12 @@ impl Engine {
 
     /// How much of its limits for subscriptions and for links a bucket uses.
     pub fn subscription_quotas(&self, bucket: &BucketId) -> [Quota; 2] {
-        self.subscriptions.tracker.lock().quotas(bucket)
+        let [mut subscriptions, links] = self.subscriptions.tracker.lock().quotas(bucket);
+        let counters = self.bucket_counters(bucket.as_str());
+        if let Some(own) = counters.and_then(|it| it.limit(Limit::Subscriptions)) {
+            subscriptions.limit = usize::try_from(own).unwrap_or(usize::MAX);
+        }
+        [subscriptions, links]
     }
 
     /// The first `limit` subscriptions whose ids begin with `prefix` and follow `after`. They may

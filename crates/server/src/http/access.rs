@@ -4,3 +4,4 @@ pub(super) mod admission;
 pub(super) mod browser_hint;
 pub(super) mod cors;
 pub(super) mod limit;
+pub(super) mod rate;

@@ -26,6 +26,7 @@ use headwater_core::refusal::Refusal;
 use headwater_core::stream::read::StreamMetadata;
 use headwater_core::wire::path::Surface;
 use headwater_engine::Engine;
+use headwater_uplink::ReadCounts;
 use tokio::sync::{Mutex, OwnedSemaphorePermit, Semaphore, watch};
 
 use crate::auth::{Auth, BadKeys};
@@ -94,6 +95,8 @@ pub(crate) struct Shared {
     /// Permits for the streams that standbys watch.
     watches: Arc<Semaphore>,
     members: uplink::Members,
+    /// The bytes that this node has sent to readers as a standby, and has not reported.
+    standby_reads: ReadCounts,
     /// Permits for concurrent compressions.
     encoders: Arc<Semaphore>,
     /// Held while the cursors of a new subscription with many streams are collected. This limits
@@ -176,6 +179,7 @@ impl App {
             followed: Arc::new(Semaphore::new(followed)),
             watches: Arc::new(Semaphore::new(watches)),
             members: uplink::Members::default(),
+            standby_reads: ReadCounts::default(),
             encoders,
             large_subscription: Arc::default(),
             scans: Arc::new(Semaphore::new(stream::scan::SCANS_MAX)),
@@ -288,6 +292,7 @@ impl App {
     /// Counts messages sent by catch-up reads, long-polls and bootstraps, by their stored size in
     /// bytes. SSE readers count their own.
     fn count_read(&self, metadata: &StreamMetadata, bytes: u64) {
+        self.count_usage(metadata.name.bucket_str(), bytes);
         if let Some(bucket_metrics) = self.bucket_metrics(&metadata.name) {
             bucket_metrics.read(bytes);
         }

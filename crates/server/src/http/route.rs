@@ -56,6 +56,8 @@ pub(crate) enum Permission {
     Bucket(Action),
     /// An action on some stream of the bucket in the path. The handler checks each stream.
     Within(Action),
+    /// To read all streams of the bucket in the path.
+    AllStreams,
     /// To read the listed streams.
     Listing,
     /// To read the streams that the query of a change feed selects.
@@ -142,6 +144,11 @@ impl Route {
         matches!(self.name, "metrics" | "stats" | "me" | "console")
     }
 
+    /// Whether the route shows or changes the limits or the usage of a bucket.
+    pub(super) fn is_of_limits(&self) -> bool {
+        matches!(self.path, "/-/limits/{bucket}" | "/-/usage/{bucket}")
+    }
+
     /// Runs the handler of this route.
     pub(super) fn answer<'a>(&self, call: Call<'a>, target: Target<'a>) -> Answering<'a> {
         match (self.handler, target) {
@@ -208,6 +215,9 @@ impl Permission {
                 let discards = surface.publish_discards();
                 let action = if discards { Action::Snapshot } else { Action::Publish };
                 (action, Subject::Stream(name))
+            }
+            (Self::AllStreams, Target::BucketResource { bucket, .. }) => {
+                (Action::Read, Subject::Listing(bucket, ""))
             }
             (Self::Listing, target) => {
                 let bucket = match target {

@@ -2,6 +2,7 @@
 //! `OpenAPI`. Requests that match no row are refused, so no route can lack a permission.
 
 mod buckets;
+mod limits;
 mod multi;
 mod server;
 mod streams;
@@ -12,11 +13,21 @@ use super::route::Route;
 /// The table, the busiest routes first. HEAD works wherever GET does.
 pub(super) static ROUTES: &[&Route] = &joined::<{ rows() }>();
 
-const PARTS: [&[Route]; 5] =
-    [streams::ROUTES, multi::ROUTES, buckets::ROUTES, subscriptions::ROUTES, server::ROUTES];
+const PARTS: [&[Route]; 6] = [
+    streams::ROUTES,
+    multi::ROUTES,
+    buckets::ROUTES,
+    subscriptions::ROUTES,
+    limits::ROUTES,
+    server::ROUTES,
+];
 
 const fn rows() -> usize {
-    PARTS[0].len() + PARTS[1].len() + PARTS[2].len() + PARTS[3].len() + PARTS[4].len()
+    let (mut rows, mut part) = (0, 0);
+    while part < PARTS.len() {
+        (rows, part) = (rows + PARTS[part].len(), part + 1);
+    }
+    rows
 }
 
 const fn joined<const N: usize>() -> [&'static Route; N] {

@@ -14,6 +14,7 @@ mod identity;
 mod link;
 mod monitor;
 mod pool;
+mod reads;
 mod response;
 mod serve;
 mod upload;

@@ -6,4 +6,5 @@ pub(super) mod metadata;
 pub(super) mod page;
 pub(super) mod producer;
 pub(super) mod scan;
+pub(super) mod usage;
 pub(super) mod watch;

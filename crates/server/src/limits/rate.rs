@@ -9,7 +9,7 @@ use std::hash::{BuildHasher as _, RandomState};
 use std::net::IpAddr;
 use std::time::Duration;
 
-use headwater_core::ids::NodeTime;
+use headwater_core::ids::{BucketId, NodeTime};
 use headwater_uplink::wire::{RateKey, Shortage, Tokens};
 use parking_lot::Mutex;
 
@@ -31,91 +31,115 @@ pub(crate) fn rate_key_at(address: IpAddr) -> RateKey {
     })
 }
 
-/// The buckets: for each client the time at which its bucket is full, in nanoseconds of node time.
+/// What a request counts for.
+#[derive(Debug, Clone)]
+pub(crate) enum RateSubject {
+    Client(RateKey),
+    /// A bucket of streams that has a rate limit.
+    Bucket(BucketId),
+}
+
+/// A request, or its later appends, above a rate limit.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct RateLimited {
+    pub(crate) shortage: Shortage,
+    pub(crate) rate: Rate,
+    /// Whether it is the limit of a [`RateSubject::Bucket`].
+    pub(crate) is_of_bucket: bool,
+}
+
+impl RateLimited {
+    /// Fails if there is a shortage.
+    pub(crate) fn check(
+        shortage: Option<Shortage>,
+        rate: Rate,
+        is_of_bucket: bool,
+    ) -> Result<(), Self> {
+        shortage.map_or(Ok(()), |shortage| Err(Self { shortage, rate, is_of_bucket }))
+    }
+}
+
+/// A rate limit as times, in nanoseconds.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Refill {
+    token_ns: u64,
+    /// The time in which an empty bucket becomes full.
+    burst_ns: u64,
+}
+
+impl Refill {
+    pub(crate) fn new(rate: Rate) -> Self {
+        let token_ns = 1_000_000_000 / u64::from(rate.per_second.get());
+        Self { token_ns, burst_ns: token_ns * u64::from(rate.burst.get()) }
+    }
+
+    /// Takes the tokens of a request from the bucket that is full at `full_at`, in nanoseconds of
+    /// node time. `None` if it had all that the request needs.
+    pub(crate) fn count(
+        self,
+        full_at: &mut u64,
+        now: NodeTime,
+        tokens: Tokens,
+    ) -> Option<Shortage> {
+        let debt_ns = full_at.saturating_sub(nanoseconds(now));
+        let shortage = match tokens {
+            Tokens::Request => {
+                let wait_ns = debt_ns.saturating_sub(self.burst_ns - self.token_ns);
+                (wait_ns > 0).then(|| Shortage { admitted: 0, wait: Duration::from_nanos(wait_ns) })
+            }
+            Tokens::Appends(appends) | Tokens::AtomicAppends(appends) => {
+                let admitted = appends.min(self.available(debt_ns).saturating_add(1));
+                let wait = Duration::from_nanos(self.time_ns(appends - admitted));
+                (admitted < appends).then_some(Shortage { admitted, wait })
+            }
+            Tokens::Reads(_) => None,
+            Tokens::Refund(tokens) => {
+                *full_at = full_at.saturating_sub(self.time_ns(tokens));
+                return None;
+            }
+        };
+        let taken_ns = self.time_ns(tokens.taken(shortage));
+        *full_at = (*full_at).max(nanoseconds(now)).saturating_add(taken_ns);
+        shortage
+    }
+
+    /// The number of tokens in a bucket that is full after `debt_ns`.
+    fn available(self, debt_ns: u64) -> usize {
+        let tokens = self.burst_ns.saturating_sub(debt_ns).checked_div(self.token_ns);
+        tokens.and_then(|tokens| usize::try_from(tokens).ok()).unwrap_or(usize::MAX)
+    }
+
+    /// The time in which a bucket gets this many tokens.
+    fn time_ns(self, tokens: usize) -> u64 {
+        self.token_ns.saturating_mul(tokens as u64)
+    }
+}
+
+fn nanoseconds(time: NodeTime) -> u64 {
+    time.0.saturating_mul(1_000_000)
+}
+
+/// The buckets: for each client the time at which its bucket is full.
 #[derive(Debug)]
 pub(crate) struct Rates {
-    token_ns: u64,
-    /// How far in the future that time may be for a request to be accepted.
-    debt_max_ns: u64,
+    refill: Refill,
     parts: [Mutex<HashMap<RateKey, u64>>; PARTS],
     hasher: RandomState,
 }
 
 impl Rates {
     pub(super) fn new(rate: Rate) -> Self {
-        let token_ns = 1_000_000_000 / u64::from(rate.per_second.get());
-        Self {
-            token_ns,
-            debt_max_ns: token_ns * u64::from(rate.burst.get() - 1),
-            parts: std::array::from_fn(|_| Mutex::default()),
-            hasher: RandomState::new(),
-        }
+        let parts = std::array::from_fn(|_| Mutex::default());
+        Self { refill: Refill::new(rate), parts, hasher: RandomState::new() }
     }
 
     /// Takes the tokens of a request. `None` if the client had all that it needs.
     pub(crate) fn count(&self, client: RateKey, now: NodeTime, tokens: Tokens) -> Option<Shortage> {
-        match tokens {
-            Tokens::Request => {
-                self.take(client, now).err().map(|wait| Shortage { admitted: 0, wait })
-            }
-            Tokens::Appends(appends) | Tokens::AtomicAppends(appends) => {
-                let admitted = appends.min(self.available(client, now).saturating_add(1));
-                if admitted == appends || matches!(tokens, Tokens::Appends(_)) {
-                    self.charge(client, now, admitted.saturating_sub(1));
-                }
-                let wait = self.refill_time(appends - admitted);
-                (admitted < appends).then_some(Shortage { admitted, wait })
-            }
-            Tokens::Reads(streams) => {
-                self.charge(client, now, streams.saturating_sub(1));
-                None
-            }
-            Tokens::Refund(tokens) => {
-                if let Some(full_at) = self.part(client).lock().get_mut(&client) {
-                    *full_at = full_at.saturating_sub(self.token_ns.saturating_mul(tokens as u64));
-                }
-                None
-            }
-        }
-    }
-
-    /// Takes a token. The error is the time until the next one.
-    fn take(&self, client: RateKey, now: NodeTime) -> Result<(), Duration> {
-        let now_ns = now.0.saturating_mul(1_000_000);
         let mut part = self.part(client).lock();
-        let known = part.get(&client).copied();
-        let full_at = known.unwrap_or(0).max(now_ns);
-        let debt_ns = full_at - now_ns;
-        if debt_ns > self.debt_max_ns {
-            return Err(Duration::from_nanos(debt_ns - self.debt_max_ns));
+        if part.len() >= CLIENTS_MAX && !part.contains_key(&client) {
+            make_room(&mut part, nanoseconds(now));
         }
-        if known.is_none() && part.len() >= CLIENTS_MAX {
-            make_room(&mut part, now_ns);
-        }
-        part.insert(client, full_at.saturating_add(self.token_ns));
-        Ok(())
-    }
-
-    /// The number of tokens that a client has.
-    fn available(&self, client: RateKey, now: NodeTime) -> usize {
-        let full_at = self.part(client).lock().get(&client).copied().unwrap_or(0);
-        let debt_ns = full_at.saturating_sub(now.0.saturating_mul(1_000_000));
-        let tokens =
-            (self.debt_max_ns + self.token_ns).saturating_sub(debt_ns).checked_div(self.token_ns);
-        tokens.and_then(|tokens| usize::try_from(tokens).ok()).unwrap_or(usize::MAX)
-    }
-
-    /// Takes more tokens for a request that has taken one, even if the client has fewer.
-    fn charge(&self, client: RateKey, now: NodeTime, tokens: usize) {
-        if let Some(full_at) = self.part(client).lock().get_mut(&client) {
-            let from_ns = (*full_at).max(now.0.saturating_mul(1_000_000));
-            *full_at = from_ns.saturating_add(self.token_ns.saturating_mul(tokens as u64));
-        }
-    }
-
-    /// The time in which a client gets this many tokens.
-    fn refill_time(&self, tokens: usize) -> Duration {
-        Duration::from_nanos(self.token_ns.saturating_mul(tokens as u64))
+        self.refill.count(part.entry(client).or_default(), now, tokens)
     }
 
     fn part(&self, client: RateKey) -> &Mutex<HashMap<RateKey, u64>> {
@@ -146,6 +170,13 @@ mod tests {
     fn rates(per_second: u32, burst: u32) -> Rates {
         let number = |n| NonZeroU32::new(n).unwrap();
         Rates::new(Rate { per_second: number(per_second), burst: number(burst) })
+    }
+
+    impl Rates {
+        /// Takes a token. The error is the time until the next one.
+        fn take(&self, client: RateKey, now: NodeTime) -> Result<(), Duration> {
+            self.count(client, now, Tokens::Request).map_or(Ok(()), |shortage| Err(shortage.wait))
+        }
     }
 
     fn client(n: u32) -> RateKey {

@@ -138,8 +138,13 @@ async fn work(context: WorkerContext) {
     // A task of its own, so that a commit does not poll anything else.
     let _pump = tokio::spawn(wake(Arc::clone(&app)));
     let _uplink = tokio::spawn(Arc::clone(&app).keep_uplink());
+    let _reports = tokio::spawn(Arc::clone(&app).keep_reporting_reads());
+    let serving = async {
+        serve(&app, &table, sockets, tls, draining).await;
+        app.report_last_reads().await;
+    };
     tokio::select! {
-        () = serve(&app, &table, sockets, tls, draining) => {}
+        () = serving => {}
         () = check_timeouts(&app, &table) => {}
         _ = cut.wait_for(|cut| *cut) => {}
     }

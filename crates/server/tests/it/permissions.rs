@@ -123,6 +123,9 @@ fn operations(server: &Headwater) -> Vec<Operation> {
             let needs = needs.find(|needs| !needs.is_empty()).cloned().unwrap_or_else(|| {
                 panic!("docs/access.md says nothing of {method} {template}");
             });
+            // Limits belong to a bucket, but only the operator of the server changes them.
+            let about =
+                if template.starts_with("/-/limits/") && at > 0 { About::Node } else { about };
             let (method, path) = (method.to_uppercase(), path.clone());
             all.push(Operation { method, path, needs, about });
         }

@@ -11,19 +11,19 @@ use serde_json::{Value, json};
 
 use crate::support::{Connection, Headwater, Request, delete, eventually, get, post, put};
 
-const ROOT: &str = "a-root-key-that-only-tests-have-0123456789";
+pub(crate) const ROOT: &str = "a-root-key-that-only-tests-have-0123456789";
 
-fn server(anonymous: &str, conceal: bool) -> Headwater {
+pub(crate) fn server(anonymous: &str, conceal: bool) -> Headwater {
     let anonymous = Scopes::parse(anonymous).unwrap();
     let rules = Rules { root: Some(RootKey(hash(ROOT))), anonymous, conceal, jwt: None };
     Headwater::with(|config| config.auth = Some(rules))
 }
 
-fn bearer(request: Request, token: &str) -> Request {
+pub(crate) fn bearer(request: Request, token: &str) -> Request {
     request.header("Authorization", format!("Bearer {token}"))
 }
 
-fn key(server: &Headwater, scopes: &[&str]) -> (String, String) {
+pub(crate) fn key(server: &Headwater, scopes: &[&str]) -> (String, String) {
     let body = json!({ "scopes": scopes }).to_string();
     let made = server.send(bearer(post("/-/keys").json(body), ROOT)).expect(201).value();
     let text = |name: &str| made[name].as_str().unwrap().to_owned();

@@ -106,6 +106,7 @@ impl History {
     /// Continues with the state found after a restart. `reads` has the TTLs that recovery extended.
     pub(crate) fn restart(&mut self, mut model: Model) {
         model.subscriptions.values_mut().for_each(|it| it.wakes.is_starting = true);
+        model.accounts.values_mut().for_each(|it| it.unlogged_read_bytes = 0);
         self.base.clone_from(&model);
         self.live = model;
         self.ops.clear();
@@ -119,7 +120,9 @@ impl History {
         let stream = |name: &StreamName| Key::Stream(name.clone());
         match change {
             Change::Subscription(name, _) => vec![Key::Subscription(name.clone())],
+            Change::ReadsLogged(..) => Vec::new(),
             Change::BucketCreated(bucket, _)
+            | Change::LimitsSet(bucket, _)
             | Change::DefaultRuleSet(bucket, _)
             | Change::BucketDeleted(bucket) => {
                 vec![Key::Bucket(bucket.clone())]

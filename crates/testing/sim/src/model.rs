@@ -15,12 +15,14 @@ use bytes::Bytes;
 use headwater_core::content::ContentType;
 use headwater_core::ids::{BlobId, BucketId, StreamId, StreamName, SubscriptionName};
 use headwater_core::lifetime::Lifetime;
+use headwater_core::limits::BucketLimits;
 use headwater_core::retention_rule::RetentionRule;
 use headwater_core::state::{Digest, Now, ProducerStamp};
 use headwater_core::values::Provenance;
 use headwater_engine::Quotas;
 
 pub(crate) use expect::{Action, Answer, Expect};
+pub(crate) use quota::Account;
 pub(crate) use request::Request;
 pub(crate) use rule::{Kept, Times};
 pub(crate) use subscription::Subscription;
@@ -34,9 +36,10 @@ pub(crate) struct Model {
     pub(crate) buckets: Vec<BucketId>,
     pub(crate) default_rules: BTreeMap<BucketId, RetentionRule>,
     pub(crate) subscriptions: BTreeMap<SubscriptionName, Subscription>,
+    pub(crate) accounts: BTreeMap<BucketId, Account>,
     pub(crate) quotas: Quotas,
     pub(crate) snapshot_grace_ms: u64,
-    /// The limits of each bucket.
+    /// The default limits of each bucket.
     pub(crate) subscriptions_max: usize,
     pub(crate) links_max: Option<usize>,
 }
@@ -115,6 +118,9 @@ pub(crate) struct Origin {
 pub(crate) enum Change {
     BucketCreated(BucketId, RetentionRule),
     DefaultRuleSet(BucketId, RetentionRule),
+    LimitsSet(BucketId, BucketLimits),
+    /// The log has this many further bytes that were sent to readers.
+    ReadsLogged(BucketId, u64),
     RuleSet(StreamName, RetentionRule),
     /// A rule discards the messages before this record.
     Trimmed(StreamName, usize),
@@ -190,6 +196,8 @@ impl Change {
             | Self::Retained { name, .. } => Some(name),
             Self::BucketCreated(..)
             | Self::DefaultRuleSet(..)
+            | Self::LimitsSet(..)
+            | Self::ReadsLogged(..)
             | Self::RuleSet(..)
             | Self::Subscription(..)
             | Self::BucketDeleted(_)
@@ -202,7 +210,9 @@ impl Change {
 
 impl Model {
     pub(crate) fn apply(&mut self, change: &Change) {
+        self.update_account(change);
         match change {
+            Change::LimitsSet(..) | Change::ReadsLogged(..) => {}
             Change::BucketCreated(bucket, rule) => {
                 self.buckets.push(bucket.clone());
                 self.default_rules.insert(bucket.clone(), *rule);

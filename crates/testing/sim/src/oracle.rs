@@ -11,7 +11,7 @@ use headwater_engine::Engine;
 use headwater_storage::{Chunk, Kind, Reader};
 
 use crate::history::History;
-use crate::model::{Life, Model, Stream};
+use crate::model::{Account, Life, Model, Stream};
 
 /// A violated guarantee.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -187,8 +187,26 @@ pub(crate) fn check_metadata(engine: &Engine, model: &Model) -> Check {
                 now.listed
             );
         }
+        check_account(engine, model, bucket)?;
     }
     subscription::check_all(engine, model)
+}
+
+/// Compares the limits and the usage of a bucket.
+fn check_account(engine: &Engine, model: &Model, bucket: &BucketId) -> Check {
+    let stored = engine.with_state(bucket.shard(), |state| {
+        state.bucket(bucket).ok().map(|it| (it.limits(), it.usage.read_bytes))
+    });
+    let counters = engine.bucket_counters(bucket.as_str());
+    let got = stored.zip(counters.map(|it| (it.stored_bytes(), it.appended_bytes())));
+    let Account { limits, appended_bytes, read_bytes, .. } = model.account(bucket);
+    let expected = Some(((limits, read_bytes), (model.bytes_in(bucket), appended_bytes)));
+    if got != expected {
+        return violation!(
+            "{bucket:?} has limits, and read, stored and appended bytes {got:?}, not {expected:?}"
+        );
+    }
+    Ok(())
 }
 
 /// Reads a range of records, and compares bytes, boundaries and record numbers.

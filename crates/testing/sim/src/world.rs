@@ -19,6 +19,7 @@ mod requests;
 mod rot;
 mod script;
 mod sometimes;
+mod usage;
 mod wakes;
 mod webhooks;
 mod workers;

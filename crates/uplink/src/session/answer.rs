@@ -13,7 +13,7 @@ use headwater_engine::{MultiOutcome, PendingOutcome};
 
 use super::Host;
 use crate::wire::{AccessVersion, Answer, Call, Location, Lookup, Query, Refused, ToStandby};
-use crate::{Cause, Fault, PIECE_BYTES_MAX};
+use crate::{Cause, Fault, PIECE_BYTES_MAX, reads};
 
 /// A call that is being answered.
 pub(super) struct Caller<H: Host> {
@@ -72,7 +72,16 @@ impl<H: Host> Caller<H> {
             }
             Call::Rate(client, tokens) => Ok(Answer::Rate(self.host.take_tokens(client, tokens))),
             Call::Confirm => Ok(engine.access_durable().await.map(|()| Answer::Done)?),
-            Call::Join(..) | Call::AwaitCreation(..) => unreachable!("the session handles these"),
+            Call::BucketRate(bucket, tokens) => {
+                Ok(Answer::Rate(self.host.take_bucket_tokens(&bucket, tokens)))
+            }
+            Call::CountReads(counts) => {
+                reads::add(engine, counts);
+                Ok(Answer::Done)
+            }
+            Call::Join(..) | Call::JoinBucket(_) | Call::AwaitCreation(..) => {
+                unreachable!("the session handles these")
+            }
         }
     }
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use headwater_core::command::Receipt;
-use headwater_core::ids::{Offset, Record, StreamId, StreamName};
+use headwater_core::ids::{BucketId, Offset, Record, StreamId, StreamName};
 use headwater_core::multi_append::StreamAppend;
 use headwater_core::refusal::Refusal;
 use headwater_core::stream::append::Append;
@@ -53,6 +53,9 @@ pub trait Host: Send + Sync + 'static {
 
     /// Applies the rate limit. `None` if the client had all tokens.
     fn take_tokens(&self, client: RateKey, tokens: Tokens) -> Option<Shortage>;
+
+    /// Applies the rate limit of a bucket. `None` if it had all tokens, or has no limit.
+    fn take_bucket_tokens(&self, bucket: &BucketId, tokens: Tokens) -> Option<Shortage>;
 
     /// Finds a retained message boundary. `None` if no message starts at an offset.
     fn locate(

@@ -2,6 +2,7 @@
 //! the same `PROTOCOL`, so these never change. `GOLDEN=write` adds the file of a new protocol.
 
 use std::fmt::Write as _;
+use std::num::NonZeroU32;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,6 +15,7 @@ use headwater_core::ids::{SubscriptionName, WallTime};
 use headwater_core::invalid::{Invalid, code};
 use headwater_core::json::Messages;
 use headwater_core::lifetime::{ExpiresAt, Lifetime, Ttl};
+use headwater_core::limits::Rate;
 use headwater_core::multi_append::{MultiAppend, NewStream, StreamAppend};
 use headwater_core::position::ReadTag;
 use headwater_core::refusal::Refusal;
@@ -22,7 +24,9 @@ use headwater_core::stream::append::Append;
 use headwater_core::stream::condition::{Conditions, IfMatch, Tag};
 use headwater_core::stream::read::StreamMetadata;
 use headwater_core::values::{Life, ProducerStamp, Provenance, Snapshot, Volatile, WaitsFor};
-use headwater_uplink::wire::{AccessUpdate, AccessVersion, Answer, Call, Hello, Location, Lookup};
+use headwater_uplink::wire::{
+    AccessUpdate, AccessVersion, Answer, BucketAccess, Call, Hello, Location, Lookup,
+};
 use headwater_uplink::wire::{PROTOCOL, Piece, Query, RateKey, Refused, Shortage, Tokens};
 use headwater_uplink::wire::{ToOwner, ToStandby, Welcome};
 use headwater_uplink::{Cause, Fault, codec};
@@ -95,6 +99,9 @@ fn calls() -> Vec<Call> {
         Call::AwaitCreation(bucket(), vec![name()]),
         Call::Append(append(Body::Message("m".into())), conditions.clone()),
         Call::MultiAppend(MultiAppend { bucket: bucket(), appends, is_atomic: true }),
+        Call::BucketRate(bucket(), Tokens::Request),
+        Call::JoinBucket(bucket()),
+        Call::CountReads(vec![(bucket(), 300)]),
     ]
 }
 
@@ -166,6 +173,7 @@ fn results() -> Vec<Result<Answer, Fault>> {
         Err(Fault::Failed(Cause::Unavailable)),
         Err(Fault::Interrupted(Cause::Stopped)),
         Err(Fault::Unsent),
+        Err(Fault::BucketReaderLimit(3)),
     ]
 }
 
@@ -178,7 +186,9 @@ fn access() -> AccessUpdate {
         created_at: NodeTime(3),
         expires_at: Some(WallTime(4)),
     };
-    let (keys, buckets) = (vec![(key.id, Some(key))], vec![(bucket(), Some(WallTime(5)))]);
+    let rate = Some(Rate { per_second: NonZeroU32::MIN, burst: NonZeroU32::MAX });
+    let access = BucketAccess { created_at: WallTime(5), rate, has_reader_limit: true };
+    let (keys, buckets) = (vec![(key.id, Some(key))], vec![(bucket(), Some(access))]);
     AccessUpdate { version: VERSION, is_complete: true, keys, buckets }
 }
 
@@ -201,7 +211,8 @@ fn each_message_has_the_bytes_of_its_protocol() {
         line(&mut out, &welcome);
     }
     let calls = calls().into_iter().map(|call| ToOwner::Call(1, Some(VERSION), call));
-    for message in calls.chain([ToOwner::Leave(ID, 2), ToOwner::Cancel(3), ToOwner::Ping(time)]) {
+    let leaves = [ToOwner::Leave(ID, 2), ToOwner::LeaveBucket(bucket(), 2)];
+    for message in calls.chain(leaves).chain([ToOwner::Cancel(3), ToOwner::Ping(time)]) {
         line(&mut out, &message);
     }
     let others = [

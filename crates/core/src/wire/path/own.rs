@@ -54,6 +54,8 @@ fn of_bucket(rest: &str) -> Result<Option<Target<'static>>, Invalid> {
         ["append", bucket] => ("/-/append/{bucket}", bucket),
         ["read", bucket] => ("/-/read/{bucket}", bucket),
         ["changes", bucket] => ("/-/changes/{bucket}", bucket),
+        ["limits", bucket] => ("/-/limits/{bucket}", bucket),
+        ["usage", bucket] => ("/-/usage/{bucket}", bucket),
         ["retention-rule", bucket] => ("/-/retention-rule/{bucket}", bucket),
         ["subscriptions", bucket, ref rest @ ..] => {
             return subscriptions(id(bucket)?, rest.first().copied());

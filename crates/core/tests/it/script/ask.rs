@@ -9,6 +9,7 @@ use headwater_core::content::ContentType;
 use headwater_core::ids::{
     BlobId, NodeTime, Offset, Record, ShardNo, StreamId, StreamName, SubscriptionName,
 };
+use headwater_core::limits::Limit;
 use headwater_core::multi_append::MultiDecision;
 use headwater_core::refusal::Refusal;
 use headwater_core::state::{Digest, ProducerStamp, State};
@@ -21,8 +22,10 @@ use headwater_core::stream::fork::{Anchor, Fork};
 use headwater_core::stream::read::Start;
 use headwater_core::stream::retention::Retain;
 use headwater_core::stream::snapshot::Publish;
+use headwater_core::values::StoredUsage;
 use headwater_core::values::WaitsFor;
 use headwater_core::wire::headers::{Fields, STREAM_EXPECTED_OFFSET};
+use headwater_core::wire::limits;
 use headwater_core::wire::multi::parse_append;
 use headwater_core::wire::query::{OffsetToken, ReadQuery};
 use http::{HeaderMap, HeaderValue, header};
@@ -87,6 +90,7 @@ impl Session {
             "list" => self.list(&mut words),
             "buckets" => self.buckets(&mut words),
             "stat" => self.stat(words.next()),
+            "account" => self.account(words.next()),
             "head" => self.head(&words.stream()),
             "read" => self.read(&mut words),
             "snapshot" | "delete-snapshot" => self.snapshot(verb, &mut words),
@@ -136,6 +140,14 @@ impl Session {
             "bucket" => Command::CreateBucket(bucket_id(words.next()), words.rule()),
             "default-rule" => {
                 Command::SetDefaultRule(bucket_id(words.next()), words.rule().unwrap())
+            }
+            "limits" => {
+                let changes = limits::parse(words.take("body").unwrap().as_bytes());
+                Command::SetLimits(bucket_id(words.next()), changes.expect(words.place))
+            }
+            "count-reads" => {
+                let bytes = words.number("bytes").unwrap();
+                Command::CountReads(bucket_id(words.next()), bytes)
             }
             "rule" => Command::SetRule(words.stream(), words.rule().unwrap()),
             "apply-rule" => self.due.take().expect(words.place),
@@ -352,6 +364,21 @@ impl Session {
         match found.map(|bucket| (bucket.streams(), bucket.soft_deleted(), bucket.created_at.0)) {
             Ok((streams, held, at)) => {
                 format!("streams={streams} held={} created_at_ms={at}", held.len())
+            }
+            Err(refusal) => self.refuse(&refusal),
+        }
+    }
+
+    /// The limits that a bucket has, and its stored usage.
+    fn account(&mut self, id: &str) -> String {
+        let id = bucket_id(id);
+        let found = self.world.shard(id.shard()).bucket(&id);
+        match found.map(|bucket| (bucket.limits(), bucket.usage)) {
+            Ok((limits, StoredUsage { removed_bytes, read_bytes })) => {
+                let shown =
+                    |limit: Limit| Some(format!(" {}={}", limit.name(), limits.get(limit)?));
+                let limits: String = Limit::ALL.into_iter().filter_map(shown).collect();
+                format!("removed_bytes={removed_bytes} read_bytes={read_bytes}{limits}")
             }
             Err(refusal) => self.refuse(&refusal),
         }

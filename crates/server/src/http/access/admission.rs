@@ -89,7 +89,7 @@ impl App {
             principal?;
             return Ok(Admitted { principal: None, permit: None });
         }
-        self.count_request(head, &principal)?;
+        self.count_request(head, (target, route), &principal)?;
         Ok(Admitted { principal: principal?, permit })
     }
 

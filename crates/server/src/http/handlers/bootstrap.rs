@@ -157,6 +157,7 @@ async fn body(
         return Ok(None);
     }
     app.count_read(&metadata, metadata.tail.since(from));
+    app.count_usage(metadata.name.bucket_str(), blob.as_ref().map_or(0, |(_, len)| *len));
     let mut opening = BytesMut::new();
     match &framing {
         Framing::Multipart(boundary) => boundary.begin_part(&mut opening, snapshot_type(&metadata)),

@@ -49,7 +49,7 @@ pub(crate) async fn show(app: &Arc<App>, head: &Parts, bucket: BucketId) -> Answ
     app.settle_counts().await;
     let metadata = app.engine.lookup_bucket(&bucket).wait().await??;
     let mut shown = [entry(&bucket, &metadata, &app.clock_steps().await?)];
-    add_bytes(app, head, vec![bucket], &mut shown).await?;
+    add_bytes(app, head, &[bucket], &mut shown).await?;
     Ok(respond::json(StatusCode::OK, &shown[0]))
 }
 
@@ -57,11 +57,11 @@ pub(crate) async fn show(app: &Arc<App>, head: &Parts, bucket: BucketId) -> Answ
 async fn add_bytes(
     app: &App,
     head: &Parts,
-    buckets: Vec<BucketId>,
+    buckets: &[BucketId],
     entries: &mut [Value],
 ) -> Result<(), Failure> {
     if query::wants_bytes(head.uri.query())? {
-        let sizes = app.scan(move |engine| engine.scan_bytes(&buckets)).await?.wait().await??;
+        let sizes = app.engine.stored_bytes(buckets).wait().await??;
         entries.iter_mut().zip(sizes).for_each(|(entry, bytes)| entry["bytes"] = bytes.into());
     }
     Ok(())
@@ -126,7 +126,7 @@ async fn not_empty(
 
 impl App {
     /// Makes all counts exact, step by step, so that other requests are served in between.
-    async fn settle_counts(&self) {
+    pub(super) async fn settle_counts(&self) {
         while self.engine.settle_counts() {
             tokio::task::yield_now().await;
         }
@@ -158,7 +158,8 @@ pub(crate) async fn list_buckets(app: &Arc<App>, head: &Parts) -> Answer {
         row
     });
     let mut buckets: Vec<Value> = rows.collect();
-    add_bytes(app, head, found.into_iter().map(|(id, _)| id).collect(), &mut buckets).await?;
+    let ids: Vec<BucketId> = found.into_iter().map(|(id, _)| id).collect();
+    add_bytes(app, head, &ids, &mut buckets).await?;
     let page = json!({
         "prefix": query.prefix,
         "bucket_count": buckets.len(),

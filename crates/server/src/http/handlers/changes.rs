@@ -30,6 +30,7 @@ use crate::http::response::body::Body;
 use crate::http::response::respond::{self, Answer, Failure, Reply};
 use crate::http::response::signals::ConnectionSignals;
 use crate::http::stream::metadata;
+use crate::http::stream::usage::BucketReader;
 use crate::limits::{LiveReaderPermit, MemoryPermit, SMALL_BYTES};
 use crate::metrics::{LiveKind, OpenGuard};
 
@@ -48,7 +49,7 @@ pub(crate) async fn get(app: &Arc<App>, head: &Parts, bucket: BucketId) -> Answe
             Ok(Changes::begin(app, principal(head).cloned(), &bucket, scan).await?.into_reply(app))
         }
         Some(Live::LongPoll) => {
-            let follower = Follower::new(app, head, bucket, query, LiveKind::LongPoll)?;
+            let follower = Follower::new(app, head, bucket, query, LiveKind::LongPoll).await?;
             Box::pin(follower.long_poll(head)).await
         }
         Some(Live::Sse) => {
@@ -56,7 +57,7 @@ pub(crate) async fn get(app: &Arc<App>, head: &Parts, bucket: BucketId) -> Answe
             if let Some(last) = last.filter(|last| !last.is_empty()) {
                 query.after = After::Token(ChangeToken::parse(last)?);
             }
-            Box::pin(Follower::new(app, head, bucket, query, LiveKind::Sse)?.events()).await
+            Box::pin(Follower::new(app, head, bucket, query, LiveKind::Sse).await?.events()).await
         }
     }
 }
@@ -158,11 +159,12 @@ struct Follower {
     polled: Option<(FeedId, Instant)>,
     credential_watch: Option<Box<CredentialWatch>>,
     _permit: LiveReaderPermit,
+    _bucket_reader: BucketReader,
     _counted: OpenGuard,
 }
 
 impl Follower {
-    fn new(
+    async fn new(
         app: &Arc<App>,
         head: &Parts,
         bucket: BucketId,
@@ -171,6 +173,7 @@ impl Follower {
     ) -> Result<Self, Failure> {
         Ok(Self {
             _permit: app.live_permit(head)?,
+            _bucket_reader: app.bucket_reader(bucket.as_str()).await?,
             _counted: OpenGuard::reader(&app.worker_metrics, kind, None),
             watch: app.engine.watch_feed(bucket, query.selection),
             principal: principal(head).cloned(),

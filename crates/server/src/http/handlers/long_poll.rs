@@ -40,6 +40,7 @@ pub(crate) async fn read(
         _ => Some(app.place(&metadata, &start).await?),
     };
     let _permit = app.live_reader_permit(head, metadata.id)?;
+    let _bucket_reader = app.bucket_reader(metadata.name.bucket_str()).await?;
     // After all refusals, as these do not extend a sliding TTL.
     app.renew(&metadata).await?;
     let watch = app.watch(metadata.id).await?;

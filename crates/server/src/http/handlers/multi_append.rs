@@ -117,10 +117,10 @@ async fn admit(
     head: &Parts,
     request: &mut MultiAppend,
 ) -> Result<Vec<Option<Map<String, Value>>>, Failure> {
-    let rate_limited = app.count_appends(head, request.appends.len(), request.is_atomic).await?;
+    let rate_limited = app.count_appends(head, request).await?;
     let check = |index: usize, append: &StreamAppend| {
-        if let Some(limited) = rate_limited.as_ref().filter(|limited| index >= limited.admitted) {
-            return Err(limited.failure());
+        if let Some(limited) = rate_limited.filter(|it| index >= it.shortage.admitted) {
+            return Err(limited.into());
         }
         let stream = Subject::Stream(append.name());
         app.check(head, Action::Append, stream)?;

@@ -54,7 +54,7 @@ pub(crate) async fn read(
     let reads = parse_read(&bucket, &app.take_body(body, BODY).await?.bytes, app.salt())?;
     app.bucket_must_exist(&bucket).await?;
     check_bucket()?;
-    app.count_reads(head, reads.len()).await?;
+    app.count_reads(head, &bucket, reads.len()).await?;
     let source = |read| {
         let mut source = Source::new(read);
         if let Err(denied) = app.check(head, Action::Read, Subject::Stream(source.name())) {
@@ -71,7 +71,8 @@ pub(crate) async fn read(
         ));
     };
     let kind = if live == Live::Sse { LiveKind::Sse } else { LiveKind::LongPoll };
-    let watches = Watches::new(app, head, &bucket, (permit, kind), sources.len())?;
+    let permits = (permit, app.bucket_reader(bucket.as_str()).await?);
+    let watches = Watches::new(app, head, &bucket, (permits, kind), sources.len())?;
     let follower = Follower { app: Arc::clone(app), sources, watches, must_reconnect: false };
     match live {
         Live::LongPoll => follower.long_poll(head).await,

@@ -292,7 +292,10 @@ fn problem() -> Value {
             "detail": { "type": "string" },
             "code": { "type": "string", "pattern": "^[A-Z_]+$" },
             "limit": { "type": "integer" },
-            "limit_name": { "type": "string", "description": "The setting that raises the limit." },
+            "limit_name": {
+                "type": "string",
+                "description": "The setting, or the limit of the bucket, that raises the limit.",
+            },
             "request_id": { "type": "string", "description": "Also in the server's log." },
             "effect": { "enum": ["not-applied", "unknown"] },
         },

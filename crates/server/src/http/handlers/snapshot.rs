@@ -272,6 +272,7 @@ async fn view(
         let pieces = room.covering(pieces).await?;
         *reply.body_mut() = Body::bounded(&app.response_memory, room, pieces);
         app.renew(metadata).await?;
+        app.count_usage(metadata.name.bucket_str(), end - start);
     }
     Ok(Some(reply))
 }

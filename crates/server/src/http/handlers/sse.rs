@@ -33,6 +33,7 @@ use crate::http::response::encode::Candidate;
 use crate::http::response::format::Page;
 use crate::http::response::respond::{self, Answer, Failure, Reply};
 use crate::http::stream::metadata::stream_headers;
+use crate::http::stream::usage::BucketReader;
 use crate::http::stream::watch::Watch;
 use crate::limits::{LiveReaderPermit, MemoryPermit, SMALL_BYTES};
 use crate::metrics::{LiveKind, OpenGuard};
@@ -65,6 +66,7 @@ pub(crate) async fn read(
         _ => TextEvents::default(),
     };
     let permit = app.live_reader_permit(head, metadata.id)?;
+    let bucket_reader = app.bucket_reader(metadata.name.bucket_str()).await?;
     // After all refusals, as these do not extend a sliding TTL.
     app.renew(&metadata).await?;
     // The watch begins before the headers are sent, so that the sliding TTL does not run during the
@@ -81,7 +83,8 @@ pub(crate) async fn read(
         Position::Beyond(_) => 0,
     };
     let gzip = Gzip::for_backlog(app, head, &Candidate::new(backlog, &[&metadata.content]));
-    let mut reader = LiveReader::new(app, (watch, permit), metadata, position, query);
+    let mut reader =
+        LiveReader::new(app, (watch, permit, bucket_reader), metadata, position, query);
     if is_relative && let Position::At(_, first) = reader.position {
         reader.end_in_id = reader.records_left.map(|count| first.0.saturating_add(count));
     }
@@ -159,6 +162,7 @@ struct LiveReader {
     app: Arc<App>,
     watch: Watch,
     _permit: LiveReaderPermit,
+    bucket_reader: BucketReader,
     metadata: StreamMetadata,
     position: Position,
     /// The number of records that may still be sent, if the client set a limit.
@@ -206,7 +210,7 @@ fn events_with_progress(
 impl LiveReader {
     fn new(
         app: &Arc<App>,
-        (watch, permit): (Watch, LiveReaderPermit),
+        (watch, permit, bucket_reader): (Watch, LiveReaderPermit, BucketReader),
         metadata: StreamMetadata,
         position: Position,
         query: ReadQuery,
@@ -219,6 +223,7 @@ impl LiveReader {
         Self {
             watch,
             _permit: permit,
+            bucket_reader,
             metadata,
             position,
             records_left: query.max_records,
@@ -333,7 +338,7 @@ impl LiveReader {
         // shared.
         let key = self.records_left.is_none().then(|| self.event_key(offset));
         if let Some(event) = key.as_ref().and_then(|key| self.app.events.get(key)) {
-            self.counted.read(event.to.0.since(offset));
+            self.count_read(event.to.0.since(offset));
             return Ok(Some(self.take(event)));
         }
         // Boxed, since most readers only wait, or send an event that another one has encoded.
@@ -381,7 +386,7 @@ impl LiveReader {
                 }
             }
         }
-        self.counted.read(len);
+        self.count_read(len);
         if let Some(left) = &mut self.records_left {
             *left = left.saturating_sub(page.to.1.0 - record.0);
         }
@@ -391,6 +396,11 @@ impl LiveReader {
             self.app.events.keep(key, event);
         }
         Ok(Some(bytes))
+    }
+
+    fn count_read(&self, bytes: u64) {
+        self.counted.read(bytes);
+        self.bucket_reader.count_usage(&self.app, bytes);
     }
 
     /// Writes a data event that ends at `to`, and its control event.

@@ -4,6 +4,7 @@ use std::io;
 use std::time::Duration;
 
 use headwater_core::invalid::Invalid;
+use headwater_core::limits::{EffectiveLimit, Limit};
 use headwater_core::position::ReadTag;
 use headwater_core::refusal::{Refusal, SubscriptionRefusal};
 use headwater_core::wire::etag::ETag;
@@ -152,10 +153,18 @@ impl Failure {
 
     /// A stream has the most live readers.
     pub(crate) fn many_readers(limit: u64) -> Self {
-        let detail = "The stream has reached its limit of live readers.";
+        Self::reader_limit("stream", limit).named("max-stream-readers")
+    }
+
+    /// A bucket has the most live readers.
+    pub(crate) fn many_bucket_readers(limit: u64) -> Self {
+        Self::reader_limit("bucket", limit).named(Limit::LiveReaders.name())
+    }
+
+    fn reader_limit(subject: &str, limit: u64) -> Self {
+        let detail = format!("The {subject} has reached its limit of live readers.");
         let (status, title) = (StatusCode::TOO_MANY_REQUESTS, "Too many live readers");
         Self::limit(status, "TOO_MANY_READERS", title, detail, limit)
-            .named("max-stream-readers")
             .retry_after(RETRY_AFTER_SECONDS)
     }
 
@@ -343,14 +352,19 @@ pub(crate) fn is_limit(problem: &Problem) -> bool {
         || problem.status == StatusCode::TOO_MANY_REQUESTS
 }
 
-/// The setting that raises the limit of a refusal, if there is one.
+/// The setting, or the limit of the bucket, that raises the limit of a refusal.
 fn setting(refusal: &Refusal) -> Option<&'static str> {
+    let name = |limit: &EffectiveLimit, of_server, of_bucket: Limit| {
+        Some(if limit.is_default { of_server } else { of_bucket.name() })
+    };
     match refusal {
         Refusal::StreamLimit { .. } => Some("max-streams"),
-        Refusal::BucketStreamLimit { .. } => Some("max-bucket-streams"),
-        Refusal::BucketBytesLimit { .. } => Some("max-bucket-size"),
-        Refusal::Subscription(refusal) => match **refusal {
-            SubscriptionRefusal::Limit { .. } => Some("max-subscriptions"),
+        Refusal::BucketStreamLimit(limit) => name(limit, "max-bucket-streams", Limit::Streams),
+        Refusal::BucketBytesLimit(limit) => name(limit, "max-bucket-size", Limit::Bytes),
+        Refusal::Subscription(refusal) => match &**refusal {
+            SubscriptionRefusal::Limit(limit) => {
+                name(limit, "max-subscriptions", Limit::Subscriptions)
+            }
             SubscriptionRefusal::LinkLimit { .. } => Some("max-subscription-links"),
             _ => None,
         },

@@ -4,7 +4,7 @@ use std::pin::pin;
 use std::sync::Arc;
 
 use headwater_core::command::Receipt;
-use headwater_core::ids::{Offset, Record, StreamId, StreamName};
+use headwater_core::ids::{BucketId, Offset, Record, StreamId, StreamName};
 use headwater_core::multi_append::StreamAppend;
 use headwater_core::refusal::Refusal;
 use headwater_core::stream::append::Append;
@@ -48,7 +48,11 @@ impl Host for App {
     }
 
     fn take_tokens(&self, client: RateKey, tokens: Tokens) -> Option<Shortage> {
-        Self::take_tokens(self, client, tokens)
+        self.take_client_tokens(client, tokens).err().map(|limited| limited.shortage)
+    }
+
+    fn take_bucket_tokens(&self, bucket: &BucketId, tokens: Tokens) -> Option<Shortage> {
+        Self::take_bucket_tokens(self, bucket.as_str(), tokens)?.err().map(|it| it.shortage)
     }
 
     async fn locate(

@@ -13,12 +13,13 @@ use headwater_core::stream::condition::Conditions;
 use headwater_core::stream::read::StreamMetadata;
 use headwater_core::wire::problem::Effect;
 use headwater_engine::{self as engine, MultiOutcome};
+use headwater_uplink::wire::Tokens;
 use headwater_uplink::wire::{AccessVersion, Answer, Call, Location, Lookup, Piece};
-use headwater_uplink::wire::{RateKey, Shortage, Tokens};
 use headwater_uplink::{AccessCopy, Cause, Client, Fault};
 use parking_lot::Mutex;
 
 use crate::http::response::respond::Failure;
+use crate::limits::{Rate, RateLimited, RateSubject};
 
 /// What to do after an attempt that has changed nothing, in place of its response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -49,11 +50,26 @@ struct State {
     /// See [`UplinkRequest::forbid_retry`].
     is_last_attempt: bool,
     retry: Option<Retry>,
-    /// The client in the rate limit, if there is one, and the tokens that it has spent.
-    rate: Option<Box<(RateKey, usize)>>,
+    rate: Option<Box<RateUse>>,
     /// The body, once it is read.
     body: Bytes,
     is_body_partly_read: bool,
+}
+
+/// The rate limit of a request, and the tokens that the request has spent.
+struct RateUse {
+    subject: RateSubject,
+    rate: Rate,
+    spent: usize,
+}
+
+impl RateUse {
+    fn call(&self, tokens: Tokens) -> Call {
+        match &self.subject {
+            RateSubject::Client(client) => Call::Rate(*client, tokens),
+            RateSubject::Bucket(bucket) => Call::BucketRate(bucket.clone(), tokens),
+        }
+    }
 }
 
 impl UplinkRequest {
@@ -69,7 +85,7 @@ impl UplinkRequest {
         call: Call,
     ) -> impl Future<Output = Result<Answer, Failure>> + Send {
         let is_write = matches!(call, Call::Append(..) | Call::MultiAppend(_));
-        let confirms = !matches!(call, Call::Rate(..));
+        let confirms = !matches!(call, Call::Rate(..) | Call::BucketRate(..));
         let state = self.state.lock();
         let access = (is_write || !state.is_confirmed).then_some(self.version);
         let reply = state.retry.is_none().then(|| self.client.call(access, call));
@@ -156,24 +172,25 @@ impl UplinkRequest {
         }
     }
 
-    /// Sets the client that the request counts for in the rate limit.
-    pub(in crate::http) fn set_rate_key(&self, client: RateKey) {
-        self.state.lock().rate = Some(Box::new((client, 0)));
+    /// Sets the rate limit in which the request counts.
+    pub(in crate::http) fn set_rate_limit(&self, subject: RateSubject, rate: Rate) {
+        self.state.lock().rate = Some(Box::new(RateUse { subject, rate, spent: 0 }));
     }
 
-    /// Applies the owner's rate limit, if there is one. `None` if the client had all tokens.
+    /// Takes tokens at the owner, if the request has a rate limit.
     pub(in crate::http) async fn take_tokens(
         &self,
         tokens: Tokens,
-    ) -> Result<Option<Shortage>, Failure> {
-        let Some(client) = self.state.lock().rate.as_ref().map(|it| it.0) else { return Ok(None) };
-        let Answer::Rate(shortage) = self.call(Call::Rate(client, tokens)).await? else {
+    ) -> Result<Result<(), RateLimited>, Failure> {
+        let call = self.state.lock().rate.as_ref().map(|it| it.call(tokens));
+        let Some(call) = call else { return Ok(Ok(())) };
+        let Answer::Rate(shortage) = self.call(call).await? else {
             return Err(self.failure(Fault::Unanswered));
         };
-        if let Some(rate) = &mut self.state.lock().rate {
-            rate.1 += tokens.taken(shortage);
-        }
-        Ok(shortage)
+        Ok(self.state.lock().rate.as_mut().map_or(Ok(()), |it| {
+            it.spent += tokens.taken(shortage);
+            RateLimited::check(shortage, it.rate, matches!(it.subject, RateSubject::Bucket(_)))
+        }))
     }
 
     /// Keeps the body for another attempt. `None` when its reading begins.
@@ -218,8 +235,8 @@ impl UplinkRequest {
                 !(state.may_have_written || state.is_last_attempt || state.is_body_partly_read);
             (state.retry.filter(|_| can_retry)?, body, state.rate.take())
         };
-        if let Some((client, spent @ 1..)) = rate.map(|rate| *rate) {
-            drop(Box::pin(self.client.call(None, Call::Rate(client, Tokens::Refund(spent)))).await);
+        if let Some(rate) = rate.filter(|rate| rate.spent > 0) {
+            drop(Box::pin(self.client.call(None, rate.call(Tokens::Refund(rate.spent)))).await);
         }
         Some((retry, body))
     }
@@ -261,6 +278,7 @@ fn response(fault: Fault, may_have_written: bool) -> Failure {
         Fault::Refused(refusal) => refusal.into(),
         Fault::Discarded | Fault::AccessChanged => Failure::unsettled(),
         Fault::ReaderLimit(limit) => Failure::many_readers(limit),
+        Fault::BucketReaderLimit(limit) => Failure::many_bucket_readers(limit),
         Fault::WatchLimit(limit) => {
             Failure::busy("Standbys watch too many streams.", limit).named("max-watches")
         }

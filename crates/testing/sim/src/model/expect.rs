@@ -121,7 +121,9 @@ impl Model {
                 let created = Change::BucketCreated(bucket.clone(), rule.unwrap_or_default());
                 Ok((Answer::BucketCreated, created).into())
             }
-            Command::DeleteBucket(bucket) | Command::SetDefaultRule(bucket, _)
+            Command::DeleteBucket(bucket)
+            | Command::SetDefaultRule(bucket, _)
+            | Command::SetLimits(bucket, _)
                 if !self.has_bucket(bucket) =>
             {
                 Err("BUCKET_NOT_FOUND")
@@ -129,6 +131,12 @@ impl Model {
             Command::SetDefaultRule(bucket, rule) => {
                 let change = Change::DefaultRuleSet(bucket.clone(), *rule);
                 let change = (self.default_rule(bucket) != *rule).then_some(change);
+                Ok(Expect { answer: Answer::Done, change })
+            }
+            Command::SetLimits(bucket, changes) => {
+                let before = self.account(bucket).limits;
+                let limits = before.with(changes.iter().copied());
+                let change = (limits != before).then(|| Change::LimitsSet(bucket.clone(), limits));
                 Ok(Expect { answer: Answer::Done, change })
             }
             Command::SetRule(name, rule) => self.live(name, age).map(|stream| {
@@ -156,7 +164,11 @@ impl Model {
                 let (name, json) = (set.name.clone(), set.json.clone());
                 (Answer::Done, Change::AttributesSet { name, json, at }).into()
             }),
-            Command::Renew(_) | Command::Expire(_) | Command::Purge(_) | Command::StepClock(_) => {
+            Command::CountReads(..)
+            | Command::Renew(_)
+            | Command::Expire(_)
+            | Command::Purge(_)
+            | Command::StepClock(_) => {
                 unreachable!("the engine's own business")
             }
             Command::If(_)

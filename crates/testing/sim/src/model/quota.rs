@@ -1,10 +1,56 @@
-//! Quotas, counted anew for each change.
+//! Limits and usage of buckets. Stored bytes are counted anew for each change.
 
 use headwater_core::ids::BucketId;
+use headwater_core::limits::{BucketLimits, Limit};
 
 use super::{Change, Model, Stream};
 
+/// The limits and the counters of a bucket.
+#[derive(Debug, Clone, Copy, Default)]
+pub(crate) struct Account {
+    pub(crate) limits: BucketLimits,
+    pub(crate) appended_bytes: u64,
+    pub(crate) read_bytes: u64,
+    /// Reads that the engine has only in memory. A restart forgets them.
+    pub(crate) unlogged_read_bytes: u64,
+}
+
 impl Model {
+    pub(crate) fn account(&self, bucket: &BucketId) -> Account {
+        self.accounts.get(bucket).copied().unwrap_or_default()
+    }
+
+    /// The value of a limit that applies to a bucket.
+    pub(super) fn limit(&self, bucket: &BucketId, limit: Limit) -> Option<u64> {
+        self.account(bucket).limits.get(limit).or(match limit {
+            Limit::Streams => self.quotas.bucket_streams_max,
+            Limit::Bytes => self.quotas.bucket_bytes_max,
+            Limit::Subscriptions => Some(self.subscriptions_max as u64),
+            Limit::RequestRate | Limit::RequestBurst | Limit::LiveReaders => None,
+        })
+    }
+
+    pub(super) fn update_account(&mut self, change: &Change) {
+        let mut update = |bucket: &BucketId, update: &dyn Fn(&mut Account)| {
+            update(self.accounts.entry(bucket.clone()).or_default());
+        };
+        match change {
+            Change::BucketDeleted(bucket) => update(bucket, &|it| *it = Account::default()),
+            Change::LimitsSet(bucket, limits) => update(bucket, &|it| it.limits = *limits),
+            Change::ReadsLogged(bucket, bytes) => update(bucket, &|it| {
+                (it.read_bytes, it.unlogged_read_bytes) = (it.read_bytes + bytes, 0);
+            }),
+            Change::Created(name, stream) => {
+                update(&name.bucket(), &|it| it.appended_bytes += stream.own_bytes());
+            }
+            Change::Appended { name, appended, .. } => {
+                let bytes: usize = appended.messages.iter().map(bytes::Bytes::len).sum();
+                update(&name.bucket(), &|it| it.appended_bytes += bytes as u64);
+            }
+            _ => {}
+        }
+    }
+
     /// The error code of a change that a quota forbids.
     pub(super) fn over_quota(&self, change: &Change) -> Option<&'static str> {
         let reached = |max: Option<u64>, used: u64| max.is_some_and(|max| used >= max);
@@ -13,7 +59,10 @@ impl Model {
                 return Some("STREAM_LIMIT");
             }
             Change::Created(name, _)
-                if reached(self.quotas.bucket_streams_max, self.bucket(&name.bucket()).0) =>
+                if reached(
+                    self.limit(&name.bucket(), Limit::Streams),
+                    self.bucket(&name.bucket()).0,
+                ) =>
             {
                 return Some("BUCKET_STREAM_LIMIT");
             }
@@ -27,16 +76,16 @@ impl Model {
             }
             _ => return None,
         };
-        let max = self.quotas.bucket_bytes_max?;
+        let max = self.limit(&name.bucket(), Limit::Bytes)?;
         (self.bytes_in(&name.bucket()) + needed > max).then_some("BUCKET_BYTES_LIMIT")
     }
 
     /// Wake events may fill a bucket to twice its quota.
     pub(crate) fn has_room_for_event(&self, bucket: &BucketId) -> bool {
-        self.quotas.bucket_bytes_max.is_none_or(|max| self.bytes_in(bucket) < 2 * max)
+        self.limit(bucket, Limit::Bytes).is_none_or(|max| self.bytes_in(bucket) < 2 * max)
     }
 
-    fn bytes_in(&self, bucket: &BucketId) -> u64 {
+    pub(crate) fn bytes_in(&self, bucket: &BucketId) -> u64 {
         let here = self.streams.iter().filter(|(name, _)| name.bucket_str() == bucket.as_str());
         here.map(|(_, stream)| stream.own_bytes() + stream.snapshot_bytes()).sum()
     }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use headwater_core::ids::{StreamName, SubscriptionName};
+use headwater_core::limits::Limit;
 use headwater_core::position::OffsetToken;
 use headwater_core::subscription::{Ack, Fence, Update};
 use headwater_core::values::{Destination, Progress, SubscriptionConfig};
@@ -77,7 +78,8 @@ impl Model {
         name: &SubscriptionName,
         config: &SubscriptionConfig,
     ) -> Coded<Subscription> {
-        if self.subscriptions_in(name.bucket()).count() >= self.subscriptions_max {
+        let count = self.subscriptions_in(name.bucket()).count() as u64;
+        if self.limit(name.bucket(), Limit::Subscriptions).is_some_and(|max| count >= max) {
             return Err("SUBSCRIPTION_LIMIT");
         }
         let mut new = Subscription {

@@ -385,6 +385,7 @@ fn depends_on(model: &Model, command: &Command, answer: &Answer) -> Vec<Key> {
         (
             Command::CreateBucket(bucket, _)
             | Command::SetDefaultRule(bucket, _)
+            | Command::SetLimits(bucket, _)
             | Command::DeleteBucket(bucket),
             _,
         ) => {

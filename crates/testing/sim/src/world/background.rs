@@ -110,6 +110,9 @@ impl World {
         let change = match (group.ended(), &group.entries[0].entry) {
             (Some(id), _) => self.check_end(id, cause)?,
             (_, Entry::Trimmed { id, offset, .. }) => self.check_trim(*id, offset.0)?,
+            (_, Entry::UsageAdded { bucket, usage }) => {
+                self.check_logged_reads(bucket, usage.read_bytes)?
+            }
             _ => return Ok(()),
         };
         self.trace.line(format_args!("  {change:?}, queued as {}", group.lsn.0));

@@ -91,7 +91,7 @@ impl World {
     pub(super) fn stop_cleanly(&mut self) -> Check<bool> {
         self.trace.line(format_args!("clean stop"));
         let engine = self.engine();
-        if let Err(error) = engine.seal() {
+        if let Err(error) = self.seal()? {
             self.failed("sealing", &error)?;
             if !self.down {
                 return violation!("a clean stop ran out of room: {error}");

@@ -110,7 +110,9 @@ impl World {
                 let (name, request) = self.workload.request(&self.history.live);
                 self.request(&name, &request)
             }
-            15..=19 => {
+            15 if self.rng.one_in(2) => self.change_limits(),
+            15 => self.count_reads(),
+            16..=19 => {
                 let action = self.workload.change_rule(&self.history.live);
                 self.submit(action)
             }

@@ -13,7 +13,7 @@ impl World {
         }
         self.check()?;
         let engine = self.engine();
-        if let Err(error) = engine.seal() {
+        if let Err(error) = self.seal()? {
             return violation!("the last stop failed: {error}");
         }
         self.clients.disconnect(engine.positions().0);

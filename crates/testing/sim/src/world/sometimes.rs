@@ -1,7 +1,7 @@
 //! The rare events that simulations count.
 
 /// Rare events that a large number of seeds must reach. Without them, a run proves little.
-pub const SOMETIMES: [&str; 91] = [
+pub const SOMETIMES: [&str; 92] = [
     "ack inside a message",
     "ack skipped a stream",
     "answered after several in one frame",
@@ -51,6 +51,7 @@ pub const SOMETIMES: [&str; 91] = [
     "read before an uncommitted delete",
     "read before an uncommitted trim",
     "read before another uncommitted change",
+    "reads logged",
     "replayed state compared",
     "request refused at the link limit",
     "restarted after the clock was set",

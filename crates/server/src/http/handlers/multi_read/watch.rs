@@ -17,6 +17,7 @@ use super::source::Source;
 use crate::auth::CredentialWatch;
 use crate::http::App;
 use crate::http::response::respond::Failure;
+use crate::http::stream::usage::BucketReader;
 use crate::http::stream::watch::{Creations, Watch};
 use crate::limits::LiveReaderPermit;
 use crate::metrics::{LiveKind, OpenGuard};
@@ -43,7 +44,7 @@ pub(super) struct Watches {
     /// Identifies the bucket for which the permissions were checked.
     bucket_created_at: Option<WallTime>,
     credential: Option<Box<CredentialWatch>>,
-    _held: (LiveReaderPermit, OwnedSemaphorePermit, OpenGuard),
+    _held: ((LiveReaderPermit, BucketReader), OwnedSemaphorePermit, OpenGuard),
 }
 
 impl Watches {
@@ -51,7 +52,7 @@ impl Watches {
         app: &App,
         head: &Parts,
         bucket: &BucketId,
-        (permit, kind): (LiveReaderPermit, LiveKind),
+        (permits, kind): ((LiveReaderPermit, BucketReader), LiveKind),
         sources: usize,
     ) -> Result<Self, Failure> {
         let counted = OpenGuard::reader(&app.worker_metrics, kind, None);
@@ -63,7 +64,7 @@ impl Watches {
             stalled: JoinSet::new(),
             bucket_created_at: app.bucket_created_at(bucket),
             credential: app.credential_watch(head),
-            _held: (permit, app.follow_permit(sources)?, counted),
+            _held: (permits, app.follow_permit(sources)?, counted),
         })
     }
 

@@ -8,7 +8,7 @@ use std::task::{Context, Poll, Waker};
 
 use headwater_core::access::{Key, KeyHash, KeyId, Scopes};
 use headwater_core::command::{Body, Command, Receipt};
-use headwater_core::ids::{NodeTime, Offset, Record, StreamId, StreamName};
+use headwater_core::ids::{BucketId, NodeTime, Offset, Record, StreamId, StreamName};
 use headwater_core::multi_append::StreamAppend;
 use headwater_core::refusal::Refusal;
 use headwater_core::stream::append::Append;
@@ -54,6 +54,10 @@ impl Host for Plain {
     }
 
     fn take_tokens(&self, _: RateKey, _: Tokens) -> Option<Shortage> {
+        None
+    }
+
+    fn take_bucket_tokens(&self, _: &BucketId, _: Tokens) -> Option<Shortage> {
         None
     }
 

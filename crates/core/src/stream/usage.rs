@@ -1,0 +1,53 @@
+//! The stored part of a bucket's usage (`protocol.md` §29). The bytes appended to a stream follow
+//! from its offsets, so an append stores nothing more. The group that removes a stream adds them
+//! to its bucket. The base namespace has no usage.
+
+use crate::decision::{Decision, Receipt, Undecided};
+use crate::entry::{Effects, Entry};
+use crate::ids::{BucketId, Offset};
+use crate::state::{State, Stream, View};
+use crate::values::StoredUsage;
+
+/// Records bytes that were sent to readers.
+pub(crate) fn count_reads(
+    view: &View<'_>,
+    bucket: &BucketId,
+    read_bytes: u64,
+) -> Result<Decision, Undecided> {
+    view.shard(bucket.shard())?.bucket(bucket)?;
+    let entry = added(bucket.clone(), StoredUsage { read_bytes, removed_bytes: 0 });
+    Ok(entry.map_or(Decision::Repeat(Receipt::Done), |entry| {
+        Decision::Write(vec![entry.into()], Receipt::Done)
+    }))
+}
+
+/// The entry that keeps the appended bytes of a stream that is removed, if it has any.
+pub(crate) fn of_removed(stream: &Stream) -> Option<Entry> {
+    let usage = StoredUsage { removed_bytes: stream.appended_bytes(), read_bytes: 0 };
+    added(stream.name.bucket(), usage)
+}
+
+fn added(bucket: BucketId, usage: StoredUsage) -> Option<Entry> {
+    let is_counted = !bucket.is_base() && usage != StoredUsage::default();
+    is_counted.then_some(Entry::UsageAdded { bucket, usage })
+}
+
+impl Stream {
+    /// The bytes of all messages that were written to this stream, including discarded ones. A fork
+    /// or a copy does not count the offsets before its start.
+    pub fn appended_bytes(&self) -> u64 {
+        let copied = || self.rare().map_or(Offset::ZERO, |rare| rare.copy_start);
+        self.tail.0.saturating_sub(self.lineage().map_or_else(copied, |lineage| lineage.end).0)
+    }
+}
+
+impl State {
+    pub(crate) fn apply_usage_added(&mut self, id: &BucketId, more: StoredUsage) -> Effects {
+        if let Some(bucket) = self.buckets.get_mut(id) {
+            let StoredUsage { removed_bytes, read_bytes } = &mut bucket.usage;
+            *removed_bytes = removed_bytes.saturating_add(more.removed_bytes);
+            *read_bytes = read_bytes.saturating_add(more.read_bytes);
+        }
+        Effects::default()
+    }
+}

@@ -1,0 +1,25 @@
+//! `GET /-/usage/{bucket}`: what a bucket has used (`protocol.md` §29).
+
+use headwater_core::ids::BucketId;
+use headwater_core::state::wall_at;
+use http::StatusCode;
+use serde_json::json;
+
+use crate::http::App;
+use crate::http::response::respond::{self, Answer};
+
+pub(crate) async fn show(app: &App, bucket: BucketId) -> Answer {
+    app.settle_counts().await;
+    let usage = app.engine.bucket_usage(&bucket).wait().await??;
+    let shown = json!({
+        "bucket_id": bucket.as_str(),
+        "created_at_ms": wall_at(&app.clock_steps().await?, usage.created_at).0,
+        "streams": usage.streams,
+        "stored_bytes": usage.stored_bytes,
+        "appended_bytes": usage.appended_bytes,
+        "read_bytes": usage.read_bytes,
+        "live_readers": usage.live_readers,
+        "subscriptions": usage.subscriptions,
+    });
+    Ok(respond::json(StatusCode::OK, &shown))
+}
