@@ -321,6 +321,10 @@ pub struct Model {
     pub feed_tokens: Vec<(String, feed::BucketCopy)>,
     /// The time of creation and the default rule of each bucket.
     buckets: BTreeMap<String, (u64, rule::Rule)>,
+    /// The members of the requests that have set the limits of each bucket.
+    limits: BTreeMap<String, serde_json::Map<String, Value>>,
+    /// The bytes that were appended to the removed streams of each bucket.
+    removed_bytes: BTreeMap<String, u64>,
     /// All streams with a name, including soft-deleted ones.
     pub streams: BTreeMap<Key, Stream>,
     ids: u64,
@@ -458,7 +462,8 @@ impl Model {
             let held = self.streams.values().any(|fork| fork.parent == Some(stream.id));
             (stream.deleted && !held).then(|| key.clone())
         }) {
-            self.streams.remove(&key);
+            let removed = self.streams.remove(&key).map_or(0, |stream| stream.appended_bytes());
+            *self.removed_bytes.entry(key.0.clone()).or_default() += removed;
             self.purged.push(key);
         }
     }

@@ -1,6 +1,6 @@
 //! Generates the requests of mixed cases. They use few streams of one bucket, so features meet.
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::{any, append, bucket, create, head, multi, named, parameters, publish, subscription};
 use crate::ask::{Ask, Surface};
@@ -79,6 +79,7 @@ pub fn ask(rng: &mut Rng<'_>, model: &Model, scope: &Scope) -> Ask {
             bucket(rng, &mut ask);
             ask
         }
+        98..100 if !scope.is_base => limits_or_usage(rng, scope),
         42..48 => multi::append(rng, model, scope, scope.on_bucket("POST", "append")),
         48..51 => multi::read(rng, model, scope, scope.on_bucket("POST", "read")),
         _ => {
@@ -118,6 +119,20 @@ fn on_stream(rng: &mut Rng<'_>, mut ask: Ask, stream: Option<&Stream>, model: &M
         _ => any(rng, &mut ask, stream),
     }
     ask
+}
+
+fn limits_or_usage(rng: &mut Rng<'_>, scope: &Scope) -> Ask {
+    let method = rng.pick(&["PUT", "PATCH", "PATCH", "DELETE", "GET"]);
+    if rng.one_in(2) {
+        return scope.on_bucket("GET", "usage");
+    }
+    let limits = match rng.below(3) {
+        0 => json!({ "max_streams": rng.pick(&[None, Some(3), Some(6)]) }),
+        1 => json!({ "max_bytes": rng.pick(&[None, Some(300), Some(5000)]) }),
+        _ => json!({ "max_subscriptions": rng.pick(&[None, Some(1), Some(4)]) }),
+    };
+    let body = if method.starts_with('P') { limits.to_string().into_bytes() } else { Vec::new() };
+    Ask { body, ..scope.on_bucket(method, "limits") }
 }
 
 fn with_rule(rng: &mut Rng<'_>, mut ask: Ask) -> Ask {

@@ -32,9 +32,13 @@ impl Model {
             }
             ("DELETE", "", Some(_)) => {
                 self.buckets.remove(id);
+                self.limits.remove(id);
+                self.removed_bytes.remove(id);
                 self.subscriptions.retain(|key, _| key.0 != *id);
                 Ok(Expect::empty(204))
             }
+            (_, "limits", Some(_)) => Ok(self.bucket_limits(ask)),
+            ("GET", "usage", Some((created, _))) => Ok(self.usage(id, created)),
             ("GET", "streams", Some(_)) => self.list(ask),
             _ => unreachable!("nobody asks {ask}"),
         }

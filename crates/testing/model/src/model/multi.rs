@@ -2,6 +2,8 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use std::collections::BTreeMap;
+
 use serde_json::{Value, json};
 
 use super::{Answer, Key, Model, PAGE_BYTES, Settings, frames};
@@ -63,13 +65,13 @@ impl Model {
         }
         // The quotas are checked last, and once.
         let unlimited = Settings { bucket_bytes: None, bucket_streams: None, ..self.settings };
-        let mut after = Self { settings: unlimited, ..self.clone() };
+        let mut after = Self { settings: unlimited, limits: BTreeMap::new(), ..self.clone() };
         let headers = single.headers.iter().filter(|(name, _)| *name == "Content-Type").cloned();
         let create = Ask { method: "PUT", headers: headers.collect(), ..Ask::of_key(key) };
         after.create(&create, key.clone())?;
         let appended = after.append(single, key)?;
         self.check_create_quota(&key.0)?;
-        *self = Self { settings: self.settings, ..after };
+        *self = Self { settings: self.settings, limits: self.limits.clone(), ..after };
         Ok(Expect { status: 201, ..appended })
     }
 

@@ -151,7 +151,10 @@ impl Model {
 
     fn takes_event(&self, key: &Key) -> bool {
         self.streams.get(key).is_some_and(|stream| !stream.deleted && !stream.closed)
-            && self.settings.bucket_bytes.is_none_or(|max| self.used_bytes(&key.0) < 2 * max)
+            && self
+                .limits_of(&key.0)
+                .bucket_bytes
+                .is_none_or(|max| self.used_bytes(&key.0) < 2 * max)
     }
 
     fn append_event(&mut self, event: &DueEvent, line: String) -> Event {

@@ -58,7 +58,7 @@ impl Model {
             None => {}
         }
         if self.subscriptions.keys().filter(|it| it.0 == key.0).count()
-            >= self.settings.subscriptions
+            >= self.limits_of(&key.0).subscriptions
         {
             return Err(Expect::problem(409, "SUBSCRIPTION_LIMIT"));
         }
@@ -72,7 +72,7 @@ impl Model {
     fn list_subscriptions(&self, bucket: &str) -> Expect {
         let all = self.subscriptions.iter().filter(|(key, _)| key.0 == bucket);
         let entries: Vec<_> = all.map(|(key, it)| it.entry(&key.1)).collect();
-        let quota = json!({ "used": entries.len(), "max": self.settings.subscriptions });
+        let quota = json!({ "used": entries.len(), "max": self.limits_of(bucket).subscriptions });
         let page = json!({
             "prefix": "",
             "subscription_count": entries.len(),
