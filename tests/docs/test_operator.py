@@ -21,6 +21,7 @@ class Operator(Terminal):
             "docs/operations.md", ["headwater key create", "headwater serve"])
         self.assert_all_blocks_are(
             "docs/recovery.md", ["headwater backup", "headwater serve --paused", "split "])
+        self.assert_all_blocks_are("docs/limits.md", ["headwater limits set"])
         self.assert_all_blocks_are("docs/metrics.md", ["OTEL_"])
         self.assert_all_blocks_are("docs/cli.md", [
             "headwater dev", "headwater create demo/events", "echo ", "headwater bucket create",
@@ -114,6 +115,12 @@ class Operator(Terminal):
         self.leave_open("headwater dev", "listening on")
         head = self.type_block("headwater bucket create")
         self.assertIn("retention_rule\tmax-age=30d, max-bytes=1GiB\n", head)
+
+    def test_limits_and_usage(self):
+        self.leave_open("headwater dev", "listening on")
+        _, limits, usage, _ = map(self.type, block("docs/limits.md", "headwater limits set"))
+        self.assertIn("max_streams\t1000\t-\n", limits)
+        self.assertIn('"appended_bytes":0', usage)
 
     def test_changes(self):
         self.leave_open("headwater dev", "listening on")

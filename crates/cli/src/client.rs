@@ -215,6 +215,12 @@ impl Call<'_> {
         Self { pin: Some(pin.clone()), ..self }.query_if("incarnation", pin.incarnation())
     }
 
+    /// Like [`Self::send`], with a JSON body or none.
+    pub(crate) fn send_json(self, body: Option<Value>) -> Result<Answer, Failure> {
+        self.header_if("content-type", body.is_some().then_some("application/json"))
+            .send(Payload::Bytes(body.map(|body| body.to_string()).unwrap_or_default().as_bytes()))
+    }
+
     /// Sends the request. A response without a success status is a [`Failure`].
     pub(crate) fn send(mut self, payload: Payload<'_>) -> Result<Answer, Failure> {
         if !self.client.is_source {

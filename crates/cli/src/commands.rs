@@ -24,6 +24,7 @@ mod import;
 mod info;
 mod inspect;
 mod key;
+mod limits;
 mod ls;
 mod producers;
 mod read;
@@ -37,6 +38,7 @@ mod subscription;
 mod tail;
 mod top;
 mod torture;
+mod usage;
 mod verify;
 mod whoami;
 
@@ -71,6 +73,8 @@ pub(crate) enum Verb {
     Config(config::Args),
     Check(check::Args),
     Bucket(bucket::Args),
+    Limits(limits::Args),
+    Usage(usage::Args),
     Create(create::Args),
     Append(append::Args),
     Read(read::Args),
@@ -149,6 +153,8 @@ pub(crate) fn run(
         Verb::Config(args) => config::run(args, layers),
         Verb::Check(args) => check::run(args, own_address()),
         Verb::Bucket(args) => bucket::run(args, screen),
+        Verb::Limits(args) => limits::run(&args, screen),
+        Verb::Usage(args) => usage::run(&args, screen),
         Verb::Create(args) => create::run(&args, screen),
         Verb::Append(args) => append::run(&args, screen),
         Verb::Read(args) => read::run(&args),

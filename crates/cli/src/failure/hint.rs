@@ -35,9 +35,21 @@ pub(crate) fn for_refusal(
     subject: &Subject,
 ) -> Option<String> {
     let code = problem.code.as_deref().unwrap_or_default();
-    next_command(code, subject)
+    for_bucket_limit(problem, subject)
+        .or_else(|| next_command(code, subject))
         .or_else(|| advice(code).map(str::to_owned))
         .or_else(|| for_status(status).map(str::to_owned))
+}
+
+/// The hint for a limit that was set for the bucket. The names of settings have no underscores.
+fn for_bucket_limit(problem: &Problem, subject: &Subject) -> Option<String> {
+    let flag = problem.limit_name.as_ref()?.strip_prefix("max_")?.replace('_', "-");
+    let bucket = subject.bucket.as_deref().unwrap_or("BUCKET");
+    Some(format!(
+        "`headwater usage {bucket}` shows what the bucket uses; an operator raises the limit with \
+         `headwater limits set {bucket} --max-{}`",
+        printable(&flag)
+    ))
 }
 
 /// The next command, with the bucket or stream of the request.

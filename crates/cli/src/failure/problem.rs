@@ -8,6 +8,7 @@ pub(crate) struct Problem {
     pub(crate) code: Option<String>,
     pub(crate) title: Option<String>,
     pub(crate) detail: Option<String>,
+    pub(crate) limit_name: Option<String>,
     /// From the headers of a 410: where the stream begins now.
     pub(crate) retained_offset: Option<String>,
 }
@@ -27,7 +28,14 @@ impl Problem {
         };
         // /-/readyz puts the reason into `status`.
         let code = take("code").or_else(|| take("status"));
-        Self { code, title: take("title"), detail: take("detail"), retained_offset: None }
+        let limit_name = take("limit_name");
+        Self {
+            code,
+            limit_name,
+            title: take("title"),
+            detail: take("detail"),
+            retained_offset: None,
+        }
     }
 
     /// Uses a short plain-text body as the detail.

@@ -14,6 +14,7 @@ mod golden;
 mod help;
 mod import;
 mod incarnation;
+mod limits;
 mod modules;
 mod monitoring;
 mod offline;

@@ -9,7 +9,7 @@ use ureq::http::Method;
 use crate::address::encode;
 use crate::client::selection::Namespace;
 use crate::client::server_args::ServerArgs;
-use crate::client::{Answer, Client, Payload};
+use crate::client::{Answer, Client};
 use crate::failure::Failure;
 use crate::failure::hint::Subject;
 
@@ -49,8 +49,7 @@ impl Target {
     ) -> Result<Answer, Failure> {
         Client::new(&self.server)?
             .call(method, self.path() + suffix, self.subject(), format_args!("{verb} {self}"))
-            .header_if("content-type", body.is_some().then_some("application/json"))
-            .send(Payload::Bytes(body.map(|body| body.to_string()).unwrap_or_default().as_bytes()))
+            .send_json(body)
     }
 }
 

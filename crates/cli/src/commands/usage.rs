@@ -1,0 +1,53 @@
+//! `headwater usage`: what a bucket has used.
+
+use ureq::http::Method;
+
+use crate::address::encode;
+use crate::client::server_args::ServerArgs;
+use crate::client::{Client, Payload};
+use crate::failure::Outcome;
+use crate::failure::hint::Subject;
+use crate::output::screen::Screen;
+
+/// Show the usage of a bucket: streams, bytes, live readers and subscriptions.
+///
+/// Appended and read bytes are totals since the creation of the bucket.
+#[derive(Debug, clap::Args)]
+#[command(after_help = EXAMPLES)]
+pub(crate) struct Args {
+    /// The bucket.
+    #[arg(value_name = "BUCKET")]
+    bucket: String,
+
+    /// Print one JSON object.
+    #[arg(long)]
+    json: bool,
+
+    #[command(flatten)]
+    server: ServerArgs,
+}
+
+const EXAMPLES: &str = "\
+Examples:
+  headwater usage demo
+  headwater usage demo --json | jq .appended_bytes";
+
+const MEMBERS: [&str; 8] = [
+    "bucket_id",
+    "created_at_ms",
+    "streams",
+    "stored_bytes",
+    "appended_bytes",
+    "read_bytes",
+    "live_readers",
+    "subscriptions",
+];
+
+pub(crate) fn run(Args { bucket, json, server }: &Args, screen: Screen) -> Outcome {
+    let (path, subject) = (format!("/-/usage/{}", encode(bucket)), Subject::bucket(bucket));
+    let usage = Client::new(server)?
+        .call(Method::GET, path, subject, format_args!("show the usage of {bucket}"))
+        .send(Payload::none())?
+        .into_json()?;
+    screen.record(&MEMBERS.map(|name| (name, usage[name].clone())), *json)
+}

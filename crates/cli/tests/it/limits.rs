@@ -1,0 +1,51 @@
+//! `headwater limits` and `headwater usage`.
+
+use serde_json::{Value, json};
+
+use crate::support::{DEMO, Directory, Server, run};
+
+#[test]
+fn limits_are_set_one_by_one_shown_and_reset() {
+    let directory = Directory::new();
+    let server = Server::start(&directory, &[DEMO, &["--max-bucket-streams=5"]].concat());
+    server.run(&["limits", "set", "demo", "--max-streams=0", "--max-live-readers=3"]).ok();
+    let set = server.json(&["limits", "set", "demo", "--max-bytes=1KiB"]);
+    assert_eq!(set, server.json(&["limits", "show", "demo"]));
+    assert_eq!([&set["max_streams"], &set["max_bytes"], &set["max_live_readers"]], [0, 1024, 3]);
+    let table = server.run(&["limits", "show", "demo"]).ok();
+    assert!(table.starts_with("max_streams\t0\t5\nmax_bytes\t1024\t-\n"), "{table}");
+
+    let refused = server.run(&["create", "demo/a"]).fails_with(4);
+    assert!(refused.contains("`headwater limits set demo --max-streams`"), "{refused}");
+    server.run(&["limits", "set", "demo", "--max-streams=default"]).ok();
+    server.run(&["create", "demo/a"]).ok();
+
+    server.run(&["limits", "reset", "demo"]).ok();
+    assert_eq!(server.json(&["limits", "show", "demo"])["max_bytes"], Value::Null);
+    server.run(&["limits", "set", "demo"]).fails_with(2);
+    server.run(&["limits", "show", "missing"]).fails_with(3);
+}
+
+#[test]
+fn limits_and_usage_survive_a_kill_a_backup_and_a_restore() {
+    let (directory, backups) = (Directory::new(), Directory::new());
+    let server = Server::start(&directory, DEMO);
+    server.run(&["limits", "set", "demo", "--max-streams=1"]).ok();
+    server.run(&["create", "demo/gone", "--data=12345"]).ok();
+    server.run(&["delete", "demo/gone", "--yes"]).ok();
+    server.run(&["create", "demo/a", "--data=abc"]).ok();
+    server.run(&["read", "demo/a"]).ok();
+    let usage = server.json(&["usage", "demo"]);
+    let counts = ["streams", "stored_bytes", "appended_bytes", "read_bytes"].map(|it| &usage[it]);
+    assert_eq!(json!(counts), json!([1, 3, 8, 3]));
+    drop(server);
+
+    let (backup, restored) = (format!("{}/backup", backups.text()), Directory::new());
+    run(&["backup", directory.text(), &backup]).ok();
+    run(&["restore", &backup, restored.text()]).ok();
+    for directory in [&directory, &restored] {
+        let server = Server::start(directory, &[]);
+        assert_eq!(server.json(&["usage", "demo"]), usage);
+        server.run(&["create", "demo/b"]).fails_with(4);
+    }
+}
