@@ -1,0 +1,68 @@
+"""The loads of `bench/bucket-limits`, and its table."""
+
+from dataclasses import dataclass
+from statistics import median
+
+#: The highest allowed p99 of the other customers, as a multiple of that in the baseline.
+RATIO_MAX = 1.5
+
+
+@dataclass(frozen=True)
+class Load:
+    """What one customer sends while the others are measured."""
+
+    title: str
+    #: As a multiple of its limit.
+    factor: int
+    is_limited: bool = True
+
+
+BASELINE = Load("sends nothing", 0)
+FLOOD = Load("sends ten times its limit", 10)
+LOADS = [
+    BASELINE,
+    Load("sends at its limit", 1),
+    FLOOD,
+    Load("the same without a limit", 10, False),
+]
+
+
+@dataclass(frozen=True)
+class Run:
+    """The result of one load in one round. The rates are those of the one customer."""
+
+    p99_ms: float
+    accepted_per_s: float = 0
+    refused_per_s: float = 0
+
+
+Round = dict[Load, Run]
+
+
+def check(load: Load, limit: int, run: Run) -> None:
+    """Fails if a run has not measured the load that it names."""
+    sent = run.accepted_per_s + run.refused_per_s
+    if sent < 0.9 * load.factor * limit:
+        raise ValueError(f"{load.title}: the client has sent only {sent:.0f} requests a second")
+    if load.is_limited and run.accepted_per_s > 1.5 * limit:
+        raise ValueError(f"{load.title}: {run.accepted_per_s:.0f} requests a second were accepted")
+
+
+def ratio(rounds: list[Round], load: Load) -> float:
+    """The median change of p99. It is taken within each round, since the machine's speed varies."""
+    return median(runs[load].p99_ms / runs[BASELINE].p99_ms for runs in rounds)
+
+
+def table(rounds: list[Round]) -> str:
+    lines = [
+        "| one customer | accepted a second | refused a second | p99 of the others | ratio |",
+        "| --- | ---: | ---: | ---: | ---: |",
+    ]
+    for load in LOADS:
+        runs = [runs[load] for runs in rounds]
+        accepted = median(run.accepted_per_s for run in runs)
+        refused = median(run.refused_per_s for run in runs)
+        p99 = median(run.p99_ms for run in runs)
+        cells = f"{accepted:,.0f} | {refused:,.0f} | {p99:.2f} ms | {ratio(rounds, load):.2f}"
+        lines.append(f"| {load.title} | {cells} |")
+    return "\n".join(lines)
