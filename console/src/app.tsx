@@ -19,6 +19,7 @@ import { Stream } from "./views/stream/stream"
 import { Streams } from "./views/streams"
 import { SubscriptionView } from "./views/subscription"
 import { Subscriptions } from "./views/subscriptions"
+import { Usage } from "./views/usage"
 
 const SUBSCRIPTIONS = /^\/(?:-\/subscriptions\/([^/]+)|v1\/stream\/__ds\/subscriptions)(?:\/(.+))?$/
 
@@ -67,6 +68,8 @@ function view(path: string, may: Permissions, stats: Polled<Stats>) {
     return <SubscriptionView bucket={decode(bucket)} id={decode(id)} />
   }
   if (path === "/-/subscriptions") return <Subscriptions />
+  const [, usageOf] = /^\/-\/usage\/([^/]+)$/.exec(path) ?? []
+  if (usageOf) return <Usage bucket={decode(usageOf)} />
   if (path === "/-/keys") return <Keys />
   if (path === "/-/store") return <ObjectStore health={stats.data?.store} />
   if (path === "/" && may.onServer("admin")) return <Overview {...stats} />

@@ -18,6 +18,10 @@ export const bucketPath = (bucket: string): string => (bucket ? `/${encode(bucke
 export const listingPath = (bucket: string): string =>
   bucket ? `${bucketPath(bucket)}/streams` : "/-/streams"
 
+export const usagePath = (bucket: string): string => `/-/usage/${encode(bucket)}`
+
+export const limitsPath = (bucket: string): string => `/-/limits/${encode(bucket)}`
+
 export const streamPath = ({ bucket, id }: StreamName): string =>
   `${bucketPath(bucket)}/${bucket ? encode(id) : id.split("/").map(encode).join("/")}`
 

@@ -33,6 +33,31 @@ export interface Usage {
   max: number
 }
 
+export interface BucketUsage {
+  created_at_ms: number
+  streams: number
+  stored_bytes: number
+  appended_bytes: number
+  read_bytes: number
+  live_readers: number
+  subscriptions: number
+}
+
+export type LimitName =
+  | "max_streams"
+  | "max_bytes"
+  | "max_request_rate"
+  | "max_request_burst"
+  | "max_live_readers"
+  | "max_subscriptions"
+
+type LimitValues = Record<LimitName, number | null>
+
+export interface BucketLimits extends LimitValues {
+  bucket_id: string
+  defaults: LimitValues
+}
+
 export interface Stats {
   status: string
   paused: boolean

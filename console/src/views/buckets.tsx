@@ -17,7 +17,6 @@ export function Buckets() {
 function AllBuckets() {
   const may = usePermissions()
   const [prefix, setPrefix] = usePrefix()
-  // The sizes cost a scan of all streams.
   const options = { query: { prefix, bytes: true }, everyMs: 10_000 }
   const page = usePaged<{ buckets: Bucket[] }>("/-/buckets", options)
   const columns: Column<Bucket>[] = [

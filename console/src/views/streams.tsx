@@ -1,7 +1,7 @@
 /** The streams of a bucket, a page at a time. */
 
 import { useState } from "preact/hooks"
-import { bucketLabel, listingPath, streamPath } from "../api/paths"
+import { bucketLabel, listingPath, streamPath, usagePath } from "../api/paths"
 import { usePermissions } from "../api/permissions"
 import { usePaged } from "../api/polling"
 import { request } from "../api/session"
@@ -59,6 +59,7 @@ export function Streams({ bucket }: { bucket: string }) {
   return (
     <>
       <Top title={bucketLabel(bucket)} parent={["/-/buckets", "Buckets"]}>
+        {bucket && readable.includes("") && <Link to={usagePath(bucket)}>Usage and limits</Link>}
         <PrefixInput value={prefix} onChange={setPrefix} />
         <Choice label="Order" options={orders} value={order} onChange={sort} />
         {may.prefixes("create", bucket).length > 0 && <NewStream bucket={bucket} />}
