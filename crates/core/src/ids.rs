@@ -194,6 +194,9 @@ pub struct InvalidName {
     pub rule: &'static str,
 }
 
+/// The bucket part of the names of the server's own streams. It is no valid bucket id.
+const INTERNAL_BUCKET: &str = "-";
+
 /// The id of a bucket. The streams under `/v1/stream` are in a separate namespace,
 /// [`BucketId::base`], which clients cannot name, create or delete.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -218,6 +221,11 @@ impl BucketId {
     /// Whether this is the base namespace.
     pub fn is_base(&self) -> bool {
         self.0.is_empty()
+    }
+
+    /// Whether this is the namespace of the server's own streams, see [`StreamName::is_internal`].
+    pub fn is_internal(&self) -> bool {
+        self.as_str() == INTERNAL_BUCKET
     }
 
     /// The id as text. Empty for the base namespace.
@@ -282,6 +290,16 @@ impl StreamName {
             return Ok(Self(path.into()));
         };
         Err(InvalidName { rule })
+    }
+
+    /// The name of one of the server's own streams.
+    pub(crate) fn internal(local: &str) -> Self {
+        Self([INTERNAL_BUCKET, "/", local].concat().into())
+    }
+
+    /// Whether the stream is one of the server's own, which clients cannot address or count.
+    pub fn is_internal(&self) -> bool {
+        self.bucket_str() == INTERNAL_BUCKET
     }
 
     /// A name from disk, which was valid when it was written.

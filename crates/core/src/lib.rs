@@ -5,6 +5,7 @@
 
 pub mod access;
 mod apply;
+pub mod audit_log;
 pub mod batch;
 pub mod change;
 pub mod codec;

@@ -515,10 +515,11 @@ impl State {
         self.buckets.range::<str, _>((Bound::Excluded(after), Bound::Unbounded))
     }
 
-    /// The number of incarnations and of buckets in this shard, without the base namespace.
+    /// The number of incarnations and of buckets in this shard, without the audit log and the base
+    /// namespace.
     pub fn counts(&self) -> (usize, usize) {
         let base = usize::from(self.buckets.contains_key(""));
-        (self.streams.len(), self.buckets.len() - base)
+        (self.streams.len() - self.audit_stream_count(), self.buckets.len() - base)
     }
 
     /// The newest entry that changed the stream `name`, or may have removed it.

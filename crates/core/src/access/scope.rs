@@ -98,6 +98,19 @@ impl Scope {
         }
     }
 
+    /// Its text, with `…` in place of the name of a stream or of a prefix of names.
+    pub(crate) fn without_names(&self) -> String {
+        let text = self.to_string();
+        let parts =
+            text.split_once('/').and_then(|(bucket, rest)| Some((bucket, rest.rsplit_once(':')?)));
+        match parts {
+            None | Some((_, ("*", _))) => text,
+            Some((bucket, (name, actions))) => {
+                format!("{bucket}/…{}:{actions}", if name.ends_with('*') { "*" } else { "" })
+            }
+        }
+    }
+
     /// Whether the scope allows `action` on `subject`.
     pub fn allows(&self, action: Action, subject: Subject<'_>) -> bool {
         self.includes(action) && self.pattern.covers(subject)

@@ -318,7 +318,7 @@ fn text<'a>(name: &str, value: Cow<'a, [u8]>) -> Result<Cow<'a, str>, Invalid> {
 }
 
 /// The decoded values of the `known` parameters, in the same order.
-pub(super) fn parameters<'a, const N: usize>(
+pub(crate) fn parameters<'a, const N: usize>(
     raw: Option<&'a str>,
     known: [&str; N],
 ) -> Result<[Option<Cow<'a, str>>; N], Invalid> {
@@ -352,7 +352,7 @@ fn decode(text: &str) -> Result<Cow<'_, [u8]>, Invalid> {
 
 /// Parses `^[0-9]+$`. A number above 64 bits becomes the largest one. No stream has so many
 /// records, so it is treated like other numbers beyond the tail.
-pub(super) fn decimal(text: &str) -> Option<u64> {
+pub(crate) fn decimal(text: &str) -> Option<u64> {
     is_decimal(text).then(|| text.parse().unwrap_or(u64::MAX))
 }
 
@@ -361,12 +361,12 @@ fn count(name: &'static str, text: &str) -> Result<u64, Invalid> {
 }
 
 /// Parses Unix milliseconds, or RFC 3339. A zone's `+` arrives as a space if it is not encoded.
-fn time(name: &'static str, text: &str) -> Result<WallTime, Invalid> {
+pub(crate) fn time(name: &'static str, text: &str) -> Result<WallTime, Invalid> {
     let time = decimal(text).map(WallTime).or_else(|| parse_rfc3339(&text.replace(' ', "+")));
     time.ok_or_else(|| malformed(name, "Unix milliseconds, or like 2026-03-01T14:30:00Z", text))
 }
 
-fn malformed(name: &'static str, expected: &str, got: &str) -> Invalid {
+pub(crate) fn malformed(name: &'static str, expected: &str, got: &str) -> Invalid {
     let detail = format!("the parameter {name} must be {expected}, got {}", shown(got));
     Invalid::new(code::INVALID_QUERY, detail)
 }

@@ -1,0 +1,103 @@
+//! The details that a command adds to its record: the new values, without secrets and content.
+
+use serde_json::Value;
+
+use super::{AuditRecord, stream_digest};
+use crate::access::{Key, Scope};
+use crate::command::{Command, Target};
+use crate::glob::Glob;
+use crate::ids::StreamName;
+use crate::lifetime::rfc3339;
+use crate::subscription::Verb;
+use crate::values::{Destination, SubscriptionConfig};
+
+/// The most streams that a record names in its details.
+const STREAMS_MAX: usize = 32;
+
+impl AuditRecord {
+    /// Adds what `command` changes.
+    pub fn add_command(&mut self, command: &Command) {
+        match command.unconditional() {
+            Command::CreateBucket(bucket, rule) => {
+                self.bucket = Some(bucket.clone());
+                self.add("retention_rule", rule.map(|rule| rule.to_string()));
+            }
+            Command::SetDefaultRule(_, rule) | Command::SetRule(_, rule) => {
+                self.add("retention_rule", rule.to_string());
+            }
+            Command::Retain(retain) => self.add_boundary(retain.target),
+            Command::Publish(publish) => self.add_boundary(publish.target),
+            Command::CreateKey(key) => self.add_key(key),
+            Command::RevokeKey(id) => self.add("key_id", id.to_string()),
+            Command::Subscription(command) => self.add_verb(&command.verb),
+            _ => {}
+        }
+    }
+
+    /// Adds a detail, unless it is null.
+    fn add(&mut self, name: &str, value: impl Into<Value>) {
+        let value = Some(value.into()).filter(|value| !value.is_null());
+        self.details.extend(value.map(|value| (name.to_owned(), value)));
+    }
+
+    /// Like [`Self::add`], for a value that contains names of streams.
+    fn add_with_names(&mut self, name: &str, value: impl Into<Value>) {
+        let value = Some(value.into()).filter(|value| !value.is_null());
+        self.details_with_names.extend(value.map(|value| (name.to_owned(), value)));
+    }
+
+    fn add_boundary(&mut self, target: Target) {
+        match target {
+            Target::Offset(offset) => self.add("offset", offset.to_string()),
+            Target::Record(record) => self.add("record", record),
+            Target::Beyond => {}
+        }
+    }
+
+    fn add_key(&mut self, key: &Key) {
+        let scopes = |text: fn(&Scope) -> String| key.scopes.iter().map(text).collect::<Value>();
+        self.add("key_id", key.id.to_string());
+        self.add("label", key.label.as_str());
+        self.add("scopes", scopes(Scope::without_names));
+        self.add_with_names("scopes", scopes(Scope::to_string));
+        self.add("expires_at", key.expires_at.map(rfc3339));
+    }
+
+    /// Of the URL of a webhook, only host and port are added. The rest can be a secret.
+    fn add_verb(&mut self, verb: &Verb) {
+        match verb {
+            Verb::Create(definition, _) => self.add_subscription(&definition.config),
+            Verb::Update(update) => {
+                self.add("webhook_host", update.url.as_ref().map(|url| url.authority().to_owned()));
+                self.add("paused", update.paused);
+                self.add("lease_ttl_ms", update.lease_ttl_ms);
+            }
+            Verb::Seek(positions) => {
+                self.add_streams(positions.iter().map(|it| &it.name).collect());
+            }
+            Verb::Link(streams, _) => self.add_streams(streams.iter().collect()),
+            _ => {}
+        }
+    }
+
+    fn add_subscription(&mut self, config: &SubscriptionConfig) {
+        match &config.destination {
+            Destination::Webhook(url) => self.add("webhook_host", url.authority()),
+            Destination::WakeStream(name) => {
+                self.add("wake_stream_digest", stream_digest(name));
+                self.add_with_names("wake_stream", name.local());
+            }
+        }
+        self.add_with_names("pattern", config.pattern.as_ref().map(Glob::as_str));
+        self.add_streams(config.streams.iter().collect());
+    }
+
+    fn add_streams(&mut self, mut streams: Vec<&StreamName>) {
+        if !streams.is_empty() {
+            self.add("stream_count", streams.len());
+            streams.truncate(STREAMS_MAX);
+            self.add_with_names("streams", streams.iter().map(|it| it.local()).collect::<Value>());
+            self.add("stream_digests", streams.into_iter().map(stream_digest).collect::<Value>());
+        }
+    }
+}
