@@ -1,6 +1,7 @@
 //! Each setting of the server, declared as a flag and an environment variable.
 
 mod access;
+mod audit_log;
 pub(crate) mod browsers;
 mod limits;
 pub(crate) mod logging;
@@ -16,6 +17,7 @@ use headwater_server::config::Config;
 use headwater_server::forwarded::{Network, Proxies};
 
 use self::access::Access;
+use self::audit_log::AuditLogArgs;
 use self::browsers::{CorsArgs, HostArgs};
 use self::limits::{LIMITS, LimitArgs};
 use self::logging::LogArgs;
@@ -339,6 +341,9 @@ pub(crate) struct Settings {
 
     #[command(flatten)]
     webhooks: WebhookArgs,
+
+    #[command(flatten)]
+    audit_log: AuditLogArgs,
 }
 
 const WATCHING: &str = "Monitoring";
@@ -363,6 +368,7 @@ impl Settings {
             console: !self.no_console,
             metrics_buckets_max: self.metrics_buckets,
             access_log: self.access_log,
+            audit_log: self.audit_log.into_settings(),
             cors: self.cors.rules(),
             allowed_hosts: self.hosts.hosts(),
             long_poll_timeout: self.long_poll_timeout.0,
@@ -414,7 +420,7 @@ mod tests {
     use super::*;
     use clap::Parser;
     use headwater_server::auth::{JwtRules, RootKey, Rules, Scopes, Source};
-    use headwater_server::config::{Allowed, ObjectStore, Tls, Webhooks};
+    use headwater_server::config::{Allowed, AuditLogSettings, ObjectStore, Tls, Webhooks};
     use headwater_server::cors::{Cors, Rule};
     use headwater_server::hosts::{Host, Hosts};
     use headwater_server::limits::Limits;
@@ -468,6 +474,11 @@ mod tests {
             console: false,
             metrics_buckets_max: 25,
             access_log: true,
+            audit_log: AuditLogSettings {
+                file: Some("l".into()),
+                retention: seconds(71),
+                bytes_max: 72,
+            },
             cors: Cors::new([Rule::parse("demo=https://a.b").unwrap()]),
             allowed_hosts: Some(Hosts::new([Host::parse("a.b").unwrap()])),
             long_poll_timeout: seconds(1),
@@ -535,6 +546,7 @@ mod tests {
             --http2-max-connection-streams 18 \
             --http2-max-streams 19 --http2-window-size 20 --http2-send-buffer 21 \
             --http2-ping-interval 22s --public-metrics --no-console --access-log \
+            --audit-log l --audit-log-retention 71s --max-audit-log-size 72 \
             --max-encoders 23 --max-requests 24 --metrics-buckets 25 \
             --cors demo=https://a.b --allowed-hosts a.b --trusted-proxies 10.0.0.0/8 \
             --max-answer-memory 26 --webhook-loopback --webhook-timeout 29s --webhook-ca w \

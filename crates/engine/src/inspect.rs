@@ -106,7 +106,7 @@ impl Engine {
         self.pending_checkpoint.lock().is_some()
     }
 
-    /// The names of all streams, including deleted ones whose name is still taken, in order.
+    /// The names of all streams of clients, including deleted ones that forks need, in order.
     pub fn names(&self) -> Vec<StreamName> {
         let mut names: Vec<_> = self
             .shards
@@ -115,6 +115,7 @@ impl Engine {
                 let shard = shard.lock();
                 shard.state.streams().map(|stream| stream.name.clone()).collect::<Vec<_>>()
             })
+            .filter(|name| !name.is_internal())
             .collect();
         names.sort();
         names

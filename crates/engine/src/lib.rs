@@ -45,6 +45,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, OnceLock};
 
 use headwater_core::ids::{BlobId, Lsn, ShardNo, StreamId};
+use headwater_core::retention_rule::RetentionRule;
 use headwater_core::state::Now;
 use headwater_storage::{CheckpointWriter, Disk, Options, Recovery, Store};
 use parking_lot::Mutex;
@@ -62,7 +63,7 @@ pub use reader::{StreamLookup, StreamWatch};
 pub use recovery::OpenError;
 pub use remote::{LeaseWaiter, Remote};
 pub use scan::LastWriteQuery;
-pub use submit::{MultiOutcome, Outcome};
+pub use submit::{MultiOutcome, Outcome, Recording};
 pub use subscriptions::{
     Acknowledged, Delivery, DeliveryCounts, Lease, SubscriptionCounts, SubscriptionLimits,
     SubscriptionStats, SubscriptionStatus, Unlocated,
@@ -131,6 +132,8 @@ pub struct Engine {
     /// Locked after `feeds`, and before any shard.
     rules: Mutex<Rules>,
     orders: Mutex<scan::Orders>,
+    /// The retention rules of the streams of the audit log. Offline commands set none.
+    audit_log_rules: OnceLock<[RetentionRule; 2]>,
     log_observer: OnceLock<inspect::LogObserver>,
 }
 

@@ -81,6 +81,7 @@ pub(super) fn open(
         feeds: Mutex::default(),
         rules: Mutex::default(),
         orders: Mutex::default(),
+        audit_log_rules: OnceLock::new(),
         log_observer: OnceLock::new(),
         subscriptions: Subscriptions::new(dependencies.log_id),
     };

@@ -2,6 +2,7 @@
 //! log, apply, queue. Nothing changes before the space is reserved, so on a full disk a command is
 //! refused as a whole.
 
+mod audit_log;
 mod multi;
 
 use std::sync::Arc;
@@ -20,6 +21,8 @@ use headwater_system::abort::AbortOnPanic;
 use parking_lot::MutexGuard;
 use smallvec::{SmallVec, smallvec};
 
+use self::audit_log::RecordedWrite;
+pub use self::audit_log::Recording;
 pub use self::multi::MultiOutcome;
 use super::publish::PostCommit;
 use super::shard::Shard;
@@ -81,9 +84,19 @@ impl Locked<'_> {
 impl Engine {
     /// Decides and applies a command. The outcome is available when it is durable, see
     /// [`PendingOutcome`].
+    #[inline]
     pub fn submit(&self, command: &Command) -> Result<PendingOutcome, EngineError> {
+        self.submit_recorded(command, None)
+    }
+
+    /// Like [`Self::submit`]. With a `recording`, a change gets a record in the audit log.
+    pub fn submit_recorded(
+        &self,
+        command: &Command,
+        recording: Option<&Recording>,
+    ) -> Result<PendingOutcome, EngineError> {
         let mut purgeable = Vec::new();
-        let submitted = self.submit_alone(command, &mut purgeable);
+        let submitted = self.submit_alone(command, recording, &mut purgeable);
         if purgeable.is_empty() {
             return submitted;
         }
@@ -94,8 +107,12 @@ impl Engine {
     }
 
     /// Submits the deletion of a bucket, and frees what the engine keeps for it outside the shards.
-    pub fn delete_bucket(&self, bucket: &BucketId) -> Result<PendingOutcome, EngineError> {
-        let pending = self.submit(&Command::DeleteBucket(bucket.clone()))?;
+    pub fn delete_bucket(
+        &self,
+        bucket: &BucketId,
+        recording: Option<&Recording>,
+    ) -> Result<PendingOutcome, EngineError> {
+        let pending = self.submit_recorded(&Command::DeleteBucket(bucket.clone()), recording)?;
         if matches!(pending.outcome, Outcome::Accepted(_)) {
             self.feeds.lock().remove_bucket(bucket);
             self.untrack_subscriptions(bucket);
@@ -107,7 +124,7 @@ impl Engine {
     fn purge(&self, mut purgeable: Vec<StreamId>) {
         for _ in 0..CHAIN_AT_ONCE {
             let Some(id) = purgeable.pop() else { return };
-            if self.submit_alone(&Command::Purge(id), &mut purgeable).is_err() {
+            if self.submit_alone(&Command::Purge(id), None, &mut purgeable).is_err() {
                 purgeable.push(id);
                 break;
             }
@@ -120,6 +137,7 @@ impl Engine {
     fn submit_alone(
         &self,
         command: &Command,
+        recording: Option<&Recording>,
         purgeable: &mut Vec<StreamId>,
     ) -> Result<PendingOutcome, EngineError> {
         let mut needed: Needed = smallvec![command.shard()];
@@ -152,7 +170,14 @@ impl Engine {
                         let durable = self.durable(self.store.enqueued());
                         return Ok(PendingOutcome { outcome: Outcome::Refused(refusal), durable });
                     }
-                    let lsn = self.write(&mut locked, &group, usage, now, purgeable)?;
+                    let lsn = match recording {
+                        None => self.write(&mut locked, &group, usage, now, purgeable)?,
+                        Some(_) if audit_log::add_shards(&mut needed) => continue,
+                        Some(recording) => {
+                            let write = RecordedWrite { recording, command, group: &group, usage };
+                            self.write_recorded(&mut locked, &write, now, purgeable)?
+                        }
+                    };
                     let durable = self.durable(lsn);
                     return Ok(PendingOutcome { outcome: Outcome::Accepted(receipt), durable });
                 }

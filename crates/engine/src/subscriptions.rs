@@ -44,7 +44,7 @@ use self::wake_streams::WakeStreams;
 use super::changes::{self, ChangeSet};
 use super::name_index::NameIndex;
 use super::timers::Timers;
-use super::{Engine, EngineError};
+use super::{Engine, EngineError, Recording};
 
 /// How many due subscriptions one step advances.
 const TIMERS_A_STEP: usize = 64;
@@ -358,6 +358,7 @@ impl Tracker {
         engine: &Engine,
         name: &SubscriptionName,
         verb: Verb,
+        recording: Option<&Recording>,
     ) -> Result<Result<(), Refusal>, EngineError> {
         let [subscriptions, mut links] = self.quotas(name.bucket());
         if let Verb::Seek(positions) = &verb
@@ -371,7 +372,8 @@ impl Tracker {
         let random = self.random();
         let command =
             SubscriptionCommand { name: name.clone(), verb, random, subscriptions, links };
-        let outcome = engine.submit(&Command::Subscription(Box::new(command)))?.outcome;
+        let outcome =
+            engine.submit_recorded(&Command::Subscription(Box::new(command)), recording)?.outcome;
         self.refresh(engine, name);
         Ok(outcome.decided().map(drop))
     }
@@ -382,7 +384,7 @@ impl Tracker {
         let name = self.tracked.get(&no)?.name.clone();
         let failures = engine.with_subscription(&name, |found| found.progress.failures).ok()?;
         self.timers.set(no, NodeTime(0));
-        match self.submit(engine, &name, verb) {
+        match self.submit(engine, &name, verb, None) {
             Ok(decided) => decided.ok()?,
             Err(fault) => {
                 let fault = fault.message();

@@ -156,7 +156,11 @@ impl Usage {
 
     fn after(&self, shard: &mut Shard, entry: &Entry, before: Option<u64>) {
         let Some(id) = entry.stream() else { return self.follow_bucket(entry) };
-        let after = shard.state.stream(id).map(Stream::kept_bytes);
+        let counted = shard.state.stream(id);
+        if counted.is_some_and(|stream| stream.name.is_internal()) {
+            return;
+        }
+        let after = counted.map(Stream::kept_bytes);
         // Wrapping arithmetic is exact here, since only what was counted is subtracted.
         let streams = u64::from(after.is_some()).wrapping_sub(before.is_some().into());
         self.streams.fetch_add(streams, Ordering::Relaxed);

@@ -31,7 +31,7 @@ impl Activity {
     }
 
     fn add(&mut self, state: &State, now: Now) {
-        for stream in state.streams().filter(|stream| !stream.is_soft_deleted()) {
+        for stream in state.streams().filter(|it| !it.is_soft_deleted() && !it.name.is_internal()) {
             self.retention_rules += u64::from(stream.rule_state().is_some());
             self.expiries += u64::from(stream.deadline().is_some());
             self.expired += u64::from(stream.expired(now));

@@ -72,6 +72,11 @@ impl Streams {
         self.states.values().flat_map(State::streams)
     }
 
+    /// Like [`Self::all`], without the streams of the audit log.
+    pub fn of_clients(&self) -> impl Iterator<Item = &Stream> {
+        self.all().filter(|stream| !stream.name.is_internal())
+    }
+
     /// The stream with this id, unless it has ended.
     pub fn get(&self, id: StreamId) -> Option<&Stream> {
         self.states.get(&id.shard().0)?.stream(id)

@@ -145,7 +145,7 @@ impl Raw<'_> {
 
     /// All existing streams, and those of which only data is left.
     fn ids(&self, report: &Report) -> Vec<StreamId> {
-        let mut ids: Vec<_> = report.streams.all().map(|stream| stream.id).collect();
+        let mut ids: Vec<_> = report.streams.of_clients().map(|stream| stream.id).collect();
         let orphan = |id: &&StreamId| report.streams.is_lost(**id);
         ids.extend(self.found.ids().filter(orphan));
         ids.sort_unstable();

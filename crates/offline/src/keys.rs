@@ -6,10 +6,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use headwater_core::access::{Key, LABEL_BYTES_MAX, Scopes, is_over};
+use headwater_core::audit_log::AuditRecord;
 use headwater_core::command::Command;
 use headwater_engine::clock::SystemClock;
 use headwater_engine::token::Token;
-use headwater_engine::{Dependencies, Engine, EngineError, Outcome};
+use headwater_engine::{Dependencies, Engine, EngineError, Outcome, Recording};
 use headwater_remote::Position;
 use headwater_storage::{Disk, Error, Options, OsDisk};
 use headwater_system::random;
@@ -38,7 +39,9 @@ pub fn create_key(
     let token = loop {
         let token = Token::random();
         let key = token.key(label, scopes, lives, now);
-        let submitted = engine.submit(&Command::CreateKey(Box::new(key)));
+        let recording = Recording::new(AuditRecord::local("create_key"));
+        let submitted =
+            engine.submit_recorded(&Command::CreateKey(Box::new(key)), Some(&recording));
         let mut pending = submitted.map_err(|fault| cause(dir, fault))?;
         engine.commit()?;
         match pending.poll().map_err(|fault| cause(dir, fault))? {
@@ -66,8 +69,9 @@ pub(super) fn list(engine: &Engine) -> Vec<Key> {
 pub(super) fn revoke_all(engine: &Arc<Engine>, dir: &Path) -> Result<Vec<Key>, Error> {
     let keys = engine.keys_now();
     for key in &keys {
-        let _soon_durable =
-            engine.submit(&Command::RevokeKey(key.id)).map_err(|f| cause(dir, f))?;
+        let recording = Recording::new(AuditRecord::local("revoke_key"));
+        let submitted = engine.submit_recorded(&Command::RevokeKey(key.id), Some(&recording));
+        let _soon_durable = submitted.map_err(|fault| cause(dir, fault))?;
     }
     engine.commit()?;
     Ok(keys)

@@ -441,6 +441,11 @@ impl Principal {
         }
     }
 
+    /// The subject of the JWT, if there is one.
+    pub(crate) fn subject(&self) -> Option<&str> {
+        self.holder.token.as_ref()?.subject_text.as_deref()
+    }
+
     /// Whether the credential belongs to an operator: it may administer the server.
     pub(crate) fn is_operator(&self) -> bool {
         self.link.is_none() && self.holder.scopes.allow(Action::Admin, Subject::Node)

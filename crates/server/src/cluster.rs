@@ -38,6 +38,8 @@ pub(crate) struct Cluster {
     pub(crate) token: [u8; 32],
     /// Set when that object was first written.
     pub(crate) registered: SetOnce<()>,
+    /// Set when the first attempt to write it has ended.
+    pub(crate) has_tried_to_register: SetOnce<()>,
     /// Held while a worker opens its uplink, so that only the first one gets all keys.
     pub(crate) joining: tokio::sync::Mutex<()>,
     /// Held by the worker that sends the next report of read bytes.
@@ -85,11 +87,12 @@ impl Cluster {
     pub(crate) fn new(url: NodeUrl) -> Arc<Self> {
         let (role, reaches_store) = (watch::Sender::new(Role::Starting), AtomicBool::new(true));
         let (client, first_check, was_ready, owner_reached_at, engine) = Default::default();
-        let (registered, joining, reporting, access) = Default::default();
+        let (registered, has_tried_to_register, joining, reporting, access) = Default::default();
         Arc::new(Self {
             url,
             token: random::bytes(),
             registered,
+            has_tried_to_register,
             joining,
             reporting,
             access,

@@ -48,6 +48,8 @@ pub struct Config {
     pub metrics_buckets_max: usize,
     /// Logs a line for each request.
     pub access_log: bool,
+    /// Retention of the audit log, and its copy in a file.
+    pub audit_log: AuditLogSettings,
     /// CORS: which origins may use which buckets. Without rules, all origins are allowed.
     pub cors: Cors,
     /// Allowed hosts in `Host` and `Origin`; others get 403. `None` allows all.
@@ -215,6 +217,23 @@ impl Default for ObjectStore {
     }
 }
 
+/// The settings of the audit log.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct AuditLogSettings {
+    /// A file that gets the records too, with the names of streams. `-` is stderr.
+    pub file: Option<PathBuf>,
+    /// Older records are discarded.
+    pub retention: Duration,
+    /// The size of the records of changes above which the oldest are discarded, in bytes.
+    pub bytes_max: u64,
+}
+
+impl Default for AuditLogSettings {
+    fn default() -> Self {
+        Self { file: None, retention: Duration::from_hours(90 * 24), bytes_max: 1024 * MIB }
+    }
+}
+
 /// Help for developers: hints in the log, and their pages.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Dev {
@@ -280,6 +299,7 @@ impl Default for Config {
             console: true,
             metrics_buckets_max: 0,
             access_log: false,
+            audit_log: AuditLogSettings::default(),
             cors: Cors::default(),
             allowed_hosts: None,
             long_poll_timeout: Duration::from_secs(30),

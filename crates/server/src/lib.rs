@@ -1,5 +1,6 @@
 //! The server: sockets, async tasks and threads in front of `headwater-engine`.
 
+mod audit_log;
 pub mod auth;
 mod blocking;
 mod certificates;
@@ -25,6 +26,7 @@ mod wake;
 
 pub use certificates::{BadCertificate, acme, beside, check_certificate, self_signed};
 pub use embed::Server;
+pub use headwater_core::audit_log::escape_controls;
 pub use headwater_core::json::split as json_messages;
 pub use headwater_core::units;
 pub use headwater_core::wire::path::decode as decode_path;

@@ -26,6 +26,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::thread::JoinHandle;
 
+use headwater_core::audit_log::{self, AuditRecord};
 use headwater_core::command::Command;
 use headwater_core::ids::BucketId;
 use headwater_objects::StoreUrl;
@@ -42,9 +43,10 @@ use self::signals::{Signals, outlive_signals};
 use self::sockets::{Sockets, passed_sockets};
 pub use self::stepped::SteppedServer;
 use headwater_engine::clock::{Clock, SystemClock};
-use headwater_engine::{Engine, Outcome};
+use headwater_engine::{Engine, Outcome, Recording};
 use headwater_system::abort::AbortOnPanic;
 
+use crate::audit_log::AuditLog;
 use crate::certificates::{Certificates, check_as_client};
 use crate::cluster::Cluster;
 use crate::config::Config;
@@ -121,13 +123,16 @@ pub(crate) fn run_until(
         let _inside = runtime.enter();
         shutdown().map_err(RunError::System)
     };
-    let start = Start { prepared, starter, passed, activation: Activation { bucket, webhooks } };
+    let audit_log = Arc::clone(&prepared.audit_log);
+    let activation = Activation { bucket, webhooks, audit_log: Arc::clone(&audit_log) };
+    let start = Start { prepared, starter, passed, activation };
     let served = match store {
         None => start.run_local(&runtime, ready, shutdown),
         Some(url) => start.run_in_cluster(url, &runtime, ready, shutdown()?),
     };
     // A standby's lookup of the owner's host cannot be cancelled.
     runtime.shutdown_background();
+    audit_log.close();
     // Last, since no client waits for traces.
     traces.finish();
     served
@@ -164,7 +169,8 @@ fn prepare(config: Config) -> Result<Prepared, RunError> {
     if let Some(files) = config.tls.as_ref().filter(|_| config.store.forwards()) {
         check_as_client(files).map_err(RunError::Certificate)?;
     }
-    Ok(Prepared { config, shares, metrics, traces, certificates })
+    let audit_log = Arc::new(AuditLog::start(&config).map_err(RunError::Config)?);
+    Ok(Prepared { config, shares, metrics, traces, audit_log, certificates })
 }
 
 /// What both kinds of start need.
@@ -253,6 +259,7 @@ fn own_url(starter: &Starter) -> Result<NodeUrl, RunError> {
 struct Activation {
     bucket: Option<BucketId>,
     webhooks: WebhookSender,
+    audit_log: Arc<AuditLog>,
 }
 
 impl Activation {
@@ -262,11 +269,15 @@ impl Activation {
             // system frees its memory at once; freeing it stream by stream would take seconds.
             std::mem::forget(Arc::clone(engine));
         }
+        self.audit_log.configure(engine);
         if let Some(bucket) = self.bucket {
-            let pending = engine.submit(&Command::CreateBucket(bucket, None));
+            let recording = Recording::new(AuditRecord::local("create_bucket"));
+            let pending =
+                engine.submit_recorded(&Command::CreateBucket(bucket, None), Some(&recording));
             // A bucket that exists already is fine.
             let _outcome: Outcome =
                 pending.map_err(RunError::Bucket)?.wait().await.map_err(RunError::Bucket)?;
+            self.audit_log.finish_recording(&recording, audit_log::Outcome::Applied);
         }
         Notifier::start(Arc::clone(engine), self.webhooks).map_err(RunError::System)
     }

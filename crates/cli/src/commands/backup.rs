@@ -97,7 +97,7 @@ pub(crate) fn backup(args: &BackupArgs, screen: Screen) -> Outcome {
     let saved = saved.map_err(|error| verify::failed(&error))?;
     verify::findings(&saved.report, args.json)?;
     let mut fields = copied(&saved.copied);
-    fields.push(("streams", saved.report.streams.all().count().into()));
+    fields.push(("streams", saved.report.streams.of_clients().count().into()));
     fields.push(("finished", saved.published.into()));
     screen.record(&fields, args.json)?;
     let dir = dir.display();

@@ -171,7 +171,7 @@ fn streams(args: &DirArgs) -> Outcome {
     let report =
         args.store.source(&args.dir).and_then(|from| offline::inspect(&from, None, &mut |_| {}));
     let report = report.map_err(|error| verify::failed(&error))?;
-    for stream in report.streams.all() {
+    for stream in report.streams.of_clients() {
         let fields: [Field; 10] = [
             ("stream", stream.name.key().into()),
             ("id", offline::id_text(stream.id).into()),

@@ -48,7 +48,7 @@ pub(crate) fn run(args: &Args, screen: Screen) -> Outcome {
     let fields: [Field; 6] = [
         ("files", report.scanned.files.into()),
         ("bytes", report.scanned.bytes.into()),
-        ("streams", report.streams.all().count().into()),
+        ("streams", report.streams.of_clients().count().into()),
         ("damage", damage.into()),
         ("findings", (report.findings.len() as u64 + report.more_findings).into()),
         ("mb_per_s", rate.into()),

@@ -16,11 +16,12 @@ const LONG_FILES: [(&str, &str); 0] = [];
 
 /// Where the two seams are: nothing else may open a file or read a clock.
 const DISK: &str = "crates/format/src/disk/";
-/// Read what operators hand to a server, which is no data of its own.
-const HANDED_OVER: [&str; 6] = [
+/// Use files that operators name, outside the data directory.
+const HANDED_OVER: [&str; 7] = [
     "crates/objects/src/connector/trust.rs",
     "crates/objects/src/s3/profile.rs",
     "crates/server/src/http/handlers/static_files.rs",
+    "crates/server/src/audit_log/file.rs",
     "crates/server/src/auth/jwt/source.rs",
     "crates/server/src/certificates",
     "crates/server/src/http/telemetry/otel/collector.rs",

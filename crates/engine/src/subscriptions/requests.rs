@@ -12,7 +12,7 @@ use headwater_system::random;
 
 use super::scan::SCAN_PAGE;
 use super::{Lease, SubscriptionNo, Tracker};
-use crate::{DurableResult, Engine, EngineError, PendingOutcome};
+use crate::{DurableResult, Engine, EngineError, PendingOutcome, Recording};
 
 type Submitted<T> = Result<DurableResult<T>, EngineError>;
 
@@ -27,8 +27,13 @@ pub struct Acknowledged {
 
 impl Engine {
     /// Creates a key that signs webhooks. Without `rotate`, only if there is none.
-    pub fn add_webhook_key(&self, rotate: bool) -> Result<PendingOutcome, EngineError> {
-        self.submit(&Command::AddWebhookKey { seed: Secret(random::bytes()), rotate })
+    pub fn add_webhook_key(
+        &self,
+        rotate: bool,
+        recording: Option<&Recording>,
+    ) -> Result<PendingOutcome, EngineError> {
+        let command = Command::AddWebhookKey { seed: Secret(random::bytes()), rotate };
+        self.submit_recorded(&command, recording)
     }
 
     /// Adds some of the first cursors of a new subscription to `cursors`. Returns the name after
@@ -53,10 +58,11 @@ impl Engine {
         name: &SubscriptionName,
         definition: Arc<Definition>,
         cursors: Vec<(StreamId, Offset)>,
+        recording: Option<&Recording>,
     ) -> Submitted<bool> {
         let mut tracker = self.subscriptions.tracker.lock();
         let is_new = self.with_subscription(name, |_| ()).is_err();
-        let created = tracker.submit(self, name, Verb::Create(definition, cursors))?;
+        let created = tracker.submit(self, name, Verb::Create(definition, cursors), recording)?;
         if is_new && created.is_ok() {
             let no = tracker.track(self, name);
             tracker.scans.begin(no);
@@ -65,33 +71,52 @@ impl Engine {
     }
 
     /// Changes, pauses or resumes a subscription.
-    pub fn update_subscription(&self, name: &SubscriptionName, update: Update) -> Submitted<()> {
-        self.change_subscription(name, |_, _| Verb::Update(update), |_, _| Ok(()))
+    pub fn update_subscription(
+        &self,
+        name: &SubscriptionName,
+        update: Update,
+        recording: Option<&Recording>,
+    ) -> Submitted<()> {
+        self.change_subscription(name, recording, |_, _| Verb::Update(update), |_, _| Ok(()))
     }
 
     /// Sets cursors. The positions come from [`Self::prepare_seek`].
-    pub fn seek(&self, name: &SubscriptionName, positions: Vec<Position>) -> Submitted<()> {
+    pub fn seek(
+        &self,
+        name: &SubscriptionName,
+        positions: Vec<Position>,
+        recording: Option<&Recording>,
+    ) -> Submitted<()> {
         let streams: Vec<_> = streams_of(&positions).collect();
         let verb = |_: &mut Tracker, _| Verb::Seek(positions);
-        self.change_subscription(name, verb, |tracker, no| {
+        self.change_subscription(name, recording, verb, |tracker, no| {
             tracker.acknowledged(self, no, &streams);
             Ok(())
         })
     }
 
     /// Deletes a subscription, if it exists.
-    pub fn delete_subscription(&self, name: &SubscriptionName) -> Submitted<()> {
+    pub fn delete_subscription(
+        &self,
+        name: &SubscriptionName,
+        recording: Option<&Recording>,
+    ) -> Submitted<()> {
         let mut tracker = self.subscriptions.tracker.lock();
-        let deleted = tracker.submit(self, name, Verb::Delete)?;
+        let deleted = tracker.submit(self, name, Verb::Delete, recording)?;
         tracker.untrack(self, name);
         Ok(self.after_whole_log(deleted))
     }
 
     /// Adds explicit links.
-    pub fn link_streams(&self, name: &SubscriptionName, streams: &[StreamName]) -> Submitted<()> {
+    pub fn link_streams(
+        &self,
+        name: &SubscriptionName,
+        streams: &[StreamName],
+        recording: Option<&Recording>,
+    ) -> Submitted<()> {
         let tails = self.tails(streams);
         let verb = |_: &mut Tracker, _| Verb::Link(streams.to_vec(), tails.clone());
-        self.change_subscription(name, verb, |tracker, no| {
+        self.change_subscription(name, recording, verb, |tracker, no| {
             for stream in streams {
                 tracker.explicit.insert_name(stream, no);
                 tracker.unlinked.remove(&(no, stream.clone()));
@@ -108,9 +133,14 @@ impl Engine {
     }
 
     /// Removes an explicit link.
-    pub fn unlink_stream(&self, name: &SubscriptionName, stream: &StreamName) -> Submitted<()> {
+    pub fn unlink_stream(
+        &self,
+        name: &SubscriptionName,
+        stream: &StreamName,
+        recording: Option<&Recording>,
+    ) -> Submitted<()> {
         let verb = |_: &mut Tracker, _| Verb::Unlink(stream.clone());
-        self.change_subscription(name, verb, |tracker, no| {
+        self.change_subscription(name, recording, verb, |tracker, no| {
             if let Some(tail) = self.tail_named(stream) {
                 tracker.check(self, no, tail.stream);
             }
@@ -132,7 +162,7 @@ impl Engine {
             let pending = tracked.map(|tracked| tracked.pending.next_wake(self));
             Verb::Claim(worker.into(), self.announcement(name, pending.unwrap_or_default()))
         };
-        self.change_subscription(name, verb, |tracker, no| {
+        self.change_subscription(name, None, verb, |tracker, no| {
             if let Some(tracked) = tracker.tracked.get_mut(&no) {
                 tracked.pending.note_lease();
             }
@@ -156,7 +186,7 @@ impl Engine {
             let incidental = tracker.wake_streams.incidental(self, name, &ack.offsets);
             Verb::Ack(ack, incidental)
         };
-        self.change_subscription(name, verb, |tracker, no| {
+        self.change_subscription(name, None, verb, |tracker, no| {
             let moved = before.iter().filter(|(id, old)| cursor(*id) != *old);
             tracker.acknowledged(self, no, &moved.map(|(id, _)| *id).collect::<Vec<_>>());
             let has_pending = tracker.tracked.get(&no).is_some_and(|it| !it.pending.is_empty());
@@ -166,7 +196,7 @@ impl Engine {
 
     /// Ends a wake without moving a cursor.
     pub fn release(&self, name: &SubscriptionName, fence: Fence) -> Submitted<()> {
-        self.change_subscription(name, |_, _| Verb::Release(fence), |_, _| Ok(()))
+        self.change_subscription(name, None, |_, _| Verb::Release(fence), |_, _| Ok(()))
     }
 
     /// Returns a step to repeat until it returns false. The pending streams of the subscription
@@ -190,6 +220,7 @@ impl Engine {
     fn change_subscription<T>(
         &self,
         name: &SubscriptionName,
+        recording: Option<&Recording>,
         verb: impl FnOnce(&mut Tracker, SubscriptionNo) -> Verb,
         then: impl FnOnce(&mut Tracker, SubscriptionNo) -> Result<T, Refusal>,
     ) -> Submitted<T> {
@@ -198,7 +229,7 @@ impl Engine {
             return Ok(self.after_whole_log(Err(SubscriptionRefusal::NotFound.into())));
         };
         let verb = verb(tracker, no);
-        let result = tracker.submit(self, name, verb)?.and_then(|()| then(tracker, no));
+        let result = tracker.submit(self, name, verb, recording)?.and_then(|()| then(tracker, no));
         tracker.advance(self, no);
         self.recent_changes.signal.notify_one();
         Ok(self.after_whole_log(result))

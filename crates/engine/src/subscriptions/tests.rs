@@ -33,7 +33,7 @@ fn subscribe_and_write(engine: &Engine, links: &str) -> SubscriptionName {
         server_url: String::new(),
     };
     let name = SubscriptionName::new(BucketId::base(), "sub").unwrap();
-    engine.create_subscription(&name, definition.into(), Vec::new()).unwrap();
+    engine.create_subscription(&name, definition.into(), Vec::new(), None).unwrap();
     engine.commit().unwrap();
     let create = Create {
         name: StreamName::on_base("/a").unwrap(),
@@ -90,7 +90,7 @@ fn an_unlink_before_the_commit_of_a_deletion_leaves_no_pending_stream() {
     assert_eq!(pending_after_commit(), 1);
     let stream = StreamName::on_base("/a").unwrap();
     engine.submit(&Command::Delete(stream.clone())).unwrap();
-    engine.unlink_stream(&name, &stream).unwrap();
+    engine.unlink_stream(&name, &stream, None).unwrap();
     assert_eq!(pending_after_commit(), 0);
     let tracker = engine.subscriptions.tracker.lock();
     assert_eq!(tracker.explicit.matching(&stream).count(), 0);

@@ -30,6 +30,8 @@ pub use source::{BadKeys, Source};
 
 /// The longest token, in bytes.
 const TOKEN_BYTES_MAX: usize = 8 * 1024;
+/// The longest subject in the audit log, in bytes. The rest is cut off.
+const SUBJECT_BYTES_MAX: usize = 256;
 /// The most keys of a set that are used. Further ones are ignored.
 const KEYS_MAX: usize = 100;
 /// The memory for verified tokens, in bytes: about 150,000 with one scope each.
@@ -89,6 +91,8 @@ pub(super) struct Issued {
     pub(super) signer: Signer,
     /// The hash of its subject.
     pub(super) subject: u64,
+    /// The start of its subject, for the audit log.
+    pub(super) subject_text: Option<Box<str>>,
 }
 
 /// The claims of a JWT. Times are in seconds and may have fractions (RFC 7519 §2).
@@ -199,12 +203,13 @@ impl Jwt {
         let scopes = Scopes::among(&words.collect::<Vec<_>>().join(" "));
         let scopes = scopes.map_err(|_too_many| Denied::Invalid(InvalidReason::ManyScopes))?;
         let ends_at = wall(exp + f64::from(LEEWAY_SECONDS)).ok_or(INVALID)?;
+        let subject_text = sub.as_ref().map(subject_text);
         let sub = sub.map_or_else(|| token.to_owned(), |sub| sub.to_string());
         let subject = blake3::hash(sub.as_bytes());
         let subject = subject.as_bytes().first_chunk().copied().map_or(0, u64::from_le_bytes);
         let made_at =
             iat.and_then(|at| wall(at.floor() + 1.0)).map(|at| WallTime(at.0.saturating_sub(1)));
-        let token = Some(Issued { made_at, signer: known.signer, subject });
+        let token = Some(Issued { made_at, signer: known.signer, subject, subject_text });
         let holder =
             Credential { hash: KeyHash([0; 32]), scopes, expires_at: Some(ends_at), token };
         Ok(Verified::new(holder, header.kid.and_then(|id| position(keys, &id))))
@@ -230,6 +235,11 @@ impl Jwt {
 }
 
 const NEW_KEY: Denied = Denied::Invalid(InvalidReason::NewKey);
+
+fn subject_text(claim: &serde_json::Value) -> Box<str> {
+    let text = claim.as_str().map_or_else(|| claim.to_string(), str::to_owned);
+    text[..text.floor_char_boundary(SUBJECT_BYTES_MAX)].into()
+}
 
 /// Converts a time in a token to wall clock time.
 fn wall(seconds: f64) -> Option<WallTime> {

@@ -14,6 +14,7 @@ use tokio::time::Instant;
 use super::App;
 use super::access::admission::{Admitted, principal};
 use super::access::limit::Peer;
+use super::audit_log::RecordedRequest;
 use super::handlers::{openapi, subscription};
 use super::request::body::RequestBody;
 use super::request::call::Call;
@@ -29,6 +30,13 @@ use crate::descriptors;
 use crate::metrics::LatencyClass;
 use crate::metrics::busiest::Traffic;
 
+/// What [`App::route`] gets and finds besides the request.
+#[derive(Default)]
+pub(super) struct Routing {
+    peer: Option<Peer>,
+    route: Option<RouteNo>,
+}
+
 impl App {
     /// Answers a request. Failures become responses too, so this never fails.
     pub(crate) fn answer(
@@ -40,17 +48,17 @@ impl App {
         let began = Instant::now();
         // Not an `async fn`: that would store its arguments twice in the future.
         async move {
-            let mut route = None;
+            let mut routing = Routing { peer, route: None };
             let answer = match validation::validate(&mut head) {
                 Ok(()) if head.method == Method::OPTIONS => Ok(self.options(&head.headers)),
-                Ok(()) => self.route(&mut head, &mut body, &mut route).await,
+                Ok(()) => self.route(&mut head, &mut body, &mut routing).await,
                 Err(failure) => Err(failure),
             };
             let mut ids = None;
             let mut reply = match answer {
                 Ok(reply) => reply,
                 Err(failure) => {
-                    if let Some(peer) = peer {
+                    if let Some(peer) = routing.peer {
                         head.extensions.insert(peer);
                     }
                     self.refuse(failure, &head, &mut ids)
@@ -60,7 +68,7 @@ impl App {
             let sent = reply.body().size_hint().exact().or_else(|| respond::length(&reply));
             let load = Traffic { requests: 1, received: body.received(), sent: sent.unwrap_or(0) };
             self.worker_metrics.busiest.count(|| head.uri.path(), load, || self.metrics.age());
-            self.note(&head, &reply, route, began.elapsed(), ids);
+            self.note(&head, &reply, routing.route, began.elapsed(), ids);
             if !body.is_end() {
                 Box::pin(self.discard(body, &head, &mut reply)).await;
             }
@@ -89,7 +97,7 @@ impl App {
         let latency = route.map_or(LatencyClass::Other, |no| no.route().latency(head));
         self.worker_metrics.answered(route.map(RouteNo::index), status, latency, took);
         if self.config.access_log {
-            let ids = ids.get_or_insert_with(|| RequestIds::of(&head.headers));
+            let ids = ids.get_or_insert_with(|| RequestIds::of_request(head));
             let client = self.client(head).map(|client| client.address);
             let key = principal(head).and_then(Principal::key_id);
             access_log::log(head, (client, key), ids, route, latency, reply, took);
@@ -103,12 +111,18 @@ impl App {
         self: &Arc<Self>,
         head: &mut Parts,
         body: &mut RequestBody,
-        found: &mut Option<RouteNo>,
+        routing: &mut Routing,
     ) -> Answer {
         #[cfg(test)]
         headwater_system::abort::provoke::panic_at("request");
         let target = path::parse(head.uri.path())?;
-        let route = found.insert(router::find(&head.method, &target)?).route();
+        let route = routing.route.insert(router::find(&head.method, &target)?).route();
+        if let Some(action) = route.audit_log.action(&target)
+            && RecordedRequest::of(head).is_none()
+        {
+            drop(target);
+            return self.route_recorded((head, body), routing.peer, action).await;
+        }
         if route.permission != Permission::Nothing {
             self.check_host_and_origin(head, &target)?;
             // Without the lease, even the API keys may be out of date.
@@ -155,7 +169,7 @@ impl App {
         debug_assert_eq!(openapi::undescribed(None, &headers), None, "a refusal's header");
         self.worker_metrics.refused(problem.code, respond::is_limit(&problem));
         if problem.status.is_server_error() {
-            let ids = ids.insert(RequestIds::of(&head.headers));
+            let ids = ids.insert(RequestIds::of_request(head));
             let RequestIds { request_id, trace_id } = &*ids;
             if let Some(fault) = fault {
                 let (code, path) = (problem.code, access_log::redacted(&head.uri));

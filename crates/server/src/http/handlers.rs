@@ -2,6 +2,7 @@
 
 pub(super) mod append;
 pub(super) mod attributes;
+pub(super) mod audit_log;
 pub(super) mod batch;
 pub(super) mod bootstrap;
 pub(super) mod boundary;

@@ -3,6 +3,7 @@
 //! `dispatch.rs` is the way of each request. This file has the state that they share.
 
 mod access;
+mod audit_log;
 mod dispatch;
 mod handlers;
 mod request;
@@ -29,6 +30,7 @@ use headwater_engine::Engine;
 use headwater_uplink::ReadCounts;
 use tokio::sync::{Mutex, OwnedSemaphorePermit, Semaphore, watch};
 
+use crate::audit_log::AuditLog;
 use crate::auth::{Auth, BadKeys};
 use crate::blocking::WorkerLoad;
 use crate::config::Config;
@@ -109,6 +111,7 @@ pub(crate) struct Shared {
     browser_readers: Arc<BrowserReaders>,
     pub(crate) metrics: Arc<Metrics>,
     traces: Traces,
+    pub(crate) audit_log: Arc<AuditLog>,
     /// True after a stop signal. The shutdown delay begins: `/-/readyz` reports not ready.
     pub(crate) is_stopping: Arc<AtomicBool>,
     /// True from the second half of the shutdown delay on. HTTP/1.1 responses then have
@@ -142,7 +145,7 @@ impl App {
         config: Config,
         shares: DescriptorLimits,
         metrics: Arc<Metrics>,
-        traces: Traces,
+        (traces, audit_log): (Traces, Arc<AuditLog>),
         draining: watch::Receiver<bool>,
     ) -> Result<Self, BadKeys> {
         let units = config.body_bytes_in_flight_max.div_ceil(BUDGET_UNIT);
@@ -188,6 +191,7 @@ impl App {
             browser_readers: Arc::default(),
             metrics,
             traces,
+            audit_log,
             is_stopping: Arc::default(),
             is_closing: Arc::default(),
             draining,

@@ -25,6 +25,7 @@ pub(crate) struct Route {
     /// The name in metrics and logs. Rows with the same handler share a name.
     pub(crate) name: &'static str,
     pub(super) permission: Permission,
+    pub(super) audit_log: Recorded,
     pub(super) latency: LatencyClass,
     pub(super) handler: Handler,
     pub(super) docs: Docs,
@@ -75,6 +76,32 @@ pub(crate) enum Permission {
     Stream(Action),
     /// To publish a snapshot on the stream in the path, and to discard history if the request does.
     Publish,
+}
+
+/// Whether the requests of a route get a record in the audit log, and with which action.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Recorded {
+    /// It only reads, or is listed in the test of this column in `router.rs`.
+    Never,
+    /// Each change and each refusal.
+    As(&'static str),
+    /// Like `As`, on a surface where publishing a snapshot discards history.
+    IfDiscarding(&'static str),
+}
+
+impl Recorded {
+    /// The action in the record of a request, if it gets one.
+    #[inline]
+    pub(super) fn action(self, target: &Target<'_>) -> Option<&'static str> {
+        match self {
+            Self::Never => None,
+            Self::As(action) => Some(action),
+            Self::IfDiscarding(action) => {
+                matches!(target, Target::Stream { surface, .. } if surface.publish_discards())
+                    .then_some(action)
+            }
+        }
+    }
 }
 
 impl Route {

@@ -84,7 +84,7 @@ mod tests {
     use headwater_core::wire::path;
 
     use super::*;
-    use crate::http::route::{Handler, Permission};
+    use crate::http::route::{Handler, Permission, Recorded};
 
     /// An example path of a route.
     fn example(route: &Route) -> String {
@@ -122,6 +122,30 @@ mod tests {
     fn only_version_health_and_openapi_routes_need_no_permission() {
         for route in ROUTES.iter().filter(|route| route.permission == Permission::Nothing) {
             assert!(["version", "alive", "ready", "openapi"].contains(&route.name));
+        }
+    }
+
+    /// A new route that changes something needs `Recorded::As`, or a place in one of these lists.
+    #[test]
+    fn each_changing_route_is_recorded_in_the_audit_log_or_listed_here() {
+        let content = ["append", "append_batch", "multi_append", "create", "set_attributes"];
+        let of_workers = ["claim", "ack", "callback", "release"];
+        let store_nothing = ["multi_read", "sign_link"];
+        let exempt = [&content[..], &of_workers, &store_nothing].concat();
+        for route in ROUTES {
+            let needs_record = !route.method.is_safe() && !exempt.contains(&route.name);
+            assert_eq!(route.audit_log != Recorded::Never, needs_record, "{}", route.name);
+        }
+    }
+
+    #[test]
+    fn the_page_of_the_audit_log_names_each_action() {
+        let page = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/audit-log.md");
+        let page = std::fs::read_to_string(page).unwrap();
+        for route in ROUTES {
+            if let Recorded::As(action) | Recorded::IfDiscarding(action) = route.audit_log {
+                assert!(page.contains(&format!("`{action}`")), "{action}");
+            }
         }
     }
 

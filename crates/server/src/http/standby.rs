@@ -6,6 +6,7 @@
 //! [`App::current`] is a second `App` with the real engine. Both share all limits, and connections
 //! stay open.
 
+mod client_address;
 mod connection;
 mod forward;
 mod headers;
@@ -41,7 +42,7 @@ use super::handlers::metrics;
 use super::request::body::RequestBody;
 use super::request::validation;
 use super::response::respond::Reply;
-use super::route::Route;
+use super::route::{Recorded, Route};
 use super::{App, router};
 use crate::auth::Denied;
 use crate::certificates::Current;
@@ -157,7 +158,9 @@ impl App {
             Err(reason) => {
                 let (cluster, pool) = (&standby.cluster, &standby.pool);
                 let redirects = self.config.store.redirect && !is_scrape;
-                let forwarder = Forwarder { app: self, cluster, pool, head, is_live, redirects };
+                let is_recorded = route.is_some_and(|no| no.route().audit_log != Recorded::Never);
+                let forwarder =
+                    Forwarder { app: self, cluster, pool, head, is_live, is_recorded, redirects };
                 let forwarded = Box::pin(forwarder.run(body)).await;
                 if let Ok(Forwarded::Response(_)) = forwarded {
                     self.worker_metrics.proxied(reason).add(1);

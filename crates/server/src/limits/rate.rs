@@ -7,6 +7,7 @@
 use std::collections::HashMap;
 use std::hash::{BuildHasher as _, RandomState};
 use std::net::IpAddr;
+use std::num::NonZeroU32;
 use std::time::Duration;
 
 use headwater_core::ids::{BucketId, NodeTime};
@@ -69,8 +70,12 @@ pub(crate) struct Refill {
 
 impl Refill {
     pub(crate) fn new(rate: Rate) -> Self {
-        let token_ns = 1_000_000_000 / u64::from(rate.per_second.get());
-        Self { token_ns, burst_ns: token_ns * u64::from(rate.burst.get()) }
+        Self::with_interval(Duration::from_secs(1) / rate.per_second.get(), rate.burst)
+    }
+
+    fn with_interval(interval: Duration, burst: NonZeroU32) -> Self {
+        let token_ns = u64::try_from(interval.as_nanos()).unwrap_or(u64::MAX);
+        Self { token_ns, burst_ns: token_ns * u64::from(burst.get()) }
     }
 
     /// Takes the tokens of a request from the bucket that is full at `full_at`, in nanoseconds of
@@ -129,8 +134,13 @@ pub(crate) struct Rates {
 
 impl Rates {
     pub(super) fn new(rate: Rate) -> Self {
+        Self::with_interval(Duration::from_secs(1) / rate.per_second.get(), rate.burst)
+    }
+
+    /// Buckets of `burst` tokens, which get one token in each `interval`.
+    pub(crate) fn with_interval(interval: Duration, burst: NonZeroU32) -> Self {
         let parts = std::array::from_fn(|_| Mutex::default());
-        Self { refill: Refill::new(rate), parts, hasher: RandomState::new() }
+        Self { refill: Refill::with_interval(interval, burst), parts, hasher: RandomState::new() }
     }
 
     /// Takes the tokens of a request. `None` if the client had all that it needs.
@@ -162,8 +172,6 @@ fn make_room(part: &mut HashMap<RateKey, u64>, now_ns: u64) {
 #[cfg(test)]
 mod tests {
     use headwater_core::access::KeyId;
-
-    use std::num::NonZeroU32;
 
     use super::*;
 

@@ -15,6 +15,7 @@ use super::error::{RunError, exit_stopped};
 use super::restart::{self, NextRun};
 use super::signals::{ShutdownKind, ShutdownSignal};
 use super::sockets::Sockets;
+use crate::audit_log::AuditLog;
 use crate::certificates::{ActiveTls, Certificates, Current, ReloadSignal};
 use crate::cluster::{Cluster, Role};
 use crate::config::Config;
@@ -42,6 +43,7 @@ pub(super) struct Prepared {
     pub(super) shares: DescriptorLimits,
     pub(super) metrics: Arc<Metrics>,
     pub(super) traces: Traces,
+    pub(super) audit_log: Arc<AuditLog>,
     pub(super) certificates: Option<Certificates>,
 }
 
@@ -60,7 +62,7 @@ pub(super) struct Frontend {
 impl Frontend {
     /// Starts the workers. With a `cluster`, they serve as a standby until [`App::promote`].
     pub(super) fn start(
-        Prepared { config, shares, metrics, traces, mut certificates }: Prepared,
+        Prepared { config, shares, metrics, traces, audit_log, mut certificates }: Prepared,
         sockets: Sockets,
         engine: Arc<Engine>,
         cluster: Option<Arc<Cluster>>,
@@ -73,7 +75,8 @@ impl Frontend {
             restart::enable();
         }
         let standby = cluster.map(|cluster| Standby::new(cluster, tls.clone(), shares.to_owner));
-        let app = App::new(engine, standby, config, shares, metrics, traces, draining.clone());
+        let logs = (traces, audit_log);
+        let app = App::new(engine, standby, config, shares, metrics, logs, draining.clone());
         let app = Arc::new(app.map_err(|bad_keys| RunError::Config(bad_keys.to_string()))?);
         let acceptor = Acceptor::new(sockets.listeners, shares.connections);
         let workers = Workers::start(&app, shares.workers, tls.as_ref(), &draining)
@@ -118,6 +121,7 @@ impl Frontend {
                 () = announce(app, tls, ready) => {}
                 () = app.monitor_owner() => {}
                 () = app.metrics.keep_history() => {}
+                () = app.report_dropped_audit_records() => {}
                 () = watch_for_pauses(&app.metrics) => {}
                 () = watch_lease(app, &self.drain), if app.config.store.durable_in.is_some() => {}
             }
@@ -154,6 +158,7 @@ impl Frontend {
         drop(self.acceptor);
         self.drain.send_replace(true);
         stop_workers(self.workers, self.shutdown, is_forced).await;
+        app.audit_log.report_drops(&app.current().engine, true);
         result
     }
 }

@@ -68,6 +68,7 @@ async fn report(app: &App, cluster: &Cluster) {
                 let _not_the_first = cluster.registered.set(()).is_err();
                 (before, reported) = (now, Some(state));
             }
+            let _not_the_first = cluster.has_tried_to_register.set(()).is_err();
         }
         sleep(CHECK_INTERVAL).await;
     }

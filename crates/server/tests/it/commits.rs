@@ -372,3 +372,14 @@ fn a_multi_stream_read_does_not_wait_for_an_uncommitted_append() {
     let page = server.ask(&post("/-/read/demo").json(r#"{"streams":{"a":"-1","b":"-1"}}"#)).value();
     assert_eq!([0, 1].map(|n| page["streams"][n]["messages"].to_string()), ["[1]", "[1]"]);
 }
+
+#[test]
+fn a_delete_and_its_record_in_the_audit_log_are_one_group() {
+    let server = Gated::start();
+    server.ask(&put("/demo/s")).expect(201);
+    let (writes, (_, before)) = (server.writes(), server.engine.positions());
+    server.ask(&delete("/demo/s")).expect(204);
+    assert_eq!((server.writes(), server.engine.positions().1), (writes + 1, before.next()));
+    let page = server.ask(&get("/-/audit-log?order=newest")).value();
+    assert_eq!(page["records"][0]["action"], "delete_stream");
+}

@@ -5,6 +5,7 @@
 
 mod appends;
 mod attributes;
+mod audit_log;
 mod auth;
 mod batch;
 mod bootstrap;

@@ -39,7 +39,8 @@ pub(super) struct Verified {
 impl Verified {
     pub(super) fn new(holder: Credential, named_key: Option<usize>) -> Self {
         let scopes = holder.scopes.iter().map(|it| SCOPE_BYTES + it.to_string().len() as u64);
-        let bytes = TOKEN_BYTES + scopes.sum::<u64>();
+        let subject = holder.token.as_ref().and_then(|token| token.subject_text.as_deref());
+        let bytes = TOKEN_BYTES + scopes.sum::<u64>() + subject.map_or(0, str::len) as u64;
         Self { holder: Arc::new(holder), named_key, bytes }
     }
 }

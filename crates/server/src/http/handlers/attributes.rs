@@ -57,5 +57,5 @@ pub(crate) async fn put(
     let empty = text[1..text.len() - 1].trim().is_empty();
     let json = (!empty).then(|| Bytes::copy_from_slice(text.as_bytes()));
     let command = Command::SetAttributes(SetAttributes { name: stream_ref.name.clone(), json });
-    app.submit_to_stream(&stream_ref, command, conditions).await
+    app.submit_to_stream(head, &stream_ref, command, conditions).await
 }

@@ -26,7 +26,7 @@ pub(crate) async fn create(
     bucket: BucketId,
 ) -> Answer {
     let rule = Fields::of(&head.headers).retention_rule()?;
-    let pending = app.engine.submit(&Command::CreateBucket(bucket.clone(), rule))?;
+    let pending = app.submit(head, &Command::CreateBucket(bucket.clone(), rule))?;
     let count = || app.metrics.buckets.iter().for_each(|counted| counted.created(&bucket));
     let outcome = pending.wait_then(count).await?;
     let Receipt::BucketCreated { at } = outcome.decided()? else {
@@ -79,7 +79,8 @@ pub(crate) async fn delete(app: &Arc<App>, head: &Parts, bucket: BucketId) -> An
             counted.deleted(&bucket, || app.engine.bucket_sizes());
         }
     };
-    match app.engine.delete_bucket(&bucket)?.wait_then(forget).await?.decided() {
+    let pending = app.engine.delete_bucket(&bucket, app.recording(head))?;
+    match pending.wait_then(forget).await?.decided() {
         Ok(_) => Ok(respond::status(StatusCode::NO_CONTENT)),
         Err(refusal @ Refusal::BucketNotEmpty { .. }) => {
             Err(not_empty(app, head, &bucket, refusal).await?)

@@ -12,5 +12,6 @@ use crate::http::{App, StreamRef};
 pub(crate) async fn delete(app: &Arc<App>, head: &Parts, stream_ref: StreamRef) -> Answer {
     app.must_exist(&stream_ref).await?;
     let conditions = Fields::of(&head.headers).conditions(app.salt())?;
-    app.submit_to_stream(&stream_ref, Command::Delete(stream_ref.name.clone()), conditions).await
+    let command = Command::Delete(stream_ref.name.clone());
+    app.submit_to_stream(head, &stream_ref, command, conditions).await
 }

@@ -55,7 +55,7 @@ fn row(key: &Key, wall: WallTime, steps: &[ClockStep]) -> Value {
 }
 
 /// `POST /-/keys`: `{"label", "scopes": [...], "expires_in_seconds"}`. Only `scopes` is required.
-pub(crate) async fn create(app: &Arc<App>, body: &mut RequestBody) -> Answer {
+pub(crate) async fn create(app: &Arc<App>, head: &Parts, body: &mut RequestBody) -> Answer {
     let taken = app.take_body(body, BODY_MAX).await?;
     let now = app.engine.now();
     let wanted = CreateKeyRequest::read(&taken.bytes)?;
@@ -63,7 +63,7 @@ pub(crate) async fn create(app: &Arc<App>, body: &mut RequestBody) -> Answer {
         let token = Token::random();
         let lives = wanted.expires_in_seconds.map(Duration::from_secs);
         let key = token.key(&wanted.label, &wanted.scopes, lives, now);
-        let pending = app.engine.submit(&Command::CreateKey(Box::new(key.clone())))?;
+        let pending = app.submit(head, &Command::CreateKey(Box::new(key.clone())))?;
         match pending.wait_then(|| app.reload_key(key.id)).await? {
             Outcome::Stale => {}
             Outcome::Refused(refusal) => return Err(refusal.into()),
@@ -82,13 +82,9 @@ pub(crate) async fn create(app: &Arc<App>, body: &mut RequestBody) -> Answer {
 }
 
 /// `DELETE /-/keys/{id}`: the key is refused from then on, and live reads that use it end.
-pub(crate) async fn revoke(app: &Arc<App>, id: &str) -> Answer {
+pub(crate) async fn revoke(app: &Arc<App>, head: &Parts, id: &str) -> Answer {
     let id = KeyId::parse(id).ok_or(Refusal::KeyNotFound)?;
-    app.engine
-        .submit(&Command::RevokeKey(id))?
-        .wait_then(|| app.reload_key(id))
-        .await?
-        .decided()?;
+    app.submit(head, &Command::RevokeKey(id))?.wait_then(|| app.reload_key(id)).await?.decided()?;
     Ok(respond::status(StatusCode::NO_CONTENT))
 }
 

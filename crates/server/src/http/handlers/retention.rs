@@ -36,7 +36,7 @@ pub(crate) async fn retain(
         let metadata = app.requested_stream(&stream_ref).await?;
         retain.conditions.incarnation.get_or_insert(metadata.id);
         retain.evidence = app.evidence(&metadata, target).await?;
-        match app.engine.submit(&Command::Retain(retain.clone()))?.wait().await? {
+        match app.submit(head, &Command::Retain(retain.clone()))?.wait().await? {
             Outcome::Stale => {}
             Outcome::Refused(refusal) => return Err(refusal.into()),
             Outcome::Accepted(Receipt::Retained { retained }) => {

@@ -21,13 +21,13 @@ pub(crate) async fn set(app: &App, head: &Parts, stream_ref: StreamRef) -> Answe
     }
     let conditions = Fields::of(&head.headers).conditions(app.salt())?;
     let command = Command::SetRule(stream_ref.name.clone(), rule);
-    Ok(with_rule(app.submit_to_stream(&stream_ref, command, conditions).await?, rule))
+    Ok(with_rule(app.submit_to_stream(head, &stream_ref, command, conditions).await?, rule))
 }
 
 /// `PUT /-/retention-rule/{bucket}`.
 pub(crate) async fn set_default(app: &App, head: &Parts, bucket: BucketId) -> Answer {
     let rule = requested(head)?;
-    app.engine.submit(&Command::SetDefaultRule(bucket, rule))?.wait().await?.decided()?;
+    app.submit(head, &Command::SetDefaultRule(bucket, rule))?.wait().await?.decided()?;
     Ok(with_rule(respond::status(StatusCode::NO_CONTENT), rule))
 }
 

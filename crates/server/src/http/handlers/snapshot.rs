@@ -66,14 +66,14 @@ pub(crate) async fn publish(
         retain: stream_ref.surface.publish_discards(),
     };
     publish.conditions.incarnation = stream_ref.incarnation;
-    decide(app, &mut publish).await?;
+    decide(app, head, &mut publish).await?;
     if let Some(len) = body.declared_len() {
         let metadata = app.requested_stream(&stream_ref).await?;
         app.engine.refuse_snapshot(&metadata, len).map_or(Ok(()), Err)?;
     }
     let (stored, body) = store(app, &publish.content, body).await?;
     publish.blob = Some(stored);
-    let decided = decide(app, &mut publish).await;
+    let decided = decide(app, head, &mut publish).await;
     body.settle().await;
     let Some(receipt) = decided? else { unreachable!("a publish with a body returns a receipt") };
     Ok(reply(app, &receipt))
@@ -82,12 +82,16 @@ pub(crate) async fn publish(
 /// Decides the publish with current evidence. Without a body, it checks whether the headers alone
 /// are refused. The snapshot belongs to the incarnation of the stream that exists at the first
 /// call.
-async fn decide(app: &Arc<App>, publish: &mut Publish) -> Result<Option<PublishReceipt>, Failure> {
+async fn decide(
+    app: &Arc<App>,
+    head: &Parts,
+    publish: &mut Publish,
+) -> Result<Option<PublishReceipt>, Failure> {
     for _ in 0..ATTEMPTS_MAX {
         let metadata = app.metadata(&publish.name).await?;
         publish.conditions.incarnation.get_or_insert(metadata.id);
         publish.evidence = app.evidence(&metadata, publish.target).await?;
-        match app.engine.submit(&Command::Publish(publish.clone()))?.wait().await? {
+        match app.submit(head, &Command::Publish(publish.clone()))?.wait().await? {
             Outcome::Stale => {}
             Outcome::Refused(refusal) => return Err(refusal.into()),
             Outcome::Accepted(Receipt::Published(receipt)) => return Ok(Some(receipt)),

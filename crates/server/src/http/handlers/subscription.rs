@@ -50,10 +50,10 @@ pub(crate) async fn create(mut call: Call<'_>, name: SubscriptionName) -> Answer
         }
         Destination::Webhook(url) => {
             app.config.webhook_policy().check(url).map_err(SubscriptionRefusal::UrlRejected)?;
-            app.engine.add_webhook_key(false)?.wait().await?;
+            keys::create_first(app).await?;
         }
     }
-    let query = ListingQuery::parse(None)?;
+    let (query, recording) = (ListingQuery::parse(None)?, app.recording(head));
     if app.engine.subscription_now(&name).is_ok_and(|found| found.definition.config == config) {
         return Ok(respond::json(StatusCode::OK, &with_links(app, head, &name, query).await?));
     }
@@ -67,7 +67,8 @@ pub(crate) async fn create(mut call: Call<'_>, name: SubscriptionName) -> Answer
     app.settle_pending(&name).await;
     let cursors = first_cursors(app, &name, &new).await;
     check_bucket()?;
-    let is_new = app.engine.create_subscription(&name, new.definition, cursors)?.wait().await??;
+    let created = app.engine.create_subscription(&name, new.definition, cursors, recording)?;
+    let is_new = created.wait().await??;
     let mut reply = respond::json(StatusCode::OK, &with_links(app, head, &name, query).await?);
     if is_new {
         *reply.status_mut() = StatusCode::CREATED;
@@ -172,7 +173,7 @@ pub(crate) async fn list(Call { app, head, .. }: Call<'_>, bucket: BucketId) -> 
 
 /// `DELETE {subscriptions}/{id}`.
 pub(crate) async fn delete(call: Call<'_>, name: SubscriptionName) -> Answer {
-    call.app.engine.delete_subscription(&name)?.wait().await??;
+    call.app.engine.delete_subscription(&name, call.app.recording(call.head))?.wait().await??;
     Ok(respond::status(StatusCode::NO_CONTENT))
 }
 
@@ -181,7 +182,8 @@ pub(crate) async fn link(mut call: Call<'_>, name: SubscriptionName) -> Answer {
     let streams = read_body(&mut call, &name, |body| Ok(body.streams()?)).await?;
     call.app.check_streams(call.head, &streams)?;
     call.app.settle_pending(&name).await;
-    call.app.engine.link_streams(&name, &Vec::from_iter(streams))?.wait().await??;
+    let (streams, recording) = (Vec::from_iter(streams), call.app.recording(call.head));
+    call.app.engine.link_streams(&name, &streams, recording)?.wait().await??;
     Ok(respond::status(StatusCode::NO_CONTENT))
 }
 
@@ -194,7 +196,7 @@ pub(crate) async fn unlink(
     let stream = stream.ok_or(Refusal::StreamNotFound)?;
     // If the stream was just deleted, its cursor must be removed while the link still exists.
     call.app.settle_pending(&name).await;
-    call.app.engine.unlink_stream(&name, &stream)?.wait().await??;
+    call.app.engine.unlink_stream(&name, &stream, call.app.recording(call.head))?.wait().await??;
     Ok(respond::status(StatusCode::NO_CONTENT))
 }
 

@@ -3,6 +3,7 @@
 
 use headwater_core::wire::headers::rare;
 use headwater_system::random;
+use http::request::Parts;
 use http::{HeaderMap, HeaderName, HeaderValue};
 
 /// The header with the request id.
@@ -23,6 +24,11 @@ pub(crate) struct RequestIds {
 }
 
 impl RequestIds {
+    /// The ids that a request has got already, so that all logs have the same, or new ones.
+    pub(crate) fn of_request(head: &Parts) -> Self {
+        head.extensions.get().cloned().unwrap_or_else(|| Self::of(&head.headers))
+    }
+
     pub(crate) fn of(headers: &HeaderMap) -> Self {
         let given = given(headers).and_then(|id| id.to_str().ok());
         let trace_id = traceparent(headers).map(|[trace_id, ..]| trace_id);

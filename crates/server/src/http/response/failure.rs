@@ -272,6 +272,16 @@ impl Failure {
         (problem, headers)
     }
 
+    /// The status, the code and the effect that the problem details will have.
+    pub(crate) fn summary(&self) -> (StatusCode, &'static str, Option<Effect>) {
+        let of = |problem: &Problem| (problem.status, problem.code, problem.effect);
+        match self {
+            Self::Problem(problem, _) => of(problem),
+            Self::Broken(fault) => of(&broken(fault)),
+            Self::Refused(refusal) => (refusal.code().status, refusal.code().code, None),
+        }
+    }
+
     fn problem_and_headers(self, target: Option<&Target<'_>>) -> (Box<Problem>, HeaderMap) {
         match self {
             Self::Problem(problem, headers) => (problem, headers),

@@ -8,7 +8,7 @@ use crate::http::handlers::{bucket, changes, listing, rule};
 use crate::http::route::docs::{
     BYTES, Docs, JSON, JSON_PAGE, LISTINGS, NO_CONTENT, NO_DOCS, PAGES,
 };
-use crate::http::route::{Handler, Permission, Route};
+use crate::http::route::{Handler, Permission, Recorded, Route};
 use crate::metrics::LatencyClass;
 
 pub(super) const ROUTES: &[Route] = &[
@@ -17,6 +17,7 @@ pub(super) const ROUTES: &[Route] = &[
         path: "/-/changes/{bucket}",
         name: "changes",
         permission: Permission::Changes,
+        audit_log: Recorded::Never,
         latency: LatencyClass::Other,
         handler: Handler::Bucket(|call, _, id| Box::pin(changes::get(call.app, call.head, id))),
         docs: Docs {
@@ -39,6 +40,7 @@ pub(super) const ROUTES: &[Route] = &[
         path: "/-/retention-rule/{bucket}",
         name: "set_default_rule",
         permission: Permission::Bucket(Action::Admin),
+        audit_log: Recorded::As("set_default_retention_rule"),
         latency: LatencyClass::Other,
         handler: Handler::Bucket(|call, _, id| {
             Box::pin(rule::set_default(call.app, call.head, id))
@@ -56,6 +58,7 @@ pub(super) const ROUTES: &[Route] = &[
         path: "{bucket}/streams",
         name: "list",
         permission: Permission::Listing,
+        audit_log: Recorded::Never,
         latency: LatencyClass::Other,
         handler: Handler::Bucket(|call, _, id| Box::pin(listing::list(call.app, call.head, id))),
         docs: Docs {
@@ -71,6 +74,7 @@ pub(super) const ROUTES: &[Route] = &[
         path: "{bucket}",
         name: "show_bucket",
         permission: Permission::Bucket(Action::Read),
+        audit_log: Recorded::Never,
         latency: LatencyClass::Other,
         handler: Handler::Bucket(|call, _, id| Box::pin(bucket::show(call.app, call.head, id))),
         docs: Docs {
@@ -86,6 +90,7 @@ pub(super) const ROUTES: &[Route] = &[
         path: "{bucket}",
         name: "create_bucket",
         permission: Permission::Bucket(Action::Admin),
+        audit_log: Recorded::As("create_bucket"),
         latency: LatencyClass::Other,
         handler: Handler::Bucket(|call, surface, id| {
             Box::pin(bucket::create(call.app, call.head, surface, id))
@@ -104,6 +109,7 @@ pub(super) const ROUTES: &[Route] = &[
         path: "{bucket}",
         name: "delete_bucket",
         permission: Permission::Bucket(Action::Admin),
+        audit_log: Recorded::As("delete_bucket"),
         latency: LatencyClass::Other,
         handler: Handler::Bucket(|call, _, id| Box::pin(bucket::delete(call.app, call.head, id))),
         docs: Docs { id: "Bucket", summary: "Delete an empty bucket", ..NO_CONTENT },
@@ -113,6 +119,7 @@ pub(super) const ROUTES: &[Route] = &[
         path: "/-/buckets",
         name: "list_buckets",
         permission: Permission::Node(Action::Read),
+        audit_log: Recorded::Never,
         latency: LatencyClass::Other,
         handler: Handler::Server(|call| Box::pin(bucket::list_buckets(call.app, call.head))),
         docs: Docs {
@@ -128,6 +135,7 @@ pub(super) const ROUTES: &[Route] = &[
         path: "/-/streams",
         name: "list_base",
         permission: Permission::Listing,
+        audit_log: Recorded::Never,
         latency: LatencyClass::Other,
         handler: Handler::Server(|call| {
             Box::pin(listing::list(call.app, call.head, BucketId::base()))

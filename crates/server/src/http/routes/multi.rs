@@ -5,7 +5,7 @@ use http::Method;
 
 use crate::http::handlers::{multi_append, multi_read};
 use crate::http::route::docs::{Docs, JSON, JSON_CALL};
-use crate::http::route::{Handler, Permission, Route};
+use crate::http::route::{Handler, Permission, Recorded, Route};
 use crate::metrics::LatencyClass;
 
 pub(super) const ROUTES: &[Route] = &[
@@ -21,6 +21,7 @@ const fn append(path: &'static str, id: &'static str) -> Route {
         path,
         name: "multi_append",
         permission: Permission::Within(Action::Append),
+        audit_log: Recorded::Never,
         latency: LatencyClass::Append,
         handler: Handler::Bucket(|call, _, id| {
             Box::pin(multi_append::append(call.app, call.head, call.body, id))
@@ -40,6 +41,7 @@ const fn read(path: &'static str, id: &'static str) -> Route {
         path,
         name: "multi_read",
         permission: Permission::Within(Action::Read),
+        audit_log: Recorded::Never,
         latency: LatencyClass::Read,
         handler: Handler::Bucket(|call, _, id| {
             Box::pin(multi_read::read(call.app, call.head, call.body, id))

@@ -6,12 +6,12 @@ use headwater_core::access::Action;
 use http::Method;
 
 use crate::http::handlers::{
-    console, health, keys, links, me, metrics, openapi, static_files, stats, store, top,
+    audit_log, console, health, keys, links, me, metrics, openapi, static_files, stats, store, top,
 };
 use crate::http::route::docs::{
     ANY, Docs, JSON, JSON_CALL, JSON_PAGE, METRICS, NO_CONTENT, NO_DOCS, PAGES,
 };
-use crate::http::route::{Handler, Permission, Route};
+use crate::http::route::{Handler, Permission, Recorded, Route};
 use crate::metrics::LatencyClass;
 
 pub(super) const ROUTES: &[Route] = &[
@@ -20,6 +20,7 @@ pub(super) const ROUTES: &[Route] = &[
         path: "/",
         name: "version",
         permission: Permission::Nothing,
+        audit_log: Recorded::Never,
         latency: LatencyClass::Other,
         handler: Handler::Server(|call| Box::pin(ready(Ok(console::root(call.app, call.head))))),
         docs: Docs {
@@ -34,6 +35,7 @@ pub(super) const ROUTES: &[Route] = &[
         path: "/-/version",
         name: "version",
         permission: Permission::Nothing,
+        audit_log: Recorded::Never,
         latency: LatencyClass::Other,
         handler: Handler::Server(|call| Box::pin(ready(Ok(health::version(call.app))))),
         docs: Docs { id: "Version", ..VERSION },
@@ -43,6 +45,7 @@ pub(super) const ROUTES: &[Route] = &[
         path: "/-/healthz",
         name: "alive",
         permission: Permission::Nothing,
+        audit_log: Recorded::Never,
         latency: LatencyClass::Other,
         handler: Handler::Server(|_| Box::pin(ready(Ok(health::alive())))),
         docs: Docs {
@@ -57,6 +60,7 @@ pub(super) const ROUTES: &[Route] = &[
         path: "/-/readyz",
         name: "ready",
         permission: Permission::Nothing,
+        audit_log: Recorded::Never,
         latency: LatencyClass::Other,
         handler: Handler::Server(|call| Box::pin(health::ready(call.app, call.head.uri.query()))),
         docs: Docs {
@@ -75,6 +79,7 @@ pub(super) const ROUTES: &[Route] = &[
         path: "/-/openapi.json",
         name: "openapi",
         permission: Permission::Nothing,
+        audit_log: Recorded::Never,
         latency: LatencyClass::Other,
         handler: Handler::Server(|_| Box::pin(ready(Ok(openapi::get(super::ROUTES))))),
         docs: Docs { id: "OpenApi", summary: "This document", success: JSON_PAGE, ..NO_DOCS },
@@ -84,6 +89,7 @@ pub(super) const ROUTES: &[Route] = &[
         path: "/-/metrics",
         name: "metrics",
         permission: Permission::Metrics,
+        audit_log: Recorded::Never,
         latency: LatencyClass::Other,
         handler: Handler::Server(|call| Box::pin(metrics::scrape(call.app, call.head))),
         docs: Docs {
@@ -98,6 +104,7 @@ pub(super) const ROUTES: &[Route] = &[
         path: "/-/stats",
         name: "stats",
         permission: Permission::Metrics,
+        audit_log: Recorded::Never,
         latency: LatencyClass::Other,
         handler: Handler::Server(|call| Box::pin(stats::get(call.app, call.head))),
         docs: Docs {
@@ -113,6 +120,7 @@ pub(super) const ROUTES: &[Route] = &[
         path: "/-/store",
         name: "store",
         permission: Permission::Node(Action::Admin),
+        audit_log: Recorded::Never,
         latency: LatencyClass::Other,
         handler: Handler::Server(|call| Box::pin(store::get(call.app))),
         docs: Docs {
@@ -127,6 +135,7 @@ pub(super) const ROUTES: &[Route] = &[
         path: "/-/me",
         name: "me",
         permission: Permission::AnyCredential,
+        audit_log: Recorded::Never,
         latency: LatencyClass::Other,
         handler: Handler::Server(|call| Box::pin(ready(Ok(me::get(call.app, call.head))))),
         docs: Docs {
@@ -141,6 +150,7 @@ pub(super) const ROUTES: &[Route] = &[
         path: "/-/top",
         name: "top",
         permission: Permission::Node(Action::Admin),
+        audit_log: Recorded::Never,
         latency: LatencyClass::Other,
         handler: Handler::Server(|call| Box::pin(ready(top::show(call.app, call.head)))),
         docs: Docs {
@@ -155,10 +165,34 @@ pub(super) const ROUTES: &[Route] = &[
         },
     },
     Route {
+        method: Method::GET,
+        path: "/-/audit-log",
+        name: "audit_log",
+        permission: Permission::Node(Action::Admin),
+        audit_log: Recorded::Never,
+        latency: LatencyClass::Other,
+        handler: Handler::Server(|call| Box::pin(audit_log::get(call.app, call.head))),
+        docs: Docs {
+            id: "AuditLog",
+            summary: "Who has changed or deleted what, and who was refused",
+            query: &[
+                ("bucket", "Only records of this bucket."),
+                ("stream", "Only records of this stream of bucket, or else of the base surface."),
+                ("since", "Only records from this time on: RFC 3339, or Unix milliseconds."),
+                ("order", "Which record comes first: oldest (default) or newest."),
+                PAGES[1],
+                PAGES[2],
+            ],
+            success: JSON_PAGE,
+            ..NO_DOCS
+        },
+    },
+    Route {
         method: Method::POST,
         path: "/-/links",
         name: "sign_link",
         permission: Permission::ByHandler,
+        audit_log: Recorded::Never,
         latency: LatencyClass::Other,
         handler: Handler::Server(|call| Box::pin(links::sign(call))),
         docs: Docs {
@@ -172,6 +206,7 @@ pub(super) const ROUTES: &[Route] = &[
         path: "/-/keys",
         name: "list_keys",
         permission: Permission::Node(Action::Admin),
+        audit_log: Recorded::Never,
         latency: LatencyClass::Other,
         handler: Handler::Server(|call| Box::pin(keys::list(call.app, call.head))),
         docs: Docs {
@@ -187,8 +222,9 @@ pub(super) const ROUTES: &[Route] = &[
         path: "/-/keys",
         name: "create_key",
         permission: Permission::Node(Action::Admin),
+        audit_log: Recorded::As("create_key"),
         latency: LatencyClass::Other,
-        handler: Handler::Server(|call| Box::pin(keys::create(call.app, call.body))),
+        handler: Handler::Server(|call| Box::pin(keys::create(call.app, call.head, call.body))),
         docs: Docs {
             id: "Keys",
             summary: "Create an API key; only this response has its secret",
@@ -203,8 +239,11 @@ pub(super) const ROUTES: &[Route] = &[
         path: "/-/keys/{key_id}",
         name: "revoke_key",
         permission: Permission::Node(Action::Admin),
+        audit_log: Recorded::As("revoke_key"),
         latency: LatencyClass::Other,
-        handler: Handler::Server(|call| Box::pin(keys::revoke(call.app, call.last_segment()))),
+        handler: Handler::Server(|call| {
+            Box::pin(keys::revoke(call.app, call.head, call.last_segment()))
+        }),
         docs: Docs { id: "Key", summary: "Revoke an API key", ..NO_CONTENT },
     },
     Route {
@@ -212,6 +251,7 @@ pub(super) const ROUTES: &[Route] = &[
         path: "/-/app/{path}",
         name: "static_file",
         permission: Permission::Public,
+        audit_log: Recorded::Never,
         latency: LatencyClass::Other,
         handler: Handler::Server(|call| Box::pin(static_files::get(call.app, call.head))),
         docs: Docs {
@@ -227,6 +267,7 @@ pub(super) const ROUTES: &[Route] = &[
         path: "/-/console/{path}",
         name: "console",
         permission: Permission::Public,
+        audit_log: Recorded::Never,
         latency: LatencyClass::Other,
         handler: Handler::Server(|call| Box::pin(ready(console::get(call.app, call.head)))),
         docs: Docs {

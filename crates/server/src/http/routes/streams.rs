@@ -12,7 +12,7 @@ use crate::http::route::docs::{
     ANY, APPENDS, CONDITIONS, CREATES, Docs, JSON, JSON_PAGE, NO_CONTENT, NO_DOCS, PAGES,
     PUBLISHES, READ, READS, RECORD, RETRY,
 };
-use crate::http::route::{Handler, Permission, Route};
+use crate::http::route::{Handler, Permission, Recorded, Route};
 use crate::http::stream::metadata;
 use crate::metrics::LatencyClass;
 
@@ -22,6 +22,7 @@ pub(super) const ROUTES: &[Route] = &[
         path: "{stream}",
         name: "append",
         permission: Permission::Stream(Action::Append),
+        audit_log: Recorded::Never,
         latency: LatencyClass::Append,
         handler: Handler::Stream(|call, stream, _| {
             Box::pin(append::append(call.app, call.head, call.body, stream))
@@ -42,6 +43,7 @@ pub(super) const ROUTES: &[Route] = &[
         path: "{stream}",
         name: "read",
         permission: Permission::Stream(Action::Read),
+        audit_log: Recorded::Never,
         latency: LatencyClass::Read,
         handler: Handler::Stream(|call, stream, _| {
             Box::pin(read::read(call.app, call.head, stream))
@@ -61,6 +63,7 @@ pub(super) const ROUTES: &[Route] = &[
         path: "{stream}",
         name: "head",
         permission: Permission::Stream(Action::Read),
+        audit_log: Recorded::Never,
         latency: LatencyClass::Other,
         handler: Handler::Stream(|call, stream, _| {
             Box::pin(read::head(call.app, call.head, stream))
@@ -78,6 +81,7 @@ pub(super) const ROUTES: &[Route] = &[
         path: "{stream}",
         name: "create",
         permission: Permission::Stream(Action::Create),
+        audit_log: Recorded::Never,
         latency: LatencyClass::Other,
         handler: Handler::Stream(|call, stream, _| {
             Box::pin(create::create(call.app, call.head, call.body, stream))
@@ -98,6 +102,7 @@ pub(super) const ROUTES: &[Route] = &[
         path: "{stream}",
         name: "delete",
         permission: Permission::Stream(Action::Delete),
+        audit_log: Recorded::As("delete_stream"),
         latency: LatencyClass::Other,
         handler: Handler::Stream(|call, stream, _| {
             Box::pin(delete::delete(call.app, call.head, stream))
@@ -114,6 +119,7 @@ pub(super) const ROUTES: &[Route] = &[
         path: "{stream}/append-batch",
         name: "append_batch",
         permission: Permission::Stream(Action::Append),
+        audit_log: Recorded::Never,
         latency: LatencyClass::Append,
         handler: Handler::Stream(|call, stream, _| {
             Box::pin(batch::append(call.app, call.head, call.body, stream))
@@ -134,6 +140,7 @@ pub(super) const ROUTES: &[Route] = &[
         path: "{stream}/bootstrap",
         name: "bootstrap",
         permission: Permission::Stream(Action::Read),
+        audit_log: Recorded::Never,
         latency: LatencyClass::Read,
         handler: Handler::Stream(|call, stream, _| {
             Box::pin(with_file(call.app, call.head, bootstrap::get(call.app, call.head, stream)))
@@ -154,6 +161,7 @@ pub(super) const ROUTES: &[Route] = &[
         path: "{stream}/snapshot",
         name: "redirect",
         permission: Permission::Stream(Action::Read),
+        audit_log: Recorded::Never,
         latency: LatencyClass::Other,
         handler: Handler::Stream(|call, stream, _| {
             Box::pin(snapshot::redirect(call.app, call.head, stream))
@@ -171,6 +179,7 @@ pub(super) const ROUTES: &[Route] = &[
         path: "{stream}/snapshot",
         name: "publish",
         permission: Permission::Publish,
+        audit_log: Recorded::IfDiscarding("discard_history"),
         latency: LatencyClass::Other,
         handler: PUBLISH,
         docs: Docs { id: "Snapshot", ..PUBLISHES },
@@ -180,6 +189,7 @@ pub(super) const ROUTES: &[Route] = &[
         path: "{stream}/snapshot/{offset}",
         name: "get_snapshot",
         permission: Permission::Stream(Action::Read),
+        audit_log: Recorded::Never,
         latency: LatencyClass::Read,
         handler: Handler::Stream(|call, stream, at| {
             let get = snapshot::get(call.app, call.head, stream, at.unwrap_or_default());
@@ -200,6 +210,7 @@ pub(super) const ROUTES: &[Route] = &[
         path: "{stream}/snapshot/{offset}",
         name: "publish",
         permission: Permission::Publish,
+        audit_log: Recorded::IfDiscarding("discard_history"),
         latency: LatencyClass::Other,
         handler: PUBLISH,
         docs: Docs { id: "SnapshotAt", ..PUBLISHES },
@@ -209,6 +220,7 @@ pub(super) const ROUTES: &[Route] = &[
         path: "{stream}/snapshot/{offset}",
         name: "delete_snapshot",
         permission: Permission::Stream(Action::Snapshot),
+        audit_log: Recorded::As("delete_snapshot"),
         latency: LatencyClass::Other,
         handler: Handler::Stream(|call, stream, at| {
             Box::pin(snapshot::delete(call.app, stream, at.unwrap_or_default()))
@@ -224,6 +236,7 @@ pub(super) const ROUTES: &[Route] = &[
         path: "{stream}/retention",
         name: "retain",
         permission: Permission::Stream(Action::Snapshot),
+        audit_log: Recorded::As("discard_history"),
         latency: LatencyClass::Other,
         handler: RETAIN,
         docs: Docs { id: "Retention", ..RETAINS },
@@ -233,6 +246,7 @@ pub(super) const ROUTES: &[Route] = &[
         path: "{stream}/retention/{offset}",
         name: "retain",
         permission: Permission::Stream(Action::Snapshot),
+        audit_log: Recorded::As("discard_history"),
         latency: LatencyClass::Other,
         handler: RETAIN,
         docs: Docs { id: "RetentionAt", ..RETAINS },
@@ -242,6 +256,7 @@ pub(super) const ROUTES: &[Route] = &[
         path: "{stream}/retention-rule",
         name: "set_rule",
         permission: Permission::Stream(Action::Snapshot),
+        audit_log: Recorded::As("set_retention_rule"),
         latency: LatencyClass::Other,
         handler: Handler::Stream(|call, stream, _| {
             Box::pin(rule::set(call.app, call.head, stream))
@@ -259,6 +274,7 @@ pub(super) const ROUTES: &[Route] = &[
         path: "{stream}/attrs",
         name: "get_attributes",
         permission: Permission::Stream(Action::Read),
+        audit_log: Recorded::Never,
         latency: LatencyClass::Other,
         handler: Handler::Stream(|call, stream, _| Box::pin(attributes::get(call.app, stream))),
         docs: Docs {
@@ -273,6 +289,7 @@ pub(super) const ROUTES: &[Route] = &[
         path: "{stream}/attrs",
         name: "set_attributes",
         permission: Permission::Stream(Action::Create),
+        audit_log: Recorded::Never,
         latency: LatencyClass::Other,
         handler: Handler::Stream(|call, stream, _| {
             Box::pin(attributes::put(call.app, call.head, call.body, stream))
@@ -290,6 +307,7 @@ pub(super) const ROUTES: &[Route] = &[
         path: "{stream}/info",
         name: "info",
         permission: Permission::Stream(Action::Read),
+        audit_log: Recorded::Never,
         latency: LatencyClass::Other,
         handler: Handler::Stream(|call, stream, _| {
             Box::pin(info::get(call.app, call.head, stream))
@@ -306,6 +324,7 @@ pub(super) const ROUTES: &[Route] = &[
         path: "{stream}/forks",
         name: "forks",
         permission: Permission::Stream(Action::Read),
+        audit_log: Recorded::Never,
         latency: LatencyClass::Other,
         handler: Handler::Stream(|call, stream, _| {
             Box::pin(forks::list(call.app, call.head, stream))
@@ -323,6 +342,7 @@ pub(super) const ROUTES: &[Route] = &[
         path: "{stream}/producers",
         name: "producers",
         permission: Permission::Stream(Action::Append),
+        audit_log: Recorded::Never,
         latency: LatencyClass::Other,
         handler: Handler::Stream(|call, stream, _| {
             Box::pin(producers::list(call.app, call.head, stream))
@@ -340,6 +360,7 @@ pub(super) const ROUTES: &[Route] = &[
         path: "{stream}/boundary",
         name: "boundary",
         permission: Permission::Stream(Action::Read),
+        audit_log: Recorded::Never,
         latency: LatencyClass::Other,
         handler: Handler::Stream(|call, stream, _| {
             Box::pin(boundary::get(call.app, call.head, stream))

@@ -7,7 +7,7 @@ use http::Method;
 use crate::http::handlers::subscription::keys::JWK_SET;
 use crate::http::handlers::subscription::{self, update, worker};
 use crate::http::route::docs::{Docs, JSON, JSON_CALL, JSON_PAGE, NO_CONTENT, NO_DOCS, PAGES};
-use crate::http::route::{Handler, Permission, Route};
+use crate::http::route::{Handler, Permission, Recorded, Route};
 use crate::metrics::LatencyClass;
 
 pub(super) const ROUTES: &[Route] = &[
@@ -16,6 +16,7 @@ pub(super) const ROUTES: &[Route] = &[
         path: "{subscriptions}",
         name: "list_subscriptions",
         permission: Permission::Subscribe,
+        audit_log: Recorded::Never,
         latency: LatencyClass::Other,
         handler: Handler::Bucket(|call, _, id| Box::pin(subscription::list(call, id))),
         docs: Docs {
@@ -31,6 +32,7 @@ pub(super) const ROUTES: &[Route] = &[
         path: "{subscriptions}/{id}",
         name: "create_subscription",
         permission: Permission::Subscribe,
+        audit_log: Recorded::As("create_subscription"),
         latency: LatencyClass::Other,
         handler: Handler::Subscription(|call, name, _| Box::pin(subscription::create(call, name))),
         docs: Docs {
@@ -47,6 +49,7 @@ pub(super) const ROUTES: &[Route] = &[
         path: "{subscriptions}/{id}",
         name: "show_subscription",
         permission: Permission::Subscribe,
+        audit_log: Recorded::Never,
         latency: LatencyClass::Other,
         handler: Handler::Subscription(|call, name, _| Box::pin(subscription::show(call, name))),
         docs: Docs {
@@ -62,6 +65,7 @@ pub(super) const ROUTES: &[Route] = &[
         path: "{subscriptions}/{id}",
         name: "update_subscription",
         permission: Permission::Subscribe,
+        audit_log: Recorded::As("update_subscription"),
         latency: LatencyClass::Other,
         handler: Handler::Subscription(|call, name, _| Box::pin(update::update(call, name))),
         docs: Docs { id: "Subscription", summary: "Change the URL, pause or resume", ..JSON_CALL },
@@ -71,6 +75,7 @@ pub(super) const ROUTES: &[Route] = &[
         path: "{subscriptions}/{id}/seek",
         name: "seek",
         permission: Permission::Subscribe,
+        audit_log: Recorded::As("seek_subscription"),
         latency: LatencyClass::Other,
         handler: Handler::Subscription(|call, name, _| Box::pin(update::seek(call, name))),
         docs: Docs { id: "Seek", summary: "Set cursors", body: Some(JSON), ..NO_CONTENT },
@@ -80,6 +85,7 @@ pub(super) const ROUTES: &[Route] = &[
         path: "{subscriptions}/{id}",
         name: "delete_subscription",
         permission: Permission::Subscribe,
+        audit_log: Recorded::As("delete_subscription"),
         latency: LatencyClass::Other,
         handler: Handler::Subscription(|call, name, _| Box::pin(subscription::delete(call, name))),
         docs: Docs { id: "Subscription", summary: "Delete a subscription", ..NO_CONTENT },
@@ -89,6 +95,7 @@ pub(super) const ROUTES: &[Route] = &[
         path: "{subscriptions}/{id}/streams",
         name: "link",
         permission: Permission::Subscribe,
+        audit_log: Recorded::As("link_streams"),
         latency: LatencyClass::Other,
         handler: Handler::Subscription(|call, name, _| Box::pin(subscription::link(call, name))),
         docs: Docs { id: "Links", summary: "Link streams", body: Some(JSON), ..NO_CONTENT },
@@ -98,6 +105,7 @@ pub(super) const ROUTES: &[Route] = &[
         path: "{subscriptions}/{id}/streams/{path}",
         name: "unlink",
         permission: Permission::Subscribe,
+        audit_log: Recorded::As("unlink_stream"),
         latency: LatencyClass::Other,
         handler: Handler::Subscription(|call, name, stream| {
             Box::pin(subscription::unlink(call, name, stream))
@@ -109,6 +117,7 @@ pub(super) const ROUTES: &[Route] = &[
         path: "{subscriptions}/{id}/claim",
         name: "claim",
         permission: Permission::Subscribe,
+        audit_log: Recorded::Never,
         latency: LatencyClass::Other,
         handler: Handler::Subscription(|call, name, _| Box::pin(worker::claim(call, name))),
         docs: Docs { id: "Claim", summary: "Take the lease of a pull-wake", ..JSON_CALL },
@@ -118,6 +127,7 @@ pub(super) const ROUTES: &[Route] = &[
         path: "{subscriptions}/{id}/ack",
         name: "ack",
         permission: Permission::ByHandler,
+        audit_log: Recorded::Never,
         latency: LatencyClass::Other,
         handler: Handler::Subscription(|call, name, _| Box::pin(worker::ack(call, name))),
         docs: Docs { id: "Ack", summary: "Acknowledge offsets of a claimed wake", ..JSON_CALL },
@@ -127,6 +137,7 @@ pub(super) const ROUTES: &[Route] = &[
         path: "{subscriptions}/{id}/callback",
         name: "callback",
         permission: Permission::ByHandler,
+        audit_log: Recorded::Never,
         latency: LatencyClass::Other,
         handler: Handler::Subscription(|call, name, _| Box::pin(worker::callback(call, name))),
         docs: Docs { id: "Callback", summary: "Acknowledge offsets of a webhook", ..JSON_CALL },
@@ -136,6 +147,7 @@ pub(super) const ROUTES: &[Route] = &[
         path: "{subscriptions}/{id}/release",
         name: "release",
         permission: Permission::ByHandler,
+        audit_log: Recorded::Never,
         latency: LatencyClass::Other,
         handler: Handler::Subscription(|call, name, _| Box::pin(worker::release(call, name))),
         docs: Docs { id: "Release", summary: "Give up a lease", body: Some(JSON), ..NO_CONTENT },
@@ -145,6 +157,7 @@ pub(super) const ROUTES: &[Route] = &[
         path: path::JWKS,
         name: "jwks",
         permission: Permission::Public,
+        audit_log: Recorded::Never,
         latency: LatencyClass::Other,
         handler: Handler::Server(|call| Box::pin(subscription::keys::get(call.app))),
         docs: Docs { id: "Jwks", summary: "The keys that verify webhooks", ..KEY_SET },
@@ -154,8 +167,9 @@ pub(super) const ROUTES: &[Route] = &[
         path: "/-/webhook-keys",
         name: "rotate_webhook_key",
         permission: Permission::Node(Action::Admin),
+        audit_log: Recorded::As("rotate_webhook_key"),
         latency: LatencyClass::Other,
-        handler: Handler::Server(|call| Box::pin(subscription::keys::rotate(call.app))),
+        handler: Handler::Server(|call| Box::pin(subscription::keys::rotate(call.app, call.head))),
         docs: Docs { id: "WebhookKeys", summary: "Sign webhooks with a new key", ..KEY_SET },
     },
 ];

@@ -14,7 +14,7 @@ use super::connection::Connection;
 use super::hold::{self, RETRY_PAUSE};
 use super::pool::{Permit, Pool};
 use super::upload::{self, BodyCopy};
-use super::{headers, response};
+use super::{client_address, headers, response};
 use crate::cluster::{CONTACT_TIMEOUT, Claim, Cluster, Role};
 use crate::http::App;
 use crate::http::request::body::RequestBody;
@@ -31,6 +31,8 @@ pub(super) struct Forwarder<'a> {
     pub(super) head: &'a Parts,
     /// Whether it waits for new data.
     pub(super) is_live: bool,
+    /// Whether the owner records it in the audit log.
+    pub(super) is_recorded: bool,
     /// Whether the client is told to go to the owner itself.
     pub(super) redirects: bool,
 }
@@ -72,6 +74,9 @@ impl Forwarder<'_> {
         let body = if is_get(&self.head.method) { &mut RequestBody::empty() } else { body };
         let reader = self.is_live.then(|| self.app.live_permit(self.head).map(Arc::new));
         let mut held = Held { body, copy: BodyCopy::default(), reader: reader.transpose()? };
+        if self.is_recorded && !self.redirects {
+            client_address::wait_for_registration(self.cluster).await;
+        }
         let mut deadline = None;
         loop {
             let (role, began) = (self.cluster.role(), Instant::now());
@@ -185,6 +190,9 @@ impl Forwarder<'_> {
         *request.method_mut() = self.head.method.clone();
         *request.uri_mut() = headers::target(self.head);
         *request.headers_mut() = headers::for_owner(self.app, self.head, owner);
+        if let Some(client) = self.app.client(self.head).filter(|_| self.is_recorded) {
+            client_address::add(request.headers_mut(), client.address, self.cluster);
+        }
         let (request, uploader) = upload::attach(request, body);
         let broken = |error: &dyn Error| format!("the connection to {owner} has failed: {error}");
         // A refusal may come before the end of the body.

@@ -29,7 +29,7 @@ use crate::node_url::NodeUrl;
 pub(super) const STARTING: &str = "this node is starting or taking over";
 
 /// How long the first uplink waits until this node has written its object to the store.
-const REGISTRATION_WAIT: Duration = Duration::from_secs(2);
+pub(super) const REGISTRATION_WAIT: Duration = Duration::from_secs(2);
 
 /// How long a worker waits while other ones open their uplinks.
 const TURN_WAIT: Duration = Duration::from_secs(1);

@@ -14,6 +14,7 @@ use super::hold::{self, RETRY_PAUSE};
 use super::link::Link;
 use crate::auth::Principal;
 use crate::http::App;
+use crate::http::dispatch::Routing;
 use crate::http::request::body::{BodyMemory, RequestBody};
 use crate::http::response::respond::{Answer, Failure};
 use crate::http::router::RouteNo;
@@ -83,7 +84,7 @@ impl App {
     ) -> Result<Answer, Retry> {
         let uplink = self.uplink.as_ref().ok_or(Retry::Proxy)?;
         *memory = None;
-        let mut answer = self.route(head, body, &mut None).await;
+        let mut answer = self.route(head, body, &mut Routing::default()).await;
         // This node's own limits do not depend on the keys, and must not load the owner.
         if !answer.as_ref().is_err_and(is_overload)
             && let Err(failure) = uplink.confirm().await

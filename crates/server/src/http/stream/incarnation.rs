@@ -70,6 +70,7 @@ impl App {
     /// Submits a command whose receipt has no data. The 204 names the incarnation that has changed.
     pub(crate) async fn submit_to_stream(
         &self,
+        head: &Parts,
         stream_ref: &StreamRef,
         command: Command,
         conditions: Conditions,
@@ -78,7 +79,7 @@ impl App {
         for _ in 0..ATTEMPTS_MAX {
             let id = required.unwrap_or(self.metadata_for_write(&stream_ref.name).await?.id);
             let conditions = Conditions { incarnation: Some(id), ..conditions.clone() };
-            let pending = self.engine.submit(&command.clone().only_if(conditions))?;
+            let pending = self.submit(head, &command.clone().only_if(conditions))?;
             match pending.wait().await?.decided() {
                 Err(Refusal::StreamReplaced) if required.is_none() => {}
                 Err(refusal) => return Err(refusal.into()),

@@ -77,7 +77,8 @@ impl App {
         let Some(Remote::Owner(owner)) = self.engine.remote() else {
             return Err("it is not the owner".into());
         };
-        if timeout(HELLO_TIMEOUT, self.members.contains(owner, hello)).await != Ok(true) {
+        let is_member = self.members.contains(owner, hello.member, &hello.token);
+        if timeout(HELLO_TIMEOUT, is_member).await != Ok(true) {
             return Err("it has not found this node in the store".into());
         }
         let own = shared_settings(&self.config);

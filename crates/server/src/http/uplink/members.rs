@@ -6,7 +6,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use headwater_remote::Owner;
-use headwater_uplink::wire::Hello;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
@@ -32,9 +31,14 @@ impl Default for Members {
 }
 
 impl Members {
-    /// Whether the sender of `hello` is a member.
-    pub(super) async fn contains(&self, owner: &Arc<Owner>, hello: &Hello) -> bool {
-        let (hash, id, owner) = (blake3::hash(&hello.token), hello.member, Arc::clone(owner));
+    /// Whether the node with this id and token is a member.
+    pub(in crate::http) async fn contains(
+        &self,
+        owner: &Arc<Owner>,
+        id: u128,
+        token: &[u8; 32],
+    ) -> bool {
+        let (hash, owner) = (blake3::hash(token), Arc::clone(owner));
         if self.known.lock().contains(&hash) {
             return true;
         }

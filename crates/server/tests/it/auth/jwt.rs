@@ -511,3 +511,17 @@ fn the_token_of_a_claim_ends_with_the_key_that_signed_its_jwt() {
     server.restart_after(|| fs::write(&file, set(&[Signer::ed().jwk("a")])).unwrap());
     SUB.heartbeat(&server, &wake).problem(401, "TOKEN_INVALID");
 }
+
+#[test]
+fn the_audit_log_has_the_subject_of_a_token_up_to_256_bytes() {
+    let (server, [.., (id, signer)], _file) = with_keys();
+    let long = format!("x{}", "é".repeat(200));
+    for (subject, recorded, status) in [("ada", "ada", 204), (&long, &long[..255], 404)] {
+        let mut claims = claims("demo:delete");
+        claims["sub"] = subject.into();
+        let token = signer.sign(&json!({ "alg": signer.algorithm(), "kid": id }), &claims);
+        server.send(bearer(crate::support::delete("/demo/s"), &token)).expect(status);
+        let record = crate::audit_log::newest(&server);
+        assert_eq!(record["credential"], json!({ "type": "jwt", "subject": recorded }));
+    }
+}

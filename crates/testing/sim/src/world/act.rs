@@ -36,7 +36,7 @@ impl World {
         let sent = self.perturb(&action, now);
         self.absorb()?;
         let submitted = match &sent {
-            Command::DeleteBucket(bucket) => engine.delete_bucket(bucket),
+            Command::DeleteBucket(bucket) => engine.delete_bucket(bucket, None),
             _ => engine.submit(&sent),
         };
         if self.bug == Some(Bug::AppendedTwice)

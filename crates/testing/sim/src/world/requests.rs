@@ -127,11 +127,11 @@ impl World {
         let engine = self.engine();
         Ok(match request.clone() {
             Request::Create(config) => plain_reply(self.subscribe(name, config)?),
-            Request::Delete => plain_reply(engine.delete_subscription(name)?),
-            Request::Link(streams) => plain_reply(engine.link_streams(name, &streams)?),
-            Request::Unlink(stream) => plain_reply(engine.unlink_stream(name, &stream)?),
-            Request::Update(update) => plain_reply(engine.update_subscription(name, update)?),
-            Request::Seek(_) => plain_reply(engine.seek(name, positions)?),
+            Request::Delete => plain_reply(engine.delete_subscription(name, None)?),
+            Request::Link(streams) => plain_reply(engine.link_streams(name, &streams, None)?),
+            Request::Unlink(stream) => plain_reply(engine.unlink_stream(name, &stream, None)?),
+            Request::Update(update) => plain_reply(engine.update_subscription(name, update, None)?),
+            Request::Seek(_) => plain_reply(engine.seek(name, positions, None)?),
             Request::Release(fence) => plain_reply(engine.release(name, fence)?),
             Request::Ack(Ack { fence, done, .. }) => {
                 let ack = self.perturb_ack(name, Ack { fence, offsets: positions, done });
@@ -154,7 +154,7 @@ impl World {
         while let Some(next) = engine.collect_cursors((name, &new), &after, &mut cursors) {
             after = next;
         }
-        engine.create_subscription(name, definition, cursors)
+        engine.create_subscription(name, definition, cursors, None)
     }
 
     /// Lets the engine notice all durable appends to the streams of a subscription.

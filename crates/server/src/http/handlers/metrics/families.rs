@@ -47,6 +47,7 @@ fn data(app: &App) -> Vec<Family> {
     families.extend(contents(app));
     families.extend(subscriptions(app));
     families.push(waiting_rules(app));
+    families.push(dropped_audit_records(app));
     let buckets = app.metrics.buckets.as_ref();
     families.extend(buckets.into_iter().flat_map(|buckets| buckets.families(&app.engine)));
     families.push(damage(&app.metrics));
@@ -454,6 +455,13 @@ fn waiting_rules(app: &App) -> Family {
         "Streams whose retention rule waits for a snapshot or a subscription.",
     )
     .each(counts.map(|(reason, count)| (vec![("reason", reason)], level(count as u64))))
+}
+
+fn dropped_audit_records(app: &App) -> Family {
+    let by_reason = |(reason, count)| (vec![("reason", reason)], Value::Count(count));
+    let help = "Records of the audit log that were not stored, or not written to its file.";
+    Family::counter("headwater_audit_log_records_dropped", None, help)
+        .each(app.audit_log.dropped().map(by_reason))
 }
 
 fn paused_mode(app: &App) -> Family {

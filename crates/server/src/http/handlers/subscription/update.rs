@@ -18,7 +18,7 @@ pub(in crate::http) async fn update(mut call: Call<'_>, name: SubscriptionName) 
     if let Some(url) = &update.url {
         app.config.webhook_policy().check(url).map_err(SubscriptionRefusal::UrlRejected)?;
     }
-    app.engine.update_subscription(&name, update)?.wait().await??;
+    app.engine.update_subscription(&name, update, app.recording(head))?.wait().await??;
     app.settle_pending(&name).await;
     let shown = with_links(app, head, &name, ListingQuery::parse(None)?).await?;
     Ok(respond::json(StatusCode::OK, &shown))
@@ -38,6 +38,6 @@ pub(in crate::http) async fn seek(mut call: Call<'_>, name: SubscriptionName) ->
         return app.or_refuse(Err(Refusal::StreamReplaced)).await;
     }
     check_bucket()?;
-    app.engine.seek(&name, positions)?.wait().await??;
+    app.engine.seek(&name, positions, app.recording(head))?.wait().await??;
     Ok(respond::status(StatusCode::NO_CONTENT))
 }
