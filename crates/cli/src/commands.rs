@@ -2,6 +2,7 @@
 
 mod append;
 mod attrs;
+mod audit;
 mod backup;
 mod bench;
 mod bootstrap;
@@ -100,6 +101,7 @@ pub(crate) enum Verb {
     Key(key::Args),
     Link(key::LinkArgs),
     Whoami(whoami::Args),
+    Audit(audit::Args),
     Import(import::Args),
     Export(export::Args),
     Bench(bench::Args),
@@ -180,6 +182,7 @@ pub(crate) fn run(
         Verb::Key(args) => key::run(args, screen),
         Verb::Link(args) => key::link(&args),
         Verb::Whoami(args) => whoami::run(&args, screen),
+        Verb::Audit(args) => audit::run(&args, screen),
         Verb::Import(args) => import::run(&args, screen),
         Verb::Export(args) => export::run(&args, screen),
         Verb::Bench(args) => bench::run(args, screen),

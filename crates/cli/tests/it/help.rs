@@ -70,6 +70,7 @@ const VERBS: &[&[&str]] = &[
     &["key", "revoke"],
     &["link"],
     &["whoami"],
+    &["audit"],
     &["import"],
     &["export"],
     &["bench"],

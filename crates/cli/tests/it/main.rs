@@ -1,6 +1,7 @@
 //! The binary from outside: what it prints, where, and how it exits.
 
 mod access;
+mod audit;
 mod bench;
 mod changes;
 mod config;

@@ -1,0 +1,144 @@
+//! `headwater audit`: prints the audit log.
+
+use std::thread;
+use std::time::Duration;
+
+use headwater_offline::WallTime;
+use headwater_server::escape_controls;
+use serde_json::{Value, json};
+use ureq::http::Method;
+
+use crate::address::StreamAddress;
+use crate::client::server_args::ServerArgs;
+use crate::client::{Client, Payload, retry};
+use crate::failure::hint::Subject;
+use crate::failure::{Failure, Outcome};
+use crate::output::screen::{Screen, cell, print};
+use crate::output::table::{Column, Kind, Table};
+use crate::source::point_in_time::time;
+
+/// Print the audit log: who has changed or deleted what, and who was refused.
+///
+/// The oldest record comes first. Requires a key with the scope `*:admin` if the server uses
+/// --auth.
+#[derive(Debug, clap::Args)]
+#[command(after_help = EXAMPLES)]
+pub(crate) struct Args {
+    /// Print only records of this bucket, its streams and its subscriptions.
+    #[arg(long, value_name = "BUCKET", conflicts_with = "stream")]
+    bucket: Option<String>,
+
+    /// Print only records of this stream, which may be deleted.
+    #[arg(long, value_name = "STREAM")]
+    stream: Option<StreamAddress>,
+
+    /// Start at a time, such as 2026-03-01T14:30:00Z, or a duration ago, such as 15m.
+    #[arg(long, value_name = "TIME", value_parser = time)]
+    since: Option<WallTime>,
+
+    /// Wait for further records until Ctrl-C. Reconnects if the server restarts.
+    #[arg(long, short)]
+    follow: bool,
+
+    /// Print one JSON object per line.
+    #[arg(long)]
+    json: bool,
+
+    #[command(flatten)]
+    server: ServerArgs,
+}
+
+const EXAMPLES: &str = "\
+Columns: time, action, outcome, target, credential, address, request_id, details
+
+Records have a digest in place of the name of a stream. It is shown as BUCKET/#DIGEST.
+
+Examples:
+  headwater audit --since 1h
+  headwater audit --bucket demo --json
+  headwater audit --stream demo/hello
+  headwater audit --since 0s --follow";
+
+/// Wait between two requests at the end of the audit log.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+
+const COLUMNS: &[Column] = &[
+    Column::new("time", Kind::Text),
+    Column::new("action", Kind::Text),
+    Column::new("outcome", Kind::Text),
+    Column::new("target", Kind::Text),
+    Column::new("credential", Kind::Text),
+    Column::new("address", Kind::Text).optional(0),
+    Column::new("request_id", Kind::Text).optional(2),
+    Column::new("details", Kind::Text).optional(1),
+];
+
+pub(crate) fn run(args: &Args, screen: Screen) -> Outcome {
+    let (client, mut table) = (Client::new(&args.server)?, Table::new(COLUMNS, screen, false));
+    let mut page = retry::while_rate_limited(|| read_page(&client, args, None))?;
+    loop {
+        let records = page["records"].as_array().map_or(&[][..], Vec::as_slice);
+        if args.json {
+            let lines = records.iter().map(|record| escape_controls(&record.to_string()) + "\n");
+            print(lines.collect::<String>().as_bytes())?;
+        } else {
+            table.print(&records.iter().map(row).collect::<Vec<_>>())?;
+        }
+        let next = || read_page(&client, args, page["next_cursor"].as_str());
+        page = match (page["has_more"] == true, args.follow) {
+            (false, false) => return Ok(()),
+            (true, false) => retry::while_rate_limited(next)?,
+            (has_more, true) => {
+                thread::sleep(if has_more { Duration::ZERO } else { POLL_INTERVAL });
+                retry::while_unavailable(None, next)?
+            }
+        };
+    }
+}
+
+fn read_page(client: &Client, args: &Args, after: Option<&str>) -> Result<Value, Failure> {
+    let (bucket, stream) = match &args.stream {
+        None => (args.bucket.as_deref(), None),
+        Some(stream) => {
+            let (bucket, name) = (client.bucket(stream), stream.relative_name());
+            // With the URL of the base surface, the first segment belongs to the path.
+            let first = stream.bucket().filter(|_| bucket.is_none());
+            (bucket, Some(first.into_iter().chain([&*name]).collect::<Vec<_>>().join("/")))
+        }
+    };
+    client
+        .call(Method::GET, "/-/audit-log".to_owned(), Subject::default(), "read the audit log")
+        .query_if("bucket", bucket)
+        .query_if("stream", stream.as_deref().map(|name| name.trim_end_matches('/')))
+        .query_if("since", args.since.map(|since| since.0))
+        .query_if("after", after)
+        .send(Payload::none())?
+        .into_json()
+}
+
+/// The cells of a record in the table.
+fn row(record: &Value) -> Value {
+    let joined = |values: &[&Value]| {
+        let words = values.iter().filter(|value| !value.is_null() && **value != "");
+        Some(words.map(|value| cell(value)).collect::<Vec<_>>().join(" "))
+            .filter(|it| !it.is_empty())
+    };
+    let (credential, details) = (&record["credential"], &record["details"]);
+    let place = match record["stream_digest"].as_str() {
+        Some(digest) => {
+            let bucket = record["bucket_id"].as_str().unwrap_or("/v1/stream");
+            format!("{bucket}/#{digest:.8}").into()
+        }
+        None => record["bucket_id"].clone(),
+    };
+    json!({
+        "time": record["time"],
+        "action": record["action"],
+        "outcome": joined(&[&record["outcome"], &record["code"]]),
+        "target": joined(&[&place, &record["subscription_id"], &details["key_id"]]),
+        "credential": joined(&["type", "key_id", "label", "subject"].map(|name| &credential[name])),
+        "address": record["address"],
+        "request_id": record["request_id"],
+        "details": details.as_object().map(|_| escape_controls(&details.to_string())),
+    })
+}
