@@ -10,6 +10,7 @@ import { Bar, OfflineBanner } from "./bar"
 import { useValue } from "./observable"
 import { visit } from "./router"
 import { ErrorText } from "./ui/text"
+import { AuditLog } from "./views/audit-log"
 import { Buckets } from "./views/buckets"
 import { Keys } from "./views/keys"
 import { Overview } from "./views/overview/overview"
@@ -71,6 +72,7 @@ function view(path: string, may: Permissions, stats: Polled<Stats>) {
   const [, usageOf] = /^\/-\/usage\/([^/]+)$/.exec(path) ?? []
   if (usageOf) return <Usage bucket={decode(usageOf)} />
   if (path === "/-/keys") return <Keys />
+  if (path === "/-/audit-log") return <AuditLog />
   if (path === "/-/store") return <ObjectStore health={stats.data?.store} />
   if (path === "/" && may.onServer("admin")) return <Overview {...stats} />
   if (path === "/" || path.startsWith("/-/")) return <Buckets />

@@ -62,6 +62,7 @@ function Navigation({
     ["/-/subscriptions", "Subscriptions", may.scopes("subscribe").length > 0],
     ["/-/store", "Object store", hasStore],
     ["/-/keys", "Keys and links", isAdmin],
+    ["/-/audit-log", "Audit log", isAdmin],
   ]
   const offered = tabs.filter(([, , isOffered]) => isOffered)
   const section = path.replace("/v1/stream/__ds/", "/-/").split("/", 3).join("/")

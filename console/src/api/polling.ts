@@ -79,7 +79,7 @@ export function usePaged<T>(path: string | false, options: PollOptions<T & Page>
   const query = { limit: PAGE_ROWS, ...options.query, after: cursors.at(-1) }
   const polled = usePolled(path, { ...options, query })
   const isCurrent = JSON.stringify(polled.query) === JSON.stringify(query)
-  const after = polled.data?.next_cursor
+  const after = polled.data?.has_more !== false && polled.data?.next_cursor
   const go = (cursors: string[]) => () => setPosition({ listing, cursors })
   return {
     ...polled,

@@ -206,6 +206,22 @@ export interface SubscribedStream {
   has_pending: boolean
 }
 
+export interface AuditRecord {
+  seq: number
+  time: string
+  action: string
+  outcome: string
+  code?: string
+  bucket_id?: string
+  stream_digest?: string
+  subscription_id?: string
+  credential: { type: string; key_id?: string; label?: string; subject?: string }
+  address?: string
+  request_id?: string
+  details?: Record<string, unknown>
+}
+
 export interface Page {
   next_cursor: string | null
+  has_more?: boolean
 }
