@@ -345,19 +345,11 @@ impl Stream {
         self.rare().is_some_and(|rare| !rare.forks.is_empty())
     }
 
-    /// Whether any byte of this incarnation in `start..end` can still be read, by readers of the
-    /// stream or of its forks.
+    /// Whether any byte of this incarnation in `start..end` can be read, or was inherited by a fork
+    /// that still exists. [`crate::stream::needed`] also considers what the forks have discarded.
     pub fn needs(&self, start: Offset, end: Offset) -> bool {
-        self.needed_from(start, end).is_some()
-    }
-
-    /// The offset from which bytes of this incarnation in `start..end` can still be read. `None` if
-    /// none can.
-    pub fn needed_from(&self, start: Offset, end: Offset) -> Option<Offset> {
-        let own = (!self.is_soft_deleted() && end > self.retained()).then_some(self.retained());
-        let forks = self.forks().filter(|(_, range)| start < range.end && end > range.start);
-        let from = own.into_iter().chain(forks.map(|(_, range)| range.start)).min();
-        from.map(|from| from.max(start))
+        let is_readable = !self.is_soft_deleted() && end > self.retained();
+        is_readable || self.forks().any(|(_, range)| start < range.end && end > range.start)
     }
 
     /// An empty, open stream that never expires.

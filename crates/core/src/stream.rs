@@ -11,6 +11,7 @@ pub mod delete;
 pub mod expiry;
 pub mod fork;
 pub(crate) mod limits;
+pub mod needed;
 pub mod producer;
 pub mod read;
 pub mod retention;

@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 
 use headwater_core::command::Command;
 use headwater_core::ids::{Lsn, Offset};
+use headwater_core::stream::needed;
 use headwater_storage::{Error, NeededData, Options, Task};
 
 use super::{Engine, EngineError, PendingCheckpoint};
@@ -48,13 +49,15 @@ impl Engine {
 
     /// Does one step of compaction.
     pub fn compact(&self) -> Result<bool, Error> {
-        self.store.compact(&|stream, start, end| {
-            let shard = self.shard(stream.shard()).lock();
-            let stream = shard.state.stream(stream);
-            NeededData {
-                from: stream.and_then(|stream| stream.needed_from(start, end)),
-                older: stream.is_some_and(|stream| stream.needs(Offset::ZERO, start)),
+        self.store.compact(&|owner, start, end| {
+            let (mut search, mut older) = (needed::Search::new(owner, start..end), false);
+            while let Some((id, range)) = search.next_stream() {
+                if let Some(stream) = self.shard(id.shard()).lock().state.stream(id) {
+                    older |= id == owner && stream.needs(Offset::ZERO, start);
+                    search.visit(stream, range);
+                }
             }
+            NeededData { ranges: search.finish(), older }
         })
     }
 

@@ -21,7 +21,7 @@ use crate::names;
 pub use layout::{
     BlockItem, HEADER_LEN, ITEM_BYTES, PAGE_RUNS, RUN_BYTES, RunEntry, TRAILER_LEN, Trailer, header,
 };
-pub use table::{Directory, Page, find, head_len, last_up_to, newest};
+pub use table::{Directory, Page, find, head_len, last_up_to, newest, up_to};
 
 /// The directory of the segments.
 pub const DIR: &str = names::SEGMENT;

@@ -6,6 +6,7 @@
 //! This finds all unreadable inputs at once, and the next compaction excludes them.
 
 mod merge;
+mod output;
 mod writer;
 
 use std::collections::VecDeque;
@@ -15,12 +16,12 @@ use std::sync::Arc;
 use headwater_core::ids::{Offset, StreamId};
 use headwater_format::disk::Disk;
 use headwater_format::error::{Error, Kind, Result};
-use headwater_format::footer::StreamPart;
 use headwater_format::log_file::FileNo;
 use headwater_format::segment::{DIR, LEVEL_LAST, Segment, SegmentNo, parse_name, path};
 
 pub(crate) use self::merge::Runs;
-use self::merge::SourceRun;
+pub use self::output::NeededData;
+use self::output::{OutputRun, Part};
 use self::writer::{Begin, SegmentWriter};
 use crate::epochs::EpochGuard;
 use crate::location::FileRef;
@@ -30,17 +31,6 @@ use crate::replay_backlog::ReplayBacklog;
 /// Segments of long runs are still merged if they are shorter than this, so that the number of
 /// files stays small.
 const SEGMENT_BYTES_MIN: u64 = 8 << 20;
-/// The maximum length of a run. Positions in a segment have 32 bits.
-const RUN_BYTES_MAX: u64 = 1 << 30;
-
-/// The data of a part of a stream that is still needed.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct NeededData {
-    /// The message boundary from which the data is needed. `None` if nothing is.
-    pub from: Option<Offset>,
-    /// Whether data before this part is needed.
-    pub older: bool,
-}
 
 /// The inputs and the output of a compaction.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -81,21 +71,6 @@ pub(crate) struct Compaction {
 
 /// An input that cannot be read, with the error.
 pub(crate) type Unreadable = (FileRef, Error);
-
-/// A run to write.
-struct OutputRun {
-    begin: Begin,
-    bytes: Range<Offset>,
-    /// The parts to read its bytes from, oldest first.
-    parts: Vec<Part>,
-}
-
-/// The part of a run that is in one input.
-#[derive(Clone)]
-struct Part {
-    source: FileRef,
-    bytes: Range<Offset>,
-}
 
 struct Copying {
     reader: Reader,
@@ -205,7 +180,7 @@ impl Compaction {
             } else {
                 match merge::next_stream(&mut self.sources, &self.context.location) {
                     Ok(runs) if runs.is_empty() => return self.finish(),
-                    Ok(runs) => self.plan_stream(&runs, need),
+                    Ok(runs) => self.pieces = output::of_stream(&runs, need),
                     Err(error) => self.leave_source(error)?,
                 }
             }
@@ -213,41 +188,6 @@ impl Compaction {
             budget = budget.saturating_sub(256);
         }
         Ok(Progress::More)
-    }
-
-    /// Combines the runs of one stream that are needed and adjacent.
-    fn plan_stream(
-        &mut self,
-        runs: &[SourceRun],
-        need: &dyn Fn(StreamId, Offset, Offset) -> NeededData,
-    ) {
-        for run in runs {
-            let needed = need(run.stream, run.span.first, run.span.end());
-            let Some(from) = needed.from.filter(|from| *from < run.span.end()) else {
-                if needed.older {
-                    // This run leads readers to earlier data.
-                    let (first, first_record) = (run.span.end(), run.span.record_end());
-                    self.add_piece(run, StreamPart { first, first_record, ..run.span });
-                }
-                continue;
-            };
-            let last = self.pieces.back_mut();
-            if let Some(last) = last.filter(|last| from <= run.span.first && last.joins(run)) {
-                last.bytes.end = run.span.end();
-                last.begin.files[1] = run.files[1];
-                last.parts.push(Part { source: run.source, bytes: run.span.first..run.span.end() });
-                continue;
-            }
-            self.add_piece(run, StreamPart { first: from.max(run.span.first), ..run.span });
-        }
-    }
-
-    fn add_piece(&mut self, run: &SourceRun, span: StreamPart) {
-        let bytes = span.first..run.span.end().max(span.first);
-        let span = StreamPart { len: 0, records: 0, ..span };
-        let begin = Begin { stream: run.stream, span, files: run.files };
-        let part = (!bytes.is_empty()).then(|| Part { source: run.source, bytes: bytes.clone() });
-        self.pieces.push_back(OutputRun { begin, bytes, parts: part.into_iter().collect() });
     }
 
     /// Starts to write a run, with its first bytes.
@@ -272,7 +212,8 @@ impl Compaction {
             Ok(first) => first,
             Err(error) => return self.leave(begin, &parts, error),
         };
-        let long = end.since(start) >= self.long_run_bytes;
+        let has_gap = begin.follows_gap() || self.is_before_gap();
+        let long = end.since(start) >= self.long_run_bytes && !has_gap;
         if !self.is_check {
             if let Some(chunk) = &first {
                 begin.span.first_record = chunk.record;
@@ -368,13 +309,19 @@ impl Compaction {
     }
 
     fn end_run(&mut self, long: bool) -> Result<()> {
-        let limit = self.segment_bytes;
+        let (limit, may_finish) = (self.segment_bytes, !self.is_before_gap());
         let writer = self.writer(long)?;
         writer.end();
-        if writer.len() >= limit {
+        if writer.len() >= limit && may_finish {
             self.finish_segment(long)?;
         }
         Ok(())
+    }
+
+    /// Whether the next run replaces the same log files as the current one. Lookups expect both in
+    /// the same segment.
+    fn is_before_gap(&self) -> bool {
+        self.pieces.front().is_some_and(|next| next.begin.follows_gap())
     }
 
     fn finish_segment(&mut self, long: bool) -> Result<()> {
@@ -420,17 +367,6 @@ fn is_same_file(one: FileRef, other: FileRef) -> bool {
 fn blame(error: Error) -> Result<Error> {
     let is_of_input = matches!(error.kind, Kind::Corrupt | Kind::Format | Kind::Io);
     if is_of_input && !error.lacks_descriptors() { Ok(error) } else { Err(error) }
-}
-
-impl OutputRun {
-    /// Whether `run`, of the same stream, starts exactly where this one ends.
-    fn joins(&self, run: &SourceRun) -> bool {
-        let [oldest, newest] = self.begin.files;
-        let touches = self.bytes.end == run.span.first;
-        let next = (oldest..=newest).contains(&run.span.prev_file);
-        let len = self.bytes.end.since(self.bytes.start) + u64::from(run.span.len);
-        touches && next && self.bytes.start < self.bytes.end && len <= RUN_BYTES_MAX
-    }
 }
 
 /// Removes segments that are not `named`: output of unfinished compactions, and replaced segments

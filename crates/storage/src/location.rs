@@ -130,7 +130,8 @@ enum CacheKey {
     Items(FileNo, StreamId),
     Directory(SegmentNo),
     Page(SegmentNo, usize),
-    Blocks(SegmentNo, StreamId, FileNo),
+    /// By the oldest log file of a run, and the position of its heads.
+    Blocks(SegmentNo, StreamId, FileNo, u32),
 }
 
 #[derive(Clone)]

@@ -324,19 +324,14 @@ mod tests {
         source.change_rare(|rare| {
             rare.forks.insert(StreamId::new(ShardNo(0), 2), Offset(20)..Offset(40));
         });
-        let from = |source: &Stream, start, end| {
-            let needed = source.needed_from(Offset(start), Offset(end)).map(|offset| offset.0);
-            assert_eq!(source.needs(Offset(start), Offset(end)), needed.is_some());
-            needed
-        };
-        assert_eq!((from(&source, 60, 70), from(&source, 45, 51)), (Some(60), Some(50)));
-        assert_eq!(from(&source, 40, 50), None, "between the fork's end and the boundary");
-        assert_eq!((from(&source, 39, 40), from(&source, 10, 21)), (Some(39), Some(20)));
-        assert_eq!(from(&source, 10, 20), None, "discarded before the fork was made");
-        assert_eq!(from(&source, 10, 60), Some(20), "the first that anybody needs");
+        let needs = |source: &Stream, start, end| source.needs(Offset(start), Offset(end));
+        assert!(needs(&source, 60, 70) && needs(&source, 45, 51));
+        assert!(!needs(&source, 40, 50), "between the fork's end and the boundary");
+        assert!(needs(&source, 39, 40) && needs(&source, 10, 21));
+        assert!(!needs(&source, 10, 20), "discarded before the fork was made");
         source.change_rare(|rare| rare.soft_deleted = true);
-        assert_eq!(from(&source, 50, 60), None, "deleted, and no fork goes so far");
-        assert_eq!(from(&source, 30, 60), Some(30));
+        assert!(!needs(&source, 50, 60), "deleted, and no fork goes so far");
+        assert!(needs(&source, 30, 60));
     }
 
     #[test]

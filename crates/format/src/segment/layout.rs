@@ -64,6 +64,12 @@ pub struct BlockItem {
 }
 
 impl RunEntry {
+    /// Whether the run before this one in the table replaces the same log files. The bytes between
+    /// the two were not needed.
+    pub fn follows_gap(&self) -> bool {
+        self.span.prev_file == self.files[0]
+    }
+
     /// Appends the encoded run to `out`.
     pub fn encode(&self, out: &mut Vec<u8>) {
         let Self { stream, span, files, payload_at, heads_at, heads_len, .. } = self;

@@ -130,8 +130,12 @@ pub fn find(page: &[RunEntry], stream: StreamId, file_no: FileNo) -> Option<&Run
 
 /// The same, or else the last run of `stream` before that log file.
 pub fn last_up_to(page: &[RunEntry], stream: StreamId, file_no: FileNo) -> Option<&RunEntry> {
-    let after = page.partition_point(|run| (run.stream, run.files[0]) <= (stream, file_no));
-    page.get(after.checked_sub(1)?).filter(|run| run.stream == stream)
+    up_to(page, stream, file_no).last().filter(|run| run.stream == stream)
+}
+
+/// The runs in `page` up to the last one of `stream` for log file `file_no`.
+pub fn up_to(page: &[RunEntry], stream: StreamId, file_no: FileNo) -> &[RunEntry] {
+    &page[..page.partition_point(|run| (run.stream, run.files[0]) <= (stream, file_no))]
 }
 
 /// The length of the head of one block.

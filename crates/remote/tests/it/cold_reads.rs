@@ -100,7 +100,7 @@ fn write(rounds: u64, log_file_bytes: u64, compacts: bool) -> Stored {
     let mut checkpoint = store.begin_checkpoint().unwrap();
     checkpoint.add(ShardNo(0), store.durable(), b"image").unwrap();
     store.finish_checkpoint(checkpoint).unwrap();
-    let all = |_, start, _| NeededData { from: Some(start), older: true };
+    let all = |_, start, _| NeededData::starting_at(Some(start), true);
     // Segments are merged only after the last log file.
     while compacts && world.keys("segment/").len() < 128 {
         assert!(store.compact(&all).unwrap() | owner.upload(NOW).unwrap());

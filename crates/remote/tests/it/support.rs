@@ -360,10 +360,10 @@ impl History {
         let needed = |id: StreamId, start: Offset, end: Offset| {
             let no = (0..STREAMS).find(|no| stream(*no) == id).unwrap();
             let retained = Offset(self.state().streams[no].0.start);
-            NeededData {
-                from: (retained < end).then_some(retained.max(start)),
-                older: retained < start,
-            }
+            NeededData::starting_at(
+                (retained < end).then_some(retained.max(start)),
+                retained < start,
+            )
         };
         while store.compact(&needed).unwrap() {}
         assert!(store.take_failures().is_empty());

@@ -100,6 +100,6 @@ pub(crate) fn next_stream(sources: &mut [Runs], location: &Location) -> Result<V
             runs.advance(location)?;
         }
     }
-    found.sort_unstable_by_key(|run| run.files);
+    found.sort_unstable_by_key(|run| (run.files, run.span.first));
     Ok(found)
 }

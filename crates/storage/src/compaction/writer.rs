@@ -81,6 +81,13 @@ pub(super) struct Begin {
     pub(super) files: [FileNo; 2],
 }
 
+impl Begin {
+    /// See [`RunEntry::follows_gap`].
+    pub(super) fn follows_gap(&self) -> bool {
+        self.span.prev_file == self.files[0]
+    }
+}
+
 impl SegmentWriter {
     pub(super) fn create(
         disk: Arc<dyn Disk>,

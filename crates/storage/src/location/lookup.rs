@@ -176,7 +176,9 @@ impl Location {
         let mut path = Vec::new();
         let mut no = self.index.read().head(stream);
         while no > 0 {
-            let Some((file_ref, held)) = self.held(stream, no, prefer, blocking)? else { break };
+            let Some((file_ref, held)) = self.held(stream, no, key, prefer, blocking)? else {
+                break;
+            };
             let (starts_before, ends_after) = key.against(held.span());
             path.push(file_ref);
             if starts_before {
@@ -198,6 +200,7 @@ impl Location {
         &self,
         stream: StreamId,
         no: FileNo,
+        key: Key,
         prefer: Prefer,
         blocking: Blocking,
     ) -> Result<Option<(FileRef, StreamIndex)>> {
@@ -211,7 +214,7 @@ impl Location {
         }
         for file_ref in files {
             let held = if let Some(segment) = file_ref.segment {
-                self.run(segment, stream, no, blocking)?.map(StreamIndex::Run)
+                self.run(segment, stream, no, key, blocking)?.map(StreamIndex::Run)
             } else {
                 let table = self.table(no, blocking)?;
                 let entry = table.find(stream).ok_or_else(|| stream_missing(stream, no))?;
@@ -295,10 +298,10 @@ impl Location {
         limit: Limit,
         blocking: Blocking,
     ) -> Result<Vec<IndexedBlock>> {
-        let run = self.run(no, stream, file_ref.file_no, blocking)?;
+        let run = self.run(no, stream, file_ref.file_no, key, blocking)?;
         let run = run.ok_or_else(|| stream_missing_in_segment(stream, no))?;
         let directory = self.directory(no, blocking)?;
-        let cache_key = CacheKey::Blocks(no, stream, run.files[0]);
+        let cache_key = CacheKey::Blocks(no, stream, run.files[0], run.heads_at);
         let items = if let Some(Cached::Blocks(items)) = self.cached(cache_key) {
             items
         } else {
@@ -318,18 +321,34 @@ impl Location {
             .collect())
     }
 
-    /// The run of `stream` in segment `no` that replaces log file `file_no`.
+    /// The run of `stream` in segment `no` that replaces log file `file_no`. Of several, it is the
+    /// last one that starts at or before `key`, or else the first one.
     fn run(
         &self,
         no: SegmentNo,
         stream: StreamId,
         file_no: FileNo,
+        key: Key,
         blocking: Blocking,
     ) -> Result<Option<RunEntry>> {
-        Ok(self.last_run(no, stream, file_no, blocking)?.filter(|run| file_no <= run.files[1]))
+        let directory = self.directory(no, blocking)?;
+        let Some(last_page) = directory.page_of(stream, file_no) else { return Ok(None) };
+        for number in (0..=last_page).rev() {
+            let page = self.page(no, &directory, number, blocking)?;
+            for run in segment::up_to(&page, stream, file_no).iter().rev() {
+                if run.stream != stream || run.files[1] < file_no {
+                    return Ok(None);
+                }
+                let (starts_before, _) = key.against(&run.span);
+                if starts_before || !run.follows_gap() {
+                    return Ok(Some(*run));
+                }
+            }
+        }
+        Ok(None)
     }
 
-    /// The same, or else the last run of `stream` before that log file.
+    /// The last run of `stream` in segment `no` for log file `file_no` or an earlier one.
     fn last_run(
         &self,
         no: SegmentNo,
@@ -339,17 +358,25 @@ impl Location {
     ) -> Result<Option<RunEntry>> {
         let directory = self.directory(no, blocking)?;
         let Some(number) = directory.page_of(stream, file_no) else { return Ok(None) };
-        let key = CacheKey::Page(no, number);
-        let page: Page = if let Some(Cached::Page(page)) = self.cached(key) {
-            page
-        } else {
-            blocking.check()?;
-            let page =
-                directory.load_page(number, &*self.handle(HandleKey::Segment(no), blocking)?)?;
-            self.keep(key, Cached::Page(Arc::clone(&page)), size_of_val(&*page) as u64);
-            page
-        };
+        let page = self.page(no, &directory, number, blocking)?;
         Ok(segment::last_up_to(&page, stream, file_no).copied())
+    }
+
+    fn page(
+        &self,
+        no: SegmentNo,
+        directory: &Directory,
+        number: usize,
+        blocking: Blocking,
+    ) -> Result<Page> {
+        let key = CacheKey::Page(no, number);
+        if let Some(Cached::Page(page)) = self.cached(key) {
+            return Ok(page);
+        }
+        blocking.check()?;
+        let page = directory.load_page(number, &*self.handle(HandleKey::Segment(no), blocking)?)?;
+        self.keep(key, Cached::Page(Arc::clone(&page)), size_of_val(&*page) as u64);
+        Ok(page)
     }
 
     /// The table in the footer of a file.

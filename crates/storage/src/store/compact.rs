@@ -372,10 +372,9 @@ impl<T: Send> Store<T> {
         let mut usage = Usage::default();
         let mut runs = Runs::open(&self.location, file_ref)?;
         while let Some(run) = runs.peek() {
-            let end = run.span.end();
             usage.held += u64::from(run.span.len);
-            let from = need(run.stream, run.span.first, end).from;
-            usage.needed += from.map_or(0, |from| end.0.saturating_sub(from.0));
+            let needed = need(run.stream, run.span.first, run.span.end());
+            usage.needed += needed.within(run.span).map(|it| it.end.since(it.start)).sum::<u64>();
             runs.advance(&self.location)?;
         }
         Ok(usage)

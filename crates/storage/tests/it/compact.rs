@@ -37,10 +37,10 @@ impl World {
     fn need(&self, id: StreamId, start: Offset, end: Offset) -> NeededData {
         let floor = self.floor(id);
         let live = self.model.streams.contains_key(&id);
-        NeededData {
-            from: (live && end > floor).then_some(floor.max(start)),
-            older: live && start > floor,
-        }
+        NeededData::starting_at(
+            (live && end > floor).then_some(floor.max(start)),
+            live && start > floor,
+        )
     }
 
     /// Goes on until there is nothing to do.
@@ -341,7 +341,7 @@ fn bytes_on_both_sides_of_a_gap_keep_their_offsets() {
     let gap = Offset(3_000)..Offset(8_000);
     let need = |_, start, end| {
         let is_gone = gap.contains(&start) && end <= gap.end;
-        NeededData { from: (!is_gone).then_some(start), older: true }
+        NeededData::starting_at((!is_gone).then_some(start), true)
     };
     while store.compact(&need).unwrap() {}
     let kept = used(&disk, "segment/");

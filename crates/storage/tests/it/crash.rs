@@ -257,7 +257,7 @@ impl World {
         let durable = &self.history[store.durable().0 as usize];
         let need = |id: StreamId, start: Offset, end: Offset| {
             let floor = durable.get(&id).map_or(Offset::ZERO, |stream| Offset(stream.floor));
-            NeededData { from: (end > floor).then_some(floor.max(start)), older: start > floor }
+            NeededData::starting_at((end > floor).then_some(floor.max(start)), start > floor)
         };
         store.note_freed(self.rng.below(3) * 10_000);
         while store.compact(&need)? && !self.rng.one_in(20) {}

@@ -69,7 +69,7 @@ fn regroup(store: &TestStore) {
         round.add(ShardNo(shard), store.durable(), &[shard; 5]).unwrap();
     }
     store.finish_checkpoint(round).unwrap();
-    let all = |_, start, _| NeededData { from: Some(start), older: true };
+    let all = |_, start, _| NeededData::starting_at(Some(start), true);
     while store.compact(&all).unwrap() {}
     upkeep(store);
 }

@@ -46,7 +46,7 @@ fn about_to_compact() -> (MemDisk, Arc<TestStore>, Model, BeforeOpen) {
 
 /// Compacts everything and removes what nobody holds.
 fn compact(store: &TestStore) {
-    let all = |_: StreamId, start, _| NeededData { from: Some(start), older: true };
+    let all = |_: StreamId, start, _| NeededData::starting_at(Some(start), true);
     while store.compact(&all).unwrap() {}
     upkeep(store);
 }

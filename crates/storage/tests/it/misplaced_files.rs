@@ -39,7 +39,7 @@ fn directory(clean: bool) -> (MemDisk, MemDisk, Model) {
         upkeep(&store);
     }
     save(&store);
-    let all = |_, start, _| NeededData { from: Some(start), older: true };
+    let all = |_, start, _| NeededData::starting_at(Some(start), true);
     while store.compact(&all).unwrap() {}
     for n in 0..8 {
         append(&store, &mut model, stream(3, 1), &[message(50 + n, 200)]);

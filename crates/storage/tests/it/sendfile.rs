@@ -127,7 +127,7 @@ fn small_messages_are_sent_as_file_ranges_after_compaction() {
     assert_eq!(check(&store, &model, stream(1, 1), 0), (0, 0));
     upkeep(&store);
     save(&store);
-    let all = |_, start, _| NeededData { from: Some(start), older: start > Offset::ZERO };
+    let all = |_, start, _| NeededData::starting_at(Some(start), start > Offset::ZERO);
     while store.compact(&all).unwrap() {}
     upkeep(&store);
     // The first reader checks what the second is sent.

@@ -284,7 +284,7 @@ fn compaction_leaves_a_directory_that_is_intact_at_every_step() {
             }
             store.finish_checkpoint(round).unwrap();
         }
-        let all = |_, start, _| NeededData { from: Some(start), older: true };
+        let all = |_, start, _| NeededData::starting_at(Some(start), true);
         while store.compact(&all).unwrap() {
             let (notes, _) = scan(&disk);
             assert!(notes.worst() <= Some(Verdict::Torn), "{:?}", notes.findings);
@@ -309,7 +309,7 @@ fn damage_in_long_messages_is_reported_with_its_offset() {
         upkeep(&store);
     }
     save(&store);
-    while store.compact(&|_, start, _| NeededData { from: Some(start), older: true }).unwrap() {}
+    while store.compact(&|_, start, _| NeededData::starting_at(Some(start), true)).unwrap() {}
     upkeep(&store);
     let (notes, _) = scan(&disk);
     assert!(notes.worst() <= Some(Verdict::Torn), "{:?}", notes.findings);

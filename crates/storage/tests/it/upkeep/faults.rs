@@ -104,7 +104,7 @@ fn filled(rounds: u64) -> (FailingDisk, Arc<TestStore>, Model) {
 fn compact(store: &TestStore, model: &Model) {
     let need = |id: StreamId, start: Offset, _| {
         let lives = model.streams.contains_key(&id);
-        NeededData { from: lives.then_some(start), older: lives && start > Offset::ZERO }
+        NeededData::starting_at(lives.then_some(start), lives && start > Offset::ZERO)
     };
     let mut steps = 0;
     while store.compact(&need).unwrap() || store.maintain().unwrap() {
@@ -355,7 +355,7 @@ fn the_store_recovers_from_a_temporary_lack_of_descriptors() {
     let (disk, store, mut model) = filled(40);
     let logs = disk.inner.list("log").unwrap().len();
     disk.faults.lock().open_max = Some(0);
-    let need = |_, start, _| NeededData { from: Some(start), older: true };
+    let need = |_, start, _| NeededData::starting_at(Some(start), true);
     let mut refused = 0;
     for seconds in 1..30 {
         store.age(NodeTime(seconds * 1_000));
