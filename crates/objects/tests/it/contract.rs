@@ -127,18 +127,27 @@ fn a_missing_bucket_is_refused() {
 #[test]
 #[ignore = "needs STORE_URL"]
 fn the_probes_pass() {
-    let store = &FailedWrites { store: real("/probes"), keys: Mutex::default() };
-    let timed = |name: &str, probe: &dyn Fn() -> Result<()>| {
-        let start = Instant::now();
-        assert_eq!(probe(), Ok(()), "{name}");
+    check_probe("no-races", |store| probe(store, 1, 0));
+    check_probe("20-rounds", |store| probe(store, 2, 20));
+    check_probe("requests", |store| probe_requests(store, 3, 4 << 20));
+}
+
+/// The probe has short timeouts, which an emulator on a busy machine exceeds. Like the start of a
+/// server, this repeats it after a transient error.
+fn check_probe(name: &str, probe: impl Fn(&dyn ObjectStore) -> Result<()>) {
+    let start = Instant::now();
+    for attempt in 0.. {
+        let prefix = format!("/probes/{name}/{attempt}");
+        let store = FailedWrites { store: real(&prefix), keys: Mutex::default() };
+        match probe(&store) {
+            Err(error) if error.kind == Transient && start.elapsed() < 3 * LONG => continue,
+            result => assert_eq!(result, Ok(()), "{name}"),
+        }
         println!("{name}: {:.2?}", start.elapsed());
-    };
-    timed("no races", &|| probe(store, 1, 0));
-    timed("20 rounds", &|| probe(store, 2, 20));
-    timed("requests", &|| probe_requests(store, 3, 4 << 20));
-    let (mut left, failed) = (store.list("probe/", "", LONG).unwrap(), store.keys.lock().unwrap());
-    left.retain(|object| !failed.contains(&object.key));
-    assert_eq!(left, []);
+        let mut left = store.list("probe/", "", LONG).unwrap();
+        left.retain(|object| !store.keys.lock().unwrap().contains(&object.key));
+        return assert_eq!(left, []);
+    }
 }
 
 /// Records the keys of failed writes. A busy store may apply one after the delete of its key.
