@@ -17,6 +17,7 @@ use parking_lot::Mutex;
 
 use self::block_map::{BlockId, BlockMap};
 use self::blocks::Blocks;
+pub(crate) use self::blocks::DIR as BLOCK_DIR;
 use self::download::Downloader;
 use crate::client::Client;
 use crate::copies::Copies;
@@ -182,6 +183,12 @@ impl Cache {
         for id in recent.starting_in(BlockId::whole(name)).collect::<Vec<_>>() {
             recent.remove(id);
         }
+    }
+
+    /// Evicts the files that are not `in_use`.
+    pub(crate) fn retain(&self, in_use: impl Fn(FileName) -> bool) {
+        let unused = self.blocks.files().into_iter().filter(|name| !in_use(*name));
+        unused.for_each(|name| self.remove(name));
     }
 
     /// Downloads the parts of `files` that are not cached, side by side, as far as they fit.

@@ -103,6 +103,13 @@ impl TieredDisk {
         held.iter().flat_map(UploadQueue::paths).for_each(|path| drop(self.remove(path)));
     }
 
+    /// Whether a file that the data directory has removed stays for an upload.
+    pub(crate) fn delays_removal(&self) -> bool {
+        let inventory = self.inventory.lock();
+        inventory.held.as_ref().is_some_and(|held| held.paths().len() > 0)
+            || self.pins.lock().values().any(|pin| pin.is_removed)
+    }
+
     /// Whether a reader has the file open. Unlike a local file, a deleted object is gone for it.
     pub(crate) fn is_open(&self, name: FileName) -> bool {
         self.open.lock().get(&name.path()).is_some()
@@ -169,14 +176,19 @@ impl Disk for TieredDisk {
             return Ok(());
         }
         inventory.frames.remove(path);
-        let is_unsent = inventory.queued.remove(path);
+        let is_from_earlier_run = inventory.queued.len_of(path) == Some(0);
+        let (is_unsent, partial) = (inventory.queued.remove(path), inventory.partial.remove(path));
         let garbage = match FileName::of_blob(path) {
             Some(name @ FileName::Blob(id)) => {
                 inventory.blobs.remove(&id);
                 inventory.end.skipped_blobs += u64::from(is_unsent);
-                (!is_unsent).then_some(Garbage::Blob(name, inventory.end.lsn))
+                // An earlier run may have uploaded some or all of its parts.
+                let len = || self.local.open(path).and_then(|file| file.len()).unwrap_or(0);
+                let earlier = is_from_earlier_run.then(|| StoredFile::new(name, len()));
+                let blob = partial.or(earlier).or((!is_unsent).then(|| StoredFile::new(name, 0)));
+                blob.map(|blob| Garbage::Blob(blob, inventory.end.lsn))
             }
-            _ => inventory.stored.remove(path).map(Garbage::File),
+            _ => inventory.stored.remove(path).or(partial).map(Garbage::File),
         };
         drop(inventory);
         let Some(garbage) = garbage else { return self.local.remove(path) };

@@ -33,6 +33,8 @@ pub(crate) struct Inventory {
     /// Blobs and log files that the data directory has removed before their batch. They stay until
     /// then, so that each moment can be restored. `None` for an owner, and while the store is away.
     pub(crate) held: Option<UploadQueue>,
+    /// The files whose upload has begun but not ended. The store may have some of their parts.
+    pub(crate) partial: BTreeMap<String, StoredFile>,
     /// The files in the store, except for blobs.
     pub(crate) stored: BTreeMap<String, StoredFile>,
     /// The blobs in use that the store has, with the lengths of their objects if those are known.
@@ -61,6 +63,8 @@ pub(crate) struct FrameRange {
 
 /// The complete files of a data directory at one time.
 pub(crate) struct FileSet {
+    /// Counts the sets of this process.
+    pub(crate) number: u64,
     pub(crate) manifest: Manifest,
     /// The paths, with the approximate lengths.
     pub(crate) files: BTreeMap<String, u64>,
@@ -105,9 +109,14 @@ impl Inventory {
         let before_floor = Lsn(manifest.floor_lsn.0.saturating_sub(1));
         let last_lsn = newer_logs.last().map_or(before_floor, |(_, file)| file.last_lsn);
         self.end.lsn = self.end.lsn.max(durable);
-        let file_set =
-            FileSet { manifest: manifest.clone(), files, last_lsn, needs: self.end.lsn, at };
+        let (number, manifest) = (self.file_sets() + 1, manifest.clone());
+        let file_set = FileSet { number, manifest, files, last_lsn, needs: self.end.lsn, at };
         self.file_set = Some(Arc::new(file_set));
+    }
+
+    /// The number of the newest set of files, or 0.
+    pub(crate) fn file_sets(&self) -> u64 {
+        self.file_set.as_ref().map_or(0, |file_set| file_set.number)
     }
 
     /// The position of the first frame in the log file that begins after group `lsn`.
@@ -118,6 +127,7 @@ impl Inventory {
     /// Adds a file that the store has.
     pub(crate) fn add_stored(&mut self, file: StoredFile) {
         self.queued.remove(&file.name.path());
+        self.partial.remove(&file.name.path());
         match file.name {
             FileName::Blob(id) => drop(self.blobs.insert(id, file.object_lens)),
             name => drop(self.stored.insert(name.path(), file)),
@@ -160,7 +170,7 @@ impl Inventory {
     pub(crate) fn hold(&mut self, path: &str) -> bool {
         let frames = self.frames.get(path).map(|frames| &frames.bytes);
         let unsent = frames.filter(|it| it.end > self.shipped).map(|it| it.end - it.start);
-        let len = unsent.or(self.queued.lens.get(path).copied()).filter(|len| *len > 0);
+        let len = unsent.or(self.queued.len_of(path)).filter(|len| *len > 0);
         let (Some(held), Some(len)) = (&mut self.held, len) else { return false };
         let fits = held.bytes + len <= HELD_BYTES_MAX && held.lens.len() < HELD_FILES_MAX;
         if fits {
@@ -192,6 +202,10 @@ impl UploadQueue {
 
     pub(crate) fn insert(&mut self, path: String, len: u64) {
         self.bytes = self.bytes + len - self.lens.insert(path, len).unwrap_or(0);
+    }
+
+    pub(crate) fn len_of(&self, path: &str) -> Option<u64> {
+        self.lens.get(path).copied()
     }
 
     /// Returns whether the file was queued.

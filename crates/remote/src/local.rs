@@ -1,6 +1,7 @@
-//! Reads and checks local files. An upload replaces intact objects, so damage on the disk must not
-//! get into the store.
+//! Reads, checks and removes local files. An upload replaces intact objects, so damage on the disk
+//! must not get into the store.
 
+use std::io;
 use std::ops::Range;
 
 use headwater_core::ids::ShardNo;
@@ -45,6 +46,12 @@ pub(crate) fn verify_file(disk: &dyn Disk, path: &str) -> Result<()> {
     first.0.map_or(Ok(()), |finding| {
         Err(Error::corrupt(path, finding.at.offset.unwrap_or(0), finding.detail))
     })
+}
+
+/// Removes all files of a directory.
+pub(crate) fn clear(disk: &dyn Disk, dir: &str) -> io::Result<()> {
+    disk.create_dir(dir)?;
+    disk.list(dir)?.iter().try_for_each(|name| disk.remove(&format!("{dir}/{name}")))
 }
 
 struct FirstFinding(Option<Finding>);

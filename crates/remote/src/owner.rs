@@ -25,6 +25,7 @@ use crate::layout::{
 use crate::lease::Lease;
 use crate::log::{LogEnd, RemoteLog, SlotContent};
 use crate::preload::preload;
+use crate::purge::StorePurge;
 use crate::restore::Restore;
 use crate::start_repair::StartRepair;
 use crate::uploader::Uploader;
@@ -144,10 +145,15 @@ impl Owner {
         Ok(Arc::clone(&self.disk) as _)
     }
 
-    /// Names the blobs that the restored state refers to. The sweep deletes other old blobs.
+    /// Names the blobs that the restored state refers to. The sweep deletes other old blobs. Files
+    /// that the state does not use leave the cache, since they may have deleted data.
     pub fn keep_blobs(&self, blobs: impl Iterator<Item = BlobId>) {
         let mut inventory = self.disk.inventory.lock();
         blobs.for_each(|id| inventory.inherit(StoredFile::new(FileName::Blob(id), 0)));
+        drop(inventory);
+        if let Some(cache) = &self.disk.cache {
+            cache.retain(|name| self.disk.inventory.lock().has_stored(name));
+        }
         self.opened_at.get_or_init(|| self.client().now());
     }
 
@@ -188,6 +194,16 @@ impl Owner {
     pub fn collect_garbage(&self, now: Now) -> Result<bool> {
         // Until the lease has begun, the previous owner may serve reads from these objects.
         Ok(self.lease.has_begun() && self.uploader.collect_garbage(now.node)?)
+    }
+
+    /// Begins to wait for the objects of the files that a purge has removed.
+    pub fn begin_purge(&self) -> StorePurge {
+        StorePurge::new(&self.disk)
+    }
+
+    /// Whether the store has deleted all objects that `purge` has replaced.
+    pub fn has_erased(&self, purge: &mut StorePurge) -> bool {
+        self.uploader.has_erased(purge)
     }
 
     /// Gives up the store after the last commit, so that a standby takes over at once.

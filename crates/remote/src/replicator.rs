@@ -30,6 +30,7 @@ use crate::disk::TieredDisk;
 use crate::health::Health;
 use crate::layout::Lag;
 use crate::position::Position;
+use crate::purge::StorePurge;
 use crate::settings::Node;
 use crate::uploader::Uploader;
 
@@ -149,6 +150,16 @@ impl Replicator {
     pub fn collect_garbage(&self, now: Now) -> Result<bool> {
         let Some(connected) = self.connected.get() else { return Ok(false) };
         self.noting_fence(connected.uploader.collect_garbage(now.node))
+    }
+
+    /// See [`crate::Owner::begin_purge`].
+    pub fn begin_purge(&self) -> StorePurge {
+        StorePurge::new(&self.disk)
+    }
+
+    /// See [`crate::Owner::has_erased`].
+    pub fn has_erased(&self, purge: &mut StorePurge) -> bool {
+        self.connected.get().is_some_and(|connected| connected.uploader.has_erased(purge))
     }
 
     /// Writes the heartbeat, and checks that the store has no other writer. To be called at each

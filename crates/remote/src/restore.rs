@@ -1,8 +1,6 @@
 //! Makes a data directory of a manifest version. Its stored files stay in the store, and the frames
 //! of its tail become local log files. These get new numbers, since nothing stored refers to them.
 
-use std::io;
-
 use bytes::Bytes;
 use headwater_core::ids::{Lsn, WallTime};
 use headwater_core::lifetime::rfc3339;
@@ -15,8 +13,8 @@ use headwater_format::names::DIRS;
 use crate::client::Client;
 use crate::disk::TieredDisk;
 use crate::layout::{Batch, Body, FileName, Heartbeat, History, Slot, TailLog};
-use crate::parallel;
 use crate::start_repair::StartRepair;
+use crate::{local, parallel};
 
 /// A log file is written when it has this many bytes.
 const FILE_BYTES: usize = 16 << 20;
@@ -61,7 +59,8 @@ impl<'a> Restore<'a> {
         until: Option<(WallTime, History)>,
     ) -> Result<Self> {
         for dir in DIRS {
-            clear(&*disk.local, dir).map_err(|e| Error::io(dir, "clearing a directory", e))?;
+            local::clear(&*disk.local, dir)
+                .map_err(|e| Error::io(dir, "clearing a directory", e))?;
         }
         body.manifest.store(disk)?;
         let mut next_no = body.manifest.floor;
@@ -231,9 +230,4 @@ impl<'a> Restore<'a> {
         self.frames.clear();
         written.map_err(|e| Error::io(&path, "restoring the log", e))
     }
-}
-
-fn clear(disk: &dyn Disk, dir: &str) -> io::Result<()> {
-    disk.create_dir(dir)?;
-    disk.list(dir)?.iter().try_for_each(|name| disk.remove(&format!("{dir}/{name}")))
 }

@@ -48,6 +48,8 @@ pub struct Standby {
     polled_at: Duration,
     /// The end of the owner's log. It is read only while heartbeats are missing.
     log_end: Option<u64>,
+    /// Whether the directory has no data of an earlier run any more.
+    is_cleared: bool,
 }
 
 impl Standby {
@@ -67,6 +69,7 @@ impl Standby {
             silence: Duration::ZERO,
             polled_at: client.now(),
             log_end: None,
+            is_cleared: false,
             client,
             local,
             node,
@@ -90,11 +93,17 @@ impl Standby {
     ///
     /// # Errors
     /// `Unavailable`, which is temporary. `Corrupt`, which the owner may repair. `Format` if the
-    /// store cannot be used.
+    /// store cannot be used. `Io` for the local disk.
     pub fn poll(&mut self) -> Result<()> {
         self.read_newest()?;
         self.read_heartbeat()?;
-        self.read_log_end()
+        self.read_log_end()?;
+        if let Some(newest) = self.newest.as_ref().filter(|_| !self.is_cleared)
+            && !self.position.has_owner_of(newest)
+        {
+            self.is_cleared = self.repair.clear_if_replaced(newest)?;
+        }
+        Ok(())
     }
 
     /// Whether the store has no owner that makes progress.

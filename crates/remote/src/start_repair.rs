@@ -9,12 +9,13 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use headwater_format::error::{Error, Kind, Result};
-use headwater_format::names::{STORE_CACHE, UPLOAD_AGAIN};
+use headwater_format::names::{DIRS, STORE_CACHE, UPLOAD_AGAIN};
 
+use crate::cache::BLOCK_DIR;
 use crate::client::Client;
 use crate::copies::{Copies, LOST_DIR};
 use crate::layout::{self, Heartbeat, Slot, TailLog, Version};
-use crate::{tail, versions};
+use crate::{local, tail, versions};
 
 /// Adds the advice to start the last owner, if `error` is about a lost or damaged object.
 pub(crate) fn suggest_repair(mut error: Error) -> Error {
@@ -80,6 +81,23 @@ impl StartRepair {
             self.report_discarded(&own)?;
         }
         found
+    }
+
+    /// Removes all data from the directory if `newest` has the files of a later owner. That data
+    /// cannot repair the store any more, and no purge would reach it. Returns whether it is gone.
+    pub(crate) fn clear_if_replaced(&self, newest: &Version) -> Result<bool> {
+        let own_epoch = self.copies.version().map_or(0, |own| own.epoch);
+        if newest.body.is_none_or(|body| body.epoch <= own_epoch) {
+            return Ok(false);
+        }
+        if let Some(own) = self.own_version()?.filter(|own| own.store_id == newest.store_id) {
+            self.report_discarded(&own)?;
+        }
+        for dir in DIRS.into_iter().chain([BLOCK_DIR]) {
+            let cleared = local::clear(&*self.copies.disk, dir);
+            cleared.map_err(|e| Error::io(dir, "clearing the cache", e))?;
+        }
+        self.copies.clear().map(|()| true)
     }
 
     /// The last version of this directory's last owner. That process may have ended between the

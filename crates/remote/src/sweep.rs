@@ -28,7 +28,7 @@ pub(crate) struct Sweep {
     /// When the horizon reaches this epoch.
     last_due: Duration,
     search_due: Duration,
-    /// The epoch of the horizon in the last pass.
+    /// The epoch of the horizon in the last complete pass.
     swept: u64,
     pass: Option<Pass>,
     /// The last blob that was listed, and the number of lists written. `None` at the end.
@@ -53,6 +53,11 @@ impl Sweep {
         Self { last_due, search_due: Duration::ZERO, swept: 0, pass: None, marking }
     }
 
+    /// The epochs before this one have left no unused objects behind.
+    pub(crate) fn swept(&self) -> u64 {
+        self.swept
+    }
+
     /// Handles one page of a listing. Returns false if there was nothing to do.
     pub(crate) fn step(
         &mut self,
@@ -64,8 +69,8 @@ impl Sweep {
         let (time, delay) = (claim.client.now(), claim.client.settings().delete_after);
         if let Some(pass) = &mut self.pass {
             pass.step(claim, disk)?;
-            self.swept = pass.epoch;
-            self.pass.take_if(|pass| pass.prefixes.is_empty());
+            let ended = self.pass.take_if(|pass| pass.prefixes.is_empty());
+            self.swept = ended.map_or(self.swept, |pass| pass.epoch);
         } else if (self.search_due..self.last_due).contains(&time) {
             let old = NodeTime(now.0.saturating_sub(millis(delay)));
             self.pass = self.find_horizon(claim, newest, old)?;

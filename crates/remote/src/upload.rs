@@ -88,6 +88,7 @@ impl FileUploads {
         let file = self.disk.local.open(path).map_err(failed)?;
         let len = file.len().map_err(failed)?;
         local::verify_file(&*self.disk.local, path)?;
+        self.disk.inventory.lock().partial.insert(path.clone(), StoredFile::new(name, len));
         let upload = |part: &u64| self.upload_part(&*file, (name, len), *part);
         let threads = self.claim.client.settings().concurrency.min(FILE_PARTS_MAX);
         let later_parts: Vec<_> = (1..len.div_ceil(PART_BYTES)).collect();

@@ -6,6 +6,7 @@
 //! Checkpoints and compaction do not wait for this. Until a version names their results, the store
 //! keeps the objects that these replace.
 
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use headwater_core::ids::NodeTime;
@@ -17,12 +18,13 @@ use crate::auditor::Auditor;
 use crate::claim::Claim;
 use crate::clock::millis;
 use crate::disk::TieredDisk;
-use crate::garbage::{self, Garbage};
+use crate::garbage::{self, Garbage, Queued};
 use crate::health::Health;
 use crate::inventory::FileSet;
 use crate::layout::{Body, BodyName, History, Mode, StoredFile, Version};
 use crate::log::{LogEnd, RemoteLog};
 use crate::position::Position;
+use crate::purge::{Progress, StorePurge};
 use crate::sweep::Sweep;
 use crate::upload::FileUploads;
 use crate::{parallel, repair, versions};
@@ -37,6 +39,8 @@ pub(crate) struct Uploader {
     /// The newest version after the claim.
     newest: Mutex<Option<Arc<Uploaded>>>,
     pub(crate) health: Mutex<Health>,
+    /// The sweep has deleted what the epochs before this one have left behind.
+    swept: AtomicU64,
 }
 
 #[derive(Default)]
@@ -60,8 +64,8 @@ impl Uploader {
     pub(crate) fn new(claim: &Arc<Claim>, disk: &Arc<TieredDisk>) -> Self {
         let (claim, disk) = (Arc::clone(claim), Arc::clone(disk));
         let files = FileUploads::new(Arc::clone(&claim), Arc::clone(&disk));
-        let (work, newest, health) = Default::default();
-        Self { claim, disk, files, work, newest, health }
+        let (work, newest, health, swept) = Default::default();
+        Self { claim, disk, files, work, newest, health, swept }
     }
 
     /// The end of the log that a restore gets. `None` before the first version after the claim.
@@ -115,7 +119,7 @@ impl Uploader {
             return Ok(false);
         };
         self.disk.garbage.schedule(|garbage| newest.needs(garbage));
-        let is_open = |garbage: &Garbage| garbage.file().is_some_and(|it| self.disk.is_open(it));
+        let is_open = |it: &Queued| it.garbage.file().is_some_and(|it| self.disk.is_open(it));
         let (open, unused) = self.disk.garbage.take_due().into_iter().partition(is_open);
         self.disk.garbage.postpone(open);
         let has_garbage = !Vec::is_empty(&unused);
@@ -123,7 +127,17 @@ impl Uploader {
             self.disk.garbage.postpone(unused);
             return Err(error);
         }
-        Ok(sweep.step(&self.claim, &self.disk, newest.version(), now)? || has_garbage)
+        self.disk.garbage.note_deleted(&unused);
+        let has_swept = sweep.step(&self.claim, &self.disk, newest.version(), now)?;
+        self.swept.store(sweep.swept(), Ordering::Release);
+        Ok(has_swept || has_garbage)
+    }
+
+    /// Whether the store has deleted all objects that `purge` has replaced. It sends no request.
+    pub(crate) fn has_erased(&self, purge: &mut StorePurge) -> bool {
+        let file_sets = self.newest.lock().as_ref().map_or(0, |newest| newest.file_set.number);
+        let (epoch, swept) = (self.claim.version.epoch, self.swept.load(Ordering::Acquire));
+        purge.advance(&self.disk, Progress { epoch, file_sets, swept })
     }
 
     /// Returns whether it has created a version.
@@ -225,17 +239,17 @@ impl Uploader {
         }
     }
 
-    fn delete(&self, unused: &[Garbage]) -> Result<()> {
+    fn delete(&self, unused: &[Queued]) -> Result<()> {
         if self.claim.version.mode == Mode::Replica {
             // The next owner of a replica may have been restored from an older state.
             self.claim.confirm()?;
         }
         let client = &*self.claim.client;
-        let keys = |garbage: &Garbage| garbage.keys(|blob| self.files.reader().file_len(blob));
+        let keys = |it: &Queued| it.garbage.keys(|blob| self.files.reader().file_len(blob));
         let keys = parallel::map(unused, client.settings().concurrency, keys)?;
         garbage::delete_keys(client, &keys.concat())?;
         if let Some(cache) = &self.disk.cache {
-            unused.iter().filter_map(Garbage::file).for_each(|name| cache.remove(name));
+            unused.iter().filter_map(|it| it.garbage.file()).for_each(|name| cache.remove(name));
         }
         Ok(())
     }

@@ -51,6 +51,10 @@ impl<T: Clone> BlockMap<T> {
         self.bytes
     }
 
+    pub(super) fn ids(&self) -> impl Iterator<Item = &BlockId> {
+        self.ids.iter()
+    }
+
     pub(super) fn oldest(&self) -> Option<BlockId> {
         self.values.keys().next().copied()
     }

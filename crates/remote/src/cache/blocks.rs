@@ -1,6 +1,7 @@
 //! The cached blocks: one local file each, with the index of its part and then its pages. The
 //! least recently used ones are evicted.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use headwater_format::disk::Disk;
@@ -14,7 +15,8 @@ use crate::layout::{
 };
 use crate::settings::Settings;
 
-const DIR: &str = "block";
+/// The directory of the blocks.
+pub(crate) const DIR: &str = "block";
 
 /// The beginning of the name of an empty file, whose rest is the [`Origin`].
 const ORIGIN: &str = "origin.";
@@ -92,6 +94,11 @@ impl Blocks {
 
     pub(super) fn bytes(&self) -> u64 {
         self.index.lock().blocks.bytes()
+    }
+
+    /// The files that have blocks.
+    pub(super) fn files(&self) -> BTreeSet<FileName> {
+        self.index.lock().blocks.ids().map(|id| id.name).collect()
     }
 
     /// The block with a page.

@@ -10,6 +10,7 @@ mod compression;
 mod golden;
 mod point_in_time;
 mod position;
+mod purge;
 mod replica;
 mod start_repair;
 mod support;
