@@ -44,6 +44,7 @@ impl State {
             Entry::Trimmed { id, offset, record } => self.apply_trimmed(*id, (*offset, *record)),
             Entry::LimitsSet { bucket, limits } => self.apply_limits_set(bucket, **limits),
             Entry::UsageAdded { bucket, usage } => self.apply_usage_added(bucket, *usage),
+            Entry::NoOp => Effects::default(),
         }
     }
 
@@ -84,7 +85,10 @@ impl State {
             }
             // No answer depends on a step. Answers on subscriptions and on usage depend on streams
             // in any shard, so they wait for the whole log.
-            Entry::ClockStepped(_) | Entry::Subscription(..) | Entry::UsageAdded { .. } => {}
+            Entry::ClockStepped(_)
+            | Entry::NoOp
+            | Entry::Subscription(..)
+            | Entry::UsageAdded { .. } => {}
         }
     }
 

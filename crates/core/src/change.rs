@@ -3,7 +3,7 @@
 
 use std::ops::Range;
 
-use crate::entry::Entry;
+use crate::entry::{Effects, Entry, SubscriptionChange};
 use crate::ids::{Offset, StreamId, StreamName};
 use crate::state::State;
 
@@ -43,6 +43,18 @@ impl Entry {
     /// Whether the entry deletes a stream, or records its expiry.
     pub fn ends_stream(&self) -> bool {
         matches!(self, Self::SoftDeleted { .. } | Self::Expired { .. } | Self::Removed { .. })
+    }
+
+    /// Whether the entry, which had `effects`, has deleted users' data that files may still have.
+    #[inline]
+    pub fn is_deletion(&self, effects: &Effects) -> bool {
+        match self {
+            Self::Subscription(_, change) => {
+                matches!(**change, SubscriptionChange::Deleted | SubscriptionChange::Unlinked(_))
+            }
+            Self::BucketDeleted { .. } | Self::AttributesSet { .. } => true,
+            _ => self.ends_stream() || effects.freed > 0 || effects.blob_dropped.is_some(),
+        }
     }
 }
 

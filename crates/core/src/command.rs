@@ -6,6 +6,7 @@ pub use crate::decision::{
     AppendReceipt, Body, CreateReceipt, Data, Decision, Evidence, Logged, PublishReceipt, Receipt,
     StoredBlob, Target, Undecided,
 };
+use crate::entry::Entry;
 use crate::ids::{BucketId, Lsn, ShardNo, StreamId, StreamName};
 use crate::keys;
 use crate::limits::LimitChanges;
@@ -60,6 +61,8 @@ pub enum Command {
     Purge(StreamId),
     /// Records a step of the wall clock relative to node time.
     StepClock(ClockStep),
+    /// Writes an entry that changes nothing.
+    NoOp,
     /// Any of the commands on a stream, on conditions.
     If(Box<Conditional>),
     /// `POST /-/keys`.
@@ -155,7 +158,7 @@ impl Command {
             Self::Retain(retain) => retain.name.shard(),
             Self::SetAttributes(set) => set.name.shard(),
             Self::Renew(id) | Self::Purge(id) => id.shard(),
-            Self::StepClock(_) => ClockStep::shard(),
+            Self::StepClock(_) | Self::NoOp => ClockStep::shard(),
             Self::If(conditional) => conditional.command.shard(),
             Self::CreateKey(_) | Self::RevokeKey(_) | Self::AddWebhookKey { .. } => KeyId::shard(),
             Self::Subscription(command) => command.name.bucket().shard(),
@@ -181,6 +184,7 @@ impl Command {
             | Self::Purge(_)
             | Self::ApplyRule(_)
             | Self::StepClock(_)
+            | Self::NoOp
             | Self::CreateKey(_)
             | Self::RevokeKey(_)
             | Self::Subscription(_)
@@ -244,6 +248,7 @@ impl Command {
             | Self::Purge(_)
             | Self::ApplyRule(_)
             | Self::StepClock(_)
+            | Self::NoOp
             | Self::RevokeKey(_) => true,
             Self::CreateBucket(..)
             | Self::SetDefaultRule(..)
@@ -280,6 +285,7 @@ impl Command {
             Self::Expire(name) => crate::stream::expiry::expire(view, name, now),
             Self::Purge(id) => crate::stream::delete::purge(view, *id),
             Self::StepClock(step) => Ok(step_clock(*step)),
+            Self::NoOp => Ok(Decision::Write(vec![Entry::NoOp.into()], Receipt::Done)),
             Self::If(conditional) => conditional.decide(view, now),
             Self::CreateKey(key) => keys::create(view, key, now),
             Self::RevokeKey(id) => keys::revoke(view, *id),

@@ -188,6 +188,8 @@ pub enum Entry {
         /// The increase.
         usage: StoredUsage,
     },
+    /// Nothing has changed. On an idle server, this entry begins the next log file.
+    NoOp,
 }
 
 /// See [`Entry::Subscription`].
@@ -344,7 +346,7 @@ impl Entry {
                 KeyId::shard()
             }
             Self::Subscription(name, _) => name.bucket().shard(),
-            Self::ClockStepped(_) => ClockStep::shard(),
+            Self::ClockStepped(_) | Self::NoOp => ClockStep::shard(),
         }
     }
 }
@@ -377,6 +379,7 @@ impl Entry {
             | Self::KeyCreated(_)
             | Self::KeyRevoked { .. }
             | Self::ClockStepped(_)
+            | Self::NoOp
             | Self::Subscription(..)
             | Self::WebhookKeyAdded(_) => None,
         }

@@ -22,6 +22,7 @@ pub mod lifetime;
 pub mod limits;
 mod messages;
 pub mod multi_append;
+pub mod needed;
 pub mod position;
 pub mod refusal;
 pub mod retention_rule;

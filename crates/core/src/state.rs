@@ -346,7 +346,7 @@ impl Stream {
     }
 
     /// Whether any byte of this incarnation in `start..end` can be read, or was inherited by a fork
-    /// that still exists. [`crate::stream::needed`] also considers what the forks have discarded.
+    /// that still exists. [`crate::needed`] also considers what the forks have discarded.
     pub fn needs(&self, start: Offset, end: Offset) -> bool {
         let is_readable = !self.is_soft_deleted() && end > self.retained();
         is_readable || self.forks().any(|(_, range)| start < range.end && end > range.start)
@@ -505,6 +505,12 @@ impl State {
     /// All buckets of this shard in order, from `after` (exclusive) on, without the base namespace.
     pub fn buckets_after(&self, after: &str) -> impl Iterator<Item = (&BucketId, &Bucket)> {
         self.buckets.range::<str, _>((Bound::Excluded(after), Bound::Unbounded))
+    }
+
+    /// The streams that the current wakes of this shard's subscriptions name.
+    pub fn announced_streams(&self) -> impl Iterator<Item = StreamId> {
+        let subscriptions = self.buckets.values().flat_map(|bucket| bucket.subscriptions.values());
+        subscriptions.flat_map(|subscription| &subscription.announced).map(|tail| tail.stream)
     }
 
     /// The number of incarnations and of buckets in this shard, without the audit log and the base

@@ -11,7 +11,6 @@ pub mod delete;
 pub mod expiry;
 pub mod fork;
 pub(crate) mod limits;
-pub mod needed;
 pub mod producer;
 pub mod read;
 pub mod retention;

@@ -43,6 +43,11 @@ impl Feeds {
         self.followers.wake(changes);
     }
 
+    /// Drops all journals, which may have the names of deleted streams.
+    pub(super) fn drop_journals(&mut self) {
+        self.journals = Journals::default();
+    }
+
     /// Frees the journal of a deleted bucket, and wakes its followers.
     pub(super) fn remove_bucket(&mut self, bucket: &BucketId) {
         self.journals.remove(bucket);

@@ -25,6 +25,7 @@ mod listing;
 mod maintain;
 mod name_index;
 mod publish;
+mod purge;
 mod quota;
 mod reader;
 mod recovery;
@@ -58,6 +59,7 @@ pub use feed::{FeedItem, FeedScan, FeedWatch};
 pub use inspect::{BucketNow, BucketSize, Contents};
 pub use listing::{BucketMetadata, DurableResult, Listing};
 pub use publish::{Durable, PendingOutcome};
+pub use purge::{ForkHold, ForkHolds, PurgePhase, PurgeStatus};
 pub use quota::Quotas;
 pub use reader::{StreamLookup, StreamWatch};
 pub use recovery::OpenError;
@@ -110,6 +112,7 @@ pub struct Engine {
     backlog: Mutex<Backlog>,
     pending_checkpoint: Mutex<Option<PendingCheckpoint>>,
     expiry: Expiry,
+    purges: purge::Purges,
     /// Until this node time, in milliseconds, expiry and purges are paused after a failure for lack
     /// of disk space.
     rests_until: AtomicU64,
@@ -142,6 +145,8 @@ pub struct Engine {
 struct Backlog {
     purges: VecDeque<StreamId>,
     blobs: VecDeque<BlobId>,
+    /// How many blobs have left that queue.
+    removed_blobs: u64,
 }
 
 /// A checkpoint in progress. When its images are taken, it waits until the log is durable up to the
@@ -152,6 +157,8 @@ struct PendingCheckpoint {
     shards: usize,
     /// Whether unchanged shards are written too.
     whole: bool,
+    /// For a purge: each shard gets an image that is valid at least up to this group.
+    purged: Option<Lsn>,
     newest: Lsn,
     positions: Vec<(ShardNo, Lsn)>,
 }

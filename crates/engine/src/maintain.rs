@@ -1,11 +1,12 @@
 //! Background work in bounded steps: expiry, retention rules, purges, unused snapshot bodies,
 //! checkpoints, unused log files, and compaction.
 
+use std::ops::Range;
 use std::sync::atomic::Ordering;
 
 use headwater_core::command::Command;
-use headwater_core::ids::{Lsn, Offset};
-use headwater_core::stream::needed;
+use headwater_core::ids::{Lsn, Offset, StreamId};
+use headwater_core::needed;
 use headwater_storage::{Error, NeededData, Options, Task};
 
 use super::{Engine, EngineError, PendingCheckpoint};
@@ -44,21 +45,26 @@ impl Engine {
         busy |= self.remove_blob();
         busy |= self.store.attempt(Task::Checkpoint, || self.checkpoint_if_due())?;
         busy |= self.compact()?;
+        busy |= self.store.attempt(Task::Purge, || self.purge_a_step(now.node))?;
         Ok(busy)
     }
 
     /// Does one step of compaction.
     pub fn compact(&self) -> Result<bool, Error> {
-        self.store.compact(&|owner, start, end| {
-            let (mut search, mut older) = (needed::Search::new(owner, start..end), false);
-            while let Some((id, range)) = search.next_stream() {
-                if let Some(stream) = self.shard(id.shard()).lock().state.stream(id) {
-                    older |= id == owner && stream.needs(Offset::ZERO, start);
-                    search.visit(stream, range);
-                }
+        self.store.compact(&|stream, start, end| self.needed(stream, start..end))
+    }
+
+    /// What clients can still read of the `bytes` that `owner` has stored.
+    pub(super) fn needed(&self, owner: StreamId, bytes: Range<Offset>) -> NeededData {
+        let (start, mut search, mut older) =
+            (bytes.start, needed::Search::new(owner, bytes), false);
+        while let Some((id, range)) = search.next_stream() {
+            if let Some(stream) = self.shard(id.shard()).lock().state.stream(id) {
+                older |= id == owner && stream.needs(Offset::ZERO, start);
+                search.visit(stream, range);
             }
-            NeededData { ranges: search.finish(), older }
-        })
+        }
+        NeededData { ranges: search.finish(), older }
     }
 
     /// Purges a soft-deleted stream without forks, and the deleted streams that only it needs.
@@ -116,12 +122,16 @@ impl Engine {
     fn remove_blob(&self) -> bool {
         let Some(blob) = self.backlog.lock().blobs.pop_front() else { return false };
         self.store.blobs().discard(blob);
+        self.backlog.lock().removed_blobs += 1;
         true
     }
 
     fn checkpoint_if_due(&self) -> Result<bool, Error> {
         if self.pending_checkpoint.lock().is_some() {
             return Ok(self.take_images()? || self.finish_checkpoint()?);
+        }
+        if self.purges.needs_checkpoint() {
+            return self.start_checkpoint().map(|()| true);
         }
         let backlog = self.store.replay_backlog();
         // An early checkpoint is worthwhile if it frees more bytes than its images take, and if
@@ -207,10 +217,11 @@ impl Engine {
 
     fn start_checkpoint(&self) -> Result<(), Error> {
         let whole = self.store.checkpoint_files() > CHECKPOINT_FILES_MAX;
+        let purged = self.purges.needs_checkpoint().then(|| self.store.durable());
         let images = self.store.begin_checkpoint()?;
         let (newest, positions) = (Lsn::ZERO, Vec::new());
         *self.pending_checkpoint.lock() =
-            Some(PendingCheckpoint { images, shards: 0, whole, newest, positions });
+            Some(PendingCheckpoint { images, shards: 0, whole, purged, newest, positions });
         Ok(())
     }
 
@@ -223,8 +234,10 @@ impl Engine {
         };
         for shard in self.shards.iter().skip(pending.shards).take(IMAGES_A_STEP) {
             let shard = shard.lock();
-            if shard.applied > shard.checkpointed || (pending.whole && shard.applied > Lsn::ZERO) {
-                let (image, lsn) = (shard.state.image(), shard.applied);
+            let lsn = shard.applied.max(pending.purged.unwrap_or(Lsn::ZERO));
+            let is_whole = pending.whole || pending.purged.is_some();
+            if shard.applied > shard.checkpointed || (is_whole && lsn > Lsn::ZERO) {
+                let image = shard.state.image();
                 let no = shard.state.shard();
                 drop(shard);
                 pending.images.add(no, lsn, &image)?;
@@ -247,8 +260,12 @@ impl Engine {
         if !slot.as_ref().is_some_and(is_ready) {
             return Ok(false);
         }
-        let Some(pending) = slot.take() else { return Ok(false) };
+        let Some(mut pending) = slot.take() else { return Ok(false) };
+        pending.images.deletions = Some(self.purges.deletions());
         self.store.finish_checkpoint(pending.images)?;
+        if pending.purged.is_some() {
+            self.purges.note_checkpoint();
+        }
         for (no, lsn) in pending.positions {
             self.shard(no).lock().checkpointed = lsn;
         }

@@ -18,6 +18,7 @@ use parking_lot::Mutex;
 use self::replay::Replayed;
 use super::changes::RecentChanges;
 use super::expiry::Expiry;
+use super::purge::Purges;
 use super::remote::{Ownership, Remote};
 use super::shard::Shard;
 use super::subscriptions::Subscriptions;
@@ -28,7 +29,7 @@ use crate::clock::NodeClock;
 /// The version of the manifest, the newest kind of entry and the version of images that such a data
 /// directory may have. A new kind or image needs a new version of the manifest: earlier programs
 /// then refuse the directory instead of reporting damage.
-const FORMAT: (u32, u8, u8) = (7, 36, 6);
+const FORMAT: (u32, u8, u8) = (7, 37, 6);
 const _: () = assert!(
     FORMAT.0 == manifest::VERSION && FORMAT.1 == KIND_MAX && FORMAT.2 == IMAGE_VERSION,
     "a new kind of entry or version of images needs a new version of the manifest"
@@ -49,7 +50,7 @@ pub(super) fn open(
     let now = NodeTime(0);
     let start = Start { log_id: dependencies.log_id, directory_id: dependencies.directory_id, now };
     let mirror = remote.as_ref().map(Remote::mirror);
-    let (store, Replayed { shards, names }) = replay::replay(|visitor| {
+    let (store, Replayed { shards, names, oldest_deletion }) = replay::replay(|visitor| {
         Store::open_mirrored(dependencies.disk, mirror, options, start, visitor)
     });
     let store = store.map_err(OpenError)?;
@@ -57,6 +58,7 @@ pub(super) fn open(
     let owner = if let Some(Remote::Owner(owner)) = &remote { Some(owner) } else { None };
     let inherited = owner.filter(|_| !store.recovered().is_new).map(|it| it.inherited_time());
     clock.resume(store.newest_time(), steps.last().copied(), inherited);
+    let purges = Purges::new(store.deletions(), oldest_deletion, clock.now().node);
     let engine = Engine {
         watermark: DurableWatermark::new(store.durable()),
         ownership: owner.map(Ownership::new),
@@ -64,6 +66,7 @@ pub(super) fn open(
         recent_changes: RecentChanges::new(store.durable()),
         access: crate::AccessLog::default(),
         uncommitted: Mutex::default(),
+        purges,
         store: Arc::new(store),
         shards: shards.into_iter().map(Mutex::new).collect(),
         clock,

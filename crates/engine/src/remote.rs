@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use headwater_core::ids::Lsn;
 use headwater_core::state::Now;
-use headwater_remote::{Client, Health, Owner, Replicator};
+use headwater_remote::{Client, Health, Owner, Replicator, StorePurge};
 use headwater_storage::{Error, Mirror};
 use tokio::time::Sleep;
 
@@ -50,6 +50,20 @@ impl Remote {
         match self {
             Self::Owner(owner) => owner.collect_garbage(now),
             Self::Replicator(replicator) => replicator.collect_garbage(now),
+        }
+    }
+
+    pub(super) fn begin_purge(&self) -> StorePurge {
+        match self {
+            Self::Owner(owner) => owner.begin_purge(),
+            Self::Replicator(replicator) => replicator.begin_purge(),
+        }
+    }
+
+    pub(super) fn has_erased(&self, purge: &mut StorePurge) -> bool {
+        match self {
+            Self::Owner(owner) => owner.has_erased(purge),
+            Self::Replicator(replicator) => replicator.has_erased(purge),
         }
     }
 

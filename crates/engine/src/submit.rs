@@ -344,7 +344,7 @@ impl Engine {
         // uses this state.
         let half_done = AbortOnPanic::new("a state change");
         let (mut done, mut ended) = (PostCommit::default(), Vec::new());
-        let mut replaced = Vec::new();
+        let (mut replaced, mut deletes) = (Vec::new(), false);
         done.changes.reserve(group.len());
         for logged in group {
             let shard = locked.shard(logged.entry.shard());
@@ -357,6 +357,7 @@ impl Engine {
             shard.save_metadata(&logged.entry, &mut replaced);
             let effects = self.usage.apply(shard, &logged.entry);
             self.begin(shard, &effects, now);
+            deletes |= logged.entry.is_deletion(&effects);
             if !shard.early.is_empty() {
                 shard.early.wake(&shard.state, &logged.entry);
             }
@@ -370,6 +371,9 @@ impl Engine {
         }
         headwater_system::abort::provoke::panic_at("write");
         let lsn = self.store.enqueue(reservation, &entries, done);
+        if deletes {
+            self.purges.note_deletion(now.node);
+        }
         if !replaced.is_empty() {
             self.uncommitted.lock().add(lsn, replaced);
         }

@@ -21,6 +21,8 @@ const MAGIC: [u8; 8] = *b"HWATRMAN";
 pub const VERSION: u32 = 7;
 /// The version without segments, which can still be read.
 const VERSION_WITHOUT_SEGMENTS: u32 = 1;
+/// The first version with [`Deletions`].
+const VERSION_WITH_DELETIONS: u32 = 7;
 
 /// Whether `disk` has a data directory.
 pub fn is_data_directory(disk: &dyn Disk) -> bool {
@@ -69,6 +71,24 @@ pub struct ShardRef {
     pub image: Option<BlockRef>,
 }
 
+/// The deletions that are not erased yet. Replay finds those after the checkpoint.
+#[derive(Debug, Clone, PartialEq, Eq, Default)]
+pub struct Deletions {
+    /// The time of the oldest one whose data the files may have.
+    pub oldest: Option<NodeTime>,
+    /// The purges whose replaced objects an object store may still have, oldest first.
+    pub in_store: Vec<StoredPurge>,
+}
+
+/// A purge that is complete except for an object store.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct StoredPurge {
+    /// The time of its oldest deletion.
+    pub oldest: NodeTime,
+    /// The store's epoch in which it has replaced the files. The maximum if that is unknown.
+    pub epoch: u64,
+}
+
 /// The whole manifest.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Manifest {
@@ -96,6 +116,8 @@ pub struct Manifest {
     pub last_segment: SegmentNo,
     /// The segments, in ascending order.
     pub segments: Vec<Segment>,
+    /// What a purge has yet to erase.
+    pub deletions: Deletions,
 }
 
 impl Manifest {
@@ -114,6 +136,7 @@ impl Manifest {
             files: Vec::new(),
             last_segment: 0,
             segments: Vec::new(),
+            deletions: Deletions::default(),
         }
     }
 
@@ -200,6 +223,12 @@ impl Manifest {
                 out.extend_from_slice(&field.to_le_bytes());
             }
         }
+        let Deletions { oldest, in_store } = &self.deletions;
+        out.extend_from_slice(&oldest.map_or(0, |time| time.0.max(1)).to_le_bytes());
+        out.extend_from_slice(&count(in_store.len()).to_le_bytes());
+        for field in in_store.iter().flat_map(|purge| [purge.oldest.0, purge.epoch]) {
+            out.extend_from_slice(&field.to_le_bytes());
+        }
         codec::put_crc(&mut out);
         out
     }
@@ -252,6 +281,11 @@ impl Manifest {
             VERSION_WITHOUT_SEGMENTS => (0, Vec::new()),
             _ => (cursor.u32()?, segments(&mut cursor)?),
         };
+        let deletions = match version {
+            VERSION_WITH_DELETIONS.. => deletions(&mut cursor)?,
+            // Any entry before the checkpoint may have been one.
+            _ => Deletions { oldest: known(newest_time), in_store: Vec::new() },
+        };
         let rising = files.windows(2).all(|pair| pair[0].0 < pair[1].0)
             && segments.windows(2).all(|pair| pair[0].no < pair[1].no)
             && segments.last().is_none_or(|segment| segment.no <= last_segment);
@@ -270,6 +304,7 @@ impl Manifest {
             files,
             last_segment,
             segments,
+            deletions,
         };
         // Startup removes checkpoint files that are newer than the newest one in the manifest.
         let named = manifest.blocks().all(|block| block.file <= last_checkpoint);
@@ -287,6 +322,18 @@ fn segments(cursor: &mut Cursor<'_>) -> Option<Vec<Segment>> {
         segments.push(Segment { no, level, files, streams, len: cursor.u64()? });
     }
     Some(segments)
+}
+
+fn deletions(cursor: &mut Cursor<'_>) -> Option<Deletions> {
+    let (oldest, mut in_store) = (known(NodeTime(cursor.u64()?)), Vec::new());
+    for _ in 0..cursor.u32()? {
+        in_store.push(StoredPurge { oldest: NodeTime(cursor.u64()?), epoch: cursor.u64()? });
+    }
+    Some(Deletions { oldest, in_store })
+}
+
+fn known(time: NodeTime) -> Option<NodeTime> {
+    (time.0 > 0).then_some(time)
 }
 
 fn put_block(out: &mut Vec<u8>, block: Option<BlockRef>) {

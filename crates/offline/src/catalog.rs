@@ -296,7 +296,7 @@ fn entry_fact(entry: &Entry, seen: &FoundEntry<'_>) -> Fact {
             fields.push(("wall_clock_ms", Value::Number(step.wall.0)));
         }
         Entry::Subscription(name, _) => fields.push(("name", Value::Text(name.to_string().into()))),
-        Entry::WebhookKeyAdded(_) => {}
+        Entry::WebhookKeyAdded(_) | Entry::NoOp => {}
         Entry::KeyCreated(key) => fields.push(("key", Value::Text(key.id.to_string().into()))),
         Entry::KeyRevoked { id } => fields.push(("key", Value::Text(id.to_string().into()))),
         Entry::Listed { name }
@@ -336,6 +336,7 @@ fn kind(entry: &Entry) -> &'static str {
         Entry::KeyCreated(_) => "key created",
         Entry::KeyRevoked { .. } => "key revoked",
         Entry::ClockStepped(_) => "clock stepped",
+        Entry::NoOp => "no-op",
         Entry::ProvenanceSet { .. } => "provenance set",
         Entry::RuleSet { .. } => "rule set",
         Entry::DefaultRuleSet { .. } => "default rule set",

@@ -10,7 +10,7 @@ use headwater_format::checkpoint::{
 use headwater_format::disk::Disk;
 use headwater_format::error::{Error, Result};
 use headwater_format::log_file::FileNo;
-use headwater_format::manifest::{BlockRef, Manifest};
+use headwater_format::manifest::{BlockRef, Deletions, Manifest};
 
 use crate::background_file::BackgroundFile;
 use crate::replay_backlog::ReplayBacklog;
@@ -21,6 +21,8 @@ pub struct CheckpointWriter {
     number: u64,
     file: BackgroundFile,
     images: Vec<(ShardNo, Lsn, BlockRef)>,
+    /// Replaces those of the manifest. They must include all deletions in the images.
+    pub deletions: Option<Deletions>,
 }
 
 impl CheckpointWriter {
@@ -33,7 +35,7 @@ impl CheckpointWriter {
     ) -> Result<Self> {
         let mut file = BackgroundFile::create(disk, log, path(number))?;
         file.write(&header(number, directory_id))?;
-        Ok(Self { number, file, images: Vec::new() })
+        Ok(Self { number, file, images: Vec::new(), deletions: None })
     }
 
     /// Adds the image of `shard`, which includes all its entries up to `lsn`.

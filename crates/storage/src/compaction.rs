@@ -31,6 +31,8 @@ use crate::replay_backlog::ReplayBacklog;
 /// Segments of long runs are still merged if they are shorter than this, so that the number of
 /// files stays small.
 const SEGMENT_BYTES_MIN: u64 = 8 << 20;
+/// Small runs take time too, so each operation counts as this many bytes.
+pub(crate) const RUN_COST_BYTES: u64 = 256;
 
 /// The inputs and the output of a compaction.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -67,6 +69,8 @@ pub(crate) struct Compaction {
     unreadable: Vec<Unreadable>,
     /// The error that started the check, until an input is found to be its cause.
     unexplained: Option<Error>,
+    /// The bytes that its steps have counted so far.
+    pub(crate) spent: u64,
 }
 
 /// An input that cannot be read, with the error.
@@ -124,6 +128,7 @@ impl Compaction {
             is_check: is_check || !unreadable.is_empty(),
             unreadable,
             unexplained: None,
+            spent: 0,
             plan,
             context,
             disk,
@@ -169,12 +174,13 @@ impl Compaction {
     /// then.
     pub(crate) fn step(
         &mut self,
-        mut budget: u64,
+        budget: u64,
         need: &dyn Fn(StreamId, Offset, Offset) -> NeededData,
     ) -> Result<Progress> {
-        while budget > 0 {
+        let end = self.spent.saturating_add(budget);
+        while self.spent < end {
             if let Some(copying) = self.copying.take() {
-                budget = budget.saturating_sub(self.copy(copying)?);
+                self.spent += self.copy(copying)?;
             } else if let Some(piece) = self.pieces.pop_front() {
                 self.begin(piece)?;
             } else {
@@ -184,8 +190,7 @@ impl Compaction {
                     Err(error) => self.leave_source(error)?,
                 }
             }
-            // Small runs take time too, so each costs a minimum.
-            budget = budget.saturating_sub(256);
+            self.spent += RUN_COST_BYTES;
         }
         Ok(Progress::More)
     }

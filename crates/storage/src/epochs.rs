@@ -2,7 +2,8 @@
 //! them.
 //!
 //! A reader may take days. So its guard protects only the files with bytes that it still has to
-//! read. All other retired files are removed without waiting for it.
+//! read. All other retired files are removed without waiting for it. A purge waits for readers only
+//! until a deadline.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, HashMap};
@@ -63,6 +64,8 @@ struct Inner {
     next: u64,
     guards: BTreeMap<u64, Protects>,
     retired: Vec<RetiredItem>,
+    /// Readers do not protect the objects whose `before` is less than this.
+    overdue: u64,
 }
 
 /// A retired object that is not removed yet.
@@ -151,13 +154,33 @@ impl EpochGuards {
         inner.retired.extend(retired);
     }
 
+    /// A number that separates the objects retired so far from later ones.
+    pub(crate) fn mark(&self) -> u64 {
+        let mut inner = self.inner.lock();
+        inner.next += 1;
+        inner.next
+    }
+
+    /// Whether a file that was retired before `mark` still exists.
+    pub(crate) fn has_files_before(&self, mark: u64) -> bool {
+        let is_file = |item: &RetiredItem| !matches!(item.retired, Retired::Stream(_));
+        self.inner.lock().retired.iter().any(|item| item.before < mark && is_file(item))
+    }
+
+    /// Lets the objects retired before `mark` be removed though readers need them.
+    pub(crate) fn end_reader_holds(&self, mark: u64) {
+        self.inner.lock().overdue = mark;
+    }
+
     /// Returns the objects that no epoch guard protects. `end_in` may read files, so no lock is
     /// held during its calls.
     pub(crate) fn take_free(&self, end_in: EndIn<'_>) -> Vec<Retired> {
+        let overdue = self.inner.lock().overdue;
         let (waiting, held) = {
             let mut inner = self.inner.lock();
-            let is_open =
-                |item: &mut RetiredItem| !item.needed_by.as_ref().is_some_and(ReaderHold::holds);
+            let is_open = |item: &mut RetiredItem| {
+                item.before < overdue || !item.needed_by.as_ref().is_some_and(ReaderHold::holds)
+            };
             let waiting: Vec<_> = inner.retired.extract_if(.., is_open).collect();
             let Some(before) = waiting.iter().map(|item| item.before).max() else {
                 return Vec::new();
@@ -178,8 +201,8 @@ impl EpochGuards {
                 })
             };
             let older = || held.iter().take_while(|(no, _)| *no < item.before).map(|(_, p)| p);
-            let needed_by =
-                older().find_map(|protects| protects.reader_hold(item.retired, &end_in));
+            let mut readers = older().take_while(|_| item.before >= overdue);
+            let needed_by = readers.find_map(|it| it.reader_hold(item.retired, &end_in));
             if needed_by.is_some() || older().any(|protects| protects.includes(item.retired)) {
                 kept.push(RetiredItem { needed_by, ..item });
             } else {

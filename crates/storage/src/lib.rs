@@ -33,7 +33,7 @@ pub use headwater_format::disk::{Disk, DiskFile, MemDisk, OsDisk};
 pub use headwater_format::entry::{Data, DataHead, EncodedEntry, Entry, Lens};
 pub use headwater_format::error::{Error, FileLocation, Kind, Result};
 pub use headwater_format::group::{GROUP_BYTES_MAX, group_bytes, room_for};
-pub use headwater_format::manifest::{is_data_directory, upgraded_from};
+pub use headwater_format::manifest::{Deletions, StoredPurge, is_data_directory, upgraded_from};
 
 pub use blob::{BlobWriter, Blobs};
 pub use checkpoint::CheckpointWriter;
@@ -45,4 +45,4 @@ pub use mirror::{Downloads, Mirror};
 pub use read::{Chunk, Ends, Extent, FileRange, Reader};
 pub use recovery::{InvalidItem, RecoveredItem, Recovery, Visitor};
 pub use space::Use;
-pub use store::{Committed, Failure, Options, Start, Store, Task};
+pub use store::{Committed, Failure, LogFileEnd, Options, RewriteProgress, Start, Store, Task};

@@ -212,6 +212,13 @@ impl Location {
         (index.newest, run.map(|run| (run.span.end(), run.span.record_end())))
     }
 
+    /// The file that gets new frames, if it has a group up to `lsn`.
+    pub(crate) fn open_file_with(&self, lsn: Lsn) -> Option<FileNo> {
+        let index = self.index.read();
+        let (no, newest) = index.warm.last_key_value()?;
+        (newest.state == State::Open && newest.summary.first_lsn <= lsn).then_some(*no)
+    }
+
     /// Marks file `no` as finished: no more frames are added.
     pub(crate) fn finish_file(&self, no: FileNo) {
         if let Some(live) = self.index.write().warm.get_mut(&no) {

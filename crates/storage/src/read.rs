@@ -164,11 +164,13 @@ impl Reader {
     fn next_with(&mut self, blocking: Blocking) -> Result<Option<Chunk>> {
         self.blocking = blocking;
         for _ in 1..LOOKUPS_MAX {
-            // A remembered path is from an earlier call, so any removal may have outdated it.
-            let removals = if self.path.is_empty() { self.removals() } else { 0 };
+            // A remembered place is from an earlier call, so any removal may have outdated it.
+            let is_new =
+                self.path.is_empty() && self.indexed_blocks.is_empty() && self.open.is_none();
+            let removals = if is_new { self.removals() } else { 0 };
             match self.next_chunk() {
                 // A file that the lookup searched, but that the reader does not need, may have been
-                // removed.
+                // removed. A purge also removes files that it needs.
                 Err(error) if error.kind == Kind::Corrupt && self.removals() != removals => {}
                 next => return next,
             }

@@ -66,6 +66,9 @@ pub trait Visitor {
     /// The saved image of a shard, which includes all its entries up to `lsn`.
     fn image(&mut self, shard: ShardNo, lsn: Lsn, image: &[u8]) -> Result<(), String>;
 
+    /// The time of the frame whose entries follow.
+    fn frame(&mut self, _time: NodeTime) {}
+
     /// An entry that is newer than the image of its shard.
     fn entry(
         &mut self,
@@ -239,6 +242,7 @@ impl<'a> Recover<'a> {
         let body = start + HEADER_LEN..start + frame.len;
         let first = frame.header.first_lsn;
         let (shards, visitor) = (&self.manifest.shards, &mut *self.visitor);
+        visitor.frame(frame.header.time);
         let needs_index = scanned.trailer.is_none();
         let mut visit = |group: u32, found: Found<'_>| {
             let lsn = Lsn(first.0 + u64::from(group));

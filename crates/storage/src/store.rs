@@ -16,6 +16,7 @@ mod compact;
 mod mirrored;
 mod open;
 mod open_files;
+mod purge;
 mod retry;
 mod upkeep;
 
@@ -45,6 +46,7 @@ use crate::space::{Space, Use};
 use crate::tail_cache::TailCache;
 pub use commit::Committed;
 use open::Beginning;
+pub use purge::{LogFileEnd, RewriteProgress};
 use retry::Retries;
 pub use retry::{Failure, Task};
 use upkeep::ManifestState;
@@ -84,6 +86,10 @@ pub struct Options {
     /// Whether that limit rises to the size of a checkpoint, so that checkpoints write no more
     /// bytes than the log does.
     pub is_replay_adaptive: bool,
+    /// The time in which the engine erases deleted data.
+    pub purge_within: Duration,
+    /// The most bytes that a purge rewrites in a second.
+    pub purge_rate: u64,
 }
 
 impl Default for Options {
@@ -101,6 +107,8 @@ impl Default for Options {
             long_run_bytes: 64 << 10,
             replay_bytes_max: 256 << 20,
             is_replay_adaptive: false,
+            purge_within: Duration::from_hours(7 * 24),
+            purge_rate: 64 << 20,
         }
     }
 }

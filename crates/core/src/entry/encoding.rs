@@ -61,9 +61,10 @@ const SUBSCRIPTION_UPDATED: u8 = 33;
 const PROVENANCE_SET: u8 = 34;
 const LIMITS_SET: u8 = 35;
 const USAGE_ADDED: u8 = 36;
+const NO_OP: u8 = 37;
 
 /// The newest kind of entry.
-pub const KIND_MAX: u8 = USAGE_ADDED;
+pub const KIND_MAX: u8 = NO_OP;
 
 impl Entry {
     /// Encodes the entry.
@@ -133,6 +134,9 @@ impl Entry {
                 e.byte(KEY_REVOKED).number(id.0);
             }
             Self::ClockStepped(step) => put_clock_step(e.byte(CLOCK_STEPPED), step),
+            Self::NoOp => {
+                e.byte(NO_OP);
+            }
             Self::WebhookKeyAdded(key) => {
                 subscription::put_webhook_key(e.byte(WEBHOOK_KEY_ADDED), key);
             }
@@ -209,6 +213,7 @@ impl Entry {
             KEY_CREATED => Self::KeyCreated(Box::new(take_key(&mut d)?)),
             KEY_REVOKED => Self::KeyRevoked { id: KeyId(d.number("key id")?) },
             CLOCK_STEPPED => Self::ClockStepped(take_clock_step(&mut d)?),
+            NO_OP => Self::NoOp,
             WEBHOOK_KEY_ADDED => Self::WebhookKeyAdded(subscription::take_webhook_key(&mut d)?),
             kind @ (SUBSCRIPTION_CREATED..=ANNOUNCED | PROGRESSED | SUBSCRIPTION_UPDATED) => {
                 subscription::take_entry(&mut d, kind)?

@@ -154,6 +154,7 @@ fn entries() -> Vec<(&'static str, Entry)> {
         ),
         ("key-created", Entry::KeyCreated(Box::new(key()))),
         ("key-revoked", Entry::KeyRevoked { id: KeyId(7) }),
+        ("no-op", Entry::NoOp),
         ("clock-stepped", Entry::ClockStepped(step())),
         ("clock-stepped-reboot", Entry::ClockStepped(ClockStep { uptime: None, ..step() })),
         ("expired", Entry::Expired { id: id(1) }),

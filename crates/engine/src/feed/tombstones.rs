@@ -34,6 +34,13 @@ impl Tombstones {
         self.ended.push_back((lsn, name));
     }
 
+    /// Forgets the streams that have ended up to `lsn`.
+    pub(crate) fn forget_through(&mut self, lsn: Lsn) {
+        while let Some((ended_at, _)) = self.ended.pop_front_if(|(at, _)| *at <= lsn) {
+            self.floor = ended_at;
+        }
+    }
+
     /// The streams that have ended after `since`. `None` if some may be forgotten.
     pub(super) fn since(&self, since: Lsn) -> Option<impl Iterator<Item = &StreamName>> {
         let newer = self.ended.iter().rev().take_while(move |(lsn, _)| *lsn > since);

@@ -5,14 +5,14 @@
 use std::sync::mpsc::{self, Receiver, Sender, SyncSender};
 use std::thread;
 
-use headwater_core::codec::Damaged;
-use headwater_core::entry::Entry;
-use headwater_core::ids::{Lsn, ShardNo};
+use headwater_core::entry::{Effects, Entry};
+use headwater_core::ids::{Lsn, NodeTime, ShardNo};
 use headwater_core::state::{Names, State};
 use headwater_storage::{DataHead, InvalidItem, RecoveredItem, Visitor};
 
 use super::joined;
 use crate::feed::Tombstones;
+use crate::purge::earlier;
 use crate::shard::Shard;
 
 /// The number of a shard's entries in a batch. Batches keep the data of a shard in the CPU cache.
@@ -32,8 +32,8 @@ enum ShardWork {
 #[derive(Default)]
 struct Entries {
     bytes: Vec<u8>,
-    /// The log position and the end in `bytes` of each entry.
-    ends: Vec<(Lsn, usize)>,
+    /// The log position, the time of the frame and the end in `bytes` of each entry.
+    ends: Vec<(Lsn, NodeTime, usize)>,
     /// The newest entry of the shard so far, even if it is not in this batch or only affects
     /// listings.
     newest: Lsn,
@@ -46,6 +46,8 @@ pub(super) struct Replayed {
     pub(super) shards: Vec<Shard>,
     /// The names for the listings, from each thread.
     pub(super) names: Vec<Names>,
+    /// The time of the first deletion after the images.
+    pub(super) oldest_deletion: Option<NodeTime>,
 }
 
 /// The number of threads for recovery.
@@ -70,13 +72,15 @@ pub(super) fn replay<T>(read: impl FnOnce(&mut dyn Visitor) -> T) -> (T, Replaye
             .unzip();
         drop(found);
         let entries = ShardNo::all().map(|_| Entries::default()).collect();
-        let mut distributor = Distributor { entries, senders, used, invalid_items };
+        let time = NodeTime(0);
+        let mut distributor = Distributor { time, entries, senders, used, invalid_items };
         let outcome = read(&mut distributor);
         drop(distributor);
         let mut replayed = Replayed::default();
         for applier in appliers {
-            let (shards, names) = joined(applier);
+            let (ThreadShards { shards, oldest_deletion, .. }, names) = joined(applier);
             replayed.shards.extend(shards);
+            replayed.oldest_deletion = earlier(replayed.oldest_deletion, oldest_deletion);
             replayed.names.push(names);
         }
         replayed.shards.sort_by_key(|shard| shard.state.shard());
@@ -86,6 +90,8 @@ pub(super) fn replay<T>(read: impl FnOnce(&mut dyn Visitor) -> T) -> (T, Replaye
 
 /// Distributes the visited images and entries to the threads.
 struct Distributor {
+    /// The time of the current frame.
+    time: NodeTime,
     /// Entries that were not sent yet, by shard.
     entries: Vec<Entries>,
     /// The channels to the threads. Empty after the last entry.
@@ -119,6 +125,10 @@ impl Visitor for Distributor {
         Ok(())
     }
 
+    fn frame(&mut self, time: NodeTime) {
+        self.time = time;
+    }
+
     fn entry(
         &mut self,
         lsn: Lsn,
@@ -133,7 +143,7 @@ impl Visitor for Distributor {
             return Ok(());
         }
         entries.bytes.extend_from_slice(meta);
-        entries.ends.push((lsn, entries.bytes.len()));
+        entries.ends.push((lsn, self.time, entries.bytes.len()));
         if entries.ends.len() == BATCH_ENTRIES {
             self.hand_over(no);
         }
@@ -152,13 +162,14 @@ impl Visitor for Distributor {
 struct ThreadShards {
     shards: Vec<Shard>,
     stride: usize,
+    oldest_deletion: Option<NodeTime>,
 }
 
 impl ThreadShards {
     /// Every `stride`-th shard, starting with `first`.
     fn new(first: usize, stride: usize) -> Self {
         let shards = ShardNo::all().skip(first).step_by(stride).map(Shard::new).collect();
-        Self { shards, stride }
+        Self { shards, stride, oldest_deletion: None }
     }
 
     /// Processes all work until the end, or until an item cannot be applied.
@@ -167,7 +178,7 @@ impl ThreadShards {
         work: &Receiver<(ShardNo, ShardWork)>,
         give_back: &Sender<Entries>,
         found: Sender<InvalidItem>,
-    ) -> (Vec<Shard>, Names) {
+    ) -> (Self, Names) {
         // This concerns shards without an image. Loading an image indexes its names.
         for shard in &mut self.shards {
             shard.state.postpone_names();
@@ -180,18 +191,18 @@ impl ThreadShards {
                     let applied = apply(shard, &entries);
                     // At the end, the buffer is not reused.
                     drop(give_back.send(entries));
-                    applied
+                    applied.map(|it| self.oldest_deletion = earlier(self.oldest_deletion, it))
                 }
             };
             if let Err(invalid) = done {
                 drop(found.send(invalid));
-                return (self.shards, Names::default());
+                return (self, Names::default());
             }
         }
         // Signals that storage may continue and change files.
         drop(found);
         let names = Names::of(self.shards.iter().map(|shard| &shard.state));
-        (self.shards, names)
+        (self, names)
     }
 }
 
@@ -210,39 +221,38 @@ fn restore(shard: &mut Shard, lsn: Lsn, image: &[u8]) -> Result<(), InvalidItem>
     Ok(())
 }
 
-fn apply(shard: &mut Shard, entries: &Entries) -> Result<(), InvalidItem> {
-    let mut start = 0;
-    for (lsn, end) in &entries.ends {
+/// Returns the time of the first deletion among the entries.
+fn apply(shard: &mut Shard, entries: &Entries) -> Result<Option<NodeTime>, InvalidItem> {
+    let (mut start, mut first_deletion) = (0, None);
+    for (lsn, time, end) in &entries.ends {
         let invalid = |detail: &str| InvalidItem {
             item: RecoveredItem::Entry(*lsn),
             detail: detail.to_owned(),
         };
         let bytes = &entries.bytes[start..*end];
-        let no = apply_one(shard, *lsn, bytes).map_err(|damaged| invalid(damaged.what))?;
-        if no != shard.state.shard() {
+        let entry = Entry::decode(bytes).map_err(|damaged| invalid(damaged.what))?;
+        if entry.shard() != shard.state.shard() {
             return Err(invalid("an entry of another shard"));
+        }
+        if entry.is_deletion(&apply_one(shard, *lsn, &entry)) {
+            first_deletion.get_or_insert(*time);
         }
         start = *end;
     }
     shard.applied = shard.applied.max(entries.newest);
-    Ok(())
+    Ok(first_deletion)
 }
 
-/// Applies an entry if it belongs to this shard, and returns the entry's shard. Its log position is
-/// recorded for the change feed.
-fn apply_one(shard: &mut Shard, lsn: Lsn, bytes: &[u8]) -> Result<ShardNo, Damaged> {
-    let entry = Entry::decode(bytes)?;
-    let no = entry.shard();
-    if no == shard.state.shard() {
-        if entry.ends_stream()
-            && let Some(change) = shard.state.change_by(&entry)
-        {
-            shard.tombstones.add(lsn, change.name);
-        }
-        shard.state.apply(&entry);
-        shard.state.mark(&entry, lsn);
+/// Applies an entry. Its log position is recorded for the change feed.
+fn apply_one(shard: &mut Shard, lsn: Lsn, entry: &Entry) -> Effects {
+    if entry.ends_stream()
+        && let Some(change) = shard.state.change_by(entry)
+    {
+        shard.tombstones.add(lsn, change.name);
     }
-    Ok(no)
+    let effects = shard.state.apply(entry);
+    shard.state.mark(entry, lsn);
+    effects
 }
 
 #[cfg(test)]

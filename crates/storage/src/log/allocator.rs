@@ -166,7 +166,12 @@ impl Allocator {
             if !capacity.wants_file() {
                 return Ok(false);
             }
-            (capacity.front().map(|(file, _)| file.size), capacity.has_long_frames())
+            // A file that ends early has needed less than its size.
+            let is_early = capacity.lacks_next_file();
+            let needed = |(file, used): (Arc<LogFile>, u64)| {
+                if is_early { used.max(FIRST_FILE_BYTES / 2).min(file.size) } else { file.size }
+            };
+            (capacity.front().map(needed), capacity.has_long_frames())
         };
         match &mut next.file {
             None => {

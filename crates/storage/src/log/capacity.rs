@@ -166,7 +166,12 @@ impl LogCapacity {
 
     /// Ends file `no`, which has frames, as soon as the next one has space for all reservations.
     pub(crate) fn end_early(&mut self, no: FileNo) {
-        self.ending = no;
+        self.ending = self.ending.max(no);
+    }
+
+    /// Whether the next frame goes into the file that should end, since no other one is allocated.
+    pub(crate) fn lacks_next_file(&self) -> bool {
+        self.is_ending() && self.files.len() == 1
     }
 
     fn is_ending(&self) -> bool {

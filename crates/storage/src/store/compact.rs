@@ -5,6 +5,7 @@
 //! - Segments with short runs are merged when there are several of the same level.
 //! - When the engine has released much data, a survey finds the files that contain it. Files with a
 //!   large share of unneeded data are rewritten without it.
+//! - A [purge](super::purge) selects further files.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -16,9 +17,10 @@ use headwater_format::log_file::FileNo;
 use headwater_format::manifest::Manifest;
 use headwater_format::segment::{LEVEL_LAST, Segment, SegmentNo};
 
+use super::purge::Rewrite;
 use super::upkeep::ManifestState;
 use super::{Store, Task};
-use crate::compaction::{Compaction, NeededData, Plan, Progress, Runs, Tools};
+use crate::compaction::{Compaction, NeededData, Plan, Progress, RUN_COST_BYTES, Runs, Tools};
 use crate::epochs::{Protects, Retired};
 use crate::location::FileRef;
 
@@ -39,13 +41,15 @@ pub(super) struct Compacting {
     running: Option<RunningCompaction>,
     next_no: SegmentNo,
     /// Files that cannot be read. They remain unchanged, and compactions exclude them.
-    unreadable: BTreeSet<FileRef>,
+    pub(super) unreadable: BTreeSet<FileRef>,
     /// Files whose share of unneeded data is not known yet.
     to_survey: Vec<FileRef>,
     surveyed: BTreeMap<FileRef, Usage>,
     /// The free space when there was last not enough for an output. Compaction waits until more is
     /// free.
     full_at: Option<u64>,
+    /// The files that a running purge has to rewrite.
+    pub(super) rewrite: Option<Rewrite>,
 }
 
 enum RunningCompaction {
@@ -57,13 +61,13 @@ enum RunningCompaction {
 
 /// The content of a file, in bytes of streams.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-struct Usage {
+pub(super) struct Usage {
     held: u64,
     needed: u64,
 }
 
 impl Usage {
-    fn wasted(self) -> u64 {
+    pub(super) fn wasted(self) -> u64 {
         self.held - self.needed
     }
 
@@ -76,6 +80,11 @@ impl Usage {
 impl Compacting {
     pub(super) fn new(last_no: SegmentNo) -> Self {
         Self { next_no: last_no + 1, ..Self::default() }
+    }
+
+    /// Whether a compaction is running.
+    pub(super) fn is_running(&self) -> bool {
+        self.running.is_some()
     }
 
     /// Skips the numbers of existing segments.
@@ -118,12 +127,16 @@ impl<T: Send> Store<T> {
         need: &dyn Fn(StreamId, Offset, Offset) -> NeededData,
     ) -> Result<bool> {
         match state.compacting.running.take() {
+            waiting @ Some(RunningCompaction::Running(_)) if self.is_paced(state) => {
+                state.compacting.running = waiting;
+                Ok(false)
+            }
             Some(RunningCompaction::Running(compaction)) => self.go_on(state, compaction, need),
             Some(RunningCompaction::Written(compaction, decided)) => {
                 self.finish_compaction(state, compaction, decided)
             }
             None => {
-                if self.survey(state, need) {
+                if self.survey(state, need) || self.survey_for_purge(state, need)? {
                     return Ok(true);
                 }
                 if let Some(plan) = self.plan_check(state) {
@@ -163,6 +176,7 @@ impl<T: Send> Store<T> {
         plan: Plan,
         is_check: bool,
     ) -> Result<bool> {
+        state.compacting.rewrite.iter_mut().for_each(|rewrite| rewrite.start(&plan));
         let inputs = plan.inputs.iter().copied().map(retired).collect();
         let tools = Tools {
             context: Arc::clone(&self.context),
@@ -186,8 +200,9 @@ impl<T: Send> Store<T> {
         mut compaction: Box<Compaction>,
         need: &dyn Fn(StreamId, Offset, Offset) -> NeededData,
     ) -> Result<bool> {
-        let known = compaction.written().len();
+        let (known, spent) = (compaction.written().len(), compaction.spent);
         let stepped = compaction.step(self.options.compact_step_bytes, need);
+        self.count_rewritten(state, compaction.spent - spent);
         if let Some(mirror) = &self.mirror {
             for new in compaction.written().iter().skip(known) {
                 mirror.segment(&segment_ref(new).path(), new.len);
@@ -292,6 +307,7 @@ impl<T: Send> Store<T> {
         let ready = self.ready_logs(state);
         let plan = self
             .plan_logs(&ready)
+            .or_else(|| self.plan_purge(state, &ready))
             .or_else(|| plan_merge(state))
             .or_else(|| plan_waste(state, &ready));
         let Some(mut plan) = plan else { return Ok(None) };
@@ -356,7 +372,7 @@ impl<T: Send> Store<T> {
         let task = Task::Table(file_ref.path());
         if self.retries.is_due(&task) {
             match self.usage(file_ref, need) {
-                Ok(usage) => drop(compacting.surveyed.insert(file_ref, usage)),
+                Ok((usage, _cost)) => drop(compacting.surveyed.insert(file_ref, usage)),
                 // The unneeded data in this file remains.
                 Err(error) => self.retries.failed(task, error),
             }
@@ -364,20 +380,22 @@ impl<T: Send> Store<T> {
         true
     }
 
-    fn usage(
+    /// The content of a file, and the cost of its survey in bytes.
+    pub(super) fn usage(
         &self,
         file_ref: FileRef,
         need: &dyn Fn(StreamId, Offset, Offset) -> NeededData,
-    ) -> Result<Usage> {
-        let mut usage = Usage::default();
+    ) -> Result<(Usage, u64)> {
+        let (mut usage, mut cost) = (Usage::default(), 0);
         let mut runs = Runs::open(&self.location, file_ref)?;
         while let Some(run) = runs.peek() {
             usage.held += u64::from(run.span.len);
             let needed = need(run.stream, run.span.first, run.span.end());
             usage.needed += needed.within(run.span).map(|it| it.end.since(it.start)).sum::<u64>();
+            cost += RUN_COST_BYTES;
             runs.advance(&self.location)?;
         }
-        Ok(usage)
+        Ok((usage, cost))
     }
 }
 
@@ -389,7 +407,7 @@ fn size(manifest: &Manifest, plan: &Plan) -> u64 {
     inputs.map(|(_, len)| len).sum()
 }
 
-fn logs(batch: &[FileNo]) -> Option<Plan> {
+pub(super) fn logs(batch: &[FileNo]) -> Option<Plan> {
     let files = [*batch.first()?, *batch.last()?];
     Some(Plan { inputs: batch.iter().copied().map(FileRef::log).collect(), files, level: 0 })
 }
@@ -436,8 +454,13 @@ fn plan_waste(state: &ManifestState, ready: &[(FileNo, u64)]) -> Option<Plan> {
         let usage = surveyed.get(&segment_ref(segment)).copied().unwrap_or_default();
         usage.wasted() * 1000 / usage.held.max(1)
     })?;
-    let level = if worst.level == LEVEL_LAST { 0 } else { worst.level };
-    Some(Plan { inputs: vec![segment_ref(worst)], files: worst.files, level })
+    Some(rewrite_of(worst))
+}
+
+/// The plan that writes a segment again, without its unneeded data.
+pub(super) fn rewrite_of(segment: &Segment) -> Plan {
+    let level = if segment.level == LEVEL_LAST { 0 } else { segment.level };
+    Plan { inputs: vec![segment_ref(segment)], files: segment.files, level }
 }
 
 fn names(manifest: &Manifest, file_ref: FileRef) -> bool {
@@ -452,7 +475,7 @@ fn retired(file_ref: FileRef) -> Retired {
 }
 
 /// A segment as a whole.
-fn segment_ref(segment: &Segment) -> FileRef {
+pub(super) fn segment_ref(segment: &Segment) -> FileRef {
     FileRef { file_no: segment.files[1], segment: Some(segment.no) }
 }
 

@@ -38,6 +38,8 @@ pub enum Task {
     Checkpoint,
     /// Compacting log files and segments.
     Compaction,
+    /// The steps of a purge besides its checkpoint and its compactions.
+    Purge,
     /// Reading the table of a file, which lists its streams.
     Table(String),
     /// Reading the content of a file for compaction.
@@ -65,6 +67,7 @@ impl fmt::Display for Task {
             Self::Manifest => "writing the manifest",
             Self::Checkpoint => "writing a checkpoint",
             Self::Compaction => "compaction",
+            Self::Purge => "a purge",
             Self::Table(_) => "checking whether a file is needed",
             Self::Content(_) => "reading a file for compaction",
             Self::Removal(_) => "removing a file",
@@ -108,9 +111,14 @@ impl Retries {
         self.now.store(now.0, Ordering::Release);
     }
 
+    /// The node time, in milliseconds.
+    pub(crate) fn now(&self) -> u64 {
+        self.now.load(Ordering::Acquire)
+    }
+
     /// Whether `task` is not in a pause.
     pub(crate) fn is_due(&self, task: &Task) -> bool {
-        let now = self.now.load(Ordering::Acquire);
+        let now = self.now();
         let inner = self.inner.lock();
         inner.waiting.get(task).is_none_or(|pause| pause.until.is_some_and(|until| until <= now))
     }
@@ -121,7 +129,7 @@ impl Retries {
     }
 
     pub(crate) fn failed(&self, task: Task, error: Error) {
-        let now = self.now.load(Ordering::Acquire);
+        let now = self.now();
         let mut inner = self.inner.lock();
         let is_recent =
             |pause: &Pause| pause.until.is_none_or(|until| now < until.saturating_add(QUIET_MS));

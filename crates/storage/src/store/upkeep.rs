@@ -27,11 +27,11 @@ pub(super) struct ManifestState {
     pub(super) compacting: Compacting,
     /// Whether the current manifest is durable. Until then no files are removed, because a restart
     /// may find the previous manifest, which refers to them.
-    is_settled: bool,
+    pub(super) is_settled: bool,
     /// Whether the files were listed that the start could not remove.
     is_surveyed: bool,
     /// Unneeded files that could not be removed yet.
-    leftover: BTreeSet<String>,
+    pub(super) leftover: BTreeSet<String>,
 }
 
 impl ManifestState {
@@ -162,6 +162,7 @@ impl<T: Send> Store<T> {
         manifest.lsn = durable;
         manifest.newest_time = self.log_writer.newest_time();
         manifest.last_checkpoint = checkpoint.number();
+        manifest.deletions = checkpoint.deletions.take().unwrap_or(manifest.deletions);
         self.adopt(&mut state, manifest)?;
         checkpoint.keep();
         self.backlog.cover(state.manifest.saved());
@@ -216,7 +217,7 @@ impl<T: Send> Store<T> {
     }
 
     /// Forgets the positions of all streams of a shard that are not live. To be called after
-    /// recovery and before any read, because recovery also indexes streams that were purged later
+    /// recovery and before any read, because recovery also indexes streams that were removed later
     /// in the log.
     pub fn retain(&self, shard: ShardNo, live: &dyn Fn(StreamId) -> bool) {
         self.location.retain(shard, live);
@@ -380,7 +381,7 @@ impl<T: Send> Store<T> {
     }
 
     /// Removes a file, or records that it has to be removed later.
-    fn remove(&self, state: &mut ManifestState, path: String) {
+    pub(super) fn remove(&self, state: &mut ManifestState, path: String) {
         self.epochs.note_removal();
         for task in [Task::Table(path.clone()), Task::Content(path.clone())] {
             self.retries.forget(&task);

@@ -14,6 +14,7 @@ mod golden;
 mod lineage;
 mod lookup_race;
 mod misplaced_files;
+mod purge;
 mod recovery;
 mod sendfile;
 mod support;

@@ -32,6 +32,7 @@ pub enum Bug {
     OldestLogFileReclaimed,
     SegmentNotSynced,
     SegmentReclaimed,
+    PurgeLeavesLogFile,
     ImportedFlagForgotten,
     DefaultRuleIgnored,
     SnapshotGraceIgnored,
@@ -53,7 +54,7 @@ pub enum Bug {
 
 impl Bug {
     /// All bugs.
-    pub const ALL: [Self; 40] = [
+    pub const ALL: [Self; 41] = [
         Self::SyncDoesNothing,
         Self::DirectorySyncDoesNothing,
         Self::LengthNotSynced,
@@ -77,6 +78,7 @@ impl Bug {
         Self::OldestLogFileReclaimed,
         Self::SegmentNotSynced,
         Self::SegmentReclaimed,
+        Self::PurgeLeavesLogFile,
         Self::ImportedFlagForgotten,
         Self::DefaultRuleIgnored,
         Self::SnapshotGraceIgnored,

@@ -13,6 +13,7 @@ mod multi;
 mod nth;
 mod perturb;
 mod progress;
+mod purge;
 mod read_checks;
 mod reads;
 mod requests;
@@ -29,6 +30,7 @@ use std::collections::BTreeMap;
 use std::panic::{self, AssertUnwindSafe};
 use std::pin::Pin;
 use std::sync::Arc;
+use std::time::Duration;
 
 use headwater_core::ids::{Lsn, StreamId};
 use headwater_engine::{
@@ -150,6 +152,9 @@ struct SlowRead {
     reader: Reader,
     expected: Expected,
     name: String,
+    /// The stream, and its first record when the read began.
+    from: (StreamId, usize),
+    began_at: u64,
 }
 
 struct Watched {
@@ -174,6 +179,7 @@ struct World {
     history: History,
     /// The groups that the engine has queued, until they are in the history.
     log: background::Log,
+    marks: purge::Marks,
     /// `None` in a simulation of streams alone.
     features: Option<SubscriptionLimits>,
     clients: features::Clients,
@@ -225,7 +231,8 @@ impl World {
             compact_step_bytes: *rng.pick(&[300, 5_000, 1 << 20]),
             long_run_bytes: *rng.pick(&[1, 300, 4_000]),
             replay_bytes_max: *rng.pick(&[10_000, 40_000, 1 << 20]),
-            is_replay_adaptive: false,
+            purge_within: Duration::from_secs(if seed.is_multiple_of(3) { 8 } else { 1 << 20 }),
+            ..Options::default()
         };
         let ample_capacity = 64 << 20;
         let disk = FaultDisk::new(ample_capacity, rng.fork(), trace.clone());
@@ -244,6 +251,7 @@ impl World {
             workload,
             history: History::default(),
             log: background::Log::default(),
+            marks: purge::Marks::default(),
             features: None,
             clients: features::Clients::default(),
             record: Record::default(),
@@ -335,7 +343,8 @@ impl World {
             }
         }
         match self.rng.below(100) {
-            0..=45 => self.submit_next(),
+            0..=44 => self.submit_next(),
+            45 => self.purge(),
             46..=49 => self.submit_multi(),
             50..=52 => self.submit_batch(),
             53..=69 => self.commit(),

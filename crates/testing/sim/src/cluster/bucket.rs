@@ -139,6 +139,16 @@ impl Bucket {
         garbage.map(|(key, _)| key.clone()).collect()
     }
 
+    /// The keys of all objects with entries or images, which have names and attributes.
+    pub(super) fn logs_and_images(&self) -> Vec<String> {
+        let has_names = |(key, bytes): &(&String, &Bytes)| {
+            let is_of = |prefix: &&str| key.starts_with(prefix);
+            [LogName::PREFIX, "file/", "checkpoint/"].iter().any(is_of)
+                && !is_seal(key, bytes.len() as u64)
+        };
+        self.objects.iter().filter(has_names).map(|(key, _)| key.clone()).collect()
+    }
+
     fn is_missing(&self, key: &str) -> bool {
         !self.objects.contains_key(key) && !self.lost.contains(key)
     }

@@ -21,6 +21,9 @@ const RESTART_TICKS: u64 = 50;
 /// The average number of ticks between two restores.
 const RESTORE_TICKS: u64 = 60;
 
+/// The average number of ticks between two requests for a purge.
+const PURGE_TICKS: u64 = 500;
+
 struct Chaos<'a> {
     nodes: &'a mut Nodes,
     rng: Rng,
@@ -57,6 +60,12 @@ impl Chaos<'_> {
         }
         if self.rng.one_in(self.nodes.env.setup.incident_interval / TICK) {
             self.incident();
+        }
+        if let Some(owner) = self.owner().filter(|it| it.is_serving.get())
+            && self.rng.one_in(PURGE_TICKS)
+        {
+            owner.host.event("node: purge");
+            owner.engine().request_purge();
         }
         if self.nodes.env.setup.has_history() && self.rng.one_in(RESTORE_TICKS) {
             restores::check_random_moment(self.nodes, &mut self.rng)?;

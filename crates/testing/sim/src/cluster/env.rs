@@ -56,6 +56,7 @@ pub const EVENTS: &[&str] = &[
     "node: fenced",
     "node: pause",
     "node: pause in a request",
+    "node: purge",
     "node: start on a copy",
     "node: start on an empty directory",
     "node: start on its own directory",

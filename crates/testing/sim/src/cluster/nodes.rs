@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use headwater_remote::layout::BodyName;
 use headwater_storage::MemDisk;
 
 use super::Config;
@@ -102,7 +103,7 @@ impl Nodes {
     }
 
     /// Ends all faults and processes. A node with an empty directory must then have everything,
-    /// accept writes, and delete all garbage.
+    /// accept writes, erase what was deleted, and delete all garbage.
     pub(super) fn check_fresh_node(&mut self) -> Check {
         self.env.set_faults(false);
         self.shared.has_clients.set(false);
@@ -113,6 +114,9 @@ impl Nodes {
         let term = self.run_until_serving(&fresh)?;
         self.check_data(&fresh)?;
         self.use_for(&fresh, SECOND)?;
+        if self.env.one_in(2) {
+            self.check_purge(&fresh)?;
+        }
         let garbage = || fresh.host.env.bucket.lock().garbage(&term.model.borrow());
         for _ in 0..WAIT_MAX / SECOND {
             self.run_for(SECOND)?;
@@ -122,6 +126,22 @@ impl Nodes {
             }
         }
         violation!("garbage stays: {:?}", garbage())
+    }
+
+    /// When a purge has ended, the store may have no earlier slot, log file, checkpoint or garbage.
+    fn check_purge(&mut self, owner: &Process) -> Check {
+        let bucket = self.env.bucket.lock();
+        let replaced = [bucket.garbage(&owner.term().model.borrow()), bucket.logs_and_images()];
+        drop(bucket);
+        let requested_at = owner.engine().request_purge();
+        let oldest = || owner.engine().purge_status().oldest_deletion;
+        self.run_until("the end of a purge", || oldest().is_none_or(|it| it > requested_at))?;
+        let has_data = |key: &&String| !key.starts_with(BodyName::PREFIX);
+        let mut replaced = replaced.iter().flatten().filter(has_data);
+        match replaced.find(|key| self.env.bucket.lock().get(key).is_some()) {
+            Some(key) => violation!("a purge has ended, but {key} stays"),
+            None => Ok(()),
+        }
     }
 
     /// Reads all streams and snapshots from an owner without clients.

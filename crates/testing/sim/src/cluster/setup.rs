@@ -58,7 +58,7 @@ impl Setup {
             compact_step_bytes: *rng.pick(&[1_000, 1 << 20]),
             long_run_bytes: *rng.pick(&[1, 300, 4_000]),
             replay_bytes_max: *rng.pick(&[1_500, 4_000, 10_000]),
-            is_replay_adaptive: false,
+            ..Options::default()
         };
         let settings = Settings {
             timeout: Duration::from_secs(*rng.pick(&[1, 4, 10])),

@@ -168,7 +168,8 @@ impl Model {
             | Command::Renew(_)
             | Command::Expire(_)
             | Command::Purge(_)
-            | Command::StepClock(_) => {
+            | Command::StepClock(_)
+            | Command::NoOp => {
                 unreachable!("the engine's own business")
             }
             Command::If(_)

@@ -61,8 +61,9 @@ const MAINTENANCE: Cause = ["expired in the background", "purged in the backgrou
 impl World {
     pub(super) fn observe_log(&mut self) {
         self.log = Log::default();
-        let log = Arc::clone(&self.log);
+        let (log, marks) = (Arc::clone(&self.log), self.marks.clone());
         self.engine().observe_log(move |lsn, entries| {
+            marks.add(entries);
             log.lock().push_back(Group { lsn, entries: entries.to_vec() });
         });
     }

@@ -118,6 +118,9 @@ impl World {
     /// Ends the process and discards its memory. Returns the commands without a result.
     pub(super) fn end_process(&mut self) -> Vec<Action> {
         self.disk.with(|medium| medium.dead = true);
+        if self.engine.as_ref().is_some_and(|engine| engine.purge_status().phase.is_some()) {
+            self.sometimes("purge interrupted");
+        }
         self.slow.clear();
         self.renewals.clear();
         self.clients
@@ -285,6 +288,7 @@ impl World {
         });
         self.finish_start()?;
         self.check_progress()?;
+        self.purge_and_search()?;
         self.check()?;
         self.compare_replay()?;
         if self.rng.one_in(2) {

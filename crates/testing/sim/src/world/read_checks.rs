@@ -4,6 +4,7 @@ use std::task::{Context, Waker};
 
 use headwater_core::ids::{Offset, StreamName};
 use headwater_core::stream::read::StreamMetadata;
+use headwater_storage::Kind;
 
 use super::act::code;
 use super::{SlowRead, Watched, World};
@@ -146,7 +147,8 @@ impl World {
             let Some(stream) = self.history.live.streams.get(&name) else { return Ok(()) };
             let expected = Expected::new(stream, stream.first, stream.next());
             let reader = self.engine().range(&metadata, metadata.retained, metadata.tail);
-            self.slow.push(SlowRead { reader, expected, name: name.key().to_owned() });
+            let (name, from) = (name.key().to_owned(), (stream.id, stream.first));
+            self.slow.push(SlowRead { reader, expected, name, from, began_at: self.now() });
             return Ok(());
         }
         if self.slow.is_empty() {
@@ -155,7 +157,17 @@ impl World {
         let at = self.rng.index(self.slow.len());
         let slow = &mut self.slow[at];
         self.trace.line(format_args!("{} is read on", slow.name));
-        let stepped = slow.expected.step(&mut slow.reader, &slow.name);
+        let read = slow.reader.next();
+        if read.as_ref().is_err_and(|error| error.kind == Kind::Corrupt) && self.is_overdue(at) {
+            self.slow.remove(at);
+            self.sometimes("purge ended a read of deleted data");
+            return Ok(());
+        }
+        let slow = &mut self.slow[at];
+        let stepped = match read {
+            Ok(chunk) => slow.expected.take(chunk, &slow.name),
+            Err(error) => violation!("{}: {error}", slow.name),
+        };
         if !self.has_died() && !stepped? {
             self.slow.remove(at);
             self.sometimes("read across other work");

@@ -259,6 +259,6 @@ pub(super) fn options() -> Options {
         compact_step_bytes: 1 << 10,
         long_run_bytes: 1 << 10,
         replay_bytes_max: 1 << 20,
-        is_replay_adaptive: false,
+        ..Options::default()
     }
 }

@@ -1,7 +1,7 @@
 //! The rare events that simulations count.
 
 /// Rare events that a large number of seeds must reach. Without them, a run proves little.
-pub const SOMETIMES: [&str; 92] = [
+pub const SOMETIMES: [&str; 95] = [
     "ack inside a message",
     "ack skipped a stream",
     "answered after several in one frame",
@@ -43,6 +43,9 @@ pub const SOMETIMES: [&str; 92] = [
     "placeholder replaced",
     "power cut",
     "producer fenced",
+    "purge ended a read of deleted data",
+    "purge erased data",
+    "purge interrupted",
     "purged in the background",
     "purged with the last fork",
     "quota reached",

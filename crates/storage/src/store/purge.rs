@@ -1,0 +1,264 @@
+//! The steps of a purge that concern files. The engine calls them in this order:
+//!
+//! 1. [`Store::end_log_file`], so that no file with a deleted byte gets further frames;
+//! 2. a checkpoint of all shards, which replaces all images;
+//! 3. [`Store::begin_rewrite`]. Compaction then replaces all log files below the checkpoint, since
+//!    their entries have names and attributes, and each segment with a byte that is not needed;
+//! 4. [`Store::remove_replaced`].
+
+use headwater_core::ids::{Lsn, Offset, StreamId};
+use headwater_format::error::{Error, Kind, Result};
+use headwater_format::log_file::FileNo;
+use headwater_format::manifest::{Deletions, Manifest};
+use headwater_format::names::CUT;
+use headwater_format::segment::{Segment, SegmentNo};
+
+use super::compact::{logs, rewrite_of, segment_ref};
+use super::upkeep::ManifestState;
+use super::{Store, Task};
+use crate::compaction::{NeededData, Plan};
+use crate::location::FileRef;
+
+/// After a pause, a rewrite may catch up on this much of its rate, in microseconds.
+const BURST_MICROS: u64 = 250_000;
+
+/// How far the end of a log file is.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum LogFileEnd {
+    /// A commit or the allocation of the next file has to end first.
+    Waiting,
+    /// The file ends with the next group, and none is queued.
+    NeedsGroup,
+    /// New frames go into a later file.
+    Done,
+}
+
+/// How far the rewrite of a purge is.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum RewriteProgress {
+    /// About this many bytes of files are left to check or rewrite.
+    Left(u64),
+    /// It has ended. The number is for [`Store::remove_replaced`].
+    Done(u64),
+}
+
+/// The files that a purge has to check or rewrite.
+pub(super) struct Rewrite {
+    /// All log files up to this one.
+    last_log: FileNo,
+    /// The first segment that was not checked yet, and the last one to check. A compaction that
+    /// began before the purge may write deleted data, so these are set when it has ended.
+    unchecked: Option<[SegmentNo; 2]>,
+    /// The segment that the last check has found to need a rewrite.
+    wasteful: Option<SegmentNo>,
+    /// The files that could not be read.
+    skipped: Vec<FileRef>,
+    /// What the newest compaction has counted, in bytes, if this purge has planned it.
+    spent: Option<u64>,
+    /// The node time until which the bytes so far use up the rate, in microseconds.
+    paced_until: u64,
+}
+
+impl Rewrite {
+    /// Notes that a compaction begins.
+    pub(super) fn start(&mut self, plan: &Plan) {
+        let is_own = |input: &FileRef| match input.segment {
+            None => input.file_no <= self.last_log,
+            segment => segment == self.wasteful,
+        };
+        self.spent = plan.inputs.iter().all(is_own).then_some(0);
+    }
+
+    fn is_unchecked(&self, segment: &Segment) -> bool {
+        self.unchecked.is_none_or(|[first, last]| (first..=last).contains(&segment.no))
+    }
+
+    /// The files that are not checked or rewritten yet, with their lengths.
+    fn files_left(&self, manifest: &Manifest) -> Vec<(FileRef, u64)> {
+        let logs = manifest.files.iter().filter(|(no, _)| *no <= self.last_log);
+        let is_left = |it: &&Segment| self.is_unchecked(it) || Some(it.no) == self.wasteful;
+        let segments = manifest.segments.iter().filter(is_left).map(|it| (segment_ref(it), it.len));
+        logs.map(|(no, file)| (FileRef::log(*no), file.len)).chain(segments).collect()
+    }
+}
+
+impl<T: Send> Store<T> {
+    /// The deletions in the manifest.
+    pub fn deletions(&self) -> Deletions {
+        self.upkeep.lock().manifest.deletions.clone()
+    }
+
+    /// Replaces the deletions in the manifest.
+    ///
+    /// # Errors
+    /// `Full`.
+    pub fn save_deletions(&self, deletions: Deletions) -> Result<()> {
+        let mut state = self.manifest_state();
+        self.health.check_begun()?;
+        let manifest = Manifest { deletions, ..state.manifest.clone() };
+        self.adopt(&mut state, manifest)
+    }
+
+    /// The bytes of all finished log files and segments.
+    pub fn stored_bytes(&self) -> u64 {
+        let logs: u64 = self.location.indexed_files().iter().map(|(_, file)| file.len).sum();
+        logs + self.upkeep.lock().manifest.segments.iter().map(|it| it.len).sum::<u64>()
+    }
+
+    /// Ends the log file with group `lsn`, if it has not ended yet.
+    pub fn end_log_file(&self, lsn: Lsn) -> LogFileEnd {
+        if self.durable() < lsn || self.health.is_waiting() {
+            return LogFileEnd::Waiting;
+        }
+        let Some(no) = self.location.open_file_with(lsn) else { return LogFileEnd::Done };
+        let mut capacity = self.allocator.capacity().lock();
+        capacity.end_early(no);
+        let waits = capacity.lacks_next_file() || self.enqueued() > self.durable();
+        if waits { LogFileEnd::Waiting } else { LogFileEnd::NeedsGroup }
+    }
+
+    /// Lets [`Store::compact`] replace all files below the checkpoint that may have deleted data.
+    pub fn begin_rewrite(&self) {
+        let mut state = self.manifest_state();
+        let saved = state.manifest.saved();
+        let covered = state.manifest.files.iter().take_while(|(_, file)| file.last_lsn <= saved);
+        let last_log = covered.last().map_or(0, |(no, _)| *no);
+        self.tail_cache.remove_before(last_log + 1);
+        // The damaged bytes may have been deleted since.
+        state.compacting.unreadable.retain(|file| file.segment.is_some());
+        let (unchecked, wasteful, skipped, spent, paced_until) = Default::default();
+        let rewrite = Rewrite { last_log, unchecked, wasteful, skipped, spent, paced_until };
+        state.compacting.rewrite = Some(rewrite);
+    }
+
+    /// The progress since [`Store::begin_rewrite`].
+    pub fn rewrite_progress(&self) -> RewriteProgress {
+        let state = self.manifest_state();
+        let compacting = &state.compacting;
+        if let Some(rewrite) = &compacting.rewrite {
+            let mut left = rewrite.files_left(&state.manifest);
+            left.retain(|(file, _)| {
+                file.segment.is_some() || !compacting.unreadable.contains(file)
+            });
+            if !left.is_empty() || rewrite.unchecked.is_none() {
+                let spent = rewrite.spent.filter(|_| compacting.is_running()).unwrap_or(0);
+                let bytes: u64 = left.iter().map(|(_, len)| len).sum();
+                return RewriteProgress::Left(bytes.saturating_sub(spent));
+            }
+        }
+        RewriteProgress::Done(self.epochs.mark())
+    }
+
+    /// Removes the files that were replaced before `mark`, and the bytes that starts have cut from
+    /// the log. Unless it `waits_for_readers`, a read of deleted data in these files fails.
+    /// Returns `None` while some are in use, and then the paths of the files that could not be read
+    /// or removed.
+    ///
+    /// # Errors
+    /// `Io` if a directory cannot be listed.
+    pub fn remove_replaced(
+        &self,
+        mark: u64,
+        waits_for_readers: bool,
+    ) -> Result<Option<Vec<String>>> {
+        let mut state = self.manifest_state();
+        if !waits_for_readers {
+            self.epochs.end_reader_holds(mark);
+        }
+        self.remove_free(&mut state);
+        if !state.is_settled || self.epochs.has_files_before(mark) {
+            return Ok(None);
+        }
+        for name in self.disk.list(CUT).map_err(|e| Error::io(CUT, "listing a directory", e))? {
+            self.remove(&mut state, format!("{CUT}/{name}"));
+        }
+        for path in self.blobs.take_leftover() {
+            self.remove(&mut state, path);
+        }
+        let mut failed = Vec::from_iter(state.leftover.iter().cloned());
+        if let Some(rewrite) = state.compacting.rewrite.take() {
+            let unreadable = rewrite.files_left(&state.manifest).into_iter().map(|(file, _)| file);
+            failed.extend(unreadable.chain(rewrite.skipped).map(FileRef::path));
+        }
+        Ok(Some(failed))
+    }
+
+    /// Checks the next segment of a purge. Returns false if none is due. No compaction is running.
+    pub(super) fn survey_for_purge(
+        &self,
+        state: &mut ManifestState,
+        need: &dyn Fn(StreamId, Offset, Offset) -> NeededData,
+    ) -> Result<bool> {
+        let ManifestState { manifest, compacting, .. } = state;
+        let Some(rewrite) = &mut compacting.rewrite else { return Ok(false) };
+        let has_news = rewrite.unchecked.is_none() || rewrite.wasteful.is_some();
+        let [_, last] = *rewrite.unchecked.get_or_insert([0, manifest.last_segment]);
+        let wasteful = manifest.segments.iter().find(|it| Some(it.no) == rewrite.wasteful);
+        match wasteful.map(segment_ref) {
+            Some(file) if compacting.unreadable.contains(&file) => rewrite.skipped.push(file),
+            Some(_) => return Ok(false),
+            None => {}
+        }
+        rewrite.wasteful = None;
+        let next = manifest.segments.iter().find(|it| rewrite.is_unchecked(it));
+        let Some(segment) = next.filter(|_| !self.waits(rewrite)) else { return Ok(has_news) };
+        match self.usage(segment_ref(segment), need) {
+            Ok((usage, cost)) => {
+                if usage.wasted() > 0 {
+                    rewrite.wasteful = Some(segment.no);
+                    compacting.unreadable.remove(&segment_ref(segment));
+                }
+                self.pace(rewrite, cost);
+            }
+            Err(error) if error.kind == Kind::Unavailable || error.lacks_descriptors() => {
+                return Err(error);
+            }
+            Err(error) => {
+                rewrite.skipped.push(segment_ref(segment));
+                self.retries.failed(Task::Table(segment_ref(segment).path()), error);
+            }
+        }
+        rewrite.unchecked = Some([segment.no + 1, last]);
+        Ok(true)
+    }
+
+    /// The next compaction of a purge. `ready` are less than a whole batch of log files.
+    pub(super) fn plan_purge(
+        &self,
+        state: &ManifestState,
+        ready: &[(FileNo, u64)],
+    ) -> Option<Plan> {
+        let rewrite = state.compacting.rewrite.as_ref().filter(|it| !self.waits(it))?;
+        let batch = ready.iter().map(|(no, _)| *no).filter(|no| *no <= rewrite.last_log);
+        let is_next = |segment: &&Segment| Some(segment.no) == rewrite.wasteful;
+        let segment = || state.manifest.segments.iter().find(is_next).map(rewrite_of);
+        logs(&batch.collect::<Vec<_>>()).or_else(segment)
+    }
+
+    /// Whether the running compaction is that of a purge which has used up its rate.
+    pub(super) fn is_paced(&self, state: &ManifestState) -> bool {
+        state.compacting.rewrite.as_ref().is_some_and(|it| it.spent.is_some() && self.waits(it))
+    }
+
+    /// Counts a step of the running compaction, if it is that of a purge.
+    pub(super) fn count_rewritten(&self, state: &mut ManifestState, bytes: u64) {
+        if let Some(rewrite) = state.compacting.rewrite.as_mut().filter(|it| it.spent.is_some()) {
+            rewrite.spent = rewrite.spent.map(|spent| spent + bytes);
+            self.pace(rewrite, bytes);
+        }
+    }
+
+    fn pace(&self, rewrite: &mut Rewrite, bytes: u64) {
+        let from = rewrite.paced_until.max(self.now_micros().saturating_sub(BURST_MICROS));
+        let takes = bytes.saturating_mul(1_000_000) / self.options.purge_rate.max(1);
+        rewrite.paced_until = from.saturating_add(takes);
+    }
+
+    fn waits(&self, rewrite: &Rewrite) -> bool {
+        self.now_micros() < rewrite.paced_until
+    }
+
+    fn now_micros(&self) -> u64 {
+        self.retries.now().saturating_mul(1_000)
+    }
+}

@@ -1,0 +1,119 @@
+//! Purges among the other steps, and the search of the disk for deleted data after one has ended.
+
+use std::collections::{BTreeSet, HashSet};
+use std::sync::Arc;
+
+use headwater_core::command::Logged;
+use headwater_storage::Disk as _;
+use parking_lot::Mutex;
+
+use super::World;
+use crate::bug::Bug;
+use crate::oracle::{Check, violation};
+
+/// Long enough that random bytes are unique.
+const MARK_BYTES: usize = 12;
+
+/// The most steps of one purge, and the time that each takes, in milliseconds.
+const STEPS_MAX: usize = 20_000;
+const STEP_MS: u64 = 500;
+
+/// The shortest time that a purge waits for readers, in milliseconds.
+const READERS_MS: u64 = 1_000;
+
+type Mark = [u8; MARK_BYTES];
+
+/// The first bytes of all binary messages that were ever queued.
+#[derive(Clone, Default)]
+pub(super) struct Marks(Arc<Mutex<BTreeSet<Mark>>>);
+
+impl Marks {
+    pub(super) fn add(&self, group: &[Logged]) {
+        let payloads = group.iter().filter_map(|logged| logged.data.as_ref());
+        let marks = payloads.filter_map(|data| data.messages.bytes.first_chunk().copied());
+        self.0.lock().extend(marks.filter(|mark: &Mark| !mark.is_ascii()));
+    }
+}
+
+impl World {
+    /// Begins a purge that other steps and crashes interrupt, or runs a whole one.
+    pub(super) fn purge(&mut self) -> Check {
+        if self.rng.one_in(4) && !self.tight && !self.was_tight {
+            return self.purge_and_search();
+        }
+        self.trace.line(format_args!("a purge is requested"));
+        self.engine().request_purge();
+        self.maintain_a_while()
+    }
+
+    /// Runs purges until all deletions so far are erased. No file may have their data then.
+    pub(super) fn purge_and_search(&mut self) -> Check {
+        self.absorb()?;
+        let (engine, before, deleted) = (self.engine(), self.disk.contents(), self.deleted_marks());
+        let began = engine.now().node;
+        self.pass(1);
+        for _ in 0..STEPS_MAX {
+            self.commit_all()?;
+            let status = engine.purge_status();
+            if self.has_died() || self.has_disk_failed() {
+                return Ok(());
+            }
+            // Before the request, this shows that each deletion was noted, also across a crash.
+            if status.oldest_deletion.is_none_or(|oldest| oldest > began) {
+                return self.search_disk(&before, &deleted);
+            }
+            if let Some(file) = status.failed_files.first() {
+                return violation!("a purge cannot read or remove {file}");
+            }
+            if status.phase.is_none() {
+                engine.request_purge();
+            }
+            // A purge waits for slow readers, and for tasks that have failed on a full disk.
+            self.maintain()?;
+            if !self.down && engine.purge_status() == status {
+                self.pass(STEP_MS);
+            }
+        }
+        violation!("a purge does not end: {:?}", engine.purge_status())
+    }
+
+    /// Whether a purge may have removed the bytes that a slow reader has yet to read.
+    pub(super) fn is_overdue(&self, reader: usize) -> bool {
+        let slow = &self.slow[reader];
+        let (id, first) = slow.from;
+        let stream = self.history.live.by_id(id).map(|(_, stream)| stream);
+        let is_deleted = stream.is_none_or(|stream| stream.hidden || stream.first > first);
+        is_deleted && self.now() >= slow.began_at + READERS_MS
+    }
+
+    fn search_disk(&mut self, before: &[(String, Vec<u8>)], deleted: &HashSet<Mark>) -> Check {
+        if self.bug == Some(Bug::PurgeLeavesLogFile)
+            && let Some((_, bytes)) = before.iter().find(|(path, _)| path.starts_with("log/"))
+        {
+            drop(self.disk.create("cut/left").and_then(|file| file.write_at(bytes, 0)));
+        }
+        let has_mark = |bytes: &[u8]| bytes.array_windows().any(|it| deleted.contains(it));
+        if before.iter().any(|(_, bytes)| has_mark(bytes)) {
+            self.sometimes("purge erased data");
+        }
+        // The bytes of a write that a crash has lost were never deleted.
+        let is_cut = |path: &str| path.starts_with("cut/0");
+        for (path, bytes) in self.disk.contents().iter().filter(|(path, _)| !is_cut(path)) {
+            if has_mark(bytes) {
+                return violation!("{path} has a deleted message after a purge");
+            }
+        }
+        Ok(())
+    }
+
+    /// The marks that no client can read.
+    fn deleted_marks(&self) -> HashSet<Mark> {
+        let mut marks: HashSet<Mark> = self.marks.0.lock().iter().copied().collect();
+        for stream in self.history.live.streams.values().filter(|stream| !stream.hidden) {
+            for readable in stream.messages[stream.first..].concat().array_windows() {
+                marks.remove(readable);
+            }
+        }
+        marks
+    }
+}
