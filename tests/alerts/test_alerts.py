@@ -141,6 +141,15 @@ class Alerts(unittest.TestCase):
         series = {**SERVERS, f"headwater_subscriptions_at_link_limit{{{A}}}": "1x200"}
         self.assertEqual(self.fires(series, 10), {("HeadwaterSubscriptionLinkLimit", "a:4437")})
 
+    def test_a_deletion_that_is_not_erased_by_its_deadline_fires(self):
+        series = {
+            **SERVERS,
+            f"headwater_purge_deadline_seconds{{{A}}}": "600x200",
+            f"headwater_purge_oldest_deletion_seconds{{{A}}}": line(0, 1, 200),
+        }
+        self.assertEqual(self.fires(series, 14), set())
+        self.assertEqual(self.fires(series, 16), {("HeadwaterErasureLate", "a:4437")})
+
     def test_a_cluster_needs_one_owner_and_a_replica_must_follow(self):
         standby = {**SERVERS, f"headwater_cluster_owner{{{A}}}": line(0, 0, 200)}
         owner = {f"headwater_cluster_owner{{{B}}}": line(1, 0, 200)}

@@ -283,3 +283,14 @@ groups:
           description: >-
             `headwater subscription ls BUCKET` shows the links of a bucket. Delete streams or
             subscriptions, or raise --max-subscription-links.
+
+      - alert: HeadwaterErasureLate
+        expr: headwater_purge_oldest_deletion_seconds > headwater_purge_deadline_seconds
+        for: 5m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "{{ $labels.instance }} still has data that it should have erased"
+          description: >-
+            `headwater purge --status` shows what the purge waits for, and names damaged files.
+            Check the free disk space and the object store, or raise --purge-rate.

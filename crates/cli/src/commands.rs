@@ -28,6 +28,7 @@ mod key;
 mod limits;
 mod ls;
 mod producers;
+mod purge;
 mod read;
 mod restore_stream;
 mod retain;
@@ -95,6 +96,7 @@ pub(crate) enum Verb {
     Snapshot(snapshot::Args),
     Retain(retain::Args),
     RetentionRule(retention_rule::Args),
+    Purge(purge::Args),
     Bootstrap(bootstrap::Args),
     Attrs(attrs::Args),
     Subscription(subscription::Args),
@@ -176,6 +178,7 @@ pub(crate) fn run(
         Verb::Snapshot(args) => snapshot::run(args, screen),
         Verb::Retain(args) => retain::run(&args, screen),
         Verb::RetentionRule(args) => retention_rule::run(&args, screen),
+        Verb::Purge(args) => purge::run(&args, screen),
         Verb::Bootstrap(args) => bootstrap::run(&args),
         Verb::Attrs(args) => attrs::run(args),
         Verb::Subscription(args) => subscription::run(args, screen),

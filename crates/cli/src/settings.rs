@@ -336,6 +336,20 @@ pub(crate) struct Settings {
     #[arg(long, env = "HEADWATER_REPLAY_MAX", value_name = "SIZE", help_heading = STORAGE)]
     replay_max: Option<SizeArg>,
 
+    /// Time in which deleted data is erased from all files and objects.
+    #[arg(
+        long, env = "HEADWATER_PURGE_WITHIN", value_name = "DURATION", value_parser = purge_time,
+        default_value_t = DurationArg(DEFAULTS.purge_within), help_heading = STORAGE
+    )]
+    purge_within: DurationArg,
+
+    /// Maximum bytes per second that are rewritten to erase deleted data.
+    #[arg(
+        long, env = "HEADWATER_PURGE_RATE", value_name = "SIZE", value_parser = purge_rate,
+        default_value_t = SizeArg(DEFAULTS.purge_rate), help_heading = STORAGE
+    )]
+    purge_rate: SizeArg,
+
     #[command(flatten)]
     store: ObjectStoreArgs,
 
@@ -406,9 +420,21 @@ impl Settings {
             snapshot_grace: self.snapshot_grace.0,
             must_exist: self.must_exist,
             replay_bytes_max: self.replay_max.map(|size| size.0),
+            purge_within: self.purge_within.0,
+            purge_rate: self.purge_rate.0,
             store: self.store.into_settings(),
         }
     }
+}
+
+fn purge_time(text: &str) -> Result<DurationArg, String> {
+    let time = text.parse::<DurationArg>().map_err(|error| error.to_string())?;
+    (time.0.as_secs() > 0).then_some(time).ok_or_else(|| "expected at least 1s".to_owned())
+}
+
+fn purge_rate(text: &str) -> Result<SizeArg, String> {
+    let rate = text.parse::<SizeArg>().map_err(|error| error.to_string())?;
+    (rate.0 > 0).then_some(rate).ok_or_else(|| "expected more than 0".to_owned())
 }
 
 fn size(bytes: usize) -> SizeArg {
@@ -520,6 +546,8 @@ mod tests {
             snapshot_grace: seconds(35),
             must_exist: true,
             replay_bytes_max: Some(17),
+            purge_within: seconds(61),
+            purge_rate: 62 << 20,
             store: ObjectStore {
                 replicate: None,
                 durable_in: "s3://bucket/p".parse().ok(),
@@ -540,7 +568,7 @@ mod tests {
             --max-header-size 11 --read-page-size 12 --max-body-memory 13 --max-connections 14 \
             --log-file-size 15 --disk-reserve 16 --must-exist \
              --paused --snapshot-grace 35s --webhook-allow h \
-             --replay-max 17 --auth --conceal \
+             --replay-max 17 --purge-within 61s --purge-rate 62MiB --auth --conceal \
             --insecure --jwt-keys https://x/keys --jwt-audience a --jwt-issuer i \
             --tls-cert c --tls-key k --tls-client-ca a --tls-client-crl r \
             --http2-max-connection-streams 18 \

@@ -137,6 +137,10 @@ pub struct Config {
     /// A checkpoint is due when a restart would replay this many bytes of log. `None` is the
     /// larger of 256 MiB and the size of a checkpoint.
     pub replay_bytes_max: Option<u64>,
+    /// The time in which deleted data is erased from all files and objects.
+    pub purge_within: Duration,
+    /// The most bytes that a purge rewrites in a second.
+    pub purge_rate: u64,
     /// The object store, if there is one.
     pub store: ObjectStore,
 }
@@ -336,6 +340,8 @@ impl Default for Config {
             snapshot_grace: Duration::from_mins(10),
             must_exist: false,
             replay_bytes_max: None,
+            purge_within: headwater_storage::Options::default().purge_within,
+            purge_rate: headwater_storage::Options::default().purge_rate,
             store: ObjectStore::default(),
         }
     }

@@ -159,6 +159,12 @@ fn prepare(config: Config) -> Result<Prepared, RunError> {
         );
     }
     config.store.check().map_err(RunError::Config)?;
+    if config.store.url().is_some() && config.store.delete_after > config.purge_within / 2 {
+        tracing::warn!(
+            "the object store keeps deleted data for longer than --purge-within, because \
+             --store-delete-after is more than half of it"
+        );
+    }
     let shares =
         DescriptorLimits::of_this_process(&config, net::count()).map_err(RunError::Config)?;
     let traces = Traces::start(config.tls.is_some()).map_err(RunError::Config)?;

@@ -25,6 +25,7 @@ pub(super) mod multi_append;
 pub(super) mod multi_read;
 pub(super) mod openapi;
 pub(super) mod producers;
+pub(super) mod purge;
 pub(super) mod read;
 pub(super) mod retention;
 pub(super) mod rule;

@@ -108,6 +108,13 @@ impl Busiest {
         }
     }
 
+    /// Drops the slices that are too old, whose names may be those of deleted streams.
+    pub(crate) fn expire(&self, since: Duration) {
+        let (now, mut counts) = (slice_no(since), self.0.lock());
+        let old = counts.slices.iter_mut().filter(|slice| slice.no + SLICES as u64 <= now);
+        old.for_each(|slice| slice.streams.clear());
+    }
+
     /// Adds the counts of the last minute to `streams`.
     pub(crate) fn add_to(&self, streams: &mut HashMap<Box<str>, Traffic>, since: Duration) {
         let now = slice_no(since);

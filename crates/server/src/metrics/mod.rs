@@ -133,6 +133,7 @@ impl Metrics {
         loop {
             let mut totals = Totals::at(self.now_ms());
             self.each_worker(|worker| totals.add(worker));
+            self.each_worker(|worker| worker.busiest.expire(self.age()));
             self.history.lock().add(totals);
             tokio::time::sleep(SAMPLE_INTERVAL).await;
         }

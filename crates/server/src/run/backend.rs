@@ -88,6 +88,8 @@ impl Starter {
             disk_reserve: config.disk_reserve,
             replay_bytes_max: config.replay_bytes_max.unwrap_or(defaults.replay_bytes_max),
             is_replay_adaptive: config.replay_bytes_max.is_none(),
+            purge_within: config.purge_within,
+            purge_rate: config.purge_rate,
             open_files_max: shares.storage,
             compact_bytes: defaults.compact_bytes.min(config.log_file_bytes.max(cache_bytes / 4)),
             tail_cache_bytes: memory::fitting(defaults.tail_cache_bytes),

@@ -6,7 +6,7 @@ use headwater_core::access::Action;
 use http::Method;
 
 use crate::http::handlers::{
-    audit_log, console, health, keys, links, me, metrics, openapi, static_files, stats, store, top,
+    audit_log, console, health, keys, links, me, metrics, openapi, purge, static_files, stats, store, top,
 };
 use crate::http::route::docs::{
     ANY, Docs, JSON, JSON_CALL, JSON_PAGE, METRICS, NO_CONTENT, NO_DOCS, PAGES,
@@ -126,6 +126,49 @@ pub(super) const ROUTES: &[Route] = &[
         docs: Docs {
             id: "Store",
             summary: "The owner of the object store, its lag, and the times that can be restored",
+            success: JSON_PAGE,
+            ..NO_DOCS
+        },
+    },
+    Route {
+        method: Method::GET,
+        path: "/-/purge",
+        name: "purge_status",
+        permission: Permission::Node(Action::Admin),
+        latency: LatencyClass::Other,
+        handler: Handler::Server(|call| Box::pin(purge::status(call.app))),
+        docs: Docs {
+            id: "Purge",
+            summary: "The oldest deletion that is not erased, and the progress of a purge",
+            success: JSON_PAGE,
+            ..NO_DOCS
+        },
+    },
+    Route {
+        method: Method::POST,
+        path: "/-/purge",
+        name: "purge",
+        permission: Permission::Node(Action::Admin),
+        latency: LatencyClass::Other,
+        handler: Handler::Server(|call| Box::pin(ready(purge::start(call.app)))),
+        docs: Docs {
+            id: "Purge",
+            summary: "Begin to erase all deleted data now",
+            success: &[(202, Some(JSON))],
+            ..NO_DOCS
+        },
+    },
+    Route {
+        method: Method::GET,
+        path: "/-/purge/forks",
+        name: "purge_forks",
+        permission: Permission::Node(Action::Admin),
+        latency: LatencyClass::Other,
+        handler: Handler::Server(|call| Box::pin(purge::forks(call.app, call.head))),
+        docs: Docs {
+            id: "PurgeForks",
+            summary: "The streams whose forks keep deleted data",
+            query: &[("limit", "Maximum number of streams, 1 to 1000.")],
             success: JSON_PAGE,
             ..NO_DOCS
         },

@@ -22,7 +22,7 @@ impl App {
     ) -> Result<T, Failure> {
         let turn = tokio::time::timeout(WAIT_MAX, Arc::clone(&self.scans).acquire_owned()).await;
         let Ok(Ok(permit)) = turn else {
-            let detail = "Too many requests wait for the order by last write.";
+            let detail = "Too many requests wait for a scan of all streams.";
             return Err(Failure::busy(detail, SCANS_MAX as u64));
         };
         let engine = Arc::clone(&self.engine);

@@ -51,6 +51,7 @@ fn data(app: &App) -> Vec<Family> {
     let buckets = app.metrics.buckets.as_ref();
     families.extend(buckets.into_iter().flat_map(|buckets| buckets.families(&app.engine)));
     families.push(damage(&app.metrics));
+    families.extend(purges(app));
     families
 }
 
@@ -487,6 +488,27 @@ fn damage(metrics: &Metrics) -> Family {
         "Damaged parts of files found by background work, which leaves them unchanged.",
     )
     .only(Value::Count(metrics.damage.get()))
+}
+
+fn purges(app: &App) -> [Family; 3] {
+    let status = app.engine.purge_status();
+    let seconds = |ms| Value::Level(Duration::from_millis(ms).as_secs_f64());
+    [
+        Family::gauge(
+            "headwater_purge_oldest_deletion",
+            Some(Unit::Seconds),
+            "Age of the oldest deletion that is not erased; 0 if there is none.",
+        )
+        .only(seconds(status.age_ms())),
+        Family::gauge(
+            "headwater_purge_deadline",
+            Some(Unit::Seconds),
+            "Age at which a deletion should be erased, by --purge-within and --store-delete-after.",
+        )
+        .only(seconds(status.deadline_ms)),
+        Family::counter("headwater_purges", None, "Purges completed in the data directory.")
+            .only(Value::Count(status.completed)),
+    ]
 }
 
 /// The standard process metrics, with the names that all client libraries use.

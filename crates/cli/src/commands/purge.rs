@@ -1,0 +1,156 @@
+//! `headwater purge`: erases deleted data now.
+
+use std::thread;
+use std::time::{Duration, Instant};
+
+use indicatif::{HumanBytes, HumanDuration};
+use serde_json::Value;
+use ureq::http::Method;
+
+use crate::client::server_args::ServerArgs;
+use crate::client::{Client, Payload, retry};
+use crate::failure::hint::Subject;
+use crate::failure::{Exit, Failure, Outcome};
+use crate::output::screen::{Screen, cell, say};
+
+/// The pause between two requests for the status. It doubles while the phase stays the same.
+const POLL_INTERVALS: [Duration; 2] = [Duration::from_millis(25), Duration::from_secs(1)];
+
+/// A phase is reported again after this time. The store may take days, and is reported less often.
+const REPORT_INTERVAL: Duration = Duration::from_secs(2);
+const STORE_REPORT_INTERVAL: Duration = Duration::from_mins(1);
+
+/// How often a request is repeated while the server is unavailable: for about two minutes.
+const RETRIES_MAX: u64 = 30;
+
+/// How many streams with forks are named.
+const FORKS_SHOWN: u32 = 20;
+
+/// Erase all deleted data now, and wait until that is done.
+///
+/// Without this, the server erases it within --purge-within. That covers deleted and expired
+/// streams with their names and attributes, replaced snapshots and discarded messages: in the data
+/// directory, the object store and the caches. An object store keeps them for --store-delete-after,
+/// and the command waits for that. It does not reach earlier backups, or old versions of objects in
+/// a versioned bucket.
+///
+/// The server goes on if the command is interrupted. Requires a key with the scope `*:admin` if the
+/// server uses --auth.
+#[derive(Debug, clap::Args)]
+#[command(after_help = EXAMPLES)]
+pub(crate) struct Args {
+    /// Only show what is not erased yet.
+    #[arg(long)]
+    status: bool,
+
+    /// Print one JSON object.
+    #[arg(long)]
+    json: bool,
+
+    #[command(flatten)]
+    server: ServerArgs,
+}
+
+const EXAMPLES: &str = "\
+Fields: oldest_deletion_age_ms (of those that are not erased), deadline_ms, phase, store_keeps_ms,
+failed_files, kept_by_forks (the number of streams; stderr names them)
+
+Examples:
+  headwater delete demo/hello && headwater purge
+  headwater purge --status --json";
+
+pub(crate) fn run(args: &Args, screen: Screen) -> Outcome {
+    let client = Client::new(&args.server)?;
+    let status =
+        if args.status { send(&client, Method::GET, "/-/purge")? } else { purge(&client)? };
+    let forks = send(&client, Method::GET, &format!("/-/purge/forks?limit={FORKS_SHOWN}"))?;
+    for stream in forks["streams"].as_array().into_iter().flatten() {
+        let what = if stream["deleted"] == true { "the name and " } else { "" };
+        let (bytes, path) = (HumanBytes(number(&stream["bytes"])), cell(&stream["path"]));
+        say(format_args!("forks keep {what}{bytes} of {path}"));
+    }
+    let names =
+        ["oldest_deletion_age_ms", "deadline_ms", "phase", "store_keeps_ms", "failed_files"];
+    let mut fields = Vec::from(names.map(|name| (name, status[name].clone())));
+    fields.push(("kept_by_forks", forks["count"].clone()));
+    screen.record(&fields, args.json)
+}
+
+/// Starts a purge, and returns the status after its end.
+fn purge(client: &Client) -> Result<Value, Failure> {
+    let ask = |method: Method| {
+        retry::while_unavailable(Some(RETRIES_MAX), || send(client, method.clone(), "/-/purge"))
+    };
+    let mut status = send(client, Method::POST, "/-/purge")?;
+    let requested_at = number(&status["requested_at_ms"]);
+    let (mut progress, mut pause) = (Progress::default(), POLL_INTERVALS[0]);
+    while number(&status["erased_before_ms"]) <= requested_at {
+        let is_in_files = number(&status["files_erased_before_ms"]) <= requested_at;
+        let is_running = !matches!(status["phase"].as_str(), None | Some("store"));
+        let is_idle = is_in_files && !is_running && status["requested"] == false;
+        if let Some(files) =
+            status["failed_files"].as_array().filter(|it| is_idle && !it.is_empty())
+        {
+            return Err(incomplete(files));
+        }
+        let is_new = (is_running || !is_in_files) && progress.report(&status, is_in_files);
+        pause = if is_new { POLL_INTERVALS[0] } else { POLL_INTERVALS[1].min(pause * 2) };
+        thread::sleep(pause);
+        // A restart or a take-over forgets the request, but not the deletions.
+        status = ask(if is_idle { Method::POST } else { Method::GET })?;
+    }
+    say("erased");
+    Ok(status)
+}
+
+/// The phase that was printed last, and when.
+#[derive(Default)]
+struct Progress(Option<(String, Instant)>);
+
+impl Progress {
+    /// Prints the phase if it is new, or was printed a while ago. Returns whether it is new.
+    fn report(&mut self, status: &Value, is_in_files: bool) -> bool {
+        let phase = if is_in_files { status["phase"].as_str().unwrap_or("") } else { "store" };
+        let interval = if is_in_files { REPORT_INTERVAL } else { STORE_REPORT_INTERVAL };
+        let printed_at = self.0.as_ref().filter(|(last, _)| last == phase).map(|(_, at)| *at);
+        if printed_at.is_none_or(|at| at.elapsed() >= interval) {
+            say(describe(phase, status));
+            self.0 = Some((phase.to_owned(), Instant::now()));
+        }
+        printed_at.is_none()
+    }
+}
+
+fn describe(phase: &str, status: &Value) -> String {
+    let bytes = |name: &str| HumanBytes(number(&status[name]));
+    match (phase, Duration::from_millis(number(&status["store_keeps_ms"]))) {
+        ("log", _) => "ending the log file; this needs disk space for the next one".to_owned(),
+        ("checkpoint", _) => "writing a checkpoint".to_owned(),
+        ("rewrite", _) => {
+            format!("rewriting files: {} of {}", bytes("done_bytes"), bytes("total_bytes"))
+        }
+        ("store", Duration::ZERO) => "deleting the replaced objects in the store".to_owned(),
+        ("store", left) => format!(
+            "the object store keeps the replaced objects for restores to a point in time \
+             (--store-delete-after): about {} left",
+            HumanDuration(left)
+        ),
+        _ => "removing the replaced files".to_owned(),
+    }
+}
+
+fn incomplete(files: &[Value]) -> Failure {
+    let hint = "see the server's log, and `headwater verify`; all other files are purged";
+    Failure::new(Exit::Corrupt, "cannot erase all deleted data")
+        .causes(files.iter().map(|file| format!("cannot read or remove {}", cell(file))))
+        .hint(hint.to_owned())
+}
+
+fn send(client: &Client, method: Method, path: &str) -> Result<Value, Failure> {
+    let call = client.call(method, path.to_owned(), Subject::default(), "purge");
+    call.send(Payload::none())?.into_json()
+}
+
+fn number(value: &Value) -> u64 {
+    value.as_u64().unwrap_or(0)
+}
