@@ -8,6 +8,7 @@ import base64
 import hmac
 import json
 import os
+import re
 import shutil
 import socket
 import subprocess
@@ -51,6 +52,20 @@ class Store:
         """Puts or deletes the object at `/BUCKET/KEY`. Only for S3."""
         if (status := _ask_s3(self.port, method, path, body)) not in (200, 204):
             raise RuntimeError(f"{method} {path}: status {status}")
+
+    def objects(self, prefix: str) -> Iterator[tuple[str, bytes]]:
+        """The key and the bytes of each object below `prefix`. Only for S3."""
+        after = ""
+        while True:
+            status, page = _fetch_s3(self.port, "GET", f"/{BUCKET}?prefix={prefix}&marker={after}")
+            if status != 200:
+                raise RuntimeError(f"cannot list {prefix}: status {status}")
+            if not (keys := re.findall("<Key>(.*?)</Key>", page.decode())):
+                return
+            for after in keys:
+                status, body = _fetch_s3(self.port, "GET", f"/{BUCKET}/{after}")
+                if status != 404:
+                    yield after, body
 
 
 @contextmanager
@@ -275,13 +290,26 @@ def _sign(text: str, digest: str) -> str:
 
 
 def _ask_s3(port: int, method: str, path: str, body: bytes = b"", account: str = ACCOUNT) -> int:
+    return _fetch_s3(port, method, path, body, account)[0]
+
+
+def _fetch_s3(
+    port: int, method: str, path: str, body: bytes = b"", account: str = ACCOUNT
+) -> tuple[int, bytes]:
     date = formatdate(usegmt=True)
-    signature = _sign(f"{method}\n\n\n{date}\n{path}", "sha1")
+    signature = _sign(f"{method}\n\n\n{date}\n{path.partition('?')[0]}", "sha1")
     headers = {"Date": date, "Authorization": f"AWS {account}:{signature}"}
-    return _ask(port, method, path, headers, body)
+    return _fetch(port, method, path, headers, body)
 
 
 def _ask(port: int, method: str, path: str, headers: dict[str, str], body: bytes = b"") -> int:
+    return _fetch(port, method, path, headers, body)[0]
+
+
+def _fetch(
+    port: int, method: str, path: str, headers: dict[str, str], body: bytes = b""
+) -> tuple[int, bytes]:
     with closing(HTTPConnection(HOST, port, timeout=START_SECONDS_MAX)) as connection:
         connection.request(method, path, body or None, headers)
-        return connection.getresponse().status
+        response = connection.getresponse()
+        return response.status, response.read()

@@ -1,0 +1,196 @@
+"""Erasure: after random deletes, trims, forks and kills, no file or object has deleted data.
+
+PURGE_SEED chooses other changes.
+"""
+
+import itertools
+import os
+import time
+
+from marks import Workload, files, search
+from nodes import (
+    DAMAGED,
+    StoreTest,
+    catch_up,
+    fields,
+    is_ready,
+    metric,
+    paused,
+    read_all,
+    store,
+    wait_until,
+)
+
+SEED = int(os.environ.get("PURGE_SEED", "1"))
+ROUNDS, STEPS = 3, 60
+SMALL_FILES = ["--log-file-size", "32KiB", "--replay-max", "64KiB"]
+FAST_STORE = ["--store-window", "1ms", "--store-delete-after", "1s", "--takeover-after", "2s"]
+AGE = "headwater_purge_oldest_deletion_seconds"
+
+
+class PurgeTest(StoreTest):
+    def purge(self, node, *flags, **expected):
+        url = f"http://127.0.0.1:{node.port}"
+        return self.tool("purge", "--url", url, "--json", *flags, **expected)
+
+
+class Marks(PurgeTest):
+    def setUp(self):
+        super().setUp()
+        self.workload = Workload(SEED)
+
+    def kill_during_a_purge(self, node):
+        self.assertEqual(node.ask("POST", "/-/purge").status, 202)
+        time.sleep(self.workload.random.random() / 4)
+        node.kill()
+
+    def erase(self, node, round_number):
+        """By the command, or on an idle server without it."""
+        self.workload.wait_for_expiry(node)
+        if round_number % 2:
+            self.purge(node, says="erased")
+        wait_until("the purge", lambda: metric(node, AGE) == 0)
+
+    def check(self, *contents):
+        found = search(itertools.chain(*contents))
+        left = {mark: found[mark] for mark in found.keys() - self.workload.kept()}
+        self.assertEqual(left, {}, f"seed {SEED}")
+        self.assertEqual(self.workload.readable() - found.keys(), set(), "the search finds marks")
+
+    def objects(self):
+        return store().objects(self.url.rpartition("/")[2])
+
+    def check_backup(self, source):
+        self.tool("backup", source, "backup")
+        self.check(files(self.folder / "backup"))
+        self.tool("verify", "backup")
+
+    def test_a_disk_and_its_backups_have_no_deleted_mark(self):
+        node = self.serve("a", *SMALL_FILES, "--purge-within", "2s")
+        for number in range(2 * ROUNDS):
+            self.workload.run(node, STEPS)
+            self.kill_during_a_purge(node)
+            node.start()
+            self.workload.run(node, STEPS // 4)
+            if number % 3 == 0:
+                node.restart()
+            self.erase(node, number)
+            self.check(files(self.folder / "a"))
+            self.workload.check_reads(node)
+            self.check_backup("a")
+
+    def test_a_replica_has_no_deleted_mark(self):
+        node = self.replicating("a", *SMALL_FILES, *FAST_STORE, "--purge-within", "4s")
+        for number in range(ROUNDS):
+            self.workload.run(node, STEPS)
+            self.kill_during_a_purge(node)
+            node.start()
+            self.workload.run(node, STEPS // 4)
+            self.erase(node, number)
+            catch_up(node)
+            self.check(files(self.folder / "a"))
+            self.check(self.objects())
+        self.check_backup(self.url)
+        self.tool("restore", self.url, "restored")
+        self.workload.check_reads(self.serve("restored"))
+
+    def test_the_store_and_the_caches_of_owner_and_former_owner_have_no_deleted_mark(self):
+        flags = [*SMALL_FILES, *FAST_STORE, "--purge-within", "4s"]
+        nodes = [self.durable(name, *flags) for name in "ab"]
+        for number in range(ROUNDS):
+            owner, standby = sorted(nodes, key=is_ready, reverse=True)
+            self.workload.run(owner, STEPS)
+            self.kill_during_a_purge(owner)
+            if number != 1:
+                wait_until("the take-over", lambda node=standby: is_ready(node))
+            owner.start()
+            # The restarted node serves as a standby, or as the owner.
+            self.workload.run(owner, STEPS // 4)
+            self.erase(max(nodes, key=is_ready), number)
+            self.check(self.objects(), files(self.folder / "a"), files(self.folder / "b"))
+            self.workload.check_reads(owner)
+        self.check_backup(self.url)
+
+
+class Holds(PurgeTest):
+    def fill(self, node, name):
+        self.assertEqual(node.ask("PUT", f"/demo/{name}", b"mark-message-00001").status, 201)
+
+    def test_a_deletion_keeps_its_age_through_restarts_and_checkpoints(self):
+        node = self.serve("a", *SMALL_FILES)
+        self.fill(node, "a")
+        self.assertEqual(metric(node, AGE), 0)
+        node.ask("DELETE", "/demo/a")
+        node.ask("PUT", "/demo/b", b"")
+        for appends in [0, 40]:
+            time.sleep(0.5)
+            for _ in range(appends):
+                node.ask("POST", "/demo/b", b"x" * 4000)
+            if appends:
+                wait_until("a checkpoint", lambda: any((self.folder / "a/checkpoint").iterdir()))
+            age = metric(node, AGE)
+            node.restart()
+            # A frame has the time of its commit, which may be slow.
+            self.assertGreater(metric(node, AGE), age / 2)
+        self.assertEqual(metric(node, "headwater_purges_total"), 0)
+        self.purge(node)
+        node.restart()
+        self.assertEqual(metric(node, AGE), 0)
+
+    def test_forks_that_keep_data_are_named(self):
+        node = self.serve("a")
+        self.fill(node, "a")
+        node.ask("PUT", "/demo/fork", None, {"Stream-Forked-From": "/demo/a"})
+        node.ask("POST", "/demo/a", b"mark-message-00002")
+        node.ask("DELETE", "/demo/a")
+        output = self.purge(node, says="forks keep the name and 18 B of /demo/a")
+        self.assertEqual(fields(output)["kept_by_forks"], 1)
+        self.assertEqual(search(files(self.folder / "a")).keys(), {"mark-message-00001"})
+        node.ask("DELETE", "/demo/fork")
+        self.assertEqual(fields(self.purge(node))["kept_by_forks"], 0)
+        self.assertEqual(search(files(self.folder / "a")), {})
+
+    def test_the_range_for_restores_keeps_data_and_is_named(self):
+        node = self.durable("a", "--store-delete-after", "1h", "--purge-within", "1s")
+        self.assertIn("keeps deleted data for longer than --purge-within", node.log())
+        self.fill(node, "a")
+        node.ask("DELETE", "/demo/a")
+        for _ in range(2):
+            wait_until("the store", lambda: fields(self.purge(node, "--status"))["phase"] == "store")
+            status = fields(self.purge(node, "--status"))
+            self.assertGreater(status["store_keeps_ms"], 3_000_000)
+            self.assertGreater(status["deadline_ms"], 3_600_000)
+            self.assertGreater(metric(node, AGE), 0)
+            # A restart does not forget it.
+            self.assertEqual(node.stop(), 0)
+            node.start()
+
+    def test_a_damaged_file_is_named_and_all_others_are_purged(self):
+        node = self.serve("a")
+        self.fill(node, "a")
+        node.ask("PUT", "/demo/b", b"beside the damage")
+        self.purge(node)
+        node.ask("PUT", "/demo/c", b"mark-message-00002")
+        with paused(node):
+            [segment] = (self.folder / "a/segment").iterdir()
+            segment.write_bytes(segment.read_bytes().replace(b"beside", b"BESIDE"))
+        node.ask("DELETE", "/demo/a")
+        node.ask("DELETE", "/demo/c")
+        self.purge(node, code=DAMAGED, says=f"segment/{segment.name}")
+        self.assertEqual(search(files(self.folder / "a")).keys(), {"mark-message-00001"})
+        self.assertGreater(metric(node, AGE), 0)
+        node.ask("DELETE", "/demo/b")
+        self.purge(node)
+        self.assertEqual(search(files(self.folder / "a")), {})
+
+    def test_only_files_with_deleted_data_are_rewritten(self):
+        node = self.serve("a")
+        self.fill(node, "a")
+        self.purge(node)
+        kept = set((self.folder / "a/segment").iterdir())
+        self.fill(node, "b")
+        self.purge(node)
+        node.ask("DELETE", "/demo/b")
+        self.purge(node)
+        self.assertEqual(set((self.folder / "a/segment").iterdir()), kept)
+        self.assertEqual(read_all(node, "/demo/a"), b"mark-message-00001")
