@@ -12,6 +12,7 @@ import { visit } from "./router"
 import { ErrorText } from "./ui/text"
 import { AuditLog } from "./views/audit-log"
 import { Buckets } from "./views/buckets"
+import { Erasure } from "./views/erasure"
 import { Keys } from "./views/keys"
 import { Overview } from "./views/overview/overview"
 import { SignIn } from "./views/sign-in"
@@ -73,6 +74,7 @@ function view(path: string, may: Permissions, stats: Polled<Stats>) {
   if (usageOf) return <Usage bucket={decode(usageOf)} />
   if (path === "/-/keys") return <Keys />
   if (path === "/-/audit-log") return <AuditLog />
+  if (path === "/-/purge") return <Erasure />
   if (path === "/-/store") return <ObjectStore health={stats.data?.store} />
   if (path === "/" && may.onServer("admin")) return <Overview {...stats} />
   if (path === "/" || path.startsWith("/-/")) return <Buckets />

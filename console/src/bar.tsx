@@ -61,6 +61,7 @@ function Navigation({
     ["/-/buckets", "Buckets", true],
     ["/-/subscriptions", "Subscriptions", may.scopes("subscribe").length > 0],
     ["/-/store", "Object store", hasStore],
+    ["/-/purge", "Erasure", isAdmin],
     ["/-/keys", "Keys and links", isAdmin],
     ["/-/audit-log", "Audit log", isAdmin],
   ]

@@ -97,6 +97,23 @@ export interface Store {
 }
 
 /** What a node has last reported about itself. */
+export interface PurgeStatus {
+  oldest_deletion_age_ms: number | null
+  deadline_ms: number
+  requested: boolean
+  phase: "log" | "checkpoint" | "rewrite" | "remove" | "store" | null
+  done_bytes: number | null
+  total_bytes: number | null
+  store_keeps_ms: number | null
+  failed_files: string[]
+}
+
+export interface ForkHold {
+  path: string
+  deleted: boolean
+  bytes: number
+}
+
 export interface ClusterNode {
   url: string
   role: "owner" | "standby" | "unresponsive"
