@@ -1,6 +1,6 @@
 //! The details that a command adds to its record: the new values, without secrets and content.
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use super::{AuditRecord, stream_digest};
 use crate::access::{Key, Scope};
@@ -24,6 +24,12 @@ impl AuditRecord {
             }
             Command::SetDefaultRule(_, rule) | Command::SetRule(_, rule) => {
                 self.add("retention_rule", rule.to_string());
+            }
+            Command::SetLimits(_, changes) => {
+                // Null resets a limit. A later value for the same limit replaces an earlier one.
+                let changes =
+                    changes.iter().map(|(it, value)| (it.name().to_owned(), json!(value)));
+                self.details.extend(changes);
             }
             Command::Retain(retain) => self.add_boundary(retain.target),
             Command::Publish(publish) => self.add_boundary(publish.target),

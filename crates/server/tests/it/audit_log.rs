@@ -44,6 +44,9 @@ fn changes() -> Vec<(&'static str, Request)> {
     let cursors = json!({ "cursors": [{ "stream": "ada", "offset": "now" }] });
     vec![
         ("set_default_retention_rule", rule("/-/retention-rule/shop")),
+        ("set_limits", put("/-/limits/shop").json(r#"{"max_streams":9}"#)),
+        ("set_limits", request("PATCH", "/-/limits/shop").json(r#"{"max_bytes":9999}"#)),
+        ("set_limits", delete("/-/limits/shop")),
         ("set_retention_rule", rule("/shop/ada/retention-rule")),
         ("discard_history", put("/shop/ada/retention/5")),
         ("discard_history", put("/ds/shop/ada/snapshot/10").text("content")),
@@ -57,6 +60,7 @@ fn changes() -> Vec<(&'static str, Request)> {
         ("delete_stream", delete("/shop/ada-wakes")),
         ("delete_bucket", delete("/shop")),
         ("rotate_webhook_key", post("/-/webhook-keys")),
+        ("purge", post("/-/purge")),
     ]
 }
 

@@ -5,9 +5,11 @@ use headwater_core::ids::BucketId;
 use headwater_core::limits::{BucketLimits, Limit, LimitChanges};
 use headwater_core::wire::limits::{parse, to_json};
 use http::StatusCode;
+use http::request::Parts;
 
 use crate::http::App;
-use crate::http::request::body::{RequestBody, SizeLimit};
+use crate::http::request::body::SizeLimit;
+use crate::http::request::call::Call;
 use crate::http::response::respond::{self, Answer, Failure};
 use crate::limits::Limits;
 
@@ -23,27 +25,32 @@ pub(crate) async fn show(app: &App, bucket: BucketId) -> Answer {
 }
 
 /// `PUT`: limits that the body does not name get their defaults.
-pub(crate) async fn replace(app: &App, body: &mut RequestBody, bucket: BucketId) -> Answer {
+pub(crate) async fn replace(Call { app, head, body, .. }: Call<'_>, bucket: BucketId) -> Answer {
     let changes = parse(&app.take_body(body, BODY_MAX).await?.bytes)?;
-    submit(app, &bucket, to_defaults().chain(changes).collect()).await?;
+    submit(app, head, &bucket, to_defaults().chain(changes).collect()).await?;
     show(app, bucket).await
 }
 
 /// `PATCH`: limits that the body does not name stay.
-pub(crate) async fn update(app: &App, body: &mut RequestBody, bucket: BucketId) -> Answer {
+pub(crate) async fn update(Call { app, head, body, .. }: Call<'_>, bucket: BucketId) -> Answer {
     let changes = parse(&app.take_body(body, BODY_MAX).await?.bytes)?;
-    submit(app, &bucket, changes).await?;
+    submit(app, head, &bucket, changes).await?;
     show(app, bucket).await
 }
 
 /// `DELETE`: all limits get their defaults.
-pub(crate) async fn reset(app: &App, bucket: BucketId) -> Answer {
-    submit(app, &bucket, to_defaults().collect()).await?;
+pub(crate) async fn reset(Call { app, head, .. }: Call<'_>, bucket: BucketId) -> Answer {
+    submit(app, head, &bucket, to_defaults().collect()).await?;
     Ok(respond::status(StatusCode::NO_CONTENT))
 }
 
-async fn submit(app: &App, bucket: &BucketId, changes: LimitChanges) -> Result<(), Failure> {
-    app.engine.submit(&Command::SetLimits(bucket.clone(), changes))?.wait().await?.decided()?;
+async fn submit(
+    app: &App,
+    head: &Parts,
+    bucket: &BucketId,
+    changes: LimitChanges,
+) -> Result<(), Failure> {
+    app.submit(head, &Command::SetLimits(bucket.clone(), changes))?.wait().await?.decided()?;
     Ok(())
 }
 

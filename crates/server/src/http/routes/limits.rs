@@ -5,7 +5,7 @@ use http::Method;
 
 use crate::http::handlers::{limits, usage};
 use crate::http::route::docs::{Docs, JSON_CALL, JSON_PAGE, NO_CONTENT, NO_DOCS};
-use crate::http::route::{Handler, Permission, Route};
+use crate::http::route::{Handler, Permission, Recorded, Route};
 use crate::metrics::LatencyClass;
 
 pub(super) const ROUTES: &[Route] = &[
@@ -14,6 +14,7 @@ pub(super) const ROUTES: &[Route] = &[
         path: "/-/limits/{bucket}",
         name: "show_limits",
         permission: Permission::AllStreams,
+        audit_log: Recorded::Never,
         latency: LatencyClass::Other,
         handler: Handler::Bucket(|call, _, id| Box::pin(limits::show(call.app, id))),
         docs: Docs {
@@ -28,8 +29,9 @@ pub(super) const ROUTES: &[Route] = &[
         path: "/-/limits/{bucket}",
         name: "set_limits",
         permission: Permission::Node(Action::Admin),
+        audit_log: Recorded::As("set_limits"),
         latency: LatencyClass::Other,
-        handler: Handler::Bucket(|call, _, id| Box::pin(limits::replace(call.app, call.body, id))),
+        handler: Handler::Bucket(|call, _, id| Box::pin(limits::replace(call, id))),
         docs: Docs { id: "Limits", summary: "Replace all limits of a bucket", ..JSON_CALL },
     },
     Route {
@@ -37,8 +39,9 @@ pub(super) const ROUTES: &[Route] = &[
         path: "/-/limits/{bucket}",
         name: "update_limits",
         permission: Permission::Node(Action::Admin),
+        audit_log: Recorded::As("set_limits"),
         latency: LatencyClass::Other,
-        handler: Handler::Bucket(|call, _, id| Box::pin(limits::update(call.app, call.body, id))),
+        handler: Handler::Bucket(|call, _, id| Box::pin(limits::update(call, id))),
         docs: Docs { id: "Limits", summary: "Change some limits of a bucket", ..JSON_CALL },
     },
     Route {
@@ -46,8 +49,9 @@ pub(super) const ROUTES: &[Route] = &[
         path: "/-/limits/{bucket}",
         name: "reset_limits",
         permission: Permission::Node(Action::Admin),
+        audit_log: Recorded::As("set_limits"),
         latency: LatencyClass::Other,
-        handler: Handler::Bucket(|call, _, id| Box::pin(limits::reset(call.app, id))),
+        handler: Handler::Bucket(|call, _, id| Box::pin(limits::reset(call, id))),
         docs: Docs {
             id: "Limits",
             summary: "Reset all limits of a bucket to their defaults",
@@ -59,6 +63,7 @@ pub(super) const ROUTES: &[Route] = &[
         path: "/-/usage/{bucket}",
         name: "show_usage",
         permission: Permission::AllStreams,
+        audit_log: Recorded::Never,
         latency: LatencyClass::Other,
         handler: Handler::Bucket(|call, _, id| Box::pin(usage::show(call.app, id))),
         docs: Docs {

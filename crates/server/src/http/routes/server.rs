@@ -6,7 +6,8 @@ use headwater_core::access::Action;
 use http::Method;
 
 use crate::http::handlers::{
-    audit_log, console, health, keys, links, me, metrics, openapi, purge, static_files, stats, store, top,
+    audit_log, console, health, keys, links, me, metrics, openapi, purge, static_files, stats,
+    store, top,
 };
 use crate::http::route::docs::{
     ANY, Docs, JSON, JSON_CALL, JSON_PAGE, METRICS, NO_CONTENT, NO_DOCS, PAGES,
@@ -135,6 +136,7 @@ pub(super) const ROUTES: &[Route] = &[
         path: "/-/purge",
         name: "purge_status",
         permission: Permission::Node(Action::Admin),
+        audit_log: Recorded::Never,
         latency: LatencyClass::Other,
         handler: Handler::Server(|call| Box::pin(purge::status(call.app))),
         docs: Docs {
@@ -149,6 +151,7 @@ pub(super) const ROUTES: &[Route] = &[
         path: "/-/purge",
         name: "purge",
         permission: Permission::Node(Action::Admin),
+        audit_log: Recorded::As("purge"),
         latency: LatencyClass::Other,
         handler: Handler::Server(|call| Box::pin(ready(purge::start(call.app)))),
         docs: Docs {
@@ -163,6 +166,7 @@ pub(super) const ROUTES: &[Route] = &[
         path: "/-/purge/forks",
         name: "purge_forks",
         permission: Permission::Node(Action::Admin),
+        audit_log: Recorded::Never,
         latency: LatencyClass::Other,
         handler: Handler::Server(|call| Box::pin(purge::forks(call.app, call.head))),
         docs: Docs {
