@@ -58,7 +58,7 @@ pub enum Command {
     /// Ends a stream whose lifetime is over.
     Expire(StreamName),
     /// Removes a soft-deleted stream that has lost its last fork.
-    Purge(StreamId),
+    Remove(StreamId),
     /// Records a step of the wall clock relative to node time.
     StepClock(ClockStep),
     /// Writes an entry that changes nothing.
@@ -157,7 +157,7 @@ impl Command {
             Self::Publish(publish) => publish.name.shard(),
             Self::Retain(retain) => retain.name.shard(),
             Self::SetAttributes(set) => set.name.shard(),
-            Self::Renew(id) | Self::Purge(id) => id.shard(),
+            Self::Renew(id) | Self::Remove(id) => id.shard(),
             Self::StepClock(_) | Self::NoOp => ClockStep::shard(),
             Self::If(conditional) => conditional.command.shard(),
             Self::CreateKey(_) | Self::RevokeKey(_) | Self::AddWebhookKey { .. } => KeyId::shard(),
@@ -181,7 +181,7 @@ impl Command {
             | Self::SetLimits(..)
             | Self::CountReads(..)
             | Self::Renew(_)
-            | Self::Purge(_)
+            | Self::Remove(_)
             | Self::ApplyRule(_)
             | Self::StepClock(_)
             | Self::NoOp
@@ -245,7 +245,7 @@ impl Command {
             | Self::SetLimits(..)
             | Self::Renew(_)
             | Self::Expire(_)
-            | Self::Purge(_)
+            | Self::Remove(_)
             | Self::ApplyRule(_)
             | Self::StepClock(_)
             | Self::NoOp
@@ -283,7 +283,7 @@ impl Command {
             Self::SetAttributes(set) => set.decide(view, now),
             Self::Renew(id) => crate::stream::expiry::renew(view, *id, now),
             Self::Expire(name) => crate::stream::expiry::expire(view, name, now),
-            Self::Purge(id) => crate::stream::delete::purge(view, *id),
+            Self::Remove(id) => crate::stream::delete::remove(view, *id),
             Self::StepClock(step) => Ok(step_clock(*step)),
             Self::NoOp => Ok(Decision::Write(vec![Entry::NoOp.into()], Receipt::Done)),
             Self::If(conditional) => conditional.decide(view, now),

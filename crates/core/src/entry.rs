@@ -279,7 +279,7 @@ pub struct Created {
 }
 
 /// The consequences of an entry outside the shard. Readers are woken and data is removed only once
-/// the entry is durable. `timed`, `blob_used` and `purgeable` take effect at once.
+/// the entry is durable. `timed`, `blob_used` and `removable` take effect at once.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Effects {
     /// This stream changed: its live readers need to be woken.
@@ -292,9 +292,9 @@ pub struct Effects {
     pub blob_used: Option<BlobId>,
     /// One stream fewer uses this blob.
     pub blob_dropped: Option<BlobId>,
-    /// This soft-deleted stream lost its last fork. It can be purged at once, because the entries
-    /// of the purge come later in the log.
-    pub purgeable: Option<StreamId>,
+    /// This soft-deleted stream lost its last fork. It can be removed at once, because the entries
+    /// of the removal come later in the log.
+    pub removable: Option<StreamId>,
     /// Roughly how many bytes became unreadable.
     pub freed: u64,
 }
@@ -308,7 +308,7 @@ impl Effects {
                 changed: _,
                 timed: _,
                 blob_used: _,
-                purgeable: _,
+                removable: _,
                 removed,
                 blob_dropped,
                 freed,

@@ -127,7 +127,7 @@ impl Bucket {
 pub struct Stream {
     /// This incarnation.
     pub id: StreamId,
-    /// Its name, which stays taken until the stream is purged.
+    /// Its name, which stays taken until the stream is removed.
     pub name: StreamName,
     /// The content type: as sent at creation, inherited, or the default.
     pub content: ContentType,

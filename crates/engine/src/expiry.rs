@@ -25,7 +25,7 @@ const STREAMS_A_STEP: usize = 512;
 /// Expiry state that all shards share.
 #[derive(Default)]
 pub(super) struct Expiry {
-    /// The shard whose timers are next. Locked for a whole step of expiry or purge.
+    /// The shard whose timers are next. Locked for a whole step of expiry or removal.
     pub(super) sweep: Mutex<usize>,
     /// The earliest timers in node time and in wall clock time. They may be too early, never too
     /// late.

@@ -113,7 +113,7 @@ pub struct Engine {
     pending_checkpoint: Mutex<Option<PendingCheckpoint>>,
     expiry: Expiry,
     purges: purge::Purges,
-    /// Until this node time, in milliseconds, expiry and purges are paused after a failure for lack
+    /// Until this node time, in milliseconds, expiry and removals are paused after a failure for lack
     /// of disk space.
     rests_until: AtomicU64,
     /// The number of streams at the last checkpoint, or at the start.
@@ -143,7 +143,7 @@ pub struct Engine {
 /// Background work for [`Engine::maintain`] that was found at a commit.
 #[derive(Default)]
 struct Backlog {
-    purges: VecDeque<StreamId>,
+    removals: VecDeque<StreamId>,
     blobs: VecDeque<BlobId>,
     /// How many blobs have left that queue.
     removed_blobs: u64,

@@ -1,5 +1,5 @@
-//! Background work in bounded steps: expiry, retention rules, purges, unused snapshot bodies,
-//! checkpoints, unused log files, and compaction.
+//! Background work in bounded steps: expiry, retention rules, soft-deleted streams, unused snapshot
+//! bodies, checkpoints, unused log files, compaction, and purges.
 
 use std::ops::Range;
 use std::sync::atomic::Ordering;
@@ -11,7 +11,7 @@ use headwater_storage::{Error, NeededData, Options, Task};
 
 use super::{Engine, EngineError, PendingCheckpoint};
 
-/// How long the expiry and purge of streams pause after a failure for lack of disk space, in
+/// How long the expiry and removal of streams pause after a failure for lack of disk space, in
 /// milliseconds.
 const NO_ROOM_REST_MS: u64 = 1_000;
 
@@ -39,7 +39,7 @@ impl Engine {
         busy |= self.note_expired();
         busy |= self.settle_lifetimes();
         busy |= self.apply_rules();
-        busy |= self.purge_one();
+        busy |= self.remove_one();
         busy |= self.log_reads(now.node);
         self.record_clock_step();
         busy |= self.remove_blob();
@@ -67,28 +67,28 @@ impl Engine {
         NeededData { ranges: search.finish(), older }
     }
 
-    /// Purges a soft-deleted stream without forks, and the deleted streams that only it needs.
+    /// Removes a soft-deleted stream without forks, and the deleted streams that only it needs.
     /// Returns false if there was none, or no disk space.
-    fn purge_one(&self) -> bool {
+    fn remove_one(&self) -> bool {
         if self.lacks_room() {
             return false;
         }
         // Callers that need exact counts wait for the current step.
         let _step = self.expiry.sweep.lock();
-        let Some(id) = self.backlog.lock().purges.pop_front() else { return false };
-        let purged = self.submit(&Command::Purge(id));
-        if let Err(fault) = &purged {
+        let Some(id) = self.backlog.lock().removals.pop_front() else { return false };
+        let removed = self.submit(&Command::Remove(id));
+        if let Err(fault) = &removed {
             self.put_off(fault);
-            self.backlog.lock().purges.push_front(id);
+            self.backlog.lock().removals.push_front(id);
         }
-        purged.is_ok()
+        removed.is_ok()
     }
 
     /// Does one step towards exact counts. Returns false when they are exact.
     pub fn settle_counts(&self) -> bool {
         // Both run, since each may create work for the other.
         let expired = self.note_expired();
-        self.purge_one() || expired
+        self.remove_one() || expired
     }
 
     /// Logs a clock step if wall clock and node time have diverged. Returns the log position of the

@@ -107,7 +107,7 @@ impl Engine {
             let resume = |shards| move || self.resume_shards(shards, now);
             let shares = self.shards.chunks(share).map(|shards| scope.spawn(resume(shards)));
             for share in shares.collect::<Vec<_>>() {
-                self.backlog.lock().purges.extend(joined(share));
+                self.backlog.lock().removals.extend(joined(share));
             }
             joined(listings)
         });
@@ -116,7 +116,7 @@ impl Engine {
 
     /// Returns the deleted streams that nothing needs.
     fn resume_shards(&self, shards: &[Mutex<Shard>], now: Now) -> Vec<StreamId> {
-        let (mut purges, mut with_rule) = (Vec::new(), Vec::new());
+        let (mut removals, mut with_rule) = (Vec::new(), Vec::new());
         for shard in shards {
             let mut shard = shard.lock();
             shard.state.index_names();
@@ -128,7 +128,7 @@ impl Engine {
                     self.use_blob(snapshot.blob);
                 }
                 if stream.is_soft_deleted() && !stream.has_forks() {
-                    purges.push(stream.id);
+                    removals.push(stream.id);
                 }
                 if stream.rule_state().is_some() {
                     with_rule.push(stream.id);
@@ -147,7 +147,7 @@ impl Engine {
         for id in with_rule {
             self.rules.lock().schedule(id, now.node);
         }
-        purges
+        removals
     }
 
     /// Deletes snapshot bodies without a stream: their publish never became durable. No body is

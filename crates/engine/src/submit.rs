@@ -40,7 +40,7 @@ pub enum Outcome {
     Stale,
 }
 
-/// How many soft-deleted streams are purged together with the last stream that needed them. Longer
+/// How many soft-deleted streams are removed together with the last stream that needed them. Longer
 /// chains are finished in the background.
 const CHAIN_AT_ONCE: usize = 256;
 
@@ -95,13 +95,13 @@ impl Engine {
         command: &Command,
         recording: Option<&Recording>,
     ) -> Result<PendingOutcome, EngineError> {
-        let mut purgeable = Vec::new();
-        let submitted = self.submit_alone(command, recording, &mut purgeable);
-        if purgeable.is_empty() {
+        let mut removable = Vec::new();
+        let submitted = self.submit_alone(command, recording, &mut removable);
+        if removable.is_empty() {
             return submitted;
         }
-        self.purge(purgeable);
-        // The purges must be durable too when the client gets the response to its delete.
+        self.remove_soft_deleted(removable);
+        // The removals must be durable too when the client gets the response to its delete.
         let durable = self.durable(self.store.enqueued());
         submitted.map(|pending| PendingOutcome { durable, ..pending })
     }
@@ -120,25 +120,25 @@ impl Engine {
         Ok(pending)
     }
 
-    /// Purges soft-deleted streams without forks, and the deleted streams that only they needed.
-    fn purge(&self, mut purgeable: Vec<StreamId>) {
+    /// Removes soft-deleted streams without forks, and the deleted streams that only they needed.
+    fn remove_soft_deleted(&self, mut removable: Vec<StreamId>) {
         for _ in 0..CHAIN_AT_ONCE {
-            let Some(id) = purgeable.pop() else { return };
-            if self.submit_alone(&Command::Purge(id), None, &mut purgeable).is_err() {
-                purgeable.push(id);
+            let Some(id) = removable.pop() else { return };
+            if self.submit_alone(&Command::Remove(id), None, &mut removable).is_err() {
+                removable.push(id);
                 break;
             }
         }
-        self.backlog.lock().purges.extend(purgeable);
+        self.backlog.lock().removals.extend(removable);
     }
 
     /// Submits one command. Soft-deleted streams that lose their last fork are added to
-    /// `purgeable`.
+    /// `removable`.
     fn submit_alone(
         &self,
         command: &Command,
         recording: Option<&Recording>,
-        purgeable: &mut Vec<StreamId>,
+        removable: &mut Vec<StreamId>,
     ) -> Result<PendingOutcome, EngineError> {
         let mut needed: Needed = smallvec![command.shard()];
         loop {
@@ -146,7 +146,7 @@ impl Engine {
             // The clock is read under the locks, so that the entries of a shard have ascending
             // times.
             let now = self.now();
-            match self.decide(&mut locked, command, now, purgeable) {
+            match self.decide(&mut locked, command, now, removable) {
                 Err(Undecided::Widen(shard)) => {
                     add(&mut needed, shard);
                 }
@@ -171,11 +171,11 @@ impl Engine {
                         return Ok(PendingOutcome { outcome: Outcome::Refused(refusal), durable });
                     }
                     let lsn = match recording {
-                        None => self.write(&mut locked, &group, usage, now, purgeable)?,
+                        None => self.write(&mut locked, &group, usage, now, removable)?,
                         Some(_) if audit_log::add_shards(&mut needed) => continue,
                         Some(recording) => {
                             let write = RecordedWrite { recording, command, group: &group, usage };
-                            self.write_recorded(&mut locked, &write, now, purgeable)?
+                            self.write_recorded(&mut locked, &write, now, removable)?
                         }
                     };
                     let durable = self.durable(lsn);
@@ -191,7 +191,7 @@ impl Engine {
         locked: &mut Locked<'_>,
         command: &Command,
         now: Now,
-        purgeable: &mut Vec<StreamId>,
+        removable: &mut Vec<StreamId>,
     ) -> Result<Decision, Undecided> {
         // The stream of an accepted append has not expired, and need not be looked up for that.
         if matches!(command.unconditional(), Command::Append(_))
@@ -199,7 +199,7 @@ impl Engine {
         {
             return accepted;
         }
-        self.settle(locked, command.streams(), now, purgeable).map_err(Undecided::Widen)?;
+        self.settle(locked, command.streams(), now, removable).map_err(Undecided::Widen)?;
         locked.view(|view| command.decide(view, now))
     }
 
@@ -215,7 +215,7 @@ impl Engine {
         };
         let mut locked = self.lock(&[name.shard()]);
         let now = self.now();
-        let (mut outcomes, mut none_purgeable) = (Vec::with_capacity(appends.len()), Vec::new());
+        let (mut outcomes, mut none_removable) = (Vec::with_capacity(appends.len()), Vec::new());
         let (mut batch, mut is_over_quota) = (Batch::new(conditions), false);
         for append in appends {
             let (command, decision) = locked.view(|view| batch.decide(append, view, now));
@@ -227,7 +227,7 @@ impl Engine {
                         Ok(Outcome::Refused(refusal))
                     } else {
                         batch.mark_written();
-                        self.write(&mut locked, &group, Use::Normal, now, &mut none_purgeable)
+                        self.write(&mut locked, &group, Use::Normal, now, &mut none_removable)
                             .map(|_lsn| Outcome::Accepted(receipt))
                     }
                 }
@@ -302,7 +302,7 @@ impl Engine {
         locked: &mut Locked<'_>,
         names: impl Iterator<Item = &'a StreamName>,
         now: Now,
-        purgeable: &mut Vec<StreamId>,
+        removable: &mut Vec<StreamId>,
     ) -> Result<(), ShardNo> {
         for name in names {
             let found = locked.get(name.shard()).and_then(|state| state.find(name));
@@ -313,7 +313,7 @@ impl Engine {
                 Err(Undecided::Widen(shard)) => return Err(shard),
                 Ok(Decision::Write(group, _)) => {
                     // Without disk space it stays expired, and cannot be used.
-                    let _full = self.write(locked, &group, Use::Essential, now, purgeable).is_err();
+                    let _full = self.write(locked, &group, Use::Essential, now, removable).is_err();
                 }
                 Ok(Decision::Repeat(_)) | Err(Undecided::Refuse(_) | Undecided::Stale) => {}
             }
@@ -327,7 +327,7 @@ impl Engine {
         group: &[Logged],
         usage: Use,
         now: Now,
-        purgeable: &mut Vec<StreamId>,
+        removable: &mut Vec<StreamId>,
     ) -> Result<Lsn, EngineError> {
         // Essential groups are small, and a read that renews a TTL has to wait for its group.
         if let Some(ownership) = self.ownership.as_ref().filter(|_| usage == Use::Normal) {
@@ -361,7 +361,7 @@ impl Engine {
             if !shard.early.is_empty() {
                 shard.early.wake(&shard.state, &logged.entry);
             }
-            purgeable.extend(effects.purgeable);
+            removable.extend(effects.removable);
             let waiter = effects.changed.and_then(|id| shard.waiters.get(&id));
             let groups = waiter.into_iter().flat_map(|waiter| &waiter.groups);
             done.wake.extend(groups.map(|group| (group.queue, Arc::clone(&group.readers))));

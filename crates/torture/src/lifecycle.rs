@@ -152,7 +152,7 @@ fn create(world: &World, client: &mut Client, rng: &mut Rng) {
         Verdict::Gone | Verdict::Closed => {
             world.breach(format!("{stream}: it cannot be created"));
         }
-        // The name seemed to be free, but the old stream may not be purged yet.
+        // The name seemed to be free, but the old stream may not be removed yet.
         Verdict::Refused(answer) if answer.status == 409 && is_taken_again(&stream) => {
             world.count("names not free yet", 1);
             never(&stream);

@@ -13,11 +13,11 @@ use crate::log::{Checked, breach};
 use crate::stream_state::Certainty;
 use crate::world::{Stream, StreamName, World};
 
-/// Maximum wait until unneeded data of deleted streams are purged.
-const PURGE_TIMEOUT: Duration = Duration::from_secs(5);
+/// Maximum wait until unneeded data of deleted streams are removed.
+const REMOVAL_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Wait before a count is checked again.
-const PURGE_REST: Duration = Duration::from_millis(20);
+const REMOVAL_REST: Duration = Duration::from_millis(20);
 
 /// The entries of streams, by name.
 pub type Listing = BTreeMap<String, Value>;
@@ -50,14 +50,14 @@ pub fn check_bucket(world: &World, client: &mut Client, bucket: &'static str) ->
         return breach!("{name} is listed and does not exist");
     }
     let mut counted = None;
-    for _ in 0..PURGE_TIMEOUT.as_millis() / PURGE_REST.as_millis() {
+    for _ in 0..REMOVAL_TIMEOUT.as_millis() / REMOVAL_REST.as_millis() {
         let answer = ask(client, &Request::new("GET", format!("/{bucket}")))?;
         let body = answer.json();
         counted = body["streams"].as_u64();
         if counted == Some(there + held) {
             return Ok(());
         }
-        thread::sleep(PURGE_REST);
+        thread::sleep(REMOVAL_REST);
     }
     breach!("it counts {counted:?} streams; {there} are listed, {held} held by forks")
 }

@@ -1,5 +1,5 @@
 //! `DELETE {stream}`: removes a stream (`protocol.md` §12). If forks need its bytes, it is
-//! soft-deleted first, and removed with its last fork. A chain of forks is purged from the fork to
+//! soft-deleted first, and removed with its last fork. A chain of forks is removed from the fork to
 //! its source, one stream per group of entries.
 
 use super::usage;
@@ -19,8 +19,8 @@ pub(crate) fn delete(view: &View<'_>, name: &StreamName, now: Now) -> Result<Dec
     Ok(Decision::Write(group, Receipt::Done))
 }
 
-/// Purges a soft-deleted stream. Does nothing if the stream is gone or forks need it.
-pub(crate) fn purge(view: &View<'_>, id: StreamId) -> Result<Decision, Undecided> {
+/// Removes a soft-deleted stream. Does nothing if the stream is gone or forks need it.
+pub(crate) fn remove(view: &View<'_>, id: StreamId) -> Result<Decision, Undecided> {
     match view.shard(id.shard())?.stream(id) {
         Some(stream) if stream.is_soft_deleted() && !stream.has_forks() => {
             Ok(Decision::Write(end(view, stream)?, Receipt::Done))
@@ -119,7 +119,7 @@ impl State {
         }
         let hidden = stream.is_soft_deleted();
         Effects {
-            purgeable: hidden.then_some(source),
+            removable: hidden.then_some(source),
             // The lifetime may have ended while forks needed the stream, so its deadline is checked
             // again.
             timed: stream.deadline().map(|_| source),

@@ -45,8 +45,8 @@ pub(crate) struct World {
     copied: BTreeMap<StreamId, Vec<Message>>,
     /// What each incarnation brought itself, inherited messages left where they are. Kept for ever.
     own: BTreeMap<StreamId, Vec<Message>>,
-    /// Soft-deleted streams without forks, waiting to be purged.
-    purges: VecDeque<StreamId>,
+    /// Soft-deleted streams without forks, waiting to be removed.
+    removals: VecDeque<StreamId>,
     /// How many streams name each snapshot body.
     blobs: BTreeMap<BlobId, usize>,
     lsn: Lsn,
@@ -117,7 +117,7 @@ impl World {
             replicas: shards(),
             copied: BTreeMap::new(),
             own: BTreeMap::new(),
-            purges: VecDeque::new(),
+            removals: VecDeque::new(),
             blobs: BTreeMap::new(),
             lsn: Lsn::ZERO,
             recovered: Lsn::ZERO,
@@ -264,14 +264,14 @@ impl World {
         }
     }
 
-    /// Purges until nothing is left to purge.
-    pub(crate) fn purge_all(&mut self) -> usize {
-        let mut purged = 0;
-        while let Some(id) = self.purges.pop_front() {
-            let decided = self.decide(&Command::Purge(id));
-            purged += usize::from(matches!(self.conclude(decided), Outcome::Wrote(_)));
+    /// Removes until nothing is left to remove.
+    pub(crate) fn remove_all(&mut self) -> usize {
+        let mut removed = 0;
+        while let Some(id) = self.removals.pop_front() {
+            let decided = self.decide(&Command::Remove(id));
+            removed += usize::from(matches!(self.conclude(decided), Outcome::Wrote(_)));
         }
-        purged
+        removed
     }
 
     /// A read: renews the window, and records it when the recorded renewal is old.
@@ -355,10 +355,10 @@ impl World {
                 self.blobs.remove(&blob);
             }
         }
-        if let Some(id) = effects.purgeable {
-            let stream = self.shard(id.shard()).stream(id).expect("what is purgeable is there");
+        if let Some(id) = effects.removable {
+            let stream = self.shard(id.shard()).stream(id).expect("what is removable is there");
             assert!(stream.is_soft_deleted() && !stream.has_forks(), "{id:?} is in use");
-            self.purges.push_back(id);
+            self.removals.push_back(id);
         }
         if let Some(id) = effects.removed {
             self.copied.remove(&id);

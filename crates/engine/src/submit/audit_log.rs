@@ -89,18 +89,18 @@ impl Engine {
         locked: &mut Locked<'_>,
         &RecordedWrite { recording, command, group: change, usage }: &RecordedWrite<'_>,
         now: Now,
-        purgeable: &mut Vec<StreamId>,
+        removable: &mut Vec<StreamId>,
     ) -> Result<Lsn, EngineError> {
         let mut record = recording.record.clone();
         record.add_command(command);
         let (entries, stamp) = self.record_entries(locked, change, &record, now);
         let group = [change, &entries].concat();
         let with_record = (usage == Use::Normal || self.has_space_for(&group))
-            .then(|| self.write(locked, &group, usage, now, purgeable))
+            .then(|| self.write(locked, &group, usage, now, removable))
             .filter(|it| usage == Use::Normal || !it.as_ref().is_err_and(EngineError::is_full));
         let (lsn, seq) = match with_record {
             Some(written) => (written?, stamp.seq),
-            None => (self.write(locked, change, usage, now, purgeable)?, 0),
+            None => (self.write(locked, change, usage, now, removable)?, 0),
         };
         recording.applied.get_or_init(|| (record, Stamp { seq, ..stamp }));
         Ok(lsn)

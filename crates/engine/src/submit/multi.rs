@@ -57,7 +57,7 @@ impl Engine {
         appends: &[StreamAppend],
         is_atomic: bool,
     ) -> Result<MultiDecision, EngineError> {
-        let (mut needed, mut purgeable) = (shards(bucket, appends), Vec::new());
+        let (mut needed, mut removable) = (shards(bucket, appends), Vec::new());
         let submitted = loop {
             let mut locked = self.lock(&needed);
             let now = self.now();
@@ -74,7 +74,7 @@ impl Engine {
             let first = (!appends.iter().any(StreamAppend::may_create)).then(|| decide(&locked));
             let decided = first.filter(accepts_all).unwrap_or_else(|| {
                 let names = appends.iter().map(StreamAppend::name);
-                self.settle(&mut locked, names, now, &mut purgeable)?;
+                self.settle(&mut locked, names, now, &mut removable)?;
                 decide(&locked)
             });
             let decision = match decided {
@@ -86,14 +86,14 @@ impl Engine {
             };
             if let MultiDecision::Write(group, _) = &decision
                 && !group.is_empty()
-                && let Err(error) = self.write(&mut locked, group, Use::Normal, now, &mut purgeable)
+                && let Err(error) = self.write(&mut locked, group, Use::Normal, now, &mut removable)
             {
                 break Err(error);
             }
             break Ok(decision);
         };
-        if !purgeable.is_empty() {
-            self.purge(purgeable);
+        if !removable.is_empty() {
+            self.remove_soft_deleted(removable);
         }
         submitted
     }

@@ -1,4 +1,4 @@
-//! Forks beyond what the public suite asks: surfaces, sub-offsets, snapshots, retention, purges
+//! Forks beyond what the public suite asks: surfaces, sub-offsets, snapshots, retention, removals
 //! (`protocol.md` §13).
 
 use crate::clock::ManualClock;
@@ -209,7 +209,7 @@ fn a_soft_deleted_source_is_410_on_every_route_and_keeps_its_name() {
 }
 
 #[test]
-fn deleting_the_last_fork_purges_its_soft_deleted_ancestors() {
+fn deleting_the_last_fork_removes_its_soft_deleted_ancestors() {
     let server = Headwater::start();
     server.text_stream("/demo/a", &["1"]);
     fork(&server, "/demo/b", "/demo/a", &[]).expect(201);
@@ -229,7 +229,7 @@ fn deleting_the_last_fork_purges_its_soft_deleted_ancestors() {
 }
 
 #[test]
-fn deleting_the_last_fork_purges_a_chain_of_300_sources() {
+fn deleting_the_last_fork_removes_a_chain_of_300_sources() {
     let server = Headwater::start();
     server.send(put("/othr")).expect(201);
     let mut connection = server.connect();

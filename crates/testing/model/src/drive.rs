@@ -31,8 +31,8 @@ const BATCHES_PER_HOST: usize = 40;
 const FOLLOWED_MAX: u64 = 60;
 const RESTARTS_MAX: u32 = 2;
 
-/// Maximum wait until a source that a deleted fork held is purged.
-const PURGE_MAX: Duration = Duration::from_secs(5);
+/// Maximum wait until a source that a deleted fork held is removed.
+const REMOVAL_MAX: Duration = Duration::from_secs(5);
 
 /// Settings of a run.
 #[derive(Debug, Clone)]
@@ -146,9 +146,9 @@ impl Case {
                 return Err(io::Error::other(format!("{key:?} still exists")));
             }
         }
-        // The server purges a source in the background after its last fork is deleted.
-        for key in std::mem::take(&mut self.model.purged) {
-            let deadline = Instant::now() + PURGE_MAX;
+        // The server removes a source in the background after its last fork is deleted.
+        for key in std::mem::take(&mut self.model.removed) {
+            let deadline = Instant::now() + REMOVAL_MAX;
             loop {
                 let connection = self.connect(host)?;
                 connection.send(&Request::new("HEAD", Ask::of_key(&key).target()))?;

@@ -331,7 +331,7 @@ pub struct Model {
     /// The incarnations of all streams so far.
     pub incarnations: Vec<String>,
     /// Streams removed since this list was last taken. The server may remove them a little later.
-    pub purged: Vec<Key>,
+    pub removed: Vec<Key>,
 }
 
 impl Model {
@@ -464,7 +464,7 @@ impl Model {
         }) {
             let removed = self.streams.remove(&key).map_or(0, |stream| stream.appended_bytes());
             *self.removed_bytes.entry(key.0.clone()).or_default() += removed;
-            self.purged.push(key);
+            self.removed.push(key);
         }
     }
 

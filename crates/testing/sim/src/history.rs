@@ -131,7 +131,7 @@ impl History {
             Change::Created(name, _)
             | Change::Ended(name)
             | Change::Expired(name)
-            | Change::Purged(name) => vec![stream(name), Key::Bucket(name.bucket())],
+            | Change::Removed(name) => vec![stream(name), Key::Bucket(name.bucket())],
             Change::Appended { name, .. }
             | Change::RuleSet(name, _)
             | Change::Trimmed(name, _)

@@ -138,7 +138,7 @@ pub(crate) enum Change {
     /// Expired: hidden while forks need it.
     Expired(StreamName),
     /// A hidden stream without forks is removed.
-    Purged(StreamName),
+    Removed(StreamName),
     Published {
         name: StreamName,
         snapshot: Snapshot,
@@ -202,7 +202,7 @@ impl Change {
             | Self::Subscription(..)
             | Self::BucketDeleted(_)
             | Self::Created(..)
-            | Self::Purged(_)
+            | Self::Removed(_)
             | Self::AttributesSet { .. } => None,
         }
     }
@@ -237,7 +237,7 @@ impl Model {
             }
             Change::Ended(name) => self.end(name, false),
             Change::Expired(name) => self.end(name, true),
-            Change::Purged(name) => {
+            Change::Removed(name) => {
                 self.streams.remove(name);
             }
             Change::Appended { name, appended, at } => self.with(name, |stream| {
@@ -294,8 +294,8 @@ impl Model {
         origins.any(|origin| origin.source_id == id)
     }
 
-    /// Whether a soft-deleted stream can be purged.
-    pub(crate) fn purgeable(&self, stream: &Stream) -> bool {
+    /// Whether a soft-deleted stream can be removed.
+    pub(crate) fn removable(&self, stream: &Stream) -> bool {
         stream.hidden && !self.has_forks(stream.id)
     }
 

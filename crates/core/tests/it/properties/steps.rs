@@ -32,7 +32,7 @@ pub(super) enum Step {
     SetAttributes { name: u8, some: bool },
     Read(u8),
     Wait(u16),
-    Purge,
+    Remove,
     Restart,
 }
 
@@ -109,7 +109,7 @@ fn step() -> impl Strategy<Value = Step> {
         1 => (name(), any::<bool>()).prop_map(|(name, some)| Step::SetAttributes { name, some }),
         3 => name().prop_map(Step::Read),
         2 => (0_u16..1500).prop_map(Step::Wait),
-        2 => Just(Step::Purge),
+        2 => Just(Step::Remove),
         1 => Just(Step::Restart),
     ]
 }
@@ -200,8 +200,8 @@ impl Step {
     pub(super) fn run(&self, world: &mut World) -> Option<Outcome> {
         match self {
             Self::Wait(ms) => world.advance(u64::from(*ms)),
-            Self::Purge => {
-                world.purge_all();
+            Self::Remove => {
+                world.remove_all();
             }
             Self::Restart => world.restart(),
             Self::Read(number) => {
@@ -290,7 +290,7 @@ impl Step {
                 let json = some.then_some(Bytes::from_static(b"{\"b\":2}"));
                 Command::SetAttributes(SetAttributes { name: name(number), json })
             }
-            Self::Read(_) | Self::Wait(_) | Self::Purge | Self::Restart => {
+            Self::Read(_) | Self::Wait(_) | Self::Remove | Self::Restart => {
                 unreachable!("no commands")
             }
         }

@@ -96,7 +96,7 @@ impl Session {
             "snapshot" | "delete-snapshot" => self.snapshot(verb, &mut words),
             "forks" => self.forks(&words.stream()),
             "join" | "leave" => self.live_reader(verb == "join", words.next()),
-            "purge" => format!("purged {}", self.world.purge_all()),
+            "remove" => format!("removed {}", self.world.remove_all()),
             "restart" => {
                 self.world.restart();
                 "ok".to_owned()

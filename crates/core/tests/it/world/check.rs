@@ -52,7 +52,7 @@ impl World {
             assert!(!stream.is_trimmed(), "what is discarded is covered");
         }
         assert!(
-            !stream.is_soft_deleted() || stream.has_forks() || self.purges.contains(&id),
+            !stream.is_soft_deleted() || stream.has_forks() || self.removals.contains(&id),
             "{id:?} leaks"
         );
 

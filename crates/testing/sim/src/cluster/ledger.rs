@@ -68,20 +68,20 @@ impl Term {
         }
         let (model, changes) = (RefCell::new(model), RefCell::new(changes));
         let term = Self { engine: Arc::clone(engine), model, epoch, start, changes };
-        term.follow_purges();
+        term.follow_removals();
         oracle::check_metadata(engine, &term.model.borrow())?;
         Ok(term)
     }
 
-    /// Removes the soft-deleted streams from the model that the engine has purged, as it may.
-    pub(super) fn follow_purges(&self) {
-        let purged = || {
+    /// Removes the soft-deleted streams from the model that the engine has removed, as it may.
+    pub(super) fn follow_removals(&self) {
+        let removed = || {
             let model = self.model.borrow();
-            let mut purgeable = model.streams.iter().filter(|(_, stream)| model.purgeable(stream));
-            purgeable.find(|(name, _)| self.engine.peek(name).is_none()).map(|it| it.0.clone())
+            let mut removable = model.streams.iter().filter(|(_, stream)| model.removable(stream));
+            removable.find(|(name, _)| self.engine.peek(name).is_none()).map(|it| it.0.clone())
         };
-        while let Some(name) = purged() {
-            self.push(0, self.engine.positions().1, 0, None, Change::Purged(name));
+        while let Some(name) = removed() {
+            self.push(0, self.engine.positions().1, 0, None, Change::Removed(name));
         }
     }
 

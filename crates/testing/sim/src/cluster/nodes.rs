@@ -148,7 +148,7 @@ impl Nodes {
     pub(super) fn check_data(&mut self, owner: &Process) -> Check {
         self.run_until("the end of a read", || !owner.is_reading.get())?;
         let term = owner.term();
-        term.follow_purges();
+        term.follow_removals();
         self.shared.ledger.borrow().check_complete(term)?;
         oracle::check_everything(&term.engine, &term.model.borrow())
             .map_err(|why| why.prefixed("missing"))

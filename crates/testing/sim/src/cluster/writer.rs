@@ -79,7 +79,7 @@ impl Process {
     }
 
     fn expect(&self, action: &Action) -> Expect {
-        self.term().follow_purges();
+        self.term().follow_removals();
         self.term().model.borrow().expect(action, self.engine().now(), &|_| Age::Alive)
     }
 

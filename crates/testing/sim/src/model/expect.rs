@@ -167,7 +167,7 @@ impl Model {
             Command::CountReads(..)
             | Command::Renew(_)
             | Command::Expire(_)
-            | Command::Purge(_)
+            | Command::Remove(_)
             | Command::StepClock(_)
             | Command::NoOp => {
                 unreachable!("the engine's own business")

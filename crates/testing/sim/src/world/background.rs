@@ -53,10 +53,10 @@ impl Group {
     }
 }
 
-/// The names of an expiry and of a purge among the rare events.
+/// The names of an expiry and of a removal among the rare events.
 type Cause = [&'static str; 2];
-const REQUEST: Cause = ["expired at an access", "purged with the last fork"];
-const MAINTENANCE: Cause = ["expired in the background", "purged in the background"];
+const REQUEST: Cause = ["expired at an access", "removed with the last fork"];
+const MAINTENANCE: Cause = ["expired in the background", "removed in the background"];
 
 impl World {
     pub(super) fn observe_log(&mut self) {
@@ -121,13 +121,13 @@ impl World {
         Ok(())
     }
 
-    fn check_end(&mut self, id: StreamId, [expired, purged]: Cause) -> Check<Change> {
+    fn check_end(&mut self, id: StreamId, [expired, removed]: Cause) -> Check<Change> {
         let (model, now) = (&self.history.live, self.engine().now());
         let Some((name, stream)) = model.by_id(id) else { return violation!("{id:?} ended twice") };
-        let (what, change) = if model.purgeable(stream) {
-            (purged, Change::Purged(name.clone()))
+        let (what, change) = if model.removable(stream) {
+            (removed, Change::Removed(name.clone()))
         } else if stream.hidden {
-            return violation!("{} was purged while forks need it", name.key());
+            return violation!("{} was removed while forks need it", name.key());
         } else if self.history.age(stream, now) != Age::Alive {
             (expired, Change::Expired(name.clone()))
         } else if model.is_deletion_due(name, now.node.0) {

@@ -308,7 +308,7 @@ impl World {
         }
         self.check()?;
         if let Some((name, _)) = self.history.live.streams.first_key_value() {
-            return violation!("{} was deleted and never purged", name.key());
+            return violation!("{} was deleted and never removed", name.key());
         }
         let bytes: u64 = self.log_files().iter().map(|(_, len)| len).sum();
         if bytes > 4 * self.options.log_file_bytes {
