@@ -77,8 +77,9 @@ mod tests {
         stream.retain((Offset(retained.unwrap_or(0)), Record(0)));
         stream.change_rare(|rare| {
             rare.soft_deleted = retained.is_none();
-            let fork = |&[id, start, end]: &[u64; 3]| (StreamId(id), Offset(start)..Offset(end));
-            rare.forks = forks.iter().map(fork).collect();
+            for &[id, start, end] in forks {
+                rare.forks.insert(StreamId(id), Offset(start)..Offset(end));
+            }
         });
         stream
     }

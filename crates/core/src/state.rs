@@ -19,6 +19,7 @@ use crate::values::{Provenance, PublishTimes, RuleState, StoredUsage, Subscripti
 
 mod boundary;
 mod clock;
+mod forks;
 mod image;
 mod names;
 mod slab;
@@ -30,6 +31,7 @@ pub use crate::values::{
 };
 pub(crate) use clock::step as step_clock;
 pub use clock::{CLOCK_STEPS_MAX, CLOCK_TOLERANCE_MS};
+use forks::Forks;
 pub use image::VERSION as IMAGE_VERSION;
 pub use names::{Listings, Names};
 use streams::Streams;
@@ -183,8 +185,7 @@ pub(crate) struct Rare {
     pub(crate) provenance: Option<Arc<Provenance>>,
     /// The offset at which a copy of a trimmed stream has begun.
     pub(crate) copy_start: Offset,
-    /// The live forks of this stream, and the offsets that each inherits.
-    pub(crate) forks: BTreeMap<StreamId, Range<Offset>>,
+    pub(crate) forks: Forks,
 }
 
 /// The state of one producer on one stream (`protocol.md` §8).
@@ -269,12 +270,23 @@ impl Stream {
         self.extra.as_ref().map(|extra| extra.retained).unwrap_or_default()
     }
 
-    /// Bytes stored for this stream: its own messages after the retention boundary, and the visible
-    /// snapshot. Inherited messages are not counted.
+    /// Bytes stored for this stream: the visible snapshot, and its own messages that it retains or
+    /// that its forks have inherited. The messages of its source are not counted.
     pub fn kept_bytes(&self) -> u64 {
-        let inherited = self.lineage().map_or(Offset::ZERO, |lineage| lineage.end);
-        let messages = self.tail.since(self.retained().max(inherited).min(self.tail));
-        messages + self.snapshot().map_or(0, |snapshot| snapshot.len)
+        let retained = self.own_retained_bytes();
+        let discarded = self.own_start()..Offset(self.tail.0 - retained);
+        let of_forks = self.rare().map_or(0, |rare| rare.forks.inherited_bytes(discarded));
+        retained + of_forks + self.snapshot().map_or(0, |snapshot| snapshot.len)
+    }
+
+    /// The bytes of the messages that its readers can read, without those of its source.
+    pub fn own_retained_bytes(&self) -> u64 {
+        let start = if self.is_soft_deleted() { self.tail } else { self.retained() };
+        self.tail.0.saturating_sub(start.max(self.own_start()).0)
+    }
+
+    fn own_start(&self) -> Offset {
+        self.lineage().map_or(Offset::ZERO, |lineage| lineage.end)
     }
 
     /// Whether its content type is `application/json`.
@@ -315,14 +327,14 @@ impl Stream {
     /// The live forks of this stream, with the range of offsets that each inherits: from the
     /// earliest readable offset at the time of the fork up to the fork offset.
     pub fn forks(&self) -> impl Iterator<Item = (StreamId, Range<Offset>)> {
-        let forks = self.rare().into_iter().flat_map(|rare| &rare.forks);
+        let forks = self.rare().into_iter().flat_map(|rare| rare.forks.by_id());
         forks.map(|(id, inherited)| (*id, inherited.clone()))
     }
 
     /// The forks whose ids follow `after`, each with the offset at which it leaves this stream.
     pub fn forks_after(&self, after: Option<StreamId>) -> impl Iterator<Item = (StreamId, Offset)> {
         let later = (after.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded);
-        let forks = self.rare().into_iter().flat_map(move |rare| rare.forks.range(later));
+        let forks = self.rare().into_iter().flat_map(move |rare| rare.forks.by_id().range(later));
         forks.map(|(id, inherited)| (*id, inherited.end))
     }
 
@@ -342,7 +354,7 @@ impl Stream {
 
     /// Whether any fork still needs bytes of this stream.
     pub fn has_forks(&self) -> bool {
-        self.rare().is_some_and(|rare| !rare.forks.is_empty())
+        self.rare().is_some_and(|rare| !rare.forks.by_id().is_empty())
     }
 
     /// Whether any byte of this incarnation in `start..end` can be read, or was inherited by a fork

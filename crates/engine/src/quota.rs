@@ -62,7 +62,7 @@ impl Engine {
         let stream = state.stream(receipt.stream)?;
         let replaced = stream.snapshot().map_or(0, |snapshot| snapshot.len);
         // A fork also has data of its source, which its retention does not free.
-        let own = stream.kept_bytes().saturating_sub(replaced);
+        let own = stream.own_retained_bytes();
         let covered = snapshot.offset.0.saturating_sub(stream.retained().0).min(own);
         self.refuse_snapshot_in(stream.name.bucket_str(), snapshot.len, [replaced, covered])
     }

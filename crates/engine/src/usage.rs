@@ -27,7 +27,7 @@ pub struct BucketUsage {
     pub created_at: NodeTime,
     /// Streams, including deleted ones that forks still need.
     pub streams: u64,
-    /// Retained messages and visible snapshots, in bytes.
+    /// Visible snapshots, and the messages that streams retain or forks have inherited, in bytes.
     pub stored_bytes: u64,
     /// All messages that were ever written, in bytes.
     pub appended_bytes: u64,

@@ -295,7 +295,7 @@ fn put_extra(e: &mut Encoder, extra: &Extra, rare: Option<&Rare>) {
         e.bytes(json);
     });
     e.option(rare.origin.as_ref(), put_origin);
-    e.list(rare.forks.iter(), |e, (fork, inherited)| {
+    e.list(rare.forks.by_id().iter(), |e, (fork, inherited)| {
         put_id(e, *fork);
         put_range(e, inherited);
     });

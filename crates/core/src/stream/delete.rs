@@ -112,7 +112,7 @@ impl State {
             return Effects::default();
         };
         stream.change_rare(|rare| {
-            rare.forks.remove(&fork);
+            rare.forks.remove(fork);
         });
         if stream.has_forks() {
             return Effects::default();

@@ -46,6 +46,28 @@ fn appended_bytes_stay_when_data_is_discarded_deleted_or_expired() {
 }
 
 #[test]
+fn a_source_counts_what_its_forks_have_inherited_after_a_trim_and_after_its_deletion() {
+    let mut server = Headwater::start();
+    server.text_stream("/demo/a", &["0123", "456789"]);
+    for fork in ["/demo/one", "/demo/two"] {
+        server.send(put(fork).header("Stream-Forked-From", "/demo/a")).expect(201);
+    }
+    server.send(post("/demo/a").text("xyz")).expect(204);
+    server.publish(&format!("/ds/demo/a/snapshot/{}", offset(13)), "S");
+    server.send(post("/demo/a").text("later")).expect(204);
+    for restart in RESTARTS {
+        has(&server, [3, 10 + 1 + 5, 18]);
+        restart(&mut server);
+    }
+    for (path, left) in [("/demo/a", [3, 10, 18]), ("/demo/one", [2, 10, 18])] {
+        server.send(delete(path)).expect(204);
+        has(&server, left);
+    }
+    server.send(delete("/demo/two")).expect(204);
+    has(&server, [0, 0, 18]);
+}
+
+#[test]
 fn duplicates_and_refused_appends_are_not_counted() {
     let server = Headwater::start();
     server.create("/demo/a", "text/plain", "");

@@ -127,6 +127,8 @@ pub struct Stream {
     writes: u64,
     /// The end of the messages that it shares with its source.
     inherited: u64,
+    /// The earliest offset that it could read at its creation.
+    inherited_from: u64,
     imported: bool,
     retention: rule::Retention,
     /// The last run of wake events that only other wake events have caused.
@@ -159,6 +161,7 @@ impl Stream {
             written_at: 0,
             writes: 0,
             inherited: 0,
+            inherited_from: 0,
             imported: false,
             retention: rule::Retention::default(),
             secondary: 0..0,

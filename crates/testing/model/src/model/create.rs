@@ -145,7 +145,7 @@ impl Model {
         messages.extend(cut(source, index, *sub)?);
         let mut fork = Stream::new(content_type.unwrap_or(&source.content_type));
         fork.messages = messages;
-        fork.retained = source.retained;
+        (fork.retained, fork.inherited_from) = (source.retained, source.retained);
         fork.snapshot = source.snapshot.clone().filter(|snapshot| snapshot.offset <= fork.tail());
         if fork.snapshot.is_none() && source.is_trimmed() {
             return Err(Expect::problem(409, "FORK_UNCOVERED"));

@@ -82,7 +82,22 @@ impl Model {
 
     pub(super) fn used_bytes(&self, bucket: &str) -> u64 {
         let streams = self.streams.iter().filter(|(key, _)| key.0 == bucket);
-        streams.map(|(_, stream)| stream.own_bytes() + stream.snapshot_bytes()).sum()
+        streams.map(|(_, stream)| self.kept_bytes(stream) + stream.snapshot_bytes()).sum()
+    }
+
+    /// A stream's own messages that it retains, or that any of its forks has inherited.
+    fn kept_bytes(&self, stream: &Stream) -> u64 {
+        let forks = self.streams.values().filter(|fork| fork.parent == Some(stream.id));
+        let mut kept: Vec<_> = forks.map(|fork| fork.inherited_from..fork.inherited).collect();
+        kept.extend((!stream.deleted).then(|| stream.retained..stream.tail()));
+        let (mut start, mut bytes) = (0, 0);
+        for len in stream.messages.iter().map(|message| message.len() as u64) {
+            if start >= stream.inherited && kept.iter().any(|range| range.contains(&start)) {
+                bytes += len;
+            }
+            start += len;
+        }
+        bytes
     }
 
     pub(super) fn free_bytes(&self, bucket: &str) -> u64 {

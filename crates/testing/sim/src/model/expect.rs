@@ -257,6 +257,7 @@ impl Model {
             renewed: at,
             origin: None,
             inherited: 0,
+            first_inherited: 0,
             provenance: create.copy.provenance.clone(),
             rule: create.rule.unwrap_or_else(|| self.default_rule(&create.name.bucket())),
             times: Times::default(),
@@ -325,7 +326,7 @@ impl Model {
         };
         stream.content = source.content.clone();
         stream.life = source.life;
-        stream.inherited = cut;
+        (stream.first_inherited, stream.inherited) = (source.first, cut);
         stream.provenance.is_imported |= source.provenance.is_imported;
         stream.messages = source.messages[..cut].to_vec();
         stream.origin = Some(Origin {

@@ -87,7 +87,18 @@ impl Model {
 
     pub(crate) fn bytes_in(&self, bucket: &BucketId) -> u64 {
         let here = self.streams.iter().filter(|(name, _)| name.bucket_str() == bucket.as_str());
-        here.map(|(_, stream)| stream.own_bytes() + stream.snapshot_bytes()).sum()
+        here.map(|(_, stream)| self.kept_bytes(stream) + stream.snapshot_bytes()).sum()
+    }
+
+    /// A stream's own messages that it retains, or that any of its forks has inherited.
+    fn kept_bytes(&self, stream: &Stream) -> u64 {
+        let is_fork = |it: &&Stream| it.origin.as_ref().is_some_and(|of| of.source_id == stream.id);
+        let forks = self.streams.values().filter(is_fork);
+        let mut kept: Vec<_> = forks.map(|fork| fork.first_inherited..fork.inherited).collect();
+        kept.extend((!stream.hidden).then(|| stream.first..stream.next()));
+        let own = stream.messages.iter().enumerate().skip(stream.inherited);
+        let counted = own.filter(|(record, _)| kept.iter().any(|range| range.contains(record)));
+        counted.map(|(_, message)| message.len() as u64).sum()
     }
 }
 
