@@ -12,6 +12,7 @@ use parking_lot::Mutex;
 
 use crate::background_file::BackgroundFile;
 use crate::mirror::Mirror;
+use crate::open_blobs::OpenBlobs;
 use crate::replay_backlog::ReplayBacklog;
 use crate::space::{Space, Use};
 
@@ -26,6 +27,7 @@ pub struct Blobs {
     space: Arc<Space>,
     /// Files that could not be removed yet.
     leftover: Mutex<Vec<String>>,
+    open: Mutex<OpenBlobs>,
 }
 
 /// A blob that is being written. Dropping it before it is finished removes the file.
@@ -46,7 +48,7 @@ impl Blobs {
         log: Arc<ReplayBacklog>,
         space: Arc<Space>,
     ) -> Self {
-        Self { disk, mirror, log, space, leftover: Mutex::default() }
+        Self { disk, mirror, log, space, leftover: Mutex::default(), open: Mutex::default() }
     }
 
     /// Starts a blob.
@@ -72,7 +74,21 @@ impl Blobs {
             std::io::ErrorKind::NotFound => Error::corrupt(&path, 0, "the blob is missing"),
             _ => Error::io(&path, "opening a blob", error),
         })?;
+        let file = self.open.lock().track(id, file);
         BlobReader::load(id, file)
+    }
+
+    /// Whether no reader is left of the blobs that were removed before the first call with `mark`.
+    /// Unless it `waits_for_readers`, their further reads fail.
+    pub(crate) fn close_removed(&self, mark: u64, waits_for_readers: bool) -> Result<bool> {
+        let unchecked = self.open.lock().unchecked(mark);
+        if let Some(mut removed) = unchecked {
+            let existing = if removed.is_empty() { Vec::new() } else { self.list()? };
+            removed.retain(|id| existing.binary_search(id).is_err());
+            removed.sort_unstable();
+            self.open.lock().await_removed(mark, &removed);
+        }
+        Ok(self.open.lock().close_awaited(waits_for_readers))
     }
 
     /// Removes a blob, if it exists.

@@ -21,6 +21,7 @@ mod location;
 mod log;
 mod lru;
 mod mirror;
+mod open_blobs;
 mod read;
 mod recovery;
 mod replay_backlog;

@@ -161,6 +161,9 @@ impl<T: Send> Store<T> {
         mark: u64,
         waits_for_readers: bool,
     ) -> Result<Option<Vec<String>>> {
+        if !self.blobs.close_removed(mark, waits_for_readers)? {
+            return Ok(None);
+        }
         let mut state = self.manifest_state();
         if !waits_for_readers {
             self.epochs.end_reader_holds(mark);
@@ -175,7 +178,7 @@ impl<T: Send> Store<T> {
         for path in self.blobs.take_leftover() {
             self.remove(&mut state, path);
         }
-        let mut failed = Vec::from_iter(state.leftover.iter().cloned());
+        let mut failed: Vec<_> = state.leftover.iter().cloned().collect();
         if let Some(rewrite) = state.compacting.rewrite.take() {
             let unreadable = rewrite.files_left(&state.manifest).into_iter().map(|(file, _)| file);
             failed.extend(unreadable.chain(rewrite.skipped).map(FileRef::path));

@@ -15,8 +15,8 @@ use crate::support::*;
 
 const DIRS: [&str; 5] = ["log", "segment", "checkpoint", "blob", "cut"];
 
-fn path(version: u32) -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/golden/v{version}"))
+fn path(folder: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden").join(folder)
 }
 
 pub(crate) fn options() -> Options {
@@ -75,8 +75,12 @@ fn regroup(store: &TestStore) {
 }
 
 pub(crate) fn load(version: u32) -> MemDisk {
+    load_folder(&format!("v{version}"))
+}
+
+pub(crate) fn load_folder(folder: &str) -> MemDisk {
     let disk = MemDisk::new();
-    let path = path(version);
+    let path = path(folder);
     for dir in ["", "log", "segment", "checkpoint", "blob", "cut"] {
         let Ok(entries) = fs::read_dir(path.join(dir)) else { continue };
         disk.create_dir(dir).unwrap();
@@ -102,8 +106,8 @@ fn version_1_opens() {
 }
 
 #[test]
-fn versions_2_to_6_open() {
-    for version in 2..=6 {
+fn versions_2_to_7_open() {
+    for version in 2..=7 {
         opens_with_segments(version);
     }
 }
@@ -125,7 +129,7 @@ fn opening_an_older_directory_upgrades_its_manifest() {
     drop(open_with(&disk, 3, options()).unwrap());
     let mut version = [0; 4];
     disk.open("MANIFEST").unwrap().read_at(&mut version, 8).unwrap();
-    assert_eq!(u32::from_le_bytes(version), 6);
+    assert_eq!(u32::from_le_bytes(version), 7);
 }
 
 fn opens(version: u32) -> (Arc<TestStore>, Recorder) {
@@ -142,21 +146,27 @@ fn opens(version: u32) -> (Arc<TestStore>, Recorder) {
 }
 
 #[test]
-fn the_writer_still_writes_version_6() {
-    let written = example(6).0.contents();
+fn the_writer_still_writes_version_7() {
+    assert_is_golden(&example(7).0, "v7");
+}
+
+/// Compares a disk with a golden directory, which `GOLDEN=write` writes first.
+pub(crate) fn assert_is_golden(disk: &MemDisk, folder: &str) {
+    let written = disk.contents();
     if std::env::var("GOLDEN").is_ok_and(|value| value == "write") {
         for dir in DIRS {
-            fs::create_dir_all(path(6).join(dir)).unwrap();
+            fs::create_dir_all(path(folder).join(dir)).unwrap();
         }
         for (name, bytes) in &written {
-            fs::write(path(6).join(name), bytes).unwrap();
+            fs::write(path(folder).join(name), bytes).unwrap();
         }
     }
-    for ((name, golden), (other, bytes)) in load(6).contents().iter().zip(&written) {
+    let golden = load_folder(folder).contents();
+    for ((name, golden), (other, bytes)) in golden.iter().zip(&written) {
         assert_eq!(name, other);
         assert!(golden == bytes, "{name} is written differently");
     }
-    assert_eq!(load(6).contents().len(), written.len());
+    assert_eq!(golden.len(), written.len());
 }
 
 /// Changes one byte; the checksum over the `covered` bytes that end just before the last four is
@@ -184,7 +194,7 @@ fn refused(disk: &MemDisk) -> Error {
 
 #[test]
 fn a_newer_version_is_refused_and_left_untouched() {
-    let golden = load(6);
+    let golden = load(7);
     let newest = format!("log/{}", golden.list("log").unwrap().last().unwrap());
     let versions = golden.contents().into_iter().filter_map(|(name, bytes)| {
         let dir = name.split('/').next().unwrap().to_owned();

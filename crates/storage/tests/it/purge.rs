@@ -2,10 +2,13 @@
 
 use std::ops::Range;
 
-use headwater_core::ids::{NodeTime, Offset, StreamId};
-use headwater_storage::{Kind, LogFileEnd, MemDisk, NeededData, Options, RewriteProgress};
+use headwater_core::ids::{BlobId, NodeTime, Offset, StreamId};
+use headwater_storage::{
+    Deletions, Kind, LogFileEnd, MemDisk, NeededData, Options, RewriteProgress, StoredPurge,
+};
 use headwater_testkit::Rng;
 
+use crate::golden;
 use crate::support::*;
 
 const MESSAGE_BYTES: u64 = 40;
@@ -142,4 +145,53 @@ fn after_the_deadline_a_reader_of_deleted_data_fails_and_one_of_live_data_goes_o
     assert_eq!(chunks(&mut deleted).unwrap_err().kind, Kind::Corrupt);
     let rest = middle.plus(first.bytes.len() as u64);
     check_range(&mut live, world.model.messages(id()), rest, tail).unwrap();
+}
+
+#[test]
+fn a_purge_waits_for_readers_of_earlier_removed_blobs_and_closes_these_at_the_deadline() {
+    let mut world = World::new();
+    let (store, _) = open_with(&world.disk, 1, small()).unwrap();
+    world.append(&store, 1);
+    let [slow, finishing, removed_later, live] = [1, 2, 3, 4].map(|no| {
+        let mut writer = store.blobs().create(BlobId(no)).unwrap();
+        writer.write(b"a snapshot").unwrap();
+        writer.finish().unwrap();
+        store.blobs().open(BlobId(no)).unwrap()
+    });
+    store.blobs().remove(BlobId(1)).unwrap();
+    store.blobs().remove(BlobId(2)).unwrap();
+    let mark = world.rewrite(&store);
+    assert_eq!(store.remove_replaced(mark, true).unwrap(), None);
+    assert_eq!(finishing.read(0, 100).unwrap(), &b"a snapshot"[..]);
+    drop(finishing);
+    store.blobs().remove(BlobId(3)).unwrap();
+    assert_eq!(store.remove_replaced(mark, true).unwrap(), None);
+
+    assert_eq!(store.remove_replaced(mark, false).unwrap(), Some(Vec::new()));
+    assert!(slow.read(0, 100).is_err());
+    assert!(removed_later.read(0, 100).is_ok() && live.read(0, 100).is_ok());
+
+    let mark = world.rewrite(&store);
+    assert_eq!(store.remove_replaced(mark, true).unwrap(), None);
+    drop(removed_later);
+    assert_eq!(store.remove_replaced(mark, true).unwrap(), Some(Vec::new()));
+}
+
+#[test]
+fn the_golden_directory_with_gaps_and_deletions_is_still_written_and_opens() {
+    let mut world = World::new();
+    let (store, _) = open_with(&world.disk, 1, golden::options()).unwrap();
+    world.append(&store, 20);
+    world.is_needed.iter_mut().step_by(3).for_each(|is_needed| *is_needed = false);
+    let mark = world.rewrite(&store);
+    store.remove_replaced(mark, true).unwrap();
+    let in_store = vec![StoredPurge { oldest: NodeTime(700), epoch: 3 }];
+    let deletions = Deletions { oldest: Some(NodeTime(900)), in_store };
+    store.save_deletions(deletions.clone()).unwrap();
+    golden::assert_is_golden(&world.disk, "v7-purged");
+
+    world.disk = golden::load_folder("v7-purged");
+    let (store, _) = open_with(&world.disk, 2, golden::options()).unwrap();
+    world.check(&store);
+    assert_eq!(store.deletions(), deletions);
 }

@@ -308,7 +308,7 @@ pub(crate) async fn delete(app: &Arc<App>, stream_ref: StreamRef, at: String) ->
 
 impl App {
     /// Opens the body of the snapshot in `metadata`. `None` if it was superseded and its body
-    /// deleted. An open body stays readable after that.
+    /// deleted. An open body stays readable until a purge.
     pub(crate) async fn open_blob(
         &self,
         metadata: &StreamMetadata,
