@@ -1,5 +1,6 @@
 //! `headwater limits`: shows and changes the limits of a bucket.
 
+use std::fmt::Display;
 use std::str::FromStr;
 
 use clap::ArgGroup;
@@ -69,7 +70,7 @@ struct Set {
     #[arg(long, value_name = "SIZE", group = "values")]
     max_bytes: Option<OrDefault<SizeArg>>,
 
-    /// Requests per second, of all clients together.
+    /// Requests per second, of all clients together. `default` also resets the burst.
     #[arg(long, value_name = "COUNT", group = "values")]
     max_request_rate: Option<OrDefault<u64>>,
 
@@ -93,11 +94,12 @@ struct Set {
 #[derive(Debug, Clone, Copy)]
 struct OrDefault<T>(Option<T>);
 
-impl<T: FromStr> FromStr for OrDefault<T> {
-    type Err = T::Err;
+impl<T: FromStr<Err: Display>> FromStr for OrDefault<T> {
+    type Err = String;
 
-    fn from_str(text: &str) -> Result<Self, T::Err> {
-        (text != "default").then(|| text.parse()).transpose().map(Self)
+    fn from_str(text: &str) -> Result<Self, String> {
+        let value = (text != "default").then(|| text.parse()).transpose();
+        value.map(Self).map_err(|error| format!("{error}; expected a number or `default`"))
     }
 }
 
@@ -161,11 +163,13 @@ impl Bucket {
 
 impl Set {
     fn changes(&self) -> Value {
+        // A burst needs a rate.
+        let reset_rate = self.max_request_rate.filter(|rate| rate.0.is_none());
         let values = [
             self.max_streams,
             self.max_bytes.map(|size| OrDefault(size.0.map(|size| size.0))),
             self.max_request_rate,
-            self.max_request_burst,
+            self.max_request_burst.or(reset_rate),
             self.max_live_readers,
             self.max_subscriptions,
         ];

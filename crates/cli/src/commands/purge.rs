@@ -110,7 +110,11 @@ struct Progress(Option<(String, Instant)>);
 impl Progress {
     /// Prints the phase if it is new, or was printed a while ago. Returns whether it is new.
     fn report(&mut self, status: &Value, is_in_files: bool) -> bool {
-        let phase = if is_in_files { status["phase"].as_str().unwrap_or("") } else { "store" };
+        let phase = match (is_in_files, number(&status["store_keeps_ms"])) {
+            (true, _) => status["phase"].as_str().unwrap_or(""),
+            (false, 0) => "delete",
+            (false, _) => "store",
+        };
         let interval = if is_in_files { REPORT_INTERVAL } else { STORE_REPORT_INTERVAL };
         let printed_at = self.0.as_ref().filter(|(last, _)| last == phase).map(|(_, at)| *at);
         if printed_at.is_none_or(|at| at.elapsed() >= interval) {
@@ -123,17 +127,19 @@ impl Progress {
 
 fn describe(phase: &str, status: &Value) -> String {
     let bytes = |name: &str| HumanBytes(number(&status[name]));
-    match (phase, Duration::from_millis(number(&status["store_keeps_ms"]))) {
-        ("log", _) => "ending the log file; this needs disk space for the next one".to_owned(),
-        ("checkpoint", _) => "writing a checkpoint".to_owned(),
-        ("rewrite", _) => {
+    match phase {
+        "log" => "beginning a new log file".to_owned(),
+        "checkpoint" => "writing a checkpoint".to_owned(),
+        "rewrite" => {
             format!("rewriting files: {} of {}", bytes("done_bytes"), bytes("total_bytes"))
         }
-        ("store", Duration::ZERO) => "deleting the replaced objects in the store".to_owned(),
-        ("store", left) => format!(
+        "delete" => "deleting the replaced objects in the store; if the store refuses that, the \
+                     owner's log has the reason"
+            .to_owned(),
+        "store" => format!(
             "the object store keeps the replaced objects for restores to a point in time \
              (--store-delete-after): about {} left",
-            HumanDuration(left)
+            HumanDuration(Duration::from_millis(number(&status["store_keeps_ms"])))
         ),
         _ => "removing the replaced files".to_owned(),
     }

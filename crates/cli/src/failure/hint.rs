@@ -186,8 +186,11 @@ fn advice(code: &str) -> Option<&'static str> {
 /// The hint for a status whose error code has none.
 fn for_status(status: StatusCode) -> Option<&'static str> {
     match status {
-        StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN => {
+        StatusCode::UNAUTHORIZED => {
             Some("set STREAM_AUTH or --auth to the Authorization header, like \"Bearer TOKEN\"")
+        }
+        StatusCode::FORBIDDEN => {
+            Some("set STREAM_AUTH or --auth to a credential whose scopes allow this")
         }
         StatusCode::INSUFFICIENT_STORAGE => {
             Some("the server's disk is full and nothing was changed; deletes still work")

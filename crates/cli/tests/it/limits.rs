@@ -20,6 +20,10 @@ fn limits_are_set_one_by_one_shown_and_reset() {
     server.run(&["limits", "set", "demo", "--max-streams=default"]).ok();
     server.run(&["create", "demo/a"]).ok();
 
+    server.run(&["limits", "set", "demo", "--max-request-rate=99", "--max-request-burst=9"]).ok();
+    let set = server.json(&["limits", "set", "demo", "--max-request-rate=default"]);
+    assert_eq!(set["max_request_burst"], Value::Null);
+
     server.run(&["limits", "reset", "demo"]).ok();
     assert_eq!(server.json(&["limits", "show", "demo"])["max_bytes"], Value::Null);
     server.run(&["limits", "set", "demo"]).fails_with(2);

@@ -17,7 +17,7 @@ pub(crate) fn set(
     let before = view.shard(bucket.shard())?.bucket(bucket)?.limits();
     let limits = before.with(changes.iter().copied());
     if limits.get(Limit::RequestBurst).is_some() && limits.rate().is_none() {
-        let detail = "max_request_burst needs max_request_rate";
+        let detail = "max_request_burst needs max_request_rate: set both, or reset both";
         return Err(Refusal::from(Invalid::new(code::INVALID_REQUEST, detail)).into());
     }
     if limits == before {

@@ -34,7 +34,7 @@ fn change(name: &str, value: &Value) -> Result<(Limit, Option<u64>), Invalid> {
         _ if value.is_null() => Ok((limit, None)),
         _ => Err(invalid(format!(
             "{name} must be an integer from {min} to {max}, or null for the default, got {}",
-            shown(value.to_string())
+            value.as_str().map_or_else(|| shown(value.to_string()), shown)
         ))),
     }
 }
