@@ -28,6 +28,7 @@ export function AuditLog() {
             <input
               type="search"
               name="of"
+              size={24}
               aria-label={FILTER_LABEL}
               placeholder={FILTER_LABEL}
               autocomplete="off"
@@ -80,7 +81,7 @@ const details = (it: AuditRecord) =>
     ([name, value]) =>
       value !== undefined && (
         <div key={name}>
-          <span class="soft">{name}</span> {words([value].flat().join(" "))}
+          <span class="soft">{name}</span> {words([value ?? "default"].flat().join(" "))}
         </div>
       ),
   )

@@ -1,3 +1,4 @@
+import { decode } from "../api/paths"
 import { usePermissions } from "../api/permissions"
 import { usePolled } from "../api/polling"
 import { request } from "../api/session"
@@ -11,7 +12,7 @@ import { Refused } from "./refused"
 const FORKS_SHOWN = 100
 
 const FORK_COLUMNS: Column<ForkHold>[] = [
-  { title: "Source", cell: (hold) => <Name text={hold.path} /> },
+  { title: "Source", cell: (hold) => <Name text={decode(hold.path)} /> },
   { title: "Is", cell: (hold) => (hold.deleted ? "deleted" : "trimmed") },
   { title: "Kept", class: "num", cell: (hold) => bytes(hold.bytes) },
 ]
@@ -37,7 +38,7 @@ export function Erasure() {
 function State(status: PurgeStatus) {
   const { oldest_deletion_age_ms: age, deadline_ms: deadline, failed_files: failed } = status
   const pairs = {
-    "Oldest deletion": age === null ? "All deletions are erased" : `${duration(age)} ago`,
+    "Oldest deletion": age === null ? "Nothing waits for a purge" : `${duration(age)} ago`,
     "Erased within": duration(deadline),
     Late: age !== null && age > deadline && <Alert text={`by ${duration(age - deadline)}`} />,
     Purge: phaseOf(status),
