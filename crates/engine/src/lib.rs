@@ -113,8 +113,8 @@ pub struct Engine {
     pending_checkpoint: Mutex<Option<PendingCheckpoint>>,
     expiry: Expiry,
     purges: purge::Purges,
-    /// Until this node time, in milliseconds, expiry and removals are paused after a failure for lack
-    /// of disk space.
+    /// Until this node time, in milliseconds, expiry and removals are paused after a failure for
+    /// lack of disk space.
     rests_until: AtomicU64,
     /// The number of streams at the last checkpoint, or at the start.
     checkpointed_streams: AtomicU64,

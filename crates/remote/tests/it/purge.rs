@@ -7,7 +7,7 @@ use headwater_storage::{Disk, MemDisk};
 
 use crate::support::{AWAY, History, World, settings};
 
-const DELAY: Duration = Duration::from_secs(60);
+const DELAY: Duration = Duration::from_mins(1);
 
 fn cached(disk: &MemDisk, kind: &str) -> usize {
     disk.list("block").unwrap().iter().filter(|name| name.starts_with(kind)).count()

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use crate::http::App;
 use crate::http::access::admission::readable_path;
-use crate::http::response::respond::{self, Answer};
+use crate::http::response::respond::{self, Answer, Reply};
 
 /// `GET /-/purge`. An owner without a lease could call something erased that its successor keeps.
 pub(crate) async fn status(app: &App) -> Answer {
@@ -19,11 +19,11 @@ pub(crate) async fn status(app: &App) -> Answer {
 }
 
 /// `POST /-/purge`. The purge goes on after the response.
-pub(crate) fn start(app: &App) -> Answer {
+pub(crate) fn start(app: &App) -> Reply {
     let requested_at = app.engine.request_purge();
     let mut status = to_json(&app.engine.purge_status());
     status["requested_at_ms"] = requested_at.0.into();
-    Ok(respond::json(StatusCode::ACCEPTED, &status))
+    respond::json(StatusCode::ACCEPTED, &status)
 }
 
 /// `GET /-/purge/forks`.

@@ -153,7 +153,7 @@ pub(super) const ROUTES: &[Route] = &[
         permission: Permission::Node(Action::Admin),
         audit_log: Recorded::As("purge"),
         latency: LatencyClass::Other,
-        handler: Handler::Server(|call| Box::pin(ready(purge::start(call.app)))),
+        handler: Handler::Server(|call| Box::pin(ready(Ok(purge::start(call.app))))),
         docs: Docs {
             id: "Purge",
             summary: "Begin to erase all deleted data now",
