@@ -49,9 +49,8 @@ class Customers(Terminal):
         exported = self.work / "acme-export/streams/chat-1.ndjson"
         self.assertEqual(exported.read_text(), MESSAGE + "\n")
 
-        *delete, purge = erase
-        for command in delete:
-            self.type(command)
+        delete, purge = erase
+        self.type(delete)
         self.assertTrue(self.files_with("Elm Street") and self.files_with("chat-1"))
         self.type(purge)
         self.assertEqual(self.files_with("Elm Street") + self.files_with("chat-1"), [])
