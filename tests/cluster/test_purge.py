@@ -156,7 +156,7 @@ class Holds(PurgeTest):
         self.fill(node, "a")
         node.ask("DELETE", "/demo/a")
         for _ in range(2):
-            wait_until("the store", lambda: fields(self.purge(node, "--status"))["phase"] == "store")
+            wait_until("store", lambda: fields(self.purge(node, "--status"))["phase"] == "store")
             status = fields(self.purge(node, "--status"))
             self.assertGreater(status["store_keeps_ms"], 3_000_000)
             self.assertGreater(status["deadline_ms"], 3_600_000)
