@@ -190,7 +190,10 @@ class Holds(PurgeTest):
         kept = set((self.folder / "a/segment").iterdir())
         self.fill(node, "b")
         self.purge(node)
+        before = set((self.folder / "a/segment").iterdir())
+        self.assertLess(kept, before)
         node.ask("DELETE", "/demo/b")
         self.purge(node)
-        self.assertEqual(set((self.folder / "a/segment").iterdir()), kept)
+        # The records of the audit log are in new segments.
+        self.assertEqual(set((self.folder / "a/segment").iterdir()) & before, kept)
         self.assertEqual(read_all(node, "/demo/a"), b"mark-message-00001")
