@@ -18,17 +18,19 @@ ZSTD.ZSTD_findFrameCompressedSize.restype = ZSTD.ZSTD_decompress.restype = ctype
 
 
 def marks_in(content):
-    """The marks in the bytes of a file or an object, also those in its compressed pages."""
-    pages, page = [content], ctypes.create_string_buffer(PAGE_BYTES)
+    """The marks in the bytes of a file or an object, with its pages decompressed. In compressed
+    bytes, the pieces of several marks can look like another mark."""
+    texts, page, position = [], ctypes.create_string_buffer(PAGE_BYTES), 0
     for frame in ZSTD_FRAME.finditer(content):
         rest = content[frame.start() : frame.start() + 2 * PAGE_BYTES]
-        size = ZSTD.ZSTD_findFrameCompressedSize(rest, ctypes.c_size_t(len(rest)))
+        stored = ZSTD.ZSTD_findFrameCompressedSize(rest, ctypes.c_size_t(len(rest)))
+        size = stored > 0 and ZSTD.ZSTD_decompress(
+            page, ctypes.c_size_t(PAGE_BYTES), rest, ctypes.c_size_t(stored)
+        )
         if size > 0:
-            size = ZSTD.ZSTD_decompress(
-                page, ctypes.c_size_t(PAGE_BYTES), rest, ctypes.c_size_t(size)
-            )
-            pages.append(page.raw[: max(size, 0)])
-    return {mark.decode() for text in pages for mark in MARK.findall(text)}
+            texts += [content[position : frame.start()], page.raw[:size]]
+            position = frame.start() + stored
+    return {mark.decode() for text in [*texts, content[position:]] for mark in MARK.findall(text)}
 
 
 def files(folder):
