@@ -292,15 +292,11 @@ class Faults(ToolsTest):
         def replace_snapshot():
             node.ask("PUT", f"/demo/a/snapshot/{tail:020}", b"newer")
 
-        def is_first_log_file_freed():
-            # One delete may come at a time at which compaction finds too little to free.
-            node.ask("DELETE", "/demo/a")
-            self.fill(node)
-            first = ["inspect", "log", f"{self.url}/log/{1:010}.log"]
-            return self.headwater(*first).returncode == USAGE
-
         def free_the_first_log_file():
-            wait_until("the removal", is_first_log_file_freed)
+            node.ask("DELETE", "/demo/a")
+            self.assertEqual(node.ask("POST", "/-/purge").status, 202)
+            first = ["inspect", "log", f"{self.url}/log/{1:010}.log"]
+            wait_until("the removal", lambda: self.headwater(*first).returncode == USAGE)
 
         outdated = {"code": UNAVAILABLE, "says": "--store-delete-after"}
         verify("/body/", replace_body)
