@@ -25,8 +25,8 @@ class Operator(Terminal):
         self.assert_all_blocks_are("docs/metrics.md", ["OTEL_"])
         self.assert_all_blocks_are("docs/cli.md", [
             "headwater dev", "headwater create demo/events", "echo ", "headwater bucket create",
-            "headwater changes", "headwater create demo/wakes", "headwater import",
-            "headwater generate", "headwater bench append"])
+            "headwater purge", "headwater changes", "headwater create demo/wakes",
+            "headwater import", "headwater generate", "headwater bench append"])
 
     def test_serving_https_with_a_certificate_from_files(self):
         maker = self.leave_open("headwater dev --tls --listen 127.0.0.1:0 --data-dir own", "listen")
@@ -121,6 +121,13 @@ class Operator(Terminal):
         _, limits, usage, _ = map(self.type, block("docs/limits.md", "headwater limits set"))
         self.assertIn("max_streams\t1000\t-\n", limits)
         self.assertIn('"appended_bytes":0', usage)
+
+    def test_erasure(self):
+        self.leave_open("headwater dev", "listening on")
+        self.type("headwater create demo/events")
+        self.type("headwater delete demo/events --yes")
+        _, status = map(self.type, block("docs/cli.md", "headwater purge"))
+        self.assertIn("oldest_deletion_age_ms\t-\n", status)
 
     def test_changes(self):
         self.leave_open("headwater dev", "listening on")
