@@ -270,25 +270,6 @@ impl Stream {
         self.extra.as_ref().map(|extra| extra.retained).unwrap_or_default()
     }
 
-    /// Bytes stored for this stream: the visible snapshot, and its own messages that it retains or
-    /// that its forks have inherited. The messages of its source are not counted.
-    pub fn kept_bytes(&self) -> u64 {
-        let retained = self.own_retained_bytes();
-        let discarded = self.own_start()..Offset(self.tail.0 - retained);
-        let of_forks = self.rare().map_or(0, |rare| rare.forks.inherited_bytes(discarded));
-        retained + of_forks + self.snapshot().map_or(0, |snapshot| snapshot.len)
-    }
-
-    /// The bytes of the messages that its readers can read, without those of its source.
-    pub fn own_retained_bytes(&self) -> u64 {
-        let start = if self.is_soft_deleted() { self.tail } else { self.retained() };
-        self.tail.0.saturating_sub(start.max(self.own_start()).0)
-    }
-
-    fn own_start(&self) -> Offset {
-        self.lineage().map_or(Offset::ZERO, |lineage| lineage.end)
-    }
-
     /// Whether its content type is `application/json`.
     pub fn is_json(&self) -> bool {
         self.content.mode() == Mode::Json

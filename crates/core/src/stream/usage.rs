@@ -2,10 +2,12 @@
 //! from its offsets, so an append stores nothing more. The group that removes a stream adds them
 //! to its bucket. The base namespace has no usage.
 
+use std::ops::Range;
+
 use crate::decision::{Decision, Receipt, Undecided};
 use crate::entry::{Effects, Entry};
 use crate::ids::{BucketId, Offset};
-use crate::state::{State, Stream, View};
+use crate::state::{Rare, State, Stream, View};
 use crate::values::StoredUsage;
 
 /// Records bytes that were sent to readers.
@@ -38,6 +40,26 @@ impl Stream {
     pub fn appended_bytes(&self) -> u64 {
         let copied = || self.rare().map_or(Offset::ZERO, |rare| rare.copy_start);
         self.tail.0.saturating_sub(self.lineage().map_or_else(copied, |lineage| lineage.end).0)
+    }
+
+    /// Bytes stored for this stream: the visible snapshot, and its own messages that it retains or
+    /// that its forks have inherited. The messages of its source are not counted.
+    pub fn kept_bytes(&self) -> u64 {
+        let of_forks = |rare: &Rare| rare.forks.inherited_bytes(self.own_discarded());
+        let snapshot = self.snapshot().map_or(0, |snapshot| snapshot.len);
+        self.own_retained_bytes() + self.rare().map_or(0, of_forks) + snapshot
+    }
+
+    /// The bytes of the messages that its readers can read, without those of its source.
+    pub fn own_retained_bytes(&self) -> u64 {
+        self.tail.0.saturating_sub(self.own_discarded().end.0)
+    }
+
+    /// The offsets of the messages that only its forks can read, without those of its source.
+    pub fn own_discarded(&self) -> Range<Offset> {
+        let start = self.lineage().map_or(Offset::ZERO, |lineage| lineage.end);
+        let end = if self.is_soft_deleted() { self.tail } else { self.retained() };
+        start..end.max(start)
     }
 }
 

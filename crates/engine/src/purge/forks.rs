@@ -1,6 +1,6 @@
 //! The deleted data that no purge can erase, because forks have inherited it.
 
-use headwater_core::ids::{Offset, StreamName};
+use headwater_core::ids::StreamName;
 use headwater_core::state::Stream;
 
 use crate::{DurableResult, Engine};
@@ -31,12 +31,8 @@ impl Engine {
     pub fn scan_fork_holds(&self, limit: usize) -> DurableResult<ForkHolds> {
         let mut holds = ForkHolds::default();
         for shard in &self.shards {
-            let source = |stream: &Stream| {
-                let is_deleted = stream.is_soft_deleted();
-                let end = if is_deleted { stream.tail } else { stream.retained() };
-                let start = stream.lineage().map_or(Offset::ZERO, |lineage| lineage.end);
-                (stream.id, stream.name.clone(), is_deleted, start..end.max(start))
-            };
+            let source =
+                |it: &Stream| (it.id, it.name.clone(), it.is_soft_deleted(), it.own_discarded());
             let shard = shard.lock();
             let sources = shard.state.streams_unsorted().filter(|it| it.has_forks()).map(source);
             let sources: Vec<_> = sources.collect();
