@@ -129,7 +129,10 @@ fn max_bytes_counts_existing_data_and_applies_only_to_its_bucket() {
             refused(server.send(write), 507, "BUCKET_BYTES_LIMIT", ("max_bytes", 10));
         }
         let results = server.send(multi_append(&["b"])).expect(200).value();
-        has_members(&results["results"][0], &json!({ "status": 507, "limit_name": "max_bytes" }));
+        let frames = server.send(post("/demo/a/append-batch").text("\0\0\0\x01x")).value();
+        for result in [&results["results"][0], &frames[0]] {
+            has_members(result, &json!({ "status": 507, "limit_name": "max_bytes" }));
+        }
         restart(&mut server);
     }
     server.send(put("/other")).expect(201);

@@ -18,6 +18,7 @@ use tokio::time::Instant;
 use super::append::read_body;
 use crate::http::request::body::{BufferedBody, RequestBody};
 use crate::http::request::head::check_encoding;
+use crate::http::response::failure::limit_name;
 use crate::http::response::respond::{self, Answer, Reply};
 use crate::http::{App, StreamRef};
 
@@ -114,6 +115,8 @@ struct Report {
     code: Option<&'static str>,
     #[serde(skip_serializing_if = "Option::is_none")]
     error: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    limit_name: Option<&'static str>,
     #[serde(serialize_with = "as_text")]
     stream_next_offset: Offset,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -144,6 +147,7 @@ impl Report {
                 status: 204,
                 code: None,
                 error: None,
+                limit_name: None,
                 stream_next_offset: receipt.next_offset,
                 stream_record_start: receipt.records.map(|(start, _)| start.0),
                 stream_record_next: receipt.records.map(|(_, next)| next.0),
@@ -158,7 +162,7 @@ impl Report {
                     Refusal::StreamClosed { tail } => {
                         Self { stream_next_offset: tail, stream_closed: true, ..report }
                     }
-                    _ => report,
+                    _ => Self { limit_name: limit_name(&refusal), ..report },
                 }
             }
         }
@@ -175,6 +179,7 @@ impl Report {
             status,
             code: Some(code),
             error: Some(error),
+            limit_name: None,
             stream_next_offset: tail,
             stream_record_start: None,
             stream_record_next: None,

@@ -291,8 +291,8 @@ impl Failure {
                 let mut problem =
                     Problem::new(code.status, code.code, code.title, refusal.to_string());
                 problem.limit = refusal.limit();
-                if let Some(setting) = setting(&refusal) {
-                    problem.extra.push((LIMIT_NAME, setting.into()));
+                if let Some(name) = limit_name(&refusal) {
+                    problem.extra.push((LIMIT_NAME, name.into()));
                 }
                 if let Refusal::Subscription(refusal) = &refusal
                     && let SubscriptionRefusal::Claimed { holder, generation } = &**refusal
@@ -363,7 +363,7 @@ pub(crate) fn is_limit(problem: &Problem) -> bool {
 }
 
 /// The setting, or the limit of the bucket, that raises the limit of a refusal.
-fn setting(refusal: &Refusal) -> Option<&'static str> {
+pub(crate) fn limit_name(refusal: &Refusal) -> Option<&'static str> {
     let name = |limit: &EffectiveLimit, of_server, of_bucket: Limit| {
         Some(if limit.is_default { of_server } else { of_bucket.name() })
     };
