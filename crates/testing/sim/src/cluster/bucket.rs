@@ -30,6 +30,8 @@ pub(super) struct Bucket {
     pub(super) newest: Option<Version>,
     /// The body, the files and the slots of sealed logs that the newest version names.
     pub(super) named: BTreeSet<String>,
+    /// What any version has named since this was last cleared.
+    pub(super) named_since: BTreeSet<String>,
     /// The objects that the store itself has lost. A version may name them until their repair.
     pub(super) lost: BTreeSet<String>,
     /// When an object was last deleted.
@@ -180,6 +182,7 @@ impl Bucket {
             self.named.insert(key);
         }
         let number = self.newest.insert(version).number;
+        self.named_since.extend(self.named.iter().cloned());
         match self.named.iter().find(|key| self.is_missing(key)) {
             Some(key) => violation!("missing: manifest {number} names {key}, which does not exist"),
             None => Ok(()),

@@ -130,15 +130,19 @@ impl Nodes {
 
     /// When a purge has ended, the store may have no earlier slot, log file, checkpoint or garbage.
     fn check_purge(&mut self, owner: &Process) -> Check {
-        let bucket = self.env.bucket.lock();
-        let replaced = [bucket.garbage(&owner.term().model.borrow()), bucket.logs_and_images()];
+        let mut bucket = self.env.bucket.lock();
+        let (unused, old) =
+            (bucket.garbage(&owner.term().model.borrow()), bucket.logs_and_images());
+        bucket.named_since.clear();
         drop(bucket);
         let requested_at = owner.engine().request_purge();
         let oldest = || owner.engine().purge_status().oldest_deletion;
         self.run_until("the end of a purge", || oldest().is_none_or(|it| it > requested_at))?;
+        let bucket = self.env.bucket.lock();
+        // A new segment is uploaded before a version names it.
+        let garbage = unused.iter().filter(|key| !bucket.named_since.contains(*key));
         let has_data = |key: &&String| !key.starts_with(BodyName::PREFIX);
-        let mut replaced = replaced.iter().flatten().filter(has_data);
-        match replaced.find(|key| self.env.bucket.lock().get(key).is_some()) {
+        match garbage.filter(has_data).chain(&old).find(|key| bucket.get(key).is_some()) {
             Some(key) => violation!("a purge has ended, but {key} stays"),
             None => Ok(()),
         }
