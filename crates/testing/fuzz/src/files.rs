@@ -40,8 +40,9 @@ pub(crate) fn manifest(data: &[u8]) {
     scan("MANIFEST", &file);
     if let Ok(written) = fuzz::manifest(&file) {
         assert_eq!(fuzz::manifest(&written).as_deref().ok(), Some(&written[..]));
-        let version_1 = file[8] == 1;
-        assert!(version_1 || written.len() == file.len(), "nothing was left out");
+        // Version 7 has added 12 bytes about deletions.
+        let (version, added) = (file[8], if file[8] < 7 { 12 } else { 0 });
+        assert!(version == 1 || written.len() == file.len() + added, "nothing was left out");
     }
 }
 
