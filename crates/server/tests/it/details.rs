@@ -133,7 +133,7 @@ fn a_boundary_is_the_start_of_the_message_at_an_offset() {
 }
 
 #[test]
-fn the_bytes_of_a_bucket_are_its_own_retained_messages_and_snapshots() {
+fn the_bytes_of_a_bucket_are_its_snapshots_and_the_messages_that_it_or_a_fork_retains() {
     let server = Headwater::start();
     server.send(put("/empty")).expect(201);
     server.send(put("/forks")).expect(201);
@@ -143,7 +143,9 @@ fn the_bytes_of_a_bucket_are_its_own_retained_messages_and_snapshots() {
     server.append("/forks/b", "text/plain", "xy");
     server.send(put("/ds/demo/a/snapshot/3").text("a long state")).expect(204);
     let buckets = shown(&server, "/-/buckets?bytes=true")["buckets"].take();
-    assert!(buckets.as_array().unwrap().iter().map(|it| &it["bytes"]).eq(&[17, 0, 2]), "{buckets}");
+    assert!(buckets.as_array().unwrap().iter().map(|it| &it["bytes"]).eq(&[20, 0, 2]), "{buckets}");
+    assert_eq!(shown(&server, "/demo?bytes=true")["bytes"], 20);
+    server.send(delete("/forks/b")).expect(204);
     assert_eq!(shown(&server, "/demo?bytes=true")["bytes"], 17);
     assert_eq!(shown(&server, "/demo").get("bytes"), None);
 }
