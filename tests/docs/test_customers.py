@@ -58,5 +58,6 @@ class Customers(Terminal):
         records = [json.loads(line) for line in self.type(f"{audit} --json").splitlines()]
         self.assertEqual(
             [record["action"] for record in records if record["outcome"] == "applied"],
-            ["create_bucket", *["set_limits"] * 2, *["delete_stream"] * 3, "delete_bucket"],
+            ["create_bucket", "set_limits", "create_key", "set_limits", "revoke_key"]
+            + ["delete_stream"] * 3 + ["delete_bucket"],
         )

@@ -24,7 +24,7 @@ use crate::source::point_in_time::time;
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Args {
-    /// Print only records of this bucket, its streams and its subscriptions.
+    /// Print only records of this bucket, and of its streams, subscriptions and keys.
     #[arg(long, value_name = "BUCKET", conflicts_with = "stream")]
     bucket: Option<String>,
 

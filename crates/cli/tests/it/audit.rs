@@ -47,7 +47,7 @@ fn flags_select_records_and_no_output_has_control_characters() {
         let records = lines(&server.run(&[&["audit", "--json"], flags].concat()).ok());
         records.iter().map(|record| record["seq"].clone()).collect::<Value>()
     };
-    assert_eq!(numbers(&["--bucket", "demo", "--since", "1h"]), json!([1, 3]));
+    assert_eq!(numbers(&["--bucket", "demo", "--since", "1h"]), json!([1, 2, 3]));
     assert_eq!(numbers(&["--stream", "demo/a b"]), json!([3]));
     assert_eq!(numbers(&["--stream", "/v1/stream/demo/a b"]), json!([4]));
     let base = format!("{}/v1/stream", server.url);

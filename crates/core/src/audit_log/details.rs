@@ -3,11 +3,12 @@
 use serde_json::{Value, json};
 
 use super::{AuditRecord, stream_digest};
-use crate::access::{Key, Scope};
+use crate::access::{Key, KeyId, Scope};
 use crate::command::{Command, Target};
 use crate::glob::Glob;
 use crate::ids::StreamName;
 use crate::lifetime::rfc3339;
+use crate::state::View;
 use crate::subscription::Verb;
 use crate::values::{Destination, SubscriptionConfig};
 
@@ -15,8 +16,8 @@ use crate::values::{Destination, SubscriptionConfig};
 const STREAMS_MAX: usize = 32;
 
 impl AuditRecord {
-    /// Adds what `command` changes.
-    pub fn add_command(&mut self, command: &Command) {
+    /// Adds what `command` changes. `view` has the shards of its decision, before the change.
+    pub fn add_command(&mut self, command: &Command, view: &View<'_>) {
         match command.unconditional() {
             Command::CreateBucket(bucket, rule) => {
                 self.bucket = Some(bucket.clone());
@@ -34,7 +35,11 @@ impl AuditRecord {
             Command::Retain(retain) => self.add_boundary(retain.target),
             Command::Publish(publish) => self.add_boundary(publish.target),
             Command::CreateKey(key) => self.add_key(key),
-            Command::RevokeKey(id) => self.add("key_id", id.to_string()),
+            Command::RevokeKey(id) => {
+                if let Some(key) = view.shard(KeyId::shard()).ok().and_then(|it| it.key(*id)) {
+                    self.add_key(key);
+                }
+            }
             Command::Subscription(command) => self.add_verb(&command.verb),
             _ => {}
         }
@@ -60,7 +65,11 @@ impl AuditRecord {
         }
     }
 
+    /// A key belongs to a bucket if all its scopes are in that bucket.
     fn add_key(&mut self, key: &Key) {
+        let mut buckets = key.scopes.iter().map(Scope::bucket);
+        let first = buckets.next().flatten();
+        self.bucket = first.filter(|first| buckets.all(|other| other.as_ref() == Some(first)));
         let scopes = |text: fn(&Scope) -> String| key.scopes.iter().map(text).collect::<Value>();
         self.add("key_id", key.id.to_string());
         self.add("label", key.label.as_str());

@@ -92,7 +92,7 @@ impl Engine {
         removable: &mut Vec<StreamId>,
     ) -> Result<Lsn, EngineError> {
         let mut record = recording.record.clone();
-        record.add_command(command);
+        locked.view(|view| record.add_command(command, view));
         let (entries, stamp) = self.record_entries(locked, change, &record, now);
         let group = [change, &entries].concat();
         let with_record = (usage == Use::Normal || self.has_space_for(&group))

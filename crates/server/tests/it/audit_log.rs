@@ -95,11 +95,12 @@ fn each_change_has_one_record_which_survives_restarts() {
         has_members(record, &common);
         assert_eq!(record["credential"], json!({ "type": "root_key" }));
     }
-    assert_eq!(all[3]["details"], json!({ "retention_rule": "max-age=7d" }));
-    assert_eq!(all[4]["details"], json!({ "offset": offset(5) }));
+    assert_eq!(all[4]["details"], json!({ "max_bytes": 9999 }));
+    assert_eq!(all[6]["details"], json!({ "retention_rule": "max-age=7d" }));
+    assert_eq!(all[7]["details"], json!({ "offset": offset(5) }));
     let of_stream = records(&server, "bucket=shop&stream=ada");
-    assert_eq!(of_stream, [3, 4, 5, 8, 9, 10, 12].map(|at| all[at].clone()));
-    assert_eq!(records(&server, "bucket=shop"), all[1..all.len() - 1]);
+    assert_eq!(of_stream, [6, 7, 8, 11, 12, 13, 15].map(|at| all[at].clone()));
+    assert_eq!(records(&server, "bucket=shop"), all[1..all.len() - 2]);
     let text = json!(all).to_string();
     assert!(!text.contains("\"ada") && !text.contains("content"), "{text}");
     server.restart_with(|config| config.auth = None);
@@ -188,6 +189,22 @@ fn a_key_that_revokes_itself_is_recorded_with_its_label_as_text() {
     has_members(&newest(&server), &json!({ "action": "revoke_key", "credential": credential }));
     let raw = server.send(bearer(get("/-/audit-log"), ROOT));
     assert!(!raw.text().contains(|c: char| c.is_control() || c == '\u{202e}'));
+}
+
+#[test]
+fn records_of_a_bucket_include_the_keys_that_have_scopes_only_in_it() {
+    let server = server();
+    let create = |scopes| crate::tenants::key(&server, scopes).1;
+    let ids =
+        [&["shop:read", "shop/a*:append"], &["shop:read", "demo:read"], &["shop:read", "*:read"]]
+            .map(|scopes| create(&scopes[..]));
+    for id in &ids {
+        as_root(&server, delete(format!("/-/keys/{id}")));
+    }
+    let of_shop = records(&server, "bucket=shop");
+    assert_eq!(actions(&of_shop), ["create_key", "revoke_key"]);
+    assert_eq!(of_shop[0]["details"]["key_id"], ids[0]);
+    assert_eq!(of_shop[0]["details"], of_shop[1]["details"]);
 }
 
 #[test]
