@@ -15,6 +15,8 @@ class Load:
     #: As a multiple of its limit.
     factor: int
     is_limited: bool = True
+    #: To a second server, so that it shares only the machine with the others.
+    is_elsewhere: bool = False
 
 
 BASELINE = Load("sends nothing", 0)
@@ -23,7 +25,8 @@ LOADS = [
     BASELINE,
     Load("sends at its limit", 1),
     FLOOD,
-    Load("the same without a limit", 10, False),
+    Load("the same to a second server", 10, is_elsewhere=True),
+    Load("the same without a limit", 10, is_limited=False),
 ]
 
 
