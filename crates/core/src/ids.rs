@@ -337,7 +337,10 @@ impl StreamName {
     }
 
     fn split(&self) -> (&str, &str) {
-        self.0.split_once('/').expect("all stream names contain a slash")
+        // Bucket ids are short, so that `split_once` would take longer to set up its search.
+        let slash = self.0.bytes().position(|byte| byte == b'/');
+        let slash = slash.expect("all stream names contain a slash");
+        (&self.0[..slash], &self.0[slash + 1..])
     }
 }
 

@@ -142,9 +142,12 @@ impl Engine {
     /// The creation time of a bucket in wall clock time, if it exists.
     pub fn bucket_created_at(&self, id: &BucketId) -> Option<WallTime> {
         let created_at = self.shard(id.shard()).lock().state.bucket(id).ok()?.created_at;
-        let mut steps = self.shard(ClockStep::shard()).lock().state.clock_steps().to_vec();
-        steps.extend(self.clock.new_steps());
-        Some(wall_at(&steps, created_at))
+        // New steps are read first, so that one that is logged meanwhile is not missed.
+        let new = self.clock.new_steps();
+        if new.first().is_some_and(|step| step.node <= created_at) {
+            return Some(wall_at(&new, created_at));
+        }
+        Some(wall_at(self.shard(ClockStep::shard()).lock().state.clock_steps(), created_at))
     }
 
     /// The first shard whose state differs from that of the other engine.

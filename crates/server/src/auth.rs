@@ -568,6 +568,7 @@ impl fmt::Debug for Principal {
 
 /// The token of a `Bearer` credential (RFC 6750).
 pub(crate) fn bearer(field: &str) -> Option<&str> {
-    let (scheme, token) = field.split_once(' ')?;
-    scheme.eq_ignore_ascii_case("bearer").then_some(token.trim_ascii())
+    const SCHEME: &str = "bearer ";
+    let (scheme, token) = field.split_at_checked(SCHEME.len())?;
+    scheme.eq_ignore_ascii_case(SCHEME).then_some(token.trim_ascii())
 }

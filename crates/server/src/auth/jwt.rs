@@ -140,7 +140,7 @@ impl Jwt {
 
     /// Whether a token has the form of a JWT.
     pub(super) fn is_one(token: &str) -> bool {
-        token.matches('.').count() == 2
+        memchr::memchr_iter(b'.', token.as_bytes()).count() == 2
     }
 
     /// Verifies a token, and returns its scopes and expiry.
