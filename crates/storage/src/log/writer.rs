@@ -83,8 +83,9 @@ struct Queue<T> {
     sleeping: bool,
     /// How often the first frame could not be written for lack of space.
     attempts: u32,
-    /// The size and the number of groups of the last frame, as an estimate for the next one.
+    /// The size of the last frame, as an estimate for the next one.
     frame_bytes: usize,
+    /// The most groups in a recent frame. With the last number, every other frame would grow.
     frame_groups: usize,
 }
 
@@ -253,7 +254,8 @@ impl<T> LogWriter<T> {
             let mut queue = self.queue.lock();
             let next = queue.frames.pop_front();
             if let Some(frame) = &next {
-                (queue.frame_bytes, queue.frame_groups) = (frame.buffer.len(), frame.done.len());
+                queue.frame_bytes = frame.buffer.len();
+                queue.frame_groups = frame.done.len().max(queue.frame_groups * 15 / 16);
             }
             (next, std::mem::take(&mut queue.attempts))
         };
