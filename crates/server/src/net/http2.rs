@@ -21,6 +21,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
+use futures_util::stream::{self, BoxStream, SelectAll, StreamExt as _};
 use h2::server::{Builder, SendResponse};
 use h2::{Ping, PingPong, RecvStream};
 use http::Request;
@@ -86,17 +87,13 @@ pub(super) async fn serve(
     signals: &ConnectionSignals,
 ) -> Ended {
     let config = &app.config;
-    let mut draining = app.draining.clone();
     let unread = Arc::new(UnreadBodies::new());
     let metered = Metered { io, unread: Arc::clone(&unread) };
     let handshake = builder(app).handshake::<_, ResponseChunk>(metered);
     let opened = tokio::time::timeout(config.header_timeout, handshake).await;
     let Ok(Ok(mut connection)) = opened else { return Ended::Done };
     let mut streams = Streams::new(config.slow_reader_timeout, app.response_memory.clone());
-    let mut lost = pin!(lost(connection.ping_pong(), config.http2_ping_interval, signals));
-    let mut checks = tokio::time::interval(check_interval(app));
-    checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    let mut drain = pin!(draining.wait_for(|draining| *draining).map(drop).fuse());
+    let mut events = events(app, connection.ping_pong(), signals);
     let mut idle = Idle::new(app);
     // Many clients treat unanswered requests as failed after GOAWAY. So it is sent when no request
     // is in flight, or at this time at the latest.
@@ -132,14 +129,10 @@ pub(super) async fn serve(
                 }
                 None => break Ended::Done,
             },
-            () = &mut lost => break Ended::Cut,
-            () = &mut drain => closes_at = Some(Instant::now() + config.drain_timeout / 4 * 3),
-            () = quiet(&streams, closes_at), if !is_closing => {
-                is_closing = true;
-                connection.graceful_shutdown();
-            }
-            now = checks.tick() => {
-                match streams.check_timeouts(now) {
+            Some(event) = events.next() => match event {
+                Event::Lost => break Ended::Cut,
+                Event::Drain => closes_at = Some(Instant::now() + config.drain_timeout / 4 * 3),
+                Event::Check(now) => match streams.check_timeouts(now) {
                     StreamStatus::Stuck => break Ended::Cut,
                     status => match idle.after(status, now) {
                         Next::Wait => {}
@@ -149,12 +142,42 @@ pub(super) async fn serve(
                         }
                         Next::Cut => break Ended::Cut,
                     },
-                }
+                },
+            },
+            () = quiet(&streams, closes_at), if !is_closing => {
+                is_closing = true;
+                connection.graceful_shutdown();
             }
         }
     };
     streams.abort();
     ended
+}
+
+/// What happens to a connection besides requests.
+enum Event {
+    /// The client does not answer pings.
+    Lost,
+    /// The server has begun to drain.
+    Drain,
+    /// The timeouts are due for a check.
+    Check(Instant),
+}
+
+/// The events of a connection. [`SelectAll`] polls only the sources that were woken, so requests do
+/// not poll their timers.
+fn events<'a>(
+    app: &App,
+    ping: Option<PingPong>,
+    signals: &'a ConnectionSignals,
+) -> SelectAll<BoxStream<'a, Event>> {
+    let lost = lost(ping, app.config.http2_ping_interval, signals).map(|()| Event::Lost);
+    let mut draining = app.draining.clone();
+    let drain = async move { draining.wait_for(|draining| *draining).map(|_| Event::Drain).await };
+    let mut checks = tokio::time::interval(check_interval(app));
+    checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let checks = stream::poll_fn(move |cx| checks.poll_tick(cx).map(|now| Some(Event::Check(now))));
+    stream::select_all([lost.into_stream().boxed(), drain.into_stream().boxed(), checks.boxed()])
 }
 
 fn builder(app: &App) -> Builder {
