@@ -7,7 +7,7 @@ use headwater_core::wire::path;
 use headwater_core::wire::problem::Effect;
 use headwater_engine::EngineError;
 use http::request::Parts;
-use http::{HeaderValue, Method, StatusCode, header};
+use http::{HeaderValue, Method, StatusCode, Version, header};
 use http_body::Body as _;
 use tokio::time::Instant;
 
@@ -22,6 +22,7 @@ use super::request::ids::{RequestIds, X_REQUEST_ID, given};
 use super::request::validation;
 use super::response::body::Body;
 use super::response::respond::{self, Answer, CLOSE, Failure, Reply};
+use super::response::spare_headers;
 use super::route::Permission;
 use super::router::{self, RouteNo};
 use super::telemetry::access_log;
@@ -71,6 +72,9 @@ impl App {
             self.note(&head, &reply, routing.route, began.elapsed(), ids);
             if !body.is_end() {
                 Box::pin(self.discard(body, &head, &mut reply)).await;
+            }
+            if head.version != Version::HTTP_2 {
+                spare_headers::give(std::mem::take(&mut head.headers));
             }
             reply
         }

@@ -10,6 +10,7 @@ pub(super) mod messages;
 pub(super) mod respond;
 pub(super) mod sendfile;
 pub(super) mod signals;
+pub(super) mod spare_headers;
 pub(super) mod stream_failure;
 
 /// The longest piece of a response that is read or encoded at a time, in bytes.

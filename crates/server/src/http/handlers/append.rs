@@ -21,6 +21,7 @@ use crate::http::request::body::{BodyMemory, BufferedBody, RequestBody};
 use crate::http::request::head::check_encoding;
 use crate::http::response::blocking::blocking;
 use crate::http::response::respond::{self, Answer, Failure, Reply};
+use crate::http::response::spare_headers;
 use crate::http::{App, StreamRef};
 
 /// Longer JSON bodies, in bytes, are parsed on another thread, since a worker serves other clients
@@ -191,6 +192,7 @@ pub(crate) fn status(receipt: &AppendReceipt, has_messages: bool) -> StatusCode 
 fn reply(app: &App, receipt: &AppendReceipt, has_messages: bool) -> Reply {
     let mut reply = respond::status(status(receipt, has_messages));
     let headers: &mut HeaderMap = reply.headers_mut();
+    *headers = spare_headers::take();
     if receipt.records.is_some() || receipt.producer.is_some() || app.auth.is_some() {
         headers.reserve(HEADERS_EXPECTED);
     }
