@@ -303,18 +303,7 @@ mod tests {
     fn a_delete_or_an_empty_close_is_essential_and_new_data_is_not() {
         let name = StreamName::on_base("/a").unwrap();
         let append = |body, close| {
-            let name = name.clone();
-            let (content, producer, stream_seq, record_match) = (None, None, None, None);
-            Command::Append(Append {
-                name,
-                content,
-                body,
-                producer,
-                retry_age_ms: None,
-                stream_seq,
-                close,
-                record_match,
-            })
+            Command::Append(Append { close, ..Append::new(name.clone(), None, body) })
         };
         let message = || Body::Message(bytes::Bytes::from_static(b"x"));
         assert!(append(Body::Empty, true).is_essential());

@@ -37,6 +37,20 @@ pub struct Append {
 }
 
 impl Append {
+    /// An append without a producer or conditions, which leaves the stream open.
+    pub fn new(name: StreamName, content: Option<ContentType>, body: Body) -> Self {
+        Self {
+            name,
+            content,
+            body,
+            producer: None,
+            retry_age_ms: None,
+            stream_seq: None,
+            close: false,
+            record_match: None,
+        }
+    }
+
     /// Whether it only closes the stream, without a message.
     pub fn is_close_only(&self) -> bool {
         self.close && self.body == Body::Empty

@@ -58,6 +58,22 @@ pub struct Demands {
 }
 
 impl Create {
+    /// The creation of an empty, open stream, as by a `PUT` without headers.
+    pub fn new(name: StreamName) -> Self {
+        Self {
+            name,
+            content: None,
+            body: Body::Empty,
+            lifetime: None,
+            rule: None,
+            closed: false,
+            attributes: None,
+            fork: None,
+            copy: CopyOptions::default(),
+            demands: Demands::default(),
+        }
+    }
+
     pub(crate) fn decide(&self, view: &View<'_>, now: Now) -> Result<Decision, Undecided> {
         self.decide_after(0, view, now)
     }

@@ -139,16 +139,8 @@ fn append(
     group: &mut Vec<Logged>,
 ) -> Result<Option<WakeEvent>, Undecided> {
     let Ok(stream) = view.shard(name.shard())?.live(name, now) else { return Ok(None) };
-    let append = Append {
-        name: name.clone(),
-        body: Body::read(message.into(), Some(&stream.content)),
-        content: Some(stream.content.clone()),
-        producer: None,
-        retry_age_ms: None,
-        stream_seq: None,
-        close: false,
-        record_match: None,
-    };
+    let body = Body::read(message.into(), Some(&stream.content));
+    let append = Append::new(name.clone(), Some(stream.content.clone()), body);
     let Ok(Decision::Write(entries, Receipt::Appended(receipt))) = append.decide(view, now) else {
         return Ok(None);
     };

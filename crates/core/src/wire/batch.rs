@@ -62,16 +62,7 @@ impl BatchFields {
             return Err(Invalid::new(code::INVALID_PRODUCER, detail));
         }
         let content = Some(self.content.clone());
-        Ok(Append {
-            name,
-            body,
-            content,
-            producer,
-            retry_age_ms: self.retry_age_ms,
-            stream_seq: None,
-            close: false,
-            record_match: None,
-        })
+        Ok(Append { producer, retry_age_ms: self.retry_age_ms, ..Append::new(name, content, body) })
     }
 }
 

@@ -4,11 +4,10 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use headwater_core::command::{Body, Command};
+use headwater_core::command::Command;
 use headwater_core::ids::{ShardNo, WallTime};
 use headwater_core::lifetime::{ExpiresAt, Lifetime, Ttl};
-use headwater_core::stream::copy::CopyOptions;
-use headwater_core::stream::create::{Create, Demands};
+use headwater_core::stream::create::Create;
 use headwater_storage::{MemDisk, Options};
 
 use super::*;
@@ -69,18 +68,7 @@ fn name(id: &str) -> StreamName {
 }
 
 fn create(engine: &Engine, id: &str, lifetime: Option<Lifetime>) -> StreamId {
-    let create = Create {
-        name: name(id),
-        content: None,
-        body: Body::Empty,
-        lifetime,
-        closed: false,
-        attributes: None,
-        fork: None,
-        rule: None,
-        copy: CopyOptions::default(),
-        demands: Demands::default(),
-    };
+    let create = Create { lifetime, ..Create::new(name(id)) };
     engine.submit(&Command::Create(Box::new(create))).unwrap();
     engine.peek(&name(id)).unwrap().0
 }

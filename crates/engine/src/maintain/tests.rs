@@ -19,16 +19,9 @@ const STREAMS: usize = 4_000;
 /// Appends to 200 streams with long names, which it creates if they are missing.
 fn request(first: usize) -> MultiAppend {
     let append = |no: usize| {
-        let append = Append {
-            name: StreamName::on_base(&format!("/{:0300}", no % STREAMS)).unwrap(),
-            content: Some(ContentType::octet_stream()),
-            body: Body::Message(vec![7; 200].into()),
-            producer: None,
-            retry_age_ms: None,
-            stream_seq: None,
-            close: false,
-            record_match: None,
-        };
+        let name = StreamName::on_base(&format!("/{:0300}", no % STREAMS)).unwrap();
+        let body = Body::Message(vec![7; 200].into());
+        let append = Append::new(name, Some(ContentType::octet_stream()), body);
         StreamAppend::new(append, Conditions::default(), Some(NewStream::default()))
     };
     let appends = (first..first + 200).map(append).collect();

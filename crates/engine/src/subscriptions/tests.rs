@@ -1,8 +1,7 @@
 //! These tests commit by hand, so they see what waits for the disk. They send no request.
 
 use headwater_core::command::Body;
-use headwater_core::stream::copy::CopyOptions;
-use headwater_core::stream::create::{Create, Demands};
+use headwater_core::stream::create::Create;
 use headwater_core::values::Secret;
 use headwater_core::wire::subscription::SubscriptionBody;
 use headwater_storage::{MemDisk, Options};
@@ -36,16 +35,8 @@ fn subscribe_and_write(engine: &Engine, links: &str) -> SubscriptionName {
     engine.create_subscription(&name, definition.into(), Vec::new(), None).unwrap();
     engine.commit().unwrap();
     let create = Create {
-        name: StreamName::on_base("/a").unwrap(),
         body: Body::read("x".into(), None),
-        content: None,
-        lifetime: None,
-        rule: None,
-        copy: CopyOptions::default(),
-        closed: false,
-        attributes: None,
-        fork: None,
-        demands: Demands::default(),
+        ..Create::new(StreamName::on_base("/a").unwrap())
     };
     engine.submit(&Command::Create(Box::new(create))).unwrap();
     name

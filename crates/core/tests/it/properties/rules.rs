@@ -7,8 +7,7 @@ use headwater_core::content::ContentType;
 use headwater_core::ids::{BucketId, Offset, StreamName, SubscriptionName};
 use headwater_core::retention_rule::RetentionRule;
 use headwater_core::stream::append::Append;
-use headwater_core::stream::copy::CopyOptions;
-use headwater_core::stream::create::{Create, Demands};
+use headwater_core::stream::create::Create;
 use proptest::prelude::*;
 
 use crate::world::World;
@@ -29,31 +28,15 @@ fn rules() -> impl Strategy<Value = RetentionRule> {
 fn world_with(name: &StreamName, rule: RetentionRule) -> World {
     let mut world = World::new();
     world.submit(&Command::Create(Box::new(Create {
-        name: name.clone(),
-        content: None,
-        body: Body::Empty,
-        lifetime: None,
         rule: Some(rule),
-        copy: CopyOptions::default(),
-        closed: false,
-        attributes: None,
-        fork: None,
-        demands: Demands::default(),
+        ..Create::new(name.clone())
     })));
     world
 }
 
 fn append(name: &StreamName, len: u8) -> Command {
-    Command::Append(Append {
-        name: name.clone(),
-        content: Some(ContentType::default()),
-        body: Body::Message(vec![0; len.into()].into()),
-        producer: None,
-        retry_age_ms: None,
-        stream_seq: None,
-        close: false,
-        record_match: None,
-    })
+    let body = Body::Message(vec![0; len.into()].into());
+    Command::Append(Append::new(name.clone(), Some(ContentType::default()), body))
 }
 
 /// Whether the rule discards a message, if it is `age` old. `later` has the start, the end and the

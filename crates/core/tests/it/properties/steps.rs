@@ -9,7 +9,6 @@ use headwater_core::state::{Digest, ProducerStamp, Stream};
 use headwater_core::stream::append::Append;
 use headwater_core::stream::attributes::SetAttributes;
 use headwater_core::stream::condition::Conditions;
-use headwater_core::stream::copy::CopyOptions;
 use headwater_core::stream::create::{Create, Demands};
 use headwater_core::stream::fork::{Anchor, Fork};
 use headwater_core::stream::retention::Retain;
@@ -172,18 +171,7 @@ fn body(json: bool, count: u8) -> Body {
 fn create(name: StreamName, body: Body, ttl: Option<u8>) -> Create {
     let window = ttl.map(|ttl| Ttl::from_seconds(u64::from(ttl)).unwrap());
     let lifetime = window.map(Lifetime::Ttl);
-    Create {
-        name,
-        content: None,
-        body,
-        lifetime,
-        closed: false,
-        attributes: None,
-        fork: None,
-        rule: None,
-        copy: CopyOptions::default(),
-        demands: Demands::default(),
-    }
+    Create { body, lifetime, ..Create::new(name) }
 }
 
 impl Step {
@@ -249,19 +237,15 @@ impl Step {
             Self::Append { name: number, wrong_type, count, producer, close } => {
                 let name = name(number);
                 let json = is_json(&name) != wrong_type;
+                let body = body(json, count);
                 Command::Append(Append {
-                    name,
-                    content: Some(content(json)),
-                    body: body(json, count),
                     producer: producer.map(|(id, epoch, seq)| ProducerStamp {
                         id: format!("p{id}").into(),
                         epoch: epoch.into(),
                         seq: seq.into(),
                     }),
-                    retry_age_ms: None,
-                    stream_seq: None,
                     close,
-                    record_match: None,
+                    ..Append::new(name, Some(content(json)), body)
                 })
             }
             Self::Delete(number) => Command::Delete(name(number)),

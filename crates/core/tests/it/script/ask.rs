@@ -476,15 +476,10 @@ impl Session {
         let prefix = words.take("prefix").unwrap_or("p").to_owned();
         for number in 0..count {
             let id = format!("{prefix}{number}").into();
+            let body = Body::Message(Bytes::from_static(b"."));
             let append = Append {
-                name: name.clone(),
-                content: Some(ContentType::default()),
-                body: Body::Message(Bytes::from_static(b".")),
                 producer: Some(ProducerStamp { id, epoch: 0, seq: 0 }),
-                retry_age_ms: None,
-                stream_seq: None,
-                close: false,
-                record_match: None,
+                ..Append::new(name.clone(), Some(ContentType::default()), body)
             };
             assert!(matches!(self.submit(&Command::Append(append)), Outcome::Wrote(_)));
         }
@@ -498,21 +493,14 @@ impl Session {
         for number in 1..=count {
             let name = format!("{first}{number}");
             let create = Create {
-                name: stream_name(&name),
-                content: None,
                 body: Body::Message(Bytes::from_static(b".")),
-                lifetime: None,
-                closed: false,
-                attributes: None,
                 fork: Some(Fork {
                     source: stream_name(&source),
                     anchor: Anchor::Tail,
                     sub_offset: 0,
                     evidence: None,
                 }),
-                rule: None,
-                copy: CopyOptions::default(),
-                demands: Demands::default(),
+                ..Create::new(stream_name(&name))
             };
             let outcome = self.submit(&Command::Create(Box::new(create)));
             assert!(matches!(outcome, Outcome::Wrote(_)), "{outcome:?}");

@@ -11,8 +11,7 @@ use headwater_core::lifetime::{Lifetime, Ttl};
 use headwater_core::state::{Digest, ProducerStamp};
 use headwater_core::stream::append::Append;
 use headwater_core::stream::condition::Conditions;
-use headwater_core::stream::copy::CopyOptions;
-use headwater_core::stream::create::{Create, Demands};
+use headwater_core::stream::create::Create;
 use headwater_core::stream::fork::{Anchor, Fork};
 use headwater_core::stream::snapshot::Publish;
 use headwater_engine::clock::Clock;
@@ -156,16 +155,11 @@ impl Maker {
             evidence: None,
         });
         self.ask(&Command::Create(Box::new(Create {
-            name: name.clone(),
             content: Some(content),
-            body: Body::Empty,
             lifetime,
-            closed: false,
             attributes: Some(Bytes::from_static(b"{\"a\":1}")),
             fork,
-            rule: None,
-            copy: CopyOptions::default(),
-            demands: Demands::default(),
+            ..Create::new(name.clone())
         })));
     }
 
@@ -197,14 +191,9 @@ impl Maker {
         };
         self.streams.get_mut(name).expect("it was created").extend_from_slice(&bytes);
         self.ask(&Command::Append(Append {
-            name: name.clone(),
-            body,
-            content: Some(content),
             producer,
-            retry_age_ms: None,
-            stream_seq: None,
             close,
-            record_match: None,
+            ..Append::new(name.clone(), Some(content), body)
         }));
     }
 

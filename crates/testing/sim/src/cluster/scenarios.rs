@@ -3,11 +3,10 @@
 use std::rc::Rc;
 use std::time::Duration;
 
-use headwater_core::command::{Body, Command};
+use headwater_core::command::Command;
 use headwater_core::ids::StreamName;
 use headwater_core::lifetime::{Lifetime, Ttl};
-use headwater_core::stream::copy::CopyOptions;
-use headwater_core::stream::create::{Create, Demands};
+use headwater_core::stream::create::Create;
 use headwater_storage::MemDisk;
 use headwater_testkit::Rng;
 
@@ -163,15 +162,7 @@ pub fn ttl_lifetimes(
 
 fn create(name: &StreamName, ttl: Duration) -> Action {
     Action::plain(Command::Create(Box::new(Create {
-        name: name.clone(),
-        content: None,
-        body: Body::Empty,
         lifetime: Some(Lifetime::Ttl(Ttl::from_seconds(ttl.as_secs()).expect("a legal TTL"))),
-        closed: false,
-        attributes: None,
-        fork: None,
-        rule: None,
-        copy: CopyOptions::default(),
-        demands: Demands::default(),
+        ..Create::new(name.clone())
     })))
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use headwater_core::command::Command;
 use headwater_core::state::Life;
-use headwater_core::stream::copy::CopyOptions;
+use headwater_core::stream::create::Create;
 use headwater_engine::{Dependencies, Engine};
 use headwater_storage::{Disk, Kind};
 
@@ -342,18 +342,7 @@ impl World {
             free && self.history.live.has_bucket(&name.bucket())
         });
         if let Some(name) = missing {
-            let create = headwater_core::stream::create::Create {
-                name: name.clone(),
-                content: None,
-                body: headwater_core::command::Body::Empty,
-                lifetime: None,
-                closed: false,
-                attributes: None,
-                fork: None,
-                rule: None,
-                copy: CopyOptions::default(),
-                demands: headwater_core::stream::create::Demands::default(),
-            };
+            let create = Create::new(name.clone());
             let _back = engine.submit(&Command::Create(Box::new(create))).is_ok();
         }
     }

@@ -8,8 +8,7 @@ use headwater_core::lifetime::{Lifetime, Ttl};
 use headwater_core::state::{Digest, ProducerStamp};
 use headwater_core::stream::append::Append;
 use headwater_core::stream::condition::Conditions;
-use headwater_core::stream::copy::CopyOptions;
-use headwater_core::stream::create::{Create, Demands};
+use headwater_core::stream::create::Create;
 use headwater_core::stream::fork::{Anchor, Fork};
 use headwater_core::stream::retention::Retain;
 use headwater_core::stream::snapshot::Publish;
@@ -189,15 +188,11 @@ impl World {
         // All messages differ, and no part of a message is constant.
         bytes.fill_with(|| self.rng.number().to_le_bytes()[0]);
         let message = Bytes::from(bytes);
+        let body = Body::Message(message.clone());
         let append = Append {
-            name: name(no),
-            content: Some(ContentType::octet_stream()),
-            body: Body::Message(message.clone()),
             producer,
-            retry_age_ms: None,
-            stream_seq: None,
             close,
-            record_match: None,
+            ..Append::new(name(no), Some(ContentType::octet_stream()), body)
         };
         Action { messages: vec![message], ..Action::plain(Command::Append(append)) }
     }
@@ -232,16 +227,9 @@ fn name(no: u8) -> StreamName {
 
 fn create(no: u8, lifetime: Option<Lifetime>) -> Command {
     Command::Create(Box::new(Create {
-        name: name(no),
         content: Some(ContentType::octet_stream()),
-        body: Body::Empty,
         lifetime,
-        closed: false,
-        attributes: None,
-        fork: None,
-        rule: None,
-        copy: CopyOptions::default(),
-        demands: Demands::default(),
+        ..Create::new(name(no))
     }))
 }
 

@@ -45,15 +45,10 @@ pub(super) fn of(standby: &Standby) -> Vec<Pin<Box<dyn Future<Output = ()> + '_>
 /// The append of message `number`. As a producer, each message has an id of its own.
 pub(super) fn append(name: StreamName, number: u64, is_producer: bool) -> Append {
     let producer = || ProducerStamp { id: number.to_string().into(), epoch: 0, seq: 0 };
+    let body = Body::Message(Bytes::copy_from_slice(&number.to_be_bytes()));
     Append {
-        name,
-        content: Some(ContentType::octet_stream()),
-        body: Body::Message(Bytes::copy_from_slice(&number.to_be_bytes())),
         producer: is_producer.then(producer),
-        retry_age_ms: None,
-        stream_seq: None,
-        close: false,
-        record_match: None,
+        ..Append::new(name, Some(ContentType::octet_stream()), body)
     }
 }
 

@@ -7,13 +7,12 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
 use headwater_core::access::{Key, KeyHash, KeyId, Scopes};
-use headwater_core::command::{Body, Command, Receipt};
+use headwater_core::command::{Command, Receipt};
 use headwater_core::ids::{BucketId, NodeTime, Offset, Record, StreamId, StreamName};
 use headwater_core::multi_append::StreamAppend;
 use headwater_core::refusal::Refusal;
 use headwater_core::stream::append::Append;
-use headwater_core::stream::copy::CopyOptions;
-use headwater_core::stream::create::{Create, Demands};
+use headwater_core::stream::create::Create;
 use headwater_core::stream::read::StreamMetadata;
 use headwater_engine::{Engine, EngineError};
 use headwater_uplink::wire::{
@@ -185,18 +184,7 @@ pub(super) fn operate(process: &Rc<Process>, world: &Rc<World>) {
 }
 
 fn create(name: &StreamName) -> Command {
-    Command::Create(Box::new(Create {
-        name: name.clone(),
-        content: None,
-        body: Body::Empty,
-        lifetime: None,
-        rule: None,
-        closed: false,
-        attributes: None,
-        fork: None,
-        copy: CopyOptions::default(),
-        demands: Demands::default(),
-    }))
+    Command::Create(Box::new(Create::new(name.clone())))
 }
 
 /// The receipt, if the command is acknowledged.
