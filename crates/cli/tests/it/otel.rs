@@ -1,4 +1,4 @@
-//! Traces, as a collector gets them: a small one that reads the bytes of OTLP by itself.
+//! Traces, as a collector gets them.
 
 use std::collections::BTreeMap;
 use std::io::{self, BufReader, Read as _, Write as _};
@@ -7,6 +7,11 @@ use std::sync::{Arc, Mutex};
 use std::thread;
 
 use headwater_torture::http::Received;
+use opentelemetry_proto::tonic::collector::trace::v1::ExportTraceServiceRequest;
+use opentelemetry_proto::tonic::common::v1::KeyValue;
+use opentelemetry_proto::tonic::common::v1::any_value::Value;
+use opentelemetry_proto::tonic::trace::v1 as trace;
+use prost::Message as _;
 
 use crate::support::{Directory, Server, eventually, finish, headwater, send};
 
@@ -16,101 +21,24 @@ const PARENT: &str = "00f067aa0ba902b7";
 /// Longer than any test: what waits for this never happens.
 const NEVER_MS: &str = "3600000";
 
-/// What a message has under a number (the encoding of Protocol Buffers).
-#[derive(Debug, Clone)]
-enum Field {
-    Number(u64),
-    Bytes(Vec<u8>),
+/// Attributes whose values are texts or numbers.
+fn attributes(pairs: &[KeyValue]) -> BTreeMap<String, String> {
+    let text = |pair: &KeyValue| match pair.value.clone().and_then(|any| any.value) {
+        Some(Value::StringValue(text)) => text,
+        Some(Value::IntValue(number)) => number.to_string(),
+        other => panic!("{} is {other:?}", pair.key),
+    };
+    pairs.iter().map(|pair| (pair.key.clone(), text(pair))).collect()
 }
 
-/// A message: fields by their numbers, in order.
-#[derive(Debug, Clone, Default)]
-struct Message(Vec<(u64, Field)>);
-
-impl Message {
-    fn read(mut bytes: &[u8]) -> Self {
-        let mut fields = Vec::new();
-        while !bytes.is_empty() {
-            let key = varint(&mut bytes);
-            let field = match key & 7 {
-                0 => Field::Number(varint(&mut bytes)),
-                1 => Field::Number(u64::from_le_bytes(fixed(&mut bytes))),
-                2 => {
-                    let len = usize::try_from(varint(&mut bytes)).expect("a length");
-                    let (taken, rest) = bytes.split_at(len);
-                    bytes = rest;
-                    Field::Bytes(taken.to_vec())
-                }
-                5 => Field::Number(u32::from_le_bytes(fixed(&mut bytes)).into()),
-                kind => panic!("no such kind of field: {kind}"),
-            };
-            fields.push((key >> 3, field));
-        }
-        Self(fields)
-    }
-
-    fn bytes(&self, number: u64) -> impl Iterator<Item = &[u8]> {
-        self.0.iter().filter_map(move |(found, field)| match field {
-            Field::Bytes(bytes) if *found == number => Some(bytes.as_slice()),
-            _ => None,
-        })
-    }
-
-    fn messages(&self, number: u64) -> impl Iterator<Item = Self> {
-        self.bytes(number).map(Self::read)
-    }
-
-    fn text(&self, number: u64) -> String {
-        let bytes = self.bytes(number).next().unwrap_or_default();
-        String::from_utf8(bytes.to_vec()).expect("UTF-8")
-    }
-
-    fn hex(&self, number: u64) -> String {
-        self.bytes(number).flatten().map(|byte| format!("{byte:02x}")).collect::<Vec<_>>().concat()
-    }
-
-    fn number(&self, number: u64) -> u64 {
-        let found = self.0.iter().find_map(|(found, field)| match field {
-            Field::Number(value) if *found == number => Some(*value),
-            _ => None,
-        });
-        found.unwrap_or(0)
-    }
-
-    /// Attributes: `KeyValue` with an `AnyValue` of a text or a number.
-    fn attributes(&self, number: u64) -> BTreeMap<String, String> {
-        let pair = |pair: Self| {
-            let value = pair.messages(2).next().expect("a value");
-            let text = value.bytes(1).next().map(|_| value.text(1));
-            (pair.text(1), text.unwrap_or_else(|| value.number(3).to_string()))
-        };
-        self.messages(number).map(pair).collect()
-    }
-}
-
-fn fixed<const N: usize>(bytes: &mut &[u8]) -> [u8; N] {
-    let (taken, rest) = bytes.split_first_chunk().expect("a whole message");
-    *bytes = rest;
-    *taken
-}
-
-fn varint(bytes: &mut &[u8]) -> u64 {
-    let mut value = 0;
-    for shift in (0..64).step_by(7) {
-        let [byte] = fixed(bytes);
-        value |= u64::from(byte & 0x7f) << shift;
-        if byte < 0x80 {
-            return value;
-        }
-    }
-    panic!("a number has no end")
+fn hex(id: &[u8]) -> String {
+    id.iter().map(|byte| format!("{byte:02x}")).collect::<Vec<_>>().concat()
 }
 
 /// A span as it came, with what its resource says.
 #[derive(Debug, Clone)]
 struct Span {
-    name: String,
-    fields: Message,
+    fields: trace::Span,
     attributes: BTreeMap<String, String>,
     resource: BTreeMap<String, String>,
 }
@@ -118,17 +46,11 @@ struct Span {
 impl Span {
     fn all(body: &[u8]) -> Vec<Self> {
         let mut spans = Vec::new();
-        for of_resource in Message::read(body).messages(1) {
-            let resource = of_resource.messages(1).next().expect("a resource").attributes(1);
-            for span in
-                of_resource.messages(2).flat_map(|scope| scope.messages(2).collect::<Vec<_>>())
-            {
-                spans.push(Self {
-                    name: span.text(5),
-                    attributes: span.attributes(9),
-                    resource: resource.clone(),
-                    fields: span,
-                });
+        for of_resource in ExportTraceServiceRequest::decode(body).expect("OTLP").resource_spans {
+            let resource = attributes(&of_resource.resource.expect("a resource").attributes);
+            for fields in of_resource.scope_spans.into_iter().flat_map(|scope| scope.spans) {
+                let attributes = attributes(&fields.attributes);
+                spans.push(Self { fields, attributes, resource: resource.clone() });
             }
         }
         spans
@@ -209,16 +131,16 @@ fn requests_are_spans_of_the_traces_that_they_belong_to() {
     assert!(!stopped.stderr.contains("trace"), "nothing is lost: {}", stopped.stderr);
 
     let [created, missing, failed] = &collector.spans()[..] else { panic!("three spans") };
-    assert_eq!(created.name, "PUT /v1/stream/{path}");
+    assert_eq!(created.fields.name, "PUT /v1/stream/{path}");
     assert_eq!(
-        (created.fields.hex(1), created.fields.hex(4)),
+        (hex(&created.fields.trace_id), hex(&created.fields.parent_span_id)),
         (TRACE.to_owned(), PARENT.to_owned())
     );
-    assert_eq!(created.fields.text(3), "a=1");
-    assert_ne!(created.fields.hex(2), PARENT);
+    assert_eq!(created.fields.trace_state, "a=1");
+    assert_ne!(hex(&created.fields.span_id), PARENT);
     // SPAN_KIND_SERVER; and the flags of W3C, with the lowest bit for a trace that is sampled.
-    assert_eq!((created.fields.number(6), created.fields.number(16) & 0xff), (2, 1));
-    let [start, end] = [7, 8].map(|number| created.fields.number(number));
+    assert_eq!((created.fields.kind, created.fields.flags & 0xff), (2, 1));
+    let (start, end) = (created.fields.start_time_unix_nano, created.fields.end_time_unix_nano);
     assert!(start > 1_700_000_000_000_000_000 && start <= end, "{start} {end}");
     for (name, value) in [
         ("http.request.method", "PUT"),
@@ -234,15 +156,15 @@ fn requests_are_spans_of_the_traces_that_they_belong_to() {
     assert_eq!(created.resource["service.name"], "headwater");
 
     // A trace of its own, and no fault of the server's.
-    assert_eq!(missing.fields.hex(4), "");
-    assert!(missing.fields.messages(15).all(|status| status.number(3) == 0), "{missing:?}");
-    assert!(missing.fields.hex(1).len() == 32 && missing.fields.hex(1) != TRACE);
+    assert_eq!(hex(&missing.fields.parent_span_id), "");
+    assert!(missing.fields.status.iter().all(|status| status.code == 0), "{missing:?}");
+    assert!(hex(&missing.fields.trace_id).len() == 32 && hex(&missing.fields.trace_id) != TRACE);
     assert_eq!(missing.attributes["http.response.status_code"], "404");
     assert_eq!(missing.attributes["url.query"], "token=REDACTED&offset=-1");
     assert_eq!(missing.attributes["user_agent.original"], "x/1");
 
-    let status = failed.fields.messages(15).next().expect("a status");
-    assert_eq!((status.number(3), &*failed.attributes["error.type"]), (2, "503"));
+    let status = failed.fields.status.as_ref().expect("a status");
+    assert_eq!((status.code, &*failed.attributes["error.type"]), (2, "503"));
     assert_eq!(failed.attributes["headwater.request_id"], "a-1");
 }
 
@@ -257,7 +179,10 @@ fn otel_variables_set_the_sampler_and_the_service_name() {
     send(&server, "GET", "/-/version", &traceparent("01"), "");
     server.stop();
     let [span] = &collector.spans()[..] else { panic!("{:?}", collector.spans()) };
-    assert_eq!((&*span.name, &*span.resource["service.name"]), ("GET /-/version", "streams"));
+    assert_eq!(
+        (&*span.fields.name, &*span.resource["service.name"]),
+        ("GET /-/version", "streams")
+    );
 }
 
 #[test]
@@ -307,7 +232,7 @@ fn spans_use_forwarded_headers_and_omit_unknown_methods_from_their_name() {
     send(&server, "BREW", "/demo/x", output, "");
     server.stop();
     let [span] = &collector.spans()[..] else { panic!("{:?}", collector.spans()) };
-    assert_eq!(span.name, "HTTP /{bucket}/{stream}");
+    assert_eq!(span.fields.name, "HTTP /{bucket}/{stream}");
     for (name, value) in [
         ("client.address", "203.0.113.9"),
         ("server.address", "streams.example"),
