@@ -3,6 +3,8 @@
 
 use std::sync::Arc;
 
+use memchr::memmem::find;
+
 use crate::http::{Client, Request};
 use crate::judge::ask;
 use crate::log::{Checked, breach};
@@ -62,18 +64,6 @@ fn parts<'a>(body: &'a [u8], boundary: &str) -> Checked<Vec<&'a [u8]>> {
         rest = &content[end + delimiter.len()..];
     }
     Ok(parts)
-}
-
-fn find(bytes: &[u8], what: &[u8]) -> Option<usize> {
-    let first = *what.first()?;
-    let mut from = 0;
-    while let Some(at) = bytes[from..].iter().position(|byte| *byte == first) {
-        if bytes[from + at..].starts_with(what) {
-            return Some(from + at);
-        }
-        from += at + 1;
-    }
-    None
 }
 
 #[cfg(test)]

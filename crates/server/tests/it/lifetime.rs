@@ -2,7 +2,7 @@
 //! Time itself is the subject here, so these tests wait.
 
 use std::thread::sleep;
-use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+use std::time::{Duration, Instant, SystemTime};
 
 use crate::support::{Headwater, eventually, get, head, offset, post, put};
 
@@ -16,28 +16,7 @@ fn is_alive(server: &Headwater, path: &str) -> bool {
 
 /// The moment `ahead` from now, as `Stream-Expires-At` has it.
 fn rfc3339(ahead: Duration) -> String {
-    let at = SystemTime::now().duration_since(UNIX_EPOCH).unwrap() + ahead;
-    let (days, second) = (at.as_secs() / 86_400, at.as_secs() % 86_400);
-    let (mut year, mut day) = (1970, days);
-    let is_leap = |year: u64| {
-        year.is_multiple_of(4) && (!year.is_multiple_of(100) || year.is_multiple_of(400))
-    };
-    while day >= 365 + u64::from(is_leap(year)) {
-        day -= 365 + u64::from(is_leap(year));
-        year += 1;
-    }
-    let mut month = 1;
-    for len in [31, 28 + u64::from(is_leap(year)), 31, 30, 31, 30, 31, 31, 30, 31, 30, 31] {
-        if day < len {
-            break;
-        }
-        day -= len;
-        month += 1;
-    }
-    let (hour, minute, second) = (second / 3600, second / 60 % 60, second % 60);
-    let milli = at.subsec_millis();
-    let day = day + 1;
-    format!("{year}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}.{milli:03}Z")
+    humantime::format_rfc3339_millis(SystemTime::now() + ahead).to_string()
 }
 
 #[test]

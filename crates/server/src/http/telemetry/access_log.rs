@@ -9,6 +9,7 @@ use headwater_core::access::KeyId;
 use http::request::Parts;
 use http::{StatusCode, Uri};
 use http_body::Body as _;
+use percent_encoding::percent_decode_str;
 
 use crate::http::request::ids::RequestIds;
 use crate::http::response::respond::Reply;
@@ -57,7 +58,7 @@ pub(crate) fn redacted(uri: &Uri) -> Cow<'_, str> {
     let is_secret = |pair: &str| {
         let name = pair.split('=').next().unwrap_or_default();
         // The name may be percent-encoded.
-        let name = percent_decoded(name);
+        let name = Cow::from(percent_decode_str(name));
         name.eq_ignore_ascii_case(SECRET.as_bytes())
     };
     let pairs: Vec<&str> = query
@@ -65,23 +66,6 @@ pub(crate) fn redacted(uri: &Uri) -> Cow<'_, str> {
         .map(|pair| if is_secret(pair) { "token=REDACTED" } else { pair })
         .collect();
     format!("{}?{}", uri.path(), pairs.join("&")).into()
-}
-
-fn percent_decoded(text: &str) -> Vec<u8> {
-    let mut bytes = text.bytes();
-    let mut decoded = Vec::with_capacity(text.len());
-    while let Some(byte) = bytes.next() {
-        let mut ahead = bytes.clone();
-        let digit = |b: Option<u8>| b.and_then(|b| char::from(b).to_digit(16));
-        match (byte, digit(ahead.next()), digit(ahead.next())) {
-            (b'%', Some(high), Some(low)) => {
-                decoded.push(u8::try_from(high * 16 + low).unwrap_or(b'?'));
-                bytes = ahead;
-            }
-            _ => decoded.push(byte),
-        }
-    }
-    decoded
 }
 
 #[cfg(test)]
