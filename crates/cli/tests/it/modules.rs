@@ -5,27 +5,22 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use walkdir::WalkDir;
+
 /// Whom each module imports.
 type Graph = BTreeMap<String, BTreeSet<String>>;
 
 /// The files of a crate by the top-level module that they are in.
 fn files(src: &Path) -> BTreeMap<String, Vec<PathBuf>> {
     let mut modules = BTreeMap::<String, Vec<PathBuf>>::new();
-    let mut folders = vec![src.to_owned()];
-    while let Some(folder) = folders.pop() {
-        for entry in fs::read_dir(&folder).expect("a folder of sources") {
-            let path = entry.expect("an entry of a folder").path();
-            if path.is_dir() {
-                folders.push(path);
-                continue;
-            }
-            let inside = path.strip_prefix(src).expect("below the sources").to_owned();
-            let first = inside.iter().next().expect("a name").to_string_lossy().into_owned();
-            let module = first.trim_end_matches(".rs").to_owned();
-            let is_test = inside.ends_with("tests.rs");
-            if !is_test && !["lib", "main"].contains(&module.as_str()) {
-                modules.entry(module).or_default().push(path);
-            }
+    for entry in WalkDir::new(src).min_depth(1) {
+        let path = entry.expect("an entry of a folder").into_path();
+        let inside = path.strip_prefix(src).expect("below the sources").to_owned();
+        let first = inside.iter().next().expect("a name").to_string_lossy().into_owned();
+        let module = first.trim_end_matches(".rs").to_owned();
+        let is_test = inside.ends_with("tests.rs");
+        if path.is_file() && !is_test && !["lib", "main"].contains(&module.as_str()) {
+            modules.entry(module).or_default().push(path);
         }
     }
     modules

@@ -6,6 +6,8 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use walkdir::WalkDir;
+
 /// A file longer than this hides a second promise.
 const FILE_LINES_MAX: usize = 800;
 
@@ -58,13 +60,11 @@ fn root() -> PathBuf {
 fn sources() -> Vec<Source> {
     let root = root();
     let mut found = Vec::new();
-    let mut folders = vec![root.join("crates"), root.join("bench/ceiling")];
-    while let Some(folder) = folders.pop() {
-        for entry in fs::read_dir(&folder).expect("a folder of the repository") {
-            let path = entry.expect("an entry of a folder").path();
-            if path.is_dir() && !path.ends_with("target") {
-                folders.push(path);
-            } else if path.extension().is_some_and(|extension| extension == "rs") {
+    for folder in ["crates", "bench/ceiling"] {
+        let entries = WalkDir::new(root.join(folder)).into_iter();
+        for entry in entries.filter_entry(|entry| entry.file_name() != "target") {
+            let path = entry.expect("an entry of a folder").into_path();
+            if path.extension().is_some_and(|extension| extension == "rs") {
                 let text = fs::read_to_string(&path).expect("a source file");
                 let path = path.strip_prefix(&root).expect("below the root");
                 found.push(Source { path: path.display().to_string(), text });

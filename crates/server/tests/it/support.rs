@@ -13,6 +13,7 @@ use headwater_engine::clock::Clock;
 use headwater_server::Server;
 use headwater_server::config::Config;
 use serde_json::Value;
+use walkdir::WalkDir;
 
 pub(crate) use client::{Answer, Connection, Request, delete, get, head, post, put, request};
 pub(crate) use multipart::{Part, parts};
@@ -128,19 +129,10 @@ impl Headwater {
 
     /// The sizes of all files in the data directory.
     pub(crate) fn file_sizes(&self) -> Vec<u64> {
-        let (mut folders, mut sizes) = (vec![self.config.data_dir.clone()], Vec::new());
-        while let Some(folder) = folders.pop() {
-            for entry in std::fs::read_dir(folder).unwrap() {
-                // A file may be gone by the time that it is looked at.
-                let Ok(entry) = entry else { continue };
-                match entry.metadata() {
-                    Ok(found) if found.is_dir() => folders.push(entry.path()),
-                    Ok(found) => sizes.push(found.len()),
-                    Err(_) => {}
-                }
-            }
-        }
-        sizes
+        // A file may be gone by the time that it is looked at.
+        let entries = WalkDir::new(&self.config.data_dir).into_iter().flatten();
+        let found = entries.filter_map(|entry| entry.metadata().ok());
+        found.filter(|found| !found.is_dir()).map(|file| file.len()).collect()
     }
 
     pub(crate) fn config(&self) -> Config {

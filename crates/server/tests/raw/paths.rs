@@ -4,6 +4,8 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
+use walkdir::WalkDir;
+
 use crate::support::{Headwater, Wire, request};
 
 /// A segment, the status of creating a stream of that name in a bucket, and on the base surface.
@@ -125,7 +127,8 @@ fn path_segments_parse_as_tabulated_and_never_become_file_names() {
     }
     assert!(cases >= 150, "only {cases} cases");
     assert_eq!(outside(&parent), before, "nothing is written beside the data directory");
-    for file in inside(&server.config.data_dir) {
+    for entry in WalkDir::new(&server.config.data_dir).min_depth(1) {
+        let file = entry.unwrap().into_path();
         let name = file.file_name().unwrap().to_str().unwrap();
         let ours = |b: u8| b.is_ascii_lowercase() || b.is_ascii_digit() || b".-_".contains(&b);
         assert!(
@@ -227,16 +230,4 @@ fn illegal_bytes_in_the_request_target_are_400() {
 
 fn outside(parent: &Path) -> BTreeSet<PathBuf> {
     std::fs::read_dir(parent).unwrap().map(|entry| entry.unwrap().path()).collect()
-}
-
-fn inside(directory: &Path) -> Vec<PathBuf> {
-    let mut files = Vec::new();
-    for entry in std::fs::read_dir(directory).unwrap() {
-        let path = entry.unwrap().path();
-        if path.is_dir() {
-            files.extend(inside(&path));
-        }
-        files.push(path);
-    }
-    files
 }
