@@ -16,6 +16,7 @@ mod mem;
 mod os;
 
 use std::io;
+use std::io::ErrorKind::ReadOnlyFilesystem;
 use std::os::fd::BorrowedFd;
 use std::sync::Arc;
 
@@ -23,12 +24,15 @@ pub use mem::MemDisk;
 pub use os::{OsDisk, is_portable_forced};
 
 /// A directory tree of files. Paths are relative to the root `""`, and separated by `/`.
+/// A read-only disk omits the methods that change it, which then fail.
 pub trait Disk: Send + Sync {
     /// Creates a new, empty file.
     ///
     /// # Errors
     /// `AlreadyExists` if the name is taken, `StorageFull` if the disk is full.
-    fn create(&self, path: &str) -> io::Result<Arc<dyn DiskFile>>;
+    fn create(&self, _path: &str) -> io::Result<Arc<dyn DiskFile>> {
+        Err(ReadOnlyFilesystem.into())
+    }
     /// Opens an existing file for reading and writing.
     ///
     /// # Errors
@@ -37,12 +41,18 @@ pub trait Disk: Send + Sync {
     /// The sorted names of the files in `dir`, without directories.
     fn list(&self, dir: &str) -> io::Result<Vec<String>>;
     /// Creates a directory, unless it exists.
-    fn create_dir(&self, dir: &str) -> io::Result<()>;
+    fn create_dir(&self, _dir: &str) -> io::Result<()> {
+        Err(ReadOnlyFilesystem.into())
+    }
     /// Renames a file. An existing file `to` is replaced atomically.
-    fn rename(&self, from: &str, to: &str) -> io::Result<()>;
+    fn rename(&self, _from: &str, _to: &str) -> io::Result<()> {
+        Err(ReadOnlyFilesystem.into())
+    }
     /// Removes a file's name. Open handles stay readable. The space is freed when the last one is
     /// closed.
-    fn remove(&self, path: &str) -> io::Result<()>;
+    fn remove(&self, _path: &str) -> io::Result<()> {
+        Err(ReadOnlyFilesystem.into())
+    }
     /// Makes creates, renames and removes in `dir` durable.
     fn sync_dir(&self, dir: &str) -> io::Result<()>;
     /// The number of free bytes that this process may use.
@@ -56,7 +66,8 @@ pub trait Disk: Send + Sync {
     }
 }
 
-/// An open file. Several threads may use it at the same time.
+/// An open file. Several threads may use it at the same time. A read-only file omits the methods
+/// that change it, which then fail.
 pub trait DiskFile: Send + Sync {
     /// Reads into `buf` from `position`. Returns fewer bytes than requested only at the end of the
     /// file.
@@ -67,13 +78,17 @@ pub trait DiskFile: Send + Sync {
         Ok(None)
     }
     /// Writes all of `bytes` at `position`. The file grows if necessary.
-    fn write_at(&self, bytes: &[u8], position: u64) -> io::Result<()>;
+    fn write_at(&self, _bytes: &[u8], _position: u64) -> io::Result<()> {
+        Err(ReadOnlyFilesystem.into())
+    }
     /// Sets the length to `len`, and reserves the space, so that writes below `len` cannot run out
     /// of it. New bytes are zero.
     ///
     /// # Errors
     /// `StorageFull` if there is not enough space.
-    fn allocate(&self, len: u64) -> io::Result<()>;
+    fn allocate(&self, _len: u64) -> io::Result<()> {
+        Err(ReadOnlyFilesystem.into())
+    }
     /// Prepares the range for writes with fast syncs, if the file system needs that. The content of
     /// the range may be overwritten with zeros. By default, this does nothing.
     fn prepare(&self, _from: u64, _to: u64) -> io::Result<()> {
@@ -83,7 +98,9 @@ pub trait DiskFile: Send + Sync {
     /// and reopen it for reads. By default, this does nothing.
     fn finish(&self) {}
     /// Sets the length. New bytes are zero, but no space is reserved for them.
-    fn set_len(&self, len: u64) -> io::Result<()>;
+    fn set_len(&self, _len: u64) -> io::Result<()> {
+        Err(ReadOnlyFilesystem.into())
+    }
     /// The length in bytes.
     fn len(&self) -> io::Result<u64>;
     /// Whether the file has no bytes.

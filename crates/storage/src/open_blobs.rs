@@ -79,18 +79,6 @@ impl DiskFile for OpenBlob {
         self.file()?.len()
     }
 
-    fn write_at(&self, _bytes: &[u8], _position: u64) -> io::Result<()> {
-        Err(io::ErrorKind::Unsupported.into())
-    }
-
-    fn allocate(&self, _len: u64) -> io::Result<()> {
-        Err(io::ErrorKind::Unsupported.into())
-    }
-
-    fn set_len(&self, _len: u64) -> io::Result<()> {
-        Err(io::ErrorKind::Unsupported.into())
-    }
-
     fn sync(&self) -> io::Result<()> {
         Ok(())
     }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
-use std::io::ErrorKind::{NotFound, ReadOnlyFilesystem};
+use std::io::ErrorKind::NotFound;
 use std::sync::Arc;
 
 use headwater_format::disk::{Disk, DiskFile};
@@ -65,22 +65,6 @@ impl Disk for ViewDisk {
         Ok(Vec::from_iter(names.chain(self.local.list(dir)?).collect::<BTreeSet<_>>()))
     }
 
-    fn create(&self, _path: &str) -> io::Result<Arc<dyn DiskFile>> {
-        Err(ReadOnlyFilesystem.into())
-    }
-
-    fn create_dir(&self, _dir: &str) -> io::Result<()> {
-        Err(ReadOnlyFilesystem.into())
-    }
-
-    fn rename(&self, _from: &str, _to: &str) -> io::Result<()> {
-        Err(ReadOnlyFilesystem.into())
-    }
-
-    fn remove(&self, _path: &str) -> io::Result<()> {
-        Err(ReadOnlyFilesystem.into())
-    }
-
     fn sync_dir(&self, _dir: &str) -> io::Result<()> {
         Ok(())
     }
@@ -113,18 +97,6 @@ impl DiskFile for ViewFile {
 
     fn len(&self) -> io::Result<u64> {
         Ok(self.file.len)
-    }
-
-    fn write_at(&self, _bytes: &[u8], _position: u64) -> io::Result<()> {
-        Err(ReadOnlyFilesystem.into())
-    }
-
-    fn allocate(&self, _len: u64) -> io::Result<()> {
-        Err(ReadOnlyFilesystem.into())
-    }
-
-    fn set_len(&self, _len: u64) -> io::Result<()> {
-        Err(ReadOnlyFilesystem.into())
     }
 
     fn sync(&self) -> io::Result<()> {

@@ -23,7 +23,7 @@ const SEGMENT_END_BYTES: u64 = 64 << 10;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Miss(String, Range<u64>);
 
-/// A file whose reads fail with a [`Miss`] instead of a download.
+/// A read-only file whose reads fail with a [`Miss`] instead of a download.
 pub(super) struct LocalPart {
     pub(super) file: Arc<dyn DiskFile>,
     pub(super) key: HandleKey,
@@ -117,18 +117,6 @@ impl DiskFile for LocalPart {
 
     fn len(&self) -> io::Result<u64> {
         self.file.len()
-    }
-
-    fn write_at(&self, bytes: &[u8], position: u64) -> io::Result<()> {
-        self.file.write_at(bytes, position)
-    }
-
-    fn allocate(&self, len: u64) -> io::Result<()> {
-        self.file.allocate(len)
-    }
-
-    fn set_len(&self, len: u64) -> io::Result<()> {
-        self.file.set_len(len)
     }
 
     fn sync(&self) -> io::Result<()> {

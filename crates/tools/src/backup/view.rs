@@ -29,15 +29,7 @@ impl View {
     }
 }
 
-fn read_only<T>() -> io::Result<T> {
-    Err(io::ErrorKind::ReadOnlyFilesystem.into())
-}
-
 impl Disk for View {
-    fn create(&self, _path: &str) -> io::Result<Arc<dyn DiskFile>> {
-        read_only()
-    }
-
     fn open(&self, path: &str) -> io::Result<Arc<dyn DiskFile>> {
         self.0.get(path).cloned().ok_or_else(|| io::ErrorKind::NotFound.into())
     }
@@ -45,18 +37,6 @@ impl Disk for View {
     fn list(&self, dir: &str) -> io::Result<Vec<String>> {
         let parts = self.0.keys().map(|path| path.rsplit_once('/').unwrap_or(("", path)));
         Ok(parts.filter(|(d, _)| *d == dir).map(|(_, name)| name.to_owned()).collect())
-    }
-
-    fn create_dir(&self, _dir: &str) -> io::Result<()> {
-        read_only()
-    }
-
-    fn rename(&self, _from: &str, _to: &str) -> io::Result<()> {
-        read_only()
-    }
-
-    fn remove(&self, _path: &str) -> io::Result<()> {
-        read_only()
     }
 
     /// Nothing is ever written, so there is nothing to sync.
@@ -108,18 +88,6 @@ impl DiskFile for ViewFile {
             }
             Self::Bytes(bytes) => Ok(bytes.len() as u64),
         }
-    }
-
-    fn write_at(&self, _bytes: &[u8], _position: u64) -> io::Result<()> {
-        read_only()
-    }
-
-    fn allocate(&self, _len: u64) -> io::Result<()> {
-        read_only()
-    }
-
-    fn set_len(&self, _len: u64) -> io::Result<()> {
-        read_only()
     }
 
     /// See [`View::sync_dir`].
