@@ -249,11 +249,6 @@ impl<T: Send> Store<T> {
         self.log_writer.durable()
     }
 
-    /// The total bytes of all frames, including those that the start has replayed.
-    pub fn committed_bytes(&self) -> u64 {
-        self.backlog.written()
-    }
-
     /// The newest group that was queued.
     pub fn enqueued(&self) -> Lsn {
         self.log_writer.enqueued()
