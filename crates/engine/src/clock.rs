@@ -1,6 +1,8 @@
 //! The source of time ([`Clock`]), and node time: milliseconds that never go back, even if the wall
 //! clock is set.
 
+mod manual;
+
 use std::collections::VecDeque;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
@@ -9,7 +11,9 @@ use headwater_core::state::{CLOCK_TOLERANCE_MS, ClockStep, Now, Uptime};
 use headwater_system::platform;
 use parking_lot::Mutex;
 
-/// The source of time. Production uses [`SystemClock`], the simulator its own clock.
+pub use manual::ManualClock;
+
+/// The source of time. A server uses [`SystemClock`], tests a [`ManualClock`].
 pub trait Clock: Send + Sync {
     /// The wall clock, in milliseconds since the Unix epoch. It may jump.
     fn wall(&self) -> WallTime;

@@ -6,12 +6,12 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use headwater_core::ids::{Offset, WallTime};
+use headwater_core::ids::Offset;
 use headwater_core::lifetime::ExpiresAt;
 use headwater_core::state::{Bucket, Snapshot};
 use headwater_core::stream::read::StreamMetadata;
 use headwater_core::wire::incarnation::Incarnation;
-use headwater_engine::clock::Clock;
+use headwater_engine::clock::ManualClock;
 use headwater_engine::{Dependencies, Engine, OpenError};
 use headwater_storage::{Disk, Error, Options, OsDisk, Reader, is_data_directory};
 use headwater_system::random;
@@ -46,19 +46,6 @@ pub struct Messages<'a> {
     ready: VecDeque<(u64, Vec<u8>)>,
 }
 
-/// A clock that stands still, so that streams do not expire after the backup was made.
-struct FrozenClock;
-
-impl Clock for FrozenClock {
-    fn wall(&self) -> WallTime {
-        WallTime(0)
-    }
-
-    fn monotonic_ms(&self) -> u64 {
-        0
-    }
-}
-
 impl Archive {
     /// Opens a backup, a store or a data directory.
     ///
@@ -91,7 +78,8 @@ impl Archive {
 
     /// Opens the data directory on a read-only disk.
     pub(super) fn on(disk: Arc<dyn Disk>, held: Option<OsDisk>) -> Result<Self, Error> {
-        let clock = Box::new(FrozenClock);
+        // The clock stands still, so that streams do not expire after the backup was made.
+        let clock = Box::new(ManualClock::at(0));
         let dependencies =
             Dependencies { disk, clock, log_id: random::id(), directory_id: random::id() };
         let opened = Engine::open(dependencies, Options::default());

@@ -2,7 +2,6 @@
 //! commit.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 
 use headwater_core::command::Command;
 use headwater_core::ids::{ShardNo, WallTime};
@@ -11,39 +10,13 @@ use headwater_core::stream::create::Create;
 use headwater_storage::{MemDisk, Options};
 
 use super::*;
-use crate::clock::Clock;
+use crate::clock::ManualClock;
 use crate::{Dependencies, LastWriteQuery};
 
 const START: u64 = 1_800_000_000_000;
 
-/// A wall clock and a monotonic one.
-#[derive(Clone, Default)]
-struct ManualClock(Arc<[AtomicU64; 2]>);
-
-impl ManualClock {
-    fn pass(&self, ms: u64) {
-        for clock in &*self.0 {
-            clock.fetch_add(ms, Ordering::Relaxed);
-        }
-    }
-
-    fn set(&self, wall: u64) {
-        self.0[0].store(wall, Ordering::Relaxed);
-    }
-}
-
-impl Clock for ManualClock {
-    fn wall(&self) -> WallTime {
-        WallTime(START + self.0[0].load(Ordering::Relaxed))
-    }
-
-    fn monotonic_ms(&self) -> u64 {
-        self.0[1].load(Ordering::Relaxed)
-    }
-}
-
 fn engine() -> (Arc<Engine>, ManualClock) {
-    let time = ManualClock::default();
+    let time = ManualClock::at(START);
     let dependencies = Dependencies {
         disk: Arc::new(MemDisk::new()),
         clock: Box::new(time.clone()),
@@ -166,13 +139,13 @@ fn an_expired_stream_counts_again_after_the_clock_is_set_back() {
     let at = ExpiresAt::parse("2027-01-15T09:00:00Z").unwrap();
     assert_eq!(at.at(), WallTime(START + 3_600_000));
     create(&engine, "a", Some(Lifetime::ExpiresAt(at)));
-    time.set(3_600_000);
+    time.jump(START + 3_600_000);
     while engine.settle_counts() {}
     assert_eq!(count(&engine), 0);
-    time.set(0);
+    time.jump(START);
     while engine.settle_lifetimes() {}
     assert_eq!((count(&engine), timers(&engine)), (1, 1));
-    time.set(3_600_000);
+    time.jump(START + 3_600_000);
     while engine.settle_counts() || engine.settle_lifetimes() {}
     assert_eq!((count(&engine), engine.names().len()), (0, 0));
 }

@@ -6,7 +6,7 @@ use headwater_server::auth::{RootKey, Rules, hash};
 use headwater_server::limits::Rate;
 use serde_json::{Value, json};
 
-use crate::clock::ManualClock;
+use crate::clock::manual_clock;
 use crate::subscriptions::pull;
 use crate::support::{
     Answer, Headwater, RESTARTS, Request, delete, eventually, get, has_members, offset, post, put,
@@ -178,7 +178,7 @@ fn max_live_readers_counts_each_kind_of_live_read() {
 
 #[test]
 fn all_keys_share_the_rate_of_a_bucket_and_denied_requests_do_not_use_it() {
-    let clock = ManualClock::new();
+    let clock = manual_clock();
     let rules = Rules { root: Some(RootKey(hash(ROOT))), ..Rules::default() };
     let mut server = Headwater::at_with(clock.clone(), |config| config.auth = Some(rules));
     let [one, two, stranger] =
@@ -205,7 +205,7 @@ fn all_keys_share_the_rate_of_a_bucket_and_denied_requests_do_not_use_it() {
 fn the_rate_of_a_bucket_replaces_that_of_its_clients_and_counts_each_append() {
     let four = NonZeroU32::new(4).unwrap();
     let rate = Some(Rate { per_second: four, burst: four });
-    let server = Headwater::at_with(ManualClock::new(), |config| config.limits.rate = rate);
+    let server = Headwater::at_with(manual_clock(), |config| config.limits.rate = rate);
     server.send(set(&json!({ "max_request_rate": 10 }))).expect(200);
     let results = server.send(multi_append(&["a"; 11])).expect(200).value();
     has_members(&results["results"][9], &json!({ "status": 204 }));

@@ -1,12 +1,7 @@
 //! Clocks that jump (`protocol.md` §14): windows are measured, instants are compared with
 //! the calendar, and what the server says of time never goes back.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
-
-use headwater_core::ids::WallTime;
-use headwater_core::state::Uptime;
-use headwater_engine::clock::Clock;
+use headwater_engine::clock::{Clock as _, ManualClock};
 
 use crate::support::{Headwater, get, head, offset, post, put};
 
@@ -36,58 +31,9 @@ const JUMPS: [u64; 11] = [
     START,
 ];
 
-/// A wall clock that goes anywhere and a monotonic one that goes on, both only when told to.
-#[derive(Clone)]
-pub(crate) struct ManualClock {
-    wall: Arc<AtomicU64>,
-    monotonic: Arc<AtomicU64>,
-    /// How long the machine slept.
-    asleep: Arc<AtomicU64>,
-    boot: Arc<AtomicU64>,
-}
-
-impl ManualClock {
-    pub(crate) fn new() -> Self {
-        let wall = Arc::new(AtomicU64::new(START));
-        let (monotonic, asleep, boot) = Default::default();
-        Self { wall, monotonic, asleep, boot }
-    }
-
-    pub(crate) fn jump(&self, to: u64) {
-        self.wall.store(to, Ordering::Relaxed);
-    }
-
-    /// Time as it should pass, on both clocks.
-    pub(crate) fn pass(&self, ms: u64) {
-        self.wall.fetch_add(ms, Ordering::Relaxed);
-        self.monotonic.fetch_add(ms, Ordering::Relaxed);
-    }
-
-    /// The machine is suspended for so long.
-    fn sleep(&self, ms: u64) {
-        self.asleep.fetch_add(ms, Ordering::Relaxed);
-        self.wall.fetch_add(ms, Ordering::Relaxed);
-    }
-
-    /// The machine starts anew.
-    fn reboot(&self) {
-        self.boot.fetch_add(1, Ordering::Relaxed);
-    }
-}
-
-impl Clock for ManualClock {
-    fn wall(&self) -> WallTime {
-        WallTime(self.wall.load(Ordering::Relaxed))
-    }
-
-    fn monotonic_ms(&self) -> u64 {
-        self.monotonic.load(Ordering::Relaxed)
-    }
-
-    fn uptime(&self) -> Option<Uptime> {
-        let ms = self.monotonic_ms() + self.asleep.load(Ordering::Relaxed);
-        Some(Uptime { boot: self.boot.load(Ordering::Relaxed).into(), ms })
-    }
+/// A clock at [`START`], on a machine that has just booted.
+pub(crate) fn manual_clock() -> ManualClock {
+    ManualClock::with_uptime(START, 0)
 }
 
 fn status(server: &Headwater, path: &str) -> u16 {
@@ -96,7 +42,7 @@ fn status(server: &Headwater, path: &str) -> u16 {
 
 #[test]
 fn a_ttl_is_unaffected_by_wall_clock_jumps() {
-    let clock = ManualClock::new();
+    let clock = manual_clock();
     let server = Headwater::at(clock.clone());
     for (number, to) in JUMPS.into_iter().enumerate() {
         let path = format!("/demo/s{number}");
@@ -111,7 +57,7 @@ fn a_ttl_is_unaffected_by_wall_clock_jumps() {
 
 #[test]
 fn expires_at_follows_the_wall_clock_and_expiry_is_final() {
-    let clock = ManualClock::new();
+    let clock = manual_clock();
     let server = Headwater::at(clock.clone());
     for (name, instant, at) in [
         ("near", "2026-12-01T01:00:00Z", START + HOUR),
@@ -141,7 +87,7 @@ fn times(server: &Headwater) -> (u64, u64) {
 
 #[test]
 fn timestamps_follow_the_wall_clock_across_jumps_and_restarts() {
-    let clock = ManualClock::new();
+    let clock = manual_clock();
     let mut server = Headwater::at(clock.clone());
     server.create("/demo/s", "text/plain", "");
     assert_eq!(times(&server), (START, START));
@@ -225,7 +171,7 @@ const SCENARIOS: [Scenario; 9] = [
 #[test]
 fn neither_suspend_nor_a_clock_change_shortens_a_ttl() {
     for (scenario, happens, survives) in SCENARIOS {
-        let clock = ManualClock::new();
+        let clock = manual_clock();
         let mut server = Headwater::at(clock.clone());
         server.send(put("/demo/s").header("Stream-TTL", 3600).text("x")).expect(201);
         clock.pass(2 * SECOND);
@@ -241,7 +187,7 @@ fn neither_suspend_nor_a_clock_change_shortens_a_ttl() {
 
 #[test]
 fn timestamps_recover_after_a_start_with_a_clock_years_ahead() {
-    let clock = ManualClock::new();
+    let clock = manual_clock();
     let mut server = Headwater::at(clock.clone());
     server.restart_after(|| {
         clock.reboot();
@@ -261,7 +207,7 @@ fn timestamps_recover_after_a_start_with_a_clock_years_ahead() {
 
 #[test]
 fn an_echoed_stream_cursor_always_increases() {
-    let clock = ManualClock::new();
+    let clock = manual_clock();
     let server = Headwater::at(clock.clone());
     server.send(put("/demo/s").text("x")).expect(201);
     let mut cursor = String::from("0");

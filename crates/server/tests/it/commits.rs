@@ -4,6 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use headwater_engine::clock::ManualClock;
 use headwater_engine::{Dependencies, Engine};
 use headwater_server::SteppedServer;
 use headwater_server::config::Config;
@@ -13,7 +14,7 @@ use parking_lot::{Condvar, Mutex};
 use serde_json::json;
 
 use crate::auth::{ROOT, bearer, rules};
-use crate::clock::{HOUR, ManualClock, SECOND};
+use crate::clock::{HOUR, SECOND, manual_clock};
 use crate::multi_append::{appends, creating};
 use crate::support::{
     Answer, Connection, Headwater, Request, Sse, delete, eventually, get, offset, post, put,
@@ -46,7 +47,7 @@ impl Gated {
     }
 
     fn with(change: impl FnOnce(&mut Config)) -> Self {
-        let (gate, clock) = (Arc::<Gate>::default(), ManualClock::new());
+        let (gate, clock) = (Arc::<Gate>::default(), manual_clock());
         let hooked = Arc::clone(&gate);
         let disk = with_hook(&MemDisk::new(), move |call, path| {
             if matches!(call, Call::Write(_)) && path.starts_with("log/") {

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use crate::auth::{self, ROOT, bearer, token};
-use crate::clock::ManualClock;
+use crate::clock::manual_clock;
 use crate::support::{Headwater, column, delete, eventually, get, has_members, offset, post, put};
 
 fn fork(server: &Headwater, path: &str, at: u64) {
@@ -41,7 +41,7 @@ fn info_has_the_snapshot_the_source_and_the_live_readers() {
 
 #[test]
 fn details_do_not_extend_a_ttl_and_belong_to_one_incarnation() {
-    let clock = ManualClock::new();
+    let clock = manual_clock();
     let server = Headwater::at(clock.clone());
     let created = server.send(put("/demo/a").header("Stream-TTL", 10)).expect(201);
     let paths = ["info?", "forks?", "producers?", "boundary?offset=0&"];

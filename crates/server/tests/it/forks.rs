@@ -1,7 +1,7 @@
 //! Forks beyond what the public suite asks: surfaces, sub-offsets, snapshots, retention, removals
 //! (`protocol.md` §13).
 
-use crate::clock::ManualClock;
+use crate::clock::manual_clock;
 use crate::support::{
     Answer, Headwater, Part, Request, delete, get, head, offset, parts, post, put,
 };
@@ -257,7 +257,7 @@ fn deleting_the_last_fork_removes_a_chain_of_300_sources() {
 
 #[test]
 fn a_source_held_by_forks_is_404_if_expired_and_410_if_deleted() {
-    let clock = ManualClock::new();
+    let clock = manual_clock();
     let mut server = Headwater::at(clock.clone());
     for name in ["expired", "deleted"] {
         let source = format!("/demo/{name}");
@@ -295,7 +295,7 @@ fn a_source_held_by_forks_is_404_if_expired_and_410_if_deleted() {
 
 #[test]
 fn an_expired_fork_does_not_hold_its_source() {
-    let clock = ManualClock::new();
+    let clock = manual_clock();
     let server = Headwater::at(clock.clone());
     server.send(put("/othr")).expect(201);
     server.text_stream("/demo/s", &["ab"]);

@@ -3,7 +3,7 @@
 use headwater_server::auth::{RootKey, Rules, hash};
 use serde_json::{Value, json};
 
-use crate::clock::ManualClock;
+use crate::clock::manual_clock;
 use crate::support::{
     BOTH, Headwater, Request, delete, eventually, get, head, offset, percent_encode, post, put,
 };
@@ -228,7 +228,7 @@ fn expired_streams_are_neither_counted_nor_listed() {
 
 #[test]
 fn a_page_is_full_and_a_count_exact_when_most_streams_have_expired() {
-    let clock = ManualClock::new();
+    let clock = manual_clock();
     let server = Headwater::at(clock.clone());
     let mut connection = server.connect();
     for number in 0..3_000 {

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::clock::ManualClock;
+use crate::clock::manual_clock;
 use crate::support::{Headwater, get, percent_encode, put};
 
 /// The entries of each page.
@@ -18,7 +18,7 @@ fn pages(server: &Headwater, listing: &str) -> Vec<Vec<Value>> {
 
 #[test]
 fn order_last_write_sorts_newest_first_and_ties_by_name() {
-    let clock = ManualClock::new();
+    let clock = manual_clock();
     let server = Headwater::at(clock.clone());
     let mut expected: Vec<_> = (0..1_100).map(|no| format!("c-{no:04}")).collect();
     for name in &expected {

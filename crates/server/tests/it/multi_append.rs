@@ -6,7 +6,7 @@ use headwater_server::limits::Rate;
 use serde_json::{Value, json};
 
 use crate::auth::{ROOT, bearer, rules, server, token};
-use crate::clock::ManualClock;
+use crate::clock::manual_clock;
 use crate::metrics::check;
 use crate::support::{
     Headwater, RESTARTS, Request, delete, get, has_members, head, offset, post, put,
@@ -252,7 +252,7 @@ fn quotas_count_the_earlier_appends_of_the_request() {
 
 #[test]
 fn each_append_counts_in_the_rate_limit() {
-    let clock = ManualClock::new();
+    let clock = manual_clock();
     let server = Headwater::at_with(clock.clone(), |config| {
         let number = |n| NonZeroU32::new(n).unwrap();
         config.limits.rate = Some(Rate { per_second: number(1), burst: number(4) });

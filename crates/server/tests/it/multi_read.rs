@@ -8,7 +8,7 @@ use serde_json::{Map, Value, json};
 
 use crate::auth::{ROOT, bearer, in_an_hour, key, name, rules, stream, token};
 use crate::changes::live::{LONG_POLLS, no_timeouts};
-use crate::clock::ManualClock;
+use crate::clock::manual_clock;
 use crate::metrics::reaches;
 use crate::multi_append::{appends, creating, statuses};
 use crate::support::{
@@ -251,7 +251,7 @@ fn an_idle_follower_gets_events_without_streams() {
 
 #[test]
 fn a_read_renews_a_ttl_and_a_follower_holds_it() {
-    let clock = ManualClock::new();
+    let clock = manual_clock();
     let server = Headwater::at_with(clock.clone(), no_timeouts);
     server.send(put("/demo/a").json("").header("Stream-TTL", 10)).expect(201);
     clock.pass(9_000);

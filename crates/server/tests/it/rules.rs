@@ -6,9 +6,10 @@ mod snapshots;
 mod storage;
 mod subscribers;
 
+use headwater_engine::clock::ManualClock;
 use serde_json::json;
 
-use crate::clock::{ManualClock, SECOND};
+use crate::clock::{SECOND, manual_clock};
 use crate::metrics::check;
 use crate::support::{Headwater, Request, eventually, get, head, put};
 
@@ -43,7 +44,7 @@ struct Log {
 
 impl Log {
     fn new(rule: &str, messages: &[&str]) -> Self {
-        let clock = ManualClock::new();
+        let clock = manual_clock();
         let log = Self { server: Headwater::at(clock.clone()), clock };
         log.server.send(put("/demo/log").header(RULE, rule).text("")).expect(201);
         log.append(messages);

@@ -1,9 +1,10 @@
 //! Reads from a time (`protocol.md` §18.2).
 
 use headwater_engine::clock::Clock as _;
+use headwater_engine::clock::ManualClock;
 use serde_json::{Value, json};
 
-use crate::clock::ManualClock;
+use crate::clock::manual_clock;
 use crate::support::{Headwater, get, put};
 
 const JSON: &str = "application/json";
@@ -22,7 +23,7 @@ fn filled(server: &Headwater, clock: &ManualClock) -> u64 {
 
 #[test]
 fn since_begins_at_the_first_message_of_that_time_also_in_a_fork_and_after_a_restart() {
-    let clock = ManualClock::new();
+    let clock = manual_clock();
     let mut server = Headwater::at(clock.clone());
     let began = filled(&server, &clock);
     server.send(put("/demo/fork").header("Stream-Forked-From", "/demo/a")).expect(201);
@@ -42,7 +43,7 @@ fn since_begins_at_the_first_message_of_that_time_also_in_a_fork_and_after_a_res
 
 #[test]
 fn since_is_410_if_messages_of_that_time_may_be_discarded() {
-    let clock = ManualClock::new();
+    let clock = manual_clock();
     let server = Headwater::at(clock.clone());
     let began = filled(&server, &clock);
     let since = |ms| server.send(get(format!("/demo/a?since={}", began + ms)));

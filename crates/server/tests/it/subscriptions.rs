@@ -20,12 +20,13 @@ mod webhooks;
 
 use std::time::Duration;
 
+use headwater_engine::clock::ManualClock;
 use headwater_server::config::Config;
 use serde_json::{Value, json};
 
 use self::receiver::Receiver;
 use crate::auth::bearer;
-use crate::clock::{ManualClock, SECOND};
+use crate::clock::{SECOND, manual_clock};
 use crate::support::{
     Answer, Headwater, Request, delete, eventually, get, offset, post, put, request,
 };
@@ -48,7 +49,7 @@ fn start() -> (Headwater, ManualClock) {
 }
 
 fn start_with(change: impl FnOnce(&mut Config)) -> (Headwater, ManualClock) {
-    let clock = ManualClock::new();
+    let clock = manual_clock();
     let server = Headwater::at_with(clock.clone(), |config| {
         // This one is real time, and tests keep requests open.
         config.webhooks.timeout = Duration::from_mins(5);
@@ -68,7 +69,7 @@ fn pending_pull() -> (Headwater, ManualClock) {
 
 /// The same with a webhook.
 fn pending_webhook() -> (Headwater, ManualClock, Receiver) {
-    let (clock, receiver) = (ManualClock::new(), Receiver::new());
+    let (clock, receiver) = (manual_clock(), Receiver::new());
     let server = Headwater::at(clock.clone());
     SUB.create(&server, &webhook(&receiver.url()));
     server.write("a", "one");

@@ -3,7 +3,7 @@
 use headwater_engine::clock::Clock as _;
 use serde_json::Value;
 
-use crate::clock::ManualClock;
+use crate::clock::manual_clock;
 use crate::support::{Headwater, delete, eventually, get, put};
 
 fn times(server: &Headwater, target: &str) -> Vec<Value> {
@@ -15,7 +15,7 @@ fn times(server: &Headwater, target: &str) -> Vec<Value> {
 
 #[test]
 fn a_record_keeps_the_time_of_its_append_in_the_log_in_segments_and_in_forks() {
-    let clock = ManualClock::new();
+    let clock = manual_clock();
     let mut server = Headwater::at(clock.clone());
     server.restart_with(|config| {
         config.replay_bytes_max = Some(64 << 10);

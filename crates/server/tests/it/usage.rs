@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::clock::ManualClock;
+use crate::clock::manual_clock;
 use crate::support::{
     Headwater, RESTARTS, delete, eventually, get, has_members, head, offset, post, put,
 };
@@ -19,7 +19,7 @@ fn has(server: &Headwater, [streams, stored, appended]: [u64; 3]) {
 
 #[test]
 fn appended_bytes_stay_when_data_is_discarded_deleted_or_expired() {
-    let clock = ManualClock::new();
+    let clock = manual_clock();
     let mut server = Headwater::at(clock.clone());
     server.text_stream("/demo/a", &["0123", "456789"]);
     server.create("/v1/stream/demo/a", "text/plain", "in no bucket");
@@ -109,7 +109,7 @@ fn each_kind_of_read_is_counted_and_a_clean_stop_loses_none() {
 
 #[test]
 fn reads_are_logged_after_an_interval_and_an_idle_server_logs_nothing() {
-    let clock = ManualClock::new();
+    let clock = manual_clock();
     let server = Headwater::at(clock.clone());
     let logged = || {
         let metrics = server.send(get("/-/metrics"));

@@ -2,12 +2,9 @@
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use headwater_core::ids::WallTime;
-use headwater_engine::clock::Clock;
+use headwater_engine::clock::{Clock as _, ManualClock};
 use headwater_server::Server;
 use headwater_server::config::Config;
 use tempfile::TempDir;
@@ -23,25 +20,11 @@ const SSE_MAX: Duration = Duration::from_secs(2);
 /// If this variable has the URL of an object store, three nodes run below it.
 const STORE_VARIABLE: &str = "MODEL_DURABLE_IN";
 
-/// The clock that the test controls.
-#[derive(Debug, Clone)]
-pub(crate) struct TestClock(pub(crate) Arc<AtomicU64>);
-
-impl Clock for TestClock {
-    fn wall(&self) -> WallTime {
-        WallTime(self.0.load(Ordering::SeqCst))
-    }
-
-    fn monotonic_ms(&self) -> u64 {
-        self.0.load(Ordering::SeqCst)
-    }
-}
-
 /// A server. Dropping it stops it and deletes its directory.
 pub struct Host {
     /// One server, or three nodes of which the first one is the owner.
     servers: Vec<Server>,
-    clock: TestClock,
+    clock: ManualClock,
     config: Config,
     /// Number of names that [`Host::tag`] has returned.
     tags: u32,
@@ -59,7 +42,7 @@ impl Host {
             config.store.durable_in = Some(format!("{url}/{name}").parse().expect("a store's URL"));
             config.store.window = Some(Duration::from_millis(1));
         }
-        let clock = TestClock(Arc::new(AtomicU64::new(EPOCH_MS)));
+        let clock = ManualClock::at(EPOCH_MS);
         let mut host = Self { servers: Vec::new(), clock, config, tags: 0, _directory: directory };
         host.start_missing();
         host
@@ -105,7 +88,7 @@ impl Host {
 
     /// Advances its clock.
     pub fn pass(&self, ms: u64) {
-        self.clock.0.fetch_add(ms, Ordering::SeqCst);
+        self.clock.pass(ms);
     }
 
     /// A unique prefix for names on this server.

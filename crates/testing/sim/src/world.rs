@@ -33,6 +33,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use headwater_core::ids::{Lsn, StreamId};
+use headwater_engine::clock::{Clock as _, ManualClock};
 use headwater_engine::{
     Durable, Engine, EngineError, PendingOutcome, StreamWatch, SubscriptionLimits,
 };
@@ -41,7 +42,7 @@ use headwater_testkit::disk::FaultDisk;
 use headwater_testkit::{Rng, Trace};
 
 use crate::bug::Bug;
-use crate::clock::SimClock;
+use crate::clock::EPOCH_MS;
 use crate::history::History;
 use crate::model::{Action, Answer};
 use crate::oracle::{self, Check, Expected, Violation, violation};
@@ -170,7 +171,8 @@ struct World {
     options: Options,
     trace: Trace,
     coverage: BTreeMap<&'static str, u64>,
-    clock: SimClock,
+    /// The machine's clocks, which continue after a restart of the process.
+    clock: ManualClock,
     disk: FaultDisk,
     /// The disk at the start of this run, for bugs that recover an older state.
     earlier: Option<FaultDisk>,
@@ -244,7 +246,7 @@ impl World {
             options,
             trace,
             coverage: BTreeMap::new(),
-            clock: SimClock::new(),
+            clock: ManualClock::with_uptime(EPOCH_MS, 1_000),
             disk,
             earlier: None,
             engine: None,
@@ -554,7 +556,7 @@ impl World {
     }
 
     fn pass(&mut self, ms: u64) {
-        self.clock.advance(ms);
+        self.clock.pass(ms);
         self.elapsed += ms;
     }
 
@@ -563,7 +565,8 @@ impl World {
         self.pass(ms);
         if self.rng.one_in(8) {
             let jump = i64::try_from(self.rng.below(7_200_000)).expect("below two hours");
-            self.clock.jump_wall(jump - 3_600_000);
+            let to = self.clock.wall().0.saturating_add_signed(jump - 3_600_000);
+            self.clock.jump(to.max(EPOCH_MS));
             self.clock_was_set = true;
         }
         self.trace.line(format_args!("{ms} ms pass"));

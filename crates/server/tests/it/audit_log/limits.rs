@@ -6,12 +6,12 @@ use serde_json::json;
 
 use super::{actions, newest, records};
 use crate::auth::{ROOT, bearer, rules, token};
-use crate::clock::{DAY, MINUTE, ManualClock, SECOND};
+use crate::clock::{DAY, MINUTE, SECOND, manual_clock};
 use crate::support::{Headwater, delete, eventually, get, has_members, put};
 
 #[test]
 fn repeated_refusals_are_counted_and_other_clients_keep_their_records() {
-    let clock = ManualClock::new();
+    let clock = manual_clock();
     let mut server = Headwater::at_with(clock.clone(), |config| config.auth = Some(rules()));
     let [noisy, quiet] = [(); 2].map(|()| token(&server, &["demo:read"]));
     let mut connection = server.connect();
@@ -36,7 +36,7 @@ fn repeated_refusals_are_counted_and_other_clients_keep_their_records() {
 
 #[test]
 fn refusals_from_many_addresses_share_one_limit() {
-    let server = Headwater::at_with(ManualClock::new(), |config| config.auth = Some(rules()));
+    let server = Headwater::at_with(manual_clock(), |config| config.auth = Some(rules()));
     for host in 1..=11 {
         let mut connection = server.connect_from([127, 0, 0, host]);
         for _ in 0..95 {
@@ -49,7 +49,7 @@ fn refusals_from_many_addresses_share_one_limit() {
 
 #[test]
 fn refusals_above_the_size_limit_displace_no_change() {
-    let clock = ManualClock::new();
+    let clock = manual_clock();
     let server = Headwater::at_with(clock.clone(), |config| config.audit_log.bytes_max = 4_096);
     for _ in 0..40 {
         server.send(delete("/demo/none")).expect(404);
@@ -64,7 +64,7 @@ fn refusals_above_the_size_limit_displace_no_change() {
 
 #[test]
 fn a_shorter_retention_applies_to_existing_records_and_numbers_go_on() {
-    let clock = ManualClock::new();
+    let clock = manual_clock();
     let mut server = Headwater::at(clock.clone());
     server.send(put("/demo")).expect(409);
     clock.pass(2 * DAY);

@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use super::{page, records};
-use crate::clock::{HOUR, ManualClock, START};
+use crate::clock::{HOUR, START, manual_clock};
 use crate::support::{Headwater, delete, get, put};
 
 fn numbers(records: &[Value]) -> Vec<u64> {
@@ -46,7 +46,7 @@ fn pages_have_changes_and_refusals_in_their_order_and_the_last_cursor_continues(
 
 #[test]
 fn since_selects_by_the_time_of_the_record() {
-    let clock = ManualClock::new();
+    let clock = manual_clock();
     let server = Headwater::at(clock.clone());
     for bucket in ["/first", "/second"] {
         clock.pass(HOUR);

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::{ROOT, bearer, key, rules, server, stream, token};
-use crate::clock::ManualClock;
+use crate::clock::manual_clock;
 use crate::support::{Headwater, Request, delete, get, post};
 
 fn sign(path: &str) -> Request {
@@ -16,7 +16,7 @@ fn target(server: &Headwater, link: &Value) -> String {
 
 #[test]
 fn a_link_reads_one_stream_until_it_or_its_key_ends() {
-    let clock = ManualClock::new();
+    let clock = manual_clock();
     let mut server = Headwater::at(clock.clone());
     server.restart_with(|config| config.auth = Some(rules()));
     stream(&server, "/demo/a%20b");

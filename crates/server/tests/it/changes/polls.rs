@@ -3,7 +3,7 @@
 use serde_json::json;
 
 use super::{Follower, event, feed, followers, ids};
-use crate::clock::{MINUTE, ManualClock, START};
+use crate::clock::{MINUTE, START, manual_clock};
 use crate::rules::apply_rules;
 use crate::support::{Headwater, delete, get, has_members, head, offset, post, put};
 
@@ -59,7 +59,7 @@ fn a_deleted_stream_has_only_id_and_status_also_while_a_fork_holds_it() {
 
 #[test]
 fn expiry_and_trimming_by_rules_are_reported() {
-    let clock = ManualClock::new();
+    let clock = manual_clock();
     let server = Headwater::at(clock.clone());
     for (path, header, value) in [
         ("/demo/a1", "Stream-TTL", "30"),
@@ -77,7 +77,7 @@ fn expiry_and_trimming_by_rules_are_reported() {
 
 #[test]
 fn a_stream_reported_as_expired_stays_gone_when_the_clock_is_set_back() {
-    let clock = ManualClock::new();
+    let clock = manual_clock();
     let server = Headwater::at(clock.clone());
     let mut follower = Follower::from_now(&server, "");
     for id in 0..5 {
@@ -108,7 +108,7 @@ fn reads_refusals_and_other_buckets_are_no_changes() {
 
 #[test]
 fn a_recreated_stream_is_reported_once_with_its_new_creation_time() {
-    let clock = ManualClock::new();
+    let clock = manual_clock();
     let server = Headwater::at(clock.clone());
     let followers = followers(&server);
     server.write("a1", "old");

@@ -6,7 +6,7 @@ use headwater_server::config::Config;
 use super::live::{LONG_POLLS, no_timeouts};
 use super::{event, feed, ids};
 use crate::auth::{ROOT, bearer, in_an_hour, key, name, rules, server, stream, token};
-use crate::clock::ManualClock;
+use crate::clock::manual_clock;
 use crate::metrics::reaches;
 use crate::support::{Headwater, Sse, delete, post};
 
@@ -54,7 +54,7 @@ fn live_followers_get_nothing_after_their_key_is_revoked() {
 
 #[test]
 fn an_sse_response_ends_when_its_key_expires() {
-    let clock = ManualClock::new();
+    let clock = manual_clock();
     let server = Headwater::at_with(clock.clone(), settings);
     let create = post("/-/keys").json(r#"{"scopes":["demo:read"],"expires_in_seconds":2}"#);
     let key = server.send(bearer(create, ROOT)).expect(201).value();

@@ -6,7 +6,7 @@ use std::thread;
 use serde_json::Value;
 
 use super::{Follower, feed, followers, next_token};
-use crate::clock::ManualClock;
+use crate::clock::manual_clock;
 use crate::support::{Headwater, delete, get, put};
 
 #[test]
@@ -61,7 +61,7 @@ fn a_token_from_before_forgotten_deletions_gives_the_whole_listing() {
 
 #[test]
 fn a_token_of_another_bucket_directory_or_the_future_gives_the_whole_listing() {
-    let [server, other] = [(); 2].map(|()| Headwater::at(ManualClock::new()));
+    let [server, other] = [(); 2].map(|()| Headwater::at(manual_clock()));
     server.write("a1", "x");
     server.send(put("/demo2")).expect(201);
     let of_bucket = next_token(&server.send(get("/-/changes/demo2")).value()).to_owned();
@@ -73,7 +73,7 @@ fn a_token_of_another_bucket_directory_or_the_future_gives_the_whole_listing() {
 
 #[test]
 fn a_bucket_that_is_created_again_reveals_nothing_of_its_predecessor() {
-    let mut server = Headwater::at(ManualClock::new());
+    let mut server = Headwater::at(manual_clock());
     server.write("a1", "x");
     let followers = followers(&server);
     server.send(delete("/demo/a1")).expect(204);

@@ -4,11 +4,12 @@ use std::io::Write as _;
 use std::time::Duration;
 
 use headwater_engine::clock::Clock as _;
+use headwater_engine::clock::ManualClock;
 use serde_json::json;
 
 use super::receiver::{DONE, Receiver, in_flight};
 use super::{FIRST_RETRY, LEASE, SUB, pending_webhook, ranges, start, start_with, webhook, with};
-use crate::clock::{DAY, HOUR, ManualClock, SECOND};
+use crate::clock::{DAY, HOUR, SECOND};
 use crate::metrics::check;
 use crate::support::{Headwater, delete, has_members};
 

@@ -6,7 +6,7 @@ use serde_json::json;
 
 use super::{BASE_SUB, SUB, pull, with};
 use crate::auth::{ROOT, bearer, key, rules, server, stream, token};
-use crate::clock::{ManualClock, SECOND};
+use crate::clock::{SECOND, manual_clock};
 use crate::support::{Headwater, column, delete, eventually, get, head, post, put};
 
 #[test]
@@ -88,7 +88,7 @@ fn the_token_of_a_wake_is_all_that_an_ack_needs_and_allows_nothing_else() {
 #[test]
 fn the_token_of_a_claim_ends_when_its_key_is_revoked_expires_or_is_replaced() {
     for end in ["revoked", "expired", "root key replaced"] {
-        let clock = ManualClock::new();
+        let clock = manual_clock();
         let mut server = Headwater::at_with(clock.clone(), |config| config.auth = Some(rules()));
         server.send(bearer(SUB.put(&pull("*")), ROOT)).expect(201);
         stream(&server, "/demo/a");

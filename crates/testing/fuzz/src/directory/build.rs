@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use headwater_core::command::{Body, Command, StoredBlob, Target};
 use headwater_core::content::ContentType;
-use headwater_core::ids::{BlobId, BucketId, Offset, StreamName, WallTime};
+use headwater_core::ids::{BlobId, BucketId, Offset, StreamName};
 use headwater_core::lifetime::{Lifetime, Ttl};
 use headwater_core::state::{Digest, ProducerStamp};
 use headwater_core::stream::append::Append;
@@ -14,7 +14,7 @@ use headwater_core::stream::condition::Conditions;
 use headwater_core::stream::create::Create;
 use headwater_core::stream::fork::{Anchor, Fork};
 use headwater_core::stream::snapshot::Publish;
-use headwater_engine::clock::Clock;
+use headwater_engine::clock::ManualClock;
 use headwater_engine::{Dependencies, Engine};
 use headwater_storage::{MemDisk, Options};
 
@@ -31,23 +31,10 @@ pub(super) enum Ending {
     Compacted,
 }
 
-/// A clock that does not advance.
-struct FrozenClock;
-
-impl Clock for FrozenClock {
-    fn wall(&self) -> WallTime {
-        WallTime(1_893_456_000_000)
-    }
-
-    fn monotonic_ms(&self) -> u64 {
-        1000
-    }
-}
-
 pub(super) fn dependencies(disk: &MemDisk, log_id: u128) -> Dependencies {
     Dependencies {
         disk: Arc::new(disk.clone()),
-        clock: Box::new(FrozenClock),
+        clock: Box::new(ManualClock::at(1_893_456_000_000)),
         log_id,
         directory_id: 0xd1,
     }

@@ -2,13 +2,13 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
+use headwater_engine::clock::ManualClock;
 use headwater_engine::{Dependencies, Engine, Quotas, SubscriptionLimits};
 use headwater_server::SteppedServer;
 use headwater_storage::{MemDisk, Options};
 
-use crate::host::{TestClock, config};
+use crate::host::config;
 use crate::model::{EPOCH_MS, Settings};
 
 /// Background work that takes more steps at one instant is an endless loop.
@@ -25,7 +25,7 @@ pub(super) enum Stop {
 /// What outlasts a restart.
 struct Machine {
     disk: Arc<MemDisk>,
-    clock: TestClock,
+    clock: ManualClock,
     settings: Settings,
     /// Also the seed of the server's jitter.
     log_id: u128,
@@ -72,7 +72,7 @@ pub(super) struct SteppedHost {
 impl SteppedHost {
     /// A checkpoint is written after each `replay_bytes_max` of the log.
     pub(super) fn start(settings: Settings, seed: u64, replay_bytes_max: u64) -> Self {
-        let (disk, clock) = (Arc::new(MemDisk::new()), TestClock(Arc::new(EPOCH_MS.into())));
+        let (disk, clock) = (Arc::new(MemDisk::new()), ManualClock::at(EPOCH_MS));
         let mut machine = Machine { disk, clock, settings, log_id: seed.into(), replay_bytes_max };
         let (engine, server) = machine.start();
         Self { machine, engine, server }
@@ -95,7 +95,7 @@ impl SteppedHost {
     }
 
     pub(super) fn pass(&self, ms: u64) {
-        self.machine.clock.0.fetch_add(ms, Ordering::SeqCst);
+        self.machine.clock.pass(ms);
     }
 
     /// The number of groups in the log.

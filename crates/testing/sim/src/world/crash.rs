@@ -10,7 +10,6 @@ use headwater_storage::{Disk, Kind};
 
 use super::World;
 use crate::bug::Bug;
-use crate::clock::SimClock;
 use crate::model::Action;
 use crate::oracle::{self, Check, violation};
 
@@ -270,7 +269,7 @@ impl World {
     pub(super) fn dependencies(&mut self) -> Dependencies {
         Dependencies {
             disk: Arc::new(self.disk.clone()),
-            clock: Box::new(SimClock::clone(&self.clock)),
+            clock: Box::new(self.clock.clone()),
             log_id: self.rng.id(),
             directory_id: self.rng.id(),
         }
