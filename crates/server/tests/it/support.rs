@@ -2,7 +2,6 @@
 //! what goes over the wire.
 
 mod client;
-mod multipart;
 mod sse;
 
 use std::path::PathBuf;
@@ -16,7 +15,7 @@ use serde_json::Value;
 use walkdir::WalkDir;
 
 pub(crate) use client::{Answer, Connection, Request, delete, get, head, post, put, request};
-pub(crate) use multipart::{Part, parts};
+pub(crate) use headwater_testkit::multipart::Part;
 pub(crate) use sse::Sse;
 
 /// The bucket that every test server begins with.
@@ -235,6 +234,11 @@ pub(crate) fn directory() -> PathBuf {
     let number = NEXT.fetch_add(1, Ordering::Relaxed);
     let name = format!("server-{}-{number}", std::process::id());
     PathBuf::from(env!("CARGO_TARGET_TMPDIR")).join(name)
+}
+
+/// The parts of a bootstrap.
+pub(crate) fn parts(answer: &Answer) -> Vec<Part> {
+    headwater_testkit::multipart::parse(answer.need("content-type"), &answer.body)
 }
 
 /// `n` as an offset.

@@ -4,6 +4,7 @@ use bytes::BytesMut;
 use headwater_core::content::ContentType;
 use headwater_core::wire::batch;
 use headwater_core::wire::multipart::{Boundary, PART_TAIL};
+use headwater_testkit::multipart::{self, Part};
 
 use crate::input::Input;
 
@@ -25,11 +26,11 @@ pub(crate) fn run(data: &[u8]) {
             boundary.begin_part(&mut out, kind.as_str());
             out.extend_from_slice(body);
             out.extend_from_slice(PART_TAIL);
-            parts.push((kind.as_str().to_owned(), body.to_vec()));
+            parts.push(Part::new(kind.as_str(), body));
         }
     }
     boundary.close(&mut out);
-    assert_eq!(read(&out, token), parts);
+    assert_eq!(multipart::parse(&boundary.content_type(), &out), parts);
 }
 
 /// The frames of an accepted batch are the whole body.
@@ -41,39 +42,6 @@ fn split_batch(body: &[u8]) {
         frames.iter().flat_map(|it| [&length(it)[..], it].concat()).collect::<Vec<_>>(),
         body
     );
-}
-
-/// Parses a body as in RFC 2046 §5.1, without preamble and epilogue.
-fn read(body: &[u8], token: &str) -> Vec<(String, Vec<u8>)> {
-    // The line end before a boundary is part of it.
-    let delimiter = format!("\r\n--{token}");
-    let body = [b"\r\n", body].concat();
-    let mut pieces = split(&body, delimiter.as_bytes()).into_iter();
-    assert_eq!(pieces.next(), Some(&b""[..]), "there is no preamble");
-    let mut parts = Vec::new();
-    for piece in pieces.by_ref() {
-        if piece.starts_with(b"--") {
-            assert_eq!(piece, b"--\r\n", "nothing follows the end");
-            break;
-        }
-        let piece = piece.strip_prefix(b"\r\n").expect("a boundary stands alone on its line");
-        let end = piece.windows(4).position(|at| at == b"\r\n\r\n").expect("a part has a head");
-        let head = std::str::from_utf8(&piece[..end]).expect("a head is text");
-        let kind = head.strip_prefix("Content-Type: ").expect("a head is one line");
-        parts.push((kind.to_owned(), piece[end + 4..].to_vec()));
-    }
-    assert_eq!(pieces.next(), None, "the end is last");
-    parts
-}
-
-fn split<'a>(mut bytes: &'a [u8], at: &[u8]) -> Vec<&'a [u8]> {
-    let mut pieces = Vec::new();
-    while let Some(found) = bytes.windows(at.len()).position(|window| window == at) {
-        pieces.push(&bytes[..found]);
-        bytes = &bytes[found + at.len()..];
-    }
-    pieces.push(bytes);
-    pieces
 }
 
 fn memory_has(bytes: &[u8], what: &[u8]) -> bool {

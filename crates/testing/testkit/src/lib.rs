@@ -2,6 +2,7 @@
 
 pub mod disk;
 mod hook_disk;
+pub mod multipart;
 mod rng;
 pub mod sse;
 mod trace;
