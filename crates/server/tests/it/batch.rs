@@ -4,7 +4,8 @@ use serde_json::{Value, json};
 
 use crate::support::{Answer, Headwater, Request, SURFACES, get, head, offset, post, put, request};
 
-fn frames<T: AsRef<[u8]>>(payloads: &[T]) -> Vec<u8> {
+/// Each payload after its length.
+pub(crate) fn frames<T: AsRef<[u8]>>(payloads: &[T]) -> Vec<u8> {
     let mut body = Vec::new();
     for payload in payloads {
         let payload = payload.as_ref();

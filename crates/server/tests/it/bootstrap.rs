@@ -3,6 +3,7 @@
 use std::thread;
 use std::time::Duration;
 
+use crate::batch::frames;
 use crate::support::{
     Answer, Headwater, Part, SURFACES, get, head, offset, parts, post, put, request,
 };
@@ -146,15 +147,6 @@ fn messages() -> Vec<Vec<u8>> {
     (0..20_000_usize)
         .map(|n| format!("{n:05}").into_bytes().into_iter().cycle().take(100 + n % 100).collect())
         .collect()
-}
-
-fn frames(messages: &[Vec<u8>]) -> Vec<u8> {
-    let mut body = Vec::new();
-    for message in messages {
-        body.extend_from_slice(&u32::try_from(message.len()).unwrap().to_be_bytes());
-        body.extend_from_slice(message);
-    }
-    body
 }
 
 fn fill(server: &Headwater, path: &str, messages: &[Vec<u8>]) {

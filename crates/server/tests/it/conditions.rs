@@ -1,5 +1,6 @@
 //! Writes that hold only for a stream as the client knows it (`protocol.md` §7).
 
+use crate::batch::frames;
 use crate::support::{Headwater, Request, delete, get, head, offset, post, put};
 
 const EXPECTED: &str = "Stream-Expected-Offset";
@@ -9,12 +10,7 @@ fn produced(request: Request, id: &str, seq: u64) -> Request {
 }
 
 fn batch(payloads: &[&str]) -> Request {
-    let mut body = Vec::new();
-    for payload in payloads {
-        body.extend_from_slice(&u32::try_from(payload.len()).unwrap().to_be_bytes());
-        body.extend_from_slice(payload.as_bytes());
-    }
-    post("/demo/s/append-batch").text(body)
+    post("/demo/s/append-batch").text(frames(payloads))
 }
 
 #[test]

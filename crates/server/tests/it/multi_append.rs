@@ -6,6 +6,7 @@ use headwater_server::limits::Rate;
 use serde_json::{Value, json};
 
 use crate::auth::{ROOT, bearer, rules, server, token};
+use crate::batch;
 use crate::clock::manual_clock;
 use crate::metrics::check;
 use crate::support::{
@@ -28,10 +29,7 @@ pub(crate) fn creating(stream: impl Into<Value>) -> Value {
 }
 
 fn framed(frames: &[&[u8]]) -> Request {
-    let framed =
-        |frame: &&[u8]| [&u32::try_from(frame.len()).unwrap().to_be_bytes(), *frame].concat();
-    let body: Vec<u8> = frames.iter().flat_map(framed).collect();
-    post("/-/append/demo").typed("application/vnd.headwater.frames", body)
+    post("/-/append/demo").typed("application/vnd.headwater.frames", batch::frames(frames))
 }
 
 fn results(server: &Headwater, request: Request) -> Vec<Value> {

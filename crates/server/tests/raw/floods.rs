@@ -7,7 +7,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use crate::child::Process;
-use crate::multiplex::{END_HEADERS, END_STREAM, Frames, fields, frame, get, kind};
+use crate::multiplex::{END_HEADERS, END_STREAM, Frames, fields, frame, get, kind, post};
 
 /// How long each flood lasts, unless the server ends it.
 const LONG: Duration = Duration::from_secs(3);
@@ -94,14 +94,7 @@ fn requests_that_are_reset_at_once_end_the_connection() {
 fn appends_that_are_reset_half_way_end_the_connection() {
     let ended = flood(|number| {
         let stream = number * 2 + 1;
-        let post = fields(&[
-            (":method", "POST"),
-            (":scheme", "http"),
-            (":authority", "test"),
-            (":path", "/demo/x"),
-            ("content-type", "text/plain"),
-        ]);
-        let request = frame(kind::HEADERS, END_HEADERS, stream, &post);
+        let request = frame(kind::HEADERS, END_HEADERS, stream, &post("/demo/x"));
         let reset = frame(kind::RST_STREAM, 0, stream, &8_u32.to_be_bytes());
         [request, frame(kind::DATA, 0, stream, b"x"), reset].concat()
     });

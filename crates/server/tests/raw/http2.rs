@@ -7,7 +7,8 @@ use tokio::net::TcpStream;
 
 use crate::child::Process;
 use crate::multiplex::{
-    Client, END_HEADERS, END_STREAM, Frames, PREFACE, fields, frame, get, kind, next, run, until,
+    Client, END_HEADERS, END_STREAM, Frames, PREFACE, fields, frame, get, kind, next, post, run,
+    until,
 };
 use crate::support::{Headwater, Wire, eventually};
 
@@ -135,14 +136,7 @@ fn a_drain_sends_goaway_and_waits_for_an_append_in_flight() {
     let mut server = Process::start("drain=4000", "");
     server.ask("PUT", "/demo/x", "Content-Type: text/plain\r\n", b"text").expect(201);
     let mut frames = Frames::open(server.address(), &[]);
-    let post = fields(&[
-        (":method", "POST"),
-        (":scheme", "http"),
-        (":authority", "test"),
-        (":path", "/demo/x"),
-        TEXT,
-    ]);
-    frames.send(frame(kind::HEADERS, END_HEADERS, 1, &post));
+    frames.send(frame(kind::HEADERS, END_HEADERS, 1, &post("/demo/x")));
     frames.send(frame(kind::DATA, 0, 1, b"half"));
     frames.send(frame(kind::PING, 0, 0, b"whatever"));
     frames.expect(kind::PING);
@@ -365,14 +359,7 @@ fn a_complete_append_is_applied_despite_rst_stream() {
     let server = Headwater::start();
     server.create("/demo/x");
     let mut frames = Frames::open(server.address(), &[]);
-    let post = fields(&[
-        (":method", "POST"),
-        (":scheme", "http"),
-        (":authority", "test"),
-        (":path", "/demo/x"),
-        TEXT,
-    ]);
-    frames.send(frame(kind::HEADERS, END_HEADERS, 1, &post));
+    frames.send(frame(kind::HEADERS, END_HEADERS, 1, &post("/demo/x")));
     frames.send(frame(kind::DATA, END_STREAM, 1, b"whole"));
     frames.send(frame(kind::PING, 0, 0, b"whatever"));
     frames.expect(kind::PING);
@@ -415,14 +402,7 @@ fn a_stalled_body_times_out_only_its_own_stream() {
     let server = Headwater::with(|config| config.body_timeout = Duration::from_millis(300));
     server.create("/demo/x");
     let mut frames = Frames::open(server.address(), &[]);
-    let post = fields(&[
-        (":method", "POST"),
-        (":scheme", "http"),
-        (":authority", "test"),
-        (":path", "/demo/x"),
-        TEXT,
-    ]);
-    frames.send(frame(kind::HEADERS, END_HEADERS, 1, &post));
+    frames.send(frame(kind::HEADERS, END_HEADERS, 1, &post("/demo/x")));
     frames.send(frame(kind::DATA, 0, 1, b"half"));
     assert_eq!(frames.expect(kind::HEADERS).stream, 1);
     frames.send(frame(kind::HEADERS, END_HEADERS | END_STREAM, 3, &get("/demo/x")));

@@ -201,6 +201,12 @@ pub(crate) fn fields(fields: &[(&str, &str)]) -> Vec<u8> {
     block
 }
 
+/// The fields of an append of text.
+pub(crate) fn post(path: &str) -> Vec<u8> {
+    let (authority, text) = ((":authority", "test"), ("content-type", "text/plain"));
+    fields(&[(":method", "POST"), (":scheme", "http"), authority, (":path", path), text])
+}
+
 /// The fields that every request has.
 pub(crate) fn get(path: &str) -> Vec<u8> {
     let authority = (":authority", "test");
