@@ -8,7 +8,7 @@ use std::thread;
 use headwater_torture::http::Received;
 use serde_json::Value;
 
-use crate::support::{Directory, Server, eventually, finish, headwater, json, signal};
+use crate::support::{Directory, Running, Server, eventually, finish, headwater, json, signal};
 
 /// Runs a work with `--json` and returns what it told.
 fn bench(server: &Server, args: &str) -> Value {
@@ -244,22 +244,15 @@ fn the_pid_flag_reports_server_resource_usage() {
 fn sigint_prints_partial_results_and_deletes_the_streams() {
     let directory = Directory::new();
     let server = Server::start(&directory, &[]);
-    let mut child = server
-        .client(&["bench", "append", "--seconds", "600", "--json"])
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped())
-        .spawn()
-        .expect("the binary starts");
+    let mut bench = Running::start(&server, &["bench", "append", "--seconds", "600", "--json"]);
     while streams(&server).is_empty() {
-        assert!(child.try_wait().expect("our child").is_none(), "it ended early");
+        assert!(bench.child.try_wait().expect("our child").is_none(), "it ended early");
     }
-    signal(&child, "INT");
-    let (mut stdout, mut stderr) = (String::new(), String::new());
-    child.stdout.take().expect("a pipe").read_to_string(&mut stdout).expect("UTF-8");
-    child.stderr.take().expect("a pipe").read_to_string(&mut stderr).expect("UTF-8");
-    assert_eq!(child.wait().expect("it ends").code(), Some(130), "{stderr}");
+    signal(&bench.child, "INT");
+    let (code, stdout, stderr) = bench.end();
+    assert_eq!(code, Some(130), "{stderr}");
     assert!(stderr.contains("interrupted"), "{stderr}");
-    let report: Value = serde_json::from_str(&stdout).expect("one JSON object");
+    let report: Value = serde_json::from_slice(&stdout).expect("one JSON object");
     assert_eq!(report["work"], "append");
     assert_eq!(streams(&server), "");
 }

@@ -4,11 +4,12 @@ use std::collections::BTreeSet;
 use std::fs;
 use std::io::Read as _;
 use std::path::Path;
-use std::process::Stdio;
 
 use serde_json::{Value, json};
 
-use crate::support::{DEMO, Directory, Run, Server, bearer, finish, json, lines, numbered, run};
+use crate::support::{
+    DEMO, Directory, Run, Server, bearer, finish, json, lines, numbered, run, spawn,
+};
 use crate::wire::Wire;
 
 #[test]
@@ -282,12 +283,7 @@ fn read_exits_with_0_when_its_pipe_closes() {
     let server = Server::start(&directory, DEMO);
     server.run(&["create", "demo/big"]).ok();
     server.run_with(&["append", "demo/big"], &vec![b'x'; 8 << 20]).ok();
-    let mut child = server
-        .client(&["read", "demo/big"])
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped())
-        .spawn()
-        .expect("the binary starts");
+    let mut child = spawn(&mut server.client(&["read", "demo/big"]));
     let mut first = [0; 16];
     child.stdout.take().expect("a pipe").read_exact(&mut first).expect("some bytes");
     let output = child.wait_with_output().expect("it ends");

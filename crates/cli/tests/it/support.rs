@@ -3,7 +3,7 @@
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::TcpStream;
 use std::path::Path;
-use std::process::{Child, ChildStdout, Command, Stdio};
+use std::process::{Child, ChildStdout, Command, Output, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -26,8 +26,7 @@ pub(crate) struct Run {
 
 /// A server that ends with its test.
 pub(crate) struct Server {
-    child: Child,
-    stdout: BufReader<ChildStdout>,
+    process: Running,
     pub(crate) url: String,
 }
 
@@ -83,12 +82,12 @@ pub(crate) fn run(args: &[&str]) -> Run {
 
 /// Runs `command` to its end.
 pub(crate) fn finish(command: &mut Command) -> Run {
-    let output = command.output().expect("the binary starts");
-    Run {
-        code: output.status.code(),
-        stdout: String::from_utf8_lossy(&output.stdout).into_owned(),
-        stderr: String::from_utf8_lossy(&output.stderr).into_owned(),
-    }
+    Run::of(&command.output().expect("the binary starts"))
+}
+
+/// Starts `command` with pipes for its output.
+pub(crate) fn spawn(command: &mut Command) -> Child {
+    command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().expect("the binary starts")
 }
 
 /// One request on a connection of its own; the whole answer.
@@ -121,6 +120,14 @@ pub(crate) fn signal(child: &Child, name: &str) {
 }
 
 impl Run {
+    fn of(output: &Output) -> Self {
+        Self {
+            code: output.status.code(),
+            stdout: String::from_utf8_lossy(&output.stdout).into_owned(),
+            stderr: String::from_utf8_lossy(&output.stderr).into_owned(),
+        }
+    }
+
     /// The output of a run that has to have succeeded.
     #[track_caller]
     pub(crate) fn ok(self) -> String {
@@ -156,24 +163,13 @@ impl Server {
 
     /// A server of any binary.
     pub(crate) fn of(mut binary: Command, directory: &Directory, args: &[&str]) -> Self {
-        let mut child = binary
-            .args(args)
-            .arg("--data-dir")
-            .arg(directory.path())
-            .env("HEADWATER_LOG", "warn")
-            .stdout(Stdio::piped())
-            .stderr(Stdio::piped())
-            .spawn()
-            .expect("the binary starts");
-        let mut stdout = BufReader::new(child.stdout.take().expect("a pipe"));
-        let mut line = String::new();
-        stdout.read_line(&mut line).expect("a pipe");
+        binary.args(args).arg("--data-dir").arg(directory.path()).env("HEADWATER_LOG", "warn");
+        let mut process = Running::of(&mut binary);
+        let line = process.line();
         let Some(url) = line.trim_end().strip_prefix("listening on ") else {
-            let mut stderr = String::new();
-            child.stderr.take().expect("a pipe").read_to_string(&mut stderr).expect("UTF-8");
-            panic!("no server: {line:?} {stderr}");
+            panic!("no server: {line:?} {}", process.end().2);
         };
-        Self { url: url.to_owned(), child, stdout }
+        Self { url: url.to_owned(), process }
     }
 
     /// The binary as a client of this server.
@@ -185,7 +181,7 @@ impl Server {
 
     /// Its process id.
     pub(crate) fn id(&self) -> u32 {
-        self.child.id()
+        self.process.child.id()
     }
 
     /// Runs a client verb to its end.
@@ -206,43 +202,20 @@ impl Server {
 
     /// Runs a client verb with `input` at its stdin.
     pub(crate) fn run_with(&self, args: &[&str], input: &[u8]) -> Run {
-        let mut child = self
-            .client(args)
-            .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .stderr(Stdio::piped())
-            .spawn()
-            .expect("the binary starts");
+        let mut child = spawn(self.client(args).stdin(Stdio::piped()));
         child.stdin.take().expect("a pipe").write_all(input).expect("all is read");
-        let output = child.wait_with_output().expect("it ends");
-        Run {
-            code: output.status.code(),
-            stdout: String::from_utf8_lossy(&output.stdout).into_owned(),
-            stderr: String::from_utf8_lossy(&output.stderr).into_owned(),
-        }
+        Run::of(&child.wait_with_output().expect("it ends"))
     }
 
     /// Ends the server with SIGTERM; what it printed since it was ready.
-    pub(crate) fn stop(mut self) -> Run {
-        signal(&self.child, "TERM");
-        let mut stdout = String::new();
-        self.stdout.read_to_string(&mut stdout).expect("UTF-8");
-        let mut stderr = String::new();
-        self.child.stderr.take().expect("a pipe").read_to_string(&mut stderr).expect("UTF-8");
-        let code = self.child.wait().expect("it ends").code();
-        Run { code, stdout, stderr }
+    pub(crate) fn stop(self) -> Run {
+        signal(&self.process.child, "TERM");
+        let (code, stdout, stderr) = self.process.end();
+        Run { code, stdout: String::from_utf8(stdout).expect("UTF-8"), stderr }
     }
 }
 
-impl Drop for Server {
-    fn drop(&mut self) {
-        // Both fail only if it has ended already.
-        drop(self.child.kill());
-        drop(self.child.wait());
-    }
-}
-
-/// A client command that runs until it ends, or until its test does.
+/// A command that runs until it ends, or until its test does.
 pub(crate) struct Running {
     pub(crate) child: Child,
     pub(crate) stdout: BufReader<ChildStdout>,
@@ -250,12 +223,11 @@ pub(crate) struct Running {
 
 impl Running {
     pub(crate) fn start(server: &Server, args: &[&str]) -> Self {
-        let mut child = server
-            .client(args)
-            .stdout(Stdio::piped())
-            .stderr(Stdio::piped())
-            .spawn()
-            .expect("the binary starts");
+        Self::of(&mut server.client(args))
+    }
+
+    fn of(command: &mut Command) -> Self {
+        let mut child = spawn(command);
         let stdout = BufReader::new(child.stdout.take().expect("a pipe"));
         Self { child, stdout }
     }
@@ -279,6 +251,7 @@ impl Running {
 
 impl Drop for Running {
     fn drop(&mut self) {
+        // Both fail only if it has ended already.
         drop(self.child.kill());
         drop(self.child.wait());
     }

@@ -10,7 +10,7 @@ use std::time::Duration;
 use headwater_torture::cluster::Prefix;
 use serde_json::Value;
 
-use crate::support::{Directory, headwater, run, signal};
+use crate::support::{Directory, headwater, run, signal, spawn};
 
 #[test]
 fn a_short_run_has_no_violations_and_writes_its_report() {
@@ -38,13 +38,8 @@ fn a_short_run_has_no_violations_and_writes_its_report() {
 fn an_interrupted_run_is_checked_and_stops_its_server() {
     let directory = Directory::new();
     let dir = directory.path().join("run");
-    let mut child = headwater()
-        .args(["torture", "--rounds", "100000", "--round-ms", "20..50", "--json", "--dir"])
-        .arg(&dir)
-        .stdout(Stdio::piped())
-        .stderr(Stdio::piped())
-        .spawn()
-        .expect("the binary starts");
+    let args = ["torture", "--rounds", "100000", "--round-ms", "20..50", "--json", "--dir"];
+    let mut child = spawn(headwater().args(args).arg(&dir));
     let mut output = BufReader::new(child.stderr.take().expect("a pipe")).lines();
     let begun = output.by_ref().any(|line| line.expect("UTF-8").starts_with("round 0:"));
     assert!(begun, "it ended early");
