@@ -4,17 +4,13 @@ use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::TcpStream;
 use std::path::Path;
 use std::process::{Child, ChildStdout, Command, Output, Stdio};
-use std::thread;
-use std::time::{Duration, Instant};
 
+pub(crate) use headwater_testkit::eventually;
 use serde_json::Value;
 use tempfile::TempDir;
 
 /// Flags for a server with the bucket `demo`.
 pub(crate) const DEMO: &[&str] = &["--bucket", "demo"];
-
-/// How long background work may take.
-const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// How a run of the binary ended.
 #[derive(Debug)]
@@ -64,15 +60,6 @@ pub(crate) fn bearer(key: &Value) -> String {
 /// One line for each number below `count`.
 pub(crate) fn numbered(count: u32, line: impl Fn(u32) -> String) -> String {
     (0..count).fold(String::new(), |text, n| text + &line(n) + "\n")
-}
-
-/// Waits until background work has led to something.
-pub(crate) fn eventually(what: &str, mut done: impl FnMut() -> bool) {
-    let limit = Instant::now() + TIMEOUT;
-    while !done() {
-        assert!(Instant::now() < limit, "{what}: not after {TIMEOUT:?}");
-        thread::sleep(Duration::from_millis(10));
-    }
 }
 
 /// Runs the binary to its end.

@@ -7,10 +7,11 @@ use std::net::TcpStream;
 use std::os::unix::process::ExitStatusExt as _;
 use std::path::Path;
 use std::process::{Child, ChildStdout, Command, Stdio};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use headwater_system::abort::provoke;
 use headwater_system::log;
+use headwater_testkit::wait_for;
 
 use crate::config::Config;
 use crate::{blocking, net, run};
@@ -88,14 +89,8 @@ impl Process {
 
     /// The signal that ended the process.
     fn killed_by(&mut self) -> Option<i32> {
-        let deadline = Instant::now() + TIMEOUT;
-        loop {
-            if let Some(status) = self.child.try_wait().unwrap() {
-                return status.signal();
-            }
-            assert!(Instant::now() < deadline, "it goes on");
-            std::thread::sleep(Duration::from_millis(10));
-        }
+        wait_for("the process ends", TIMEOUT, || self.child.try_wait().unwrap().is_some());
+        self.child.wait().unwrap().signal()
     }
 }
 
@@ -200,11 +195,7 @@ fn requests_wait_for_the_disk_on_threads_of_one_pool_and_health_checks_do_not() 
             socket
         })
         .collect();
-    let deadline = Instant::now() + TIMEOUT;
-    while threads(&server) < blocking::THREADS_MAX {
-        assert!(Instant::now() < deadline, "only {} threads", threads(&server));
-        std::thread::sleep(Duration::from_millis(10));
-    }
+    wait_for("all threads start", TIMEOUT, || threads(&server) >= blocking::THREADS_MAX);
     for path in ["/-/healthz", "/-/readyz", "/-/metrics"] {
         server.done("GET", path, "");
     }

@@ -15,6 +15,7 @@ use serde_json::Value;
 use walkdir::WalkDir;
 
 pub(crate) use client::{Answer, Connection, Request, delete, get, head, post, put, request};
+pub(crate) use headwater_testkit::eventually;
 pub(crate) use headwater_testkit::multipart::Part;
 pub(crate) use sse::Sse;
 
@@ -261,15 +262,6 @@ pub(crate) fn column<'a>(array: &'a Value, member: &str) -> Vec<&'a str> {
 pub(crate) fn has_members(object: &Value, expected: &Value) {
     for (name, value) in expected.as_object().unwrap() {
         assert_eq!(object.get(name), Some(value), "{name} of {object}");
-    }
-}
-
-/// Tries again until `done` says so: for what the server does in the background.
-pub(crate) fn eventually(what: &str, mut done: impl FnMut() -> bool) {
-    let deadline = std::time::Instant::now() + Duration::from_secs(30);
-    while !done() {
-        assert!(std::time::Instant::now() < deadline, "never happened: {what}");
-        std::thread::sleep(Duration::from_millis(10));
     }
 }
 

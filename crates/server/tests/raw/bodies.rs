@@ -5,7 +5,7 @@ use std::sync::Barrier;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use crate::support::{Headwater, Wire, eventually, request};
+use crate::support::{Headwater, Wire, request, wait_for};
 
 /// The head of an append of `len` bytes of text.
 fn head(path: &str, len: usize) -> String {
@@ -57,7 +57,7 @@ fn a_truncated_append_leaves_no_trace() {
 #[track_caller]
 fn blobs(server: &Headwater, left: usize) {
     let count = || std::fs::read_dir(server.config.data_dir.join("blob")).unwrap().count();
-    eventually("no other blob", Duration::from_secs(5), || count() == left);
+    wait_for("no other blob", Duration::from_secs(5), || count() == left);
 }
 
 #[test]
@@ -172,7 +172,7 @@ fn discarding_a_refused_body_is_bounded_in_bytes_and_time() {
     wire.send(head("/demo/x", 1 << 40));
     wire.answer("POST").expect(413);
     wire.ended();
-    eventually("a reset", Duration::from_secs(10), || !wire.send(b"x"));
+    wait_for("a reset", Duration::from_secs(10), || !wire.send(b"x"));
 }
 
 #[test]
@@ -221,7 +221,7 @@ fn bodies_over_the_memory_limit_are_503_while_small_ones_succeed() {
     let big = vec![b'b'; 100 * 1024];
     let text = "Content-Type: text/plain\r\n";
     // Asked of the counts: another body would take the memory that this one still needs.
-    eventually("what was sent has arrived", Duration::from_secs(10), || {
+    wait_for("what was sent has arrived", Duration::from_secs(10), || {
         let metrics = server.ask("GET", "/-/metrics", "", b"").expect(200).text();
         let taken = metrics.lines().find_map(|l| l.strip_prefix("headwater_body_memory_bytes "));
         taken.unwrap().parse::<f64>().unwrap() >= 196.0 * 1024.0

@@ -6,11 +6,11 @@ use std::net::{SocketAddr, TcpListener};
 use std::os::fd::OwnedFd;
 use std::path::PathBuf;
 use std::process::{Child, ChildStdout, Command, ExitStatus, Stdio};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use headwater_server::config::Tls;
 
-use crate::support::{Answer, Wire, config};
+use crate::support::{Answer, Wire, config, wait_for};
 
 /// Set for the child: the settings, as `name=value` pairs.
 const SETTINGS: &str = "HEADWATER_RAW_CHILD";
@@ -153,14 +153,8 @@ impl Process {
 
     /// Waits for the end, at most `within`.
     pub(crate) fn ended(&mut self, within: Duration) -> ExitStatus {
-        let deadline = Instant::now() + within;
-        loop {
-            if let Some(status) = self.child.try_wait().unwrap() {
-                return status;
-            }
-            assert!(Instant::now() < deadline, "still running after {within:?}");
-            std::thread::sleep(Duration::from_millis(10));
-        }
+        wait_for("the process ends", within, || self.child.try_wait().unwrap().is_some());
+        self.child.wait().unwrap()
     }
 }
 

@@ -5,7 +5,7 @@ use std::net::{TcpListener, TcpStream};
 use std::time::{Duration, Instant};
 
 use crate::child::Process;
-use crate::support::{Wire, eventually, request};
+use crate::support::{Wire, request, wait_for};
 
 const TEXT: &str = "Content-Type: text/plain\r\n";
 
@@ -59,7 +59,7 @@ fn a_drain_finishes_requests_in_flight_and_refuses_new_connections() {
     idle.ask("GET", "/demo/x", "", b"").expect(200);
     let mut silent = server.connect();
     // Nothing tells that the poll and the append were read; another request on the same loop does.
-    eventually("the requests are read", SOON, || {
+    wait_for("the requests are read", SOON, || {
         server.ask("GET", "/-/healthz", "", b"").status == 200 && server.descriptors() > 4
     });
     std::thread::sleep(Duration::from_millis(100));
@@ -68,7 +68,7 @@ fn a_drain_finishes_requests_in_flight_and_refuses_new_connections() {
     idle.ended();
     silent.ended();
     let refused = || TcpStream::connect(server.address()).is_err();
-    eventually("new connections are refused", SOON, refused);
+    wait_for("new connections are refused", SOON, refused);
     append.send(b"half");
     let done = append.answer("POST").expect(204);
     assert!(done.closes());
@@ -100,7 +100,7 @@ fn a_second_signal_ends_the_process_at_once() {
     std::thread::sleep(Duration::from_millis(100));
     server.terminate();
     let refused = || TcpStream::connect(server.address()).is_err();
-    eventually("the drain has begun", SOON, refused);
+    wait_for("the drain has begun", SOON, refused);
     server.terminate();
     assert!(server.ended(Duration::from_secs(2)).success());
     drop(stuck.socket().write_all(b"x"));
@@ -113,7 +113,7 @@ fn readyz_fails_during_the_shutdown_delay_while_requests_are_served() {
     let mut idle = server.connect();
     idle.ask("GET", "/-/readyz", "", b"").expect(200);
     server.terminate();
-    eventually("it is not ready", SOON, || server.ask("GET", "/-/readyz", "", b"").status == 503);
+    wait_for("it is not ready", SOON, || server.ask("GET", "/-/readyz", "", b"").status == 503);
     let reply = server.ask("GET", "/-/readyz", "", b"").expect(503);
     assert!(reply.text().contains("\"status\":\"draining\""), "{}", reply.text());
     // Whoever has not noticed yet is served, on new connections and on old ones.
@@ -121,7 +121,7 @@ fn readyz_fails_during_the_shutdown_delay_while_requests_are_served() {
     server.ask("POST", "/demo/x", TEXT, b"more").expect(204);
     // Then all are told that their connections end, while others may still be opened.
     let mut busy = server.connect();
-    eventually("an answer is the last of its connection", SOON, || {
+    wait_for("an answer is the last of its connection", SOON, || {
         let closes = busy.ask("POST", "/demo/x", TEXT, b"more").expect(204).closes();
         if closes {
             busy.ended();
@@ -130,7 +130,7 @@ fn readyz_fails_during_the_shutdown_delay_while_requests_are_served() {
     });
     server.ask("POST", "/demo/x", TEXT, b"more").expect(204);
     let refused = || TcpStream::connect(server.address()).is_err();
-    eventually("new connections are refused", SOON, refused);
+    wait_for("new connections are refused", SOON, refused);
     idle.ended();
     assert!(server.ended(SOON).success());
 }

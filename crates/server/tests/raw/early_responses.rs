@@ -5,7 +5,7 @@ use std::thread;
 use std::time::Duration;
 
 use crate::child::Process;
-use crate::support::{Headwater, eventually, request};
+use crate::support::{Headwater, request, wait_for};
 
 const TEXT: &str = "Content-Type: text/plain\r\n";
 
@@ -127,6 +127,6 @@ fn a_disconnected_sse_reader_is_closed_on_http_1_0_and_1_1() {
         wire.until("event: control\n");
         drop(wire);
         let gone = || server.descriptors() <= before;
-        eventually("its connection is closed", Duration::from_secs(5), gone);
+        wait_for("its connection is closed", Duration::from_secs(5), gone);
     }
 }

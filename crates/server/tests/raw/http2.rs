@@ -10,7 +10,7 @@ use crate::multiplex::{
     Client, END_HEADERS, END_STREAM, Frames, PREFACE, fields, frame, get, kind, next, post, run,
     until,
 };
-use crate::support::{Headwater, Wire, eventually};
+use crate::support::{Headwater, Wire, wait_for};
 
 const TEXT: (&str, &str) = ("content-type", "text/plain");
 
@@ -364,7 +364,7 @@ fn a_complete_append_is_applied_despite_rst_stream() {
     frames.send(frame(kind::PING, 0, 0, b"whatever"));
     frames.expect(kind::PING);
     frames.send(frame(kind::RST_STREAM, 0, 1, &8_u32.to_be_bytes()));
-    eventually("it is appended", Duration::from_secs(10), || server.content("/demo/x") == "whole");
+    wait_for("it is appended", Duration::from_secs(10), || server.content("/demo/x") == "whole");
 }
 
 #[test]

@@ -15,7 +15,7 @@ use crate::child::Process;
 use crate::multiplex::{
     Client, END_HEADERS, END_STREAM, Frames, PREFACE, fields, frame, kind, run, until,
 };
-use crate::support::{Headwater, Wire, eventually};
+use crate::support::{Headwater, Wire, wait_for};
 
 const TEXT: (&str, &str) = ("content-type", "text/plain");
 
@@ -131,7 +131,7 @@ fn an_active_upload_is_not_closed_for_a_late_ping_ack() {
         let flags = if sent == 125 { END_STREAM } else { 0 };
         assert!(wire.send(frame(kind::DATA, flags, 1, b"x")), "cut after {sent} bytes");
     }
-    eventually("all of it is stored", Duration::from_secs(10), || {
+    wait_for("all of it is stored", Duration::from_secs(10), || {
         server.content("/demo/x").len() == 125
     });
 }

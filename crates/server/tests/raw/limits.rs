@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use crate::child::Process;
-use crate::support::{Headwater, Wire, eventually, request};
+use crate::support::{Headwater, Wire, request, wait_for};
 
 const TEXT: &str = "Content-Type: text/plain\r\n";
 
@@ -29,7 +29,7 @@ fn a_server_with_64_descriptors_serves_200_connections_in_turn() {
     for mut wire in rest {
         wire.answer("GET").expect(200);
     }
-    eventually("all is free", Duration::from_secs(10), || {
+    wait_for("all is free", Duration::from_secs(10), || {
         let answer = server.ask("POST", "/demo/x", TEXT, b".");
         answer.status == 204 && server.descriptors() < 40
     });
@@ -63,7 +63,7 @@ fn descriptors_do_not_leak_after_abrupt_disconnects() {
         std::thread::sleep(Duration::from_millis(20));
         drop(wires);
     }
-    eventually("as before", Duration::from_secs(10), || server.descriptors() <= before);
+    wait_for("as before", Duration::from_secs(10), || server.descriptors() <= before);
 }
 
 #[test]
@@ -108,7 +108,7 @@ fn snapshot_downloads_do_not_exhaust_the_descriptors_of_storage() {
         server.ask("POST", "/demo/x", TEXT, &piece).expect(204);
     }
     drop(readers);
-    eventually("snapshots are served again", Duration::from_secs(10), || {
+    wait_for("snapshots are served again", Duration::from_secs(10), || {
         let mut wire = server.connect();
         wire.send(request("GET", "/demo/x/snapshot/0", "", b""));
         wire.head().status == 200

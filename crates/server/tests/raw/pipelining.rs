@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use crate::support::{Headwater, eventually, request};
+use crate::support::{Headwater, request, wait_for};
 
 const TEXT: &str = "Content-Type: text/plain\r\n";
 
@@ -49,7 +49,7 @@ fn requests_pipelined_after_a_long_poll_wait_and_a_disconnect_is_detected() {
     for leaves in [false, true] {
         let mut wire = server.connect();
         wire.send(request("GET", "/demo/x?offset=now&live=long-poll", "", b""));
-        eventually("it waits", Duration::from_secs(10), || waiting("1"));
+        wait_for("it waits", Duration::from_secs(10), || waiting("1"));
         // More than one read takes, in two parts.
         let behind = request("POST", "/demo/y", TEXT, &[b'y'; 5_000]);
         for part in behind.chunks(3_000) {
@@ -58,7 +58,7 @@ fn requests_pipelined_after_a_long_poll_wait_and_a_disconnect_is_detected() {
         }
         if leaves {
             drop(wire);
-            eventually("it is gone", Duration::from_secs(10), || waiting("0"));
+            wait_for("it is gone", Duration::from_secs(10), || waiting("0"));
         } else {
             server.connect().ask("POST", "/demo/x", TEXT, b"news").expect(204);
             assert_eq!(wire.answer("GET").expect(200).text(), "news");

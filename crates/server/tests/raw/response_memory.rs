@@ -5,7 +5,7 @@ use std::time::Duration;
 use socket2::SockRef;
 
 use crate::child::Process;
-use crate::support::{Headwater, Wire, eventually, request};
+use crate::support::{Headwater, Wire, request, wait_for};
 
 const MIB: u64 = 1 << 20;
 const BINARY: &str = "Content-Type: application/octet-stream\r\n";
@@ -73,7 +73,7 @@ fn a_read_refused_for_response_memory_names_the_limit() {
         value.parse::<f64>().unwrap()
     };
     let readers = [stuck(server.connect(), "/demo/x?offset=-1&live=sse")];
-    eventually("it has all there is", Duration::from_secs(20), || taken() >= 1e6);
+    wait_for("it has all there is", Duration::from_secs(20), || taken() >= 1e6);
     // Whoever speaks of the connection is not sent what the system could send by itself.
     let refused = server.ask("GET", "/demo/x", "Connection: close\r\n", b"").expect(503);
     let text = refused.text();
@@ -82,6 +82,6 @@ fn a_read_refused_for_response_memory_names_the_limit() {
     assert_eq!(server.content("/demo/small"), "small");
     server.ask("GET", "/demo/x", "", b"").expect(200);
     drop(readers);
-    eventually("it comes back", Duration::from_secs(20), || taken() < 1.0);
+    wait_for("it comes back", Duration::from_secs(20), || taken() < 1.0);
     server.ask("GET", "/demo/x", "Connection: close\r\n", b"").expect(200);
 }

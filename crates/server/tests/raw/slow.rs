@@ -5,7 +5,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use crate::child::Process;
-use crate::support::{Wire, eventually, request};
+use crate::support::{Wire, request, wait_for};
 
 const TEXT: &str = "Content-Type: text/plain\r\n";
 const MIB: u64 = 1024 * 1024;
@@ -24,10 +24,10 @@ fn a_client_that_never_reads_is_cut_and_its_descriptor_freed() {
         for wire in &mut wires {
             wire.send(request("GET", target, "", b""));
         }
-        eventually("all are connected", Duration::from_secs(10), || {
+        wait_for("all are connected", Duration::from_secs(10), || {
             server.descriptors() >= before + 20
         });
-        eventually("all are cut", Duration::from_secs(15), || server.descriptors() <= before);
+        wait_for("all are cut", Duration::from_secs(15), || server.descriptors() <= before);
         // What was on its way is given up: the end of the answer is never seen.
         for wire in &mut wires {
             let mut rest = Vec::new();

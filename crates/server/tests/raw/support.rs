@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use headwater_server::Server;
 use headwater_server::config::Config;
+pub(crate) use headwater_testkit::wait_for;
 
 use crate::answer;
 pub(crate) use crate::answer::Answer;
@@ -166,15 +167,5 @@ impl Wire {
             Err(error) => panic!("still open: {error}, after {:?}", String::from_utf8_lossy(&rest)),
         }
         assert_eq!(String::from_utf8_lossy(&rest), "");
-    }
-}
-
-/// Tries again until `done` says so: for what the server does in the background.
-#[track_caller]
-pub(crate) fn eventually(what: &str, within: Duration, mut done: impl FnMut() -> bool) {
-    let deadline = Instant::now() + within;
-    while !done() {
-        assert!(Instant::now() < deadline, "never happened: {what}");
-        std::thread::sleep(Duration::from_millis(20));
     }
 }

@@ -26,7 +26,7 @@ use tokio_rustls::rustls::{
 use crate::answer;
 use crate::child::Process;
 use crate::multiplex::{Client, run, until};
-use crate::support::{Answer, Headwater, config, eventually, request};
+use crate::support::{Answer, Headwater, config, request, wait_for};
 
 const TEXT: &str = "Content-Type: text/plain\r\n";
 
@@ -218,7 +218,7 @@ fn a_new_certificate_is_reloaded_and_an_invalid_one_is_ignored() {
     authority.sign("server");
     let second = der(&file);
     assert_ne!(first, second);
-    eventually("it is shown", Duration::from_secs(20), || shown() == second);
+    wait_for("it is shown", Duration::from_secs(20), || shown() == second);
     old.ask("GET", "/demo/x", b"").expect(200);
     // Longer than it takes to look at the files.
     fs::write(&file, "no certificate").unwrap();
@@ -229,7 +229,7 @@ fn a_new_certificate_is_reloaded_and_an_invalid_one_is_ignored() {
     }
     authority.sign("server");
     let third = der(&file);
-    eventually("the next one is shown", Duration::from_secs(20), || shown() == third);
+    wait_for("the next one is shown", Duration::from_secs(20), || shown() == third);
 }
 
 #[test]
@@ -243,7 +243,7 @@ fn sighup_reloads_the_certificate() {
         let new = der(&tls.certificate);
         server.signal("-HUP");
         let begun = Instant::now();
-        eventually("it is shown", Duration::from_secs(10), || {
+        wait_for("it is shown", Duration::from_secs(10), || {
             let mut secure = Secure::open(server.address(), authority.any_client(&[]));
             secure.ask("GET", "/demo", b"").expect(200);
             secure.shown() == new
@@ -397,10 +397,8 @@ fn a_client_that_never_reads_is_cut_over_tls_too() {
             reader
         })
         .collect();
-    eventually("both are connected", Duration::from_secs(10), || {
-        server.descriptors() >= before + 2
-    });
-    eventually("both are cut", Duration::from_secs(15), || server.descriptors() <= before);
+    wait_for("both are connected", Duration::from_secs(10), || server.descriptors() >= before + 2);
+    wait_for("both are cut", Duration::from_secs(15), || server.descriptors() <= before);
     drop(stuck);
 }
 
@@ -420,13 +418,13 @@ fn a_disconnected_long_poll_is_released_over_tls() {
         let metrics = secure.ask("GET", "/-/metrics", b"").expect(200).text();
         metrics.contains(&format!("headwater_live_readers{{kind=\"long_poll\"}} {count}\n"))
     };
-    eventually("it is there", Duration::from_secs(10), || is("1"));
+    wait_for("it is there", Duration::from_secs(10), || is("1"));
     reader.0.conn.send_close_notify();
     reader.0.flush().unwrap();
     // The notice has been seen before the end comes.
     std::thread::sleep(Duration::from_millis(50));
     drop(reader);
-    eventually("it is gone", Duration::from_secs(10), || is("0"));
+    wait_for("it is gone", Duration::from_secs(10), || is("0"));
 }
 
 #[test]
@@ -488,5 +486,5 @@ fn a_revoked_client_certificate_is_refused_and_the_crl_is_reloaded() {
     };
     assert!(!is_let_in(&gone) && is_let_in(&good));
     authority.revoke(&["gone", "good"]);
-    eventually("it is refused", Duration::from_secs(20), || !is_let_in(&good));
+    wait_for("it is refused", Duration::from_secs(20), || !is_let_in(&good));
 }

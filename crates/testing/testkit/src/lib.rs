@@ -6,7 +6,9 @@ pub mod multipart;
 mod rng;
 pub mod sse;
 mod trace;
+mod wait;
 
 pub use hook_disk::{Call, with_hook};
 pub use rng::Rng;
 pub use trace::{Trace, hash_of};
+pub use wait::{eventually, wait_for};
