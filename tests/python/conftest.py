@@ -1,17 +1,18 @@
 """Where the server is: HEADWATER_URL names a running one, HEADWATER_BINARY one to start here."""
 
 import os
-import signal
-import subprocess
+import pathlib
+import sys
 import tempfile
-import threading
 import uuid
 
 import httpx
 import pytest
 
-READY_SECONDS = 30
-DRAIN_SECONDS = 15
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "support"))
+
+from server import Server
+
 BUCKET = "python-client"
 
 
@@ -22,29 +23,15 @@ def server():
     if url:
         yield url.rstrip("/")
         return
-    binary = os.environ.get("HEADWATER_BINARY")
-    if not binary:
+    if not os.environ.get("HEADWATER_BINARY"):
         pytest.exit("set HEADWATER_URL or HEADWATER_BINARY", returncode=2)
-    with tempfile.TemporaryDirectory(prefix="headwater-test-") as data:
-        command = [binary, "serve", "--listen", "127.0.0.1:0", "--data-dir", data]
-        process = subprocess.Popen(
-            [*command, "--long-poll-timeout", "500ms"], stdout=subprocess.PIPE, text=True
-        )
-        # A server that never gets ready must not hang the tests: its end ends the read below.
-        watchdog = threading.Timer(READY_SECONDS, process.kill)
-        watchdog.start()
+    with tempfile.TemporaryDirectory(prefix="headwater-test-") as folder:
+        started = Server(f"{folder}/data", "--long-poll-timeout", "500ms")
         try:
-            line = process.stdout.readline().strip()
-            watchdog.cancel()
-            assert line.startswith("listening on http://"), f"first line of the server: {line!r}"
-            yield line.removeprefix("listening on ")
-            process.send_signal(signal.SIGTERM)
-            assert process.wait(DRAIN_SECONDS) == 0, "SIGTERM ends the server with exit code 0"
+            yield f"http://127.0.0.1:{started.port}"
+            assert started.stop() == 0, "SIGTERM ends the server with exit code 0"
         finally:
-            watchdog.cancel()
-            if process.poll() is None:
-                process.kill()
-                process.wait()
+            started.kill()
 
 
 @pytest.fixture(scope="session")

@@ -6,77 +6,25 @@ import pathlib
 import re
 import signal
 import subprocess
+import sys
 import tempfile
 import threading
 
-BINARY = os.environ.get("HEADWATER_BINARY", "target/release/headwater")
-BUCKET = "traced"
-READY_SECONDS = 30
-ANSWER_SECONDS = 20
-END_SECONDS = 20
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "support"))
+
+from server import END_SECONDS, READY_SECONDS, Server
 
 
-class Server:
-    """A server on a directory of its own, which it may be started on again.
-
-    `failing` is a call and how strace lets it fail, from the first moment on.
-    """
-
-    def __init__(self, data, *flags, preload=None, failing=None):
-        self.data, self.flags, self.preload = data, flags, preload
-        self.failing = failing
-        self.process = None
-        self.start()
-
-    def start(self):
-        command = [BINARY, "serve", "--listen", "127.0.0.1:0", "--data-dir", self.data]
-        if self.failing:
-            command = [*injecting(*self.failing), *command]
-        kept = {k: v for k, v in os.environ.items() if not k.startswith("HEADWATER_")}
-        if self.preload:
-            kept["LD_PRELOAD"] = self.preload
-        self.process = subprocess.Popen(
-            [*command, "--log-level", "error", "--bucket", BUCKET, *self.flags],
-            stdout=subprocess.PIPE,
-            stderr=subprocess.DEVNULL,
-            text=True,
-            env=kept,
-        )
-        watchdog = threading.Timer(READY_SECONDS, self.process.kill)
-        watchdog.start()
-        line = self.process.stdout.readline().strip()
-        watchdog.cancel()
-        assert line.startswith("listening on http://"), f"first line of the server: {line!r}"
-        self.port = int(line.rsplit(":", 1)[1])
-
-    def connect(self):
-        return http.client.HTTPConnection("127.0.0.1", self.port, timeout=ANSWER_SECONDS)
+class FailingServer(Server):
+    """A server that may end in the middle of a request."""
 
     def ask(self, method, path, body=None, connection=None):
         """Status and body; None without an answer."""
-        own = connection or self.connect()
         try:
-            headers = {"Content-Type": "text/plain"} if body is not None else {}
-            own.request(method, path, body, headers)
-            answer = own.getresponse()
-            return answer.status, answer.read()
+            answer = super().ask(method, path, body, connection=connection)
         except (OSError, http.client.HTTPException):
             return None
-        finally:
-            if connection is None:
-                own.close()
-
-    def kill(self):
-        if self.process and self.process.poll() is None:
-            self.process.kill()
-        if self.process:
-            self.process.wait()
-            self.process.stdout.close()
-            self.process = None
-
-    def restart(self):
-        self.kill()
-        self.start()
+        return answer.status, answer.body
 
     def exit_code(self):
         return self.process.wait(END_SECONDS)

@@ -11,7 +11,10 @@ import threading
 import time
 import unittest
 
-from served import BINARY, BUCKET, Server, Strace, injecting
+from served import FailingServer, Strace, injecting
+
+# isort: split
+from server import BINARY, BUCKET
 
 STREAM = f"/{BUCKET}/stream"
 WRITERS = 6
@@ -31,7 +34,7 @@ class Traced(unittest.TestCase):
     def serve(self, *flags, **more):
         directory = tempfile.TemporaryDirectory(prefix="headwater-syscalls-")
         self.addCleanup(directory.cleanup)
-        server = Server(f"{directory.name}/data", *flags, **more)
+        server = FailingServer(f"{directory.name}/data", "--log-level", "error", *flags, **more)
         self.addCleanup(server.kill)
         self.assertEqual(server.ask("PUT", STREAM, "")[0], 201)
         return server
@@ -235,7 +238,7 @@ class Failures(Traced):
         self.addCleanup(directory.cleanup)
         library = f"{directory.name}/short_writes.so"
         subprocess.run(["cc", "-shared", "-fPIC", "-o", library, SHORT_WRITES, "-ldl"], check=True)
-        server = self.serve("--log-file-size", "64KiB", preload=library)
+        server = self.serve("--log-file-size", "64KiB", environment={"LD_PRELOAD": library})
         strace = Strace(server, "-e", "trace=pwrite64")
         acked, others, _ = self.work(server, each=20, body="z" * 300)
         seen = strace.stop()
@@ -250,10 +253,10 @@ class Missing(Traced):
 
     def assert_works(self, call, failure):
         with self.subTest(call=call, failure=failure):
-            server = self.serve("--log-file-size", "64KiB", failing=(call, failure))
+            server = self.serve("--log-file-size", "64KiB", wrap=injecting(call, failure))
             acked, others, _ = self.work(server, each=20, body="m" * 2000)
             self.assertEqual(others, [])
-            server.failing = None
+            server.wrap = ()
             server.restart()
             self.assert_kept(server, acked)
 
