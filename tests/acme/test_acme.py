@@ -14,14 +14,13 @@ import socket
 import ssl
 import subprocess
 import sys
-import tempfile
 import threading
 import unittest
 
 HERE = pathlib.Path(__file__).resolve().parent
 sys.path.insert(0, str(HERE.parent / "support"))
 
-from server import Server, eventually, free_port, missing
+from server import Server, eventually, free_port, missing, temporary_folder
 
 NAMES = ["streams.example.test", "second.example.test"]
 PROGRAMS = ["pebble", "pebble-challtestsrv", "openssl"]
@@ -112,9 +111,7 @@ class Named(http.client.HTTPSConnection):
 @unittest.skipIf(missing(*PROGRAMS), "pebble is not installed")
 class Certificates(unittest.TestCase):
     def setUp(self):
-        folder = tempfile.TemporaryDirectory(prefix="headwater-acme-")
-        self.addCleanup(folder.cleanup)
-        self.folder, self.port = pathlib.Path(folder.name), free_port()
+        self.folder, self.port = temporary_folder(self), free_port()
 
     def pebble(self, life):
         pebble = Pebble(self.folder, self.port, life).start()

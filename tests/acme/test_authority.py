@@ -11,7 +11,6 @@ import socket
 import ssl
 import subprocess
 import sys
-import tempfile
 import time
 import unittest
 
@@ -20,7 +19,7 @@ sys.path.insert(0, str(HERE.parent / "support"))
 sys.path.insert(0, str(HERE))
 
 from authority import NAME, Authority
-from server import BINARY, eventually, free_port, missing
+from server import BINARY, eventually, free_port, missing, temporary_folder
 
 # Longer than it takes to make another order.
 A_WHILE_SECONDS = 4
@@ -29,9 +28,7 @@ A_WHILE_SECONDS = 4
 @unittest.skipIf(missing("openssl", "faketime"), "openssl or faketime is not installed")
 class Limits(unittest.TestCase):
     def setUp(self):
-        folder = tempfile.TemporaryDirectory(prefix="headwater-authority-")
-        self.addCleanup(folder.cleanup)
-        self.folder, self.port = pathlib.Path(folder.name), free_port()
+        self.folder, self.port = temporary_folder(self), free_port()
         self.authority = Authority(self.folder)
         self.addCleanup(self.authority.stop)
         self.process = None

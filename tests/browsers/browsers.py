@@ -11,7 +11,7 @@ import subprocess
 import tempfile
 import urllib.request
 
-from server import eventually
+from server import eventually, listens
 
 FOREIGN = "foreign.test"
 START_SECONDS = 60
@@ -24,11 +24,6 @@ MINI_BROWSER = "webkit2gtk-4.1/MiniBrowser"
 CALL = """const done = arguments[arguments.length - 1];
 const call = async () => { %s }
 call().then(value => done({value: value ?? null}), error => done({error: `${error}`}))"""
-
-
-def listens(port):
-    with socket.socket() as probe:
-        return probe.connect_ex(("127.0.0.1", port)) == 0
 
 
 class Browser:

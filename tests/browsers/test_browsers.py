@@ -7,7 +7,6 @@ import http.server
 import json
 import pathlib
 import sys
-import tempfile
 import threading
 import time
 import unittest
@@ -17,7 +16,7 @@ sys.path.insert(0, str(HERE.parent / "support"))
 
 import network
 from browsers import FOREIGN, Chromium, Firefox, WebKit
-from server import Server, eventually, missing
+from server import Server, eventually, missing, temporary_folder
 
 TEXT = {"Content-Type": "text/plain"}
 ROOT_KEY = "a-root-key-that-only-tests-have-0123456789"
@@ -66,9 +65,8 @@ class Shown:
         cls.addClassCleanup(cls.site.stop)
 
     def serve(self, *flags, **more):
-        folder = tempfile.TemporaryDirectory(prefix="headwater-browsers-")
-        self.addCleanup(folder.cleanup)
-        server = Server(f"{folder.name}/data", *flags, **more)
+        folder = temporary_folder(self)
+        server = Server(f"{folder}/data", *flags, **more)
         self.addCleanup(server.kill)
         self.url = f"http://127.0.0.1:{server.port}"
         return server

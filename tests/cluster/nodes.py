@@ -13,7 +13,6 @@ import pathlib
 import signal
 import subprocess
 import sys
-import tempfile
 import unittest
 import urllib.parse
 import uuid
@@ -23,7 +22,7 @@ sys.path[:0] = [str(ROOT / "tests/support"), str(ROOT / "tests/stores")]
 
 import stores  # noqa: E402
 from gateway import Gateway  # noqa: E402
-from server import BINARY, Server, eventually  # noqa: E402
+from server import BINARY, Server, eventually, temporary_folder  # noqa: E402
 
 GUARD_SECONDS = 120
 USAGE, UNAVAILABLE, DAMAGED, EXCEPT_DAMAGED = 2, 6, 7, 8
@@ -101,9 +100,7 @@ class StoreTest(unittest.TestCase):
     """A test with an empty `folder`, and an empty prefix at `url`."""
 
     def setUp(self):
-        folder = tempfile.TemporaryDirectory(prefix="headwater-cluster-")
-        self.addCleanup(folder.cleanup)
-        self.folder = pathlib.Path(folder.name)
+        self.folder = temporary_folder(self)
         self.url = f"{store().url}/{uuid.uuid4().hex}"
         self.has_owner = False
 

@@ -4,14 +4,13 @@ import http.client
 import http.server
 import json
 import re
-import socket
 import unittest
 from contextlib import closing
 
 from terminal import PATIENCE_SECONDS, ROOT, Terminal, block, code_blocks, set_up
 
 # isort: split
-from server import eventually
+from server import eventually, listens
 
 GUIDE = "docs/guides/webhooks.md"
 RECEIVER = ("127.0.0.1", 8080)
@@ -44,11 +43,6 @@ def deliver(signature, body, length=None):
         return connection.getresponse().status
 
 
-def is_listening():
-    with socket.socket() as probe:
-        return probe.connect_ex(RECEIVER) == 0
-
-
 class Receiver:
     """The tests of a receiver. `install(clock_shift)` writes its file and returns its command."""
 
@@ -58,7 +52,7 @@ class Receiver:
 
     def start_receiver(self, clock_shift=0):
         receiver = self.leave_open(self.install(clock_shift), "")
-        eventually("the receiver listens", PATIENCE_SECONDS, is_listening)
+        eventually("the receiver listens", PATIENCE_SECONDS, lambda: listens(RECEIVER[1]))
         return receiver
 
     def subscribe_and_edit(self, subscribe=SUBSCRIBE):

@@ -9,14 +9,13 @@ import os
 import pathlib
 import subprocess
 import sys
-import tempfile
 import time
 import unittest
 
 HERE = pathlib.Path(__file__).resolve().parent
 sys.path.insert(0, str(HERE.parent / "support"))
 
-from server import Server, missing
+from server import Server, missing, temporary_folder
 
 JUMPS = [
     "+0", "+1h", "-1h", "+1d", "-1d", "+0",
@@ -35,9 +34,8 @@ if missing("faketime"):
 @unittest.skipIf(missing("faketime"), "faketime is not installed")
 class Jumps(unittest.TestCase):
     def setUp(self):
-        folder = tempfile.TemporaryDirectory(prefix="headwater-clock-")
-        self.addCleanup(folder.cleanup)
-        self.says = pathlib.Path(folder.name, "now")
+        folder = temporary_folder(self)
+        self.says = folder / "now"
         self.set("+0")
         told = subprocess.run(
             ["faketime", "-m", "-f", "+0", "env"], capture_output=True, text=True, check=True
@@ -52,7 +50,7 @@ class Jumps(unittest.TestCase):
         }
         self.environment = environment
         self.server = Server(
-            f"{folder.name}/data", "--long-poll-timeout", f"{POLL_SECONDS}s",
+            f"{folder}/data", "--long-poll-timeout", f"{POLL_SECONDS}s",
             "--sse-max-duration", "60s", environment=environment,
         )
         self.addCleanup(lambda: self.server.is_running() and self.server.kill())

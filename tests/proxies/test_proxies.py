@@ -26,7 +26,7 @@ ROOT = pathlib.Path(__file__).resolve().parents[2]
 sys.path.insert(0, str(ROOT / "tests/support"))
 
 import network
-from server import Answer, Server, eventually, missing
+from server import Answer, Server, eventually, listens, missing
 
 PAGE = (ROOT / "docs/operations.md").read_text()
 HOST = "streams.example.com"
@@ -122,8 +122,7 @@ class Proxy:
 
     def listens(self):
         assert self.process.poll() is None, self.told()
-        with socket.socket() as probe:
-            return probe.connect_ex(("127.0.0.1", 443)) == 0
+        return listens(443)
 
     def told(self):
         return pathlib.Path(self.log.name).read_text(errors="replace")[-2000:]

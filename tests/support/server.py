@@ -12,6 +12,7 @@ import shutil
 import signal
 import socket
 import subprocess
+import tempfile
 import threading
 import time
 
@@ -222,6 +223,17 @@ def free_port():
     with socket.socket() as probe:
         probe.bind(("127.0.0.1", 0))
         return probe.getsockname()[1]
+
+
+def listens(port):
+    """Whether somebody listens on a port of this machine."""
+    with socket.socket() as probe:
+        return probe.connect_ex(("127.0.0.1", port)) == 0
+
+
+def temporary_folder(test):
+    """A folder that is removed at the end of `test`."""
+    return pathlib.Path(test.enterContext(tempfile.TemporaryDirectory(prefix="headwater-test-")))
 
 
 def missing(*programs):

@@ -14,7 +14,7 @@ import unittest
 from served import FailingServer, Strace, injecting
 
 # isort: split
-from server import BINARY, BUCKET
+from server import BINARY, BUCKET, temporary_folder
 
 STREAM = f"/{BUCKET}/stream"
 WRITERS = 6
@@ -32,9 +32,8 @@ class Traced(unittest.TestCase):
             self.skipTest("strace is not installed")
 
     def serve(self, *flags, **more):
-        directory = tempfile.TemporaryDirectory(prefix="headwater-syscalls-")
-        self.addCleanup(directory.cleanup)
-        server = FailingServer(f"{directory.name}/data", "--log-level", "error", *flags, **more)
+        folder = temporary_folder(self)
+        server = FailingServer(f"{folder}/data", "--log-level", "error", *flags, **more)
         self.addCleanup(server.kill)
         self.assertEqual(server.ask("PUT", STREAM, "")[0], 201)
         return server
@@ -234,9 +233,7 @@ class Failures(Traced):
     @unittest.skipIf(shutil.which("cc") is None, "there is no C compiler")
     def test_short_writes_are_completed(self):
         # strace can refuse a write, but not shorten one; a library in between can.
-        directory = tempfile.TemporaryDirectory(prefix="headwater-short-")
-        self.addCleanup(directory.cleanup)
-        library = f"{directory.name}/short_writes.so"
+        library = f"{temporary_folder(self)}/short_writes.so"
         subprocess.run(["cc", "-shared", "-fPIC", "-o", library, SHORT_WRITES, "-ldl"], check=True)
         server = self.serve("--log-file-size", "64KiB", environment={"LD_PRELOAD": library})
         strace = Strace(server, "-e", "trace=pwrite64")

@@ -10,14 +10,13 @@ import socket
 import ssl
 import subprocess
 import sys
-import tempfile
 import threading
 import unittest
 
 HERE = pathlib.Path(__file__).resolve().parent
 sys.path.insert(0, str(HERE.parent / "support"))
 
-from server import Server, eventually, missing
+from server import Server, eventually, missing, temporary_folder
 
 # Protocols, kinds of ciphers, forward secrecy, order, vulnerabilities.
 CHECKS = ["-p", "-s", "-f", "-P", "-U"]
@@ -60,9 +59,7 @@ if missing("testssl"):
 
 class Outside(unittest.TestCase):
     def setUp(self):
-        folder = tempfile.TemporaryDirectory(prefix="headwater-tls-")
-        self.addCleanup(folder.cleanup)
-        self.folder = pathlib.Path(folder.name)
+        self.folder = temporary_folder(self)
         self.certificate, self.key = self.folder / "cert.pem", self.folder / "key.pem"
         self.sign()
 
