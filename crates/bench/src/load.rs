@@ -4,6 +4,7 @@ use std::fmt;
 use std::rc::Rc;
 use std::str::FromStr;
 
+use derive_more::Display;
 use headwater_core::units::SIZES;
 use tokio::time::{Instant, timeout};
 
@@ -73,7 +74,8 @@ impl fmt::Display for MessageSize {
 }
 
 /// Content types for which messages can be generated.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum, Display)]
+#[display("{}", self.media_type())]
 pub(crate) enum Content {
     #[value(name = "application/octet-stream")]
     Bytes,
@@ -101,12 +103,6 @@ impl Content {
             (*first, *last) = (b'"', b'"');
         }
         message
-    }
-}
-
-impl fmt::Display for Content {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.media_type())
     }
 }
 

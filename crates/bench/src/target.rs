@@ -1,12 +1,13 @@
 //! The server under test: its address, and the format of requests.
 
-use std::fmt::{self, Write as _};
+use std::fmt::Write as _;
 use std::net::ToSocketAddrs as _;
 use std::path::Path;
 use std::str::FromStr;
 use std::time::SystemTime;
 
 use bytes::Bytes;
+use derive_more::Display;
 use http::{Request, Uri, header};
 
 use crate::endpoint::{Endpoint, Tls};
@@ -36,7 +37,7 @@ enum Scheme {
 const BASE_SURFACE: &str = "/v1/stream";
 
 /// The value of `--url`, without a slash at its end.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Display)]
 pub(crate) struct ServerUrl(String);
 
 impl FromStr for ServerUrl {
@@ -56,12 +57,6 @@ impl FromStr for ServerUrl {
 impl ServerUrl {
     pub(crate) fn is_redis(&self) -> bool {
         self.0.starts_with("redis:")
-    }
-}
-
-impl fmt::Display for ServerUrl {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
     }
 }
 

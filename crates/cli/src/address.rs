@@ -1,9 +1,9 @@
 //! Parses stream names and server URLs of the command line, and maps streams to URL paths.
 
-use std::fmt;
 use std::net::SocketAddr;
 use std::str::FromStr;
 
+use derive_more::Display;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use ureq::http::Uri;
 
@@ -11,7 +11,8 @@ use crate::text::printable;
 
 /// A stream: `BUCKET/STREAM`, `/ds/BUCKET/STREAM` or `/v1/stream/PATH`. Names are plain text and
 /// percent-encoded only here.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Display)]
+#[display("{text}")]
 pub(crate) struct StreamAddress {
     /// As it was written.
     text: String,
@@ -33,7 +34,8 @@ enum Surface {
 }
 
 /// The base URL of a server, without a trailing slash. It may have a path, as behind a proxy.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Display)]
+#[display("{url}")]
 pub(crate) struct BaseUrl {
     url: String,
     /// The URL ended in `/v1/stream`, as base-protocol clients write it. Stream names without a
@@ -101,13 +103,6 @@ impl StreamAddress {
             Surface::Base => None,
             Surface::Root | Surface::Ds => self.names.first().map(String::as_str),
         }
-    }
-}
-
-/// As it was written.
-impl fmt::Display for StreamAddress {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.text)
     }
 }
 
@@ -180,12 +175,6 @@ impl BaseUrl {
             Ok(address) => address.is_loopback(),
             Err(_) => bare == "localhost",
         }
-    }
-}
-
-impl fmt::Display for BaseUrl {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.url)
     }
 }
 

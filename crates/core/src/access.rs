@@ -11,14 +11,15 @@
 mod keys;
 mod scope;
 
-use std::fmt;
+use derive_more::Display;
 
 use crate::ids::{BucketId, StreamName, WallTime};
 pub use keys::{Key, KeyHash, KeyId};
 pub use scope::{BadScope, SCOPE_BYTES_MAX, SCOPES_MAX, Scope, Scopes};
 
 /// An action that a request needs permission for.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Display)]
+#[display("{}", self.name())]
 pub enum Action {
     /// Read a stream, its snapshots, its attributes and listings.
     Read,
@@ -68,12 +69,6 @@ impl Action {
     /// Whether permission for this action includes `other`.
     fn includes(self, other: Self) -> bool {
         self == other || self == Self::Admin || (self, other) == (Self::Snapshot, Self::Publish)
-    }
-}
-
-impl fmt::Display for Action {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.name())
     }
 }
 

@@ -11,6 +11,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use arcstr::{ArcStr, literal};
+use derive_more::Display;
 use serde::{Deserialize, Serialize};
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -178,14 +179,11 @@ impl StreamId {
 }
 
 /// The id of a stored snapshot body. It is random, and chosen before the body is written.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(
+    Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, Display,
+)]
+#[display("{_0:032x}")]
 pub struct BlobId(pub u128);
-
-impl fmt::Display for BlobId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:032x}", self.0)
-    }
-}
 
 /// The reason why a bucket id or a stream name is invalid (`protocol.md` §1.2).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -352,7 +350,8 @@ impl std::borrow::Borrow<str> for StreamName {
 }
 
 /// The name of a subscription: its bucket, or the base namespace, and its id there.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, Display)]
+#[display("{}/{id}", bucket.as_str())]
 pub struct SubscriptionName {
     bucket: BucketId,
     id: ArcStr,
@@ -379,12 +378,6 @@ impl SubscriptionName {
     /// The id in the bucket.
     pub fn id(&self) -> &str {
         &self.id
-    }
-}
-
-impl fmt::Display for SubscriptionName {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}/{}", self.bucket.as_str(), self.id)
     }
 }
 

@@ -1,9 +1,9 @@
 //! The lifetime of a stream, as requested at its creation (`protocol.md` §14).
 
-use std::fmt;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
 
+use derive_more::Display;
 use serde::{Deserialize, Serialize};
 use time::{Date, Month, PrimitiveDateTime, Time};
 
@@ -26,8 +26,9 @@ pub enum Lifetime {
     ExpiresAt(ExpiresAt),
 }
 
-/// A sliding window in whole seconds (`Stream-TTL`). Zero is valid.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+/// A sliding window in whole seconds (`Stream-TTL`). Zero is valid. It is displayed as in the
+/// header.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Display)]
 pub struct Ttl(u64);
 
 impl Ttl {
@@ -67,13 +68,6 @@ impl Ttl {
     /// The window in milliseconds.
     pub fn millis(self) -> u64 {
         self.0 * 1_000
-    }
-}
-
-/// The text of the header.
-impl fmt::Display for Ttl {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.fmt(f)
     }
 }
 

@@ -1,6 +1,6 @@
 //! The kinds of requests to a store.
 
-use std::fmt;
+use derive_more::Display;
 
 /// The most that one `get` returns. Longer objects must be read in ranges.
 pub(crate) const READ_BYTES_MAX: u64 = 1 << 30;
@@ -9,15 +9,22 @@ const PAGE_BYTES_MAX: u64 = 8 << 20;
 pub(crate) const SMALL_RESPONSE_BYTES_MAX: u64 = 256 << 10;
 
 /// A request, with the length of its body or range.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Display)]
 pub(crate) enum Request {
+    #[display("PUT of {_0} bytes")]
     Put(usize),
+    #[display("conditional PUT of {_0} bytes")]
     Create(usize),
+    #[display("GET")]
     Get,
+    #[display("ranged GET")]
     RangedGet(u64),
+    #[display("DELETE")]
     Delete,
+    #[display("LIST")]
     List,
     /// Any request to a service that issues credentials.
+    #[display("credentials service")]
     Credentials,
 }
 
@@ -36,20 +43,6 @@ impl Request {
         match self {
             Self::Credentials => format!("{self} at {host}"),
             _ => format!("object store at {host}: {self}"),
-        }
-    }
-}
-
-impl fmt::Display for Request {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Put(len) => write!(f, "PUT of {len} bytes"),
-            Self::Create(len) => write!(f, "conditional PUT of {len} bytes"),
-            Self::Get => f.write_str("GET"),
-            Self::RangedGet(_) => f.write_str("ranged GET"),
-            Self::Delete => f.write_str("DELETE"),
-            Self::List => f.write_str("LIST"),
-            Self::Credentials => f.write_str("credentials service"),
         }
     }
 }

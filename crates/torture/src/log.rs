@@ -11,19 +11,14 @@
 //! - a writer's messages are in the order in which it wrote them.
 
 use std::collections::{BTreeMap, HashSet};
-use std::fmt;
+
+use derive_more::Display;
 
 use crate::message::Key;
 
 /// A violation of a guarantee, as text.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Display)]
 pub struct Breach(pub String);
-
-impl fmt::Display for Breach {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
-    }
-}
 
 /// Result of a check.
 pub type Checked<T = ()> = Result<T, Breach>;
@@ -34,7 +29,8 @@ macro_rules! breach {
 pub(crate) use breach;
 
 /// A message with its offsets.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Display)]
+#[display("{key} at {start}..{end}")]
 pub struct FoundMessage {
     /// Where it starts.
     pub start: u64,
@@ -44,12 +40,6 @@ pub struct FoundMessage {
     pub key: Key,
     /// Its record number on a JSON stream, if known.
     pub record: Option<u64>,
-}
-
-impl fmt::Display for FoundMessage {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} at {}..{}", self.key, self.start, self.end)
-    }
 }
 
 /// The known messages of one stream.

@@ -5,12 +5,13 @@
 //! `{"s":STREAM,"w":WRITER,"n":NUMBER,"c":"CHECK","f":"FILLER"}`. Its length and filler are derived
 //! from the check word.
 
-use std::fmt;
+use derive_more::Display;
 
 use crate::rng::{Rng, hash};
 
 /// Identifies a message in its stream. A writer uses each number once, in ascending order.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Display)]
+#[display("w{writer} n{n}")]
 pub struct Key {
     /// Its writer.
     pub writer: u32,
@@ -26,12 +27,6 @@ impl Key {
     #[must_use]
     pub fn plus(self, by: u32) -> Self {
         Self { n: self.n + by, ..self }
-    }
-}
-
-impl fmt::Display for Key {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "w{} n{}", self.writer, self.n)
     }
 }
 

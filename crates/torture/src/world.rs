@@ -5,6 +5,8 @@ use std::fmt;
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 
+use derive_more::Display;
+
 use crate::log::{Breach, Checked, FoundMessage, Log};
 use crate::message::{Key, Recipe};
 use crate::record::{Record, now};
@@ -42,11 +44,13 @@ impl Form {
 }
 
 /// A stream's name.
-#[derive(Debug, Clone, PartialEq, Eq, Hash)]
+#[derive(Debug, Clone, PartialEq, Eq, Hash, Display)]
 pub enum StreamName {
     /// In a bucket.
+    #[display("/{_0}/{_1}")]
     Bucket(&'static str, String),
     /// On the base surface.
+    #[display("/v1/stream/{_0}")]
     Base(String),
 }
 
@@ -79,15 +83,6 @@ impl StreamName {
     /// Whether it has a surface on which a publish trims.
     pub fn can_trim(&self) -> bool {
         matches!(self, Self::Bucket(..))
-    }
-}
-
-impl fmt::Display for StreamName {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Bucket(bucket, name) => write!(f, "/{bucket}/{name}"),
-            Self::Base(path) => write!(f, "/v1/stream/{path}"),
-        }
     }
 }
 

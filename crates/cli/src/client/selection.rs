@@ -1,7 +1,8 @@
 //! Names for many streams: a bucket or `/v1/stream`, optionally with a prefix.
 
-use std::fmt;
 use std::str::FromStr;
+
+use derive_more::Display;
 
 use crate::address::{BadAddress, BaseUrl, StreamAddress, encode};
 use crate::client::Client;
@@ -12,10 +13,11 @@ use crate::output::table::{Column, Kind};
 use crate::text::printable;
 
 /// What contains streams and subscriptions.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Display)]
 pub(crate) enum Namespace {
     Bucket(String),
     /// `/v1/stream`.
+    #[display("/v1/stream")]
     Base,
 }
 
@@ -65,15 +67,6 @@ impl Namespace {
 
     pub(crate) fn subject(&self) -> Subject {
         Subject::bucket(&self.to_string())
-    }
-}
-
-impl fmt::Display for Namespace {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Bucket(name) => name,
-            Self::Base => "/v1/stream",
-        })
     }
 }
 

@@ -2,8 +2,7 @@
 
 mod repeats;
 
-use std::fmt;
-
+use derive_more::Display;
 use headwater_system::log;
 use tracing::Level;
 use tracing::level_filters::LevelFilter;
@@ -57,14 +56,9 @@ pub(crate) fn start(args: &LogArgs, screen: Screen) {
 }
 
 /// The events to log, and the filter's text.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Display)]
+#[display("{_1}")]
 struct Filter(Targets, String);
-
-impl fmt::Display for Filter {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.1)
-    }
-}
 
 /// Parses a filter, such as `info,headwater_storage=debug`.
 fn filter(text: &str) -> Result<Filter, String> {

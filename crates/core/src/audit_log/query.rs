@@ -1,7 +1,6 @@
 //! The query of `GET /-/audit-log`, and the records that it selects.
 
-use std::fmt;
-
+use derive_more::Display;
 use serde::Deserialize;
 
 use super::stream_digest;
@@ -25,7 +24,8 @@ pub struct AuditLogQuery {
 }
 
 /// A position in each of [`super::AuditStream::ALL`]: the number of records before it.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Display)]
+#[display("{}-{}", _0[0], _0[1])]
 pub struct Cursor(pub [u64; 2]);
 
 /// The members of a stored record by which it is ordered and selected.
@@ -86,11 +86,5 @@ impl Cursor {
     fn parse(text: &str) -> Option<Self> {
         let (changes, refusals) = text.split_once('-')?;
         Some(Self([decimal(changes)?, decimal(refusals)?]))
-    }
-}
-
-impl fmt::Display for Cursor {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}-{}", self.0[0], self.0[1])
     }
 }

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use derive_more::Display;
 use serde::{Deserialize, Serialize};
 
 use crate::content::{ContentType, Mode};
@@ -74,21 +75,12 @@ pub enum Start {
 }
 
 /// A position beyond the tail, as the client sent it.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Display)]
 pub enum Beyond {
     /// An offset that a stream can reach.
     Offset(Offset),
     /// A text for an offset greater than any stream can reach. It is sent back unchanged.
     Never(Box<str>),
-}
-
-impl std::fmt::Display for Beyond {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            Self::Offset(offset) => offset.fmt(f),
-            Self::Never(text) => f.write_str(text),
-        }
-    }
 }
 
 impl Stream {

@@ -5,6 +5,8 @@ use std::fmt;
 use std::ops::Range;
 use std::sync::Arc;
 
+use derive_more::Display;
+
 use crate::glob::Glob;
 use crate::ids::{NodeTime, Offset, StreamId, StreamName};
 use crate::webhook_url::WebhookUrl;
@@ -126,14 +128,9 @@ pub struct WakeEvent {
 }
 
 /// The id of a wake.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Display)]
+#[display("w_{_0:016x}")]
 pub struct WakeId(pub u64);
-
-impl fmt::Display for WakeId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "w_{:016x}", self.0)
-    }
-}
 
 /// The tail that a stream had at some time. Tails only grow, so a decision can use this without
 /// locking the shard of the stream.

@@ -1,8 +1,8 @@
 //! The query and the tokens of the change feed (`protocol.md` §24).
 
 use std::collections::BTreeSet;
-use std::fmt;
 
+use derive_more::Display;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 use crate::ids::{BucketId, Lsn, NodeTime, StreamName};
@@ -25,7 +25,8 @@ impl FeedId {
 }
 
 /// A position in a change feed. Clients treat its text as opaque.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Display)]
+#[display("{:016x}{:016x}", feed.0, lsn.0)]
 pub struct ChangeToken {
     /// The feed that issued it.
     pub feed: FeedId,
@@ -43,12 +44,6 @@ impl ChangeToken {
             invalid(format!("a token must be the member next of an earlier response, got {got}"))
         })?;
         Ok(Self { feed: FeedId(feed), lsn: Lsn(lsn) })
-    }
-}
-
-impl fmt::Display for ChangeToken {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:016x}{:016x}", self.feed.0, self.lsn.0)
     }
 }
 

@@ -1,7 +1,9 @@
 //! Entity tags (RFC 9110 §8.8.3; `protocol.md` §9.3).
 
-use std::fmt::{self, Write as _};
+use std::fmt::Write as _;
 use std::ops::Range;
+
+use derive_more::Display;
 
 use crate::ids::{Offset, StreamId};
 use crate::position::ReadTag;
@@ -13,7 +15,7 @@ use crate::wire::incarnation::{Hex, Incarnation};
 const USUAL_BYTES: usize = 64;
 
 /// A strong entity tag, quotes included.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Display)]
 pub struct ETag(String);
 
 /// All properties that determine the bytes of a read's answer. Two reads have the same tag only if
@@ -145,12 +147,6 @@ pub(super) fn listed(line: &str) -> impl Iterator<Item = Listed<'_>> {
         rest = behind;
         Some(Listed { is_weak: weak.is_some(), opaque })
     })
-}
-
-impl fmt::Display for ETag {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
-    }
 }
 
 #[cfg(test)]

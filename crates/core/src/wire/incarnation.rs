@@ -1,7 +1,8 @@
 //! The identity of a stream, as opposed to its name (`protocol.md` §7.1).
 
 use std::borrow::Cow;
-use std::fmt;
+
+use derive_more::Display;
 
 use crate::ids::StreamId;
 use crate::invalid::{Invalid, code};
@@ -11,7 +12,8 @@ use crate::wire::query::repeated;
 pub const PARAMETER: &str = "incarnation";
 
 /// The value of `Stream-Incarnation`. Clients treat its text as opaque.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Display)]
+#[display("{salt:x}-{:x}", stream.0)]
 pub struct Incarnation {
     /// A number that is unique to the data directory.
     pub salt: u64,
@@ -82,11 +84,5 @@ impl Hex {
 
     pub(super) fn digits(&self) -> &[u8] {
         &self.padded.as_flattened()[self.zeros..]
-    }
-}
-
-impl fmt::Display for Incarnation {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:x}-{:x}", self.salt, self.stream.0)
     }
 }

@@ -13,13 +13,13 @@ mod answers;
 mod http;
 mod plan;
 
-use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, mpsc};
 use std::thread;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use derive_more::Display;
 use headwater_core::ids::WallTime;
 use headwater_engine::clock::{Clock as _, SystemClock};
 use headwater_system::random;
@@ -79,7 +79,7 @@ pub struct Acme {
 }
 
 /// A host name in lower case.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Display)]
 pub struct Domain(String);
 
 impl Domain {
@@ -90,12 +90,6 @@ impl Domain {
             Ok(name) => Ok(Self(name.to_lowercase_owned().as_ref().to_owned())),
             Err(_) => Err("expected a host name, like streams.example.com"),
         }
-    }
-}
-
-impl fmt::Display for Domain {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
     }
 }
 

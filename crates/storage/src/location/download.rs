@@ -1,11 +1,11 @@
 //! Lookups in files that are in an object store. A lookup first runs without downloads. If it fails
 //! for bytes that are not local, these are prefetched, together with those of other lookups.
 
-use std::fmt;
 use std::io;
 use std::ops::Range;
 use std::sync::Arc;
 
+use derive_more::Display;
 use headwater_format::disk::DiskFile;
 use headwater_format::error::{Error, Result};
 use headwater_format::footer;
@@ -20,7 +20,8 @@ const READS_MAX: usize = 4;
 const SEGMENT_END_BYTES: u64 = 64 << 10;
 
 /// The bytes that a read with [`Blocking::DiskOnly`] would have to download.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Display)]
+#[display("bytes {_1:?} of {_0} are not local")]
 pub(crate) struct Miss(String, Range<u64>);
 
 /// A read-only file whose reads fail with a [`Miss`] instead of a download.
@@ -88,12 +89,6 @@ impl Miss {
     /// The miss that has caused `error`.
     pub(crate) fn of(error: &Error) -> Option<&Self> {
         error.source.as_ref()?.get_ref()?.downcast_ref()
-    }
-}
-
-impl fmt::Display for Miss {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "bytes {:?} of {} are not local", self.1, self.0)
     }
 }
 

@@ -3,9 +3,9 @@
 //! damage is not tried again. All other work continues.
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use derive_more::Display;
 use headwater_core::ids::NodeTime;
 use headwater_format::error::{Error, Kind, Result};
 use parking_lot::Mutex;
@@ -24,27 +24,37 @@ const QUIET_MS: u64 = 600_000;
 const FAILURES_MAX: usize = 1_000;
 
 /// A task of upkeep that can fail independently of the others.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Display)]
 pub enum Task {
     /// The writes that the start could not do.
+    #[display("completing the start")]
     Start,
     /// Writing the footer of a finished log file.
+    #[display("writing a footer")]
     Footer,
     /// Creating the next log file in advance.
+    #[display("creating the next log file")]
     NextLogFile,
     /// Writing the manifest.
+    #[display("writing the manifest")]
     Manifest,
     /// Writing a checkpoint of the engine's state.
+    #[display("writing a checkpoint")]
     Checkpoint,
     /// Compacting log files and segments.
+    #[display("compaction")]
     Compaction,
     /// The steps of a purge besides its checkpoint and its compactions.
+    #[display("a purge")]
     Purge,
     /// Reading the table of a file, which lists its streams.
+    #[display("checking whether a file is needed")]
     Table(String),
     /// Reading the content of a file for compaction.
+    #[display("reading a file for compaction")]
     Content(String),
     /// Removing a file that is not needed.
+    #[display("removing a file")]
     Removal(String),
 }
 
@@ -55,23 +65,6 @@ impl Task {
             Self::Table(path) | Self::Content(path) => Some(path),
             _ => None,
         }
-    }
-}
-
-impl fmt::Display for Task {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Start => "completing the start",
-            Self::Footer => "writing a footer",
-            Self::NextLogFile => "creating the next log file",
-            Self::Manifest => "writing the manifest",
-            Self::Checkpoint => "writing a checkpoint",
-            Self::Compaction => "compaction",
-            Self::Purge => "a purge",
-            Self::Table(_) => "checking whether a file is needed",
-            Self::Content(_) => "reading a file for compaction",
-            Self::Removal(_) => "removing a file",
-        })
     }
 }
 

@@ -1,13 +1,13 @@
 //! Injected bugs. Each violates one guarantee, and the oracle must detect it. Otherwise the oracle
 //! does not check that guarantee.
 
-use std::fmt;
-
+use derive_more::Display;
 use headwater_testkit::disk::DiskFault;
 
 /// An injected bug.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Display)]
 #[expect(missing_docs, reason = "`promise` says what each one breaks")]
+#[display("{self:?}")]
 pub enum Bug {
     SyncDoesNothing,
     DirectorySyncDoesNothing,
@@ -121,11 +121,5 @@ impl Bug {
             Self::SegmentNotSynced => DiskFault::SegmentSync,
             _ => return None,
         })
-    }
-}
-
-impl fmt::Display for Bug {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{self:?}")
     }
 }

@@ -4,6 +4,7 @@ pub(crate) mod subscription;
 
 use std::fmt;
 
+use derive_more::Display;
 use headwater_core::ids::{BucketId, Offset, StreamName};
 use headwater_core::state;
 use headwater_core::stream::read::StreamMetadata;
@@ -14,19 +15,13 @@ use crate::history::History;
 use crate::model::{Account, Life, Model, Stream};
 
 /// A violated guarantee.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Display)]
 pub struct Violation(pub String);
 
 impl Violation {
     /// Puts `context` in front of the description.
     pub(crate) fn prefixed(&self, context: &str) -> Self {
         Self(format!("{context}: {self}"))
-    }
-}
-
-impl fmt::Display for Violation {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
     }
 }
 

@@ -1,8 +1,8 @@
 //! The subscription that a command is about, and requests to it.
 
-use std::fmt;
 use std::str::FromStr;
 
+use derive_more::Display;
 use serde_json::Value;
 use ureq::http::Method;
 
@@ -14,7 +14,8 @@ use crate::failure::Failure;
 use crate::failure::hint::Subject;
 
 /// A subscription and its server.
-#[derive(Debug, clap::Args)]
+#[derive(Debug, clap::Args, Display)]
+#[display("subscription {}/{}", address.namespace, address.id)]
 pub(super) struct Target {
     /// BUCKET/ID or /v1/stream/ID.
     #[arg(value_name = "SUBSCRIPTION")]
@@ -50,12 +51,6 @@ impl Target {
         Client::new(&self.server)?
             .call(method, self.path() + suffix, self.subject(), format_args!("{verb} {self}"))
             .send_json(body)
-    }
-}
-
-impl fmt::Display for Target {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "subscription {}/{}", self.address.namespace, self.address.id)
     }
 }
 

@@ -1,10 +1,10 @@
 //! The objects in the store. Each write is checked: the newest manifest version must stay complete.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::fmt;
 use std::ops::{Bound, Range};
 
 use bytes::Bytes;
+use derive_more::Display;
 use headwater_objects::{Created, Listed};
 use headwater_remote::layout::{self, Body, FileName, Heartbeat, LogName, Slot, Version};
 
@@ -13,10 +13,13 @@ use crate::model::Model;
 use crate::oracle::{Check, violation};
 
 /// A request that changes an object.
-#[derive(Clone)]
+#[derive(Clone, Display)]
 pub(super) enum Write {
+    #[display("create ({} bytes)", _0.len())]
     Create(Bytes),
+    #[display("put ({} bytes)", _0.len())]
     Put(Bytes),
+    #[display("delete")]
     Delete,
 }
 
@@ -186,16 +189,6 @@ impl Bucket {
         match self.named.iter().find(|key| self.is_missing(key)) {
             Some(key) => violation!("missing: manifest {number} names {key}, which does not exist"),
             None => Ok(()),
-        }
-    }
-}
-
-impl fmt::Display for Write {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Create(bytes) => write!(f, "create ({} bytes)", bytes.len()),
-            Self::Put(bytes) => write!(f, "put ({} bytes)", bytes.len()),
-            Self::Delete => f.write_str("delete"),
         }
     }
 }

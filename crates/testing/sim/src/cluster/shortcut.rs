@@ -4,14 +4,15 @@
 mod lease;
 mod store;
 
-use std::fmt;
+use derive_more::Display;
 
 pub(super) use store::ShortcutStore;
 
 use super::Focus;
 
 /// A rule of the protocol that is left out.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Display)]
+#[display("{self:?}")]
 pub enum Shortcut {
     /// The sweep deletes seals with their logs.
     SealDeleted,
@@ -158,11 +159,5 @@ impl Shortcut {
     /// The shortcut that is displayed as `name`.
     pub fn named(name: &str) -> Option<Self> {
         Self::all().find(|shortcut| shortcut.to_string() == name)
-    }
-}
-
-impl fmt::Display for Shortcut {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{self:?}")
     }
 }
