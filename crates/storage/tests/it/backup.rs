@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use headwater_core::ids::{BlobId, ShardNo};
+use headwater_core::ids::BlobId;
 use headwater_storage::{Disk, Error, Kind, MemDisk};
 use headwater_tools::{Backup, Capture, Copied, restore};
 
@@ -36,11 +36,7 @@ fn a_restored_backup_of_a_directory_in_use_has_all_durable_data() {
             upkeep(&store);
         }
         if n == 5 {
-            let mut round = store.begin_checkpoint().unwrap();
-            for shard in [0, 1, 2, 3, 9] {
-                round.add(ShardNo(shard), store.durable(), &[shard; 5]).unwrap();
-            }
-            store.finish_checkpoint(round).unwrap();
+            save_images(&store, [0, 1, 2, 3, 9], |shard| [shard; 5]);
         }
         copied.push(back_up(&disk, &place).unwrap());
         let target = MemDisk::new();

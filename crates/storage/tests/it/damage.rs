@@ -109,11 +109,7 @@ fn damage_in_an_old_file_leaves_the_others_readable() {
         upkeep(&store);
     }
     append(&store, &mut model, stream(2, 2), &[message(1, 100)]);
-    let mut round = store.begin_checkpoint().unwrap();
-    for shard in [1, 2] {
-        round.add(ShardNo(shard), store.durable(), b"image").unwrap();
-    }
-    store.finish_checkpoint(round).unwrap();
+    save_images(&store, [1, 2], |_| b"image");
     store.seal(NodeTime(1)).unwrap();
     let file = disk.open("log/0000000001.log").unwrap();
     let mut good = vec![0; file.len().unwrap() as usize];

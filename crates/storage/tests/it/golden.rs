@@ -48,11 +48,7 @@ pub(crate) fn example(version: u32) -> (MemDisk, Model) {
             let mut writer = store.blobs().create(BlobId(0xb10b)).unwrap();
             writer.write(b"a snapshot").unwrap();
             writer.finish().unwrap();
-            let mut round = store.begin_checkpoint().unwrap();
-            for shard in [0, 1, 2] {
-                round.add(ShardNo(shard), store.durable(), &[shard; 5]).unwrap();
-            }
-            store.finish_checkpoint(round).unwrap();
+            save_images(&store, [0, 1, 2], |shard| [shard; 5]);
             store.seal(NodeTime(3_000)).unwrap();
         } else if version > 1 {
             regroup(&store);
@@ -64,11 +60,7 @@ pub(crate) fn example(version: u32) -> (MemDisk, Model) {
 
 /// A checkpoint of everything, and segments for what lies below it.
 fn regroup(store: &TestStore) {
-    let mut round = store.begin_checkpoint().unwrap();
-    for shard in [0, 1, 2, 9] {
-        round.add(ShardNo(shard), store.durable(), &[shard; 5]).unwrap();
-    }
-    store.finish_checkpoint(round).unwrap();
+    save_images(store, [0, 1, 2, 9], |shard| [shard; 5]);
     let all = |_, start, _| NeededData::starting_at(Some(start), true);
     while store.compact(&all).unwrap() {}
     upkeep(store);

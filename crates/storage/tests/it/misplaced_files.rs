@@ -1,7 +1,6 @@
 //! Directories with files that are missing, duplicated, swapped or older than the rest. Each is
 //! refused and left unchanged, or read correctly.
 
-use headwater_core::ids::ShardNo;
 use headwater_storage::{Disk, Kind, MemDisk, NeededData};
 use headwater_tools::Verdict;
 
@@ -21,11 +20,7 @@ enum Outcome {
 }
 
 fn save(store: &TestStore) {
-    let mut round = store.begin_checkpoint().unwrap();
-    for shard in [0, 1, 2, 3, 9] {
-        round.add(ShardNo(shard), store.durable(), &[shard; 5]).unwrap();
-    }
-    store.finish_checkpoint(round).unwrap();
+    save_images(store, [0, 1, 2, 3, 9], |shard| [shard; 5]);
 }
 
 /// Segments, log files below and above the checkpoint; and the same at an earlier time.

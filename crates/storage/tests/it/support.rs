@@ -165,13 +165,22 @@ pub(crate) fn upkeep(store: &TestStore) {
     while store.maintain().unwrap() {}
 }
 
-/// A checkpoint of the first four shards.
-pub(crate) fn save(store: &TestStore) {
+/// A checkpoint with the `image` of each of `shards`, at the durable LSN.
+pub(crate) fn save_images<I: AsRef<[u8]>>(
+    store: &TestStore,
+    shards: impl IntoIterator<Item = u8>,
+    image: impl Fn(u8) -> I,
+) {
     let mut round = store.begin_checkpoint().unwrap();
-    for shard in 0..4 {
-        round.add(ShardNo(shard), store.durable(), b"image").unwrap();
+    for shard in shards {
+        round.add(ShardNo(shard), store.durable(), image(shard).as_ref()).unwrap();
     }
     store.finish_checkpoint(round).unwrap();
+}
+
+/// A checkpoint of the first four shards.
+pub(crate) fn save(store: &TestStore) {
+    save_images(store, 0..4, |_| b"image");
 }
 
 pub(crate) fn chunks(reader: &mut Reader) -> Result<Vec<Chunk>, Error> {

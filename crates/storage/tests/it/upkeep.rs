@@ -16,11 +16,7 @@ fn log_files(disk: &MemDisk) -> Vec<String> {
 
 /// A checkpoint of the given shards at `durable`.
 fn checkpoint(store: &TestStore, shards: impl IntoIterator<Item = u8>) {
-    let mut round = store.begin_checkpoint().unwrap();
-    for shard in shards {
-        round.add(ShardNo(shard), store.durable(), format!("image {shard}").as_bytes()).unwrap();
-    }
-    store.finish_checkpoint(round).unwrap();
+    save_images(store, shards, |shard| format!("image {shard}"));
 }
 
 fn grow(store: &TestStore, model: &mut Model, shards: u8, rounds: u64) {

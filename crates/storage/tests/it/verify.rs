@@ -74,11 +74,7 @@ fn rich() -> (MemDisk, Model) {
         append(&store, &mut model, stream(3, 1 + n % 2), &[message(n, 200), message(n, 30)]);
         upkeep(&store);
     }
-    let mut round = store.begin_checkpoint().unwrap();
-    for shard in [0, 1, 2, 3, 9] {
-        round.add(ShardNo(shard), store.durable(), &[shard; 5]).unwrap();
-    }
-    store.finish_checkpoint(round).unwrap();
+    save_images(&store, [0, 1, 2, 3, 9], |shard| [shard; 5]);
     append(&store, &mut model, stream(3, 1), &[message(50, 100)]);
     upkeep(&store);
     store.seal(headwater_core::ids::NodeTime(4_000)).unwrap();
@@ -278,11 +274,7 @@ fn compaction_leaves_a_directory_that_is_intact_at_every_step() {
         append(&store, &mut model, stream((n % 3) as u8, 1), &[message(n, 120)]);
         upkeep(&store);
         if n % 10 == 9 {
-            let mut round = store.begin_checkpoint().unwrap();
-            for shard in 0..3 {
-                round.add(ShardNo(shard), store.durable(), b"image").unwrap();
-            }
-            store.finish_checkpoint(round).unwrap();
+            save_images(&store, 0..3, |_| b"image");
         }
         let all = |_, start, _| NeededData::starting_at(Some(start), true);
         while store.compact(&all).unwrap() {
