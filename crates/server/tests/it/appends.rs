@@ -1,14 +1,9 @@
 //! Creating, appending and closing: statuses and codes that the public suite only sees from afar.
 
-use crate::support::{Answer, Headwater, Request, get, head, offset, post, put};
-
-fn stamped(request: Request, epoch: u64, seq: u64) -> Request {
-    let request = request.header("Producer-Id", "p").header("Producer-Epoch", epoch);
-    request.header("Producer-Seq", seq)
-}
+use crate::support::{Answer, Headwater, get, head, offset, post, put};
 
 fn produce(server: &Headwater, epoch: u64, seq: u64) -> Answer {
-    server.send(stamped(post("/demo/s").text(format!("{epoch}.{seq};")), epoch, seq))
+    server.send(post("/demo/s").text(format!("{epoch}.{seq};")).producer("p", epoch, seq))
 }
 
 #[test]
@@ -19,7 +14,7 @@ fn an_append_is_refused_in_the_order_of_the_protocol() {
     server.send(post("/demo/none").body("x")).problem(404, "STREAM_NOT_FOUND");
     server.send(append()).problem(400, "EMPTY_BODY");
     server.send(append().text("")).problem(400, "EMPTY_BODY");
-    server.send(stamped(append().text(""), 0, 0)).problem(400, "EMPTY_BODY");
+    server.send(append().text("").producer("p", 0, 0)).problem(400, "EMPTY_BODY");
     server.send(append().header("Stream-Closed", "yes").text("")).problem(400, "EMPTY_BODY");
     server.send(append().body("x")).problem(400, "CONTENT_TYPE_MISSING");
     server.send(append().json("x")).problem(409, "CONTENT_TYPE_MISMATCH");
@@ -74,7 +69,7 @@ fn only_the_closing_request_of_a_producer_is_repeatable_after_a_close() {
     server.create("/demo/s", "text/plain", "");
     let close = |epoch, seq, body: &str| {
         let close = post("/demo/s").header("Stream-Closed", "true").text(body);
-        server.send(stamped(close, epoch, seq))
+        server.send(close.producer("p", epoch, seq))
     };
     produce(&server, 0, 0).expect(200);
     close(0, 1, "end").expect(200).has(&[("stream-closed", "true"), ("producer-seq", "1")]);

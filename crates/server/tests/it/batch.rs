@@ -19,11 +19,6 @@ fn batch(content_type: &str, payloads: &[&str]) -> Request {
     post("/demo/s/append-batch").typed(content_type, frames(payloads))
 }
 
-fn numbered(request: Request, epoch: u32, seq: u64) -> Request {
-    let request = request.header("Producer-Id", "p").header("Producer-Epoch", epoch);
-    request.header("Producer-Seq", seq)
-}
-
 fn statuses(answer: &Answer) -> Vec<u64> {
     answer.value().as_array().unwrap().iter().map(|r| r["status"].as_u64().unwrap()).collect()
 }
@@ -91,7 +86,7 @@ fn producer_headers_number_the_frames_and_a_retry_is_exactly_once() {
     let server = Headwater::start();
     server.json_stream("/demo/s", &[]);
     let send = |seq: u64, payloads: &[&str]| {
-        server.send(numbered(batch("application/json", payloads), 0, seq)).expect(200)
+        server.send(batch("application/json", payloads).producer("p", 0, seq)).expect(200)
     };
     assert_eq!(statuses(&send(0, &["0", "1", "2"])), [204; 3]);
     // All of it again, and a part of it with something new.
@@ -99,9 +94,9 @@ fn producer_headers_number_the_frames_and_a_retry_is_exactly_once() {
     assert_eq!(statuses(&send(1, &["1", "2", "3"])), [204; 3]);
     assert_eq!(server.send(get("/demo/s")).expect(200).text(), "[0,1,2,3]");
     // The numbers are those of single appends.
-    let single = numbered(post("/demo/s").json("3"), 0, 3);
+    let single = post("/demo/s").json("3").producer("p", 0, 3);
     server.send(single).expect(204);
-    server.send(numbered(post("/demo/s").json("4"), 0, 4)).expect(200);
+    server.send(post("/demo/s").json("4").producer("p", 0, 4)).expect(200);
     // A gap refuses the frame and, by themselves, those behind it.
     let gap = send(6, &["6", "7"]);
     assert_eq!(statuses(&gap), [409; 2]);
@@ -109,8 +104,8 @@ fn producer_headers_number_the_frames_and_a_retry_is_exactly_once() {
     let mixed = send(5, &["5", "{", "7"]);
     assert_eq!(statuses(&mixed), [204, 400, 409]);
     assert_eq!(server.send(get("/demo/s")).expect(200).text(), "[0,1,2,3,4,5]");
-    let fenced = numbered(batch("application/json", &["x"]), 0, 0);
-    server.send(numbered(post("/demo/s").json("9"), 1, 0)).expect(200);
+    let fenced = batch("application/json", &["x"]).producer("p", 0, 0);
+    server.send(post("/demo/s").json("9").producer("p", 1, 0)).expect(200);
     assert_eq!(server.send(fenced).expect(200).value()[0]["code"], "PRODUCER_FENCED");
 }
 
@@ -118,7 +113,7 @@ fn producer_headers_number_the_frames_and_a_retry_is_exactly_once() {
 fn numbers_beyond_the_largest_are_400_with_nothing_applied() {
     let server = Headwater::start();
     server.json_stream("/demo/s", &[]);
-    let request = numbered(batch("application/json", &["1", "2"]), 0, (1 << 53) - 1);
+    let request = batch("application/json", &["1", "2"]).producer("p", 0, (1_u64 << 53) - 1);
     server.send(request).problem(400, "INVALID_PRODUCER");
     let half = batch("application/json", &["1"]).header("Producer-Id", "p");
     server.send(half).problem(400, "INVALID_PRODUCER");

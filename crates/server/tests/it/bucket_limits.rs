@@ -6,13 +6,14 @@ use headwater_server::auth::{RootKey, Rules, hash};
 use headwater_server::limits::Rate;
 use serde_json::{Value, json};
 
+use crate::auth::bearer;
 use crate::clock::manual_clock;
 use crate::subscriptions::pull;
 use crate::support::{
     Answer, Headwater, RESTARTS, Request, delete, eventually, get, has_members, offset, post, put,
     request,
 };
-use crate::tenants::{self, ROOT, bearer, key};
+use crate::tenants::{self, ROOT, key};
 
 const LIMITS: &str = "/-/limits/demo";
 

@@ -5,10 +5,6 @@ use crate::support::{Headwater, Request, delete, get, head, offset, post, put};
 
 const EXPECTED: &str = "Stream-Expected-Offset";
 
-fn produced(request: Request, id: &str, seq: u64) -> Request {
-    request.header("Producer-Id", id).header("Producer-Epoch", 0).header("Producer-Seq", seq)
-}
-
 fn batch(payloads: &[&str]) -> Request {
     post("/demo/s/append-batch").text(frames(payloads))
 }
@@ -81,7 +77,7 @@ fn create_with_if_none_match_star_is_412_if_the_stream_exists() {
 #[test]
 fn a_repeated_create_by_a_producer_is_deduplicated() {
     let mut server = Headwater::start();
-    let create = |id| produced(put("/demo/s").json("{\"by\":1}"), id, 0);
+    let create = |id| put("/demo/s").json("{\"by\":1}").producer(id, 0, 0);
     let create = |id| create(id).header("If-None-Match", "*");
     let same = [("producer-epoch", "0"), ("producer-seq", "0"), ("stream-record-next", "1")];
     server.send(create("p")).expect(201).has(&same);
@@ -89,7 +85,7 @@ fn a_repeated_create_by_a_producer_is_deduplicated() {
     server.send(create("q")).problem(412, "PRECONDITION_FAILED");
     server.restart();
     server.send(create("p")).expect(200).has(&same);
-    server.send(produced(post("/demo/s").json("2"), "p", 1)).expect(200);
+    server.send(post("/demo/s").json("2").producer("p", 0, 1)).expect(200);
     assert_eq!(server.send(get("/demo/s")).expect(200).text(), "[{\"by\":1},2]");
     let first = put("/demo/s").header("Stream-Record-Match", 0).json("{\"by\":2}");
     server.send(first).problem(412, "RECORD_MISMATCH").has(&[("stream-record-next", "2")]);
@@ -127,10 +123,10 @@ fn a_batch_with_a_wrong_expected_offset_applies_no_frame() {
     refused.has(&[("stream-next-offset", &*offset(2))]);
     server.send(at(2, &["c", "d"])).expect(200);
     // A producer's batch that is sent again is answered, and what it lacked is added.
-    server.send(produced(at(4, &["e"]), "p", 0)).expect(200);
-    server.send(produced(at(4, &["e", "f"]), "p", 0)).expect(200);
-    server.send(produced(at(4, &["e", "f"]), "p", 0)).expect(200);
-    server.send(produced(at(4, &["g"]), "p", 2)).problem(409, "OFFSET_MISMATCH");
+    server.send(at(4, &["e"]).producer("p", 0, 0)).expect(200);
+    server.send(at(4, &["e", "f"]).producer("p", 0, 0)).expect(200);
+    server.send(at(4, &["e", "f"]).producer("p", 0, 0)).expect(200);
+    server.send(at(4, &["g"]).producer("p", 0, 2)).problem(409, "OFFSET_MISMATCH");
     assert_eq!(server.send(get("/demo/s")).expect(200).text(), "abcdef");
 }
 

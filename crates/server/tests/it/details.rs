@@ -99,8 +99,7 @@ fn producers_are_listed_by_id_with_their_last_batch() {
     let server = Headwater::start();
     server.create("/demo/a", "text/plain", "");
     for (id, epoch, seq) in [("b", 0, 0), ("a", 0, 0), ("b", 2, 0), ("b", 2, 1), ("c", 0, 0)] {
-        let append = post("/demo/a").text("x").header("Producer-Id", id);
-        server.send(append.header("Producer-Epoch", epoch).header("Producer-Seq", seq)).expect(200);
+        server.send(post("/demo/a").text("x").producer(id, epoch, seq)).expect(200);
     }
     let page = shown(&server, "/demo/a/producers?after=a&limit=1");
     has_members(&page, &json!({ "has_more": true, "next_cursor": "b" }));

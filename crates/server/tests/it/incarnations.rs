@@ -140,10 +140,7 @@ fn the_etag_of_a_repeated_append_does_not_cover_later_messages() {
     let server = Headwater::start();
     server.write("s", "");
     let append = || post("/demo/s").text("a");
-    let produce = || {
-        let request = append().header("Producer-Id", "p").header("Producer-Epoch", 0);
-        server.send(request.header("Producer-Seq", 0)).need("etag").to_owned()
-    };
+    let produce = || server.send(append().producer("p", 0, 0)).need("etag").to_owned();
     let first = produce();
     assert_eq!(produce(), first);
     server.write("s", "of another writer");

@@ -107,8 +107,7 @@ fn bad_json_consumes_neither_stream_seq_nor_producer_seq() {
     let server = Headwater::start();
     server.create("/demo/s", "application/json", "");
     let send = |body: &str| {
-        let append = post("/demo/s").header("Stream-Seq", "a").header("Producer-Id", "p");
-        server.send(append.header("Producer-Epoch", 0).header("Producer-Seq", 0).json(body))
+        server.send(post("/demo/s").header("Stream-Seq", "a").producer("p", 0, 0).json(body))
     };
     send("{").problem(400, "INVALID_JSON");
     send("1").expect(200);

@@ -75,13 +75,7 @@ fn reads_and_writes_renew_a_ttl_but_metadata_and_refused_requests_do_not() {
         ],
     );
     let path = |name: &str| format!("/demo/{name}");
-    let producer = |name: &str| {
-        post(path(name))
-            .header("Producer-Id", "p")
-            .header("Producer-Epoch", 0)
-            .header("Producer-Seq", 0)
-            .json("3")
-    };
+    let producer = |name: &str| post(path(name)).producer("p", 0, 0).json("3");
     for name in renewing.iter().chain(&other) {
         with_ttl(&server, &path(name), 3);
         server.publish(&format!("/demo/{name}/snapshot/2"), "x");

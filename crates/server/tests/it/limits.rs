@@ -145,19 +145,13 @@ fn a_stream_remembers_ten_thousand_producers() {
             scope.spawn(move || {
                 let mut connection = server.connect();
                 for n in 0..500 {
-                    let append = post("/demo/s")
-                        .header("Producer-Id", format!("{worker}-{n}"))
-                        .header("Producer-Epoch", 0)
-                        .header("Producer-Seq", 0);
+                    let append = post("/demo/s").producer(format!("{worker}-{n}"), 0, 0);
                     connection.round(&append.text("x")).expect(200);
                 }
             });
         }
     });
-    let one_more = |id: &str, seq: u32| {
-        let append = post("/demo/s").header("Producer-Id", id).header("Producer-Epoch", 0);
-        server.send(append.header("Producer-Seq", seq).text("x"))
-    };
+    let one_more = |id: &str, seq: u32| server.send(post("/demo/s").producer(id, 0, seq).text("x"));
     one_more("another", 0).problem(429, "PRODUCER_LIMIT").need("retry-after");
     // Those that are known go on.
     one_more("0-0", 1).expect(200);
@@ -168,10 +162,7 @@ fn a_stream_remembers_ten_thousand_producers() {
 fn a_retry_of_a_replaced_temporary_producer_is_refused_on_each_route() {
     let server = Headwater::start();
     server.send(put("/demo/s").json("[]")).expect(201);
-    let append = |path: &str| {
-        let append = post(path).header("Producer-Id", "hw-tmp-first").header("Producer-Epoch", 0);
-        append.header("Producer-Seq", 0)
-    };
+    let append = |path: &str| post(path).producer("hw-tmp-first", 0, 0);
     let multi = |producers: Vec<serde_json::Value>| {
         let each = |producer| json!({ "stream": "s", "messages": [0], "producer": producer });
         let body = json!({ "appends": producers.into_iter().map(each).collect::<Vec<_>>() });

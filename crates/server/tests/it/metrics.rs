@@ -127,10 +127,8 @@ fn appends_are_counted_once_and_repetitions_apart() {
     server.create("/demo/j", "application/json", "");
     server.create("/demo/t", "text/plain", "");
     server.append("/demo/j", "application/json", "[1, 22,333]");
-    let append = |epoch: u64, seq: u64| {
-        let request = post("/demo/t").text("abcd").header("Producer-Id", "p");
-        server.send(request.header("Producer-Epoch", epoch).header("Producer-Seq", seq))
-    };
+    let append =
+        |epoch: u64, seq: u64| server.send(post("/demo/t").text("abcd").producer("p", epoch, seq));
     append(1, 0).expect(200);
     append(1, 0).expect(204);
     append(0, 0).problem(403, "PRODUCER_FENCED");

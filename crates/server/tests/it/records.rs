@@ -293,8 +293,8 @@ fn record_match_is_checked_after_stream_seq_and_producer_deduplication() {
     let server = Headwater::start();
     stream(&server);
     let send = |seq: u32, at: &str| {
-        let append = post("/demo/s").header("Producer-Id", "p").header("Producer-Epoch", 0);
-        server.send(append.header("Producer-Seq", seq).header("Stream-Record-Match", at).json("1"))
+        let append = post("/demo/s").producer("p", 0, seq);
+        server.send(append.header("Stream-Record-Match", at).json("1"))
     };
     send(0, "5").expect(200);
     // The record that it matched has passed, but the batch is known.
@@ -351,10 +351,7 @@ fn ordinals_survive_trims_restarts_and_forks() {
 fn a_deduplicated_retry_returns_the_original_range() {
     let server = Headwater::start();
     stream(&server);
-    let send = |seq: u32, body: &str| {
-        let append = post("/demo/s").header("Producer-Id", "p").header("Producer-Epoch", 0);
-        server.send(append.header("Producer-Seq", seq).json(body))
-    };
+    let send = |seq: u32, body: &str| server.send(post("/demo/s").producer("p", 0, seq).json(body));
     send(0, "[1,2]").expect(200).has(&[("stream-record-start", "5"), ("stream-record-next", "7")]);
     server.append("/demo/s", "application/json", "3");
     let repeated = send(0, "[1,2]").expect(204);

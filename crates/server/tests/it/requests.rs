@@ -237,12 +237,7 @@ fn header_values_over_their_limits_are_400() {
     let append = || post("/demo/s").text("x");
     let long = "x".repeat(257);
     server.send(append().header("Stream-Seq", &long)).problem(400, "INVALID_HEADER");
-    let producer = |id: &str, epoch: &str, seq: &str| {
-        append()
-            .header("Producer-Id", id)
-            .header("Producer-Epoch", epoch)
-            .header("Producer-Seq", seq)
-    };
+    let producer = |id: &str, epoch: &str, seq: &str| append().producer(id, epoch, seq);
     server.send(producer(&long, "0", "0")).problem(400, "INVALID_PRODUCER");
     server.send(producer("", "0", "0")).problem(400, "INVALID_PRODUCER");
     server.send(producer("p", "9007199254740992", "0")).problem(400, "INVALID_PRODUCER");

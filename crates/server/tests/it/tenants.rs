@@ -9,7 +9,8 @@ use headwater_core::ids::StreamName;
 use headwater_server::auth::{RootKey, Rules, hash, sign};
 use serde_json::{Value, json};
 
-use crate::support::{Connection, Headwater, Request, delete, eventually, get, post, put};
+use crate::auth::bearer;
+use crate::support::{Connection, Headwater, delete, eventually, get, post, put};
 
 pub(crate) const ROOT: &str = "a-root-key-that-only-tests-have-0123456789";
 
@@ -17,10 +18,6 @@ pub(crate) fn server(anonymous: &str, conceal: bool) -> Headwater {
     let anonymous = Scopes::parse(anonymous).unwrap();
     let rules = Rules { root: Some(RootKey(hash(ROOT))), anonymous, conceal, jwt: None };
     Headwater::with(|config| config.auth = Some(rules))
-}
-
-pub(crate) fn bearer(request: Request, token: &str) -> Request {
-    request.header("Authorization", format!("Bearer {token}"))
 }
 
 pub(crate) fn key(server: &Headwater, scopes: &[&str]) -> (String, String) {

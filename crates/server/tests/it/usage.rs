@@ -72,8 +72,7 @@ fn duplicates_and_refused_appends_are_not_counted() {
     let server = Headwater::start();
     server.create("/demo/a", "text/plain", "");
     for (seq, status) in [(0, 200), (0, 204), (5, 409)] {
-        let append = post("/demo/a").header("Producer-Id", "p").header("Producer-Epoch", 0);
-        server.send(append.header("Producer-Seq", seq).text("abc")).expect(status);
+        server.send(post("/demo/a").producer("p", 0, seq).text("abc")).expect(status);
     }
     has(&server, [1, 3, 3]);
 }

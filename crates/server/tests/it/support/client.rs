@@ -67,6 +67,11 @@ impl Request {
         self.typed("application/json", body)
     }
 
+    /// The headers of an idempotent producer.
+    pub(crate) fn producer(self, id: impl Display, epoch: impl Display, seq: impl Display) -> Self {
+        self.header("Producer-Id", id).header("Producer-Epoch", epoch).header("Producer-Seq", seq)
+    }
+
     /// Sends the body in one chunk, without a declared length.
     pub(crate) fn chunked(mut self) -> Self {
         self.chunked = true;
