@@ -3,6 +3,7 @@
 use bytes::BytesMut;
 use headwater_core::ids::Record;
 use headwater_core::json::{self, DEPTH_MAX, JsonError, MESSAGES_MAX};
+use headwater_model::json::depth;
 use serde_json::value::RawValue;
 
 /// Both parsers must accept the same bodies, with the same messages.
@@ -22,12 +23,12 @@ pub(crate) fn run(data: &[u8]) {
     let theirs = reference(text);
     match (&ours, &theirs) {
         (Ok(messages), Some(wanted)) => {
-            assert!(depth(text) <= DEPTH_MAX, "nested deeper than is allowed");
+            assert!(depth(text) <= DEPTH_MAX as usize, "nested deeper than is allowed");
             check(messages, wanted);
         }
         (Err(JsonError::Syntax { at, .. }), None) => assert!(*at <= data.len()),
         (Err(JsonError::TooDeep { at }), _) => {
-            assert!(depth(text) > DEPTH_MAX, "too deep at {at}, they say");
+            assert!(depth(text) > DEPTH_MAX as usize, "too deep at {at}, they say");
         }
         (Err(JsonError::TooMany { .. }), Some(wanted)) => assert!(wanted.len() > MESSAGES_MAX),
         _ => panic!("{ours:?}, but the reference says {theirs:?}"),
@@ -76,24 +77,7 @@ fn check(messages: &json::Messages, wanted: &[String]) {
     json::write_array(&mut page, &messages.bytes);
     assert_eq!(page, format!("[{}]", wanted.join(",")));
     // The brackets of a page can exceed the maximum nesting of a body.
-    if depth(&String::from_utf8_lossy(&page)) <= DEPTH_MAX {
+    if depth(&String::from_utf8_lossy(&page)) <= DEPTH_MAX as usize {
         assert_eq!(json::split(&page).as_ref(), Ok(messages), "a page is a body");
     }
-}
-
-/// Nesting depth of brackets outside strings. For invalid JSON, up to the error.
-fn depth(text: &str) -> u32 {
-    let (mut depth, mut deepest, mut quoted, mut escaped) = (0_u32, 0, false, false);
-    for byte in text.bytes() {
-        match byte {
-            _ if escaped => escaped = false,
-            b'\\' if quoted => escaped = true,
-            b'"' => quoted = !quoted,
-            b'[' | b'{' if !quoted => depth += 1,
-            b']' | b'}' if !quoted => depth = depth.saturating_sub(1),
-            _ => {}
-        }
-        deepest = deepest.max(depth);
-    }
-    deepest
 }

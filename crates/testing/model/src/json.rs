@@ -31,6 +31,11 @@ fn is_space(c: char) -> bool {
     matches!(c, ' ' | '\t' | '\n' | '\r')
 }
 
+/// Nesting depth of brackets outside strings. For invalid JSON, up to the error.
+pub fn depth(text: &str) -> usize {
+    scan(text.as_bytes()).1
+}
+
 /// Returns the positions of top-level commas, and the nesting depth.
 fn scan(text: &[u8]) -> (Vec<usize>, usize) {
     let (mut commas, mut depth, mut deepest) = (Vec::new(), 0_usize, 0);
