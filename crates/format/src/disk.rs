@@ -40,6 +40,13 @@ pub trait Disk: Send + Sync {
     fn open(&self, path: &str) -> io::Result<Arc<dyn DiskFile>>;
     /// The sorted names of the files in `dir`, without directories.
     fn list(&self, dir: &str) -> io::Result<Vec<String>>;
+    /// Like [`Disk::list`], but a missing directory has no files.
+    fn list_if_exists(&self, dir: &str) -> io::Result<Vec<String>> {
+        match self.list(dir) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
+            names => names,
+        }
+    }
     /// Creates a directory, unless it exists.
     fn create_dir(&self, _dir: &str) -> io::Result<()> {
         Err(ReadOnlyFilesystem.into())

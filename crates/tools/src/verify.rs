@@ -144,10 +144,7 @@ impl<'a> Scan<'a> {
     }
 
     fn list(&self, dir: &str) -> Result<Vec<String>> {
-        match self.disk.list(dir) {
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(Vec::new()),
-            names => names.map_err(|e| Error::io(dir, "listing a directory", e)),
-        }
+        self.disk.list_if_exists(dir).map_err(|e| Error::io(dir, "listing a directory", e))
     }
 
     fn load_manifest(&mut self) -> Option<Manifest> {

@@ -8,7 +8,6 @@ use headwater_format::disk::Disk;
 use headwater_format::error::{Error, Kind, Result};
 use headwater_format::manifest::{self, Manifest};
 use headwater_format::names::{self, DIRS, RESTORING};
-use headwater_format::segment;
 use parking_lot::Mutex;
 
 use super::open_files::OpenFiles;
@@ -44,9 +43,8 @@ impl Beginning {
     /// # Errors
     /// `Full` if the disk accepts no writes. Call it again later.
     fn run(&mut self, disk: &dyn Disk, location: &Location) -> Result<()> {
-        // Directories of the format without segments have no folder for them.
-        let created = disk.create_dir(segment::DIR);
-        created.map_err(|e| Error::io(segment::DIR, "creating a directory", e))?;
+        // A copy may have dropped empty folders, and the first format had none for segments.
+        create_dirs(disk)?;
         // The last rename of the manifest may be only in the page cache. It must be durable before
         // files are removed.
         disk.sync_dir("").map_err(|e| Error::io("", "syncing the directory", e))?;
@@ -240,6 +238,13 @@ fn refuse_others(disk: &dyn Disk) -> Result<()> {
     Ok(())
 }
 
+fn create_dirs(disk: &dyn Disk) -> Result<()> {
+    for dir in DIRS {
+        disk.create_dir(dir).map_err(|e| Error::io(dir, "creating a directory", e))?;
+    }
+    Ok(())
+}
+
 /// Reads the manifest, or creates one on an empty disk.
 fn manifest(disk: &dyn Disk, directory_id: u128) -> Result<Manifest> {
     refuse_others(disk)?;
@@ -247,18 +252,14 @@ fn manifest(disk: &dyn Disk, directory_id: u128) -> Result<Manifest> {
         return Ok(manifest);
     }
     for dir in DIRS {
-        let names = match disk.list(dir) {
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound => Vec::new(),
-            names => names.map_err(|e| Error::io(dir, "listing a directory", e))?,
-        };
+        let names =
+            disk.list_if_exists(dir).map_err(|e| Error::io(dir, "listing a directory", e))?;
         if let Some(name) = names.first() {
             let detail = format!("the manifest is missing, but {dir}/{name} exists");
             return Err(Error::corrupt(manifest::PATH, 0, detail));
         }
     }
-    for dir in DIRS {
-        disk.create_dir(dir).map_err(|e| Error::io(dir, "creating a directory", e))?;
-    }
+    create_dirs(disk)?;
     // The directories must be durable before a manifest refers to them.
     disk.sync_dir("").map_err(|e| Error::io("", "syncing the directory", e))?;
     let manifest = Manifest::new(directory_id);

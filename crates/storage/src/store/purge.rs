@@ -172,7 +172,8 @@ impl<T: Send> Store<T> {
         if !state.is_settled || self.epochs.has_files_before(mark) {
             return Ok(None);
         }
-        for name in self.disk.list(CUT).map_err(|e| Error::io(CUT, "listing a directory", e))? {
+        let cut = self.disk.list_if_exists(CUT);
+        for name in cut.map_err(|e| Error::io(CUT, "listing a directory", e))? {
             self.remove(&mut state, format!("{CUT}/{name}"));
         }
         for path in self.blobs.take_leftover() {

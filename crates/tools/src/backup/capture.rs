@@ -198,7 +198,7 @@ fn check_ends(logs: &[(FileNo, Arc<dyn DiskFile>)], tails: &[Tail]) -> Result<()
 
 /// Opens all existing snapshot bodies.
 fn open_blobs(disk: &dyn Disk, blobs: &mut BTreeMap<BlobId, Arc<dyn DiskFile>>) -> Result<()> {
-    let names = disk.list(blob::DIR);
+    let names = disk.list_if_exists(blob::DIR);
     let names = names.map_err(|e| Error::io(blob::DIR, "listing blobs", e))?;
     for id in names.iter().filter_map(|name| blob::parse_name(name)) {
         if blobs.contains_key(&id) {
