@@ -52,7 +52,10 @@ impl Entry {
             Self::Subscription(_, change) => {
                 matches!(**change, SubscriptionChange::Deleted | SubscriptionChange::Unlinked(_))
             }
-            Self::BucketDeleted { .. } | Self::AttributesSet { .. } => true,
+            // The scopes of a key can name streams.
+            Self::BucketDeleted { .. } | Self::AttributesSet { .. } | Self::KeyRevoked { .. } => {
+                true
+            }
             _ => self.ends_stream() || effects.freed > 0 || effects.blob_dropped.is_some(),
         }
     }
