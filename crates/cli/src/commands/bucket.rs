@@ -134,13 +134,13 @@ fn remove(args: Remove) -> Outcome {
     confirm::ask(&format!("remove bucket {bucket}{more}?"), yes)?;
     server.url = server.url.with_buckets();
     let client = Client::new(&server)?;
-    let remove = || bucket::remove(&client, &bucket);
+    let remove = || retry::while_rate_limited(|| bucket::remove(&client, &bucket));
     // The first attempt shows that the credential may remove the bucket, before any stream is gone.
     match remove() {
         Err(failure) if with_streams && failure.is_conflict() => {
             let streams = Selection::new(&Namespace::Bucket(bucket.clone()), None, &server.url);
             delete::all(&client, &streams)?;
-            retry::while_rate_limited(remove)?;
+            remove()?;
         }
         removed => removed?,
     }

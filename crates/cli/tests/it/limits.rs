@@ -31,6 +31,16 @@ fn limits_are_set_one_by_one_shown_and_reset() {
 }
 
 #[test]
+fn a_bucket_at_its_request_rate_is_removed_with_its_streams() {
+    let directory = Directory::new();
+    let server = Server::start(&directory, DEMO);
+    server.run(&["limits", "set", "demo", "--max-request-rate=1"]).ok();
+    server.run(&["create", "demo/a"]).ok();
+    server.run(&["bucket", "rm", "demo", "--with-streams", "--yes"]).ok();
+    server.run(&["limits", "show", "demo"]).fails_with(3);
+}
+
+#[test]
 fn limits_and_usage_survive_a_kill_a_backup_and_a_restore() {
     let (directory, backups) = (Directory::new(), Directory::new());
     let server = Server::start(&directory, DEMO);
