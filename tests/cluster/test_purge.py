@@ -5,6 +5,7 @@ PURGE_SEED chooses other changes.
 
 import itertools
 import os
+import shutil
 import time
 
 from marks import Workload, files, search
@@ -148,6 +149,42 @@ class Holds(PurgeTest):
         self.assertEqual(search(files(self.folder / "a")).keys(), {"mark-message-00001"})
         node.ask("DELETE", "/demo/fork")
         self.assertEqual(fields(self.purge(node))["kept_by_forks"], 0)
+        self.assertEqual(search(files(self.folder / "a")), {})
+
+    def test_a_fork_that_keeps_a_replaced_snapshot_is_named(self):
+        node = self.serve("a")
+        self.fill(node, "a")
+        node.ask("PUT", f"/demo/a/snapshot/{18:020}", b"mark-snapshot-00002")
+        node.ask("PUT", "/demo/fork", None, {"Stream-Forked-From": "/demo/a"})
+        self.assertEqual(fields(self.purge(node))["kept_by_forks"], 0)
+        for name, kept in [("a", 1), ("fork", 0)]:
+            node.ask("POST", f"/demo/{name}", b"x")
+            self.assertEqual(node.ask("PUT", f"/demo/{name}/snapshot/{19:020}", b"new").status, 204)
+            output = self.purge(node, says="a snapshot and 0 B of /demo/a" if kept else "erased")
+            self.assertEqual(fields(output)["kept_by_forks"], kept)
+            self.assertEqual("mark-snapshot-00002" in search(files(self.folder / "a")), kept)
+
+    def test_the_scopes_of_a_revoked_key_are_erased_without_a_request(self):
+        node = self.serve("a", "--purge-within", "1s")
+        url = f"--url=http://127.0.0.1:{node.port}"
+        key = self.tool("key", "create", url, "--json", "--scope=demo/mark-name-00001:read")
+        self.assertIn("mark-name-00001", search(files(self.folder / "a")))
+        self.tool("key", "revoke", url, "--yes", fields(key)["key_id"])
+        wait_until("a purge", lambda: metric(node, "headwater_purges_total") > 0)
+        self.assertEqual(search(files(self.folder / "a")), {})
+
+    def test_a_directory_without_its_empty_folders_is_backed_up_and_purged(self):
+        node = self.serve("a")
+        self.fill(node, "a")
+        node.kill()
+        for name in ["blob", "checkpoint", "cut", "segment"]:
+            (self.folder / "a" / name).rmdir()
+        self.tool("backup", "a", "backup")
+        node.start()
+        self.assertEqual(node.ask("PUT", f"/demo/a/snapshot/{18:020}", b"state").status, 204)
+        node.ask("DELETE", "/demo/a")
+        shutil.rmtree(self.folder / "a/cut")
+        self.purge(node, says="erased")
         self.assertEqual(search(files(self.folder / "a")), {})
 
     def test_the_range_for_restores_keeps_data_and_is_named(self):

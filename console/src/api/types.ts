@@ -112,6 +112,7 @@ export interface ForkHold {
   path: string
   deleted: boolean
   bytes: number
+  snapshot: boolean
 }
 
 export interface ClusterNode {

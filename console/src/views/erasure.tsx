@@ -13,8 +13,9 @@ const FORKS_SHOWN = 100
 
 const FORK_COLUMNS: Column<ForkHold>[] = [
   { title: "Source", cell: (hold) => <Name text={decode(hold.path)} /> },
-  { title: "Is", cell: (hold) => (hold.deleted ? "deleted" : "trimmed") },
-  { title: "Kept", class: "num", cell: (hold) => bytes(hold.bytes) },
+  { title: "Is", cell: (hold) => (hold.deleted ? "deleted" : "in use") },
+  { title: "Old snapshot", cell: (hold) => (hold.snapshot ? "kept" : "none") },
+  { title: "Messages", class: "num", cell: (hold) => bytes(hold.bytes) },
 ]
 
 export function Erasure() {

@@ -65,7 +65,12 @@ pub(crate) fn run(args: &Args, screen: Screen) -> Outcome {
         if args.status { send(&client, Method::GET, "/-/purge")? } else { purge(&client)? };
     let forks = send(&client, Method::GET, &format!("/-/purge/forks?limit={FORKS_SHOWN}"))?;
     for stream in forks["streams"].as_array().into_iter().flatten() {
-        let what = if stream["deleted"] == true { "the name and " } else { "" };
+        let what = match (stream["deleted"] == true, stream["snapshot"] == true) {
+            (true, true) => "the name, a snapshot and ",
+            (true, false) => "the name and ",
+            (false, true) => "a snapshot and ",
+            (false, false) => "",
+        };
         let (bytes, path) = (HumanBytes(number(&stream["bytes"])), cell(&stream["path"]));
         say(format_args!("forks keep {what}{bytes} of {path}"));
     }

@@ -1,6 +1,6 @@
 //! The deleted data that no purge can erase, because forks have inherited it.
 
-use headwater_core::ids::StreamName;
+use headwater_core::ids::{StreamId, StreamName};
 use headwater_core::state::Stream;
 
 use crate::{DurableResult, Engine};
@@ -19,11 +19,12 @@ pub struct ForkHolds {
 pub struct ForkHold {
     /// Its name.
     pub name: StreamName,
-    /// Whether it is deleted or has expired, so that they keep its name too. Otherwise it has
-    /// discarded messages.
+    /// Whether it is deleted or has expired, so that they keep its name too.
     pub is_deleted: bool,
     /// The bytes of its messages that only forks can read.
     pub bytes: u64,
+    /// Whether a fork has a snapshot that this stream has no more.
+    pub keeps_snapshot: bool,
 }
 
 impl Engine {
@@ -40,14 +41,34 @@ impl Engine {
             for (id, name, is_deleted, unreadable) in sources {
                 let ranges = self.needed(id, unreadable).ranges;
                 let bytes = ranges.iter().map(|range| range.end.since(range.start)).sum();
-                if is_deleted || bytes > 0 {
+                let keeps_snapshot = self.forks_keep_snapshot(id);
+                if is_deleted || bytes > 0 || keeps_snapshot {
                     holds.count += 1;
-                    holds.first.push(ForkHold { name, is_deleted, bytes });
+                    holds.first.push(ForkHold { name, is_deleted, bytes, keeps_snapshot });
                 }
             }
             holds.first.sort_unstable();
             holds.first.truncate(limit);
         }
         self.when_durable(Ok(holds), self.store.enqueued())
+    }
+
+    /// The state does not record where a snapshot was published. So each one within the inherited
+    /// messages counts as inherited, unless the source has never had one.
+    fn forks_keep_snapshot(&self, id: StreamId) -> bool {
+        let shard = self.shard(id.shard()).lock();
+        let Some(source) = shard.state.stream(id) else { return false };
+        let current = source.snapshot().map(|snapshot| snapshot.blob);
+        if current.is_none() && !source.is_soft_deleted() {
+            return false;
+        }
+        let forks: Vec<_> = source.forks().collect();
+        drop(shard);
+        forks.into_iter().any(|(fork, inherited)| {
+            let shard = self.shard(fork.shard()).lock();
+            shard.state.stream(fork).and_then(Stream::snapshot).is_some_and(|it| {
+                !it.is_placeholder() && it.offset <= inherited.end && Some(it.blob) != current
+            })
+        })
     }
 }

@@ -32,7 +32,8 @@ pub(crate) async fn forks(app: &App, head: &Parts) -> Answer {
     let holds = app.scan(move |engine| engine.scan_fork_holds(limit)).await?.wait().await??;
     let entry = |hold: &ForkHold| {
         let path = readable_path(head, &hold.name);
-        json!({ "path": path, "deleted": hold.is_deleted, "bytes": hold.bytes })
+        let ForkHold { is_deleted, bytes, keeps_snapshot, .. } = hold;
+        json!({ "path": path, "deleted": is_deleted, "bytes": bytes, "snapshot": keeps_snapshot })
     };
     let streams: Vec<_> = holds.first.iter().map(entry).collect();
     Ok(respond::json(StatusCode::OK, &json!({ "count": holds.count, "streams": streams })))
