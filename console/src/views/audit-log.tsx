@@ -89,7 +89,7 @@ const details = (it: AuditRecord) =>
 const COLUMNS: Column<AuditRecord>[] = [
   { title: "Time", cell: (it) => dateTime(Date.parse(it.time)) },
   { title: "Action", cell: (it) => it.action },
-  { title: "Outcome", cell: outcome },
+  { title: "Outcome", class: "words", cell: outcome },
   { title: "Target", cell: target },
   {
     title: "Credential",
