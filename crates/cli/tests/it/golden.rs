@@ -73,10 +73,13 @@ fn each_golden_directory_opens_with_all_its_content() {
         write(&name);
     }
     let mut opened = 0;
-    for entry in fs::read_dir(golden("")).expect("a folder") {
-        opens(&entry.expect("an entry").file_name().into_string().expect("UTF-8"));
-        opened += 1;
-    }
+    thread::scope(|scope| {
+        for entry in fs::read_dir(golden("")).expect("a folder") {
+            let name = entry.expect("an entry").file_name().into_string().expect("UTF-8");
+            scope.spawn(move || opens(&name));
+            opened += 1;
+        }
+    });
     assert!(opened >= 8, "{opened} golden directories");
 }
 

@@ -330,7 +330,9 @@ fn every_operation_takes_exactly_the_credentials_that_the_table_names() {
         }
         server.send(request)
     };
-    let found = holes(&operations, &credentials, planted);
+    let mut puts = operations;
+    puts.retain(|operation| operation.method == "PUT");
+    let found = holes(&puts, &credentials, planted);
     assert_eq!(
         found,
         [

@@ -188,11 +188,9 @@ fn revoking_a_key_ends_its_uploads_and_downloads() {
 fn expired_keys_do_not_count_against_the_key_limit() {
     let server = server("", false);
     let short = json!({ "scopes": ["demo:read"], "expires_in_seconds": 1 }).to_string();
-    let mut wire = server.connect();
     let create = bearer(post("/-/keys").json(short), ROOT);
-    for _ in 0..10_000 {
-        wire.round(&create).expect(201);
-    }
+    server.create_all(std::iter::repeat_n(create.clone(), 10_000));
+    let mut wire = server.connect();
     eventually("there is room again", || wire.round(&create).status == 201);
 }
 

@@ -35,8 +35,9 @@ fn server_and_model_agree_on_a_new_seed() {
 fn every_injected_fault_is_detected() {
     for fault in InjectedFault::ALL {
         let plan = Plan { seed: 7, steps: STEPS, fault: Some(fault) };
-        let (failures, _requests) = run(&plan, 0, 384, 1);
-        assert!(!failures.is_empty(), "{fault:?} was not found");
+        // Cases run side by side, and a few are enough for most faults.
+        let is_found = [16, 384].into_iter().any(|cases| !run(&plan, 0, cases, 1).0.is_empty());
+        assert!(is_found, "{fault:?} was not found");
     }
 }
 

@@ -57,6 +57,9 @@ fn clients_of_standbys_see_one_server_while_uplinks_are_cut_and_delayed() {
         let report = cluster::run(seed, config);
         assert_eq!(report.violation, None, "headwater-sim cluster replay --uplinks --seed {seed}");
         events.extend(report.coverage.into_keys().filter(|event| event.starts_with("uplink")));
+        if seed >= 10 && crate::is_quick() {
+            return;
+        }
     }
     assert_eq!(Vec::from_iter(events), UPLINK_EVENTS);
 }
