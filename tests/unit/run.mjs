@@ -1,0 +1,57 @@
+// usage: node tests/unit/run.mjs [FLAGS OF CARGO TEST]
+//
+// Runs what `cargo test` runs, but several test binaries at a time. Many tests wait, so that one
+// binary alone leaves the cores idle for half of its time.
+
+import { execFileSync, spawn } from "node:child_process"
+import { once } from "node:events"
+import { statSync } from "node:fs"
+import { availableParallelism } from "node:os"
+import { basename, dirname } from "node:path"
+
+const BINARIES_AT_ONCE = 3
+const THREADS_MIN = 4
+
+const flags = process.argv.slice(2)
+const env = {
+  RUST_TEST_THREADS: `${Math.max(availableParallelism(), THREADS_MIN)}`,
+  ...process.env,
+}
+
+/** Builds the test binaries. The large integration tests come first, since they take longest. */
+function build() {
+  const args = ["test", ...flags, "--no-run", "--message-format=json-render-diagnostics"]
+  const options = { encoding: "utf8", maxBuffer: Infinity, stdio: ["ignore", "pipe", "inherit"] }
+  const messages = execFileSync("cargo", args, options).trim().split("\n").map(JSON.parse)
+  const weight = (it) => (it.target.kind[0] === "test" ? statSync(it.executable).size : 0)
+  return messages
+    .filter((it) => it.executable && it.profile.test)
+    .sort((a, b) => weight(b) - weight(a))
+    .map(({ executable, manifest_path, target }) => {
+      const cwd = dirname(manifest_path)
+      return { name: `${basename(cwd)}: ${target.name}`, program: executable, args: [], cwd }
+    })
+}
+
+/** Prints the output of a job when it has ended, so that it is not mixed with that of others. */
+async function passes({ name, program, args, cwd }) {
+  const child = spawn(program, args, { cwd, env, stdio: ["ignore", "pipe", "pipe"] })
+  const output = []
+  for (const pipe of [child.stdout, child.stderr]) pipe.on("data", (data) => output.push(data))
+  const [code] = await once(child, "close")
+  console.log(`--- ${name}\n${Buffer.concat(output)}`)
+  return code === 0
+}
+
+const jobs = build()
+if (jobs.length === 0) throw new Error("cargo has built no test binary")
+jobs.push({ name: "doc tests", program: "cargo", args: ["test", ...flags, "--doc"] })
+const failed = []
+const queue = jobs.values()
+await Promise.all(
+  Array.from({ length: BINARIES_AT_ONCE }, async () => {
+    for (const job of queue) if (!(await passes(job))) failed.push(job.name)
+  }),
+)
+for (const name of failed) console.log(`FAILED ${name}`)
+process.exitCode = failed.length === 0 ? 0 : 1
