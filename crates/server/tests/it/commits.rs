@@ -232,7 +232,7 @@ fn a_read_waits_for_an_uncommitted_append_if_only_that_has_renewed_the_ttl() {
 }
 
 #[test]
-fn renewals_for_idle_readers_share_commits_whatever_their_ttls_and_times_of_arrival() {
+fn renewals_for_idle_readers_share_commits_with_any_ttls_and_times_of_arrival() {
     let server = Gated::start();
     let mut readers = Vec::new();
     for n in 0..40 {

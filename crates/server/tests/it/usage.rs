@@ -46,7 +46,7 @@ fn appended_bytes_stay_when_data_is_discarded_deleted_or_expired() {
 }
 
 #[test]
-fn a_source_counts_what_its_forks_have_inherited_after_a_trim_and_after_its_deletion() {
+fn a_source_counts_the_bytes_that_forks_inherit_after_a_trim_and_after_its_deletion() {
     let mut server = Headwater::start();
     server.text_stream("/demo/a", &["0123", "456789"]);
     for fork in ["/demo/one", "/demo/two"] {
