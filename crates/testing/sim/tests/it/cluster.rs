@@ -13,21 +13,22 @@ const SEEDS_MAX: usize = 500;
 /// costs time. `headwater-sim cluster bugs` prints the current ones.
 fn first_seed(shortcut: Shortcut) -> u64 {
     match shortcut {
+        Shortcut::SealDeleted => 81,
         Shortcut::VersionDeleted => 22,
-        Shortcut::ClaimBeforeSeal => 87,
-        Shortcut::LogNameReused => 27,
-        Shortcut::SealDeleted | Shortcut::LeaseCheckedEarly => 21,
+        Shortcut::ClaimBeforeSeal => 107,
+        Shortcut::LogNameReused => 57,
+        Shortcut::LeaseNotChecked | Shortcut::LeaseCheckedEarly => 31,
         Shortcut::LeaseFromResponse => 192,
-        Shortcut::LeaseFromLastAttempt => 31,
-        Shortcut::ConfirmReadsTriedSlot => 501,
-        Shortcut::ShortWait | Shortcut::PingWithoutLease => 37,
-        Shortcut::WaitFromBeforeSeal => 587,
+        Shortcut::LeaseFromLastAttempt => 161,
+        Shortcut::ConfirmReadsTriedSlot => 731,
+        Shortcut::ShortWait => 367,
+        Shortcut::WaitFromBeforeSeal => 967,
         Shortcut::NoWaitInOwnDirectory | Shortcut::CleanSealBeforeServing => 67,
         Shortcut::FilesWithoutEpoch => 124,
-        Shortcut::SweepLaterFiles => 65,
-        Shortcut::BlobUploadedAfterCommit => 161,
-        Shortcut::BlobDeletedBeforeCommit => 51,
-        Shortcut::SweepBlobsUnconfirmed => 75,
+        Shortcut::SweepLaterFiles | Shortcut::SweepBlobsUnconfirmed => 75,
+        Shortcut::BlobUploadedAfterCommit => 891,
+        Shortcut::BlobDeletedBeforeCommit => 241,
+        Shortcut::PingWithoutLease => 37,
         _ => 0,
     }
 }
