@@ -13,6 +13,7 @@ import pathlib
 import signal
 import subprocess
 import sys
+import time
 import unittest
 import urllib.parse
 import uuid
@@ -48,6 +49,20 @@ def environ(gateway=None):
 
 def wait_until(what, done):
     eventually(what, GUARD_SECONDS, done)
+
+
+def wait_for_compaction(gateway):
+    """A start compacts log files, and has their data in memory until it stops using the store."""
+
+    def transfers():
+        return sum("/file/" in path or "/segment/" in path for _, path, _ in gateway.requests)
+
+    def is_quiet():
+        before = transfers()
+        time.sleep(3)
+        return transfers() == before
+
+    wait_until("the end of compaction", is_quiet)
 
 
 def is_ready(node):

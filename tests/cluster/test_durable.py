@@ -18,6 +18,7 @@ from nodes import (
     paused,
     read_all,
     readiness,
+    wait_for_compaction,
     wait_until,
 )
 
@@ -207,6 +208,7 @@ class Durable(StoreTest):
             self.assertEqual(node.ask("PUT", path, data * 20, BINARY_TYPE).status, 201)
         self.assertEqual(node.stop(), 0)
         node.start()
+        wait_for_compaction(gateway)
         self.assertEqual(node.ask("PUT", "/demo/hot", b"1", BINARY_TYPE).status, 201)
         self.assertEqual(node.ask("POST", "/demo/hot", data, BINARY_TYPE).status, 204)
 

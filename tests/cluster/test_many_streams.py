@@ -5,7 +5,7 @@ import random
 import subprocess
 import threading
 
-from nodes import GUARD_SECONDS, StoreTest, is_ready, wait_until
+from nodes import GUARD_SECONDS, StoreTest, is_ready, wait_for_compaction, wait_until
 from server import BINARY
 
 JSON = {"Content-Type": "application/json"}
@@ -79,6 +79,7 @@ class ManyStreams(StoreTest):
             self.assertEqual(node.ask("PUT", f"/demo/{name}", data, JSON).status, 201)
         self.assertEqual(node.stop(), 0)
         node.start()
+        wait_for_compaction(gateway)
 
         def hold_downloads(method, path):
             if method == "GET" and ("/file/" in path or "/segment/" in path):
