@@ -9,7 +9,8 @@ import { statSync } from "node:fs"
 import { availableParallelism } from "node:os"
 import { basename, dirname } from "node:path"
 
-const BINARIES_AT_ONCE = 3
+// In `./test all`, another lane runs beside them.
+const BINARIES_AT_ONCE = process.env.QUICK ? 3 : 2
 const THREADS_MIN = 4
 
 const flags = process.argv.slice(2)
