@@ -12,6 +12,8 @@ import unittest
 from terminal import BINARY, ROOT, Terminal, block, set_up
 
 DEBUG = ROOT / os.environ.get("CARGO_TARGET_DIR", "target") / "debug"
+PROGRAMS = os.environ.get("TEST_PROGRAMS", DEBUG)
+CARGO_FLAGS = os.environ.get("TEST_CARGO_FLAGS", "--workspace --features headwater/otel")
 DEV, QUICK, ALL, STEPS, UPDATE, SIM, MODEL, BENCH = block("CONTRIBUTING.md", "cargo run -- dev")
 
 
@@ -46,14 +48,14 @@ class Contributing(Terminal):
     def test_an_update_leaves_what_is_current(self):
         golden = ROOT / "crates/core/tests/golden/v1.txt"
         before = golden.read_bytes()
-        # With the features of `./test`, so that nothing is compiled again.
-        built = UPDATE.replace("-p headwater-core", "--workspace --features headwater/otel")
+        # With the flags of `./test`, so that nothing is compiled again.
+        built = UPDATE.replace("-p headwater-core", CARGO_FLAGS)
         self.assertIn(" 1 passed", in_repository(f"{built} golden::entries_and_images"))
         self.assertEqual(golden.read_bytes(), before)
 
     def test_one_case_is_replayed_with_its_trace(self):
         for command in (SIM, MODEL):
-            built = re.sub(r"cargo run --release -p (\S+) --", rf"{DEBUG}/\1", command)
+            built = re.sub(r"cargo run --release -p (\S+) --", rf"{PROGRAMS}/\1", command)
             self.assertGreater(len(self.type(built).splitlines()), 5, command)
 
     def test_the_benchmarks_write_their_page(self):
