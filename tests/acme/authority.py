@@ -7,9 +7,12 @@ import base64
 import datetime
 import http.server
 import json
+import os
 import pathlib
 import subprocess
 import threading
+
+import faketime
 
 NAME = "streams.example.test"
 ERRORS = "urn:ietf:params:acme:error:"
@@ -59,14 +62,14 @@ class Authority:
         self.server.shutdown()
         self.server.server_close()
 
-    def _run(self, *words, before=()):
-        subprocess.run([*before, "openssl", *words], cwd=self.folder, check=True, capture_output=True)
+    def _run(self, *words, env=None):
+        subprocess.run(["openssl", *words], cwd=self.folder, env=env, check=True, capture_output=True)
 
     def _sign(self, request):
         (self.folder / "request").write_bytes(request)
-        past = ["faketime", f"-{self.made_days_ago} days"] if self.made_days_ago else []
+        past = os.environ | faketime.preload() | {"FAKETIME": f"-{self.made_days_ago}d"}
         self._run("x509", "-req", "-inform", "DER", "-in", "request", "-CA", "ca.pem", "-CAkey",
-                  "ca.key", "-days", "90", "-extfile", "extensions", "-out", "made.pem", before=past)
+                  "ca.key", "-days", "90", "-extfile", "extensions", "-out", "made.pem", env=past)
         return (self.folder / "made.pem").read_bytes()
 
     def _order(self, number):

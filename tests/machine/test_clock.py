@@ -15,6 +15,7 @@ import unittest
 HERE = pathlib.Path(__file__).resolve().parent
 sys.path.insert(0, str(HERE.parent / "support"))
 
+import faketime
 from server import Server, missing, temporary_folder
 
 JUMPS = [
@@ -31,25 +32,27 @@ if missing("faketime"):
     print("\n*** SKIPPED: faketime is not installed, no clock jumped ***\n", flush=True)
 
 
+class FaketimeServer(Server):
+    def kill(self):
+        super().kill()
+        faketime.clean_up(self.pid)
+
+
 @unittest.skipIf(missing("faketime"), "faketime is not installed")
 class Jumps(unittest.TestCase):
     def setUp(self):
         folder = temporary_folder(self)
         self.says = folder / "now"
         self.set("+0")
-        told = subprocess.run(
-            ["faketime", "-m", "-f", "+0", "env"], capture_output=True, text=True, check=True
-        )
-        library = next(l for l in told.stdout.splitlines() if l.startswith("LD_PRELOAD="))
         environment = {
-            "LD_PRELOAD": library.partition("=")[2],
+            **faketime.preload(),
             "FAKETIME_TIMESTAMP_FILE": str(self.says),
             "FAKETIME_NO_CACHE": "1",
             "FAKETIME_DONT_FAKE_MONOTONIC": "1",
             "DONT_FAKE_MONOTONIC": "1",
         }
         self.environment = environment
-        self.server = Server(
+        self.server = FaketimeServer(
             f"{folder}/data", "--long-poll-timeout", f"{POLL_SECONDS}s",
             "--sse-max-duration", "60s", environment=environment,
         )
@@ -133,6 +136,14 @@ class Jumps(unittest.TestCase):
                 self.set(moment)
                 server.restart()
                 self.assertEqual(server.ask("HEAD", "/demo/written").status, 200)
+
+    def test_the_clock_is_set_despite_a_semaphore_left_by_a_process_with_the_same_id(self):
+        self.set("@2100-02-28 23:59:58")
+        variables = [f"{name}={value}" for name, value in self.environment.items()]
+        script = 'echo $$; touch /dev/shm/sem.faketime_sem_$$; exec env "$@" date +%Y'
+        pid, year = subprocess.check_output(["sh", "-c", script, "sh", *variables]).split()
+        faketime.clean_up(int(pid))
+        self.assertEqual(year, b"2100")
 
     def test_an_instant_is_compared_with_the_calendar(self):
         server = self.server
