@@ -38,6 +38,7 @@ pub struct Append {
 
 impl Append {
     /// An append without a producer or conditions, which leaves the stream open.
+    #[inline]
     pub fn new(name: StreamName, content: Option<ContentType>, body: Body) -> Self {
         Self {
             name,

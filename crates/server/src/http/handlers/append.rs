@@ -122,16 +122,7 @@ async fn read(
     {
         wait.await?;
     }
-    let append = Append {
-        name: stream_ref.name.clone(),
-        content,
-        body,
-        producer: None,
-        retry_age_ms: None,
-        stream_seq: None,
-        close: false,
-        record_match: None,
-    };
+    let append = Append::new(stream_ref.name.clone(), content, body);
     let command = match (headers, stream_ref.incarnation.or(incarnation)) {
         (None, None) => Command::Append(append),
         (headers, incarnation) => {
