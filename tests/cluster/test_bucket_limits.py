@@ -48,6 +48,14 @@ class BucketLimits(ClusterTest):
         standbys[1].kill()
         wait_until("its reader has ended", lambda: self.usage(owner)["live_readers"] == 0)
 
+    def test_a_standby_slows_down_a_client_that_retries_without_a_pause(self):
+        self.limit(max_request_rate=1)
+        began = time.monotonic()
+        statuses = [self.nodes[1].ask("POST", STREAM, b"x", TEXT).status for _ in range(500)]
+        # A burst of 100, and in each second 100 immediate refusals and 10 delayed ones.
+        self.assertLessEqual(statuses.count(429), 101 + 110 * (time.monotonic() - began))
+        self.assertEqual(set(statuses), {204, 429})
+
     def test_reads_of_all_nodes_are_counted_once_across_clean_stops(self):
         owner, first, second = self.nodes
         self.limit(max_streams=1)

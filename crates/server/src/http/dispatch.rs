@@ -73,6 +73,9 @@ impl App {
             if !body.is_end() {
                 Box::pin(self.discard(body, &head, &mut reply)).await;
             }
+            if reply.status() == StatusCode::TOO_MANY_REQUESTS {
+                Box::pin(self.refusal_delay.wait(self.engine.now().node)).await;
+            }
             if head.version != Version::HTTP_2 {
                 spare_headers::give(std::mem::take(&mut head.headers));
             }

@@ -35,7 +35,7 @@ use crate::auth::{Auth, BadKeys};
 use crate::blocking::WorkerLoad;
 use crate::config::Config;
 use crate::descriptors::DescriptorLimits;
-use crate::limits::{AdmissionControl, ResponseMemory};
+use crate::limits::{AdmissionControl, RefusalDelay, ResponseMemory};
 use crate::metrics::{BucketMetrics, Metrics, WorkerMetrics};
 use access::browser_hint::BrowserReaders;
 pub(crate) use access::limit::Peer;
@@ -86,6 +86,7 @@ pub(crate) struct Shared {
     pub(crate) response_memory: ResponseMemory,
     /// Rate limits and concurrency limits.
     admission: Arc<AdmissionControl>,
+    refusal_delay: RefusalDelay,
     /// The file descriptors for connections and files.
     pub(crate) shares: DescriptorLimits,
     /// Permits for requests that open a file of their own, see [`App::file`].
@@ -171,6 +172,7 @@ impl App {
         let encoders = encode::encoders(config.encoders_max);
         let admission = Arc::new(AdmissionControl::new(&config.limits, shares.connections));
         let shared = Arc::new(Shared {
+            refusal_delay: RefusalDelay::new(&config, shares),
             config,
             auth,
             body_budget,

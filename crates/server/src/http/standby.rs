@@ -25,8 +25,8 @@ use std::sync::{Arc, OnceLock};
 
 use headwater_core::access::{Action, Subject};
 use headwater_core::wire::path;
-use http::Method;
 use http::request::Parts;
+use http::{Method, StatusCode};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -128,6 +128,9 @@ impl App {
         };
         if !body.is_end() {
             Box::pin(self.discard(body, &head, &mut reply)).await;
+        }
+        if reply.status() == StatusCode::TOO_MANY_REQUESTS {
+            Box::pin(self.refusal_delay.wait(self.engine.now().node)).await;
         }
         reply
     }

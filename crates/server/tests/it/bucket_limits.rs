@@ -1,6 +1,7 @@
 //! `/-/limits/{bucket}`: the limits of one bucket, in place of the settings of the server.
 
 use std::num::NonZeroU32;
+use std::time::{Duration, Instant};
 
 use headwater_server::auth::{RootKey, Rules, hash};
 use headwater_server::limits::Rate;
@@ -200,6 +201,20 @@ fn all_keys_share_the_rate_of_a_bucket_and_denied_requests_do_not_use_it() {
     // A new rate applies at once, without the debt of the old one.
     server.send(bearer(set(&json!({ "max_request_rate": 9 })), ROOT)).expect(200);
     assert_eq!(admitted(&server, &show(&two)), 9);
+}
+
+#[test]
+fn frequent_refusals_are_delayed_and_keep_their_connection() {
+    let server = Headwater::at_with(manual_clock(), |_| {});
+    server.send(set(&json!({ "max_request_rate": 1 }))).expect(200);
+    let mut connection = server.connect();
+    connection.round(&put("/demo/a").json("1")).expect(201);
+    for number in 1..=103 {
+        let began = Instant::now();
+        connection.round(&post("/demo/a").json("2")).problem(429, "RATE_LIMITED");
+        assert!(number <= 100 || began.elapsed() >= Duration::from_millis(100), "{number}");
+    }
+    connection.round(&get(LIMITS)).expect(200);
 }
 
 #[test]
