@@ -17,10 +17,6 @@ use http::request::Parts;
 
 use super::App;
 use super::access::admission::principal;
-use super::access::limit::Peer;
-use super::dispatch::Routing;
-use super::request::body::RequestBody;
-use super::request::call::Answering;
 use super::request::ids::RequestIds;
 use super::response::respond::Failure;
 use crate::auth::Principal;
@@ -44,29 +40,19 @@ impl RecordedRequest {
 }
 
 impl App {
-    /// Like [`Self::route`], and records the request as `action`.
-    #[inline(never)]
-    pub(super) fn route_recorded<'a>(
-        self: &'a Arc<Self>,
-        (head, body): (&'a mut Parts, &'a mut RequestBody),
-        peer: Option<Peer>,
+    /// Marks a request as one that gets a record with `action`.
+    pub(super) async fn begin_record(
+        &self,
+        head: &mut Parts,
         action: &'static str,
-    ) -> Answering<'a> {
-        Box::pin(async move {
-            if let Some(peer) = peer {
-                head.extensions.insert(peer);
-            }
-            let address = self.address_behind_standby(head).await;
-            let address = address.or_else(|| self.client(head).map(|client| client.address));
-            let request = Arc::new(RecordedRequest { action, address, recording: OnceLock::new() });
-            head.extensions.insert(Arc::clone(&request));
-            let ids = RequestIds::of_request(head);
-            head.extensions.insert(ids);
-            match self.route(head, body, &mut Routing::default()).await {
-                Ok(reply) => self.record_success(head, &request).await.map(|()| reply),
-                Err(failure) => Err(self.record_failure(head, &request, failure)),
-            }
-        })
+    ) -> Arc<RecordedRequest> {
+        let address = self.address_behind_standby(head).await;
+        let address = address.or_else(|| self.client(head).map(|client| client.address));
+        let request = Arc::new(RecordedRequest { action, address, recording: OnceLock::new() });
+        head.extensions.insert(Arc::clone(&request));
+        let ids = RequestIds::of_request(head);
+        head.extensions.insert(ids);
+        request
     }
 
     /// The record for the command of a request, if its route is recorded. Once a handler has called
@@ -86,7 +72,11 @@ impl App {
         self.engine.submit_recorded(command, self.recording(head))
     }
 
-    async fn record_success(&self, head: &Parts, request: &RecordedRequest) -> Result<(), Failure> {
+    pub(super) async fn record_success(
+        &self,
+        head: &Parts,
+        request: &RecordedRequest,
+    ) -> Result<(), Failure> {
         if let Some(recording) = request.recording.get() {
             self.audit_log.finish_recording(recording, Outcome::Applied);
             return Ok(());
@@ -96,7 +86,12 @@ impl App {
     }
 
     /// The response does not wait until the record is durable.
-    fn record_failure(&self, head: &Parts, request: &RecordedRequest, failure: Failure) -> Failure {
+    pub(super) fn record_failure(
+        &self,
+        head: &Parts,
+        request: &RecordedRequest,
+        failure: Failure,
+    ) -> Failure {
         let (status, code, effect) = failure.summary();
         let unknown = Outcome::Unknown(status.as_u16(), code);
         // The change has its record, and both become durable or neither.
@@ -175,7 +170,7 @@ mod tests {
     use crate::audit_log::AuditLog;
     use crate::config::Config;
     use crate::descriptors::DescriptorLimits;
-    use crate::http::{Traces, route_names};
+    use crate::http::{RequestBody, Traces, route_names};
     use crate::metrics::Metrics;
 
     /// Its engine commits only when the test says so.

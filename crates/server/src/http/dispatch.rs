@@ -17,7 +17,7 @@ use super::access::limit::Peer;
 use super::audit_log::RecordedRequest;
 use super::handlers::{openapi, subscription};
 use super::request::body::RequestBody;
-use super::request::call::Call;
+use super::request::call::{Answering, Call};
 use super::request::ids::{RequestIds, X_REQUEST_ID, given};
 use super::request::validation;
 use super::response::body::Body;
@@ -155,6 +155,26 @@ impl App {
             Err(failure) => Box::pin(self.identify_refusal(head, failure)),
         };
         Err(refused.await)
+    }
+
+    /// Like [`Self::route`], and records the request in the audit log as `action`.
+    #[inline(never)]
+    pub(super) fn route_recorded<'a>(
+        self: &'a Arc<Self>,
+        (head, body): (&'a mut Parts, &'a mut RequestBody),
+        peer: Option<Peer>,
+        action: &'static str,
+    ) -> Answering<'a> {
+        Box::pin(async move {
+            if let Some(peer) = peer {
+                head.extensions.insert(peer);
+            }
+            let request = self.begin_record(head, action).await;
+            match self.route(head, body, &mut Routing::default()).await {
+                Ok(reply) => self.record_success(head, &request).await.map(|()| reply),
+                Err(failure) => Err(self.record_failure(head, &request, failure)),
+            }
+        })
     }
 
     /// Turns a failure into a response and counts it. Internal errors are also logged.
