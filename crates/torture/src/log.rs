@@ -61,7 +61,7 @@ impl Log {
     pub fn acked(&mut self, floor: u64, messages: &[FoundMessage]) -> Checked {
         let Some((first, last)) = messages.first().zip(messages.last()) else { return Ok(()) };
         if first.start < floor {
-            return breach!("append {first} lies below {floor}, the tail when it began");
+            return breach!("append {first} is below {floor}, the tail when it began");
         }
         for seen in messages {
             self.put(*seen)?;
@@ -184,10 +184,10 @@ impl Log {
         let earlier = self.starts.range(Key { writer, n: 0 }..seen.key).next_back();
         let later = self.starts.range(seen.key..=Key { writer, n: u32::MAX }).next();
         if let Some((key, start)) = earlier.filter(|(_, start)| **start > seen.start) {
-            return breach!("{seen} lies before {key} at {start}, which was written before it");
+            return breach!("{seen} is before {key} at {start}, which was written before it");
         }
         if let Some((key, start)) = later.filter(|(_, start)| **start < seen.start) {
-            return breach!("{seen} lies behind {key} at {start}, which was written after it");
+            return breach!("{seen} is behind {key} at {start}, which was written after it");
         }
         Ok(())
     }

@@ -171,6 +171,6 @@ mod tests {
         let mut record = Record::default();
         record.append(KEY);
         record.acked(&seen(70, KEY));
-        assert!(record.judge(0).is_err(), "nobody wrote what lies below");
+        assert!(record.judge(0).is_err(), "nobody wrote what is below");
     }
 }

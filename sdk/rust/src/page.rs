@@ -23,7 +23,7 @@ pub struct Gap {
 }
 
 impl Gap {
-    /// What lies between the offset `wanted` and a response that begins at the retained offset.
+    /// What is between the offset `wanted` and a response that begins at the retained offset.
     pub(crate) fn before(headers: &HeaderMap, wanted: &str) -> Option<Self> {
         let from: u64 = wanted.parse().unwrap_or_default();
         let to: u64 = header(headers, "stream-retained-offset").filter(|&to| from < to)?;

@@ -307,7 +307,7 @@ fn write(name: &str) {
     for (name, bytes) in files(directory.path()) {
         let end = bytes.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1);
         let path = place.join(&name);
-        fs::create_dir_all(path.parent().expect("it lies in a directory")).expect("a directory");
+        fs::create_dir_all(path.parent().expect("it is in a directory")).expect("a directory");
         fs::write(path, &bytes[..end]).expect("a file");
         lengths.insert(name, bytes.len());
     }
@@ -316,7 +316,7 @@ fn write(name: &str) {
 }
 
 /// Every kind of thing that a directory may hold: a bucket with streams of up to `count` messages,
-/// and what lies beside it.
+/// and what is beside it.
 fn fill(wire: &mut Wire, bucket: &str, count: u32) {
     let mut made = |method: &str, path: &str, headers: &[(&str, &str)], body: &str| {
         let answer = wire.send(method, path, headers, body.as_bytes());
@@ -574,7 +574,7 @@ fn unpack(name: &str, to: &Path) -> Value {
         let len = index["lengths"][&name].as_u64().expect("the length of each file");
         bytes.resize(usize::try_from(len).expect("they are short"), 0);
         let path = to.join(&name);
-        fs::create_dir_all(path.parent().expect("it lies in a directory")).expect("a directory");
+        fs::create_dir_all(path.parent().expect("it is in a directory")).expect("a directory");
         fs::write(path, bytes).expect("a file");
     }
     index

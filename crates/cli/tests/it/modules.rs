@@ -1,5 +1,5 @@
 //! The top-level modules of a crate do not import each other in a circle: whoever reads one has to
-//! read only what lies below it.
+//! read only what is below it.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;

@@ -194,7 +194,7 @@ pub(crate) fn regrouped(directory: &Directory) -> Vec<(String, Vec<u8>)> {
     model
 }
 
-/// Where `needle` lies in the segments of a directory.
+/// Where `needle` is in the segments of a directory.
 pub(crate) fn find_in_segments(directory: &Path, needle: &[u8]) -> (PathBuf, usize) {
     let found = files(directory, "segment").into_iter().find_map(|file| {
         let bytes = fs::read(&file).expect("a file");

@@ -23,7 +23,7 @@ use headwater_core::stream::read::StreamMetadata;
 mod background;
 mod check;
 
-/// One message where it lies.
+/// One message with its position.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(crate) struct Message {
     pub(crate) offset: Offset,

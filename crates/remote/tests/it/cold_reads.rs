@@ -423,7 +423,7 @@ fn a_small_cache_or_none_does_not_multiply_the_downloads() {
 }
 
 #[test]
-fn a_read_does_not_depend_on_files_that_the_search_only_looks_into() {
+fn a_read_does_not_depend_on_searched_files_without_its_data() {
     for is_lost in [true, false] {
         let cold = Cold::new(&SEGMENTS);
         let world = &cold.counting.world;

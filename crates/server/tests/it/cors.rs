@@ -9,7 +9,7 @@ use crate::support::{Answer, Headwater, Request, delete, get, head, post, put, r
 const APP: &str = "https://app.example";
 const OTHER: &str = "https://other.example";
 
-/// What nobody gets who may not look.
+/// What an origin without permission never gets.
 const CORS: [&str; 5] = [
     "access-control-allow-origin",
     "access-control-expose-headers",

@@ -1,4 +1,4 @@
-//! Offsets (`protocol.md` §3): which forms there are, and what lies beyond the tail.
+//! Offsets (`protocol.md` §3): which forms there are, and what is beyond the tail.
 
 use std::time::Instant;
 

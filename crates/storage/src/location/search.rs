@@ -1,5 +1,5 @@
 //! Finds the files with a range of a stream in an object store, where each step of a walk would
-//! cost round trips. It looks into many files at a time, and each part of the stream that it finds
+//! cost round trips. It searches many files at a time, and each part of the stream that it finds
 //! rules out the files before or after it.
 
 use headwater_core::ids::StreamId;
@@ -9,7 +9,7 @@ use headwater_format::log_file::FileNo;
 
 use super::{Blocking, FileRef, Index, Key, Location};
 
-/// The most log files that one round looks into. They are few, and all streams share their tables.
+/// The most log files that one round searches. They are few, and all streams share their tables.
 const ROUND_LOGS_MAX: usize = 128;
 /// The segments of one round. It has more if the round before has not ruled out half of them.
 const ROUND_SEGMENTS: usize = 16;
@@ -70,9 +70,9 @@ impl Location {
         while blocking == Blocking::Allowed
             && let Some(round) = search.next_round()
         {
-            let look =
+            let newest =
                 |it: &Candidate| self.newest_part(stream, search.limited(*it), Blocking::DiskOnly);
-            for (candidate, found) in round.iter().zip(self.side_by_side(&round, look)?) {
+            for (candidate, found) in round.iter().zip(self.side_by_side(&round, newest)?) {
                 search.add(*candidate, found.flatten());
             }
         }

@@ -457,7 +457,7 @@ fn a_slow_reader_protects_only_files_that_it_has_yet_to_read() {
         let disk = MemDisk::new();
         let (store, _) = open_with(&disk, 1, tiny()).unwrap();
         let (mut world, id) = (World::default(), stream(1, 99));
-        // Its bytes lie on both sides of much that is not its own.
+        // Its bytes are on both sides of much that is not its own.
         for round in 0..2 {
             for n in 0..300 {
                 append(&store, &mut world.model, id, &[message(round * 1_000 + n, 80)]);

@@ -58,7 +58,7 @@ pub(crate) fn example(version: u32) -> (MemDisk, Model) {
     (disk, model)
 }
 
-/// A checkpoint of everything, and segments for what lies below it.
+/// A checkpoint of everything, and segments for what is below it.
 fn regroup(store: &TestStore) {
     save_images(store, [0, 1, 2, 9], |shard| [shard; 5]);
     let all = |_, start, _| NeededData::starting_at(Some(start), true);

@@ -77,7 +77,7 @@ fn a_fork_reads_its_ancestors_up_to_the_cut_and_then_its_own_bytes() {
     append(&store, &mut model, root, &batch(10));
     append(&store, &mut model, root, &batch(20));
     let own: Vec<_> = (30..34).map(|n| message(n, 50)).collect();
-    // The cut lies inside a batch of the source.
+    // The cut is inside a batch of the source.
     let middle = fork(&store, middle, (root, model.messages(root), None), 7, &own);
     append(&store, &mut model, root, &batch(40));
     let inherited = Some(Arc::clone(&middle.lineage));

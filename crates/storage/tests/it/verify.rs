@@ -354,7 +354,7 @@ fn a_single_file_can_be_verified() {
     }
 }
 
-/// The next frame lies farther away than what is read at a time.
+/// The next frame is farther away than what is read at a time.
 #[test]
 fn a_frame_after_a_long_damaged_one_is_found() {
     let disk = MemDisk::new();

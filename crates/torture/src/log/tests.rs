@@ -66,7 +66,7 @@ fn reordering_is_found_within_a_writer_and_in_real_time() {
     let mut log = Log::default();
     log.acked(0, &[seen(10, 1, 0)]).unwrap();
     let later_began_at = log.floor();
-    broken(log.acked(later_began_at, &[seen(0, 2, 0)]), "lies below 20");
+    broken(log.acked(later_began_at, &[seen(0, 2, 0)]), "is below 20");
 }
 
 #[test]

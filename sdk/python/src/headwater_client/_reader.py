@@ -117,7 +117,7 @@ class Reader:
 
 
 def gap_before(wanted: str, headers: Mapping[str, str], skip_gaps: bool) -> Gap | None:
-    """What lies between the offset `wanted` and a response that begins at the retained offset."""
+    """What is between the offset `wanted` and a response that begins at the retained offset."""
     position = int(wanted) if wanted.isdecimal() else 0
     retained = headers.get("Stream-Retained-Offset", "0")
     if position >= int(retained):

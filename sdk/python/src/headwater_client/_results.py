@@ -38,7 +38,7 @@ class Appended:
 
 @dataclass(frozen=True)
 class Batch:
-    """Messages, and the offset behind them. A `gap` lies before the messages.
+    """Messages, and the offset behind them. A `gap` is before the messages.
 
     `times` has the Unix milliseconds of each message, if the read has asked for them.
     """

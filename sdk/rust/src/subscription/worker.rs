@@ -95,7 +95,7 @@ async fn watch(wakes: AsyncStream, id: String, woken: Arc<Notify>) {
     loop {
         let start = Start::offset("now").skip_gaps();
         let mut batches = wakes.batches(start, Patience::Unlimited, |batch| batch.closed);
-        // A wake can lie between the last claim and the first batch.
+        // A wake can occur between the last claim and the first batch.
         let mut is_first = true;
         while let Some(Ok(batch)) = batches.next().await {
             if is_first || batch.gap.is_some() || batch.messages.iter().any(is_own) {

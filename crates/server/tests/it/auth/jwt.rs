@@ -287,7 +287,7 @@ fn a_configured_issuer_must_match_iss() {
 #[test]
 fn a_live_reader_ends_with_its_token() {
     let (server, [_, _, (id, signer)], _file) = with_keys();
-    // 30 seconds may lie between the clocks: it was over that long ago, but for a moment.
+    // 30 seconds may separate the clocks: it was over that long ago, but for a moment.
     let mut soon = claims("demo:read");
     soon["exp"] = (now() - 28).into();
     let token = signer.sign(&json!({ "alg": "EdDSA", "kid": id }), &soon);

@@ -75,7 +75,7 @@ fn publishing_advances_retention() {
         server.send(get(format!("/ds/demo/s?offset={}", ends[1]))).expect(200).text(),
         "ghi"
     );
-    // `-1` lies below 0, too.
+    // `-1` is below 0, too.
     server.text_stream("/ds/demo/template", &["abc"]);
     server.publish("/ds/demo/template/snapshot/0", "template");
     server.send(get("/ds/demo/template?offset=-1")).problem(410, "OFFSET_TRIMMED");

@@ -221,7 +221,7 @@ fn log_files_beside_many_damaged_ones_are_compacted() {
     assert!(written < 2 * total, "{written} bytes were written of {total}");
     let found = reported(&store);
     assert_eq!(found.len(), bad.len(), "{found:?}");
-    // What lies in other files is still found, on both sides of the damage.
+    // What is in other files is still found, on both sides of the damage.
     let mut read = 0;
     for (id, messages) in &model.streams {
         for (n, message) in (0..).zip(messages) {
