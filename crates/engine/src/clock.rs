@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 
 pub use manual::ManualClock;
 
-/// The source of time. A server uses [`SystemClock`], tests a [`ManualClock`].
+/// The source of time. A server uses [`SystemClock`].
 pub trait Clock: Send + Sync {
     /// The wall clock, in milliseconds since the Unix epoch. It may jump.
     fn wall(&self) -> WallTime;

@@ -1,4 +1,4 @@
-//! A disk in memory, for tests.
+//! A disk in memory.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;

@@ -55,7 +55,8 @@ pub(crate) fn stream(shard: u8, counter: u64) -> StreamId {
     StreamId::new(ShardNo(shard), counter)
 }
 
-/// A message that differs from every other: its bytes depend on `seed` and position.
+/// A message that differs from every other: its bytes depend on `seed` and position. The golden
+/// files contain these bytes, so the generator cannot change.
 pub(crate) fn message(seed: u64, len: usize) -> Vec<u8> {
     let mut state = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1;
     let mut next = || {
