@@ -32,6 +32,8 @@ def server():
             assert started.stop() == 0, "SIGTERM ends the server with exit code 0"
         finally:
             started.kill()
+            # pytest shows it if the server has not stopped cleanly.
+            print(started.log(), file=sys.stderr)
 
 
 @pytest.fixture(scope="session")

@@ -90,7 +90,7 @@ class Server:
         """Its own process, though what is in front of it may have started it as a child."""
         pid = self.process.pid
         name = pathlib.Path(BINARY).name[:15]
-        while pathlib.Path(f"/proc/{pid}/comm").read_text().strip() != name:
+        while self.wrap and pathlib.Path(f"/proc/{pid}/comm").read_text().strip() != name:
             pid = int(pathlib.Path(f"/proc/{pid}/task/{pid}/children").read_text().split()[0])
         return pid
 
