@@ -1,10 +1,11 @@
 //! Tries each kind and size of request that a server needs.
 
-use std::hash::{BuildHasher, RandomState};
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
+use rand_xoshiro::SplitMix64;
+use rand_xoshiro::rand_core::{Rng as _, SeedableRng as _};
 
 use super::{TIMEOUT, concurrently, retry, with_object};
 use crate::deadline::with_cutoff;
@@ -148,9 +149,7 @@ fn compare(request: &str, body: Option<Bytes>, expected: &[u8]) -> Result<()> {
 
 /// Bytes that no proxy can compress.
 fn random_bytes(len: usize) -> Bytes {
-    let (hasher, mut bytes) = (RandomState::new(), Vec::with_capacity(len));
-    while bytes.len() < len {
-        bytes.extend_from_slice(&hasher.hash_one(bytes.len()).to_le_bytes());
-    }
-    Bytes::from(bytes).slice(..len)
+    let mut bytes = vec![0; len];
+    SplitMix64::seed_from_u64(0).fill_bytes(&mut bytes);
+    bytes.into()
 }
