@@ -137,7 +137,7 @@ class Connection(http.client.HTTPSConnection):
     """One to the proxy, whoever vouches for it."""
 
     def __init__(self):
-        trusting = ssl.create_default_context()
+        trusting = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         trusting.check_hostname, trusting.verify_mode = False, ssl.CERT_NONE
         super().__init__(HOST, context=trusting, timeout=PATIENCE_SECONDS)
 

@@ -83,7 +83,7 @@ class Outside(unittest.TestCase):
 
     def ask(self, server):
         """One request on a connection of its own; the certificate that was shown."""
-        trust = ssl.create_default_context()
+        trust = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
         trust.check_hostname, trust.verify_mode = False, ssl.CERT_NONE
         wire = socket.create_connection(("127.0.0.1", server.port), 60)
         with trust.wrap_socket(wire, server_hostname="localhost") as secure:
