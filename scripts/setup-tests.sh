@@ -23,7 +23,7 @@ from_npm() { npm ci --prefix "${2%/*}" --ignore-scripts --no-audit --no-fund; }
 
 from_pypi() {
   python3 -m venv "$2"
-  "$2/bin/pip" install --quiet --disable-pip-version-check -r "$1"
+  "$2/bin/pip" install --quiet --disable-pip-version-check --no-compile -r "$1"
 }
 
 from_conda() {
