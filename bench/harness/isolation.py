@@ -12,8 +12,8 @@ class Load:
     """What one customer sends while the others are measured."""
 
     title: str
-    #: As a multiple of its limit.
-    factor: int
+    #: As a multiple of its limit. With `None`, each connection sends as fast as it is answered.
+    factor: int | None
     is_limited: bool = True
     #: To a second server, so that it shares only the machine with the others.
     is_elsewhere: bool = False
@@ -27,6 +27,8 @@ LOADS = [
     FLOOD,
     Load("the same to a second server", 10, is_elsewhere=True),
     Load("the same without a limit", 10, is_limited=False),
+    Load("sends without a pause", None),
+    Load("the same without a limit", None, is_limited=False),
 ]
 
 
@@ -37,6 +39,8 @@ class Run:
     p99_ms: float
     accepted_per_s: float = 0
     refused_per_s: float = 0
+    #: For how long a hypervisor has paused the cores meanwhile.
+    steal_ms: float = 0
 
 
 Round = dict[Load, Run]
@@ -45,7 +49,7 @@ Round = dict[Load, Run]
 def check(load: Load, limit: int, run: Run) -> None:
     """Fails if a run has not measured the load that it names."""
     sent = run.accepted_per_s + run.refused_per_s
-    if sent < 0.9 * load.factor * limit:
+    if load.factor and sent < 0.9 * load.factor * limit:
         raise ValueError(f"{load.title}: the client has sent only {sent:.0f} requests a second")
     if load.is_limited and run.accepted_per_s > 1.5 * limit:
         raise ValueError(f"{load.title}: {run.accepted_per_s:.0f} requests a second were accepted")
@@ -58,8 +62,8 @@ def ratio(rounds: list[Round], load: Load) -> float:
 
 def table(rounds: list[Round]) -> str:
     lines = [
-        "| one customer | accepted a second | refused a second | p99 of the others | ratio |",
-        "| --- | ---: | ---: | ---: | ---: |",
+        "| one customer | accepted/s | refused/s | p99 of the others | ratio | steal time |",
+        "| --- | ---: | ---: | ---: | ---: | ---: |",
     ]
     for load in LOADS:
         runs = [runs[load] for runs in rounds]
@@ -67,5 +71,6 @@ def table(rounds: list[Round]) -> str:
         refused = median(run.refused_per_s for run in runs)
         p99 = median(run.p99_ms for run in runs)
         cells = f"{accepted:,.0f} | {refused:,.0f} | {p99:.2f} ms | {ratio(rounds, load):.2f}"
-        lines.append(f"| {load.title} | {cells} |")
+        steal = median(run.steal_ms for run in runs)
+        lines.append(f"| {load.title} | {cells} | {steal:.0f} ms |")
     return "\n".join(lines)
