@@ -1,6 +1,7 @@
 //! A route: its path, the permission that it needs, and its handler.
 
 pub(super) mod docs;
+mod name;
 
 use headwater_core::access::{Action, Subject};
 use headwater_core::ids::{BucketId, StreamName, SubscriptionName};
@@ -15,6 +16,7 @@ use super::request::call::{Answering, Call, nothing_here};
 use super::response::respond::Failure;
 use super::route::docs::Docs;
 use crate::metrics::LatencyClass;
+pub(super) use name::RouteName;
 
 /// A row of the table.
 pub(crate) struct Route {
@@ -22,8 +24,7 @@ pub(crate) struct Route {
     /// The path template. At its start, `{bucket}`, `{stream}` and `{subscriptions}` stand for
     /// their paths on any surface.
     pub(super) path: &'static str,
-    /// The name in metrics and logs. Rows with the same handler share a name.
-    pub(crate) name: &'static str,
+    pub(crate) name: RouteName,
     pub(super) permission: Permission,
     pub(super) audit_log: Recorded,
     pub(super) latency: LatencyClass,
@@ -161,19 +162,23 @@ impl Route {
 
     /// Whether a request is a live read, which waits for new data.
     pub(super) fn is_live(&self, head: &Parts) -> bool {
-        matches!(self.name, "read" | "changes" | "multi_read")
+        matches!(self.name, RouteName::Read | RouteName::Changes | RouteName::MultiRead)
             && head.method != Method::HEAD
             && query::is_live(head.uri.query())
     }
 
     /// Whether the route shows the state of the server, and so works while the store is away.
     pub(super) fn is_for_monitoring(&self) -> bool {
-        matches!(self.name, "metrics" | "stats" | "me" | "console")
+        matches!(
+            self.name,
+            RouteName::Metrics | RouteName::Stats | RouteName::Me | RouteName::Console
+        )
     }
 
     /// Whether the route shows or changes the limits or the usage of a bucket.
     pub(super) fn is_of_limits(&self) -> bool {
-        matches!(self.path, "/-/limits/{bucket}" | "/-/usage/{bucket}")
+        use RouteName::{ResetLimits, SetLimits, ShowLimits, ShowUsage, UpdateLimits};
+        matches!(self.name, ShowLimits | SetLimits | UpdateLimits | ResetLimits | ShowUsage)
     }
 
     /// Runs the handler of this route.

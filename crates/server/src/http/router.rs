@@ -1,5 +1,7 @@
 //! The router: finds the row of [`ROUTES`] for a request.
 
+use std::sync::LazyLock;
+
 use headwater_core::wire::path::{Surface, Target};
 use http::Method;
 
@@ -8,6 +10,9 @@ use super::request::call::nothing_here;
 use super::response::respond::Failure;
 use super::route::Route;
 use super::routes::ROUTES;
+
+static NAMES: LazyLock<Vec<String>> =
+    LazyLock::new(|| ROUTES.iter().map(|route| route.name.to_string()).collect());
 
 /// The index of a row in [`ROUTES`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -21,11 +26,16 @@ impl RouteNo {
     pub(crate) fn route(self) -> &'static Route {
         ROUTES[self.index()]
     }
+
+    /// The name in metrics and logs.
+    pub(crate) fn name(self) -> &'static str {
+        &NAMES[self.index()]
+    }
 }
 
 /// The names of all routes, in the order of [`ROUTES`].
 pub(crate) fn names() -> Vec<&'static str> {
-    ROUTES.iter().map(|route| route.name).collect()
+    NAMES.iter().map(String::as_str).collect()
 }
 
 /// The methods, in the order of the `Allow` header.
@@ -121,7 +131,7 @@ mod tests {
     #[test]
     fn only_version_health_and_openapi_routes_need_no_permission() {
         for route in ROUTES.iter().filter(|route| route.permission == Permission::Nothing) {
-            assert!(["version", "alive", "ready", "openapi"].contains(&route.name));
+            assert!(["version", "alive", "ready", "openapi"].contains(&&*route.name.to_string()));
         }
     }
 
@@ -132,9 +142,9 @@ mod tests {
         let of_workers = ["claim", "ack", "callback", "release"];
         let store_nothing = ["multi_read", "sign_link"];
         let exempt = [&content[..], &of_workers, &store_nothing].concat();
-        for route in ROUTES {
-            let needs_record = !route.method.is_safe() && !exempt.contains(&route.name);
-            assert_eq!(route.audit_log != Recorded::Never, needs_record, "{}", route.name);
+        for (route, name) in ROUTES.iter().zip(names()) {
+            let needs_record = !route.method.is_safe() && !exempt.contains(&name);
+            assert_eq!(route.audit_log != Recorded::Never, needs_record, "{name}");
         }
     }
 

@@ -42,7 +42,7 @@ use super::handlers::metrics;
 use super::request::body::RequestBody;
 use super::request::validation;
 use super::response::respond::Reply;
-use super::route::{Recorded, Route};
+use super::route::{Recorded, Route, RouteName};
 use super::{App, router};
 use crate::auth::Denied;
 use crate::certificates::Current;
@@ -150,8 +150,9 @@ impl App {
         if head.method == Method::OPTIONS || route.is_some_and(|no| self.is_own(head, no.route())) {
             return None;
         }
-        let (is_scrape, is_live) = route
-            .map_or((false, false), |no| (no.route().name == "metrics", no.route().is_live(head)));
+        let (is_scrape, is_live) = route.map_or((false, false), |no| {
+            (no.route().name == RouteName::Metrics, no.route().is_live(head))
+        });
         // The memory of a body that was read for the uplink, and is sent again.
         let mut body_memory = None;
         let served = self.serve_over_uplink(head, (body, &mut body_memory), route).await;
@@ -195,16 +196,16 @@ impl App {
     /// of the API keys may be out of date.
     fn is_own(&self, head: &Parts, route: &Route) -> bool {
         match (route.name, &self.auth) {
-            ("metrics", Some(auth)) if !self.config.public_metrics => {
+            (RouteName::Metrics, Some(auth)) if !self.config.public_metrics => {
                 match auth.admit(head, self.engine.now().wall, Action::Admin, Subject::Node) {
                     Ok(principal) => principal.key_id().is_none_or(|id| id == ROOT),
                     Err(denied) => !matches!(denied, Denied::Invalid(_)),
                 }
             }
             // The page also loads without an owner, unless its requests would be redirected.
-            ("console", _) => !(self.config.console && self.config.store.redirect),
-            ("version", _) => route.path == "/" && !self.config.console,
-            (name, _) => matches!(name, "alive" | "ready" | "metrics"),
+            (RouteName::Console, _) => !(self.config.console && self.config.store.redirect),
+            (RouteName::Version, _) => route.path == "/" && !self.config.console,
+            (name, _) => matches!(name, RouteName::Alive | RouteName::Ready | RouteName::Metrics),
         }
     }
 }

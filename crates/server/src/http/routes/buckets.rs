@@ -8,14 +8,14 @@ use crate::http::handlers::{bucket, changes, listing, rule};
 use crate::http::route::docs::{
     BYTES, Docs, JSON, JSON_PAGE, LISTINGS, NO_CONTENT, NO_DOCS, PAGES,
 };
-use crate::http::route::{Handler, Permission, Recorded, Route};
+use crate::http::route::{Handler, Permission, Recorded, Route, RouteName};
 use crate::metrics::LatencyClass;
 
 pub(super) const ROUTES: &[Route] = &[
     Route {
         method: Method::GET,
         path: "/-/changes/{bucket}",
-        name: "changes",
+        name: RouteName::Changes,
         permission: Permission::Changes,
         audit_log: Recorded::Never,
         latency: LatencyClass::Other,
@@ -38,7 +38,7 @@ pub(super) const ROUTES: &[Route] = &[
     Route {
         method: Method::PUT,
         path: "/-/retention-rule/{bucket}",
-        name: "set_default_rule",
+        name: RouteName::SetDefaultRule,
         permission: Permission::Bucket(Action::Admin),
         audit_log: Recorded::As("set_default_retention_rule"),
         latency: LatencyClass::Other,
@@ -56,7 +56,7 @@ pub(super) const ROUTES: &[Route] = &[
     Route {
         method: Method::GET,
         path: "{bucket}/streams",
-        name: "list",
+        name: RouteName::List,
         permission: Permission::Listing,
         audit_log: Recorded::Never,
         latency: LatencyClass::Other,
@@ -72,7 +72,7 @@ pub(super) const ROUTES: &[Route] = &[
     Route {
         method: Method::GET,
         path: "{bucket}",
-        name: "show_bucket",
+        name: RouteName::ShowBucket,
         permission: Permission::Bucket(Action::Read),
         audit_log: Recorded::Never,
         latency: LatencyClass::Other,
@@ -88,7 +88,7 @@ pub(super) const ROUTES: &[Route] = &[
     Route {
         method: Method::PUT,
         path: "{bucket}",
-        name: "create_bucket",
+        name: RouteName::CreateBucket,
         permission: Permission::Bucket(Action::Admin),
         audit_log: Recorded::As("create_bucket"),
         latency: LatencyClass::Other,
@@ -107,7 +107,7 @@ pub(super) const ROUTES: &[Route] = &[
     Route {
         method: Method::DELETE,
         path: "{bucket}",
-        name: "delete_bucket",
+        name: RouteName::DeleteBucket,
         permission: Permission::Bucket(Action::Admin),
         audit_log: Recorded::As("delete_bucket"),
         latency: LatencyClass::Other,
@@ -117,7 +117,7 @@ pub(super) const ROUTES: &[Route] = &[
     Route {
         method: Method::GET,
         path: "/-/buckets",
-        name: "list_buckets",
+        name: RouteName::ListBuckets,
         permission: Permission::Node(Action::Read),
         audit_log: Recorded::Never,
         latency: LatencyClass::Other,
@@ -133,7 +133,7 @@ pub(super) const ROUTES: &[Route] = &[
     Route {
         method: Method::GET,
         path: "/-/streams",
-        name: "list_base",
+        name: RouteName::ListBase,
         permission: Permission::Listing,
         audit_log: Recorded::Never,
         latency: LatencyClass::Other,

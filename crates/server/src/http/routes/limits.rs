@@ -5,14 +5,14 @@ use http::Method;
 
 use crate::http::handlers::{limits, usage};
 use crate::http::route::docs::{Docs, JSON_CALL, JSON_PAGE, NO_CONTENT, NO_DOCS};
-use crate::http::route::{Handler, Permission, Recorded, Route};
+use crate::http::route::{Handler, Permission, Recorded, Route, RouteName};
 use crate::metrics::LatencyClass;
 
 pub(super) const ROUTES: &[Route] = &[
     Route {
         method: Method::GET,
         path: "/-/limits/{bucket}",
-        name: "show_limits",
+        name: RouteName::ShowLimits,
         permission: Permission::AllStreams,
         audit_log: Recorded::Never,
         latency: LatencyClass::Other,
@@ -27,7 +27,7 @@ pub(super) const ROUTES: &[Route] = &[
     Route {
         method: Method::PUT,
         path: "/-/limits/{bucket}",
-        name: "set_limits",
+        name: RouteName::SetLimits,
         permission: Permission::Node(Action::Admin),
         audit_log: Recorded::As("set_limits"),
         latency: LatencyClass::Other,
@@ -37,7 +37,7 @@ pub(super) const ROUTES: &[Route] = &[
     Route {
         method: Method::PATCH,
         path: "/-/limits/{bucket}",
-        name: "update_limits",
+        name: RouteName::UpdateLimits,
         permission: Permission::Node(Action::Admin),
         audit_log: Recorded::As("set_limits"),
         latency: LatencyClass::Other,
@@ -47,7 +47,7 @@ pub(super) const ROUTES: &[Route] = &[
     Route {
         method: Method::DELETE,
         path: "/-/limits/{bucket}",
-        name: "reset_limits",
+        name: RouteName::ResetLimits,
         permission: Permission::Node(Action::Admin),
         audit_log: Recorded::As("set_limits"),
         latency: LatencyClass::Other,
@@ -61,7 +61,7 @@ pub(super) const ROUTES: &[Route] = &[
     Route {
         method: Method::GET,
         path: "/-/usage/{bucket}",
-        name: "show_usage",
+        name: RouteName::ShowUsage,
         permission: Permission::AllStreams,
         audit_log: Recorded::Never,
         latency: LatencyClass::Other,

@@ -5,7 +5,7 @@ use http::Method;
 
 use crate::http::handlers::{multi_append, multi_read};
 use crate::http::route::docs::{Docs, JSON, JSON_CALL};
-use crate::http::route::{Handler, Permission, Recorded, Route};
+use crate::http::route::{Handler, Permission, Recorded, Route, RouteName};
 use crate::metrics::LatencyClass;
 
 pub(super) const ROUTES: &[Route] = &[
@@ -19,7 +19,7 @@ const fn append(path: &'static str, id: &'static str) -> Route {
     Route {
         method: Method::POST,
         path,
-        name: "multi_append",
+        name: RouteName::MultiAppend,
         permission: Permission::Within(Action::Append),
         audit_log: Recorded::Never,
         latency: LatencyClass::Append,
@@ -39,7 +39,7 @@ const fn read(path: &'static str, id: &'static str) -> Route {
     Route {
         method: Method::POST,
         path,
-        name: "multi_read",
+        name: RouteName::MultiRead,
         permission: Permission::Within(Action::Read),
         audit_log: Recorded::Never,
         latency: LatencyClass::Read,

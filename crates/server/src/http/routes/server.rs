@@ -12,14 +12,14 @@ use crate::http::handlers::{
 use crate::http::route::docs::{
     ANY, Docs, JSON, JSON_CALL, JSON_PAGE, METRICS, NO_CONTENT, NO_DOCS, PAGES,
 };
-use crate::http::route::{Handler, Permission, Recorded, Route};
+use crate::http::route::{Handler, Permission, Recorded, Route, RouteName};
 use crate::metrics::LatencyClass;
 
 pub(super) const ROUTES: &[Route] = &[
     Route {
         method: Method::GET,
         path: "/",
-        name: "version",
+        name: RouteName::Version,
         permission: Permission::Nothing,
         audit_log: Recorded::Never,
         latency: LatencyClass::Other,
@@ -34,7 +34,7 @@ pub(super) const ROUTES: &[Route] = &[
     Route {
         method: Method::GET,
         path: "/-/version",
-        name: "version",
+        name: RouteName::Version,
         permission: Permission::Nothing,
         audit_log: Recorded::Never,
         latency: LatencyClass::Other,
@@ -44,7 +44,7 @@ pub(super) const ROUTES: &[Route] = &[
     Route {
         method: Method::GET,
         path: "/-/healthz",
-        name: "alive",
+        name: RouteName::Alive,
         permission: Permission::Nothing,
         audit_log: Recorded::Never,
         latency: LatencyClass::Other,
@@ -59,7 +59,7 @@ pub(super) const ROUTES: &[Route] = &[
     Route {
         method: Method::GET,
         path: "/-/readyz",
-        name: "ready",
+        name: RouteName::Ready,
         permission: Permission::Nothing,
         audit_log: Recorded::Never,
         latency: LatencyClass::Other,
@@ -78,7 +78,7 @@ pub(super) const ROUTES: &[Route] = &[
     Route {
         method: Method::GET,
         path: "/-/openapi.json",
-        name: "openapi",
+        name: RouteName::Openapi,
         permission: Permission::Nothing,
         audit_log: Recorded::Never,
         latency: LatencyClass::Other,
@@ -88,7 +88,7 @@ pub(super) const ROUTES: &[Route] = &[
     Route {
         method: Method::GET,
         path: "/-/metrics",
-        name: "metrics",
+        name: RouteName::Metrics,
         permission: Permission::Metrics,
         audit_log: Recorded::Never,
         latency: LatencyClass::Other,
@@ -103,7 +103,7 @@ pub(super) const ROUTES: &[Route] = &[
     Route {
         method: Method::GET,
         path: "/-/stats",
-        name: "stats",
+        name: RouteName::Stats,
         permission: Permission::Metrics,
         audit_log: Recorded::Never,
         latency: LatencyClass::Other,
@@ -119,7 +119,7 @@ pub(super) const ROUTES: &[Route] = &[
     Route {
         method: Method::GET,
         path: "/-/store",
-        name: "store",
+        name: RouteName::Store,
         permission: Permission::Node(Action::Admin),
         audit_log: Recorded::Never,
         latency: LatencyClass::Other,
@@ -134,7 +134,7 @@ pub(super) const ROUTES: &[Route] = &[
     Route {
         method: Method::GET,
         path: "/-/purge",
-        name: "purge_status",
+        name: RouteName::PurgeStatus,
         permission: Permission::Node(Action::Admin),
         audit_log: Recorded::Never,
         latency: LatencyClass::Other,
@@ -149,7 +149,7 @@ pub(super) const ROUTES: &[Route] = &[
     Route {
         method: Method::POST,
         path: "/-/purge",
-        name: "purge",
+        name: RouteName::Purge,
         permission: Permission::Node(Action::Admin),
         audit_log: Recorded::As("purge"),
         latency: LatencyClass::Other,
@@ -164,7 +164,7 @@ pub(super) const ROUTES: &[Route] = &[
     Route {
         method: Method::GET,
         path: "/-/purge/forks",
-        name: "purge_forks",
+        name: RouteName::PurgeForks,
         permission: Permission::Node(Action::Admin),
         audit_log: Recorded::Never,
         latency: LatencyClass::Other,
@@ -180,7 +180,7 @@ pub(super) const ROUTES: &[Route] = &[
     Route {
         method: Method::GET,
         path: "/-/me",
-        name: "me",
+        name: RouteName::Me,
         permission: Permission::AnyCredential,
         audit_log: Recorded::Never,
         latency: LatencyClass::Other,
@@ -195,7 +195,7 @@ pub(super) const ROUTES: &[Route] = &[
     Route {
         method: Method::GET,
         path: "/-/top",
-        name: "top",
+        name: RouteName::Top,
         permission: Permission::Node(Action::Admin),
         audit_log: Recorded::Never,
         latency: LatencyClass::Other,
@@ -214,7 +214,7 @@ pub(super) const ROUTES: &[Route] = &[
     Route {
         method: Method::GET,
         path: "/-/audit-log",
-        name: "audit_log",
+        name: RouteName::AuditLog,
         permission: Permission::Node(Action::Admin),
         audit_log: Recorded::Never,
         latency: LatencyClass::Other,
@@ -237,7 +237,7 @@ pub(super) const ROUTES: &[Route] = &[
     Route {
         method: Method::POST,
         path: "/-/links",
-        name: "sign_link",
+        name: RouteName::SignLink,
         permission: Permission::ByHandler,
         audit_log: Recorded::Never,
         latency: LatencyClass::Other,
@@ -251,7 +251,7 @@ pub(super) const ROUTES: &[Route] = &[
     Route {
         method: Method::GET,
         path: "/-/keys",
-        name: "list_keys",
+        name: RouteName::ListKeys,
         permission: Permission::Node(Action::Admin),
         audit_log: Recorded::Never,
         latency: LatencyClass::Other,
@@ -267,7 +267,7 @@ pub(super) const ROUTES: &[Route] = &[
     Route {
         method: Method::POST,
         path: "/-/keys",
-        name: "create_key",
+        name: RouteName::CreateKey,
         permission: Permission::Node(Action::Admin),
         audit_log: Recorded::As("create_key"),
         latency: LatencyClass::Other,
@@ -284,7 +284,7 @@ pub(super) const ROUTES: &[Route] = &[
     Route {
         method: Method::DELETE,
         path: "/-/keys/{key_id}",
-        name: "revoke_key",
+        name: RouteName::RevokeKey,
         permission: Permission::Node(Action::Admin),
         audit_log: Recorded::As("revoke_key"),
         latency: LatencyClass::Other,
@@ -296,7 +296,7 @@ pub(super) const ROUTES: &[Route] = &[
     Route {
         method: Method::GET,
         path: "/-/app/{path}",
-        name: "static_file",
+        name: RouteName::StaticFile,
         permission: Permission::Public,
         audit_log: Recorded::Never,
         latency: LatencyClass::Other,
@@ -312,7 +312,7 @@ pub(super) const ROUTES: &[Route] = &[
     Route {
         method: Method::GET,
         path: "/-/console/{path}",
-        name: "console",
+        name: RouteName::Console,
         permission: Permission::Public,
         audit_log: Recorded::Never,
         latency: LatencyClass::Other,

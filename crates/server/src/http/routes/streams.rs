@@ -12,7 +12,7 @@ use crate::http::route::docs::{
     ANY, APPENDS, CONDITIONS, CREATES, Docs, JSON, JSON_PAGE, NO_CONTENT, NO_DOCS, PAGES,
     PUBLISHES, READ, READS, RECORD, RETRY,
 };
-use crate::http::route::{Handler, Permission, Recorded, Route};
+use crate::http::route::{Handler, Permission, Recorded, Route, RouteName};
 use crate::http::stream::metadata;
 use crate::metrics::LatencyClass;
 
@@ -20,7 +20,7 @@ pub(super) const ROUTES: &[Route] = &[
     Route {
         method: Method::POST,
         path: "{stream}",
-        name: "append",
+        name: RouteName::Append,
         permission: Permission::Stream(Action::Append),
         audit_log: Recorded::Never,
         latency: LatencyClass::Append,
@@ -41,7 +41,7 @@ pub(super) const ROUTES: &[Route] = &[
     Route {
         method: Method::GET,
         path: "{stream}",
-        name: "read",
+        name: RouteName::Read,
         permission: Permission::Stream(Action::Read),
         audit_log: Recorded::Never,
         latency: LatencyClass::Read,
@@ -61,7 +61,7 @@ pub(super) const ROUTES: &[Route] = &[
     Route {
         method: Method::HEAD,
         path: "{stream}",
-        name: "head",
+        name: RouteName::Head,
         permission: Permission::Stream(Action::Read),
         audit_log: Recorded::Never,
         latency: LatencyClass::Other,
@@ -79,7 +79,7 @@ pub(super) const ROUTES: &[Route] = &[
     Route {
         method: Method::PUT,
         path: "{stream}",
-        name: "create",
+        name: RouteName::Create,
         permission: Permission::Stream(Action::Create),
         audit_log: Recorded::Never,
         latency: LatencyClass::Other,
@@ -100,7 +100,7 @@ pub(super) const ROUTES: &[Route] = &[
     Route {
         method: Method::DELETE,
         path: "{stream}",
-        name: "delete",
+        name: RouteName::Delete,
         permission: Permission::Stream(Action::Delete),
         audit_log: Recorded::As("delete_stream"),
         latency: LatencyClass::Other,
@@ -117,7 +117,7 @@ pub(super) const ROUTES: &[Route] = &[
     Route {
         method: Method::POST,
         path: "{stream}/append-batch",
-        name: "append_batch",
+        name: RouteName::AppendBatch,
         permission: Permission::Stream(Action::Append),
         audit_log: Recorded::Never,
         latency: LatencyClass::Append,
@@ -138,7 +138,7 @@ pub(super) const ROUTES: &[Route] = &[
     Route {
         method: Method::GET,
         path: "{stream}/bootstrap",
-        name: "bootstrap",
+        name: RouteName::Bootstrap,
         permission: Permission::Stream(Action::Read),
         audit_log: Recorded::Never,
         latency: LatencyClass::Read,
@@ -159,7 +159,7 @@ pub(super) const ROUTES: &[Route] = &[
     Route {
         method: Method::GET,
         path: "{stream}/snapshot",
-        name: "redirect",
+        name: RouteName::Redirect,
         permission: Permission::Stream(Action::Read),
         audit_log: Recorded::Never,
         latency: LatencyClass::Other,
@@ -177,7 +177,7 @@ pub(super) const ROUTES: &[Route] = &[
     Route {
         method: Method::PUT,
         path: "{stream}/snapshot",
-        name: "publish",
+        name: RouteName::Publish,
         permission: Permission::Publish,
         audit_log: Recorded::IfDiscarding("discard_history"),
         latency: LatencyClass::Other,
@@ -187,7 +187,7 @@ pub(super) const ROUTES: &[Route] = &[
     Route {
         method: Method::GET,
         path: "{stream}/snapshot/{offset}",
-        name: "get_snapshot",
+        name: RouteName::GetSnapshot,
         permission: Permission::Stream(Action::Read),
         audit_log: Recorded::Never,
         latency: LatencyClass::Read,
@@ -208,7 +208,7 @@ pub(super) const ROUTES: &[Route] = &[
     Route {
         method: Method::PUT,
         path: "{stream}/snapshot/{offset}",
-        name: "publish",
+        name: RouteName::Publish,
         permission: Permission::Publish,
         audit_log: Recorded::IfDiscarding("discard_history"),
         latency: LatencyClass::Other,
@@ -218,7 +218,7 @@ pub(super) const ROUTES: &[Route] = &[
     Route {
         method: Method::DELETE,
         path: "{stream}/snapshot/{offset}",
-        name: "delete_snapshot",
+        name: RouteName::DeleteSnapshot,
         permission: Permission::Stream(Action::Snapshot),
         audit_log: Recorded::As("delete_snapshot"),
         latency: LatencyClass::Other,
@@ -234,7 +234,7 @@ pub(super) const ROUTES: &[Route] = &[
     Route {
         method: Method::PUT,
         path: "{stream}/retention",
-        name: "retain",
+        name: RouteName::Retain,
         permission: Permission::Stream(Action::Snapshot),
         audit_log: Recorded::As("discard_history"),
         latency: LatencyClass::Other,
@@ -244,7 +244,7 @@ pub(super) const ROUTES: &[Route] = &[
     Route {
         method: Method::PUT,
         path: "{stream}/retention/{offset}",
-        name: "retain",
+        name: RouteName::Retain,
         permission: Permission::Stream(Action::Snapshot),
         audit_log: Recorded::As("discard_history"),
         latency: LatencyClass::Other,
@@ -254,7 +254,7 @@ pub(super) const ROUTES: &[Route] = &[
     Route {
         method: Method::PUT,
         path: "{stream}/retention-rule",
-        name: "set_rule",
+        name: RouteName::SetRule,
         permission: Permission::Stream(Action::Snapshot),
         audit_log: Recorded::As("set_retention_rule"),
         latency: LatencyClass::Other,
@@ -272,7 +272,7 @@ pub(super) const ROUTES: &[Route] = &[
     Route {
         method: Method::GET,
         path: "{stream}/attrs",
-        name: "get_attributes",
+        name: RouteName::GetAttributes,
         permission: Permission::Stream(Action::Read),
         audit_log: Recorded::Never,
         latency: LatencyClass::Other,
@@ -287,7 +287,7 @@ pub(super) const ROUTES: &[Route] = &[
     Route {
         method: Method::PUT,
         path: "{stream}/attrs",
-        name: "set_attributes",
+        name: RouteName::SetAttributes,
         permission: Permission::Stream(Action::Create),
         audit_log: Recorded::Never,
         latency: LatencyClass::Other,
@@ -305,7 +305,7 @@ pub(super) const ROUTES: &[Route] = &[
     Route {
         method: Method::GET,
         path: "{stream}/info",
-        name: "info",
+        name: RouteName::Info,
         permission: Permission::Stream(Action::Read),
         audit_log: Recorded::Never,
         latency: LatencyClass::Other,
@@ -322,7 +322,7 @@ pub(super) const ROUTES: &[Route] = &[
     Route {
         method: Method::GET,
         path: "{stream}/forks",
-        name: "forks",
+        name: RouteName::Forks,
         permission: Permission::Stream(Action::Read),
         audit_log: Recorded::Never,
         latency: LatencyClass::Other,
@@ -340,7 +340,7 @@ pub(super) const ROUTES: &[Route] = &[
     Route {
         method: Method::GET,
         path: "{stream}/producers",
-        name: "producers",
+        name: RouteName::Producers,
         permission: Permission::Stream(Action::Append),
         audit_log: Recorded::Never,
         latency: LatencyClass::Other,
@@ -358,7 +358,7 @@ pub(super) const ROUTES: &[Route] = &[
     Route {
         method: Method::GET,
         path: "{stream}/boundary",
-        name: "boundary",
+        name: RouteName::Boundary,
         permission: Permission::Stream(Action::Read),
         audit_log: Recorded::Never,
         latency: LatencyClass::Other,

@@ -7,14 +7,14 @@ use http::Method;
 use crate::http::handlers::subscription::keys::JWK_SET;
 use crate::http::handlers::subscription::{self, update, worker};
 use crate::http::route::docs::{Docs, JSON, JSON_CALL, JSON_PAGE, NO_CONTENT, NO_DOCS, PAGES};
-use crate::http::route::{Handler, Permission, Recorded, Route};
+use crate::http::route::{Handler, Permission, Recorded, Route, RouteName};
 use crate::metrics::LatencyClass;
 
 pub(super) const ROUTES: &[Route] = &[
     Route {
         method: Method::GET,
         path: "{subscriptions}",
-        name: "list_subscriptions",
+        name: RouteName::ListSubscriptions,
         permission: Permission::Subscribe,
         audit_log: Recorded::Never,
         latency: LatencyClass::Other,
@@ -30,7 +30,7 @@ pub(super) const ROUTES: &[Route] = &[
     Route {
         method: Method::PUT,
         path: "{subscriptions}/{id}",
-        name: "create_subscription",
+        name: RouteName::CreateSubscription,
         permission: Permission::Subscribe,
         audit_log: Recorded::As("create_subscription"),
         latency: LatencyClass::Other,
@@ -47,7 +47,7 @@ pub(super) const ROUTES: &[Route] = &[
     Route {
         method: Method::GET,
         path: "{subscriptions}/{id}",
-        name: "show_subscription",
+        name: RouteName::ShowSubscription,
         permission: Permission::Subscribe,
         audit_log: Recorded::Never,
         latency: LatencyClass::Other,
@@ -63,7 +63,7 @@ pub(super) const ROUTES: &[Route] = &[
     Route {
         method: Method::PATCH,
         path: "{subscriptions}/{id}",
-        name: "update_subscription",
+        name: RouteName::UpdateSubscription,
         permission: Permission::Subscribe,
         audit_log: Recorded::As("update_subscription"),
         latency: LatencyClass::Other,
@@ -73,7 +73,7 @@ pub(super) const ROUTES: &[Route] = &[
     Route {
         method: Method::POST,
         path: "{subscriptions}/{id}/seek",
-        name: "seek",
+        name: RouteName::Seek,
         permission: Permission::Subscribe,
         audit_log: Recorded::As("seek_subscription"),
         latency: LatencyClass::Other,
@@ -83,7 +83,7 @@ pub(super) const ROUTES: &[Route] = &[
     Route {
         method: Method::DELETE,
         path: "{subscriptions}/{id}",
-        name: "delete_subscription",
+        name: RouteName::DeleteSubscription,
         permission: Permission::Subscribe,
         audit_log: Recorded::As("delete_subscription"),
         latency: LatencyClass::Other,
@@ -93,7 +93,7 @@ pub(super) const ROUTES: &[Route] = &[
     Route {
         method: Method::POST,
         path: "{subscriptions}/{id}/streams",
-        name: "link",
+        name: RouteName::Link,
         permission: Permission::Subscribe,
         audit_log: Recorded::As("link_streams"),
         latency: LatencyClass::Other,
@@ -103,7 +103,7 @@ pub(super) const ROUTES: &[Route] = &[
     Route {
         method: Method::DELETE,
         path: "{subscriptions}/{id}/streams/{path}",
-        name: "unlink",
+        name: RouteName::Unlink,
         permission: Permission::Subscribe,
         audit_log: Recorded::As("unlink_stream"),
         latency: LatencyClass::Other,
@@ -115,7 +115,7 @@ pub(super) const ROUTES: &[Route] = &[
     Route {
         method: Method::POST,
         path: "{subscriptions}/{id}/claim",
-        name: "claim",
+        name: RouteName::Claim,
         permission: Permission::Subscribe,
         audit_log: Recorded::Never,
         latency: LatencyClass::Other,
@@ -125,7 +125,7 @@ pub(super) const ROUTES: &[Route] = &[
     Route {
         method: Method::POST,
         path: "{subscriptions}/{id}/ack",
-        name: "ack",
+        name: RouteName::Ack,
         permission: Permission::ByHandler,
         audit_log: Recorded::Never,
         latency: LatencyClass::Other,
@@ -135,7 +135,7 @@ pub(super) const ROUTES: &[Route] = &[
     Route {
         method: Method::POST,
         path: "{subscriptions}/{id}/callback",
-        name: "callback",
+        name: RouteName::Callback,
         permission: Permission::ByHandler,
         audit_log: Recorded::Never,
         latency: LatencyClass::Other,
@@ -145,7 +145,7 @@ pub(super) const ROUTES: &[Route] = &[
     Route {
         method: Method::POST,
         path: "{subscriptions}/{id}/release",
-        name: "release",
+        name: RouteName::Release,
         permission: Permission::ByHandler,
         audit_log: Recorded::Never,
         latency: LatencyClass::Other,
@@ -155,7 +155,7 @@ pub(super) const ROUTES: &[Route] = &[
     Route {
         method: Method::GET,
         path: path::JWKS,
-        name: "jwks",
+        name: RouteName::Jwks,
         permission: Permission::Public,
         audit_log: Recorded::Never,
         latency: LatencyClass::Other,
@@ -165,7 +165,7 @@ pub(super) const ROUTES: &[Route] = &[
     Route {
         method: Method::POST,
         path: "/-/webhook-keys",
-        name: "rotate_webhook_key",
+        name: RouteName::RotateWebhookKey,
         permission: Permission::Node(Action::Admin),
         audit_log: Recorded::As("rotate_webhook_key"),
         latency: LatencyClass::Other,

@@ -17,13 +17,14 @@ use crate::http::App;
 use crate::http::dispatch::Routing;
 use crate::http::request::body::{BodyMemory, RequestBody};
 use crate::http::response::respond::{Answer, Failure};
+use crate::http::route::RouteName;
 use crate::http::router::RouteNo;
 use crate::http::uplink::{Retry, UplinkRequest};
 use crate::metrics::ProxyReason;
 
-/// The names of the routes whose handlers work over an uplink.
-const READS: [&str; 3] = ["read", "head", "multi_read"];
-const APPENDS: [&str; 2] = ["append", "multi_append"];
+/// The routes whose handlers work over an uplink.
+const READS: [RouteName; 3] = [RouteName::Read, RouteName::Head, RouteName::MultiRead];
+const APPENDS: [RouteName; 2] = [RouteName::Append, RouteName::MultiAppend];
 
 /// If the keys change during this many attempts, the request is proxied.
 const ATTEMPTS_MAX: usize = 3;

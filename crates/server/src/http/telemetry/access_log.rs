@@ -39,7 +39,7 @@ pub(crate) fn log(
         target: "headwater::access",
         method = head.method.as_str(),
         path = %redacted(&head.uri),
-        route = route.map_or("none", |no| no.route().name),
+        route = route.map_or("none", RouteNo::name),
         status = reply.status().as_u16(),
         // `None` for a streamed response.
         bytes = reply.body().size_hint().exact(),

@@ -1,0 +1,86 @@
+//! The names of the routes.
+
+/// Rows with the same handler share a name. Metrics and logs show it in snake case, so renaming a
+/// variant breaks users' queries.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, derive_more::Display)]
+#[display(rename_all = "snake_case")]
+pub(crate) enum RouteName {
+    // routes/streams.rs
+    Append,
+    Read,
+    Head,
+    Create,
+    Delete,
+    AppendBatch,
+    Bootstrap,
+    Redirect,
+    Publish,
+    GetSnapshot,
+    DeleteSnapshot,
+    Retain,
+    SetRule,
+    GetAttributes,
+    SetAttributes,
+    Info,
+    Forks,
+    Producers,
+    Boundary,
+
+    // routes/multi.rs
+    MultiAppend,
+    MultiRead,
+
+    // routes/buckets.rs
+    Changes,
+    SetDefaultRule,
+    List,
+    ShowBucket,
+    CreateBucket,
+    DeleteBucket,
+    ListBuckets,
+    ListBase,
+
+    // routes/subscriptions.rs
+    ListSubscriptions,
+    CreateSubscription,
+    ShowSubscription,
+    UpdateSubscription,
+    Seek,
+    DeleteSubscription,
+    Link,
+    Unlink,
+    Claim,
+    Ack,
+    Callback,
+    Release,
+    Jwks,
+    RotateWebhookKey,
+
+    // routes/limits.rs
+    ShowLimits,
+    SetLimits,
+    UpdateLimits,
+    ResetLimits,
+    ShowUsage,
+
+    // routes/server.rs
+    Version,
+    Alive,
+    Ready,
+    Openapi,
+    Metrics,
+    Stats,
+    Store,
+    PurgeStatus,
+    Purge,
+    PurgeForks,
+    Me,
+    Top,
+    AuditLog,
+    SignLink,
+    ListKeys,
+    CreateKey,
+    RevokeKey,
+    StaticFile,
+    Console,
+}
