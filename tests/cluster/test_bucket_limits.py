@@ -52,8 +52,8 @@ class BucketLimits(ClusterTest):
         self.limit(max_request_rate=1)
         began = time.monotonic()
         statuses = [self.nodes[1].ask("POST", STREAM, b"x", TEXT).status for _ in range(500)]
-        # A burst of 100, and in each second 100 immediate refusals and 10 delayed ones.
-        self.assertLessEqual(statuses.count(429), 101 + 110 * (time.monotonic() - began))
+        # A burst of 100, and in each second 100 immediate refusals and up to 20 delayed ones.
+        self.assertLessEqual(statuses.count(429), 101 + 120 * (time.monotonic() - began))
         self.assertEqual(set(statuses), {204, 429})
 
     def test_reads_of_all_nodes_are_counted_once_across_clean_stops(self):

@@ -4,6 +4,8 @@
 //! requests with a limit than without one, and take the processor from other clients.
 
 use std::num::NonZeroU32;
+use std::ops::Range;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use headwater_core::ids::NodeTime;
@@ -18,8 +20,9 @@ use crate::descriptors::DescriptorLimits;
 /// The refusals a second that a node sends at once.
 const IMMEDIATE_MAX: NonZeroU32 = NonZeroU32::new(100).expect("not zero");
 
-/// The delay of further ones. It is short beside the least `Retry-After`, which is one second.
-const DELAY: Duration = Duration::from_millis(100);
+/// The delays of further ones. They are short beside the least `Retry-After`, which is one second.
+/// With equal delays, all connections of a client would retry at the same moment.
+const DELAYS_MS: Range<u64> = 50..150;
 
 /// Counts the refusals of a node.
 #[derive(Debug)]
@@ -28,6 +31,8 @@ pub(crate) struct RefusalDelay {
     full_at: Mutex<u64>,
     /// Permits for refusals that wait. Without one, a refusal is sent at once.
     waiting: Semaphore,
+    /// How many refusals have waited.
+    delayed: AtomicU64,
 }
 
 impl RefusalDelay {
@@ -41,14 +46,19 @@ impl RefusalDelay {
 
     fn with_permits(permits: usize) -> Self {
         let waiting = Semaphore::new(permits.min(Semaphore::MAX_PERMITS));
-        Self { full_at: Mutex::new(0), waiting }
+        Self { full_at: Mutex::new(0), waiting, delayed: AtomicU64::new(0) }
     }
 
     /// Counts a refusal, and resolves when it may be sent.
     pub(crate) async fn wait(&self, now: NodeTime) {
         if let Some(_waiting) = self.count(now) {
-            tokio::time::sleep(DELAY).await;
+            tokio::time::sleep(self.next_delay()).await;
         }
+    }
+
+    fn next_delay(&self) -> Duration {
+        let number = self.delayed.fetch_add(1, Ordering::Relaxed);
+        Duration::from_millis(DELAYS_MS.start + number % (DELAYS_MS.end - DELAYS_MS.start))
     }
 
     /// `None` if the refusal is sent at once.
@@ -71,6 +81,12 @@ mod tests {
     fn a_hundred_refusals_a_second_are_not_delayed() {
         let delay = RefusalDelay::with_permits(1);
         assert_eq!([0, 0, 500, 9000].map(|now_ms| immediate(&delay, now_ms)), [100, 0, 50, 100]);
+    }
+
+    #[test]
+    fn consecutive_refusals_get_different_delays() {
+        let delay = RefusalDelay::with_permits(1);
+        assert!((0..200).map(|_| delay.next_delay().as_millis()).eq((50..150).chain(50..150)));
     }
 
     #[test]

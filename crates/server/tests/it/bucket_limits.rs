@@ -212,7 +212,7 @@ fn frequent_refusals_are_delayed_and_keep_their_connection() {
     for number in 1..=103 {
         let began = Instant::now();
         connection.round(&post("/demo/a").json("2")).problem(429, "RATE_LIMITED");
-        assert!(number <= 100 || began.elapsed() >= Duration::from_millis(100), "{number}");
+        assert!(number <= 100 || began.elapsed() >= Duration::from_millis(50), "{number}");
     }
     connection.round(&get(LIMITS)).expect(200);
 }
