@@ -70,11 +70,8 @@ impl App {
             let load = Traffic { requests: 1, received: body.received(), sent: sent.unwrap_or(0) };
             self.worker_metrics.busiest.count(|| head.uri.path(), load, || self.metrics.age());
             self.note(&head, &reply, routing.route, began.elapsed(), ids);
-            if !body.is_end() {
-                Box::pin(self.discard(body, &head, &mut reply)).await;
-            }
-            if reply.status() == StatusCode::TOO_MANY_REQUESTS {
-                Box::pin(self.refusal_delay.wait(self.engine.now().node)).await;
+            if !body.is_end() || reply.status() == StatusCode::TOO_MANY_REQUESTS {
+                Box::pin(self.discard_and_delay(body, &head, &mut reply)).await;
             }
             if head.version != Version::HTTP_2 {
                 spare_headers::give(std::mem::take(&mut head.headers));
@@ -83,11 +80,20 @@ impl App {
         }
     }
 
-    /// Discards the part of a request body that `reply` has not needed.
-    pub(super) async fn discard(&self, body: RequestBody, head: &Parts, reply: &mut Reply) {
+    /// Discards the part of a request body that `reply` has not needed, and delays a frequent 429.
+    /// A second `await` in [`Self::answer`] would enlarge the future of each request.
+    pub(super) async fn discard_and_delay(
+        &self,
+        body: RequestBody,
+        head: &Parts,
+        reply: &mut Reply,
+    ) {
         let is_last = reply.headers().contains_key(header::CONNECTION);
-        if body.leave(&head.headers, is_last, self.config.longest_body()).await {
+        if !body.is_end() && body.leave(&head.headers, is_last, self.config.longest_body()).await {
             reply.headers_mut().insert(header::CONNECTION, CLOSE);
+        }
+        if reply.status() == StatusCode::TOO_MANY_REQUESTS {
+            self.refusal_delay.wait(self.engine.now().node).await;
         }
     }
 

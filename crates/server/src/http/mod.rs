@@ -139,6 +139,14 @@ impl Deref for App {
     }
 }
 
+/// A delayed refusal keeps its connection or HTTP/2 stream, and at a standby that proxies it also a
+/// request permit and a connection to the owner. Refusals get a quarter of each at most.
+fn delayed_refusals_max(config: &Config, shares: DescriptorLimits) -> usize {
+    let to_owner = if config.store.forwards() { shares.to_owner } else { usize::MAX };
+    let requests = config.limits.requests_max.min(config.http2_streams_max);
+    shares.connections.min(to_owner).min(requests) / 4
+}
+
 impl App {
     pub(crate) fn new(
         engine: Arc<Engine>,
@@ -172,7 +180,7 @@ impl App {
         let encoders = encode::encoders(config.encoders_max);
         let admission = Arc::new(AdmissionControl::new(&config.limits, shares.connections));
         let shared = Arc::new(Shared {
-            refusal_delay: RefusalDelay::new(&config, shares),
+            refusal_delay: RefusalDelay::with_permits(delayed_refusals_max(&config, shares)),
             config,
             auth,
             body_budget,

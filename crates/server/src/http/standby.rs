@@ -126,11 +126,8 @@ impl App {
         let Some(mut reply) = self.ask_owner(&mut head, &mut body).await else {
             return Box::pin(Arc::clone(self.current()).answer(head, body, peer)).await;
         };
-        if !body.is_end() {
-            Box::pin(self.discard(body, &head, &mut reply)).await;
-        }
-        if reply.status() == StatusCode::TOO_MANY_REQUESTS {
-            Box::pin(self.refusal_delay.wait(self.engine.now().node)).await;
+        if !body.is_end() || reply.status() == StatusCode::TOO_MANY_REQUESTS {
+            Box::pin(self.discard_and_delay(body, &head, &mut reply)).await;
         }
         reply
     }

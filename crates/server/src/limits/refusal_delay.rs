@@ -14,8 +14,6 @@ use parking_lot::Mutex;
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 use super::{Rate, Refill};
-use crate::config::Config;
-use crate::descriptors::DescriptorLimits;
 
 /// The refusals a second that a node sends at once.
 const IMMEDIATE_MAX: NonZeroU32 = NonZeroU32::new(100).expect("not zero");
@@ -36,15 +34,7 @@ pub(crate) struct RefusalDelay {
 }
 
 impl RefusalDelay {
-    /// A refusal that waits keeps its connection or HTTP/2 stream, and at a standby that proxies
-    /// it also a request permit and a connection to the owner. They get a quarter of each at most.
-    pub(crate) fn new(config: &Config, shares: DescriptorLimits) -> Self {
-        let to_owner = if config.store.forwards() { shares.to_owner } else { usize::MAX };
-        let requests = config.limits.requests_max.min(config.http2_streams_max);
-        Self::with_permits(shares.connections.min(to_owner).min(requests) / 4)
-    }
-
-    fn with_permits(permits: usize) -> Self {
+    pub(crate) fn with_permits(permits: usize) -> Self {
         let waiting = Semaphore::new(permits.min(Semaphore::MAX_PERMITS));
         Self { full_at: Mutex::new(0), waiting, delayed: AtomicU64::new(0) }
     }
