@@ -56,7 +56,8 @@ impl Connector {
         let until = client.now() + START_WAIT_MAX;
         let mut check = || {
             while let Some(writer) = self.read_writer(&position)? {
-                let is_recent = writer.heartbeat.is_some_and(|it| {
+                // A writer that has just started has no heartbeat yet.
+                let is_recent = writer.heartbeat.is_none_or(|it| {
                     client.clock().wall_time().0
                         < it.wall.0 + it.interval_ms + millis(START_WAIT_MAX)
                 });
