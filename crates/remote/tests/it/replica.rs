@@ -166,6 +166,21 @@ fn a_restored_directory_continues_a_replica_only_after_the_heartbeats_have_ended
 }
 
 #[test]
+fn a_copy_that_starts_before_the_first_heartbeat_of_the_original_is_refused() {
+    let (world, original, _store, _, restored) = with_restored_copy();
+    world.lose("node/");
+    let (clock, began) = (Arc::clone(&world), world.now());
+    world.inject(move |_, _| {
+        if clock.now() >= began + Duration::from_secs(1) {
+            original.heartbeat(clock.moment()).unwrap();
+        }
+        None
+    });
+    let refusal = world.replicate_with(&restored, 2, settings()).err().unwrap();
+    assert!(refusal.detail.contains("is replicating"), "{refusal}");
+}
+
+#[test]
 fn a_copy_that_has_grown_without_its_replica_does_not_continue_it() {
     for is_restored in [true, false] {
         let (world, disk, mut history) = (World::new(), MemDisk::new(), History::new());
