@@ -12,11 +12,18 @@ const SECONDS = Number(process.env.TAIL_SECONDS ?? 8)
 async function usage() {
   const session = await browser.newBrowserCDPSession()
   const { processInfo } = await session.send("SystemInfo.getProcessInfo")
-  const own = ({ id }) =>
-    1024 * /RssAnon:\s*(\d+)/.exec(readFileSync(`/proc/${id}/status`, "utf8"))[1]
-  return {
-    seconds: processInfo.reduce((sum, process) => sum + process.cpuTime, 0),
-    bytes: Math.max(...processInfo.filter(({ type }) => type === "renderer").map(own)),
+  const bytes = Math.max(...processInfo.filter(({ type }) => type === "renderer").map(ownBytes))
+  assert.ok(bytes > 0, "no renderer runs")
+  return { seconds: processInfo.reduce((sum, process) => sum + process.cpuTime, 0), bytes }
+}
+
+/** 0 for a process that has ended since it was listed, such as a spare renderer. */
+function ownBytes({ id }) {
+  try {
+    return 1024 * (/RssAnon:\s*(\d+)/.exec(readFileSync(`/proc/${id}/status`, "utf8"))?.[1] ?? 0)
+  } catch (error) {
+    if (["ENOENT", "ESRCH"].includes(error.code)) return 0
+    throw error
   }
 }
 

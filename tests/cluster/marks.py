@@ -1,7 +1,6 @@
 """Streams whose names, attributes, messages and snapshots each have a unique mark, and the search
 of files and objects for these marks."""
 
-import contextlib
 import ctypes
 import json
 import random
@@ -31,13 +30,6 @@ def marks_in(content):
             texts += [content[position : frame.start()], page.raw[:size]]
             position = frame.start() + stored
     return {mark.decode() for text in [*texts, content[position:]] for mark in MARK.findall(text)}
-
-
-def files(folder):
-    """The path and the bytes of each file below `folder`. A server may be removing some."""
-    for path in folder.rglob("*"):
-        with contextlib.suppress(FileNotFoundError, IsADirectoryError):
-            yield str(path), path.read_bytes()
 
 
 def search(contents):

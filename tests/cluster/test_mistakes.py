@@ -12,6 +12,7 @@ from nodes import (
     catch_up,
     is_ready,
     metric,
+    paused,
     read_all,
     wait_until,
 )
@@ -123,7 +124,8 @@ class SecondWriter(StoreTest):
     def test_a_restored_or_copied_directory_leaves_the_replica_to_the_running_original(self):
         original = self.original()
         self.tool("restore", self.url, "restored")
-        shutil.copytree(original.data, self.folder / "copied")
+        with paused(original):
+            shutil.copytree(original.data, self.folder / "copied")
         self.tool(*SERVE, "restored", "--replicate", self.url, code=USAGE, says="is replicating")
 
         # This one cannot find it out at its start.

@@ -8,7 +8,7 @@ import os
 import shutil
 import time
 
-from marks import Workload, files, search
+from marks import Workload, search
 from nodes import (
     DAMAGED,
     StoreTest,
@@ -21,6 +21,7 @@ from nodes import (
     store,
     wait_until,
 )
+from server import files
 
 SEED = int(os.environ.get("PURGE_SEED", "1"))
 ROUNDS, STEPS = 3, 60

@@ -16,6 +16,7 @@ from nodes import (
     store,
     wait_until,
 )
+from server import files
 
 FAST_HEARTBEAT = ("--takeover-after", "1s")
 SNAPSHOT = f"/demo/a/snapshot/{0:020}"
@@ -121,8 +122,8 @@ class LostObjects(StoreTest):
 class DamagedFile(StoreTest):
     def damage(self, text):
         """Flips a bit of `text` in the local log."""
-        logs = (self.folder / "a").rglob("*.log")
-        (path,) = [path for path in logs if text in path.read_bytes()]
+        logs = [file for file in files(self.folder / "a") if file[0].endswith(".log")]
+        (path,) = [path for path, content in logs if text in content]
         with open(path, "r+b") as file:
             file.seek(file.read().index(text))
             file.write(bytes([text[0] ^ 1]))

@@ -1,5 +1,6 @@
 """An owner with standbys that have uplinks, and live readers for them."""
 
+import contextlib
 import json
 import pathlib
 import time
@@ -46,8 +47,12 @@ def served(*nodes):
 
 
 def workers(node):
-    names = pathlib.Path(f"/proc/{node.pid}/task").glob("*/comm")
-    return sum(name.read_text().startswith("worker-") for name in names)
+    count = 0
+    for thread in pathlib.Path(f"/proc/{node.pid}/task").iterdir():
+        # Other threads can end after the listing.
+        with contextlib.suppress(FileNotFoundError, ProcessLookupError):
+            count += (thread / "comm").read_text().startswith("worker-")
+    return count
 
 
 def wait_for_uplinks(standby):

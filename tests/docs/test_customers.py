@@ -5,6 +5,9 @@ import secrets
 
 from terminal import Terminal, blocks, set_up
 
+# isort: split
+from server import files
+
 MESSAGE = '{"text":"I live in Elm Street"}'
 
 
@@ -14,8 +17,8 @@ def setUpModule():
 
 class Customers(Terminal):
     def files_with(self, text):
-        files = (path for path in (self.work / "headwater-data").rglob("*") if path.is_file())
-        return [path.name for path in files if text.encode() in path.read_bytes()]
+        stored = files(self.work / "headwater-data")
+        return [path for path, content in stored if text.encode() in content]
 
     def test_a_customer_is_limited_billed_exported_and_erased(self):
         _, (serve,), *guide = blocks("docs/guides/customers.md")

@@ -4,6 +4,7 @@ For everything written in Python that needs more than answers: its memory, its d
 log, a memory limit around it, another program in front of it.
 """
 
+import contextlib
 import http.client
 import os
 import pathlib
@@ -208,6 +209,17 @@ class MemoryGroup:
                 return
             except OSError:
                 time.sleep(0.05)
+
+
+def files(folder):
+    """The path and the bytes of each file below `folder`. A server may be removing some."""
+    assert os.path.isdir(folder), folder
+    # Unlike `rglob`, `walk` goes on if a folder is removed after the listing.
+    for parent, _, names in os.walk(folder):
+        for name in names:
+            path = pathlib.Path(parent, name)
+            with contextlib.suppress(FileNotFoundError):
+                yield str(path), path.read_bytes()
 
 
 def eventually(what, within, done):
