@@ -4,6 +4,7 @@ For everything written in Python that needs more than answers: its memory, its d
 log, a memory limit around it, another program in front of it.
 """
 
+import atexit
 import contextlib
 import http.client
 import os
@@ -231,10 +232,12 @@ def eventually(what, within, done):
 
 
 def free_port():
-    """A port that nobody listens on now."""
-    with socket.socket() as probe:
-        probe.bind(("127.0.0.1", 0))
-        return probe.getsockname()[1]
+    """A port for a listener with SO_REUSEADDR. Until the tests end, Linux assigns it to no other."""
+    reservation = socket.socket()
+    atexit.register(reservation.close)
+    reservation.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+    reservation.bind(("127.0.0.1", 0))
+    return reservation.getsockname()[1]
 
 
 def listens(port):
