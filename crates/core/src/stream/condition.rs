@@ -46,6 +46,14 @@ pub enum Tag {
     Text(Box<str>),
 }
 
+/// Refuses a read or a write that names another incarnation than the `present` one (§7.1).
+pub fn check_incarnation(named: Option<StreamId>, present: StreamId) -> Result<(), Refusal> {
+    match named {
+        Some(named) if named != present => Err(Refusal::StreamReplaced),
+        _ => Ok(()),
+    }
+}
+
 impl Conditions {
     /// Whether there are no conditions.
     pub fn is_empty(&self) -> bool {
@@ -54,10 +62,7 @@ impl Conditions {
 
     /// Checks that the name still belongs to the incarnation that the request was sent for.
     pub(crate) fn check_incarnation(&self, stream: &Stream) -> Result<(), Refusal> {
-        match self.incarnation {
-            Some(expected) if expected != stream.id => Err(Refusal::StreamReplaced),
-            _ => Ok(()),
-        }
+        check_incarnation(self.incarnation, stream.id)
     }
 
     /// Checks the tags and the expected offset against the stream, or against its absence.

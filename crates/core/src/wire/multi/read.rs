@@ -7,7 +7,10 @@ use serde::Deserialize;
 use super::{Members, invalid_at, request, stream_name};
 use crate::ids::{BucketId, StreamId, StreamName};
 use crate::invalid::{Invalid, code, shown};
-use crate::position::OffsetToken;
+use crate::position::{OffsetToken, ReadStart};
+use crate::refusal::Refusal;
+use crate::stream::condition::check_incarnation;
+use crate::stream::read::{Start, StreamMetadata};
 use crate::wire::incarnation;
 use crate::wire::problem::Problem;
 use crate::wire::query::{Live, parameters};
@@ -23,6 +26,17 @@ pub struct StreamRead {
     pub incarnation: Option<StreamId>,
     /// The refusal of the offset by an imported stream, if it has the form of other servers.
     pub foreign_form: Option<Box<Invalid>>,
+}
+
+impl StreamRead {
+    /// The position at which this read of `stream` begins.
+    pub fn start(&self, stream: &StreamMetadata) -> Result<Start, Refusal> {
+        check_incarnation(self.incarnation, stream.id)?;
+        if let Some(foreign) = self.foreign_form.as_ref().filter(|_| stream.is_imported()) {
+            return Err(Refusal::Invalid((**foreign).clone()));
+        }
+        stream.start(Some(&ReadStart::Offset(self.offset.clone())))
+    }
 }
 
 #[derive(Deserialize)]

@@ -5,7 +5,7 @@ use headwater_core::command::Command;
 use headwater_core::ids::{StreamId, StreamName};
 use headwater_core::position::ReadTag;
 use headwater_core::refusal::Refusal;
-use headwater_core::stream::condition::Conditions;
+use headwater_core::stream::condition::{Conditions, check_incarnation};
 use headwater_core::stream::read::StreamMetadata;
 use headwater_core::wire::etag::StateTag;
 use headwater_core::wire::incarnation::{self, Incarnation};
@@ -21,9 +21,7 @@ use crate::http::{App, StreamRef};
 impl StreamRef {
     /// Refuses the metadata of another incarnation than the request names.
     pub(crate) fn check(&self, metadata: StreamMetadata) -> Result<StreamMetadata, Failure> {
-        if self.incarnation.is_some_and(|id| id != metadata.id) {
-            return Err(Refusal::StreamReplaced.into());
-        }
+        check_incarnation(self.incarnation, metadata.id)?;
         Ok(metadata)
     }
 }

@@ -2,7 +2,7 @@
 
 use futures_util::future::Either;
 use headwater_core::ids::{Offset, Record, StreamId, StreamName};
-use headwater_core::position::{OffsetToken, ReadStart};
+use headwater_core::position::OffsetToken;
 use headwater_core::refusal::Refusal;
 use headwater_core::stream::read::{Start, StreamMetadata};
 use headwater_core::wire::multi::StreamRead;
@@ -104,7 +104,8 @@ impl Source {
         self.is_due = false;
         let has_position = self.read.incarnation.is_some()
             || matches!(self.read.offset, OffsetToken::At(_) | OffsetToken::Beyond(_));
-        match stream.map(|stream| stream.and_then(|stream| Ok((self.start(&stream)?, stream)))) {
+        let with_start = |stream| Ok((self.read.start(&stream)?, stream));
+        match stream.map(|stream| stream.and_then(with_start)) {
             Some(Ok((start, stream))) => return Found::Stream(Box::new(stream), start),
             Some(Err(Refusal::StreamNotFound)) if !has_position => {
                 // All messages of the stream will be later than this request.
@@ -121,16 +122,6 @@ impl Source {
             Phase::Failed(members) => Found::Failure(members.clone()),
             _ => Found::Failure(Map::new()),
         }
-    }
-
-    fn start(&self, stream: &StreamMetadata) -> Result<Start, Refusal> {
-        if self.read.incarnation.is_some_and(|id| id != stream.id) {
-            return Err(Refusal::StreamReplaced);
-        }
-        if let Some(foreign) = self.read.foreign_form.as_ref().filter(|_| stream.is_imported()) {
-            return Err(Refusal::Invalid((**foreign).clone()));
-        }
-        stream.start(Some(&ReadStart::Offset(self.read.offset.clone())))
     }
 
     /// The message boundary of `start`. `None` beyond the tail.
