@@ -6,7 +6,8 @@ import itertools
 import json
 import threading
 
-from nodes import is_ready, metric, pause, paused, read_all, wait_until
+from nodes import GUARD_SECONDS, is_ready, metric, pause, paused, read_all, wait_until
+from server import listens
 from uplinks import (
     JSON,
     STREAM,
@@ -101,6 +102,29 @@ class Failures(ClusterTest):
         self.assertEqual(leaving.stop(), 0)
         self.assertEqual(owner.stop(), 0)
         wait_until("the new owner", lambda: listed() == roles(owner=staying))
+
+    def test_a_node_that_stops_during_its_report_is_not_listed(self):
+        (owner,) = self.cluster("--store-window", "0", standbys=0, put_seconds=0)
+        wait_until("the first report", lambda: self.status()["nodes"])
+        is_reporting, released = threading.Event(), threading.Event()
+        self.addCleanup(released.set)
+
+        def hold_reports(method, path):
+            if method == "PUT" and "/member/" in path:
+                is_reporting.set()
+                released.wait()
+
+        self.store.fault = hold_reports
+        # The owner reports its new uplinks.
+        standby = self.node("standby", "--store-window", "0")
+        wait_until("the next report", is_reporting.is_set)
+        owner.terminate()
+        wait_until("the drain", lambda: not listens(owner.port))
+        released.set()
+        self.assertEqual(owner.process.wait(GUARD_SECONDS), 0)
+        wait_until("the take-over", lambda: is_ready(standby))
+        urls = [node["url"] for node in self.status()["nodes"]]
+        self.assertEqual(urls, [f"http://127.0.0.1:{standby.port}"])
 
 
 class Balancer:

@@ -223,7 +223,7 @@ impl Start {
         let Self { prepared, mut starter, passed, activation } = self;
         let _needed = AbortOnPanic::new(THIS_THREAD);
         let timeout = prepared.config.drain_timeout;
-        let (mut election, mut backend, mut notifier) = (None, None, None);
+        let (mut election, mut backend, mut notifier, mut member) = (None, None, None, None);
         let served = runtime.block_on(async {
             let sockets = Sockets::open(passed, prepared.config.listen).await?;
             starter.config.listen = sockets.address;
@@ -231,7 +231,7 @@ impl Start {
             let (ends_process, shared) = (shutdown.ends_process(), Some(Arc::clone(&cluster)));
             let frontend = Frontend::start(prepared, sockets, empty_engine()?, shared, shutdown)?;
             let app = Arc::clone(&frontend.app);
-            let membership = tokio::spawn(membership::keep(Arc::clone(&app), Arc::clone(&cluster)));
+            member = Some(tokio::spawn(membership::keep(Arc::clone(&app), Arc::clone(&cluster))));
             let election =
                 election.insert(Election::start(starter, store, cluster, app.draining.clone())?);
             let promotion = async {
@@ -241,12 +241,15 @@ impl Start {
                 tracing::info!("serving as the owner");
                 Ok(())
             };
-            let served = frontend.serve(ready, promotion).await;
-            membership::wait_for_removal(membership).await;
-            served
+            frontend.serve(ready, promotion).await
         });
         drop(notifier);
-        backend.or_else(|| election?.finish(timeout)).map_or(Ok(()), Backend::stop).and(served)
+        let stopped = backend.or_else(|| election?.finish(timeout)).map_or(Ok(()), Backend::stop);
+        // Last, so that it does not delay a take-over.
+        if let Some(member) = member {
+            runtime.block_on(membership::wait_for_removal(member));
+        }
+        stopped.and(served)
     }
 }
 

@@ -8,6 +8,7 @@ use headwater_engine::Remote;
 use headwater_remote::Client;
 use headwater_remote::layout::{Load, Member};
 use headwater_system::platform;
+use tokio::sync::Mutex;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -22,8 +23,8 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// How often the owner looks for members that have not reported for this long.
 const MEMBER_AGE_MAX: Duration = Duration::from_hours(1);
 
-/// How long a stop waits for the removal, after the drain.
-const REMOVAL_WAIT: Duration = Duration::from_millis(200);
+/// How long a stop waits for the removal, after an owner has released the store.
+const REMOVAL_WAIT: Duration = Duration::from_secs(2);
 
 /// The counters at the time of a report.
 struct Counters {
@@ -34,11 +35,16 @@ struct Counters {
 
 /// Runs until this node drains.
 pub(super) async fn keep(app: Arc<App>, cluster: Arc<Cluster>) {
-    let mut draining = app.draining.clone();
+    let (mut draining, reporting) = (app.draining.clone(), Mutex::new(()));
+    let stop = async {
+        drop(draining.wait_for(|draining| *draining).await);
+        // A report in flight cannot be cancelled, and could reach the store after the removal.
+        drop(reporting.lock().await);
+    };
     tokio::select! {
-        () = report(&app, &cluster) => {}
+        () = report(&app, &cluster, &reporting) => {}
         () = remove_old(&app, &cluster) => {}
-        _ = draining.wait_for(|draining| *draining) => {}
+        () = stop => {}
     }
     if cluster.registered.initialized() {
         let id = cluster.member_id();
@@ -51,7 +57,7 @@ pub(super) async fn wait_for_removal(task: JoinHandle<()>) {
     drop(timeout(REMOVAL_WAIT, task).await);
 }
 
-async fn report(app: &App, cluster: &Cluster) {
+async fn report(app: &App, cluster: &Cluster, reporting: &Mutex<()>) {
     // Before the first claim, the store must stay empty.
     let has_owner = |role: &Role| match role {
         Role::Standby { claim, .. } => claim.epoch > 0,
@@ -62,6 +68,7 @@ async fn report(app: &App, cluster: &Cluster) {
     loop {
         let state = (cluster.engine().is_some(), app.metrics.sum(|it| it.uplinks.get()));
         if reported != Some(state) || before.at.elapsed() >= Member::INTERVAL {
+            let _in_flight = reporting.lock().await;
             let (id, now) = (cluster.member_id(), Counters::of(app));
             let member = describe(app, cluster, &before, &now);
             if in_store(cluster, move |client| client.put_member(id, &member)).await {
