@@ -66,6 +66,10 @@ enum Step {
         blobs: u64,
         until: NodeTime,
     },
+    /// The manifest records the end before the status shows it, so that a restart cannot undo it.
+    Save {
+        is_complete: bool,
+    },
 }
 
 /// A purge that waits for the object store.
@@ -104,8 +108,9 @@ impl Purges {
     pub(super) fn deletions(&self) -> Deletions {
         let inner = self.inner.lock();
         let stored = |it: &InStore| StoredPurge { oldest: it.oldest, epoch: it.objects.epoch };
+        let running = inner.running.filter(|it| !matches!(it.step, Step::Save { .. }));
         Deletions {
-            oldest: earlier(self.oldest_waiting(), inner.running.map(|it| it.oldest)),
+            oldest: earlier(self.oldest_waiting(), running.map(|it| it.oldest)),
             in_store: inner.in_store.iter().map(stored).collect(),
         }
     }
@@ -163,6 +168,12 @@ impl Engine {
                 let failed =
                     if has_blobs { None } else { self.store.remove_replaced(mark, now < until)? };
                 return Ok(failed.map(|failed| self.end_purge(running, failed, now)).is_some());
+            }
+            Step::Save { is_complete } => {
+                let mut inner = self.purges.inner.lock();
+                inner.completed += u64::from(is_complete);
+                inner.running = None;
+                return Ok(true);
             }
         };
         self.purges.set_step(next);
@@ -224,7 +235,8 @@ impl Engine {
     }
 
     /// Ends a purge in the data directory. After `failed` files, its deletions still count.
-    fn end_purge(&self, Running { oldest, .. }: Running, failed: Vec<String>, now: NodeTime) {
+    fn end_purge(&self, running: Running, failed: Vec<String>, now: NodeTime) {
+        let (oldest, step) = (running.oldest, Step::Save { is_complete: failed.is_empty() });
         let objects = self.remote.as_ref().map(super::Remote::begin_purge);
         let mut inner = self.purges.inner.lock();
         if !failed.is_empty() {
@@ -237,9 +249,8 @@ impl Engine {
             let oldest = joined.map_or(oldest, |newest| newest.oldest.min(oldest));
             inner.in_store.push_back(InStore { oldest, since: now, objects });
         }
-        inner.completed += u64::from(failed.is_empty());
         inner.failed = (!failed.is_empty() && !inner.is_requested).then_some((failed, now));
-        (inner.running, inner.is_unsaved) = (None, true);
+        (inner.running, inner.is_unsaved) = (Some(Running { step, ..running }), true);
         drop(inner);
         self.check_store();
     }
@@ -251,5 +262,39 @@ impl Engine {
         let remote = self.remote.as_ref();
         inner.in_store.retain_mut(|it| remote.is_some_and(|to| !to.has_erased(&mut it.objects)));
         inner.is_unsaved |= inner.in_store.len() < before;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use headwater_storage::MemDisk;
+
+    use super::*;
+    use crate::clock::SystemClock;
+    use crate::{Dependencies, Options};
+
+    fn open(disk: Arc<MemDisk>) -> Arc<Engine> {
+        let clock = Box::new(SystemClock::new());
+        let options =
+            Options { log_file_bytes: 1 << 20, disk_reserve: Some(0), ..Options::default() };
+        Engine::open(Dependencies { disk, clock, log_id: 1, directory_id: 2 }, options).unwrap()
+    }
+
+    #[test]
+    fn a_purge_that_the_status_shows_as_ended_is_not_pending_after_a_crash() {
+        let disk = Arc::new(MemDisk::new());
+        let engine = open(Arc::clone(&disk));
+        engine.submit(&Command::NoOp).unwrap();
+        engine.request_purge();
+        let has_ended = (0..1_000).any(|_| {
+            engine.commit_frame().unwrap();
+            engine.maintain().unwrap();
+            engine.purge_status().oldest_deletion.is_none()
+        });
+        assert!(has_ended);
+        assert_eq!(engine.purge_status().completed, 1);
+        assert_eq!(open(Arc::new(disk.copy())).purge_status().oldest_deletion, None);
     }
 }

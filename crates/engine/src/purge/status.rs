@@ -63,7 +63,7 @@ impl Engine {
             Step::EndLogFile => PurgePhase::Log,
             Step::Checkpoint | Step::BeginRewrite => PurgePhase::Checkpoint,
             Step::Rewrite([total, left]) => PurgePhase::Rewrite { done: total - left, total },
-            Step::Remove { .. } => PurgePhase::Remove,
+            Step::Remove { .. } | Step::Save { .. } => PurgePhase::Remove,
         });
         let in_files = earlier(self.purges.oldest_waiting(), inner.running.map(|it| it.oldest));
         let in_store = inner.in_store.iter().map(|it| it.oldest).min();
