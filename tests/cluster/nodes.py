@@ -69,6 +69,18 @@ def is_ready(node):
     return node.ask("GET", "/-/readyz").status == 200
 
 
+def find_owner(nodes, is_owner=is_ready):
+    """Waits, because an owner is not ready while the renewal of its lease is late."""
+    ready = []
+    wait_until("an owner", lambda: ready.extend(filter(is_owner, nodes)) or ready)
+    return ready[0]
+
+
+def wait_for_log(node, text):
+    """Another thread writes the log, so a line can appear after the response."""
+    wait_until(f"the log has {text!r}", lambda: text in node.log())
+
+
 def readiness(node, query=""):
     return json.loads(node.ask("GET", "/-/readyz" + query).body)
 

@@ -25,7 +25,7 @@ class AuditLog(StoreTest):
 
     def test_a_proxied_request_has_one_record_of_its_client_also_after_a_takeover(self):
         owner, standby = (
-            self.durable(name, "--takeover-after", "2s", environment=AUTH) for name in "ab"
+            self.durable(name, "--takeover-after", "5s", environment=AUTH) for name in "ab"
         )
         # Only a node of the cluster can name another address.
         claim = {"Headwater-Client": f"192.0.2.1 {'0' * 32} {'0' * 64}"}

@@ -63,7 +63,7 @@ class BucketLimits(ClusterTest):
         wait_until("the report", lambda: self.usage(owner)["read_bytes"] == 10)
         self.expect(200, first, "GET", STREAM)
         first.stop()
-        self.assertEqual(self.usage(owner)["read_bytes"], 20)
+        wait_until("the last report", lambda: self.usage(owner)["read_bytes"] == 20)
 
         third = self.node("third", "--store-window", "0")
         wait_for_uplinks(third)

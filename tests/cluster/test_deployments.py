@@ -10,7 +10,7 @@ import subprocess
 import threading
 
 from containers import PORT, ask, from_chart, from_compose, rendering
-from nodes import GUARD_SECONDS, StoreTest, store, wait_until
+from nodes import GUARD_SECONDS, StoreTest, find_owner, store, wait_until
 from server import Answer
 
 KEY = secrets.token_hex(32)
@@ -128,7 +128,8 @@ class Deployments(StoreTest):
                 process.wait_until_ready()
 
     def owner(self, three):
-        (owner,) = [node for node in three if node.answers("/-/readyz")]
+        owner = find_owner(three, lambda node: node.answers("/-/readyz"))
+        self.assertFalse(any(node.answers("/-/readyz") for node in three if node is not owner))
         return owner
 
     def assert_survives_restarts_and_a_kill(self, three, balancer):

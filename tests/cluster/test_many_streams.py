@@ -50,8 +50,7 @@ class ManyStreams(StoreTest):
         self.assertEqual(json.loads(node.ask("GET", "/demo/streams").body)["stream_count"], 65)
 
     def test_a_standby_passes_both_routes_on_and_has_the_atomic_append_after_a_kill(self):
-        owner = self.durable("a")
-        standby = self.durable("b", "--takeover-after", "2s")
+        owner, standby = (self.durable(name, "--takeover-after", "5s") for name in "ab")
         names = [str(n) for n in range(1000)]
         offsets = dict.fromkeys(names, "-1")
         connection = standby.connect()

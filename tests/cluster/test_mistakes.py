@@ -14,6 +14,7 @@ from nodes import (
     metric,
     paused,
     read_all,
+    wait_for_log,
     wait_until,
 )
 
@@ -107,7 +108,7 @@ class WrongFlags(StoreTest):
             (("--replicate", self.url + "-other"), "has replicated to another URL"),
         ]:
             node = self.serve("a", *flags)
-            self.assertIn(warning, node.log())
+            wait_for_log(node, warning)
             self.assertEqual(node.ask("POST", "/demo/a", b"x").status, 204)
             self.assertEqual(node.stop(), 0)
         self.assertEqual(self.replicating("a").stop(), 0)

@@ -9,7 +9,7 @@ import threading
 import time
 
 from gateway import DENY
-from nodes import SMALL_FILES, USAGE, StoreTest, catch_up, is_ready, read_all, wait_until
+from nodes import SMALL_FILES, USAGE, StoreTest, catch_up, find_owner, read_all, wait_until
 from workload import AUTH, Writer, ask, now_ms
 
 EPOCH = datetime.datetime.fromtimestamp(0, datetime.timezone.utc)
@@ -118,22 +118,16 @@ class RandomMoments(StoreTest):
     def test_durable_restores_have_what_was_acknowledged_across_take_overs(self):
         small = ("--store-window", "5ms", "--store-cache-size", "1MiB")
         nodes = [self.durable(name, *FLAGS, *small, "--takeover-after", "5s") for name in "ab"]
-
-        def find_owner():
-            running, ready = [node for node in nodes if node.is_running()], []
-            wait_until("an owner", lambda: ready.extend(filter(is_ready, running)) or ready)
-            return ready[0]
-
-        owner = find_owner()
+        owner = find_owner(nodes)
         self.start_writers(owner)
         for fault in self.random.sample(["stop", "kill", "kill and wait"] * 2, 6):
             print(f"{rfc3339(now_ms())}: writes until {fault}")
             end = owner.stop if fault == "stop" else owner.kill
             self.write_until(owner, lambda _more, end=end: end())
             if fault == "kill and wait":
-                find_owner()
+                find_owner([node for node in nodes if node.is_running()])
             owner.start()
-            owner = find_owner()
+            owner = find_owner([node for node in nodes if node.is_running()])
             self.settle(owner)
         self.check_restores(owner)
 

@@ -14,11 +14,13 @@ from nodes import (
     StoreTest,
     catch_up,
     fields,
+    find_owner,
     is_ready,
     metric,
     paused,
     read_all,
     store,
+    wait_for_log,
     wait_until,
 )
 from server import files
@@ -26,7 +28,7 @@ from server import files
 SEED = int(os.environ.get("PURGE_SEED", "1"))
 ROUNDS, STEPS = 3, 60
 SMALL_FILES = ["--log-file-size", "32KiB", "--replay-max", "64KiB"]
-FAST_STORE = ["--store-window", "1ms", "--store-delete-after", "1s", "--takeover-after", "2s"]
+FAST_STORE = ["--store-window", "1ms", "--store-delete-after", "1s"]
 AGE = "headwater_purge_oldest_deletion_seconds"
 
 
@@ -82,7 +84,8 @@ class Marks(PurgeTest):
             self.check_backup("a")
 
     def test_a_replica_has_no_deleted_mark(self):
-        node = self.replicating("a", *SMALL_FILES, *FAST_STORE, "--purge-within", "4s")
+        flags = [*SMALL_FILES, *FAST_STORE, "--purge-within", "4s", "--takeover-after", "2s"]
+        node = self.replicating("a", *flags)
         for number in range(ROUNDS):
             self.workload.run(node, STEPS)
             self.kill_during_a_purge(node)
@@ -97,10 +100,11 @@ class Marks(PurgeTest):
         self.workload.check_reads(self.serve("restored"))
 
     def test_the_store_and_the_caches_of_owner_and_former_owner_have_no_deleted_mark(self):
-        flags = [*SMALL_FILES, *FAST_STORE, "--purge-within", "4s"]
+        flags = [*SMALL_FILES, *FAST_STORE, "--purge-within", "4s", "--takeover-after", "5s"]
         nodes = [self.durable(name, *flags) for name in "ab"]
         for number in range(ROUNDS):
-            owner, standby = sorted(nodes, key=is_ready, reverse=True)
+            owner = find_owner(nodes)
+            (standby,) = set(nodes) - {owner}
             self.workload.run(owner, STEPS)
             self.kill_during_a_purge(owner)
             if number != 1:
@@ -108,7 +112,7 @@ class Marks(PurgeTest):
             owner.start()
             # The restarted node serves as a standby, or as the owner.
             self.workload.run(owner, STEPS // 4)
-            self.erase(max(nodes, key=is_ready), number)
+            self.erase(find_owner(nodes), number)
             self.check(self.objects(), files(self.folder / "a"), files(self.folder / "b"))
             self.workload.check_reads(owner)
         self.check_backup(self.url)
@@ -190,7 +194,7 @@ class Holds(PurgeTest):
 
     def test_the_range_for_restores_keeps_data_and_is_named(self):
         node = self.durable("a", "--store-delete-after", "1h", "--purge-within", "1s")
-        self.assertIn("keeps deleted data for longer than --purge-within", node.log())
+        wait_for_log(node, "keeps deleted data for longer than --purge-within")
         self.fill(node, "a")
         node.ask("DELETE", "/demo/a")
         for _ in range(2):

@@ -20,6 +20,7 @@ from nodes import (
     GUARD_SECONDS,
     StoreTest,
     environ,
+    find_owner,
     is_ready,
     metric,
     pause,
@@ -28,7 +29,7 @@ from nodes import (
     wait_until,
 )
 from server import BINARY, Answer, free_port
-from uplinks import live_readers
+from uplinks import live_readers, workers
 
 MIB = 1 << 20
 STREAM = "/demo/s"
@@ -91,6 +92,16 @@ class StandbyTest(StoreTest):
         problem = json.loads(answer.body)
         self.assertEqual((problem["code"], problem["effect"]), ("UNAVAILABLE", effect))
         self.assertIn(detail, problem["detail"])
+
+    def wait_for_reason(self, detail, node, method, body=None):
+        """A standby gives the reason of its last attempt to reach the owner, which may be old."""
+
+        def has_reason():
+            answer = node.ask(method, STREAM, body)
+            self.assert_unavailable(answer, "not-applied", "")
+            return detail in json.loads(answer.body)["detail"]
+
+        wait_until(detail, has_reason)
 
     def assert_start_fails(self, flags, message):
         listen = () if "--listen" in flags else ("--listen", "127.0.0.1:0")
@@ -185,6 +196,8 @@ class Forwarding(StandbyTest):
         self.addCleanup(direct.close)
         self.addCleanup(passed_on.close)
         cached = {"If-None-Match": owner.ask("GET", STREAM, connection=direct)["etag"]}
+        # Each worker connects for an uplink, and again 5 s after the refusal.
+        wait_until("the refusals", lambda: standby.log().count("no uplink") >= workers(standby))
         accepted = metric(owner, "headwater_connections_accepted_total")
         for method, path, headers in 2 * [
             ("GET", STREAM, ORIGIN),
@@ -283,7 +296,7 @@ class Forwarding(StandbyTest):
         self.assert_unavailable(other.ask("PUT", STREAM, b"x"), "not-applied", "cannot connect")
         same_url = self.hasty("c", port=port)
         self.assert_unavailable(same_url.ask("GET", STREAM), "not-applied", "this node's")
-        self.assert_unavailable(other.ask("GET", STREAM), "not-applied", "is not the owner")
+        self.wait_for_reason("is not the owner", other, "GET")
         looped = other.ask("GET", STREAM, headers={"Via": "1.1 headwater-standby"})
         self.assert_unavailable(looped, "not-applied", "leads to a standby")
 
@@ -341,7 +354,8 @@ class Identity(StandbyTest):
 
         written = []
         for turn in range(3):
-            standby, owner = sorted(nodes, key=is_ready)
+            owner = find_owner(nodes)
+            (standby,) = set(nodes) - {owner}
             with concurrent.futures.ThreadPoolExecutor() as pool:
                 stopped.clear()
                 writers = [pool.submit(write, standby, b"%d.%d" % (turn, no)) for no in range(4)]
@@ -357,7 +371,7 @@ class Identity(StandbyTest):
         self.assertCountEqual(read_all(nodes[0], STREAM).splitlines(keepends=True), written)
 
     def test_another_server_at_the_address_of_the_owner_gets_no_request(self):
-        owner = self.node("a", "--access-log")
+        owner = self.node("a", "--access-log", port=free_port())
         redirecting = self.hasty("b", "--redirect")
         wait_until("its first check", lambda: "OPTIONS" in owner.log())
         standby = self.hasty("c")
@@ -366,7 +380,7 @@ class Identity(StandbyTest):
         for name, flags in [("alone", ()), ("cluster", ("--durable-in", self.url + "-other"))]:
             stranger = self.serve(name, *flags, port=owner.port)
             for node, method in [(standby, "PUT"), (standby, "GET"), (redirecting, "PUT")]:
-                self.assert_unavailable(node.ask(method, STREAM), "not-applied", "not the owner")
+                self.wait_for_reason("not the owner", node, method)
             self.assertEqual(stranger.ask("GET", STREAM).status, 404)
             stranger.kill()
 
@@ -388,7 +402,7 @@ class Identity(StandbyTest):
         self.addCleanup(peer.shutdown)
         self.node("a", "--advertise-url", f"http://127.0.0.1:{peer.server_port}").kill()
         hasty, standby = self.hasty("b"), self.node("c", *LONG_HOLD)
-        self.assert_unavailable(hasty.ask("POST", STREAM, b"x"), "not-applied", "not the owner")
+        self.wait_for_reason("not the owner", hasty, "POST", b"x")
         self.assertEqual(peer.bodies, [])
 
         peer.is_owner = True

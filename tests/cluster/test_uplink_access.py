@@ -8,7 +8,7 @@ import ssl
 import subprocess
 import time
 
-from nodes import GUARD_SECONDS, metric, paused, wait_until
+from nodes import GUARD_SECONDS, metric, paused, wait_for_log, wait_until
 from uplinks import (
     JSON,
     STREAM,
@@ -235,8 +235,8 @@ class Joining(AccessTest):
             ]
         ):
             standby = self.node(f"standby{no}", *flags)
-            wait_until("the refusal", lambda node=standby: "no uplink" in node.log())
-            self.assertIn(f"its settings differ: {setting}", standby.log())
+            wait_for_log(standby, f"its settings differ: {setting}")
+            self.assertIn("no uplink", standby.log())
             self.expect(401, standby, "GET", STREAM)
             self.expect(401, standby, "GET", STREAM, None, bearer(other_key))
             self.expect(204, standby, "POST", STREAM, b"more", ROOT)

@@ -6,7 +6,7 @@ import itertools
 import json
 import threading
 
-from nodes import GUARD_SECONDS, is_ready, metric, pause, paused, read_all, wait_until
+from nodes import GUARD_SECONDS, find_owner, is_ready, metric, pause, paused, read_all, wait_until
 from server import listens
 from uplinks import (
     JSON,
@@ -39,7 +39,9 @@ class Failures(ClusterTest):
                 self.expect(204, healthy, "POST", STREAM, text)
                 self.assertTrue(next(received) == text)
             wait_until("the end of the other", lambda: watches(owner) == 1)
-            self.assertEqual(metric(owner, "headwater_uplinks"), workers(healthy))
+            # Each uplink has its own timeout.
+            left = workers(healthy)
+            wait_until("the end of its uplinks", lambda: metric(owner, "headwater_uplinks") == left)
             # The readers of both no longer count.
             for other in [self.follow(owner), self.follow(owner)]:
                 other.close()
@@ -198,7 +200,7 @@ class RollingRestart(ClusterTest):
                 for turn in range(4):
                     wait_for_writes()
                     # A standby first. Then the owner, three times.
-                    node = next(it for it in nodes if is_ready(it) == (turn > 0))
+                    node = find_owner(nodes) if turn else nodes[1]
                     with balancer.without(node):
                         self.assertEqual(node.stop(), 0)
                         wait_until("an owner", lambda: any(map(is_ready, balancer.nodes)))
