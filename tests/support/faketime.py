@@ -4,6 +4,7 @@ The library creates a semaphore that is named after the process ID, and a killed
 behind. The program fails if it gets the same ID later. The library does not.
 """
 
+from contextlib import suppress
 from pathlib import Path
 
 FOLDERS = ["lib/*", "lib", "lib64", "local/lib"]
@@ -20,4 +21,6 @@ def preload() -> dict[str, str]:
 def clean_up(pid: int) -> None:
     """Removes the semaphore and the shared memory of a process that was killed."""
     for name in [f"sem.faketime_sem_{pid}", f"faketime_shm_{pid}"]:
-        Path("/dev/shm", name).unlink(missing_ok=True)
+        # An earlier process of another user may have had the same ID.
+        with suppress(FileNotFoundError, PermissionError):
+            Path("/dev/shm", name).unlink()

@@ -6,16 +6,32 @@ import os
 import socket
 import struct
 import unittest
+from pathlib import Path
 
 
 def leave():
     """Takes this process out of the machine's network: ports are free, and nobody else is there."""
-    new_user, new_network = 0x10000000, 0x40000000
-    flags = new_network if os.geteuid() == 0 else new_network | new_user
-    if ctypes.CDLL(None, use_errno=True).unshare(flags):
-        raise unittest.SkipTest(f"no network of its own: {os.strerror(ctypes.get_errno())}")
+    try:
+        _unshare()
+    except OSError as error:
+        reason = f"all tests of this file need root or user namespaces: {error}"
+        raise unittest.SkipTest(reason) from error
     get_flags, set_flags, is_up = 0x8913, 0x8914, 1
     with socket.socket() as any_socket:
         asked = struct.pack("16sh14x", b"lo", 0)
         (flags,) = struct.unpack("16xh14x", fcntl.ioctl(any_socket, get_flags, asked))
         fcntl.ioctl(any_socket, set_flags, struct.pack("16sh14x", b"lo", flags | is_up))
+
+
+def _unshare():
+    new_user, new_network = 0x10000000, 0x40000000
+    user, group = os.geteuid(), os.getegid()
+    if ctypes.CDLL(None, use_errno=True).unshare(new_network | (new_user if user else 0)):
+        raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
+    if user:
+        # Without these maps, Xvfb fails, and so does the next `unshare`.
+        Path("/proc/self/setgroups").write_text("deny")
+        Path("/proc/self/uid_map").write_text(f"{user} {user} 1")
+        Path("/proc/self/gid_map").write_text(f"{group} {group} 1")
+        # For port 443. The setting applies only to the new network.
+        Path("/proc/sys/net/ipv4/ip_unprivileged_port_start").write_text("0")
