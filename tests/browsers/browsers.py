@@ -3,6 +3,7 @@
 Chromium and Firefox find `foreign.test` on this machine.
 """
 
+import atexit
 import json
 import os
 import pathlib
@@ -41,6 +42,8 @@ class Browser:
         quiet = subprocess.DEVNULL
         self.processes.append(
             subprocess.Popen(command, env=environment, stdout=quiet, stderr=quiet))
+        # `quit` is not called if the browser fails to start.
+        atexit.register(self.processes[-1].terminate)
 
     def run(self, script):
         """Runs the body of an async function in the page; its value."""
