@@ -235,7 +235,7 @@ class Durable(StoreTest):
         disk, piece = self.folder / "disk", random.randbytes(1 << 18)
         disk.mkdir()
         if subprocess.run(["mount", "-t", "tmpfs", "-o", "size=8M", "tmpfs", disk]).returncode:
-            self.skipTest("no disk can be mounted here")
+            self.skipTest("needs root to mount a disk")
         self.addCleanup(subprocess.run, ["umount", "--lazy", disk])
         node = self.durable("disk/a", "--store-window", "0", log=self.folder / "log")
         self.assertEqual(node.ask("PUT", "/demo/a", b"", BINARY_TYPE).status, 201)

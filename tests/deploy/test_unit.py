@@ -44,7 +44,7 @@ def values(path, name):
     return re.findall(rf"^{name}=(.*)$", path.read_text(), re.M)
 
 
-@unittest.skipUnless(os.getuid() == 0 and shutil.which("setpriv"), "only root can do its steps")
+@unittest.skipUnless(os.getuid() == 0 and shutil.which("setpriv"), "needs root and setpriv")
 class Steps(unittest.TestCase):
     def test_it_starts_on_a_disk_of_its_own_with_a_certificate_of_root_at_port_443(self):
         folder = tempfile.TemporaryDirectory()

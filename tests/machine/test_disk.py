@@ -42,7 +42,7 @@ if not CAN:
     print("\n*** SKIPPED: no disk can be mounted here (not root?) ***\n", flush=True)
 
 
-@unittest.skipUnless(CAN, "no disk can be mounted here")
+@unittest.skipUnless(CAN, "needs root to mount a disk")
 class Disk(unittest.TestCase):
     """What the tests share: a disk of 16 MiB, and a server on it."""
 

@@ -114,7 +114,7 @@ class Log(unittest.TestCase):
         disk.mkdir()
         mount = ["mount", "-t", "tmpfs", "-o", f"size={32 * MIB}", "tmpfs", str(disk)]
         if subprocess.run(mount, stderr=subprocess.DEVNULL, check=False).returncode != 0:
-            self.skipTest("no disk can be mounted here")
+            self.skipTest("needs root to mount a disk")
         self.addCleanup(lambda: subprocess.run(["umount", "--lazy", str(disk)], check=False))
         flags = ["--access-log", "--log-file-size", "1MiB", "--disk-reserve", "0"]
         server = Server(str(disk / "data"), *flags, log=str(disk / "log"))

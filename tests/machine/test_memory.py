@@ -21,7 +21,7 @@ class Memory(unittest.TestCase):
     def test_budgets_fit_a_small_group_and_the_longest_append_fits_them(self):
         group = MemoryGroup.make("headwater-memory", LIMIT)
         if group is None:
-            self.skipTest("no control group can be made here")
+            self.skipTest("needs root to create a control group")
         self.addCleanup(group.remove)
         with tempfile.TemporaryDirectory(prefix="headwater-memory-") as folder:
             server = Server(f"{folder}/data", "--log-format", "json", group=group)

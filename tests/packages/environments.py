@@ -114,7 +114,7 @@ class Debian(Empty):
 
     def setUp(self):
         if not self.archive:
-            self.skipTest("a clean root needs root and mmdebstrap")
+            self.skipTest("needs root and mmdebstrap to install a new Debian system")
         super().setUp()
         subprocess.run(["tar", "-xf", self.archive, "--numeric-owner", "-C", self.home], check=True)
         self.enter = ["unshare", "--mount-proc", f"--root={self.home}"]
