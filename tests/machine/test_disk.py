@@ -38,8 +38,6 @@ def may_mount():
 
 
 CAN = shutil.which("mount") is not None and os.getuid() == 0 and may_mount()
-if not CAN:
-    print("\n*** SKIPPED: no disk can be mounted here (not root?) ***\n", flush=True)
 
 
 @unittest.skipUnless(CAN, "needs root to mount a disk")
