@@ -153,7 +153,7 @@ fn class_of_v6(address: Ipv6Addr) -> AddressClass {
         | [0xfd00, 0x42, 0, 0, 0, 0, 0, 0x42]
         | [0xfd00, 0xa9fe, 0xa9fe, ..]
         | [0xfd20, 0xce, ..]
-        | [0x2001, ..0x200, ..]
+        | [0x2001, 0..0x200, ..]
         | [0x2002, ..] => AddressClass::Forbidden,
         [0xfc00..0xfe00, ..] | [0x2001, 0xdb8, ..] => AddressClass::Private,
         [0x2000..0x3fff, ..] => AddressClass::Public,
