@@ -342,6 +342,17 @@ mod tests {
         assert!(!may("/a/b:read", Action::Read, "/a/b/c"));
     }
 
+    #[test]
+    fn a_scope_allows_its_action_only_within_its_own_bucket() {
+        let (own, other) = (bucket("demo"), bucket("demo2"));
+        for reader in ["demo:read", "demo/doc-*:read", "demo/a:read"].map(scopes) {
+            assert!(reader.allow_within(Action::Read, &own), "{reader}");
+            assert!(!reader.allow_within(Action::Append, &own), "{reader}");
+            assert!(!reader.allow_within(Action::Read, &other), "{reader}");
+            assert!(reader.touch_within(&own) && !reader.touch_within(&other), "{reader}");
+        }
+    }
+
     /// A client without any permission on an object does not learn whether it exists.
     #[test]
     fn a_scope_with_any_action_touches_only_its_own_subject() {
