@@ -19,12 +19,16 @@ type Work = Box<dyn FnOnce()>;
 thread_local! {
     /// The work of the task that is starting. It is not `Send`, so the coroutine cannot own it.
     static STARTING: Cell<Option<Work>> = const { Cell::new(None) };
+    /// The number of the task that runs, and of the newest one.
+    static CURRENT: Cell<u64> = const { Cell::new(0) };
+    static NEWEST: Cell<u64> = const { Cell::new(0) };
     /// The coroutines of ended tasks. A new stack would cost system calls and page faults.
     static ENDED: RefCell<Vec<Coroutine>> = const { RefCell::new(Vec::new()) };
 }
 
 /// A simulated thread. Dropping it unwinds its stack.
 pub(super) struct Task {
+    no: u64,
     /// Until the first resume.
     work: Option<Work>,
     coroutine: Option<Coroutine>,
@@ -32,12 +36,14 @@ pub(super) struct Task {
 
 impl Task {
     pub(super) fn new(work: impl FnOnce() + 'static) -> Self {
-        Self { work: Some(Box::new(work)), coroutine: None }
+        NEWEST.set(NEWEST.get() + 1);
+        Self { no: NEWEST.get(), work: Some(Box::new(work)), coroutine: None }
     }
 
     /// Runs the task until it sleeps, and returns for how long. `None` if it has ended.
     pub(super) fn resume(&mut self) -> Option<Micros> {
         STARTING.set(self.work.take());
+        CURRENT.set(self.no);
         self.coroutine.get_or_insert_with(coroutine).resume().flatten()
     }
 }
@@ -61,6 +67,11 @@ fn coroutine() -> Coroutine {
     };
     ended.init_code(run);
     ended
+}
+
+/// A number that only the calling task has.
+pub(super) fn current() -> u64 {
+    CURRENT.get()
 }
 
 /// Whether the caller is a task. The threads of recovery are none.

@@ -1,7 +1,8 @@
 //! Answers that [`headwater_store_client::ObjectStore`] forbids, and that must cost only time.
 //!
 //! No client can tell an unbroken series of them from a damaged store. So a process gets one
-//! period with a gateway's page, and at most two wrong downloads of a key in a row.
+//! period with a gateway's page, and each of its tasks at most two wrong downloads of a key in a
+//! row.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +10,7 @@ use bytes::Bytes;
 use headwater_replication::layout::{BodyName, FileName, LogName};
 
 use super::Host;
-use crate::cluster::task::{MS, Micros, SECOND};
+use crate::cluster::task::{self, MS, Micros, SECOND};
 
 const PAGE: &[u8] = b"<html><body><h1>We will be back soon</h1></body></html>";
 
@@ -22,8 +23,8 @@ const GATEWAY_RARITY: u64 = 25;
 /// The wrong answers that a process has got.
 #[derive(Default)]
 pub(in crate::cluster) struct WrongAnswers {
-    /// The keys whose last downloads were wrong, and how many.
-    repeats: BTreeMap<String, u32>,
+    /// The tasks whose last downloads of a key were wrong, and how many.
+    repeats: BTreeMap<(u64, String), u32>,
     gateway_until: Option<Micros>,
 }
 
@@ -55,7 +56,8 @@ impl Host {
         bytes: Bytes,
     ) -> Option<Bytes> {
         let mut state = self.state.lock();
-        let repeats = state.wrong_answers.repeats.remove(key).unwrap_or(0);
+        let download = (task::current(), key.to_owned());
+        let repeats = state.wrong_answers.repeats.remove(&download).unwrap_or(0);
         if repeats + u32::from(state.wrong_answers.gateway_until.is_some()) >= REPEATS_MAX {
             return Some(bytes);
         }
@@ -70,7 +72,7 @@ impl Host {
         } else {
             return Some(bytes);
         };
-        state.wrong_answers.repeats.insert(key.to_owned(), repeats + 1);
+        state.wrong_answers.repeats.insert(download, repeats + 1);
         wrong
     }
 
