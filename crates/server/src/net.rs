@@ -9,6 +9,7 @@ mod accept;
 mod connections;
 mod detached;
 mod handler;
+mod http1;
 mod http2;
 mod io;
 mod open;
@@ -16,43 +17,23 @@ mod sendfile;
 mod timeout_socket;
 mod worker;
 
-use std::convert::Infallible;
-use std::future::poll_fn;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
-use std::task::{Context, Poll};
 use std::time::Duration;
 
-use bytes::Bytes;
-use futures_util::FutureExt as _;
-use http::{Method, StatusCode, Version, header};
-use http_body::Body as _;
-use hyper::Request;
-use hyper::body::Incoming;
-use hyper::server::conn::http1;
-use hyper::service::service_fn;
-use hyper_util::rt::TokioIo;
-use parking_lot::Mutex;
 use tokio::io::{AsyncRead as _, AsyncWriteExt as _, ReadBuf};
 use tokio::net::TcpStream;
 
 pub(crate) use self::accept::Acceptor;
 use self::accept::ConnectionPermit;
-use self::connections::{ConnectionState, ConnectionTable, Stage, TrackedBody};
-use self::detached::DetachedResponse;
-use self::handler::handle;
-use self::io::{Io, Plain, Secure, has_timed_out, into_socket};
+use self::connections::ConnectionTable;
+use self::http1::{ConnectionOutcome, Http1};
+use self::io::{Io, Plain, SHUTDOWN, has_timed_out, into_socket};
 use self::open::{Opened, Probe, open};
 use self::timeout_socket::TimeoutSocket;
 pub(crate) use self::worker::{Workers, count};
 use crate::certificates::Current;
-use crate::config::Config;
-use crate::http::{
-    CLOSE, ConnectionSignals, DetachedBody, Peer, Reply, SendfileBody, Service, Shutdown, Upgrade,
-    allow_sendfile, closing_response, connection_waker, header_elements, health, is_live_read,
-    is_owner_check, skip,
-};
+use crate::http::{ConnectionSignals, Peer, Service, Shutdown, health, skip};
 use crate::metrics::OpenGuard;
 
 /// How long the server waits during a drain until the client has closed its side of a connection,
@@ -65,37 +46,6 @@ const FIRST_BYTES_IN_DRAIN: Duration = Duration::from_millis(200);
 /// How much is read and discarded on a closed connection, in bytes, until the client has seen the
 /// response.
 const UNREAD_BYTES_MAX: u64 = 1024 * 1024;
-
-/// How long the last bytes of a response may take to reach the socket buffer.
-const SHUTDOWN: Duration = Duration::from_secs(2);
-
-/// The smallest buffer limit that hyper accepts, in bytes.
-const BUFFER_BYTES_MIN: usize = 8 * 1024;
-
-/// How the HTTP part of a connection ended.
-enum ConnectionOutcome {
-    /// Close gracefully. The client may still send the body of a request that is answered already.
-    Done(Io),
-    /// Close gracefully, and read at most [`UNREAD_BYTES_MAX`] of further input.
-    Over(Io),
-    /// Reset: close at once and discard unsent data.
-    Cut(Io),
-    /// The head of a long response is sent. Its body continues without hyper.
-    Live(DetachedResponse),
-    /// The connection is closed already.
-    Gone,
-}
-
-/// How hyper finished its work on a connection.
-enum Http1Outcome {
-    /// No further HTTP/1.1 request follows.
-    Ended(ConnectionOutcome),
-    /// The head of a response is sent, and its body comes from files (`sendfile`). Further requests
-    /// may follow; the bytes already read of them are returned.
-    Sendfile(TimeoutSocket, Box<SendfileBody>, Bytes),
-    /// A standby has upgraded the connection.
-    Upgraded(Io, Upgrade),
-}
 
 /// Serves one connection until it closes, with TLS if `tls` is set.
 async fn connection(
@@ -167,7 +117,10 @@ async fn serve_protocol(
         () = in_drain(&service.app.shutdown, FIRST_BYTES_IN_DRAIN) => Opened::Gone,
     };
     match opened {
-        Opened::Http1(io) => http1(service, &table, io, signals, peer, permit).await,
+        Opened::Http1(io) => {
+            let (state, is_of_standby) = (table.register().await, false.into());
+            Http1 { service, state, signals, peer, permit, is_of_standby }.serve(io).await
+        }
         Opened::Http2(mut io) => {
             match Box::pin(http2::serve(&service, &mut io, peer, &permit, &signals)).await {
                 http2::Ended::Done => ConnectionOutcome::Over(io),
@@ -216,244 +169,6 @@ async fn answer_probe(
 async fn in_drain(shutdown: &Shutdown, time_limit: Duration) {
     shutdown.drain().await;
     tokio::time::sleep(time_limit).await;
-}
-
-/// Serves HTTP/1.1 requests until the connection ends or a response continues without hyper.
-async fn http1(
-    service: Arc<Service>,
-    table: &ConnectionTable,
-    mut io: Io,
-    signals: Arc<ConnectionSignals>,
-    peer: Option<Peer>,
-    permit: ConnectionPermit,
-) -> ConnectionOutcome {
-    let state = table.register().await;
-    let is_of_standby = AtomicBool::new(false);
-    loop {
-        let serving = requests(&service, &state, io, &signals, peer, &permit, &is_of_standby);
-        let left = Box::pin(serving).await;
-        let (mut socket, page, early) = match left {
-            Http1Outcome::Sendfile(socket, page, early) => (socket, page, early),
-            Http1Outcome::Ended(ended) => return ended,
-            Http1Outcome::Upgraded(mut io, Upgrade::Uplink(protocol)) => {
-                // An uplink has its own time limits.
-                state.step(Stage::Answering);
-                Box::pin(service.serve_uplink(&mut io, protocol)).await;
-                return ConnectionOutcome::Over(io);
-            }
-            Http1Outcome::Upgraded(plain, Upgrade::Tls) => {
-                // The handshake has its own time limit.
-                state.step(Stage::Answering);
-                let Some(secure) = Box::pin(accept_peer_tls(&service, plain)).await else {
-                    return ConnectionOutcome::Gone;
-                };
-                state.step(Stage::Idle);
-                signals.set_received(false);
-                io = secure;
-                continue;
-            }
-        };
-        // `sendfile` has its own time limit.
-        state.step(Stage::Answering);
-        let longest = service.app.config.response_max_duration;
-        let sent = tokio::time::timeout(longest, sendfile::send(&mut socket, page)).await;
-        state.step(Stage::Idle);
-        match sent {
-            Ok(Ok(())) => {}
-            Ok(Err(error)) => {
-                tracing::debug!(%error, "a response was cut off");
-                return ConnectionOutcome::Done(Plain(socket));
-            }
-            Err(_elapsed) => return ConnectionOutcome::Cut(Plain(socket)),
-        }
-        socket.unread(early);
-        signals.reset();
-        io = Plain(socket);
-    }
-}
-
-/// Begins TLS with a standby. No standby asks for that on a connection that has TLS.
-async fn accept_peer_tls(service: &Service, io: Io) -> Option<Io> {
-    let Plain(socket) = io else { return None };
-    let handshake = service.peer_acceptor()?.accept(socket);
-    let tls = tokio::time::timeout(service.app.config.header_timeout, handshake).await.ok()?;
-    let tls = tls.inspect_err(|error| tracing::debug!(%error, "a TLS handshake failed")).ok()?;
-    // Unlike its request, the handshake shows that responses reach the standby.
-    service.app.telemetry.worker().from_standbys.add(1);
-    Some(Secure(Box::new(tls)))
-}
-
-/// Serves HTTP/1.1 requests with hyper until a response continues without it, or the connection
-/// ends.
-async fn requests(
-    service: &Arc<Service>,
-    state: &Arc<ConnectionState>,
-    io: Io,
-    signals: &Arc<ConnectionSignals>,
-    peer: Option<Peer>,
-    permit: &ConnectionPermit,
-    is_of_standby: &AtomicBool,
-) -> Http1Outcome {
-    let (rest, upgrade) = (Mutex::new(None), Mutex::new(None));
-    // A file in an object store could block the worker in `sendfile`.
-    let may_sendfile = matches!(io, Plain(_)) && service.app.config.store.durable_in.is_none();
-    let respond = service_fn(|mut request: Request<Incoming>| {
-        if let Some(peer) = peer.filter(|_| service.app.access.needs_client_address()) {
-            peer.mark(&mut request);
-        }
-        let is_closing = service.app.shutdown.is_closing();
-        if may_sendfile && goes_on(&request) && !is_closing {
-            allow_sendfile(&mut request);
-        }
-        // The real request follows a preflight or the ping of a standby, on the same connection.
-        let stays_open = is_closing && request.method() == Method::OPTIONS;
-        let is_check = is_owner_check(&request);
-        if is_check {
-            is_of_standby.store(true, Ordering::Relaxed);
-        }
-        let is_live = is_live_read(request.method(), request.uri());
-        let in_chunks = !is_live || takes_chunks(&request);
-        if is_live {
-            request.extensions_mut().insert(Arc::clone(signals));
-        }
-        permit.share().attach(request.extensions_mut());
-        let (head, body) = request.into_parts();
-        signals.set_tenant(service.app.access.reader_of(&head));
-        let handler = handle(Arc::clone(service), permit.clone(), head, body.into(), peer);
-        let (rest, upgrade) = (&rest, &upgrade);
-        state.step(Stage::Answering);
-        signals.set_waiting(is_live);
-        handler.map(move |mut reply| {
-            signals.set_waiting(false);
-            signals.set_received(false);
-            state.step(Stage::Sending);
-            if is_check && !matches!(Upgrade::of(reply.headers()), Some(Upgrade::Tls)) {
-                service.app.telemetry.worker().from_standbys.add(1);
-            }
-            if let Some(handed) = detach_body(&mut reply, signals, in_chunks) {
-                *rest.lock() = Some((handed, in_chunks));
-            } else if reply.status() == StatusCode::SWITCHING_PROTOCOLS {
-                *upgrade.lock() = Upgrade::of(reply.headers());
-            } else if service.app.shutdown.is_closing() && !stays_open {
-                reply.headers_mut().insert(header::CONNECTION, CLOSE);
-            }
-            Ok::<_, Infallible>(reply.map(|body| TrackedBody::new(body, state)))
-        })
-    });
-    let mut connection = builder(&service.app.config).serve_connection(TokioIo::new(io), respond);
-    let (mut shutting_down, mut is_drained) = (false, false);
-    // This future stays in the task of its connection.
-    let waker = poll_fn(|cx| Poll::Ready(connection_waker(cx.waker()))).await;
-    poll_fn(|_| {
-        let cx = &mut Context::from_waker(&waker);
-        if state.is_overdue() {
-            return Poll::Ready(());
-        }
-        let mut polled = connection.poll_without_shutdown(cx);
-        if state.is_shutting_down() && !shutting_down && polled.is_pending() && !signals.is_done() {
-            // Not earlier: a request that has arrived already is answered.
-            shutting_down = true;
-            Pin::new(&mut connection).graceful_shutdown();
-            polled = connection.poll_without_shutdown(cx);
-        }
-        match polled {
-            Poll::Pending if !signals.is_done() => {
-                if !signals.is_behind() {
-                    state.flushed();
-                }
-                if signals.has_received() {
-                    state.head_begun();
-                }
-                return Poll::Pending;
-            }
-            Poll::Ready(Err(error)) => tracing::debug!(%error, "a connection failed"),
-            Poll::Ready(Ok(())) => {
-                is_drained = service.app.shutdown.is_draining() && !signals.is_done();
-            }
-            Poll::Pending => {}
-        }
-        Poll::Ready(())
-    })
-    .await;
-    let too_old = state.is_overdue() && !state.is_idle();
-    let http1::Parts { io, read_buf, .. } = connection.into_parts();
-    let rest = rest.into_inner().filter(|_| signals.is_done());
-    if let Some(upgrade) = upgrade.into_inner().filter(|_| !too_old) {
-        return Http1Outcome::Upgraded(io.into_inner(), upgrade);
-    }
-    Http1Outcome::Ended(match (rest, io.into_inner()) {
-        (_, io) if too_old => ConnectionOutcome::Cut(io),
-        (Some((DetachedBody::Live(pieces), in_chunks)), io) => {
-            ConnectionOutcome::Live(DetachedResponse { io, pieces, in_chunks })
-        }
-        (Some((DetachedBody::Sendfile(page), _)), Plain(socket)) => {
-            return Http1Outcome::Sendfile(socket, page, read_buf);
-        }
-        (_, mut io)
-            if is_drained && is_of_standby.load(Ordering::Relaxed) && state.has_answered() =>
-        {
-            drop(tokio::time::timeout(SHUTDOWN, io.write_all(&closing_response())).await);
-            ConnectionOutcome::Done(io)
-        }
-        (_, io) => ConnectionOutcome::Done(io),
-    })
-}
-
-/// Takes the body from a response that continues without hyper, and adapts its head.
-fn detach_body(
-    reply: &mut Reply,
-    signals: &Arc<ConnectionSignals>,
-    in_chunks: bool,
-) -> Option<DetachedBody> {
-    let rest = reply.body_mut().detach(signals)?;
-    match rest {
-        // The connection cannot be reused after a live response.
-        DetachedBody::Live(_) => {
-            reply.headers_mut().insert(header::CONNECTION, CLOSE);
-            if !in_chunks {
-                // HTTP/1.0 has no chunked encoding.
-                *reply.version_mut() = Version::HTTP_10;
-            }
-        }
-        DetachedBody::Sendfile(_) => signals.begin_long(),
-    }
-    Some(rest)
-}
-
-/// Whether the connection can be reused after this request: it has no body, and no `Connection`
-/// option but `keep-alive`.
-fn goes_on(request: &Request<Incoming>) -> bool {
-    request.method() == Method::GET
-        && request.version() == Version::HTTP_11
-        && request.body().is_end_stream()
-        && connection_options(request).all(|option| option.eq_ignore_ascii_case(b"keep-alive"))
-}
-
-/// Whether events may use chunked encoding. Not if the client sends `Connection: close`: PHP
-/// delivers a chunked response only in units of 8 KiB.
-fn takes_chunks(request: &Request<Incoming>) -> bool {
-    let has_close = connection_options(request).any(|it| it.eq_ignore_ascii_case(b"close"));
-    request.version() == Version::HTTP_11 && !has_close
-}
-
-/// The options of the `Connection` headers.
-fn connection_options(request: &Request<Incoming>) -> impl Iterator<Item = &[u8]> {
-    header_elements(request.headers(), header::CONNECTION)
-}
-
-fn builder(config: &Config) -> http1::Builder {
-    let mut builder = http1::Builder::new();
-    // `pipeline_flush` stays off. It holds responses back while unread input is left, so a single
-    // byte after a request would let an endless response pile up in memory.
-    builder
-        // Detecting a closed client while its response is made costs a buffer for each request.
-        // `TimeoutSocket` does it only where it matters.
-        .half_close(true)
-        // A timer for each head costs more than the periodic check of all connections.
-        .header_read_timeout(None)
-        .max_header_size(config.header_bytes_max)
-        .max_buf_size(config.header_bytes_max.max(BUFFER_BYTES_MIN));
-    builder
 }
 
 /// Closes a connection gracefully, so that a response sent before the whole request was read

@@ -8,6 +8,7 @@
 
 use std::future::poll_fn;
 use std::io;
+use std::mem::take;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -20,6 +21,9 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::http::Body;
+
+/// A connection that is idle for this long frees its buffers.
+const LONG_IDLE: Duration = Duration::from_secs(2);
 
 /// The stage of a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -44,6 +48,8 @@ pub(super) struct ConnectionState {
     steps: AtomicU64,
     shutting_down: AtomicBool,
     overdue: AtomicBool,
+    /// Set once after [`LONG_IDLE`].
+    long_idle: AtomicBool,
 }
 
 impl ConnectionState {
@@ -63,6 +69,13 @@ impl ConnectionState {
     /// Whether the connection should close after the current response.
     pub(super) fn is_shutting_down(&self) -> bool {
         self.shutting_down.load(Ordering::Relaxed)
+    }
+
+    /// Whether the connection has been idle for long. True only once until the next request.
+    pub(super) fn take_long_idle(&self) -> bool {
+        self.long_idle.load(Ordering::Relaxed)
+            && self.long_idle.swap(false, Ordering::Relaxed)
+            && self.is_at(Stage::Idle)
     }
 
     /// Whether no request is being answered.
@@ -125,6 +138,8 @@ struct Observation {
     state: Arc<ConnectionState>,
     steps: u64,
     since: Instant,
+    /// Whether it has served a request since its buffers were freed.
+    has_buffers: bool,
 }
 
 impl ConnectionTable {
@@ -138,8 +153,10 @@ impl ConnectionTable {
             steps: AtomicU64::new(0),
             shutting_down: AtomicBool::new(seen.shutting_down),
             overdue: AtomicBool::new(false),
+            long_idle: AtomicBool::new(false),
         });
-        seen.table.push(Observation { state: Arc::clone(&state), steps: 0, since: Instant::now() });
+        let (steps, since, has_buffers) = (0, Instant::now(), false);
+        seen.table.push(Observation { state: Arc::clone(&state), steps, since, has_buffers });
         state
     }
 
@@ -156,7 +173,7 @@ impl ConnectionTable {
     /// response.
     pub(super) fn check_timeouts(&self, timeouts: ConnectionTimeouts) {
         let now = Instant::now();
-        self.0.lock().table.retain_mut(|Observation { state, steps, since }| {
+        self.0.lock().table.retain_mut(|Observation { state, steps, since, has_buffers }| {
             let at = state.steps.load(Ordering::Relaxed);
             let longest = match at & ConnectionState::STAGE {
                 stage if stage == Stage::Idle as u64 => timeouts.idle,
@@ -164,10 +181,13 @@ impl ConnectionTable {
                 stage if stage == Stage::Answering as u64 => Duration::MAX,
                 _ => timeouts.sending,
             };
+            let unchanged = now.saturating_duration_since(*since);
             if at != *steps {
-                (*steps, *since) = (at, now);
-            } else if now.saturating_duration_since(*since) >= longest {
+                (*steps, *since, *has_buffers) = (at, now, true);
+            } else if unchanged >= longest {
                 state.set(&state.overdue);
+            } else if unchanged >= LONG_IDLE && state.is_at(Stage::Idle) && take(has_buffers) {
+                state.set(&state.long_idle);
             }
             Arc::strong_count(state) > 1
         });

@@ -1,11 +1,16 @@
 //! The byte stream of a connection: its socket, with or without TLS.
 
+use std::time::Duration;
+
 use tokio::net::TcpStream;
 use tokio_rustls::server::TlsStream;
 use tokio_util::either::Either;
 pub(super) use tokio_util::either::Either::{Left as Plain, Right as Secure};
 
 use super::timeout_socket::TimeoutSocket;
+
+/// How long the last bytes of a response may take to reach the socket buffer.
+pub(super) const SHUTDOWN: Duration = Duration::from_secs(2);
 
 /// The socket, with or without TLS. It is one type, so that the HTTP code is compiled only once.
 /// TLS is boxed, since it takes hundreds of bytes that an unencrypted connection does not need.

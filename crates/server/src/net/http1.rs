@@ -1,0 +1,352 @@
+//! Serves the requests of an HTTP/1.1 connection. hyper has the connection until a response
+//! continues without it, or until the connection is idle: hyper's buffers never shrink.
+
+use std::convert::Infallible;
+use std::future::poll_fn;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::task::{Context, Poll};
+
+use bytes::Bytes;
+use futures_util::FutureExt as _;
+use http::{Method, Response, StatusCode, Version, header};
+use http_body::Body as _;
+use hyper::Request;
+use hyper::body::Incoming;
+use hyper::server::conn::http1;
+use hyper::service::service_fn;
+use hyper_util::rt::TokioIo;
+use parking_lot::Mutex;
+use tokio::io::AsyncWriteExt as _;
+
+use super::accept::ConnectionPermit;
+use super::connections::{ConnectionState, Stage, TrackedBody};
+use super::detached::DetachedResponse;
+use super::handler::handle;
+use super::io::{Io, Plain, SHUTDOWN, Secure};
+use super::sendfile;
+use super::timeout_socket::TimeoutSocket;
+use crate::config::Config;
+use crate::http::{
+    CLOSE, ConnectionSignals, DetachedBody, Peer, Reply, SendfileBody, Service, Upgrade,
+    allow_sendfile, closing_response, connection_waker, header_elements, is_live_read,
+    is_owner_check,
+};
+
+/// The smallest buffer limit that hyper accepts, in bytes.
+const BUFFER_BYTES_MIN: usize = 8 * 1024;
+
+/// How the HTTP part of a connection ended.
+pub(super) enum ConnectionOutcome {
+    /// Close gracefully. The client may still send the body of a request that is answered already.
+    Done(Io),
+    /// Close gracefully, and read at most [`UNREAD_BYTES_MAX`] of further input.
+    Over(Io),
+    /// Reset: close at once and discard unsent data.
+    Cut(Io),
+    /// The head of a long response is sent. Its body continues without hyper.
+    Live(DetachedResponse),
+    /// The connection is closed already.
+    Gone,
+}
+
+/// How hyper finished its work on a connection.
+enum Http1Outcome {
+    /// No further HTTP/1.1 request follows.
+    Ended(ConnectionOutcome),
+    /// The head of a response is sent, and its body comes from files (`sendfile`). Further requests
+    /// may follow; the bytes already read of them are returned.
+    Sendfile(TimeoutSocket, Box<SendfileBody>, Bytes),
+    /// The connection waits for a request, and hyper's buffers are freed.
+    Idle(Io),
+    /// A standby has upgraded the connection.
+    Upgraded(Io, Upgrade),
+}
+
+/// Why hyper has stopped.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Stop {
+    /// The connection has ended or timed out, or a response continues without hyper.
+    Ended,
+    /// The server drains, and each request is answered.
+    Drained,
+    /// The connection has waited for a request for some time.
+    Idle,
+}
+
+/// What a response leaves to do after hyper has sent its head.
+enum Continuation {
+    Body { body: DetachedBody, in_chunks: bool },
+    Upgrade(Upgrade),
+}
+
+/// A connection, without its socket.
+pub(super) struct Http1 {
+    pub(super) service: Arc<Service>,
+    pub(super) state: Arc<ConnectionState>,
+    pub(super) signals: Arc<ConnectionSignals>,
+    pub(super) peer: Option<Peer>,
+    pub(super) permit: ConnectionPermit,
+    pub(super) is_of_standby: AtomicBool,
+}
+
+impl Http1 {
+    /// Serves requests until the connection ends or a live response continues without hyper.
+    pub(super) async fn serve(&self, mut io: Io) -> ConnectionOutcome {
+        let Self { service, state, signals, .. } = self;
+        loop {
+            io = match Box::pin(self.serve_with_hyper(io)).await {
+                Http1Outcome::Ended(ended) => return ended,
+                Http1Outcome::Idle(io) => io,
+                Http1Outcome::Sendfile(mut socket, page, early) => {
+                    // `sendfile` has its own time limit.
+                    state.step(Stage::Answering);
+                    let longest = service.app.config.response_max_duration;
+                    match tokio::time::timeout(longest, sendfile::send(&mut socket, page)).await {
+                        Ok(Ok(())) => state.step(Stage::Idle),
+                        Ok(Err(error)) => {
+                            tracing::debug!(%error, "a response was cut off");
+                            return ConnectionOutcome::Done(Plain(socket));
+                        }
+                        Err(_elapsed) => return ConnectionOutcome::Cut(Plain(socket)),
+                    }
+                    socket.unread(early);
+                    signals.reset();
+                    Plain(socket)
+                }
+                Http1Outcome::Upgraded(mut io, Upgrade::Uplink(protocol)) => {
+                    // An uplink has its own time limits.
+                    state.step(Stage::Answering);
+                    Box::pin(service.serve_uplink(&mut io, protocol)).await;
+                    return ConnectionOutcome::Over(io);
+                }
+                Http1Outcome::Upgraded(plain, Upgrade::Tls) => {
+                    // The handshake has its own time limit.
+                    state.step(Stage::Answering);
+                    let Some(secure) = Box::pin(accept_peer_tls(service, plain)).await else {
+                        return ConnectionOutcome::Gone;
+                    };
+                    state.step(Stage::Idle);
+                    signals.set_received(false);
+                    secure
+                }
+            };
+        }
+    }
+
+    async fn serve_with_hyper(&self, io: Io) -> Http1Outcome {
+        let (config, continuation) = (&self.service.app.config, Mutex::new(None));
+        // A file in an object store could block the worker in `sendfile`.
+        let may_sendfile = matches!(io, Plain(_)) && config.store.durable_in.is_none();
+        let respond = service_fn(|request| self.respond(request, may_sendfile, &continuation));
+        let mut connection = builder(config).serve_connection(TokioIo::new(io), respond);
+        let stop = self
+            .drive(|cx, ends_keep_alive| {
+                if ends_keep_alive {
+                    Pin::new(&mut connection).graceful_shutdown();
+                }
+                connection.poll_without_shutdown(cx)
+            })
+            .await;
+        let http1::Parts { io, read_buf, .. } = connection.into_parts();
+        let (Self { state, signals, .. }, io) = (self, io.into_inner());
+        Http1Outcome::Ended(match (continuation.into_inner(), io) {
+            (_, io) if state.is_overdue() && !state.is_idle() => ConnectionOutcome::Cut(io),
+            (Some(Continuation::Upgrade(to)), io) => return Http1Outcome::Upgraded(io, to),
+            (Some(Continuation::Body { body, in_chunks }), io) if signals.is_done() => {
+                match (body, io) {
+                    (DetachedBody::Live(pieces), io) => {
+                        ConnectionOutcome::Live(DetachedResponse { io, pieces, in_chunks })
+                    }
+                    (DetachedBody::Sendfile(page), Plain(socket)) => {
+                        return Http1Outcome::Sendfile(socket, page, read_buf);
+                    }
+                    (DetachedBody::Sendfile(_), io) => ConnectionOutcome::Done(io),
+                }
+            }
+            (None, io) if stop == Stop::Idle && read_buf.is_empty() => {
+                return Http1Outcome::Idle(io);
+            }
+            (None, Plain(mut socket)) if stop == Stop::Idle => {
+                socket.unread(read_buf);
+                return Http1Outcome::Idle(Plain(socket));
+            }
+            (_, mut io)
+                if stop == Stop::Drained
+                    && self.is_of_standby.load(Ordering::Relaxed)
+                    && state.has_answered() =>
+            {
+                drop(tokio::time::timeout(SHUTDOWN, io.write_all(&closing_response())).await);
+                ConnectionOutcome::Done(io)
+            }
+            (_, io) => ConnectionOutcome::Done(io),
+        })
+    }
+
+    /// Polls hyper until it has to stop. If `poll` gets true, hyper serves no further request.
+    async fn drive(
+        &self,
+        mut poll: impl FnMut(&mut Context<'_>, bool) -> Poll<hyper::Result<()>>,
+    ) -> Stop {
+        let Self { service, state, signals, .. } = self;
+        let mut is_last = false;
+        // This future stays in the task of its connection.
+        let waker = poll_fn(|cx| Poll::Ready(connection_waker(cx.waker()))).await;
+        poll_fn(|_| {
+            let cx = &mut Context::from_waker(&waker);
+            if state.is_overdue() {
+                return Poll::Ready(Stop::Ended);
+            }
+            // First, so that a request that has arrived already is answered.
+            let mut polled = poll(cx, false);
+            let is_idle = || state.take_long_idle() && !signals.has_received();
+            if polled.is_pending() && !is_last && !signals.is_done() {
+                if state.is_shutting_down() {
+                    (is_last, polled) = (true, poll(cx, true));
+                } else if is_idle() {
+                    // hyper ends at once, and without input, only between two requests.
+                    (is_last, polled) = (true, poll(cx, true));
+                    if matches!(polled, Poll::Ready(Ok(()))) && !signals.has_received() {
+                        return Poll::Ready(Stop::Idle);
+                    }
+                }
+            }
+            match polled {
+                Poll::Pending if !signals.is_done() => {
+                    if !signals.is_behind() {
+                        state.flushed();
+                    }
+                    if signals.has_received() {
+                        state.head_begun();
+                    }
+                    return Poll::Pending;
+                }
+                Poll::Ready(Ok(())) if service.app.shutdown.is_draining() && !signals.is_done() => {
+                    return Poll::Ready(Stop::Drained);
+                }
+                Poll::Ready(Err(error)) => tracing::debug!(%error, "a connection failed"),
+                Poll::Ready(Ok(())) | Poll::Pending => {}
+            }
+            Poll::Ready(Stop::Ended)
+        })
+        .await
+    }
+
+    fn respond<'a>(
+        &'a self,
+        mut request: Request<Incoming>,
+        may_sendfile: bool,
+        continuation: &'a Mutex<Option<Continuation>>,
+    ) -> impl Future<Output = Result<Response<TrackedBody>, Infallible>> + Unpin + 'a {
+        let Self { service, state, signals, peer, permit, .. } = self;
+        if let Some(peer) = peer.filter(|_| service.app.access.needs_client_address()) {
+            peer.mark(&mut request);
+        }
+        let is_closing = service.app.shutdown.is_closing();
+        if may_sendfile && goes_on(&request) && !is_closing {
+            allow_sendfile(&mut request);
+        }
+        // The real request follows a preflight or the ping of a standby, on the same connection.
+        let stays_open = is_closing && request.method() == Method::OPTIONS;
+        let is_check = is_owner_check(&request);
+        if is_check {
+            self.is_of_standby.store(true, Ordering::Relaxed);
+        }
+        let is_live = is_live_read(request.method(), request.uri());
+        let in_chunks = !is_live || takes_chunks(&request);
+        if is_live {
+            request.extensions_mut().insert(Arc::clone(signals));
+        }
+        permit.share().attach(request.extensions_mut());
+        let (head, body) = request.into_parts();
+        signals.set_tenant(service.app.access.reader_of(&head));
+        let handler = handle(Arc::clone(service), permit.clone(), head, body.into(), *peer);
+        state.step(Stage::Answering);
+        signals.set_waiting(is_live);
+        handler.map(move |mut reply| {
+            signals.set_waiting(false);
+            signals.set_received(false);
+            state.step(Stage::Sending);
+            if is_check && !matches!(Upgrade::of(reply.headers()), Some(Upgrade::Tls)) {
+                service.app.telemetry.worker().from_standbys.add(1);
+            }
+            if let Some(body) = detach_body(&mut reply, signals, in_chunks) {
+                *continuation.lock() = Some(Continuation::Body { body, in_chunks });
+            } else if reply.status() == StatusCode::SWITCHING_PROTOCOLS {
+                *continuation.lock() = Upgrade::of(reply.headers()).map(Continuation::Upgrade);
+            } else if service.app.shutdown.is_closing() && !stays_open {
+                reply.headers_mut().insert(header::CONNECTION, CLOSE);
+            }
+            Ok(reply.map(|body| TrackedBody::new(body, state)))
+        })
+    }
+}
+
+/// Begins TLS with a standby. No standby asks for that on a connection that has TLS.
+async fn accept_peer_tls(service: &Service, io: Io) -> Option<Io> {
+    let Plain(socket) = io else { return None };
+    let handshake = service.peer_acceptor()?.accept(socket);
+    let tls = tokio::time::timeout(service.app.config.header_timeout, handshake).await.ok()?;
+    let tls = tls.inspect_err(|error| tracing::debug!(%error, "a TLS handshake failed")).ok()?;
+    // Unlike its request, the handshake shows that responses reach the standby.
+    service.app.telemetry.worker().from_standbys.add(1);
+    Some(Secure(Box::new(tls)))
+}
+
+/// Takes the body from a response that continues without hyper, and adapts its head.
+fn detach_body(
+    reply: &mut Reply,
+    signals: &Arc<ConnectionSignals>,
+    in_chunks: bool,
+) -> Option<DetachedBody> {
+    let rest = reply.body_mut().detach(signals)?;
+    match rest {
+        // The connection cannot be reused after a live response.
+        DetachedBody::Live(_) => {
+            reply.headers_mut().insert(header::CONNECTION, CLOSE);
+            if !in_chunks {
+                // HTTP/1.0 has no chunked encoding.
+                *reply.version_mut() = Version::HTTP_10;
+            }
+        }
+        DetachedBody::Sendfile(_) => signals.begin_long(),
+    }
+    Some(rest)
+}
+
+/// Whether the connection can be reused after this request: it has no body, and no `Connection`
+/// option but `keep-alive`.
+fn goes_on(request: &Request<Incoming>) -> bool {
+    request.method() == Method::GET
+        && request.version() == Version::HTTP_11
+        && request.body().is_end_stream()
+        && connection_options(request).all(|option| option.eq_ignore_ascii_case(b"keep-alive"))
+}
+
+/// Whether events may use chunked encoding. Not if the client sends `Connection: close`: PHP
+/// delivers a chunked response only in units of 8 KiB.
+fn takes_chunks(request: &Request<Incoming>) -> bool {
+    let has_close = connection_options(request).any(|it| it.eq_ignore_ascii_case(b"close"));
+    request.version() == Version::HTTP_11 && !has_close
+}
+
+/// The options of the `Connection` headers.
+fn connection_options(request: &Request<Incoming>) -> impl Iterator<Item = &[u8]> {
+    header_elements(request.headers(), header::CONNECTION)
+}
+
+fn builder(config: &Config) -> http1::Builder {
+    let mut builder = http1::Builder::new();
+    // `pipeline_flush` stays off. It holds responses back while unread input is left, so a single
+    // byte after a request would let an endless response pile up in memory.
+    builder
+        // Detecting a closed client while its response is made costs a buffer for each request.
+        // `TimeoutSocket` does it only where it matters.
+        .half_close(true)
+        // A timer for each head costs more than the periodic check of all connections.
+        .header_read_timeout(None)
+        .max_header_size(config.header_bytes_max)
+        .max_buf_size(config.header_bytes_max.max(BUFFER_BYTES_MIN));
+    builder
+}
