@@ -138,7 +138,7 @@ async fn start_readers(
             loop {
                 let begun = Instant::now();
                 // Bytes count as they arrive, so that an interrupted read is reported, too.
-                let count = |bytes| tally.borrow_mut().bytes += bytes;
+                let count = |piece: &[u8]| tally.borrow_mut().bytes += piece.len() as u64;
                 let read = read_whole(&target, &path, &mut connection, count).await;
                 let mut tally = tally.borrow_mut();
                 match read {

@@ -26,6 +26,7 @@ mod idle;
 mod latency;
 mod load;
 mod meter;
+mod newcomer;
 mod open_loop;
 mod pages;
 mod platform;
@@ -77,6 +78,7 @@ enum Work {
     Replay(replay::Args),
     Create(create::Args),
     Bootstrap(bootstrap::Args),
+    Newcomer(newcomer::Args),
     Idle(idle::Args),
     Snapshots(snapshots::Args),
 }
@@ -159,6 +161,7 @@ impl Work {
             Self::Replay(args) => &args.common,
             Self::Create(args) => &args.common,
             Self::Bootstrap(args) => &args.common,
+            Self::Newcomer(args) => &args.common,
             Self::Idle(args) => &args.common,
             Self::Snapshots(args) => &args.common,
         }
@@ -185,6 +188,7 @@ impl Work {
             Self::Replay(args) => replay::run(args, &session).await,
             Self::Create(args) => create::run(args, &session).await,
             Self::Bootstrap(args) => bootstrap::run(args, &session).await,
+            Self::Newcomer(args) => newcomer::run(args, &session).await,
             Self::Idle(args) => idle::run(args, &session).await,
             Self::Snapshots(args) => snapshots::run(args, &session).await,
         };

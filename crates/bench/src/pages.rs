@@ -5,13 +5,12 @@ use std::io;
 use crate::connection::Connection;
 use crate::target::Target;
 
-/// Reads `stream`. `on_bytes` gets the length of each piece. Returns the total length of all
-/// bodies.
+/// Reads `stream`. `on_piece` gets each piece of the bodies. Returns their total length.
 pub(crate) async fn read_whole(
     target: &Target,
     stream: &str,
     connection: &mut Connection,
-    mut on_bytes: impl FnMut(u64),
+    mut on_piece: impl FnMut(&[u8]),
 ) -> io::Result<u64> {
     let mut bytes = 0;
     let mut offset = "-1".to_owned();
@@ -19,7 +18,7 @@ pub(crate) async fn read_whole(
         connection.send(&target.request("GET", &format!("{stream}?offset={offset}"))).await?;
         let count = |piece: &[u8]| {
             bytes += piece.len() as u64;
-            on_bytes(piece.len() as u64);
+            on_piece(piece);
         };
         let head = connection.answer_to(count).await?;
         if !head.is_success() {

@@ -195,6 +195,24 @@ fn catch_up_and_replay_report_throughput_and_delete_their_streams() {
 }
 
 #[test]
+fn a_newcomer_gets_the_text_of_a_trace_by_replay_and_by_bootstrap() {
+    let directory = Directory::new();
+    let server = Server::start(&directory, &["--read-page-size", "1KiB"]);
+    let mut edits = vec![serde_json::json!({"patches": [[0, 0, "ab"], [1, 1, "\r\n"]]}); 100];
+    edits.push(serde_json::json!({"patches": [[0, 3, "end"]]}));
+    let text = format!("end{}", "a\r\n".repeat(99));
+    let trace = directory.path().join("trace.json");
+    std::fs::write(&trace, serde_json::json!({"endContent": text, "txns": edits}).to_string())
+        .unwrap();
+    let bytes = |flags| {
+        let work = format!("newcomer --clients 2 --trace {} {flags}", trace.display());
+        bench(&server, &work)["bytes_per_client"].as_u64().unwrap()
+    };
+    assert!(bytes("--snapshot-before 3") < bytes("") / 2);
+    assert!(bytes("--snapshot-before 500") > bytes(""));
+}
+
+#[test]
 fn create_stops_at_the_stream_count() {
     let directory = Directory::new();
     let server = Server::start(&directory, &[]);

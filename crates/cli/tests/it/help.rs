@@ -81,6 +81,7 @@ const VERBS: &[&[&str]] = &[
     &["bench", "fan-out"],
     &["bench", "catch-up"],
     &["bench", "replay"],
+    &["bench", "newcomer"],
     &["bench", "create"],
     &["bench", "bootstrap"],
     &["bench", "idle"],
