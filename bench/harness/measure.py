@@ -1,21 +1,23 @@
 """One measurement after the other, interleaved, and every result as a line of JSON."""
 
 import functools
+import gzip
 import json
 import os
 import subprocess
 
 from .quiet import Moment, say, wait_until_quiet
 from .restarts import filled_and_restarted
-from .servers import BUCKET, NotThere, client_flags, home, serving
+from .servers import BUCKET, ROOT, NotThere, client_flags, home, serving
+from .works import TRACE
 
 #: Beyond the measured seconds: creating streams, filling them, waiting for what is late.
 OVERHEAD_SECONDS_MAX = 240
 
 
-def arguments_of(work, options):
-    """What follows `headwater bench`."""
-    arguments = [str(argument) for argument in work.arguments]
+def arguments_of(work, name, options):
+    """What follows `headwater bench` for the server `name`."""
+    arguments = work.arguments_of.get(name, work.arguments).split()
     if work.takes_seconds:
         arguments += ["--seconds", f"{options.seconds:g}"]
     if work.takes_warm_up:
@@ -42,9 +44,9 @@ def measure(installation, work, name, options, folder):
     def ask(process, url, *flags):
         url += f"/{BUCKET}" if work.in_bucket and name != "redis" else ""
         # Its data directory goes with the server: nothing needs to be deleted over HTTP.
-        command = [str(installation.headwater), "bench", *arguments_of(work, options)]
+        command = [str(installation.headwater), "bench", *arguments_of(work, name, options)]
         command += ["--url", url, "--pid", str(process.pid), "--keep", "--json", *flags]
-        figures = _figures(command, options.seconds if work.takes_seconds else 0)
+        figures = _figures(command, folder, options.seconds if work.takes_seconds else 0)
         if process.poll() is not None:
             return {"error": f"the server ended with {process.returncode}"}
         return figures
@@ -58,13 +60,13 @@ def measure(installation, work, name, options, folder):
         return {"error": str(error)}
 
 
-def _figures(command, seconds):
+def _figures(command, folder, seconds):
     plain = {name: value for name, value in os.environ.items() if not name.startswith("STREAM_")}
     # Works that alternate phases measure ten times.
     limit = seconds * 12 + OVERHEAD_SECONDS_MAX
     run = functools.partial(subprocess.run, capture_output=True, text=True, check=False)
     try:
-        done = run(command, timeout=limit, env=plain)
+        done = run(command, timeout=limit, env=plain, cwd=folder)
     except subprocess.TimeoutExpired:
         return {"error": f"no result within {limit:g} s"}
     if done.returncode != 0:
@@ -77,6 +79,7 @@ def measure_all(installation, works, servers, options, folder, results):
     """Measures everything, writes each result to the file `results`, and returns them all."""
     plan = list(interleaved(works, servers, options))
     lines = []
+    (folder / TRACE).write_bytes(gzip.decompress((ROOT / f"tests/data/{TRACE}.gz").read_bytes()))
     for step, (number, work, name) in enumerate(plan, 1):
         say(f"[{step}/{len(plan)}] round {number + 1}, {work.name}, {name} … ")
         wait_until_quiet(options.wait)

@@ -33,14 +33,16 @@ class Server:
     """One server as the tables name it."""
 
     name: str
+    #: Empty if it has no rows on the page.
     what: str
 
 
 SERVERS = {
     server.name: server
     for server in [
-        Server("headwater", "this repository, built for packages (`--profile dist`)"),
-        Server("headwater-before", "the binary that `--before` names"),
+        Server("headwater", "built for packages; the last column is for `cargo build --release`"),
+        Server("headwater-release", ""),
+        Server("headwater-before", ""),
         Server("headwater-tls", "`headwater` with TLS, HTTP/2 and a JWT (ES256) in each request"),
         Server("ds-rust", f"crate `durable-streams` {DS_RUST_VERSION}, durable mode (its default)"),
         Server("node", f"npm's `@durable-streams/server` {NODE_VERSION}, with files (100 open)"),
@@ -78,6 +80,8 @@ class Installation:
             raise NotThere(f"{program} is not installed")
         if name == "ds-rust":
             self._install_ds_rust()
+        elif name == "headwater-release":
+            _run(["cargo", "build", "--release", "--locked", "--bin", "headwater"], cwd=ROOT)
         elif name == "node":
             self._install_node()
         elif name.startswith("ceiling"):
@@ -96,6 +100,8 @@ class Installation:
         match name:
             case "headwater":
                 return [self.headwater, *serve]
+            case "headwater-release":
+                return [self.target / "release" / "headwater", *serve]
             case "headwater-before":
                 return [self.before, *serve]
             case "headwater-tls":

@@ -1,52 +1,38 @@
-"""The page of results: a comparison with the rivals, and a table for each work."""
+"""The page of results: one table with speed, processor time and memory, and the method."""
 
 from statistics import median
 
 from .chart import Bar, chart
-from .measure import arguments_of
 from .servers import SERVERS
-from .works import COMPARED, CPU, WORKS
+from .works import BUILDS, CPU, WORKS
 
 UNITS = {
     "appends_per_s": "messages/s",
     "creates_per_s": "streams/s",
     "streams_per_s": "streams/s",
     "mb_per_s": "MB/s",
-    "write_mb_per_s": "write MB/s",
-    "publish_mb_per_s": "publish MB/s",
-    "p50_ms": "p50 ms",
+    "p50_ms": "median ms",
     "p99_ms": "p99 ms",
-    "p999_ms": "p99.9 ms",
-    "max_ms": "max ms",
-    "quiet_p99_ms": "p99 ms without",
-    "publishing_p99_ms": "p99 ms during",
-    "p99_ratio": "p99 during / without",
-    "server_cpu_us_per_op": "server CPU µs/op",
-    "server_cpu_us_per_mb": "server CPU µs/MB",
-    "server_rss_mb": "server MB",
-    "server_rss_with_readers_mb": "server MB",
-    "server_written_per_byte": "written/appended",
-    "server_cores_idle": "cores while idle",
+    "publishing_p99_ms": "p99 ms",
+    "server_written_per_byte": "bytes written for each appended one",
     "bytes_per_stream": "bytes/stream",
     "bytes_per_reader": "bytes/reader",
-    "descriptors": "open files",
-    "log_start_s": "s from the log",
-    "log_start_cpu_s": "CPU s from the log",
-    "checkpoint_start_s": "s from a checkpoint",
-    "checkpoint_start_cpu_s": "CPU s from a checkpoint",
-    "stop_s": "s to stop",
+    "log_start_s": "seconds from the log",
+    "checkpoint_start_s": "seconds from a checkpoint",
 }
-
-#: Of the figures that lead a work. Higher is better for the others.
-LOWER_IS_BETTER = {"p99_ms", "bytes_per_stream", CPU}
-
-#: A table has the ratio to each of these.
-RIVALS = ("ds-rust", "redis", "ceiling-fsync", "headwater-before")
-
-SERVERS_HEAD = "| server | |"
 
 #: From here on other work on the machine is told beside the figures that it may have changed.
 OTHERS_CORES_MAX = 0.3
+
+INTRODUCTION = """# Benchmarks
+
+Headwater and its rivals do the same work on one machine. The lead is the factor by which Headwater
+is ahead of the server in that row; below 1, it is behind. CPU is the server's processor time for
+each message, request or delivery, or for each MB of a long read. Under load, 67 MB of Headwater's
+memory are its cache of the newest messages, which [`--memory`](operations.md#memory) reduces.
+
+| work | server | result | lead | CPU µs | memory MB | release build |
+| --- | --- | ---: | ---: | ---: | ---: | ---: |"""
 
 
 class Results:
@@ -76,11 +62,10 @@ class Results:
         ratios = [own[number] / other[number] for number in own if other.get(number)]
         return median(ratios) if ratios else None
 
-    def errors(self, work, server):
-        """What went wrong in any round, each told once."""
+    def error(self, work, server):
+        """The first thing that went wrong in any round, if anything did."""
         runs = self._runs.get((work, server), {}).values()
-        told = [run.get("error") or run.get("first_failure") for run in runs]
-        return list(dict.fromkeys(text for text in told if text))
+        return next(filter(None, (it.get("error") or it.get("first_failure") for it in runs)), None)
 
     def _values(self, work, server, figure):
         runs = self._runs.get((work, server), {})
@@ -88,150 +73,120 @@ class Results:
         return {number: value for number, value in told.items() if isinstance(value, (int, float))}
 
 
-def page(lines, options, machine, image, earlier=None):
-    """The whole page as Markdown. `image` is the name of the file that has its chart.
+def page(lines, options, machine, image):
+    """The whole page as Markdown. `image` is the name of the file that has its chart."""
+    results = Results(lines)
+    works = [work for work in WORKS.values() if results.servers(work.name)]
+    rows = [row for work in works for row in _rows(work, results)]
+    parts = [INTRODUCTION, *rows, "", f"![The results as bars]({image})", ""]
+    parts += [*_notes(works, results), _method(options, machine), *_commands(works)]
+    return "\n".join([*parts, ""])
 
-    Works that were not measured keep what the page `earlier` says of them.
-    """
-    results, sections = Results(lines), dict(earlier.sections) if earlier else {}
+
+def page_chart(lines):
+    """The chart of the works that Headwater and another server have done, as SVG."""
+    results, groups = Results(lines), []
     for work in WORKS.values():
-        if results.servers(work.name):
-            run = _run(options, machine, earlier) if earlier else ""
-            sections[work.title] = _section(work, results, options) + run
-    method = sections.get("Method", _method(options, machine)).partition(SERVERS_HEAD)[0]
-    parts = [_comparison(_rows(results, earlier), image), method + _servers()]
-    parts += [sections[work.title] for work in WORKS.values() if work.title in sections]
-    return "\n".join(parts)
-
-
-def page_chart(lines, earlier=None):
-    """The chart of the comparison as SVG."""
-    groups = []
-    for row in _rows(Results(lines), earlier):
-        texts = {name: row[name] for name in COMPARED if row.get(name, "-") != "-"}
-        bars = [Bar(name, float(text.replace(",", "")), text) for name, text in texts.items()]
-        groups.append((f"{row['work']}: {row['figure']}", bars))
+        figure = work.figures[0]
+        values = {name: results.figure(work.name, name, figure) for name in _shown(work, results)}
+        bars = [Bar(name, value, _number(value)) for name, value in values.items() if value]
+        if len(bars) > 1:
+            groups.append((f"{work.title}: {UNITS[figure]}", bars))
     return chart(groups)
 
 
-def _rows(results, earlier):
-    """The cells by column for each work that Headwater and a rival have done."""
+def comparison(lines):
+    """The lead of both builds over `headwater-before`, in the result and in processor time."""
+    results, rows = Results(lines), [_row("work", "dist", "CPU", "release", "CPU")]
     for work in WORKS.values():
-        figures = {name: results.figure(work.name, name, work.figures[0]) for name in COMPARED}
-        figures = {name: value for name, value in figures.items() if value is not None}
-        if "headwater" in figures and len(figures) > 1:
-            numbers = figures | {"lead": _lead(work, figures, results)}
-            cells = {column: _number(value) for column, value in numbers.items()}
-            yield {"work": work.title, "figure": _unit(work), **cells}
-        elif earlier and work.title in earlier.rows and not results.servers(work.name):
-            yield earlier.rows[work.title]
+        leads = [
+            _lead(results, work, figure, "headwater-before", ours)
+            for ours in ("headwater", "headwater-release")
+            for figure in (work.figures[0], _cpu_figure(work))
+        ]
+        rows += [_row(work.name, *map(_number, leads))] if any(leads) else []
+    return "\n".join(rows)
 
 
-def _unit(work):
-    figure = work.figures[0]
-    return UNITS[figure] + (" (lower is better)" if figure in LOWER_IS_BETTER else "")
+def _shown(work, results):
+    """The servers that have a row."""
+    return [name for name in results.servers(work.name) if name not in BUILDS[1:]]
 
 
-def _comparison(rows, image):
-    columns = ("work", "figure", *COMPARED, "lead")
-    lines = ["# Benchmarks", "", _row(*columns), "| --- | --- |" + " ---: |" * (len(columns) - 2)]
-    lines += [_row(*(row.get(column, "-") for column in columns)) for row in rows]
-    legend = "The lead is the factor by which Headwater is ahead of the best rival."
-    image = f"![The figures of the table as bars]({image})"
-    return "\n".join([*lines, "", f"{legend} Below 1, it is behind.", "", image, ""])
+def _rows(work, results):
+    for number, figure in enumerate(work.figures):
+        title = UNITS[figure] if number else f"{work.title}: {UNITS[figure]}"
+        for name in _shown(work, results):
+            is_ours = name == "headwater"
+            costs = [None, None] if number else [_cpu_figure(work), "server_rss_mb"]
+            cells = [
+                results.figure(work.name, name, figure),
+                None if is_ours else _lead(results, work, figure, name),
+                *(results.figure(work.name, name, cost) for cost in costs),
+                results.figure(work.name, "headwater-release", figure) if is_ours else None,
+            ]
+            yield _row(title, name, *map(_number, cells))
+            title = ""
 
 
-def _lead(work, names, results):
-    figure, ours = work.figures[0], (work.name, "headwater")
-    pairs = [(ours, (work.name, name)) for name in names if name != "headwater"]
-    pairs = [pair[::-1] if figure in LOWER_IS_BETTER else pair for pair in pairs]
-    ratios = [results.ratio(*pair, figure) for pair in pairs]
-    return min((ratio for ratio in ratios if ratio is not None), default=None)
+def _cpu_figure(work):
+    return "server_cpu_us_per_mb" if work.name.startswith("catch-up") else CPU
+
+
+def _lead(results, work, figure, theirs, ours="headwater"):
+    pair = [(work.name, ours), (work.name, theirs)]
+    return results.ratio(*(pair if figure.endswith("_per_s") else pair[::-1]), figure)
 
 
 def _method(options, machine):
+    rounds = f"{options.rounds} round{'s' if options.rounds != 1 else ''} of {options.seconds:g} s"
+    servers = "\n".join(f"| {it.name} | {it.what} |" for it in SERVERS.values() if it.what)
     return f"""## Method
 
-This command builds or installs every server, measures all of them on the same work in turn, and
-writes this page:
+This command builds or installs every server, measures them in turn, and writes this page:
 
 ```sh
 {options.command}
 ```
 
-Client and servers share one machine, so that server CPU per operation is often the sharper figure
-than throughput. Compare figures within one page only.
-
-- Machine: {machine}
+- Machine: {machine}. Client and server share it, so compare figures within this page only.
 - Date: {options.date}, Headwater {options.revision}
-- {_rounds(options)}, the servers interleaved, each run on a fresh server and data
-  directory. Figures are medians of the rounds, ratios are medians of the ratios within a round.
-- MB are 10^6 bytes. Every acknowledged write of every server but `ceiling` is on disk.
+- {rounds}, each on a new server and data directory. Results are medians of the rounds, and leads
+  are medians of the ratios within a round.
+- Every server but `ceiling` has each write on disk before it answers.
 
-"""
-
-
-def _rounds(options):
-    return f"{options.rounds} round{'s' if options.rounds != 1 else ''} of {options.seconds:g} s"
-
-
-def _run(options, machine, earlier):
-    """How a section was measured that is newer than the rest of its page."""
-    where = "" if machine in earlier.sections.get("Method", "") else f" Machine: {machine}."
-    when = f"{options.date}, Headwater {options.revision}, {_rounds(options)}"
-    return f"\nFrom another run ({when}): `{options.command}`.{where}\n"
-
-
-def _servers():
-    servers = "\n".join(f"| {server.name} | {server.what} |" for server in SERVERS.values())
-    return f"""{SERVERS_HEAD}
+| server | |
 | --- | --- |
 {servers}
-
-Each command below needs a running server: give its URL with `--url`, and its process id with
-`--pid` for the figures of the server.
 """
 
 
-def _section(work, results, options):
-    names = results.servers(work.name)
-    rivals = [name for name in RIVALS if name in names]
-    rivals += ["headwater"] if "headwater-tls" in names else []
-    columns = ["server", *(UNITS.get(figure, figure) for figure in work.figures)]
-    columns += [f"× {name}" for name in rivals]
-    command = f"`headwater bench {' '.join(arguments_of(work, options))}`"
-    lines = [f"## {work.title}", "", command, "", _row(*columns)]
-    lines.append("| --- |" + " ---: |" * (len(columns) - 1))
-    for name in names:
-        cells = [results.figure(work.name, name, figure) for figure in work.figures]
-        for rival in rivals:
-            ours, theirs = (work.name, name), (work.name, rival)
-            cells.append(results.ratio(ours, theirs, work.figures[0]))
-        lines.append(_row(name, *map(_number, cells)))
-    return "\n".join([*lines, "", *_notes(work, names, results)])
+def _commands(works):
+    yield "## Commands\n"
+    yield "Each work is one call of `headwater bench`, with the server's `--url` and `--pid`:\n"
+    for number, work in enumerate(works, 1):
+        others = "".join(f"; for {name} `{it}`" for name, it in work.arguments_of.items())
+        yield f"{number}. `{work.arguments}`{others}"
 
 
-def _notes(work, names, results):
+def _notes(works, results):
     """What a reader of the table has to know besides."""
-    others = [results.figure(work.name, name, "others_cores") or 0 for name in names]
-    notes = []
-    if max(others) >= OTHERS_CORES_MAX:
-        busiest = f"up to {max(others):.1f} cores"
-        notes += [f"Not a quiet machine: other processes used {busiest} meanwhile.", ""]
-    failures = [
-        f"- {name}: {error}" for name in names for error in results.errors(work.name, name)
-    ]
-    return notes + (["What failed:", "", *failures, ""] if failures else [])
+    runs = [(work.name, name) for work in works for name in results.servers(work.name)]
+    notes = [f"- {run[1]} failed in {run[0]}: {why}" for run in runs if (why := results.error(*run))]
+    busiest = max((results.figure(*run, "others_cores") or 0 for run in runs), default=0)
+    if busiest >= OTHERS_CORES_MAX:
+        notes.append(f"- Not a quiet machine: other processes used up to {busiest:.1f} cores.")
+    return [*notes, ""] if notes else []
 
 
 def _row(*cells):
-    return f"| {' | '.join(map(str, cells))} |"
+    return f"| {' | '.join(cells)} |"
 
 
 def _number(value):
     """Three digits that matter, and thousands apart."""
     if value is None:
-        return "-"
+        return ""
     if value == 0 or abs(value) >= 100:
         return f"{value:,.0f}"
     return f"{value:.3g}"

@@ -9,10 +9,9 @@ from xml.etree import ElementTree
 sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
 
 from harness.credentials import plain_signature
-from harness.earlier import read_page
 from harness.measure import interleaved
 from harness.servers import SERVERS
-from harness.table import Results, page, page_chart
+from harness.table import Results, comparison, page, page_chart
 from harness.works import WORKS
 
 OPTIONS = SimpleNamespace(rounds=2, seconds=2.0, command="bench/run", date="today", revision="abc")
@@ -47,18 +46,30 @@ class ResultsTest(unittest.TestCase):
         results = Results([line(0, "create", "node", error="no", creates_per_s=None)])
         self.assertIsNone(results.figure("create", "node", "creates_per_s"))
         self.assertIsNone(results.ratio(("create", "node"), ("create", "node"), "creates_per_s"))
-        self.assertEqual(results.errors("create", "node"), ["no"])
+        self.assertEqual(results.error("create", "node"), "no")
 
 
 class PageTest(unittest.TestCase):
-    def test_the_lead_is_against_the_best_rival_in_the_direction_of_the_figure(self):
+    def test_the_lead_is_in_the_direction_of_the_figure(self):
         values = {"headwater": 40, "ds-rust": 10, "node": 20}
         text = page_of(
             *(line(0, "create", name, creates_per_s=value) for name, value in values.items()),
             *(line(0, "fan-out", name, p99_ms=value) for name, value in values.items()),
         )
-        self.assertIn("| streams/s | 40 | 10 | 20 | - | 2 |", text)
-        self.assertIn("| p99 ms (lower is better) | 40 | 10 | 20 | - | 0.25 |", text)
+        rates, latencies = text.split("p99 ms | headwater | 40 |")
+        self.assertIn("| ds-rust | 10 | 4 |", rates)
+        self.assertIn("| ds-rust | 10 | 0.25 |", latencies)
+
+    def test_a_row_has_processor_time_memory_and_the_release_build(self):
+        costs = {"server_cpu_us_per_op": 2, "server_rss_mb": 97}
+        lines = [
+            line(0, "create", "headwater", creates_per_s=40, **costs),
+            line(0, "create", "headwater-release", creates_per_s=30),
+            line(0, "create", "headwater-before", creates_per_s=20, server_cpu_us_per_op=1),
+        ]
+        self.assertIn("| headwater | 40 |  | 2 | 97 | 30 |", page_of(*lines))
+        self.assertNotIn("headwater-before", page_of(*lines))
+        self.assertIn("| create | 2 | 0.5 | 1.5 |  |", comparison(lines))
 
     def test_the_chart_has_proportional_bars_for_works_with_a_rival(self):
         image = page_chart(
@@ -73,42 +84,12 @@ class PageTest(unittest.TestCase):
 
     def test_failures_and_other_work_on_the_machine_are_told(self):
         told = page_of(line(0, "create", "node", error="it fell over", others_cores=1.5))
-        self.assertIn("- node: it fell over", told)
+        self.assertIn("- node failed in create: it fell over", told)
         self.assertIn("other processes used up to 1.5 cores", told)
 
-    def test_every_section_has_the_command_that_repeats_it(self):
+    def test_every_work_has_the_command_that_repeats_it(self):
         told = page_of(line(0, "create", "headwater", creates_per_s=1))
-        self.assertIn("`headwater bench create --connections 64 --streams 100000 ", told)
-
-
-class UpdateTest(unittest.TestCase):
-    FIRST = (
-        line(0, "create", "headwater", creates_per_s=3000),
-        line(0, "create", "node", creates_per_s=1000),
-        line(0, "append-many", "headwater", server_cpu_us_per_op=8),
-        line(0, "append-many", "redis", server_cpu_us_per_op=4),
-    )
-    LATER = (
-        line(0, "append-many", "headwater", server_cpu_us_per_op=2),
-        line(0, "append-many", "redis", server_cpu_us_per_op=4),
-    )
-
-    def test_an_update_without_results_changes_nothing(self):
-        first = page_of(*self.FIRST)
-        self.assertEqual(page([], OPTIONS, "another", "chart.svg", read_page(first)), first)
-
-    def test_an_update_replaces_its_works_and_says_how_they_were_measured(self):
-        earlier = read_page(page_of(*self.FIRST))
-        options = SimpleNamespace(**vars(OPTIONS) | {"revision": "def"})
-        updated = read_page(page(self.LATER, options, "another", "chart.svg", earlier))
-        merged = self.FIRST[:2] + self.LATER
-        self.assertEqual(updated.rows, read_page(page_of(*merged)).rows)
-        self.assertEqual(page_chart(self.LATER, earlier), page_chart(merged))
-        for title in ("Method", WORKS["create"].title):
-            self.assertEqual(updated.sections[title], earlier.sections[title])
-        title = WORKS["append-many"].title
-        self.assertEqual(updated.rows[title]["lead"], "2")
-        self.assertRegex(updated.sections[title], r"Headwater def.* Machine: another")
+        self.assertIn("1. `create --connections 64 --streams 100000`", told)
 
 
 class CredentialsTest(unittest.TestCase):
