@@ -136,11 +136,17 @@ impl Checkpoints {
 
     /// Starts a checkpoint if none is in progress, and takes all missing images.
     pub fn begin(&self) -> Result<(), Error> {
-        if self.pending.lock().is_none() {
-            self.start()?;
-        }
+        self.start_unless_pending()?;
         while self.take_images()? {}
         Ok(())
+    }
+
+    /// Returns whether it has started a checkpoint.
+    pub(super) fn start_unless_pending(&self) -> Result<bool, Error> {
+        if self.pending.lock().is_some() {
+            return Ok(false);
+        }
+        self.start().map(|()| true)
     }
 
     fn start(&self) -> Result<(), Error> {

@@ -27,6 +27,7 @@ mod error;
 mod expiry;
 mod feed;
 mod fork_holds;
+mod idle_compaction;
 mod inspect;
 mod lease;
 mod listing;
@@ -92,6 +93,7 @@ pub use watermark::{CommitWaiter, WAKE_QUEUES_MAX};
 
 use changes::RecentChanges;
 use clock::{Clock, NodeClock};
+use idle_compaction::IdleCompaction;
 use log::PostCommit;
 use shards::Shards;
 
@@ -135,6 +137,7 @@ pub struct Engine {
     clock: Arc<NodeClock>,
     remote: Option<Remote>,
     recent_changes: RecentChanges,
+    idle_compaction: IdleCompaction,
     orders: Mutex<scan::Orders>,
 }
 

@@ -20,7 +20,11 @@ impl Engine {
         busy |= self.writer.log_reads(now.node);
         self.writer.record_clock_step();
         busy |= self.blob_uses.remove_unused(self.log.store.blobs());
-        busy |= self.log.store.attempt(Task::Checkpoint, || self.checkpoints.step())?;
+        let Self { log, writer, checkpoints, .. } = self;
+        busy |= log.store.attempt(Task::Checkpoint, || {
+            Ok(checkpoints.step()?
+                || self.idle_compaction.step(now.node, log, writer, checkpoints)?)
+        })?;
         busy |= self.compact()?;
         let forget_names = || {
             self.distribute_changes();

@@ -8,7 +8,6 @@ mod status;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use headwater_core::command::Command;
 use headwater_core::ids::{Lsn, NodeTime};
 use headwater_replication::StorePurge;
 use headwater_storage::{Deletions, Error, LogFileEnd, RewriteProgress, StoredPurge};
@@ -201,18 +200,11 @@ impl Purges {
     }
 
     fn end_log_file(&self, through: Lsn) -> bool {
-        match self.log.store.end_log_file(through) {
-            LogFileEnd::Done => self.set_step(Step::Checkpoint),
-            LogFileEnd::NeedsGroup if !self.writer.lacks_room() => {
-                drop(
-                    self.writer
-                        .submit(&Command::NoOp)
-                        .inspect_err(|fault| self.writer.put_off(fault)),
-                );
-            }
-            LogFileEnd::NeedsGroup | LogFileEnd::Waiting => return false,
+        let end = self.writer.end_log_file(through);
+        if end == LogFileEnd::Done {
+            self.set_step(Step::Checkpoint);
         }
-        true
+        end != LogFileEnd::Waiting
     }
 
     /// Drops the names of the streams that were deleted up to `through` from the shards.
@@ -275,6 +267,7 @@ impl Purges {
 
 #[cfg(test)]
 mod tests {
+    use headwater_core::command::Command;
     use headwater_storage::MemDisk;
 
     use super::*;

@@ -17,6 +17,7 @@ use self::replay::Replayed;
 use super::changes::RecentChanges;
 use super::clock::NodeClock;
 use super::deletions::{OldestDeletion, earlier};
+use super::idle_compaction::IdleCompaction;
 use super::shard::Shard;
 use super::shards::Shards;
 use super::{
@@ -101,6 +102,7 @@ pub(super) fn open(
         clock: clock(),
         log: log(),
         orders: Mutex::default(),
+        idle_compaction: IdleCompaction::default(),
         remote,
         recent_changes,
         writer,

@@ -46,4 +46,6 @@ pub use mirror::{Downloads, Mirror};
 pub use read::{Chunk, Ends, Extent, FileRange, Reader};
 pub use recovery::{InvalidItem, RecoveredItem, Recovery, Visitor};
 pub use space::Use;
-pub use store::{Committed, Failure, LogFileEnd, Options, RewriteProgress, Start, Store, Task};
+pub use store::{
+    Committed, Failure, LogFileEnd, Options, RewriteProgress, Start, Store, Task, UncachedLogs,
+};

@@ -19,6 +19,7 @@ mod open_files;
 mod purge;
 mod retry;
 mod state;
+mod uncached;
 mod upkeep;
 
 use std::sync::Arc;
@@ -51,6 +52,7 @@ pub use purge::{LogFileEnd, RewriteProgress};
 use retry::Retries;
 pub use retry::{Failure, Task};
 use state::ManifestState;
+pub use uncached::UncachedLogs;
 
 /// The limits of a store.
 #[derive(Debug, Clone)]

@@ -100,7 +100,12 @@ impl TailCache {
 
     /// The file of the oldest frame in the cache.
     pub(crate) fn oldest_file(&self) -> Option<FileNo> {
-        self.frames.read().queue.front().map(|held| held.file_no)
+        self.oldest_frame().map(|(file_no, _)| file_no)
+    }
+
+    /// The file of the oldest frame in the cache, and its position there.
+    pub(crate) fn oldest_frame(&self) -> Option<(FileNo, u64)> {
+        self.frames.read().queue.front().map(|held| (held.file_no, held.position))
     }
 }
 

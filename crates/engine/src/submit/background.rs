@@ -4,7 +4,7 @@ use std::sync::atomic::Ordering;
 
 use headwater_core::command::{Command, Decision};
 use headwater_core::ids::{BucketId, Lsn, NodeTime, StreamId};
-use headwater_storage::Use;
+use headwater_storage::{LogFileEnd, Use};
 
 use super::Writer;
 use crate::EngineError;
@@ -17,6 +17,18 @@ const NO_ROOM_REST_MS: u64 = 1_000;
 const BUCKETS_A_STEP: usize = 256;
 
 impl Writer {
+    /// Ends the log file with group `lsn`. If that needs a further group, this submits one.
+    pub(crate) fn end_log_file(&self, lsn: Lsn) -> LogFileEnd {
+        match self.log.store.end_log_file(lsn) {
+            LogFileEnd::NeedsGroup if self.lacks_room() => LogFileEnd::Waiting,
+            LogFileEnd::NeedsGroup => {
+                drop(self.submit(&Command::NoOp).inspect_err(|fault| self.put_off(fault)));
+                LogFileEnd::NeedsGroup
+            }
+            end => end,
+        }
+    }
+
     /// Queues soft-deleted streams without forks for [`Self::remove_one`].
     pub(crate) fn remove_later(&self, removable: Vec<StreamId>) {
         self.removals.lock().extend(removable);

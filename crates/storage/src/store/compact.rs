@@ -2,6 +2,7 @@
 //!
 //! - Log files are compacted into segments in batches. They must be outside of the tail cache and
 //!   covered by the checkpoint.
+//! - An idle server compacts [smaller batches](super::uncached).
 //! - Segments with short runs are merged when there are several of the same level.
 //! - When the engine has released much data, a survey finds the files that contain it. Files with a
 //!   large share of unneeded data are rewritten without it.
@@ -246,6 +247,7 @@ impl<T: Send> Store<T> {
         let plan = self
             .plan_logs(&ready)
             .or_else(|| self.plan_purge(state, &ready))
+            .or_else(|| plan_selected(state, &ready))
             .or_else(|| plan_merge(state))
             .or_else(|| plan_waste(state, &ready));
         let Some(mut plan) = plan else { return Ok(None) };
@@ -349,6 +351,13 @@ fn size(manifest: &Manifest, plan: &Plan) -> u64 {
 pub(super) fn logs(batch: &[FileNo]) -> Option<Plan> {
     let files = [*batch.first()?, *batch.last()?];
     Some(Plan { inputs: batch.iter().copied().map(FileRef::log).collect(), files, level: 0 })
+}
+
+/// The selected log files, unless a purge replaces them at its own rate.
+fn plan_selected(state: &ManifestState, ready: &[(FileNo, u64)]) -> Option<Plan> {
+    let selected =
+        ready.iter().map(|(no, _)| *no).filter(|no| *no <= state.compacting.last_selected);
+    logs(&selected.collect::<Vec<_>>()).filter(|_| state.compacting.rewrite.is_none())
 }
 
 /// The oldest segments of the lowest level that has enough of them.

@@ -52,6 +52,8 @@ pub(super) struct Compacting {
     /// The free space when there was last not enough for an output. Compaction waits until more is
     /// free.
     pub(super) full_at: Option<u64>,
+    /// Log files up to this one do not wait for a whole batch.
+    pub(super) last_selected: FileNo,
     /// The files that a running purge has to rewrite.
     pub(super) rewrite: Option<Rewrite>,
 }
