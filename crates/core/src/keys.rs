@@ -1,5 +1,7 @@
 //! Creates and revokes API keys. They are stored in the log, in the shard of the base namespace.
 
+use std::ops::Bound;
+
 use crate::access::{KEYS_MAX, Key, KeyId, is_over};
 use crate::decision::{Decision, Logged, Receipt, Undecided};
 use crate::entry::{Effects, Entry};
@@ -31,12 +33,9 @@ pub(crate) fn create(view: &View<'_>, key: &Key, now: Now) -> Result<Decision, U
 /// same name may belong to another owner.
 pub(crate) fn forget_bucket(view: &View<'_>, bucket: &BucketId) -> Result<Vec<Logged>, Undecided> {
     let keys = view.shard(KeyId::shard())?.keys.values();
-    let changed = keys.filter_map(|key| {
-        let scopes = key.scopes.without(bucket);
-        (scopes != key.scopes).then(|| {
-            let deleted_buckets = [&key.deleted_buckets[..], std::slice::from_ref(bucket)].concat();
-            Key { scopes, deleted_buckets, ..key.clone() }
-        })
+    let changed = keys.filter(|key| key.scopes.name(bucket)).map(|key| {
+        let deleted_buckets = [&key.deleted_buckets[..], std::slice::from_ref(bucket)].concat();
+        Key { scopes: key.scopes.without(bucket), deleted_buckets, ..key.clone() }
     });
     Ok(changed.map(|key| Entry::KeyCreated(Box::new(key)).into()).collect())
 }
@@ -53,6 +52,12 @@ impl State {
     /// [`KeyId::shard`].
     pub fn keys(&self) -> impl ExactSizeIterator<Item = &Key> {
         self.keys.values()
+    }
+
+    /// Those of [`Self::keys`] whose ids follow `after`.
+    pub fn keys_after(&self, after: Option<KeyId>) -> impl Iterator<Item = &Key> {
+        let start = after.map_or(Bound::Unbounded, Bound::Excluded);
+        self.keys.range((start, Bound::Unbounded)).map(|(_, key)| key)
     }
 
     /// The key with this id.

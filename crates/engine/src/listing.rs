@@ -1,6 +1,8 @@
 //! Bucket metadata, pages of listings, and the streams that keep a bucket from being deleted. The
 //! cost of a page depends on its length, not on the number of streams.
 
+use std::collections::BTreeMap;
+
 use headwater_core::access::{Key, KeyId};
 use headwater_core::ids::{BucketId, Lsn, NodeTime, StreamId, StreamName};
 use headwater_core::retention_rule::RetentionRule;
@@ -63,10 +65,10 @@ pub struct Holders {
 }
 
 impl Engine {
-    /// All API keys in the order of their ids, including expired ones.
-    pub fn keys(&self) -> DurableResult<Vec<Key>> {
+    /// The first `limit` API keys whose ids follow `after`, including expired ones.
+    pub fn keys(&self, after: Option<KeyId>, limit: usize) -> DurableResult<Vec<Key>> {
         let shard = self.shards.get(KeyId::shard());
-        let value = Ok(shard.state.keys().cloned().collect());
+        let value = Ok(shard.state.keys_after(after).take(limit).cloned().collect());
         DurableResult { value, durable: self.log.durable(shard.state.keys_touched()) }
     }
 
@@ -153,25 +155,22 @@ impl Engine {
         limit: usize,
     ) -> (Vec<(BucketId, BucketMetadata)>, Durable) {
         let mut lsn = Lsn::ZERO;
-        let mut found = Vec::new();
+        let mut found = BTreeMap::<BucketId, _>::new();
         for shard in self.shards.all() {
             let shard = shard.lock();
             // A deleted bucket must not reappear after a crash.
             lsn = lsn.max(shard.state.removal());
-            let buckets = shard
-                .state
-                .buckets_after(after)
-                .skip_while(|(id, _)| id.as_str() < prefix)
-                .take_while(|(id, _)| id.as_str().starts_with(prefix))
-                .take(limit);
-            for (id, bucket) in buckets {
+            for (id, bucket) in shard.state.buckets_with(prefix, after) {
+                if found.len() == limit {
+                    // A full page takes only a bucket that comes before its last one.
+                    let Some(last) = found.last_entry().filter(|it| id < it.key()) else { break };
+                    last.remove();
+                }
                 lsn = lsn.max(bucket.touched());
-                found.push((id.clone(), BucketMetadata::of(bucket)));
+                found.insert(id.clone(), BucketMetadata::of(bucket));
             }
         }
-        found.sort_by(|one, other| one.0.cmp(&other.0));
-        found.truncate(limit);
-        (found, self.log.durable(lsn))
+        (found.into_iter().collect(), self.log.durable(lsn))
     }
 
     /// The streams that keep a bucket from being deleted: at most `max` of each kind, with at most

@@ -86,8 +86,10 @@ pub(crate) struct Auth {
     jwt: Option<Arc<Jwt>>,
     /// The credential of anonymous requests.
     anonymous: Arc<Credential>,
-    /// Changes whenever a credential may have been revoked.
+    /// Changes whenever a JWT may have been revoked.
     revoked: watch::Sender<()>,
+    /// The same for API keys, by one byte of the id, so that few readers of other keys are woken.
+    keys_revoked: Box<[watch::Sender<()>]>,
     created_at: CreatedAt,
 }
 
@@ -183,7 +185,12 @@ impl Auth {
         let anonymous = Arc::new(Credential { hash, scopes, expires_at: None, token: None });
         let (keys, jwt) = (RwLock::default(), jwt.transpose()?);
         let root_keys = RwLock::new(rules.root_keys().map(Credential::of_root).collect());
-        Ok(Self { rules, keys, root_keys, jwt, anonymous, revoked, created_at })
+        let keys_revoked = (0..=u8::MAX).map(|_| watch::channel(()).0).collect();
+        Ok(Self { rules, keys, root_keys, jwt, anonymous, revoked, keys_revoked, created_at })
+    }
+
+    fn key_revoked(&self, id: KeyId) -> &watch::Sender<()> {
+        &self.keys_revoked[usize::from(id.0.to_le_bytes()[0])]
     }
 
     /// Replaces the root keys with those of the owner, so that all nodes accept the same ones.
@@ -203,7 +210,9 @@ impl Auth {
         let stored = read().into_iter().filter(|key| key.id != ROOT);
         *known = stored.map(|key| (key.id, Arc::new(Credential::of(key)))).collect();
         drop(known);
-        self.revoked.send_replace(());
+        for revoked in &self.keys_revoked {
+            revoked.send_replace(());
+        }
     }
 
     /// Like [`Auth::reload`], for one key, at a cost that does not depend on their number. `read`
@@ -216,15 +225,14 @@ impl Auth {
         };
         drop(known);
         if before.is_some() {
-            self.revoked.send_replace(());
+            self.key_revoked(id).send_replace(());
         }
     }
 
     /// The ids of the keys whose scopes name a bucket.
     pub(crate) fn naming(&self, bucket: &BucketId) -> Vec<KeyId> {
         let known = self.keys.read();
-        let names = |holder: &Credential| holder.scopes.without(bucket) != holder.scopes;
-        known.iter().filter(|(_, holder)| names(holder)).map(|(id, _)| *id).collect()
+        known.iter().filter(|(_, holder)| holder.scopes.name(bucket)).map(|(id, _)| *id).collect()
     }
 
     /// Whether the table has more keys than the server stores. The server has deleted some of them,
@@ -554,7 +562,7 @@ impl Principal {
             key,
             signer,
             auth: Arc::clone(&self.auth),
-            revoked: self.auth.revoked.subscribe(),
+            revoked: key.map_or(&self.auth.revoked, |id| self.auth.key_revoked(id)).subscribe(),
             until: left_ms.and_then(|ms| Instant::now().checked_add(Duration::from_millis(ms))),
         }
     }

@@ -129,6 +129,17 @@ impl Scope {
         }
     }
 
+    /// Whether [`Self::bucket`] is `bucket`. It allocates nothing.
+    fn names(&self, bucket: &BucketId) -> bool {
+        let named = match &self.pattern {
+            Pattern::Everything => None,
+            Pattern::Bucket(own) => return own == bucket,
+            Pattern::Prefix(prefix) => prefix.split_once('/').map(|(own, _)| own),
+            Pattern::Stream(name) => Some(name.bucket_str()),
+        };
+        !bucket.is_base() && named == Some(bucket.as_str())
+    }
+
     /// Its text, with `…` in place of the name of a stream or of a prefix of names.
     pub(crate) fn without_names(&self) -> String {
         let text = self.to_string();
@@ -308,10 +319,15 @@ impl Scopes {
         self.0.iter().any(|scope| scope.pattern.is_within(bucket))
     }
 
+    /// Whether any scope names the bucket or something in it.
+    pub fn name(&self, bucket: &BucketId) -> bool {
+        self.0.iter().any(|scope| scope.names(bucket))
+    }
+
     /// The scopes that do not name the bucket or something in it.
     #[must_use]
     pub fn without(&self, bucket: &BucketId) -> Self {
-        let others = self.0.iter().filter(|scope| scope.bucket().as_ref() != Some(bucket));
+        let others = self.0.iter().filter(|scope| !scope.names(bucket));
         Self(others.cloned().collect())
     }
 

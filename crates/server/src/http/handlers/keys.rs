@@ -27,9 +27,9 @@ pub(crate) async fn list(owner: &Owner, head: &Parts) -> Answer {
     let query = ListingQuery::parse(head.uri.query())?;
     let limit = usize::try_from(query.limit).unwrap_or(usize::MAX);
     let after = query.cursor(KeyId::parse)?;
-    let keys = owner.engine.keys().wait().await??;
+    let keys = owner.engine.keys(after, limit + 1).wait().await??;
     let (wall, steps) = (owner.engine.now().wall, owner.clock_steps().await?);
-    let mut rest = keys.iter().filter(|key| after.is_none_or(|after| key.id > after));
+    let mut rest = keys.iter();
     let page: Vec<&Key> = rest.by_ref().take(limit).collect();
     let next = page.last().filter(|_| rest.next().is_some()).map(|key| key.id.to_string());
     let page = json!({
