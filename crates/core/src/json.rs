@@ -276,6 +276,7 @@ impl NdjsonLine {
 
 /// The messages without their last separator. No JSON text ends with a separator, so the function
 /// accepts both forms.
+#[inline]
 pub fn without_separator(messages: &[u8]) -> &[u8] {
     messages.strip_suffix(&[SEPARATOR]).unwrap_or(messages)
 }

@@ -326,7 +326,8 @@ impl Reader {
             return Ok(chunk);
         }
         let mut len = chunk.bytes.len();
-        let mut chunks = vec![chunk];
+        let mut chunks = Vec::with_capacity(self.indexed_blocks.len() + 1);
+        chunks.push(chunk);
         while let Some(next) = self.indexed_blocks.last().copied().filter(is_small) {
             let bytes = self.context.in_memory(&next);
             let Some(bytes) = bytes.filter(|_| len < JOINED_BYTES_MAX) else { break };

@@ -174,20 +174,16 @@ pub(super) fn payload_chunk(
         let ends = ends.unwrap_or(Ends::Many(Vec::new()));
         return Ok(Chunk { times, ..Chunk::new(offset, block.record, chunk, ends) });
     }
-    let mut walk = Walk::new(head, heads);
-    let message_end = walk.next_end().unwrap_or(0);
-    let (crcs, payload_at) = (Bytes::new(), 0);
-    let mut open = OpenEntry {
-        record: block.record,
-        block: *block,
-        walk,
-        message_end,
-        crcs,
-        times,
-        payload_at,
-    };
-    let (record, ends) = open.messages(start, end);
-    Ok(Chunk { times: open.times, ..Chunk::new(offset, record, chunk, ends) })
+    let (mut walk, mut record) = (Walk::new(head, heads), block.record);
+    let mut ends = Vec::with_capacity(chunk.len().min(head.count as usize));
+    while let Some(message_end) = walk.next_end().filter(|it| *it <= end) {
+        if message_end <= start {
+            record = Record(record.0 + 1);
+        } else {
+            ends.push(narrow32(message_end - start));
+        }
+    }
+    Ok(Chunk { times, ..Chunk::new(offset, record, chunk, Ends::Many(ends)) })
 }
 
 /// Whether a payload matches its checksums. A part of a payload must start at a checksummed chunk.
@@ -204,7 +200,7 @@ pub(super) fn join(mut chunks: Vec<Chunk>) -> Chunk {
     }
     let total = chunks.iter().map(|chunk| chunk.bytes.len()).sum();
     let mut bytes = BytesMut::with_capacity(total);
-    let mut ends = Vec::new();
+    let mut ends = Vec::with_capacity(chunks.iter().map(|chunk| chunk.ends.len()).sum());
     for chunk in &chunks {
         let start = u32::try_from(bytes.len()).unwrap_or(u32::MAX);
         ends.extend(chunk.ends.iter().map(|end| start.saturating_add(*end)));

@@ -26,6 +26,7 @@ impl Walk {
     }
 
     /// The end of the next message, counted from the start of the payload.
+    #[inline]
     pub(super) fn next_end(&mut self) -> Option<u64> {
         if self.end >= self.payload_len {
             return None;

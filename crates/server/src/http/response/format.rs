@@ -104,7 +104,7 @@ impl Form {
             Self::Raw { chunk } | Self::Array { chunk, .. } => chunk.take(),
             Self::Lines { parts, line, is_open } => parts.as_mut()?.convert(|out, part| {
                 if !mem::replace(is_open, !part.is_last) {
-                    line.begin(out, part.record, part.time);
+                    line.begin(out, part.record, part.time());
                 }
                 if part.is_last { line.end(out, part.bytes) } else { line.part(out, part.bytes) }
             }),

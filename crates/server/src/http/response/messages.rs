@@ -1,9 +1,9 @@
 //! Splits the chunks of a read into messages, for the formats that show their boundaries.
 
-use bytes::{BufMut as _, Bytes, BytesMut};
+use bytes::{Bytes, BytesMut};
 use headwater_core::ids::{Record, WallTime};
 use headwater_core::json;
-use headwater_format::times::time_of;
+use headwater_format::times::{TimeRun, time_of};
 use headwater_storage::Chunk;
 
 /// Messages are collected until a piece of the response has about this many bytes.
@@ -21,12 +21,11 @@ pub(crate) struct MessageParts {
     messages: usize,
 }
 
-/// A part of a message.
+/// A part of a message, of at most [`PIECE_BYTES`].
 pub(crate) struct MessagePart<'a> {
     pub(crate) bytes: &'a [u8],
     pub(crate) record: Record,
-    /// When the message was appended, if that was stored and read.
-    pub(crate) time: Option<WallTime>,
+    times: &'a [TimeRun],
     /// Whether the message ends with this part.
     pub(crate) is_last: bool,
     /// The bytes of the message from the start of this part on.
@@ -34,15 +33,23 @@ pub(crate) struct MessagePart<'a> {
 }
 
 impl MessagePart<'_> {
+    /// When the message was appended, if that was stored and read.
+    pub(crate) fn time(&self) -> Option<WallTime> {
+        time_of(self.times, self.record)
+    }
+
     /// The bytes without the separator after a JSON message.
+    #[inline]
     pub(crate) fn content(&self, is_json: bool) -> &[u8] {
         if is_json && self.is_last { json::without_separator(self.bytes) } else { self.bytes }
     }
 
     /// Writes the length of the message that begins with this part.
+    #[inline]
     pub(crate) fn begin_frame(&self, out: &mut BytesMut, is_json: bool) {
         // Storage has no longer messages.
-        out.put_u32(u32::try_from(self.remaining - u64::from(is_json)).unwrap_or(u32::MAX));
+        let len = u32::try_from(self.remaining - u64::from(is_json)).unwrap_or(u32::MAX);
+        out.extend_from_slice(&len.to_be_bytes());
     }
 }
 
@@ -68,26 +75,21 @@ impl MessageParts {
         out: &mut BytesMut,
         mut write: impl FnMut(&mut BytesMut, MessagePart<'_>),
     ) {
-        while out.len() < PIECE_BYTES
-            && let Some(part) = self.next()
-        {
-            write(out, part);
+        let Chunk { record, continues, .. } = self.chunk;
+        let (bytes, ends, times) =
+            (&self.chunk.bytes[..], &self.chunk.ends[..], &self.chunk.times[..]);
+        let (mut at, mut messages) = (self.at, self.messages);
+        while out.len() < PIECE_BYTES && at < bytes.len() {
+            let rest = &bytes[at..];
+            let end = ends.get(messages).map(|end| *end as usize - at);
+            let len = end.unwrap_or(rest.len()).min(PIECE_BYTES);
+            let (record, is_last) = (Record(record.0 + messages as u64), end == Some(len));
+            let remaining = end.map_or(rest.len() as u64 + continues, |end| end as u64);
+            write(out, MessagePart { bytes: &rest[..len], record, times, is_last, remaining });
+            at += len;
+            messages += usize::from(is_last);
         }
-    }
-
-    /// The next part, of at most [`PIECE_BYTES`].
-    #[inline]
-    fn next(&mut self) -> Option<MessagePart<'_>> {
-        let rest = self.chunk.bytes.get(self.at..).filter(|rest| !rest.is_empty())?;
-        let end = self.chunk.ends.get(self.messages).map(|end| *end as usize - self.at);
-        let len = end.unwrap_or(rest.len()).min(PIECE_BYTES);
-        let record = Record(self.chunk.record.0 + self.messages as u64);
-        let time = time_of(&self.chunk.times, record);
-        let is_last = end == Some(len);
-        let remaining = end.map_or(rest.len() as u64 + self.chunk.continues, |end| end as u64);
-        self.at += len;
-        self.messages += usize::from(is_last);
-        Some(MessagePart { bytes: &rest[..len], record, time, is_last, remaining })
+        (self.at, self.messages) = (at, messages);
     }
 }
 
