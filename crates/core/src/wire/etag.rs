@@ -1,6 +1,5 @@
 //! Entity tags (RFC 9110 §8.8.3; `protocol.md` §9.3).
 
-use std::fmt::Write as _;
 use std::ops::Range;
 
 use derive_more::Display;
@@ -59,15 +58,14 @@ impl ETag {
             Coding::Gzip => "g",
             Coding::Zstd => "z",
         };
-        let ReadIdentity { salt, stream, start, end, .. } = read;
         let mut tag = String::with_capacity(USUAL_BYTES);
+        let numbers = [read.salt, read.stream.0, read.start.0, read.end.0];
+        for (before, number) in ['"', '-', '-', '-'].into_iter().zip(numbers) {
+            tag.push(before);
+            tag.push_str(Hex::of(number).as_str());
+        }
         // The letters are not hexadecimal digits, so different reads have different tags.
-        let _it_takes_all = write!(
-            tag,
-            "\"{salt:x}-{:x}-{:x}-{:x}{form}{closed}{placeholder}{coding}\"",
-            stream.0, start.0, end.0
-        )
-        .is_ok();
+        tag.extend([form, closed, placeholder, coding, "\""]);
         Self(tag)
     }
 

@@ -525,10 +525,12 @@ impl<'a> Fields<'a> {
 
 /// Whether a name is one that most requests do not have, see [`Fields::is_plain`].
 fn is_special(name: &HeaderName) -> bool {
-    const BEGINNINGS: [&str; 5] = ["content-e", "content-r", "if-", "producer-", "stream-"];
-    let name = name.as_str();
-    // Most names are excluded by their first letter.
-    name.starts_with(['c', 'i', 'p', 's']) && BEGINNINGS.iter().any(|begin| name.starts_with(begin))
+    let begins = |with: &str| name.as_str().starts_with(with);
+    begins("content-e")
+        || begins("content-r")
+        || begins("if-")
+        || begins("producer-")
+        || begins("stream-")
 }
 
 /// The values of a header that most requests lack. A search through their few names is faster than

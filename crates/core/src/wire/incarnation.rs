@@ -13,7 +13,7 @@ pub const PARAMETER: &str = "incarnation";
 
 /// The value of `Stream-Incarnation`. Clients treat its text as opaque.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Display)]
-#[display("{salt:x}-{:x}", stream.0)]
+#[display("{}-{}", Hex::of(*salt).as_str(), Hex::of(stream.0).as_str())]
 pub struct Incarnation {
     /// A number that is unique to the data directory.
     pub salt: u64,
@@ -84,5 +84,9 @@ impl Hex {
 
     pub(super) fn digits(&self) -> &[u8] {
         &self.padded.as_flattened()[self.zeros..]
+    }
+
+    pub(super) fn as_str(&self) -> &str {
+        str::from_utf8(self.digits()).unwrap_or_default()
     }
 }

@@ -25,7 +25,7 @@ pub(super) struct EventKey {
     pub(super) closed: bool,
     pub(super) first: Record,
     pub(super) text: TextEvents,
-    pub(super) cursor: String,
+    pub(super) cursor: u64,
 }
 
 /// Encoded data events with their control events, and the state of a reader after them.
@@ -80,7 +80,7 @@ mod tests {
             closed: false,
             first: Record(0),
             text: TextEvents::default(),
-            cursor: "7".into(),
+            cursor: 7,
         }
     }
 
@@ -104,7 +104,7 @@ mod tests {
             EventKey { tail: Offset(2), ..key(1) },
             EventKey { closed: true, ..key(1) },
             EventKey { first: Record(1), ..key(1) },
-            EventKey { cursor: "8".into(), ..key(1) },
+            EventKey { cursor: 8, ..key(1) },
         ] {
             assert!(events.get(&other).is_none(), "{other:?}");
         }

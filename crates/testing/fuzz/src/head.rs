@@ -279,12 +279,10 @@ fn plain_range(value: &[u8], len: u64) -> Option<ByteRange> {
 /// A live reader must always get a cursor that differs from its last one.
 fn next_cursor(text: &str, now: u64, jitter: u64) {
     let answer = cursor::next(Some(text), now, jitter);
-    let number: u64 = answer.parse().expect("a cursor is a number");
     if text.len() < 19 && text.parse::<u64>().is_ok() {
-        assert_ne!(text.trim_start_matches('0'), answer);
+        assert_ne!(text.trim_start_matches('0'), answer.to_string());
     }
-    let current: u64 = cursor::next(None, now, jitter).parse().expect("a cursor is a number");
-    assert!(number >= current);
+    assert!(answer >= cursor::next(None, now, jitter));
 }
 
 fn check<T>(parsed: Result<T, Invalid>, sound: impl FnOnce(T)) {

@@ -27,7 +27,7 @@ const JSON_BYTES_ON_WORKER_MAX: usize = 128 * 1024;
 
 /// About how many headers a response with records, a producer or a credential has. Others fit into
 /// a new map.
-const HEADERS_EXPECTED: usize = 12;
+pub(super) const HEADERS_EXPECTED: usize = 12;
 
 /// The protocol headers of an append, and the parameter that goes with a producer.
 #[derive(Default)]

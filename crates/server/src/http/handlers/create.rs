@@ -18,11 +18,12 @@ use headwater_engine::Outcome;
 use http::request::Parts;
 use http::{StatusCode, header};
 
-use super::append::{is_long, read_body, stream_seq};
+use super::append::{HEADERS_EXPECTED, is_long, read_body, stream_seq};
 use crate::config::Config;
 use crate::http::engine_handle::lookup::ATTEMPTS_MAX;
 use crate::http::request::client::absolute;
 use crate::http::request::head::check_encoding;
+use crate::http::response::spare_headers;
 use crate::http::{Answer, Call, Failure, Owner, StreamRef, respond};
 
 pub(crate) async fn create(
@@ -109,7 +110,9 @@ async fn reply(
     let status = if created.fresh { StatusCode::CREATED } else { StatusCode::OK };
     let mut reply = respond::status(status);
     let headers = reply.headers_mut();
-    respond::insert(headers, header::CONTENT_TYPE, created.content.as_str());
+    *headers = spare_headers::take();
+    headers.reserve(HEADERS_EXPECTED);
+    respond::insert_text(headers, header::CONTENT_TYPE, created.content.as_str());
     owner.handle.set_state_tag(
         headers,
         ReadTag { stream: created.id, end: created.tail, closed: created.closed },
@@ -129,7 +132,7 @@ async fn reply(
     }
     if created.fresh {
         let path = path::encode(stream_ref.surface, &stream_ref.name, &Resource::Stream);
-        respond::insert(headers, header::LOCATION, absolute(config, head, &path));
+        respond::insert_text(headers, header::LOCATION, &absolute(config, head, &path));
     } else {
         owner.engine.renew_incarnation(created.id).await?;
     }

@@ -272,16 +272,19 @@ impl LiveReader {
                     return Ok(Step::Send(bytes));
                 }
             }
-            if self.ended || Instant::now() >= self.until || self.engine.has_lost_lease() {
+            let now = Instant::now();
+            if self.ended || now >= self.until || self.engine.has_lost_lease() {
                 return Ok(Step::End);
             }
             if *self.draining.borrow_and_update() {
                 self.ended = true;
                 return Ok(Step::Send(self.control_only()));
             }
-            let keep_alive = Instant::now() + self.app.config.sse_keep_alive;
+            let keep_alive = now + self.app.config.sse_keep_alive;
             let until = self.until.min(keep_alive);
             tokio::select! {
+                // The next round checks all the others.
+                biased;
                 () = &mut changed => {}
                 _ = self.draining.changed() => {}
                 () = CredentialWatch::over_if_any(&mut self.credential_watch) => {
@@ -354,7 +357,7 @@ impl LiveReader {
         let messages = room
             .covering(pin!(self.engine.collect(&self.metadata, offset, page.to.offset)))
             .await?;
-        let cursor = self.cursor();
+        let cursor = self.cursor().to_string();
         let capacity = text_len + events * AROUND_BYTES;
         let mut out = BytesMut::with_capacity(usize::try_from(capacity).unwrap_or(0));
         match mode {
@@ -420,7 +423,7 @@ impl LiveReader {
             return None;
         }
         let mut text = mem::take(&mut self.text);
-        let (mut out, cursor) = (BytesMut::new(), self.cursor());
+        let (mut out, cursor) = (BytesMut::new(), self.cursor().to_string());
         self.event(&mut out, Boundary { offset, record }, &cursor, |out| text.data(out, b"", true));
         Some(out.freeze())
     }
@@ -452,7 +455,7 @@ impl LiveReader {
         event.bytes
     }
 
-    fn cursor(&self) -> String {
+    fn cursor(&self) -> u64 {
         let now = self.engine.wall_time().0;
         cursor::next(self.client_cursor.as_deref(), now, self.jitter)
     }
@@ -465,7 +468,7 @@ impl LiveReader {
 
     fn control_only(&mut self) -> Bytes {
         let (mut out, next_offset) = (BytesMut::new(), self.next_offset().to_string());
-        let cursor = self.cursor();
+        let cursor = self.cursor().to_string();
         self.control(&mut out, &next_offset, &cursor);
         out.freeze()
     }

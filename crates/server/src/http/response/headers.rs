@@ -35,6 +35,13 @@ pub(crate) fn insert(headers: &mut HeaderMap, name: HeaderName, value: impl fmt:
     }
 }
 
+/// Like [`insert`], for a value that needs no printing.
+pub(crate) fn insert_text(headers: &mut HeaderMap, name: HeaderName, text: &str) {
+    if let Ok(value) = HeaderValue::from_str(text) {
+        headers.insert(name, value);
+    }
+}
+
 /// Sets `Stream-Next-Offset`: where to read on, or the offset after an append.
 pub(crate) fn next_offset(headers: &mut HeaderMap, offset: Offset) {
     if let Ok(value) = HeaderValue::from_bytes(&offset.digits()) {

@@ -8,7 +8,7 @@ use super::body::Body;
 pub(crate) use super::failure::{Failure, Summary, is_limit};
 pub(crate) use super::headers::{
     CLOSE, INVALID_TOKEN, NO_CACHE, NO_STORE, TRUE, add_vary, allow, common, expose, insert,
-    keep_private, next_offset, sandbox, snapshot,
+    insert_text, keep_private, next_offset, sandbox, snapshot,
 };
 
 /// A response.

@@ -67,7 +67,7 @@ pub(crate) fn stream_headers(headers: &mut HeaderMap, metadata: &StreamMetadata)
     }
     if metadata.is_json() {
         headers.insert(h::STREAM_EXTENSIONS, HeaderValue::from_static(h::EXTENSION_RECORDS));
-        respond::insert(headers, h::STREAM_RECORD_FIRST, metadata.first);
+        headers.insert(h::STREAM_RECORD_FIRST, metadata.first.0.into());
     }
 }
 

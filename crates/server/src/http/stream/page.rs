@@ -14,7 +14,7 @@ use super::metadata::stream_headers;
 use crate::http::engine_handle::page::BodyOptions;
 use crate::http::response::encode::{Candidate, EncoderPermit, encode};
 use crate::http::response::format::{Form, Page};
-use crate::http::response::sendfile;
+use crate::http::response::{sendfile, spare_headers};
 use crate::http::{App, Encoders, EngineHandle, Failure, Reply, respond};
 
 /// About how many headers a page has. Reserving them at once avoids repeated growth.
@@ -110,17 +110,18 @@ pub(crate) async fn page_reply(
             let options = BodyOptions { form, with_times, allows_sendfile };
             let body = engine.page_body(&app.budgets, metadata, page, options).await?;
             let mut reply = http::Response::new(body);
+            *reply.headers_mut() = spare_headers::take();
             reply.headers_mut().reserve(HEADERS_EXPECTED);
             if let Some(encoder_permit) = encoder_permit {
                 encode(&mut reply, encoder_permit);
             } else if let Some(len) = len {
-                respond::insert(reply.headers_mut(), header::CONTENT_LENGTH, len);
+                reply.headers_mut().insert(header::CONTENT_LENGTH, len.into());
             }
             reply
         }
     };
     let headers = reply.headers_mut();
-    respond::insert(headers, header::ETAG, etag);
+    respond::insert_text(headers, header::ETAG, etag.as_str());
     page_headers(headers, metadata, page, representation);
     headers.insert(header::CACHE_CONTROL, page.cache_control(metadata, asked));
     respond::sandbox(headers);
@@ -195,7 +196,7 @@ pub(crate) fn page_headers(
         Representation::Array => metadata.content.as_str(),
         other => other.media_type(),
     };
-    respond::insert(headers, header::CONTENT_TYPE, content);
+    respond::insert_text(headers, header::CONTENT_TYPE, content);
     respond::next_offset(headers, page.to.offset);
     let at_tail = page.to.offset == metadata.tail;
     if at_tail {
@@ -206,7 +207,7 @@ pub(crate) fn page_headers(
     }
     stream_headers(headers, metadata);
     if metadata.is_json() {
-        respond::insert(headers, h::STREAM_RECORD_START, page.from.record);
-        respond::insert(headers, h::STREAM_RECORD_NEXT, page.to.record);
+        headers.insert(h::STREAM_RECORD_START, page.from.record.0.into());
+        headers.insert(h::STREAM_RECORD_NEXT, page.to.record.0.into());
     }
 }
