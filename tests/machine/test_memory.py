@@ -2,6 +2,7 @@
 
 import json
 import pathlib
+import socket
 import sys
 import tempfile
 import unittest
@@ -50,6 +51,44 @@ class Memory(unittest.TestCase):
             self.assertEqual(refused.status, 413)
             self.assertIn(b"max-body-memory", refused.body)
             self.assertLess(server.memory_peak() - program, 64 * MIB)
+
+    def test_streams_that_do_not_fit_are_refused_until_others_are_deleted(self):
+        with Server.temporary("--memory", "64MiB") as server:
+            program, attributes = server.memory(), {"Stream-Attrs": json.dumps({"a": "x" * 8000})}
+            connection, count = server.connect(), 0
+            while (answer := server.ask("PUT", f"/demo/{count}", b"", attributes, connection)).status == 201:
+                count += 1
+                self.assertLess(count, 64 * MIB // 8000)
+            self.assertGreater(count, 32 * MIB // 9000)
+            self.assertLess(server.memory_peak() - program, 64 * MIB)
+            problem = json.loads(answer.body)
+            self.assertEqual((answer.status, problem["code"], problem["limit_name"]), (507, "MEMORY_FULL", "memory"))
+            producer = {"Producer-Id": "new", "Producer-Epoch": "0", "Producer-Seq": "0"}
+            self.assertEqual(server.ask("POST", "/demo/0", b"x", producer).status, 200)
+            server.restart()
+            self.assertEqual(server.ask("PUT", "/demo/more", b"").status, 507)
+            for no in range(2):
+                self.assertEqual(server.ask("DELETE", f"/demo/{no}").status, 204)
+            self.assertEqual(server.ask("PUT", "/demo/more", b"").status, 201)
+
+    def test_idle_connections_free_their_buffers_and_keep_a_partial_request(self):
+        with Server.temporary("--memory", "64MiB") as server:
+            body, connections = b"x" * 200_000, [server.connect() for _ in range(300)]
+            self.assertEqual(server.ask("PUT", "/demo/a", b"").status, 201)
+            for _ in range(60):
+                self.assertEqual(server.ask("POST", "/demo/a", body).status, 204)
+            before, head = server.memory(), b"HEAD /demo/a HTTP/1.1\r\nHost: localhost\r\n\r\n"
+            pipelined = socket.create_connection(("127.0.0.1", server.port), timeout=120)
+            self.addCleanup(pipelined.close)
+            pipelined.sendall(head + head[:9])
+            self.assertIn(b" 200 ", pipelined.recv(4096))
+            for connection in connections:
+                self.assertEqual(server.ask("POST", "/demo/a", body, None, connection).status, 204)
+            eventually("the buffers are freed", 120, lambda: server.memory() - before < 300 * 40_000)
+            for connection in connections:
+                self.assertEqual(server.ask("HEAD", "/demo/a", connection=connection).status, 200)
+            pipelined.sendall(head[9:])
+            self.assertIn(b" 200 ", pipelined.recv(4096))
 
     def test_memory_returns_after_a_burst_of_connections(self):
         with Server.temporary() as server:

@@ -48,8 +48,8 @@ pub struct Growth {
 }
 
 /// Returns the refusal of a write by a quota. Its arguments are whether the write creates a stream,
-/// and the growth before it.
-pub type QuotaCheck<'a> = &'a dyn Fn(bool, Growth) -> Option<Refusal>;
+/// its entries, and the growth before it.
+pub type QuotaCheck<'a> = &'a dyn Fn(bool, &[Logged], Growth) -> Option<Refusal>;
 
 /// The decision on several appends.
 #[derive(Debug, Clone, PartialEq)]
@@ -200,7 +200,7 @@ impl Draft<'_> {
         };
         let creates = matches!(receipt, Receipt::Created(_));
         if (creates || !append.append().is_close_only())
-            && let Some(refusal) = (self.over_quota)(creates, self.growth)
+            && let Some(refusal) = (self.over_quota)(creates, &entries, self.growth)
         {
             return Err(refusal.into());
         }

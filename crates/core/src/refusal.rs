@@ -242,6 +242,11 @@ pub enum Refusal {
         /// The maximum.
         limit: u64,
     },
+    /// The streams take their whole share of the server's memory.
+    MemoryFull {
+        /// The memory of the server, in bytes.
+        limit: u64,
+    },
     /// The bucket has the maximum number of streams.
     BucketStreamLimit(EffectiveLimit),
     /// The bucket retains the maximum number of bytes, or more.
@@ -379,6 +384,7 @@ impl Refusal {
             Self::KeyNotFound => (404, "KEY_NOT_FOUND", "No such API key"),
             Self::KeyLimit => (409, "KEY_LIMIT", "Too many API keys"),
             Self::StreamLimit { .. } => (409, "STREAM_LIMIT", "Too many streams"),
+            Self::MemoryFull { .. } => (507, "MEMORY_FULL", "The memory is full"),
             Self::BucketStreamLimit(_) => {
                 (409, "BUCKET_STREAM_LIMIT", "Too many streams in the bucket")
             }
@@ -415,7 +421,7 @@ impl Refusal {
         match self {
             Self::Json(JsonError::TooMany { .. }) => Some(MESSAGES_MAX as u64),
             Self::Json(JsonError::TooLong { .. }) => Some(u64::from(u32::MAX)),
-            Self::StreamLimit { limit } => Some(*limit),
+            Self::StreamLimit { limit } | Self::MemoryFull { limit } => Some(*limit),
             Self::BucketStreamLimit(limit) | Self::BucketBytesLimit(limit) => Some(limit.value),
             Self::Subscription(refusal) => refusal.limit(),
             _ => None,

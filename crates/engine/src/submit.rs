@@ -297,6 +297,9 @@ impl Writer {
         group: &[Logged],
         receipt: &Receipt,
     ) -> Option<Refusal> {
+        if let Some(refusal) = self.usage.refuse_enlarging(group) {
+            return Some(refusal);
+        }
         match (receipt, command.unconditional()) {
             (Receipt::Appended(appended), _) if self.usage.has_byte_limit() => {
                 let id = appended.tag.stream;

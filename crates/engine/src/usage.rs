@@ -32,29 +32,36 @@ pub struct Usage {
     snapshots: Mutex<()>,
     /// The streams of the whole server.
     streams: AtomicU64,
+    /// See [`Self::memory_bytes`].
+    memory: AtomicU64,
     /// Whether any bucket has had a limit of bytes in this run. Until then, appends skip the check.
     has_byte_limit: AtomicBool,
     /// The number of buckets with a rate limit. Without any, requests skip the lookup.
     rate_limits: AtomicUsize,
 }
 
-/// What one stream adds to the stored bytes.
+/// What one stream adds to the stored bytes and to the memory.
 #[derive(Default)]
 struct Stored {
     bytes: u64,
+    memory: u64,
     sharing: Option<Sharing>,
 }
 
 impl Stored {
     fn of(stream: &Stream) -> Self {
-        Self { bytes: stream.kept_bytes(), sharing: stream.sharing() }
+        Self {
+            bytes: stream.kept_bytes(),
+            memory: stream.memory_bytes(),
+            sharing: stream.sharing(),
+        }
     }
 }
 
 impl Usage {
     pub(super) fn new(clock: Arc<NodeClock>) -> Self {
         let (quotas, table, reads, streams, has_byte_limit, rate_limits) = Default::default();
-        let (inherited, snapshots) = Default::default();
+        let (inherited, snapshots, memory) = Default::default();
         Self {
             clock,
             quotas,
@@ -63,6 +70,7 @@ impl Usage {
             inherited,
             snapshots,
             streams,
+            memory,
             has_byte_limit,
             rate_limits,
         }
@@ -77,6 +85,11 @@ impl Usage {
     #[inline]
     pub fn bucket_count(&self) -> usize {
         self.table.buckets()
+    }
+
+    /// About how many bytes of memory the streams take, without those of the audit log.
+    pub fn memory_bytes(&self) -> u64 {
+        self.memory.load(Ordering::Relaxed)
     }
 
     /// Whether any bucket has a rate limit.
@@ -98,12 +111,14 @@ impl Usage {
 
     /// Adds the streams of a recovered shard, after the buckets of all shards.
     pub(super) fn restore_streams(&self, state: &State) {
-        let add_sharing = |stream: &&Stream| {
+        let mut memory = 0;
+        let add = |stream: &&Stream| {
+            memory += if stream.name.is_internal() { 0 } else { stream.memory_bytes() };
             if let Some(sharing) = stream.sharing() {
                 self.inherited.lock().recover(&sharing);
             }
         };
-        let mut streams = state.streams_unsorted().inspect(add_sharing).peekable();
+        let mut streams = state.streams_unsorted().inspect(add).peekable();
         while let Some(first) = streams.next() {
             // Neighbours are often in the same bucket, and then share one lookup.
             let bucket = first.name.bucket_str();
@@ -116,6 +131,7 @@ impl Usage {
                 counters.add(stored, appended);
             }
         }
+        self.memory.fetch_add(memory, Ordering::Relaxed);
         self.streams.fetch_add(state.stream_count() as u64, Ordering::Relaxed);
     }
 
@@ -143,12 +159,26 @@ impl Usage {
     /// Applies an entry and counts its effect. New messages are left to [`Self::count_queued`].
     #[inline]
     pub(super) fn apply(&self, shard: &mut Shard, entry: &Entry) -> Effects {
-        if matches!(entry, Entry::Appended(_)) {
-            return shard.state.apply(entry);
+        if let Entry::Appended(appended) = entry {
+            let may_enlarge =
+                appended.stream_seq.is_some() || appended.is_restored || entry.enlarges_stream();
+            return if may_enlarge {
+                self.apply_enlarging(&mut shard.state, entry, appended.id)
+            } else {
+                shard.state.apply(entry)
+            };
         }
         let before = self.before(shard, entry);
         let effects = shard.state.apply(entry);
         self.after(shard, entry, before);
+        effects
+    }
+
+    fn apply_enlarging(&self, state: &mut State, entry: &Entry, id: StreamId) -> Effects {
+        let before = state.stream(id).map_or(0, Stream::memory_bytes);
+        let effects = state.apply(entry);
+        let after = state.stream(id).map_or(0, Stream::memory_bytes);
+        self.memory.fetch_add(after.wrapping_sub(before), Ordering::Relaxed);
         effects
     }
 
@@ -170,8 +200,9 @@ impl Usage {
         // Wrapping arithmetic is exact here, since only what was counted is subtracted.
         let streams = u64::from(after.is_some()).wrapping_sub(before.is_some().into());
         self.streams.fetch_add(streams, Ordering::Relaxed);
-        let Some(counters) = self.of_stream(shard, id) else { return };
         let (before, after) = (before.unwrap_or_default(), after.unwrap_or_default());
+        self.memory.fetch_add(after.memory.wrapping_sub(before.memory), Ordering::Relaxed);
+        let Some(counters) = self.of_stream(shard, id) else { return };
         let mut change = after.bytes.wrapping_sub(before.bytes);
         // The bucket's counter changes in one step and under this lock, so that no quota is checked
         // against a count without the bytes that a source passes to its forks.

@@ -9,15 +9,24 @@ use crate::config::Config;
 /// memory may briefly be in use twice, and the rest is for the state of the streams.
 pub(crate) const BUDGET_SHARE: u64 = 8;
 
-/// The same for the cache of footers.
+/// The same for the caches of footers and of downloads.
 pub(crate) const CACHE_SHARE: u64 = 32;
 
 /// The same for the longest append, which is in memory twice.
 const APPEND_SHARE: u64 = 4;
 
+/// A transfer has 4 MiB in memory twice, and several tasks transfer at a time.
+const LIMIT_BYTES_A_TRANSFER: u64 = 32 << 20;
+
 /// `bytes`, reduced to `limit / share`.
 pub(crate) fn fitting(bytes: u64, limit: Option<u64>, share: u64) -> u64 {
     limit.map_or(bytes, |limit| bytes.min(limit / share))
+}
+
+/// The most concurrent requests of one task to an object store: `wanted`, reduced to fit `limit`.
+pub(crate) fn transfers(wanted: usize, limit: Option<u64>) -> usize {
+    let fitting = limit.and_then(|limit| usize::try_from(limit / LIMIT_BYTES_A_TRANSFER).ok());
+    fitting.map_or(wanted, |fitting| fitting.max(2).min(wanted))
 }
 
 /// Sets the limit of `config`, and reduces its default budgets to fit into that.

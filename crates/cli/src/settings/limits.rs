@@ -114,6 +114,7 @@ impl LimitArgs {
                 streams_max: self.max_streams,
                 bucket_streams_max: self.max_bucket_streams,
                 bucket_bytes_max: self.max_bucket_size.map(|size| size.0),
+                ..Quotas::default()
             },
             subscriptions: SubscriptionLimits {
                 subscriptions_max: self.max_subscriptions,
@@ -160,6 +161,7 @@ mod tests {
                 streams_max: Some(6),
                 bucket_streams_max: Some(7),
                 bucket_bytes_max: Some(8),
+                memory: None,
             },
             subscriptions: SubscriptionLimits {
                 subscriptions_max: 9,

@@ -231,6 +231,11 @@ impl fmt::Display for Refusal {
             Self::StreamLimit { limit } => {
                 write!(f, "The server has {limit} streams, the maximum. Delete some streams first.")
             }
+            Self::MemoryFull { limit } => write!(
+                f,
+                "The streams take their whole share of {limit} bytes of memory. Delete some streams, \
+                 or give the server more memory."
+            ),
             Self::BucketStreamLimit(limit) => write!(
                 f,
                 "The bucket has reached its limit of {} streams (max_streams). Delete some streams \

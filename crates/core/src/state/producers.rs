@@ -59,6 +59,10 @@ impl Producers {
         }
     }
 
+    pub(crate) fn is_indexed(&self) -> bool {
+        matches!(self, Self::Many(_))
+    }
+
     /// The state of a producer, and the stored copy of its id.
     pub(crate) fn get(&self, id: &str) -> Option<(&Arc<str>, &ProducerState)> {
         match self {

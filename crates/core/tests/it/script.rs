@@ -97,8 +97,13 @@ fn every_refusal_and_every_receipt_is_in_some_script() {
 
 /// What no script can bring about: a message of 4 GiB, and the quotas, which are counted over all
 /// shards by the engine and refused there.
-const NOT_DECIDED_HERE: [&str; 4] =
-    ["MESSAGE_TOO_LARGE", "STREAM_LIMIT", "BUCKET_STREAM_LIMIT", "BUCKET_BYTES_LIMIT"];
+const NOT_DECIDED_HERE: [&str; 5] = [
+    "MESSAGE_TOO_LARGE",
+    "MEMORY_FULL",
+    "STREAM_LIMIT",
+    "BUCKET_STREAM_LIMIT",
+    "BUCKET_BYTES_LIMIT",
+];
 
 /// The codes of the table of refusals, read from its source, so that none can be forgotten.
 fn refusal_codes() -> Vec<String> {

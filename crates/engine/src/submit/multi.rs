@@ -1,7 +1,7 @@
 //! Submits a multi-stream append. It locks the shards of its streams and writes one group, which
 //! takes one reservation and one place in the queue however many appends it has.
 
-use headwater_core::command::Receipt;
+use headwater_core::command::{Logged, Receipt};
 use headwater_core::ids::{BucketId, SHARD_COUNT, ShardNo};
 use headwater_core::multi_append::{self, MultiAppend, MultiDecision, StreamAppend};
 use headwater_core::refusal::Refusal;
@@ -65,11 +65,14 @@ impl Writer {
             let decide = |locked: &Locked<'_>| {
                 let counters =
                     self.usage.has_byte_limit().then(|| self.usage.counters(bucket.as_str()));
-                let over_quota = |creates: bool, growth| {
+                let over_quota = |creates: bool, entries: &[Logged], growth| {
                     let too_many = creates.then(|| self.refuse_create(locked, bucket, growth));
                     let too_large =
                         || self.usage.refuse_bytes(counters.as_ref()?.as_ref()?, growth);
-                    too_many.flatten().or_else(too_large)
+                    too_many
+                        .flatten()
+                        .or_else(too_large)
+                        .or_else(|| self.usage.refuse_enlarging(entries))
                 };
                 locked.view(|view| multi_append::decide(appends, is_atomic, view, now, &over_quota))
             };

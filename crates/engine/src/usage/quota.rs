@@ -3,7 +3,7 @@
 
 use std::sync::atomic::Ordering;
 
-use headwater_core::command::PublishReceipt;
+use headwater_core::command::{Logged, PublishReceipt};
 use headwater_core::ids::BucketId;
 use headwater_core::limits::{EffectiveLimit, Limit, OVERFILL_FACTOR, SnapshotGrowth};
 use headwater_core::multi_append::Growth;
@@ -26,7 +26,17 @@ pub struct Quotas {
     /// and appends are refused, and so are snapshots that [`SnapshotGrowth`] does not allow.
     /// Concurrent requests may exceed it slightly.
     pub bucket_bytes_max: Option<u64>,
+    /// The memory of the server in bytes, of which the streams get a share.
+    pub memory: Option<u64>,
 }
+
+/// Creates are refused when the streams take this many sixteenths of the memory. The rest is for
+/// caches, requests and responses.
+const CREATE_SIXTEENTHS: u64 = 9;
+
+/// The same for new producers, attributes and snapshots. It is more, so that existing streams stay
+/// writable.
+const ENLARGE_SIXTEENTHS: u64 = 10;
 
 impl Usage {
     /// Sets the quotas. Must be called once, before the first change.
@@ -88,8 +98,21 @@ impl Usage {
     /// The refusal of one more stream on the server after `growth`.
     pub(crate) fn refuse_on_server(&self, growth: Growth) -> Option<Refusal> {
         let streams = self.streams.load(Ordering::Relaxed) + growth.streams;
-        let limit = self.quotas().streams_max.filter(|max| streams >= *max)?;
-        Some(Refusal::StreamLimit { limit })
+        let limit = self.quotas().streams_max.filter(|max| streams >= *max);
+        let too_many = limit.map(|limit| Refusal::StreamLimit { limit });
+        too_many.or_else(|| self.refuse_memory(CREATE_SIXTEENTHS))
+    }
+
+    /// The refusal of a new producer, attributes or a snapshot, if the memory is full.
+    #[inline]
+    pub(crate) fn refuse_enlarging(&self, group: &[Logged]) -> Option<Refusal> {
+        let enlarges = group.iter().any(|logged| logged.entry.enlarges_stream());
+        enlarges.then(|| self.refuse_memory(ENLARGE_SIXTEENTHS))?
+    }
+
+    fn refuse_memory(&self, sixteenths: u64) -> Option<Refusal> {
+        let limit = self.quotas().memory?;
+        (self.memory_bytes() >= limit / 16 * sixteenths).then_some(Refusal::MemoryFull { limit })
     }
 
     /// The refusal of one more stream in `bucket` after `growth`.

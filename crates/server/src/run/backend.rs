@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use headwater_engine::clock::{BootClock, Clock};
-use headwater_engine::{Dependencies, Engine, Remote};
+use headwater_engine::{Dependencies, Engine, Quotas, Remote};
 use headwater_format::names::STORE_POSITION;
 use headwater_os::random;
 use headwater_replication::{Client, Node, Position, Replicator, Settings};
@@ -106,7 +106,7 @@ impl Starter {
         engine
             .rules
             .set_snapshot_grace(config.snapshot_grace.as_millis().try_into().unwrap_or(u64::MAX));
-        engine.usage.set_quotas(config.limits.quotas);
+        engine.usage.set_quotas(Quotas { memory: config.memory_limit, ..config.limits.quotas });
         let mut limits = config.limits.subscriptions;
         limits.deliveries_max = limits.deliveries_max.min(shares.webhooks);
         engine.subscriptions.start(limits);
@@ -128,12 +128,19 @@ impl Starter {
 
     pub(super) fn store_settings(&self) -> Settings {
         let store = &self.config.store;
+        let (defaults, limit) = (Settings::default(), self.config.memory_limit);
         Settings {
+            memory_cache_bytes: memory::fitting(
+                defaults.memory_cache_bytes,
+                limit,
+                memory::CACHE_SHARE,
+            ),
+            concurrency: memory::transfers(defaults.concurrency, limit),
             timeout: store.timeout,
             takeover_after: store.takeover_after,
             delete_after: store.delete_after,
             cache_bytes: store.cache_bytes,
-            ..Settings::default()
+            ..defaults
         }
     }
 

@@ -96,8 +96,8 @@ impl Shards {
         appends: &[StreamAppend],
         is_atomic: bool,
     ) -> Option<Vec<Result<Receipt, Refusal>>> {
-        let decided =
-            self.view(|view| multi_append::decide(appends, is_atomic, view, now(), &|_, _| None));
+        let decided = self
+            .view(|view| multi_append::decide(appends, is_atomic, view, now(), &|_, _, _| None));
         let MultiDecision::Write(group, results) = decided.expect("the view has all shards") else {
             return None;
         };

@@ -5,7 +5,7 @@ pub(crate) mod subscription;
 use std::fmt;
 
 use derive_more::Display;
-use headwater_core::ids::{BucketId, Offset, StreamName};
+use headwater_core::ids::{BucketId, Offset, ShardNo, StreamName};
 use headwater_core::state;
 use headwater_core::stream::read::StreamMetadata;
 use headwater_engine::{Engine, StreamNow};
@@ -122,6 +122,13 @@ pub(crate) fn resolve(
 ) -> Check<(Model, usize, usize)> {
     let (model, kept, lost) = history.recovered(engine.durable_lsn());
     let context = format!("after a restart that kept {kept} changes in flight and lost {lost}");
+    let memory_of = |shard: &state::State| -> u64 {
+        shard.streams().filter(|it| !it.name.is_internal()).map(state::Stream::memory_bytes).sum()
+    };
+    let memory: u64 = ShardNo::all().map(|no| engine.with_state(no, memory_of)).sum();
+    if engine.usage.memory_bytes() != memory {
+        return violation!("{} bytes of memory instead of {memory}", engine.usage.memory_bytes());
+    }
     for (name, stream) in &model.streams {
         let Some(StreamNow { metadata, is_deleted: hidden }) = engine.stream_now(name) else {
             return violation!("{context}: {} is missing", name.key());
@@ -160,6 +167,13 @@ pub(crate) fn check_metadata(engine: &Engine, model: &Model) -> Check {
     let (got, expected) = (engine.names(), model.streams.keys().cloned().collect::<Vec<_>>());
     if got != expected {
         return violation!("the streams are {got:?} instead of {expected:?}");
+    }
+    let memory_of = |shard: &state::State| -> u64 {
+        shard.streams().filter(|it| !it.name.is_internal()).map(state::Stream::memory_bytes).sum()
+    };
+    let memory: u64 = ShardNo::all().map(|no| engine.with_state(no, memory_of)).sum();
+    if engine.usage.memory_bytes() != memory {
+        return violation!("{} bytes of memory instead of {memory}", engine.usage.memory_bytes());
     }
     for (name, stream) in &model.streams {
         let Some(StreamNow { metadata, is_deleted: hidden }) = engine.stream_now(name) else {

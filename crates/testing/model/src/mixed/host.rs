@@ -49,9 +49,9 @@ impl Machine {
         let engine = engine.expect("the engine recovers");
         engine.rules.set_snapshot_grace(settings.snapshot_grace_ms);
         engine.usage.set_quotas(Quotas {
-            streams_max: None,
             bucket_streams_max: settings.bucket_streams,
             bucket_bytes_max: settings.bucket_bytes,
+            ..Quotas::default()
         });
         let subscriptions_max = settings.subscriptions;
         engine
