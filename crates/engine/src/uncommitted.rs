@@ -4,6 +4,9 @@
 //! The durable state is put together from two parts. Storage knows where the durable messages end.
 //! The other metadata are saved before an entry changes them, and kept until its commit. So nothing
 //! is saved for an ordinary append.
+//!
+//! Reading that state is linearizable, because no client has seen a later entry. Saving it only for
+//! streams with live readers would miss a long-poll between two requests.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::Bound;

@@ -1,5 +1,9 @@
 //! The usage of buckets. Each bucket has [`BucketCounters`] outside the shards, since its streams
 //! are in all shards. Recovery computes them from the state, and each applied entry updates them.
+//!
+//! A stored counter that each append raises would lock a second shard and add an entry. A counter
+//! in each shard would take up to 256 times the memory, and a pointer to the counters would cost
+//! each idle stream 8 bytes.
 
 mod quota;
 mod reads;

@@ -2,6 +2,9 @@
 //!
 //! A provider of `object_store` fetches a new credential some minutes before the old one expires.
 //! It does so inside a request, holds up all others, and fails them if the fetch fails.
+//!
+//! The library hides the expiry, but refreshes 5 minutes before it (Google: 4), so a result is used
+//! for that long.
 
 use std::fmt;
 use std::sync::Arc;

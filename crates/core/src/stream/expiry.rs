@@ -1,5 +1,10 @@
 //! Lifetimes: `Stream-TTL` is a sliding window, `Stream-Expires-At` a fixed time (`protocol.md`
 //! §14). Expiry is a log entry, so that replay gives the state that clients saw.
+//!
+//! A read that logs a renewal waits for its commit, or a crash could end the stream earlier than
+//! the response implied. Restarting each TTL at recovery instead would bring back the streams that
+//! expired while the server was down. Live readers never wait: maintenance logs their renewals, at
+//! the same times for all streams, since an object store bills each commit.
 
 use crate::decision::{Decision, Receipt, Undecided};
 use crate::entry::{Effects, Entry};

@@ -1,5 +1,8 @@
 //! Submits a multi-stream append. It locks the shards of its streams and writes one group, which
 //! takes one reservation and one place in the queue however many appends it has.
+//!
+//! An atomic request can thus lock all shards while its body is copied, and a full disk refuses a
+//! whole group. A request that names a stream twice pays for a copy of its producers.
 
 use headwater_core::command::Receipt;
 use headwater_core::ids::{BucketId, SHARD_COUNT, ShardNo};

@@ -7,6 +7,9 @@
 //!  └── after a failure: retry later, the old one stays ◄── one file, replaced atomically
 //! ```
 //! The new certificate is loaded from its file, like one that an external tool has renewed.
+//!
+//! TLS-ALPN-01 needs neither a second port nor access to DNS. `rustls-acme` would add a second
+//! async runtime and HTTP client, and a full X.509 parser more than ten crates for three fields.
 
 mod account;
 mod answers;

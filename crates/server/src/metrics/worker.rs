@@ -1,5 +1,7 @@
 //! The metrics of one worker. Only the thread of the worker writes them, and they have their own
 //! cache lines.
+//!
+//! A counter that all cores change would move its cache line between them at each request.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -8,6 +8,9 @@
 //! space, a larger one is allocated.
 //!
 //! Each file also has [`FIXED_BYTES`] set aside, so a seal and a footer always fit.
+//!
+//! Reserving an upper bound before the decision would waste most of it, and refusals and repeated
+//! appends would need space that they never use.
 
 use std::collections::VecDeque;
 use std::sync::Arc;

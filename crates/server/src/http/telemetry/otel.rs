@@ -6,6 +6,10 @@
 //! ```
 //! A span is built at the end of a request, from data that exists anyway. A request that is not
 //! sampled only costs a check of its headers, and no memory.
+//!
+//! The feature is off by default, since its libraries are many crates. `tracing-opentelemetry`
+//! would allocate spans before it knows whether a request is sampled, and the library's own
+//! exporters would add `reqwest` or `tonic`.
 
 mod collector;
 
