@@ -5,7 +5,7 @@ import subprocess
 from nodes import ROOT
 from uplinks import ClusterTest, proxied, served, wait_for_uplinks
 
-#: docs/testing.md explains the timeout.
+#: conformance/run.mjs explains the timeout.
 FLAGS = ("--long-poll-timeout", "500ms", "--store-window", "0")
 
 

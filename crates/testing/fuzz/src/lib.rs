@@ -4,6 +4,10 @@
 //! `fuzz/`. `cargo test` calls it with each file of `corpus/` and with mutations of them. Checkers
 //! here follow the specifications and share no code with the decoders. If checksums would stop a
 //! fuzzer, [`fixup`] recomputes them.
+//!
+//! A new target needs a line in `TARGETS` and in the test's list, a file in `fuzz/fuzz_targets/`, a
+//! `[[bin]]` in `fuzz/Cargo.toml`, and a seed. A seed is no regression test: after a change to the
+//! engine, an input of `directory` may hit other bytes.
 
 mod decoders;
 mod directory;

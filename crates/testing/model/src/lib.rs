@@ -6,6 +6,10 @@
 //! model's ([`check`]). The test controls the clock and sometimes restarts the server. Everything
 //! follows from a seed and a case number, so these two replay a case. [`mixed`] cases add the
 //! features with background work.
+//!
+//! Gaps: background work runs only between requests, and a crash loses no write. There is no
+//! `--paused` and no limit of links, and there are too few streams to fill a wake. A write soon
+//! after a start may end one delay of a stalled subscription.
 
 pub mod ask;
 pub mod check;
