@@ -1,4 +1,7 @@
 //! The HTTP clients that carry requests.
+//!
+//! The default is hyper, because a request of ureq cannot be interrupted. reqwest is optional,
+//! because its default TLS needs a second crypto library.
 
 pub(crate) mod agent;
 mod pool;
