@@ -1,7 +1,7 @@
 """Measures the processor time of backend.py for concurrent chats, with the package and without.
 
 Each relay has its own uvicorn process. Rounds take turns, and the figures are medians.
-HEADWATER_BINARY names the server.
+HEADWATER_BINARY names the server. Run it with sdk/python/.venv, which sdk/python/test creates.
 """
 
 import argparse

@@ -1,4 +1,4 @@
-// The driver for sdk/scenarios, whose README describes its requests.
+// The driver for sdk/scenarios, whose README describes the lines that it reads and writes.
 
 import { createInterface } from "node:readline"
 import { setTimeout as sleep } from "node:timers/promises"
