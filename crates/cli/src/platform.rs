@@ -18,6 +18,10 @@ mod glibc {
     /// Buffers of at least this size are allocated with `mmap`, and unmapped when freed.
     const LARGE_BYTES: i32 = 256 * 1024;
 
+    /// `free` returns the end of a heap above this size. With the default of 128 KiB, each piece of
+    /// a long response would get new pages.
+    const FREE_END_BYTES_MAX: i32 = 1024 * 1024;
+
     /// The shortest pause between two searches for free pages.
     const TRIM_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -27,10 +31,14 @@ mod glibc {
     /// By default, glibc raises its `mmap` threshold after it frees a large buffer. It then takes
     /// large buffers from its heaps. Call this before other threads start.
     pub(crate) fn return_large_buffers() {
-        // SAFETY: `mallopt` takes two numbers and accesses no memory of this program. It must not
-        // run while other threads allocate, and there are none yet. It returns 0 for an unknown
-        // option, which has no effect.
-        let _known = unsafe { libc::mallopt(libc::M_MMAP_THRESHOLD, LARGE_BYTES) };
+        for (option, bytes) in
+            [(libc::M_MMAP_THRESHOLD, LARGE_BYTES), (libc::M_TRIM_THRESHOLD, FREE_END_BYTES_MAX)]
+        {
+            // SAFETY: `mallopt` takes two numbers and accesses no memory of this program. It must
+            // not run while other threads allocate, and there are none yet. It returns 0 for an
+            // unknown option, which has no effect.
+            let _known = unsafe { libc::mallopt(option, bytes) };
+        }
     }
 
     /// Starts a thread that returns the free pages inside the heaps. By itself, glibc returns only

@@ -69,6 +69,8 @@ pub struct Reader {
     planned: Offset,
     blocking: Blocking,
     want: Want,
+    /// Entries in memory of at most this length are joined.
+    joined_bytes_max: u32,
 }
 
 /// Prevents the removal of the files that a reader still needs.
@@ -131,6 +133,7 @@ impl Reader {
             planned: Offset::ZERO,
             blocking: Blocking::Allowed,
             want: Want::Messages,
+            joined_bytes_max: SMALL_BYTES,
         }
     }
 
@@ -138,6 +141,13 @@ impl Reader {
     #[must_use]
     pub fn bytes_only(mut self) -> Self {
         self.want = Want::Bytes;
+        self
+    }
+
+    /// For a caller that copies the bytes anyway: joins only the shortest entries in memory.
+    #[must_use]
+    pub fn for_copying(mut self) -> Self {
+        self.joined_bytes_max = SMALL_BYTES / 8;
         self
     }
 
@@ -318,8 +328,9 @@ impl Reader {
         chunk: Chunk,
         piece: LineageRange,
     ) -> Result<Chunk> {
+        let bytes_max = self.joined_bytes_max;
         let is_small = |block: &IndexedBlock| {
-            let small = matches!(block.layout, Layout::Entry { len, .. } if len <= SMALL_BYTES);
+            let small = matches!(block.layout, Layout::Entry { len, .. } if len <= bytes_max);
             small && block.offset < piece.to
         };
         if !is_small(&first) || !self.indexed_blocks.last().is_some_and(is_small) {

@@ -33,6 +33,20 @@ impl Boundary {
         }
     }
 
+    /// The bytes that a part has besides its body.
+    pub fn part_overhead(&self, content_type: &str) -> u64 {
+        let mut head = BytesMut::new();
+        self.begin_part(&mut head, content_type);
+        (head.len() + PART_TAIL.len()) as u64
+    }
+
+    /// The bytes that [`Self::close`] writes.
+    pub fn close_len(&self) -> u64 {
+        let mut end = BytesMut::new();
+        self.close(&mut end);
+        end.len() as u64
+    }
+
     /// Ends the answer. Without this end, clients detect that the answer is incomplete.
     pub fn close(&self, out: &mut BytesMut) {
         for piece in ["--", &self.0, "--\r\n"] {

@@ -108,10 +108,22 @@ impl Framing {
             Self::Frames { .. } => {
                 respond::insert(headers, header::CONTENT_TYPE, Representation::Frames.media_type());
                 respond::insert(headers, h::STREAM_SNAPSHOT_CONTENT_TYPE, snapshot_type(metadata));
-                let first = metadata.snapshot.as_ref().map_or(metadata.first, |at| at.record);
-                let count = metadata.next.0 - first.0;
-                let len = frames_len(candidate(metadata).bytes, count, metadata.is_json());
-                respond::insert(headers, header::CONTENT_LENGTH, FRAME_HEADER_BYTES + len);
+            }
+        }
+        respond::insert(headers, header::CONTENT_LENGTH, self.body_len(metadata));
+    }
+
+    fn body_len(&self, metadata: &StreamMetadata) -> u64 {
+        let first = metadata.snapshot.as_ref().map_or(metadata.first, |at| at.record);
+        let (count, bytes) = (metadata.next.0 - first.0, candidate(metadata).bytes);
+        match self {
+            Self::Multipart(boundary) => {
+                let each = boundary.part_overhead(metadata.content.as_str());
+                let messages = bytes + count * (each - u64::from(metadata.is_json()));
+                boundary.part_overhead(snapshot_type(metadata)) + messages + boundary.close_len()
+            }
+            Self::Frames { .. } => {
+                FRAME_HEADER_BYTES + frames_len(bytes, count, metadata.is_json())
             }
         }
     }
@@ -149,7 +161,7 @@ async fn body(
 ) -> Result<Option<Body>, Failure> {
     let from = metadata.snapshot.as_ref().map_or(metadata.retained, |snapshot| snapshot.offset);
     // From here on, both readers hold their data: later changes do not affect this response.
-    let reader = owner.engine.log.range(&metadata, from, metadata.tail);
+    let reader = owner.engine.log.range(&metadata, from, metadata.tail).for_copying();
     let blob = match &metadata.snapshot {
         Some(snapshot) => match owner.open_blob(&metadata, snapshot).await? {
             Some(reader) => Some((reader, snapshot.len)),
@@ -180,8 +192,8 @@ async fn body(
         ),
         None => None,
     };
-    let has_long_piece = metadata.snapshot.as_ref().is_some_and(|it| it.len > SMALL_BYTES);
-    let first = if has_long_piece {
+    let snapshot_len = metadata.snapshot.as_ref().map_or(0, |snapshot| snapshot.len);
+    let first = if snapshot_len > SMALL_BYTES {
         next(tenant, reader).await
     } else {
         room.covering(next(tenant, reader)).await
@@ -193,6 +205,8 @@ async fn body(
     }
     let updates = updates(Updates {
         tenant,
+        bytes_left: usize::try_from(framing.body_len(&metadata) - snapshot_len)
+            .unwrap_or(usize::MAX),
         framing,
         part_head,
         is_json: metadata.is_json(),
@@ -213,6 +227,8 @@ async fn body(
 /// The parts after the snapshot.
 struct Updates {
     tenant: Tenant,
+    /// At most this many bytes are still to be sent.
+    bytes_left: usize,
     framing: Framing,
     /// The bytes before each message of a multipart response.
     part_head: BytesMut,
@@ -232,11 +248,12 @@ fn updates(state: Updates) -> impl futures_util::Stream<Item = io::Result<Bytes>
     stream::unfold(Some((state, opening)), |state| async move {
         let (mut state, opening) = state?;
         // The last message of a piece ends beyond `PIECE_BYTES`. A small one needs no copy.
-        let mut out = BytesMut::with_capacity(PIECE_BYTES + PIECE_BYTES / 16);
+        let mut out = BytesMut::with_capacity(state.bytes_left.min(PIECE_BYTES + PIECE_BYTES / 16));
         out.extend_from_slice(&opening);
         loop {
             state.add(&mut out);
             if out.len() >= PIECE_BYTES {
+                state.bytes_left = state.bytes_left.saturating_sub(out.len());
                 return Some((Ok(out.freeze()), Some((state, Bytes::new()))));
             }
             match state.next().await {
@@ -256,6 +273,10 @@ fn updates(state: Updates) -> impl futures_util::Stream<Item = io::Result<Bytes>
 
 impl Updates {
     async fn next(&mut self) -> Result<Option<Chunk>, Failure> {
+        // Most chunks are in memory, and the reader need not move for these.
+        if let Some(chunk) = self.reader.as_mut().map(Reader::next_now).transpose()?.flatten() {
+            return Ok(Some(chunk));
+        }
         let Some(reader) = self.reader.take() else { return Ok(None) };
         let (chunk, reader) = next(self.tenant, reader).await?.unzip();
         self.reader = reader;

@@ -6,8 +6,12 @@ use headwater_core::json;
 use headwater_format::times::{TimeRun, time_of};
 use headwater_storage::Chunk;
 
-/// Messages are collected until a piece of the response has about this many bytes.
-pub(crate) const PIECE_BYTES: usize = 64 * 1024;
+/// Messages are collected until a piece of the response has about this many bytes. Each piece takes
+/// a system call, and wakes the client.
+pub(crate) const PIECE_BYTES: usize = 176 * 1024;
+
+/// The longest part of a message. A piece with one more part still fits its permit of memory.
+const PART_BYTES_MAX: usize = 64 * 1024;
 
 /// The bytes before each message of the format with frames: its length.
 pub(crate) const FRAME_HEADER_BYTES: u64 = 4;
@@ -21,7 +25,7 @@ pub(crate) struct MessageParts {
     messages: usize,
 }
 
-/// A part of a message, of at most [`PIECE_BYTES`].
+/// A part of a message, of at most [`PART_BYTES_MAX`].
 pub(crate) struct MessagePart<'a> {
     pub(crate) bytes: &'a [u8],
     pub(crate) record: Record,
@@ -82,7 +86,7 @@ impl MessageParts {
         while out.len() < PIECE_BYTES && at < bytes.len() {
             let rest = &bytes[at..];
             let end = ends.get(messages).map(|end| *end as usize - at);
-            let len = end.unwrap_or(rest.len()).min(PIECE_BYTES);
+            let len = end.unwrap_or(rest.len()).min(PART_BYTES_MAX);
             let (record, is_last) = (Record(record.0 + messages as u64), end == Some(len));
             let remaining = end.map_or(rest.len() as u64 + continues, |end| end as u64);
             write(out, MessagePart { bytes: &rest[..len], record, times, is_last, remaining });
