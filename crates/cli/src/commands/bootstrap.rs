@@ -21,7 +21,7 @@ use crate::output::screen::{Field, json_line, print};
 ///
 /// Prints the bytes without separators; on a JSON stream, each part ends with a newline. With
 /// --json, the first line has the response headers. Each further line has one part, in `text` if it
-/// is UTF-8, else in `base64`.
+/// is UTF-8, else in `base64`. The member `part` is `head`, `snapshot` or `message`.
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Args {

@@ -69,6 +69,22 @@ pub(crate) struct Args {
 const EXAMPLES: &str = "\
 Columns: stream, bytes, appended_bytes, offsets_less, closed, and with --json differences
 
+Differences, also of export and restore-stream:
+  rule_omitted          the rule has max-unacked-age, and is not set
+  rule_replaced         an existing copy had another rule
+  ages_restart          the ages of the rule count from the copy; ttl_restarts for the TTL
+  expiry_omitted        the expiry has passed, so the copy has none
+  beginning_discarded   the source had discarded messages that no snapshot covers
+  offsets_new           the source is not Headwater; also boundaries_new
+  not_compared          the source is not Headwater, and the copy retained no message to compare
+  own_rule              an existing copy keeps its own; also own_lifetime, own_snapshot, own_close
+                        and own_retention
+  offsets_shifted       an older version has made or serves the copy: offsets are smaller by
+                        offsets_less, and readers get no 410
+  old_offsets_accepted  the copy lacks Stream-Imported: offsets of the source can skip messages
+  counted_as_appended   a restore without *:admin, or to an older server, counts for the bucket
+  line_breaks_replaced  export has written line breaks between JSON tokens as spaces
+
 Examples:
   headwater import https://old.example.com/v1/stream/chat/7 --as demo/chat-7
   headwater import https://streams.example.com/demo --source-auth \"Bearer $KEY\"
