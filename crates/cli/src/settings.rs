@@ -210,8 +210,8 @@ pub(crate) struct ServeArgs {
     )]
     read_page_size: SizeArg,
 
-    /// Memory limit, of which caches and default budgets take a share [default: that of the
-    /// container or systemd unit].
+    /// Memory limit. Caches, default budgets and streams each get a share (else 507) [default: that
+    /// of the container or systemd unit, without a share for streams].
     #[arg(long, env = "HEADWATER_MEMORY", value_name = "SIZE", help_heading = LIMITS)]
     #[arg(value_parser = memory_limit)]
     memory: Option<SizeArg>,

@@ -5,11 +5,15 @@ use headwater_os::platform;
 
 use crate::config::Config;
 
-/// No memory budget may exceed the limit divided by this number. There are three budgets, their
-/// memory may briefly be in use twice, and the rest is for the state of the streams.
+/// No memory budget may exceed the limit divided by this number: bodies, responses, and the log
+/// files of one compaction, whose indexes it holds. The streams get more than half of the limit.
 pub(crate) const BUDGET_SHARE: u64 = 8;
 
-/// The same for the caches of footers and of downloads.
+/// The same for the cache of the newest messages.
+pub(crate) const TAIL_CACHE_SHARE: u64 = 16;
+
+/// The same for the caches of footers and of downloads, and for a log file. With short messages,
+/// the index of a cached log file is larger than the file.
 pub(crate) const CACHE_SHARE: u64 = 32;
 
 /// The same for the longest append, which is in memory twice.
@@ -32,6 +36,8 @@ pub(crate) fn transfers(wanted: usize, limit: Option<u64>) -> usize {
 /// Sets the limit of `config`, and reduces its default budgets to fit into that.
 pub(crate) fn fit(mut config: Config) -> Config {
     let limit = config.memory_limit.into_iter().chain(platform::current().memory_limit()).min();
+    // Only with `--memory`: a server in a container may have more streams already.
+    config.limits.quotas.memory = config.memory_limit.and(limit);
     config.memory_limit = limit;
     let given = config.clone();
     let default = Config::default();
@@ -46,11 +52,15 @@ pub(crate) fn fit(mut config: Config) -> Config {
     if config.answer_bytes_in_flight_max == answers {
         config.answer_bytes_in_flight_max = fitting(answers, limit, BUDGET_SHARE);
     }
+    if config.log_file_bytes == default.log_file_bytes {
+        config.log_file_bytes = fitting(default.log_file_bytes, limit, CACHE_SHARE);
+    }
     if config != given {
         tracing::info!(
             limit,
             max_body_memory = config.body_bytes_in_flight_max,
             max_answer_memory = config.answer_bytes_in_flight_max,
+            log_file_size = config.log_file_bytes,
             "memory budgets"
         );
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use headwater_engine::clock::{BootClock, Clock};
-use headwater_engine::{Dependencies, Engine, Quotas, Remote};
+use headwater_engine::{Dependencies, Engine, Remote};
 use headwater_format::names::STORE_POSITION;
 use headwater_os::random;
 use headwater_replication::{Client, Node, Position, Replicator, Settings};
@@ -88,8 +88,9 @@ impl Starter {
             purge_within: config.purge_within,
             purge_rate: config.purge_rate,
             open_files_max: shares.storage,
-            compact_bytes: defaults.compact_bytes.min(config.log_file_bytes.max(cache_bytes / 4)),
-            tail_cache_bytes: fitting(defaults.tail_cache_bytes, memory::BUDGET_SHARE),
+            compact_bytes: fitting(defaults.compact_bytes, memory::BUDGET_SHARE)
+                .min(config.log_file_bytes.max(cache_bytes / 4)),
+            tail_cache_bytes: fitting(defaults.tail_cache_bytes, memory::TAIL_CACHE_SHARE),
             footer_cache_bytes: fitting(defaults.footer_cache_bytes, memory::CACHE_SHARE),
             ..defaults
         };
@@ -106,7 +107,7 @@ impl Starter {
         engine
             .rules
             .set_snapshot_grace(config.snapshot_grace.as_millis().try_into().unwrap_or(u64::MAX));
-        engine.usage.set_quotas(Quotas { memory: config.memory_limit, ..config.limits.quotas });
+        engine.usage.set_quotas(config.limits.quotas);
         let mut limits = config.limits.subscriptions;
         limits.deliveries_max = limits.deliveries_max.min(shares.webhooks);
         engine.subscriptions.start(limits);
