@@ -11,6 +11,9 @@ use crate::location::FileRef;
 /// Less than this part of a batch is not worth a checkpoint: few calls read all of it.
 const BATCH_SHARE: u64 = 512;
 
+/// More than a file with only the group that has ended the one before, so that compactions end.
+const BYTES_MIN: u64 = 1024;
+
 /// What the compaction of the uncached log files still needs.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum UncachedLogs {
@@ -31,7 +34,7 @@ impl<T: Send> Store<T> {
     /// Lets [`Store::compact`] replace the log files that the tail cache does not have whole.
     pub fn select_uncached_logs(&self) -> UncachedLogs {
         let (mut state, durable) = (self.manifest_state(), self.durable());
-        let bytes_min = self.options.compact_bytes.div_ceil(BATCH_SHARE);
+        let bytes_min = BYTES_MIN.max(self.options.compact_bytes / BATCH_SHARE);
         let (cached, position) = self.tail_cache.oldest_frame().unwrap_or((FileNo::MAX, 0));
         let is_readable = |no| !state.compacting.unreadable.contains(&FileRef::log(no));
         let mut older = self.location.indexed_files();
