@@ -233,8 +233,8 @@ impl fmt::Display for Refusal {
             }
             Self::MemoryFull { limit } => write!(
                 f,
-                "The streams take their whole share of {limit} bytes of memory. Delete some streams, \
-                 or give the server more memory."
+                "The streams take their whole share of {limit} bytes of memory. Delete some \
+                 streams, or give the server more memory."
             ),
             Self::BucketStreamLimit(limit) => write!(
                 f,

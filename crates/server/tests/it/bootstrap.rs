@@ -179,8 +179,9 @@ fn a_slowly_read_bootstrap_is_consistent_despite_concurrent_changes() {
     server.publish(&format!("/ds/demo/s/snapshot/{total}"), "third");
     server.send(request("DELETE", "/ds/demo/s")).expect(204);
     server.create("/ds/demo/s", "text/plain", "another incarnation");
-    while let Some(chunk) = reading.chunk().unwrap() {
-        answer.body.extend_from_slice(&chunk);
+    let len: usize = answer.need("content-length").parse().unwrap();
+    while answer.body.len() < len {
+        answer.body.extend(reading.bytes((len - answer.body.len()).min(64 * 1024)));
         if answer.body.len() < 400_000 {
             thread::sleep(Duration::from_millis(1));
         }
@@ -236,19 +237,9 @@ fn a_stalled_client_is_cut_without_the_final_boundary() {
     let mut reading = server.connect();
     reading.send(&get("/demo/s/bootstrap"));
     let head = reading.answer_head();
-    let boundary = head.need("content-type").split_once("boundary=").unwrap().1.to_owned();
     thread::sleep(Duration::from_millis(600));
-    let mut body = Vec::new();
-    let cut = loop {
-        match reading.chunk() {
-            Ok(Some(chunk)) => body.extend_from_slice(&chunk),
-            Ok(None) => break false,
-            Err(_) => break true,
-        }
-    };
-    assert!(cut, "the answer must not look complete");
-    let last = format!("--{boundary}--");
-    assert!(!body.windows(last.len()).any(|window| window == last.as_bytes()));
+    assert!(reading.rest_until_cut() < 30_000_000, "the answer must not look complete");
+    assert!(head.need("content-length").parse::<usize>().unwrap() > 30_000_000);
 }
 
 #[test]
@@ -265,13 +256,9 @@ fn an_answer_older_than_its_limit_is_cut() {
     reading.send(&get("/demo/s/bootstrap"));
     reading.answer_head();
     // It takes something all the time, and so is not slow; but it takes too long.
-    let cut = loop {
+    let is_cut = (0..300).any(|_| {
         thread::sleep(Duration::from_millis(50));
-        match reading.chunk() {
-            Ok(Some(_)) => {}
-            Ok(None) => break false,
-            Err(_) => break true,
-        }
-    };
-    assert!(cut);
+        reading.try_bytes(100_000).is_err()
+    });
+    assert!(is_cut);
 }

@@ -214,9 +214,13 @@ fn http_1_0_is_answered_without_chunks_and_kept_only_when_asked() {
     wire.ended();
     // What has no known length ends with the connection.
     let mut wire = server.connect();
-    let parts = ask(&mut wire, "/demo/x/bootstrap", "Connection: keep-alive\r\n");
-    assert_eq!(parts.get("transfer-encoding"), None);
-    assert!(parts.text().trim_end().ends_with("--"));
+    server
+        .ask("PUT", "/demo/j", "Content-Type: application/json\r\n", &[b'7'; 300_000])
+        .expect(201);
+    let accept = "Accept: application/x-ndjson\r\nAccept-Encoding: gzip\r\n";
+    let lines = ask(&mut wire, "/demo/j", &format!("Connection: keep-alive\r\n{accept}"));
+    assert_eq!((lines.get("transfer-encoding"), lines.get("content-length")), (None, None));
+    assert_eq!(lines.get("content-encoding"), Some("gzip"));
     wire.ended();
 }
 

@@ -269,9 +269,13 @@ impl Connection {
 
     /// The next `len` bytes of a body.
     pub(crate) fn bytes(&mut self, len: usize) -> Vec<u8> {
+        self.try_bytes(len).unwrap()
+    }
+
+    /// The same, or an error if the connection ends first.
+    pub(crate) fn try_bytes(&mut self, len: usize) -> io::Result<Vec<u8>> {
         let mut bytes = vec![0; len];
-        self.0.socket().read_exact(&mut bytes).unwrap();
-        bytes
+        self.0.socket().read_exact(&mut bytes).map(|()| bytes)
     }
 
     /// Whatever comes until the server closes the connection.
