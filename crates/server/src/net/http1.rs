@@ -25,6 +25,7 @@ use super::connections::{ConnectionState, Stage, TrackedBody};
 use super::detached::DetachedResponse;
 use super::handler::handle;
 use super::io::{Io, Plain, SHUTDOWN, Secure};
+use super::resumed::Resumed;
 use super::sendfile;
 use super::timeout_socket::TimeoutSocket;
 use crate::config::Config;
@@ -59,7 +60,7 @@ enum Http1Outcome {
     /// may follow; the bytes already read of them are returned.
     Sendfile(TimeoutSocket, Box<SendfileBody>, Bytes),
     /// The connection waits for a request, and hyper's buffers are freed.
-    Idle(Io),
+    Idle(Resumed),
     /// A standby has upgraded the connection.
     Upgraded(Io, Upgrade),
 }
@@ -93,7 +94,8 @@ pub(super) struct Http1 {
 
 impl Http1 {
     /// Serves requests until the connection ends or a live response continues without hyper.
-    pub(super) async fn serve(&self, mut io: Io) -> ConnectionOutcome {
+    pub(super) async fn serve(&self, io: Io) -> ConnectionOutcome {
+        let mut io = Resumed::from(io);
         let Self { service, state, signals, .. } = self;
         loop {
             io = match Box::pin(self.serve_with_hyper(io)).await {
@@ -113,7 +115,7 @@ impl Http1 {
                     }
                     socket.unread(early);
                     signals.reset();
-                    Plain(socket)
+                    Plain(socket).into()
                 }
                 Http1Outcome::Upgraded(mut io, Upgrade::Uplink(protocol)) => {
                     // An uplink has its own time limits.
@@ -129,16 +131,16 @@ impl Http1 {
                     };
                     state.step(Stage::Idle);
                     signals.set_received(false);
-                    secure
+                    secure.into()
                 }
             };
         }
     }
 
-    async fn serve_with_hyper(&self, io: Io) -> Http1Outcome {
+    async fn serve_with_hyper(&self, io: Resumed) -> Http1Outcome {
         let (config, continuation) = (&self.service.app.config, Mutex::new(None));
         // A file in an object store could block the worker in `sendfile`.
-        let may_sendfile = matches!(io, Plain(_)) && config.store.durable_in.is_none();
+        let may_sendfile = matches!(io.io, Plain(_)) && config.store.durable_in.is_none();
         let respond = service_fn(|request| self.respond(request, may_sendfile, &continuation));
         let mut connection = builder(config).serve_connection(TokioIo::new(io), respond);
         let stop = self
@@ -150,7 +152,9 @@ impl Http1 {
             })
             .await;
         let http1::Parts { io, read_buf, .. } = connection.into_parts();
-        let (Self { state, signals, .. }, io) = (self, io.into_inner());
+        let (Self { state, signals, .. }, Resumed { unused, io }) = (self, io.into_inner());
+        // A copy, so that hyper's buffer is freed.
+        let unused = || Bytes::from([read_buf, unused].concat());
         Http1Outcome::Ended(match (continuation.into_inner(), io) {
             (_, io) if state.is_overdue() && !state.is_idle() => ConnectionOutcome::Cut(io),
             (Some(Continuation::Upgrade(to)), io) => return Http1Outcome::Upgraded(io, to),
@@ -160,17 +164,13 @@ impl Http1 {
                         ConnectionOutcome::Live(DetachedResponse { io, pieces, in_chunks })
                     }
                     (DetachedBody::Sendfile(page), Plain(socket)) => {
-                        return Http1Outcome::Sendfile(socket, page, read_buf);
+                        return Http1Outcome::Sendfile(socket, page, unused());
                     }
                     (DetachedBody::Sendfile(_), io) => ConnectionOutcome::Done(io),
                 }
             }
-            (None, io) if stop == Stop::Idle && read_buf.is_empty() => {
-                return Http1Outcome::Idle(io);
-            }
-            (None, Plain(mut socket)) if stop == Stop::Idle => {
-                socket.unread(read_buf);
-                return Http1Outcome::Idle(Plain(socket));
+            (None, io) if stop == Stop::Idle => {
+                return Http1Outcome::Idle(Resumed { unused: unused(), io });
             }
             (_, mut io)
                 if stop == Stop::Drained

@@ -215,7 +215,7 @@ fn http_1_0_is_answered_without_chunks_and_kept_only_when_asked() {
     // What has no known length ends with the connection.
     let mut wire = server.connect();
     server
-        .ask("PUT", "/demo/j", "Content-Type: application/json\r\n", &[b'7'; 300_000])
+        .ask("PUT", "/demo/j", "Content-Type: application/json\r\n", &vec![b'7'; 300_000])
         .expect(201);
     let accept = "Accept: application/x-ndjson\r\nAccept-Encoding: gzip\r\n";
     let lines = ask(&mut wire, "/demo/j", &format!("Connection: keep-alive\r\n{accept}"));

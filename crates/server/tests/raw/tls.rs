@@ -166,6 +166,20 @@ fn der(file: &Path) -> Vec<u8> {
 }
 
 #[test]
+fn a_connection_that_frees_its_buffers_keeps_the_input_after_its_last_request() {
+    let authority = Authority::new();
+    let server = Headwater::with(|config| config.tls = Some(authority.sign("server")));
+    let mut secure = Secure::open(server.address(), authority.any_client(&[]));
+    let version = request("GET", "/-/version", "", b"");
+    let (begin, rest) = version.split_at(9);
+    secure.0.write_all(&[&version, begin].concat()).unwrap();
+    answer::read(&mut secure.0, "GET").unwrap().expect(200);
+    std::thread::sleep(Duration::from_millis(4_500));
+    secure.0.write_all(rest).unwrap();
+    answer::read(&mut secure.0, "GET").unwrap().expect(200);
+}
+
+#[test]
 fn alpn_selects_the_protocol_on_tls_1_2_and_1_3() {
     let authority = Authority::new();
     let server = Headwater::with(|config| config.tls = Some(authority.sign("server")));
