@@ -17,6 +17,8 @@ use crate::shard::{Shard, Tombstones};
 
 /// The number of a shard's entries in a batch. Batches keep the data of a shard in the CPU cache.
 const BATCH_ENTRIES: usize = 256;
+/// A batch also ends at this many bytes, since each shard has one in memory.
+const BATCH_BYTES: usize = 16 << 10;
 /// The most batches and images queued for a thread, which limits the memory.
 const WORK_MAX: usize = 16;
 /// The most threads that apply entries. One reading thread cannot keep more of them busy.
@@ -150,7 +152,7 @@ impl Visitor for Distributor {
         }
         entries.bytes.extend_from_slice(meta);
         entries.ends.push((lsn, self.time, entries.bytes.len()));
-        if entries.ends.len() == BATCH_ENTRIES {
+        if entries.ends.len() == BATCH_ENTRIES || entries.bytes.len() >= BATCH_BYTES {
             self.hand_over(no);
         }
         Ok(())
