@@ -44,9 +44,9 @@ class Memory(unittest.TestCase):
         with Server.temporary("--memory", "64MiB") as server:
             program = server.memory()
             self.assertEqual(server.ask("PUT", "/demo/a", b"").status, 201)
-            for length in [MIB] * 80 + [16 * MIB]:
+            for length in [MIB] * 80 + [8 * MIB]:
                 self.assertEqual(server.ask("POST", "/demo/a", b"x" * length).status, 204)
-            headers = {"Content-Length": str(17 * MIB), "Expect": "100-continue"}
+            headers = {"Content-Length": str(9 * MIB), "Expect": "100-continue"}
             refused = server.ask("POST", "/demo/a", headers=headers)
             self.assertEqual(refused.status, 413)
             self.assertIn(b"max-body-memory", refused.body)
@@ -59,17 +59,45 @@ class Memory(unittest.TestCase):
             while (answer := server.ask("PUT", f"/demo/{count}", b"", attributes, connection)).status == 201:
                 count += 1
                 self.assertLess(count, 64 * MIB // 8000)
-            self.assertGreater(count, 32 * MIB // 9000)
+            self.assertGreater(count, 24 * MIB // 9000)
             self.assertLess(server.memory_peak() - program, 64 * MIB)
             problem = json.loads(answer.body)
             self.assertEqual((answer.status, problem["code"], problem["limit_name"]), (507, "MEMORY_FULL", "memory"))
             producer = {"Producer-Id": "new", "Producer-Epoch": "0", "Producer-Seq": "0"}
             self.assertEqual(server.ask("POST", "/demo/0", b"x", producer).status, 200)
             server.restart()
+            self.assertLess(server.memory_peak() - program, 64 * MIB)
             self.assertEqual(server.ask("PUT", "/demo/more", b"").status, 507)
             for no in range(2):
                 self.assertEqual(server.ask("DELETE", f"/demo/{no}").status, 204)
             self.assertEqual(server.ask("PUT", "/demo/more", b"").status, 201)
+
+    def test_a_full_server_refuses_only_what_enlarges_a_stream(self):
+        with Server.temporary("--memory", "32MiB") as server:
+            connection = server.connect()
+
+            def status(method, path, body=b"x", headers=None):
+                return server.ask(method, f"/demo/{path}", body, headers, connection).status
+
+            def producer(name, epoch=0):
+                return {"Producer-Id": name, "Producer-Epoch": str(epoch), "Producer-Seq": "0"}
+
+            def attributes(stream, length):
+                body = json.dumps({"a": "x" * length}).encode()
+                return status("PUT", f"{stream}/attrs", body, {"Content-Type": "application/json"})
+
+            for no in range(1500):
+                self.assertEqual(status("PUT", no), 201)
+            self.assertEqual(status("POST", 0, headers=producer("known")), 200)
+            self.assertEqual(status("PUT", "0/snapshot/1"), 204)
+            full = next(no for no in range(1500) if attributes(no, 8000) == 507)
+            self.assertEqual(status("POST", full, headers=producer("new")), 507)
+            self.assertEqual(status("POST", full, headers={"Stream-Seq": "1"}), 507)
+            self.assertEqual(status("PUT", f"{full}/snapshot/1"), 507)
+            self.assertEqual(status("POST", full), 204)
+            self.assertEqual(status("POST", 0, headers=producer("known", epoch=1)), 200)
+            self.assertEqual(status("PUT", "0/snapshot/2"), 204)
+            self.assertEqual(attributes(0, 1), 204)
 
     def test_idle_connections_free_their_buffers_and_keep_a_partial_request(self):
         with Server.temporary("--memory", "64MiB") as server:

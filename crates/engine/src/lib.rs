@@ -88,7 +88,7 @@ pub use subscriptions::{
     Acknowledged, Delivery, DeliveryCounts, Lease, SubscriptionCounts, SubscriptionLimits,
     SubscriptionStats, SubscriptionStatus, Subscriptions, Unlocated,
 };
-pub use usage::{Quotas, Usage};
+pub use usage::{MemoryQuota, Quotas, Usage};
 pub use watermark::{CommitWaiter, WAKE_QUEUES_MAX};
 
 use changes::RecentChanges;

@@ -195,6 +195,9 @@ impl Writer {
                     let refusal = match (metering, usage) {
                         (Metering::Restore, _) => self.admit_restore(&mut group, &receipt),
                         (_, Use::Normal) => self.over_quota(&mut locked, command, &group, &receipt),
+                        _ if matches!(command.unconditional(), Command::SetRule(..)) => {
+                            self.usage.refuse_enlarging(&locked, &group)
+                        }
                         _ => None,
                     };
                     if let Some(refusal) = refusal {
@@ -297,7 +300,7 @@ impl Writer {
         group: &[Logged],
         receipt: &Receipt,
     ) -> Option<Refusal> {
-        if let Some(refusal) = self.usage.refuse_enlarging(group) {
+        if let Some(refusal) = self.usage.refuse_enlarging(locked, group) {
             return Some(refusal);
         }
         match (receipt, command.unconditional()) {

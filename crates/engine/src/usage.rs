@@ -18,7 +18,7 @@ use headwater_core::state::{State, Stream};
 use headwater_core::stream::usage::{InheritedBytes, Sharing};
 use parking_lot::Mutex;
 
-pub use self::quota::Quotas;
+pub use self::quota::{MemoryQuota, Quotas};
 use self::reads::UnloggedReads;
 use super::clock::NodeClock;
 use super::counters::{BucketCounters, CountersTable};
@@ -164,8 +164,9 @@ impl Usage {
     #[inline]
     pub(super) fn apply(&self, shard: &mut Shard, entry: &Entry) -> Effects {
         if let Entry::Appended(appended) = entry {
-            let may_enlarge =
-                appended.stream_seq.is_some() || appended.is_restored || entry.enlarges_stream();
+            let may_enlarge = appended.producer.as_ref().is_some_and(|stamp| stamp.seq == 0)
+                || appended.stream_seq.is_some()
+                || appended.is_restored;
             return if may_enlarge {
                 self.apply_enlarging(&mut shard.state, entry, appended.id)
             } else {

@@ -1,6 +1,7 @@
 //! Fits the memory budgets into the limit that `--memory`, a container or `MemoryMax=` of systemd
 //! sets.
 
+use headwater_engine::MemoryQuota;
 use headwater_os::platform;
 
 use crate::config::Config;
@@ -16,11 +17,15 @@ pub(crate) const TAIL_CACHE_SHARE: u64 = 16;
 /// the index of a cached log file is larger than the file.
 pub(crate) const CACHE_SHARE: u64 = 32;
 
-/// The same for the longest append, which is in memory twice.
+/// The same for the longest append, which is in memory twice, unless the streams have a quota.
 const APPEND_SHARE: u64 = 4;
 
 /// A transfer has 4 MiB in memory twice, and several tasks transfer at a time.
 const LIMIT_BYTES_A_TRANSFER: u64 = 32 << 20;
+
+/// The memory that does not shrink with the limit, such as stacks and the buffers of threads.
+const FIXED_BYTES: u64 = 16 << 20;
+const FIXED_BYTES_WITH_STORE: u64 = 56 << 20;
 
 /// `bytes`, reduced to `limit / share`.
 pub(crate) fn fitting(bytes: u64, limit: Option<u64>, share: u64) -> u64 {
@@ -33,11 +38,20 @@ pub(crate) fn transfers(wanted: usize, limit: Option<u64>) -> usize {
     fitting.map_or(wanted, |fitting| fitting.max(2).min(wanted))
 }
 
+/// The streams get 9 and 10 sixteenths of what the server does not need in any case.
+fn quota(limit: u64, has_store: bool) -> MemoryQuota {
+    let fixed = if has_store { FIXED_BYTES_WITH_STORE } else { FIXED_BYTES };
+    let sixteenth = limit.saturating_sub(fixed).max(limit / 8) / 16;
+    MemoryQuota { limit, create_max: 9 * sixteenth, enlarge_max: 10 * sixteenth }
+}
+
 /// Sets the limit of `config`, and reduces its default budgets to fit into that.
 pub(crate) fn fit(mut config: Config) -> Config {
     let limit = config.memory_limit.into_iter().chain(platform::current().memory_limit()).min();
     // Only with `--memory`: a server in a container may have more streams already.
-    config.limits.quotas.memory = config.memory_limit.and(limit);
+    let quota =
+        config.memory_limit.and(limit).map(|limit| quota(limit, config.store.url().is_some()));
+    config.limits.quotas.memory = quota;
     config.memory_limit = limit;
     let given = config.clone();
     let default = Config::default();
@@ -45,7 +59,8 @@ pub(crate) fn fit(mut config: Config) -> Config {
     if config.body_bytes_in_flight_max == bodies {
         let mut append = config.append_bytes_max.min(bodies);
         if append == default.append_bytes_max {
-            append = fitting(append, limit, APPEND_SHARE);
+            append =
+                fitting(append, limit, if quota.is_some() { BUDGET_SHARE } else { APPEND_SHARE });
         }
         config.body_bytes_in_flight_max = fitting(bodies, limit, BUDGET_SHARE).max(append);
     }

@@ -3,39 +3,50 @@
 
 use bytes::Bytes;
 
-use super::Stream;
+use super::{State, Stream};
 use crate::entry::Entry;
 
 const STREAM_BYTES: usize = 230;
 const EXTRA_BYTES: usize = 130;
-const PRODUCER_BYTES: usize = 100;
-/// The indexes of a stream with many producers.
-const INDEXED_PRODUCER_BYTES: usize = 130;
 const HISTORY_BYTES: usize = 400;
 const RARE_BYTES: usize = 300;
+
+/// Streams share the usual content types, which are at most this long.
+const USUAL_CONTENT_BYTES: usize = 40;
+const OWN_CONTENT_BYTES: usize = 64;
 
 impl Stream {
     /// About how many bytes of memory it takes.
     pub fn memory_bytes(&self) -> u64 {
+        let len = |bytes: &Option<Bytes>| bytes.as_ref().map_or(0, Bytes::len);
+        let content = Some(self.content.as_str().len()).filter(|len| *len > USUAL_CONTENT_BYTES);
+        let content = content.map_or(0, |len| OWN_CONTENT_BYTES + len);
         let extra = self.extra.as_ref().map_or(0, |extra| {
-            let indexes = if extra.producers.is_indexed() { INDEXED_PRODUCER_BYTES } else { 0 };
             EXTRA_BYTES
-                + extra.attributes.as_ref().map_or(0, Bytes::len)
-                + extra.producers.len() * (PRODUCER_BYTES + indexes)
+                + len(&extra.attributes)
+                + extra.producers.memory_bytes()
                 + self.history().map_or(0, |_| HISTORY_BYTES)
-                + self.rare().map_or(0, |_| RARE_BYTES)
+                + self.rare().map_or(0, |rare| RARE_BYTES + len(&rare.stream_seq))
         });
-        (STREAM_BYTES + self.name.key().len() + extra) as u64
+        (STREAM_BYTES + self.name.key().len() + content + extra) as u64
     }
 }
 
-impl Entry {
-    /// Whether it gives an existing stream attributes or a snapshot, or can give it a new producer.
-    pub fn enlarges_stream(&self) -> bool {
-        match self {
-            Self::Appended(it) => it.producer.as_ref().is_some_and(|stamp| stamp.seq == 0),
-            Self::AttributesSet { json, .. } => json.is_some(),
-            Self::Published { .. } => true,
+impl State {
+    /// Whether a client's `entry` would give an existing stream something that takes more memory.
+    pub fn is_enlarged_by(&self, entry: &Entry) -> bool {
+        let Some(stream) = entry.stream().and_then(|id| self.stream(id)) else { return false };
+        match entry {
+            Entry::Appended(it) => {
+                let is_known = |id| stream.extra.as_ref().and_then(|it| it.producers.get(id));
+                let is_new = it.producer.as_ref().is_some_and(|it| is_known(&it.id).is_none());
+                (is_new && it.evicted.is_none())
+                    || (it.stream_seq.is_some() && stream.rare().is_none())
+            }
+            Entry::AttributesSet { json, .. } => {
+                json.as_ref().map(Bytes::len) > stream.attributes().map(Bytes::len)
+            }
+            Entry::Published { .. } | Entry::RuleSet { .. } => stream.history().is_none(),
             _ => false,
         }
     }

@@ -13,6 +13,10 @@ pub const TEMPORARY_PREFIX: &str = "hw-tmp-";
 /// Up to this many producers are in an array of their exact size.
 const FEW_MAX: usize = 16;
 
+/// The memory of a producer without its id, in that array and in the trees of [`Many`].
+const FEW_BYTES: usize = 80;
+const MANY_BYTES: usize = 200;
+
 /// The state of one producer on one stream (`protocol.md` §8).
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ProducerState {
@@ -45,6 +49,7 @@ pub(crate) struct Many {
     by_id: BTreeMap<Arc<str>, ProducerState>,
     temporary: BTreeSet<Idle>,
     others: BTreeSet<Idle>,
+    id_bytes: usize,
 }
 
 pub(crate) fn is_temporary(id: &str) -> bool {
@@ -59,8 +64,12 @@ impl Producers {
         }
     }
 
-    pub(crate) fn is_indexed(&self) -> bool {
-        matches!(self, Self::Many(_))
+    /// About how many bytes of memory they take.
+    pub(crate) fn memory_bytes(&self) -> usize {
+        match self {
+            Self::Few(few) => few.iter().map(|(id, _)| FEW_BYTES + id.len()).sum(),
+            Self::Many(many) => many.by_id.len() * MANY_BYTES + many.id_bytes,
+        }
     }
 
     /// The state of a producer, and the stored copy of its id.
@@ -127,12 +136,14 @@ impl Many {
     fn insert(&mut self, id: &Arc<str>, state: ProducerState) {
         let id = self.remove(id).unwrap_or_else(|| Arc::clone(id));
         self.order_of(&id).insert(Idle { since: state.at, id: Arc::clone(&id) });
+        self.id_bytes += id.len();
         self.by_id.insert(id, state);
     }
 
     /// Returns the stored copy of the id.
     fn remove(&mut self, id: &str) -> Option<Arc<str>> {
         let (id, state) = self.by_id.remove_entry(id)?;
+        self.id_bytes -= id.len();
         let idle = Idle { since: state.at, id };
         self.order_of(&idle.id).remove(&idle);
         Some(idle.id)

@@ -75,7 +75,7 @@ impl Writer {
                     too_many
                         .flatten()
                         .or_else(too_large)
-                        .or_else(|| self.usage.refuse_enlarging(entries))
+                        .or_else(|| self.usage.refuse_enlarging(locked, entries))
                 };
                 locked.view(|view| multi_append::decide(appends, is_atomic, view, now, &over_quota))
             };

@@ -14,6 +14,7 @@ use parking_lot::MutexGuard;
 
 use super::Usage;
 use crate::BucketCounters;
+use crate::shards::Locked;
 
 /// The quotas. Those of buckets are defaults for their limits. `None` means no limit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -26,17 +27,20 @@ pub struct Quotas {
     /// and appends are refused, and so are snapshots that [`SnapshotGrowth`] does not allow.
     /// Concurrent requests may exceed it slightly.
     pub bucket_bytes_max: Option<u64>,
-    /// The memory of the server in bytes, of which the streams get a share.
-    pub memory: Option<u64>,
+    /// The memory of all streams.
+    pub memory: Option<MemoryQuota>,
 }
 
-/// Creates are refused when the streams take this many sixteenths of the memory. The rest is for
-/// caches, requests and responses.
-const CREATE_SIXTEENTHS: u64 = 9;
-
-/// The same for new producers, attributes and snapshots. It is more, so that existing streams stay
-/// writable.
-const ENLARGE_SIXTEENTHS: u64 = 10;
+/// The limits for [`Usage::memory_bytes`].
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct MemoryQuota {
+    /// The memory of the whole server, which refusals name.
+    pub limit: u64,
+    /// From here on, creates are refused.
+    pub create_max: u64,
+    /// From here on, existing streams cannot grow. It is more, so that they stay writable.
+    pub enlarge_max: u64,
+}
 
 impl Usage {
     /// Sets the quotas. Must be called once, before the first change.
@@ -100,19 +104,26 @@ impl Usage {
         let streams = self.streams.load(Ordering::Relaxed) + growth.streams;
         let limit = self.quotas().streams_max.filter(|max| streams >= *max);
         let too_many = limit.map(|limit| Refusal::StreamLimit { limit });
-        too_many.or_else(|| self.refuse_memory(CREATE_SIXTEENTHS))
+        too_many.or_else(|| self.refuse_memory(|quota| quota.create_max))
     }
 
-    /// The refusal of a new producer, attributes or a snapshot, if the memory is full.
+    /// The refusal of a group that enlarges a stream, if the memory is full.
     #[inline]
-    pub(crate) fn refuse_enlarging(&self, group: &[Logged]) -> Option<Refusal> {
-        let enlarges = group.iter().any(|logged| logged.entry.enlarges_stream());
-        enlarges.then(|| self.refuse_memory(ENLARGE_SIXTEENTHS))?
+    pub(crate) fn refuse_enlarging(
+        &self,
+        locked: &Locked<'_>,
+        group: &[Logged],
+    ) -> Option<Refusal> {
+        let enlarges = |Logged { entry, .. }: &Logged| {
+            locked.get(entry.shard()).is_some_and(|state| state.is_enlarged_by(entry))
+        };
+        self.refuse_memory(|quota| quota.enlarge_max).filter(|_| group.iter().any(enlarges))
     }
 
-    fn refuse_memory(&self, sixteenths: u64) -> Option<Refusal> {
-        let limit = self.quotas().memory?;
-        (self.memory_bytes() >= limit / 16 * sixteenths).then_some(Refusal::MemoryFull { limit })
+    #[inline]
+    fn refuse_memory(&self, max: impl Fn(&MemoryQuota) -> u64) -> Option<Refusal> {
+        let quota = self.quotas.get()?.memory.as_ref()?;
+        (self.memory_bytes() >= max(quota)).then_some(Refusal::MemoryFull { limit: quota.limit })
     }
 
     /// The refusal of one more stream in `bucket` after `growth`.

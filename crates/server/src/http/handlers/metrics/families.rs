@@ -191,7 +191,8 @@ fn log(owner: &Owner, metrics: &Metrics) -> [Family; 5] {
     ]
 }
 
-fn storage(owner: &Owner, config: &Config, metrics: &Metrics) -> [Family; 7] {
+fn storage(owner: &Owner, config: &Config, metrics: &Metrics) -> [Family; 9] {
+    let memory_max = config.limits.quotas.memory.map(|quota| quota.create_max);
     let written = metrics.written.kinds().map(|(kind, it)| (kind, it.bytes.get()));
     // Snapshot bodies (blobs) are not counted one by one, as there may be one for each stream.
     let kinds = KINDS.iter().filter(|kind| !matches!(**kind, "blob" | "other"));
@@ -200,6 +201,10 @@ fn storage(owner: &Owner, config: &Config, metrics: &Metrics) -> [Family; 7] {
         .collect();
     let store = owner.engine.store();
     [
+        gauge("headwater_stream_memory_bytes", one(owner.engine.usage.memory_bytes()))
+            .help("Estimated memory of all streams."),
+        gauge("headwater_stream_memory_limit_bytes", known(memory_max))
+            .help("With --memory, the estimate at which creates are refused."),
         counter("headwater_disk_written_bytes", by("file", written))
             .help("Bytes written to files, by kind; compaction writes segments."),
         gauge("headwater_files", by("file", found.iter().map(|(kind, it)| (*kind, it.count))))
