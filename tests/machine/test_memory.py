@@ -56,6 +56,7 @@ class Memory(unittest.TestCase):
         with Server.temporary("--memory", "64MiB") as server:
             program, attributes = server.memory(), {"Stream-Attrs": json.dumps({"a": "x" * 8000})}
             connection, count = server.connect(), 0
+            self.addCleanup(connection.close)
             while (answer := server.ask("PUT", f"/demo/{count}", b"", attributes, connection)).status == 201:
                 count += 1
                 self.assertLess(count, 64 * MIB // 8000)
@@ -75,6 +76,7 @@ class Memory(unittest.TestCase):
     def test_a_full_server_refuses_only_what_enlarges_a_stream(self):
         with Server.temporary("--memory", "32MiB") as server:
             connection = server.connect()
+            self.addCleanup(connection.close)
 
             def status(method, path, body=b"x", headers=None):
                 return server.ask(method, f"/demo/{path}", body, headers, connection).status
@@ -111,6 +113,7 @@ class Memory(unittest.TestCase):
             pipelined.sendall(head + head[:9])
             self.assertIn(b" 200 ", pipelined.recv(4096))
             for connection in connections:
+                self.addCleanup(connection.close)
                 self.assertEqual(server.ask("POST", "/demo/a", body, None, connection).status, 204)
             eventually("the buffers are freed", 120, lambda: server.memory() - before < 300 * 40_000)
             for connection in connections:
