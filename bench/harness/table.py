@@ -28,8 +28,8 @@ INTRODUCTION = """# Benchmarks
 
 Headwater and its rivals do the same work on one machine. The lead is the factor by which Headwater
 is ahead of the server in that row; below 1, it is behind. CPU is the server's processor time for
-each message, request or delivery, or for each MB of a long read. Under load, 67 MB of Headwater's
-memory are its cache of the newest messages, which [`--memory`](operations.md#memory) reduces.
+each message, request or delivery, or for each MB of the 256 MiB. Headwater's cache of the newest
+messages grows to 67 MB of its memory, unless [`--memory`](operations.md#memory) reduces it.
 
 | work | server | result | lead | CPU µs | memory MB | release build |
 | --- | --- | ---: | ---: | ---: | ---: | ---: |"""
@@ -163,7 +163,7 @@ This command builds or installs every server, measures them in turn, and writes 
 
 def _commands(works):
     yield "## Commands\n"
-    yield "Each work is one call of `headwater bench`, with the server's `--url` and `--pid`:\n"
+    yield "In the order of the table, `headwater bench` gets these arguments, `--url` and `--pid`:\n"
     for number, work in enumerate(works, 1):
         others = "".join(f"; for {name} `{it}`" for name, it in work.arguments_of.items())
         yield f"{number}. `{work.arguments}`{others}"
