@@ -17,10 +17,12 @@ pub(crate) const TAIL_CACHE_SHARE: u64 = 16;
 /// the index of a cached log file is larger than the file.
 pub(crate) const CACHE_SHARE: u64 = 32;
 
-/// The same for the longest append, which is in memory twice, unless the streams have a quota.
+/// The same for the longest append, which is in memory twice. With `--memory`, the streams can fill
+/// their share, so an append gets only [`BUDGET_SHARE`].
 const APPEND_SHARE: u64 = 4;
 
-/// A transfer has 4 MiB in memory twice, and several tasks transfer at a time.
+/// The limit allows one concurrent transfer for each this many bytes. A transfer has 4 MiB in
+/// memory twice, and several tasks transfer at a time.
 const LIMIT_BYTES_A_TRANSFER: u64 = 32 << 20;
 
 /// The memory that does not shrink with the limit, such as stacks and the buffers of threads.
@@ -38,7 +40,8 @@ pub(crate) fn transfers(wanted: usize, limit: Option<u64>) -> usize {
     fitting.map_or(wanted, |fitting| fitting.max(2).min(wanted))
 }
 
-/// The streams get 9 and 10 sixteenths of what the server does not need in any case.
+/// Subtracts the fixed memory from `limit`. Creates are refused when the streams take 9/16 of the
+/// rest, and the growth of existing streams at 10/16.
 fn quota(limit: u64, has_store: bool) -> MemoryQuota {
     let fixed = if has_store { FIXED_BYTES_WITH_STORE } else { FIXED_BYTES };
     let sixteenth = limit.saturating_sub(fixed).max(limit / 8) / 16;

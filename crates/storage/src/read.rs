@@ -144,7 +144,8 @@ impl Reader {
         self
     }
 
-    /// For a caller that copies the bytes anyway: joins only the shortest entries in memory.
+    /// Joins only the shortest cached entries. For a caller that copies each message, a join would
+    /// be a second copy.
     #[must_use]
     pub fn for_copying(mut self) -> Self {
         self.joined_bytes_max = SMALL_BYTES / 8;

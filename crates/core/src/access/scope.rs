@@ -129,7 +129,7 @@ impl Scope {
         }
     }
 
-    /// Whether [`Self::bucket`] is `bucket`. It allocates nothing.
+    /// Whether [`Self::bucket`] would return `bucket`, without its allocation.
     fn names(&self, bucket: &BucketId) -> bool {
         let named = match &self.pattern {
             Pattern::Everything => None,

@@ -8,10 +8,12 @@ use headwater_format::log_file::FileNo;
 use super::Store;
 use crate::location::FileRef;
 
-/// Less than this part of a batch is not worth a checkpoint: few calls read all of it.
+/// Uncached log files are left as they are if they have less than a batch divided by this number.
+/// A read of so few bytes takes few calls in any case.
 const BATCH_SHARE: u64 = 512;
 
-/// More than a file with only the group that has ended the one before, so that compactions end.
+/// The lower bound of that size. Ending a log file writes a `NoOp` into the next one, and that
+/// entry alone must not cause another compaction.
 const BYTES_MIN: u64 = 1024;
 
 /// What the compaction of the uncached log files still needs.
