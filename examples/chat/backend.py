@@ -54,6 +54,9 @@ async def stand_in_model(question: str) -> AsyncIterator[Json]:
     for word in text.split():
         await asyncio.sleep(0.1)
         yield {"type": "text-delta", "id": "text", "delta": f"{word} "}
+    # An answer does not end while this file exists. The tests use this.
+    while os.path.exists(os.environ.get("HOLD_FILE", "")):
+        await asyncio.sleep(0.1)
     yield {"type": "text-end", "id": "text"}
 
 

@@ -1,5 +1,7 @@
 // A stand-in for a language model: it reasons, calls a tool, and sends a fixed text.
 
+import { existsSync } from "node:fs"
+import { setTimeout as sleep } from "node:timers/promises"
 import { type LanguageModel, simulateReadableStream } from "ai"
 import { MockLanguageModelV3 } from "ai/test"
 
@@ -35,6 +37,12 @@ function answer(question: string): Part[] {
   ]
 }
 
+/** An answer does not end while the file `$HOLD_FILE` exists. The tests use this. */
+async function holdEnd(part: Part, output: TransformStreamDefaultController<Part>) {
+  while (part.type === "text-end" && existsSync(process.env.HOLD_FILE ?? "")) await sleep(100)
+  output.enqueue(part)
+}
+
 /** Replace it by the model of a provider. */
 export const model: LanguageModel = new MockLanguageModelV3({
   async doStream({ prompt, tools }) {
@@ -42,6 +50,7 @@ export const model: LanguageModel = new MockLanguageModelV3({
     const question = parts.map((part) => (part.type === "text" ? part.text : "")).join("")
     const usesTool = tools?.length && prompt.at(-1)?.role !== "tool"
     const chunks = usesTool ? countWords(question) : answer(question)
-    return { stream: simulateReadableStream({ chunks, chunkDelayInMs: 100 }) }
+    const stream = simulateReadableStream({ chunks, chunkDelayInMs: 100 })
+    return { stream: stream.pipeThrough(new TransformStream({ transform: holdEnd })) }
   },
 })

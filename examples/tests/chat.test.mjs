@@ -1,10 +1,11 @@
 import assert from "node:assert/strict"
+import { randomUUID } from "node:crypto"
 import { once } from "node:events"
+import { rmSync, writeFileSync } from "node:fs"
+import { tmpdir } from "node:os"
+import { join } from "node:path"
 import { test } from "node:test"
 import { screenshot, setUpWithKey, shows, startBackend } from "./support.mjs"
-
-/** The stand-in repeats the question, so this answer lasts longer than a test waits. */
-const LONG_QUESTION = "a ".repeat(900)
 
 const BACKENDS = {
   "Node.js": () => [process.execPath, "dist/backend.js"],
@@ -26,15 +27,21 @@ const isAnswering = (page) =>
   page.locator("[data-status=streaming] .answer:last-child", { hasText: "You asked" }).waitFor()
 
 for (const [name, command] of Object.entries(BACKENDS)) {
+  /** No answer ends before `release`, so that a slow page cannot miss a running answer. */
   async function start(t) {
     const { server, open, env } = await setUpWithKey(t)
+    const HOLD_FILE = join(tmpdir(), `headwater-hold-${randomUUID()}`)
+    const hold = () => writeFileSync(HOLD_FILE, "")
+    const release = () => rmSync(HOLD_FILE, { force: true })
+    hold()
+    t.after(release)
     const run = (PORT = "0") =>
-      startBackend(t, command(PORT), { ...env, PORT, PYTHONDONTWRITEBYTECODE: "1" })
-    return { server, open, run, backend: await run() }
+      startBackend(t, command(PORT), { ...env, PORT, HOLD_FILE, PYTHONDONTWRITEBYTECODE: "1" })
+    return { server, open, run, hold, release, backend: await run() }
   }
 
   test(`${name}: an answer survives a reload and kill -9, and shows in a second tab`, async (t) => {
-    const { server, open, backend } = await start(t)
+    const { server, open, hold, release, backend } = await start(t)
     const question = "Is <b>this</b> durable, Zoë?"
     const first = await open(backend.url)
     await shows(first, "#status", "live")
@@ -43,6 +50,8 @@ for (const [name, command] of Object.entries(BACKENDS)) {
     await isAnswering(first)
     await server.crash(() => shows(second, "#status", "retrying"))
     await first.reload()
+    await isAnswering(first)
+    release()
     for (const page of [first, second]) {
       await shows(
         page,
@@ -55,9 +64,11 @@ for (const [name, command] of Object.entries(BACKENDS)) {
       await hasStatus(page, "ready")
     }
 
+    hold()
     await ask(second, "And now?")
     await isAnswering(first)
     await screenshot(first, "chat")
+    release()
     await press(first, "New conversation")
     await ask(first, "Grüße 🐄")
     await shows(second, "nav button", "New conversation", "Grüße 🐄", question)
@@ -74,14 +85,14 @@ for (const [name, command] of Object.entries(BACKENDS)) {
   test(`${name}: a reloaded page stops an answer, and a killed backend's answer ends`, async (t) => {
     const { open, run, backend } = await start(t)
     const first = await open(backend.url)
-    await ask(first, LONG_QUESTION)
+    await ask(first, "Hi")
     const second = await open(first.url(), first.context())
     await second.reload()
     await isAnswering(second)
     await press(second, "Stop")
     await hasStatus(first, "ready")
 
-    await ask(first, `again ${LONG_QUESTION}`)
+    await ask(first, "Again")
     await isAnswering(second)
     backend.kill("SIGKILL")
     await once(backend, "exit")
@@ -94,11 +105,12 @@ for (const [name, command] of Object.entries(BACKENDS)) {
   })
 
   test(`${name}: SIGTERM lets a running answer end`, async (t) => {
-    const { open, backend } = await start(t)
+    const { open, release, backend } = await start(t)
     const page = await open(backend.url)
     await ask(page, "Hi")
     await isAnswering(page)
     backend.kill("SIGTERM")
+    release()
     await once(backend, "exit")
     await shows(page, ".answer p", answerTo("Hi"))
     await hasStatus(page, "ready")
