@@ -29,7 +29,7 @@ const PLAIN_WRITERS: usize = 4;
 const READERS: [Mode; 6] =
     [Mode::CatchUp, Mode::CatchUp, Mode::LongPoll, Mode::LongPoll, Mode::Sse, Mode::Sse];
 
-/// Interval of the audits that wait for all wakes and trims, which takes a few seconds.
+/// Interval of the audits that wait for all wakes and trims, which can take minutes.
 const LIVENESS_ROUNDS: u32 = 32;
 
 /// Settings of a run.
