@@ -131,13 +131,7 @@ impl Scope {
 
     /// Whether [`Self::bucket`] would return `bucket`, without its allocation.
     fn names(&self, bucket: &BucketId) -> bool {
-        let named = match &self.pattern {
-            Pattern::Everything => None,
-            Pattern::Bucket(own) => return own == bucket,
-            Pattern::Prefix(prefix) => prefix.split_once('/').map(|(own, _)| own),
-            Pattern::Stream(name) => Some(name.bucket_str()),
-        };
-        !bucket.is_base() && named == Some(bucket.as_str())
+        self.pattern != Pattern::Everything && !bucket.is_base() && self.pattern.is_within(bucket)
     }
 
     /// Its text, with `…` in place of the name of a stream or of a prefix of names.
