@@ -96,6 +96,7 @@ class Memory(unittest.TestCase):
             self.assertEqual(status("POST", full, headers=producer("new")), 507)
             self.assertEqual(status("POST", full, headers={"Stream-Seq": "1"}), 507)
             self.assertEqual(status("PUT", f"{full}/snapshot/1"), 507)
+            self.assertEqual(status("PUT", f"{full}/restore/snapshot/1"), 507)
             self.assertEqual(status("POST", full), 204)
             self.assertEqual(status("POST", 0, headers=producer("known", epoch=1)), 200)
             self.assertEqual(status("PUT", "0/snapshot/2"), 204)

@@ -193,7 +193,7 @@ impl Writer {
                     let is_snapshot = matches!(receipt, Receipt::Published(_));
                     let _until_counted = is_snapshot.then(|| self.usage.lock_snapshots());
                     let refusal = match (metering, usage) {
-                        (Metering::Restore, _) => self.admit_restore(&mut group, &receipt),
+                        (Metering::Restore, _) => self.admit_restore(&locked, &mut group, &receipt),
                         (_, Use::Normal) => self.over_quota(&mut locked, command, &group, &receipt),
                         _ if matches!(command.unconditional(), Command::SetRule(..)) => {
                             self.usage.refuse_enlarging(&locked, &group)
@@ -286,10 +286,17 @@ impl Writer {
 
     /// Marks the entries of a restore. Only the quota of the whole server can refuse it.
     #[cold]
-    fn admit_restore(&self, group: &mut [Logged], receipt: &Receipt) -> Option<Refusal> {
+    fn admit_restore(
+        &self,
+        locked: &Locked<'_>,
+        group: &mut [Logged],
+        receipt: &Receipt,
+    ) -> Option<Refusal> {
         mark_restored(group);
-        let creates = matches!(receipt, Receipt::Created(_));
-        self.usage.refuse_on_server(Growth::default()).filter(|_| creates)
+        match receipt {
+            Receipt::Created(_) => self.usage.refuse_on_server(Growth::default()),
+            _ => self.usage.refuse_enlarging(locked, group),
+        }
     }
 
     /// The refusal of a command that would exceed a quota.
