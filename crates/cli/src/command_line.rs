@@ -121,7 +121,7 @@ impl CommandLine {
             (Err(error), Some(file)) if command().try_get_matches_from(&self.arguments).is_ok() => {
                 Err(file.clashes(&error))
             }
-            (Err(error), _) => Err(refused(&error)),
+            (Err(error), _) => Err(naming_the_variables(&error, given)),
         }
     }
 }
@@ -168,6 +168,18 @@ fn naming_its_variable(mut error: clap::Error, arguments: &[OsString]) -> clap::
         let _replaced = error.insert(ContextKind::Suggested, tip);
     }
     error
+}
+
+/// Adds the variables that are set, if a flag is missing. clap does not say which setting needs it.
+fn naming_the_variables(error: &clap::Error, given: &ArgMatches) -> Failure {
+    let known = settings();
+    let is_set = |it: &&Setting| given.value_source(it.id()) == Some(ValueSource::EnvVariable);
+    let variables: Vec<&str> = known.iter().filter(is_set).map(Setting::variable).collect();
+    if error.kind() != ErrorKind::MissingRequiredArgument || variables.is_empty() {
+        return refused(error);
+    }
+    refused(error)
+        .hint(format!("a setting in the environment may need it: {}", variables.join(", ")))
 }
 
 /// The matches of the command with settings: `serve` or `config show`.

@@ -248,6 +248,15 @@ fn the_settings_of_a_file_reach_the_server() {
 }
 
 #[test]
+fn a_missing_flag_names_the_variables_that_may_need_it() {
+    let root_key = "k".repeat(32);
+    let output =
+        finish(headwater().arg("serve").env("HEADWATER_ROOT_KEY", &root_key)).fails_with(2);
+    assert!(output.contains("--auth") && output.contains("HEADWATER_ROOT_KEY"), "{output}");
+    assert!(!output.contains(&root_key), "{output}");
+}
+
+#[test]
 fn an_invalid_value_names_its_variable_only_if_it_came_from_the_environment() {
     let expected = "tip: HEADWATER_LISTEN in the environment has this value";
     let output = finish(headwater().arg("serve").env("HEADWATER_LISTEN", "x")).fails_with(2);
