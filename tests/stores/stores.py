@@ -30,6 +30,9 @@ BUCKET = "headwater"
 ACCOUNT = "test"
 SECRET = "test-secret"
 START_SECONDS_MAX = 180
+MEMORY = "/dev/shm"
+#: The tests of a cluster write about 1 GiB.
+MEMORY_BYTES_MIN = 4 << 30
 
 
 class NotInstalled(Exception):
@@ -130,7 +133,8 @@ def minio() -> Iterator[Store]:
     program = CONDA / "bin/minio"
     _require(program)
     switches = {f"MINIO_{name}": "off" for name in ("BROWSER", "CALLHOME_ENABLE", "UPDATE")}
-    with _processes(MINIO_ROOT_USER=ACCOUNT, MINIO_ROOT_PASSWORD=SECRET, **switches) as processes:
+    account = {"MINIO_ROOT_USER": ACCOUNT, "MINIO_ROOT_PASSWORD": SECRET}
+    with _processes(_memory_folder(), **account, **switches) as processes:
         port = _free_port()
         flags = ["--quiet", "--address", f"{HOST}:{port}", "--certs-dir", "certs"]
         processes.start(program, "server", *flags, "data")
@@ -222,8 +226,8 @@ class _Processes:
 
 
 @contextmanager
-def _processes(**env: str) -> Iterator[_Processes]:
-    with tempfile.TemporaryDirectory(prefix="store-") as folder:
+def _processes(parent: str | None = None, /, **env: str) -> Iterator[_Processes]:
+    with tempfile.TemporaryDirectory(prefix="store-", dir=parent) as folder:
         processes = _Processes(Path(folder), {**_environ_without_clouds(), **env})
         try:
             yield processes
@@ -231,6 +235,12 @@ def _processes(**env: str) -> Iterator[_Processes]:
             for process in reversed(processes.started):
                 process.kill()
                 process.wait()
+
+
+def _memory_folder() -> str | None:
+    """A folder in memory, if one has room. MinIO makes and syncs several files for each object."""
+    has_room = os.access(MEMORY, os.W_OK) and shutil.disk_usage(MEMORY).free >= MEMORY_BYTES_MIN
+    return MEMORY if has_room else None
 
 
 def _environ_without_clouds() -> dict[str, str]:
