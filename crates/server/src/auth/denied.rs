@@ -1,7 +1,5 @@
 //! The reasons for which a request is denied.
 
-use super::jwt::BadClaim;
-
 /// Why a request is denied.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Denied {
@@ -43,4 +41,41 @@ pub(crate) enum ForbiddenReason {
     UnfitClaim,
     /// A scope does, but the bucket is newer than the credential.
     NewerBucket,
+}
+
+/// Why the claims of a JWT are refused.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum BadClaim {
+    Expiry,
+    Expired,
+    NotBefore,
+    IssuedAt,
+    Issuer,
+    Audience,
+    Client,
+    NoScope,
+    ManyScopes,
+}
+
+impl BadClaim {
+    /// The reason for the client. It names settings, but not their values.
+    pub(crate) fn detail(self) -> &'static str {
+        match self {
+            Self::Expiry => "The claim exp of the token is missing, or is not a time.",
+            Self::Expired => "The token has expired (claim exp).",
+            Self::NotBefore => "The claim nbf of the token is in the future, or is not a time.",
+            Self::IssuedAt => "The claim iat of the token is not a time.",
+            Self::Issuer => "The claim iss of the token is missing, or differs from --jwt-issuer.",
+            Self::Audience => "The claim aud of the token does not contain --jwt-audience.",
+            Self::Client => {
+                "The token has no claim aud, and neither client_id nor azp is --jwt-audience."
+            }
+            Self::NoScope => {
+                "The token has no claim scope or scp with text, and the server has no --jwt-scope."
+            }
+            Self::ManyScopes => {
+                "The claim scope or scp of the token has more than 64 scopes for this server."
+            }
+        }
+    }
 }

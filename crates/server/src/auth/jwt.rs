@@ -23,9 +23,9 @@ use tokio::sync::{oneshot, watch};
 use self::cache::{TokenCache, TokenHash, Verified};
 use self::claims::{Claims, Grant};
 use self::source::KeySet;
+use super::denied::BadClaim;
 use super::{Credential, Denied, INVALID, InvalidReason};
 
-pub(crate) use claims::BadClaim;
 pub use rules::JwtRules;
 pub use source::{BadKeys, Source};
 pub(crate) use watcher::Watcher;

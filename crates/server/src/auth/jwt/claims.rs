@@ -10,46 +10,10 @@ use serde_json::value::RawValue;
 use serde_json::{Map, Value};
 
 use super::rules::JwtRules;
+use crate::auth::denied::BadClaim;
 
 /// The allowed clock difference between the issuer and this server, in seconds.
 const LEEWAY_SECONDS: f64 = 30.0;
-
-/// Why the claims of a JWT are refused.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum BadClaim {
-    Expiry,
-    Expired,
-    NotBefore,
-    IssuedAt,
-    Issuer,
-    Audience,
-    Client,
-    NoScope,
-    ManyScopes,
-}
-
-impl BadClaim {
-    /// The reason for the client. It names settings, but not their values.
-    pub(crate) fn detail(self) -> &'static str {
-        match self {
-            Self::Expiry => "The claim exp of the token is missing, or is not a time.",
-            Self::Expired => "The token has expired (claim exp).",
-            Self::NotBefore => "The claim nbf of the token is in the future, or is not a time.",
-            Self::IssuedAt => "The claim iat of the token is not a time.",
-            Self::Issuer => "The claim iss of the token is missing, or differs from --jwt-issuer.",
-            Self::Audience => "The claim aud of the token does not contain --jwt-audience.",
-            Self::Client => {
-                "The token has no claim aud, and neither client_id nor azp is --jwt-audience."
-            }
-            Self::NoScope => {
-                "The token has no claim scope or scp with text, and the server has no --jwt-scope."
-            }
-            Self::ManyScopes => {
-                "The claim scope or scp of the token has more than 64 scopes for this server."
-            }
-        }
-    }
-}
 
 /// What the claims of an accepted token mean for this server.
 pub(super) struct Grant {
