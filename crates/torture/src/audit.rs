@@ -41,6 +41,7 @@ fn audit_stream(world: &World, client: &mut Client, stream: &Arc<Stream>, rng: &
             stream.round.store(world.round(), Ordering::SeqCst);
             if was_under_way {
                 note_unconfirmed_fork(stream, &known, &head);
+                stream.ledger().life.confirm_creation();
             }
             let audited = whole(world, client, stream, &known, &head, rng);
             world.check(stream, "audit", audited);

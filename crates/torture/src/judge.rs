@@ -73,21 +73,21 @@ impl World {
         let mut ledger = stream.ledger();
         let life = &mut ledger.life;
         let (verdict, checked) = match answer.status {
-            200..400 => (Verdict::Done(answer), life.there(known)),
+            200..400 => (Verdict::Done(answer), known.allow_existence()),
             404 => (Verdict::Gone, life.missing()),
             410 if answer.header("stream-retained-offset").is_none() => {
                 (Verdict::Gone, life.missing())
             }
             409 if answer.flag("stream-closed") => {
                 let tail = answer.number("stream-next-offset").unwrap_or(0);
-                let there = life.there(known);
+                let there = known.allow_existence();
                 (Verdict::Closed, there.and_then(|()| ledger.closed_at(known, tail)))
             }
             500.. => {
                 drop(ledger);
                 return self.failed(stream, during, &answer);
             }
-            _ => (Verdict::Refused(answer), life.there(known)),
+            _ => (Verdict::Refused(answer), known.allow_existence()),
         };
         drop(ledger);
         self.check(stream, during, checked);
@@ -139,4 +139,24 @@ impl Stream {
 /// Returns the response, or an error if there is none.
 pub fn ask(client: &mut Client, request: &Request) -> Checked<Response> {
     client.call(request).map_err(|lost| Breach(format!("no response to {request:?}: {lost:?}")))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::world::{Form, StreamName};
+
+    #[test]
+    fn a_response_to_a_create_does_not_release_the_stream_to_other_workers() {
+        let world = World::new(1);
+        let stream = world.enrol(|no| StreamName::Base(format!("s{no}")), Form::Text, None);
+        let known = stream.ledger().known();
+        for status in [201, 409] {
+            let answer = Response { status, headers: Vec::new(), body: Vec::new() };
+            world.judge(&stream, &known, "create", Ok(answer));
+            assert!(!stream.lives(), "{status}");
+        }
+        stream.ledger().life.confirm_creation();
+        assert!(stream.lives());
+    }
 }

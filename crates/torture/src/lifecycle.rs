@@ -141,6 +141,7 @@ fn create(world: &World, client: &mut Client, rng: &mut Rng) {
             world.count("creates", 1);
             let checked = created(world, &stream, &known, first, count, is_closed, &answer);
             world.check(&stream, "create", checked);
+            stream.ledger().life.confirm_creation();
         }
         Verdict::Unknown => {
             let unknown = crate::world::Unknown { first, count, record_match: None };
@@ -239,6 +240,7 @@ fn fork(world: &World, client: &mut Client, source: &Arc<Stream>, rng: &mut Rng)
             world.count("forks", 1);
             let checked = forked(&stream, source, &anchor, &source_known, &answer);
             world.check(&stream, "fork", checked);
+            stream.ledger().life.confirm_creation();
         }
         Verdict::Unknown => stream.ledger().life.retained = source_known.retained,
         Verdict::NotDone => never(&stream),

@@ -38,7 +38,7 @@ pub struct Snapshot {
     pub k: u32,
     /// Its digest, as reported by the server.
     pub digest: String,
-    /// Whether publishing also moved the retention boundary.
+    /// Whether its first publish also moved the retention boundary.
     pub trims: bool,
 }
 
@@ -86,6 +86,13 @@ pub struct StreamState {
     pub attributes_max: u32,
 }
 
+impl KnownFacts {
+    /// Checks a response that shows that the stream exists.
+    pub fn allow_existence(&self) -> Checked {
+        if self.gone { breach!("it was deleted and exists again") } else { Ok(()) }
+    }
+}
+
 impl Default for StreamState {
     /// A stream whose creation is about to be requested.
     fn default() -> Self {
@@ -123,13 +130,9 @@ impl StreamState {
         self.born == Certainty::Yes && self.gone == Certainty::No
     }
 
-    /// Records a response that shows that the stream exists.
-    pub fn there(&mut self, known: &KnownFacts) -> Checked {
-        if known.gone {
-            return breach!("it was deleted and exists again");
-        }
+    /// Lets workers use the stream. What it has begun with or inherited must be recorded before.
+    pub fn confirm_creation(&mut self) {
         self.born = Certainty::Yes;
-        Ok(())
     }
 
     /// Records a response that the stream does not exist (404 or 410).
@@ -220,7 +223,7 @@ impl StreamState {
         Ok(())
     }
 
-    /// Initializes a fork at `base` with the state that it can have inherited. `sight` has the
+    /// Initializes a fork at `base` with the state that it can have inherited. `known` has the
     /// facts about the source that were certain before the request.
     pub fn inherit(&mut self, base: u64, known: &KnownFacts, source: &Self) {
         self.retained = known.retained;
@@ -284,9 +287,9 @@ mod tests {
         let before = life.known(0, 0);
         life.missing().unwrap();
         // That response was already in flight.
-        life.there(&before).unwrap();
+        before.allow_existence().unwrap();
         let after = life.known(0, 0);
-        broken(life.there(&after), "exists again");
+        broken(after.allow_existence(), "exists again");
     }
 
     #[test]
