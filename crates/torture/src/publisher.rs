@@ -101,12 +101,8 @@ fn published(
         return breach!("a publish at {offset} is answered with {reported:?}");
     }
     let retained = answer.number("stream-retained-offset").unwrap_or(0);
-    if snapshot.trims {
-        if retained < offset {
-            return breach!("a publish at {offset} left the boundary at {retained}");
-        }
-        // Also if it was published before without trimming: from here on, both belong together.
-        ledger.life.publishes.insert(offset, snapshot.clone());
+    if snapshot.trims && retained < offset {
+        return breach!("a publish at {offset} left the boundary at {retained}");
     }
     ledger.life.retained_at(known, retained)?;
     ledger.life.snapshot_is(known, reported, Some(retained))?;
