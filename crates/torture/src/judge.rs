@@ -73,21 +73,21 @@ impl World {
         let mut ledger = stream.ledger();
         let life = &mut ledger.life;
         let (verdict, checked) = match answer.status {
-            200..400 => (Verdict::Done(answer), known.allow_existence()),
+            200..400 => (Verdict::Done(answer), known.check_not_deleted()),
             404 => (Verdict::Gone, life.missing()),
             410 if answer.header("stream-retained-offset").is_none() => {
                 (Verdict::Gone, life.missing())
             }
             409 if answer.flag("stream-closed") => {
                 let tail = answer.number("stream-next-offset").unwrap_or(0);
-                let there = known.allow_existence();
+                let there = known.check_not_deleted();
                 (Verdict::Closed, there.and_then(|()| ledger.closed_at(known, tail)))
             }
             500.. => {
                 drop(ledger);
                 return self.failed(stream, during, &answer);
             }
-            _ => (Verdict::Refused(answer), known.allow_existence()),
+            _ => (Verdict::Refused(answer), known.check_not_deleted()),
         };
         drop(ledger);
         self.check(stream, during, checked);

@@ -61,6 +61,13 @@ pub struct KnownFacts {
     pub attributes: u32,
 }
 
+impl KnownFacts {
+    /// Checks a response that shows that the stream exists.
+    pub fn check_not_deleted(&self) -> Checked {
+        if self.gone { breach!("it was deleted and exists again") } else { Ok(()) }
+    }
+}
+
 /// State of one stream.
 #[derive(Debug)]
 pub struct StreamState {
@@ -84,13 +91,6 @@ pub struct StreamState {
     pub attributes: u32,
     /// The highest one.
     pub attributes_max: u32,
-}
-
-impl KnownFacts {
-    /// Checks a response that shows that the stream exists.
-    pub fn allow_existence(&self) -> Checked {
-        if self.gone { breach!("it was deleted and exists again") } else { Ok(()) }
-    }
 }
 
 impl Default for StreamState {
@@ -130,7 +130,7 @@ impl StreamState {
         self.born == Certainty::Yes && self.gone == Certainty::No
     }
 
-    /// Lets workers use the stream. What it has begun with or inherited must be recorded before.
+    /// Lets workers use the stream. Call it after its first or inherited state is recorded.
     pub fn confirm_creation(&mut self) {
         self.born = Certainty::Yes;
     }
@@ -287,9 +287,9 @@ mod tests {
         let before = life.known(0, 0);
         life.missing().unwrap();
         // That response was already in flight.
-        before.allow_existence().unwrap();
+        before.check_not_deleted().unwrap();
         let after = life.known(0, 0);
-        broken(after.allow_existence(), "exists again");
+        broken(after.check_not_deleted(), "exists again");
     }
 
     #[test]
