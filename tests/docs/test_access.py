@@ -2,7 +2,7 @@
 
 import unittest
 
-from terminal import Terminal, code_blocks, set_up
+from terminal import Terminal, block, code_blocks, set_up
 
 LINK, JWT = code_blocks("docs/access.md", "python")
 SERVE = "headwater serve --data-dir data --auth --bucket demo"
@@ -39,12 +39,13 @@ class Signing(Terminal):
         expired = self.evaluate(LINK, f"sign_link({key!r}, 'demo/a', -60)")
         self.assertEqual(self.status(f"/demo/a?token={expired}"), 401)
 
-    def test_a_jwt_has_its_scope(self):
+    def test_a_jwt_grants_only_the_streams_of_its_user(self):
         self.evaluate(JWT, "create_keys()")
-        self.leave_open(f"{SERVE} --jwt-keys jwks.json", "listening on")
-        token = self.evaluate(JWT, 'issue_jwt("demo/a:read,create,append")')
-        self.assertEqual(self.create("/demo/a", token), 201)
-        self.assertEqual(self.create("/demo/b", token), 403)
+        (serve,) = block("docs/access.md", f"{SERVE} --jwt-keys")
+        self.leave_open(serve, "listening on")
+        token = self.evaluate(JWT, 'issue_jwt("ada")')
+        self.assertEqual(self.create("/demo/ada.notes", token), 201)
+        self.assertEqual(self.create("/demo/bob.notes", token), 403)
 
 
 if __name__ == "__main__":

@@ -16,7 +16,7 @@ def setUpModule():
 
 class Operator(Terminal):
     def test_no_block_is_forgotten(self):
-        self.assert_all_blocks_are("docs/access.md", ["headwater key create"])
+        self.assert_all_blocks_are("docs/access.md", ["headwater key create", "headwater serve"])
         self.assert_all_blocks_are(
             "docs/operations.md", ["headwater key create", "headwater serve"])
         with_a_store = ["headwater cluster status", "headwater restore $STORE"]  # tests/cluster
