@@ -40,7 +40,7 @@ class Server:
 SERVERS = {
     server.name: server
     for server in [
-        Server("headwater", "built for packages; the last column is for `cargo build --release`"),
+        Server("headwater", "built with `--profile dist`; the last column is for `--release`"),
         Server("headwater-release", ""),
         Server("headwater-before", ""),
         Server("headwater-tls", "`headwater` with TLS, HTTP/2 and a JWT (ES256) in each request"),
