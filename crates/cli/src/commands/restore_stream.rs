@@ -70,6 +70,9 @@ Examples:
   headwater restore-stream /backup/headwater demo
   headwater restore-stream s3://streams/production demo/deleted --at 15m";
 
+const NAME_CONFLICT_HINT: &str =
+    "restore under another name with --as, or delete the stream and its forks first";
+
 /// The most streams that are restored at a time. Each has a batch in memory.
 const COPIES_MAX: usize = 32;
 /// The most streams whose settings are in memory.
@@ -330,10 +333,13 @@ impl Copy<'_> {
                 lacks_restore_route.get_or_init(|| ());
                 self.create()
             }
-            Err(failure) if failure.is_conflict() => Err(failure.hint(
-                "restore under another name with --as, or delete the stream and its forks first"
-                    .to_owned(),
-            )),
+            // The server's text is about `If-None-Match`, which the user has not sent.
+            Err(failure) if failure.code() == Some("PRECONDITION_FAILED") => {
+                Err(Failure::new(Exit::Conflict, format!("cannot restore {address}"))
+                    .causes(["a stream with this name exists"])
+                    .hint(NAME_CONFLICT_HINT))
+            }
+            Err(failure) if failure.is_conflict() => Err(failure.hint(NAME_CONFLICT_HINT)),
             created => Ok((created?, route)),
         }
     }

@@ -183,7 +183,8 @@ fn restore_stream_copies_a_stream_or_bucket_from_a_backup_to_a_server() {
 
     let place = place.path().to_str().unwrap();
     let taken = server.run(&["restore-stream", place, "demo/json"]).fails_with(4);
-    assert!(taken.contains("--as"), "{taken}");
+    assert!(taken.contains("a stream with this name exists") && taken.contains("--as"), "{taken}");
+    assert!(!taken.contains("If-Match"), "{taken}");
     server.run(&["restore-stream", place, "demo/json", "--as", "demo/old"]).ok();
     server.run(&["restore-stream", place, "demo", "--as", "again"]).ok();
     server.run(&["restore-stream", place, "none"]).fails_with(3);
