@@ -173,9 +173,14 @@ def _notes(works, results):
     """What a reader of the table has to know besides."""
     runs = [(work.name, name) for work in works for name in results.servers(work.name)]
     notes = [f"- {run[1]} failed in {run[0]}: {why}" for run in runs if (why := results.error(*run))]
-    busiest = max((results.figure(*run, "others_cores") or 0 for run in runs), default=0)
-    if busiest >= OTHERS_CORES_MAX:
-        notes.append(f"- Not a quiet machine: other processes used up to {busiest:.1f} cores.")
+    cores = {run: results.figure(*run, "others_cores") or 0 for run in runs}
+    disturbed = {WORKS[run[0]].title: None for run in runs if cores[run] >= OTHERS_CORES_MAX}
+    if disturbed:
+        titles = ", ".join(f'"{title}"' for title in disturbed)
+        notes.append(
+            "- The hypervisor, kernel threads or other processes used up to "
+            f"{max(cores.values()):.1f} cores during {titles}."
+        )
     return [*notes, ""] if notes else []
 
 

@@ -85,7 +85,7 @@ class PageTest(unittest.TestCase):
     def test_failures_and_other_work_on_the_machine_are_told(self):
         told = page_of(line(0, "create", "node", error="it fell over", others_cores=1.5))
         self.assertIn("- node failed in create: it fell over", told)
-        self.assertIn("other processes used up to 1.5 cores", told)
+        self.assertIn('other processes used up to 1.5 cores during "Create streams"', told)
 
     def test_every_work_has_the_command_that_repeats_it(self):
         told = page_of(line(0, "create", "headwater", creates_per_s=1))
