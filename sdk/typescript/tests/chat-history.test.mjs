@@ -120,6 +120,31 @@ describe("a stale page", { concurrency: true }, () => {
     await shows([first, second], "ready", "2", "two", "3", "three")
   })
 
+  test("asks again if a change comes between its announcement and its read", async (t) => {
+    const { backend, open, converse, stores } = await begin(t)
+    let afterAnnouncement
+    async function delaying(url, init) {
+      const response = await fetch(url, init)
+      if (`${url}`.includes("announce=")) await afterAnnouncement?.()
+      return response
+    }
+    const [asker, other] = [open({ transport: { fetch: delaying } }), open()]
+    await converse(other, "1", "one")
+    await converse(other, "2", "two")
+    other.messages = other.messages.slice(0, -1)
+    await shows([asker], "ready", "1", "one", "2")
+    afterAnnouncement = () => {
+      afterAnnouncement = undefined
+      other.messages = other.messages.slice(0, -1)
+      return stores("1", "one")
+    }
+    void asker.sendMessage({ text: "3" })
+    await until(() => backend.waitingCalls.length > 0 || asker.error)
+    assert.ifError(asker.error)
+    await answer(backend, "three")
+    await shows([asker, other], "ready", "1", "one", "3", "three")
+  })
+
   test("without a sync keeps unseen turns, and removes only what it had", async (t) => {
     const { backend, open, converse, stores } = await begin(t)
     const [bare, other] = [open({ sync: false }), open()]

@@ -86,6 +86,11 @@ export async function ask(
       first = messages[0]?.id
       continue
     }
+    // The backend would refuse the POST, and the same state would then look like a final refusal.
+    if (address.isStale) {
+      announces = !isEdit
+      continue
+    }
     question.onMerged(messages, state)
     try {
       return await question.post(messages)

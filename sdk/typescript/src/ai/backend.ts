@@ -26,7 +26,8 @@ export type AnswerAddress = Address & { id: string; closed: boolean; isShared?: 
 
 /** Released backends omit `hasChanges`, and answer beside newer ones during a deploy. */
 export type ChatAddress = { chat: Address; answer: AnswerAddress | null; hasChanges?: boolean }
-export type ChatState = ChatAddress & { changes: Change[] }
+/** `isStale` means that a turn or a change has followed the announcement. */
+export type ChatState = ChatAddress & { changes: Change[]; isStale?: boolean }
 
 /** The key of the page's next request, and the id of its first message. */
 export type Announcement = { announce: string; first?: string }
@@ -55,7 +56,9 @@ export class Backend {
     } = await this.locate(request, announcement)
     const log =
       hasChanges && (await unlessAborted(ChatLog.read(this.records(chat)), request.signal))
-    return { chat, answer, changes: log ? log.changes : [] }
+    if (!log) return { chat, answer, changes: [] }
+    const isStale = announcement && log.baseOf(announcement.announce) === "stale"
+    return { chat, answer, changes: log.changes, isStale }
   }
 
   locate(request: Request, which?: { answer: string } | Announcement): Promise<ChatAddress> {
