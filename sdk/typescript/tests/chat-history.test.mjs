@@ -227,6 +227,26 @@ describe("a change of the page", { concurrency: true }, () => {
     await shows([first], "ready")
   })
 
+  test("is replaced by a later one that arrives before the response to its save", async (t) => {
+    const { open, converse } = await begin(t)
+    let canRespond = false
+    async function delaying(url, init) {
+      const response = await fetch(url, init)
+      if (init.method === "PATCH") await until(() => canRespond)
+      return response
+    }
+    const [slow, other] = [open({ transport: { fetch: delaying } }), open()]
+    await converse(other, "1", "one")
+    await shows([slow], "ready", "1", "one")
+    const withText = ([first, ...rest], text) => [{ ...question(text), id: first.id }, ...rest]
+    slow.messages = withText(slow.messages, "early")
+    await shows([other], "ready", "early", "one")
+    other.messages = [...withText(other.messages, "late"), question("2")]
+    await shows([slow], "ready", "early", "one", "2")
+    canRespond = true
+    await shows([slow, other], "ready", "late", "one", "2")
+  })
+
   test("in onFinish is stored", async (t) => {
     const { backend, id, open, converse } = await begin(t)
     const chat = open({

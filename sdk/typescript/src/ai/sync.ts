@@ -75,7 +75,11 @@ export class ChatSync {
     this.saver = new Saver(backend, this.local, {
       signal,
       whenAsked: () => within(WRITE_MS, this.#asked),
-      onSaved: () => this.#step.abort(),
+      onSaved: () => {
+        // The page may have shown its change on top of a later one of another page.
+        if (this.#shown) this.#shown.state = ""
+        this.#step.abort()
+      },
       // After an answer, an automatic request may store the change.
       onError: (error) => (this.page.isBusy && !signal.aborted) || this.#fail("save", error),
     })
