@@ -75,6 +75,8 @@ class Device {
   #isOnline = true
   #resume
   #requests = 0
+  /** For the report of a failure, since a seed does not repeat the timing. */
+  writes = []
 
   constructor(route) {
     this.route = route
@@ -89,10 +91,14 @@ class Device {
     const sent = init.body && (await new Response(init.body).json())
     const last = sent?.messages?.at(-1)
     const fail = () => last?.role === "user" && history.failed.add(last.id)
+    const changes = init.method === "PATCH" ? sent.map(({ type, id }) => `${type} ${id}`) : last?.id
+    const write = { atMs: Math.round(performance.now()), method: init.method, changes }
+    if (sent) this.writes.push(write)
     const response = await fetch(url, init).catch((error) => {
       fail()
       throw error
     })
+    write.status = response.status
     if (response.status >= 500) fail()
     if (response.ok && sent) acknowledge(init.method, sent)
     const body = (await response.text()).replaceAll(server.url, this.route.url)
@@ -236,7 +242,13 @@ test(`all devices show one chat, with each acknowledged turn (SEED=${SEED})`, as
   await until(async () => {
     stored = await store.load(ID)
     return devices.every((device) => isIdle(device.chat) && showsStored(device))
-  }).catch(() => {})
+  }).catch(() => {
+    for (const device of devices) {
+      const [{ status, error }, writes] = [device.chat, device.writes.slice(-10)]
+      const isEqual = showsStored(device)
+      console.log(JSON.stringify({ isEqual, status, error: error?.message, writes }))
+    }
+  })
   for (const { chat } of devices)
     assert.equal(JSON.stringify(chat.messages), JSON.stringify(stored))
   check(stored)
