@@ -4,7 +4,9 @@ use headwater_core::command::Command;
 use headwater_core::ids::{BucketId, SubscriptionName};
 use headwater_core::wire::changes::{After, Selection};
 
-use super::{DurableResult, Engine, EngineError, FeedScan, Outcome, PendingOutcome, Recording};
+use super::{
+    DurableResult, Engine, EngineError, FeedScan, Outcome, PendingOutcome, Recording, SubmitOptions,
+};
 
 impl Engine {
     /// Resolves when the notifier thread has new work.
@@ -44,8 +46,10 @@ impl Engine {
         bucket: &BucketId,
         recording: Option<&Recording>,
     ) -> Result<PendingOutcome, EngineError> {
-        let pending =
-            self.writer.submit_recorded(&Command::DeleteBucket(bucket.clone()), recording)?;
+        let pending = self.writer.submit_with(
+            &Command::DeleteBucket(bucket.clone()),
+            SubmitOptions::recorded(recording),
+        )?;
         if matches!(pending.outcome, Outcome::Accepted(_)) {
             self.feeds.remove_bucket(bucket);
             self.subscriptions.remove_bucket(bucket);

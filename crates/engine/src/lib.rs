@@ -83,7 +83,7 @@ pub use remote::Remote;
 pub use rules::Rules;
 pub use scan::{OrderPosition, OrderQuery, Ranked};
 pub use shard::EarlyBatch;
-pub use submit::{MultiOutcome, Recording, Writer};
+pub use submit::{MultiOutcome, Recording, SubmitOptions, Writer};
 pub use subscriptions::{
     Acknowledged, Delivery, DeliveryCounts, Lease, SubscriptionCounts, SubscriptionLimits,
     SubscriptionStats, SubscriptionStatus, Subscriptions, Unlocated,

@@ -43,6 +43,28 @@ const CHAIN_AT_ONCE: usize = 256;
 /// See [`Writer::observe_log`].
 type LogObserver = Box<dyn Fn(Lsn, &[Logged]) + Send + Sync>;
 
+/// How a command is audited and metered. By default, it is the write of a client without a record.
+#[derive(Clone, Copy)]
+pub struct SubmitOptions<'a> {
+    /// With this, a change gets a record in the audit log.
+    pub recording: Option<&'a Recording>,
+    /// Whether the limits of the bucket apply.
+    pub metering: Metering,
+}
+
+impl<'a> SubmitOptions<'a> {
+    /// The options of a metered write, which gets a record if there is a `recording`.
+    pub fn recorded(recording: Option<&'a Recording>) -> Self {
+        Self { recording, metering: Metering::Metered }
+    }
+}
+
+impl Default for SubmitOptions<'_> {
+    fn default() -> Self {
+        Self::recorded(None)
+    }
+}
+
 /// The only part that changes the shards and queues entries for the log.
 pub struct Writer {
     shards: Arc<Shards>,
@@ -101,56 +123,36 @@ impl Writer {
         &self,
         command: &C,
     ) -> Result<PendingOutcome<C::Receipt>, EngineError> {
-        self.submit_recorded(command, None)
+        self.submit_with(command, SubmitOptions::default())
     }
 
-    /// Like [`Self::submit`]. With a `recording`, a change gets a record in the audit log.
-    #[inline]
-    pub fn submit_recorded<C: AsCommand>(
-        &self,
-        command: &C,
-        recording: Option<&Recording>,
-    ) -> Result<PendingOutcome<C::Receipt>, EngineError> {
-        self.submit_with(command, recording, Metering::Metered)
-    }
-
-    /// Like [`Self::submit_recorded`], also for the commands of a restore.
+    /// Like [`Self::submit`], for a command of a restore, or one that the audit log records.
     #[inline]
     pub fn submit_with<C: AsCommand>(
         &self,
         command: &C,
-        recording: Option<&Recording>,
-        metering: Metering,
+        options: SubmitOptions<'_>,
     ) -> Result<PendingOutcome<C::Receipt>, EngineError> {
-        let pending = self.submit_untyped(command.as_command(), recording, metering)?;
-        Ok(PendingOutcome::new(pending.outcome, pending.durable))
-    }
-
-    fn submit_untyped(
-        &self,
-        command: &Command,
-        recording: Option<&Recording>,
-        metering: Metering,
-    ) -> Result<PendingOutcome, EngineError> {
         let mut removable = Vec::new();
-        let submitted = self.submit_alone(command, recording, metering, &mut removable);
-        if removable.is_empty() {
-            return submitted;
+        let submitted = self.submit_alone(command.as_command(), options, &mut removable);
+        let has_removals = !removable.is_empty();
+        if has_removals {
+            self.remove_soft_deleted(removable);
         }
-        self.remove_soft_deleted(removable);
-        // The removals must be durable too when the client gets the response to its delete.
-        let durable = self.log.durable(self.log.store.enqueued());
-        submitted.map(|pending| PendingOutcome::new(pending.outcome, durable))
+        let mut pending = submitted?;
+        if has_removals {
+            // The removals must be durable too when the client gets the response to its delete.
+            pending.durable = self.log.durable(self.log.store.enqueued());
+        }
+        Ok(PendingOutcome::new(pending.outcome, pending.durable))
     }
 
     /// Removes soft-deleted streams without forks, and the deleted streams that only they needed.
     fn remove_soft_deleted(&self, mut removable: Vec<StreamId>) {
         for _ in 0..CHAIN_AT_ONCE {
             let Some(id) = removable.pop() else { return };
-            if self
-                .submit_alone(&Command::Remove(id), None, Metering::Metered, &mut removable)
-                .is_err()
-            {
+            let remove = Command::Remove(id);
+            if self.submit_alone(&remove, SubmitOptions::default(), &mut removable).is_err() {
                 removable.push(id);
                 break;
             }
@@ -163,10 +165,10 @@ impl Writer {
     fn submit_alone(
         &self,
         command: &Command,
-        recording: Option<&Recording>,
-        metering: Metering,
+        options: SubmitOptions<'_>,
         removable: &mut Vec<StreamId>,
     ) -> Result<PendingOutcome, EngineError> {
+        let SubmitOptions { recording, metering } = options;
         let mut needed: Needed = smallvec![command.shard()];
         loop {
             let mut locked = self.shards.lock(&needed);

@@ -49,7 +49,7 @@ use super::clock::NodeClock;
 use super::name_index::NameIndex;
 use super::shards::Shards;
 use super::timers::Timers;
-use super::{EngineError, Log, Recording, Usage, Writer};
+use super::{EngineError, Log, Recording, SubmitOptions, Usage, Writer};
 
 /// How many due subscriptions one step advances.
 const TIMERS_A_STEP: usize = 64;
@@ -418,7 +418,10 @@ impl Tracker {
             SubscriptionCommand { name: name.clone(), verb, random, subscriptions, links };
         let outcome = self
             .writer
-            .submit_recorded(&Command::Subscription(Box::new(command)), recording)?
+            .submit_with(
+                &Command::Subscription(Box::new(command)),
+                SubmitOptions::recorded(recording),
+            )?
             .outcome;
         self.refresh(name);
         Ok(outcome.receipt()?.map(drop))

@@ -10,7 +10,7 @@ use headwater_core::audit_log::AuditRecord;
 use headwater_core::command::Command;
 use headwater_engine::clock::SystemClock;
 use headwater_engine::token::Token;
-use headwater_engine::{Dependencies, Engine, EngineError, Outcome, Recording};
+use headwater_engine::{Dependencies, Engine, EngineError, Outcome, Recording, SubmitOptions};
 use headwater_os::random;
 use headwater_replication::Position;
 use headwater_storage::{Disk, Error, Options, OsDisk};
@@ -40,8 +40,10 @@ pub fn create_key(
         let token = Token::random();
         let key = token.key(label, scopes, lives, now);
         let recording = Recording::new(AuditRecord::local("create_key"));
-        let submitted =
-            engine.writer.submit_recorded(&Command::CreateKey(Box::new(key)), Some(&recording));
+        let submitted = engine.writer.submit_with(
+            &Command::CreateKey(Box::new(key)),
+            SubmitOptions::recorded(Some(&recording)),
+        );
         let mut pending = submitted.map_err(|fault| cause(dir, fault))?;
         engine.commit()?;
         match pending.poll().map_err(|fault| cause(dir, fault))? {
@@ -70,8 +72,9 @@ pub(super) fn revoke_all(engine: &Arc<Engine>, dir: &Path) -> Result<Vec<Key>, E
     let keys = engine.keys_now();
     for key in &keys {
         let recording = Recording::new(AuditRecord::local("revoke_key"));
-        let submitted =
-            engine.writer.submit_recorded(&Command::RevokeKey(key.id), Some(&recording));
+        let submitted = engine
+            .writer
+            .submit_with(&Command::RevokeKey(key.id), SubmitOptions::recorded(Some(&recording)));
         let _soon_durable = submitted.map_err(|fault| cause(dir, fault))?;
     }
     engine.commit()?;

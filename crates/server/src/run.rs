@@ -45,7 +45,7 @@ use self::signals::{Signals, outlive_signals};
 use self::sockets::{Sockets, passed_sockets};
 pub use self::stepped::SteppedServer;
 use headwater_engine::clock::{Clock, SystemClock};
-use headwater_engine::{Engine, Outcome, Recording};
+use headwater_engine::{Engine, Outcome, Recording, SubmitOptions};
 use headwater_os::abort::AbortOnPanic;
 
 use crate::audit_log::AuditLog;
@@ -295,9 +295,10 @@ impl Activation {
         self.audit_log.configure(engine);
         if let Some(bucket) = self.bucket {
             let recording = Recording::new(AuditRecord::local("create_bucket"));
-            let pending = engine
-                .writer
-                .submit_recorded(&Command::CreateBucket(bucket, None), Some(&recording));
+            let pending = engine.writer.submit_with(
+                &Command::CreateBucket(bucket, None),
+                SubmitOptions::recorded(Some(&recording)),
+            );
             // A bucket that exists already is fine.
             let _outcome: Outcome =
                 pending.map_err(RunError::Bucket)?.wait().await.map_err(RunError::Bucket)?;

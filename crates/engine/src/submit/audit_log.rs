@@ -153,7 +153,8 @@ mod tests {
         let used: usize = disk.contents().iter().map(|(_, bytes)| bytes.len()).sum();
         disk.set_capacity(used as u64 + free);
         let submit = |command: Command, recording: Option<&Recording>| {
-            engine.writer.submit_recorded(&command, recording).is_ok() && engine.commit().unwrap()
+            engine.writer.submit_with(&command, crate::SubmitOptions::recorded(recording)).is_ok()
+                && engine.commit().unwrap()
         };
         let bucket = |no: usize| BucketId::parse(&format!("{no:060}")).unwrap();
         let create = |no: &usize| submit(Command::CreateBucket(bucket(*no), None), None);

@@ -12,7 +12,7 @@ use headwater_os::random;
 
 use super::scan::SCAN_PAGE;
 use super::{Lease, SubscriptionNo, Subscriptions, Tracker};
-use crate::{DurableResult, EngineError, PendingOutcome, Recording};
+use crate::{DurableResult, EngineError, PendingOutcome, Recording, SubmitOptions};
 
 type Submitted<T> = Result<DurableResult<T>, EngineError>;
 
@@ -33,7 +33,7 @@ impl Subscriptions {
         recording: Option<&Recording>,
     ) -> Result<PendingOutcome, EngineError> {
         let command = Command::AddWebhookKey { seed: Secret(random::bytes()), rotate };
-        self.tracker.lock().writer.submit_recorded(&command, recording)
+        self.tracker.lock().writer.submit_with(&command, SubmitOptions::recorded(recording))
     }
 
     /// Adds some of the first cursors of a new subscription to `cursors`. Returns the name after

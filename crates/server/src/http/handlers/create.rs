@@ -14,7 +14,7 @@ use headwater_core::stream::usage::Metering;
 use headwater_core::values::ProducerSeq;
 use headwater_core::wire::headers::{self as h, Fields};
 use headwater_core::wire::path::{self, Resource};
-use headwater_engine::Outcome;
+use headwater_engine::{Outcome, SubmitOptions};
 use http::request::Parts;
 use http::{StatusCode, header};
 
@@ -88,7 +88,8 @@ pub(crate) async fn create(
             fork.evidence = fork_evidence(owner, fork).await?;
         }
         let command = TypedCommand::create(create.clone()).only_if(conditions.clone());
-        let pending = owner.engine.writer.submit_with(&command, owner.recording(head), metering)?;
+        let options = SubmitOptions { recording: owner.recording(head), metering };
+        let pending = owner.engine.writer.submit_with(&command, options)?;
         match pending.wait().await? {
             Outcome::Stale => {}
             Outcome::Refused(refusal) => return Err(refusal.into()),

@@ -11,6 +11,7 @@ use headwater_core::stream::usage::Metering;
 use headwater_core::wire::accept::Representation;
 use headwater_core::wire::batch::frames;
 use headwater_core::wire::headers::Fields;
+use headwater_engine::SubmitOptions;
 use http::StatusCode;
 
 use crate::http::bodies::BufferedBody;
@@ -33,7 +34,8 @@ pub(crate) async fn append(owner: &Owner, call: Call<'_>, stream_ref: StreamRef)
     let body = blocking(move || Ok(body_of(&messages, is_json))).await?;
     let append = Append::new(stream_ref.name, Some(stream.content), body);
     let command = TypedCommand::append(append).only_if(conditions);
-    let pending = owner.engine.writer.submit_with(&command, None, Metering::Restore)?;
+    let options = SubmitOptions { recording: None, metering: Metering::Restore };
+    let pending = owner.engine.writer.submit_with(&command, options)?;
     let receipt = pending.wait().await?.receipt()??;
     drop(share);
     let mut reply = respond::status(StatusCode::NO_CONTENT);

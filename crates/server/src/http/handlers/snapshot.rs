@@ -20,7 +20,7 @@ use headwater_core::wire::path::{self, Resource};
 use headwater_core::wire::problem::Problem;
 use headwater_core::wire::query::{OffsetToken, boundary};
 use headwater_core::wire::range::ByteRange;
-use headwater_engine::{Engine, Outcome, digest};
+use headwater_engine::{Engine, Outcome, SubmitOptions, digest};
 use headwater_os::random;
 use headwater_storage::{BlobReader, BlobWriter};
 use http::request::Parts;
@@ -101,8 +101,8 @@ async fn decide<C: AsCommand>(
             publish.discarded_until =
                 owner.written_before(&metadata, publish.target, publish.evidence).await;
         }
-        let (command, recording) = (command(publish.clone()), owner.recording(head));
-        let pending = owner.engine.writer.submit_with(&command, recording, metering)?;
+        let options = SubmitOptions { recording: owner.recording(head), metering };
+        let pending = owner.engine.writer.submit_with(&command(publish.clone()), options)?;
         match pending.wait().await? {
             Outcome::Stale => {}
             Outcome::Refused(refusal) => return Err(refusal.into()),

@@ -13,7 +13,7 @@ use headwater_core::stream::condition::Conditions;
 use headwater_core::wire::path;
 use headwater_core::wire::problem::Effect;
 use headwater_engine::token::ROOT;
-use headwater_engine::{EngineError, PendingOutcome, Recording};
+use headwater_engine::{EngineError, PendingOutcome, Recording, SubmitOptions};
 use http::StatusCode;
 use http::request::Parts;
 
@@ -74,7 +74,7 @@ impl Owner {
         head: &Parts,
         command: &C,
     ) -> Result<PendingOutcome<C::Receipt>, EngineError> {
-        self.engine.writer.submit_recorded(command, self.recording(head))
+        self.engine.writer.submit_with(command, SubmitOptions::recorded(self.recording(head)))
     }
 
     /// Submits a command whose receipt has no data. The 204 names the incarnation that has changed.
