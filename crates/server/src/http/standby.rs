@@ -2,7 +2,7 @@
 //! route table, it answers them itself, serves them over its uplink (`serve.rs`), or proxies them
 //! (`forward.rs`). It has no engine.
 //!
-//! After the promotion, `service.rs` gives requests to an [`OwnerService`] with the same limits, so
+//! After the promotion, `../service.rs` gives requests to an [`OwnerService`] with the same limits, so
 //! connections stay open.
 
 mod client_address;
@@ -18,7 +18,6 @@ mod pool;
 mod reads;
 mod response;
 mod serve;
-mod service;
 mod upload;
 
 use std::sync::{Arc, OnceLock};
@@ -34,7 +33,6 @@ use tokio::time::Instant;
 
 use self::forward::{Forwarded, Forwarder};
 use self::link::Link;
-use self::pool::Pool;
 use super::dispatch::{OwnerService, Routing, found};
 use super::handlers::metrics;
 use super::owner::OwnerState;
@@ -46,12 +44,12 @@ use super::{App, Failure, Node, Peer, Reply, RequestBody};
 use crate::auth::Denied;
 use crate::cluster::Cluster;
 
-pub(crate) use self::service::{Service, StartAs};
+pub(super) use self::pool::Pool;
 
 /// What a worker needs as a standby.
-struct Standby {
+pub(super) struct Standby {
     app: Arc<App>,
-    cluster: Arc<Cluster>,
+    pub(super) cluster: Arc<Cluster>,
     pool: Arc<Pool>,
     link: watch::Sender<Link>,
     owner_state: Arc<OwnerState>,
@@ -59,7 +57,7 @@ struct Standby {
 }
 
 impl Standby {
-    fn new(
+    pub(super) fn new(
         app: &Arc<App>,
         cluster: Arc<Cluster>,
         pool: Arc<Pool>,
@@ -69,17 +67,34 @@ impl Standby {
         Arc::new(Self { app, cluster, pool, link, owner_state, promoted: OnceLock::new() })
     }
 
+    /// The standby of another worker, which has connections of its own.
+    pub(super) fn for_worker(&self, app: &Arc<App>) -> Arc<Self> {
+        let cluster = Arc::clone(&self.cluster);
+        Self::new(app, cluster, self.pool.for_worker(), Arc::clone(&self.owner_state))
+    }
+
+    /// Starts the tasks that keep the uplink open, and that report reads to the owner.
+    pub(super) fn start_tasks(self: &Arc<Self>) {
+        drop(tokio::spawn(Arc::clone(self).keep_uplink()));
+        drop(tokio::spawn(Arc::clone(self).keep_reporting_reads()));
+    }
+
+    /// Closes the connections to the owner that no request has used recently.
+    pub(super) fn close_idle_connections(&self) {
+        self.pool.close_idle(self.app.config.idle_timeout);
+    }
+
     /// What serves the requests of this worker after the promotion.
-    fn successor(&self, engine: &Arc<Engine>) -> &Arc<OwnerService> {
+    pub(super) fn successor(&self, engine: &Arc<Engine>) -> &Arc<OwnerService> {
         self.promoted.get_or_init(|| OwnerService::new(&self.app, engine, &self.owner_state))
     }
 
-    fn node(&self) -> Node {
+    pub(super) fn node(&self) -> Node {
         Node::Standby(Arc::clone(&self.cluster))
     }
 
     /// Like [`OwnerService::answer`].
-    async fn answer(
+    pub(super) async fn answer(
         self: Arc<Self>,
         mut head: Parts,
         mut body: RequestBody,

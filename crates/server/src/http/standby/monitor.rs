@@ -15,7 +15,7 @@ use crate::node_url::NodeUrl;
 const INTERVAL: Duration = Duration::from_millis(500);
 
 impl Standby {
-    pub(super) async fn monitor(&self) {
+    pub(crate) async fn monitor(&self) {
         let cluster = &self.cluster;
         loop {
             let role = cluster.role();

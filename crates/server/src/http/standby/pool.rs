@@ -33,7 +33,7 @@ const EVICTION_WAIT: Duration = Duration::from_millis(20);
 type Idle = Mutex<Vec<(Connection, Instant)>>;
 
 /// Opens connections, and keeps the unused ones.
-pub(super) struct Pool {
+pub(crate) struct Pool {
     shared: Arc<Shared>,
     idle: Arc<Idle>,
 }
@@ -59,7 +59,7 @@ pub(super) struct Permit {
 }
 
 impl Pool {
-    pub(super) fn new(
+    pub(crate) fn new(
         tls: Option<Current>,
         identity: Option<Arc<Identity>>,
         connections_max: usize,

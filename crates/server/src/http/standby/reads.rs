@@ -29,7 +29,7 @@ impl Standby {
     }
 
     /// Reports when a worker has drained.
-    pub(super) async fn report_last_reads(&self) {
+    pub(crate) async fn report_last_reads(&self) {
         let reporting = async {
             for _ in 0..LAST_REPORT_ATTEMPTS {
                 if self.report_reads().await {

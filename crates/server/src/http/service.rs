@@ -12,8 +12,6 @@ use http::request::Parts;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::TlsAcceptor;
 
-use super::Standby;
-use super::pool::Pool;
 use crate::audit_log::AuditLog;
 use crate::auth::BadKeys;
 use crate::blocking::WorkerLoad;
@@ -25,6 +23,7 @@ use crate::http::access::ClockAndBuckets;
 use crate::http::dispatch::OwnerService;
 use crate::http::held_batches::HeldBatches;
 use crate::http::owner::OwnerState;
+use crate::http::standby::{Pool, Standby};
 use crate::http::{Access, App, Node, Peer, Reply, RequestBody, Shutdown, Telemetry, uplink};
 use crate::metrics::Metrics;
 
@@ -101,10 +100,7 @@ impl Service {
             Serving::Owner(it, state) => {
                 Serving::Owner(OwnerService::new(&app, &it.owner.engine, state), Arc::clone(state))
             }
-            Serving::Standby(it) => {
-                let (cluster, state) = (Arc::clone(&it.cluster), Arc::clone(&it.owner_state));
-                Serving::Standby(Standby::new(&app, cluster, it.pool.for_worker(), state))
-            }
+            Serving::Standby(standby) => Serving::Standby(standby.for_worker(&app)),
         };
         Arc::new(Self { app, serving })
     }
@@ -213,14 +209,13 @@ impl Service {
     /// Starts the tasks of a worker.
     pub(crate) fn start_tasks(&self) {
         if let Some(standby) = self.standby() {
-            drop(tokio::spawn(Arc::clone(standby).keep_uplink()));
-            drop(tokio::spawn(Arc::clone(standby).keep_reporting_reads()));
+            standby.start_tasks();
         }
     }
 
     /// Frees the cached events and the connections that a worker has not used recently.
     pub(crate) fn free_unused(&self) {
-        self.standby().inspect(|standby| standby.pool.close_idle(self.app.config.idle_timeout));
+        self.standby().inspect(|standby| standby.close_idle_connections());
         self.app.events.forget();
     }
 
