@@ -17,9 +17,6 @@ use crate::clock::{Clock, millis};
 /// How long a renewal lasts. All nodes must agree on it, so it is no setting.
 const TERM: Duration = Duration::from_secs(2);
 
-/// How long a successor waits. Its clock may be a tenth faster than that of the old owner.
-const SUCCESSOR_WAIT: Duration = Duration::from_millis(2_200);
-
 /// A renewal begins this long after the last one, or after the last commit that has renewed the
 /// lease.
 const RENEW_AFTER: Duration = Duration::from_millis(500);
@@ -42,10 +39,13 @@ impl Lease {
     /// How many threads call [`crate::Owner::renew_lease`]: one for each renewal within a term.
     pub const RENEWAL_THREADS: usize = 4;
 
+    /// How long a successor waits. Its clock may be a tenth faster than that of the old owner.
+    pub const SUCCESSOR_WAIT: Duration = Duration::from_millis(2_200);
+
     /// The lease after a claim that has just succeeded. `must_wait` says whether the previous owner
     /// may still be serving.
     pub(crate) fn new(clock: Arc<dyn Clock>, must_wait: bool) -> Self {
-        let from = clock.now() + if must_wait { SUCCESSOR_WAIT } else { Duration::ZERO };
+        let from = clock.now() + if must_wait { Self::SUCCESSOR_WAIT } else { Duration::ZERO };
         let (until_ms, next_renewal_ms, has_ended) = Default::default();
         Self { clock, from, until_ms, next_renewal_ms, has_ended }
     }

@@ -29,6 +29,16 @@ use crate::{Fault, PIECE_BYTES_MAX, Protocol};
 /// How often [`Client::tick`] has to be called.
 pub const PING_INTERVAL: Duration = Duration::from_millis(500);
 
+/// How long a standby's new connection to the owner may take, with the lookup of the host, TLS and
+/// the check of the peer.
+pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// A standby's pause between two attempts with the same owner.
+pub const RETRY_PAUSE: Duration = Duration::from_millis(250);
+
+/// The pause after an owner has refused an uplink, before the standby asks it again.
+pub const PAUSE_AFTER_REFUSAL: Duration = Duration::from_secs(5);
+
 /// An end of an uplink closes it when it has received nothing for this long.
 pub const SILENCE_MAX: Duration = Duration::from_secs(10);
 

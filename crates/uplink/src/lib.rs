@@ -31,7 +31,10 @@ pub mod trust;
 pub mod wire;
 
 pub use access::{AccessCopy, KeyChanges};
-pub use client::{BucketReader, Client, PING_INTERVAL, SILENCE_MAX, Watch};
+pub use client::{
+    BucketReader, CONNECT_TIMEOUT, Client, PAUSE_AFTER_REFUSAL, PING_INTERVAL, RETRY_PAUSE,
+    SILENCE_MAX, Watch,
+};
 pub use fault::{Cause, Fault};
 pub use protocol::Protocol;
 pub use reads::ReadCounts;

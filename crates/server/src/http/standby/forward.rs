@@ -6,15 +6,15 @@ use std::error::Error;
 use std::sync::Arc;
 
 use headwater_core::wire::problem::Effect;
+use headwater_uplink::RETRY_PAUSE;
 use http::request::Parts;
 use http::{Request, StatusCode, header};
 use tokio::time::{Instant, sleep, sleep_until};
 
 use super::connection::Connection;
-use super::hold::{self, RETRY_PAUSE};
 use super::pool::{Permit, Pool};
 use super::upload::{self, BodyCopy};
-use super::{client_address, headers, response};
+use super::{client_address, headers, hold, response};
 use crate::cluster::{self, Claim, Cluster, Role};
 use crate::http::request::client::client;
 use crate::http::request::head::{is_get, is_read};

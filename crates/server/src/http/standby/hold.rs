@@ -11,9 +11,6 @@ use crate::config::Config;
 use crate::http::response::signals::ConnectionSignals;
 use crate::http::{Failure, Shutdown};
 
-/// The pause between two attempts with the same owner.
-pub(super) const RETRY_PAUSE: Duration = Duration::from_millis(250);
-
 /// How long a request waits for an owner. A live read should outlast a take-over, because a
 /// browser does not reconnect after a 503.
 pub(super) fn time(config: &Config, is_live: bool) -> Duration {

@@ -15,14 +15,15 @@ use headwater_core::access::KeyHash;
 use headwater_os::abort::AbortOnPanic;
 use headwater_uplink::trust::Transport;
 use headwater_uplink::wire::{AccessUpdate, Hello, OwnerInfo, StandbyInfo, ToStandby, Welcome};
-use headwater_uplink::{Client, KeyChanges, PING_INTERVAL, codec};
+use headwater_uplink::{
+    Client, KeyChanges, PAUSE_AFTER_REFUSAL, PING_INTERVAL, RETRY_PAUSE, codec,
+};
 use hyper::upgrade::Upgraded;
 use hyper_util::rt::TokioIo;
 use tokio::io::{AsyncWriteExt as _, ReadHalf, WriteHalf};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_util::codec::{FramedRead, LengthDelimitedCodec};
 
-use super::hold::RETRY_PAUSE;
 use super::{Standby, identity};
 use crate::cluster::{Claim, Role};
 use crate::http::uplink::{ClearTextLink, shared_settings};
@@ -38,9 +39,6 @@ const TURN_WAIT: Duration = Duration::from_secs(1);
 
 /// How long the owner may take to answer the hello, with all keys and buckets.
 const WELCOME_TIMEOUT: Duration = Duration::from_secs(8);
-
-/// The pause after a refusal, before the same owner is asked again.
-const PAUSE_AFTER_REFUSAL: Duration = Duration::from_secs(5);
 
 /// A busy worker writes once in this time, so that the owner gets batches. A quiet one may write
 /// this many times without a pause.

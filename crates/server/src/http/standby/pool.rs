@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
+use headwater_uplink::CONNECT_TIMEOUT;
 use headwater_uplink::trust::{Identity, Transport};
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -19,9 +20,6 @@ use crate::cluster::Claim;
 use crate::http::Failure;
 use crate::limits::{self, Budget, Tenant, permits};
 use crate::node_url::NodeUrl;
-
-/// How long a new connection may take, with the lookup of the host, TLS and the check of the peer.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// How long an unused connection is kept.
 const IDLE_MAX: Duration = Duration::from_secs(5);

@@ -3,15 +3,15 @@
 
 use std::sync::Arc;
 
+use headwater_uplink::RETRY_PAUSE;
 use headwater_uplink::codec::BODY_BYTES_MAX;
 use http::StatusCode;
 use http::request::Parts;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
 
-use super::hold::{self, RETRY_PAUSE};
 use super::link::Link;
-use super::{Standby, headers};
+use super::{Standby, headers, hold};
 use crate::auth::Principal;
 use crate::http::bodies::BodyMemory;
 use crate::http::dispatch::{Routing, found};

@@ -3,20 +3,17 @@
 
 use std::time::Duration;
 
+use headwater_replication::Lease;
 use headwater_replication::failover::{Arrivals, Contact, Vacancy};
-use headwater_uplink::{PING_INTERVAL, SILENCE_MAX};
+use headwater_uplink::{
+    CONNECT_TIMEOUT, PAUSE_AFTER_REFUSAL, PING_INTERVAL, RETRY_PAUSE, SILENCE_MAX,
+};
 
 use super::Bug;
-use super::state::{Election, Ms, Owner, Process, Role, Route, SECOND, Standby, Store, Uplink};
+use super::state::{Election, Ms, Owner, Process, Role, Route, Standby, Store, Uplink};
 use super::state::{ms, time};
 use super::world::{Next, World};
 use crate::oracle::Check;
-
-/// The times of the server.
-const RETRY_PAUSE: Ms = 250;
-const CONNECT_TIMEOUT: Ms = 3 * SECOND;
-const PAUSE_AFTER_REFUSAL: Ms = 5 * SECOND;
-const LEASE_WAIT: Ms = 2_200;
 
 /// The requests of a claim, and those of the restore after it.
 const CLAIM_REQUESTS: usize = 4;
@@ -147,8 +144,10 @@ impl World {
     }
 
     fn claim(&mut self, no: usize) -> Owner {
-        let (epoch, wait) =
-            (self.store.epoch + 1, if self.store.has_clean_seal { 0 } else { LEASE_WAIT });
+        let (epoch, wait) = (
+            self.store.epoch + 1,
+            if self.store.has_clean_seal { 0 } else { ms(Lease::SUCCESSOR_WAIT) },
+        );
         self.store = Store { epoch, owner: no, ..Store::default() };
         self.nodes[no].claimed = Some(epoch);
         self.log(format_args!("node {no} has claimed"));
@@ -191,19 +190,19 @@ impl World {
                 contact.note_answer(now);
                 self.oracle.note_answered(no);
                 standby.uplink = (!proxies).then_some(Uplink { epoch, answered_at: self.now });
-                if proxies && is_old { PAUSE_AFTER_REFUSAL } else { ms(PING_INTERVAL) }
+                if proxies && is_old { ms(PAUSE_AFTER_REFUSAL) } else { ms(PING_INTERVAL) }
             }
             (Route::Reset, None) => {
                 contact.note_refusal(epoch);
-                RETRY_PAUSE
+                ms(RETRY_PAUSE)
             }
-            (_, None) => CONNECT_TIMEOUT + RETRY_PAUSE,
+            (_, None) => ms(CONNECT_TIMEOUT) + ms(RETRY_PAUSE),
             (_, Some(it))
                 if route == Route::Reset || self.now >= it.answered_at + ms(SILENCE_MAX) =>
             {
                 contact.note_uplink_end(now, it.epoch);
                 standby.uplink = None;
-                RETRY_PAUSE
+                ms(RETRY_PAUSE)
             }
             (_, Some(_)) => ms(PING_INTERVAL),
         }
