@@ -40,7 +40,7 @@ impl BlobUses {
     }
 
     /// Queues an unpublished blob for deletion, unless a stream refers to it.
-    pub fn abandon(&self, blob: BlobId) {
+    pub(super) fn abandon(&self, blob: BlobId) {
         if !self.contains(blob) {
             self.0.lock().unused.push_back(blob);
         }

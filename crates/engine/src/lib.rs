@@ -45,6 +45,7 @@ mod rules;
 mod scan;
 mod shard;
 mod shards;
+mod snapshot_upload;
 mod submit;
 mod subscriptions;
 mod timers;
@@ -83,6 +84,7 @@ pub use remote::Remote;
 pub use rules::Rules;
 pub use scan::{OrderPosition, OrderQuery, Ranked};
 pub use shard::EarlyBatch;
+pub use snapshot_upload::{SnapshotUpload, UploadedSnapshot};
 pub use submit::{MultiOutcome, Recording, SubmitOptions, Writer};
 pub use subscriptions::{
     Acknowledged, Delivery, DeliveryCounts, Lease, SubscriptionCounts, SubscriptionLimits,

@@ -7,10 +7,10 @@ use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
-use headwater_core::command::{AsCommand, Command, PublishReceipt, StoredBlob, TypedCommand};
+use headwater_core::command::{AsCommand, Command, PublishReceipt, TypedCommand};
 use headwater_core::content::ContentType;
 use headwater_core::ids::BlobId;
-use headwater_core::state::{Digest, Snapshot};
+use headwater_core::state::Snapshot;
 use headwater_core::stream::read::StreamMetadata;
 use headwater_core::stream::snapshot::Publish;
 use headwater_core::stream::usage::Metering;
@@ -20,9 +20,9 @@ use headwater_core::wire::path::{self, Resource};
 use headwater_core::wire::problem::Problem;
 use headwater_core::wire::query::{OffsetToken, boundary};
 use headwater_core::wire::range::ByteRange;
-use headwater_engine::{Engine, Outcome, SubmitOptions, digest};
+use headwater_engine::{Outcome, SnapshotUpload, SubmitOptions, UploadedSnapshot};
 use headwater_os::random;
-use headwater_storage::{BlobReader, BlobWriter};
+use headwater_storage::BlobReader;
 use http::request::Parts;
 use http::{HeaderMap, HeaderValue, Response, StatusCode, header};
 
@@ -76,10 +76,10 @@ pub(crate) async fn publish(
         owner.engine.usage.refuse_snapshot(&metadata, len, publish.retain).map_or(Ok(()), Err)?;
     }
     let tenant = owner.handle.tenant(stream_ref.name.bucket_str());
-    let (stored, body) = store(owner, bodies, tenant, &publish.content, body).await?;
-    publish.blob = Some(stored);
+    let uploaded = store(owner, bodies, tenant, publish.content.clone(), body).await?;
+    publish.blob = Some(uploaded.stored());
     let decided = decide(owner, head, &mut publish, TypedCommand::publish, metering).await;
-    body.settle().await;
+    discard_unless_published(uploaded).await;
     Ok(reply(owner, &decided?))
 }
 
@@ -112,74 +112,43 @@ async fn decide<C: AsCommand>(
     Err(Failure::unsettled())
 }
 
-/// A stored body that may not be published yet. It is deleted unless a stream refers to it, however
-/// the request ends.
-struct StoredBody {
-    engine: Arc<Engine>,
-    blob: BlobId,
-}
-
-impl StoredBody {
-    /// Deletes the body at once if it was not published. A snapshot that was refused for lack of
-    /// space must not take any.
-    async fn settle(self) {
-        let (engine, blob) = (Arc::clone(&self.engine), self.blob);
-        if !engine.blob_uses.contains(blob) {
-            let discard = move || {
-                engine.store().blobs().discard(blob);
-                Ok(())
-            };
-            drop(blocking(discard).await);
-        }
-    }
-}
-
-impl Drop for StoredBody {
-    fn drop(&mut self) {
-        self.engine.blob_uses.abandon(self.blob);
-    }
-}
-
-/// Stores a body as a new blob.
+/// Stores a body as the file of a snapshot.
 async fn store(
     owner: &Owner,
     bodies: &Bodies,
     tenant: Tenant,
-    content: &ContentType,
+    content: ContentType,
     body: &mut RequestBody,
-) -> Result<(StoredBlob, StoredBody), Failure> {
+) -> Result<UploadedSnapshot, Failure> {
     let blob = BlobId(random::id());
     let engine = Arc::clone(&owner.engine);
-    let mut writer = blocking(move || engine.store().blobs().create(blob)).await?;
-    let mut hasher = Box::new(digest::start(content));
+    let mut upload = blocking(move || SnapshotUpload::begin(&engine, blob, &content)).await?;
     let mut pieces = BodyChunks::new(bodies, body, bodies.longest_snapshot());
     let mut buffer = BytesMut::with_capacity(PIECE_BYTES);
     while let Some(piece) = pieces.next().await? {
         buffer.extend_from_slice(&piece);
         if buffer.len() >= PIECE_BYTES {
-            (writer, hasher) = write(writer, hasher, buffer.split().freeze()).await?;
+            upload = write(upload, buffer.split().freeze()).await?;
         }
     }
-    let (writer, hasher) = write(writer, hasher, buffer.freeze()).await?;
-    let engine = Arc::clone(&owner.engine);
+    let upload = write(upload, buffer.freeze()).await?;
     let thread = UPLOAD.thread(tenant).await;
-    let finished =
-        thread.run(move || writer.finish().map(|len| (len, StoredBody { engine, blob })));
-    let (len, body) = finished.await??;
-    Ok((StoredBlob { blob, len, digest: Digest(*hasher.finalize().as_bytes()) }, body))
+    Ok(thread.run(move || upload.finish()).await??)
 }
 
-async fn write(
-    mut writer: BlobWriter,
-    mut hasher: Box<blake3::Hasher>,
-    bytes: Bytes,
-) -> Result<(BlobWriter, Box<blake3::Hasher>), Failure> {
-    blocking(move || {
-        hasher.update(&bytes);
-        writer.write(&bytes)?;
-        Ok((writer, hasher))
-    })
-    .await
+async fn write(mut upload: SnapshotUpload, piece: Bytes) -> Result<SnapshotUpload, Failure> {
+    blocking(move || upload.write(&piece).map(|()| upload)).await
+}
+
+/// Frees the space of a refused snapshot before its response leaves.
+async fn discard_unless_published(uploaded: UploadedSnapshot) {
+    if !uploaded.is_published() {
+        let discard = move || {
+            uploaded.discard_unless_published();
+            Ok(())
+        };
+        drop(blocking(discard).await);
+    }
 }
 
 fn reply(owner: &Owner, receipt: &PublishReceipt) -> Reply {

@@ -4,9 +4,9 @@
 use std::rc::Rc;
 
 use headwater_core::command::Command;
-use headwater_core::ids::{BlobId, Lsn};
+use headwater_core::ids::Lsn;
 use headwater_core::lifetime::{Lifetime, Ttl};
-use headwater_engine::PendingOutcome;
+use headwater_engine::{PendingOutcome, SnapshotUpload, UploadedSnapshot};
 use headwater_storage::Kind;
 
 use super::Shortcut;
@@ -49,8 +49,11 @@ impl Process {
                         self.host.event("client: retry was a duplicate");
                     }
                     self.submit(retry);
-                } else if let Some(action) = self.prepare(self.next_action()) {
+                } else if let Some((action, uploaded)) = self.prepare(self.next_action()) {
                     self.submit(action);
+                    if let Some(uploaded) = uploaded {
+                        uploaded.discard_unless_published();
+                    }
                 }
                 self.is_writing.set(false);
             }
@@ -84,23 +87,25 @@ impl Process {
     }
 
     /// Reads the evidence and stores the snapshot of a command. `None` if that has failed.
-    fn prepare(&self, mut action: Action) -> Option<Action> {
+    fn prepare(&self, mut action: Action) -> Option<(Action, Option<UploadedSnapshot>)> {
         if let Some(source) = evidence::source(&action.command)
             && let Ok(metadata) = self.lookup(&source, SECOND)?
         {
             self.read(|| evidence::gather(self.engine(), &metadata, &mut action.command))?;
         }
-        let Some(id) = action.blob_id() else { return Some(action) };
-        let stored = self.engine().blobs().create(id).and_then(|mut writer| {
-            writer.write(&action.blob)?;
-            writer.finish()
+        let Command::Publish(publish) = &action.command else { return Some((action, None)) };
+        let id = publish.blob.as_ref().expect("the workload chose one").blob;
+        let begun = SnapshotUpload::begin(self.engine(), id, &publish.content);
+        let stored = begun.and_then(|mut upload| {
+            upload.write(&action.blob)?;
+            upload.finish()
         });
         if let Err(error) = &stored
             && error.kind != Kind::Unavailable
         {
             self.env().fail(format!("a snapshot cannot be stored: {error}"));
         }
-        stored.ok().map(|_| action)
+        stored.ok().map(|uploaded| (action, Some(uploaded)))
     }
 
     /// Submits a command to the engine and to the model.
@@ -108,7 +113,6 @@ impl Process {
         let (expected, engine) = (self.expect(&action), self.engine());
         let lsn = engine.enqueued_lsn().next();
         let submitted = engine.submit(&action.command);
-        self.discard_unpublished(&action);
         let Ok(pending) = submitted else { return };
         if self.env().takes(Shortcut::BlobDeletedBeforeCommit) {
             self.discard_dropped();
@@ -143,15 +147,6 @@ impl Process {
         Request { sent_at, action, expected: answer, freshness, shows, append }
     }
 
-    /// Discards the body of a snapshot that was not published, like the server.
-    fn discard_unpublished(&self, action: &Action) {
-        if let (Some(id), Some(name)) = (action.blob_id(), action.command.stream())
-            && self.blob_of(name) != Some(id)
-        {
-            self.engine().blobs().discard(id);
-        }
-    }
-
     /// Discards the snapshots that the engine has just dropped, and the model not yet.
     fn discard_dropped(&self) {
         let streams = &self.term().model.borrow().streams;
@@ -182,13 +177,6 @@ impl Process {
         shows
             .map_or(Ok(()), |shown| ledger.show(self.term(), &shown, self.env().now()))
             .and(freshness)
-    }
-}
-
-impl Action {
-    fn blob_id(&self) -> Option<BlobId> {
-        let Command::Publish(publish) = &self.command else { return None };
-        publish.blob.as_ref().map(|stored| stored.blob)
     }
 }
 

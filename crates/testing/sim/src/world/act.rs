@@ -1,13 +1,15 @@
 //! Submits commands and checks their results.
 
 use headwater_core::command::{Command, Target};
-use headwater_core::ids::{Lsn, Offset, StreamName};
+use headwater_core::content::ContentType;
+use headwater_core::ids::{BlobId, Lsn, Offset, StreamName};
 use headwater_core::refusal::Refusal;
 use headwater_core::state::Now;
 use headwater_core::stream::append::Append;
 use headwater_core::stream::condition::Conditions;
 use headwater_core::stream::fork::Cut;
-use headwater_engine::{Engine, EngineError, Outcome, Peeked};
+use headwater_core::stream::snapshot::Publish;
+use headwater_engine::{Engine, EngineError, Outcome, Peeked, SnapshotUpload, UploadedSnapshot};
 
 use super::{Flight, World};
 use crate::bug::Bug;
@@ -28,9 +30,16 @@ impl World {
         for name in names(&action.command) {
             self.decide_age(&name)?;
         }
-        if !self.gather_evidence(&mut action.command)? || !self.store_blob(&action)? {
+        if !self.gather_evidence(&mut action.command)? {
             return Ok(());
         }
+        let uploaded = match &action.command {
+            Command::Publish(publish) => match self.upload_snapshot(publish, &action.blob)? {
+                None => return Ok(()),
+                uploaded => uploaded,
+            },
+            _ => None,
+        };
         let engine = self.engine();
         let now = engine.now();
         let sent = self.perturb(&action, now);
@@ -39,6 +48,9 @@ impl World {
             Command::DeleteBucket(bucket) => engine.delete_bucket(bucket, None),
             _ => engine.submit(&sent),
         };
+        if let Some(uploaded) = uploaded {
+            uploaded.discard_unless_published();
+        }
         if self.bug == Some(Bug::AppendedTwice)
             && matches!(sent, Command::Append(_))
             && self.rng.one_in(8)
@@ -167,15 +179,7 @@ impl World {
     /// Handles a failed submission: the disk is full or has failed.
     fn refused_by_disk(&mut self, action: &Action, fault: &EngineError) -> Check {
         self.trace.line(format_args!("{}: fault {fault}", describe(action)));
-        self.refused_write(&describe(action), fault)?;
-        if !self.down
-            && let Command::Publish(publish) = &action.command
-            && let Some(blob) = &publish.blob
-            && let Err(error) = self.engine().blobs().remove(blob.blob)
-        {
-            self.failed("removing a blob", &error)?;
-        }
-        Ok(())
+        self.refused_write(&describe(action), fault)
     }
 
     /// Takes the available results and checks them.
@@ -239,11 +243,14 @@ impl World {
         }
     }
 
-    /// Stores the body of a snapshot. Returns false if that failed.
-    fn store_blob(&mut self, action: &Action) -> Check<bool> {
-        let Command::Publish(publish) = &action.command else { return Ok(true) };
+    /// Stores the body of a snapshot. `None` if that failed.
+    fn upload_snapshot(
+        &mut self,
+        publish: &Publish,
+        body: &[u8],
+    ) -> Check<Option<UploadedSnapshot>> {
         let id = publish.blob.as_ref().expect("the workload chose one").blob;
-        let mut body = action.blob.to_vec();
+        let mut body = body.to_vec();
         if self.bug == Some(Bug::SnapshotBytesChanged)
             && let Some(last) = body.last_mut()
         {
@@ -251,27 +258,35 @@ impl World {
         }
         let piece = to_usize(self.rng.within(1, 5_000));
         let engine = self.engine();
-        let written = engine.blobs().create(id).and_then(|mut writer| {
-            body.chunks(piece).try_for_each(|piece| writer.write(piece))?;
-            writer.finish()
-        });
-        match written {
-            Ok(len) if len == body.len() as u64 => Ok(true),
-            Ok(len) => violation!("a blob of {} bytes is said to have {len}", body.len()),
+        let uploaded =
+            SnapshotUpload::begin(&engine, id, &publish.content).and_then(|mut upload| {
+                body.chunks(piece).try_for_each(|piece| upload.write(piece))?;
+                upload.finish()
+            });
+        match uploaded {
+            Ok(uploaded) if uploaded.stored().len == body.len() as u64 => Ok(Some(uploaded)),
+            Ok(uploaded) => {
+                violation!(
+                    "a blob of {} bytes is said to have {}",
+                    body.len(),
+                    uploaded.stored().len
+                )
+            }
             Err(error) => {
                 self.failed("storing a snapshot", &error)?;
-                Ok(false)
+                Ok(None)
             }
         }
     }
 
-    /// Writes a snapshot's body without publishing it.
+    /// Writes a snapshot's body without publishing it, like a client that disconnects.
     pub(super) fn abandon_blob(&mut self) -> Check {
-        let id = headwater_core::ids::BlobId(self.rng.id());
+        let id = BlobId(self.rng.id());
         let finish = self.rng.one_in(2);
-        let written = self.engine().blobs().create(id).and_then(|mut writer| {
-            writer.write(b"never to be seen")?;
-            if finish { writer.finish().map(|_| ()) } else { Ok(()) }
+        let begun = SnapshotUpload::begin(&self.engine(), id, &ContentType::octet_stream());
+        let written = begun.and_then(|mut upload| {
+            upload.write(b"never to be seen")?;
+            if finish { upload.finish().map(drop) } else { Ok(()) }
         });
         self.trace.line(format_args!("a snapshot is abandoned"));
         written.or_else(|error| self.failed("abandoning a snapshot", &error))
