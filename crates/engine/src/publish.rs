@@ -54,8 +54,10 @@ impl Engine {
     }
 
     fn publish(&self, mut done: Vec<(Lsn, PostCommit)>) {
+        let durable = self.log.store.durable();
+        self.log.watermark.assert_next(done.iter().map(|(lsn, _)| *lsn), durable);
         let changes = done.iter_mut().flat_map(|(_, done)| done.changes.drain(..));
-        self.recent_changes.add(changes, self.log.store.durable());
+        self.recent_changes.add(changes, durable);
         for (_, done) in done {
             for (queue, readers) in done.wake {
                 self.log.watermark.note(queue, readers);
@@ -64,8 +66,8 @@ impl Engine {
                 self.follow_up(effects);
             }
         }
-        self.log.uncommitted.lock().publish(self.log.store.durable(), &self.log.watermark);
-        self.log.watermark.advance(self.log.store.durable());
+        self.log.uncommitted.lock().publish(durable, &self.log.watermark);
+        self.log.watermark.advance(durable);
     }
 
     /// Registers the calling thread: each commit wakes it at most once, and it wakes its own tasks.

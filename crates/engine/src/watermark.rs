@@ -113,8 +113,28 @@ impl DurableWatermark {
         self.queues[no.0].inner.lock().changed.push(changed);
     }
 
-    /// Sets the watermark to `durable`, and wakes each thread with due tasks.
+    /// Panics unless `groups` are exactly those after the watermark and up to `durable`. Otherwise,
+    /// the advance to `durable` would acknowledge a group that is not published.
+    pub(super) fn assert_next(&self, groups: impl Iterator<Item = Lsn>, durable: Lsn) {
+        let watermark = self.durable.load(Ordering::Acquire);
+        assert!(
+            groups.map(|lsn| lsn.0).eq(watermark + 1..=durable.0),
+            "invariant violated: a commit publishes each LSN after the watermark once, but that \
+             from {watermark} to {} does not",
+            durable.0
+        );
+    }
+
+    /// Sets the watermark to `durable`, and wakes each thread with due tasks. One thread calls this
+    /// at a time.
     pub(super) fn advance(&self, durable: Lsn) {
+        let watermark = self.durable.load(Ordering::Acquire);
+        assert!(
+            durable.0 >= watermark,
+            "invariant violated: the watermark never goes back, but would go from {watermark} to \
+             {}",
+            durable.0
+        );
         self.durable.store(durable.0, Ordering::Release);
         self.wake_workers();
     }

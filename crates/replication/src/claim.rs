@@ -81,13 +81,45 @@ pub(crate) fn after(
     }
 }
 
+/// Panics unless `claim` fences the owner of `newest`, who would create the same number next.
+fn assert_begins_epoch(claim: &Version, newest: &Version) {
+    assert!(
+        claim.epoch > newest.epoch && claim.number == newest.number + 1,
+        "invariant violated: a claim raises the epoch and takes the next version, but epoch {} in \
+         version {} would follow epoch {} in version {}",
+        claim.epoch,
+        claim.number,
+        newest.epoch,
+        newest.number
+    );
+}
+
+/// Panics unless `version` is of the epoch of `claim`, and leaves no gap after the `confirmed`
+/// version. A successor's claim could be in such a gap.
+fn assert_continues_epoch(version: &Version, claim: &Version, confirmed: u64) {
+    let allowed_numbers = claim.number + 1..=confirmed + 1;
+    assert!(
+        version.epoch == claim.epoch && allowed_numbers.contains(&version.number),
+        "invariant violated: an owner writes consecutive versions of its own epoch, but that of \
+         epoch {} would write version {} of epoch {} after version {confirmed}",
+        claim.epoch,
+        version.number,
+        version.epoch
+    );
+}
+
 impl Claim {
-    /// Creates `version`. `None` if another node has written this number.
+    /// Creates `version`, which follows the store's `newest` one. `None` if another node has
+    /// written this number.
     pub(crate) fn make(
         client: &Arc<Client>,
         node: &Node,
+        newest: Option<&Version>,
         version: Version,
     ) -> Result<Option<Arc<Self>>> {
+        if let Some(newest) = newest {
+            assert_begins_epoch(&version, newest);
+        }
         let is_won = versions::create(client, &version)?;
         let claim = Self {
             client: Arc::clone(client),
@@ -109,6 +141,7 @@ impl Claim {
     /// # Errors
     /// `Fenced` if another node has written this number.
     pub(crate) fn add_version(&self, version: &Version) -> Result<()> {
+        assert_continues_epoch(version, &self.version, self.confirmed.load(Ordering::Acquire));
         self.attempted.fetch_max(version.number, Ordering::SeqCst);
         if !versions::create(&self.client, version)? {
             return Err(Error::fenced(&Version::key(version.number)));
@@ -196,5 +229,37 @@ impl Claim {
     pub(crate) fn has_recent_heartbeat(&self) -> bool {
         let recent = self.client.settings().heartbeat_interval() * 2;
         self.heartbeat_at.lock().is_some_and(|at| self.client.now() <= at + recent)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn version(number: u64, epoch: u64) -> Version {
+        Version {
+            number,
+            store_id: 1,
+            mode: Mode::Durable,
+            epoch,
+            owner: 1,
+            url: String::new(),
+            body: None,
+            tail: Vec::new(),
+            crashes: 0,
+            history: None,
+        }
+    }
+
+    #[test]
+    #[should_panic = "epoch 3 in version 8 would follow epoch 3 in version 7"]
+    fn a_claim_does_not_repeat_an_epoch() {
+        assert_begins_epoch(&version(8, 3), &version(7, 3));
+    }
+
+    #[test]
+    #[should_panic = "would write version 9 of epoch 3 after version 7"]
+    fn an_owner_does_not_skip_a_version() {
+        assert_continues_epoch(&version(9, 3), &version(5, 3), 7);
     }
 }

@@ -314,7 +314,15 @@ impl Mirror for Owner {
         let (wall, node) =
             (self.client().clock().wall_time(), frame::time(frame).unwrap_or_default());
         let batch = Batch { last_lsn: summary.last_lsn, wall, node, is_atomic: false };
-        let mut start = self.disk.inventory.lock().end.bytes;
+        let stored = self.disk.inventory.lock().end;
+        // Recovery has checked where the first frame of this process begins.
+        assert!(
+            stored.bytes == 0 || summary.first_lsn == stored.lsn.next(),
+            "invariant violated: LSNs are consecutive, but the store would get {} after {}",
+            summary.first_lsn.0,
+            stored.lsn.0
+        );
+        let mut start = stored.bytes;
         let end = start + frame.len() as u64;
         for frames in frame.chunks(index(Slot::FRAME_BYTES_MAX)) {
             let bytes = start..start + frames.len() as u64;

@@ -169,7 +169,8 @@ impl Standby {
         let name = LogName { epoch: version.epoch, id: self.node.id };
         version.tail.push(TailLog { name, first: 0, end: None });
 
-        let Some(claim) = Claim::make(&self.client, &self.node, version)? else { return Ok(None) };
+        let claim = Claim::make(&self.client, &self.node, self.newest(), version)?;
+        let Some(claim) = claim else { return Ok(None) };
         self.remember_store(&claim.version)?;
         Owner::new(claim, Arc::clone(&self.repair), must_wait, self.node_time, self.heartbeat)
             .map(Some)

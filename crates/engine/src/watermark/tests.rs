@@ -150,3 +150,15 @@ fn each_thread_has_one_wake_queue_up_to_the_maximum() {
         scope.spawn(|| assert!(watermark.register_thread().is_none())).join().unwrap();
     });
 }
+
+#[test]
+#[should_panic = "the watermark never goes back, but would go from 5 to 4"]
+fn the_watermark_does_not_go_back() {
+    DurableWatermark::new(Lsn(5)).advance(Lsn(4));
+}
+
+#[test]
+#[should_panic = "a commit publishes each LSN after the watermark once"]
+fn a_commit_that_lacks_a_group_is_not_published() {
+    DurableWatermark::new(Lsn(5)).assert_next([Lsn(6), Lsn(8)].into_iter(), Lsn(8));
+}

@@ -104,7 +104,7 @@ impl Connector {
         // If the claim is lost, the next attempt finds out to whom.
         let key = Version::key(version.number);
         let lost = || Error::unavailable(&key, "another request has written this version");
-        let claim = Claim::make(client, node, version)?.ok_or_else(lost)?;
+        let claim = Claim::make(client, node, newest, version)?.ok_or_else(lost)?;
         if let Some(body) = body {
             reuse_files(disk, body);
         }

@@ -108,6 +108,8 @@ struct LogEnd {
     log_id: u128,
     slot: u64,
     prev_crc: u32,
+    /// The last group of the last frame.
+    last_lsn: Lsn,
     /// The time of the last frame, which never decreases.
     time: NodeTime,
 }
@@ -136,7 +138,7 @@ impl<T> LogWriter<T> {
         Self {
             queue: Mutex::new(queue),
             work: Condvar::new(),
-            end: Mutex::new(LogEnd { log_id, slot: 0, prev_crc: 0, time }),
+            end: Mutex::new(LogEnd { log_id, slot: 0, prev_crc: 0, last_lsn: last, time }),
             enqueued: AtomicU64::new(last.0),
             durable: AtomicU64::new(last.0),
             framing,
@@ -371,6 +373,7 @@ impl<T> QueuedFrame<T> {
 }
 
 impl LogEnd {
+    /// The header of the next frame.
     fn header(
         &mut self,
         first_lsn: Lsn,
@@ -379,6 +382,12 @@ impl LogEnd {
         now: NodeTime,
         seal: bool,
     ) -> frame::Header {
+        assert!(
+            first_lsn == self.last_lsn.next(),
+            "invariant violated: LSNs are consecutive, but a frame would begin at {} after {}",
+            first_lsn.0,
+            self.last_lsn.0
+        );
         self.time = self.time.max(now);
         frame::Header {
             log_id: self.log_id,
@@ -406,6 +415,21 @@ impl LogEnd {
         synced.map_err(|e| Error::io(&log_file::path(file.no), "syncing a frame", e))?;
         self.slot += 1;
         self.prev_crc = crc;
-        Ok(Summary::after(file.no, &header, crc, position + len as u64))
+        let summary = Summary::after(file.no, &header, crc, position + len as u64);
+        self.last_lsn = summary.last_lsn;
+        Ok(summary)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    #[should_panic = "LSNs are consecutive, but a frame would begin at 9 after 7"]
+    fn a_frame_that_skips_an_lsn_gets_no_header() {
+        let time = NodeTime(0);
+        let mut end = LogEnd { log_id: 1, slot: 0, prev_crc: 0, last_lsn: Lsn(7), time };
+        end.header(Lsn(9), 1, HEADER_LEN, time, false);
     }
 }
