@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 
 use crate::background_file::BackgroundFile;
 use crate::mirror::Mirror;
-use crate::open_blobs::OpenBlobs;
+use crate::open_blobs::{BlobCopy, OpenBlobs};
 use crate::replay_backlog::ReplayBacklog;
 use crate::space::{Space, Use};
 
@@ -76,6 +76,11 @@ impl Blobs {
         })?;
         let file = self.open.lock().track(id, file);
         BlobReader::load(id, file)
+    }
+
+    /// Tells purges of a copy of a blob in memory.
+    pub fn track_copy(&self, id: BlobId) -> BlobCopy {
+        self.open.lock().track_copy(id)
     }
 
     /// Whether no reader is left of the blobs that were removed before the first call with `mark`.

@@ -43,6 +43,7 @@ pub use epochs::EpochGuard;
 pub use log::capacity::Reservation;
 pub use log::writer::CommitTurn;
 pub use mirror::{Downloads, Mirror};
+pub use open_blobs::BlobCopy;
 pub use read::{Chunk, Ends, Extent, FileRange, Reader};
 pub use recovery::{InvalidItem, RecoveredItem, Recovery, Visitor};
 pub use space::Use;

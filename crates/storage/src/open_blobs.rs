@@ -1,7 +1,8 @@
 //! Tracks the blobs that readers have open. A removed file keeps its bytes while it is open, so a
-//! purge waits for its readers, and closes it at the deadline.
+//! purge waits for its readers, and closes it at the deadline. A copy in memory counts as a reader.
 
 use std::io;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 
 use headwater_core::ids::BlobId;
@@ -19,17 +20,48 @@ pub(crate) struct OpenBlobs {
 /// A read-only file that a purge can close.
 struct OpenBlob {
     id: BlobId,
+    /// `None` for a copy, and after it was closed.
     file: Mutex<Option<Arc<dyn DiskFile>>>,
+    is_awaited: AtomicBool,
+    is_closed: AtomicBool,
+}
+
+/// Stands for a copy of a blob in memory. A purge of the blob waits until this is dropped.
+pub struct BlobCopy(Arc<OpenBlob>);
+
+impl BlobCopy {
+    /// Whether the blob is removed, and a purge waits for this copy.
+    pub fn is_awaited(&self) -> bool {
+        self.0.is_awaited.load(Ordering::Relaxed)
+    }
+
+    /// Whether the purge has stopped waiting. Nothing more of the copy may be sent then.
+    pub fn is_closed(&self) -> bool {
+        self.0.is_closed.load(Ordering::Relaxed)
+    }
 }
 
 impl OpenBlobs {
     /// Returns the file that a reader uses in place of `file`.
     pub(crate) fn track(&mut self, id: BlobId, file: Arc<dyn DiskFile>) -> Arc<dyn DiskFile> {
+        self.add(id, Some(file))
+    }
+
+    pub(crate) fn track_copy(&mut self, id: BlobId) -> BlobCopy {
+        BlobCopy(self.add(id, None))
+    }
+
+    fn add(&mut self, id: BlobId, file: Option<Arc<dyn DiskFile>>) -> Arc<OpenBlob> {
         if self.all.len() == self.all.capacity() {
             self.all.retain(is_open);
             self.all.reserve(self.all.len());
         }
-        let open = Arc::new(OpenBlob { id, file: Mutex::new(Some(file)) });
+        let open = Arc::new(OpenBlob {
+            id,
+            file: Mutex::new(file),
+            is_awaited: false.into(),
+            is_closed: false.into(),
+        });
         self.all.push(Arc::downgrade(&open));
         open
     }
@@ -46,14 +78,18 @@ impl OpenBlobs {
         let is_removed = |open: &&Weak<OpenBlob>| {
             open.upgrade().is_some_and(|open| removed.binary_search(&open.id).is_ok())
         };
-        self.awaited = Some((mark, self.all.iter().filter(is_removed).cloned().collect()));
+        let awaited: Vec<_> = self.all.iter().filter(is_removed).cloned().collect();
+        for open in awaited.iter().filter_map(Weak::upgrade) {
+            open.is_awaited.store(true, Ordering::Relaxed);
+        }
+        self.awaited = Some((mark, awaited));
     }
 
     /// Whether the awaited files are closed. Unless it `waits_for_readers`, it closes them.
     pub(crate) fn close_awaited(&mut self, waits_for_readers: bool) -> bool {
         let Some((_, awaited)) = &mut self.awaited else { return true };
         if !waits_for_readers {
-            awaited.iter().filter_map(Weak::upgrade).for_each(|open| *open.file.lock() = None);
+            awaited.iter().filter_map(Weak::upgrade).for_each(|open| open.close());
         }
         awaited.retain(is_open);
         awaited.is_empty()
@@ -61,10 +97,15 @@ impl OpenBlobs {
 }
 
 fn is_open(blob: &Weak<OpenBlob>) -> bool {
-    blob.upgrade().is_some_and(|blob| blob.file.lock().is_some())
+    blob.upgrade().is_some_and(|blob| !blob.is_closed.load(Ordering::Relaxed))
 }
 
 impl OpenBlob {
+    fn close(&self) {
+        *self.file.lock() = None;
+        self.is_closed.store(true, Ordering::Relaxed);
+    }
+
     fn file(&self) -> io::Result<Arc<dyn DiskFile>> {
         self.file.lock().clone().ok_or_else(|| io::Error::other("a purge has erased the snapshot"))
     }
