@@ -23,6 +23,10 @@ class Provider:
     #: The claim that is the user's permanent id.
     user_claim: str = "sub"
     algorithm: str = "RS256"
+    #: How many seconds the provider dates `iat` and `nbf` back.
+    backdated_seconds: int = 0
+    #: Changes to the claims, with the status of a read. `None` removes a claim.
+    variants: tuple[tuple[dict[str, object], int], ...] = ()
 
 
 PROVIDERS = {
@@ -38,15 +42,19 @@ PROVIDERS = {
         },
     ),
     "Clerk": Provider(
-        {"FRONTEND_API": "clerk.shop.example", "ORIGIN": "https://shop.example"},
+        {"FRONTEND_API": "clerk.shop.example"},
         "https://clerk.shop.example/.well-known/jwks.json",
         {
             "iss": "https://clerk.shop.example",
             "sub": "user_2aB",
             "azp": "https://shop.example",
             "sid": "sess_1",
+            "sts": "active",
             "nbf": 1_700_000_000,
+            # From the custom claims of the session token.
+            "aud": "headwater",
         },
+        variants=(({"azp": None}, 200), ({"sts": None}, 200), ({"sts": "pending"}, 401)),
     ),
     "Supabase": Provider(
         {"PROJECT": "abcdefgh"},
@@ -85,6 +93,9 @@ PROVIDERS = {
             "scope": "aws.cognito.signin.user.admin",
             "cognito:groups": ["staff"],
         },
+        variants=(
+            ({"iss": "https://issuer-cognito-idp.eu-west-1.amazonaws.com/eu-west-1_aB3"}, 200),
+        ),
     ),
     "Keycloak": Provider(
         {"HOST": "login.shop.example", "REALM": "shop"},
@@ -115,6 +126,7 @@ PROVIDERS = {
             "groups": [made_up_id(100 + number) for number in range(200)],
         },
         user_claim="oid",
+        backdated_seconds=300,
     ),
     "Okta": Provider(
         {"DOMAIN": "shop.okta.com"},

@@ -46,6 +46,7 @@ const headwater = await openServer({
     `--jwt-keys=${discovery.jwks_uri}`,
     `--jwt-issuer=${discovery.issuer}`,
     `--jwt-audience=${API}`,
+    "--jwt-scope-claim=none",
     "--jwt-scope=demo/{sub}.*:read,create,append",
   ],
 })

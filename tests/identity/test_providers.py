@@ -13,6 +13,7 @@ import subprocess
 import sys
 import tempfile
 import threading
+import time
 import unittest
 import urllib.parse
 
@@ -24,6 +25,8 @@ from providers import PROVIDERS  # noqa: E402
 from server import BINARY, Server, eventually, missing, temporary_folder  # noqa: E402
 
 GUARD_SECONDS = 60
+#: What a user might ask a provider for.
+WIDE_SCOPES = "openid demo:read demo:append demo:delete *:admin"
 
 
 def documented_rows():
@@ -34,14 +37,15 @@ def documented_rows():
     for row in rows:
         cells = row.split("|")
         values = [re.search(r"`(.*?)`", cell) for cell in cells]
-        given = {it[0]: value[1] for it, value in zip(flags, values, strict=True) if it and value}
+        given = [(it[0], value[1]) for it, value in zip(flags, values, strict=True) if it and value]
+        given += [tuple(shlex.split(further)) for further in re.findall(r"`(--.*?)`", row)]
         yield cells[0].strip(), given
 
 
-def documented_template():
-    """The flag of the example above the table."""
+def documented_value(flag):
+    """The value of a flag in the text above the table."""
     section = (ROOT / "docs/access.md").read_text().split("### Identity providers")[1]
-    return shlex.split(re.search(r"--jwt-scope '.*?'", section)[0])
+    return shlex.split(re.search(rf"`{flag} (.*?)`", section.split("|")[0])[1])[0]
 
 
 class KeyHost(http.server.ThreadingHTTPServer):
@@ -105,26 +109,46 @@ class Providers(unittest.TestCase):
     def check_row(self, provider, row):
         issuer = self.issuers[provider.algorithm]
         self.host.publish(provider.keys_url, issuer.key_set)
-        for flag, value in row.items():
-            row[flag] = re.sub(r"\b[A-Z_]{3,}\b", lambda it: provider.placeholders[it[0]], value)
-        row["--jwt-keys"] = self.host.local(row["--jwt-keys"])
-        row["--jwt-scope"] = documented_template()[1].replace("{sub}", row["--jwt-scope"])
-        server = self.serve("--jwt-ca", self.host.ca, *(f"{it}={row[it]}" for it in row))
+        flags = ["--jwt-ca", self.host.ca]
+        flags += ["--jwt-scope-claim", documented_value("--jwt-scope-claim")]
+        for flag, cell in row:
+            value = re.sub(r"\b[A-Z_]{3,}\b", lambda it: provider.placeholders[it[0]], cell)
+            if flag == "--jwt-keys":
+                value = self.host.local(value)
+            elif flag == "--jwt-scope":
+                value = documented_value(flag).replace("{sub}", value)
+            flags += [flag, value]
+        server = self.serve(*flags)
+        self.assertNotIn("--jwt-scope-claim", server.log())
 
         user = provider.claims[provider.user_claim]
         own = "/demo/" + urllib.parse.quote(f"{user}.notes")
 
-        def ask(method, body=None, **changes):
-            token = issuer.sign({**provider.claims, **changes})
-            return server.ask(method, own, body, {"Authorization": f"Bearer {token}"})
+        def ask(method, body=None, path=own, **changes):
+            issued_at = int(time.time()) - provider.backdated_seconds
+            claims = {"iat": issued_at, **provider.claims, **changes}
+            token = issuer.sign({name: claims[name] for name in claims if claims[name] is not None})
+            return server.ask(method, path, body, {"Authorization": f"Bearer {token}"})
 
         self.assertEqual([ask("PUT", b"a").status, ask("POST", b"b").status], [201, 204])
-        self.assertEqual(ask("GET").body, b"ab")
         for other in (user[:-1], f"{user}-b", f"{user}.notes"):
             self.assertEqual(ask("GET", **{provider.user_claim: other}).status, 403, other)
+        second = {provider.user_claim: "second", "scope": WIDE_SCOPES, "scp": WIDE_SCOPES.split()}
+        for method, body, path in [
+            ("GET", None, own),
+            ("POST", b"c", own),
+            ("DELETE", None, own),
+            ("GET", None, "/demo/streams"),
+            ("GET", None, "/-/changes/demo"),
+            ("GET", None, "/-/keys"),
+        ]:
+            self.assertEqual(ask(method, body, path, **second).status, 403, (method, path))
+        self.assertEqual(ask("GET").body, b"ab")
+        for changes, status in provider.variants:
+            self.assertEqual(ask("GET", **changes).status, status, changes)
         audiences = {it: "other" for it in ("aud", "azp", "client_id") if it in provider.claims}
         self.assertEqual(ask("GET", **audiences).status, 401)
-        self.assertEqual(ask("GET", iss="other").status, 401 if "--jwt-issuer" in row else 200)
+        self.assertEqual(ask("GET", iss="other").status, 401 if "--jwt-issuer" in flags else 200)
         server.kill()
 
     def wait_for_warning(self, server, text):
@@ -170,11 +194,17 @@ class Providers(unittest.TestCase):
         ) as server:
             self.wait_for_warning(server, "unrelated tokens")
 
+    def test_templates_without_a_scope_claim_are_reported(self):
+        url = self.host.publish("claim", self.issuers["ES256"].key_set)
+        flags = ["--jwt-keys", url, "--jwt-ca", self.host.ca, "--jwt-scope", "demo/{sub}.*:read"]
+        self.wait_for_warning(self.serve(*flags), "--jwt-scope-claim none")
+
     def test_a_mistake_in_a_flag_fails_the_start(self):
         data = temporary_folder(self) / "data"
         serve = [BINARY, "serve", "--data-dir", data, "--listen", "127.0.0.1:0", "--auth"]
         for flag, value, says in [
             ("--jwt-scope", "demo/{sub}*:read", "needs a delimiter"),
+            ("--jwt-require", "sts != pending", "CLAIM!=VALUE"),
             ("--jwt-ca", f"{data}.pem", f"--jwt-ca {data}.pem"),
             ("--jwt-ca", __file__, "no certificate"),
         ]:

@@ -445,7 +445,9 @@ fn memory_limit(text: &str) -> Result<SizeArg, &'static str> {
 mod tests {
     use super::*;
     use clap::Parser;
-    use headwater_server::auth::{JwtRules, RootKey, Rules, ScopeTemplate, Scopes, Source};
+    use headwater_server::auth::{
+        ClaimCondition, JwtRules, RootKey, Rules, ScopeClaim, ScopeTemplate, Scopes, Source,
+    };
     use headwater_server::config::{Allowed, AuditLogSettings, ObjectStore, Tls, Webhooks};
     use headwater_server::cors::{Cors, Rule};
     use headwater_server::hosts::{Host, Hosts};
@@ -490,8 +492,11 @@ mod tests {
                 jwt: Some(JwtRules {
                     keys: Source::Url("https://x/keys".into()),
                     keys_ca: Some("j".into()),
-                    audience: "a".into(),
-                    issuer: Some("i".into()),
+                    audiences: ["a".into()].into(),
+                    issuers: ["i".into()].into(),
+                    conditions: [ClaimCondition::parse("c=v").unwrap()].into(),
+                    iat_offset: Duration::from_mins(5),
+                    scope_claim: ScopeClaim::None,
                     templates: vec![ScopeTemplate::parse("{org}:read,append").unwrap()],
                 }),
                 conceal: true,
@@ -574,6 +579,7 @@ mod tests {
              --replay-max 17 --purge-within 61s --purge-rate 62MiB --auth --conceal \
             --insecure --jwt-keys https://x/keys --jwt-audience a --jwt-issuer i \
             --jwt-ca j --jwt-scope {org}:read,append \
+            --jwt-require c=v --jwt-iat-offset 5m --jwt-scope-claim none \
             --tls-cert c --tls-key k --tls-client-ca a --tls-client-crl r \
             --http2-max-connection-streams 18 \
             --http2-max-streams 19 --http2-window-size 20 --http2-send-buffer 21 \

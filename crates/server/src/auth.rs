@@ -35,7 +35,8 @@ pub(crate) use denied::{Denied, ForbiddenReason, InvalidReason};
 pub use headwater_core::access::{BadScope, LABEL_BYTES_MAX, Scope, ScopeTemplate};
 use headwater_engine::token::{self, ROOT};
 pub use headwater_engine::token::{Token, hash};
-pub use jwt::{BadKeys, JwtRules, Source};
+pub(crate) use jwt::KeyName;
+pub use jwt::{BadKeys, ClaimCondition, JwtRules, ScopeClaim, Source};
 use jwt::{Issued, Jwt, Signer, Watcher};
 pub use link::{sign, sign_path};
 use principal::CredentialKind;
@@ -232,10 +233,10 @@ impl Auth {
         self.principal_of(bearer(field)?, wall).ok()?.client()
     }
 
-    /// Fetches the keys that verify JWTs again. Returns false if that fails.
-    pub(crate) async fn refresh_keys(&self) -> bool {
+    /// Looks for a key that verifies JWTs. Returns false if it stays unknown whether the key exists.
+    pub(crate) async fn refresh_keys(&self, name: KeyName) -> bool {
         match &self.jwt {
-            Some(jwt) => jwt.refresh_keys().await,
+            Some(jwt) => jwt.refresh_keys(name).await,
             None => true,
         }
     }

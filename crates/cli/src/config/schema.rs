@@ -40,8 +40,14 @@ fn property(setting: &Setting) -> Value {
         Kind::Choice(words) => json!({ "enum": words }),
         Kind::Address | Kind::Path | Kind::Text => json!({ "type": "string" }),
     };
-    let mut property =
-        if setting.is_list() { json!({ "type": "array", "items": one }) } else { one };
+    let several = json!({ "type": "array", "items": one });
+    let mut property = if setting.is_one_or_several() {
+        json!({ "anyOf": [one, several] })
+    } else if setting.is_list() {
+        several
+    } else {
+        one
+    };
     property["description"] = description(setting).into();
     if let Some(default) = setting.json(&setting.default()) {
         property["default"] = default;

@@ -109,6 +109,17 @@ impl Setting {
         matches!(self.0.get_action(), ArgAction::Append)
     }
 
+    /// Whether it is a list whose only value is written without an array. Programs that read the
+    /// output of 0.3.0, where these settings have one value, expect that.
+    pub(crate) fn is_one_or_several(&self) -> bool {
+        matches!(self.key(), "jwt-audience" | "jwt-issuer")
+    }
+
+    /// Whether `values` are written as an array.
+    pub(crate) fn is_array(&self, values: &[String]) -> bool {
+        if self.is_one_or_several() { values.len() > 1 } else { self.is_list() }
+    }
+
     /// Whether it is a secret, which is never shown.
     pub(crate) fn is_secret(&self) -> bool {
         self.0.is_hide_env_values_set()
@@ -173,14 +184,15 @@ impl Setting {
         help.to_string().split_whitespace().collect::<Vec<_>>().join(" ")
     }
 
-    /// `values` in the type of the JSON Schema. `None` if there is none, and it is not a list.
+    /// `values` in the type of the JSON Schema. `None` if there is none, and it is not an array.
     pub(crate) fn json(&self, values: &[String]) -> Option<Value> {
         let kind = self.kind();
+        let is_array = self.is_array(values);
         let mut values = values.iter().map(|value| match kind {
             Kind::Switch | Kind::Count => value.parse().unwrap_or_else(|_| value.as_str().into()),
             _ => Value::from(value.as_str()),
         });
-        if self.is_list() { Some(values.collect()) } else { values.next() }
+        if is_array { Some(values.collect()) } else { values.next() }
     }
 
     /// Formats `values` for the file.
@@ -190,7 +202,7 @@ impl Setting {
             Kind::Switch | Kind::Count => value.clone(),
             _ => quoted(value),
         };
-        if self.is_list() {
+        if self.is_array(values) {
             return format!("[{}]", values.iter().map(one).collect::<Vec<_>>().join(", "));
         }
         values.iter().map(one).collect()

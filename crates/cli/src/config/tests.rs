@@ -34,6 +34,7 @@ fn sample(setting: &Setting) -> String {
         ("root-key-file", _) => root_key_file().display().to_string(),
         ("anonymous", _) => "demo:read".to_owned(),
         ("jwt-scope", _) => "demo/{sub}.*:read,append".to_owned(),
+        ("jwt-require", _) => "sts!=pending".to_owned(),
         ("cors", _) => "demo=https://seven".to_owned(),
         ("trusted-proxies", _) => "10.7.0.0/16".to_owned(),
         ("acme-domain", _) => "seven.test".to_owned(),
@@ -66,7 +67,7 @@ fn required_flags(key: &str) -> Vec<String> {
         "acme-contact" | "acme-directory" | "acme-ca" | "acme-dir" => {
             vec!["--acme-domain=a.test".to_owned()]
         }
-        "jwt-audience" | "jwt-ca" | "jwt-issuer" | "jwt-scope" => {
+        _ if key.starts_with("jwt-") => {
             vec!["--auth".to_owned(), "--jwt-keys=seven".to_owned()]
         }
         _ => Vec::new(),
@@ -361,6 +362,21 @@ fn a_secret_is_shown_nowhere() {
 }
 
 #[test]
+fn one_audience_is_shown_as_a_string_and_several_as_an_array() {
+    for value in [json!("web, and mobile"), json!(["web", "mobile"])] {
+        let text = format!("jwt-audience = {value}\n");
+        let (config, layers) = serve("audiences", &text, &required_flags("jwt-audience"));
+        let count = value.as_array().map_or(1, Vec::len);
+        assert_eq!(config.auth.unwrap().jwt.unwrap().audiences.len(), count);
+        let shown = show::json(&layers);
+        let line = shown.lines().find(|line| line.contains("\"jwt-audience\"")).unwrap();
+        assert_eq!(serde_json::from_str::<Value>(line).unwrap()["value"], value);
+        let schema = schema();
+        assert!(fits(&value, &schema["properties"]["jwt-audience"], &schema));
+    }
+}
+
+#[test]
 fn the_schema_has_every_setting_and_accepts_valid_values() {
     let schema = schema();
     assert_eq!(schema["additionalProperties"], json!(false));
@@ -372,7 +388,7 @@ fn the_schema_has_every_setting_and_accepts_valid_values() {
         assert!(described.contains(setting.variable()), "{described}");
         let default = property.get("default");
         // An unset list is an empty one.
-        let has_none = setting.default().is_empty() && !setting.is_list();
+        let has_none = setting.default().is_empty() && !setting.is_array(&[]);
         assert_eq!(default.is_none(), has_none, "{}", setting.key());
         if let Some(default) = default {
             assert!(fits(default, property, &schema), "{default} in {property}");

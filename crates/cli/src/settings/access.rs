@@ -2,8 +2,12 @@
 
 use std::path::{Path, PathBuf};
 
-use headwater_server::auth::{JwtRules, RootKey, Rules, ScopeTemplate, Scopes, Source};
+use headwater_server::auth::{
+    ClaimCondition, JwtRules, RootKey, Rules, ScopeClaim, ScopeTemplate, Scopes, Source,
+};
 use headwater_server::text_file;
+
+use crate::units::DurationArg;
 
 /// Settings for authentication and authorization.
 #[derive(Debug, clap::Args)]
@@ -35,8 +39,8 @@ pub(crate) struct Access {
     )]
     anonymous: Option<Scopes>,
 
-    /// JWK set (a file, or a URL fetched every 5 minutes) that verifies JWTs. Their claim `scope`
-    /// grants permissions.
+    /// JWK set (a file, or a URL fetched every 5 minutes) that verifies JWTs, such as the
+    /// `jwks_uri` of an OIDC provider.
     #[arg(
         long, env = "HEADWATER_JWT_KEYS", value_name = "FILE|URL", requires = "auth",
         help_heading = ACCESS
@@ -50,19 +54,43 @@ pub(crate) struct Access {
     )]
     jwt_ca: Option<PathBuf>,
 
-    /// Required claim `aud` of JWTs; without that claim, `client_id` or `azp`.
+    /// Required claim `aud` of JWTs; without that claim, `client_id` or `azp`. Repeat it to accept
+    /// several values.
     #[arg(
         long, env = "HEADWATER_JWT_AUDIENCE", value_name = "TEXT", default_value = "headwater",
         help_heading = ACCESS
     )]
-    jwt_audience: String,
+    jwt_audience: Vec<String>,
 
-    /// Required claim `iss` of JWTs.
+    /// Required claim `iss` of JWTs. Repeat it to accept several values.
     #[arg(
         long, env = "HEADWATER_JWT_ISSUER", value_name = "TEXT", requires = "jwt_keys",
         help_heading = ACCESS
     )]
-    jwt_issuer: Option<String>,
+    jwt_issuer: Vec<String>,
+
+    /// Condition that each JWT must meet (else 401): `CLAIM=VALUE` or `CLAIM!=VALUE`. Repeat it for
+    /// several conditions.
+    #[arg(
+        long, env = "HEADWATER_JWT_REQUIRE", value_name = "CONDITION",
+        value_parser = ClaimCondition::parse, requires = "jwt_keys", help_heading = ACCESS
+    )]
+    jwt_require: Vec<ClaimCondition>,
+
+    /// Time by which the identity provider dates the claim `iat` back: `5m` for Entra ID.
+    #[arg(
+        long, env = "HEADWATER_JWT_IAT_OFFSET", value_name = "DURATION", requires = "jwt_keys",
+        help_heading = ACCESS
+    )]
+    jwt_iat_offset: Option<DurationArg>,
+
+    /// Claim of a JWT whose words are scopes. With `none`, only --jwt-scope grants access [default:
+    /// the claims `scope` and `scp`].
+    #[arg(
+        long, env = "HEADWATER_JWT_SCOPE_CLAIM", value_name = "NAME|none",
+        value_parser = ScopeClaim::parse, requires = "jwt_keys", help_heading = ACCESS
+    )]
+    jwt_scope_claim: Option<ScopeClaim>,
 
     /// Scope of each valid JWT, with its claims in braces, like `demo/{sub}.*:read`. Repeat it, or
     /// separate several by spaces.
@@ -100,8 +128,11 @@ impl Access {
             jwt: self.jwt_keys.map(|keys| JwtRules {
                 keys: Source::parse(&keys),
                 keys_ca: self.jwt_ca,
-                audience: self.jwt_audience,
-                issuer: self.jwt_issuer,
+                audiences: self.jwt_audience.into_iter().collect(),
+                issuers: self.jwt_issuer.into_iter().collect(),
+                conditions: self.jwt_require.into_iter().collect(),
+                iat_offset: self.jwt_iat_offset.map(|offset| offset.0).unwrap_or_default(),
+                scope_claim: self.jwt_scope_claim.unwrap_or_default(),
                 templates: self.jwt_scope,
             }),
             conceal: self.conceal,

@@ -1,5 +1,7 @@
 //! The reasons for which a request is denied.
 
+use super::jwt::KeyName;
+
 /// Why a request is denied.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Denied {
@@ -29,7 +31,7 @@ pub(crate) enum InvalidReason {
     /// It is a JWT that no key of the JWK set has signed.
     Signature,
     /// Like [`InvalidReason::Signature`], but the key may be new.
-    NewKey,
+    NewKey(KeyName),
 }
 
 /// Why a valid credential does not permit a request.
@@ -53,6 +55,7 @@ pub(crate) enum BadClaim {
     Issuer,
     Audience,
     Client,
+    Condition,
     NoScope,
     ManyScopes,
 }
@@ -70,11 +73,14 @@ impl BadClaim {
             Self::Client => {
                 "The token has no claim aud, and neither client_id nor azp is --jwt-audience."
             }
+            Self::Condition => "A claim of the token does not meet a condition of --jwt-require.",
             Self::NoScope => {
-                "The token has no claim scope or scp with text, and the server has no --jwt-scope."
+                "The token has no claim scope or scp with text, or lacks the claim of \
+                 --jwt-scope-claim, and the server has no --jwt-scope."
             }
             Self::ManyScopes => {
-                "The claim scope or scp of the token has more than 64 scopes for this server."
+                "The claim scope or scp of the token, or that of --jwt-scope-claim, has more than \
+                 64 scopes for this server."
             }
         }
     }

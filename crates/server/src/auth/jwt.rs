@@ -5,13 +5,16 @@
 
 mod cache;
 mod claims;
+mod condition;
 mod provider;
+mod rotation;
 mod rules;
 mod source;
 mod watcher;
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, mpsc};
+use std::time::{Duration, Instant};
 
 use headwater_core::access::{KeyHash, is_over};
 use headwater_core::ids::WallTime;
@@ -22,11 +25,15 @@ use tokio::sync::{oneshot, watch};
 
 use self::cache::{TokenCache, TokenHash, Verified};
 use self::claims::{Claims, Grant};
+use self::rotation::WithdrawnKeys;
 use self::source::KeySet;
+use self::watcher::Ask;
 use super::denied::BadClaim;
 use super::{Credential, Denied, INVALID, InvalidReason};
 
-pub use rules::JwtRules;
+pub use condition::ClaimCondition;
+pub(crate) use rotation::KeyName;
+pub use rules::{JwtRules, ScopeClaim};
 pub use source::{BadKeys, Source};
 pub(crate) use watcher::Watcher;
 
@@ -47,8 +54,9 @@ pub(crate) struct Jwt {
     is_unusable: AtomicBool,
     /// Tokens that were verified with the current keys.
     checked: Mutex<TokenCache>,
-    /// Requests to fetch the JWK set at once. The reply says whether that succeeded.
-    asks: mpsc::Sender<oneshot::Sender<bool>>,
+    withdrawn: Mutex<WithdrawnKeys>,
+    /// Requests to fetch the JWK set at once.
+    asks: mpsc::Sender<Ask>,
     /// Changes with the keys.
     revoked: watch::Sender<()>,
 }
@@ -80,7 +88,7 @@ pub(super) struct Issued {
     pub(super) signer: Signer,
     /// The hash of its subject.
     pub(super) subject: u64,
-    /// The start of its subject, for the audit log.
+    /// The start of its subject, for the audit log and the access log.
     pub(super) subject_text: Option<Box<str>>,
     /// Whether some template grants it nothing.
     pub(super) has_unfit_claim: bool,
@@ -89,21 +97,31 @@ pub(super) struct Issued {
 impl Jwt {
     fn new(
         rules: JwtRules,
-        asks: mpsc::Sender<oneshot::Sender<bool>>,
+        asks: mpsc::Sender<Ask>,
         revoked: watch::Sender<()>,
         memory_limit: Option<u64>,
     ) -> Self {
         provider::install();
         let bytes_max = CHECKED_BYTES_MAX.min(memory_limit.unwrap_or(u64::MAX) / LIMIT_DIVISOR);
         let checked = Mutex::new(TokenCache::new(bytes_max));
-        Self { rules, keys: RwLock::default(), is_unusable: false.into(), checked, asks, revoked }
+        Self {
+            rules,
+            keys: RwLock::default(),
+            is_unusable: false.into(),
+            checked,
+            withdrawn: Mutex::default(),
+            asks,
+            revoked,
+        }
     }
 
-    /// Makes the [`Watcher`] update the keys. Returns false if the JWK set cannot be fetched, or if
-    /// its URL was fetched too often in the last minute.
-    pub(super) async fn refresh_keys(&self) -> bool {
+    /// Makes the [`Watcher`] look for a key, unless the set is fresh. Returns false if the set
+    /// cannot be fetched, and the known one has no key of this name.
+    pub(super) async fn refresh_keys(&self, name: KeyName) -> bool {
         let (done_sender, done) = oneshot::channel();
-        self.asks.send(done_sender).is_ok() && done.await.unwrap_or(false)
+        let is_fresh = self.asks.send((name, done_sender)).is_ok() && done.await.unwrap_or(false);
+        let has_name = |id: &str| KeyName::of(Some(id)) == name;
+        is_fresh || self.keys.read().iter().any(|known| known.id.as_deref().is_some_and(has_name))
     }
 
     /// Whether a key is in the JWK set.
@@ -148,14 +166,22 @@ impl Jwt {
         wall: WallTime,
     ) -> Result<Verified, Denied> {
         let header = jsonwebtoken::decode_header(token).map_err(|_no_token| INVALID)?;
-        // No fetch can help, and the limit of fetches would turn this answer into a 503.
+        // No fetch can help, and a failing one would turn this answer into a 503.
         if header.alg.family() == AlgorithmFamily::Hmac {
             return Err(BAD_SIGNATURE);
         }
-        let known = key(keys, header.kid.as_deref(), header.alg)?;
-        let claims = signed_claims(token, &header, &known.key)?;
-        let Grant { scopes, has_unfit_claim, made_at, ends_at } =
+        let id = header.kid.as_deref();
+        let explain = |denied| match denied {
+            BAD_SIGNATURE if self.may_have_new_key(token, id, keys, wall) => {
+                Denied::Invalid(InvalidReason::NewKey(KeyName::of(id)))
+            }
+            other => other,
+        };
+        let known = key(keys, id, header.alg).map_err(explain)?;
+        let claims = signed_claims(token, &header, &known.key).map_err(explain)?;
+        let Grant { scopes, has_unfit_claim, issued_at, ends_at } =
             claims.check(&self.rules, wall).map_err(refusal)?;
+        let made_at = issued_at.map(|second| WallTime(second.0.saturating_add(999)));
         let sub = claims.get("sub");
         let subject_text = sub.map(subject_text);
         let sub = sub.map_or_else(|| token.to_owned(), ToString::to_string);
@@ -166,6 +192,29 @@ impl Jwt {
         let holder =
             Credential { hash: KeyHash([0; 32]), scopes, expires_at: Some(ends_at), token };
         Ok(Verified::new(holder, header.kid.and_then(|id| position(keys, &id))))
+    }
+
+    /// Whether a fetch can help a token that none of `keys` has signed. Its claims are not verified,
+    /// so they can only rule the fetch out.
+    fn may_have_new_key(
+        &self,
+        token: &str,
+        id: Option<&str>,
+        keys: &[VerificationKey],
+        wall: WallTime,
+    ) -> bool {
+        let claims = dangerous::insecure_decode_claims::<Claims>(token).ok();
+        let Some(grant) = claims.and_then(|claims| claims.check(&self.rules, wall).ok()) else {
+            return false;
+        };
+        let Some(elapsed) = self.withdrawn.lock().elapsed(KeyName::of(id), Instant::now()) else {
+            return true;
+        };
+        match grant.issued_at {
+            // The provider has signed with this name since, so the key is back or has a successor.
+            Some(at) => Duration::from_millis(wall.0.saturating_sub(at.0)) < elapsed,
+            None => id.is_none_or(|id| position(keys, id).is_some()),
+        }
     }
 
     /// Replaces all keys with those of a new set.
@@ -190,6 +239,9 @@ impl Jwt {
         };
         let moved: Vec<_> = keys.iter().map(moved).collect();
         self.checked.lock().keep_with_keys(|at| moved.get(at).copied().flatten());
+        for old in keys.iter().filter(|old| !known.contains(old)) {
+            self.withdrawn.lock().add(KeyName::of(old.id.as_deref()), Instant::now());
+        }
         *keys = known;
         drop(keys);
         self.revoked.send_replace(());
@@ -197,7 +249,6 @@ impl Jwt {
 }
 
 const BAD_SIGNATURE: Denied = Denied::Invalid(InvalidReason::Signature);
-const NEW_KEY: Denied = Denied::Invalid(InvalidReason::NewKey);
 
 fn refusal(claim: BadClaim) -> Denied {
     Denied::Invalid(InvalidReason::Claim(claim))
@@ -212,8 +263,6 @@ fn signed_claims(token: &str, header: &Header, key: &DecodingKey) -> Result<Clai
     let (message, signature) = token.rsplit_once('.').ok_or(INVALID)?;
     match crypto::verify(signature, message.as_bytes(), key, header.alg) {
         Ok(true) => dangerous::insecure_decode_claims(token).map_err(|_no_object| INVALID),
-        // The token does not name its key, which may have been replaced.
-        Ok(false) if header.kid.is_none() => Err(NEW_KEY),
         _ => Err(BAD_SIGNATURE),
     }
 }
@@ -236,13 +285,13 @@ fn key<'a>(
 ) -> Result<&'a VerificationKey, Denied> {
     let suits = |known: &&VerificationKey| known.algorithms.contains(&algorithm);
     if let Some(id) = id {
-        let named = &keys[position(keys, id).ok_or(NEW_KEY)?];
+        let named = &keys[position(keys, id).ok_or(BAD_SIGNATURE)?];
         return Some(named).filter(suits).ok_or(BAD_SIGNATURE);
     }
     let mut suitable = keys.iter().filter(suits);
     match (suitable.next(), suitable.next()) {
         (Some(only), None) => Ok(only),
-        (None, _) => Err(NEW_KEY),
+        (None, _) => Err(BAD_SIGNATURE),
         (Some(_), Some(_)) => Err(INVALID),
     }
 }

@@ -1,6 +1,6 @@
 //! The claims of a JWT whose signature is valid: whether they are acceptable, and what they grant.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use headwater_core::access::Scopes;
@@ -9,7 +9,8 @@ use serde::Deserialize;
 use serde_json::value::RawValue;
 use serde_json::{Map, Value};
 
-use super::rules::JwtRules;
+use super::condition::ClaimCondition;
+use super::rules::{JwtRules, ScopeClaim};
 use crate::auth::denied::BadClaim;
 
 /// The allowed clock difference between the issuer and this server, in seconds.
@@ -20,8 +21,8 @@ pub(super) struct Grant {
     pub(super) scopes: Scopes,
     /// Whether some template grants nothing.
     pub(super) has_unfit_claim: bool,
-    /// The end of the second in which it was issued.
-    pub(super) made_at: Option<WallTime>,
+    /// The start of the second in which it was issued.
+    pub(super) issued_at: Option<WallTime>,
     pub(super) ends_at: WallTime,
 }
 
@@ -32,11 +33,11 @@ pub(super) struct Claims(Map<String, Value>);
 type RawClaims = BTreeMap<String, Box<RawValue>>;
 
 /// A claim that `Value` cannot hold, such as a display name that ends in half an emoji, must not
-/// invalidate the token. It becomes `false`, which passes no check and fits no template.
+/// invalidate the token. It becomes `{}`, which equals no value and fits no template.
 impl From<RawClaims> for Claims {
     fn from(raw: RawClaims) -> Self {
         let parse =
-            |text: &RawValue| serde_json::from_str(text.get()).unwrap_or(Value::Bool(false));
+            |text: &RawValue| serde_json::from_str(text.get()).unwrap_or(Value::Object(Map::new()));
         Self(raw.into_iter().map(|(name, text)| (name, parse(&text))).collect())
     }
 }
@@ -54,14 +55,18 @@ impl Claims {
         if not_before.is_some_and(|at| at - LEEWAY_SECONDS > now_seconds) {
             return Err(BadClaim::NotBefore);
         }
-        if rules.issuer.as_ref().is_some_and(|issuer| !self.contains("iss", issuer)) {
+        if !rules.issuers.is_empty() && !self.contains_any("iss", &rules.issuers) {
             return Err(BadClaim::Issuer);
         }
-        self.check_audience(&rules.audience)?;
+        self.check_audience(&rules.audiences)?;
+        let holds =
+            |condition: &ClaimCondition| condition.holds(member(&self.0, condition.claim()));
+        if !rules.conditions.iter().all(holds) {
+            return Err(BadClaim::Condition);
+        }
         let issued_at = self.seconds("iat", BadClaim::IssuedAt)?;
-        let next_second = issued_at.and_then(|at| wall(at.floor() + 1.0));
-        let made_at = next_second.map(|at| WallTime(at.0.saturating_sub(1)));
-        let mut scopes = match self.own_scopes() {
+        let issued_at = issued_at.and_then(|at| second_of_issue(at, rules.iat_offset, now_seconds));
+        let mut scopes = match self.own_scopes(&rules.scope_claim) {
             // With templates, the claim may be meant for another service.
             Err(_) if !rules.templates.is_empty() => Scopes::default(),
             own => own?,
@@ -70,22 +75,27 @@ impl Claims {
             rules.templates.iter().filter_map(|it| it.expand(|name| self.text(name))).collect();
         let has_unfit_claim = granted.len() < rules.templates.len();
         scopes.extend(granted);
-        Ok(Grant { scopes, has_unfit_claim, made_at, ends_at })
+        Ok(Grant { scopes, has_unfit_claim, issued_at, ends_at })
     }
 
     /// Some providers name only the application that has requested the token. That never overrides
     /// `aud`: the same application also gets tokens for other services.
-    fn check_audience(&self, audience: &str) -> Result<(), BadClaim> {
+    fn check_audience(&self, audiences: &BTreeSet<String>) -> Result<(), BadClaim> {
         if self.get("aud").is_some() {
-            return self.contains("aud", audience).then_some(()).ok_or(BadClaim::Audience);
+            return self.contains_any("aud", audiences).then_some(()).ok_or(BadClaim::Audience);
         }
-        let is_client = |name| self.text(name) == Some(audience);
+        let is_client = |name| self.text(name).is_some_and(|client| audiences.contains(client));
         (is_client("client_id") || is_client("azp")).then_some(()).ok_or(BadClaim::Client)
     }
 
-    /// The scopes in `scope` and `scp` (RFC 8693 §4.2).
-    fn own_scopes(&self) -> Result<Scopes, BadClaim> {
-        let own: Vec<_> = ["scope", "scp"].iter().filter_map(|name| self.strings(name)).collect();
+    /// The scopes that the token itself names.
+    fn own_scopes(&self, scope_claim: &ScopeClaim) -> Result<Scopes, BadClaim> {
+        let claims = match scope_claim {
+            ScopeClaim::Standard => [self.get("scope"), self.get("scp")],
+            ScopeClaim::Named(name) => [member(&self.0, name), None],
+            ScopeClaim::None => return Ok(Scopes::default()),
+        };
+        let own: Vec<_> = claims.into_iter().flatten().filter_map(strings).collect();
         if own.is_empty() {
             return Err(BadClaim::NoScope);
         }
@@ -102,22 +112,32 @@ impl Claims {
         member(&self.0, name)?.as_str()
     }
 
-    /// A claim that is a string or a list of strings. Providers use both forms.
-    fn strings(&self, name: &str) -> Option<Vec<&str>> {
-        match self.get(name)? {
-            Value::Array(values) => values.iter().map(Value::as_str).collect(),
-            value => Some(vec![value.as_str()?]),
-        }
-    }
-
-    fn contains(&self, name: &str, wanted: &str) -> bool {
-        self.strings(name).is_some_and(|values| values.contains(&wanted))
+    fn contains_any(&self, name: &str, wanted: &BTreeSet<String>) -> bool {
+        let values = self.get(name).and_then(strings).unwrap_or_default();
+        values.into_iter().any(|value| wanted.contains(value))
     }
 
     /// A claim that is a time in seconds, possibly with a fraction (RFC 7519 §2).
     fn seconds(&self, name: &str, malformed: BadClaim) -> Result<Option<f64>, BadClaim> {
         self.get(name).map(|value| value.as_f64().ok_or(malformed)).transpose()
     }
+}
+
+/// A claim that is a string or a list of strings. Providers use both forms.
+fn strings(claim: &Value) -> Option<Vec<&str>> {
+    match claim {
+        Value::Array(values) => values.iter().map(Value::as_str).collect(),
+        value => Some(vec![value.as_str()?]),
+    }
+}
+
+/// The start of the second in which a token with this `iat` was issued. If the offset leads into
+/// the future, the provider has not dated this token back.
+fn second_of_issue(iat: f64, offset: Duration, now_seconds: f64) -> Option<WallTime> {
+    let corrected = iat + offset.as_secs_f64();
+    let seconds = if corrected <= now_seconds + LEEWAY_SECONDS { corrected } else { iat };
+    let next_second = wall(seconds.floor() + 1.0)?;
+    Some(WallTime(next_second.0.saturating_sub(1_000)))
 }
 
 /// The member with this name. Without one, a dot in the name leads into an object. Each dot is

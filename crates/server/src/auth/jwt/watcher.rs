@@ -8,6 +8,7 @@ use std::time::{Duration, Instant, SystemTime};
 use tokio::sync::{oneshot, watch};
 
 use super::Jwt;
+use super::rotation::{EarlyFetches, KeyName};
 use super::rules::JwtRules;
 use super::source::{BadKeys, Source};
 
@@ -15,25 +16,26 @@ use super::source::{BadKeys, Source};
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// How often a URL is fetched.
 const REFRESH: Duration = Duration::from_mins(5);
-/// How soon a URL is fetched again after a failure.
+/// How soon a URL is fetched again after a failure, or for any token with an unknown key. Until
+/// then, the set counts as fresh.
 const REFRESH_SOON: Duration = Duration::from_secs(10);
-/// The most additional fetches within a minute, for tokens with unknown keys.
-const ASKS_A_MINUTE: usize = 6;
 /// A failing URL counts as slow if it took this long.
 const SLOW: Duration = Duration::from_secs(1);
+
+/// A request that waits for a key. The reply says whether the keys are up to date.
+pub(super) type Ask = (KeyName, oneshot::Sender<bool>);
 
 /// Keeps the keys up to date, on a thread that ends with its users.
 pub(crate) struct Watcher {
     jwt: Weak<Jwt>,
     /// Requests that wait for new keys.
-    asks: mpsc::Receiver<oneshot::Sender<bool>>,
+    asks: mpsc::Receiver<Ask>,
     changed_at: Option<SystemTime>,
     /// When the last fetch ended.
     requested_at: Instant,
     /// How long it took.
     took: Duration,
-    /// When requests have recently waited for a fetch.
-    asked_for: Vec<Instant>,
+    early_fetches: EarlyFetches,
     failed: bool,
 }
 
@@ -54,7 +56,7 @@ impl Watcher {
             changed_at: source.changed_at(),
             requested_at: Instant::now(),
             took: Duration::ZERO,
-            asked_for: Vec::new(),
+            early_fetches: EarlyFetches::default(),
             failed: false,
         };
         match source.read(jwt.rules.keys_ca.as_deref()) {
@@ -80,40 +82,37 @@ impl Watcher {
             let Some(jwt) = self.jwt.upgrade() else { return };
             // One fetch serves all waiting requests.
             let mut waiting: Vec<_> = first.into_iter().chain(self.asks.try_iter()).collect();
-            let is_due = self.is_due(&jwt, !waiting.is_empty());
-            // For a file, the modification time shows whether the keys are current.
-            let is_new = is_due || matches!(jwt.rules.keys, Source::File(_));
-            if is_due {
+            let names: Vec<KeyName> = waiting.iter().map(|(name, _)| *name).collect();
+            if self.is_due(&jwt, &names) {
                 // The old keys also stay if the parser panics.
                 let read = AssertUnwindSafe(|| self.read(&jwt));
                 self.failed |= catch_unwind(read).is_err();
+                if !self.failed {
+                    self.early_fetches.note_success(&names);
+                }
             }
             if self.failed {
                 // Requests that arrived during the fetch get the same result, instead of waiting
                 // for another one.
                 waiting.extend(self.asks.try_iter());
             }
-            for asked in waiting {
-                let _gone = asked.send(is_new && !self.failed).is_err();
+            for (_, asked) in waiting {
+                let _gone = asked.send(!self.failed).is_err();
             }
         }
     }
 
-    fn is_due(&mut self, jwt: &Jwt, is_waited_for: bool) -> bool {
+    /// `names` has the keys that requests wait for.
+    fn is_due(&mut self, jwt: &Jwt, names: &[KeyName]) -> bool {
         let source = &jwt.rules.keys;
         if matches!(source, Source::File(_)) {
             return source.changed_at() != self.changed_at;
         }
+        let age = self.requested_at.elapsed();
+        let interval = if self.failed || !names.is_empty() { REFRESH_SOON } else { REFRESH };
         // After a slow failure, the URL is not fetched for as long as the failure took.
-        let is_slow = self.failed && self.took >= SLOW;
-        if is_waited_for && (!is_slow || self.requested_at.elapsed() >= self.took) {
-            self.asked_for.retain(|at| at.elapsed() < Duration::from_mins(1));
-            if self.asked_for.len() < ASKS_A_MINUTE {
-                self.asked_for.push(Instant::now());
-                return true;
-            }
-        }
-        self.requested_at.elapsed() >= if self.failed { REFRESH_SOON } else { REFRESH }
+        let is_pausing = self.failed && self.took >= SLOW && age < self.took;
+        age >= interval || (!is_pausing && self.early_fetches.admit(names, Instant::now()))
     }
 
     /// Reads the set. After a failure the old keys stay.

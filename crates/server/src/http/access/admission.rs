@@ -12,7 +12,9 @@ use http::{HeaderValue, StatusCode};
 
 use super::Access;
 use super::permission::Permission;
-use crate::auth::{CredentialWatch, Denied, ForbiddenReason, InvalidReason, Principal, link};
+use crate::auth::{
+    CredentialWatch, Denied, ForbiddenReason, InvalidReason, KeyName, Principal, link,
+};
 use crate::http::Failure;
 use crate::http::response::respond::INVALID_TOKEN;
 use crate::limits::RequestPermit;
@@ -28,7 +30,7 @@ pub(crate) struct Admitted<'a> {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum KeyFetch {
     Allowed,
-    Needed,
+    Needed(KeyName),
     /// It was fetched already, or the server is busy: the known keys decide.
     Forbidden,
 }
@@ -45,12 +47,12 @@ impl Access {
     ) -> Result<Admitted<'_>, Failure> {
         let mut key_fetch = KeyFetch::Allowed;
         let mut admitted = self.admit(head, target, permission, is_live, &mut key_fetch);
-        if key_fetch == KeyFetch::Needed
+        if let KeyFetch::Needed(name) = key_fetch
             && let Some(auth) = &self.auth
         {
             // Keys are rotated, so the key that the token names may be new.
             key_fetch = KeyFetch::Forbidden;
-            admitted = if Box::pin(auth.refresh_keys()).await {
+            admitted = if Box::pin(auth.refresh_keys(name)).await {
                 self.admit(head, target, permission, is_live, &mut key_fetch)
             } else {
                 Err(self.deny(Denied::Unchecked, Subject::Node))
@@ -93,7 +95,8 @@ impl Access {
             }
         };
         // A request that is admitted again with the new keys has no permit while it waits.
-        Ok(Admitted { principal, permit: permit.filter(|_| *key_fetch != KeyFetch::Needed) })
+        let must_wait = matches!(key_fetch, KeyFetch::Needed(_));
+        Ok(Admitted { principal, permit: permit.filter(|_| !must_wait) })
     }
 
     /// The principal of a request, if authentication is on.
@@ -111,10 +114,10 @@ impl Access {
         let now = self.source.now().wall;
         let mut admitted = |principal: Result<Principal, Denied>, subject: Subject<'_>| {
             principal.map(Arc::new).map_err(|denied| {
-                if denied == Denied::Invalid(InvalidReason::NewKey)
+                if let Denied::Invalid(InvalidReason::NewKey(name)) = denied
                     && *key_fetch == KeyFetch::Allowed
                 {
-                    *key_fetch = KeyFetch::Needed;
+                    *key_fetch = KeyFetch::Needed(name);
                     return denied_on(denied, subject);
                 }
                 self.deny(denied, subject)
@@ -225,7 +228,7 @@ fn denied_on(denied: Denied, subject: Subject<'_>) -> Failure {
                      API key; HTTP Basic and other schemes are not supported."
                 }
                 InvalidReason::Claim(claim) => claim.detail(),
-                InvalidReason::Signature | InvalidReason::NewKey => {
+                InvalidReason::Signature | InvalidReason::NewKey(_) => {
                     "No key of --jwt-keys has signed the token. Shared secrets (HS256) are not \
                      supported."
                 }

@@ -2,8 +2,10 @@
 //! every way. `rsa.pk8` is a key that was made for these tests alone.
 
 mod claims;
+mod rotation;
 mod templates;
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::io::{Read as _, Write as _};
 use std::net::TcpListener;
@@ -14,7 +16,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
-use headwater_server::auth::{JwtRules, Rules, Source};
+use headwater_server::auth::{JwtRules, Rules, ScopeClaim, Source};
 use ring::rand::SystemRandom;
 use ring::rsa::PublicKeyComponents;
 use ring::signature::{
@@ -123,8 +125,16 @@ fn set(keys: &[Value]) -> String {
 }
 
 fn jwt_rules(keys: Source) -> JwtRules {
-    let audience = AUDIENCE.to_owned();
-    JwtRules { keys, keys_ca: None, audience, issuer: None, templates: Vec::new() }
+    JwtRules {
+        keys,
+        keys_ca: None,
+        audiences: [AUDIENCE.to_owned()].into(),
+        issuers: BTreeSet::new(),
+        conditions: BTreeSet::new(),
+        iat_offset: Duration::ZERO,
+        scope_claim: ScopeClaim::Standard,
+        templates: Vec::new(),
+    }
 }
 
 fn server(keys: Source) -> Headwater {
@@ -325,7 +335,7 @@ fn a_configured_issuer_must_match_iss() {
     let signer = Signer::ed();
     let path = file(&set(&[signer.jwk("1")]));
     let jwt = JwtRules {
-        issuer: Some("https://issuer".to_owned()),
+        issuers: ["https://issuer".to_owned()].into(),
         ..jwt_rules(Source::File(path.to_path_buf()))
     };
     let server = Headwater::with(|config| config.auth = Some(Rules { jwt: Some(jwt), ..rules() }));
@@ -411,8 +421,7 @@ fn a_failing_jwks_url_is_retried_and_refetches_are_limited() {
     // Names that nobody knows do not have the address asked without end.
     for made_up in 0..20 {
         let token = signer.token(&format!("x{made_up}"), "demo:read");
-        // In the end nobody can say, since it is not asked any more.
-        assert!(matches!(server.send(bearer(get("/demo/s"), &token)).status, 401 | 503));
+        refused(&server, &token, "the fresh set lacks its key");
     }
     assert!(asked.load(Ordering::Relaxed) < 10, "{asked:?}");
 }

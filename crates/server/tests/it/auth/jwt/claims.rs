@@ -1,6 +1,6 @@
 //! Which claims a token needs, and what a refusal says about them.
 
-use headwater_server::auth::{JwtRules, Rules, Source};
+use headwater_server::auth::{ClaimCondition, JwtRules, Rules, Source};
 use serde_json::{Value, json};
 
 use super::{AUDIENCE, Signer, claims, file, jwt_rules, now, set};
@@ -11,10 +11,16 @@ const ISSUER: &str = "https://issuer/";
 
 /// Returns a function that asks a server with an issuer, with changes to good claims.
 fn asker() -> impl Fn(&Value, Option<&Signer>) -> Answer {
+    asker_with(|_| {})
+}
+
+/// Like [`asker`], with changes to the server's rules.
+fn asker_with(change: fn(&mut JwtRules)) -> impl Fn(&Value, Option<&Signer>) -> Answer {
     let signer = Signer::ed();
     let path = file(&set(&[signer.jwk("1")]));
-    let jwt =
-        JwtRules { issuer: Some(ISSUER.into()), ..jwt_rules(Source::File(path.to_path_buf())) };
+    let mut jwt = jwt_rules(Source::File(path.to_path_buf()));
+    jwt.issuers.insert(ISSUER.into());
+    change(&mut jwt);
     let server = Headwater::with(|config| config.auth = Some(Rules { jwt: Some(jwt), ..rules() }));
     move |changes, other_signer| {
         let _kept = &path;
@@ -72,5 +78,37 @@ fn client_id_or_azp_is_the_audience_only_of_a_token_without_aud() {
         (json!({ "aud": 7, "azp": AUDIENCE }), 401),
     ] {
         assert_eq!(ask(&changes, None).status, status, "{changes}");
+    }
+}
+
+#[test]
+fn a_token_needs_one_of_several_audiences_and_one_of_several_issuers() {
+    let ask = asker_with(|jwt| {
+        jwt.audiences.insert("mobile, tablet".into());
+        jwt.issuers.insert("https://second/".into());
+    });
+    for (changes, status) in [
+        (json!({}), 200),
+        (json!({ "aud": ["other", "mobile, tablet"], "iss": "https://second/" }), 200),
+        (json!({ "aud": null, "client_id": "mobile, tablet" }), 200),
+        (json!({ "aud": "mobile" }), 401),
+        (json!({ "iss": "https://third/" }), 401),
+    ] {
+        assert_eq!(ask(&changes, None).status, status, "{changes}");
+    }
+}
+
+#[test]
+fn a_token_must_meet_every_condition() {
+    let ask = asker_with(|jwt| {
+        let conditions = ["sts!=pending", "user.verified=true"];
+        jwt.conditions = conditions.map(|text| ClaimCondition::parse(text).unwrap()).into();
+    });
+    let user = json!({ "verified": true });
+    ask(&json!({ "user": user }), None).expect(200);
+    ask(&json!({ "user": user, "sts": "active" }), None).expect(200);
+    for changes in [json!({ "user": user, "sts": "pending" }), json!({ "sts": "active" })] {
+        let refusal = ask(&changes, None).problem(401, "INVALID_CREDENTIAL");
+        assert!(refusal.text().contains("--jwt-require"), "{changes}");
     }
 }

@@ -1,7 +1,9 @@
 //! Scopes that `--jwt-scope` derives from claims, on each kind of route.
 
+use std::time::Duration;
+
 use headwater_core::access::ScopeTemplate;
-use headwater_server::auth::{JwtRules, Rules, Source};
+use headwater_server::auth::{JwtRules, Rules, ScopeClaim, Source};
 use serde_json::{Value, json};
 use tempfile::TempPath;
 
@@ -25,10 +27,15 @@ fn parse(templates: &[&str]) -> Vec<ScopeTemplate> {
 
 impl Site {
     fn new(templates: &[&str], conceal: bool) -> Self {
+        Self::with(templates, conceal, |_| {})
+    }
+
+    fn with(templates: &[&str], conceal: bool, change: impl FnOnce(&mut JwtRules)) -> Self {
         let signer = Signer::ed();
         let keys = file(&set(&[signer.jwk("1")]));
-        let jwt =
+        let mut jwt =
             JwtRules { templates: parse(templates), ..jwt_rules(Source::File(keys.to_path_buf())) };
+        change(&mut jwt);
         let rules = Rules { jwt: Some(jwt), conceal, ..rules() };
         Self { server: Headwater::with(|config| config.auth = Some(rules)), signer, _keys: keys }
     }
@@ -189,4 +196,31 @@ fn templates_that_together_give_one_user_the_streams_of_another_fail_the_start()
     let refused = headwater_server::Server::start(config).unwrap_err();
     assert!(refused.to_string().contains("different values of sub"), "{refused}");
     assert_eq!(refused.exit_code(), 2);
+}
+
+#[test]
+fn only_the_configured_claim_adds_scopes_to_the_templates() {
+    let claims =
+        json!({ "scope": "*:admin", "scp": ["demo:read"], "app": { "may": ["shop:read"] } });
+    for (claim, scopes) in [
+        ("none", json!(["news:read"])),
+        ("missing", json!(["news:read"])),
+        ("scp", json!(["demo:read", "news:read"])),
+        ("app.may", json!(["shop:read", "news:read"])),
+    ] {
+        let scope_claim = ScopeClaim::parse(claim).unwrap();
+        let site = Site::with(&["news:read"], false, |jwt| jwt.scope_claim = scope_claim);
+        assert_eq!(site.scopes(&claims), scopes, "{claim}");
+    }
+}
+
+#[test]
+fn a_backdated_token_opens_only_a_bucket_that_existed_when_it_was_issued() {
+    let before_bucket = now() - 1;
+    let site = Site::with(&[OWN_STREAMS], false, |jwt| jwt.iat_offset = Duration::from_mins(5));
+    let list = |iat: u64| {
+        site.send(&json!({ "sub": "ada", "iat": iat }), get("/demo/streams?prefix=ada.")).status
+    };
+    assert_eq!([list(now() - 300), list(now())], [200, 200]);
+    assert_eq!([list(before_bucket - 300), list(before_bucket)], [403, 403]);
 }
