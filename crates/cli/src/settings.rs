@@ -495,7 +495,7 @@ mod tests {
                     audiences: ["a".into()].into(),
                     issuers: ["i".into()].into(),
                     conditions: [ClaimCondition::parse("c=v").unwrap()].into(),
-                    iat_offset: Duration::from_mins(5),
+                    iat_offset: seconds(300),
                     scope_claim: ScopeClaim::None,
                     templates: vec![ScopeTemplate::parse("{org}:read,append").unwrap()],
                 }),

@@ -233,7 +233,7 @@ impl Auth {
         self.principal_of(bearer(field)?, wall).ok()?.client()
     }
 
-    /// Looks for a key that verifies JWTs. Returns false if it stays unknown whether the key exists.
+    /// Looks for a key that verifies JWTs. Returns false if it is unknown whether that exists.
     pub(crate) async fn refresh_keys(&self, name: KeyName) -> bool {
         match &self.jwt {
             Some(jwt) => jwt.refresh_keys(name).await,

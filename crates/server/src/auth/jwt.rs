@@ -194,8 +194,8 @@ impl Jwt {
         Ok(Verified::new(holder, header.kid.and_then(|id| position(keys, &id))))
     }
 
-    /// Whether a fetch can help a token that none of `keys` has signed. Its claims are not verified,
-    /// so they can only rule the fetch out.
+    /// Whether a fetch can help a token that none of `keys` has signed. Its claims are not
+    /// verified, so they can only rule the fetch out.
     fn may_have_new_key(
         &self,
         token: &str,

@@ -89,8 +89,9 @@ impl JwtRules {
         match self.scope_claim {
             ScopeClaim::Standard if !self.templates.is_empty() => tracing::warn!(
                 "the claims scope and scp of a JWT grant access in addition to --jwt-scope, so a \
-                 user who can ask the identity provider for a scope such as BUCKET:read reaches the \
-                 streams of other users: set --jwt-scope-claim none, or name the claim that you trust"
+                 user who can ask the identity provider for a scope such as BUCKET:read reaches \
+                 the streams of other users: set --jwt-scope-claim none, or name the claim that \
+                 you trust"
             ),
             ScopeClaim::None if self.templates.is_empty() => tracing::warn!(
                 "JWTs grant nothing, because --jwt-scope-claim is none and --jwt-scope is not set"
