@@ -4,6 +4,7 @@ use std::thread;
 use std::time::Duration;
 
 use crate::batch::frames;
+use crate::metrics::reaches;
 use crate::support::{
     Answer, Headwater, Part, SURFACES, get, head, offset, parts, post, put, request,
 };
@@ -237,7 +238,7 @@ fn a_stalled_client_is_cut_without_the_final_boundary() {
     let mut reading = server.connect();
     reading.send(&get("/demo/s/bootstrap"));
     let head = reading.answer_head();
-    thread::sleep(Duration::from_millis(600));
+    reaches(&server, "headwater_slow_readers_cut_total", 1.0);
     assert!(reading.rest_until_cut() < 30_000_000, "the answer must not look complete");
     assert!(head.need("content-length").parse::<usize>().unwrap() > 30_000_000);
 }

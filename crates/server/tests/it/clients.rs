@@ -3,6 +3,8 @@
 
 use std::time::{Duration, Instant};
 
+use crate::changes::live::LONG_POLLS;
+use crate::metrics::reaches;
 use crate::support::{Headwater, get, head, offset, post, put};
 
 #[test]
@@ -77,7 +79,7 @@ fn a_percent_encoded_live_parameter_counts_as_a_live_reader() {
         wire.send(&get("/demo/s?offset=now&%6Cive=long-%70oll"));
         waiting.push(wire);
     }
-    std::thread::sleep(Duration::from_millis(300));
+    reaches(&server, LONG_POLLS, 8.0);
     assert_eq!(server.send(get("/demo/s")).expect(200).text(), "x");
     server.append("/demo/s", "text/plain", "y");
     for wire in &mut waiting {

@@ -1,7 +1,6 @@
 //! Lifetimes (`protocol.md` §14): a stream is never gone early, and what renews its window.
 //! Time itself is the subject here, so most of these tests wait.
 
-use std::thread::sleep;
 use std::time::{Duration, Instant, SystemTime};
 
 use crate::clock::{SECOND, manual_clock};
@@ -214,12 +213,14 @@ fn head_returns_the_configured_ttl() {
 
 #[test]
 fn a_restart_does_not_shorten_a_ttl() {
-    let mut server = Headwater::start();
+    let clock = manual_clock();
+    let mut server = Headwater::at(clock.clone());
     with_ttl(&server, "/demo/s", 2);
-    sleep(Duration::from_secs(1));
-    let renewed = Instant::now();
+    clock.pass(SECOND);
     server.send(get("/demo/s")).expect(200);
     server.restart();
-    eventually("it expires", || !is_alive(&server, "/demo/s"));
-    assert!(renewed.elapsed() >= Duration::from_secs(2));
+    clock.pass(2 * SECOND - 1);
+    assert!(is_alive(&server, "/demo/s"), "the read has renewed it");
+    clock.pass(SECOND);
+    assert!(!is_alive(&server, "/demo/s"));
 }

@@ -3,6 +3,8 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
+use crate::changes::live::LONG_POLLS;
+use crate::metrics::reaches;
 use crate::support::{Headwater, LONG_POLL, Sse, delete, get, offset, post, put};
 
 /// A server whose live reads end only when a test makes them.
@@ -279,9 +281,7 @@ fn a_drain_ends_long_polls_with_204_and_sse_cleanly() {
     sse.control();
     let mut polling = server.connect();
     polling.send(&get("/demo/s?offset=2&live=long-poll"));
-    // Nothing tells from outside that a request is being waited on; a drain may refuse one that
-    // it never saw.
-    thread::sleep(Duration::from_millis(300));
+    reaches(&server, LONG_POLLS, 1.0);
     let reader = thread::spawn(move || polling.answer("GET"));
     server.restart();
     reader.join().unwrap().expect(204).has(&[("stream-next-offset", &offset(2))]);

@@ -1,8 +1,6 @@
 //! Several customers on one server: what one had is not for the next, and what a credential was
 //! good for ends with it.
 
-use std::thread;
-use std::time::Duration;
 
 use headwater_core::access::Scopes;
 use headwater_core::ids::StreamName;
@@ -127,10 +125,11 @@ fn a_create_in_flight_does_not_reach_a_recreated_bucket() {
     server.send(bearer(put("/demo"), ROOT));
     let (token, _) = key(&server, &["demo:read,create"]);
     let mut wire = server.connect();
-    let text = "Content-Type: text/plain\r\nContent-Length: 4";
+    let text = "Content-Type: text/plain\r\nContent-Length: 4\r\nExpect: 100-continue";
     let head = format!("PUT /demo/s HTTP/1.1\r\nHost: test\r\n{text}\r\n");
-    wire.write(format!("{head}Authorization: Bearer {token}\r\n\r\nha").as_bytes());
-    thread::sleep(Duration::from_millis(200));
+    wire.write(format!("{head}Authorization: Bearer {token}\r\n\r\n").as_bytes());
+    wire.answer_head().expect(100);
+    wire.write(b"ha");
     server.send(bearer(delete("/demo"), ROOT)).expect(204);
     server.send(bearer(put("/demo"), ROOT)).expect(201);
     wire.write(b"lf");
@@ -158,7 +157,9 @@ fn revoking_a_key_ends_its_uploads_and_downloads() {
         let mut wire: Connection = server.connect();
         let text = format!("Content-Type: text/plain\r\nContent-Length: {len}");
         let head = format!("{method} {path} HTTP/1.1\r\nHost: test\r\n{text}\r\n");
-        wire.write(format!("{head}Authorization: Bearer {token}\r\n\r\n").as_bytes());
+        let fields = format!("Authorization: Bearer {token}\r\nExpect: 100-continue\r\n");
+        wire.write(format!("{head}{fields}\r\n").as_bytes());
+        wire.answer_head().expect(100);
         wire
     };
     let mut uploads = [begin("POST", "/demo/s", 6), begin("PUT", "/demo/s/snapshot/1", 6)];
@@ -172,12 +173,10 @@ fn revoking_a_key_ends_its_uploads_and_downloads() {
         assert_eq!(wire.answer_head().status, 200);
         wire
     });
-    thread::sleep(Duration::from_millis(200));
     server.send(bearer(delete(format!("/-/keys/{id}")), ROOT)).expect(204);
     for upload in &mut uploads {
         upload.answer("POST").problem(401, "INVALID_CREDENTIAL");
     }
-    thread::sleep(Duration::from_millis(200));
     for download in &mut downloads {
         assert!(download.rest_until_cut() < content.len(), "it went on to its end");
     }

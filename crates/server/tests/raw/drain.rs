@@ -41,7 +41,6 @@ fn a_drain_with_a_thousand_live_readers_ends_each_with_a_control_event() {
 }
 
 #[test]
-#[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 fn a_drain_finishes_requests_in_flight_and_refuses_new_connections() {
     let mut server = Process::start("drain=4000", "");
     server.ask("PUT", "/demo/x", TEXT, b"text").expect(201);
@@ -51,18 +50,18 @@ fn a_drain_finishes_requests_in_flight_and_refuses_new_connections() {
     append.send(request(
         "POST",
         "/demo/x",
-        "Content-Type: text/plain\r\nContent-Length: 8\r\n",
+        "Content-Type: text/plain\r\nContent-Length: 8\r\nExpect: 100-continue\r\n",
         b"",
     ));
+    assert_eq!(append.head().status, 100);
     append.send(b"half");
     let mut idle = server.connect();
     idle.ask("GET", "/demo/x", "", b"").expect(200);
     let mut silent = server.connect();
-    // Nothing tells that the poll and the append were read; another request on the same loop does.
-    wait_for("the requests are read", SOON, || {
-        server.ask("GET", "/-/healthz", "", b"").status == 200 && server.descriptors() > 4
+    wait_for("the long-poll waits", SOON, || {
+        let metrics = server.ask("GET", "/-/metrics", "", b"").text();
+        metrics.contains("headwater_live_readers{kind=\"long_poll\"} 1\n")
     });
-    std::thread::sleep(Duration::from_millis(100));
     server.terminate();
     poll.answer("GET").expect(204);
     idle.ended();
@@ -96,8 +95,8 @@ fn a_drain_ends_at_its_timeout_despite_stalled_clients() {
 fn a_second_signal_ends_the_process_at_once() {
     let mut server = Process::start("drain=60000", "");
     let mut stuck = server.connect();
-    stuck.send(request("PUT", "/demo/x", "Content-Length: 8\r\n", b""));
-    std::thread::sleep(Duration::from_millis(100));
+    stuck.send(request("PUT", "/demo/x", "Content-Length: 8\r\nExpect: 100-continue\r\n", b""));
+    assert_eq!(stuck.head().status, 100);
     server.terminate();
     let refused = || TcpStream::connect(server.address()).is_err();
     wait_for("the drain has begun", SOON, refused);

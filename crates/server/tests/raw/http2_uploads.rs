@@ -238,7 +238,8 @@ fn a_drain_sends_goaway_only_after_requests_in_flight_are_answered() {
     frames.send(frame(kind::PING, 0, 0, b"was read"));
     frames.expect(kind::PING);
     server.terminate();
-    thread::sleep(Duration::from_millis(300));
+    let is_refusing = || TcpStream::connect(server.address()).is_err();
+    wait_for("the drain has begun", Duration::from_secs(10), is_refusing);
     // What comes on while something is in flight is answered as ever.
     frames.send(frame(kind::HEADERS, END_HEADERS, 3, &head("POST", "1")));
     frames.send(frame(kind::DATA, END_STREAM, 3, b"1"));
