@@ -12,7 +12,6 @@ import subprocess
 import sys
 import tempfile
 import threading
-import time
 import unittest
 
 HERE = pathlib.Path(__file__).resolve().parent
@@ -92,6 +91,10 @@ class Cached(unittest.TestCase):
         """One whose first page ends before the tail, so that it may be kept."""
         self.make(path, PAGE)
         self.append(path, b"more")
+
+    def has_long_poll(self):
+        metrics = self.server.ask("GET", "/-/metrics").body
+        return b'headwater_live_readers{kind="long_poll"} 0\n' not in metrics
 
     def append(self, path, body, kind=TEXT):
         answer = self.server.ask("POST", path, body, kind)
@@ -261,7 +264,7 @@ class Cached(unittest.TestCase):
                 query = f"/demo/poll?offset={at}&live=long-poll"
                 query += f"&cursor={cursor}" if cursor else ""
                 waiting = [pool.submit(self.get, query) for _ in range(8)]
-                time.sleep(0.3)
+                eventually("a long-poll at the server", 30, self.has_long_poll)
                 self.append("/demo/poll", f"{number}".encode())
                 answers = [one.result()[0] for one in waiting]
                 for answer in answers:

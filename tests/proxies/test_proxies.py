@@ -294,13 +294,17 @@ class Behind:
             connection.close()
             return count
 
+        def has_load():
+            paths = ["/demo/live", "/demo/large", *(f"/demo/good-{no}" for no in range(WRITERS))]
+            return all(int(ask("HEAD", path)["stream-next-offset"]) > 0 for path in paths)
+
         with concurrent.futures.ThreadPoolExecutor(WRITERS + 4) as pool:
             written = [pool.submit(write, writer) for writer in range(WRITERS)]
             spoken = pool.submit(speak)
             refused = [pool.submit(be_refused, count) for count in [0, 0]]
             uploaded = pool.submit(upload)
             try:
-                time.sleep(1)
+                eventually("appends of each writer", 60, has_load)
                 self.assertEqual(server.stop(), 0)
                 server.start()
                 restarted.set()

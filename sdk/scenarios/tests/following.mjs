@@ -1,5 +1,5 @@
 import assert from "node:assert/strict"
-import { BINARY, base64, range, received, receives, sleep, TEXT, until } from "./context.mjs"
+import { BINARY, base64, range, received, receives, TEXT, until } from "./context.mjs"
 import { buffered, cutAfter, refuse } from "./proxy.mjs"
 
 const openRequests = (proxy) => proxy.requests.filter(({ isOpen }) => isOpen).length
@@ -215,7 +215,7 @@ export default {
     const { client, proxy, streams } = context
     const [call, paths] = [await client({ multiplex: false }), await streams(10)]
     const followers = paths.map((path) => call("follow", { path }))
-    await sleep(200)
+    await until(() => paths.every((path) => proxy.matching(new RegExp(path)).length > 0))
     await Promise.all(paths.map((path) => call("append", { path, messages: [1] })))
     for (const follower of followers) await receives(follower, [1])
     assert.deepEqual(proxy.matching(/\/-\//), [])
