@@ -8,6 +8,7 @@ use std::sync::Arc;
 use headwater_core::ids::{BlobId, StreamId};
 use headwater_core::lifetime::ExpiresAt;
 use headwater_core::state::{Life, Snapshot, Stream};
+use headwater_core::values::Properties;
 use headwater_format::blob::path as blob_path;
 use headwater_storage::{Disk, DiskFile, Error, OsDisk};
 use serde_json::{Value, json};
@@ -177,6 +178,9 @@ impl Raw<'_> {
         let snapshot = stream.and_then(Stream::application_snapshot);
         let is_whole = snapshot.is_none_or(|snapshot| self.has(snapshot));
         let life = stream.map(Stream::life);
+        let properties = stream.and_then(Stream::properties);
+        let Properties { is_imported, copy_of } =
+            properties.map(|properties| Properties::clone(properties)).unwrap_or_default();
         let description = json!({
             "stream": known.map(|(name, _)| name.key()),
             "id": id_text(id),
@@ -195,6 +199,8 @@ impl Raw<'_> {
             "ttl": life.and_then(Life::window).map(|window| window.to_string()),
             "expires_at": life.and_then(Life::ends_at).map(ExpiresAt::as_str),
             "retention_rule": stream.and_then(Stream::rule_state).map(|own| own.rule.to_string()),
+            "imported": is_imported,
+            "copy_of": copy_of,
         });
         export.streams += 1;
         export.bytes += position;

@@ -14,8 +14,20 @@ use crate::wire::query::decimal;
 /// The maximum length of `Stream-Copy-Of`, in bytes.
 const COPY_OF_BYTES_MAX: usize = 64;
 
+impl Properties {
+    /// The headers from which [`Fields::properties`] parses these properties.
+    pub fn headers(&self) -> impl Iterator<Item = (HeaderName, &str)> {
+        let Self { is_imported, copy_of } = self;
+        let headers = [
+            (STREAM_IMPORTED, is_imported.then_some("true")),
+            (STREAM_COPY_OF, copy_of.as_deref()),
+        ];
+        headers.into_iter().filter_map(|(name, value)| Some((name, value?)))
+    }
+}
+
 impl Fields<'_> {
-    /// The properties of a new stream.
+    /// The properties in a `PUT`, or in the response to a `HEAD`.
     pub fn properties(self) -> Result<Properties, Invalid> {
         let is_imported =
             self.own(&STREAM_IMPORTED)?.is_some_and(|value| value.eq_ignore_ascii_case("true"));

@@ -44,11 +44,10 @@ pub(crate) fn head_headers(
             respond::insert(headers, h::STREAM_RETENTION_WAITS_FOR, text);
         }
     }
-    if metadata.is_imported() {
-        headers.insert(h::STREAM_IMPORTED, respond::TRUE);
-    }
-    if let Some(source) = metadata.properties.as_ref().and_then(|it| it.copy_of.as_ref()) {
-        respond::insert(headers, h::STREAM_COPY_OF, source);
+    if let Some(properties) = &metadata.properties {
+        for (name, value) in properties.headers() {
+            respond::insert_text(headers, name, value);
+        }
     }
     stream_headers(headers, metadata);
     if metadata.is_json() {
