@@ -9,6 +9,7 @@ pub(crate) mod delete;
 pub(crate) mod incarnation;
 pub(crate) mod json_body;
 pub(crate) mod multi_append;
+pub(crate) mod multipart;
 pub(crate) mod retry;
 pub(crate) mod selection;
 pub(crate) mod server_args;

@@ -3,7 +3,7 @@
 use std::fmt::Display;
 use std::io;
 
-use http::{Response, StatusCode};
+use http::{HeaderMap, Response, StatusCode};
 use serde_json::Value;
 use ureq::Body;
 
@@ -47,6 +47,10 @@ impl Answer {
 
     pub(crate) fn status(&self) -> StatusCode {
         self.response.status()
+    }
+
+    pub(crate) fn headers(&self) -> &HeaderMap {
+        self.response.headers()
     }
 
     /// A header as text; `None` if it is missing or not text.

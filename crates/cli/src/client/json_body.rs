@@ -10,7 +10,7 @@ use crate::client::Answer;
 use crate::failure::{Failure, Outcome};
 
 /// Maximum length of one element.
-const VALUE_BYTES_MAX: usize = 1 << 30;
+pub(crate) const VALUE_BYTES_MAX: usize = 1 << 30;
 
 /// Calls `each` for the elements of an array. An empty body has none.
 pub(crate) fn elements<T: DeserializeOwned>(

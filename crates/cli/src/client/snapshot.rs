@@ -8,6 +8,13 @@ pub(crate) fn application_digest(head: &Answer) -> Option<&str> {
     head.header("stream-snapshot-digest").filter(|_| !has_placeholder(head))
 }
 
+/// Begins the digest of a snapshot, whose body follows (`protocol.md` §16.1).
+pub(crate) fn hasher(content_type: &str) -> blake3::Hasher {
+    let mut hasher = blake3::Hasher::new();
+    hasher.update(&(content_type.len() as u64).to_le_bytes()).update(content_type.as_bytes());
+    hasher
+}
+
 /// Like [`is_placeholder`] for the HEAD of a stream, which also shows whether it is trimmed.
 pub(crate) fn has_placeholder(head: &Answer) -> bool {
     head.header("stream-retained-offset").is_some() && is_placeholder(head)
@@ -20,9 +27,7 @@ pub(crate) fn is_placeholder(answer: &Answer) -> bool {
     }
     // Older servers have neither header. There, an empty snapshot counts unless it is known to be
     // the application's: a placeholder is at the retained offset, and no rule waits for it.
-    let content_type = b"application/octet-stream";
-    let len = (content_type.len() as u64).to_le_bytes();
-    let empty = blake3::Hasher::new().update(&len).update(content_type).finalize().to_hex();
+    let empty = hasher("application/octet-stream").finalize().to_hex();
     let offset = answer.header("stream-snapshot-offset");
     answer.header("stream-snapshot-digest") == Some(empty.as_str())
         && answer.header("stream-retained-offset").is_none_or(|retained| Some(retained) == offset)

@@ -1,16 +1,14 @@
 //! `headwater bootstrap`: the snapshot and all later messages, in one consistent response.
 
-mod multipart;
-
 use std::io;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use http::Method;
 
-use self::multipart::Parts;
 use crate::address::StreamAddress;
 use crate::client::incarnation::Pin;
+use crate::client::multipart::Parts;
 use crate::client::server_args::ServerArgs;
 use crate::client::{Client, snapshot};
 use crate::failure::{Failure, Outcome};

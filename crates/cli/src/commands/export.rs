@@ -4,6 +4,7 @@ mod files;
 
 use std::path::{Path, PathBuf};
 
+use headwater_core::values::Properties;
 use serde_json::{Value, json};
 
 use self::files::Output;
@@ -120,6 +121,7 @@ impl Export<'_> {
         let Written { messages, bytes } =
             self.messages(&mut data, offsets.as_mut(), &mut differences)?;
         let (head, retained) = (&self.reader.head, self.reader.retained());
+        let Properties { is_imported, copy_of } = &self.reader.properties;
         let entry = json!({
             "stream": self.stream.to_string(),
             "content_type": self.reader.content_type,
@@ -140,7 +142,8 @@ impl Export<'_> {
             "trimmed": self.reader.is_trimmed(),
             "retention_waits_for": head.text("stream-retention-waits-for"),
             "incarnation": self.reader.pin.identity(),
-            "imported": self.reader.is_imported(),
+            "imported": is_imported,
+            "copy_of": copy_of,
         });
         Output::index(self.out)?.fill(format!("{entry}\n").as_bytes())?;
         Ok(Copied { row: entry, differences })

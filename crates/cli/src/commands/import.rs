@@ -3,7 +3,6 @@
 mod copy;
 mod messages;
 mod source;
-mod text;
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -25,8 +24,8 @@ use crate::parallel::{self, Semaphore};
 
 /// Copy streams from any server of the Durable Streams protocol.
 ///
-/// Copies content, content type and lifetime, and closes the copy if the source is closed. From
-/// Headwater, also copies offsets, snapshots, attributes and retention rules. Notes on stderr say
+/// Copies content, content type, lifetime, snapshot and attributes, and closes the copy if the
+/// source is closed. From Headwater, also copies offsets and retention rules. Notes on stderr say
 /// how the copies differ from their sources.
 ///
 /// Each copy is read back and compared. A repeated run compares an existing copy with its source,
@@ -76,6 +75,7 @@ Differences, also of export and restore-stream:
   expiry_omitted        the expiry has passed, so the copy has none
   beginning_discarded   the source had discarded messages that no snapshot covers
   offsets_new           the source is not Headwater; also boundaries_new
+  snapshot_omitted      an existing copy has no message boundary at the offset of the snapshot
   not_compared          the source is not Headwater, and the copy retained no message to compare
   own_rule              an existing copy keeps its own; also own_lifetime, own_snapshot, own_close
                         and own_retention

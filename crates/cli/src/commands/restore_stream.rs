@@ -207,7 +207,7 @@ fn original(archive: &Archive, stream: &StreamMetadata) -> Original {
         incarnation: Some(archive.incarnation(stream)),
         trimmed_at: stream.is_trimmed.then_some(Position { offset: stream.retained.0, record }),
         has_snapshot: stream.application_snapshot().is_some(),
-        is_imported: stream.is_imported(),
+        properties: stream.properties.as_deref().cloned().unwrap_or_default(),
         ttl: stream.life.window().map(|window| window.to_string()),
         expires_at: stream.life.ends_at().map(|at| at.as_str().to_owned()),
         rule: stream.rule.as_ref().map(|rule| rule.0.to_string()),
@@ -233,7 +233,7 @@ impl Copy<'_> {
         let shift = self.original.retained().saturating_sub(writer.tail());
         let messages = self.fill(&mut writer, shift).inspect_err(|_| writer.remove())?;
         let mut differences = self.original.differences(self.rules, shift);
-        let lacks_mark = self.original.is_imported && writer.is_on_older_server();
+        let lacks_mark = self.original.properties.is_imported && writer.is_on_older_server();
         differences.add_if(lacks_mark, Difference::OldOffsetsAccepted);
         differences.add_if(route == Route::Client && messages > 0, Difference::CountedAsAppended);
         let fields = [

@@ -25,6 +25,7 @@ pub(crate) enum Difference {
     OffsetsNew,
     OldOffsetsAccepted,
     BoundariesNew,
+    SnapshotOmitted,
     NotCompared,
     AgesRestart,
     TtlRestarts,
@@ -82,14 +83,20 @@ impl Difference {
                  no 410 for the discarded beginning; a new copy on a current server avoids this"
             }
             Self::OffsetsNew => {
-                "offsets that clients have saved are invalid; subscriptions, snapshots and other \
-                 extensions of the source are not copied"
+                "offsets that clients have saved are invalid, unless the source counts bytes as \
+                 Ursula does; subscriptions of the source are not copied"
             }
             Self::OldOffsetsAccepted => {
                 "the copy does not refuse offsets of the source, so they can skip messages; a new \
                  copy on a current server avoids this"
             }
-            Self::BoundariesNew => "the source shows no message boundaries; the copy has new ones",
+            Self::BoundariesNew => {
+                "the copy has new message boundaries where the source does not show them"
+            }
+            Self::SnapshotOmitted => {
+                "the snapshot is not copied, since the existing copy has no message boundary at \
+                 its offset; delete the copy, and repeat the command"
+            }
             Self::NotCompared => {
                 "the copy has discarded all earlier messages, so they were not compared"
             }

@@ -1,5 +1,6 @@
 //! The settings of a stream that is copied, and which of them the copy gets.
 
+use headwater_core::values::Properties;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
@@ -13,8 +14,7 @@ pub(crate) struct Original {
     pub(crate) trimmed_at: Option<Position>,
     /// Whether the application has published a snapshot.
     pub(crate) has_snapshot: bool,
-    /// Whether its clients can have offsets of another server than Headwater.
-    pub(crate) is_imported: bool,
+    pub(crate) properties: Properties,
     pub(crate) ttl: Option<String>,
     pub(crate) expires_at: Option<String>,
     pub(crate) rule: Option<String>,
@@ -38,6 +38,13 @@ pub(crate) struct Rules {
 impl Original {
     pub(crate) fn retained(&self) -> u64 {
         self.trimmed_at.map_or(0, |start| start.offset)
+    }
+
+    /// A copy names the original as its source, and not the stream that the original was copied
+    /// from.
+    pub(crate) fn properties_of_copy(&self) -> Properties {
+        let Properties { is_imported, copy_of: _ } = self.properties;
+        Properties { is_imported, copy_of: self.incarnation.as_deref().map(Box::from) }
     }
 
     /// A past expiry would delete the copy at once. A stream cannot also have a TTL, which never

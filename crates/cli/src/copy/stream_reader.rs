@@ -1,15 +1,23 @@
 //! Reads a whole stream from a server, for `import` and `export`.
 
+mod other_server;
 mod page;
+mod resume;
+mod text;
 
+use std::cell::Cell;
 use std::io::Read;
 
+use headwater_client::escape;
+use headwater_core::values::Properties;
+use headwater_core::wire::headers::Fields;
 use http::Method;
 
-pub(crate) use self::page::PIECE_BYTES_MAX;
+use self::page::Each;
+use self::resume::Resume;
 use crate::address::StreamAddress;
 use crate::client::incarnation::Pin;
-use crate::client::{Answer, Call, Client, EARLIEST, retry, snapshot};
+use crate::client::{Answer, Call, Client, EARLIEST, snapshot};
 use crate::copy::original::{Original, Position};
 use crate::failure::{Failure, Outcome, unless_missing};
 use crate::json;
@@ -29,6 +37,29 @@ pub(crate) struct StreamReader<'a> {
     pub(crate) pin: Pin,
     pub(crate) head: Answer,
     pub(crate) content_type: String,
+    pub(crate) properties: Properties,
+    /// Where the retained messages begin, if readers cannot start at `-1`.
+    start: Option<Marker>,
+    /// Where the application's snapshot is.
+    snapshot: Option<Marker>,
+    /// Cleared when a read passes on bytes whose message boundaries the server does not show.
+    has_boundaries: Cell<bool>,
+}
+
+/// A place in a stream.
+struct Marker {
+    /// As the server writes it.
+    offset: String,
+    /// The offset of this place in a copy on Headwater.
+    position: u64,
+}
+
+/// The end of a page.
+struct PageEnd {
+    offset: String,
+    is_last: bool,
+    /// The start of a JSON line that the next page continues.
+    partial_line: Vec<u8>,
 }
 
 /// A snapshot of the application.
@@ -38,8 +69,6 @@ pub(crate) struct Snapshot {
     pub(crate) content_type: String,
 }
 
-/// Retries of a page while the server is unavailable: about half a minute.
-const RETRIES_MAX: u64 = 10;
 /// The length of Headwater's offsets.
 const OFFSET_DIGITS: usize = 20;
 /// Maximum attributes, far above the server's limit.
@@ -66,19 +95,43 @@ impl<'a> StreamReader<'a> {
             // Older versions identify the stream only in the ETag of a page.
             call(Method::GET).query("offset", tail).send_with_retries()?;
         }
-        Ok(Self { client, location, pin, head, content_type })
+        let mut reader = Self {
+            client,
+            location,
+            pin,
+            head,
+            content_type,
+            properties: Properties::default(),
+            start: None,
+            snapshot: None,
+            has_boundaries: Cell::new(true),
+        };
+        if reader.is_headwater() {
+            let properties = Fields::of(reader.head.headers()).properties();
+            reader.properties = properties.map_err(|why| reader.head.protocol_error(why))?;
+            reader.start = reader.marker("stream-retained-offset");
+            reader.snapshot = snapshot::application_digest(&reader.head)
+                .and(reader.marker("stream-snapshot-offset"));
+        } else {
+            reader.properties.is_imported = true;
+            reader.start = reader.find_start()?;
+            reader.snapshot = reader.find_snapshot()?;
+        }
+        Ok(reader)
     }
 
     /// Its settings, as the source of a copy.
     pub(crate) fn original(&self) -> Original {
         let header = |name| self.head.header(name).map(str::to_owned);
-        let record = self.position("stream-record-first").unwrap_or(0);
+        let record = self.head.number("stream-record-first").as_u64();
+        // A copy that begins at offset 0 has no earlier records.
+        let record = record.filter(|record| *record <= self.retained()).unwrap_or(0);
         Original {
             content_type: self.content_type.clone(),
             incarnation: self.pin.identity().map(str::to_owned),
             trimmed_at: self.is_trimmed().then(|| Position { offset: self.retained(), record }),
             has_snapshot: self.snapshot_offset().is_some(),
-            is_imported: !self.is_headwater() || self.is_imported(),
+            properties: self.properties.clone(),
             ttl: header("stream-ttl"),
             expires_at: header("stream-expires-at"),
             rule: self.retention_rule().map(str::to_owned),
@@ -89,9 +142,9 @@ impl<'a> StreamReader<'a> {
         matches!(self.location, Location::Headwater(_))
     }
 
-    /// Whether reads show where its messages end.
+    /// Whether the server has shown where each message ends that was read.
     pub(crate) fn has_boundaries(&self) -> bool {
-        self.is_headwater() || self.is_json()
+        self.has_boundaries.get()
     }
 
     pub(crate) fn is_closed(&self) -> bool {
@@ -99,36 +152,46 @@ impl<'a> StreamReader<'a> {
     }
 
     pub(crate) fn is_imported(&self) -> bool {
-        self.head.flag("stream-imported")
+        self.properties.is_imported
     }
 
     /// Whether readers cannot start at `-1`. This includes a template at offset 0.
     pub(crate) fn is_trimmed(&self) -> bool {
-        self.extension("stream-retained-offset").is_some()
+        self.start.is_some()
+    }
+
+    /// Whether another server has discarded a number of bytes that its offsets do not show.
+    pub(crate) fn has_unknown_start(&self) -> bool {
+        !self.is_headwater() && self.is_trimmed() && self.retained() == 0
     }
 
     /// The incarnation of the stream that this is a copy of.
     pub(crate) fn source_incarnation(&self) -> Option<&str> {
-        self.extension("stream-copy-of")
+        self.properties.copy_of.as_deref()
     }
 
     /// The offset of the application's snapshot.
     pub(crate) fn snapshot_offset(&self) -> Option<u64> {
-        snapshot::application_digest(&self.head).and(self.position("stream-snapshot-offset"))
+        self.snapshot.as_ref().map(|snapshot| snapshot.position)
     }
 
     /// Its end, if the offsets of the server count bytes.
     pub(crate) fn tail(&self) -> Option<u64> {
-        self.position("stream-next-offset")
+        self.marker("stream-next-offset").map(|tail| tail.position)
     }
 
     pub(crate) fn is_json(&self) -> bool {
         json::is_json(&self.content_type)
     }
 
+    /// How far `message` moves the offset. A JSON message has a separator behind it.
+    pub(crate) fn stored_len(&self, message: &[u8]) -> u64 {
+        message.len() as u64 + u64::from(self.is_json())
+    }
+
     /// The number of discarded bytes.
     pub(crate) fn retained(&self) -> u64 {
-        self.position("stream-retained-offset").unwrap_or(0)
+        self.start.as_ref().map_or(0, |start| start.position)
     }
 
     /// The number of readable bytes, if the offsets of the server show it.
@@ -142,32 +205,34 @@ impl<'a> StreamReader<'a> {
 
     /// The attributes as JSON text, unless there are none.
     pub(crate) fn attributes(&self) -> Result<Option<Vec<u8>>, Failure> {
-        let Location::Headwater(_) = self.location else { return Ok(None) };
+        let Location::Headwater(_) = self.location else { return self.optional_attributes() };
         let text = self.resource(Method::GET, "attrs")?.bytes(ATTRIBUTES_BYTES_MAX)?;
         Ok(Some(text).filter(|text| text != b"{}"))
     }
 
     pub(crate) fn snapshot(&self) -> Result<Option<Snapshot>, Failure> {
-        let offset = self.position("stream-snapshot-offset");
-        let Some((offset, digest)) = offset.zip(snapshot::application_digest(&self.head)) else {
-            return Ok(None);
-        };
-        let head = self.snapshot_at(Method::HEAD, offset)?;
+        let Some(marker) = &self.snapshot else { return Ok(None) };
+        if !self.is_headwater() {
+            return self.digest_snapshot(marker).map(Some);
+        }
+        let digest = self.head.promised("stream-snapshot-digest")?.to_owned();
+        let head = self.snapshot_at(Method::HEAD, marker)?;
         let content_type = head.promised("content-type")?.to_owned();
-        Ok(Some(Snapshot { offset, digest: digest.to_owned(), content_type }))
+        Ok(Some(Snapshot { offset: marker.position, digest, content_type }))
     }
 
     pub(crate) fn snapshot_body(&self, snapshot: &Snapshot) -> Result<impl Read, Failure> {
-        let answer = self.snapshot_at(Method::GET, snapshot.offset)?;
-        if answer.promised("stream-snapshot-digest")? != snapshot.digest {
+        let marker = self.snapshot.as_ref().ok_or_else(Failure::snapshot_replaced)?;
+        let answer = self.snapshot_at(Method::GET, marker)?;
+        if self.is_headwater() && answer.promised("stream-snapshot-digest")? != snapshot.digest {
             return Err(Failure::snapshot_replaced());
         }
         Ok(answer.into_reader())
     }
 
-    fn snapshot_at(&self, method: Method, offset: u64) -> Result<Answer, Failure> {
-        if let Some(answer) = unless_missing(self.resource(method, &format!("snapshot/{offset}")))?
-        {
+    fn snapshot_at(&self, method: Method, marker: &Marker) -> Result<Answer, Failure> {
+        let name = format!("snapshot/{}", escape(&marker.offset));
+        if let Some(answer) = unless_missing(self.resource(method, &name))? {
             return Ok(answer);
         }
         // Fails if the whole stream is gone.
@@ -182,61 +247,76 @@ impl<'a> StreamReader<'a> {
         offset: Option<u64>,
         mut each: impl FnMut(&[u8]) -> Outcome,
     ) -> Outcome {
-        let offset = offset.or(self.position("stream-retained-offset"));
-        let mut next = Some(offset.map_or(EARLIEST.to_owned(), |offset| format!("{offset:020}")));
-        // Bytes from the start of the page that `each` has got, also before a broken connection.
-        let mut passed = 0_usize;
-        while let Some(offset) = next {
-            next = retry::while_unavailable(Some(RETRIES_MAX), || {
-                let (mut read, mut is_refused) = (0, false);
-                let next = self.page(&offset, &mut |message| {
-                    let new = message.get(passed - read..).unwrap_or_default();
-                    read += message.len();
-                    passed += new.len();
-                    if new.is_empty() {
-                        Ok(())
-                    } else {
-                        each(new).inspect_err(|_| is_refused = true)
-                    }
-                });
-                if next.is_ok() {
-                    passed -= read;
-                }
-                // A failure of `each` is not retried.
-                if is_refused { Ok(next) } else { next.map(Ok) }
-            })??;
+        if !self.is_headwater() && !self.is_json() {
+            return self.each_byte_message(&mut each);
         }
-        Ok(())
+        let offset = offset.map(|offset| format!("{offset:020}"));
+        self.read_pages(offset.as_deref().unwrap_or(self.start_offset()), &mut each).map(drop)
     }
 
-    /// Reads the page at `offset`. Returns the offset of the next page, if one is needed.
-    fn page(&self, offset: &str, each: page::Each<'_>) -> Result<Option<String>, Failure> {
+    /// Reads from `offset` on. Returns the offset at which it has stopped.
+    fn read_pages(&self, offset: &str, each: Each<'_>) -> Result<String, Failure> {
+        let mut resume = Resume::default();
+        let mut end =
+            PageEnd { offset: offset.to_owned(), is_last: false, partial_line: Vec::new() };
+        while !end.is_last {
+            end = resume.read(each, |each| self.read_page(&end, each))?;
+        }
+        Ok(end.offset)
+    }
+
+    fn read_page(&self, previous: &PageEnd, each: Each<'_>) -> Result<PageEnd, Failure> {
         let has_frames = self.is_headwater();
-        let call = self.location.call(self.client, Method::GET, None).query("offset", offset);
-        let call = call.pinned(&self.pin).header_if("accept", has_frames.then_some(page::FRAMES));
-        let answer = call.send_with_retries()?;
-        let next = answer.promised("stream-next-offset")?.to_owned();
-        let end = self.head.promised("stream-next-offset")?;
+        let call = self.call(Method::GET, None).query("offset", &previous.offset);
+        let answer =
+            call.header_if("accept", has_frames.then_some(page::FRAMES)).send_with_retries()?;
+        let offset = answer.promised("stream-next-offset")?.to_owned();
+        let tail = self.head.promised("stream-next-offset")?;
+        let ends_message = answer.flag("stream-up-to-date") || offset == tail;
         // Writers can be faster than this reader, which then is never up to date.
-        let is_last =
-            answer.flag("stream-up-to-date") || (next.len() == end.len() && next.as_str() >= end);
-        if next == offset && !is_last {
-            let why = format_args!("the server returned no progress at offset {next}");
+        let is_enough = ends_message || self.reaches_tail(&offset);
+        let needs_more = !is_enough || (!ends_message && !previous.partial_line.is_empty());
+        if needs_more && offset == previous.offset {
+            let why = format_args!("the server returned no progress at offset {offset}");
             return Err(answer.protocol_error(why));
         }
-        if is_last {
-            answer.check_reaches(end)?;
+        if is_enough {
+            answer.check_reaches(tail)?;
         }
+        let mut partial_line = previous.partial_line.clone();
         match (has_frames, self.is_json()) {
             (true, _) => page::frames(answer, each)?,
+            (false, true) if page::has_lines(&answer) || !partial_line.is_empty() => {
+                partial_line = page::lines(answer, partial_line, each)?;
+            }
             (false, true) => page::array(answer, each)?,
             (false, false) => page::pieces(answer, each)?,
         }
-        Ok((!is_last).then_some(next))
+        if ends_message {
+            // The last line needs no line feed.
+            page::json_line(&std::mem::take(&mut partial_line), each)?;
+        }
+        Ok(PageEnd { offset, is_last: is_enough && partial_line.is_empty(), partial_line })
+    }
+
+    /// Whether `offset` is at or after the end that the stream had when it was opened. Offsets of
+    /// equal length sort as text on all servers.
+    fn reaches_tail(&self, offset: &str) -> bool {
+        let tail = self.head.header("stream-next-offset").unwrap_or_default();
+        offset.len() == tail.len() && offset >= tail
+    }
+
+    /// The offset of the first readable message.
+    fn start_offset(&self) -> &str {
+        self.start.as_ref().map_or(EARLIEST, |start| &start.offset)
+    }
+
+    fn call(&self, method: Method, resource: Option<&str>) -> Call<'_> {
+        self.location.call(self.client, method, resource).pinned(&self.pin)
     }
 
     fn resource(&self, method: Method, name: &str) -> Result<Answer, Failure> {
-        self.location.call(self.client, method, Some(name)).pinned(&self.pin).send_with_retries()
+        self.call(method, Some(name)).send_with_retries()
     }
 
     /// A header whose meaning is known for Headwater only.
@@ -244,8 +324,9 @@ impl<'a> StreamReader<'a> {
         self.head.header(name).filter(|_| self.is_headwater())
     }
 
-    fn position(&self, name: &str) -> Option<u64> {
-        self.extension(name)?.parse().ok()
+    fn marker(&self, name: &str) -> Option<Marker> {
+        let offset = self.extension(name)?;
+        Some(Marker { offset: offset.to_owned(), position: offset.parse().ok()? })
     }
 }
 
@@ -255,7 +336,10 @@ impl Location<'_> {
             Self::Headwater(stream) => {
                 client.stream_call(method, stream, resource, format_args!("read {stream}"))
             }
-            Self::Other(path) => client.call(method, path, format!("read {path}")),
+            Self::Other(path) => {
+                let resource = resource.map(|name| format!("/{name}")).unwrap_or_default();
+                client.call(method, &format!("{path}{resource}"), format!("read {path}"))
+            }
         }
     }
 }

@@ -7,7 +7,7 @@ use http::{Method, StatusCode};
 use crate::address::StreamAddress;
 use crate::client::incarnation::Pin;
 use crate::client::multi_append::AtomicAppend;
-use crate::client::{Answer, Call, Client, NO_RETENTION_RULE, batch, bucket, delete, retry};
+use crate::client::{Answer, Call, Client, NO_RETENTION_RULE, batch, bucket, retry};
 use crate::copy::original::Original;
 use crate::copy::stream_reader::{Location, StreamReader};
 use crate::failure::hint::Subject;
@@ -93,9 +93,13 @@ impl<'a> StreamWriter<'a> {
     ) -> Result<Self, Failure> {
         let writer = Self { route, ..Self::new(client, address, &original.content_type) };
         let start = original.trimmed_at;
+        let properties = original.properties_of_copy();
         let create = || {
-            writer
-                .call(Method::PUT, (route == Route::Restore).then_some("restore"), "create")
+            let resource = (route == Route::Restore).then_some("restore");
+            let call = writer.call(Method::PUT, resource, "create");
+            properties
+                .headers()
+                .fold(call, |call, (name, value)| call.header(name.as_str(), value))
                 .header("content-type", writer.content_type)
                 .header("if-none-match", "*")
                 .header("stream-retention", NO_RETENTION_RULE)
@@ -104,8 +108,6 @@ impl<'a> StreamWriter<'a> {
                 .header_if("stream-attrs", attributes.map(json::for_header))
                 .header_if("stream-start-offset", start.map(|it| it.offset))
                 .header_if("stream-start-record", start.map(|it| it.record).filter(|it| *it > 0))
-                .header_if("stream-copy-of", original.incarnation.as_deref())
-                .header_if("stream-imported", original.is_imported.then_some("true"))
                 .send()
         };
         let answer = match (send(create), client.bucket(address)) {
@@ -143,7 +145,21 @@ impl<'a> StreamWriter<'a> {
 
     /// Deletes the incomplete stream, or says that it stays.
     pub(crate) fn remove(&self) {
-        match retry::while_rate_limited(|| delete::one(self.client, self.address, &self.pin)) {
+        self.remove_if_at(None);
+    }
+
+    /// Like [`Self::remove`], unless the stream has grown beyond what this writer has appended.
+    pub(crate) fn remove_unless_grown(&self) {
+        self.remove_if_at(Some(self.tail));
+    }
+
+    fn remove_if_at(&self, tail: Option<u64>) {
+        let expected = tail.map(|tail| format!("{tail:020}"));
+        let delete = || {
+            let call = self.call(Method::DELETE, None, "delete");
+            call.header_if("stream-expected-offset", expected.as_deref()).send()
+        };
+        match retry::while_rate_limited(delete) {
             Err(left) if !left.is_conflict() => {
                 let (name, why) = (self.address.printable(), left.reason());
                 say(format_args!("{name} is incomplete and could not be removed: {why}"));

@@ -1,5 +1,7 @@
 //! `headwater import`, from Headwater and from a fake server with other offsets.
 
+mod extensions;
+
 use serde_json::{Value, json};
 
 use crate::fake::{answer, cut_off, serve};
@@ -167,10 +169,10 @@ fn a_byte_import_resumes_across_changed_pages_larger_than_an_append() {
     for content in [&text[..7], &text] {
         let next = format!("{:016}_{:016}", 3, content.len() + 5);
         let page = |body| page("text/plain", &next, AT_END, body);
-        let (url, serving) = serve(vec![not_found(), page(""), page(content)]);
+        let (url, serving) = serve(vec![not_found(), page(""), not_found(), page(content)]);
         target.run(&["import", &format!("{url}/log"), "--as=demo/a", "--auth=Bearer new"]).ok();
         assert!(target.run(&["read", "demo/a"]).ok() == content);
-        assert_eq!(serving.join().expect("it served").len(), 3, "no credential");
+        assert_eq!(serving.join().expect("it served").len(), 4, "no credential");
     }
 }
 
@@ -197,6 +199,7 @@ fn sources_that_cannot_be_copied_end_with_their_reason() {
         let output = target.run(&["import", &format!("{url}/v1/stream{path}")]).fails_with(code);
         assert!(output.contains(reason), "{output}");
         serving.join().expect("it served");
+        assert_eq!(target.run(&["ls", "--base"]).ok(), "", "{reason}: an empty copy is left");
     }
 }
 

@@ -39,7 +39,12 @@ pub(super) fn run(
         None => StreamWriter::create(client, target, &original, None, Route::Client)?,
     };
     let before = writer.tail();
-    let shift = copy.write(&mut writer).inspect_err(|_| {
+    let written = copy.write(&mut writer).inspect_err(|failure| {
+        // No run could continue the copy of a source that has moved its unknown start.
+        let is_stranded = failure.is_stale() && source.has_unknown_start();
+        if existing.is_none() && (writer.tail() == before || is_stranded) {
+            writer.remove_unless_grown();
+        }
         let rule = existing.as_ref().and_then(StreamReader::retention_rule);
         if let Some(rule) = rule.filter(|_| !writer.has_rule()) {
             say(format_args!("{} is left without its retention rule: {rule}", target.printable()));
@@ -49,10 +54,10 @@ pub(super) fn run(
         "stream": target.to_string(),
         "bytes": writer.tail() - existing.as_ref().map_or(before, StreamReader::retained),
         "appended_bytes": writer.tail() - before,
-        "offsets_less": shift,
+        "offsets_less": written.shift,
         "closed": source.is_closed(),
     });
-    Ok(Copied { row, differences: copy.differences(&writer, shift)? })
+    Ok(Copied { row, differences: copy.differences(&writer, written)? })
 }
 
 struct Copy<'a> {
@@ -64,15 +69,32 @@ struct Copy<'a> {
     rules: Rules,
 }
 
+/// How a complete copy departs from its source.
+#[derive(Clone, Copy)]
+struct Written {
+    /// The copy's offsets are smaller than the source's by this number.
+    shift: u64,
+    is_snapshot_omitted: bool,
+}
+
 impl Copy<'_> {
-    /// Returns the shift of the copy's offsets.
-    fn write(&self, writer: &mut StreamWriter<'_>) -> Result<u64, Failure> {
+    fn write(&self, writer: &mut StreamWriter<'_>) -> Result<Written, Failure> {
         let shift = match self.existing {
             Some(copy) => self.resume(copy, writer)?,
             None => self.fill(writer)?,
         };
-        self.snapshot(writer, shift)?;
-        self.settings(writer).map(|()| shift)
+        let is_snapshot_omitted = match self.snapshot(writer, shift) {
+            // An earlier run has joined the bytes around the snapshot into one message.
+            Err(failure) if failure.code() == Some("OFFSET_NOT_A_BOUNDARY") => {
+                if self.existing.is_none() || self.source.is_headwater() {
+                    return Err(failure);
+                }
+                true
+            }
+            published => published.map(|()| false)?,
+        };
+        self.settings(writer)?;
+        Ok(Written { shift, is_snapshot_omitted })
     }
 
     fn messages(&self, shift: u64) -> Messages<'_> {
@@ -81,15 +103,8 @@ impl Copy<'_> {
 
     /// Fills a new copy. Returns the shift of its offsets.
     fn fill(&self, writer: &mut StreamWriter<'_>) -> Result<u64, Failure> {
-        let start = writer.tail();
-        let shift = self.source.retained().saturating_sub(start);
-        self.messages(shift).copy(writer).inspect_err(|failure| {
-            // The source has discarded the start of the empty copy, so no run could continue it.
-            if failure.retained_offset().is_some() && writer.tail() == start {
-                writer.remove();
-            }
-        })?;
-        Ok(shift)
+        let shift = self.source.retained().saturating_sub(writer.tail());
+        self.messages(shift).copy(writer).map(|()| shift)
     }
 
     /// Continues `copy`. Returns the shift of its offsets.
@@ -129,14 +144,18 @@ impl Copy<'_> {
     ) -> Result<u64, Failure> {
         let (retained, tail) = (self.source.retained(), writer.tail());
         // With older versions of Headwater, the copy of a trimmed stream starts at offset 0.
-        if retained > 0 && copy.retained() == 0 && (tail > 0 || self.source.len() == Some(0)) {
+        let can_be_shifted = (self.source.is_headwater() || writer.is_on_older_server())
+            && retained > 0
+            && copy.retained() == 0;
+        if can_be_shifted && (tail > 0 || self.source.len() == Some(0)) {
             match self.messages(retained).copy(writer) {
                 Err(failure) if failure.is_conflict() && !writer.has_pushed() => {}
                 done => return done.map(|()| retained),
             }
         }
         let is_from_other_server = copy.is_imported() && !self.source.is_headwater();
-        if tail > 0 && self.messages(0).common_start() >= tail && !is_from_other_server {
+        let is_aligned = is_from_other_server && !self.source.has_unknown_start();
+        if tail > 0 && self.messages(0).common_start() >= tail && !is_aligned {
             let why = "it could have a gap: it shares no retained message with the source";
             return Err(conflict(self.target, why));
         }
@@ -168,11 +187,12 @@ impl Copy<'_> {
     }
 
     fn settings(&self, writer: &mut StreamWriter<'_>) -> Outcome {
-        if self.source.is_headwater() {
-            let attributes = self.source.attributes()?;
-            if attributes != self.existing.map_or(Ok(None), StreamReader::attributes)? {
-                writer.set_attributes(attributes.as_deref().unwrap_or(b"{}"))?;
-            }
+        let attributes = self.source.attributes()?;
+        // Most other servers have no attributes, so the copy keeps those that its user has set.
+        if (attributes.is_some() || self.source.is_headwater())
+            && attributes != self.existing.map_or(Ok(None), StreamReader::attributes)?
+        {
+            writer.set_attributes(attributes.as_deref().unwrap_or(b"{}"))?;
         }
         writer.finish(self.rule(), self.source.is_closed())
     }
@@ -186,13 +206,19 @@ impl Copy<'_> {
         }
     }
 
-    fn differences(&self, writer: &StreamWriter<'_>, shift: u64) -> Result<Differences, Failure> {
+    fn differences(
+        &self,
+        writer: &StreamWriter<'_>,
+        written: Written,
+    ) -> Result<Differences, Failure> {
+        let Written { shift, is_snapshot_omitted } = written;
         let Self { source, original, .. } = *self;
         let (mut found, is_other) =
             (original.differences(self.rules, shift), !source.is_headwater());
         found.add_if(is_other, Difference::OffsetsNew);
         found.add_if(!source.has_boundaries(), Difference::BoundariesNew);
-        let lacks_mark = original.is_imported && !writer.reader()?.is_imported();
+        found.add_if(is_snapshot_omitted, Difference::SnapshotOmitted);
+        let lacks_mark = original.properties.is_imported && !writer.reader()?.is_imported();
         found.add_if(lacks_mark, Difference::OldOffsetsAccepted);
         let Some(copy) = self.existing else { return Ok(found) };
         let (rule, snapshot) = (copy.retention_rule(), copy.snapshot_offset().map(|at| at + shift));

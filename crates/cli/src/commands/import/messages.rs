@@ -5,7 +5,6 @@
 
 use blake3::Hasher;
 
-use super::text::TextBuffer;
 use crate::address::StreamAddress;
 use crate::copy::stream_reader::StreamReader;
 use crate::copy::stream_writer::StreamWriter;
@@ -53,10 +52,9 @@ impl Messages<'_> {
         self.check_continues_at(end)?;
         let bar = progress("copying", target, source.len());
         let offset = source.is_headwater().then_some(start).filter(|start| *start > 0);
-        let mut text =
-            TextBuffer::for_type(&source.content_type).filter(|_| !source.has_boundaries());
-        let (mut position, mut common, mut appended) =
-            (offset.unwrap_or(0), Hasher::new(), Hasher::new());
+        let mut position = offset.unwrap_or(source.retained());
+        let mut common = Hasher::new();
+        let mut appended = Hasher::new();
         source.each_message(offset, |message| {
             let index = |at: u64| {
                 usize::try_from(at.saturating_sub(position))
@@ -65,19 +63,18 @@ impl Messages<'_> {
             };
             let (old, new) = (&message[index(start)..index(end)], &message[index(end)..]);
             let was_in_copy = position < end;
-            position += message.len() as u64 + u64::from(source.is_json());
+            position += source.stored_len(message);
             bar.set_position(position - source.retained());
             self.hash(&mut common, old);
             if was_in_copy && position >= end {
                 self.compare(&common, position == end)?;
             }
             self.hash(&mut appended, new);
-            append(new, text.as_mut(), writer)
+            if new.is_empty() { Ok(()) } else { writer.push(new) }
         })?;
         if position < end {
             return Err(conflict(target, DIFFERS));
         }
-        append(&text.and_then(TextBuffer::finish).unwrap_or_default(), None, writer)?;
         writer.flush().map(|()| appended)
     }
 
@@ -100,7 +97,9 @@ impl Messages<'_> {
     /// The copy is read after the source, whose rule can discard the common part at any moment.
     fn compare(&self, common: &Hasher, ends_at_boundary: bool) -> Outcome {
         let Some(copy) = self.existing else { return Ok(()) };
-        let is_equal = (ends_at_boundary || !self.source.has_boundaries())
+        // Two runs can cut the bytes of another server into different messages.
+        let needs_boundary = self.source.is_headwater() || self.source.is_json();
+        let is_equal = (ends_at_boundary || !needs_boundary)
             && self.hash_of(copy, self.common_start() - self.shift)? == common.finalize();
         if is_equal { Ok(()) } else { Err(conflict(self.target, DIFFERS)) }
     }
@@ -120,17 +119,6 @@ impl Messages<'_> {
     fn hash(&self, content: &mut Hasher, message: &[u8]) {
         let has_separator = self.source.is_json() && !message.is_empty();
         content.update(message).update(if has_separator { b"\0" } else { b"" });
-    }
-}
-
-fn append(bytes: &[u8], text: Option<&mut TextBuffer>, writer: &mut StreamWriter<'_>) -> Outcome {
-    match text {
-        None if bytes.is_empty() => Ok(()),
-        None => writer.push(bytes),
-        Some(text) => {
-            text.push(bytes);
-            std::iter::from_fn(|| text.pop()).try_for_each(|message| writer.push(&message))
-        }
     }
 }
 

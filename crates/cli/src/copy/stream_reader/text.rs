@@ -1,6 +1,6 @@
 //! Makes messages of text that has no boundaries, so that readers can decode each of them.
 
-use crate::copy::stream_reader::PIECE_BYTES_MAX;
+use super::page::PIECE_BYTES_MAX;
 use crate::json::media_type;
 
 /// Text that is not a message yet. Pages of the source can end anywhere.

@@ -1,0 +1,184 @@
+//! Reads the extensions of another server than Headwater: retention, snapshot, bootstrap and
+//! attributes.
+//!
+//! The offsets of such a server can have any form. A *position* is the offset that Headwater gives
+//! to the same place: it counts bytes.
+
+use std::cmp::Ordering;
+use std::io;
+
+use headwater_core::wire::headers::NUMBER_MAX;
+use http::Method;
+use serde_json::{Map, Value};
+
+use super::page::{self, Each};
+use super::resume::Resume;
+use super::text::TextBuffer;
+use super::{ATTRIBUTES_BYTES_MAX, Marker, Snapshot, StreamReader};
+use crate::client::{Answer, EARLIEST, snapshot};
+use crate::failure::{Exit, Failure, Outcome};
+
+/// The most reads that try to make two measurements of a growing stream end at the same offset.
+const CATCH_UPS_MAX: usize = 100;
+
+/// The bytes of a stream from some offset up to the offset `end`.
+struct Span {
+    bytes: u64,
+    end: String,
+}
+
+impl StreamReader<'_> {
+    /// Where the retained messages begin, if readers cannot start at `-1`. An offset that is a
+    /// number becomes the position, so the offsets of a server that counts bytes stay valid.
+    pub(super) fn find_start(&self) -> Result<Option<Marker>, Failure> {
+        let is_after_zero = |offset: &&str| offset.contains(|digit| !"0_".contains(digit));
+        let mut offset = self.offset_header("stream-retained-offset").filter(is_after_zero);
+        // On `/ds`, a snapshot discards the messages before it, and no header has to say so.
+        if let (None, Some(snapshot)) = (offset, self.offset_header("stream-snapshot-offset")) {
+            match self.call(Method::GET, None).query("offset", EARLIEST).send_with_retries() {
+                Err(failure) if failure.is_missing() => offset = Some(snapshot),
+                readable => drop(readable?),
+            }
+        }
+        Ok(offset.map(|offset| Marker {
+            offset: offset.to_owned(),
+            position: offset.parse().ok().filter(|number| *number <= NUMBER_MAX).unwrap_or(0),
+        }))
+    }
+
+    /// Where the snapshot is, if there is one. This can take a read of the whole stream.
+    pub(super) fn find_snapshot(&self) -> Result<Option<Marker>, Failure> {
+        let Some(offset) = self.offset_header("stream-snapshot-offset") else { return Ok(None) };
+        let position =
+            if offset == self.start_offset() { self.retained() } else { self.position_of(offset)? };
+        Ok(Some(Marker { offset: offset.to_owned(), position }))
+    }
+
+    /// Subtracts the bytes after `offset` from all bytes, since no read can stop at an offset.
+    fn position_of(&self, offset: &str) -> Result<u64, Failure> {
+        let mut all = self.measure(self.start_offset(), self.retained())?;
+        let counts_bytes = all.end.parse() == Ok(all.bytes);
+        if let (true, Ok(position)) = (counts_bytes, offset.parse()) {
+            return Ok(position);
+        }
+        let mut after = self.measure(offset, 0)?;
+        for _ in 0..CATCH_UPS_MAX {
+            match (all.end.len(), &all.end).cmp(&(after.end.len(), &after.end)) {
+                Ordering::Less => all = self.measure(&all.end, all.bytes)?,
+                Ordering::Greater => after = self.measure(&after.end, after.bytes)?,
+                Ordering::Equal => return Ok(all.bytes.saturating_sub(after.bytes)),
+            }
+        }
+        Err(Failure::new(Exit::Conflict, "cannot find the messages that the snapshot covers")
+            .causes(["the source grows faster than it is read"])
+            .hint("stop its writers, and run the command again"))
+    }
+
+    /// Adds the bytes from `offset` on to `bytes`.
+    fn measure(&self, offset: &str, mut bytes: u64) -> Result<Span, Failure> {
+        let end = self.read_pages(offset, &mut |message| {
+            bytes += self.stored_len(message);
+            Ok(())
+        })?;
+        Ok(Span { bytes, end })
+    }
+
+    /// Passes on a stream that is not JSON. Only a bootstrap shows its message boundaries, and only
+    /// those after the snapshot.
+    pub(super) fn each_byte_message(&self, each: Each<'_>) -> Outcome {
+        let mut offset = self.start_offset();
+        if let Some(snapshot) = &self.snapshot {
+            let covered = snapshot.position.saturating_sub(self.retained());
+            if covered > 0 {
+                self.read_without_boundaries(offset, covered, each)?;
+            }
+            offset = &snapshot.offset;
+        }
+        let bootstrapped = Resume::default().read(each, |each| self.read_bootstrap(each))?;
+        match bootstrapped.as_deref() {
+            Some(end) if self.reaches_tail(end) => Ok(()),
+            end => self.read_without_boundaries(end.unwrap_or(offset), u64::MAX, each),
+        }
+    }
+
+    /// Returns the offset at which the bootstrap ends, or `None` if the server has no bootstrap.
+    fn read_bootstrap(&self, each: Each<'_>) -> Result<Option<String>, Failure> {
+        let Some(answer) = self.optional_resource("bootstrap")? else { return Ok(None) };
+        let expected = self.snapshot.as_ref().map_or(EARLIEST, |snapshot| &snapshot.offset);
+        let content_type = answer.header("content-type").unwrap_or_default();
+        if !content_type.starts_with("multipart/") {
+            return Ok(None);
+        }
+        if answer.header("stream-snapshot-offset") != Some(expected) {
+            // Without a snapshot in `HEAD`, plain reads have all messages.
+            return if self.snapshot.is_some() {
+                Err(Failure::snapshot_replaced())
+            } else {
+                Ok(None)
+            };
+        }
+        let end = answer.promised("stream-next-offset")?.to_owned();
+        if !page::parts(answer, each)? {
+            self.has_boundaries.set(false);
+        }
+        Ok(Some(end))
+    }
+
+    /// Passes on at most `bytes_max` bytes from `offset` on, as messages of about a mebibyte.
+    fn read_without_boundaries(&self, offset: &str, mut bytes_max: u64, each: Each<'_>) -> Outcome {
+        self.has_boundaries.set(false);
+        let mut text = TextBuffer::for_type(&self.content_type);
+        self.read_pages(offset, &mut |piece| {
+            let piece = &piece[..piece.len().min(usize::try_from(bytes_max).unwrap_or(usize::MAX))];
+            bytes_max -= piece.len() as u64;
+            match &mut text {
+                _ if piece.is_empty() => Ok(()),
+                None => each(piece),
+                Some(text) => {
+                    text.push(piece);
+                    std::iter::from_fn(|| text.pop()).try_for_each(|message| each(&message))
+                }
+            }
+        })?;
+        text.and_then(TextBuffer::finish).map_or(Ok(()), |rest| each(&rest))
+    }
+
+    /// Downloads the snapshot to compute the digest that Headwater gives to it.
+    pub(super) fn digest_snapshot(&self, marker: &Marker) -> Result<Snapshot, Failure> {
+        let answer = self.snapshot_at(Method::GET, marker)?;
+        let content_type = answer.header("content-type").unwrap_or("application/octet-stream");
+        let content_type = content_type.to_owned();
+        let lost = answer.on_lost();
+        let mut hasher = snapshot::hasher(&content_type);
+        io::copy(&mut answer.into_reader(), &mut hasher).map_err(|error| lost(&error))?;
+        let digest = hasher.finalize().to_hex().to_string();
+        Ok(Snapshot { offset: marker.position, digest, content_type })
+    }
+
+    /// The attributes, if the server has shown extensions. On a server of the base protocol,
+    /// `{stream}/attrs` is the name of another stream.
+    pub(super) fn optional_attributes(&self) -> Result<Option<Vec<u8>>, Failure> {
+        let signs = ["stream-extensions", "stream-retained-offset", "stream-snapshot-offset"];
+        if !signs.iter().any(|name| self.head.header(name).is_some()) {
+            return Ok(None);
+        }
+        let answer = self.optional_resource("attrs")?;
+        let answer = answer.filter(|answer| answer.header("stream-up-to-date").is_none());
+        let text = answer.map(|mut answer| answer.bytes(ATTRIBUTES_BYTES_MAX)).transpose()?;
+        Ok(text.filter(|text| {
+            serde_json::from_slice::<Map<String, Value>>(text).is_ok_and(|all| !all.is_empty())
+        }))
+    }
+
+    /// Servers refuse a resource that they do not have with various statuses.
+    fn optional_resource(&self, name: &str) -> Result<Option<Answer>, Failure> {
+        match self.resource(Method::GET, name) {
+            Err(failure) if failure.is_transient() => Err(failure),
+            answer => Ok(answer.ok()),
+        }
+    }
+
+    fn offset_header(&self, name: &str) -> Option<&str> {
+        self.head.header(name).filter(|offset| *offset != EARLIEST)
+    }
+}
