@@ -3,6 +3,7 @@
 //! titles.
 
 use std::borrow::Cow;
+use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -149,6 +150,10 @@ pub enum Refusal {
         tail: Offset,
         /// The visible snapshot, which covers the discarded history.
         snapshot: Option<Arc<Snapshot>>,
+        /// The readable records of a JSON stream. A standby makes this refusal from its own
+        /// metadata, so the uplink does not carry them.
+        #[serde(skip)]
+        records: Option<Box<Range<Record>>>,
     },
     /// The record ordinal is greater than that of the next message.
     RecordOutOfRange {

@@ -252,6 +252,7 @@ impl StreamMetadata {
             retained: self.retained,
             tail: self.tail,
             snapshot: self.snapshot.clone(),
+            records: self.is_json().then(|| Box::new(self.first..self.next)),
         }
     }
 }

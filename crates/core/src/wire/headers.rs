@@ -119,6 +119,8 @@ names! {
     STREAM_UP_TO_DATE = "stream-up-to-date";
     /// base64: encoding of binary messages in server-sent events.
     STREAM_SSE_DATA_ENCODING = "stream-sse-data-encoding";
+    /// Content type of the data of server-sent events with `record_view=envelope`.
+    STREAM_DATA_CONTENT_TYPE = "stream-data-content-type";
     /// Sequence number that the producer should have sent.
     PRODUCER_EXPECTED_SEQ = "producer-expected-seq";
     /// Sequence number that the producer sent.

@@ -163,6 +163,17 @@ pub fn wants_times(raw: Option<&str>) -> Result<bool, Invalid> {
     switch("times", times.as_deref())
 }
 
+/// Whether a read asks for each record with its number: `record_view=envelope`. Other values are
+/// ignored.
+pub fn wants_envelopes(raw: Option<&str>) -> bool {
+    first(raw, "record_view").is_some_and(|view| view == "envelope")
+}
+
+/// The `timeout_ms` of a long-poll. A malformed value is ignored, like a malformed `Prefer`.
+pub fn timeout_ms(raw: Option<&str>) -> Option<u64> {
+    decimal(&first(raw, "timeout_ms")?)
+}
+
 /// Whether a request for buckets asks for their sizes: `bytes=true`.
 pub fn wants_bytes(raw: Option<&str>) -> Result<bool, Invalid> {
     let [bytes] = parameters(raw, ["bytes"])?;

@@ -25,6 +25,9 @@ mod tests;
 /// The exact content type of the answer.
 pub const MEDIA_TYPE: &str = "text/event-stream";
 
+/// The content type of the data that [`data_envelope`] writes.
+pub const ENVELOPE_MEDIA_TYPE: &str = "application/vnd.durable-stream-record+json";
+
 /// The start of an answer: the number of milliseconds after which a browser reconnects. The line
 /// belongs to the event after it, because some parsers turn a single line into an event.
 pub const RETRY: &[u8] = b"retry:1000\n";
@@ -104,6 +107,13 @@ pub fn data_json_array(out: &mut BytesMut, messages: &[u8]) {
     // The line already begins with the bracket, so no space at the start of a message is lost.
     put_lines(out, messages);
     out.put_slice(b"]\n\n");
+}
+
+/// Writes a `data` event with one JSON message and its record. `message` has its separator.
+pub fn data_envelope(out: &mut BytesMut, record: u64, message: &[u8]) {
+    out.put_slice(format!("event: data\ndata:{{\"record\":{record},\"value\":").as_bytes());
+    put_lines(out, json::without_separator(message));
+    out.put_slice(b"}\n\n");
 }
 
 /// Writes the `streams` event of a multi-stream read, whose data is a JSON object.

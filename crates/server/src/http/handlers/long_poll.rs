@@ -9,7 +9,7 @@ use futures_util::future::OptionFuture;
 use headwater_core::stream::read::{Start, StreamMetadata};
 use headwater_core::wire::cursor;
 use headwater_core::wire::headers::{self as h, Fields};
-use headwater_core::wire::query::{OffsetToken, ReadQuery, ReadStart};
+use headwater_core::wire::query::{OffsetToken, ReadQuery, ReadStart, timeout_ms};
 use headwater_os::random;
 use http::request::Parts;
 use http::{StatusCode, header};
@@ -127,13 +127,15 @@ pub(crate) async fn read(
 #[derive(Clone, Copy)]
 pub(crate) struct Wait {
     pub(crate) deadline: Instant,
-    /// The timeout of the client, if it applies.
+    /// The timeout in `Prefer`, if it applies.
     preferred: Option<Duration>,
 }
 
 impl Wait {
+    /// The shortest of three times applies: the server's, `timeout_ms`, and that in `Prefer`.
     pub(crate) fn begin(config: &Config, head: &Parts) -> Self {
-        let longest = config.long_poll_timeout;
+        let requested = timeout_ms(head.uri.query()).map_or(Duration::MAX, Duration::from_millis);
+        let longest = config.long_poll_timeout.min(requested);
         let preferred = Fields::of(&head.headers).wait().map(Duration::from_secs);
         let preferred = preferred.filter(|wait| *wait <= longest);
         Self { deadline: Instant::now() + preferred.unwrap_or(longest), preferred }

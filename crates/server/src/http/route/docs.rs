@@ -50,6 +50,8 @@ pub(crate) const LISTINGS: &[(&str, &str)] = &[
     ),
 ];
 pub(crate) const BYTES: (&str, &str) = ("bytes", "true: add the bytes that a bucket holds.");
+pub(crate) const TIMEOUT: (&str, &str) =
+    ("timeout_ms", "Ends a long-poll after this time, if that is before the server's timeout.");
 pub(crate) const READS: &[(&str, &str)] = &[
     ("offset", "Offset at which to begin: -1, oldest, now, or a Stream-Next-Offset."),
     ("record", "JSON streams: record number at which to begin, or now."),
@@ -62,6 +64,8 @@ pub(crate) const READS: &[(&str, &str)] = &[
          of a binary stream; other reads join the messages, unless Accept is \
          application/vnd.headwater.frames.",
     ),
+    ("record_view", "JSON streams: envelope sends each message as {\"record\":n,\"value\":…}."),
+    TIMEOUT,
     ("times", "true: lines of application/vnd.durable-stream-records+ndjson have time_ms."),
     ("cursor", "Stream-Cursor of the previous response."),
 ];
@@ -84,4 +88,4 @@ pub(crate) const CREATES: &str = "stream-ttl stream-expires-at stream-closed str
 pub(crate) const READ: &str = "etag preference-applied stream-closed stream-cursor \
     stream-extensions stream-next-offset stream-record-first stream-record-next \
     stream-record-start stream-retained-offset stream-snapshot-digest stream-snapshot-offset \
-    stream-sse-data-encoding stream-up-to-date";
+    stream-sse-data-encoding stream-data-content-type stream-up-to-date";

@@ -5,7 +5,7 @@ use headwater_core::access::Action;
 use crate::http::access::permission::Permission;
 use crate::http::handlers::{multi_append, multi_read};
 use crate::http::route::Handler::Bucket;
-use crate::http::route::docs::JSON;
+use crate::http::route::docs::{JSON, TIMEOUT};
 use crate::http::route::row::post;
 use crate::http::route::{Route, RouteName};
 
@@ -27,7 +27,7 @@ const fn read(path: &'static str, id: &'static str) -> Route {
     post(path, RouteName::MultiRead, Permission::Within(Action::Read))
         .any_node(Bucket(|engine, call, _, id| Box::pin(multi_read::read(engine, call, id))))
         .docs(id, "Read or follow many streams")
-        .query(&[("live", "long-poll or sse: wait for new messages.")])
+        .query(&[("live", "long-poll or sse: wait for new messages."), TIMEOUT])
         .request_headers("prefer")
         .body(JSON)
         .success(&[(200, Some("application/json, text/event-stream"))])

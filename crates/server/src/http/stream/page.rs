@@ -6,7 +6,7 @@ use headwater_core::wire::accept::Representation;
 use headwater_core::wire::coding::Coding;
 use headwater_core::wire::etag::{ETag, ReadIdentity};
 use headwater_core::wire::headers::{self as h, Fields};
-use headwater_core::wire::query::{ReadQuery, wants_times};
+use headwater_core::wire::query::{ReadQuery, wants_envelopes, wants_times};
 use http::request::Parts;
 use http::{HeaderMap, HeaderValue, StatusCode, header};
 
@@ -177,6 +177,9 @@ enum ConditionalResult {
 
 /// The requested format, if the stream has it.
 pub(crate) fn representation(head: &Parts, metadata: &StreamMetadata) -> Representation {
+    if metadata.is_json() && wants_envelopes(head.uri.query()) {
+        return Representation::RecordNdjson;
+    }
     let asked = Fields::of(&head.headers).representation();
     if metadata.is_json() || asked == Representation::Frames {
         asked
