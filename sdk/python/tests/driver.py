@@ -103,6 +103,9 @@ class Operation:
         token = self.fetch_token if self.token_url else self.token
         clients[self.client] = self.client_class(self.url, token, cache_token=True, **options)
 
+    async def do_forget_token(self):
+        self.headwater.forget_token()
+
     async def do_create(self):
         await result(self.stream.create(attrs=self.attrs))
 

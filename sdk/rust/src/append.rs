@@ -189,6 +189,13 @@ impl Sender {
                 }
                 return result;
             }
+            Some(Turn::Shared(Outcome::Forbidden(failure, token))) => {
+                let settings = &session.settings;
+                if !settings.credentials.has_other_than(&token, settings.timeout).await {
+                    return Err(failure);
+                }
+                None
+            }
             Some(Turn::Alone(permit)) => Some(permit),
             Some(Turn::Shared(Outcome::Refused)) | None => None,
         };

@@ -27,7 +27,8 @@ impl AsyncHeadwater {
         Self { session: Session::new(url, token) }
     }
 
-    /// Calls `function` for the first request, and again after a 401. Requests share each call.
+    /// Calls `function` for the first request, and again after a 401 or a 403. Requests share each
+    /// call.
     ///
     /// After an error, the request is retried. [`HeadwaterError::unauthorized`] ends it.
     #[must_use]
@@ -76,6 +77,14 @@ impl AsyncHeadwater {
 
     pub(crate) fn with(self, change: impl FnOnce(&mut Settings)) -> Self {
         Self { session: self.session.changed(change) }
+    }
+
+    /// Call it when a user signs out. The next request calls the token function again, and live
+    /// reads reconnect with its result.
+    pub fn forget_token(&self) {
+        let settings = &self.session.settings;
+        settings.credentials.forget_any();
+        settings.token_forgotten.send_replace(());
     }
 
     /// A handle of a bucket. Checks the id, and sends no request.

@@ -7,11 +7,14 @@ use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::task::spawn_blocking;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use crate::blocking::runtime;
 use crate::error::{BoxError, HeadwaterError};
 use crate::retry::{Attempt, Failure, Kind};
+
+/// The least time between two calls of the token function that are caused by a 403.
+const RECHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 type TokenFuture = BoxFuture<'static, Result<String, BoxError>>;
 /// One call of a token function. It has `None` until the function returns.
@@ -28,11 +31,17 @@ pub(crate) enum Credentials {
 pub(crate) struct Renewal {
     function: Box<dyn Fn() -> TokenFuture + Send + Sync>,
     latest: Mutex<Option<Call>>,
+    /// The last call that a 403 has caused, and its start.
+    recheck: Mutex<Option<(Instant, Call)>>,
 }
 
 impl Credentials {
     pub(crate) fn renewed(function: impl Fn() -> TokenFuture + Send + Sync + 'static) -> Self {
-        Self::Renewed(Arc::new(Renewal { function: Box::new(function), latest: Mutex::default() }))
+        Self::Renewed(Arc::new(Renewal {
+            function: Box::new(function),
+            latest: Mutex::default(),
+            recheck: Mutex::default(),
+        }))
     }
 
     pub(crate) async fn token(&self, limit: Duration) -> Attempt<Arc<str>> {
@@ -66,6 +75,26 @@ impl Credentials {
         renewal.latest.lock().take_if(is_refused);
         true
     }
+
+    /// Forgets the stored token, and the call that may be running.
+    pub(crate) fn forget_any(&self) {
+        if let Self::Renewed(renewal) = self {
+            renewal.latest.lock().take();
+            renewal.recheck.lock().take();
+        }
+    }
+
+    /// Whether a request that has got 403 with this token can be sent with another one, because
+    /// another user has signed in. If the function fails, the stored token stays.
+    pub(crate) async fn has_other_than(&self, forbidden: &Arc<str>, limit: Duration) -> bool {
+        let Self::Renewed(renewal) = self else { return false };
+        let stored = || renewal.latest.lock().as_ref().and_then(token_of);
+        if let Some(same) = stored().filter(|token| token == forbidden) {
+            let mut call = renewal.recheck(same, limit);
+            let _has_panicked = call.wait_for(Option::is_some).await.is_err();
+        }
+        stored().as_ref() != Some(forbidden)
+    }
 }
 
 impl Renewal {
@@ -83,14 +112,42 @@ impl Renewal {
         drop(latest);
         // A task, so that the call does not end with the request that began it.
         let renewal = self.clone();
+        tokio::spawn(async move { result.send_replace(Some(renewal.run_function(limit).await)) });
+        call
+    }
+
+    /// The last call that a 403 has caused if it runs or is recent, or else a new one. A different
+    /// token from it replaces `forbidden`.
+    fn recheck(self: &Arc<Self>, forbidden: Arc<str>, limit: Duration) -> Call {
+        let mut recheck = self.recheck.lock();
+        if let Some((began, call)) = recheck.as_ref()
+            && (began.elapsed() < RECHECK_INTERVAL || call.has_changed().is_ok())
+        {
+            return call.clone();
+        }
+        let (result, call) = watch::channel(None);
+        *recheck = Some((Instant::now(), call.clone()));
+        drop(recheck);
+        let renewal = self.clone();
         tokio::spawn(async move {
-            result.send_replace(Some(match timeout(limit, (renewal.function)()).await {
-                Ok(Ok(token)) => checked(&token),
-                Ok(Err(error)) => Err(of_function(&error)),
-                Err(elapsed) => Err(temporary(elapsed)),
-            }));
+            let returned = renewal.run_function(limit).await;
+            let is_different = returned.as_ref().is_ok_and(|token| *token != forbidden);
+            let mut latest = renewal.latest.lock();
+            let stored = latest.as_ref().and_then(token_of);
+            result.send_replace(Some(returned));
+            if is_different && stored.is_some_and(|token| Arc::ptr_eq(&token, &forbidden)) {
+                *latest = Some(result.subscribe());
+            }
         });
         call
+    }
+
+    async fn run_function(&self, limit: Duration) -> Attempt<Arc<str>> {
+        match timeout(limit, (self.function)()).await {
+            Ok(Ok(token)) => checked(&token),
+            Ok(Err(error)) => Err(of_function(&error)),
+            Err(elapsed) => Err(temporary(elapsed)),
+        }
     }
 }
 

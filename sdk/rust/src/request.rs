@@ -40,6 +40,7 @@ pub(crate) struct Request {
     pin: Option<IncarnationPin>,
     patience: Patience,
     token: Option<Arc<str>>,
+    is_long_poll: bool,
 }
 
 impl Request {
@@ -54,6 +55,7 @@ impl Request {
             body: Bytes::new(),
             pin: None,
             token: None,
+            is_long_poll: false,
         }
     }
 
@@ -112,7 +114,9 @@ impl Request {
         }
         let seconds = (self.session.settings.timeout / 4 * 3).as_secs();
         let wait = format!("wait={}", seconds.clamp(1, MAX_LONG_POLL_SECONDS));
-        self.query("live", "long-poll").header("prefer", wait.as_str())
+        Self { is_long_poll: true, ..self }
+            .query("live", "long-poll")
+            .header("prefer", wait.as_str())
     }
 
     /// Retries until the whole response has arrived.
@@ -139,9 +143,17 @@ impl Request {
         }
     }
 
-    /// One attempt, up to the end of the response.
+    /// One attempt, up to the end of the response. A long-poll begins again if the client forgets
+    /// its token.
     pub(crate) async fn attempt(&self) -> Attempt<Response<Vec<u8>>> {
-        let (head, body) = self.open().await?.into_parts();
+        let mut forgotten = self.session.settings.token_forgotten.subscribe();
+        let (head, body) = loop {
+            tokio::select! {
+                biased;
+                Ok(()) = forgotten.changed(), if self.is_long_poll => {}
+                response = self.open() => break response?.into_parts(),
+            }
+        };
         Ok(Response::from_parts(head, body.collect().await?))
     }
 
@@ -152,12 +164,21 @@ impl Request {
 
     pub(crate) async fn authorize(&self) -> Attempt<Arc<str>> {
         let settings = &self.session.settings;
-        match &self.token {
-            Some(token) => Ok(token.clone()),
-            None => settings.credentials.token(settings.timeout).await,
+        if let Some(token) = &self.token {
+            return Ok(token.clone());
+        }
+        loop {
+            let forgotten = settings.token_forgotten.subscribe();
+            let token = settings.credentials.token(settings.timeout).await;
+            // A call that began before a sign-out may have returned the previous user's token.
+            if !forgotten.has_changed().unwrap_or(false) {
+                return token;
+            }
         }
     }
 
+    /// After a 403, it sends the request once more if the token function returns another token.
+    ///
     /// Boxed, so that the futures of all operations stay small.
     pub(crate) fn open_with(
         &self,
@@ -165,19 +186,32 @@ impl Request {
     ) -> impl Future<Output = Attempt<Response<Body>>> {
         Box::pin(async move {
             let settings = &self.session.settings;
-            let upload = Duration::from_secs((self.body.len() / UPLOAD_BYTES_PER_SECOND) as u64);
-            let limit = settings.timeout.saturating_add(upload);
-            let response = settings.http.send(self.build(&token, limit)?);
-            let response =
-                timeout(limit, response).await.map_err(|_elapsed| response::silence())??;
-            let response = response.map(|chunks| Body::new(chunks, settings.timeout));
-            if !response.status().is_success() {
-                return Err(self.refusal(response, &token).await);
+            let result = self.exchange(&token).await;
+            let is_forbidden =
+                matches!(&result, Err(failure) if failure.error.status() == Some(403));
+            if is_forbidden
+                && self.token.is_none()
+                && settings.credentials.has_other_than(&token, settings.timeout).await
+            {
+                return self.exchange(&self.authorize().await?).await;
             }
-            self.session.has_answered.store(true, Ordering::Relaxed);
-            self.check_pin(&response)?;
-            Ok(response)
+            result
         })
+    }
+
+    async fn exchange(&self, token: &Arc<str>) -> Attempt<Response<Body>> {
+        let settings = &self.session.settings;
+        let upload = Duration::from_secs((self.body.len() / UPLOAD_BYTES_PER_SECOND) as u64);
+        let limit = settings.timeout.saturating_add(upload);
+        let response = settings.http.send(self.build(token, limit)?);
+        let response = timeout(limit, response).await.map_err(|_elapsed| response::silence())??;
+        let response = response.map(|chunks| Body::new(chunks, settings.timeout));
+        if !response.status().is_success() {
+            return Err(self.refusal(response, token).await);
+        }
+        self.session.has_answered.store(true, Ordering::Relaxed);
+        self.check_pin(&response)?;
+        Ok(response)
     }
 
     /// Fails if the response is about another stream than that of the pin.

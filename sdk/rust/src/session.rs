@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use http::Method;
 use parking_lot::Mutex;
+use tokio::sync::watch;
 use tokio::time::Instant;
 
 use crate::append::Queues;
@@ -31,6 +32,8 @@ pub(crate) struct Settings {
     pub(crate) url: Arc<str>,
     pub(crate) http: Arc<dyn HttpClient>,
     pub(crate) credentials: Credentials,
+    /// Tells live requests that the application has called `forget_token`.
+    pub(crate) token_forgotten: watch::Sender<()>,
     pub(crate) headers: Vec<(String, String)>,
     pub(crate) timeout: Duration,
     pub(crate) retry_for: Duration,
@@ -74,6 +77,7 @@ impl Session {
             url: url.trim_end_matches('/').into(),
             http: default_client(url),
             credentials: Credentials::Fixed(token.unwrap_or_default().into()),
+            token_forgotten: watch::Sender::default(),
             headers: Vec::new(),
             timeout: DEFAULT_TIMEOUT,
             retry_for: DEFAULT_RETRY_FOR,

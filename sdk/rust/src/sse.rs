@@ -4,6 +4,7 @@ use std::mem;
 use std::time::Duration;
 
 use bytes::{Buf as _, Bytes};
+use tokio::sync::watch;
 use tokio::time::timeout;
 
 use crate::error::{HeadwaterError, Result};
@@ -22,6 +23,7 @@ pub(crate) struct Events {
     line: Vec<u8>,
     data: Vec<u8>,
     is_wanted: bool,
+    token_forgotten: watch::Receiver<()>,
 }
 
 /// The data of the first event and the later events. `None` if a proxy holds them back.
@@ -32,6 +34,7 @@ pub(crate) async fn open(
     name: &'static str,
 ) -> Attempt<Option<(Vec<u8>, Events)>> {
     let request = request.query("live", "sse").header("accept", "text/event-stream");
+    let token_forgotten = request.session.settings.token_forgotten.subscribe();
     let token = request.authorize().await?;
     let first = async {
         let (head, body) = request.open_with(token).await?.into_parts();
@@ -39,14 +42,16 @@ pub(crate) async fn open(
             return Err(HeadwaterError::invalid("the response has no events").into());
         }
         let (unread, line, data) = Default::default();
-        let mut events = Events { body, name, unread, line, data, is_wanted: false };
+        let mut events =
+            Events { body, name, unread, line, data, is_wanted: false, token_forgotten };
         Ok((events.next().await?, events))
     };
     timeout(FIRST_EVENT_TIMEOUT, first).await.ok().transpose()
 }
 
 impl Events {
-    /// The data of the next event. The end of the response is an error.
+    /// The data of the next event. The end of the response is an error. The response also ends
+    /// when the client forgets its token.
     pub(crate) async fn next(&mut self) -> Result<Vec<u8>> {
         loop {
             while let Some(end) = self.unread.iter().position(|&byte| byte == b'\n') {
@@ -60,7 +65,11 @@ impl Events {
             if self.line.len() + self.data.len() > MAX_EVENT_BYTES {
                 return Err(HeadwaterError::invalid("an event has more than 1 GiB"));
             }
-            self.unread = self.body.chunk().await?.ok_or_else(broken_off)?;
+            self.unread = tokio::select! {
+                biased;
+                Ok(()) = self.token_forgotten.changed() => return Err(broken_off()),
+                chunk = self.body.chunk() => chunk?.ok_or_else(broken_off)?,
+            };
         }
     }
 

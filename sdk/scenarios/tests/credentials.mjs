@@ -1,5 +1,5 @@
 import assert from "node:assert/strict"
-import { range, receives, sleep, until } from "./context.mjs"
+import { range, received, receives, sleep, until } from "./context.mjs"
 import { drop, hang, listen, refuse } from "./proxy.mjs"
 
 const send = (status, text) => (exchange) => exchange.response.writeHead(status).end(text)
@@ -27,8 +27,120 @@ const forEachFailure = Object.entries(FAILURES).map(([name, fault]) => [
   },
 ])
 
+/** A client whose token function returns the key of `session.user`. Ada is signed in. */
+async function signedIn({ t, client, key, bucket, stream }, options = {}) {
+  const user = async (name) => ({
+    token: (await key(`${bucket}/${name}.*:read,append`)).token,
+    path: await stream(`${name}.chat`),
+  })
+  const ada = await user("ada")
+  const bob = await user("bob")
+  const session = { user: ada, calls: 0, beforeAnswer() {} }
+  const token_url = await listen(t, async (_, response) => {
+    session.calls++
+    const { token } = session.user
+    await session.beforeAnswer()
+    response.writeHead(token ? 200 : 500).end(token)
+  })
+  return { ada, bob, session, call: await client({ token_url, ...options }) }
+}
+
+const forEachLiveRead = Object.entries({ SSE: true, "long-polls": false }).map(
+  ([name, multiplex]) => [
+    `forgetting the token reconnects a follower with ${name}`,
+    async (context) => {
+      const { proxy, append } = context
+      const { ada, bob, session, call } = await signedIn(context, { multiplex })
+      const follower = call("follow", { path: ada.path })
+      await until(() => proxy.matching(/live=/).length > 0)
+      await call("forget_token")
+      await until(() => session.calls === 2 && proxy.matching(/live=/).length > 1)
+      await append(ada.path, 1)
+      await receives(follower, [1])
+      session.user = bob
+      await call("forget_token")
+      await append(ada.path, 2)
+      await assert.rejects(follower, { status: 403 })
+      assert.deepEqual(received(follower), [1])
+    },
+  ],
+)
+
 export default {
   ...Object.fromEntries(forEachFailure),
+  ...Object.fromEntries(forEachLiveRead),
+
+  async "after a 403, a request is repeated with the next user's token"(context) {
+    const { ada, bob, session, call } = await signedIn(context)
+    await call("read", { path: ada.path })
+    session.user = bob
+    await call("read", { path: bob.path })
+    await assert.rejects(call("append", { path: ada.path, messages: [1] }), { status: 403 })
+  },
+
+  async "appends that share a request are repeated with the next user's token"(context) {
+    const { proxy, stored } = context
+    const { ada, bob, session, call } = await signedIn(context)
+    await call("read", { path: ada.path })
+    session.user = bob
+    // The first appends go alone, and must not be the ones that find the new token.
+    proxy.always(/^POST .*ada\.chat/, hang)
+    for (const number of range(2)) call("append", { path: ada.path, messages: [number] })
+    await until(() => proxy.matching(/^POST/).length > 0)
+    const append = (number) => call("append", { path: bob.path, messages: [number] })
+    await Promise.all(range(10).map(append))
+    assert.deepEqual((await stored(bob.path)).sort(), range(10))
+    assert.ok(proxy.matching(/^POST \/-\/append/).length > 0)
+  },
+
+  async "a 403 causes one call a second, and no repetition with the same token"(context) {
+    const { ada, bob, session, call } = await signedIn(context)
+    await call("read", { path: ada.path })
+    const start = performance.now()
+    for (const _ of range(10)) {
+      await assert.rejects(call("read", { path: bob.path }), { status: 403 })
+    }
+    const seconds = (performance.now() - start) / 1000
+    assert.ok(session.calls >= 2 && session.calls <= 2 + seconds, `${session.calls} calls`)
+    assert.equal(context.proxy.matching(/bob\.chat/).length, 10)
+  },
+
+  async "the token stays if its function fails after a 403"(context) {
+    const { ada, bob, session, call } = await signedIn(context)
+    await call("read", { path: ada.path })
+    session.user = {}
+    await assert.rejects(call("read", { path: bob.path }), { status: 403 })
+    await call("read", { path: ada.path })
+  },
+
+  async "forgetting the token discards the result of a running call"(context) {
+    const { ada, bob, session, call } = await signedIn(context)
+    let answer
+    const isAnswered = new Promise((resolve) => {
+      answer = resolve
+    })
+    session.beforeAnswer = () => isAnswered
+    const read = call("read", { path: ada.path })
+    await until(() => session.calls === 1)
+    session.user = bob
+    await call("forget_token")
+    answer()
+    await assert.rejects(read, { status: 403 })
+    await assert.rejects(call("read", { path: ada.path }), { status: 403 })
+  },
+
+  async "forgetting the token reconnects the change feed"(context) {
+    const { client, bucket, tokenEndpoint, proxy, isStreaming } = context
+    const endpoint = await tokenEndpoint()
+    const call = await client({ token_url: endpoint.token_url })
+    call("changes", { bucket })
+    await isStreaming()
+    const [old] = proxy.matching(/live=sse/)
+    await call("forget_token")
+    await until(() => !old.isOpen && proxy.matching(/live=sse/).length > 1)
+    const { authorization } = proxy.requests.at(-1).headers
+    assert.equal(authorization, `Bearer ${endpoint.keys[1].token}`)
+  },
 
   async "an empty token is no credential"({ client, proxy, stream }) {
     const call = await client({ token: "" })

@@ -41,6 +41,14 @@ export class Headwater {
   }
 
   /**
+   * Call it when a user signs out. The next request calls the token function again, and live reads
+   * reconnect with its result.
+   */
+  forgetToken(): void {
+    this.#connection.forgetToken()
+  }
+
+  /**
    * Returns the wake of a webhook, given its exact body and its header `Webhook-Signature`.
    * Throws `INVALID_SIGNATURE` unless the server has signed it within five minutes.
    */

@@ -37,6 +37,7 @@ function operations(request, signal, emit) {
     )
   return {
     client: () => connect(request),
+    forget_token: () => client.forgetToken(),
     cancel: () => running.get(request.target)?.abort(),
     create: async () => void (await stream.create({ attrs: request.attrs })),
     append: () =>

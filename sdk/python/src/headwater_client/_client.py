@@ -90,6 +90,13 @@ class AsyncHeadwater:
         client._session = session
         return client
 
+    def forget_token(self) -> None:
+        """Call it when a user signs out.
+
+        The next request calls the token function again, and live reads reconnect with its result.
+        """
+        self._session.forget_token()
+
     def bucket(self, bucket_id: str) -> AsyncBucket:
         """A handle of a bucket. Sends no request."""
         return AsyncBucket(self._session, bucket_id)

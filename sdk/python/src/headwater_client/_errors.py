@@ -19,6 +19,8 @@ class HeadwaterError(Exception):
         self.retry_after = 0
         # The number of the token that a 401 has refused, if a function can return a new one.
         self._refused_token: int | None = None
+        # The same for a 403.
+        self._forbidden_token: int | None = None
 
 
 class Conflict(HeadwaterError):

@@ -19,7 +19,14 @@ def first_event_seconds(session: Session) -> float:
 
 
 async def read_events(session: Session, request: Request, receive: Callable[[Any], bool]) -> None:
-    """Passes on each whole event, until the response ends or `receive` returns false."""
+    """Passes on each whole event, until the response ends or `receive` returns false.
+
+    The response also ends when the client forgets its token.
+    """
+    await session.until_token_is_forgotten(_read_events(session, request, receive))
+
+
+async def _read_events(session: Session, request: Request, receive: Callable[[Any], bool]) -> None:
     request.query["live"] = "sse"
     request.headers |= {"Accept": EVENT_STREAM, "Accept-Encoding": "identity"}
     response = await session.open(request)

@@ -3,7 +3,8 @@
 import asyncio
 import math
 import os
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Coroutine, Mapping
+from contextlib import suppress
 from typing import Any, TypeVar
 from urllib.parse import urlencode
 
@@ -34,6 +35,7 @@ class LoopState:
         self.transport = transport
         self.producers = ProducerPool()
         self.parts: dict[object, Any] = {}
+        self.live_requests: set[asyncio.Task[Any]] = set()
 
     async def close(self) -> None:
         try:
@@ -137,6 +139,60 @@ class Session:
 
     async def send(self, request: Request, pin: Pin | None = None) -> Response:
         """One attempt. Raises unless the status is a success."""
+
+        def attempt() -> Coroutine[Any, Any, Response]:
+            return self._repeat_with_other_token(lambda: self._send(request, pin))
+
+        if "live" not in request.query:
+            return await attempt()
+        while (response := await self.until_token_is_forgotten(attempt())) is None:
+            pass
+        return response
+
+    async def open(self, request: Request, pin: Pin | None = None) -> OpenResponse:
+        """Like `send`, but returns before the body has arrived. The caller closes the response."""
+        return await self._repeat_with_other_token(lambda: self._open(request, pin))
+
+    def forget_token(self) -> None:
+        """Drops the cached token, and ends the live requests of all event loops."""
+        self.credentials.forget()
+        for loop, state in self._states.copy().items():
+            if state.pid == os.getpid():
+                for task in state.live_requests.copy():
+                    # The loop may be closed.
+                    with suppress(RuntimeError):
+                        loop.call_soon_threadsafe(task.cancel)
+
+    async def until_token_is_forgotten(self, live_request: Coroutine[Any, Any, T]) -> T | None:
+        """The result of a live request, or None if `forget_token` has ended it."""
+        try:
+            state = self.state
+        except ClientClosed:
+            live_request.close()
+            raise
+        task = state.scheduler.spawn(live_request)
+        state.live_requests.add(task)
+        try:
+            await state.scheduler.join(task)
+            return None if task.cancelled() else task.result()
+        finally:
+            state.live_requests.discard(task)
+            task.cancel()
+
+    async def has_other_token_than(self, number: int) -> bool:
+        return await self.credentials.has_other_than(number, self.scheduler, self.timeout)
+
+    async def _repeat_with_other_token(self, attempt: Callable[[], Awaitable[T]]) -> T:
+        """Repeats an attempt once after a 403, if the token function returns another token."""
+        try:
+            return await attempt()
+        except HeadwaterError as error:
+            number = error._forbidden_token
+            if number is None or not await self.has_other_token_than(number):
+                raise
+        return await attempt()
+
+    async def _send(self, request: Request, pin: Pin | None) -> Response:
         state = self.state
         prepared, token_number = await self._prepare(request, pin)
         response = await state.scheduler.run(state.transport.send(prepared))
@@ -146,8 +202,7 @@ class Session:
             pin.check(response.headers.get(INCARNATION))
         return response
 
-    async def open(self, request: Request, pin: Pin | None = None) -> OpenResponse:
-        """Like `send`, but returns before the body has arrived. The caller closes the response."""
+    async def _open(self, request: Request, pin: Pin | None) -> OpenResponse:
         state = self.state
         prepared, token_number = await self._prepare(request, pin)
         response: OpenResponse | None = None
@@ -215,4 +270,6 @@ class Session:
         if error.status == 401 and request.bearer is None and self.credentials.is_renewable:
             self.credentials.refuse(token_number)
             error._refused_token = token_number
+        if error.status == 403 and request.bearer is None:
+            error._forbidden_token = token_number
         raise error

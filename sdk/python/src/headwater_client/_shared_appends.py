@@ -44,6 +44,8 @@ class _Ticket:
     is_done: bool = False
     result: dict[str, Any] | None = None
     error: BaseException | None = None
+    # The number of the token with which the result was obtained.
+    token_number: int = 0
     request: "_SharedRequest | None" = None
 
     def finish(self) -> None:
@@ -82,7 +84,7 @@ class SharedAppends:
             ticket = await self._wait(queue, _Ticket(append))
             if ticket.error:
                 raise ticket.error
-            if ticket.result:
+            if ticket.result and not await self._can_use_other_token(ticket):
                 return append.shared_result(ticket.result)
             queue = self._queue(bucket)
         queue.in_flight += 1
@@ -90,6 +92,10 @@ class SharedAppends:
             return await append.send_alone(self._session)
         finally:
             self._end_request(queue)
+
+    async def _can_use_other_token(self, ticket: _Ticket) -> bool:
+        is_forbidden = ticket.result is not None and ticket.result["status"] == 403
+        return is_forbidden and await self._session.has_other_token_than(ticket.token_number)
 
     def _can_share(self, append: Append) -> bool:
         if not self._session.shares_requests or append.address.bucket in self._refused:
@@ -155,6 +161,7 @@ class SharedAppends:
     async def _send(self, bucket: str, tickets: list[_Ticket]) -> None:
         session = self._session
         await session.credentials.get(self._scheduler, session.timeout)
+        token_number = session.credentials.number
         # An append that is cancelled by now has given back its producer.
         if not (tickets := [ticket for ticket in tickets if not ticket.is_done]):
             return
@@ -173,6 +180,7 @@ class SharedAppends:
         else:
             for ticket, result in zip(tickets, results, strict=True):
                 ticket.result = result
+                ticket.token_number = token_number
                 ticket.finish()
 
 

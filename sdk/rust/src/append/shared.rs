@@ -1,5 +1,6 @@
 //! Several appends in one request to `/-/append`.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use http::Method;
@@ -9,13 +10,15 @@ use super::{Append, Appended, Try};
 use crate::error::{HeadwaterError, Result};
 use crate::message::{FRAMES, JSON, push_frame};
 use crate::response::{self, broken_off, has_type, refusal};
-use crate::retry::{Attempt, Kind};
+use crate::retry::{Attempt, Failure, Kind};
 use crate::session::Session;
 
 /// What a shared request means for one of its appends.
 #[derive(Clone)]
 pub(super) enum Outcome {
     Sent(Attempt<Appended>),
+    /// The append has got 403 with this token.
+    Forbidden(Failure, Arc<str>),
     /// The request was refused as a whole, and has stored nothing.
     Refused,
 }
@@ -73,9 +76,14 @@ struct EntryResult {
 /// One attempt. Returns an outcome for each append.
 pub(super) async fn send(session: &Session, route: &str, tries: &[&Try]) -> Vec<Outcome> {
     let failure = match exchange(session, route, tries).await {
-        Ok(results) => {
-            let pairs = results.into_iter().zip(tries);
-            return pairs.map(|(result, it)| Outcome::Sent(result.of(&it.append))).collect();
+        Ok((results, token)) => {
+            let outcome = |(result, this): (EntryResult, &&Try)| match result.of(&this.append) {
+                Err(failure) if failure.error.status() == Some(403) => {
+                    Outcome::Forbidden(failure, token.clone())
+                }
+                result => Outcome::Sent(result),
+            };
+            return results.into_iter().zip(tries).map(outcome).collect();
         }
         Err(failure) => failure,
     };
@@ -89,17 +97,22 @@ pub(super) async fn send(session: &Session, route: &str, tries: &[&Try]) -> Vec<
     vec![Outcome::Refused; tries.len()]
 }
 
-async fn exchange(session: &Session, route: &str, tries: &[&Try]) -> Attempt<Vec<EntryResult>> {
+/// Also returns the token of the request.
+async fn exchange(
+    session: &Session,
+    route: &str,
+    tries: &[&Try],
+) -> Attempt<(Vec<EntryResult>, Arc<str>)> {
     let request = session.request(Method::POST, route);
     // The wait for a token counts in the ages.
     let token = request.authorize().await?;
     let request = request.body(FRAMES, encode(tries)?);
-    let (head, body) = request.open_with(token).await?.into_parts();
+    let (head, body) = request.open_with(token.clone()).await?.into_parts();
     if !has_type(&head.headers, JSON) {
         return Err(HeadwaterError::invalid("the response has no results").into());
     }
     let Results { results } = response::json(&body.collect().await?)?;
-    if results.len() == tries.len() { Ok(results) } else { Err(broken_off().into()) }
+    if results.len() == tries.len() { Ok((results, token)) } else { Err(broken_off().into()) }
 }
 
 fn encode(tries: &[&Try]) -> Result<Vec<u8>> {

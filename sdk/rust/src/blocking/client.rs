@@ -34,7 +34,8 @@ impl Headwater {
         Self { inner, runner: Runner::default(), agent: None, has_live_limit: false }
     }
 
-    /// Calls `function` for the first request, and again after a 401. Requests share each call.
+    /// Calls `function` for the first request, and again after a 401 or a 403. Requests share each
+    /// call.
     ///
     /// It runs on another thread. After an error, the request is retried.
     /// [`HeadwaterError::unauthorized`](crate::HeadwaterError::unauthorized) ends it.
@@ -117,6 +118,12 @@ impl Headwater {
 
     fn map(self, change: impl FnOnce(AsyncHeadwater) -> AsyncHeadwater) -> Self {
         Self { inner: change(self.inner), ..self }
+    }
+
+    /// Call it when a user signs out. The next request calls the token function again, and live
+    /// reads reconnect with its result.
+    pub fn forget_token(&self) {
+        self.inner.forget_token();
     }
 
     /// A handle of a bucket. Checks the id, and sends no request.

@@ -77,6 +77,9 @@ impl RawRequest {
         let response = run_raw(agent, with_body(request))?;
         if response.status() == StatusCode::UNAUTHORIZED {
             settings.credentials.forget(&token);
+        } else if response.status() == StatusCode::FORBIDDEN {
+            // The request is sent only once, so another token serves the next one.
+            drop(block_on(settings.credentials.has_other_than(&token, settings.timeout)));
         }
         inner.check_pin(&response).map_err(io::Error::other)?;
         Ok(response)

@@ -37,6 +37,10 @@ pub(crate) async fn run(client: &AsyncHeadwater, call: &Call) -> Result<Value> {
     let stream = || client.stream(&call.path).map(|it| it.with_content_type(call.content_type()));
     let subscription = || client.bucket(&call.bucket)?.subscription(&call.subscription);
     Ok(match call.op.as_str() {
+        "forget_token" => {
+            client.forget_token();
+            Value::Null
+        }
         "create" => stream()?.create_with(call.create_options()).await?.into(),
         "append" => {
             stream()?.append_with(call.messages(), call.append_options()).await?.offset.into()

@@ -30,6 +30,10 @@ pub(crate) fn run(client: &Headwater, call: &Call, cancellation: &Cancellation) 
     let subscription = || client.bucket(&call.bucket)?.subscription(&call.subscription);
     let pause = || cancellation.wait_timeout(call.pause());
     Ok(match call.op.as_str() {
+        "forget_token" => {
+            client.forget_token();
+            Value::Null
+        }
         "create" => stream()?.create_with(call.create_options())?.into(),
         "append" => stream()?.append_with(call.messages(), call.append_options())?.offset.into(),
         "write" => {

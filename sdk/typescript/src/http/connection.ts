@@ -6,7 +6,7 @@ import { LINK_PREFIX } from "../link.js"
 import type { Pin } from "../pin.js"
 import { hasResponseStreams, requireStandardUrl } from "../runtime.js"
 import { sleep, throwIfAborted } from "../signals.js"
-import { Credential, type Token, TokenFailure } from "./credential.js"
+import { Credential, type MaybeToken, type Token, TokenFailure } from "./credential.js"
 import { exchange, type Incoming, readAll } from "./exchange.js"
 import { Backoff, isFromProxy, isTemporary, MAX_RETRY_AFTER_MS, retryAfterMs } from "./retry.js"
 
@@ -64,6 +64,8 @@ export class Connection {
   hasStreamingFetch?: boolean
   readonly #options: ClientOptions
   readonly #credential: Credential
+  /** Breaks the connections of the live reads that have the client's credential. */
+  readonly #liveRequests = new Set<() => void>()
   /** Until then, the URL may be wrong. */
   #hasAnswered = false
 
@@ -77,6 +79,17 @@ export class Connection {
     if (!options.fetch && !hasResponseStreams()) this.hasStreamingFetch = false
     this.#options = options
     this.#credential = new Credential(token, this.timeoutMs)
+  }
+
+  /** Live readers retry as after a network failure, and so get a new token. */
+  forgetToken(): void {
+    this.#credential.forget()
+    for (const cancel of this.#liveRequests) cancel()
+  }
+
+  /** For a 403 inside a successful response. `attempt` handles that of a whole request. */
+  hasOtherTokenThan(token: MaybeToken): Promise<boolean> {
+    return this.#credential.hasOtherThan(token)
   }
 
   send(path: string, request: Request = {}) {
@@ -130,7 +143,7 @@ export class Connection {
     return isOutage || hasCode(error, "DISK_FULL")
   }
 
-  #exchange(path: string, request: Request, token?: string | null) {
+  async #exchange(path: string, request: Request, token?: string | null) {
     const { method, body, keepalive, signal, pin, firstChunkMs } = request
     const query = Object.fromEntries(present(request.query))
     if (pin?.incarnation) query.incarnation = pin.incarnation
@@ -143,8 +156,12 @@ export class Connection {
     const onBody = (isStreamed: boolean) => {
       this.hasStreamingFetch = isStreamed
     }
-    const options = { fetch, timeoutMs: this.timeoutMs, firstChunkMs, pin, onBody }
-    return exchange(url, { method, headers, body, keepalive, signal }, options)
+    const openRequests = query.live && !request.token ? this.#liveRequests : undefined
+    const options = { fetch, timeoutMs: this.timeoutMs, firstChunkMs, pin, onBody, openRequests }
+    return {
+      ...(await exchange(url, { method, headers, body, keepalive, signal }, options)),
+      token,
+    }
   }
 }
 

@@ -4,7 +4,7 @@ import { parseJson } from "../codec.js"
 import { ForeignResponse, refusal, Timeout, unreachable } from "../errors.js"
 import { type Bytes, concat } from "../frames.js"
 import { type Pin, replaced } from "../pin.js"
-import { childController, unlessAborted } from "../signals.js"
+import { childController, onAbort, unlessAborted } from "../signals.js"
 
 /** `fetch` reports no upload progress, so a body lengthens the timeout at this rate. */
 const SLOWEST_UPLOAD_BYTES_PER_MS = 16
@@ -17,6 +17,8 @@ export interface Incoming {
   cancel: () => void
   /** The response itself, if its body is not a stream. */
   buffered?: Response
+  /** The token with which the request was sent. */
+  token?: string | null
 }
 
 interface ExchangeOptions {
@@ -26,15 +28,19 @@ interface ExchangeOptions {
   pin?: Pin
   /** Called if the response shows whether `fetch` streams bodies. */
   onBody: (isStreamed: boolean) => void
+  /** Has a function that breaks the connection, for as long as that is open. */
+  openRequests?: Set<() => void>
 }
 
 export async function exchange(
   url: URL,
   init: RequestInit & { body?: Bytes },
-  { fetch, timeoutMs, firstChunkMs = timeoutMs, pin, onBody }: ExchangeOptions,
+  { fetch, timeoutMs, firstChunkMs = timeoutMs, pin, onBody, openRequests }: ExchangeOptions,
 ): Promise<Incoming> {
   const controller = childController(init.signal)
   const cancel = () => controller.abort()
+  openRequests?.add(cancel)
+  onAbort(controller.signal, () => openRequests?.delete(cancel))
   let limitMs = Math.min(firstChunkMs, timeoutMs)
 
   async function timed<T>(step: Promise<T>, extraMs = 0): Promise<T> {

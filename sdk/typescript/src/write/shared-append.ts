@@ -4,7 +4,7 @@ import { utf8 } from "../codec.js"
 import { ForeignResponse, hasStatus, refusal } from "../errors.js"
 import { type Bytes, byteLength, concat, FRAMES_TYPE, frame } from "../frames.js"
 import type { Connection } from "../http/connection.js"
-import { readJson } from "../http/exchange.js"
+import { type Incoming, readJson } from "../http/exchange.js"
 import { isTemporary } from "../http/retry.js"
 import type { Suspensions } from "../http/suspensions.js"
 import { isolatesRequests } from "../runtime.js"
@@ -65,7 +65,11 @@ interface Result extends Record<string, unknown> {
   detail?: string
 }
 
-type Results = { results: Result[] }
+interface Results {
+  results: Result[]
+  /** Whether an append that has got 403 can be sent with another token. */
+  hasOtherToken: () => Promise<boolean>
+}
 
 export class SharedAppends {
   readonly #connection: Connection
@@ -108,7 +112,7 @@ export class SharedAppends {
 
   /** Resolves when the batch has its results. */
   #sendBatch(route: string, batch: Waiting[]): Promise<unknown> {
-    let response: Promise<Result[]> | undefined
+    let response: Promise<Results> | undefined
     const results = batch.map((attempt, index) => {
       if (batch.length === 1 && !attempt.keepsSharedForm) return attempt.alone()
       response ??= this.#request(route, batch)
@@ -118,12 +122,16 @@ export class SharedAppends {
     return Promise.allSettled(results)
   }
 
-  async #request(route: string, batch: Attempt[]): Promise<Result[]> {
+  async #request(route: string, batch: Attempt[]): Promise<Results> {
     const head = utf8(JSON.stringify({ appends: batch.map(({ element }) => element()) }))
     const body = concat([head, ...batch.flatMap(({ messages }) => messages)].map(frame))
     const request = { method: "POST", headers: { "content-type": FRAMES_TYPE }, body }
+    const consume = async (incoming: Incoming) => ({
+      results: (await readJson<{ results: Result[] }>(incoming)).results,
+      hasOtherToken: () => this.#connection.hasOtherTokenThan(incoming.token),
+    })
     try {
-      return (await this.#connection.attempt(route, request, readJson<Results>)).results
+      return await this.#connection.attempt(route, request, consume)
     } catch (error) {
       if (!isTemporary(error) && !hasStatus(error, 400, 413)) this.#suspended.add(route)
       throw error
@@ -131,18 +139,20 @@ export class SharedAppends {
   }
 }
 
-async function resultOf(attempt: Attempt, response: Promise<Result[]>, index: number) {
-  let results: Result[]
+async function resultOf(attempt: Attempt, response: Promise<Results>, index: number) {
+  let shared: Results
   try {
-    results = await response
+    shared = await response
   } catch (error) {
     // The server has stored nothing of a request that it refuses. Another append may be the cause.
     if (!isTemporary(error)) return attempt.alone()
     attempt.onShared()
     throw error
   }
+  const result = shared.results[index]
+  if (result?.status === 403 && (await shared.hasOtherToken())) return attempt.alone()
   attempt.onShared()
-  return toAppended(results[index])
+  return toAppended(result)
 }
 
 function takeBatch(waiting: Waiting[]): Waiting[] {

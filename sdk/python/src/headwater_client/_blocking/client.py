@@ -75,6 +75,17 @@ class Headwater:
         # The first request can come while the program exits, when no thread can start.
         threads()
 
+    def forget_token(self) -> None:
+        """Call it when a user signs out.
+
+        The next request calls the token function again, and live reads reconnect with its result.
+        """
+
+        async def on_event_loop() -> None:
+            self._client.forget_token()
+
+        run(on_event_loop(), is_cancellable=False)
+
     def bucket(self, bucket_id: str) -> Bucket:
         """A handle of a bucket. Sends no request."""
         return Bucket(self._client.bucket(bucket_id))
