@@ -113,6 +113,32 @@ for (const surface of SURFACES) {
     assert.deepEqual(await messagesOf(stream.bootstrap()), [4, 7])
   })
 
+  test(`${surface}: update converts a snapshot by restore, or folds without it`, async () => {
+    const stream = await create()
+    const offset = await stream.append([1, 2])
+    await stream.publishSnapshot(offset, { total: 30 })
+    await stream.append([4])
+    const totalWith = async (restore) => {
+      let found
+      const decide = (total) => {
+        found = total
+        return []
+      }
+      await stream.update({ ...sum, restore, decide })
+      return found
+    }
+    const convert = (snapshot) => JSON.parse(new TextDecoder().decode(snapshot)).total
+    assert.equal(await totalWith(convert), 34)
+    assert.equal(await totalWith(async () => 0), 4)
+    if (surface !== "/ds/demo") assert.equal(await totalWith(() => undefined), 7)
+    await stream.retain(offset)
+    assert.equal(await totalWith(convert), 34)
+    await assert.rejects(
+      totalWith(() => undefined),
+      { code: "OFFSET_TRIMMED" },
+    )
+  })
+
   test(`${surface}: update does not decide on history that a rule has cut`, async () => {
     const stream = await create()
     await stream.append([1, 2, 3])

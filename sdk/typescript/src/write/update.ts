@@ -14,10 +14,15 @@ const MAX_ATTEMPTS = 1000
 
 export interface Update<T, S> {
   /**
-   * The state of an empty stream. A snapshot, parsed as JSON, replaces it. `fold` gets a copy of
-   * its objects, arrays, maps and sets, but not of instances of other classes.
+   * The state of an empty stream. `fold` gets a copy of its objects, arrays, maps and sets, but not
+   * of instances of other classes.
    */
   initial: S
+  /**
+   * Returns the state in a snapshot. Default: the snapshot, parsed as JSON. If it returns
+   * `undefined`, such as for an older shape, `update` folds the stream from its beginning.
+   */
+  restore?: (snapshot: Uint8Array) => S | undefined | Promise<S | undefined>
   fold: (state: S, message: T) => S
   /** Returns the messages to append. Runs again after a conflict, up to 1,000 times. */
   decide: (state: S) => T[] | Promise<T[]>
@@ -26,21 +31,18 @@ export interface Update<T, S> {
   signal?: AbortSignal
 }
 
+/** The state after the messages before `offset`. */
+interface Loaded<S> {
+  state: S
+  offset?: string
+}
+
 export async function update<T, S>(endpoint: Endpoint<T>, options: Update<T, S>): Promise<T[]> {
-  const { fold, decide, key, signal } = options
-  let state = copy(options.initial)
-  let offset: string | undefined
+  const { decide, key, signal } = options
+  let loaded: Loaded<S> = { state: copy(options.initial) }
   for (let attempt = 1; ; attempt++) {
-    for await (const batch of read(endpoint, {
-      offset,
-      bootstrap: true,
-      skipGaps: false,
-      signal,
-    })) {
-      if (batch.snapshot) state = parseState(batch.snapshot)
-      for (const message of batch.messages) state = fold(state, message)
-      offset = batch.offset
-    }
+    loaded = await catchUp(endpoint, options, loaded)
+    const { state, offset } = loaded
     const messages = await decide(state)
     if (!Array.isArray(messages)) throw new TypeError("decide returns an array of messages")
     if (messages.length === 0) return messages
@@ -63,6 +65,37 @@ export async function update<T, S>(endpoint: Endpoint<T>, options: Update<T, S>)
       index < found.length && `${endpoint.codec.encode(found[index] as T)}` === `${bytes}`
     return encoded.every(isSame) ? messages : []
   }
+}
+
+/** Folds the messages up to the tail into the state. */
+async function catchUp<T, S>(
+  endpoint: Endpoint<T>,
+  options: Update<T, S>,
+  { state, offset }: Loaded<S>,
+): Promise<Loaded<S>> {
+  const { restore = parseState<S>, fold, signal } = options
+  let isDeclined = false
+  for await (const batch of read(endpoint, { offset, bootstrap: true, skipGaps: false, signal })) {
+    if (batch.snapshot) {
+      const restored = await restore(batch.snapshot)
+      isDeclined = restored === undefined
+      if (restored === undefined) break
+      state = restored
+    }
+    for (const message of batch.messages) state = fold(state, message)
+    offset = batch.offset
+  }
+  return isDeclined ? foldAll(endpoint, options) : { state, offset }
+}
+
+/** Folds the stream without its snapshot. Throws `OFFSET_TRIMMED` if messages are discarded. */
+async function foldAll<T, S>(endpoint: Endpoint<T>, options: Update<T, S>): Promise<Loaded<S>> {
+  const loaded: Loaded<S> = { state: copy(options.initial) }
+  for await (const batch of read(endpoint, { signal: options.signal })) {
+    for (const message of batch.messages) loaded.state = options.fold(loaded.state, message)
+    loaded.offset = batch.offset
+  }
+  return loaded
 }
 
 /** The first messages from a position on. None if they are discarded. */
