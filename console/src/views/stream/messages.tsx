@@ -3,7 +3,7 @@
 import { useEffect, useLayoutEffect, useMemo, useRef, useState } from "preact/hooks"
 import { offsetText, resourcePath, streamPath } from "../../api/paths"
 import { curl } from "../../api/session"
-import { number, parseTime } from "../../format"
+import { count, number, parseTime } from "../../format"
 import { useValue } from "../../observable"
 import { parameter, setParameters } from "../../router"
 import { Command } from "../../ui/clipboard"
@@ -74,7 +74,11 @@ export function Messages(stream: StreamProps) {
     box.current?.scrollTo(0, box.current.scrollHeight)
     scrolledTo.current = box.current?.scrollTop ?? 0
   }
-  useLayoutEffect(() => (mode === "page" ? box.current?.scrollTo(0, 0) : scrollToEnd()), [rows])
+  const isSearching = state.searched !== undefined
+  useLayoutEffect(() => {
+    if (mode !== "page") scrollToEnd()
+    else if (!isSearching) box.current?.scrollTo(0, 0)
+  }, [rows])
   useLayoutEffect(() => {
     // A growing answer does not move a reader who has scrolled back.
     if (isAnswer && (box.current?.scrollTop ?? 0) >= scrolledTo.current - END_PX) scrollToEnd()
@@ -144,17 +148,28 @@ export function Messages(stream: StreamProps) {
         style={{ "--at": `${Math.max(8, extent.label(extent.next).length + 1)}ch` }}
         onScroll={pauseIfScrolledBack}
       >
-        {mode !== "following" && !state.hasSnapshot && rows.length > 0 && start > extent.first && (
-          <More text="Earlier" onClick={() => reader.readBefore(start, extent)} />
-        )}
+        {!isSearching && rows.length > 0 && <Earlier {...props} />}
         {state.hasSnapshot && <SnapshotRow {...stream} />}
         {rows.length > 0 || isAnswer
           ? content
           : !isLoading && !state.hasSnapshot && <Nothing {...props} />}
-        {mode === "page" && rows.length > 0 && state.end < extent.next && (
-          <More text="Later" onClick={() => reader.read(state.end)} />
-        )}
+        {!isSearching && rows.length > 0 && <Later {...props} />}
       </section>
+      {isSearching && (
+        <div class="command">
+          <progress aria-label="Search" value={state.searched} />
+          <span>Searching, {count(rows.length, "message")} found</span>
+          <button
+            type="button"
+            onClick={() => {
+              reader.stopSearch()
+              box.current?.focus()
+            }}
+          >
+            Stop
+          </button>
+        </div>
+      )}
       {!stream.source.charset.isKnown && format === "text" && (
         <p class="command">
           This browser does not know {stream.source.charset.name}, and shows the text as UTF-8.
@@ -221,6 +236,19 @@ function command({ source, reader, extent, state }: Props): string {
   }
   const query = Object.entries(source.query(state.start, Math.max(state.end - state.start, 1)))
   return curl("", `${path}?${query.map((pair) => pair.join("=")).join("&")}`)
+}
+
+function Earlier({ extent, reader, state: { mode, start, hasSnapshot } }: Props) {
+  if (hasSnapshot || start <= extent.first) return null
+  if (reader.filter) return <More text="Search earlier" onClick={() => reader.search("earlier")} />
+  if (mode === "following") return null
+  return <More text="Earlier" onClick={() => reader.readBefore(start, extent)} />
+}
+
+function Later({ extent, reader, state: { mode, end } }: Props) {
+  if (mode !== "page" || end >= extent.next) return null
+  if (reader.filter) return <More text="Search later" onClick={() => reader.search("later")} />
+  return <More text="Later" onClick={() => reader.read(end)} />
 }
 
 function More({ text, onClick }: { text: string; onClick: () => void }) {
@@ -307,13 +335,15 @@ function Nothing({ extent, reader, state }: Props) {
       </Notice>
     )
   }
-  if (reader.filter && state.end > state.start) {
-    const canGoOn = state.mode === "page" && state.end < next
+  if (reader.filter && next > first) {
+    const hasRest = state.start > first || (state.mode !== "following" && state.end < next)
     return (
       <Notice title="No message matches the filter">
-        <p>{`${extent.label(state.start)} to ${number(state.end - 1)} were looked through.`}</p>
-        {canGoOn && button("Look further", () => reader.read(state.end))}
-        {state.start > first && button("Look from the start", () => reader.read(first))}
+        {state.end > state.start && (
+          <p>{`${extent.label(state.start)} to ${number(state.end - 1)} were looked through.`}</p>
+        )}
+        {hasRest &&
+          button("Search the rest of the stream", () => reader.search("later", "earlier"))}
       </Notice>
     )
   }

@@ -10,6 +10,7 @@ import { describe, hasCode, isTemporary, statusOf } from "../../api/session"
 import { Observable } from "../../observable"
 import { AnswerFollower, type Joined } from "./answer/follow"
 import type { Extent } from "./extent"
+import { type Direction, isFull, Search, sleep } from "./search"
 import type { Message, Page, Source } from "./source"
 
 /** The messages of a page, and those that a filter looks through at a time. */
@@ -52,6 +53,8 @@ export interface ReaderState {
   start: number
   end: number
   isLoading?: boolean
+  /** While a search runs: the share of it that is done, from 0 to 1. */
+  searched?: number
   /** The page begins with the snapshot. */
   hasSnapshot?: boolean
   /** The wanted messages are discarded. */
@@ -95,6 +98,31 @@ export class Reader {
   readBefore(position: number, { first }: Extent): void {
     const start = Math.max(first, position - this.source.span(this.pageCount))
     this.#showPage({}, (signal) => this.source.align(start, signal), position)
+  }
+
+  /** Extends the range that the filter has looked at, until it has a page of matches. */
+  search(...directions: Direction[]): void {
+    const { rows: shown, start, end } = this.state.value
+    const rows = shown.filter((row): row is Message => !("gap" in row))
+    const hasGap = rows.length < shown.length
+    const edge = directions[0] === "earlier" && !hasGap ? start : end
+    const begun =
+      hasGap || isFull(rows) ? { rows: [], start: edge, end: edge } : { rows, start, end }
+    this.#run({ mode: "page", ...begun, isLoading: true, searched: 0 }, async (signal) => {
+      const search = new Search(this.source, this.filter, signal)
+      for await (const { done, ...range } of search.run(begun, directions)) {
+        signal.throwIfAborted()
+        this.#update({ ...range, searched: done })
+      }
+      signal.throwIfAborted()
+      this.stopSearch()
+    })
+  }
+
+  /** Keeps the matches so far. */
+  stopSearch(): void {
+    this.stop()
+    this.#update({ isLoading: false, searched: undefined })
   }
 
   showDiscarded(): void {
@@ -147,11 +175,13 @@ export class Reader {
     this.stop()
     this.#task = new AbortController()
     const { signal } = this.#task
-    this.#update({ hasSnapshot: false, isDiscarded: false, error: undefined, ...change })
+    const reset = { hasSnapshot: false, isDiscarded: false, error: undefined, searched: undefined }
+    this.#update({ ...reset, ...change })
     task(signal).catch((error) => {
       if (signal.aborted) return
       if (hasCode(error, "OFFSET_TRIMMED")) this.showDiscarded()
-      else this.#update({ mode: "page", rows: [], isLoading: false, error: describe(error) })
+      else
+        this.#update({ ...reset, mode: "page", rows: [], isLoading: false, error: describe(error) })
     })
   }
 
@@ -263,5 +293,3 @@ export class Reader {
     this.#update({ rows, start: first ?? start, end, isLoading: false, error: undefined })
   }
 }
-
-const sleep = (ms: number) => new Promise((resolve) => setTimeout(resolve, ms))

@@ -2,13 +2,14 @@
 
 import { useMemo, useState } from "preact/hooks"
 import { streamPath } from "../../api/paths"
-import { bytes, messageTime } from "../../format"
+import { bytes, count, messageTime } from "../../format"
 import { CONSOLE } from "../../router"
 import { CopyButton, download } from "../../ui/clipboard"
 import { ActionButton } from "../../ui/controls"
 import { block, type Format, line, markedText } from "./content"
 import type { StreamProps } from "./context"
 import { ForkDialog } from "./forks"
+import type { Matches } from "./matches"
 import type { Gap, Row } from "./reader"
 import { type Bytes, concat, type Message, PREVIEW_BYTES, type Source } from "./source"
 
@@ -127,13 +128,13 @@ type MessageProps = Props & { message: Message; format: Format }
 function MessageRow({ beginsOpen, ...props }: MessageProps & { beginsOpen: boolean }) {
   const { message, format, extent, source, reader } = props
   const [isOpen, setOpen] = useState(beginsOpen)
-  const matches = format === "text" && message.matches
+  const { matches } = message
   const summary = useMemo(
     () => (
       <summary>
         <span class="at">{extent.label(message.position)}</span>
         <span class={`content ${matches ? "lines" : format}`}>
-          {matches ? markedText(matches.join("\n")) : line(message.bytes, format, source.charset)}
+          {matches ? <MatchingLines {...matches} /> : line(message.bytes, format, source.charset)}
         </span>
         <span class="at wide">{message.timeMs && messageTime(message.timeMs)}</span>
         <span class="size">{bytes(message.length)}</span>
@@ -154,6 +155,20 @@ function MessageRow({ beginsOpen, ...props }: MessageProps & { beginsOpen: boole
     </details>
   )
 }
+
+const MatchingLines = ({ shown, omitted }: Matches) => (
+  <>
+    {shown.map(({ before, found, after }, index) => (
+      <span key={index}>
+        {index > 0 && "\n"}
+        {markedText(before)}
+        <mark>{markedText(found)}</mark>
+        {markedText(after)}
+      </span>
+    ))}
+    {omitted > 0 && `\nand ${count(omitted, "more line")}`}
+  </>
+)
 
 function Opened({ message, format, source }: MessageProps) {
   const [shown, setShown] = useState<Bytes>(() => message.bytes.subarray(0, PREVIEW_BYTES))

@@ -6,6 +6,7 @@ import { LONG_POLL_SECONDS, request } from "../../api/session"
 import type { Boundary, Info } from "../../api/types"
 import { Charset, contains } from "./charset"
 import { Extent } from "./extent"
+import { type Matches, matcher } from "./matches"
 
 /** A page ends with the message that exceeds this. */
 const PAGE_BYTES = 1 << 20
@@ -15,9 +16,6 @@ export const PREVIEW_BYTES = 2000
 
 /** Other messages can be whole logs. This much of their beginning stays, and of their end. */
 const TEXT_BYTES = 128_000
-
-/** The most lines of one message that a filter shows. */
-const MATCHES_MAX = 100
 
 /** The number of bytes that is taken for one message, where messages have no numbers. */
 const BYTES_OF_MESSAGE = 64
@@ -41,8 +39,8 @@ export interface Message {
   bytes: Bytes
   /** The end of a long message that is not JSON. */
   ending?: Bytes
-  /** Its lines that contain the filter, if it has several and is not JSON. */
-  matches?: string[]
+  /** Where it contains the filter. */
+  matches?: Matches
 }
 
 export interface PageOptions {
@@ -133,13 +131,13 @@ export class Source {
     const headers = { accept: this.isJson ? RECORDS : FRAMES, prefer: `wait=${LONG_POLL_SECONDS}` }
     const response = await this.request("", { query, headers, signal })
     const messages: Message[] = []
+    const matchesIn = filter ? matcher(filter) : undefined
     let [end, seen, seenBytes] = [start, 0, 0]
     for await (const message of this.isJson ? records(response) : frames(response, start)) {
       const { bytes, length } = message
       const text = filter ? this.charset.decode(bytes) : ""
       if (!filter || contains(text, filter)) {
-        const matches = filter && !this.isJson ? matchingLines(text, filter) : undefined
-        messages.push({ ...message, ...this.#kept(bytes, isWhole), matches })
+        messages.push({ ...message, ...this.#kept(bytes, isWhole), matches: matchesIn?.(text) })
       }
       ;[end, seen, seenBytes] = [message.end, seen + 1, seenBytes + length]
       if (seen >= count || seenBytes >= PAGE_BYTES) break
@@ -159,14 +157,6 @@ export class Source {
     const [message] = (await this.page(position, { count: 1, isWhole: true })).messages
     return message?.bytes ?? new Uint8Array()
   }
-}
-
-function matchingLines(text: string, filter: string): string[] | undefined {
-  const lines = text.trimEnd().split("\n")
-  const found = lines.length > 1 ? lines.filter((it) => contains(it, filter)) : []
-  const shown = found.slice(0, MATCHES_MAX).map((it) => it.slice(0, PREVIEW_BYTES))
-  if (found.length > shown.length) shown.push(`and ${found.length - shown.length} more lines`)
-  return shown.length > 0 ? shown : undefined
 }
 
 /** The chunks of a body. Its connection is closed if the caller stops early. */
