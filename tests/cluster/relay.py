@@ -1,6 +1,7 @@
 """The network in front of a node: a TCP relay that records what it passes."""
 
 import contextlib
+import re
 import socket
 import socketserver
 import threading
@@ -10,8 +11,9 @@ from server import free_port
 
 
 class Relay(socketserver.ThreadingTCPServer):
-    """Passes connections on to the free port `target`. `replace` changes bytes on their way there.
+    """Passes connections on to the free port `target`.
 
+    `replace` is a regular expression and its replacement, for the bytes on their way there.
     `connections` has the bytes that each has sent and received. While `is_cut`, nothing arrives.
     While `drops_responses`, requests still arrive.
     """
@@ -20,7 +22,7 @@ class Relay(socketserver.ThreadingTCPServer):
     block_on_close = False
     request_queue_size = 64
 
-    def __init__(self, test, replace=(b"", b"")):
+    def __init__(self, test, replace=None):
         super().__init__(("127.0.0.1", 0), _Handler)
         self.target, self.replace, self.connections = free_port(), replace, []
         self.is_cut = self.drops_responses = False
@@ -63,10 +65,11 @@ class _Handler(socketserver.BaseRequestHandler):
             self.copy(self.request, node, sent, self.server.replace)
             back.join()
 
-    def copy(self, source, sink, record, replace=(b"", b"")):
+    def copy(self, source, sink, record, replace=None):
         with contextlib.suppress(OSError):
             sink.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            while data := source.recv(1 << 16).replace(*replace):
+            while data := source.recv(1 << 16):
+                data = re.sub(*replace, data) if replace else data
                 is_dropped = self.server.drops_responses and sink is self.request
                 if not (self.server.is_cut or is_dropped):
                     record += data

@@ -49,6 +49,8 @@ struct Inner {
     is_unsaved: bool,
     /// How many purges this process has completed in the data directory.
     completed: u64,
+    /// When the last purge has ended in the data directory.
+    ended_at: Option<NodeTime>,
 }
 
 #[derive(Clone, Copy)]
@@ -249,6 +251,7 @@ impl Purges {
             let oldest = joined.map_or(oldest, |newest| newest.oldest.min(oldest));
             inner.in_store.push_back(InStore { oldest, since: now, objects });
         }
+        inner.ended_at = Some(now);
         inner.failed = (!failed.is_empty() && !inner.is_requested).then_some((failed, now));
         (inner.running, inner.is_unsaved) = (Some(Running { step, ..running }), true);
         drop(inner);

@@ -4,6 +4,7 @@
 mod bucket_reader;
 mod cache;
 mod calls;
+mod snapshot;
 mod watch;
 
 use std::collections::HashMap;

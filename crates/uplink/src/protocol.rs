@@ -17,17 +17,20 @@ pub enum Protocol {
     V1,
     /// Adds [`crate::wire::StandbyInfo`], [`crate::wire::OwnerInfo`], and the variants that say so.
     V2,
+    /// Adds the variants by which a standby serves bootstraps.
+    V3,
 }
 
 impl Protocol {
     /// All versions, the newest first.
-    pub const ALL: [Self; 2] = [Self::V2, Self::V1];
+    pub const ALL: [Self; 3] = [Self::V3, Self::V2, Self::V1];
 
     /// Its name in the header `Upgrade`.
     pub fn name(self) -> &'static str {
         match self {
             Self::V1 => "headwater-uplink/1",
             Self::V2 => "headwater-uplink/2",
+            Self::V3 => "headwater-uplink/3",
         }
     }
 
@@ -40,7 +43,7 @@ impl Protocol {
         let mut bytes = Vec::new();
         match self {
             Self::V1 => codec::encode(message, &mut bytes)?,
-            Self::V2 => codec::encode(&(message, info), &mut bytes)?,
+            Self::V2 | Self::V3 => codec::encode(&(message, info), &mut bytes)?,
         }
         Ok(bytes)
     }
@@ -52,7 +55,9 @@ impl Protocol {
     ) -> io::Result<(T, Option<Info>)> {
         match self {
             Self::V1 => codec::decode(frame).map(|message| (message, None)),
-            Self::V2 => codec::decode(frame).map(|(message, info)| (message, Some(info))),
+            Self::V2 | Self::V3 => {
+                codec::decode(frame).map(|(message, info)| (message, Some(info)))
+            }
         }
     }
 }

@@ -6,7 +6,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use headwater_core::access::{Key, KeyHash, KeyId};
 use headwater_core::command::Receipt;
-use headwater_core::ids::{Boundary, BucketId, Offset, Record, StreamId, StreamName, WallTime};
+use headwater_core::ids::{
+    BlobId, Boundary, BucketId, Offset, Record, StreamId, StreamName, WallTime,
+};
 use headwater_core::limits::Rate;
 use headwater_core::multi_append::MultiAppend;
 use headwater_core::refusal::Refusal;
@@ -112,6 +114,9 @@ pub enum Call {
     JoinBucket(BucketId),
     /// Adds to the bytes that readers of buckets were sent: `Done`.
     CountReads(Vec<(BucketId, u64)>),
+    /// From version 3 on: whether a purge may have erased a snapshot that was visible this long
+    /// ago: `IsErased`.
+    IsErased(BlobId, Duration),
 }
 
 /// A request for the metadata of a stream.
@@ -125,13 +130,15 @@ pub enum Lookup {
     Incarnation(StreamId),
 }
 
-/// A question about durable messages.
+/// A question about durable messages or snapshots.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Query {
     /// `Position`.
     Locate(Location),
     /// The bytes between two offsets, or the first ones of them: `Piece`.
     Read(Offset, Offset),
+    /// From version 3 on: bytes of the visible snapshot, from this position on: `SnapshotBytes`.
+    ReadSnapshot(BlobId, u64),
 }
 
 /// A message boundary that storage has to find.
@@ -173,6 +180,10 @@ pub enum Answer {
     MultiAppended(Vec<Result<Receipt, Refused>>, Option<Cause>),
     /// The append with this index has refused an atomic request.
     MultiRefused(usize, Refused),
+    /// From version 3 on: at least one byte.
+    SnapshotBytes(Bytes),
+    /// From version 3 on.
+    IsErased(bool),
 }
 
 /// The refusal of one append among many.

@@ -1,6 +1,8 @@
 //! What is erased, what is not, and why. Nothing here waits for the disk or the store.
 
-use headwater_core::ids::NodeTime;
+use std::time::Duration;
+
+use headwater_core::ids::{BlobId, NodeTime};
 
 use super::{Purges, Step};
 use crate::deletions::earlier;
@@ -56,6 +58,13 @@ impl PurgeStatus {
 }
 
 impl Purges {
+    /// Whether a purge may have erased `blob`, to which a stream still referred `age` ago.
+    pub fn may_have_erased(&self, blob: BlobId, age: Duration) -> bool {
+        let Some(ended_at) = self.inner.lock().ended_at else { return false };
+        let since_end = Duration::from_millis(self.clock.now().node.0.saturating_sub(ended_at.0));
+        since_end <= age && !self.blob_uses.contains(blob)
+    }
+
     /// The state of erasure.
     pub fn status(&self) -> PurgeStatus {
         let (schedule, inner) = (self.schedule, self.inner.lock());

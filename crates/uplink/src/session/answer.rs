@@ -79,6 +79,9 @@ impl<H: Host> Caller<H> {
                 reads::add(engine, counts);
                 Ok(Answer::Done)
             }
+            Call::IsErased(blob, age) => {
+                Ok(Answer::IsErased(engine.purges.may_have_erased(blob, age)))
+            }
             // The session has handled these.
             Call::Join(..) | Call::JoinBucket(_) | Call::AwaitCreation(..) => Err(Fault::Declined),
         }
@@ -157,6 +160,10 @@ impl<H: Host> Caller<H> {
                 let to = to.min(from.plus(PIECE_BYTES_MAX));
                 self.host.read(&stream, from, to).await.map(Answer::Piece)
             }
+            Query::ReadSnapshot(_, start) => {
+                let bytes_max = usize::try_from(PIECE_BYTES_MAX).unwrap_or(usize::MAX);
+                self.host.read_snapshot(&stream, start, bytes_max).await.map(Answer::SnapshotBytes)
+            }
         };
         if answer.is_err() {
             // Data that was discarded during the read is no damage.
@@ -165,7 +172,7 @@ impl<H: Host> Caller<H> {
         answer
     }
 
-    /// The metadata of a stream that still has the messages of `query`.
+    /// The metadata of a stream that still has the data of `query`.
     async fn stream_with(&self, id: StreamId, query: Query) -> Result<StreamMetadata, Fault> {
         let stream = match self.lookup(&Lookup::Incarnation(id)).await {
             Err(Fault::Refused(_)) => return Err(Fault::Discarded),
@@ -178,6 +185,10 @@ impl<H: Host> Caller<H> {
             Query::Locate(Location::PageEnd { from, tail: to, .. }) | Query::Read(from, to) => {
                 from < to && has(from, to)
             }
+            Query::ReadSnapshot(blob, start) => stream
+                .snapshot
+                .as_ref()
+                .is_some_and(|visible| visible.blob == blob && start < visible.len),
         };
         if is_retained { Ok(stream) } else { Err(Fault::Discarded) }
     }

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use headwater_core::command::{BodySize, Receipt};
 use headwater_core::ids::{Boundary, BucketId, Offset, StreamId, StreamName};
 use headwater_core::multi_append::StreamAppend;
@@ -71,6 +72,14 @@ pub trait Host: Send + Sync + 'static {
         from: Offset,
         to: Offset,
     ) -> impl Future<Output = Result<Piece, Fault>> + Send;
+
+    /// Reads at most `bytes_max` bytes of the snapshot of `stream`, from `start` on.
+    fn read_snapshot(
+        &self,
+        stream: &StreamMetadata,
+        start: u64,
+        bytes_max: usize,
+    ) -> impl Future<Output = Result<Bytes, Fault>> + Send;
 
     /// Holds the batch of a producer for a limited time while its predecessor is missing.
     fn hold_early(&self, append: &Append) -> impl Future<Output = ()> + Send;

@@ -12,7 +12,7 @@ use headwater_core::access::{Key, KeyHash, KeyId, Scopes};
 use headwater_core::command::{AppendReceipt, Body, CreateReceipt, Receipt};
 use headwater_core::content::ContentType;
 use headwater_core::ids::{
-    Boundary, BucketId, Lsn, NodeTime, Offset, Record, StreamId, StreamName,
+    BlobId, Boundary, BucketId, Lsn, NodeTime, Offset, Record, StreamId, StreamName,
 };
 use headwater_core::ids::{SubscriptionName, WallTime};
 use headwater_core::invalid::{Invalid, code};
@@ -257,6 +257,19 @@ fn each_message_of_version_2_has_its_bytes() {
     line(&mut out, &ToOwner::Stopping);
     line(&mut out, &ToStandby::ByeWithSuccessor(1, 2));
     compare(Protocol::V2, &out);
+}
+
+#[test]
+fn each_message_of_version_3_has_its_bytes() {
+    let mut out = String::new();
+    let read = Call::Query(ID, Query::ReadSnapshot(BlobId(2), 3));
+    for call in [read, Call::IsErased(BlobId(2), Duration::new(3, 4))] {
+        line(&mut out, &ToOwner::Call(1, None, call));
+    }
+    for answer in [Answer::SnapshotBytes("abc".into()), Answer::IsErased(true)] {
+        line(&mut out, &ToStandby::Reply(1, Ok(answer)));
+    }
+    compare(Protocol::V3, &out);
 }
 
 #[test]

@@ -3,6 +3,7 @@
 use std::pin::pin;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use headwater_core::command::{BodySize, Receipt};
 use headwater_core::ids::{Boundary, BucketId, Offset, StreamId, StreamName};
 use headwater_core::multi_append::StreamAppend;
@@ -16,7 +17,7 @@ use headwater_uplink::{Fault, Host};
 use tokio::time::Instant;
 
 use crate::http::access::rate::take_bucket_tokens;
-use crate::http::response::blocking::next;
+use crate::http::response::blocking::{next, read};
 use crate::http::{App, Failure, Owner};
 use crate::limits::{MemoryPermit, Permit, Tenant};
 use crate::metrics::busiest::Traffic;
@@ -88,6 +89,23 @@ impl Host for OwnerHost {
                 MemoryPermit::default().covering(pin!(next(tenant, rest))).await.map_err(fault)?;
         }
         piece.ok_or(Fault::Discarded)
+    }
+
+    async fn read_snapshot(
+        &self,
+        stream: &StreamMetadata,
+        start: u64,
+        bytes_max: usize,
+    ) -> Result<Bytes, Fault> {
+        let snapshot = stream.snapshot.as_ref().ok_or(Fault::Discarded)?;
+        let tenant = Tenant::of(self.engine(), stream.name.bucket_str());
+        let _file = self.app.budgets.file(tenant).map_err(fault)?;
+        let reader = self.owner.open_blob(stream, snapshot).await.map_err(fault)?;
+        let reader = reader.ok_or(Fault::Discarded)?;
+        let mut room = self.app.budgets.room(tenant, snapshot.len - start).await.map_err(fault)?;
+        let piece = read(tenant, reader, move |reader| reader.read(start, bytes_max));
+        let (bytes, _) = room.covering(pin!(piece)).await.map_err(fault)?;
+        Ok(bytes)
     }
 
     async fn hold_early(&self, Append { name, producer, body, .. }: &Append) {

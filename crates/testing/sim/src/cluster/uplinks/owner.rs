@@ -6,6 +6,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
+use bytes::Bytes;
 use headwater_core::access::{Key, KeyHash, KeyId, Scopes};
 use headwater_core::command::{BodySize, Command, Receipt};
 use headwater_core::ids::{Boundary, BucketId, NodeTime, Offset, StreamId, StreamName};
@@ -79,6 +80,17 @@ impl Host for Plain {
             Piece::add_chunk(&mut piece, chunk);
         }
         piece.ok_or(Fault::Discarded)
+    }
+
+    async fn read_snapshot(
+        &self,
+        stream: &StreamMetadata,
+        start: u64,
+        bytes_max: usize,
+    ) -> Result<Bytes, Fault> {
+        let snapshot = stream.snapshot.as_ref().ok_or(Fault::Discarded)?;
+        let reader = self.0.store().blobs().open(snapshot.blob).map_err(EngineError::from)?;
+        Ok(reader.read(start, bytes_max).map_err(EngineError::from)?)
     }
 
     fn hold_early(&self, _: &Append) -> impl Future<Output = ()> + Send {
