@@ -206,13 +206,20 @@ fn events_after_a_compressed_backlog_arrive_at_once_and_hold_no_encoder() {
     });
     server.create("/demo/s", "application/octet-stream", Rng::new(1).bytes(200_000));
     let mut live = server.connect();
-    live.send(&get("/demo/s?offset=-1&live=sse").header("Accept-Encoding", "gzip"));
+    let request = get("/demo/s?offset=-1&live=sse").header("Via", "1.1 proxy");
+    live.send(&request.header("Accept-Encoding", "gzip"));
     live.answer_head().has(&[("content-encoding", "gzip")]);
     let mut decoder = flate2::write::GzDecoder::new(Vec::new());
+    let mut flushed = 0;
     let mut read_until = |end: &str| {
-        while !String::from_utf8_lossy(decoder.get_ref()).contains(end) {
-            decoder.write_all(&live.chunk().unwrap().unwrap()).unwrap();
-            decoder.flush().unwrap();
+        while !String::from_utf8_lossy(&decoder.get_ref()[..flushed]).contains(end) {
+            let chunk = live.chunk().unwrap().unwrap();
+            decoder.write_all(&chunk).unwrap();
+            // Like Go's decoder, this one hands data on only at a sync flush.
+            if chunk.ends_with(&[0, 0, 0xff, 0xff]) {
+                decoder.flush().unwrap();
+                flushed = decoder.get_ref().len();
+            }
         }
     };
     read_until("upToDate");

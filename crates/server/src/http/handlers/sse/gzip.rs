@@ -2,7 +2,7 @@
 //! Later events follow in stored blocks (RFC 1951 §3.2.4), which need no encoder: an idle reader
 //! keeps only a checksum, and many readers of one event do not each compress it.
 //!
-//! Each piece ends with a whole block, so a client can decode an event as soon as it arrives.
+//! Each piece ends with a sync flush, so a client can decode an event as soon as it arrives.
 
 use std::io;
 
@@ -20,6 +20,9 @@ use crate::limits::SMALL_BYTES;
 
 /// Deflate, without a name, a time or an operating system.
 const HEADER: [u8; 10] = [0x1f, 0x8b, 8, 0, 0, 0, 0, 0, 0, 255];
+
+/// An empty stored block. Go's decoder keeps its output until it reads one, or has 32 KiB.
+const SYNC_FLUSH: [u8; 5] = [0, 0, 0, 0xff, 0xff];
 
 /// An empty stored block that is marked as the last one.
 const LAST_BLOCK: [u8; 5] = [1, 0, 0, 0xff, 0xff];
@@ -115,8 +118,8 @@ impl Gzip {
             // The copy is too small to count as response memory.
             let len = u16::try_from(SMALL_BYTES.min(self.input.len() as u64)).unwrap_or(u16::MAX);
             let data = &self.input[..len.into()];
-            let block = [&[0][..], &len.to_le_bytes(), &(!len).to_le_bytes(), data].concat();
-            (len.into(), Ok(block.into()))
+            let blocks = [&[0][..], &len.to_le_bytes(), &(!len).to_le_bytes(), data, &SYNC_FLUSH];
+            (len.into(), Ok(blocks.concat().into()))
         };
         self.input.advance(len);
         if self.input.is_empty() {
