@@ -176,3 +176,23 @@ fn a_download_completes_when_the_snapshot_is_replaced_meanwhile() {
     let read = reading.bytes(blob.len());
     assert!(read == blob.as_bytes(), "the bytes that were promised");
 }
+
+#[test]
+fn if_match_refuses_the_rest_of_a_replaced_snapshot() {
+    let server = Headwater::start();
+    let (path, first) = published(&server);
+    let rest = |tags: &str| get(&path).header("Range", "bytes=7-").header("If-Match", tags);
+    for tags in [format!("\"{first}\""), format!("\"other\", \"{first}\""), "*".to_owned()] {
+        assert_eq!(server.send(rest(&tags)).expect(206).text(), "789");
+    }
+    server.send(rest(&format!("W/\"{first}\""))).problem(412, "PRECONDITION_FAILED");
+    let second = server.publish(&format!("/ds{path}"), "abcdefghij");
+    let old = format!("\"{first}\"");
+    let new = format!("\"{second}\"");
+    server.send(rest(&old)).problem(412, "PRECONDITION_FAILED").has(&[("etag", &new)]);
+    for request in
+        [get(format!("/ds{path}")), head(&path), get(&path).header("If-None-Match", &new)]
+    {
+        server.send(request.header("If-Match", &old)).expect(412);
+    }
+}

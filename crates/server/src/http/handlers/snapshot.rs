@@ -10,6 +10,7 @@ use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use headwater_core::command::{AsCommand, Command, PublishReceipt, TypedCommand};
 use headwater_core::content::ContentType;
 use headwater_core::ids::BlobId;
+use headwater_core::refusal::Refusal;
 use headwater_core::state::Snapshot;
 use headwater_core::stream::read::StreamMetadata;
 use headwater_core::stream::snapshot::Publish;
@@ -211,6 +212,9 @@ async fn view(
     snapshot: &Snapshot,
 ) -> Result<Option<Reply>, Failure> {
     let etag = ETag::of_digest(&snapshot.digest.to_string());
+    if !is_expected(head, &etag) {
+        return Err(Refusal::SnapshotPrecondition(metadata.snapshot.clone()).into());
+    }
     let fields = Fields::of(&head.headers);
     let mut reply = Response::new(Body::empty());
     let headers = reply.headers_mut();
@@ -257,6 +261,13 @@ async fn view(
         owner.handle.count_usage(metadata.name.bucket_str(), end - start);
     }
     Ok(Some(reply))
+}
+
+/// Whether `If-Match` is missing, or names the snapshot with this tag (RFC 9110 §13.1.1).
+fn is_expected(head: &Parts, etag: &ETag) -> bool {
+    h::rare(&head.headers, &header::IF_MATCH).is_none_or(|mut lines| {
+        lines.any(|line| line.to_str().is_ok_and(|line| etag.is_strongly_named_by(line)))
+    })
 }
 
 fn unsatisfiable(mut headers: HeaderMap, len: u64) -> Failure {

@@ -105,7 +105,7 @@ pub(super) const ROUTES: &[Route] = &[
             Box::pin(with_file(app, head, get))
         }))
         .docs("SnapshotAt", "The visible snapshot")
-        .request_headers("range if-range if-none-match")
+        .request_headers("range if-range if-match if-none-match")
         .success(&[(200, Some(ANY)), (206, Some(ANY)), (304, None)])
         .response_headers(
             "accept-ranges content-range etag stream-next-offset \
