@@ -1,16 +1,35 @@
 //! Where an SSE read continues after a reconnect (`protocol.md` §11.3). `EventSource` sends its
 //! original URL again, with the id of the last event.
 
+use std::borrow::Cow;
+
+use http::HeaderMap;
+
 use crate::ids::Record;
+use crate::invalid::Invalid;
 use crate::position::{EventId, OffsetToken, ReadStart};
 use crate::refusal::Refusal;
 use crate::stream::read::{Start, StreamMetadata};
-use crate::wire::query::ReadQuery;
+use crate::wire::headers::{Fields, LAST_EVENT_ID};
+use crate::wire::query::{ReadQuery, repeated};
+
+/// The id of the last event that a reconnecting client has received: `Last-Event-ID`, or else the
+/// parameter `lastEventId`, which polyfills of `EventSource` add to the URL. The URL may have such
+/// a parameter for another purpose, so only the last one that `is_id` counts.
+pub fn last_event_id<'a>(
+    headers: &'a HeaderMap,
+    query: Option<&'a str>,
+    is_id: impl Fn(&str) -> bool,
+) -> Result<Option<Cow<'a, str>>, Invalid> {
+    let header = Fields::of(headers).one(&LAST_EVENT_ID)?.filter(|id| !id.is_empty());
+    let parameter = || repeated(query, "lastEventId").flatten().filter(|id| is_id(id)).last();
+    Ok(header.map(Cow::Borrowed).or_else(parameter))
+}
 
 /// A request with `Last-Event-ID`.
 #[derive(Debug, Clone)]
 pub struct Reconnect {
-    /// The header.
+    /// See [`last_event_id`].
     pub last: EventId,
     /// The record at its offset. `None` if that is beyond the tail or inside a message.
     pub record: Option<Record>,

@@ -1,6 +1,6 @@
 //! SSE reads that are sent again with `Last-Event-ID`.
 
-use crate::support::{Headwater, Request, Sse, get, head, offset, post};
+use crate::support::{Headwater, Request, Sse, column, get, head, offset, post};
 
 const JSON: &str = "application/json";
 
@@ -66,4 +66,35 @@ fn an_unknown_last_event_id_restarts_the_read_and_a_trimmed_one_is_410() {
     let stream = server.send(head("/demo/s"));
     let query = format!("offset=oldest&incarnation={}", stream.need("stream-incarnation"));
     server.send(again(&query, "3")).problem(400, "OFFSET_NOT_A_BOUNDARY");
+}
+
+#[test]
+fn the_parameter_last_event_id_resumes_a_read_unless_the_header_does() {
+    let server = Headwater::start();
+    server.create("/demo/s", JSON, "[0,1,2]");
+    for (query, header, data) in [
+        ("offset=-1&lastEventId=2", "", "[1,2]"),
+        ("offset=now&lastEventId=2", "", "[1,2]"),
+        ("offset=-1&lastEventId=2", "4", "[2]"),
+        ("offset=-1&lastEventId=2&lastEventId=4", "", "[2]"),
+        ("offset=-1&lastEventId=", "", "[0,1,2]"),
+        ("offset=-1&lastEventId=undefined", "", "[0,1,2]"),
+        ("tail_records=2&max_records=2&lastEventId=00000000000000000002%3A2", "", "[1]"),
+    ] {
+        assert_eq!(open(&server, query, header).pair().0, data, "{query}");
+    }
+    assert_eq!(server.send(get("/demo/s?offset=-1&lastEventId=2")).text(), "[0,1,2]");
+    server.send(post("/demo/s").header("Stream-Closed", "true")).expect(204);
+    server.send(get("/demo/s?offset=-1&live=sse&lastEventId=6")).expect(204);
+}
+
+#[test]
+fn the_parameter_last_event_id_resumes_the_change_feed() {
+    let server = Headwater::start();
+    server.write("before", "x");
+    let token = server.send(get("/-/changes/demo")).value()["next"].as_str().unwrap().to_owned();
+    server.write("after", "x");
+    let event = server.sse(&format!("/-/changes/demo?live=sse&lastEventId={token}")).next();
+    let changes: serde_json::Value = serde_json::from_str(&event.unwrap().data).unwrap();
+    assert_eq!(column(&changes["streams"], "stream_id"), ["after"]);
 }

@@ -12,8 +12,8 @@ use headwater_core::access::{Action, Subject};
 use headwater_core::ids::BucketId;
 use headwater_core::refusal::Refusal;
 use headwater_core::wire::changes::{After, ChangeToken, ChangesQuery, FeedId, Selection};
-use headwater_core::wire::headers::{self as h, Fields};
 use headwater_core::wire::query::Live;
+use headwater_core::wire::resume::last_event_id;
 use headwater_core::wire::sse::RETRY;
 use headwater_engine::{FeedItem, FeedScan, FeedWatch};
 use http::request::Parts;
@@ -56,9 +56,9 @@ pub(crate) async fn get(owner: &Owner, app: &Arc<App>, head: &Parts, bucket: Buc
             Box::pin(follower.long_poll(head)).await
         }
         Some(Live::Sse) => {
-            let last = Fields::of(&head.headers).one(&h::LAST_EVENT_ID)?;
-            if let Some(last) = last.filter(|last| !last.is_empty()) {
-                query.after = After::Token(ChangeToken::parse(last)?);
+            let is_token = |id: &str| ChangeToken::parse(id).is_ok();
+            if let Some(last) = last_event_id(&head.headers, head.uri.query(), is_token)? {
+                query.after = After::Token(ChangeToken::parse(&last)?);
             }
             Box::pin(Follower::new(owner, app, head, bucket, query, LiveKind::Sse).await?.events())
                 .await

@@ -10,7 +10,7 @@ use headwater_core::wire::accept::Representation;
 use headwater_core::wire::coding::Coding;
 use headwater_core::wire::headers::{self as h, Fields};
 use headwater_core::wire::query::{self, Live, OffsetToken, ReadQuery, ReadStart};
-use headwater_core::wire::resume::Reconnect;
+use headwater_core::wire::resume::{Reconnect, last_event_id};
 use http::request::Parts;
 use http::{StatusCode, header};
 
@@ -38,16 +38,18 @@ pub(crate) async fn read(
             // The search needs the exact time of the last write.
             metadata = Box::pin(engine.requested_stream(&stream_ref)).await?;
         }
+        let event_id = if query.live == Some(Live::Sse) {
+            last_event_id(&head.headers, head.uri.query(), |id| EventId::parse(id).is_ok())?
+        } else {
+            None
+        };
         if metadata.is_imported() {
             let offset = query::first(head.uri.query(), "offset");
             offset.as_deref().map_or(Ok(()), OffsetToken::check_own_form)?;
-            let event_id = Fields::of(&head.headers).one(&h::LAST_EVENT_ID)?;
-            event_id.map_or(Ok(()), OffsetToken::check_own_form)?;
+            event_id.as_deref().map_or(Ok(()), OffsetToken::check_own_form)?;
         }
         let is_relative = query.start.as_ref().is_some_and(ReadStart::is_relative);
-        if query.live == Some(Live::Sse)
-            && let Some(last) = Fields::of(&head.headers).last_event_id()?
-        {
+        if let Some(last) = event_id.map(|id| EventId::parse(&id)).transpose()? {
             let reconnect = Box::pin(reconnect(engine, &stream_ref, &metadata, last)).await?;
             match reconnect.rest(query, &metadata)? {
                 Some(rest) => query = rest,
