@@ -22,6 +22,7 @@ mod cors;
 mod damage;
 mod details;
 mod ds_surface;
+mod event_size;
 mod forks;
 mod frames;
 mod incarnations;

@@ -2,6 +2,7 @@
 //! storage. They may read the disk, so they run where blocking is allowed. A standby asks the owner
 //! for those that its routes need.
 
+use std::ops::Range;
 use std::pin::pin;
 use std::sync::Arc;
 
@@ -38,6 +39,19 @@ pub(crate) struct Collected {
     pub(crate) bytes: Bytes,
     /// The end of each message in `bytes`.
     pub(crate) ends: Vec<u32>,
+}
+
+impl Collected {
+    /// Where the messages with these indexes are in `bytes`.
+    pub(crate) fn range(&self, indexes: Range<usize>) -> Range<usize> {
+        let start_of = |index: usize| self.ends[..index].last().map_or(0, |end| *end as usize);
+        start_of(indexes.start)..start_of(indexes.end)
+    }
+
+    /// The messages with these indexes.
+    pub(crate) fn each(&self, indexes: Range<usize>) -> impl Iterator<Item = &[u8]> {
+        indexes.map(|index| &self.bytes[self.range(index..index + 1)])
+    }
 }
 
 impl EngineHandle {

@@ -8,7 +8,7 @@ mod watch;
 
 use std::sync::Arc;
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use futures_util::future::OptionFuture;
 use futures_util::{StreamExt as _, stream};
 use headwater_core::access::{Action, Subject};
@@ -16,12 +16,12 @@ use headwater_core::ids::BucketId;
 use headwater_core::wire::headers::Fields;
 use headwater_core::wire::multi::{live, parse_read};
 use headwater_core::wire::query::Live;
-use headwater_core::wire::sse::{RETRY, streams as streams_event};
+use headwater_core::wire::sse::RETRY;
 use http::StatusCode;
 use http::request::Parts;
 use tokio::time::Instant;
 
-use self::page::{Entries, MultiPage};
+use self::page::{Entries, Framing, MultiPage};
 use self::source::{Reader, Source};
 use self::watch::{WaitResult, Watches};
 use super::long_poll;
@@ -36,8 +36,11 @@ use crate::metrics::{LiveKind, OpenGuard};
 /// The size limit of a body. It has room for the most streams with the longest names.
 const BODY: SizeLimit = SizeLimit::fixed(2 << 20);
 
-/// The size of a page in an event, in bytes. A client that does not read keeps it in memory.
-const EVENT_BYTES_MAX: u64 = 256 * 1024;
+/// The size of a page of events, in bytes. A client that does not read keeps it in memory.
+const WRITE_BYTES_MAX: u64 = 256 * 1024;
+
+/// The event without streams.
+const KEEP_ALIVE: &[u8] = b"event: streams\ndata:{\"streams\":[]}\n\n";
 
 pub(crate) async fn read(engine: &EngineHandle, call: Call<'_>, bucket: BucketId) -> Answer {
     let Call { app, head, body } = call;
@@ -63,7 +66,9 @@ pub(crate) async fn read(engine: &EngineHandle, call: Call<'_>, bucket: BucketId
         Box::pin(engine.count_as_denied(&app.access, head, &bucket)).await?;
     }
     let Some((live, permit)) = live.zip(permit) else {
-        let page = page::read(&mut reader, Entries::Plain, app.config.read_page_bytes).await?;
+        let page =
+            page::read(&mut reader, Entries::Plain, Framing::Object, app.config.read_page_bytes)
+                .await?;
         reader.count_streams(head, page.with_messages).await;
         return Ok(reply(&app.encoders, head, page));
     };
@@ -103,7 +108,8 @@ impl Follower {
         let wait = long_poll::Wait::begin(&self.reader.app.config, head);
         let signals = head.extensions.get::<Arc<ConnectionSignals>>();
         let page_bytes = self.reader.app.config.read_page_bytes;
-        let mut page = page::read(&mut self.reader, Entries::All, page_bytes).await?;
+        let mut page =
+            page::read(&mut self.reader, Entries::All, Framing::Object, page_bytes).await?;
         while !page.has_news && Instant::now() < wait.deadline {
             // A page without news is made again later, so that a waiting client takes no memory.
             drop(page);
@@ -114,7 +120,7 @@ impl Follower {
                 result = self.watches.wait(&mut self.reader, wait.deadline) => result?,
                 Some(()) = closed => WaitResult::Stop,
             };
-            page = page::read(&mut self.reader, Entries::All, page_bytes).await?;
+            page = page::read(&mut self.reader, Entries::All, Framing::Object, page_bytes).await?;
             self.watches.check_access(&self.reader)?;
             if result == WaitResult::Stop {
                 break;
@@ -177,7 +183,7 @@ impl Follower {
             }
             if Instant::now() >= keep_alive {
                 return Ok(Some(Piece {
-                    text: event_of(br#"{"streams":[]}"#),
+                    text: Bytes::from_static(KEEP_ALIVE),
                     is_up_to_date: true,
                 }));
             }
@@ -187,8 +193,8 @@ impl Follower {
 
     /// Reads the page of an event.
     async fn page(&mut self, entries: Entries) -> Result<MultiPage, Failure> {
-        let page_bytes = self.reader.app.config.read_page_bytes.min(EVENT_BYTES_MAX);
-        page::read(&mut self.reader, entries, page_bytes).await
+        let page_bytes = self.reader.app.config.read_page_bytes.min(WRITE_BYTES_MAX);
+        page::read(&mut self.reader, entries, Framing::Events, page_bytes).await
     }
 
     /// Watches the streams that may have more than `page`. `None` if it has no entries.
@@ -196,12 +202,6 @@ impl Follower {
         self.watches.update(&mut self.reader).await;
         self.must_reconnect = page.has_temporary_failure;
         let MultiPage { text, memory, is_up_to_date, .. } = page;
-        page.has_entries.then(|| Piece { text: memory.fit(event_of(&text)), is_up_to_date })
+        page.has_entries.then(|| Piece { text: memory.fit(text), is_up_to_date })
     }
-}
-
-fn event_of(object: &[u8]) -> Bytes {
-    let mut event = BytesMut::new();
-    streams_event(&mut event, object);
-    event.freeze()
 }

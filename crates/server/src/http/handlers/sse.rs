@@ -3,6 +3,7 @@
 //! streams each message has such a pair; text and JSON values are joined.
 
 mod gzip;
+pub(super) mod joined;
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -26,6 +27,7 @@ use tokio::time::Instant;
 
 use crate::auth::CredentialWatch;
 use crate::config::Config;
+use crate::http::engine_handle::lookup::Collected;
 use crate::http::engine_handle::usage::BucketReader;
 use crate::http::engine_handle::watch::{Watch, reached};
 use crate::http::response::encode::Candidate;
@@ -37,6 +39,7 @@ use crate::limits::{LiveReaderPermit, MemoryPermit, SMALL_BYTES};
 use crate::metrics::{LiveKind, OpenGuard};
 
 pub(super) use self::gzip::{Gzip, Piece};
+use self::joined::{JOINED_BYTES_MAX, count_fitting, data_len_max};
 
 /// `is_relative`: whether the URL names a relative start. A reconnect cannot find that again, so
 /// the event ids then have the end of `max_records`.
@@ -164,13 +167,16 @@ pub(crate) fn over(engine: &EngineHandle, metadata: &StreamMetadata, last: &Offs
 
 /// The most data of a stream in one write, in bytes, unless a single message is longer. A client
 /// that does not read can keep this much in memory.
-const EVENT_BYTES_MAX: u64 = 128 * 1024;
+const WRITE_BYTES_MAX: u64 = 128 * 1024;
 
 /// The most messages of a binary stream in one write. Each has an event of its own.
 const EVENTS_MAX: u64 = 1024;
 
 /// The approximate overhead of an event, in bytes: two ids and the control event.
 const AROUND_BYTES: u64 = 160;
+
+/// The most data in an event that joins messages, in bytes. The rest is for its id and its name.
+const DATA_BYTES_MAX: usize = JOINED_BYTES_MAX - 128;
 
 /// Turns off response buffering in nginx.
 const ACCEL_BUFFERING: HeaderName = HeaderName::from_static("x-accel-buffering");
@@ -342,7 +348,7 @@ impl LiveReader {
     async fn make(&mut self, key: Option<EventKey>) -> Result<Option<Bytes>, Failure> {
         let Position::At(offset, record) = self.position else { return Ok(None) };
         let mode = self.metadata.content.mode();
-        let bytes_max = self.app.config.read_page_bytes.min(EVENT_BYTES_MAX);
+        let bytes_max = self.app.config.read_page_bytes.min(WRITE_BYTES_MAX);
         let messages_max = if mode == Mode::Binary { Some(EVENTS_MAX) } else { self.records_left };
         let page = self
             .engine
@@ -350,7 +356,7 @@ impl LiveReader {
             .await?;
         let len = page.to.offset.since(offset);
         let (text_len, events) = match mode {
-            Mode::Json | Mode::Text => (len, 1),
+            Mode::Json | Mode::Text => (len, 1 + len / DATA_BYTES_MAX as u64),
             Mode::Binary => (len.div_ceil(3) * 4, page.to.record.0 - record.0),
         };
         let mut room = self.room(page, len + events * AROUND_BYTES).await;
@@ -360,28 +366,16 @@ impl LiveReader {
         let cursor = self.cursor().to_string();
         let capacity = text_len + events * AROUND_BYTES;
         let mut out = BytesMut::with_capacity(usize::try_from(capacity).unwrap_or(0));
-        match mode {
-            Mode::Json => {
-                let array = |out: &mut BytesMut| sse::data_json_array(out, &messages.bytes);
-                self.event(&mut out, page.to, &cursor, array);
-            }
-            Mode::Text => {
-                let mut text = self.text;
-                let ends = self.metadata.closed && page.to.offset == self.metadata.tail;
-                let write = |out: &mut BytesMut| text.data(out, &messages.bytes, ends);
-                self.event(&mut out, page.to, &cursor, write);
-                self.text = text;
-            }
-            Mode::Binary => {
-                let mut start = 0;
-                for (end, next) in messages.ends.iter().zip(record.0 + 1..) {
-                    let to =
-                        Boundary { offset: offset.plus(u64::from(*end)), record: Record(next) };
-                    let message = &messages.bytes[start..*end as usize];
-                    self.event(&mut out, to, &cursor, |out| sse::data_base64(out, message));
-                    start = *end as usize;
-                }
-            }
+        let mut sent = 0;
+        while sent < messages.ends.len() {
+            let next = sent + count_joined(mode, &messages, sent);
+            let range = messages.range(sent..next);
+            let to = Boundary {
+                offset: offset.plus(range.end as u64),
+                record: Record(record.0 + next as u64),
+            };
+            self.data_event(&mut out, to, &cursor, &messages.bytes[range]);
+            sent = next;
         }
         self.count_read(len);
         if let Some(left) = &mut self.records_left {
@@ -398,6 +392,20 @@ impl LiveReader {
     fn count_read(&self, bytes: u64) {
         self.counted.read(bytes);
         self.bucket_reader.count_usage(&self.engine, bytes);
+    }
+
+    /// Writes the events of the `messages` that end at `to`.
+    fn data_event(&mut self, out: &mut BytesMut, to: Boundary, cursor: &str, messages: &[u8]) {
+        match self.metadata.content.mode() {
+            Mode::Json => self.event(out, to, cursor, |out| sse::data_json_array(out, messages)),
+            Mode::Binary => self.event(out, to, cursor, |out| sse::data_base64(out, messages)),
+            Mode::Text => {
+                let mut text = self.text;
+                let ends = self.metadata.closed && to.offset == self.metadata.tail;
+                self.event(out, to, cursor, |out| text.data(out, messages, ends));
+                self.text = text;
+            }
+        }
     }
 
     /// Writes a data event that ends at `to`, and its control event.
@@ -510,6 +518,15 @@ impl LiveReader {
             Position::Beyond(beyond) => beyond.clone(),
         }
     }
+}
+
+/// The number of messages in the event that begins with the message at index `first`.
+fn count_joined(mode: Mode, messages: &Collected, first: usize) -> usize {
+    if mode == Mode::Binary || first + 1 == messages.ends.len() {
+        return 1;
+    }
+    count_fitting(messages.each(first..messages.ends.len()).map(data_len_max), DATA_BYTES_MAX)
+        .max(1)
 }
 
 /// The state of the text before an offset, such as an incomplete character. It is empty if that

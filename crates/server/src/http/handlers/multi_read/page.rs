@@ -1,7 +1,10 @@
 //! One page of a multi-stream read: a JSON object with an entry for each stream. The streams share
 //! the size of the page, and are read side by side, since each may wait for an object store.
 
+mod events;
+
 use std::io::Write as _;
+use std::ops::Range;
 use std::time::Duration;
 
 use base64::Engine as _;
@@ -10,6 +13,7 @@ use bytes::Bytes;
 use futures_util::StreamExt as _;
 use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
+use headwater_core::ids::{Boundary, Record};
 use headwater_core::json::without_separator;
 use headwater_core::refusal::Refusal;
 use headwater_core::stream::read::{Start, StreamMetadata};
@@ -47,7 +51,16 @@ pub(super) enum Entries {
     Changed,
 }
 
-/// The text of a response or an event.
+/// The form of a page's text.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Framing {
+    /// One JSON object.
+    Object,
+    /// SSE events, each with such an object.
+    Events,
+}
+
+/// The text of a response, or of events.
 #[expect(clippy::struct_excessive_bools, reason = "they are independent of each other")]
 pub(super) struct MultiPage {
     pub(super) text: Bytes,
@@ -79,6 +92,7 @@ struct Entry<'a> {
 pub(super) async fn read(
     Reader { engine, app, bucket, sources }: &mut Reader,
     which: Entries,
+    framing: Framing,
     page_bytes: u64,
 ) -> Result<MultiPage, Failure> {
     let (engine, telemetry) = (&*engine, &app.telemetry);
@@ -124,21 +138,18 @@ pub(super) async fn read(
     let has_temporary_failure = entries
         .iter()
         .any(|entry| matches!(&entry.found, Found::Failure(it) if it["status"] == 503));
-    let (mut out, mut has_entries) =
-        (Vec::with_capacity(usize::try_from(bytes).unwrap_or(0)), false);
-    out.extend_from_slice(b"{\"streams\":[");
-    for mut entry in entries {
-        if which != Entries::Changed || entry.is_change() {
-            if std::mem::replace(&mut has_entries, true) {
-                out.push(b',');
-            }
-            entry.write(engine, &mut out);
-        }
-        entry.advance();
-    }
-    out.extend_from_slice(b"]}");
+    let written: Vec<&Entry<'_>> =
+        entries.iter().filter(|entry| which != Entries::Changed || entry.is_change()).collect();
+    let has_entries = !written.is_empty();
+    let parts = written.iter().map(|entry| (*entry, entry.all_messages()));
+    let whole = object(engine, parts, usize::try_from(bytes).unwrap_or(0));
+    let text = match framing {
+        Framing::Object => whole.into(),
+        Framing::Events => events::write(engine, &written, which, &whole),
+    };
+    entries.iter_mut().for_each(Entry::advance);
     Ok(MultiPage {
-        text: out.into(),
+        text,
         memory,
         has_entries,
         with_messages,
@@ -146,6 +157,24 @@ pub(super) async fn read(
         is_up_to_date,
         has_temporary_failure,
     })
+}
+
+/// The JSON object with these entries. Each has the messages with the given indexes.
+fn object<'a>(
+    engine: &EngineHandle,
+    parts: impl IntoIterator<Item = (&'a Entry<'a>, Range<usize>)>,
+    capacity: usize,
+) -> Vec<u8> {
+    let mut out = Vec::with_capacity(capacity);
+    out.extend_from_slice(b"{\"streams\":[");
+    for (index, (entry, messages)) in parts.into_iter().enumerate() {
+        if index > 0 {
+            out.push(b',');
+        }
+        entry.write(engine, messages, &mut out);
+    }
+    out.extend_from_slice(b"]}");
+    out
 }
 
 /// Runs `reads`, and drops those that stall. Each returns whether its entry has news.
@@ -198,6 +227,31 @@ impl Entry<'_> {
         } else {
             bytes + bytes / 3 + BASE64_BYTES * (to.record.0 - from.record.0)
         }
+    }
+
+    /// The indexes of the messages that were read.
+    fn all_messages(&self) -> Range<usize> {
+        0..self.messages.as_ref().map_or(0, |messages| messages.ends.len())
+    }
+
+    /// The part of `range` that has the messages with these indexes.
+    fn part(&self, indexes: Range<usize>) -> Option<Page> {
+        let (Some(Page { from, .. }), Some(messages)) = (self.range, &self.messages) else {
+            return self.range;
+        };
+        let boundary = |byte: usize, index: usize| Boundary {
+            offset: from.offset.plus(byte as u64),
+            record: Record(from.record.0 + index as u64),
+        };
+        let bytes = messages.range(indexes.clone());
+        Some(Page {
+            from: boundary(bytes.start, indexes.start),
+            to: boundary(bytes.end, indexes.end),
+        })
+    }
+
+    fn is_json(&self) -> bool {
+        matches!(&self.found, Found::Stream(stream, _) if stream.is_json())
     }
 
     fn has_ttl(&self) -> bool {
@@ -294,11 +348,12 @@ impl Entry<'_> {
         }
     }
 
-    fn write(&self, engine: &EngineHandle, out: &mut Vec<u8>) {
+    /// Writes the entry with the messages that have these indexes.
+    fn write(&self, engine: &EngineHandle, indexes: Range<usize>, out: &mut Vec<u8>) {
         out.extend_from_slice(b"{\"stream\":");
         serde_json::to_writer(&mut *out, self.source.name().local()).expect(IN_MEMORY);
         match &self.found {
-            Found::Stream(stream, start) => self.write_stream(engine, stream, start, out),
+            Found::Stream(stream, start) => self.write_stream(engine, stream, start, indexes, out),
             Found::Missing => write_missing(out),
             Found::Failure(members) => write_failure(members, out),
         }
@@ -310,22 +365,26 @@ impl Entry<'_> {
         engine: &EngineHandle,
         stream: &StreamMetadata,
         start: &Start,
+        indexes: Range<usize>,
         out: &mut Vec<u8>,
     ) {
         out.extend_from_slice(b",\"status\":200,\"messages\":[");
+        let part = self.part(indexes.clone());
+        let is_up_to_date = self.is_up_to_date(stream) && indexes.end == self.all_messages().end;
         match &self.messages {
-            Some(json) if stream.is_json() => out.extend_from_slice(without_separator(&json.bytes)),
-            Some(bytes) => write_base64(bytes, out),
+            Some(json) if stream.is_json() => {
+                out.extend_from_slice(without_separator(&json.bytes[json.range(indexes)]));
+            }
+            Some(binary) => write_base64(binary.each(indexes), out),
             None => {}
         }
-        let next_offset = match (self.range, start) {
+        let next_offset = match (part, start) {
             (Some(range), _) => range.to.offset.to_string(),
             (None, Start::Beyond(beyond)) => beyond.to_string(),
             (None, Start::At(offset)) => offset.to_string(),
             (None, _) => stream.tail.to_string(),
         };
-        let (incarnation, is_up_to_date) =
-            (engine.incarnation(stream.id), self.is_up_to_date(stream));
+        let incarnation = engine.incarnation(stream.id);
         let is_closed = stream.closed && is_up_to_date;
         write!(out, r#"],"next_offset":"{next_offset}","incarnation":"{incarnation}""#)
             .expect(IN_MEMORY);
@@ -333,7 +392,7 @@ impl Entry<'_> {
         if !stream.is_json() {
             out.extend_from_slice(b",\"encoding\":\"base64\",\"content_type\":");
             serde_json::to_writer(&mut *out, stream.content.as_str()).expect(IN_MEMORY);
-        } else if let Some(Page { from, to }) = self.range {
+        } else if let Some(Page { from, to }) = part {
             write!(out, r#","record_start":{},"record_next":{}"#, from.record, to.record)
                 .expect(IN_MEMORY);
         }
@@ -356,12 +415,9 @@ fn write_missing(out: &mut Vec<u8>) {
         .expect(IN_MEMORY);
 }
 
-fn write_base64(messages: &Collected, out: &mut Vec<u8>) {
-    let mut start = 0;
-    for end in messages.ends.iter().map(|end| *end as usize) {
-        let comma = if start == 0 { "" } else { "," };
-        write!(out, "{comma}\"{}\"", STANDARD.encode(&messages.bytes[start..end]))
-            .expect(IN_MEMORY);
-        start = end;
+fn write_base64<'a>(messages: impl Iterator<Item = &'a [u8]>, out: &mut Vec<u8>) {
+    for (index, message) in messages.enumerate() {
+        let comma = if index == 0 { "" } else { "," };
+        write!(out, "{comma}\"{}\"", STANDARD.encode(message)).expect(IN_MEMORY);
     }
 }
