@@ -8,6 +8,7 @@ pub mod accept;
 pub mod batch;
 pub mod changes;
 pub mod coding;
+pub mod content_digest;
 pub mod cors;
 pub mod cursor;
 pub mod etag;

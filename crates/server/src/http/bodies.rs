@@ -133,6 +133,7 @@ impl Bodies {
         async move {
             pieces.limit.check_declared(pieces.body)?;
             if pieces.body.is_end() {
+                pieces.body.check_digest()?;
                 return Ok(BufferedBody { bytes: Bytes::new(), share: None });
             }
             pieces.body.keep(None);
@@ -158,6 +159,7 @@ impl Bodies {
             }
             let bytes = if all.is_empty() { first } else { all.freeze() };
             pieces.body.keep(Some(&bytes));
+            pieces.body.check_digest()?;
             Ok(BufferedBody { bytes, share })
         }
     }
@@ -215,14 +217,14 @@ impl<'a> BodyChunks<'a> {
         Self { bodies, body, limit, taken: 0, time_left, progress: 0, waiting: None }
     }
 
-    /// The next piece, or `None` at the end.
+    /// The next piece, or `None` at the end. A body that differs from its digest fails at the end.
     pub(crate) async fn next(&mut self) -> Result<Option<Bytes>, Failure> {
         poll_fn(|cx| self.poll_next(cx)).await
     }
 
     fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Result<Option<Bytes>, Failure>> {
         let data = match ready!(self.poll_data(cx)?) {
-            None => return Poll::Ready(Ok(None)),
+            None => return Poll::Ready(self.body.check_digest().map(|()| None)),
             Some(Err(broken)) => return Poll::Ready(Err(Failure::broken_body(broken).closing())),
             Some(Ok(data)) => data,
         };
@@ -230,6 +232,7 @@ impl<'a> BodyChunks<'a> {
         if self.taken > self.limit.bytes {
             return Poll::Ready(Err(self.limit.exceeded()));
         }
+        self.body.hash(&data);
         self.progress += data.len() as u64;
         if self.progress >= PROGRESS_BYTES {
             self.progress = 0;

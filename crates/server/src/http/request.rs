@@ -3,6 +3,7 @@
 pub(super) mod body;
 pub(super) mod body_wake;
 pub(super) mod client;
+mod digest;
 pub(super) mod head;
 pub(super) mod ids;
 pub(super) mod stream_ref;

@@ -17,6 +17,7 @@ mod commits;
 mod compression;
 mod conditions;
 mod console;
+mod content_digest;
 mod copies;
 mod cors;
 mod damage;

@@ -7,6 +7,7 @@ use headwater_core::invalid::{Invalid, SHOWN_CHARS_MAX, code};
 use headwater_core::lifetime::Lifetime;
 use headwater_core::wire::accept::Representation;
 use headwater_core::wire::coding::Coding;
+use headwater_core::wire::content_digest::ContentDigest;
 use headwater_core::wire::cursor;
 use headwater_core::wire::etag::{ETag, ReadIdentity};
 use headwater_core::wire::headers::{
@@ -18,6 +19,7 @@ use headwater_core::wire::query::{
     near_offset, refuse_live,
 };
 use headwater_core::wire::range::ByteRange;
+use headwater_core::wire::resume::last_event_id;
 use http::{HeaderMap, HeaderName, HeaderValue};
 
 use crate::input::Input;
@@ -132,6 +134,9 @@ fn query(raw: Option<&str>) {
             }
         }
     }
+    check(last_event_id(&HeaderMap::new(), raw, |id| !id.is_empty()), |id| {
+        assert!(id.is_none_or(|id| !id.is_empty()));
+    });
     match near_offset(raw) {
         Err(invalid) => refused(&invalid),
         Ok(token) => offset(&token),
@@ -198,6 +203,8 @@ fn headers(map: &HeaderMap) {
         assert_eq!(conditions.if_match.is_some(), is_there("if-match"));
         assert_eq!(conditions.expected_offset.is_some(), is_there("stream-expected-offset"));
     });
+    let digests = ContentDigest::all(map);
+    assert!(digests.len() <= 2 && (digests.is_empty() || map.contains_key("content-digest")));
     check(fields.closed(), drop);
     check(fields.record_match(), drop);
     check(fields.snapshot_match(), drop);

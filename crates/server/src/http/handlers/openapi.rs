@@ -97,6 +97,10 @@ fn parameter(name: &str) -> Option<Value> {
 /// Headers of other standards.
 const STANDARD: &[Described] = &[
     Described { name: "accept-ranges", text: "bytes: Range is supported." },
+    Described {
+        name: "content-digest",
+        text: "sha-256 or sha-512 of the body: 400 if it differs.",
+    },
     Described { name: "content-range", text: "The range that this response contains." },
     Described { name: "etag", text: "Tag of this content, for If-None-Match and If-Match." },
     Described {
@@ -168,8 +172,8 @@ fn operation(route: &Route, template: &Template) -> Value {
         parameters.push(optional("query", incarnation::PARAMETER, text));
         parameters.push(optional("header", headers::STREAM_INCARNATION.as_str(), text));
     }
-    let headers =
-        docs.request_headers.split(' ').filter_map(|name| Some((name, description(name)?)));
+    let headers = docs.request_headers.split(' ').chain(docs.body.map(|_| "content-digest"));
+    let headers = headers.filter_map(|name| Some((name, description(name)?)));
     parameters.extend(headers.map(|(name, text)| optional("header", name, text)));
     let mut responses = Map::new();
     for (status, media) in docs.success {

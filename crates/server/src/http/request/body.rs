@@ -16,10 +16,12 @@ use hyper::body::Incoming;
 use tokio::time::Instant;
 
 use super::body_wake::hold_wake;
+use super::digest::DigestCheck;
 use super::unread::UnreadBody;
 use crate::auth::Principal;
 use crate::forwarded::X_FORWARDED_FOR;
 use crate::http::response::failure::BrokenBody;
+use crate::http::response::respond::Failure;
 use crate::limits::Tenant;
 
 /// The first bytes of each body are not counted in the memory budget. Most bodies are not longer,
@@ -60,6 +62,8 @@ pub(crate) struct RequestBody {
     tenant: Tenant,
     /// Set by [`Self::begin_attempt`].
     replay: Option<Box<Replay>>,
+    /// Set by [`Self::expect_digest`].
+    digest: Option<Box<DigestCheck>>,
 }
 
 /// What another attempt to serve a request needs of its body.
@@ -126,6 +130,7 @@ impl RequestBody {
             principal: None,
             tenant: Tenant::SOLE,
             replay: None,
+            digest: None,
         }
     }
 
@@ -150,6 +155,24 @@ impl RequestBody {
         self.principal.as_deref()
     }
 
+    /// Begins the check of the `Content-Digest` in `headers`, if they have one.
+    #[inline]
+    pub(crate) fn expect_digest(&mut self, headers: &HeaderMap) {
+        self.digest = DigestCheck::of(headers);
+    }
+
+    /// Adds the next piece of the body to the check of its digest.
+    pub(crate) fn hash(&mut self, piece: &[u8]) {
+        if let Some(digest) = &mut self.digest {
+            digest.update(piece);
+        }
+    }
+
+    /// Ends the check of the digest, after the last piece.
+    pub(crate) fn check_digest(&mut self) -> Result<(), Failure> {
+        self.digest.take().map_or(Ok(()), |digest| digest.finish())
+    }
+
     /// Keeps what is read from now on, until [`Self::end_attempt`].
     pub(crate) fn begin_attempt(&mut self) {
         if self.replay.is_some() || !self.is_end() {
@@ -166,6 +189,8 @@ impl RequestBody {
 
     /// The bytes for [`Self::put_back`]. `None` if the body was read only in part.
     pub(crate) fn end_attempt(&mut self) -> Option<Bytes> {
+        // The next attempt begins its own check, and the owner checks a proxied body.
+        self.digest = None;
         self.replay.as_mut().map_or(Some(Bytes::new()), |replay| replay.read.take())
     }
 
@@ -213,9 +238,10 @@ impl RequestBody {
         self.early.is_none() && (self.is_over || nothing_comes())
     }
 
-    /// The whole of a short body that arrived together with its head, as most do.
+    /// The whole of a short body that arrived together with its head, as most do. `None` for a body
+    /// whose digest must be checked.
     pub(crate) fn arrived(&mut self, cx: &mut Context<'_>, bytes_max: u64) -> Option<Bytes> {
-        self.declared_len().filter(|len| (1..=bytes_max).contains(len))?;
+        self.declared_len().filter(|len| (1..=bytes_max).contains(len) && self.digest.is_none())?;
         let (piece, connection) = hold_wake(|| self.poll_next(cx));
         match piece {
             Poll::Ready(Some(Ok(data))) if self.is_end() => {
