@@ -16,9 +16,7 @@ pub use headwater_core::limits::Rate;
 pub(crate) use headwater_uplink::wire::RateKey;
 pub(crate) use rate::{RateLimited, RateSubject, Rates, Refill, rate_key_at};
 pub(crate) use refusal_delay::RefusalDelay;
-pub(crate) use response_memory::{
-    MemoryPermit, PACE_BYTES, PACE_DIVISOR, ResponseMemory, SMALL_BYTES, released_during,
-};
+pub(crate) use response_memory::{MemoryPermit, ResponseMemory, SMALL_BYTES, released_during};
 pub(crate) use turns::{Turn, Turns};
 
 use std::sync::Arc;

@@ -13,6 +13,7 @@ mod http1;
 mod http2;
 mod io;
 mod open;
+mod pace;
 mod resumed;
 mod sendfile;
 mod timeout_socket;

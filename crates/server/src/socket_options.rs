@@ -18,6 +18,15 @@ pub(crate) fn set_cork(socket: &SockRef<'_>, is_corked: bool) {
     }
 }
 
+/// Makes writes wait while the kernel has `bytes` bytes that it has not sent yet.
+#[cfg_attr(not(target_os = "linux"), expect(unused_variables, reason = "only Linux has it"))]
+pub(crate) fn limit_unsent(socket: &SockRef<'_>, bytes: u32) {
+    #[cfg(target_os = "linux")]
+    if !is_portable_forced() {
+        socket.set_tcp_notsent_lowat(bytes).ok();
+    }
+}
+
 /// Sets the congestion control of a listener whose clients are all on this machine to Reno, since
 /// there is no network whose bandwidth must be estimated. BBR, the default of many servers, sends
 /// to local clients and proxies at half the speed, with several times the CPU time. Connections

@@ -20,11 +20,6 @@ pub(crate) const SMALL_BYTES: u64 = 16 * 1024;
 /// The size of the buffers into which storage reads files, even if only a part is sent.
 const BUFFER_BYTES: u64 = 384 * 1024;
 
-/// While responses wait for memory: how many times sooner slow clients are disconnected, and how
-/// many bytes they must read until then.
-pub(crate) const PACE_DIVISOR: u32 = 8;
-pub(crate) const PACE_BYTES: usize = 64 * 1024;
-
 tokio::task_local! {
     /// The permit for the data that the current read will return.
     static UNFILLED: Cell<MemoryPermit>;

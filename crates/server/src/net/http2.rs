@@ -31,10 +31,10 @@ use self::exchange::Exchange;
 use self::metered::Metered;
 use self::streams::{ResponseChunk, StreamStatus, Streams};
 use super::accept::ConnectionPermit;
-use super::io::Io;
+use super::io::{Io, timeout_socket};
 use crate::config::Config;
 use crate::http::{ConnectionSignals, Peer, Service, Shutdown, UnreadBodies};
-use crate::limits::PACE_DIVISOR;
+use crate::socket_options;
 
 /// The largest frame that a client may send, in bytes. It is the minimum of the protocol.
 const FRAME_BYTES_MAX: u32 = 16 * 1024;
@@ -54,6 +54,13 @@ const PING_INTERVAL_MIN: Duration = Duration::from_secs(1);
 
 /// How long a client may take to answer a ping.
 const PING_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// The most bytes that wait in the kernel before they are sent. A ping waits behind them, so a slow
+/// reader must be able to take them within [`PING_TIMEOUT`].
+const UNSENT_BYTES_MAX: u32 = 128 * 1024;
+
+/// How often a connection's streams are checked within the shortest timeout.
+const CHECKS_PER_TIMEOUT: u32 = 16;
 
 /// The longest interval between checks of a connection's streams.
 const CHECK_INTERVAL_MAX: Duration = Duration::from_secs(5);
@@ -88,6 +95,7 @@ pub(super) async fn serve(
     signals: &ConnectionSignals,
 ) -> Ended {
     let config = &service.app.config;
+    socket_options::limit_unsent(&timeout_socket(io).socket().into(), UNSENT_BYTES_MAX);
     let unread = Arc::new(UnreadBodies::new());
     let metered = Metered { io, unread: Arc::clone(&unread) };
     let handshake = builder(config).handshake::<_, ResponseChunk>(metered);
@@ -254,5 +262,5 @@ async fn quiet(streams: &Streams, until: Option<Instant>) {
 
 fn check_interval(config: &Config) -> Duration {
     let shortest = config.slow_reader_timeout.min(config.idle_timeout);
-    (shortest / PACE_DIVISOR).clamp(Duration::from_millis(1), CHECK_INTERVAL_MAX)
+    (shortest / CHECKS_PER_TIMEOUT).clamp(Duration::from_millis(1), CHECK_INTERVAL_MAX)
 }

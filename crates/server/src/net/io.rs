@@ -16,12 +16,17 @@ pub(super) const SHUTDOWN: Duration = Duration::from_secs(2);
 /// TLS is boxed, since it takes hundreds of bytes that an unencrypted connection does not need.
 pub(super) type Io = Either<TimeoutSocket, Box<TlsStream<TimeoutSocket>>>;
 
+/// The socket below TLS.
+pub(super) fn timeout_socket(io: &Io) -> &TimeoutSocket {
+    match io {
+        Plain(socket) => socket,
+        Secure(tls) => tls.get_ref().0,
+    }
+}
+
 /// Whether the client was disconnected because it was too slow.
 pub(super) fn has_timed_out(io: &Io) -> bool {
-    match io {
-        Plain(socket) => socket.has_timed_out(),
-        Secure(tls) => tls.get_ref().0.has_timed_out(),
-    }
+    timeout_socket(io).has_timed_out()
 }
 
 /// The socket, to close the connection.

@@ -4,23 +4,28 @@
 use std::os::fd::AsFd as _;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 use std::{io, mem};
 
 use bytes::{Buf as _, Bytes};
 use headwater_storage::FileRange;
+use socket2::SockRef;
 use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::time::{Instant, Sleep};
 
+use super::pace::Pace;
 use crate::http::ConnectionSignals;
-use crate::limits::{PACE_BYTES, PACE_DIVISOR, ResponseMemory};
+use crate::limits::ResponseMemory;
 use crate::socket_options;
 
 /// How much input is read ahead during a live read, to detect when the client closes. With more
 /// input than this, a close is detected only after the response.
 const EARLY_BYTES_MAX: usize = 16 * 1024;
+
+/// How often a stalled write is tried again within the write timeout.
+const CHECKS_PER_TIMEOUT: u32 = 32;
 
 /// The socket. A write that exceeds the timeout fails with `TimedOut`.
 pub(super) struct TimeoutSocket {
@@ -29,6 +34,9 @@ pub(super) struct TimeoutSocket {
     response_memory: ResponseMemory,
     /// Set from the first write that had to wait until everything has reached the socket.
     stalled: Option<Box<StalledWrite>>,
+    /// Whether writes are tried although the socket reports no room: from a check until it is full.
+    /// Linux reports room only when a third of its buffer has drained, which can be over a megabyte.
+    is_probing: bool,
     has_timed_out: bool,
     /// Input that was read ahead, and must be read first.
     early: Bytes,
@@ -38,10 +46,7 @@ pub(super) struct TimeoutSocket {
 
 /// A write that waits for the client.
 struct StalledWrite {
-    /// When the client last read data.
-    moved: Instant,
-    /// How much it has read since the last check.
-    taken: usize,
+    pace: Pace,
     /// The next check.
     next_check: Pin<Box<Sleep>>,
 }
@@ -59,6 +64,7 @@ impl TimeoutSocket {
             write_timeout,
             response_memory,
             stalled: None,
+            is_probing: false,
             has_timed_out: false,
             early,
             signals,
@@ -113,7 +119,7 @@ impl TimeoutSocket {
                 sent => break Poll::Ready(sent),
             }
         };
-        self.watch(cx, sent)
+        self.watch(cx, sent, |socket| range.send(socket.as_fd()))
     }
 
     /// Whether the client has closed its sending side. If not, the task is woken when it does.
@@ -134,37 +140,55 @@ impl TimeoutSocket {
         Ok(false)
     }
 
+    /// Applies the timeout to the result of a write. `probe` is the same write as a system call.
     fn watch(
         &mut self,
         cx: &mut Context<'_>,
-        written: Poll<io::Result<usize>>,
+        mut written: Poll<io::Result<usize>>,
+        mut probe: impl FnMut(SockRef<'_>) -> io::Result<usize>,
     ) -> Poll<io::Result<usize>> {
-        if let Poll::Ready(written) = written {
-            if let (Ok(len), Some(stuck)) = (&written, &mut self.stalled) {
-                stuck.moved = Instant::now();
-                stuck.taken += len;
+        while written.is_pending() {
+            if !self.is_probing {
+                ready!(self.poll_check(cx));
+                self.is_probing = true;
             }
-            return Poll::Ready(written);
+            match probe((&self.socket).into()) {
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
+                    self.is_probing = false;
+                    self.check_pace()?;
+                }
+                result => written = Poll::Ready(result),
+            }
         }
-        let every = self.write_timeout / PACE_DIVISOR;
-        let stuck = self.stalled.get_or_insert_with(|| {
-            let moved = Instant::now();
-            let next_check = Box::pin(tokio::time::sleep_until(moved + every));
+        if let (Poll::Ready(Ok(len)), Some(stalled)) = (&written, &mut self.stalled) {
+            stalled.pace.advance(*len, Instant::now());
+        }
+        written
+    }
+
+    /// Waits for the next check of a stalled write.
+    fn poll_check(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        let interval = self.write_timeout / CHECKS_PER_TIMEOUT;
+        let stalled = self.stalled.get_or_insert_with(|| {
             self.signals.set_behind(true);
-            Box::new(StalledWrite { moved, taken: 0, next_check })
+            let pace = Pace::new(self.write_timeout, Instant::now());
+            Box::new(StalledWrite { pace, next_check: Box::pin(tokio::time::sleep(interval)) })
         });
-        while stuck.next_check.as_mut().poll(cx).is_ready() {
-            let now = Instant::now();
-            let is_slow =
-                stuck.taken < PACE_BYTES && self.response_memory.is_short(self.signals.tenant());
-            if is_slow || now.saturating_duration_since(stuck.moved) >= self.write_timeout {
-                self.has_timed_out = true;
-                return Poll::Ready(Err(io::ErrorKind::TimedOut.into()));
-            }
-            stuck.taken = 0;
-            stuck.next_check.as_mut().reset((now + every).min(stuck.moved + self.write_timeout));
+        ready!(stalled.next_check.as_mut().poll(cx));
+        stalled.next_check.as_mut().reset(Instant::now() + interval);
+        Poll::Ready(())
+    }
+
+    /// Fails if the client reads too slowly. The socket is full at this moment.
+    fn check_pace(&mut self) -> io::Result<()> {
+        let is_memory_short = || self.response_memory.is_short(self.signals.tenant());
+        let stalled = self.stalled.as_ref();
+        if stalled.is_some_and(|stalled| stalled.pace.is_too_slow(Instant::now(), is_memory_short))
+        {
+            self.has_timed_out = true;
+            return Err(io::ErrorKind::TimedOut.into());
         }
-        Poll::Pending
+        Ok(())
     }
 }
 
@@ -201,7 +225,7 @@ impl AsyncWrite for TimeoutSocket {
     ) -> Poll<io::Result<usize>> {
         self.cork_if_long();
         let written = Pin::new(&mut self.socket).poll_write(cx, buf);
-        self.watch(cx, written)
+        self.watch(cx, written, |socket| socket.send(buf))
     }
 
     fn poll_write_vectored(
@@ -215,7 +239,7 @@ impl AsyncWrite for TimeoutSocket {
         }
         self.cork_if_long();
         let written = Pin::new(&mut self.socket).poll_write_vectored(cx, bufs);
-        self.watch(cx, written)
+        self.watch(cx, written, |socket| socket.send_vectored(bufs))
     }
 
     fn is_write_vectored(&self) -> bool {

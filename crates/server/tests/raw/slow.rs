@@ -128,3 +128,29 @@ fn one_slow_reader_does_not_slow_another() {
         lively.until(&format!("<{number}>"));
     }
 }
+
+/// The kernel reports room only after about a megabyte, which takes this reader over 2 s.
+#[test]
+fn a_steady_reader_is_kept_although_the_socket_reports_no_room() {
+    const BYTES_PER_SECOND: u32 = 400_000;
+    let server = Process::start("slow=2000", "");
+    server.ask("PUT", "/demo/x", TEXT, &vec![b'x'; 8 << 20]).expect(201);
+    server.ask("PUT", "/demo/x/snapshot/0", TEXT, &vec![b'x'; 8 << 20]).expect(204);
+    let read_steadily = |target: &str| {
+        let mut wire = server.connect();
+        wire.send(request("GET", target, "", b""));
+        let begun = Instant::now();
+        let mut piece = vec![0; BYTES_PER_SECOND as usize / 10];
+        for tenth in 1..=30 {
+            wire.socket().read_exact(&mut piece).expect(target);
+            // This is the reader's rate, and no wait for the server.
+            thread::sleep((Duration::from_millis(100) * tenth).saturating_sub(begun.elapsed()));
+        }
+        wire.socket().read_exact(&mut vec![0; 6 << 20]).expect(target);
+    };
+    thread::scope(|scope| {
+        for target in ["/demo/x", "/demo/x/bootstrap", "/demo/x?offset=-1&live=sse"] {
+            scope.spawn(move || read_steadily(target));
+        }
+    });
+}

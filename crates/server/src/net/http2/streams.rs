@@ -12,8 +12,9 @@ use parking_lot::Mutex;
 use tokio::task::AbortHandle;
 use tokio::time::Instant;
 
+use super::super::pace::Pace;
 use crate::http::Body;
-use crate::limits::{PACE_BYTES, PACE_DIVISOR, Permit, ResponseMemory, Tenant};
+use crate::limits::{Permit, ResponseMemory, Tenant};
 
 /// The most data in one frame, in bytes. A stream whose client does not read this much within
 /// `slow_reader_timeout` is reset.
@@ -54,14 +55,9 @@ impl Streams {
     /// Resets streams that are too slow or too old.
     pub(super) fn check_timeouts(&mut self, now: Instant) -> StreamStatus {
         let mut stuck = false;
-        let read_timeout = self.read_timeout;
         self.all.retain(|stream| {
             let Some(progress) = stream.progress.upgrade() else { return false };
-            let is_slow = progress.took_little(now, read_timeout / PACE_DIVISOR);
-            let tenant = progress.0.lock().tenant;
-            if (is_slow && self.response_memory.is_short(tenant))
-                || progress.is_overdue(now, read_timeout)
-            {
+            if progress.is_overdue(now, &self.response_memory) {
                 stuck |= stream.task.is_finished();
                 stream.task.abort();
             }
@@ -91,7 +87,7 @@ impl Streams {
     where
         F: Future<Output = ()> + Send + 'static,
     {
-        let progress = Arc::<SendProgress>::default();
+        let progress = Arc::new(SendProgress::new(self.read_timeout));
         let weak = Arc::downgrade(&progress);
         let task = tokio::spawn(begin(progress)).abort_handle();
         // Only when the vector would grow, so that the cost for each stream is small.
@@ -103,28 +99,28 @@ impl Streams {
 }
 
 /// The send progress of one stream: data that was given to h2 and has not reached the socket.
-#[derive(Default)]
 pub(super) struct SendProgress(Mutex<State>);
 
 #[derive(Default)]
 struct State {
+    read_timeout: Duration,
     /// The permit of the request, among those of all HTTP/2 connections.
     permit: Option<Permit>,
     /// Whom the memory of the response is charged to.
     tenant: Tenant,
     /// The number of pieces that have not reached the socket.
     pieces: usize,
-    /// The number of pieces that have reached it since the last check.
-    taken: usize,
-    /// Since when there has been data for the client.
-    busy: Option<Instant>,
-    /// When the client last read data, or there was none for it.
-    moved: Option<Instant>,
+    /// The progress of the client since there have been such pieces.
+    pace: Option<Pace>,
     /// The deadline of the response.
     until: Option<Instant>,
 }
 
 impl SendProgress {
+    fn new(read_timeout: Duration) -> Self {
+        Self(Mutex::new(State { read_timeout, ..State::default() }))
+    }
+
     /// Holds `permit` until the stream has ended.
     pub(super) fn hold(&self, permit: Permit, tenant: Tenant) {
         let mut state = self.0.lock();
@@ -136,27 +132,17 @@ impl SendProgress {
         self.0.lock().until = Some(until);
     }
 
-    fn is_overdue(&self, now: Instant, read_timeout: Duration) -> bool {
+    fn is_overdue(&self, now: Instant, response_memory: &ResponseMemory) -> bool {
         let state = self.0.lock();
-        let is_slow =
-            state.pieces > 0 && state.moved.is_some_and(|moved| moved + read_timeout <= now);
-        is_slow || state.until.is_some_and(|until| until <= now)
-    }
-
-    /// Whether the client has read little since the last call, although there was data for it for
-    /// at least `every`.
-    fn took_little(&self, now: Instant, every: Duration) -> bool {
-        let mut state = self.0.lock();
-        let taken = std::mem::take(&mut state.taken);
-        let is_busy = state.pieces > 0 && state.busy.is_some_and(|since| since + every <= now);
-        is_busy && taken * PIECE_BYTES_MAX < PACE_BYTES
+        let is_memory_short = || response_memory.is_short(state.tenant);
+        state.pace.as_ref().is_some_and(|pace| pace.is_too_slow(now, is_memory_short))
+            || state.until.is_some_and(|until| until <= now)
     }
 
     fn give(&self) {
         let mut state = self.0.lock();
         if state.pieces == 0 {
-            state.moved = Some(Instant::now());
-            state.busy = state.moved;
+            state.pace = Some(Pace::new(state.read_timeout, Instant::now()));
         }
         state.pieces += 1;
     }
@@ -164,8 +150,11 @@ impl SendProgress {
     fn take(&self) {
         let mut state = self.0.lock();
         state.pieces -= 1;
-        state.taken += 1;
-        state.moved = Some(Instant::now());
+        if state.pieces == 0 {
+            state.pace = None;
+        } else if let Some(pace) = &mut state.pace {
+            pace.advance(PIECE_BYTES_MAX, Instant::now());
+        }
     }
 }
 
