@@ -18,7 +18,6 @@ use crate::state::{Life, Now, ProducerStamp, State, Stream, View};
 use crate::stream::append;
 use crate::stream::fork::{Fork, Inherited};
 use crate::stream::producer::{self, Verdict};
-use crate::stream::read::StreamMetadata;
 use crate::stream::{attributes, delete};
 use crate::values::{ProducerSeq, Properties};
 
@@ -54,21 +53,6 @@ pub struct NewStream {
     pub rule: Option<RetentionRule>,
     /// A JSON object, already checked.
     pub attributes: Option<Bytes>,
-}
-
-impl NewStream {
-    /// Whether `stream` has each setting that is given.
-    pub fn are_those_of(&self, stream: &StreamMetadata) -> bool {
-        let has_lifetime = self.lifetime.as_ref().is_none_or(|lifetime| match lifetime {
-            Lifetime::Ttl(window) => stream.life.window() == Some(*window),
-            Lifetime::ExpiresAt(at) => stream.life.ends_at() == Some(at),
-        });
-        let rule = stream.rule.as_ref().map(|rule| rule.0).unwrap_or_default();
-        let json = stream.attributes.as_deref().unwrap_or(b"{}");
-        has_lifetime
-            && self.rule.is_none_or(|asked| asked == rule)
-            && self.attributes.as_ref().is_none_or(|asked| attributes::equal(asked, json))
-    }
 }
 
 /// The append headers of a create. They apply to the first content, as on an append. A create with

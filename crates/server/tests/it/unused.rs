@@ -1,6 +1,6 @@
-//! A write with a header or a body that its route would ignore (`protocol.md` §2.4).
+//! A write with a header or a body that its route does not use (`protocol.md` §2.4).
 
-use crate::support::{Headwater, delete, get, post, put};
+use crate::support::{Headwater, Request, delete, get, head, post, put};
 
 #[test]
 fn a_put_that_means_a_stream_creates_no_bucket_and_names_the_urls_of_streams() {
@@ -12,10 +12,7 @@ fn a_put_that_means_a_stream_creates_no_bucket_and_names_the_urls_of_streams() {
             put(path).json("{}\n{}").chunked(),
             put(path).text("hello"),
             put(path).text("x".repeat(70_000)),
-            put(path).header("Stream-TTL", 60),
-            put(path).header("Stream-Closed", "true"),
-            put(path).header("Stream-Forked-From", "/demo/a"),
-            put(path).producer("p", 0, 0),
+            put(path).json("[1]").header("Stream-TTL", 60),
         ] {
             let refused = server.send(request).expect(400);
             for url in ["/v1/stream/my-stream".to_owned(), format!("{path}/{{stream}}")] {
@@ -37,19 +34,16 @@ fn a_put_that_means_a_stream_creates_no_bucket_and_names_the_urls_of_streams() {
 }
 
 #[test]
-fn a_write_with_a_header_of_another_route_changes_nothing() {
+fn a_write_with_a_condition_that_its_route_would_drop_changes_nothing() {
     let server = Headwater::start();
     let created = server.create("/demo/a", "application/json", "1");
-    let (append, incarnation) = (|| post("/demo/a").json("2"), created.need("stream-incarnation"));
+    let incarnation = created.need("stream-incarnation");
     for request in [
-        append().header("Stream-TTL", 60),
-        append().header("Stream-Retention", "max-age=1h"),
-        append().header("Stream-Attrs", r#"{"a":1}"#),
+        post("/demo/a").json("2").header("Stream-Snapshot-Match", "0"),
+        post("/demo/a/restore").json("2").producer("p", 0, 0),
         put("/ds/demo/a/snapshot/2").json("1").header("Content-Range", "bytes 0-0/9"),
         put("/-/limits/demo").json("{}").header("If-None-Match", "*"),
         delete("/demo/a").header("Stream-Record-Match", 7),
-        delete("/demo/a").producer("p", 0, 0),
-        put("/demo/a/attrs").json("{}").header("Stream-Closed", "true"),
         put("/ds/demo/a/snapshot/2").json("1").header("Stream-Record-Match", 7),
         put("/demo/a/retention/2").header("Stream-Snapshot-Match", "0"),
         put("/-/limits/demo").json("{}").header("If-Match", "\"1\""),
@@ -58,18 +52,29 @@ fn a_write_with_a_header_of_another_route_changes_nothing() {
         server.send(request).problem(400, "INVALID_HEADER");
     }
     assert_eq!(server.send(get("/demo/a").header("Stream-TTL", 60)).text(), "[1]");
-    server.send(post("/demo/b").json("2").header("Stream-TTL", 60)).expect(404);
+    server.send(post("/demo/b").json("2").header("Stream-Snapshot-Match", "0")).expect(404);
 }
 
 #[test]
-fn a_write_may_repeat_the_settings_of_its_stream() {
+fn a_client_may_send_one_set_of_headers_with_each_request() {
     let server = Headwater::start();
-    let settings = [("Stream-TTL", "600"), ("Stream-Retention", "none"), ("Stream-Attrs", "{}")];
-    for (request, status) in
-        [(put("/demo/a").text(""), 201), (post("/demo/a").text("x"), 204), (delete("/demo/a"), 204)]
-    {
-        let request = settings.iter().fold(request, |it, (name, value)| it.header(name, value));
-        server.send(request.header("Stream-Closed", "false")).expect(status);
+    let send = |request: Request, status| {
+        let request = request.header("Stream-TTL", 600).header("Stream-Retention", "none");
+        let request = request.header("Stream-Attrs", r#"{"title":"new"}"#);
+        server.send(request.header("Stream-Snapshot-Match", "")).expect(status)
+    };
+    send(put("/shop").producer("p", 0, 0).header("Stream-Closed", "true"), 201);
+    send(put("/shop/a").json("1"), 201);
+    send(put("/shop/a/attrs").json(r#"{"title":"Rome"}"#).header("Stream-Seq", "1"), 204);
+    server.send(put("/shop/a/retention-rule").header("Stream-Retention", "max-age=1h")).expect(204);
+    server.create("/shop/endless", "application/json", "1");
+    for path in ["/shop/a", "/shop/endless"] {
+        send(post(path).json("2").header("Content-Range", "bytes 0-0/1"), 204);
+    }
+    assert_eq!(server.send(get("/shop/a/attrs")).value()["title"], "Rome");
+    server.send(head("/shop/endless")).lacks(&["stream-ttl", "stream-retention"]);
+    for path in ["/shop/a", "/shop/endless", "/shop"] {
+        send(delete(path).producer("p", 0, 0).header("Stream-Closed", "true"), 204);
     }
 }
 

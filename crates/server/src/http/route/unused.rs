@@ -1,10 +1,9 @@
-//! Refuses a write with a header of the protocol, or a body, that its route would ignore
-//! (`protocol.md` §2.4). The row of the route says which ones it uses.
+//! Refuses a write whose route would drop a condition or a body (`protocol.md` §2.4). The row of
+//! the route says which ones it uses. Other headers are ignored, because many clients send the same
+//! ones with each request.
 
 use headwater_core::invalid::{Invalid, code};
 use headwater_core::json;
-use headwater_core::stream::create::NewStream;
-use headwater_core::stream::read::StreamMetadata;
 use headwater_core::wire::headers::{self as h, Fields};
 use headwater_core::wire::path::{self, Target};
 use http::request::Parts;
@@ -18,11 +17,13 @@ use crate::http::{Bodies, Call, EngineHandle, Failure, RequestBody, StreamRef};
 /// The longest body that is read to see whether it means nothing.
 const BODY_MAX: SizeLimit = SizeLimit::fixed(64 * 1024);
 
-/// The headers of a create that some clients send with all requests on the stream.
-const SETTINGS: [HeaderName; 4] =
-    [h::STREAM_TTL, h::STREAM_EXPIRES_AT, h::STREAM_RETENTION, h::STREAM_ATTRS];
-const OF_FORK: [HeaderName; 3] =
-    [h::STREAM_FORKED_FROM, h::STREAM_FORK_OFFSET, h::STREAM_FORK_SUB_OFFSET];
+/// The protocol's conditions on the state of a stream.
+const CONDITIONS: [HeaderName; 3] =
+    [h::STREAM_EXPECTED_OFFSET, h::STREAM_RECORD_MATCH, h::STREAM_SNAPSHOT_MATCH];
+
+/// The headers that are conditions on an append, and have no meaning for other writes.
+const APPEND_CONDITIONS: [HeaderName; 4] =
+    [h::PRODUCER_ID, h::PRODUCER_EPOCH, h::PRODUCER_SEQ, h::STREAM_SEQ];
 
 impl Route {
     /// Whether the request needs [`Self::refuse_unused`]. Most do not.
@@ -31,17 +32,17 @@ impl Route {
         !is_get(self.method)
             && (self.has_unused_body(body)
                 || !Fields::of(&head.headers).is_plain()
-                    && self.unused_headers(head).next().is_some())
+                    && self.dropped_header(head, body).is_some())
     }
 
-    /// Fails if the request has something that would have no effect.
+    /// Fails if the request has a condition or a body that would have no effect.
     pub(super) async fn refuse_unused(
         &self,
         engine: &EngineHandle,
         call: &mut Call<'_>,
         target: &Target<'_>,
     ) -> Result<(), Failure> {
-        let (head, mut stream) = (call.head, None);
+        let head = call.head;
         if let Target::Stream { surface, name, .. } = target
             && !matches!(self.name, RouteName::Create | RouteName::RestoreStream)
         {
@@ -51,12 +52,9 @@ impl Route {
             // A missing or replaced stream is reported before an unused header.
             let Ok(incarnation) = engine.check_stream_request(name, head) else { return Ok(()) };
             let stream_ref = StreamRef { surface: *surface, name: name.clone(), incarnation };
-            engine.require_storage(|| head.headers.contains_key(h::STREAM_ATTRS))?;
-            stream = Some(engine.requested_stream(&stream_ref).await?);
+            engine.requested_stream(&stream_ref).await?;
         }
-        let is_repeated = |name| stream.as_ref().is_some_and(|it| repeats_create(head, name, it));
-        let unused = self.unused_headers(head).find(|name| !is_repeated(*name));
-        let (code, what) = match unused {
+        let (code, what) = match self.dropped_header(head, call.body) {
             Some(name) => (code::INVALID_HEADER, format!("the header {name}")),
             None if self.has_unused_body(call.body)
                 && !self.is_body_blank(&call.app.bodies, call.body).await? =>
@@ -65,33 +63,36 @@ impl Route {
             }
             None => return Ok(()),
         };
-        let detail = format!("this request would ignore {what}{}", self.advice(target, unused));
+        let detail = format!("this request would ignore {what}{}", self.advice(target));
         Err(Invalid::new(code, detail).into())
     }
 
-    fn unused_headers<'a>(&'a self, head: &'a Parts) -> impl Iterator<Item = &'a HeaderName> {
-        head.headers.iter().filter(|(name, value)| self.ignores(name, value)).map(|(name, _)| name)
+    /// The first header that the route does not use, and that the client must be able to rely on.
+    fn dropped_header<'a>(&self, head: &'a Parts, body: &RequestBody) -> Option<&'a HeaderName> {
+        let mut headers = head.headers.iter().filter(|(_, value)| !value.is_empty());
+        headers.find(|(name, value)| self.drops(name, value, body)).map(|(name, _)| name)
     }
 
-    fn ignores(&self, name: &HeaderName, value: &HeaderValue) -> bool {
+    fn drops(&self, name: &HeaderName, value: &HeaderValue, body: &RequestBody) -> bool {
         if name == h::STREAM_INCARNATION {
             return !self.is_of_stream();
         }
-        let asks_for_something = if name == h::STREAM_CLOSED {
-            value.as_bytes().eq_ignore_ascii_case(b"true")
-        } else if name == header::IF_MATCH {
+        let is_binding = if name == header::IF_MATCH {
             value != "*"
         } else if name == header::IF_NONE_MATCH {
-            // The routes of streams use it. A bucket is never replaced, nor anything by a `POST`.
+            // The routes of streams use it. A `POST` replaces nothing, and neither does a create.
             !self.is_of_stream()
-                && self.name != RouteName::CreateBucket
+                && !matches!(self.name, RouteName::CreateBucket | RouteName::CreateSubscription)
                 && self.method != Method::POST
         } else if name == header::CONTENT_RANGE {
-            true
+            self.docs.body.is_some() && !body.is_end() && !is_whole(value, body)
+        } else if self.name == RouteName::RestoreMessages && name == h::STREAM_CLOSED {
+            value.as_bytes().eq_ignore_ascii_case(b"true")
         } else {
-            h::REQUEST.iter().chain(h::BOTH).any(|known| known.name == name.as_str())
+            CONDITIONS.contains(name)
+                || self.name == RouteName::RestoreMessages && APPEND_CONDITIONS.contains(name)
         };
-        asks_for_something
+        is_binding
             && self.name != RouteName::MultiRead
             && !self.docs.request_headers.split(' ').any(|used| used == name.as_str())
     }
@@ -124,7 +125,7 @@ impl Route {
     }
 
     /// What the client may have meant, as the end of a sentence.
-    fn advice(&self, target: &Target<'_>, unused: Option<&HeaderName>) -> String {
+    fn advice(&self, target: &Target<'_>) -> String {
         match target {
             Target::Bucket { surface, bucket } if self.name == RouteName::CreateBucket => {
                 let (path, name) = (path::encode_bucket(*surface, bucket), bucket.as_str());
@@ -133,15 +134,6 @@ impl Route {
                      /v1/stream/{name}, or create a bucket and PUT {path}/{{stream}}"
                 )
             }
-            Target::Stream { .. } => match unused {
-                Some(name) if name == h::STREAM_RETENTION => {
-                    ": PUT {stream}/retention-rule sets it"
-                }
-                Some(name) if name == h::STREAM_ATTRS => ": PUT {stream}/attrs sets them",
-                Some(name) if SETTINGS.contains(name) => ": only a create sets the lifetime",
-                _ => "",
-            }
-            .to_owned(),
             _ if matches!(self.name, RouteName::MultiAppend | RouteName::MultiRead) => {
                 ": use the members of each stream in the body".to_owned()
             }
@@ -150,17 +142,8 @@ impl Route {
     }
 }
 
-/// Whether the header `name` can be left over from the request that has created `stream`.
-fn repeats_create(head: &Parts, name: &HeaderName, stream: &StreamMetadata) -> bool {
-    let (fields, mut given) = (Fields::of(&head.headers), NewStream::default());
-    let parsed = if name == h::STREAM_RETENTION {
-        fields.retention_rule().map(|rule| given.rule = rule)
-    } else if name == h::STREAM_ATTRS {
-        fields.attributes().map(|json| given.attributes = json.map(|it| it.to_owned().into()))
-    } else if SETTINGS.contains(name) {
-        fields.lifetime().map(|lifetime| given.lifetime = lifetime)
-    } else {
-        return OF_FORK.contains(name);
-    };
-    parsed.is_ok() && given.are_those_of(stream)
+/// Whether a `Content-Range` says that `body` is all of the content, and not a part of it.
+fn is_whole(range: &HeaderValue, body: &RequestBody) -> bool {
+    let length = body.declared_len().filter(|length| *length > 0);
+    length.is_some_and(|length| *range == format!("bytes 0-{}/{length}", length - 1))
 }
