@@ -7,7 +7,7 @@ use std::ops::RangeInclusive;
 use serde_json::Value;
 
 use crate::glob::Glob;
-use crate::ids::{BucketId, StreamName};
+use crate::ids::{BucketId, Offset, StreamName};
 use crate::invalid::{Invalid, code, shown};
 use crate::position::OffsetToken;
 use crate::refusal::{Refusal, SubscriptionRefusal};
@@ -43,6 +43,27 @@ pub struct SubscriptionBody {
     object: Value,
 }
 
+/// A member that a request does not apply. Clients send whole objects, so it may be empty or repeat
+/// the stored value. Any other value is refused, since success would suggest a change.
+#[derive(Debug)]
+#[must_use]
+pub struct Unapplied {
+    name: &'static str,
+    value: Value,
+}
+
+impl Unapplied {
+    /// Fails unless the member is empty or equals `stored`.
+    pub fn check(&self, stored: impl Into<Value>) -> Result<(), Invalid> {
+        if is_empty(&self.value) || self.value == stored.into() {
+            return Ok(());
+        }
+        let name = self.name;
+        let advice = if name == "pattern" { "name the streams" } else { "PATCH sets it" };
+        Err(invalid(format!("this request does not change {name}: {advice}")))
+    }
+}
+
 impl SubscriptionBody {
     /// Checks that `body` is a JSON object.
     pub fn parse(bucket: &BucketId, body: &[u8]) -> Result<Self, Invalid> {
@@ -53,7 +74,12 @@ impl SubscriptionBody {
         }
     }
 
-    /// The body of `PUT`.
+    /// The member `name`, which the request does not apply.
+    pub fn unapplied(&self, name: &'static str) -> Unapplied {
+        Unapplied { name, value: self.object[name].clone() }
+    }
+
+    /// The body of `PUT`. Its `type` decides which of `webhook` and `wake_stream` is read.
     pub fn config(&self) -> Result<SubscriptionConfig, Refusal> {
         let pattern = self.pattern()?;
         let streams = self.if_present("streams", Self::streams)?.unwrap_or_default();
@@ -63,14 +89,13 @@ impl SubscriptionBody {
         let lease_ttl_ms = self.lease_ttl_ms()?.unwrap_or(LEASE_MS_DEFAULT);
         let description = self.description()?;
         let destination = if self.is_webhook()? {
-            self.refuse("wake_stream", "a webhook has no wake_stream")?;
             Destination::Webhook(self.url()?)
         } else {
-            self.refuse("webhook", "a pull-wake has no webhook")?;
             Destination::WakeStream(self.wake_stream()?)
         };
-        self.refuse("paused", "a new subscription is not paused: PATCH pauses it")?;
-        self.refuse("retry_now", "only PATCH takes retry_now")?;
+        if self.object["retry_now"] == true {
+            return Err(invalid("only PATCH takes retry_now").into());
+        }
         if matches!(&destination, Destination::WakeStream(own) if streams.contains(own)) {
             return Err(SubscriptionRefusal::OwnWakeStream.into());
         }
@@ -84,16 +109,25 @@ impl SubscriptionBody {
             let (known, got) = (UPDATE_MEMBERS[..5].join(", "), shown(unknown));
             return Err(invalid(format!("PATCH changes the members {known}; got {got}")).into());
         }
+        let is_webhook = self.if_present("type", Self::is_webhook)?;
+        let url = match is_webhook {
+            Some(false) if is_empty(&self.object["webhook"]) => None,
+            _ => self.if_present("webhook", Self::url)?,
+        };
+        let wake_stream = match is_webhook {
+            Some(true) if is_empty(&self.object["wake_stream"]) => None,
+            _ => self.if_present("wake_stream", Self::wake_stream)?,
+        };
         Ok(Update {
-            url: self.if_present("webhook", Self::url)?,
+            url,
             paused: self.optional("paused", "true or false", Value::as_bool)?,
             lease_ttl_ms: self.lease_ttl_ms()?,
             description: self.description()?,
             retry_now: self.optional("retry_now", "true or false", Value::as_bool)? == Some(true),
-            is_webhook: self.if_present("type", Self::is_webhook)?,
+            is_webhook,
             pattern: self.pattern()?,
             streams: self.if_present("streams", Self::streams)?,
-            wake_stream: self.if_present("wake_stream", Self::wake_stream)?,
+            wake_stream,
         })
     }
 
@@ -136,12 +170,6 @@ impl SubscriptionBody {
         stream_name(&self.bucket, self.required("wake_stream", "a string", Value::as_str)?)
     }
 
-    /// The body that links streams.
-    pub fn links(&self) -> Result<BTreeSet<StreamName>, Invalid> {
-        self.refuse("pattern", "a pattern cannot be linked: name the streams")?;
-        self.streams()
-    }
-
     /// The member `streams`.
     pub fn streams(&self) -> Result<BTreeSet<StreamName>, Invalid> {
         let expected = "a list of at most 1000 strings";
@@ -151,16 +179,15 @@ impl SubscriptionBody {
 
     /// The body of a claim.
     pub fn worker(&self) -> Result<&str, Invalid> {
-        self.refuse("lease_ttl_ms", "a claim gets the lease of its subscription: PATCH sets it")?;
         self.required("worker", "a string of 1 to 256 bytes", |value| {
             value.as_str().filter(|name| (1..=WORKER_BYTES_MAX).contains(&name.len()))
         })
     }
 
-    /// The body of a release.
-    pub fn release(&self) -> Result<Fence, Invalid> {
-        self.refuse("acks", "a release acknowledges nothing: send the acks to ack first")?;
-        self.fence()
+    /// The body of a release: the wake, and the positions that the worker takes for acknowledged.
+    pub fn release(&self) -> Result<(Fence, Vec<(StreamName, Offset)>), Refusal> {
+        let acks = if is_empty(&self.object["acks"]) { Vec::new() } else { self.acks()? };
+        Ok((self.fence()?, acks))
     }
 
     fn fence(&self) -> Result<Fence, Invalid> {
@@ -174,6 +201,10 @@ impl SubscriptionBody {
     pub fn ack(&self) -> Result<Ack, Refusal> {
         let fence = self.fence()?;
         let done = self.optional("done", "true or false", Value::as_bool)?.unwrap_or(false);
+        Ok(Ack { fence, offsets: self.acks()?, done })
+    }
+
+    fn acks(&self) -> Result<Vec<(StreamName, Offset)>, Refusal> {
         let expected = "a list of at most 1000 objects with the strings stream and offset";
         let acks = self.optional("acks", expected, positions)?;
         let mut offsets = Vec::new();
@@ -184,12 +215,11 @@ impl SubscriptionBody {
             };
             offsets.push((stream_name(&self.bucket, stream)?, offset));
         }
-        Ok(Ack { fence, offsets, done })
+        Ok(offsets)
     }
 
     /// The body of a seek.
     pub fn cursors(&self) -> Result<Vec<(StreamName, OffsetToken)>, Invalid> {
-        self.refuse("paused", "a seek does not pause: PATCH does")?;
         let expected = "a list of 1 to 1000 objects with the strings stream and offset";
         let cursors = self.required("cursors", expected, |value| {
             positions(value).filter(|cursors| !cursors.is_empty())
@@ -209,16 +239,6 @@ impl SubscriptionBody {
         };
         let expected = "a list in which each incarnation is a Stream-Incarnation";
         Ok(self.optional(name, expected, |value| list(value, of))?.unwrap_or_default())
-    }
-
-    /// Refuses a member that the request would ignore, unless its value asks for nothing.
-    fn refuse(&self, name: &str, detail: &str) -> Result<(), Invalid> {
-        match &self.object[name] {
-            Value::Null | Value::Bool(false) => Ok(()),
-            Value::String(text) if text.is_empty() => Ok(()),
-            Value::Array(items) if items.is_empty() => Ok(()),
-            _ => Err(invalid(detail)),
-        }
     }
 
     fn if_present<T, E>(
@@ -258,6 +278,18 @@ pub fn stream_name(bucket: &BucketId, path: &str) -> Result<StreamName, Invalid>
         StreamName::in_bucket(bucket, local)
     };
     name.map_err(|bad| invalid(format!("{}, got {}", bad.rule, shown(path))))
+}
+
+/// Whether `value` is what a serializer writes for a field that was never set.
+fn is_empty(value: &Value) -> bool {
+    match value {
+        Value::Null => true,
+        Value::Bool(is_set) => !is_set,
+        Value::Number(number) => number.as_u64() == Some(0),
+        Value::String(text) => text.is_empty(),
+        Value::Array(items) => items.is_empty(),
+        Value::Object(members) => members.values().all(is_empty),
+    }
 }
 
 /// The members `stream` and `offset` of each object in a list.

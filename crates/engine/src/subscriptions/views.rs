@@ -4,7 +4,7 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use headwater_core::access::KeyId;
-use headwater_core::ids::{BucketId, NodeTime, StreamId, StreamName, SubscriptionName};
+use headwater_core::ids::{BucketId, NodeTime, Offset, StreamId, StreamName, SubscriptionName};
 use headwater_core::limits::Limit;
 use headwater_core::refusal::Refusal;
 use headwater_core::stream::rule::SlowestCursor;
@@ -132,6 +132,22 @@ impl Subscriptions {
         let LinkPage { names, next } = self.shards.link_page(name, after, SCAN_PAGE)?;
         let links = self.shards.links_of(name, &names)?;
         Ok((links.into_iter().map(|link| self.shards.with_retention(link)).collect(), next))
+    }
+
+    /// Whether an ack of these positions would move a cursor. That may not be durable.
+    pub fn would_advance(
+        &self,
+        name: &SubscriptionName,
+        acks: &[(StreamName, Offset)],
+    ) -> Result<bool, Refusal> {
+        for (stream, offset) in acks {
+            let links = self.shards.links_of(name, std::slice::from_ref(stream))?;
+            let mut links = links.into_iter().map(|link| self.shards.with_retention(link));
+            if links.any(|link| link.read_from().unwrap_or_default() < *offset) {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// The first `limit` explicit links of a subscription after `after`. They may not be durable.

@@ -43,8 +43,13 @@ const BODY_MAX: SizeLimit = SizeLimit::fixed(256 * 1024);
 pub(crate) async fn create(owner: &Owner, mut call: Call<'_>, name: SubscriptionName) -> Answer {
     let Call { app, head, .. } = call;
     let check_bucket = owner.handle.same_bucket(name.bucket());
-    let config = read_body(owner, &mut call, &name, SubscriptionBody::config).await?;
+    let (config, paused) =
+        read_body(owner, &mut call, &name, |body| Ok((body.config()?, body.unapplied("paused"))))
+            .await?;
     check_config(&app.access, head, &name, &config)?;
+    let existing = owner.engine.subscriptions.status_now(&name);
+    let is_paused = existing.is_ok_and(|found| found.progress.is_paused);
+    or_refuse(owner, paused.check(is_paused).map_err(Into::into)).await?;
     match &config.destination {
         Destination::WakeStream(stream) => {
             app.access.check(head, Action::Append, Subject::Stream(stream))?;
@@ -191,8 +196,14 @@ pub(crate) async fn delete(owner: &Owner, head: &Parts, name: SubscriptionName) 
 
 /// `POST {subscriptions}/{id}/streams`.
 pub(crate) async fn link(owner: &Owner, mut call: Call<'_>, name: SubscriptionName) -> Answer {
-    let streams = read_body(owner, &mut call, &name, |body| Ok(body.links()?)).await?;
+    let (streams, pattern) =
+        read_body(owner, &mut call, &name, |body| Ok((body.streams()?, body.unapplied("pattern"))))
+            .await?;
     check_streams(&call.app.access, call.head, &streams)?;
+    if let Ok(found) = owner.engine.subscriptions.status_now(&name) {
+        let stored = found.definition.config.pattern.as_ref().map(Glob::as_str);
+        or_refuse(owner, pattern.check(stored).map_err(Into::into)).await?;
+    }
     settle_pending(owner, &name).await;
     let (streams, recording) = (Vec::from_iter(streams), owner.recording(call.head));
     owner.engine.subscriptions.link(&name, &streams, recording)?.wait().await??;

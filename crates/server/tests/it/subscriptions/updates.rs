@@ -3,7 +3,9 @@
 use serde_json::json;
 
 use super::receiver::Receiver;
-use super::{BASE_SUB, SUB, pending_pull, pending_webhook, pull, ranges, wake_events, webhook};
+use super::{
+    BASE_SUB, SUB, pending_pull, pending_webhook, pull, ranges, wake_events, webhook, with,
+};
 use crate::support::{RESTARTS, has_members};
 
 #[test]
@@ -68,14 +70,41 @@ fn a_member_that_its_request_would_ignore_is_refused() {
     config["retry_now"] = true.into();
     for request in [
         SUB.put(&config),
+        SUB.put(&with(pull("*"), "paused", true)),
         SUB.post("claim", &json!({ "worker": "w", "lease_ttl_ms": 120_000 })),
         SUB.post("streams", &json!({ "streams": ["b"], "pattern": "c*" })),
-        SUB.post("seek", &json!({ "cursors": [], "paused": true })),
+        SUB.post(
+            "seek",
+            &json!({ "cursors": [{ "stream": "a", "offset": "now" }], "paused": true }),
+        ),
     ] {
         server.send(request).problem(400, "INVALID_REQUEST");
     }
-    let (wake, acks) = (SUB.claim(&server), json!([{ "stream": "a", "offset": "-1" }]));
+    let wake = SUB.claim(&server);
+    let acks = json!([{ "stream": "a", "offset": wake["streams"][0]["tail_offset"] }]);
     server.send(SUB.as_worker("release", &wake, json!({ "acks": acks }))).expect(400);
+}
+
+#[test]
+fn a_request_may_have_empty_members_and_repeat_stored_values() {
+    let (server, _) = pending_pull();
+    for other in [json!({}), json!({ "url": "" }), json!({ "url": "https://example.com/" })] {
+        server.send(SUB.put(&with(pull("*"), "webhook", other))).expect(200);
+    }
+    server.send(SUB.patch(&with(pull("*"), "webhook", json!({ "url": "" })))).expect(200);
+    server.send(SUB.post("streams", &json!({ "streams": ["a"], "pattern": "*" }))).expect(204);
+    for lease_ttl_ms in [SUB.show(&server)["lease_ttl_ms"].clone(), json!(0)] {
+        server.write("a", "more");
+        let claim = SUB.post("claim", &json!({ "worker": "w", "lease_ttl_ms": lease_ttl_ms }));
+        let wake = server.send(claim).expect(200).value();
+        let acks = json!([{ "stream": "a", "offset": wake["streams"][0]["tail_offset"] }]);
+        server.send(SUB.as_worker("ack", &wake, json!({ "acks": acks }))).expect(200);
+        server.send(SUB.as_worker("release", &wake, json!({ "acks": acks }))).expect(204);
+    }
+    SUB.send_patch(&server, &json!({ "paused": true }));
+    server.send(SUB.put(&with(pull("*"), "paused", true))).expect(200);
+    let seek = json!({ "cursors": [{ "stream": "a", "offset": "-1" }], "paused": true });
+    server.send(SUB.post("seek", &seek)).expect(204);
 }
 
 #[test]

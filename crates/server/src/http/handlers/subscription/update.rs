@@ -26,12 +26,13 @@ pub(crate) async fn update(owner: &Owner, mut call: Call<'_>, name: Subscription
 /// `POST {subscriptions}/{id}/seek`.
 pub(crate) async fn seek(owner: &Owner, mut call: Call<'_>, name: SubscriptionName) -> Answer {
     let Call { app, head, .. } = call;
-    let (cursors, incarnations) = read_body(owner, &mut call, &name, |body| {
-        Ok((body.cursors()?, body.incarnations("cursors")?))
+    let (cursors, incarnations, paused) = read_body(owner, &mut call, &name, |body| {
+        Ok((body.cursors()?, body.incarnations("cursors")?, body.unapplied("paused")))
     })
     .await?;
     let check_bucket = owner.handle.same_bucket(name.bucket());
-    visible_subscription(owner, &app.access, head, &name).await?;
+    let status = visible_subscription(owner, &app.access, head, &name).await?;
+    or_refuse(owner, paused.check(status.progress.is_paused).map_err(Into::into)).await?;
     check_streams(&app.access, head, cursors.iter().map(|(stream, _)| stream))?;
     let (positions, replaced) =
         locate(owner, &name, owner.engine.subscriptions.prepare_seek(&cursors), incarnations)

@@ -3,8 +3,10 @@
 
 use headwater_core::access::{Action, Subject};
 use headwater_core::ids::{StreamName, SubscriptionName};
+use headwater_core::invalid::{Invalid, code};
 use headwater_core::refusal::SubscriptionRefusal;
 use headwater_core::subscription::{Ack, Fence};
+use headwater_core::wire::subscription::SubscriptionBody;
 use headwater_engine::SubscriptionStatus;
 use http::request::Parts;
 use http::{StatusCode, header};
@@ -20,8 +22,13 @@ use crate::wake::{links_json, token};
 /// `POST {subscriptions}/{id}/claim`.
 pub(crate) async fn claim(owner: &Owner, mut call: Call<'_>, name: SubscriptionName) -> Answer {
     let Call { app, head, .. } = call;
-    let worker = read_body(owner, &mut call, &name, |body| Ok(body.worker()?.to_owned())).await?;
-    visible_subscription(owner, &app.access, head, &name).await?;
+    let (worker, lease_ttl) = read_body(owner, &mut call, &name, |body| {
+        Ok((body.worker()?.to_owned(), body.unapplied("lease_ttl_ms")))
+    })
+    .await?;
+    let status = visible_subscription(owner, &app.access, head, &name).await?;
+    let stored = status.definition.config.lease_ttl_ms;
+    or_refuse(owner, lease_ttl.check(stored).map_err(Into::into)).await?;
     settle_pending(owner, &name).await;
     let lease = owner.engine.subscriptions.claim(&name, &worker)?.wait().await??;
     // Links may have been added since the check above.
@@ -78,8 +85,12 @@ async fn acknowledge(
 /// `POST {subscriptions}/{id}/release`.
 pub(crate) async fn release(owner: &Owner, mut call: Call<'_>, name: SubscriptionName) -> Answer {
     let generation = verify_token(owner, &call.app.access, call.head, &name, true).await?;
-    let fence = read_body(owner, &mut call, &name, |body| Ok(body.release()?)).await?;
+    let (fence, acks) = read_body(owner, &mut call, &name, SubscriptionBody::release).await?;
     check_fence(generation, &fence)?;
+    if or_refuse(owner, owner.engine.subscriptions.would_advance(&name, &acks)).await? {
+        let detail = "a release acknowledges nothing: send the acks to ack first";
+        return or_refuse(owner, Err(Invalid::new(code::INVALID_REQUEST, detail).into())).await;
+    }
     owner.engine.subscriptions.release(&name, fence)?.wait().await??;
     Ok(respond::status(StatusCode::NO_CONTENT))
 }
