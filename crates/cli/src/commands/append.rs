@@ -119,6 +119,10 @@ struct Producer {
     seq: Option<u64>,
 }
 
+/// The refusals of a producer's close that say nothing against its epoch.
+const NOT_FENCED: [&str; 4] =
+    ["PRODUCER_GAP", "PRODUCER_EPOCH_START", "PRODUCER_LIMIT", "STREAM_CLOSED"];
+
 const EXAMPLES: &str = "\
 Examples:
   headwater append demo/hello 'hello'
@@ -330,6 +334,11 @@ impl Appender<'_> {
         self.sent += 1;
         let duplicate = self.is_duplicate(&answer);
         let mut fields = answer.receipt();
+        if close {
+            let closed = self.close_if_open(answer).map_err(|failure| self.progress(failure))?;
+            fields.retain(|(name, _)| *name != "closed");
+            fields.push(("closed", closed.flag("stream-closed").into()));
+        }
         fields.push(("duplicate", duplicate.into()));
         self.appended(fields)
     }
@@ -414,9 +423,33 @@ impl Appender<'_> {
     /// Closes the stream after the last line.
     fn close(&mut self) -> Outcome {
         // With the producer's headers, so that a fenced one cannot close it.
-        let closed = self.call(None).header("stream-closed", "true").send_bytes(b"");
+        let closed = match self.call(None).header("stream-closed", "true").send_bytes(b"") {
+            Ok(answer) => self.close_if_open(answer),
+            // The producer is not fenced, and a close has no messages whose order would matter.
+            Err(failure) if failure.code().is_some_and(|code| NOT_FENCED.contains(&code)) => {
+                self.client.close(&self.args.stream, &self.args.pin)
+            }
+            refused => refused,
+        };
         let answer = closed.map_err(|failure| self.progress(failure))?;
         self.appended(answer.receipt())
+    }
+
+    /// The server takes a close for a duplicate if an earlier run has used its sequence number, and
+    /// leaves the stream open. The close is then sent again with the producer's next number.
+    fn close_if_open(&self, answer: Answer) -> Result<Answer, Failure> {
+        if answer.flag("stream-closed") || !self.is_duplicate(&answer) {
+            return Ok(answer);
+        }
+        let next_seq = answer.number("producer-seq").as_u64().map(|last| last + 1);
+        let call = self.call_numbered(None, next_seq);
+        let answer = call.header("stream-closed", "true").send_bytes(b"")?;
+        if !answer.flag("stream-closed") {
+            let reason = "another process appends with the same producer id and epoch";
+            let message = format!("cannot close {}: {reason}", self.args.stream);
+            return Err(Failure::new(Exit::Failed, message));
+        }
+        Ok(answer)
     }
 
     /// Prints the summary, unless --json has printed each append.
@@ -430,8 +463,12 @@ impl Appender<'_> {
     }
 
     fn call(&self, resource: Option<&str>) -> Call<'_> {
+        let seq = self.args.producer.seq.map(|first| first.saturating_add(self.sent));
+        self.call_numbered(resource, seq)
+    }
+
+    fn call_numbered(&self, resource: Option<&str>, seq: Option<u64>) -> Call<'_> {
         let args = self.args;
-        let seq = args.producer.seq.map(|first| first.saturating_add(self.sent));
         self.client
             .stream_call(Method::POST, &args.stream, resource, &self.what)
             .pinned(&args.pin)

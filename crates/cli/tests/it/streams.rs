@@ -296,6 +296,33 @@ fn producers_sequences_and_record_matches_are_conflicts_with_hints() {
 }
 
 #[test]
+fn a_producer_closes_its_stream_whichever_sequence_numbers_an_earlier_run_has_used() {
+    let directory = Directory::new();
+    let server = Server::start(&directory, DEMO);
+    for (stream, flags, input) in [
+        ("demo/lines", "--lines --producer-seq=0", "1\n2\n"),
+        ("demo/batch", "--batch --producer-seq=0", "1\n2\n"),
+        ("demo/whole", "--producer-seq=2", "3\n"),
+        ("demo/gap", "--lines --producer-seq=9", ""),
+        ("demo/gap", "--lines --producer-seq=3", ""),
+    ] {
+        let append = |flags: &str, input: &str| {
+            let line = format!("append {stream} --json --producer-id=job {flags}");
+            server.run_with(&line.split(' ').collect::<Vec<_>>(), input.as_bytes()).ok()
+        };
+        // The last case finds its stream closed already.
+        if flags != "--lines --producer-seq=3" {
+            server.run(&["create", stream, "--content-type=application/json"]).ok();
+            append("--lines --producer-seq=0", "1\n2\n3\n");
+        }
+        let output = append(&format!("--close {flags}"), input);
+        assert_eq!(json(output.lines().last().unwrap())["closed"], true, "{stream}");
+        assert_eq!(json(&server.run(&["head", stream, "--json"]).ok())["closed"], true, "{stream}");
+        assert_eq!(json(&server.run(&["read", stream]).ok()), json("[1,2,3]"), "{stream}");
+    }
+}
+
+#[test]
 fn a_read_pages_to_the_end_and_a_json_stream_stays_one_array() {
     let directory = Directory::new();
     let flags = ["--bucket", "demo", "--read-page-size", "1KiB"];
