@@ -11,7 +11,6 @@ use crate::client::Client;
 use crate::client::incarnation::Pin;
 use crate::client::server_args::{RecordArgs, ServerArgs};
 use crate::client::snapshot::{is_placeholder, report_placeholder};
-use crate::confirm;
 use crate::failure::{Exit, Failure, Outcome};
 use crate::output::screen::{Field, Screen, pump, say};
 
@@ -22,7 +21,7 @@ pub(crate) enum Verb {
     /// Publish a snapshot of the stream's state at an offset.
     ///
     /// For /ds/BUCKET/STREAM, the data up to that offset are also discarded. If the input is empty,
-    /// the command then warns, and asks for confirmation if stdin is a terminal.
+    /// the command then prints a warning.
     #[command(after_help = "Examples:\n  \
         headwater snapshot put demo/doc doc.bin --offset 00000000000000004096\n  \
         make-state | headwater snapshot put demo/events - --record 1000 \
@@ -60,9 +59,9 @@ pub(crate) struct Put {
     #[arg(long = "match", value_name = "DIGEST")]
     expected: Option<String>,
 
-    /// Do not ask for confirmation.
-    #[arg(long, short)]
-    yes: bool,
+    /// Has no effect: the command does not ask for confirmation.
+    #[arg(long = "yes", short = 'y')]
+    _yes: bool,
 
     /// Print one JSON object.
     #[arg(long)]
@@ -130,7 +129,6 @@ fn put(args: &Put, screen: Screen) -> Outcome {
             "warning: the input is empty, and this snapshot discards the history of {} before it",
             args.stream
         ));
-        confirm::ask_about(&client, &args.stream, &args.pin, "publish it?", args.yes)?;
     }
     let answer = client
         .stream_call(Method::PUT, &args.stream, Some(&resource(args.offset.as_deref())), what)

@@ -92,3 +92,16 @@ fn content_cannot_control_a_terminal_without_raw() {
         assert_eq!(shown(&server, 80, args), format!("{exact}\n"));
     }
 }
+
+#[test]
+#[ignore = "needs script of util-linux"]
+fn snapshot_put_of_an_empty_file_warns_and_does_not_ask() {
+    let directory = Directory::new();
+    let server = Server::start(&directory, DEMO);
+    server.create_json("demo/a", "[1,2,3]");
+    for flags in ["--record 1", "--record 2 --yes"] {
+        let output = shown(&server, 200, &format!("snapshot put /ds/demo/a /dev/null {flags}"));
+        assert!(output.contains("warning: the input is empty"), "{output}");
+        assert!(!output.contains("[y/N]"), "{output}");
+    }
+}
