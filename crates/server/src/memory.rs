@@ -17,9 +17,8 @@ pub(crate) const TAIL_CACHE_SHARE: u64 = 16;
 /// the index of a cached log file is larger than the file.
 pub(crate) const CACHE_SHARE: u64 = 32;
 
-/// The same for the longest append, which is in memory twice. With `--memory`, the streams can fill
-/// their share, so an append gets only [`BUDGET_SHARE`].
-const APPEND_SHARE: u64 = 4;
+/// The memory that an idle server uses.
+const IDLE_BYTES: u64 = 8 << 20;
 
 /// The limit allows one concurrent transfer for each this many bytes. A transfer has 4 MiB in
 /// memory twice, and several tasks transfer at a time.
@@ -40,6 +39,11 @@ pub(crate) fn transfers(wanted: usize, limit: Option<u64>) -> usize {
     fitting.map_or(wanted, |fitting| fitting.max(2).min(wanted))
 }
 
+/// The longest append that fits into `limit`. An append is in memory twice.
+fn longest_append(limit: u64) -> u64 {
+    limit.saturating_sub(IDLE_BYTES) / 2
+}
+
 /// Subtracts the fixed memory from `limit`. Creates are refused when the streams take 9/16 of the
 /// rest, and the growth of existing streams at 10/16.
 fn quota(limit: u64, has_store: bool) -> MemoryQuota {
@@ -49,8 +53,12 @@ fn quota(limit: u64, has_store: bool) -> MemoryQuota {
 }
 
 /// Sets the limit of `config`, and reduces its default budgets to fit into that.
-pub(crate) fn fit(mut config: Config) -> Config {
-    let limit = config.memory_limit.into_iter().chain(platform::current().memory_limit()).min();
+pub(crate) fn fit(config: Config) -> Config {
+    fit_into(config, platform::current().memory_limit())
+}
+
+fn fit_into(mut config: Config, container_limit: Option<u64>) -> Config {
+    let limit = config.memory_limit.into_iter().chain(container_limit).min();
     // Only with `--memory`: a server in a container may have more streams already.
     let quota =
         config.memory_limit.and(limit).map(|limit| quota(limit, config.store.url().is_some()));
@@ -62,8 +70,11 @@ pub(crate) fn fit(mut config: Config) -> Config {
     if config.body_bytes_in_flight_max == bodies {
         let mut append = config.append_bytes_max.min(bodies);
         if append == default.append_bytes_max {
-            append =
-                fitting(append, limit, if quota.is_some() { BUDGET_SHARE } else { APPEND_SHARE });
+            append = match quota {
+                // With `--memory`, the streams can fill their share.
+                Some(_) => fitting(append, limit, BUDGET_SHARE),
+                None => append.min(limit.map_or(u64::MAX, longest_append)),
+            };
         }
         config.body_bytes_in_flight_max = fitting(bodies, limit, BUDGET_SHARE).max(append);
     }
@@ -83,4 +94,17 @@ pub(crate) fn fit(mut config: Config) -> Config {
         );
     }
     config
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn without_the_setting_a_container_refuses_only_an_append_that_cannot_fit() {
+        let body_mib = |container_mib: u64| {
+            fit_into(Config::default(), Some(container_mib << 20)).body_bytes_in_flight_max >> 20
+        };
+        assert_eq!([32, 64, 72, 100, 1024].map(body_mib), [12, 28, 32, 32, 128]);
+    }
 }
