@@ -32,6 +32,18 @@ class FailingStore(StoreTest):
             for gateway, says in [(refusing, "AccessDenied"), (limiting, "413")]:
                 self.tool(*SERVE, "a", mode, self.url, code=USAGE, says=says, gateway=gateway)
 
+    def test_a_form_of_read_that_fails_ends_a_first_start_only_on_an_empty_prefix(self):
+        gateway = self.gateway()
+        gateway.fault = lambda method, path: (
+            DENY if method == "GET" and path.endswith("-read-0") else None
+        )
+        flags = ("--durable-in", self.url)
+        self.tool(*SERVE, "a", *flags, code=USAGE, says="AccessDenied", gateway=gateway)
+        self.assertEqual(self.durable("a").ask("PUT", "/demo/a", b"kept").status, 201)
+        joined = self.durable("b", gateway=gateway)
+        wait_for_log(joined, "the object store fails a form of read")
+        self.assertEqual(read_all(joined, "/demo/a"), b"kept")
+
     def test_a_first_start_without_the_store_ends_and_leaves_the_directory_usable(self):
         gateway = self.gateway()
         gateway.fail_with(CUT)

@@ -9,7 +9,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 pub use self::fencing::probe;
-pub use self::requests::probe_requests;
+pub use self::requests::{probe_recovery_reads, probe_requests};
 use crate::store::{ErrorKind, ObjectStore, Result};
 
 const TIMEOUT: Duration = Duration::from_secs(3);

@@ -4,11 +4,12 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::sync::Arc;
 use std::thread;
+use std::time::Duration;
 
 use headwater_engine::clock::Clock;
 use headwater_os::random;
 use headwater_replication::Position;
-use headwater_replication::layout::OBJECT_BYTES_MAX;
+use headwater_replication::layout::{OBJECT_BYTES_MAX, Version};
 use headwater_storage::{Disk, Error};
 use headwater_store_client::{self as objects, ErrorKind, ObjectStore, StoreUrl};
 
@@ -18,6 +19,8 @@ use super::error::RunError;
 /// claim of a store.
 const RACES: usize = 4;
 const FIRST_RACES: usize = 16;
+
+const HAS_DATA_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// A store, and whether the local directory has used it.
 pub(super) struct Store {
@@ -97,7 +100,28 @@ impl Store {
 
     fn probe_requests(&self) -> objects::Result<()> {
         let largest = usize::try_from(OBJECT_BYTES_MAX).expect("an object fits in memory");
-        objects::probe_requests(&*self.objects, random::id(), largest)
+        let (requests, reads) = thread::scope(|scope| {
+            let reads = scope.spawn(|| objects::probe_recovery_reads(&*self.objects, random::id()));
+            let requests = objects::probe_requests(&*self.objects, random::id(), largest);
+            (requests, reads.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
+        });
+        requests?;
+        match reads {
+            // Other nodes work with this store, and refusing one more would only weaken them.
+            Err(error) if self.has_data()? => {
+                tracing::warn!(
+                    %error,
+                    "the object store fails a form of read; a take-over or a restore may fail"
+                );
+                Ok(())
+            }
+            reads => reads,
+        }
+    }
+
+    /// The first manifest is never deleted.
+    fn has_data(&self) -> objects::Result<bool> {
+        Ok(self.objects.get(&Version::key(0), None, HAS_DATA_TIMEOUT)?.is_some())
     }
 }
 

@@ -21,8 +21,8 @@ const TRANSFER_TIME_MAX: Duration = Duration::from_secs(3);
 /// Takes the key of its object.
 type Check<'a> = &'a (dyn Fn(&str) -> Result<()> + Sync);
 
-/// Tries PUT, conditional PUT, GET, DELETE, each form of ranged GET and LIST that recovery uses,
-/// and an object of `largest` bytes. A store without conditional writes passes.
+/// Tries PUT, conditional PUT, GET, ranged GET, LIST and DELETE, and an object of `largest` bytes.
+/// A store without conditional writes passes.
 ///
 /// Returns the error of a request that keeps failing. Writes and deletes objects below `probe/`.
 /// Each call needs a new `id`.
@@ -30,12 +30,34 @@ pub fn probe_requests(store: &dyn ObjectStore, id: u128, largest: usize) -> Resu
     let checks: [Check<'_>; 5] = [
         &|key| overwrite(store, key),
         &|key| create(store, key),
-        &|key| read_ranges(store, key),
-        &|key| list(store, key),
+        &|key| read_ranges(store, key, &[4..9, 10..1 << 20]),
+        &|key| list(store, key, &[("probe/", &key[..key.len() - 1])]),
         &|key| transfer(store, key, largest),
     ];
+    run(store, &format!("probe/{id:032x}-request"), &checks)
+}
+
+/// Like [`probe_requests`], for the further forms of ranged GET and LIST that a recovery uses.
+pub fn probe_recovery_reads(store: &dyn ObjectStore, id: u128) -> Result<()> {
+    let checks: [Check<'_>; 2] = [
+        &|key| {
+            // The search for the end of a log reads ranges of missing objects.
+            ranged(store, key, || expect_missing(store.get(key, Some(0..1), TIMEOUT)?))?;
+            // Stores differ where a range reaches the end of an object, or covers all of it.
+            read_ranges(store, key, &[0..1, 0..OLD.len(), 0..OLD.len() + 1])
+        },
+        // From the start, after an existing key, and below an unused prefix.
+        &|key| {
+            list(store, key, &[("probe/", ""), ("probe/", key), (&format!("{key}-unused/"), "")])
+        },
+    ];
+    run(store, &format!("probe/{id:032x}-read"), &checks)
+}
+
+/// Runs the checks side by side, each with a key that begins with `name`.
+fn run(store: &dyn ObjectStore, name: &str, checks: &[Check<'_>]) -> Result<()> {
     let checked = concurrently(checks.len(), |index| {
-        let key = format!("probe/{id:032x}-request-{index}");
+        let key = format!("{name}-{index}");
         with_object(store, &key, TIMEOUT, || checks[index](&key))
     });
     checked.map(drop)
@@ -63,29 +85,24 @@ fn create(store: &dyn ObjectStore, key: &str) -> Result<()> {
     })
 }
 
-fn read_ranges(store: &dyn ObjectStore, key: &str) -> Result<()> {
-    let check = |read: &dyn Fn() -> Result<()>| {
-        let plain = || store.get(key, None, TIMEOUT).map(drop);
-        retry_with_control(read, plain, "ranged GETs fail while others work: allow Range headers")
-    };
-    // The search for the end of a log reads ranges of missing objects.
-    check(&|| expect_missing(store.get(key, Some(0..1), TIMEOUT)?))?;
+fn read_ranges(store: &dyn ObjectStore, key: &str, ranges: &[Range<usize>]) -> Result<()> {
     retry(|| store.put(key, OLD, TIMEOUT))?;
-    let len = OLD.len();
-    // Stores differ where a range reaches the end of an object, or covers all of it.
-    for Range { start, end } in [0..1, 4..9, 10..1 << 20, 0..len, 0..len + 1] {
+    for &Range { start, end } in ranges {
         let read = || store.get(key, Some(start as u64..end as u64), TIMEOUT);
-        check(&|| compare("ranged GET", read()?, &OLD[start..end.min(len)]))?;
+        ranged(store, key, || compare("ranged GET", read()?, &OLD[start..end.min(OLD.len())]))?;
     }
     Ok(())
 }
 
-/// Listings may be out of date, so the object may be absent.
-fn list(store: &dyn ObjectStore, key: &str) -> Result<()> {
+fn ranged(store: &dyn ObjectStore, key: &str, read: impl Fn() -> Result<()>) -> Result<()> {
+    let plain = || store.get(key, None, TIMEOUT).map(drop);
+    retry_with_control(read, plain, "ranged GETs fail while others work: allow Range headers")
+}
+
+/// Lists each prefix after its key. Listings may be out of date, so the object may be absent.
+fn list(store: &dyn ObjectStore, key: &str, listings: &[(&str, &str)]) -> Result<()> {
     retry(|| store.put(key, OLD, TIMEOUT))?;
-    let (before, unused) = (&key[..key.len() - 1], format!("{key}-unused/"));
-    // From the start, after a missing key, after an existing key, and below an unused prefix.
-    for (prefix, after) in [("probe/", ""), ("probe/", before), ("probe/", key), (&unused, "")] {
+    for (prefix, after) in listings {
         let read = || match store.list(prefix, after, TIMEOUT)?.iter().find(|it| it.key == key) {
             Some(object) if object.len != OLD.len() as u64 => {
                 Err(transient("LIST: the size of an object differs from what was written"))

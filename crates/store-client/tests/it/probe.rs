@@ -8,7 +8,9 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use headwater_store_client::ErrorKind::{Refused, Transient, Unsupported};
-use headwater_store_client::{MemoryStore, ObjectStore, Result, probe, probe_requests};
+use headwater_store_client::{
+    MemoryStore, ObjectStore, Result, probe, probe_recovery_reads, probe_requests,
+};
 use parking_lot::Mutex;
 
 use crate::faulty::{Answer, Faulty, Request, fail, side_by_side};
@@ -64,7 +66,7 @@ fn assert_passes(probe: Probe, faulty: &Faulty) {
 
 #[test]
 fn an_atomic_store_passes() {
-    side_by_side([(QUICK, 4), (RACES, 4 + 20 * 8 * 4), (REQUESTS, 26)], |(probe, requests)| {
+    side_by_side([(QUICK, 4), (RACES, 4 + 20 * 8 * 4), (REQUESTS, 19)], |(probe, requests)| {
         let faulty = Faulty::new(|_, _| None);
         assert_passes(probe, &faulty);
         assert_eq!(faulty.requests.into_inner(), requests);
@@ -206,7 +208,7 @@ fn the_request_probe_refuses_a_store_that_resets_only_large_requests() {
 }
 
 #[test]
-fn the_request_probe_refuses_a_store_that_fails_one_form_of_read() {
+fn only_the_probe_of_recovery_refuses_a_store_that_fails_one_form_of_read() {
     type Fails = fn(&Request<'_>, &MemoryStore) -> bool;
     let forms: [(Fails, &str); 4] = [
         (|it, store| it.range.is_some() && !store.objects().contains_key(it.key), "ranged GETs"),
@@ -216,7 +218,8 @@ fn the_request_probe_refuses_a_store_that_fails_one_form_of_read() {
     ];
     side_by_side(forms, |(fails, reason)| {
         let faulty = Faulty::new(move |it, store| fails(it, store).then(|| fail(Transient, "odd")));
-        let error = REQUESTS(&faulty).unwrap_err();
+        REQUESTS(&faulty).unwrap();
+        let error = probe_recovery_reads(&faulty, 1).unwrap_err();
         assert!(error.kind == Refused && error.message.starts_with(reason), "{error}");
     });
 }
