@@ -16,12 +16,13 @@ use std::time::Duration;
 use headwater_core::ids::{NodeTime, WallTime};
 use headwater_core::state::Now;
 use headwater_engine::Engine;
+use headwater_engine::Quotas;
 use headwater_engine::clock::{Clock as _, SystemClock};
 use headwater_os::{platform, random};
 use headwater_replication::failover::Contact;
 use headwater_replication::layout::Heartbeat;
 use headwater_replication::{Client, Settings};
-use headwater_uplink::trust::{Identity, Policy};
+use headwater_uplink::trust::Identity;
 use headwater_uplink::{AccessCopy, ReadCounts};
 use parking_lot::{Condvar, Mutex};
 use tokio::sync::{Notify, SetOnce, watch};
@@ -29,6 +30,7 @@ use tokio::sync::{Notify, SetOnce, watch};
 pub(crate) use self::successors::Successor;
 use self::successors::Successors;
 use crate::certificates::node_key::NodeKey;
+use crate::config::Config;
 use crate::node_url::NodeUrl;
 
 /// This node's view of its cluster.
@@ -36,6 +38,7 @@ pub(crate) struct Cluster {
     /// The URL of this node.
     pub(crate) url: NodeUrl,
     pub(crate) commit: &'static str,
+    quotas: Quotas,
     /// Set when the store has passed its probe.
     pub(crate) client: OnceLock<Arc<Client>>,
     /// Set when this node has first tried to reach an owner.
@@ -121,7 +124,8 @@ pub(crate) fn now() -> Duration {
 }
 
 impl Cluster {
-    pub(crate) fn new(url: NodeUrl, commit: &'static str, policy: Policy) -> io::Result<Arc<Self>> {
+    pub(crate) fn new(url: NodeUrl, config: &Config) -> io::Result<Arc<Self>> {
+        let policy = config.store.peer_policy();
         let (role, reaches_store) = (watch::Sender::new(Role::Starting), AtomicBool::new(true));
         let (client, first_check, was_ready, engine) = Default::default();
         let (listing, contact, contact_changed, cut_off) = Default::default();
@@ -129,7 +133,8 @@ impl Cluster {
         let (clock, key) = (SystemClock::new(), NodeKey::generate()?);
         Ok(Arc::new(Self {
             url,
-            commit,
+            commit: config.commit,
+            quotas: config.limits.quotas,
             started_at: clock.wall(),
             clock,
             reads: ReadCounts::default(),
@@ -152,6 +157,11 @@ impl Cluster {
             reaches_store,
             engine,
         }))
+    }
+
+    /// See [`Quotas::buckets_with_shares`]. It counts the buckets of a standby's copy.
+    pub(crate) fn buckets_with_shares(&self) -> usize {
+        self.quotas.buckets_with_shares(self.access.bucket_count())
     }
 
     /// The id of this node's object in the store. A restart replaces the object of the last run.

@@ -232,9 +232,8 @@ impl Start {
         let served = runtime.block_on(async {
             let sockets = Sockets::open(passed, prepared.config.listen).await?;
             starter.config.listen = sockets.address;
-            let (commit, policy) = (starter.config.commit, starter.config.store.peer_policy());
             let cluster =
-                Cluster::new(own_url(&starter)?, commit, policy).map_err(RunError::System)?;
+                Cluster::new(own_url(&starter)?, &starter.config).map_err(RunError::System)?;
             let (ends_process, standby) =
                 (shutdown.ends_process(), StartAs::Standby(Arc::clone(&cluster)));
             if ends_process {

@@ -12,7 +12,6 @@ pub(crate) const LIMITS: &str = "Limits";
 
 /// Limits on requests, readers, streams and bytes.
 #[derive(Debug, clap::Args)]
-#[expect(clippy::struct_field_names, reason = "each is named like its flag")]
 pub(crate) struct LimitArgs {
     /// Maximum concurrent requests (else 503). A quarter is reserved for reads.
     #[arg(
@@ -96,6 +95,11 @@ pub(crate) struct LimitArgs {
         default_value_t = DEFAULTS.limits.subscriptions.deliveries_max, help_heading = LIMITS
     )]
     max_webhook_deliveries: usize,
+
+    /// Let one of several buckets use all connections, requests and memory, instead of three
+    /// quarters. One bucket can then lock out the others.
+    #[arg(long, env = "HEADWATER_NO_BUCKET_SHARES", help_heading = LIMITS)]
+    no_bucket_shares: bool,
 }
 
 impl LimitArgs {
@@ -114,6 +118,7 @@ impl LimitArgs {
                 streams_max: self.max_streams,
                 bucket_streams_max: self.max_bucket_streams,
                 bucket_bytes_max: self.max_bucket_size.map(|size| size.0),
+                no_bucket_shares: self.no_bucket_shares,
                 ..Quotas::default()
             },
             subscriptions: SubscriptionLimits {
@@ -162,6 +167,7 @@ mod tests {
                 bucket_streams_max: Some(7),
                 bucket_bytes_max: Some(8),
                 memory: None,
+                no_bucket_shares: true,
             },
             subscriptions: SubscriptionLimits {
                 subscriptions_max: 9,
@@ -172,7 +178,7 @@ mod tests {
         let flags = "--max-requests 1 --max-live-readers 2 --max-stream-readers 3 \
             --max-request-rate 4 --max-streams 6 --max-bucket-streams 7 --max-bucket-size 8 \
             --max-subscriptions 9 --max-subscription-links 10 --max-webhook-deliveries 11 \
-            --max-followed-streams 12 --max-watches 13";
+            --max-followed-streams 12 --max-watches 13 --no-bucket-shares";
         assert_eq!(limits(&format!("{flags} --max-request-burst 5")), expected);
         expected.rate = Some(Rate { per_second: number(4), burst: number(4) });
         assert_eq!(limits(flags), expected);

@@ -29,7 +29,7 @@ impl Subscriptions {
         loop {
             let mut tracker = self.tracker.lock();
             let slots = tracker.limits.deliveries_max;
-            let buckets = tracker.usage.bucket_count();
+            let buckets = tracker.usage.buckets_with_shares();
             let (no, slot) = tracker.queue.pop(slots, buckets)?;
             if let Some((url, lease)) = tracker.begin_webhook(no) {
                 let durable = self.log.durable(self.log.store.enqueued());

@@ -29,6 +29,16 @@ pub struct Quotas {
     pub bucket_bytes_max: Option<u64>,
     /// The memory of all streams.
     pub memory: Option<MemoryQuota>,
+    /// Whether one of several buckets may use all of each limit that they share.
+    pub no_bucket_shares: bool,
+}
+
+impl Quotas {
+    /// How many of the server's `buckets` get only a share of each limit.
+    #[inline]
+    pub fn buckets_with_shares(&self, buckets: usize) -> usize {
+        if self.no_bucket_shares { 0 } else { buckets }
+    }
 }
 
 /// The limits for [`Usage::memory_bytes`].
@@ -159,6 +169,13 @@ impl Usage {
 
     fn byte_limit(&self, bucket: &BucketCounters) -> Option<EffectiveLimit> {
         EffectiveLimit::of(bucket.limit(Limit::Bytes), self.quotas().bucket_bytes_max)
+    }
+
+    /// See [`Quotas::buckets_with_shares`].
+    #[inline]
+    pub fn buckets_with_shares(&self) -> usize {
+        let buckets = self.bucket_count();
+        self.quotas.get().map_or(buckets, |quotas| quotas.buckets_with_shares(buckets))
     }
 
     fn quotas(&self) -> Quotas {

@@ -55,7 +55,7 @@ impl Tenant {
     }
 
     pub(crate) fn of(engine: &Engine, bucket: &str) -> Self {
-        Self::new(bucket, engine.usage.bucket_count())
+        Self::new(bucket, engine.usage.buckets_with_shares())
     }
 }
 

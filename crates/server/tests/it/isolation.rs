@@ -1,11 +1,13 @@
 //! One bucket uses up each limit that buckets share, and another one is still served. The limits
 //! that need raw sockets are in `raw/isolation.rs`.
 
+use std::num::NonZeroU32;
 use std::time::Duration;
 
 use headwater_core::ids::StreamName;
 use headwater_server::auth::{RootKey, Rules, hash, sign};
 use headwater_server::config::Config;
+use headwater_server::limits::Rate;
 use serde_json::{Value, json};
 
 use crate::auth::bearer;
@@ -19,19 +21,20 @@ use crate::tenants::{ROOT, key};
 type Held = Result<Connection, Answer>;
 
 /// Checks that `hold` succeeds `whole` times in the only bucket of a server. Beside another bucket
-/// it must be refused earlier, and then succeed in that other bucket.
+/// it must be refused earlier, and then succeed in that other bucket, unless shares are off.
 fn check_shared(
     limit_name: &str,
     whole: usize,
     configure: impl Fn(&mut Config),
     hold: impl Fn(&Headwater, &str) -> Held,
 ) {
-    for has_neighbour in [false, true] {
+    for (has_neighbour, has_shares) in [(false, true), (true, true), (true, false)] {
         let server = Headwater::with(|config| {
             let hour = Duration::from_hours(1);
             (config.body_timeout, config.idle_timeout, config.sse_max_duration) =
                 (hour, hour, hour);
             config.drain_timeout = Duration::ZERO;
+            config.limits.quotas.no_bucket_shares = !has_shares;
             configure(config);
         });
         if has_neighbour {
@@ -41,7 +44,7 @@ fn check_shared(
         server.create("/demo/s", "text/plain", "");
         let mut held = Vec::new();
         let refusal = (0..whole).find_map(|_| hold(&server, "demo").map(|it| held.push(it)).err());
-        assert_eq!(refusal.is_some(), has_neighbour, "{} of {whole}", held.len());
+        assert_eq!(refusal.is_some(), has_neighbour && has_shares, "{} of {whole}", held.len());
         if let Some(refusal) = refusal {
             assert!(held.len() >= whole / 2, "{} of {whole}", held.len());
             assert_eq!(refusal.problem(503, "OVERLOADED").value()["limit_name"], limit_name);
@@ -188,6 +191,17 @@ fn the_operator_neither_uses_nor_needs_the_rate_of_a_bucket() {
         assert_eq!(tokens_left(&server, &token), left);
     }
     server.send(bearer(delete("/demo/s2"), &token)).problem(429, "RATE_LIMITED");
+}
+
+#[test]
+fn the_rate_of_clients_does_not_limit_the_operator_in_a_bucket_with_its_own_rate() {
+    let (mut server, token) = rate_limited();
+    let two = NonZeroU32::new(2).unwrap();
+    server.restart_with(|config| config.limits.rate = Some(Rate { per_second: two, burst: two }));
+    server.send(bearer(append(30, true), ROOT)).expect(200);
+    assert_eq!([tokens_left(&server, ROOT), tokens_left(&server, &token)], [20, 10]);
+    let elsewhere = [(); 3].map(|()| server.send(bearer(get("/-/buckets"), ROOT)).status);
+    assert_eq!(elsewhere, [200, 200, 429]);
 }
 
 #[test]

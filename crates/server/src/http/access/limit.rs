@@ -18,7 +18,11 @@ use crate::limits::{ConnectionShare, LiveReaderPermit, RequestPermit, Tenant};
 
 impl Access {
     pub(crate) fn tenant(&self, bucket: &str) -> Tenant {
-        Tenant::new(bucket, self.source.bucket_count())
+        Tenant::new(bucket, self.buckets_with_shares())
+    }
+
+    fn buckets_with_shares(&self) -> usize {
+        self.config.limits.quotas.buckets_with_shares(self.source.bucket_count())
     }
 
     /// The tenant of a request, also before it is authorized.
@@ -55,7 +59,7 @@ impl Access {
     /// server with several buckets.
     #[inline]
     pub(crate) fn reader_of(&self, head: &Parts) -> Tenant {
-        if !is_read(&head.method, &head.uri) || self.source.bucket_count() <= 1 {
+        if !is_read(&head.method, &head.uri) || self.buckets_with_shares() <= 1 {
             return Tenant::SOLE;
         }
         let target = path::parse(head.uri.path()).ok();

@@ -7,7 +7,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use headwater_core::ids::BucketId;
+use headwater_core::limits::Limit;
 use headwater_core::stream::read::StreamMetadata;
+use headwater_core::wire::path::{self, Target};
 use headwater_engine::BucketReaders;
 use headwater_uplink::wire::{BucketAccess, Tokens};
 use http::request::Parts;
@@ -106,6 +108,9 @@ impl EngineHandle {
         principal: &Identified,
         bucket: impl FnOnce() -> Option<&'a str>,
     ) -> Result<Option<BoxFuture<'_, Result<(), Failure>>>, RateLimited> {
+        if matches!(principal, Ok(Some(sender)) if self.is_exempt(access, head, sender)) {
+            return Ok(None);
+        }
         let uplink = match &self.0 {
             Via::Uplink(uplink) => uplink,
             Via::Local(local) => {
@@ -130,6 +135,24 @@ impl EngineHandle {
         }))
     }
 
+    /// Whether no rate limit applies to a request: an operator's, in a bucket with its own rate.
+    /// That rate replaces the rate of clients, and its tokens belong to the customer.
+    fn is_exempt(&self, access: &Access, head: &Parts, sender: &Principal) -> bool {
+        if access.client_rate().is_none() || !sender.is_operator() {
+            return false;
+        }
+        let target = path::parse(head.uri.path()).ok();
+        target.as_ref().and_then(Target::bucket).is_some_and(|bucket| match &self.0 {
+            Via::Local(local) => {
+                let counters = local.engine.usage.counters(bucket);
+                counters.is_some_and(|counters| counters.limit(Limit::RequestRate).is_some())
+            }
+            Via::Uplink(uplink) => {
+                uplink.cluster.access.bucket(bucket).is_some_and(|found| found.rate.is_some())
+            }
+        })
+    }
+
     /// Takes further tokens for an admitted request on many streams of `bucket`. Returns what is
     /// missing of them.
     pub(crate) async fn take_tokens(
@@ -139,6 +162,9 @@ impl EngineHandle {
         bucket: &BucketId,
         tokens: Tokens,
     ) -> Result<Option<RateLimited>, Failure> {
+        if principal(head).is_some_and(|sender| self.is_exempt(access, head, sender)) {
+            return Ok(None);
+        }
         let of_client = || {
             access.client_rate()?;
             Some(access.take_tokens(access.rate_key(head, principal(head)), tokens))
@@ -172,7 +198,7 @@ impl EngineHandle {
     pub(crate) fn tenant(&self, bucket: &str) -> Tenant {
         match &self.0 {
             Via::Local(local) => Tenant::of(&local.engine, bucket),
-            Via::Uplink(uplink) => Tenant::new(bucket, uplink.cluster.access.bucket_count()),
+            Via::Uplink(uplink) => Tenant::new(bucket, uplink.cluster.buckets_with_shares()),
         }
     }
 }

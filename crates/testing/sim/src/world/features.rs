@@ -65,7 +65,7 @@ impl World {
                 streams_max: rng.one_in(8).then_some(7),
                 bucket_streams_max: rng.one_in(8).then_some(4),
                 bucket_bytes_max: rng.one_in(4).then(|| *rng.pick(&[1_000, 10_000])),
-                memory: None,
+                ..Quotas::default()
             },
             snapshot_grace_ms: *rng.pick(&[0, 1_500, 8_000, 600_000]),
             subscriptions_max: *rng.pick(&[2, 3, 3]),
