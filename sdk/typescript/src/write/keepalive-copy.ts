@@ -1,6 +1,7 @@
 /**
  * Repeats a writer's appends in one request that outlives the page. It has their producer numbers,
- * so the server stores each message once and in order, whichever request arrives first.
+ * so the server stores each message once and in order, whichever request arrives first. A writer
+ * without a producer passes only batches that it has never sent, and waits for the result.
  */
 
 import {
@@ -10,6 +11,7 @@ import {
 } from "@durable-streams/client"
 import type { Endpoint } from "../endpoint.js"
 import { type Bytes, concat, frame } from "../frames.js"
+import { readJson } from "../http/exchange.js"
 import { jsonArray } from "./append.js"
 import { page } from "./page-exit.js"
 import { encodeId, type Producer } from "./producer.js"
@@ -26,18 +28,22 @@ export interface Batch {
   cost: number
   /** Whether a `keepalive` request with it is in flight. */
   outlivesPage?: boolean
+  /** Whether a request with it has begun, so that the server may have it. */
+  isSent?: boolean
+  /** Set if a copy is sent in place of the writer's own request: whether that has stored it. */
+  isStoredByCopy?: Promise<boolean>
 }
 
 /** What a message takes of the page's bytes for `keepalive` requests. */
 export const costOf = (message: Bytes) => message.length + OVERHEAD_BYTES
 
-/** The batches follow each other. Never rejects: the writer's own requests find the result. */
+/** The batches follow each other. Resolves with whether all of them are stored, and never rejects. */
 export async function sendCopy<T>(
   { connection, path, codec, pin }: Endpoint<T>,
   batches: Batch[],
   signal?: AbortSignal,
-): Promise<void> {
-  if (!batches[0]) return
+): Promise<boolean> {
+  if (!batches[0]) return true
   const { producer } = batches[0]
   const headers = {
     "content-type": codec.contentType,
@@ -51,7 +57,9 @@ export async function sendCopy<T>(
   const body = concat(appends.map(frame))
   const request = { method: "POST", headers, body, pin, signal, keepalive: true, retryForMs: 0 }
   for (const batch of batches) batch.outlivesPage = true
-  const response = connection.send(`${path.resources}/append-batch`, request)
+  const url = `${path.resources}/append-batch`
+  const response = connection.open(url, request, readJson<{ status: number }[]>)
   await page.reserve(body.length, response).catch(() => {})
   for (const batch of batches) batch.outlivesPage = false
+  return response.then((results) => results.every(({ status }) => status < 300)).catch(() => false)
 }

@@ -27,6 +27,8 @@ export interface WriterOptions {
   signal?: AbortSignal
   /** Gets the writer's failure, and `UNSENT` if the page closes with more than it can send. */
   onError?: (error: unknown) => void
+  /** @internal Whether a closing page may repeat messages although there is no producer. */
+  allowsDuplicates?: boolean
   /** @internal Runs before the first append. */
   prepare?: <T>(endpoint: Endpoint<T>, request: Request) => Promise<void>
 }
@@ -105,20 +107,35 @@ export class Writer<T> {
    * do not all fit. The usual requests go on, because the page may stay.
    */
   sendKeepaliveCopy(): boolean {
-    if (!this.#sending) return this.#unsent === 0
+    return this.#sending ? this.#sendCopy() : this.#unsent === 0
+  }
+
+  #sendCopy(): boolean {
     const batches = this.#batches
+    const mayRepeat = this.#mayRepeat
     // A batch that is too large may have arrived, so those behind it are worth sending.
-    const start =
-      batches.map((b) => b.outlivesPage || b.cost > page.freeBytes).lastIndexOf(true) + 1
+    const isLeftOut = ({ outlivesPage, cost, isSent }: Batch) =>
+      outlivesPage || cost > page.freeBytes || (isSent === true && !mayRepeat)
+    const start = batches.map(isLeftOut).lastIndexOf(true) + 1
     const freeBytes = batches.slice(start).reduce((free, { cost }) => free - cost, page.freeBytes)
     const [next] = this.#queue
     if (next && costOf(next) <= freeBytes) this.#cutBatch(freeBytes, costOf)
-    if (freeBytes >= 0) void sendCopy(this.#endpoint, batches.slice(start), this.#requests?.signal)
+    const copied = freeBytes >= 0 ? batches.slice(start) : []
+    const isStored = sendCopy(this.#endpoint, copied, this.#requests?.signal)
+    for (const batch of mayRepeat ? [] : copied) {
+      batch.isSent = true
+      batch.isStoredByCopy = isStored
+    }
     return this.#queue.length === 0 && batches.every(({ outlivesPage }) => outlivesPage)
   }
 
+  /** Whether two requests with the same batch do no harm. */
+  get #mayRepeat(): boolean {
+    return this.#producer !== null || this.#options.allowsDuplicates === true
+  }
+
   readonly #onHide = () => {
-    // Without a producer, the copy is stored too. That is too much for a change of the tab.
+    // Without a producer, a copy can overtake or repeat. That is too much for a change of the tab.
     if (!this.#sending || (this.#producer === null && !page.isClosing)) return
     if (this.sendKeepaliveCopy() || !page.isClosing) return
     this.#report(unsentError("the page closes with more than it can send"))
@@ -152,6 +169,8 @@ export class Writer<T> {
     // A page that is closing has time for one request only.
     if (!this.#isPrepared && !keepalive) await prepare(this.#endpoint, { signal, retryForMs })
     this.#isPrepared = true
+    // The page would cancel a usual request, and no copy could follow that.
+    if (page.isClosing && !keepalive && !this.#mayRepeat) this.#sendCopy()
     if (this.#batches.length === 0) {
       if (keepalive) this.#cutBatch(KEEPALIVE_BYTES, costOf)
       else this.#cutBatch(BATCH_BYTES, ({ length }) => length)
@@ -160,9 +179,12 @@ export class Writer<T> {
       const { messages, producer } = batch
       // A shared request would number a binary batch otherwise than its copy does.
       const alone = page.exists && producer !== null && this.#numbersOf(messages) > 1
-      batch.outlivesPage ||= keepalive
-      const request = { signal, retryForMs, keepalive, alone }
-      await append(this.#endpoint, messages, request, producer && { ...producer })
+      if (!batch.isStoredByCopy || !(await batch.isStoredByCopy)) {
+        batch.isSent = true
+        batch.outlivesPage ||= keepalive
+        const request = { signal, retryForMs, keepalive, alone }
+        await append(this.#endpoint, messages, request, producer && { ...producer })
+      }
       this.#batches.shift()
       this.#unsent -= messages.length
       for (const { length } of messages) this.#unsentBytes -= length
