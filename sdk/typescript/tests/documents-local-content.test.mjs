@@ -101,6 +101,18 @@ describe("content from a local copy or a peer", { concurrency: true }, () => {
       assert.deepEqual([viewer.log.status, viewer.log.unsent], ["closed", 2])
     })
 
+    test(`${kind.name}: a viewer stays live after an edit before the load`, async (t) => {
+      const path = newPath()
+      const stream = await create(path)
+      const viewer = join(t, kind, open(path, viewerKey))
+      viewer.type("a")
+      await assert.rejects(viewer.log.flush(), { status: 403 })
+      await stream.append(updatesOf(kind, "b"))
+      await until(() => viewer.text().length === 2)
+      const statuses = viewer.errors.map(({ status }) => status)
+      assert.deepEqual([viewer.log.status, statuses], ["live", [403]])
+    })
+
     test(`${kind.name}: a peer's pending update is stored once the stream completes it`, async (t) => {
       const stream = await create()
       const [first, second] = updatesOf(kind, "a", "b")

@@ -121,7 +121,9 @@ export class SharedLog<T> {
   #loaded = false
   #onLoaded = () => {}
   #hasEdits = false
-  /** The server's 403 for updates that were only offered. */
+  /** An editor can make edits by itself while it loads, so only later ones are the user's. */
+  #hasEditsSinceLoad = false
+  /** The server's 403 for updates that were only offered, or made before the load. */
   #refusal?: unknown
   /** Updates that the writer did not take. */
   #dropped = 0
@@ -143,6 +145,7 @@ export class SharedLog<T> {
     // Repeated updates are harmless, and a producer for each page load would reach their limit.
     this.#writer = this.#stream.writer({
       producerId: null,
+      allowsDuplicates: true,
       retryForMs: Infinity,
       prepare: this.#prepare as WriterOptions["prepare"],
     })
@@ -187,8 +190,9 @@ export class SharedLog<T> {
   /** Queues an update that the replica already contains. */
   send(update: T): void {
     this.#hasEdits = true
+    this.#hasEditsSinceLoad = this.#loaded
     this.offer(update)
-    if (this.isReadOnly) this.fail(this.#refusal)
+    if (this.isReadOnly && this.#loaded) this.fail(this.#refusal)
   }
 
   /** @internal Like `send`, for an update that is no edit of this client: a viewer stays live. */
@@ -386,7 +390,7 @@ export class SharedLog<T> {
 
   readonly #onWriteFailure = (error: unknown) => {
     if (this.isReadOnly) return
-    if (this.#hasEdits || !hasStatus(error, 403)) return this.fail(error)
+    if (this.#hasEditsSinceLoad || !hasStatus(error, 403)) return this.fail(error)
     this.#refusal = error
     this.report(error)
   }
