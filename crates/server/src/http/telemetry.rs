@@ -9,8 +9,10 @@ use std::sync::Arc;
 use headwater_core::command::{BodySize, Receipt};
 use headwater_core::ids::StreamName;
 use headwater_core::refusal::Refusal;
+use headwater_core::wire::path::{self, Resource, Surface};
 
 use self::otel::Traces;
+use crate::metrics::busiest::Traffic;
 use crate::metrics::{BucketMetrics, Metrics, WorkerMetrics};
 
 /// The metrics and traces, as one worker writes them.
@@ -46,6 +48,13 @@ impl Telemetry {
     /// The metrics of the stream's bucket, if metrics by bucket are on.
     pub(super) fn bucket_metrics(&self, stream: &StreamName) -> Option<Arc<BucketMetrics>> {
         self.metrics.buckets.as_ref().map(|buckets| buckets.of(stream))
+    }
+
+    /// Counts one stream of a request on many among the busiest streams.
+    pub(super) fn count_part(&self, name: &StreamName, load: Traffic) {
+        let surface = if name.bucket_str().is_empty() { Surface::Base } else { Surface::Root };
+        let path = || path::encode(surface, name, &Resource::Stream);
+        self.worker.busiest.count_part(path, load, || self.metrics.age());
     }
 
     /// Counts an append with this many messages and bytes. Only the owner does.

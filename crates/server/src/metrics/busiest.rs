@@ -70,7 +70,11 @@ impl Traffic {
 
 /// The counts of one worker.
 #[derive(Debug, Default)]
-pub(crate) struct Busiest(Mutex<Counts>);
+pub(crate) struct Busiest {
+    requests: Mutex<Counts>,
+    /// The streams of requests on many. They are apart, since their bucket has the whole request.
+    parts: Mutex<Counts>,
+}
 
 #[derive(Debug, Default)]
 struct Counts {
@@ -101,25 +105,55 @@ impl Busiest {
         load: Traffic,
         since: impl FnOnce() -> Duration,
     ) {
-        let mut counts = self.0.lock();
-        let weight = counts.weight(load);
-        if weight > 0 {
-            counts.add(path().as_ref(), load.times(weight), since());
-        }
+        self.requests.lock().count(path, load, since);
+    }
+
+    /// Like [`Self::count`], for one stream of a request on many.
+    pub(crate) fn count_part<P: AsRef<str>>(
+        &self,
+        path: impl FnOnce() -> P,
+        load: Traffic,
+        since: impl FnOnce() -> Duration,
+    ) {
+        self.parts.lock().count(path, load, since);
     }
 
     /// Drops the slices that are too old, whose names may be those of deleted streams.
     pub(crate) fn expire(&self, since: Duration) {
-        let (now, mut counts) = (slice_no(since), self.0.lock());
-        let old = counts.slices.iter_mut().filter(|slice| slice.no + SLICES as u64 <= now);
-        old.for_each(|slice| slice.streams.clear());
+        let now = slice_no(since);
+        for mut counts in [&self.requests, &self.parts].map(Mutex::lock) {
+            let old = counts.slices.iter_mut().filter(|slice| slice.no + SLICES as u64 <= now);
+            old.for_each(|slice| slice.streams.clear());
+        }
     }
 
-    /// Adds the counts of the last minute to `streams`.
+    /// Adds the requests of the last minute to `streams`.
     pub(crate) fn add_to(&self, streams: &mut HashMap<Box<str>, Traffic>, since: Duration) {
+        self.requests.lock().add_to(streams, since);
+    }
+
+    /// Like [`Self::add_to`], for what [`Self::count_part`] has counted.
+    pub(crate) fn add_parts_to(&self, streams: &mut HashMap<Box<str>, Traffic>, since: Duration) {
+        self.parts.lock().add_to(streams, since);
+    }
+}
+
+impl Counts {
+    fn count<P: AsRef<str>>(
+        &mut self,
+        path: impl FnOnce() -> P,
+        load: Traffic,
+        since: impl FnOnce() -> Duration,
+    ) {
+        let weight = self.weight(load);
+        if weight > 0 {
+            self.add(path().as_ref(), load.times(weight), since());
+        }
+    }
+
+    fn add_to(&self, streams: &mut HashMap<Box<str>, Traffic>, since: Duration) {
         let now = slice_no(since);
-        let counts = self.0.lock();
-        for slice in counts.slices.iter().filter(|slice| now - slice.no.min(now) < SLICES as u64) {
+        for slice in self.slices.iter().filter(|slice| now - slice.no.min(now) < SLICES as u64) {
             for (stream, counted) in &slice.streams {
                 match streams.get_mut(stream) {
                     Some(load) => load.add(counted.load),
@@ -128,9 +162,7 @@ impl Busiest {
             }
         }
     }
-}
 
-impl Counts {
     /// The number of requests that this one counts for; 0 if it is not sampled.
     fn weight(&mut self, load: Traffic) -> u64 {
         if load.received.saturating_add(load.sent) >= LARGE_BYTES {
@@ -179,8 +211,11 @@ fn slice_no(since: Duration) -> u64 {
 
 /// The stream that a path refers to, as clients write it: `{bucket}/{stream}` or
 /// `/v1/stream/{path}`. The bucket if the path refers to that or to many of its streams, otherwise
-/// `None`.
+/// `None`. The bucket of the base surface is empty.
 fn stream_of(path: &str) -> Option<&str> {
+    if matches!(path, "/-/append" | "/-/read") {
+        return Some("");
+    }
     if path == "/" || path.starts_with("/-/") {
         let bucket = path.strip_prefix("/-/append/").or_else(|| path.strip_prefix("/-/read/"))?;
         return BucketId::parse(bucket).is_ok().then_some(bucket);
@@ -200,7 +235,7 @@ fn stream_of(path: &str) -> Option<&str> {
 
 /// The bucket of a counted stream. `None` on the base surface.
 fn bucket_of(stream: &str) -> Option<&str> {
-    if stream.starts_with(BASE) { None } else { stream.split('/').next() }
+    if stream.is_empty() || stream.starts_with(BASE) { None } else { stream.split('/').next() }
 }
 
 fn of(by: BusyBy, load: Traffic) -> u64 {
@@ -219,12 +254,21 @@ pub(crate) struct Tops {
     pub(crate) buckets: Top,
 }
 
-/// The `count` busiest of `streams`, and the `count` busiest buckets.
-pub(crate) fn top(mut streams: HashMap<Box<str>, Traffic>, by: BusyBy, count: usize) -> Tops {
+/// The `count` busiest of `streams`, and the `count` busiest buckets. `parts` count only for their
+/// streams.
+pub(crate) fn top(
+    mut streams: HashMap<Box<str>, Traffic>,
+    parts: HashMap<Box<str>, Traffic>,
+    by: BusyBy,
+    count: usize,
+) -> Tops {
     let mut buckets = HashMap::<Box<str>, Traffic>::new();
     for (stream, load) in &streams {
         let bucket = bucket_of(stream).unwrap_or("/");
         buckets.entry(bucket.into()).or_default().add(*load);
+    }
+    for (stream, load) in parts {
+        streams.entry(stream).or_default().add(load);
     }
     streams.retain(|stream, _| stream.contains('/'));
     let busiest = |loads: HashMap<Box<str>, Traffic>| {
@@ -245,7 +289,7 @@ mod tests {
     fn counted(busiest: &Busiest, since: u64) -> (Top, Top) {
         let mut streams = HashMap::new();
         busiest.add_to(&mut streams, Duration::from_secs(since));
-        let Tops { streams, buckets } = top(streams, BusyBy::Requests, 2);
+        let Tops { streams, buckets } = top(streams, HashMap::new(), BusyBy::Requests, 2);
         (streams, buckets)
     }
 
@@ -259,6 +303,7 @@ mod tests {
             ("/demo", Some("demo"), Some("demo")),
             ("/demo/streams", Some("demo"), Some("demo")),
             ("/v1/stream/a/b/~/attrs", Some("/v1/stream/a/b"), None),
+            ("/-/append", Some(""), None),
             ("/-/metrics", None, None),
             ("/", None, None),
         ] {
@@ -284,7 +329,9 @@ mod tests {
                 busiest.count(|| "/one/busy", ONE, || Duration::from_secs(5));
             }
         }
-        assert!(busiest.0.lock().slices.iter().all(|slice| slice.streams.len() <= STREAMS_MAX));
+        assert!(
+            busiest.requests.lock().slices.iter().all(|slice| slice.streams.len() <= STREAMS_MAX)
+        );
         let (streams, buckets) = counted(&busiest, 60);
         assert_eq!(&*streams[0].0, "one/busy");
         let Traffic { requests, received, sent } = streams[0].1;

@@ -131,6 +131,9 @@ impl<H: Host> Caller<H> {
         }
         self.host.hold_early_multi(&request.appends).await;
         self.check_access()?;
+        for append in &request.appends {
+            self.host.count_request(append.name(), append.append().body.size().bytes);
+        }
         let (outcome, durable) = self.host.engine().writer.submit_multi(&request)?;
         let sent =
             request.appends.into_iter().map(|it| (it.name().clone(), it.append().body.size()));

@@ -25,6 +25,7 @@ use crate::http::request::head::check_encoding;
 use crate::http::response::blocking::blocking;
 use crate::http::response::stream_failure::{header_members, stream_failure};
 use crate::http::{Access, Answer, Body, Call, EngineHandle, Failure, Telemetry, respond};
+use crate::metrics::busiest::Traffic;
 
 /// About how many bytes the result of an accepted append has.
 const RESULT_BYTES: usize = 160;
@@ -40,6 +41,10 @@ pub(crate) async fn append(engine: &EngineHandle, call: Call<'_>, bucket: Bucket
     let BufferedBody { bytes, share } = app.bodies.take(body, app.bodies.longest_append()).await?;
     let mut request = parse(engine, bucket.clone(), bytes, is_framed).await?;
     engine.bucket_must_exist(&bucket).await?;
+    for append in &request.appends {
+        let received = append.append().body.size().bytes as u64;
+        app.telemetry.count_part(append.name(), Traffic { requests: 1, received, sent: 0 });
+    }
     let denied = admit(engine, &app.access, &app.telemetry, head, &mut request).await?;
     let sent: Vec<Sent> = request.appends.iter().map(Sent::of).collect();
     let outcome = engine.multi_append(&app.access, head, request, &sent, check_bucket).await?;

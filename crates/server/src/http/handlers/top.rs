@@ -14,8 +14,12 @@ use crate::metrics::busiest::{self, SPAN, Top};
 pub(crate) fn show(metrics: &Metrics, head: &Parts) -> Answer {
     let (by, limit) = query::busiest(head.uri.query())?;
     let mut loads = HashMap::new();
-    metrics.each_worker(|worker| worker.busiest.add_to(&mut loads, metrics.age()));
-    let busiest::Tops { streams, buckets } = busiest::top(loads, by, limit as usize);
+    let mut parts = HashMap::new();
+    metrics.each_worker(|worker| {
+        worker.busiest.add_to(&mut loads, metrics.age());
+        worker.busiest.add_parts_to(&mut parts, metrics.age());
+    });
+    let busiest::Tops { streams, buckets } = busiest::top(loads, parts, by, limit as usize);
     let body = json!({
         "seconds": SPAN.as_secs(),
         "streams": entries("stream", streams),

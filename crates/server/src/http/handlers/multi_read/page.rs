@@ -28,6 +28,7 @@ use crate::http::response::format::Page;
 use crate::http::response::stream_failure::stream_failure;
 use crate::http::{EngineHandle, Failure, Telemetry};
 use crate::limits::MemoryPermit;
+use crate::metrics::busiest::Traffic;
 
 /// If storage finishes no stream for this long, a page leaves without the remaining ones.
 const STALL_MAX: Duration = Duration::from_millis(500);
@@ -312,7 +313,9 @@ impl Entry<'_> {
         };
         match engine.collect(stream, range.from.offset, range.to.offset).await {
             Ok(messages) => {
-                engine.count_read(telemetry, stream, range.to.offset.since(range.from.offset));
+                let sent = range.to.offset.since(range.from.offset);
+                engine.count_read(telemetry, stream, sent);
+                telemetry.count_part(&stream.name, Traffic { sent, ..Traffic::default() });
                 (self.range, self.messages) = (Some(range), Some(messages));
             }
             Err(failure) => Box::pin(self.fail(engine, telemetry, failure)).await,

@@ -17,6 +17,7 @@ use crate::http::engine_handle::lookup;
 use crate::http::engine_handle::watch::Watch;
 use crate::http::response::stream_failure::stream_failure;
 use crate::http::{App, EngineHandle, Failure, Telemetry};
+use crate::metrics::busiest::Traffic;
 
 /// The streams of a response, and what reads them.
 pub(super) struct Reader {
@@ -32,8 +33,14 @@ impl Reader {
         self.sources.iter().filter(|source| source.is_new()).count()
     }
 
-    /// Counts the streams with messages in the rate limit. Later requests wait for missing tokens.
+    /// Counts each stream among the busiest ones, and the `streams` with messages in the rate
+    /// limit. Later requests wait for missing tokens.
     pub(super) async fn count_streams(&self, head: &Parts, streams: usize) {
+        for source in &self.sources {
+            self.app
+                .telemetry
+                .count_part(source.name(), Traffic { requests: 1, ..Traffic::default() });
+        }
         if streams > 1 {
             let (access, tokens) = (&self.app.access, Tokens::Reads(streams));
             // A standby that has lost its owner still sends the page.
