@@ -159,10 +159,13 @@ impl App {
         let status = reply.status().as_u16();
         let latency = route.map_or(LatencyClass::Other, |no| no.route().latency(head));
         self.telemetry.worker().answered(route.map(RouteNo::index), status, latency, took);
-        if self.config.access_log {
+        if self.config.access_log && access_log::is_logged(latency, reply) {
             let ids = ids.get_or_insert_with(|| RequestIds::of_request(head));
             let route = route.map_or("none", RouteNo::name);
-            access_log::log(&self.config, head, ids, route, latency, reply, took);
+            // An invalid credential is not verified a second time.
+            let may_be_known = reply.status() != StatusCode::UNAUTHORIZED;
+            let sender = may_be_known.then(|| self.access.sender(head)).flatten();
+            access_log::log(&self.config, head, ids, route, sender.as_ref(), reply, took);
         }
         let id = ids.as_ref().map(|ids| ids.request_id.as_str());
         let client = || client(&self.config, head);

@@ -137,6 +137,13 @@ impl Access {
         })
     }
 
+    /// The sender of a request with a valid credential, also if the request is refused or proxied.
+    pub(crate) fn sender(&self, head: &Parts) -> Option<Principal> {
+        let identify =
+            || self.auth.as_ref()?.admit_if(head, self.source.now().wall, |_| Ok(())).ok();
+        principal(head).cloned().or_else(identify)
+    }
+
     /// Counts a refusal and returns its response.
     pub(crate) fn deny(&self, denied: Denied, subject: Subject<'_>) -> Failure {
         self.worker_metrics.denied(denied);

@@ -12,7 +12,6 @@ use percent_encoding::percent_decode_str;
 use crate::auth::Principal;
 use crate::config::Config;
 use crate::http::Reply;
-use crate::http::access::admission::principal;
 use crate::http::request::client::client;
 use crate::http::request::ids::RequestIds;
 use crate::metrics::LatencyClass;
@@ -20,21 +19,22 @@ use crate::metrics::LatencyClass;
 /// The query parameter with the credential of a signed link.
 const SECRET: &str = "token";
 
+/// Long-polls without data are not logged. Waiting clients repeat them for ever, and they would be
+/// most of the lines.
+pub(crate) fn is_logged(latency: LatencyClass, reply: &Reply) -> bool {
+    latency != LatencyClass::Live || reply.status() != StatusCode::NO_CONTENT
+}
+
 /// Logs a request when the head of its response is ready.
 pub(crate) fn log(
     config: &Config,
     head: &Parts,
     ids: &RequestIds,
     route: &str,
-    latency: LatencyClass,
+    sender: Option<&Principal>,
     reply: &Reply,
     took: Duration,
 ) {
-    // Long-polls without data are not logged. Waiting clients repeat them for ever, and they would
-    // be most of the lines.
-    if latency == LatencyClass::Live && reply.status() == StatusCode::NO_CONTENT {
-        return;
-    }
     let RequestIds { request_id, trace_id } = ids;
     tracing::info!(
         target: "headwater::access",
@@ -45,7 +45,8 @@ pub(crate) fn log(
         // `None` for a streamed response.
         bytes = reply.body().size_hint().exact(),
         client = client(config, head).map(|client| tracing::field::display(client.address)),
-        key_id = principal(head).and_then(Principal::key_id).map(tracing::field::display),
+        key_id = sender.and_then(Principal::key_id).map(tracing::field::display),
+        subject = sender.and_then(Principal::subject),
         duration_us = u64::try_from(took.as_micros()).unwrap_or(u64::MAX),
         request_id,
         trace_id,
