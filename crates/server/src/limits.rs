@@ -8,17 +8,19 @@ mod rate;
 mod refusal_delay;
 mod response_memory;
 mod turns;
+mod user_readers;
 
 pub(crate) use admission::{AdmissionControl, LiveReaderPermit, RequestPermit};
 pub(crate) use budget::{Budget, Order, Permit, Tenant};
 pub(crate) use connection_share::ConnectionShare;
 pub use headwater_core::limits::Rate;
 pub(crate) use headwater_uplink::wire::RateKey;
-pub(crate) use rate::{RateLimited, RateSubject, Rates, Refill, rate_key_at};
+pub(crate) use rate::{RateKind, RateLimited, RateSubject, Rates, Refill, rate_key_at};
 pub(crate) use refusal_delay::RefusalDelay;
 pub(crate) use response_memory::{MemoryPermit, ResponseMemory, SMALL_BYTES, released_during};
 pub(crate) use turns::{Turn, Turns};
 
+use std::num::NonZeroU32;
 use std::sync::Arc;
 
 use headwater_engine::{Quotas, SubscriptionLimits};
@@ -47,6 +49,11 @@ pub struct Limits {
     /// The rate limit of each client: 429. A client is an API key, the subject of a JWT or, without
     /// a credential, an address (IPv4, or the first 64 bits of IPv6).
     pub rate: Option<Rate>,
+    /// The rate limit of each user, which is the subject of a JWT: 429. It applies before that of
+    /// the bucket or the client.
+    pub user_rate: Option<Rate>,
+    /// The most live readers of one user on this node: 429.
+    pub user_readers_max: Option<NonZeroU32>,
     /// Quotas for stored data: 409 and 507.
     pub quotas: Quotas,
     /// Limits for subscriptions.
@@ -62,6 +69,8 @@ impl Default for Limits {
             followed_streams_max: 250_000,
             watches_max: 1_000_000,
             rate: None,
+            user_rate: None,
+            user_readers_max: None,
             quotas: Quotas::default(),
             subscriptions: SubscriptionLimits::default(),
         }

@@ -247,6 +247,9 @@ pub enum RateKey {
     Token(u64),
     /// An IPv4 address, or the first 64 bits of an IPv6 address.
     Address(u128),
+    /// From version 3 on: like `Token`, in the rate limit of users. Nodes share that setting, so an
+    /// owner that lacks it never gets this.
+    User(u64),
 }
 
 /// What a request takes from the rate limit.

@@ -61,6 +61,15 @@ pub(crate) struct LimitArgs {
     )]
     max_request_burst: Option<NonZeroU32>,
 
+    /// Requests per second per JWT subject, counted before the rate of a bucket (else 429)
+    /// [default: no limit].
+    #[arg(long, env = "HEADWATER_MAX_USER_RATE", value_name = "COUNT", help_heading = LIMITS)]
+    max_user_rate: Option<NonZeroU32>,
+
+    /// Maximum live readers per JWT subject on each node (else 429) [default: no limit].
+    #[arg(long, env = "HEADWATER_MAX_USER_READERS", value_name = "COUNT", help_heading = LIMITS)]
+    max_user_readers: Option<NonZeroU32>,
+
     /// Maximum streams on the server (else 409) [default: no limit].
     #[arg(long, env = "HEADWATER_MAX_STREAMS", value_name = "COUNT", help_heading = LIMITS)]
     max_streams: Option<u64>,
@@ -114,6 +123,8 @@ impl LimitArgs {
                 per_second,
                 burst: self.max_request_burst.unwrap_or(per_second),
             }),
+            user_rate: self.max_user_rate.map(|per_second| Rate { per_second, burst: per_second }),
+            user_readers_max: self.max_user_readers,
             quotas: Quotas {
                 streams_max: self.max_streams,
                 bucket_streams_max: self.max_bucket_streams,
@@ -162,6 +173,8 @@ mod tests {
             followed_streams_max: 12,
             watches_max: 13,
             rate: Some(Rate { per_second: number(4), burst: number(5) }),
+            user_rate: Some(Rate { per_second: number(14), burst: number(14) }),
+            user_readers_max: Some(number(15)),
             quotas: Quotas {
                 streams_max: Some(6),
                 bucket_streams_max: Some(7),
@@ -178,6 +191,7 @@ mod tests {
         let flags = "--max-requests 1 --max-live-readers 2 --max-stream-readers 3 \
             --max-request-rate 4 --max-streams 6 --max-bucket-streams 7 --max-bucket-size 8 \
             --max-subscriptions 9 --max-subscription-links 10 --max-webhook-deliveries 11 \
+            --max-user-rate 14 --max-user-readers 15 \
             --max-followed-streams 12 --max-watches 13 --no-bucket-shares";
         assert_eq!(limits(&format!("{flags} --max-request-burst 5")), expected);
         expected.rate = Some(Rate { per_second: number(4), burst: number(4) });

@@ -177,6 +177,11 @@ impl Principal {
         self.holder.token.as_ref()?.subject_text.as_deref()
     }
 
+    /// The hash of that subject, by which the limits of a user are counted.
+    pub(crate) fn user(&self) -> Option<u64> {
+        self.holder.token.as_ref().map(|token| token.subject)
+    }
+
     /// Whether the credential belongs to an operator: it may administer the server.
     pub(crate) fn is_operator(&self) -> bool {
         self.link.is_none() && self.holder.scopes.allow(Action::Admin, Subject::Node)

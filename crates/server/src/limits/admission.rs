@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use super::rate::Rates;
+use super::user_readers::{UserReader, UserReaders};
 use super::{Budget, Limits, Permit, Tenant};
 
 /// Additional permits of each kind for operators, for use when they get no other.
@@ -20,6 +21,8 @@ pub(crate) struct AdmissionControl {
     /// See [`super::ConnectionShare`].
     pub(crate) connections: Arc<Budget>,
     rates: Option<Rates>,
+    pub(crate) user_rates: Option<Rates>,
+    pub(crate) user_readers: Option<Arc<UserReaders>>,
 }
 
 /// The permit of a request.
@@ -29,6 +32,8 @@ pub(crate) type RequestPermit<'a> = Permit<&'a Budget>;
 #[derive(Debug)]
 pub(crate) struct LiveReaderPermit {
     _permit: Permit,
+    /// Counts the reader among those of its user.
+    pub(crate) user: Option<UserReader>,
     /// Counts the reader among those of its browser, in `headwater dev`.
     pub(crate) browser: Option<Arc<()>>,
 }
@@ -45,6 +50,8 @@ impl AdmissionControl {
             operator_live_readers: Budget::new(OPERATOR_PLACES),
             connections: Budget::new(connections),
             rates: limits.rate.map(Rates::new),
+            user_rates: limits.user_rate.map(Rates::new),
+            user_readers: limits.user_readers_max.map(UserReaders::new),
         }
     }
 
@@ -77,7 +84,11 @@ impl AdmissionControl {
     ) -> Result<LiveReaderPermit, u64> {
         let reserved = || is_operator.then(|| self.operator_live_readers.take(Tenant::SOLE, 1))?;
         let permit = Permit::take(Arc::clone(&self.live_readers), tenant, 1).or_else(reserved);
-        Ok(LiveReaderPermit { _permit: permit.ok_or(self.live_readers.max())?, browser: None })
+        Ok(LiveReaderPermit {
+            _permit: permit.ok_or(self.live_readers.max())?,
+            user: None,
+            browser: None,
+        })
     }
 
     /// The token buckets, if there is a rate limit.

@@ -43,13 +43,30 @@ pub(crate) enum RateSubject {
     Bucket(BucketId),
 }
 
+/// Whose rate limit a request has exceeded.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum RateKind {
+    User,
+    Client,
+    Bucket,
+}
+
+impl RateSubject {
+    pub(crate) fn kind(&self) -> RateKind {
+        match self {
+            Self::Client(RateKey::User(_)) => RateKind::User,
+            Self::Client(_) => RateKind::Client,
+            Self::Bucket(_) => RateKind::Bucket,
+        }
+    }
+}
+
 /// A request, or its later appends, above a rate limit.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct RateLimited {
     pub(crate) shortage: Shortage,
     pub(crate) rate: Rate,
-    /// Whether it is the limit of a [`RateSubject::Bucket`].
-    pub(crate) is_of_bucket: bool,
+    pub(crate) kind: RateKind,
 }
 
 impl RateLimited {
@@ -57,9 +74,9 @@ impl RateLimited {
     pub(crate) fn check(
         shortage: Option<Shortage>,
         rate: Rate,
-        is_of_bucket: bool,
+        kind: RateKind,
     ) -> Result<(), Self> {
-        shortage.map_or(Ok(()), |shortage| Err(Self { shortage, rate, is_of_bucket }))
+        shortage.map_or(Ok(()), |shortage| Err(Self { shortage, rate, kind }))
     }
 }
 

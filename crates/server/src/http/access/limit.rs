@@ -125,6 +125,11 @@ impl Access {
 
     /// Takes a permit for a response that waits for new data, or refuses it.
     pub(crate) fn live_permit(&self, head: &Parts) -> Result<LiveReaderPermit, Failure> {
+        let add_user_reader = || {
+            let readers = self.admission.user_readers.as_ref()?;
+            Some(readers.add(self.sender(head)?.user()?))
+        };
+        let user = add_user_reader().transpose().map_err(Failure::many_user_readers)?;
         let is_operator = principal(head).is_some_and(Principal::is_operator);
         let tenant = || self.tenant_of(head);
         let mut permit =
@@ -132,6 +137,7 @@ impl Access {
                 let detail = "Too many live readers are connected.";
                 Failure::busy(detail, limit).named("max-live-readers")
             })?;
+        permit.user = user;
         permit.browser = self.config.dev.as_ref().and_then(|_| self.browser_readers.add(head));
         Ok(permit)
     }

@@ -1,5 +1,5 @@
 //! Enforces rate limits with the tokens of this node. A request counts for its bucket if that has a
-//! rate limit, and otherwise for its client.
+//! rate limit, and otherwise for its client. Before that, a request with a JWT counts for its user.
 
 use std::sync::Arc;
 
@@ -13,18 +13,18 @@ use super::Access;
 use crate::auth::Principal;
 use crate::http::Failure;
 use crate::http::request::client::client;
-use crate::limits::{Rate, RateKey, RateLimited, Refill, rate_key_at};
+use crate::limits::{Rate, RateKey, RateKind, RateLimited, RateSubject, Refill, rate_key_at};
 
 /// The result of the authorization of a request.
 pub(crate) type Identified = Result<Option<Arc<Principal>>, Failure>;
 
 impl From<RateLimited> for Failure {
-    fn from(RateLimited { shortage, rate, is_of_bucket }: RateLimited) -> Self {
+    fn from(RateLimited { shortage, rate, kind }: RateLimited) -> Self {
         let (limit, burst) = (u64::from(rate.per_second.get()), rate.burst);
-        let (subject, name) = if is_of_bucket {
-            ("The bucket accepts", Limit::RequestRate.name())
-        } else {
-            ("This client may send", "max-request-rate")
+        let (subject, name) = match kind {
+            RateKind::User => ("This user may send", "max-user-rate"),
+            RateKind::Client => ("This client may send", "max-request-rate"),
+            RateKind::Bucket => ("The bucket accepts", Limit::RequestRate.name()),
         };
         let detail = format!(
             "{subject} {limit} requests a second on average, and {burst} at once. A request on \
@@ -38,13 +38,17 @@ impl From<RateLimited> for Failure {
 }
 
 /// The refusal of an atomic request with more appends than the burst, which no wait would admit.
-pub(crate) fn above_burst(RateLimited { rate, is_of_bucket, .. }: RateLimited) -> Failure {
+pub(crate) fn above_burst(RateLimited { rate, kind, .. }: RateLimited) -> Failure {
     let burst = u64::from(rate.burst.get());
     let detail =
         format!("The rate limit allows {burst} appends at once. Split the atomic request.");
     let status = StatusCode::PAYLOAD_TOO_LARGE;
-    Failure::limit(status, "TOO_MANY_STREAMS", "Too many streams", detail, burst)
-        .named(if is_of_bucket { Limit::RequestBurst.name() } else { "max-request-burst" })
+    let name = match kind {
+        RateKind::User => "max-user-rate",
+        RateKind::Client => "max-request-burst",
+        RateKind::Bucket => Limit::RequestBurst.name(),
+    };
+    Failure::limit(status, "TOO_MANY_STREAMS", "Too many streams", detail, burst).named(name)
 }
 
 impl Access {
@@ -87,12 +91,28 @@ impl Access {
         credential.unwrap_or_else(|| rate_key_at(address()))
     }
 
-    /// Takes tokens of a client.
+    /// The user of a request and their rate limit, if there is one and the request has a valid JWT.
+    #[inline]
+    pub(crate) fn user_rate(
+        &self,
+        head: &Parts,
+        principal: Option<&Principal>,
+    ) -> Option<(RateKey, Rate)> {
+        let rate = self.config.limits.user_rate?;
+        let user = principal.map_or_else(|| self.sender(head)?.user(), Principal::user)?;
+        Some((RateKey::User(user), rate))
+    }
+
+    /// Takes tokens of a client or a user.
     pub(crate) fn take_tokens(&self, client: RateKey, tokens: Tokens) -> Result<(), RateLimited> {
-        let Some((rates, rate)) = self.admission.rates().zip(self.client_rate()) else {
-            return Ok(());
+        let kind = RateSubject::Client(client).kind();
+        let limit = if kind == RateKind::User {
+            self.admission.user_rates.as_ref().zip(self.config.limits.user_rate)
+        } else {
+            self.admission.rates().zip(self.client_rate())
         };
-        RateLimited::check(rates.count(client, self.source.now().node, tokens), rate, false)
+        let Some((rates, rate)) = limit else { return Ok(()) };
+        RateLimited::check(rates.count(client, self.source.now().node, tokens), rate, kind)
     }
 
     /// Resolves when a 429 may be sent.
@@ -111,6 +131,10 @@ pub(crate) fn take_bucket_tokens(
         return None;
     }
     engine.usage.counters(bucket)?.with_rate(|rate, full_at| {
-        RateLimited::check(Refill::new(rate).count(full_at, engine.now().node, tokens), rate, true)
+        RateLimited::check(
+            Refill::new(rate).count(full_at, engine.now().node, tokens),
+            rate,
+            RateKind::Bucket,
+        )
     })
 }

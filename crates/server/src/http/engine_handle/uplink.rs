@@ -19,7 +19,7 @@ use parking_lot::Mutex;
 
 use crate::cluster::Cluster;
 use crate::http::Failure;
-use crate::limits::{Rate, RateLimited, RateSubject};
+use crate::limits::{Rate, RateKind, RateLimited, RateSubject};
 
 /// What to do after an attempt that has changed nothing, in place of its response.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -49,7 +49,15 @@ struct State {
 
     is_last_attempt: bool,
     retry: Option<Retry>,
+    user_rate: Option<Box<RateUse>>,
+    /// That of the bucket or the client.
     rate: Option<Box<RateUse>>,
+}
+
+impl State {
+    fn rate_use(&mut self, is_of_user: bool) -> &mut Option<Box<RateUse>> {
+        if is_of_user { &mut self.user_rate } else { &mut self.rate }
+    }
 }
 
 /// The rate limit of a request, and the tokens that the request has spent.
@@ -162,27 +170,45 @@ impl UplinkRequest {
         }
     }
 
-    /// Sets the rate limit in which the request counts.
+    /// Sets a rate limit in which the request counts.
     pub(super) fn set_rate_limit(&self, subject: RateSubject, rate: Rate) {
-        self.state.lock().rate = Some(Box::new(RateUse { subject, rate, spent: 0 }));
+        let is_of_user = subject.kind() == RateKind::User;
+        *self.state.lock().rate_use(is_of_user) =
+            Some(Box::new(RateUse { subject, rate, spent: 0 }));
     }
 
-    /// Takes tokens at the owner, if the request has a rate limit.
+    /// Takes tokens of the bucket or the client at the owner, if the request has such a rate limit.
     pub(super) async fn take_tokens(
         &self,
         tokens: Tokens,
     ) -> Result<Result<(), RateLimited>, Failure> {
-        let call = self.state.lock().rate.as_ref().map(|it| it.call(tokens));
+        self.take(false, tokens).await
+    }
+
+    /// Like [`Self::take_tokens`], for the user.
+    pub(super) async fn take_user_tokens(
+        &self,
+        tokens: Tokens,
+    ) -> Result<Result<(), RateLimited>, Failure> {
+        self.take(true, tokens).await
+    }
+
+    async fn take(
+        &self,
+        is_of_user: bool,
+        tokens: Tokens,
+    ) -> Result<Result<(), RateLimited>, Failure> {
+        let call = self.state.lock().rate_use(is_of_user).as_ref().map(|it| it.call(tokens));
         let Some(call) = call else { return Ok(Ok(())) };
         let Answer::Rate(shortage) = self.call(call).await? else {
             return Err(self.failure(Fault::Unanswered));
         };
-        Ok(self.state.lock().rate.as_mut().map_or(Ok(()), |it| {
+        Ok(self.state.lock().rate_use(is_of_user).as_mut().map_or(Ok(()), |it| {
             it.spent = match tokens {
                 Tokens::Refund(returned) => it.spent.saturating_sub(returned),
                 _ => it.spent + tokens.taken(shortage),
             };
-            RateLimited::check(shortage, it.rate, matches!(it.subject, RateSubject::Bucket(_)))
+            RateLimited::check(shortage, it.rate, it.subject.kind())
         }))
     }
 
@@ -214,12 +240,12 @@ impl UplinkRequest {
     /// Called when the handler has returned. `None` if its response stands. Otherwise the request
     /// has had no effect.
     pub(crate) async fn finish(&self) -> Option<Retry> {
-        let (retry, rate) = {
+        let (retry, rates) = {
             let mut state = self.state.lock();
             let can_retry = !(state.may_have_written || state.is_last_attempt);
-            (state.retry.filter(|_| can_retry)?, state.rate.take())
+            (state.retry.filter(|_| can_retry)?, [state.user_rate.take(), state.rate.take()])
         };
-        if let Some(rate) = rate.filter(|rate| rate.spent > 0) {
+        for rate in rates.into_iter().flatten().filter(|rate| rate.spent > 0) {
             drop(Box::pin(self.client.call(None, rate.call(Tokens::Refund(rate.spent)))).await);
         }
         Some(retry)

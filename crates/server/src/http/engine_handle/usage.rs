@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use futures_util::FutureExt as _;
-use futures_util::future::BoxFuture;
+use futures_util::future::{BoxFuture, OptionFuture};
 use headwater_core::ids::BucketId;
 use headwater_core::limits::Limit;
 use headwater_core::stream::read::StreamMetadata;
@@ -20,7 +20,7 @@ use crate::auth::Principal;
 use crate::http::access::admission::principal;
 use crate::http::access::rate::{Identified, take_bucket_tokens};
 use crate::http::{Access, Failure, Telemetry};
-use crate::limits::{RateLimited, RateSubject, Tenant};
+use crate::limits::{RateKey, RateLimited, RateSubject, Tenant};
 
 /// Counts a live reader for its bucket until it is dropped.
 pub(crate) struct BucketReader(Counted);
@@ -98,10 +98,36 @@ impl EngineHandle {
         }
     }
 
-    /// Applies the rate limit to a request, also to a denied one: that of `bucket` if it has one,
-    /// and otherwise that of the client. Returns a wait if the tokens are on another node.
+    /// Applies the rate limits to a request, also to a denied one. That of the user comes first, so
+    /// that a user above it takes no tokens of the bucket. Returns a wait if the tokens are on
+    /// another node.
     #[inline]
     pub(crate) fn count_request<'a>(
+        &self,
+        access: &Access,
+        head: &Parts,
+        principal: &Identified,
+        bucket: impl FnOnce() -> Option<&'a str>,
+    ) -> Result<Option<BoxFuture<'_, Result<(), Failure>>>, RateLimited> {
+        let count_further = || self.count_for_bucket_or_client(access, head, principal, bucket);
+        let sender = principal.as_ref().ok().and_then(Option::as_deref);
+        let Some((user, rate)) = access.user_rate(head, sender) else { return count_further() };
+        let Via::Uplink(uplink) = &self.0 else {
+            access.take_tokens(user, Tokens::Request)?;
+            return count_further();
+        };
+        uplink.set_rate_limit(RateSubject::Client(user), rate);
+        let further = count_further()?;
+        let both = async move {
+            uplink.take_user_tokens(Tokens::Request).await??;
+            OptionFuture::from(further).await.unwrap_or(Ok(()))
+        };
+        Ok(Some(both.boxed()))
+    }
+
+    /// Applies the rate limit of `bucket` if it has one, and otherwise that of the client.
+    #[inline]
+    fn count_for_bucket_or_client<'a>(
         &self,
         access: &Access,
         head: &Parts,
@@ -154,8 +180,45 @@ impl EngineHandle {
     }
 
     /// Takes further tokens for an admitted request on many streams of `bucket`. Returns what is
-    /// missing of them.
+    /// missing of them. Appends above the rate of the user take no tokens of the bucket.
     pub(crate) async fn take_tokens(
+        &self,
+        access: &Access,
+        head: &Parts,
+        bucket: &BucketId,
+        tokens: Tokens,
+    ) -> Result<Option<RateLimited>, Failure> {
+        let Some((user, _)) = access.user_rate(head, principal(head)) else {
+            return self.take_of_bucket_or_client(access, head, bucket, tokens).await;
+        };
+        let of_user = self.take_of_user(access, user, tokens).await?;
+        let within_user_rate = match (tokens, of_user) {
+            (_, None) => tokens,
+            (Tokens::Appends(_), Some(limited)) => Tokens::Appends(limited.shortage.admitted),
+            (_, Some(_)) => return Ok(of_user),
+        };
+        let further = self.take_of_bucket_or_client(access, head, bucket, within_user_rate).await?;
+        if let Some(limited) = further {
+            let unused =
+                within_user_rate.taken(None) - within_user_rate.taken(Some(limited.shortage));
+            self.take_of_user(access, user, Tokens::Refund(unused)).await?;
+        }
+        Ok(further.or(of_user))
+    }
+
+    async fn take_of_user(
+        &self,
+        access: &Access,
+        user: RateKey,
+        tokens: Tokens,
+    ) -> Result<Option<RateLimited>, Failure> {
+        Ok(match &self.0 {
+            Via::Uplink(uplink) => Box::pin(uplink.take_user_tokens(tokens)).await?.err(),
+            Via::Local(_) => access.take_tokens(user, tokens).err(),
+        })
+    }
+
+    async fn take_of_bucket_or_client(
         &self,
         access: &Access,
         head: &Parts,
@@ -187,9 +250,9 @@ impl EngineHandle {
         head: &Parts,
         bucket: &BucketId,
     ) -> Result<(), Failure> {
-        self.take_tokens(access, head, bucket, Tokens::Refund(1)).await?;
+        self.take_of_bucket_or_client(access, head, bucket, Tokens::Refund(1)).await?;
         let principal = Ok(head.extensions.get::<Arc<Principal>>().cloned());
-        match self.count_request(access, head, &principal, || None)? {
+        match self.count_for_bucket_or_client(access, head, &principal, || None)? {
             Some(wait) => wait.await,
             None => Ok(()),
         }

@@ -192,6 +192,11 @@ impl Failure {
         Self::reader_limit("bucket", limit).named(Limit::LiveReaders.name())
     }
 
+    /// A user has the most live readers.
+    pub(crate) fn many_user_readers(limit: u64) -> Self {
+        Self::reader_limit("user", limit).named("max-user-readers")
+    }
+
     fn reader_limit(subject: &str, limit: u64) -> Self {
         let detail = format!("The {subject} has reached its limit of live readers.");
         let (status, title) = (StatusCode::TOO_MANY_REQUESTS, "Too many live readers");

@@ -20,6 +20,13 @@ pub(in crate::http) fn shared_settings(
 ) -> Vec<(String, [u8; 32])> {
     let auth = config.auth.as_ref();
     let root_key = auth.and_then(|rules| rules.root).map(|root| root.0.0);
+    let limits = &config.limits;
+    // An owner compares only the names that it knows. The rate of users replaces one of them, so
+    // that an owner of 0.3.0 refuses the uplink, whose calls it could not decode.
+    let rates: (&str, &dyn Debug) = match limits.user_rate {
+        None => ("max-request-rate", &limits.rate),
+        Some(_) => ("max-request-rate or max-user-rate", &(limits.rate, limits.user_rate)),
+    };
     let settings: [(&str, &dyn Debug); 14] = [
         ("auth", &auth.is_some()),
         (ROOT_KEY, &root_key),
@@ -34,7 +41,7 @@ pub(in crate::http) fn shared_settings(
         ("sse-keep-alive", &config.sse_keep_alive),
         ("max-append-size", &config.append_bytes_max),
         ("read-page-size", &config.read_page_bytes),
-        ("max-request-rate", &config.limits.rate),
+        rates,
     ];
     let hash = |value| blake3::derive_key(CONTEXT, format!("{value:?}").as_bytes());
     let shared =

@@ -1,0 +1,88 @@
+"""Signed-in users who share a bucket, on the owner and through a standby."""
+
+import json
+import pathlib
+import re
+import sys
+import time
+
+sys.path.insert(0, str(pathlib.Path(__file__).resolve().parents[1] / "support"))
+
+from issuer import Issuer
+from nodes import wait_for_log, wait_until
+from uplinks import JSON, ClusterTest, proxied, served
+from workload import AUTH, ROOT_KEY
+
+ROOT = {"Authorization": f"Bearer {ROOT_KEY}"}
+TEMPLATE = ("--jwt-scope-claim", "none", "--jwt-scope", "demo/{sub}.*:read,create,append")
+
+
+class Users(ClusterTest):
+    def start(self, *flags):
+        """The owner and a standby, with the streams `ada.chat` and `bob.chat`."""
+        self.issuer = Issuer(self.folder, "ES256")
+        keys = self.folder / "jwks.json"
+        keys.write_text(self.issuer.key_set)
+        flags = (*AUTH, "--jwt-keys", keys, *TEMPLATE, *flags)
+        nodes = self.cluster(*flags, standbys=1, put_seconds=0)
+        for user in ("ada", "bob"):
+            self.expect(201, nodes[0], "PUT", f"/demo/{user}.chat", b"[]", {**JSON, **ROOT})
+        return nodes
+
+    def signed_in(self, user, **claims):
+        token = self.issuer.sign({"aud": "headwater", "sub": user, **claims})
+        return {"Authorization": f"Bearer {token}", **JSON}
+
+    def limit_bucket(self, node, **limits):
+        self.expect(200, node, "PUT", "/-/limits/demo", json.dumps(limits), {**JSON, **ROOT})
+
+    def append_many(self, node, user, count):
+        appends = [{"stream": f"{user}.chat", "messages": [1]}] * count
+        body = json.dumps({"appends": appends})
+        answer = self.expect(200, node, "POST", "/-/append/demo", body, self.signed_in(user))
+        return [result["status"] for result in json.loads(answer.body)["results"]]
+
+    def test_a_user_has_one_rate_on_all_nodes_and_leaves_the_rest_to_others(self):
+        owner, standby = self.start("--max-user-rate", "2", "--access-log")
+        self.limit_bucket(owner, max_request_rate=2, max_request_burst=10)
+        bob = self.signed_in("bob")
+        began = time.monotonic()
+        # The standby serves a read itself, and proxies a listing.
+        requests = [(owner, "/demo/bob.chat"), (standby, "/demo/bob.chat")]
+        requests += [(standby, "/demo/streams?prefix=bob.")]
+        answers = [node.ask("GET", path, None, bob) for node, path in requests * 20]
+        refusals = [answer for answer in answers if answer.status != 200]
+        self.assertLessEqual(len(answers) - len(refusals), 2 + 2 * (time.monotonic() - began))
+        for refusal in refusals:
+            self.assert_problem(refusal, 429, limit_name="max-user-rate")
+        self.assertEqual(self.append_many(standby, "ada", 30)[::29], [204, 429])
+        self.expect(403, standby, "GET", "/demo/ada.chat", None, self.signed_in("eve"))
+        self.assertGreater(min(served(standby), proxied(standby)), 0)
+        for status, user in ((429, "bob"), (403, "eve")):
+            line = re.compile(rf"status\W+{status}\b.*subject\W+{user}\b")
+            wait_until(f"the line of {user}", lambda line=line: line.search(standby.log()))
+
+    def test_a_user_has_a_limit_of_live_readers_on_each_node(self):
+        nodes = self.start("--max-user-readers", "1")
+        self.limit_bucket(nodes[0], max_live_readers=4)
+        ada, bob = self.signed_in("ada"), self.signed_in("bob")
+        for node in reversed(nodes):
+            self.follow(node, "/demo/bob.chat", headers=bob)
+            for path in ("/demo/bob.chat?offset=now&", "/-/changes/demo?prefix=bob.&"):
+                refusal = node.ask("GET", f"{path}live=sse", None, bob)
+                self.assert_problem(refusal, 429, limit_name="max-user-readers")
+            self.follow(node, "/demo/ada.chat", headers=ada)
+
+    def test_scopes_of_a_token_open_nothing_and_shared_appends_count_among_the_busiest(self):
+        _, standby = self.start()
+        bob = self.signed_in("bob", scope="demo:read *:admin")
+        for path in ("/demo/ada.chat", "/demo/streams"):
+            self.expect(403, standby, "GET", path, None, bob)
+        self.assertEqual(self.append_many(standby, "bob", 20), [204] * 20)
+        top = json.loads(self.expect(200, standby, "GET", "/-/top", None, ROOT).body)
+        busiest = top["streams"][0]
+        self.assertEqual((busiest["stream"], busiest["requests"]), ("demo/bob.chat", 21))
+
+    def test_a_standby_with_another_rate_of_users_gets_no_uplink(self):
+        self.node("owner")
+        wait_for_log(self.node("standby", "--max-user-rate", "2"), "its settings differ")
