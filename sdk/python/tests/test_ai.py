@@ -1,11 +1,18 @@
 """What the chat example does not reach with FastAPI."""
 
 import asyncio
+import json
+import re
+from pathlib import Path
 
 import pytest
 from headwater_client import Conflict, drain_answers
+from headwater_client._chat_events import StoredChat
+from headwater_client._chat_log import Announced
+from headwater_client._chat_turn import Turn, to_turn
 from headwater_client.ai import AsyncChatStore
 
+EXAMPLES = Path(__file__).parents[2] / "typescript/tests/chat-turns.json"
 TOOL_RESULT = [{"id": "m", "role": "assistant", "parts": [{"type": "tool-a", "toolCallId": "1"}]}]
 
 
@@ -72,10 +79,9 @@ async def test_the_announcement_of_a_second_tab_does_not_let_results_undo_a_remo
     await chats.locate("chat", {"announce": "a/0"})
     await chats.save("chat", [{"type": "remove", "id": "1"}])
     await chats.locate("chat", {"announce": "a/0"})
-    with pytest.raises(Conflict):
-        await chats.respond("chat", messages, words())
-    await chats.respond("chat", messages[1:], words())
+    await chats.respond("chat", messages, words())
     await drain_answers(bucket)
+    assert [message["id"] for message in await chats.load("chat")] == ["2", "a"]
 
 
 async def test_a_request_is_refused_if_it_would_drop_what_its_page_has_not_seen(async_client):
@@ -104,17 +110,19 @@ async def test_a_request_is_refused_if_it_would_drop_what_its_page_has_not_seen(
     await chats.save("chat", [note])
     with pytest.raises(Conflict):
         await ask("1", "note", "4")
-    assert (await chats.locate("chat", {"announce": "4/"}))["hasChanges"]
+    assert (await chats.locate("chat", {"announce": "4/", "first": "4"}))["hasChanges"]
     await ask("4")
     assert not (await chats.locate("chat", {}))["hasChanges"]
 
     # An older page still has a removed question, and a route drops the beginning.
     await chats.save("chat", [{"type": "remove", "id": "4"}])
-    with pytest.raises(Conflict):
-        await ask("4", "5")
+    await ask("4", "5")
     await chats.locate("chat", {"announce": "6/", "first": "5"})
-    with pytest.raises(ValueError, match="all messages"):
-        await ask("6")
+    await ask("6")
+    stored = await chats.load("chat")
+    assert [message["id"] for message in stored if message["role"] == "user"] == ["5", "6"]
+    asked = {message["id"] for version in await chats.history("chat") for message in version}
+    assert asked >= {"1", "2", "7", "note", "4", "5", "6"}
 
     for malformed in [{}, [{"type": "remove"}], [{**note, "id": "other"}]]:
         with pytest.raises(ValueError, match="not a list of changes"):
@@ -132,3 +140,87 @@ async def test_a_drain_lets_an_answer_end_within_its_limit(async_client, count, 
     batches = bucket.stream(f"answer-chat.{response['answer']['id']}").follow()
     events = [event async for batch in batches for event in batch.messages]
     assert events[-1] == {"type": "end", "reason": reason}
+
+
+async def test_a_route_that_passes_only_the_question_keeps_each_part_of_an_answer(async_client):
+    async def model():
+        for chunk in [
+            {"type": "start", "messageId": "a", "messageMetadata": {"usage": {"in": 1}}},
+            {"type": "start-step"},
+            {"type": "reasoning-start", "id": "0"},
+            {"type": "reasoning-delta", "id": "0", "delta": "hm"},
+            {"type": "reasoning-end", "id": "0"},
+            {"type": "tool-input-start", "toolCallId": "c", "toolName": "track"},
+            {"type": "tool-input-available", "toolCallId": "c", "toolName": "track", "input": 4},
+            {"type": "tool-output-available", "toolCallId": "c", "output": "Bern"},
+            {"type": "data-progress", "id": "p", "data": 1},
+            {"type": "data-progress", "id": "p", "data": 2},
+            {"type": "text-start", "id": "0"},
+            {"type": "text-delta", "id": "0", "delta": "In "},
+            {"type": "text-delta", "id": "0", "delta": "Bern"},
+            {"type": "message-metadata", "messageMetadata": {"usage": {"out": 2}}},
+        ]:
+            yield chunk
+        raise RuntimeError("overloaded")
+
+    bucket = async_client.bucket("window")
+    await bucket.create()
+    chats = AsyncChatStore(bucket)
+    for question, chunks in [("1", model()), ("2", words()), ("3", words())]:
+        await chats.respond("chat", questions(question), chunks)
+        await drain_answers(bucket)
+    tool = {"toolCallId": "c", "state": "output-available", "input": 4, "output": "Bern"}
+    assert (await chats.load("chat"))[1] == {
+        "id": "a",
+        "role": "assistant",
+        "metadata": {"usage": {"in": 1, "out": 2}, "answerState": "failed"},
+        "parts": [
+            {"type": "step-start"},
+            {"type": "reasoning", "id": "0", "text": "hm", "state": "done"},
+            {"type": "tool-track", **tool},
+            {"type": "data-progress", "id": "p", "data": 2},
+            {"type": "text", "text": "In Bern", "state": "streaming"},
+        ],
+    }
+    await chats.delete("chat")
+    assert await chats.history("chat") == []
+
+
+def to_message(word):
+    name, text, is_streaming, state = re.fullmatch(
+        r"(\w+)(?:=(\w+))?(…)?(?:!(\w+))?", word
+    ).groups()
+    part = {"type": "text", "text": text or name, "state": "streaming" if is_streaming else "done"}
+    message = {"id": name, "role": "user" if name[0] == "q" else "assistant", "parts": [part]}
+    return message | {"metadata": {"answerState": state}} if state else message
+
+
+def to_change(word):
+    written, _, before = word[1:].partition("<")
+    message = to_message(written)
+    if word[0] == "-":
+        return {"type": "remove", "id": message["id"]}
+    if word[0] == "~":
+        return {"type": "update", "id": message["id"], "members": {"parts": message["parts"]}}
+    return {"type": "insert", "id": message["id"], "message": message, "before": before}
+
+
+def test_a_request_does_to_a_chat_what_it_does_in_typescript():
+    for example in json.loads(EXAMPLES.read_text(encoding="utf-8"))["examples"]:
+        check_turn(example)
+
+
+def check_turn(example):
+    def parsed(member, parse):
+        return [parse(word) for word in example.get(member, "").split()]
+
+    original = parsed("stored", to_message)
+    state = example.get("state", "complete")
+    stored = StoredChat([], original, parsed("changes", to_change), state=state)
+    announced = None
+    if (given := example.get("announced")) is not None:
+        announced = Announced(is_stale=given.pop("isStale", False), **given)
+    expected = None
+    if example["turn"]:
+        expected = Turn(parsed("turn", to_message), parsed("carried", to_change), example["hides"])
+    assert to_turn(parsed("sent", to_message), stored, announced) == expected, example["name"]

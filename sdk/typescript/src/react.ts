@@ -86,6 +86,8 @@ function afterBatch<T>(state: StreamState<T>, batch: Batch<T>, maxMessages: numb
   return { messages, snapshot, gap, status } as const
 }
 
+type ChatSyncStatus = { isLoaded: boolean; error?: unknown }
+
 interface ChatSyncOptions {
   onLoaded: () => void
   onError: (error: unknown) => void
@@ -101,53 +103,66 @@ export function useChatSync<C extends { id: string }>(
   transport: { sync(chat: NoInfer<C>, options: ChatSyncOptions): () => void },
   chat: C,
   { onError = console.error }: { onError?: (error: unknown) => void } = {},
-): { isLoaded: boolean; error?: unknown } {
+): ChatSyncStatus {
   const { id } = chat
   const latest = useLatest({ transport, chat, onError })
-  const [state, setState] = useState<{ id: string; isLoaded: boolean; error?: unknown }>()
-  // `useChat` changes to another chat while it renders, before the effects run.
-  const renderingId = useRef(id)
-  renderingId.current = id
+  const [state, setState] = useState<{ instance: unknown; status: ChatSyncStatus }>()
+  // `useChat` can replace its `Chat` in any render, also under the same id. Each `Chat` has its own
+  // functions, and applications wrap `resumeStream` least often.
+  const { resumeStream, stop, setMessages } = chat as RenderedChat
+  const instance = resumeStream ?? stop ?? id
+  // Also of a render that React has not committed, or never will.
+  const rendering = useRef({ instance, setMessages })
+  rendering.current = { instance, setMessages }
   const onRender = useRef<(chat: C) => void>(undefined)
   useEffect(() => {
     const { transport, chat } = latest.current
-    let [isLoaded, hasLeft] = [false, false]
-    const observed = observable(chat)
+    let isLoaded = false
+    let hasLeft = false
+    const { setMessages } = chat as RenderedChat
+    const observed = observable(chat, () => {
+      if (rendering.current.instance === instance) return true
+      // In `@ai-sdk/react` 3, one `setMessages` serves whichever `Chat` has been rendered last.
+      return !hasLeft && rendering.current.setMessages !== setMessages
+    })
     onRender.current = observed.onRender
     const end = transport.sync(observed.chat, {
       onLoaded() {
         isLoaded = true
-        setState({ id, isLoaded })
+        setState({ instance, status: { isLoaded } })
       },
       onError: (error) =>
-        hasLeft ? latest.current.onError(error) : setState({ id, isLoaded, error }),
+        hasLeft
+          ? latest.current.onError(error)
+          : setState({ instance, status: { isLoaded, error } }),
     })
     return () => {
       hasLeft = true
-      if (renderingId.current === id) observed.onUnmount?.()
       end()
       setState(undefined)
     }
-  }, [id, latest])
+  }, [instance, latest])
   useEffect(() => onRender.current?.(chat))
-  return state?.id === id ? state : { isLoaded: false }
+  return state?.instance === instance ? state.status : { isLoaded: false }
 }
 
 /** The result of `useChat`. An instance of `Chat` has no `setMessages`. */
 interface RenderedChat {
   status?: string
+  stop?: unknown
+  resumeStream?: unknown
   messages?: unknown[]
   setMessages?: (update: (messages: unknown[]) => unknown[]) => void
 }
 
-/** Gives the result of one render what the sync needs to notice changes: see `ai/page.ts`. */
+/**
+ * Gives the result of one render what the sync needs to notice changes: see `ai/page.ts`.
+ * `isCurrent` says whether `setMessages` still belongs to the `Chat` of that render.
+ */
 function observable<C extends object>(
   first: C,
-): {
-  chat: C
-  onRender?: (chat: C) => void
-  onUnmount?: () => void
-} {
+  isCurrent: () => boolean,
+): { chat: C; onRender?: (chat: C) => void } {
   let rendered: RenderedChat = first
   let onChange: (() => void) | undefined
   const { setMessages } = rendered
@@ -158,6 +173,7 @@ function observable<C extends object>(
       return rendered.status
     },
     "~readMessages"() {
+      if (!isCurrent()) return undefined
       // Only an update gets the current messages. The exception keeps it from causing a render.
       try {
         setMessages((messages) => {
@@ -181,14 +197,7 @@ function observable<C extends object>(
     rendered = next
     if (hasChanged) onChange?.()
   }
-  // React renders no change that comes together with an unmount. A list with none of the rendered
-  // messages can be that of another chat, or be emptied for one.
-  const onUnmount = () => {
-    const { messages = [] } = chat["~readMessages"]() ?? {}
-    if (rendered.messages?.some((one) => messages.includes(one)))
-      rendered = { ...rendered, messages }
-  }
-  return { chat, onRender, onUnmount }
+  return { chat, onRender }
 }
 
 /** Gives later effects the value of this render, without making it their dependency. */

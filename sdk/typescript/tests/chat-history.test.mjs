@@ -187,11 +187,15 @@ describe("a stale page", { concurrency: true }, () => {
     const before = chat.messages
     await confirm(chat, "confirm", "yes")
     await stores("1", "tool-confirm:yes")
-    assert.equal((await post([...before, question("2")])).status, 409)
+    assert.equal((await post([...before, question("2")])).status, 200)
+    await answer(backend, "two")
+    await shows([chat], "ready", "1", "tool-confirm:yes", "2", "two")
     const confirmed = chat.messages
     chat.messages = confirmed.slice(1)
-    await stores("tool-confirm:yes")
-    assert.equal((await post([...confirmed, question("2")])).status, 409)
+    await stores("tool-confirm:yes", "2", "two")
+    assert.equal((await post([...confirmed, question("3")])).status, 200)
+    await answer(backend, "three")
+    await stores("tool-confirm:yes", "2", "two", "3", "three")
   })
 
   test("that is a released one is refused, but can regenerate", async (t) => {

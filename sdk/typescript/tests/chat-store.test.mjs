@@ -14,6 +14,7 @@ import { all, range, setUp, until } from "./support.mjs"
 
 const { server, client } = await setUp()
 const QUESTION = { id: "q", role: "user", parts: [{ type: "text", text: "Hi" }] }
+const idsOf = (messages) => messages.map(({ id }) => id)
 const json = (value) => JSON.parse(JSON.stringify(value))
 
 async function respond(generate) {
@@ -197,10 +198,9 @@ test("the announcement of a second tab does not let stale tool results undo a re
   await save([{ type: "remove", id: "q" }])
   await call("&announce=a/0")
   const respond = (sent) => chats.respond("chat", sent, async function* () {})
-  assert.equal((await respond(messages)).status, 409)
-  assert.equal((await respond(messages.slice(1))).status, 200)
+  assert.equal((await respond(messages)).status, 200)
   await drainAnswers(bucket)
-  await call("&announce=a/0")
+  assert.deepEqual(idsOf(await chats.load("chat")), ["r"])
   assert.equal((await (await respond(messages)).json()).answer.isShared, true)
 })
 
@@ -222,7 +222,52 @@ test("the second attempt of a question does not let the first undo a removal", a
   await call("", { method: "PATCH", body: JSON.stringify([{ type: "remove", id: "q" }]) })
   await call("&announce=r/")
   const ask = (messages) => chats.respond("chat", messages, async function* () {})
-  assert.equal((await ask([QUESTION, { ...QUESTION, id: "r" }])).status, 409)
-  assert.equal((await ask([{ ...QUESTION, id: "r" }])).status, 200)
+  assert.equal((await ask([QUESTION, { ...QUESTION, id: "r" }])).status, 200)
   await drainAnswers(bucket)
+  assert.deepEqual(idsOf(await chats.load("chat")), ["r"])
+})
+
+test("history has what lists and changes have hidden, until the chat is deleted", async () => {
+  const { bucket, chats } = await respond(() => words(1))
+  const question = (id, text = id) => ({ id, role: "user", parts: [{ type: "text", text }] })
+  async function ask(messages) {
+    assert.equal((await chats.respond("chat", messages, () => words(1))).status, 200)
+    await drainAnswers(bucket)
+  }
+  const askNext = async (id) => ask([...(await chats.load("chat")), question(id)])
+  await drainAnswers(bucket)
+  await askNext("2")
+  const changes = [
+    { type: "insert", id: "note", message: question("note") },
+    { type: "remove", id: "note" },
+  ]
+  const init = { method: "PATCH", body: JSON.stringify(changes) }
+  await chats.handle(new Request("http://backend/?id=chat", init))
+  await ask([question("q", "edited")])
+  for (const id of ["3", "4"]) await askNext(id)
+  const history = async () => (await chats.history("chat")).map((version) => `${shown(version)}`)
+  await until(async () => (await history()).length === 4)
+  assert.deepEqual(await history(), [
+    "Hi,a,2,a",
+    "Hi,a,2,a,note",
+    "edited,a,3,a",
+    "edited,a,3,a,4,a",
+  ])
+  await chats.delete("chat")
+  assert.deepEqual([await history(), await all(bucket.list())], [[], []])
+})
+
+test("new parts for a message do not replace what its continuation adds", async () => {
+  const { bucket, chats } = await respond(() => words(1))
+  await drainAnswers(bucket)
+  const [question, answer] = await chats.load("chat")
+  await chats.respond("chat", [question, answer], async function* () {
+    const members = { parts: answer.parts, metadata: { liked: true } }
+    const body = JSON.stringify([{ type: "update", id: answer.id, members }])
+    await chats.handle(new Request("http://backend/?id=chat", { method: "PATCH", body }))
+    yield* words(2)
+  })
+  await drainAnswers(bucket)
+  const stored = await chats.load("chat")
+  assert.deepEqual([shown(stored), stored[1].metadata], [["Hi", "a|aa"], { liked: true }])
 })

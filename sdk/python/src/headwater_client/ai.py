@@ -11,7 +11,10 @@ from typing import Any
 
 from ._answer import make_drainable
 from ._bucket import AsyncBucket
-from ._chat_log import ChatLog, Json, is_behind, is_change, request_key
+from ._chat_changes import Json, is_change, without
+from ._chat_events import StoredChat, continued_message, request_key, to_stored_chat
+from ._chat_log import Announced, ChatLog, changes_after
+from ._chat_turn import Turn, to_turn, versions_of
 from ._errors import STREAM_ENDED, Conflict, HeadwaterError, ignoring
 from ._retries import LIVE, NEVER
 from ._shared_appends import store
@@ -52,31 +55,38 @@ class AsyncChatStore:
 
         `chunks` are those of the AI SDK's UI message stream. They are written in the background.
         They are not read if another tab has sent the results of the same tool calls.
-        Raises `Conflict` if `messages` would replace something that their page has not seen.
+        Raises `Conflict` if `messages` would drop a turn that their page has not seen.
         """
-        address: Json = {}
-        is_current = False
-        try:
-            async for log in self._attempts(chat_id):
-                if shared := await self._check(chat_id, log, messages):
-                    return {"answer": shared}
-                address = address or await self._begin(chat_id, messages)
-                await self._create_chat(log)
-                # Until the result is known, the chat may name the answer.
-                is_current = True
-                turn = {"answer": address["id"], "request": request_key(messages)}
-                if is_current := await log.append(turn):
-                    break
-        finally:
-            if address and not is_current:
-                await self._answer(chat_id, address["id"]).delete()
+        request = request_key(messages)
+        continued = continued_message(messages)
+        async for log in self._attempts(chat_id):
+            stored = await self._load(chat_id, log)
+            announced = log.announcement_of(request)
+            # Each tab runs the tools of the page and sends their results. The first one counts.
+            shared = log.answer_to(request) if continued else None
+            if shared and not (shared == log.answer and _may_continue_again(stored, announced)):
+                link = await _address(self._answer(chat_id, shared), "-1")
+                return {"answer": {**link, "id": shared, "closed": False, "isShared": True}}
+            turn = to_turn(messages, stored, announced)
+            if turn and log.answer and stored.has_answer and not stored.state:
+                await _stop(self._answer(chat_id, log.answer))
+                stored = await self._load(chat_id, log)
+                turn = to_turn(messages, stored, announced)
+            if not turn:
+                raise Conflict("The chat has changed on another device.", 409, "OFFSET_MISMATCH")
+            await self._create_chat(log)
+            address = await self._begin(chat_id, turn)
+            if await log.append({"answer": address["id"], "request": request, "hides": turn.hides}):
+                break
+            await self._answer(chat_id, address["id"]).delete()
         answer = self._answer(chat_id, address["id"]).with_incarnation()
-        continued_id = messages[-1].get("id") if _is_continuation(messages) else None
+        continued_id = continued.get("id") if continued else None
         writer = answer.writer(retry_for=float("inf"))
         model = asyncio.create_task(_copy(chunks, writer, address["id"], continued_id))
         make_drainable(answer, model.cancel, self._spawn(_write(answer, writer, model)))
-        self._spawn(self._end_earlier(chat_id, log))
-        return {"answer": address}
+        self._spawn(self._delete_obsolete(chat_id, log))
+        start = {"previous": log.answer, "messages": _with_indexes(turn.messages, stored.asked)}
+        return {"answer": {**address, "start": start}}
 
     async def locate(self, chat_id: str, query: Mapping[str, str]) -> Json:
         """The response to the transport's GET. `chat_id` is its query parameter `id`."""
@@ -85,16 +95,22 @@ class AsyncChatStore:
         async for log in self._attempts(chat_id):
             answer_id = query.get("answer") or log.answer
             answer = await self._find(chat_id, answer_id) if answer_id else None
-            # A running answer is no state to build on.
-            if not announced or log.offset == "-1" or (answer and not answer["closed"]):
+            if not announced or log.offset == "-1":
                 break
-            record = {"answer": answer_id, "announced": _checked(REQUEST_KEY, announced)}
+            record: Json = {"answer": answer_id, "announced": _checked(REQUEST_KEY, announced)}
+            if answer and not answer["closed"]:
+                record["running"] = True
             if first := query.get("first"):
                 record["first"] = _checked(REQUEST_KEY, first)
             if await log.append(record):
                 break
         chat = await _address(self._chat(chat_id), log.offset)
-        return {"chat": chat, "answer": answer, "hasChanges": bool(log.changes)}
+        return {
+            "chat": chat,
+            "answer": answer,
+            "hasChanges": bool(log.changes),
+            "restoresStates": True,
+        }
 
     async def save(self, chat_id: str, changes: object) -> None:
         """Handles the transport's PATCH, whose JSON body has what a page has changed."""
@@ -103,11 +119,33 @@ class AsyncChatStore:
         async for log in self._attempts(chat_id):
             if len(log.changes) + len(changes) > MAX_CHANGES:
                 raise ValueError(f"a chat takes {MAX_CHANGES} changes between two answers")
-            if log.answer and await _add_changes(self._answer(chat_id, log.answer), changes):
-                return
+            if log.answer:
+                while_running = _without_continued_parts(changes, log.turns[-1].get("request", ""))
+                if await _add_changes(self._answer(chat_id, log.answer), while_running):
+                    return
             await self._create_chat(log)
             if await log.append({"answer": log.answer, "changes": changes}):
                 return
+
+    async def load(self, chat_id: str) -> list[Json]:
+        """The conversation so far. It is empty for an unknown chat."""
+        return (await self._load(chat_id, await ChatLog.read(self._chat(chat_id)))).messages
+
+    async def history(self, chat_id: str) -> list[list[Json]]:
+        """The versions of the conversation that are still stored, oldest first.
+
+        They have each message that an edit, a regeneration or a removal has taken out of `load`.
+        """
+        chat = self._chat(chat_id)
+        log = ChatLog(chat, await _read_all(chat))
+        versions = []
+        for answer_id in dict.fromkeys([None, *(turn["answer"] for turn in log.turns)]):
+            events = await _read_all(self._answer(chat_id, answer_id)) if answer_id else []
+            is_obsolete = answer_id and not events and answer_id != log.answer
+            if not is_obsolete:
+                stored = to_stored_chat(events, changes_after(answer_id, log.records))
+                versions += versions_of(stored.original, stored.changes)
+        return versions
 
     async def stop(self, chat_id: str, query: Mapping[str, str] | None = None) -> None:
         """Handles the transport's DELETE. Without its `query`, it stops the running answer."""
@@ -124,7 +162,7 @@ class AsyncChatStore:
             await _stop(answer)
 
     async def delete(self, chat_id: str) -> None:
-        """Deletes a chat with its answers."""
+        """Deletes a chat with its history."""
         await self._chat(chat_id).delete()
         async for entry in self._bucket.list(prefix=f"answer-{chat_id}."):
             await self._bucket.stream(entry.stream_id).delete()
@@ -148,43 +186,19 @@ class AsyncChatStore:
             yield await ChatLog.read(self._chat(chat_id))
         raise HeadwaterError(f"the chat {chat_id} has too many writers at once")
 
-    async def _check(self, chat_id: str, log: ChatLog, messages: Sequence[Json]) -> Json | None:
-        """Returns the answer that another tab has asked for, or nothing if a new one may begin."""
-        request = request_key(messages)
-        base = log.base_of(request)
-        if base in ("current", "ambiguous"):
-            first = log.first_of(request)
-            if first and all(message.get("id") != first for message in messages):
-                raise ValueError("respond needs all messages of the page, not only the newest")
-        if base == "current":
-            return None
-        events = await self._events(chat_id, log.answer) if log.answer else []
-        # Each tab runs the tools of the page and sends their results. The first one counts.
-        for shared in log.answers_to(request)[-1:] if _is_continuation(messages) else []:
-            if shared != log.answer or not _has_failed(events):
-                address = await _address(self._answer(chat_id, shared), "-1")
-                return {**address, "id": shared, "closed": False, "isShared": True}
-        # A new question comes from one page, which may have removed turns since its first attempt.
-        is_retry = base == "ambiguous" and not (
-            _is_continuation(messages) or log.answers_to(request)
-        )
-        sent = messages[:-1] if is_retry else messages
-        if base == "stale" or is_behind(sent, events, log.changes, may_drop=is_retry):
-            raise Conflict("The chat has changed on another device.", 409, "OFFSET_MISMATCH")
-        return None
+    async def _load(self, chat_id: str, log: ChatLog) -> StoredChat:
+        events = await _read_all(self._answer(chat_id, log.answer)) if log.answer else []
+        return to_stored_chat(events, log.changes)
 
-    async def _events(self, chat_id: str, answer_id: str) -> list[Json]:
-        with ignoring(*STREAM_ENDED):
-            batches = self._answer(chat_id, answer_id).read()
-            return [event async for batch in batches for event in batch.messages]
-        return []
-
-    async def _begin(self, chat_id: str, messages: Sequence[Json]) -> Json:
+    async def _begin(self, chat_id: str, turn: Turn) -> Json:
         answer_id = secrets.token_hex(12)
         answer = self._answer(chat_id, answer_id)
         await self._create(answer)
-        event = {"type": "start", "messages": list(messages), "version": VERSION}
-        start = await answer.append(event)
+        start = await answer.append(
+            {"type": "start", "messages": turn.messages, "version": VERSION}
+        )
+        if turn.changes:
+            await answer.append({"type": "changes", "changes": turn.changes})
         return {**await _address(answer, start.offset), "id": answer_id, "closed": False}
 
     async def _create_chat(self, log: ChatLog) -> None:
@@ -195,12 +209,10 @@ class AsyncChatStore:
         with ignoring("STREAM_EXISTS"):
             await stream.create(ttl_seconds=self._ttl_seconds, inherit_rule=False)
 
-    async def _end_earlier(self, chat_id: str, before: ChatLog) -> None:
-        """The previous answer stays, since a page may still read it."""
-        for previous in before.turns[-1:]:
-            await _stop(self._answer(chat_id, previous["answer"]))
-        for obsolete in before.turns[-2:-1]:
-            await self._answer(chat_id, obsolete["answer"]).delete()
+    async def _delete_obsolete(self, chat_id: str, before: ChatLog) -> None:
+        """Deletes an answer whose text the next one has. The previous one stays for its readers."""
+        if len(before.turns) >= 2 and before.turns[-1].get("hides") is False:
+            await self._answer(chat_id, before.turns[-2]["answer"]).delete()
 
     async def _find(self, chat_id: str, answer_id: str) -> Json | None:
         answer = self._answer(chat_id, answer_id)
@@ -293,16 +305,40 @@ async def _address(stream: AsyncStream, offset: str) -> Json:
     return {"url": link.url.partition("?")[0], "token": link.token, "offset": offset}
 
 
-def _is_continuation(messages: Sequence[Json]) -> bool:
-    """After tool results or approvals from the page, the model goes on with its last message."""
-    return bool(messages) and messages[-1].get("role") == "assistant"
+async def _read_all(stream: AsyncStream) -> list[Json]:
+    """A stream that has expired or is deleted has no messages."""
+    with ignoring(*STREAM_ENDED):
+        return [message async for batch in stream.read() for message in batch.messages]
+    return []
 
 
-def _has_failed(events: list[Json]) -> bool:
-    if not events or events[-1]["type"] != "end":
-        return not events
-    kinds = {event["chunk"]["type"] for event in events if event["type"] == "chunk"}
-    return events[-1]["reason"] != "complete" or bool(kinds & {"error", "abort"})
+def _may_continue_again(stored: StoredChat, announced: Announced | None) -> bool:
+    """After a failure or a stop, or if the page has seen that the model added nothing."""
+    if stored.state == "complete":
+        return announced is not None and not announced.running
+    return stored.state is not None or not stored.has_answer
+
+
+def _with_indexes(messages: list[Json], known: list[Json]) -> list[Json | int]:
+    """Replaces each message that `known` has by its index there."""
+    indexes = {message.get("id"): index for index, message in enumerate(known)}
+
+    def entry(message: Json) -> Json | int:
+        index = indexes.get(message.get("id"))
+        return index if index is not None and known[index] == message else message
+
+    return list(map(entry, messages))
+
+
+def _without_continued_parts(changes: list[Json], request: str) -> list[Json]:
+    """New parts for the message that a running answer continues would replace what it adds."""
+    message_id, _, part_count = request.rpartition("/")
+    return [
+        change | {"members": without(change["members"], "parts")}
+        if part_count and change["type"] == "update" and change["id"] == message_id
+        else change
+        for change in changes
+    ]
 
 
 def _checked(pattern: str, value: object) -> str:

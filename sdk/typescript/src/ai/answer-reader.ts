@@ -16,12 +16,14 @@ export interface ReadingOptions {
   signal?: AbortSignal
   /** `useChat` builds the message from these chunks alone. */
   isResume?: boolean
+  /** The events before the offset of the address. */
+  earlier?: ChatEvent[]
   /** Called before `useChat` gets the chunk. */
-  onChunk(chunk: UIMessageChunk): void
+  onChunk?(chunk: UIMessageChunk): void
   /** Gets what pages have changed, after `useChat` has processed the chunks before that. */
-  onChanges(changes: Change[]): Promise<void>
+  onChanges?(changes: Change[]): Promise<void>
   /** Called once: when `useChat` has processed its last chunk, before it calls `onFinish`. */
-  onEnd(): void
+  onEnd?(): void
 }
 
 export function readAnswer(
@@ -31,14 +33,14 @@ export function readAnswer(
 ): ReadableStream<UIMessageChunk> {
   const reading = childController(options.signal)
   const { signal } = reading
-  onAbort(signal, options.onEnd)
-  const chunks = chunksOf(follow(backend, answer, signal), options)
+  onAbort(signal, () => options.onEnd?.())
+  const chunks = chunksOf(after(options.earlier ?? [], follow(backend, answer, signal)), options)
   async function pull(controller: ReadableStreamDefaultController<UIMessageChunk>) {
     try {
       const { value: chunk } = await chunks.next()
       if (signal.aborted || chunk?.type === "abort") throw stopped()
       if (chunk) {
-        options.onChunk(chunk)
+        options.onChunk?.(chunk)
         return controller.enqueue(chunk)
       }
       controller.close()
@@ -54,6 +56,11 @@ export function readAnswer(
 /** After this error `useChat` is ready. After a regular end it might also send the next request. */
 const stopped = () => abortError("The answer was stopped.")
 
+async function* after(earlier: ChatEvent[], batches: AsyncIterable<ChatEvent[]>) {
+  yield earlier
+  yield* batches
+}
+
 async function* chunksOf(
   batches: AsyncIterable<ChatEvent[]>,
   { isResume = false, onChanges }: ReadingOptions,
@@ -66,7 +73,7 @@ async function* chunksOf(
       // With its id, the rest of a message would replace the parts that the page has.
       yield wouldReplace && chunk.type === "start" ? { ...chunk, messageId: undefined } : chunk
     }
-    await onChanges(changesOf(events))
+    await onChanges?.(changesOf(events))
   }
 }
 

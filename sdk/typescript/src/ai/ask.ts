@@ -1,20 +1,15 @@
 /** Sends a page's request so that it builds on the stored chat, whatever the page has missed. */
 
 import type { UIMessage } from "ai"
+import { copy } from "../copy.js"
 import { hasCode, STREAM_ENDED } from "../errors.js"
 import { Backoff, isTemporary } from "../http/retry.js"
 import { abortError, sleep } from "../signals.js"
-import { withLastState } from "./answer-state.js"
-import {
-  type AnswerAddress,
-  type Backend,
-  CHANGED_ELSEWHERE,
-  type ChatState,
-  stateOf,
-} from "./backend.js"
-import { requestKey } from "./events.js"
-import { type LocalChanges, type Pending, withPending } from "./local-changes.js"
-import type { StoredChat } from "./stored-chat.js"
+import type { AnswerCache } from "./answer-cache.js"
+import { withLastState, withState } from "./answer-state.js"
+import { type AnswerAddress, type Backend, CHANGED_ELSEWHERE, type ChatState } from "./backend.js"
+import { apply, type Change } from "./changes.js"
+import { requestKey, type StoredChat } from "./events.js"
 
 /** How often a request starts again after another device has written to the chat. */
 const MAX_ATTEMPTS = 10
@@ -22,98 +17,116 @@ const MAX_ATTEMPTS = 10
 const BRIEFLY = { retryForMs: 5000 }
 
 export interface Question {
-  /** The page's messages, and the changes that have led to them. */
   messages: UIMessage[]
-  pending: Pending[]
+  /** The last message is a question that the page has asked before: an edit or a regeneration. */
+  isRepeated: boolean
   /** The page has named the last message, and it is not known which later ones it had. */
   dropsLaterTurns: boolean
-  /** Called with the messages of each attempt, and the state that they build on. */
-  onMerged(messages: UIMessage[], state: string): void
-  post(messages: UIMessage[]): Promise<AnswerAddress>
+  /** The changes that have led to `messages`. */
+  changesTo(stored: StoredChat): Change[]
+  /** `previous` is the id of the answer that the messages build on. */
+  post(messages: UIMessage[], previous?: string): Promise<AnswerAddress>
 }
+
+/** `messages` has the turns that the page has missed. An answer that is shared has none. */
+export type Asked = { answer: AnswerAddress; messages?: UIMessage[] }
 
 export async function ask(
   backend: Backend,
-  stored: StoredChat,
-  local: LocalChanges,
+  cache: AnswerCache,
   question: Question,
-): Promise<AnswerAddress> {
+): Promise<Asked> {
   const announce = requestKey(question.messages)
   const last = question.messages.at(-1)
   let first = question.messages[0]?.id
-  const isNew = question.pending.some(
-    ({ change }) => change.type === "insert" && change.id === last?.id,
-  )
   // Another device can edit or regenerate under the same name. The announcement of a page that
   // then gives up would let that device drop turns, so such a page reads the chat first.
-  const isEdit = last?.role === "user" && !isNew
-  let announces = !isEdit
+  let announces = !question.isRepeated
+  let failed: { error: unknown; version: string; wasNew: boolean } | undefined
   const backoff = new Backoff()
-  let failed: { error: unknown; state: string; wasNew: boolean } | undefined
   for (let attempt = 0; attempt < MAX_ATTEMPTS; attempt++) {
-    if (attempt > (isEdit ? 2 : 1)) await sleep(backoff.next())
-    let address: ChatState
+    if (attempt > (question.isRepeated ? 2 : 1)) await sleep(backoff.next())
+    let state: ChatState
+    let chat: StoredChat | undefined
     try {
-      address = await backend.read(BRIEFLY, announces ? { announce, first } : undefined)
+      state = await backend.read(BRIEFLY, announces ? { announce, first } : undefined)
     } catch (error) {
       // The route may have no GET. If it refuses the user, its POST has the better message. But
       // without an announcement, the backend cannot tell whether an edit is stale.
-      const isSafe = !local.hasLoaded || isNew
+      const isSafe = !cache.hasLoaded || (last?.role === "user" && !question.isRepeated)
       if (failed || isTemporary(error) || !isSafe) throw failed?.error ?? error
-      return question.post(question.messages)
+      return { answer: await question.post(question.messages) }
     }
-    const [{ answer }, state] = [address, stateOf(address)]
-    if (failed?.state === state) throw failed.error
-    const chat = await stored.load(backend, address).catch((error) => {
-      if (!hasCode(error, ...STREAM_ENDED)) throw error
-    })
-    if (!chat) continue
+    try {
+      chat = await cache.load(backend, state)
+    } catch (error) {
+      if (hasCode(error, ...STREAM_ENDED)) continue
+      throw failed?.error ?? error
+    }
+    const { answer } = state
+    const version = versionOf(state, chat)
+    if (failed?.version === version) throw failed.error
 
     // Another tab has sent the results of the same tools, or the response to the POST was lost.
-    const hasGoneOn =
-      !chat.state || (chat.state === "complete" && requestKey(chat.messages ?? []) !== announce)
-    const isAnswered = last?.role === "assistant" ? hasGoneOn : failed?.wasNew
-    if (answer && chat.request === announce && isAnswered) {
-      return { ...answer, isShared: true }
+    if (answer && chat?.request === announce) {
+      const hasGoneOn =
+        !chat.state || (chat.state === "complete" && requestKey(chat.messages) !== announce)
+      const isAnswered = last?.role === "assistant" ? hasGoneOn : failed?.wasNew
+      if (isAnswered) return { answer: { ...answer, isShared: true } }
     }
-    const messages = place(withPending(local.baseOf(chat.messages), question.pending), question)
-    if (answer && !answer.closed) {
-      await backend.stop(answer, BRIEFLY)
-      continue
-    }
+
+    const messages = chat ? merge(question, chat, answer?.closed === false) : question.messages
     if (!announces || first !== messages[0]?.id) {
       announces = true
       first = messages[0]?.id
       continue
     }
-    // The backend would refuse the POST, and the same state would then look like a final refusal.
-    if (address.isStale) {
-      announces = !isEdit
-      continue
-    }
-    question.onMerged(messages, state)
+    announces = !question.isRepeated
+    // The backend would refuse the POST, and the route would run for nothing.
+    if (state.isOvertaken || (answer?.closed === false && chat?.state)) continue
     try {
-      return await question.post(messages)
+      // The route's schema for metadata need not know `answerState`.
+      const sent = state.restoresStates ? messages.map(withoutState) : messages
+      const begun = await question.post(copy(sent), answer?.id)
+      cache.addStart(begun)
+      return { answer: begun, messages: begun.isShared ? undefined : messages }
     } catch (error) {
-      announces = !isEdit
-      failed = { error, state, wasNew: !chat.messages?.some(({ id }) => id === last?.id) }
+      failed = { error, version, wasNew: !chat?.messages.some(({ id }) => id === last?.id) }
     }
   }
   throw failed?.error ?? new Error(CHANGED_ELSEWHERE)
 }
 
-/** Makes the request's last message the last of `merged`, or throws if that would drop a turn. */
-function place(merged: UIMessage[], { messages, dropsLaterTurns }: Question): UIMessage[] {
-  const last = messages.at(-1)
+const withoutState = (message: UIMessage) => withState(message, "complete")
+
+/** Changes with each write that makes the backend refuse a POST. For 0.3.0, any change does. */
+function versionOf({ answer, restoresStates }: ChatState, chat?: StoredChat): string {
+  const changes = chat?.changes.filter(({ type }) => type === "insert" || !restoresStates)
+  const isComplete = answer?.closed && chat?.state === "complete"
+  return `${answer?.id} ${isComplete} ${changes?.length}`
+}
+
+/** Applies the page's changes to the stored messages, or throws if its request would drop a turn. */
+function merge(question: Question, chat: StoredChat, isRunning: boolean): UIMessage[] {
+  // The backend will stop a running answer.
+  const stopped = isRunning && !chat.state ? chat.original.at(-1)?.id : undefined
+  const stored = chat.messages.map((message) =>
+    message.id === stopped ? withState(message, "stopped") : message,
+  )
+  const merged = apply(stored, question.changesTo(chat))
+  const last = question.messages.at(-1)
   if (!last) return merged
   const index = merged.findIndex(({ id }) => id === last.id)
   const upToLast = index < 0 ? [...merged, last] : merged.slice(0, index + 1)
   const later = index < 0 ? [] : merged.slice(index + 1)
   if (last.role === "assistant") {
     // Its tool results are saved anyway.
-    if (index >= 0 && requestKey(upToLast) !== requestKey(messages)) throw abortError()
+    if (index >= 0 && requestKey(upToLast) !== requestKey(question.messages)) throw abortError()
     if (index < 0 || later.length > 0) throw new Error(CHANGED_ELSEWHERE)
-  } else if (!dropsLaterTurns && later.some(({ role }, at) => at > 0 || role !== "assistant")) {
+  } else if (
+    !question.dropsLaterTurns &&
+    later.some(({ role }, place) => place > 0 || role !== "assistant")
+  ) {
     throw new Error(CHANGED_ELSEWHERE)
   }
   return withLastState(upToLast, "complete")

@@ -1,5 +1,6 @@
 /** What a page asks its backend about one chat, and the streams that it may read. */
 
+import type { UIMessage } from "ai"
 import { jsonBody } from "../codec.js"
 import { ForeignResponse, HeadwaterError } from "../errors.js"
 import { Headwater } from "../headwater.js"
@@ -9,7 +10,7 @@ import { unlessAborted } from "../signals.js"
 import type { Stream } from "../stream.js"
 import { KEEPALIVE_BYTES } from "../write/page-exit.js"
 import type { Change } from "./changes.js"
-import { ChatLog, type ChatRecord } from "./chat-log.js"
+import { ChatLog, type ChatRecord, changesAfter } from "./chat-log.js"
 import type { ChatEvent } from "./events.js"
 
 export const CHANGED_ELSEWHERE = "The chat has changed on another device."
@@ -21,13 +22,36 @@ export interface Address {
   offset: string
 }
 
-/** `isShared` means that another tab has asked for this answer first. */
-export type AnswerAddress = Address & { id: string; closed: boolean; isShared?: boolean }
+export interface AnswerAddress extends Address {
+  id: string
+  closed: boolean
+  /** Another tab has asked for this answer first. */
+  isShared?: boolean
+  /**
+   * The messages of the event `start`, in the response to a POST. A number stands for the message at
+   * that index in the `start` of the answer `previous`, which the page has already.
+   */
+  start?: { previous?: string | null; messages: (UIMessage | number)[] }
+}
 
-/** Released backends omit `hasChanges`, and answer beside newer ones during a deploy. */
-export type ChatAddress = { chat: Address; answer: AnswerAddress | null; hasChanges?: boolean }
-/** `isStale` means that a turn or a change has followed the announcement. */
-export type ChatState = ChatAddress & { changes: Change[]; isStale?: boolean }
+/** Released backends answer beside newer ones during a deploy. */
+export interface ChatAddress {
+  chat: Address
+  answer: AnswerAddress | null
+  /** 0.2.0 omits it. */
+  hasChanges?: boolean
+  /** The backend puts each `answerState` back into the messages of a POST. 0.3.0 omits it. */
+  restoresStates?: boolean
+}
+
+export interface ChatState extends ChatAddress {
+  /** Those since the end of the answer. */
+  changes: Change[]
+  /** A turn or a change has followed the announcement. */
+  isOvertaken?: boolean
+  /** The TTL has deleted the answer with the messages, but not the chat. */
+  isExpired: boolean
+}
 
 /** The key of the page's next request, and the id of its first message. */
 export type Announcement = { announce: string; first?: string }
@@ -49,16 +73,17 @@ export class Backend {
 
   /** The chat, with the changes since the end of its answer. */
   async read(request: Request, announcement?: Announcement): Promise<ChatState> {
-    const {
-      chat,
-      answer,
-      hasChanges = chat.offset !== "-1",
-    } = await this.locate(request, announcement)
-    const log =
-      hasChanges && (await unlessAborted(ChatLog.read(this.records(chat)), request.signal))
-    if (!log) return { chat, answer, changes: [] }
-    const isStale = announcement && log.baseOf(announcement.announce) === "stale"
-    return { chat, answer, changes: log.changes, isStale }
+    const address = await this.locate(request, announcement)
+    const { chat, answer, hasChanges = chat.offset !== "-1" } = address
+    const log = hasChanges
+      ? await unlessAborted(ChatLog.read(this.records(chat)), request.signal)
+      : undefined
+    const isExpired = !answer && chat.offset !== "-1" && (!log || log.answer !== undefined)
+    const changes = log && !isExpired ? changesAfter(answer?.id ?? null, log.records) : []
+    // Backends record no announcement for a chat without a stream, and 0.3.0 none while an answer runs.
+    const isRecorded = address.restoresStates || (address.hasChanges && answer?.closed !== false)
+    const isOvertaken = announcement && isRecorded && log?.isOvertaken(announcement.announce)
+    return { ...address, changes, isOvertaken, isExpired }
   }
 
   locate(request: Request, which?: { answer: string } | Announcement): Promise<ChatAddress> {
@@ -111,9 +136,4 @@ function open<T>(first: Address, renew: () => Promise<Address | null>): Stream<T
   }
   const [, server = "", path = ""] = /^(.*)(\/[^/]+\/[^/]+)$/.exec(first.url) ?? []
   return new Headwater(server, token).stream(path)
-}
-
-/** Differs between any two states of a chat whose answer has ended. */
-export function stateOf({ answer, changes }: ChatState): string {
-  return `${answer?.id} ${answer?.closed} ${changes.length}`
 }

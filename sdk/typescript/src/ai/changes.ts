@@ -73,11 +73,27 @@ function diffMessage(before: UIMessage, after: UIMessage): Change[] {
   const results = newResults(before, after)
   const [expected] = apply([before], results) as [UIMessage]
   const members: Record<string, unknown> = {}
-  for (const name of Object.keys({ ...expected, ...after }) as (keyof UIMessage)[]) {
-    if (!isEqual(expected[name], after[name])) members[name] = after[name] ?? null
+  const old = editable(expected)
+  const edited = editable(after)
+  for (const name of Object.keys({ ...old, ...edited }) as (keyof UIMessage)[]) {
+    if (!isEqual(old[name], edited[name])) members[name] = after[name] ?? null
   }
   if (Object.keys(members).length === 0) return results
   return [...results, { type: "update", id: after.id, members }]
+}
+
+/** A page cannot edit how an answer has ended, nor the result of a tool call. */
+function editable(message: UIMessage) {
+  const parts = partsOf(message).map((part) =>
+    "toolCallId" in part ? [part.type, part.toolCallId, part.input] : part,
+  )
+  return { ...withState(message, "complete"), parts }
+}
+
+/** The parts with content. The store drops a `step-start` at the end of a message. */
+export function partsOf(message: UIMessage): Part[] {
+  const parts = Array.isArray(message.parts) ? message.parts : []
+  return parts.filter((part) => isObject(part) && part.type !== "step-start")
 }
 
 export function newResults(before: UIMessage | undefined, after: UIMessage): Change[] {
@@ -133,13 +149,13 @@ function withResult(message: UIMessage, result: ToolResult): UIMessage {
 }
 
 function toolParts(message?: UIMessage): Map<string, ToolResult> {
-  const parts = (message?.parts ?? []).filter((part) => "toolCallId" in part)
+  const parts = (message ? partsOf(message) : []).filter((part) => "toolCallId" in part)
   return new Map(parts.map((part) => [part.toolCallId, part]))
 }
 
 /** 0 while a tool call is open, 1 after the response to its approval, 2 with its output. */
 export function progress(part?: { state?: string }): number {
-  return part?.state?.startsWith("output-") ? 2 : Number(part?.state === "approval-responded")
+  return `${part?.state}`.startsWith("output-") ? 2 : Number(part?.state === "approval-responded")
 }
 
 /** Like a comparison of the JSON, without copying long texts. */

@@ -8,26 +8,54 @@ import type { Change } from "./changes.js"
 const RECENT_RECORDS = 64
 
 /** Each record names the current answer, because released backends read only that. */
-export type ChatRecord = { answer: string | null } & (
-  | { /** A turn: `answer` is new, and answers this request. */ request?: string }
-  | {
-      /** The page of this request builds on the state at this record. */ announced: string
-      first?: string
-    }
-  | { /** Made after the answer had ended. */ changes: Change[] }
-)
+export type ChatRecord =
+  | TurnRecord
+  | AnnouncementRecord
+  | { answer: string | null /** Made after the answer had ended. */; changes: Change[] }
 
-type Turn = { answer: string; request?: string }
+/** `answer` is new, and answers this request. */
+type TurnRecord = {
+  answer: string
+  request?: string
+  /** Whether the previous answer has text that this one lacks. Released backends omit it. */
+  hides?: boolean
+}
 
-const isTurn = (record: ChatRecord): record is Turn =>
+/** The page of the request `announced` builds on the state at this record. */
+type AnnouncementRecord = {
+  answer: string | null
+  announced: string
+  /** The id of the request's first message. */
+  first?: string
+  /** The answer had not ended yet. */
+  running?: boolean
+}
+
+/** What has happened to a chat since a request was announced. */
+export type Announced = Pick<AnnouncementRecord, "first" | "running"> & {
+  /** A turn or an insertion has followed. */
+  isStale?: boolean
+  /** The changes that have followed. If it is missing, any change since the last turn may have. */
+  missed?: Change[]
+}
+
+export const isTurn = (record: ChatRecord): record is TurnRecord =>
   !("announced" in record || "changes" in record)
+
+const changesIn = (records: ChatRecord[]) =>
+  records.flatMap((record) => ("changes" in record ? record.changes : []))
+
+/** The changes that pages have made after the end of this answer, and before the next turn. */
+export function changesAfter(answer: string | null, records: ChatRecord[]): Change[] {
+  return changesIn(records.filter((record) => record.answer === answer))
+}
 
 /** The newest records of a chat, at least back to its second last turn. */
 export class ChatLog {
   readonly offset: string
-  readonly turns: Turn[]
+  readonly turns: TurnRecord[]
   readonly #stream: Stream<ChatRecord>
-  readonly #records: ChatRecord[]
+  readonly records: ChatRecord[]
 
   static async read(chat: Stream<ChatRecord>): Promise<ChatLog> {
     const stream = chat.withIncarnation()
@@ -49,7 +77,7 @@ export class ChatLog {
 
   private constructor(stream: Stream<ChatRecord>, records: ChatRecord[], offset: string) {
     this.#stream = stream
-    this.#records = records
+    this.records = records
     this.offset = offset
     this.turns = records.filter(isTurn)
   }
@@ -60,8 +88,7 @@ export class ChatLog {
 
   /** The changes since the last turn. */
   get changes(): Change[] {
-    const since = this.#records.slice(this.#lastIndexOf(isTurn) + 1)
-    return since.flatMap((record) => ("changes" in record ? record.changes : []))
+    return changesAfter(this.answer ?? null, this.records)
   }
 
   /** The newest answer to this request. */
@@ -69,29 +96,26 @@ export class ChatLog {
     return this.turns.filter((turn) => turn.request === request).at(-1)?.answer
   }
 
-  /**
-   * Whether the chat has changed since the page of this request has read it. It is ambiguous if the
-   * request was announced both before and after the last change, as by two tabs.
-   */
-  baseOf(request: string): "current" | "ambiguous" | "stale" | "unknown" {
-    // The announcements that no turn has used up, from before and after the last change.
-    let [earlier, recent] = [0, 0]
-    for (const record of this.#records) {
-      if ("announced" in record) {
-        recent += Number(record.announced === request)
-      } else {
-        const used = Number(isTurn(record) && record.request === request)
-        ;[earlier, recent] = [Math.max(earlier + recent - used, 0), 0]
-      }
-    }
-    if (recent > 0) return earlier > 0 ? "ambiguous" : "current"
-    return earlier > 0 ? "stale" : "unknown"
+  /** Returns nothing if the request has no announcement, or if a turn has used that up. */
+  announcementOf(request: string): Announced | undefined {
+    const used = this.#lastIndexOf((record) => isTurn(record) && record.request === request)
+    const records = this.records.slice(used + 1)
+    const isOwn = records.map((record) => "announced" in record && record.announced === request)
+    if (!isOwn.includes(true)) return undefined
+    const [newest, ...later] = records.slice(isOwn.lastIndexOf(true))
+    const { first, running } = newest as AnnouncementRecord
+    const isStale = later.some(isTurn) || changesIn(later).some(({ type }) => type === "insert")
+    // Two tabs or two attempts announce the same name, and the POST can be that of the oldest.
+    const sinceOldest = records.slice(isOwn.indexOf(true))
+    // A running answer has its changes in its own stream.
+    const isKnown = !sinceOldest.some((record) => isTurn(record) || "running" in record)
+    return { first, running, isStale, missed: isKnown ? changesIn(sinceOldest) : undefined }
   }
 
-  /** The id of the first message in this request, as its page has announced it. */
-  firstOf(request: string): string | undefined {
-    const announcements = this.#records.filter((record) => "announced" in record)
-    return announcements.filter(({ announced }) => announced === request).at(-1)?.first
+  /** Whether a turn or a change has followed the newest announcement of this request. */
+  isOvertaken(request: string): boolean {
+    const own = this.#lastIndexOf((record) => "announced" in record && record.announced === request)
+    return own >= 0 && own < this.#lastIndexOf((record) => !("announced" in record))
   }
 
   /** Returns false if the chat has a newer record, or no stream. */
@@ -103,6 +127,6 @@ export class ChatLog {
   }
 
   #lastIndexOf(matches: (record: ChatRecord) => boolean): number {
-    return this.#records.map(matches).lastIndexOf(true)
+    return this.records.map(matches).lastIndexOf(true)
   }
 }

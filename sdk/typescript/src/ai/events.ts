@@ -21,13 +21,18 @@ export type ChatEvent =
 /** Answers without a version get no `answerState`, so that they load as they always did. */
 export const VERSION = 2
 
-/** The stored part of an answer. */
-export interface Answer {
-  /** The key of the request that it answers. */
+/** A chat, with as much of its current answer as is stored. */
+export interface StoredChat {
+  /** The key of the request that the answer belongs to. It is missing without an answer. */
   request?: string
+  /** The conversation up to the question. */
+  asked: UIMessage[]
+  /** The conversation with the answer, before any change. */
+  original: UIMessage[]
+  /** What pages have changed since the question. */
+  changes: Change[]
+  /** `original` with the `changes`. */
   messages: UIMessage[]
-  /** Those that pages made while the answer ran. `messages` has them already. */
-  changes?: Change[]
   /** Missing while the answer runs. */
   state?: AnswerState
 }
@@ -53,23 +58,31 @@ export function changesOf(events: ChatEvent[]): Change[] {
   return events.flatMap((event) => (event.type === "changes" ? event.changes : []))
 }
 
-/** The conversation, with as much of the answer as is stored. */
-export async function loadAnswer(stream: Stream<ChatEvent>, signal?: AbortSignal): Promise<Answer> {
+export async function readEvents(stream: Stream<ChatEvent>): Promise<ChatEvent[]> {
   const batches = []
-  for await (const { messages } of stream.read({ signal })) batches.push(messages)
-  const events = batches.flat()
-  const [start, end] = [events[0], events.at(-1)]
-  if (start?.type !== "start") return { messages: [] }
-  const [asked, chunks] = [withLastState(start.messages, "complete"), toChunks(events)]
+  for await (const { messages } of stream.read()) batches.push(messages)
+  return batches.flat()
+}
+
+/** `events` are those of the current answer, and `later` the changes since its end. */
+export async function toStoredChat(events: ChatEvent[], later: Change[]): Promise<StoredChat> {
+  const start = events[0]
+  const end = events.at(-1)
+  const changes = [...changesOf(events), ...later]
+  if (start?.type !== "start") {
+    return { asked: [], original: [], changes, messages: apply([], changes) }
+  }
+  const asked = withLastState(start.messages, "complete")
+  const chunks = toChunks(events)
   const continued = continuedMessage(asked)
   const last = await toMessage(chunks, continued)
   const earlier = continued ? asked.slice(0, -1) : asked
   // Models refuse a conversation with an empty message.
   const messages = last.parts.length > 0 ? [...earlier, last] : earlier
   const state = end?.type === "end" ? stateOf(end, chunks) : undefined
-  const marked = start.version && state ? withLastState(messages, state) : messages
-  const changes = changesOf(events)
-  return { request: requestKey(asked), messages: apply(marked, changes), changes, state }
+  const original = start.version && state ? withLastState(messages, state) : messages
+  const request = requestKey(asked)
+  return { request, asked, original, changes, messages: apply(original, changes), state }
 }
 
 /** The SDK reports most failures of a model by a chunk, and then ends its stream as usual. */

@@ -1,4 +1,4 @@
-/** Reads and writes the messages of one `useChat`. */
+/** Reads and writes the messages of one `Chat`. */
 
 import type { ChatStatus, UIMessage } from "ai"
 import type { ToolResult } from "./changes.js"
@@ -21,7 +21,7 @@ interface Internals {
   addToolOutput?: (result: ToolResult) => unknown
   addToolApprovalResponse?: (approval: unknown) => unknown
   "~registerMessagesCallback"?: (onChange: () => void) => () => void
-  /** Only from `useChatSync`. Until React has rendered them, they can be those of another chat. */
+  /** Only from `useChatSync`. It returns nothing while `useChat` is on its way to another `Chat`. */
   "~readMessages"?: () => { messages: UIMessage[]; isRendered: boolean } | undefined
 }
 
@@ -32,16 +32,34 @@ export class Page {
     this.#chat = chat
   }
 
-  /** Nothing for a result of `useChat` without `useChatSync`: it has the messages of one render. */
-  read(): { messages: UIMessage[]; isRendered: boolean } | undefined {
+  /** A result of `useChat` without `useChatSync` has only the messages of one render. */
+  get isReadable(): boolean {
     const { messages, setMessages, "~readMessages": readMessages } = this.#chat
-    if (readMessages) return readMessages()
-    return messages && !setMessages ? { messages, isRendered: true } : undefined
+    return !!readMessages || (!!messages && !setMessages)
   }
 
-  write(messages: UIMessage[]): void {
+  /** The last message of the `Chat`, also if React has not rendered it. */
+  get last(): UIMessage | undefined {
+    return this.#current()?.messages.at(-1)
+  }
+
+  /**
+   * The messages, if they belong to this chat. A list that React has not rendered, and that has
+   * none of the `known` messages, can be that of another chat, or be emptied for one.
+   */
+  read(known: UIMessage[]): UIMessage[] | undefined {
+    const current = this.#current()
+    if (!current) return undefined
+    const { messages, isRendered } = current
+    const isOwn = isRendered || messages.some((message) => known.includes(message))
+    return isOwn ? [...messages] : undefined
+  }
+
+  /** Returns the messages as the page has them. Vue and Svelte wrap them in proxies. */
+  write(messages: UIMessage[]): UIMessage[] {
     if (this.#chat.setMessages) this.#chat.setMessages(messages)
     else this.#chat.messages = messages
+    return [...(this.#current()?.messages ?? messages)]
   }
 
   get isBusy(): boolean {
@@ -50,9 +68,11 @@ export class Page {
 
   /** Returns a function that ends the calls. */
   onChange(listener: () => void): () => void {
-    // A request follows the change of the messages in the same turn of the event loop.
+    // A request follows the change of the messages in the same turn of the event loop. React
+    // renders after both.
+    const deferred = () => void Promise.resolve().then(listener)
     const end = this.#chat["~registerMessagesCallback"]?.(
-      () => void Promise.resolve().then(listener),
+      this.#chat["~readMessages"] ? listener : deferred,
     )
     if (end) return end
     const timer = setInterval(listener, POLL_MS)
@@ -63,5 +83,11 @@ export class Page {
   async addResult(result: ToolResult): Promise<void> {
     if (result.state.startsWith("output-")) await this.#chat.addToolOutput?.(result)
     else await this.#chat.addToolApprovalResponse?.(result.approval)
+  }
+
+  #current(): { messages: UIMessage[]; isRendered: boolean } | undefined {
+    const { messages = [], "~readMessages": readMessages } = this.#chat
+    if (readMessages) return readMessages()
+    return this.isReadable ? { messages, isRendered: true } : undefined
   }
 }

@@ -10,10 +10,20 @@ import { childController, onAbort, sleep } from "../signals.js"
 import type { Stream } from "../stream.js"
 import { randomId } from "../write/producer.js"
 import { type Address, type AnswerAddress, CHANGED_ELSEWHERE, type ChatAddress } from "./backend.js"
-import { apply, type Change, isChange, isEqual, isRemoval } from "./changes.js"
-import { ChatLog, type ChatRecord } from "./chat-log.js"
-import { type ChatEvent, continuedMessage, loadAnswer, requestKey, VERSION } from "./events.js"
+import { type Change, isChange, isEqual } from "./changes.js"
+import { type Announced, ChatLog, type ChatRecord, changesAfter, isTurn } from "./chat-log.js"
+import {
+  type ChatEvent,
+  continuedMessage,
+  readEvents,
+  requestKey,
+  type StoredChat,
+  toStoredChat,
+  VERSION,
+} from "./events.js"
 import { type Chunks, ModelOutput } from "./model.js"
+import { type Turn, toTurn } from "./turn.js"
+import { versionsOf } from "./versions.js"
 
 const CHAT_ID = /^[\w-]{1,64}$/
 const ANSWER_ID = /^[0-9a-f]{24}$/
@@ -23,9 +33,6 @@ const MAX_ATTEMPTS = 8
 /** Each load of a chat reads all changes since its last answer. */
 const MAX_CHANGES = 10_000
 const MAX_KEY_LENGTH = 300
-
-/** `changes` are those since the last question. `messages` has them already. */
-type Stored = { messages: UIMessage[]; changes: Change[] }
 
 export interface ChatStoreOptions {
   /** Deletes a chat that is not used for so long. */
@@ -52,7 +59,7 @@ export class ChatStore {
   /**
    * Answers the POST of the transport, and writes the chunks of `generate` in the background.
    * It stops an earlier answer of the chat. The signal is aborted when this answer ends.
-   * The response is 409 if `messages` would replace something that their page has not seen.
+   * The response is 409 if `messages` would drop a turn that their page has not seen.
    */
   async respond(
     id: string,
@@ -62,32 +69,33 @@ export class ChatStore {
     if (!matches(CHAT_ID, id) || !Array.isArray(messages)) return badRequest()
     const { waitUntil, onError = console.error } = this.#options
     const [model, continued] = [childController(), continuedMessage(messages)]
-    const log = await ChatLog.read(this.#chat(id))
-    const refusal = await this.#check(id, log, messages)
-    if (refusal) return refusal
+    let early: Chunks | undefined
     try {
-      // The model begins while the streams are created, unless another tab may start it too.
-      const early = continued ? undefined : await generate(model.signal)
-      const whole = await this.#withBeginning(id, log, messages)
-      const [address] = await Promise.all([this.#begin(id, whole), this.#create(id, log)])
-      const answer = this.#answer(id, address.id).withIncarnation()
-      const before = await this.#addTurn(id, log, address.id, messages)
-      if (before instanceof Response) {
-        model.abort()
-        await answer.delete()
-        return before
-      }
-      const output = new ModelOutput(
-        () => early ?? generate(model.signal),
-        address.id,
-        continued?.id,
-      )
-      const writing = Promise.all([
-        write(answer, output, model).catch(onError),
-        this.#endEarlier(id, before).catch(onError),
-      ])
-      waitUntil?.(writing)
-      return json({ answer: address })
+      return await this.#attempt(id, async (log) => {
+        const checked = await this.#check(id, log, messages)
+        if (checked instanceof Response) {
+          model.abort()
+          return checked
+        }
+        const { turn, stored } = checked
+        // The model begins while the streams are created, unless another tab may start it too.
+        if (!continued) early ??= await generate(model.signal)
+        const [address] = await Promise.all([this.#begin(id, turn), this.#create(id, log)])
+        const answer = this.#answer(id, address.id).withIncarnation()
+        const record = { answer: address.id, request: requestKey(messages), hides: turn.hides }
+        if (!(await log.append(record))) {
+          await answer.delete()
+          return false
+        }
+        const open = () => early ?? generate(model.signal)
+        const writing = Promise.all([
+          write(answer, new ModelOutput(open, address.id, continued?.id), model).catch(onError),
+          this.#deleteObsolete(id, log).catch(onError),
+        ])
+        waitUntil?.(writing)
+        const start = { previous: log.answer, messages: withIndexes(turn.messages, stored.asked) }
+        return json({ answer: { ...address, start } })
+      })
     } catch (error) {
       model.abort()
       throw error
@@ -119,12 +127,37 @@ export class ChatStore {
     return (await this.#load(id, await ChatLog.read(this.#chat(id)))).messages as M[]
   }
 
+  /**
+   * The versions of the conversation that are still stored, oldest first. They have each message
+   * that an edit, a regeneration or a removal has taken out of `load`.
+   */
+  async history<M extends UIMessage = UIMessage>(id: string): Promise<M[][]> {
+    const batches: ChatRecord[][] = []
+    try {
+      for await (const { messages } of this.#chat(id).read()) batches.push(messages)
+    } catch (error) {
+      ignore(...STREAM_ENDED)(error)
+    }
+    const records = batches.flat()
+    const answers = [null, ...new Set(records.filter(isTurn).map(({ answer }) => answer))]
+    const versions: UIMessage[][] = []
+    for (const answer of answers) {
+      const events = answer ? await this.#events(id, answer) : []
+      const isObsolete = answer && events.length === 0 && answer !== answers.at(-1)
+      if (isObsolete) continue
+      const { original, changes } = await toStoredChat(events, changesAfter(answer, records))
+      versions.push(...versionsOf(original, changes))
+    }
+    return versions as M[][]
+  }
+
   /** Ends the running answer, in whichever process it is written. */
   async stop(id: string): Promise<void> {
     const { answer } = await ChatLog.read(this.#chat(id))
     if (answer) await this.#stop(id, answer)
   }
 
+  /** Deletes a chat with its history. */
   async delete(id: string): Promise<void> {
     await this.#chat(id).delete()
     for await (const answer of this.#bucket.list({ prefix: `answer-${id}.` })) {
@@ -132,39 +165,31 @@ export class ChatStore {
     }
   }
 
-  /** Returns a response if the request must not begin an answer. */
-  async #check(id: string, log: ChatLog, messages: UIMessage[]): Promise<Response | undefined> {
+  /** Returns a response if the request must not begin an answer. Otherwise it stops a running one. */
+  async #check(
+    id: string,
+    log: ChatLog,
+    messages: UIMessage[],
+  ): Promise<Response | { turn: Turn; stored: StoredChat }> {
     const request = requestKey(messages)
-    const [base, continued] = [log.baseOf(request), continuedMessage(messages)]
-    if (base === "current") return undefined
+    let stored = await this.#load(id, log)
     // Each tab runs the tools of the page and sends their results. Only the first starts the model.
-    const first = continued && log.answerTo(request)
-    if (first && !(first === log.answer && (await hasFailed(this.#answer(id, first))))) {
-      const link = await addressOf(this.#answer(id, first))
-      return json({ answer: { ...link, id: first, closed: false, offset: "-1", isShared: true } })
+    const shared = continuedMessage(messages) && log.answerTo(request)
+    const announced = log.announcementOf(request)
+    if (shared && !(shared === log.answer && mayContinueAgain(stored, announced))) {
+      const link = await addressOf(this.#answer(id, shared))
+      return json({ answer: { ...link, id: shared, closed: false, offset: "-1", isShared: true } })
     }
-    const whole = await this.#withBeginning(id, log, messages)
-    const stored = await this.#load(id, log)
-    // A new question comes from one page, which may have removed turns since its first attempt.
-    const isRetry = base === "ambiguous" && !continued && !log.answerTo(request)
-    const undoes = isRetry ? lacksChange(whole.slice(0, -1), stored) : isBehind(whole, stored)
-    return base === "stale" || undoes ? new Response(CHANGED_ELSEWHERE, { status: 409 }) : undefined
+    let turn = toTurn(messages, stored, announced)
+    if (turn && log.answer && stored.request && !stored.state) {
+      await this.#stop(id, log.answer)
+      stored = await this.#load(id, log)
+      turn = toTurn(messages, stored, announced)
+    }
+    return turn ? { turn, stored } : new Response(CHANGED_ELSEWHERE, { status: 409 })
   }
 
-  /** An application that passes on only the newest messages of its page does not remove the others. */
-  async #withBeginning(id: string, log: ChatLog, messages: UIMessage[]): Promise<UIMessage[]> {
-    const [request, ids] = [requestKey(messages), new Set(messages.map(({ id }) => id))]
-    const first = ["current", "ambiguous"].includes(log.baseOf(request)) && log.firstOf(request)
-    if (!first || ids.has(first)) return messages
-    const { messages: stored } = await this.#load(id, log)
-    const [from, to] = [
-      stored.findIndex(({ id }) => id === first),
-      stored.findIndex(({ id }) => ids.has(id)),
-    ]
-    return [...stored.slice(Math.max(from, 0), to < 0 ? undefined : to), ...messages]
-  }
-
-  async #begin(id: string, messages: UIMessage[]): Promise<AnswerAddress> {
+  async #begin(id: string, { messages, changes }: Turn): Promise<AnswerAddress> {
     const answerId = randomId()
     const answer = this.#answer(id, answerId)
     const start = () => answer.append([{ type: "start", messages, version: VERSION }])
@@ -172,6 +197,7 @@ export class ChatStore {
       answer.create(this.#streamOptions).then(start),
       addressOf(answer),
     ])
+    if (changes.length > 0) await answer.append([{ type: "changes", changes }])
     return { ...link, id: answerId, closed: false, offset }
   }
 
@@ -180,23 +206,10 @@ export class ChatStore {
     await this.#chat(id).create(this.#streamOptions).catch(ignore("STREAM_EXISTS"))
   }
 
-  /** Returns the chat before this turn, or the response if another request has come first. */
-  async #addTurn(id: string, first: ChatLog, answer: string, messages: UIMessage[]) {
-    const record = { answer, request: requestKey(messages) }
-    if (await first.append(record)) return first
-    return this.#attempt(id, async (log) => {
-      const refusal = await this.#check(id, log, messages)
-      if (refusal) return refusal
-      await this.#create(id, log)
-      return (await log.append(record)) && log
-    })
-  }
-
-  /** The previous answer stays, since a page may still read it. */
-  async #endEarlier(id: string, { turns }: ChatLog) {
-    const [previous, obsolete] = [turns.at(-1), turns.at(-2)]
-    if (previous) await this.#stop(id, previous.answer)
-    if (obsolete) await this.#answer(id, obsolete.answer).delete()
+  /** Deletes an answer whose text the next one has. The previous answer stays for its readers. */
+  async #deleteObsolete(id: string, { turns }: ChatLog) {
+    const obsolete = turns.at(-2)
+    if (obsolete && turns.at(-1)?.hides === false) await this.#answer(id, obsolete.answer).delete()
   }
 
   /** A running answer takes the changes itself, so that the pages which follow it get them. */
@@ -208,8 +221,9 @@ export class ChatStore {
         return new Response(text, { status: 413 })
       }
       await this.#create(id, log)
+      const whileRunning = withoutContinuedParts(changes, log.turns.at(-1)?.request)
       const isStored =
-        (log.answer && (await addChanges(this.#answer(id, log.answer), changes))) ||
+        (log.answer && (await addChanges(this.#answer(id, log.answer), whileRunning))) ||
         (await log.append({ answer: log.answer ?? null, changes }))
       return isStored && new Response(null, { status: 204 })
     })
@@ -226,11 +240,13 @@ export class ChatStore {
         addressOf(this.#chat(id)),
         answerId ? this.#find(id, answerId) : null,
       ])
-      // A running answer is no state to build on.
-      const isBase = announced && !wanted && log.offset !== "-1" && answer?.closed !== false
-      if (isBase && !(await log.append({ answer: answerId ?? null, announced, first })))
-        return false
-      return { chat: { ...link, offset: log.offset }, answer, hasChanges: log.changes.length > 0 }
+      if (announced && !wanted && log.offset !== "-1") {
+        const running = answer?.closed === false || undefined
+        if (!(await log.append({ answer: answerId ?? null, announced, first, running })))
+          return false
+      }
+      const chat = { ...link, offset: log.offset }
+      return { chat, answer, hasChanges: log.changes.length > 0, restoresStates: true }
     })
   }
 
@@ -243,11 +259,13 @@ export class ChatStore {
     return head ? { ...link, id: answerId, closed: head.closed, offset: "-1" } : null
   }
 
-  async #load(id: string, { answer, changes }: ChatLog): Promise<Stored> {
-    const load = (answer: string) => loadAnswer(this.#answer(id, answer))
-    const loaded = answer ? await load(answer).catch(ignore(...STREAM_ENDED)) : undefined
-    const { messages = [], changes: earlier = [] } = loaded ?? {}
-    return { messages: apply(messages, changes), changes: [...earlier, ...changes] }
+  async #load(id: string, { answer, changes }: ChatLog): Promise<StoredChat> {
+    return toStoredChat(answer ? await this.#events(id, answer) : [], changes)
+  }
+
+  /** An answer that has expired or is deleted has none. */
+  async #events(id: string, answerId: string): Promise<ChatEvent[]> {
+    return (await readEvents(this.#answer(id, answerId)).catch(ignore(...STREAM_ENDED))) ?? []
   }
 
   /** Repeats `step` with the newest records while it returns false. */
@@ -306,21 +324,29 @@ function write(answer: Stream<ChatEvent>, output: ModelOutput, model: AbortContr
   ).catch(ignore(...ENDED))
 }
 
-/**
- * Whether a request that does not say which state it builds on would undo something. If its last
- * message is stored, it is an edit or a regeneration, and may drop the turns behind that.
- */
-function isBehind(messages: UIMessage[], { messages: stored, changes }: Stored): boolean {
-  const [last, ids] = [messages.at(-1), new Set(messages.map(({ id }) => id))]
-  const edited = last?.role === "user" ? stored.findIndex(({ id }) => id === last.id) : -1
-  const kept = edited < 0 ? stored : stored.slice(0, edited)
-  const lacksQuestion = kept.some(({ id, role }) => role === "user" && !ids.has(id))
-  return lacksQuestion || lacksChange(messages, { messages: stored, changes })
+/** After a failure or a stop, or if the page has seen that the model added nothing. */
+function mayContinueAgain({ request, state }: StoredChat, announced?: Announced): boolean {
+  if (!request) return true
+  return state === "complete" ? !!announced && !announced.running : state !== undefined
 }
 
-function lacksChange(messages: UIMessage[], { messages: stored, changes }: Stored): boolean {
-  const undoable = changes.filter((change) => change.type === "result" || isRemoval(change, stored))
-  return !isEqual(apply(messages, undoable), messages)
+/** Replaces each message that `known` has by its index there. */
+function withIndexes(messages: UIMessage[], known: UIMessage[]): (UIMessage | number)[] {
+  const indexes = new Map(known.map(({ id }, index) => [id, index]))
+  return messages.map((message) => {
+    const index = indexes.get(message.id)
+    return index !== undefined && isEqual(message, known[index]) ? index : message
+  })
+}
+
+/** New parts for the message that a running answer continues would replace what the model adds. */
+function withoutContinuedParts(changes: Change[], request = ""): Change[] {
+  const continued = /^(.*)\/\d+$/s.exec(request)?.[1]
+  return changes.map((change) => {
+    if (change.type !== "update" || change.id !== continued) return change
+    const { parts: _, ...members } = change.members
+    return { ...change, members }
+  })
 }
 
 async function addChanges(answer: Stream<ChatEvent>, changes: Change[]): Promise<boolean> {
@@ -331,11 +357,6 @@ async function addChanges(answer: Stream<ChatEvent>, changes: Change[]): Promise
     .next()
     .catch(ignore(...STREAM_ENDED))
   return false
-}
-
-async function hasFailed(answer: Stream<ChatEvent>): Promise<boolean> {
-  const loaded = await loadAnswer(answer).catch(ignore(...STREAM_ENDED))
-  return !loaded || (loaded.state ?? "complete") !== "complete"
 }
 
 async function addressOf<T>(stream: Stream<T>): Promise<Omit<Address, "offset">> {

@@ -1,25 +1,24 @@
-/** Keeps the messages of one `useChat` equal to the stored chat, in both directions. */
+/** Keeps the messages of one `Chat` equal to the stored chat, in both directions. */
 
 import type { UIMessage } from "ai"
+import { copy } from "../copy.js"
 import { hasCode, STREAM_ENDED } from "../errors.js"
 import { Backoff } from "../http/retry.js"
 import { childController, onAbort, sleep, unlessAborted } from "../signals.js"
 import { page as browser } from "../write/page-exit.js"
+import type { Downloaded } from "./answer-cache.js"
 import { follow } from "./answer-reader.js"
-import { withLastState } from "./answer-state.js"
-import { type Address, type AnswerAddress, type Backend, stateOf } from "./backend.js"
-import { type Change, isEqual } from "./changes.js"
-import { LocalChanges, type Pending, withPending } from "./local-changes.js"
+import { ask, type Question } from "./ask.js"
+import type { Address, AnswerAddress, Backend } from "./backend.js"
+import { apply, type Change, diff, isEqual, isRemoval } from "./changes.js"
+import { isDerivedFrom, withNewerTurns } from "./copies.js"
 import { Page, type SyncedChat } from "./page.js"
-import { REFUSAL_DELAY_MS, Saver } from "./saver.js"
-import { StoredChat } from "./stored-chat.js"
+import { Replica } from "./replica.js"
 import { within } from "./within.js"
+import { PREVIOUS_WRITE_MS, REFUSAL_DELAY_MS, Writes } from "./writes.js"
 
-/** How long the sync waits for React to render a change, before it replaces the messages. */
-const RENDER_MS = 2000
+/** How often the sync looks whether the page is ready for the stored messages. */
 const POLL_MS = 20
-/** How long a question or a save waits for the previous one of the page. */
-const WRITE_MS = 5000
 
 export interface SyncOptions {
   /** Called when the chat has the stored messages: at first, and again after `onError`. */
@@ -37,71 +36,67 @@ export class Attachment {
   isRead = false
 
   constructor(
+    readonly sync: ChatSync,
     readonly answer: AnswerAddress,
-    readonly signal: AbortSignal,
+    readonly downloaded: Downloaded,
   ) {}
 }
 
 export class ChatSync {
-  readonly local: LocalChanges
-  readonly stored = new StoredChat()
+  readonly replica = new Replica()
   readonly page: Page
-  readonly saver: Saver
-  /** The answer that `useChat` has read last. It gets the chunks of an answer only once. */
-  lastRead?: string
+  /** Aborted when the page leaves the chat. */
+  readonly signal: AbortSignal
   readonly #backend: Backend
   readonly #chat: SyncedChat
   readonly #options: SyncOptions
-  readonly #signal: AbortSignal
+  readonly #writes: Writes
   /** Aborted by each write of the page, after which a loaded state may be out of date. */
   #step = childController()
   /** The page's requests, until their answers have ended. */
   readonly #requests = new Set<Promise<unknown>>()
-  /** Settles when the page's last question has its response. */
-  #asked: Promise<unknown> = Promise.resolve()
-  #isLoaded = false
-  /** `useChat` reads an answer without this sync, so a changed message is no change of the page. */
-  #awaitsForeignRequest = false
-  #failure?: "load" | "save"
-  #shown?: { state: string; answer?: string }
+  /** The ids that requests add, edit or cut off. Only an accepted request stores their changes. */
+  #drafts = new Set<string>()
+  /** The id of the newest answer that the page has shown, read or asked behind. */
+  #answer?: string
+  /** Whether the store has the base. It is unknown before the first load. */
+  #isStored?: boolean
+  /** What the application has last been told. */
+  #reported?: "loaded" | "load failed" | "save failed"
 
   constructor(backend: Backend, chat: SyncedChat, options: SyncOptions, signal: AbortSignal) {
     this.#backend = backend
     this.#chat = chat
     this.#options = options
-    this.#signal = signal
+    this.signal = signal
     this.page = new Page(chat)
-    this.local = new LocalChanges(chat.messages ?? [])
-    this.saver = new Saver(backend, this.local, {
+    this.replica.messages = [...(chat.messages ?? [])]
+    this.replica.setBase(this.replica.messages)
+    this.#writes = new Writes({
       signal,
-      whenAsked: () => within(WRITE_MS, this.#asked),
-      onSaved: () => {
-        // The page may have shown its change on top of a later one of another page.
-        if (this.#shown) this.#shown.state = ""
-        this.#step.abort()
-      },
-      // After an answer, an automatic request may store the change.
-      onError: (error) => (this.page.isBusy && !signal.aborted) || this.#fail("save", error),
+      hasUnsaved: () => this.#unsaved().length > 0,
+      save: () => this.#save(),
+      onError: (error) => this.#reportSaveError(error),
     })
   }
 
   async run(): Promise<void> {
-    const save = () => {
-      this.#observe()
-      this.saver.sendNow()
-    }
     browser.watch()
     const ends = [
-      this.page.onChange(() => this.#signal.aborted || this.#observe()),
-      browser.onHide(save),
+      this.page.onChange(() => this.#onChange()),
+      browser.onHide(() => {
+        this.observe()
+        // A change that is sent twice has no further effect.
+        this.#save().catch(() => {})
+      }),
     ]
-    onAbort(this.#signal, () => {
+    onAbort(this.signal, () => {
       for (const end of ends) end()
-      this.#observe()
+      this.#writes.startSaving()
     })
     const backoff = new Backoff()
-    while (!this.#signal.aborted) {
-      const step = childController(this.#signal)
+    while (!this.signal.aborted) {
+      const step = childController(this.signal)
       this.#step = step
       try {
         await this.#showOrWait(step.signal)
@@ -109,7 +104,7 @@ export class ChatSync {
       } catch (error) {
         if (step.signal.aborted) continue
         const hasEnded = hasCode(error, ...STREAM_ENDED)
-        if (!hasEnded) this.#fail("load", error)
+        if (!hasEnded) this.#reportError("load failed", error)
         await sleep(hasEnded ? backoff.next() : REFUSAL_DELAY_MS, step.signal).catch(() => {})
       } finally {
         step.abort()
@@ -117,11 +112,62 @@ export class ChatSync {
     }
   }
 
-  /** Sends a question after the page's earlier writes, since each would make it start again. */
-  inOrder<R>(ask: () => Promise<R>): Promise<R> {
-    const asked = within(WRITE_MS, Promise.all([this.#asked, this.saver.request])).then(ask)
-    this.#asked = asked.catch(() => {})
-    return asked
+  /** Copies the page's messages to the replica. Returns false if they cannot be read right now. */
+  observe(known = this.replica.messages): boolean {
+    const { replica } = this
+    const messages = this.signal.aborted ? undefined : this.page.read(known)
+    if (!messages) return false
+    const previous = replica.messages
+    replica.messages = messages
+    const isFinished = ({ id }: UIMessage) => !replica.streaming.has(id)
+    const isDerived = isDerivedFrom(messages.filter(isFinished), previous)
+    if (this.#isStored === undefined) {
+      this.#acceptAsInitial(previous, isDerived)
+    } else if (!isDerived) {
+      // `useChat` may have put the running answer behind an older copy already.
+      const given = messages.filter((message) => isFinished(message) || message !== messages.at(-1))
+      this.#write(withNewerTurns(given, previous) ?? messages, [])
+    }
+    return true
+  }
+
+  /** Sends a request of the page. Its other changes are stored first, for routes that ignore them. */
+  ask(
+    backend: Backend,
+    given: UIMessage[],
+    post: (messages: UIMessage[]) => Promise<AnswerAddress>,
+  ): Promise<AnswerAddress> {
+    const { replica } = this
+    const last = given.at(-1)
+    const isRepeated = last?.role === "user" && !!replica.base?.some(({ id }) => id === last.id)
+    const drafts = this.#beginRequest(given)
+    const changes = replica.changes()
+    const question: Question = {
+      messages: copy(replica.messages),
+      isRepeated,
+      dropsLaterTurns: false,
+      changesTo: () => changes,
+      post: (messages, previous) => {
+        // A refused question then stays behind this answer.
+        this.#answer = previous ?? this.#answer
+        return post(messages)
+      },
+    }
+    const isInRequest = ({ type, id }: Change) => type === "result" && id === last?.id
+    return this.#writes.inOrder(async () => {
+      if (this.#isStored && !this.#unsaved().every(isInRequest)) {
+        await within(PREVIOUS_WRITE_MS, this.#save()).catch(() => {})
+      }
+      const { answer, messages } = await ask(backend, replica.cache, question)
+      // The request of another tab can have fewer tool results.
+      if (!(answer.isShared && last?.role === "assistant")) replica.addRequestToBase(changes)
+      if (this.#drafts === drafts) this.#drafts = new Set()
+      if (messages && this.#isWritable()) this.#show(messages, replica.changes())
+      this.#answer = answer.id
+      this.#isStored = true
+      this.#reportLoaded()
+      return answer
+    })
   }
 
   /** The sync leaves the messages to `useChat` until this promise settles. */
@@ -131,87 +177,139 @@ export class ChatSync {
     this.#step.abort()
   }
 
-  /** Shows the turns that the page has missed, before its question. */
-  showMerged(messages: UIMessage[], state: string, merged: Pending[]): void {
-    if (this.#signal.aborted || this.page.read()?.isRendered === false) return
-    this.#observe()
-    const later = this.local.pending.filter((one) => !merged.includes(one))
-    this.#write(withPending(messages, later))
-    this.#shown = { ...this.#shown, state }
-    this.#reportLoaded()
-  }
-
   /** Shows what pages change while an answer runs. */
   async receive(changes: Change[]): Promise<void> {
+    const { replica } = this
     for (const change of changes) {
-      if (change.type !== "result" || !this.local.receive(change.id, change.result)) continue
+      if (change.type !== "result" || replica.hasResult(change)) continue
+      replica.addToBase([change])
       await this.page.addResult(change.result)
     }
-    if (changes.length === 0 || this.#signal.aborted) return
-    const current = this.page.read()
-    // Otherwise they are shown after the end of the answer.
-    if (!current?.isRendered) return
-    this.#observe()
-    const pending = changes.map((change) => ({ change, isDraft: false }))
-    this.#write(withPending(current.messages, [...pending, ...this.local.unsaved]))
+    // The load after the end of the answer shows the rest.
+    const others = changes.filter(({ type, id }) => type !== "result" && !replica.streaming.has(id))
+    if (others.length === 0 || !this.observe()) return
+    this.#write(apply(replica.messages, [...others, ...replica.changes()]))
+    replica.addToBase(others)
   }
 
-  #observe() {
-    const current = this.page.read()
-    if (current?.isRendered) {
-      const isForeign = this.#awaitsForeignRequest || (this.page.isBusy && !this.#requests.size)
-      // Before the first load, the application sets its initial messages.
-      const mode = isForeign ? "only results" : this.#isLoaded ? "all" : "removals and results"
-      this.local.observe(current.messages, mode)
-      if (!this.#isLoaded && this.#requests.size === 0) this.local.acceptAsInitial()
-    } else if (current && this.#signal.aborted) {
-      this.local.observe(current.messages, "only results")
+  #onChange() {
+    if (this.observe() && this.#reported) this.#writes.startSaving()
+  }
+
+  /** Before the first load, the application sets its initial messages. It can only remove some. */
+  #acceptAsInitial(previous: UIMessage[], isDerived: boolean) {
+    const { replica } = this
+    const last = replica.messages.at(-1)
+    // A request that has started before the sync is still running.
+    if (last && this.page.isBusy && this.#requests.size === 0) {
+      if (last.role === "assistant") {
+        replica.streaming.add(last.id)
+      } else {
+        this.#drafts.add(last.id)
+        replica.addToBase([{ type: "remove", id: last.id }])
+      }
     }
-    if (this.#isLoaded || this.#signal.aborted) this.saver.start()
+    const isDraft = ({ id }: { id: string }) => this.#drafts.has(id)
+    if (!isDerived) {
+      const initial = replica.messages.filter((message) => !isDraft(message))
+      const drafts = [...previous, ...replica.messages].filter(isDraft)
+      const questions = new Map(drafts.map((message) => [message.id, message])).values()
+      replica.setBase(initial)
+      this.#write([...initial, ...questions])
+      return
+    }
+    const isChange = (change: Change) =>
+      change.type === "result" || isDraft(change) || isRemoval(change, replica.messages)
+    replica.addToBase(replica.changes().filter((change) => !isChange(change)))
+  }
+
+  /** Returns the drafts, with the last message and those that an edit has cut off behind it. */
+  #beginRequest(messages: UIMessage[]): Set<string> {
+    const { replica } = this
+    const last = messages.at(-1)
+    const ids = replica.base?.map(({ id }) => id) ?? []
+    const index = last ? ids.indexOf(last.id) : -1
+    const cutOff = index < 0 ? [] : ids.slice(index + 1)
+    const added = last && (index < 0 || last.role !== "assistant") ? [last.id] : []
+    this.#drafts = new Set([...this.#drafts, ...added, ...cutOff])
+    // An edit is no older copy, although it lacks the newest turns.
+    const isObserved = index < 0 && this.observe(messages)
+    if (!isObserved) replica.messages = [...messages]
+    return this.#drafts
+  }
+
+  /** `useChat` puts a message back while it builds it, so its removal waits for the end. */
+  #unsaved(): Change[] {
+    const { replica, signal } = this
+    const waits = (id: string) =>
+      this.#drafts.has(id) || (replica.streaming.has(id) && !signal.aborted)
+    return replica.changes().filter(({ type, id }) => type === "result" || !waits(id))
+  }
+
+  async #save() {
+    const changes = this.#unsaved()
+    if (changes.length === 0) return this.#undoIgnoredEdit()
+    // The changes build on the initial messages, which alone are not stored.
+    const initial = this.#isStored === false ? diff([], this.replica.base ?? []) : []
+    await this.replica.save(changes, this.#backend.save([...initial, ...changes]))
+    // The page may have shown its change on top of a later one of another page.
+    this.#step.abort()
+  }
+
+  /** A second result of a tool call is no change, so the page gets the first one back. */
+  #undoIgnoredEdit() {
+    const { base = [], messages, streaming } = this.replica
+    const isIdle = this.#isStored && this.#requests.size + this.#drafts.size + streaming.size === 0
+    if (isIdle && base.length === messages.length && !isEqual(base, messages)) this.#step.abort()
   }
 
   /** Shows the stored chat, and waits for its next state. */
   async #showOrWait(signal: AbortSignal): Promise<void> {
+    const { replica } = this
     await unlessAborted(Promise.all(this.#requests), signal)
-    const address = await this.#backend.read({ signal, retryForMs: Infinity })
-    if (this.page.isBusy) return this.#awaitForeignRequest(signal)
-    const [{ answer, chat }, state] = [address, stateOf(address)]
-    if (answer && !answer.closed) return this.#showRunning(answer, signal)
-    if (state !== this.#shown?.state) {
-      const { messages } = await this.stored.load(this.#backend, address, signal)
-      await this.#whenRendered(signal)
-      this.#show(messages, state, answer?.id)
+    const state = await this.#backend.read({ signal, retryForMs: Infinity })
+    const chat = await replica.cache.load(this.#backend, state, signal)
+    signal.throwIfAborted()
+    if (!this.#isWritable() || this.page.isBusy) return this.#awaitPage(signal)
+
+    const { answer, isExpired } = state
+    const isDeleted = !chat && !!this.#isStored && !isExpired
+    const isNews = answer ? answer.id !== this.#answer : isDeleted
+    let changes = replica.changes()
+    if (isNews && this.#isStored !== undefined) {
+      // The drafts are those of a failed request, whose error stays.
+      if (this.#drafts.size === 0) this.#chat.clearError?.()
+      changes = changes.filter(({ type, id }) => type === "result" || !this.#drafts.has(id))
     }
+    if (!changes.some(({ id }) => this.#drafts.has(id))) this.#drafts = new Set()
+
+    // The chunks of a running answer go through `useChat`, which then also has its status. It
+    // builds them on the last message that the answer has been asked with.
+    const running = answer?.closed === false && !chat?.state ? chat?.downloaded : undefined
+    const messageId = chat?.asked.at(-1)?.id
+    const hasQuestion = !changes.some(({ type, id }) => type === "remove" && id === messageId)
+    const attaches = running && isNews && this.#drafts.size === 0 && hasQuestion
+    const unstored = isDeleted ? [] : (replica.base ?? [])
+    this.#show((attaches ? chat?.asked : chat?.messages) ?? unstored, changes)
+    replica.endAllStreaming()
+    this.#answer = answer?.id
+    this.#isStored = !!chat
     this.#reportLoaded()
-    return this.#nextRecord(chat, signal)
+
+    if (!answer || !running) return this.#nextRecord(state.chat, signal)
+    if (attaches) {
+      // Without the id, `useChat` would continue an earlier message that has an approval.
+      const options = { metadata: new Attachment(this, answer, running), messageId }
+      return unlessAborted(this.#chat.sendMessage(undefined, options), signal)
+    }
+    for await (const _ of follow(this.#backend, { ...answer, offset: running.offset }, signal));
   }
 
-  /** Such a request has started before the sync, or with another transport. */
-  async #awaitForeignRequest(signal: AbortSignal) {
-    this.#awaitsForeignRequest = true
-    this.#shown = undefined
-    this.#reportLoaded()
-    while (this.page.isBusy) await sleep(POLL_MS, signal)
-  }
-
-  /** The chunks of a running answer go through `useChat`, which then also has its status. */
-  async #showRunning(answer: AnswerAddress, signal: AbortSignal) {
-    const isRead = answer.id === this.lastRead
-    let messageId: string | undefined
-    for await (const [first] of follow(this.#backend, answer, signal)) {
-      if (isRead || first?.type !== "start") continue
-      await this.#whenRendered(signal)
-      // `useChat` continues the last message, so the page's changes are shown once they are stored.
-      this.#show(withLastState(first.messages, "complete"), "", answer.id, false)
-      this.#reportLoaded()
-      messageId = first.messages.at(-1)?.id
-      break
-    }
-    if (isRead || this.#shown?.answer !== answer.id) return
-    this.lastRead = answer.id
-    // Without the id, `useChat` would continue an earlier message that has an approval.
-    const options = { metadata: new Attachment(answer, this.#signal), messageId }
-    await unlessAborted(this.#chat.sendMessage(undefined, options), signal)
+  /** React has to render the page's messages, or `useChat` has to end a request without the sync. */
+  async #awaitPage(signal: AbortSignal) {
+    if (this.page.isBusy) this.#reportLoaded()
+    do await sleep(POLL_MS, signal)
+    while (!this.#isWritable() || this.page.isBusy)
   }
 
   async #nextRecord(chat: Address, signal: AbortSignal) {
@@ -222,51 +320,48 @@ export class ChatSync {
     }
   }
 
-  async #whenRendered(signal: AbortSignal) {
-    const deadline = performance.now() + RENDER_MS
-    while (this.page.read()?.isRendered === false && performance.now() < deadline) {
-      await sleep(POLL_MS, signal)
-    }
+  #isWritable(): boolean {
+    return this.observe() || !(this.page.isReadable || this.signal.aborted)
   }
 
-  #show(stored: UIMessage[] | undefined, state: string, answer?: string, withChanges = true) {
-    this.#step.signal.throwIfAborted()
-    this.#observe()
-    this.local.endAllStreaming()
-    this.#awaitsForeignRequest = false
-    // The drafts are those of a failed request, whose error stays.
-    const drafts = this.local.pending.filter(({ isDraft }) => isDraft)
-    const base = this.local.baseOf(stored)
-    if (withChanges) this.local.removeStored(base)
-    if (stored || this.#isLoaded) {
-      this.local.remove(drafts)
-      this.#write(withPending(base, withChanges ? this.local.pending : []))
-    }
-    const isNews = answer !== this.#shown?.answer && answer !== this.lastRead
-    if (isNews && this.#shown && drafts.length === 0) this.#chat.clearError?.()
-    this.#shown = { state, answer }
+  /** Makes `stored` the base, and shows it with the page's changes. */
+  #show(stored: UIMessage[], changes: Change[]) {
+    // The page gives up the objects of the application, which may set those again later.
+    const reusable = this.#isStored === undefined ? [] : this.replica.messages
+    this.#write(apply(stored, changes), reusable)
+    this.replica.setBase(stored)
   }
 
-  #write(messages: UIMessage[]) {
-    this.local.accept(messages)
-    // Unchanged messages keep their identity, so that the page does not render them again.
-    const current = this.page.read()?.messages ?? []
-    const kept = messages.map((one, index) => (isEqual(one, current[index]) ? current[index] : one))
-    this.page.write(kept as UIMessage[])
+  /** Messages that equal those of `reusable` keep their identity, so that they are not rendered again. */
+  #write(messages: UIMessage[], reusable = this.replica.messages) {
+    const { replica } = this
+    const next = messages.map((message, index) => {
+      const current = reusable[index]
+      return current && isEqual(message, current) ? current : copy(message)
+    })
+    const isCurrent = (message: UIMessage, index: number) => message === replica.messages[index]
+    if (next.length === replica.messages.length && next.every(isCurrent)) return
+    replica.messages = this.page.write(next)
   }
 
   #reportLoaded() {
-    const hasRecovered = this.#failure === "load" || (this.#failure && !this.local.unsaved.length)
-    const isNews = !this.#isLoaded || hasRecovered
-    this.#isLoaded = true
-    if (hasRecovered) this.#failure = undefined
-    if (isNews) this.#options.onLoaded?.()
-    this.saver.start()
+    const isSaveFailing = this.#reported === "save failed" && this.#unsaved().length > 0
+    if (this.#reported !== "loaded" && !isSaveFailing && !this.signal.aborted) {
+      this.#reported = "loaded"
+      this.#options.onLoaded?.()
+    }
+    this.#writes.startSaving()
   }
 
-  #fail(what: "load" | "save", error: unknown) {
+  #reportSaveError(error: unknown) {
+    // After an answer, an automatic request may store the change.
+    const isNews = !this.page.isBusy && this.#reported !== "save failed"
+    if (isNews || this.signal.aborted) this.#reportError("save failed", error)
+  }
+
+  #reportError(failure: "load failed" | "save failed", error: unknown) {
     const { onError = console.error } = this.#options
-    if (what === "load" || this.#failure !== "save" || this.#signal.aborted) onError(error)
-    this.#failure = what
+    this.#reported = failure
+    onError(error)
   }
 }

@@ -2,14 +2,11 @@
 
 import { type ChatTransport, HttpChatTransport, type UIMessage, type UIMessageChunk } from "ai"
 import { childController, onAbort, unlessAborted } from "../signals.js"
-import { readAnswer } from "./answer-reader.js"
-import { ask, type Question } from "./ask.js"
+import { type ReadingOptions, readAnswer } from "./answer-reader.js"
 import { type AnswerAddress, Backend } from "./backend.js"
-import { isRemoval } from "./changes.js"
-import { LocalChanges, type Pending } from "./local-changes.js"
 import type { SyncedChat } from "./page.js"
-import { StoredChat } from "./stored-chat.js"
 import { Attachment, ChatSync, type SyncOptions } from "./sync.js"
+import { UnsyncedPage } from "./unsynced.js"
 
 type Send<M extends UIMessage> = Parameters<ChatTransport<M>["sendMessages"]>[0]
 type Reconnect = Parameters<ChatTransport<UIMessage>["reconnectToStream"]>[0] & {
@@ -30,6 +27,11 @@ function markSwitching(chatId: string) {
   queueMicrotask(() => queueMicrotask(() => switching.delete(chatId)))
 }
 
+/** The running syncs. A page that creates a transport on each render asks with a later one. */
+const syncs = new Set<{ chatId: string; transport: object; sync: ChatSync }>()
+
+const syncsOf = (chatId: string) => [...syncs].filter((entry) => entry.chatId === chatId)
+
 /** The signal of a request of `useChat`. `isByUser` resolves after its abort. */
 type Stop = { signal?: AbortSignal; isByUser: Promise<boolean> }
 
@@ -44,9 +46,6 @@ function stopOf(chatId: string, signal?: AbortSignal): Stop {
  */
 export class HeadwaterChatTransport<M extends UIMessage = UIMessage> extends HttpChatTransport<M> {
   readonly resumeStreamIsReplay = true
-  readonly #syncs = new Map<string, ChatSync>()
-  /** The pages without a sync, by the questions that they have asked. */
-  readonly #askers = new WeakMap<UIMessage, LocalChanges>()
   /** The answer whose reader `useChat` has ended for a resume. It may end before that begins. */
   #unfinished?: string
 
@@ -67,43 +66,51 @@ export class HeadwaterChatTransport<M extends UIMessage = UIMessage> extends Htt
       options,
       running.signal,
     )
-    this.#syncs.set(chat.id, sync)
+    const entry = { chatId: chat.id, transport: this, sync }
+    syncs.add(entry)
     void sync.run()
     return () => {
       markSwitching(chat.id)
+      // React renders no change that comes together with an unmount.
+      sync.observe()
       running.abort()
-      if (this.#syncs.get(chat.id) === sync) this.#syncs.delete(chat.id)
+      syncs.delete(entry)
     }
   }
 
   override async sendMessages(options: Send<M>): Promise<Chunks> {
-    const { chatId, metadata, abortSignal } = options
+    const { chatId, messages, messageId, metadata, abortSignal } = options
     const backend = this.#backend(chatId, options.headers)
-    const [sync, stop] = [this.#syncs.get(chatId), stopOf(chatId, abortSignal)]
+    const stop = stopOf(chatId, abortSignal)
     if (metadata instanceof Attachment && !metadata.isRead) {
       metadata.isRead = true
-      const { answer, signal } = metadata
-      const { chunks, ended } = this.#read(backend, answer, stop, { signal, sync })
-      sync?.expect(ended)
+      const { sync, answer, downloaded } = metadata
+      const { chunks, ended } = this.#read(
+        backend,
+        { ...answer, offset: downloaded.offset },
+        stop,
+        {
+          ...readerFor(sync),
+          signal: sync.signal,
+          earlier: downloaded.events,
+        },
+      )
+      sync.expect(ended)
       return chunks
     }
-    const { local, dropsLaterTurns = false } = this.#changesOf(options, sync)
-    const pending = [...local.pending]
-    const question: Question = {
-      messages: [...options.messages],
-      pending,
-      dropsLaterTurns,
-      onMerged: (merged, state) => sync?.showMerged(merged, state, pending),
-      post: (merged) => this.#post({ ...options, messages: merged as M[] }),
-    }
     // A stop does not abort the request, because only its response names the answer to stop.
-    const send = () => ask(backend, sync?.stored ?? new StoredChat(), local, question)
-    const reading = (sync?.inOrder(send) ?? send()).then((answer) => {
-      // Another tab's request can have fewer results, and a backend may load the messages itself.
-      const needsSave = ({ change, isDraft }: Pending) =>
-        !isDraft && (answer.isShared || (sync && isRemoval(change, question.messages)))
-      local.remove(pending.filter((one) => !needsSave(one)))
-      return this.#read(backend, answer, stop, { sync, local })
+    const post = (merged: UIMessage[]) => this.#post({ ...options, messages: merged as M[] })
+    const sync = this.#syncOf(chatId, messages.at(-1))
+    const page = sync ?? UnsyncedPage.of(chatId, messages)
+    const asked =
+      page instanceof ChatSync
+        ? page.ask(backend, messages, post)
+        : page.ask(backend, messages, messageId !== undefined, post)
+    // `useChat` replaces an earlier message that the application names by the new answer.
+    const named = messages.slice(0, -1).find(({ id }) => id === messageId)
+    const reading = asked.then((answer) => {
+      if (named?.role === "assistant") page.replica.ignore(named.id)
+      return this.#read(backend, answer, stop, readerFor(page))
     })
     sync?.expect(reading.then(({ ended }) => ended))
     return (await unlessAborted(reading, abortSignal)).chunks
@@ -115,7 +122,7 @@ export class HeadwaterChatTransport<M extends UIMessage = UIMessage> extends Htt
     markSwitching(chatId)
     // The sync shows the running answer. React starts it right after this call.
     await Promise.resolve()
-    if (this.#syncs.has(chatId)) return null
+    if (syncsOf(chatId).some(({ transport }) => transport === this)) return null
     const backend = this.#backend(chatId, options.headers)
     const { answer } = await backend.locate({ signal })
     if (!answer || (answer.closed && answer.id !== this.#unfinished)) return null
@@ -128,18 +135,14 @@ export class HeadwaterChatTransport<M extends UIMessage = UIMessage> extends Htt
     return body
   }
 
-  /** What the page has changed up to this request. */
-  #changesOf({ messages, trigger, messageId }: Send<M>, sync?: ChatSync) {
-    // Without a sync, only the object of a question shows that two requests come from one page.
-    const known = sync?.local ?? messages.map((one) => this.#askers.get(one)).find(Boolean)
-    const local = known ?? new LocalChanges([])
-    if (known) known.observeRequest(messages, messageId)
-    else local.guess(messages, trigger === "submit-message" ? messageId : undefined)
-    if (sync) return { local }
-    local.acceptAsInitial()
-    const last = messages.at(-1)
-    if (last?.role === "user") this.#askers.set(last, local)
-    return { local, dropsLaterTurns: !known && messageId !== undefined }
+  /** The sync of the `Chat` that asks. Another one with the same id can still end its answer. */
+  #syncOf(chatId: string, last?: UIMessage): ChatSync | undefined {
+    const all = syncsOf(chatId)
+    const hasSameId = ({ page }: ChatSync) => (page.last ?? last)?.id === last?.id
+    const found =
+      all.find(({ sync }) => last && sync.page.last === last) ??
+      all.find(({ transport, sync }) => transport === this && hasSameId(sync))
+    return found?.sync
   }
 
   async #post(options: Send<M>): Promise<AnswerAddress> {
@@ -151,15 +154,8 @@ export class HeadwaterChatTransport<M extends UIMessage = UIMessage> extends Htt
   }
 
   /** A stop by the user ends the answer for everybody. */
-  #read(
-    backend: Backend,
-    answer: AnswerAddress,
-    stop: Stop,
-    options: { signal?: AbortSignal; isResume?: boolean; sync?: ChatSync; local?: LocalChanges },
-  ): Reading {
-    const { signal, isResume, sync, local = sync?.local } = options
-    if (sync) sync.lastRead = answer.id
-    const reading = childController(signal)
+  #read(backend: Backend, answer: AnswerAddress, stop: Stop, options: ReadingOptions): Reading {
+    const reading = childController(options.signal)
     let stopping: Promise<void> | undefined
     const remove = onAbort(stop.signal, () => {
       stopping = stop.isByUser.then(async (isByUser) => {
@@ -169,15 +165,11 @@ export class HeadwaterChatTransport<M extends UIMessage = UIMessage> extends Htt
       reading.abort()
     })
     const ended = new Promise<void>((resolve) => onAbort(reading.signal, () => resolve(stopping)))
-    const message = local?.streamedMessage(() => sync?.page.read()?.messages)
     const chunks = readAnswer(backend, answer, {
+      ...options,
       signal: reading.signal,
-      isResume,
-      onChunk: (chunk) => message?.add(chunk),
-      onChanges: async (changes) => sync?.receive(changes),
       onEnd() {
-        message?.end()
-        sync?.saver.start()
+        options.onEnd?.()
         remove()
         reading.abort()
       },
@@ -188,10 +180,30 @@ export class HeadwaterChatTransport<M extends UIMessage = UIMessage> extends Htt
   #backend(chatId: string, more?: HeadersInit): Backend {
     return new Backend(this.api, chatId, async (url, init) => {
       const headers = new Headers(await resolve(this.headers))
-      new Headers(more).forEach((value, name) => void headers.set(name, value))
+      for (const added of [more, init.headers]) {
+        new Headers(added).forEach((value, name) => void headers.set(name, value))
+      }
       const credentials = await resolve(this.credentials)
       return (this.fetch ?? fetch)(url.href, { ...init, headers, credentials })
     })
+  }
+}
+
+/** Tells the page's replica what `useChat` gets from one answer. */
+function readerFor(page: ChatSync | UnsyncedPage): ReadingOptions {
+  const message = page.replica.streamedMessage()
+  if (page instanceof ChatSync) {
+    return {
+      onChunk: message.add,
+      onChanges: (changes) => page.receive(changes),
+      onEnd: () => page.observe() && message.end(),
+    }
+  }
+  return {
+    onChunk(chunk) {
+      message.add(chunk)
+      if (chunk.type === "error") page.onFailure()
+    },
   }
 }
 

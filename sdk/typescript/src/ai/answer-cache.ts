@@ -1,0 +1,51 @@
+/** Loads a chat for a page, and downloads each event of its current answer only once. */
+
+import type { UIMessage } from "ai"
+import { withLastState } from "./answer-state.js"
+import type { AnswerAddress, Backend, ChatState } from "./backend.js"
+import { type ChatEvent, type StoredChat, toStoredChat, VERSION } from "./events.js"
+
+/** The events of an answer up to `offset`. */
+export type Downloaded = { id: string; events: ChatEvent[]; offset: string }
+
+export type Loaded = StoredChat & { downloaded?: Downloaded }
+
+export class AnswerCache {
+  /** Whether the route has ever answered a GET of this page. */
+  hasLoaded = false
+  #downloaded?: Downloaded
+
+  /** Returns nothing if the chat has no stored messages. */
+  async load(backend: Backend, state: ChatState, signal?: AbortSignal) {
+    this.hasLoaded = true
+    const { answer, changes } = state
+    const downloaded = answer ? await this.#download(backend, answer, signal) : undefined
+    const chat: Loaded = { ...(await toStoredChat(downloaded?.events ?? [], changes)), downloaded }
+    return answer || chat.messages.length > 0 ? chat : undefined
+  }
+
+  /** Takes the first event of a new answer from the response to the page's POST. */
+  addStart({ id, offset, start }: AnswerAddress): void {
+    if (!start) return
+    const first = this.#downloaded?.id === start.previous ? this.#downloaded?.events[0] : undefined
+    const previous = first?.type === "start" ? withLastState(first.messages, "complete") : []
+    const messages = start.messages.map((entry) =>
+      typeof entry === "number" ? previous[entry] : entry,
+    )
+    if (!messages.every((message): message is UIMessage => message !== undefined)) return
+    this.#downloaded = { id, offset, events: [{ type: "start", messages, version: VERSION }] }
+  }
+
+  async #download(backend: Backend, answer: AnswerAddress, signal?: AbortSignal) {
+    const known = this.#downloaded?.id === answer.id ? this.#downloaded : undefined
+    if (known?.events.at(-1)?.type === "end") return known
+    const batches = [known?.events ?? []]
+    let offset = known?.offset ?? "-1"
+    for await (const batch of backend.events(answer).read({ offset, signal })) {
+      batches.push(batch.messages)
+      offset = batch.offset
+    }
+    this.#downloaded = { id: answer.id, events: batches.flat(), offset }
+    return this.#downloaded
+  }
+}

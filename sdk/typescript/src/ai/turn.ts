@@ -1,0 +1,109 @@
+/**
+ * Decides what a request does to the stored chat. The Python package has the same rules, and
+ * tests/chat-turns.json has the examples for both.
+ */
+
+import type { UIMessage } from "ai"
+import { answerState, withState } from "./answer-state.js"
+import { apply, type Change, isEqual, isRemoval, newResults } from "./changes.js"
+import type { Announced } from "./chat-log.js"
+import { isEarlierCopy } from "./copies.js"
+import type { StoredChat } from "./events.js"
+import { hides, versionsOf } from "./versions.js"
+
+export interface Turn {
+  /** The conversation up to the question. */
+  messages: UIMessage[]
+  /** What other pages have changed, and `messages` lacks. */
+  changes: Change[]
+  /** The previous answer has text that this turn lacks. */
+  hides: boolean
+}
+
+type Stored = Pick<StoredChat, "original" | "changes" | "messages" | "state">
+
+/** Returns nothing if the request would drop a turn that its page has not seen. */
+export function toTurn(sent: UIMessage[], stored: Stored, announced?: Announced): Turn | undefined {
+  if (announced?.isStale || (announced?.running && stored.state === "complete")) return undefined
+  let messages = withBeginning(withoutRepetition(sent), stored.messages, announced?.first)
+  if (!announced && lacksNewestQuestion(messages, stored)) return undefined
+  if (announced?.running) messages = withRunningAnswer(messages, stored.messages)
+  messages = withStoredEnds(messages, stored.messages, !announced || !!announced.running)
+  const changes = carriedOver(announced?.missed ?? stored.changes, messages, stored.messages)
+  const changed = apply(messages, changes)
+  const versions = versionsOf(stored.original, stored.changes)
+  return { messages, changes, hides: versions.some((version) => hides(changed, version)) }
+}
+
+const indexOf = (messages: UIMessage[], wanted?: string) =>
+  messages.findIndex(({ id }) => id === wanted)
+
+/** A route that adds the page's last message to the stored ones has a regenerated question twice. */
+function withoutRepetition(sent: UIMessage[]): UIMessage[] {
+  const last = sent.at(-1)
+  return last?.id ? [...sent.slice(0, indexOf(sent, last.id)), last] : sent
+}
+
+/** A route that passes on only the newest messages does not remove the others. */
+function withBeginning(sent: UIMessage[], stored: UIMessage[], first?: string): UIMessage[] {
+  const ids = new Set(sent.map(({ id }) => id))
+  if (first && ids.has(first)) return sent
+  const from = first ? Math.max(indexOf(stored, first), 0) : 0
+  const to = stored.findIndex(({ id }) => ids.has(id))
+  return [...stored.slice(from, to < 0 ? undefined : to), ...sent]
+}
+
+/** An edit or a regeneration may drop later turns. Pages of 0.2.0 do not see inserted messages. */
+function lacksNewestQuestion(messages: UIMessage[], stored: Stored): boolean {
+  const ids = new Set(stored.messages.map(({ id }) => id))
+  const last = messages.at(-1)
+  if (last?.role === "user" && ids.has(last.id)) return false
+  const newest = stored.original.filter(({ id, role }) => role === "user" && ids.has(id)).at(-1)
+  return !!newest && indexOf(messages, newest.id) < 0
+}
+
+/** The running answer may have got its first part after the page had read it. */
+function withRunningAnswer(messages: UIMessage[], stored: UIMessage[]): UIMessage[] {
+  const answer = stored.at(-1)
+  const question = indexOf(messages.slice(0, -1), stored.at(-2)?.id)
+  if (answer?.role !== "assistant" || question < 0) return messages
+  const before = messages[question + 1]?.id
+  return apply(messages, [{ type: "insert", id: answer.id, message: answer, before }])
+}
+
+/** Restores how each earlier answer has ended, and the end of one that was copied while it ran. */
+function withStoredEnds(messages: UIMessage[], stored: UIMessage[], mayLackEnd: boolean) {
+  const byId = new Map(stored.map((message) => [message.id, message]))
+  return messages.map((message, index) => {
+    const known = message.id ? byId.get(message.id) : undefined
+    if (!known || index === messages.length - 1) return message
+    if (!(mayLackEnd && isEarlierCopy(message, known))) {
+      return withState(message, answerState(known))
+    }
+    return apply([known], newResults(known, message))[0] as UIMessage
+  })
+}
+
+/** The changes of `missed` that still hold and that `messages` lacks, and all results it lacks. */
+function carriedOver(missed: Change[], messages: UIMessage[], stored: UIMessage[]): Change[] {
+  const last = messages.at(-1)?.id
+  const sent = new Map(messages.map((message) => [message.id, message]))
+  const ofOthers = missed.filter(({ id }) => id !== last)
+  const removals = ofOthers.filter((change) => sent.has(change.id) && isRemoval(change, stored))
+  const allUpdates = ofOthers.filter(({ type, id }) => type === "update" && sent.has(id))
+  const updates = isEqual(apply(messages, allUpdates), messages) ? [] : allUpdates
+
+  const inserted = new Set(ofOthers.filter(({ type }) => type === "insert").map(({ id }) => id))
+  const end = indexOf(stored, last)
+  const earlier = end < 0 ? stored : stored.slice(0, end)
+  const insertions = earlier.flatMap((message, index): Change[] => {
+    if (!inserted.has(message.id) || sent.has(message.id)) return []
+    const before = earlier.slice(index).find(({ id }) => sent.has(id))?.id ?? last
+    return [{ type: "insert", id: message.id, message, before }]
+  })
+
+  const results = stored.flatMap((message) =>
+    sent.has(message.id) ? newResults(sent.get(message.id), message) : [],
+  )
+  return [...removals, ...updates, ...insertions, ...results]
+}

@@ -1,0 +1,56 @@
+/** The requests of pages without a sync, whose messages are known only while they ask. */
+
+import type { UIMessage } from "ai"
+import { copy } from "../copy.js"
+import { ask } from "./ask.js"
+import type { AnswerAddress, Backend } from "./backend.js"
+import { Replica } from "./replica.js"
+
+/** Only the object of a message shows that two requests come from one page. */
+const pages = new WeakMap<UIMessage, UnsyncedPage>()
+
+export class UnsyncedPage {
+  readonly replica = new Replica()
+  /** The message in front of the last question. */
+  #beforeQuestion?: UIMessage
+
+  /** The page that has sent one of these messages as its question, or else a new one. */
+  static of(chatId: string, messages: UIMessage[]): UnsyncedPage {
+    const known = messages.map((message) => pages.get(message))
+    return known.filter((page) => page?.chatId === chatId).at(-1) ?? new UnsyncedPage(chatId)
+  }
+
+  private constructor(readonly chatId: string) {}
+
+  /** `namesLast` means that the application has passed the id of the message to edit or regenerate. */
+  async ask(
+    backend: Backend,
+    given: UIMessage[],
+    namesLast: boolean,
+    post: (messages: UIMessage[]) => Promise<AnswerAddress>,
+  ): Promise<AnswerAddress> {
+    const { replica } = this
+    const last = given.at(-1)
+    const messages = copy(given)
+    const isQuestion = last?.role === "user"
+    if (isQuestion) pages.set(last, this)
+    this.#beforeQuestion = given.at(-2)
+    const { answer } = await ask(backend, replica.cache, {
+      messages,
+      isRepeated: isQuestion && (replica.base?.some(({ id }) => id === last.id) ?? namesLast),
+      dropsLaterTurns: !replica.base && namesLast,
+      changesTo(stored) {
+        replica.messages = messages
+        return replica.changesTo(stored)
+      },
+      post,
+    })
+    replica.setBase(messages)
+    return answer
+  }
+
+  /** A page that removes its failed turn may have no other question of its own. */
+  onFailure(): void {
+    if (this.#beforeQuestion) pages.set(this.#beforeQuestion, this)
+  }
+}
