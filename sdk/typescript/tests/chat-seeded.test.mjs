@@ -1,4 +1,5 @@
-// Devices take random steps in one chat. `SEED` repeats the steps of a run, but not their timing.
+// Devices take random steps in two chats. `SEED` repeats the steps of a run, but not their timing.
+// `SEEDS` is the number of consecutive seeds to run. Up to 10 share their backends and faults.
 
 import assert from "node:assert/strict"
 import { spawn } from "node:child_process"
@@ -6,18 +7,26 @@ import { once } from "node:events"
 import { join } from "node:path"
 import { test } from "node:test"
 import { setTimeout as sleep } from "node:timers/promises"
-import { Chat } from "@ai-sdk/react"
-import { lastAssistantMessageIsCompleteWithToolCalls } from "ai"
-import { answerState, ChatStore, HeadwaterChatTransport } from "headwater-client/ai"
-import { openRoute } from "./documents.mjs"
-import { below, pick, SEED } from "./random.mjs"
+import { isDeepStrictEqual } from "node:util"
+import { answerState, ChatStore } from "headwater-client/ai"
+import { Device, isIdle, Journal, openRoute, ReactDevice } from "./chat-devices.mjs"
+import { USE_CHAT } from "./chat-react.mjs"
+import { packageOf } from "./chat-releases.mjs"
+import { below, SEED } from "./random.mjs"
 import { range, setUp, until } from "./support.mjs"
 
-const DEVICES = 4
+const SEEDS = range(Number(process.env.SEEDS ?? 1)).map((index) => SEED + index)
+const SEEDS_AT_ONCE = 10
 const ROUNDS = 6
 const STEPS = 40
 const STEP_MS = 50
-const ID = "shared"
+const PAGES = [
+  { version: "current" },
+  { version: "current", useChat: USE_CHAT[6] },
+  { version: "current", useChat: USE_CHAT[7] },
+  { version: "0.3.0" },
+  { version: "0.2.0" },
+]
 
 const here = (path) => join(import.meta.dirname, path)
 const BACKENDS = [
@@ -26,28 +35,12 @@ const BACKENDS = [
 ]
 
 const { server, client } = await setUp()
+const store = new ChatStore(client.bucket("demo"))
 const backends = []
-/** Also those from before a reload, which read their own answer to its end. */
-const chats = []
-/** What the devices have done, and what the backends have acknowledged. */
-const history = {
-  texts: 0,
-  questions: new Set(),
-  results: new Set(),
-  /** The number of parts that a device has seen of each answer that ended as usual. */
-  answers: new Map(),
-  questionOf: new Map(),
-  /** Messages that a device has tried to remove, and those whose removal was acknowledged. */
-  dropped: new Set(),
-  removed: new Set(),
-  /** Questions that a device has sent again, which can undo their removal. */
-  repeated: new Set(),
-  /** Questions whose request has failed. Their device sends them with its next one. */
-  failed: new Set(),
-  killed: new Set(),
-}
+/** The ids of the backends' processes that had no time to finish their answers. */
+const killed = new Set()
 
-const isIdle = ({ status }) => status === "ready" || status === "error"
+const values = (messages) => JSON.parse(JSON.stringify(messages))
 
 async function startBackend(t, index) {
   const [program, script] = BACKENDS[index]
@@ -59,138 +52,84 @@ async function startBackend(t, index) {
   return previous
 }
 
-function acknowledge(method, body) {
-  const changes = method === "PATCH" ? body : []
-  for (const { type, id, result } of changes) {
-    if (type === "remove") history.removed.add(id)
-    if (type === "result") history.results.add(`${id} ${result.toolCallId}`)
+/** The page of 0.2.0 stays in one chat, so that the other needs no allowance for it. */
+async function startRun(t, seed) {
+  process.env.SEED = seed
+  const random = await import(`./random.mjs?${seed}`)
+  const all = ["main", "mixed"].map((name) => [`${name}-${seed}`, new Journal()])
+  const devices = []
+  for (const { version, useChat } of PAGES) {
+    const journals = new Map(version === "0.2.0" ? all.slice(1) : all)
+    const { HeadwaterChatTransport: Transport } = await packageOf(version)
+    const route = await openRoute(t, server)
+    const options = { version, Transport, useChat, journals, route, server, backends, random }
+    const device = useChat ? new ReactDevice(options) : new Device(options)
+    device.open([...journals.keys()][0])
+    t.after(() => device.leave())
+    devices.push(device)
   }
-  for (const { id, role, parts } of body.messages ?? []) {
-    if (role === "user") history.questions.add(id)
-    for (const part of parts) if (part.output) history.results.add(`${id} ${part.toolCallId}`)
-  }
+  return { seed, random, devices, journals: new Map(all) }
 }
 
-class Device {
-  #isOnline = true
-  #resume
-  #requests = 0
-  /** For the report of a failure, since a seed does not repeat the timing. */
-  writes = []
-
-  constructor(route) {
-    this.route = route
-    this.reload()
-  }
-
-  /** Like a load balancer. The links lead through the route of this device. */
-  #fetch = async (target, init) => {
-    if (!this.#isOnline) throw new TypeError("fetch failed")
-    const url = new URL(target)
-    url.port = backends[this.#requests++ % backends.length].port
-    const sent = init.body && (await new Response(init.body).json())
-    const last = sent?.messages?.at(-1)
-    const fail = () => last?.role === "user" && history.failed.add(last.id)
-    const changes = init.method === "PATCH" ? sent.map(({ type, id }) => `${type} ${id}`) : last?.id
-    const write = { atMs: Math.round(performance.now()), method: init.method, changes }
-    if (sent) this.writes.push(write)
-    const response = await fetch(url, init).catch((error) => {
-      fail()
-      throw error
-    })
-    write.status = response.status
-    if (response.status >= 500) fail()
-    if (response.ok && sent) acknowledge(init.method, sent)
-    const body = (await response.text()).replaceAll(server.url, this.route.url)
-    const headers = { "content-type": "application/json" }
-    return new Response(body || null, { status: response.status, headers })
-  }
-
-  reload() {
-    this.leave?.()
-    const transport = new HeadwaterChatTransport({ api: "http://127.0.0.1/", fetch: this.#fetch })
-    this.chat = new Chat({
-      id: ID,
-      transport,
-      sendAutomaticallyWhen: ({ messages }) =>
-        lastAssistantMessageIsCompleteWithToolCalls({ messages }) &&
-        messages.at(-1).parts.at(-1).type !== "text",
-      onFinish({ message, messages, isAbort, isError }) {
-        const question = messages[messages.findIndex(({ id }) => id === message.id) - 1]
-        if (question && !history.questionOf.has(message.id))
-          history.questionOf.set(message.id, question.id)
-        const parts = Math.max(message.parts.length, history.answers.get(message.id) ?? 0)
-        if (!isAbort && !isError) history.answers.set(message.id, parts)
-      },
-    })
-    chats.push(this.chat)
-    this.leave = transport.sync(this.chat, { onError() {} })
-  }
-
-  /** A stale device reaches the backends, but gets no news from Headwater. */
-  setNetwork(kind) {
-    this.#resume?.()
-    this.#resume = kind === "stale" ? this.route.pauseResponses() : undefined
-    this.#isOnline = kind !== "offline"
-    this.route.setOnline(this.#isOnline)
-  }
-
-  /** Takes the same amount of random numbers whatever the chat contains. */
-  step() {
-    const { chat } = this
-    const { messages } = chat
-    const text = `${pick(["plain", "tools", "tools", "fail"])} ${history.texts++}`
-    const network = pick(["online", "online", "online", "stale", "offline"])
-    const target = messages.filter(({ role }) => role === "user").at(-1 - below(2))
-    const index = messages.indexOf(target)
-    const drop = (some) => some.map(({ id }) => history.dropped.add(id))
-    const repeat = (send) => () => {
-      if (!target || !isIdle(chat)) return
-      history.repeated.add(target.id)
-      drop(messages.slice(index + 1))
-      void send()
-    }
-    const remove = () => {
-      if (!target) return
-      const turn = messages.slice(index, index + 2)
-      drop(turn)
-      chat.messages = messages.filter((message) => !turn.includes(message))
-    }
-    const giveResult = () => {
-      const open = messages.at(-1)?.parts.find(({ state }) => state === "input-available")
-      if (open) void chat.addToolOutput({ tool: "pay", toolCallId: open.toolCallId, output: text })
-    }
-    const weighted = [
-      [3, () => isIdle(chat) && chat.sendMessage({ text })],
-      [12, giveResult],
-      [1, repeat(() => chat.regenerate({ messageId: target.id }))],
-      [1, repeat(() => chat.sendMessage({ text, messageId: target.id }))],
-      [1, remove],
-      [1, () => chat.stop()],
-      [1, () => this.reload()],
-      [4, () => this.setNetwork(network)],
-    ]
-    pick(weighted.flatMap(([weight, action]) => Array(weight).fill(action)))()
-  }
+/** No request destroys text, whichever page has sent it. */
+function checkHistory({ questions, answers }, versions) {
+  const messages = versions.flat()
+  const texts = new Set(messages.map(({ id, parts }) => `${id} ${parts[0]?.text}`))
+  const isKept = ([answer, count]) =>
+    messages.some(({ id, parts }) => id === answer && parts.length >= count)
+  const lostQuestions = [...questions.keys()].filter((question) => !texts.has(question))
+  assert.deepEqual(lostQuestions, [], "questions are in no version")
+  const lostAnswers = [...answers].filter((answer) => !isKept(answer))
+  assert.deepEqual(lostAnswers, [], "answers are in no version")
 }
 
-function check(messages) {
-  const { questions, answers, questionOf, results, dropped, removed, repeated, killed } = history
+/**
+ * A page of 0.2.0 cannot say what it has seen. Its edits and regenerations replace the chat, and its
+ * other requests the answer to the newest question. Its list may have messages that were taken out.
+ */
+function allowanceOf({ unannounced, repeated, questionOf }) {
+  const replaced = new Set()
+  const posted = new Set()
+  for (const { messages, known } of unannounced) {
+    const ids = messages.map(({ id }) => id)
+    const unseen = repeated.has(ids.at(-1)) ? known.filter((id) => !ids.includes(id)) : []
+    for (const id of unseen) replaced.add(id)
+    for (const id of ids) posted.add(id)
+    for (const [answer, question] of questionOf) {
+      const isReplaced = ids.includes(question) || unseen.includes(question)
+      if (isReplaced && !ids.includes(answer)) replaced.add(answer)
+    }
+  }
+  return { replaced, posted }
+}
+
+function checkMessages(journal, messages) {
+  const { questions, answers, questionOf, results, dropped, removed, repeated, failed } = journal
+  const released = allowanceOf(journal)
   const byId = new Map(messages.map((message) => [message.id, message]))
   assert.equal(byId.size, messages.length, "a message is there twice")
+  assert.deepEqual(journal.unintended, [], "a page has sent changes that nobody made")
   // A regeneration replaces the answer to its question, also one that its device has not seen.
   // An answer whose question was removed counts as one to the question before.
-  const replaced = (id) =>
-    dropped.has(id) || [repeated, dropped].some((ids) => ids.has(questionOf.get(id)))
-  const lost = [...questions, ...answers.keys()].filter((id) => !byId.has(id) && !replaced(id))
+  const isReplaced = (id) =>
+    dropped.has(id) ||
+    released.replaced.has(id) ||
+    [repeated, dropped].some((ids) => ids.has(questionOf.get(id)))
+  const acknowledged = [...questions.values(), ...answers.keys()]
+  const lost = acknowledged.filter((id) => !byId.has(id) && !isReplaced(id))
   assert.deepEqual(lost, [], "acknowledged messages are lost")
-  const returned = [...removed].filter(
-    (id) => byId.has(id) && !repeated.has(id) && !history.failed.has(id),
-  )
+  const isSentAgain = (id) => repeated.has(id) || failed.has(id) || released.posted.has(id)
+  const returned = [...removed].filter((id) => byId.has(id) && !isSentAgain(id))
   assert.deepEqual(returned, [], "removed messages are back")
+  const isRefused = ({ id, parts: [{ text }] }) =>
+    journal.refused.has(text) && !questions.has(`${id} ${text}`)
+  assert.deepEqual(messages.filter(isRefused), [], "refused questions are stored")
   for (const message of messages.filter(({ role }) => role === "assistant")) {
     const { id, parts } = message
-    const [state, last] = [answerState(message), parts.findLast(({ text }) => text)?.text]
+    // The store has only the page's copy of an answer that a page of 0.2.0 has brought back.
+    if (released.posted.has(id) && isReplaced(id)) continue
+    const state = answerState(message)
+    const last = parts.findLast(({ text }) => text)?.text
     const described = JSON.stringify(message)
     assert.ok(parts.length >= (answers.get(id) ?? 0), `parts are lost: ${described}`)
     for (const { toolCallId, output } of parts) {
@@ -203,21 +142,75 @@ function check(messages) {
   }
 }
 
-test(`all devices show one chat, with each acknowledged turn (SEED=${SEED})`, async (t) => {
-  console.log(`SEED=${SEED}`)
+/** Brings the devices to this chat, and waits until they show what is stored. */
+async function converge(devices, id) {
+  const present = devices.filter(({ journals }) => journals.has(id))
+  await until(() => present.every(({ chat }) => chat))
+  for (const device of present) device.switchTo(id, 0)
+  await until(() => present.every(({ chat }) => chat?.id === id && isIdle(chat)))
+  // A device keeps a question that has failed, until the next turn.
+  const [asker] = present
+  await asker.chat.sendMessage({ text: "plain end" })
+  let stored
+  // A page of 0.2.0 does not show changes.
+  const shownBy = ({ version }, messages) => values(messages).slice(version === "0.2.0" ? -1 : 0)
+  const shows = (messages) => (device) =>
+    isIdle(device.chat) &&
+    isDeepStrictEqual(shownBy(device, device.chat.messages), shownBy(device, messages))
+  await until(async () => {
+    if (!present.every(shows(asker.chat.messages))) return false
+    stored = await store.load(id)
+    return present.every(shows(stored))
+  }).catch(async () => {
+    stored = await store.load(id)
+  })
+  for (const device of present) {
+    const { status, error, messages } = device.chat
+    const described = `device ${devices.indexOf(device)}: ${status} ${error?.message}`
+    assert.ok(isIdle(device.chat), described)
+    assert.deepEqual(shownBy(device, messages), shownBy(device, stored), described)
+  }
+  return stored
+}
+
+async function finishRun(t, { devices, journals }) {
+  for (const device of devices) device.setNetwork("online")
+  for (const [id, journal] of journals) {
+    try {
+      const stored = await converge(devices, id)
+      checkHistory(journal, await store.history(id))
+      checkMessages(journal, stored)
+      const { questions, answers, results, removed, refused } = journal
+      assert.ok(questions.size > 0 && answers.size > 0)
+      t.diagnostic(
+        `${id}: ${questions.size} questions, ${answers.size} whole answers, ${results.size} ` +
+          `results, ${removed.size} removals, ${refused.size} refusals`,
+      )
+    } catch (error) {
+      const writes = devices.flatMap(({ writes }, device) =>
+        writes.filter((write) => write.id === id).map((write) => ({ device, ...write })),
+      )
+      writes.sort((first, second) => first.atMs - second.atMs)
+      for (const write of writes) console.log(JSON.stringify(write))
+      throw error
+    }
+  }
+}
+
+async function runSeeds(t, seeds) {
+  console.log(`SEED=${seeds[0]}`)
   await Promise.all(BACKENDS.map((_, index) => startBackend(t, index)))
-  const devices = []
-  for (const _ of range(DEVICES)) devices.push(new Device(await openRoute(t, server)))
-  t.after(() => devices.map((device) => device.leave()))
-  async function run(steps) {
-    for (const _ of range(steps)) {
-      pick(devices).step()
+  const runs = []
+  for (const seed of seeds) runs.push(await startRun(t, seed))
+  async function takeSteps({ devices, random }, round) {
+    for (const step of range(STEPS)) {
+      random.pick(devices).step(round * STEPS + step)
       await sleep(STEP_MS)
     }
   }
   const replace = async (index, signal) => {
     const previous = await startBackend(t, index)
-    if (signal === "SIGKILL") history.killed.add(previous.pid)
+    if (signal === "SIGKILL") killed.add(previous.pid)
     previous.kill(signal)
   }
   const faults = [
@@ -229,33 +222,15 @@ test(`all devices show one chat, with each acknowledged turn (SEED=${SEED})`, as
   ]
   const first = below(faults.length)
   for (const round of range(ROUNDS)) {
-    await Promise.all([run(STEPS), faults[(first + round) % faults.length]()])
+    const fault = faults[(first + round) % faults.length]
+    await Promise.all([fault(), ...runs.map((run) => takeSteps(run, round))])
   }
+  await Promise.all(runs.map((run) => t.test(`SEED=${run.seed}`, (t) => finishRun(t, run))))
+}
 
-  for (const device of devices) device.setNetwork("online")
-  await until(() => chats.every(isIdle))
-  // A device keeps a question that has failed, until the next turn.
-  await devices[0].chat.sendMessage({ text: "plain end" })
-  const store = new ChatStore(client.bucket("demo"))
-  let stored
-  const showsStored = ({ chat }) => JSON.stringify(chat.messages) === JSON.stringify(stored)
-  await until(async () => {
-    stored = await store.load(ID)
-    return devices.every((device) => isIdle(device.chat) && showsStored(device))
-  }).catch(() => {
-    for (const device of devices) {
-      const [{ status, error }, writes] = [device.chat, device.writes.slice(-10)]
-      const isEqual = showsStored(device)
-      console.log(JSON.stringify({ isEqual, status, error: error?.message, writes }))
-    }
-  })
-  for (const { chat } of devices)
-    assert.equal(JSON.stringify(chat.messages), JSON.stringify(stored))
-  check(stored)
-  const { questions, answers, results, removed } = history
-  assert.ok(questions.size > 1 && answers.size > 0)
-  t.diagnostic(
-    `acknowledged: ${questions.size} questions, ${results.size} results, ${removed.size} removals; ` +
-      `${answers.size} whole answers; ${stored.length} messages at the end`,
+for (let index = 0; index < SEEDS.length; index += SEEDS_AT_ONCE) {
+  const seeds = SEEDS.slice(index, index + SEEDS_AT_ONCE)
+  test("all devices show one chat, with each acknowledged turn", { concurrency: true }, (t) =>
+    runSeeds(t, seeds),
   )
-})
+}

@@ -1,0 +1,166 @@
+// What the application's route gets from a page, and what a turn costs.
+
+import assert from "node:assert/strict"
+import { describe, test } from "node:test"
+import { validateUIMessages } from "ai"
+import { answerState } from "headwater-client/ai"
+import { z } from "zod"
+import { line, message, openEcho } from "./chat-echo.mjs"
+import { all, openProxy, setUp, until } from "./support.mjs"
+
+const { server } = await setUp()
+const refusePosts = ({ method }) => method === "POST" && new Response("No credit", { status: 402 })
+
+describe("the route", { concurrency: 4 }, () => {
+  test("gets the edited text from a page without a sync", async (t) => {
+    const route = await openEcho(t, server)
+    await (await route.open({ sync: false })).ask("1", "Monday")
+    const page = await route.open({ sync: false, messages: await route.chats.load(route.id) })
+    page.messages = [...page.messages.slice(0, 2), message(page.messages[2].id, "user", "Friday")]
+    await page.regenerate()
+    page.messages = page.messages.with(3, message(page.messages[3].id, "assistant", "corrected"))
+    await page.ask("3")
+    assert.deepEqual(route.prompts.slice(2), ["1,re 1,Friday", "1,re 1,Friday,corrected,3"])
+  })
+
+  test("gets the messages of the application's database, but no replaced answer", async (t) => {
+    const route = await openEcho(t, server)
+    const first = await (await route.open({ sync: false })).ask("1")
+    const copy = await route.chats.load(route.id)
+    await first.regenerate()
+    const messages = [...copy, message("staff", "assistant")]
+    await (await route.open({ sync: false, messages })).ask("2")
+    assert.equal(route.prompts.at(-1), "1,re 1,staff,2")
+  })
+
+  test("may add the last message to the stored ones", async (t) => {
+    const route = await openEcho(t, server)
+    route.messagesOf = async ({ id, last }) => [...(await route.chats.load(id)), last]
+    const prepareSendMessagesRequest = ({ id, messages }) => ({
+      body: { id, last: messages.at(-1) },
+    })
+    const page = await route.open({ transport: { prepareSendMessagesRequest } })
+    await page.ask("1", "2")
+    await page.regenerate()
+    assert.equal(await route.stored(), "1,re 1,2,re 2")
+    page.messages = page.messages.slice(2)
+    await page.ask("3")
+    assert.equal(route.prompts.at(-1), "2,re 2,3")
+    const { headers } = route.requests.find(({ method }) => method === "PATCH")
+    assert.equal(headers.get("content-type"), "application/json")
+  })
+
+  test("may validate metadata, and change the messages that it stores", async (t) => {
+    const route = await openEcho(t, server)
+    const metadataSchema = z.strictObject({ checked: z.boolean() }).optional()
+    route.messagesOf = async ({ messages }) => {
+      const valid = await validateUIMessages({ messages, metadataSchema })
+      return valid.with(-1, { ...valid.at(-1), metadata: { checked: true } })
+    }
+    const page = await (await route.open()).ask("fail", "2")
+    assert.ifError(page.error)
+    await until(() => page.messages[2].metadata?.checked)
+    for (const messages of [page.messages, await route.chats.load(route.id)]) {
+      assert.equal(`${messages.map(answerState)}`, "complete,failed,complete,complete")
+    }
+  })
+
+  test("runs once for a question that a change overtakes", async (t) => {
+    const route = await openEcho(t, server)
+    const asker = await (await route.open()).ask("1", "2")
+    const other = await route.open()
+    route.intercept = async ({ method }) => {
+      if (method !== "POST") return
+      other.messages = other.messages.slice(2)
+      await until(async () => (await route.stored()) === "2,re 2")
+    }
+    await asker.ask("3")
+    await asker.shows("2,re 2,3,re 3")
+    assert.equal(route.count("POST"), 3)
+  })
+
+  test("stops no running answer by a refusal, and the question stays on its page", async (t) => {
+    const route = await openEcho(t, server)
+    const [first, other] = [await route.open(), await route.open({ sync: false })]
+    const asked = first.ask("long")
+    await first.shows("long,re long")
+    route.intercept = refusePosts
+    await other.ask("2")
+    await first.ask("3")
+    first.messages = [...first.messages, message("notice", "assistant")]
+    route.finish()
+    await asked
+    await until(async () => (await route.stored()) === "long,re long end,notice")
+    await first.ask("4")
+    await first.shows("long,re long end,3,notice,4")
+    assert.equal(await route.stored(), "long,re long end,notice")
+  })
+})
+
+test("a turn does not download the earlier ones again", async (t) => {
+  const proxy = await openProxy(t, server)
+  const route = await openEcho(t, server)
+  let responseBytes = 0
+  async function throughProxy(url, init) {
+    const response = await route.transportOptions.fetch(url, init)
+    const text = await response.text()
+    responseBytes += text.length
+    return new Response(text.replaceAll(server.url, proxy.url) || null, response)
+  }
+  const page = await route.open({ transport: { fetch: throughProxy } })
+  const url = `data:image/jpeg;base64,${"A".repeat(100_000)}`
+  await page.sendMessage({ text: "1", files: [{ type: "file", mediaType: "image/jpeg", url }] })
+  await page.ask("2", "3")
+  const reads = proxy.requests.filter(({ url }) => url.includes("/answer-"))
+  assert.ok(reads.length > 0)
+  assert.deepEqual(
+    reads.map(({ url }) => url).filter((url) => !/offset=0*[1-9]\d{5}/.test(url)),
+    [],
+  )
+  assert.ok(responseBytes < 150_000, `${responseBytes} bytes`)
+})
+
+test("an expired answer leaves the messages of an open page alone", async (t) => {
+  const route = await openEcho(t, server)
+  const page = await (await route.open()).ask("1")
+  const [answer] = await all(route.bucket.list({ prefix: `answer-${route.id}.` }))
+  await route.bucket.stream(answer.id).delete()
+  await page.ask("2")
+  assert.equal(route.prompts.at(-1), "1,re 1,2")
+})
+
+test("setMessages brings back a version of the history", async (t) => {
+  const route = await openEcho(t, server)
+  const page = await (await route.open()).ask("1")
+  page.messages = []
+  await page.ask("2", "3", "4")
+  const [oldest] = await route.chats.history(route.id)
+  page.messages = oldest
+  await until(async () => (await route.stored()) === "1,re 1")
+})
+
+describe("a page and a backend of different versions", { concurrency: 4 }, () => {
+  const released = ["0.2.0", "0.3.0"]
+  const pairs = released.flatMap((version) => [
+    [version, "current"],
+    ["current", version],
+  ])
+  for (const [pageVersion, backendVersion] of pairs) {
+    test(`work together: ${pageVersion} and ${backendVersion}`, async (t) => {
+      const route = await openEcho(t, server, { version: backendVersion })
+      const page = await route.open({ version: pageVersion })
+      await page.ask("fail", "2")
+      await page.regenerate()
+      const other = await (await route.open({ version: pageVersion })).ask("3")
+      const expected = "fail,re fail,2,re 2,3,re 3"
+      await Promise.all([page.shows(expected), other.shows(expected)])
+      assert.equal(route.count("POST"), 4)
+
+      const upgraded = await openEcho(t, server)
+      const stored = await upgraded.chats.load(route.id)
+      assert.equal(line(stored), expected)
+      assert.equal(answerState(stored[1]), backendVersion === "0.2.0" ? "complete" : "failed")
+      assert.equal(line((await upgraded.chats.history(route.id)).at(-1)), expected)
+    })
+  }
+})
