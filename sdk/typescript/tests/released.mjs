@@ -69,6 +69,63 @@ const DIFFERENCES = [
       ["[posts(), backend.waitingCalls], [4, []]", "backend.waitingCalls, []"],
     ],
   },
+  {
+    releases: ["1aee3da"],
+    file: "chat-history.test.mjs",
+    step: "accepts a list that has missed a removal or a tool result, and the change stays",
+    edits: [
+      [
+        'question("2")])).status, 409)\n    const confirmed',
+        `question("2")])).status, 200)
+         await answer(backend, "two")
+         await shows([chat], "ready", "1", "tool-confirm:yes", "2", "two")
+         const confirmed`,
+      ],
+      [
+        'await stores("tool-confirm:yes")\n    assert.equal((await post([...confirmed, question("2")])).status, 409)',
+        `await stores("tool-confirm:yes", "2", "two")
+         await post([...confirmed, question("3")])
+         await answer(backend, "three")
+         await stores("tool-confirm:yes", "2", "two", "3", "three")`,
+      ],
+    ],
+  },
+  {
+    releases: ["1aee3da"],
+    file: "chat-store.test.mjs",
+    step: "accepts a list that has missed a removal or a tool result, and the change stays",
+    edits: [
+      [
+        "409)\n  assert.equal((await respond(messages.slice(1))).status, 200)",
+        '200)\n  assert.equal((await chats.load("chat"))[0].id, "r")',
+      ],
+      [
+        '409)\n  assert.equal((await ask([{ ...QUESTION, id: "r" }])).status, 200)',
+        '200)\n  assert.equal((await chats.load("chat"))[0].id, "r")',
+      ],
+    ],
+  },
+  {
+    releases: ["1aee3da"],
+    file: "chat-seeded.test.mjs",
+    step: "Compare messages by value, not as JSON text",
+    edits: [
+      [
+        "const DEVICES",
+        `import { isDeepStrictEqual } from "node:util"
+         const values = (messages) => JSON.parse(JSON.stringify(messages))
+         const DEVICES`,
+      ],
+      [
+        "JSON.stringify(chat.messages) === JSON.stringify(stored)",
+        "isDeepStrictEqual(values(chat.messages), values(stored))",
+      ],
+      [
+        "assert.equal(JSON.stringify(chat.messages), JSON.stringify(stored))",
+        "assert.deepEqual(values(chat.messages), values(stored))",
+      ],
+    ],
+  },
 ]
 
 const PACKAGE = join(import.meta.dirname, "..")
