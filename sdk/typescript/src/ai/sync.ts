@@ -124,9 +124,7 @@ export class ChatSync {
     if (this.#isStored === undefined) {
       this.#acceptAsInitial(previous, isDerived)
     } else if (!isDerived) {
-      // `useChat` may have put the running answer behind an older copy already.
-      const given = messages.filter((message) => isFinished(message) || message !== messages.at(-1))
-      this.#write(withNewerTurns(given, previous) ?? messages, [])
+      this.#write(this.#withNewerTurns(messages, previous) ?? messages, [])
     }
     return true
   }
@@ -194,6 +192,15 @@ export class ChatSync {
 
   #onChange() {
     if (this.observe() && this.#reported) this.#writes.startSaving()
+  }
+
+  /** `useChat` may have put a new question or the running answer behind an older copy already. */
+  #withNewerTurns(messages: UIMessage[], previous: UIMessage[]): UIMessage[] | undefined {
+    const last = messages.at(-1) as UIMessage
+    const isNew = !previous.some(({ id }) => id === last.id)
+    const isAdded = this.replica.streaming.has(last.id) || (isNew && this.#drafts.has(last.id))
+    const completed = withNewerTurns(isAdded ? messages.slice(0, -1) : messages, previous)
+    return completed && isAdded && isNew ? [...completed, last] : completed
   }
 
   /** Before the first load, the application sets its initial messages. It can only remove some. */
