@@ -31,7 +31,7 @@ TOOL_MEMBERS = ("input", "output", "errorText", "title", "toolMetadata", "provid
 
 def to_message(chunks: Sequence[Json], continued: Json | None = None) -> Json:
     """`continued` is the message that the chunks go on with. A partial tool input is omitted."""
-    builder = _Builder(deepcopy(continued) or {"id": "", "role": "assistant"})
+    builder = _Builder(deepcopy(continued or {"id": "", "role": "assistant"}))
     for chunk in chunks:
         builder.add(chunk)
     return builder.finish()

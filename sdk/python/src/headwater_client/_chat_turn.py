@@ -43,12 +43,15 @@ def to_turn(sent: Sequence[Json], stored: StoredChat, announced: Announced | Non
     changes = _carried_over(missed, messages, stored.messages)
     changed = apply(messages, changes)
     versions = versions_of(stored.original, stored.changes)
-    return Turn(messages, changes, any(_hides(changed, version) for version in versions))
+    # Versions share most of their messages.
+    earlier = {id(message): message for version in versions for message in version}
+    return Turn(messages, changes, _hides(changed, list(earlier.values())))
 
 
 def versions_of(original: list[Json], changes: Sequence[Json]) -> list[list[Json]]:
     """The conversation before the changes, and each later one that has a text of its own."""
-    versions = [original]
+    results = [change for change in changes if change["type"] == "result"]
+    versions = [apply(original, results)]
     # The messages of `current` that no version has in this form.
     rewritten: set[str] = set()
     current = original
@@ -63,8 +66,7 @@ def versions_of(original: list[Json], changes: Sequence[Json]) -> list[list[Json
             rewritten.add(change["id"])
     if rewritten:
         versions.append(current)
-    results = [change for change in changes if change["type"] == "result"]
-    return [apply(version, results) for version in versions if version]
+    return [version for version in versions if version]
 
 
 def _by_id(messages: Sequence[Json]) -> dict[object, Json]:

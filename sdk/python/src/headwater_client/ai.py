@@ -74,6 +74,7 @@ class AsyncChatStore:
                 turn = to_turn(messages, stored, announced)
             if not turn:
                 raise Conflict("The chat has changed on another device.", 409, "OFFSET_MISMATCH")
+            entries = _with_indexes(turn.messages, stored.asked)
             await self._create_chat(log)
             address = await self._begin(chat_id, turn)
             if await log.append({"answer": address["id"], "request": request, "hides": turn.hides}):
@@ -85,8 +86,7 @@ class AsyncChatStore:
         model = asyncio.create_task(_copy(chunks, writer, address["id"], continued_id))
         make_drainable(answer, model.cancel, self._spawn(_write(answer, writer, model)))
         self._spawn(self._delete_obsolete(chat_id, log))
-        start = {"previous": log.answer, "messages": _with_indexes(turn.messages, stored.asked)}
-        return {"answer": {**address, "start": start}}
+        return {"answer": {**address, "start": {"previous": log.answer, "messages": entries}}}
 
     async def locate(self, chat_id: str, query: Mapping[str, str]) -> Json:
         """The response to the transport's GET. `chat_id` is its query parameter `id`."""

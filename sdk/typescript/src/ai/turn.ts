@@ -31,8 +31,9 @@ export function toTurn(sent: UIMessage[], stored: Stored, announced?: Announced)
   messages = withStoredEnds(messages, stored.messages, !announced || !!announced.running)
   const changes = carriedOver(announced?.missed ?? stored.changes, messages, stored.messages)
   const changed = apply(messages, changes)
-  const versions = versionsOf(stored.original, stored.changes)
-  return { messages, changes, hides: versions.some((version) => hides(changed, version)) }
+  // Versions share most of their messages.
+  const earlier = new Set(versionsOf(stored.original, stored.changes).flat())
+  return { messages, changes, hides: hides(changed, [...earlier]) }
 }
 
 const indexOf = (messages: UIMessage[], wanted?: string) =>

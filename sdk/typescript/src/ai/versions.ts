@@ -9,7 +9,7 @@ const CONTENT = ["text", "url", "input", "output", "data", "parts"]
 /** The conversation before the changes, and each later one that has a text of its own. */
 export function versionsOf(original: UIMessage[], changes: Change[]): UIMessage[][] {
   const results = changes.filter(({ type }) => type === "result")
-  const versions = [original]
+  const versions = [apply(original, results)]
   /** The messages of `current` that no version has in this form. */
   const rewritten = new Set<string>()
   let current = original
@@ -23,7 +23,7 @@ export function versionsOf(original: UIMessage[], changes: Change[]): UIMessage[
     if (writes) rewritten.add(change.id)
   }
   if (rewritten.size > 0) versions.push(current)
-  return versions.filter(({ length }) => length > 0).map((version) => apply(version, results))
+  return versions.filter(({ length }) => length > 0)
 }
 
 /** Whether `later` lacks a message of `earlier`, or some of its content. */
