@@ -26,6 +26,7 @@ pub(super) struct EventKey {
     pub(super) first: Record,
     pub(super) text: TextEvents,
     pub(super) cursor: u64,
+    pub(super) has_envelopes: bool,
 }
 
 /// Encoded data events with their control events, and the state of a reader after them.
@@ -81,6 +82,7 @@ mod tests {
             first: Record(0),
             text: TextEvents::default(),
             cursor: 7,
+            has_envelopes: false,
         }
     }
 
@@ -105,6 +107,7 @@ mod tests {
             EventKey { closed: true, ..key(1) },
             EventKey { first: Record(1), ..key(1) },
             EventKey { cursor: 8, ..key(1) },
+            EventKey { has_envelopes: true, ..key(1) },
         ] {
             assert!(events.get(&other).is_none(), "{other:?}");
         }

@@ -130,8 +130,9 @@ fn description(name: &str) -> Option<&'static str> {
 
 /// The headers that error responses may have, for all routes.
 const REFUSALS: &str = "accept-ranges content-range link producer-epoch producer-expected-seq \
-    producer-received-seq retry-after stream-closed stream-next-offset stream-record-next \
-    stream-retained-offset stream-snapshot-digest stream-snapshot-offset stream-up-to-date etag";
+    producer-received-seq retry-after stream-closed stream-next-offset stream-record-first \
+    stream-record-next stream-retained-offset stream-snapshot-digest stream-snapshot-offset \
+    stream-up-to-date etag";
 
 /// The headers of a route's successful responses, or those of error responses.
 fn header_names(route: Option<&Route>) -> impl Iterator<Item = &'static str> {

@@ -1,6 +1,7 @@
 //! `GET {stream}?live=sse` (`protocol.md` §11): sends all messages from the start position, and
 //! then new ones as they arrive. Each data event is sent together with its control event. On binary
-//! streams each message has such a pair; text and JSON values are joined.
+//! streams and with `record_view=envelope`, each message has such a pair. Otherwise text and JSON
+//! values are joined.
 
 mod gzip;
 pub(super) mod joined;
@@ -17,7 +18,7 @@ use headwater_core::ids::{Boundary, Offset, Record};
 use headwater_core::stream::read::{Beyond, Start, StreamMetadata};
 use headwater_core::wire::cursor;
 use headwater_core::wire::headers as h;
-use headwater_core::wire::query::{OffsetToken, ReadQuery};
+use headwater_core::wire::query::{OffsetToken, ReadQuery, wants_envelopes};
 use headwater_core::wire::sse::{self, Control, LOOK_BACK_BYTES, TextEvents};
 use headwater_os::random;
 use http::request::Parts;
@@ -79,6 +80,11 @@ pub(crate) async fn read(
     if metadata.content.mode() == Mode::Binary {
         headers.insert(h::STREAM_SSE_DATA_ENCODING, HeaderValue::from_static("base64"));
     }
+    let has_envelopes = metadata.is_json() && wants_envelopes(head.uri.query());
+    if has_envelopes {
+        let content_type = HeaderValue::from_static(sse::ENVELOPE_MEDIA_TYPE);
+        headers.insert(h::STREAM_DATA_CONTENT_TYPE, content_type);
+    }
     stream_headers(headers, &metadata);
     let backlog = match position {
         Position::At(offset, _) => metadata.tail.since(offset),
@@ -107,6 +113,7 @@ pub(crate) async fn read(
         position,
         records_left: query.max_records,
         end_in_id,
+        has_envelopes,
         text,
         seen: None,
         client_cursor: query.cursor,
@@ -169,11 +176,14 @@ pub(crate) fn over(engine: &EngineHandle, metadata: &StreamMetadata, last: &Offs
 /// that does not read can keep this much in memory.
 const WRITE_BYTES_MAX: u64 = 128 * 1024;
 
-/// The most messages of a binary stream in one write. Each has an event of its own.
+/// The most messages in one write if each has an event of its own.
 const EVENTS_MAX: u64 = 1024;
 
 /// The approximate overhead of an event, in bytes: two ids and the control event.
 const AROUND_BYTES: u64 = 160;
+
+/// What an event of a JSON stream has besides that: the records in its envelope and its control.
+const ENVELOPE_BYTES: u64 = 96;
 
 /// The most data in an event that joins messages, in bytes. The rest is for its id and its name.
 const DATA_BYTES_MAX: usize = JOINED_BYTES_MAX - 128;
@@ -201,6 +211,8 @@ struct LiveReader {
     records_left: Option<u64>,
     /// The record before which the read ends, if event ids have it.
     end_in_id: Option<u64>,
+    /// Whether each JSON message is sent with its record.
+    has_envelopes: bool,
     text: TextEvents,
     /// The number of publications after which everything was sent.
     seen: Option<u64>,
@@ -349,17 +361,23 @@ impl LiveReader {
         let Position::At(offset, record) = self.position else { return Ok(None) };
         let mode = self.metadata.content.mode();
         let bytes_max = self.app.config.read_page_bytes.min(WRITE_BYTES_MAX);
-        let messages_max = if mode == Mode::Binary { Some(EVENTS_MAX) } else { self.records_left };
+        let joins = mode != Mode::Binary && !self.has_envelopes;
+        let messages_max = match self.records_left {
+            left if joins => left,
+            left => Some(left.unwrap_or(EVENTS_MAX).min(EVENTS_MAX)),
+        };
         let page = self
             .engine
             .page(&self.metadata, Boundary { offset, record }, bytes_max, messages_max)
             .await?;
         let len = page.to.offset.since(offset);
+        let count = page.to.record.0 - record.0;
         let (text_len, events) = match mode {
+            Mode::Json if self.has_envelopes => (len + count * ENVELOPE_BYTES, count),
             Mode::Json | Mode::Text => (len, 1 + len / DATA_BYTES_MAX as u64),
-            Mode::Binary => (len.div_ceil(3) * 4, page.to.record.0 - record.0),
+            Mode::Binary => (len.div_ceil(3) * 4, count),
         };
-        let mut room = self.room(page, len + events * AROUND_BYTES).await;
+        let mut room = self.room(page, text_len + events * AROUND_BYTES).await;
         let messages = room
             .covering(pin!(self.engine.collect(&self.metadata, offset, page.to.offset)))
             .await?;
@@ -368,7 +386,7 @@ impl LiveReader {
         let mut out = BytesMut::with_capacity(usize::try_from(capacity).unwrap_or(0));
         let mut sent = 0;
         while sent < messages.ends.len() {
-            let next = sent + count_joined(mode, &messages, sent);
+            let next = sent + if joins { count_joined(&messages, sent) } else { 1 };
             let range = messages.range(sent..next);
             let to = Boundary {
                 offset: offset.plus(range.end as u64),
@@ -379,7 +397,7 @@ impl LiveReader {
         }
         self.count_read(len);
         if let Some(left) = &mut self.records_left {
-            *left = left.saturating_sub(page.to.record.0 - record.0);
+            *left = left.saturating_sub(count);
         }
         let bytes = room.fit(out.freeze());
         if let Some(key) = key {
@@ -397,6 +415,10 @@ impl LiveReader {
     /// Writes the events of the `messages` that end at `to`.
     fn data_event(&mut self, out: &mut BytesMut, to: Boundary, cursor: &str, messages: &[u8]) {
         match self.metadata.content.mode() {
+            Mode::Json if self.has_envelopes => {
+                let record = to.record.0 - 1;
+                self.event(out, to, cursor, |out| sse::data_envelope(out, record, messages));
+            }
             Mode::Json => self.event(out, to, cursor, |out| sse::data_json_array(out, messages)),
             Mode::Binary => self.event(out, to, cursor, |out| sse::data_base64(out, messages)),
             Mode::Text => {
@@ -451,7 +473,16 @@ impl LiveReader {
     /// The key of the next event in the cache.
     fn event_key(&self, from: Offset) -> EventKey {
         let StreamMetadata { id, tail, closed, first, .. } = self.metadata;
-        EventKey { stream: id, from, tail, closed, first, text: self.text, cursor: self.cursor() }
+        EventKey {
+            stream: id,
+            from,
+            tail,
+            closed,
+            first,
+            text: self.text,
+            cursor: self.cursor(),
+            has_envelopes: self.has_envelopes,
+        }
     }
 
     /// Continues after an event that was encoded for another reader.
@@ -521,8 +552,8 @@ impl LiveReader {
 }
 
 /// The number of messages in the event that begins with the message at index `first`.
-fn count_joined(mode: Mode, messages: &Collected, first: usize) -> usize {
-    if mode == Mode::Binary || first + 1 == messages.ends.len() {
+fn count_joined(messages: &Collected, first: usize) -> usize {
+    if first + 1 == messages.ends.len() {
         return 1;
     }
     count_fitting(messages.each(first..messages.ends.len()).map(data_len_max), DATA_BYTES_MAX)
