@@ -1,11 +1,13 @@
 //! Reads input from the command line or stdin, as a whole or by lines.
 
+mod mistakes;
 mod read_ahead;
 
 use std::fs::File;
 use std::io::{self, Cursor, IsTerminal as _, Read, Seek as _, SeekFrom};
 use std::os::fd::AsFd as _;
 
+pub(crate) use self::mistakes::warn_if_mistyped;
 use self::read_ahead::ReadAhead;
 use crate::failure::{Exit, Failure, Outcome};
 use crate::output::screen::say;

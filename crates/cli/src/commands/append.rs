@@ -1,11 +1,15 @@
 //! `headwater append`: appends data as one message, line by line, or in batches.
 
+mod producer;
+mod retry;
+
 use std::borrow::Cow;
 use std::fs::File;
 
 use http::{Method, StatusCode};
-use serde_json::{Value, json};
+use serde_json::Value;
 
+use self::producer::{Producer, ProducerArgs};
 use crate::address::StreamAddress;
 use crate::client::incarnation::Pin;
 use crate::client::multi_append::{APPENDS_MAX, AtomicAppend};
@@ -23,13 +27,17 @@ use crate::output::screen::{Field, Screen, say};
 /// Without --lines or --batch, all input is one append. On a JSON stream, that is one or more
 /// JSON values, as jq prints them. Each element of an array becomes a message, unless --keep-arrays
 /// is given.
+///
+/// With --lines or --batch, the command outlasts a restart of the server: it repeats a request for
+/// up to --timeout, and the server stores each line once.
 #[derive(Debug, clap::Args)]
 #[command(after_help = EXAMPLES)]
 pub(crate) struct Args {
     /// BUCKET/STREAM, or a path under /v1/stream/ or /ds/.
     stream: StreamAddress,
 
-    /// Data to append. Without it, or with `-`, stdin is read.
+    /// Data to append. Without it, or with `-`, stdin is read. Write `--` before data that looks
+    /// like a flag or names a file, to avoid a warning.
     #[arg(value_name = "DATA", allow_hyphen_values = true)]
     data: Option<String>,
 
@@ -50,7 +58,7 @@ pub(crate) struct Args {
     close: bool,
 
     #[command(flatten)]
-    producer: Producer,
+    producer: ProducerArgs,
 
     /// Stream-Seq: refuse the append unless this text is greater than the last one, compared byte
     /// by byte.
@@ -96,27 +104,10 @@ struct Pieces {
     batch: bool,
 }
 
-/// Producer numbers, which make retries idempotent.
-#[derive(Debug, clap::Args)]
-struct Producer {
-    /// Producer ID. A repeated append with the same numbers is stored once.
-    #[arg(long = "producer-id", value_name = "ID", requires = "seq")]
-    id: Option<String>,
-
-    /// Producer epoch. A higher epoch fences off lower ones.
-    #[arg(
-        id = "epoch",
-        long = "producer-epoch",
-        alias = "epoch",
-        value_name = "N",
-        requires = "id",
-        default_value_t = 0
-    )]
-    epoch: u64,
-
-    /// Sequence number of the first append. --lines and --batch increment it.
-    #[arg(id = "seq", long = "producer-seq", value_name = "N", requires = "id")]
-    seq: Option<u64>,
+impl Pieces {
+    fn is_split(&self) -> bool {
+        self.lines || self.batch
+    }
 }
 
 /// The refusals of a producer's close that say nothing against its epoch.
@@ -131,6 +122,9 @@ Examples:
   headwater append demo/events --batch --producer-id import-7 --producer-seq 0 < events.ndjson";
 
 pub(crate) fn run(args: &Args, screen: Screen) -> Outcome {
+    if let Some(data) = &args.data {
+        input::warn_if_mistyped(data, "To store such text without a warning, write `--` before it");
+    }
     let client = Client::new(&args.server)?;
     let what = format!("append to {}", args.stream);
     let content_type = if let Some(content_type) = &args.content_type {
@@ -143,6 +137,8 @@ pub(crate) fn run(args: &Args, screen: Screen) -> Outcome {
         client,
         what: what.clone(),
         content_type,
+        producer: Producer::of(&args.producer),
+        lacks_room_for_producer: false,
         sent: 0,
         last: Vec::new(),
         args,
@@ -152,7 +148,7 @@ pub(crate) fn run(args: &Args, screen: Screen) -> Outcome {
     if let Some(argument) = args.data.as_deref().filter(|data| !is_json && *data != "-") {
         warn_of_charset(argument, &appender.content_type);
     }
-    if !args.pieces.lines && !args.pieces.batch {
+    if !args.pieces.is_split() {
         let data = input::whole(args.data.as_deref())?;
         let data = if is_json { json::without_mark(&data) } else { &data };
         let body = if is_json { json::body(data, args.keep_arrays) } else { data.into() };
@@ -191,6 +187,9 @@ pub(crate) fn run(args: &Args, screen: Screen) -> Outcome {
             }
         } else {
             lines.chunks(APPENDS_MAX).try_for_each(|lines| appender.each(lines))?;
+        }
+        if let Some(producer) = &mut appender.producer {
+            producer.unconfirmed_since = None;
         }
         if let Some(wrong) = wrong {
             return Err(appender.progress(wrong));
@@ -312,6 +311,9 @@ struct Appender<'a> {
     client: Client,
     what: String,
     content_type: String,
+    producer: Option<Producer>,
+    /// Set when the server has refused a temporary producer. Requests are then not repeated.
+    lacks_room_for_producer: bool,
     /// Number of successful appends.
     sent: u64,
     /// Result fields of the last append.
@@ -323,15 +325,18 @@ struct Appender<'a> {
 impl Appender<'_> {
     /// Sends one append, and closes the stream if `close` is set.
     fn one(&mut self, data: &[u8], close: bool) -> Outcome {
-        let answer = self
-            .call(None)
-            .header_if("stream-seq", self.args.stream_seq.as_deref())
-            .header_if("stream-record-match", self.args.record_match)
-            .header_if("stream-expected-offset", self.args.expected_offset.as_deref())
-            .header_if("stream-closed", close.then_some("true"))
-            .send_bytes(data)
-            .map_err(|failure| self.progress(failure))?;
-        self.sent += 1;
+        let args = self.args;
+        let sent = self.send_lines(|appender| {
+            appender
+                .call(None)
+                .header_if("stream-seq", args.stream_seq.as_deref())
+                .header_if("stream-record-match", args.record_match)
+                .header_if("stream-expected-offset", args.expected_offset.as_deref())
+                .header_if("stream-closed", close.then_some("true"))
+                .send_bytes(data)
+        });
+        let answer = sent.map_err(|failure| self.progress(failure))?;
+        self.count(1);
         let duplicate = self.is_duplicate(&answer);
         let mut fields = answer.receipt();
         if close {
@@ -351,38 +356,40 @@ impl Appender<'_> {
             self.one(first, false)?;
             lines = rest;
         }
-        let sent = self.atomic(lines).map_or(Ok(None), |request| request.send(&self.what));
+        let sent = self.send_lines(|appender| {
+            appender.atomic(lines).map_or(Ok(None), |request| request.send(&appender.what))
+        });
         let results = match sent {
             Ok(Some(results)) => results,
             Err(failure) if !failure.is_refusal() => return Err(self.progress(failure)),
             Ok(None) | Err(_) => return lines.iter().try_for_each(|line| self.one(line, false)),
         };
-        self.sent += results.len() as u64;
+        self.count(results.len() as u64);
         results.iter().try_for_each(|result| {
             let mut fields = Vec::from(
                 ["next_offset", "record_start", "record_next"]
                     .map(|name| (name, result[name].clone())),
             );
-            fields
-                .extend(["closed", "duplicate"].map(|name| (name, (result[name] == true).into())));
+            fields.push(("closed", (result["closed"] == true).into()));
+            let duplicate = self.has_users_producer() && result["duplicate"] == true;
+            fields.push(("duplicate", duplicate.into()));
             self.appended(fields)
         })
     }
 
     /// The request for several lines, if the server may have its route.
     fn atomic(&self, lines: &[&[u8]]) -> Option<AtomicAppend<'_>> {
-        let Args { stream, pin, producer: Producer { id, epoch, seq }, .. } = self.args;
+        let Args { stream, pin, .. } = self.args;
         let request = AtomicAppend::new(&self.client, stream, pin, &self.content_type);
         let mut request = request.filter(|_| lines.len() > 1)?;
-        for (line, number) in lines.iter().zip(self.sent..) {
+        for (line, index) in lines.iter().zip(0..) {
             let append = if json::is_json(&self.content_type) {
                 request.push(&json::messages(line).ok()?)
             } else {
                 request.push(&[line])
             };
-            if let Some(seq) = seq {
-                append["producer"] =
-                    json!({ "id": id, "epoch": epoch, "seq": seq.saturating_add(number) });
+            if let Some(producer) = &self.producer {
+                append["producer"] = producer.member(index);
             }
         }
         Some(request)
@@ -391,48 +398,86 @@ impl Appender<'_> {
     /// Sends many appends in one request. If one is refused, the server still processes the later
     /// ones. The first refusal is returned after all results are counted.
     fn batch(&mut self, lines: &[&[u8]]) -> Outcome {
-        let mut answer = self
-            .call(Some("append-batch"))
-            .send_bytes(&batch::frames(lines))
-            .map_err(|failure| self.progress(failure))?;
-        let protocol_error =
-            answer.protocol_error("the response to a batch is not a list of results");
-        let Value::Array(results) = answer.json()? else {
-            return Err(protocol_error);
+        let sent = self.send_lines(|appender| appender.send_batch(lines));
+        let results = sent.map_err(|failure| self.progress(failure))?;
+        let Some((index, failure)) = self.count_results(&results)? else { return Ok(()) };
+        // The server has refused the later lines only for the gap in the producer's numbers.
+        let later = lines.get(index + 1..).unwrap_or_default();
+        if self.producer.take_if(|producer| producer.is_temporary).is_some() && !later.is_empty() {
+            let results = self.send_batch(later).map_err(|failure| self.progress(failure))?;
+            self.count_results(&results)?;
+        }
+        Err(self.progress(failure))
+    }
+
+    /// Returns the status and the members of each result.
+    fn send_batch(&self, lines: &[&[u8]]) -> Result<Vec<(StatusCode, Value)>, Failure> {
+        let mut answer = self.call(Some("append-batch")).send_bytes(&batch::frames(lines))?;
+        let with_status = |result| Some((batch::status(&result)?, result));
+        let results: Option<Vec<_>> = match answer.json()? {
+            Value::Array(results) => results.into_iter().map(with_status).collect(),
+            _ => None,
         };
-        let mut refused = None;
-        for result in &results {
-            match batch::status(result) {
-                Some(status) if status.is_success() => {
-                    self.sent += 1;
-                    self.appended(vec![
-                        ("next_offset", result["stream_next_offset"].clone()),
-                        ("record_start", result["stream_record_start"].clone()),
-                        ("record_next", result["stream_record_next"].clone()),
-                        ("closed", false.into()),
-                    ])?;
-                }
-                Some(status) if refused.is_none() => refused = Some(self.refused(status, result)),
-                Some(_) => {}
-                None => return Err(protocol_error),
+        let why = "the response to a batch is not a list of results";
+        let results = results.ok_or_else(|| answer.protocol_error(why))?;
+        let is_temporary = self.producer.as_ref().is_some_and(|producer| producer.is_temporary);
+        if let Some((status, first)) = results.first().filter(|(status, _)| !status.is_success()) {
+            let failure = self.refused(*status, first);
+            if is_temporary && retry::refuses_producer(&failure) {
+                return Err(failure);
             }
         }
-        refused.map_or(Ok(()), |failure| Err(self.progress(failure)))
+        Ok(results)
+    }
+
+    /// Counts the appends of a batch. Returns the first refusal, with its index.
+    fn count_results(
+        &mut self,
+        results: &[(StatusCode, Value)],
+    ) -> Result<Option<(usize, Failure)>, Failure> {
+        let mut refused = None;
+        for (index, (status, result)) in results.iter().enumerate() {
+            if status.is_success() {
+                self.count(1);
+                self.appended(vec![
+                    ("next_offset", result["stream_next_offset"].clone()),
+                    ("record_start", result["stream_record_start"].clone()),
+                    ("record_next", result["stream_record_next"].clone()),
+                    ("closed", false.into()),
+                ])?;
+            } else if refused.is_none() {
+                refused = Some((index, self.refused(*status, result)));
+            }
+        }
+        Ok(refused)
+    }
+
+    fn count(&mut self, appends: u64) {
+        self.sent += appends;
+        if let Some(producer) = &mut self.producer {
+            producer.next_seq = producer.next_seq.saturating_add(appends);
+        }
     }
 
     /// Closes the stream after the last line.
     fn close(&mut self) -> Outcome {
+        // A repeated close changes nothing, so it needs no temporary producer.
+        self.producer.take_if(|producer| producer.is_temporary);
+        let closed = self.send_repeatable(|| self.send_close());
+        let answer = closed.map_err(|failure| self.progress(failure))?;
+        self.appended(answer.receipt())
+    }
+
+    fn send_close(&self) -> Result<Answer, Failure> {
         // With the producer's headers, so that a fenced one cannot close it.
-        let closed = match self.call(None).header("stream-closed", "true").send_bytes(b"") {
+        match self.call(None).header("stream-closed", "true").send_bytes(b"") {
             Ok(answer) => self.close_if_open(answer),
             // The producer is not fenced, and a close has no messages whose order would matter.
             Err(failure) if failure.code().is_some_and(|code| NOT_FENCED.contains(&code)) => {
                 self.client.close(&self.args.stream, &self.args.pin)
             }
             refused => refused,
-        };
-        let answer = closed.map_err(|failure| self.progress(failure))?;
-        self.appended(answer.receipt())
+        }
     }
 
     /// The server takes a close for a duplicate if an earlier run has used its sequence number, and
@@ -463,24 +508,25 @@ impl Appender<'_> {
     }
 
     fn call(&self, resource: Option<&str>) -> Call<'_> {
-        let seq = self.args.producer.seq.map(|first| first.saturating_add(self.sent));
-        self.call_numbered(resource, seq)
+        self.call_numbered(resource, self.producer.as_ref().map(|producer| producer.next_seq))
     }
 
     fn call_numbered(&self, resource: Option<&str>, seq: Option<u64>) -> Call<'_> {
-        let args = self.args;
-        self.client
-            .stream_call(Method::POST, &args.stream, resource, &self.what)
-            .pinned(&args.pin)
-            .header("content-type", &self.content_type)
-            .header_if("producer-id", args.producer.id.as_deref())
-            .header_if("producer-epoch", seq.map(|_| args.producer.epoch))
-            .header_if("producer-seq", seq)
+        let call = self.client.stream_call(Method::POST, &self.args.stream, resource, &self.what);
+        let call = call.pinned(&self.args.pin).header("content-type", &self.content_type);
+        match (&self.producer, seq) {
+            (Some(producer), Some(seq)) => producer.number(call, seq),
+            _ => call,
+        }
+    }
+
+    fn has_users_producer(&self) -> bool {
+        self.producer.as_ref().is_some_and(|producer| !producer.is_temporary)
     }
 
     /// With producer numbers, the server answers 200 for a new append and 204 for a duplicate.
     fn is_duplicate(&self, answer: &Answer) -> bool {
-        self.args.producer.id.is_some() && answer.status() == StatusCode::NO_CONTENT
+        self.has_users_producer() && answer.status() == StatusCode::NO_CONTENT
     }
 
     fn appended(&mut self, fields: Vec<Field>) -> Outcome {
@@ -501,7 +547,7 @@ impl Appender<'_> {
     /// Prints the number of successful appends, so that the user can resend the rest. Sets the
     /// hints that name flags of this command.
     fn progress(&self, failure: Failure) -> Failure {
-        if (self.args.pieces.lines || self.args.pieces.batch) && self.sent > 0 {
+        if self.args.pieces.is_split() && self.sent > 0 {
             say(format_args!("{} appends to {} succeeded", self.sent, self.args.stream));
         }
         match failure.code() {

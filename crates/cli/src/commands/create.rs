@@ -75,6 +75,9 @@ impl Life {
 }
 
 pub(crate) fn run(args: &Args, screen: Screen) -> Outcome {
+    if let Some(data) = &args.data {
+        input::warn_if_mistyped(data, "To store such text without a warning, write --data=TEXT");
+    }
     let data = match args.data.as_deref() {
         Some(data) => input::whole(Some(data))?,
         None => Vec::new(),

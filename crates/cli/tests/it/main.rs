@@ -2,6 +2,7 @@
 
 mod access;
 mod answers;
+mod append;
 mod audit;
 mod bench;
 mod changes;

@@ -1,0 +1,108 @@
+//! Repeats the requests of `--lines` and `--batch` while the server is away.
+
+use std::thread;
+use std::time::{Duration, Instant};
+
+use headwater_client::Backoff;
+
+use super::Appender;
+use super::producer::Producer;
+use crate::failure::Failure;
+use crate::output::screen::say;
+
+/// Bounds of the wait before a request is repeated.
+const BACKOFF_MIN: Duration = Duration::from_millis(100);
+const BACKOFF_MAX: Duration = Duration::from_secs(2);
+
+/// The refusals of a new producer by a server that may still take appends without one.
+const NO_ROOM: [&str; 2] = ["PRODUCER_LIMIT", "MEMORY_FULL"];
+
+/// The refusal of a temporary producer that the server has forgotten while it was idle.
+const FORGOTTEN: &str = "PRODUCER_GAP";
+
+impl Appender<'_> {
+    /// Sends a request that appends lines. It is repeated for up to `--timeout`, as a producer.
+    pub(super) fn send_lines<T>(
+        &mut self,
+        request: impl Fn(&Self) -> Result<T, Failure>,
+    ) -> Result<T, Failure> {
+        if self.producer.is_none() && self.can_retry() && !self.lacks_room_for_producer {
+            self.producer = Some(Producer::temporary());
+        }
+        let mut outage = Outage::new(self.args.server.timeout.0);
+        loop {
+            let result = request(self);
+            let can_retry = self.can_retry();
+            let (Err(failure), Some(producer)) = (&result, &mut self.producer) else {
+                return result;
+            };
+            let code = failure.code().filter(|_| producer.is_temporary).unwrap_or_default();
+            if code == FORGOTTEN && producer.next_seq > 0 && producer.unconfirmed_since.is_none() {
+                *producer = Producer::temporary();
+            } else if NO_ROOM.contains(&code) && producer.unconfirmed_since.is_none() {
+                self.producer = None;
+                self.lacks_room_for_producer = true;
+            } else if can_retry && outage.wait_after(failure) {
+                producer.unconfirmed_since.get_or_insert(outage.begun);
+            } else {
+                return result;
+            }
+        }
+    }
+
+    /// Sends a request that does no harm if the server gets it twice.
+    pub(super) fn send_repeatable<T>(
+        &self,
+        request: impl Fn() -> Result<T, Failure>,
+    ) -> Result<T, Failure> {
+        let mut outage = Outage::new(self.args.server.timeout.0);
+        loop {
+            match request() {
+                Err(failure) if self.can_retry() && outage.wait_after(&failure) => {}
+                done => return done,
+            }
+        }
+    }
+
+    /// A known incarnation shows that the server has answered, and that it has temporary producers.
+    /// It also keeps a retry out of another stream with the same name.
+    fn can_retry(&self) -> bool {
+        self.args.pieces.is_split() && self.args.pin.incarnation().is_some()
+    }
+}
+
+/// Whether `failure` is about the temporary producer, and not about the data.
+pub(super) fn refuses_producer(failure: &Failure) -> bool {
+    failure.code().is_some_and(|code| code == FORGOTTEN || NO_ROOM.contains(&code))
+}
+
+/// The attempts of one request.
+struct Outage {
+    begun: Instant,
+    timeout: Duration,
+    backoff: Backoff,
+    is_reported: bool,
+}
+
+impl Outage {
+    fn new(timeout: Duration) -> Self {
+        let backoff = Backoff::new(BACKOFF_MIN, BACKOFF_MAX);
+        Self { begun: Instant::now(), timeout, backoff, is_reported: false }
+    }
+
+    /// Waits before the next attempt. Returns false at once if there is to be none.
+    fn wait_after(&mut self, failure: &Failure) -> bool {
+        let left = self.timeout.saturating_sub(self.begun.elapsed());
+        // Other refusals, such as that of a full bucket, last until somebody acts.
+        let can_pass = failure.code() == Some("RATE_LIMITED")
+            || (failure.is_transient() && !failure.is_refusal());
+        if !can_pass || left.is_zero() {
+            return false;
+        }
+        if !std::mem::replace(&mut self.is_reported, true) {
+            say(format_args!("reconnecting: {}", failure.reason()));
+        }
+        thread::sleep(self.backoff.next_delay().min(left));
+        true
+    }
+}

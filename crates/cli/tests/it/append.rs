@@ -1,0 +1,143 @@
+//! `headwater append`: mistyped arguments, and lines through an outage of the server.
+
+use std::fs;
+use std::io::{BufReader, Read as _, Write as _};
+use std::net::{TcpListener, TcpStream};
+use std::process::Stdio;
+use std::thread;
+
+use headwater_torture::http::Received;
+
+use crate::fake::{answer, serve};
+use crate::support::{DEMO, Directory, Server, eventually, finish, headwater, lines, run, spawn};
+
+/// The proxy passes on at most this many requests.
+const REQUESTS_MAX: usize = 100;
+
+#[test]
+fn data_that_looks_like_a_flag_or_a_file_is_stored_with_a_warning() {
+    let directory = Directory::new();
+    let server = Server::start(&directory, DEMO);
+    let work = Directory::new();
+    fs::write(work.path().join("app.log"), "content").expect("a file");
+    server.run(&["create", "demo/a", "--content-type=text/plain"]).ok();
+    for (words, warning) in [
+        ("append demo/a --line", Some("not a flag")),
+        ("append demo/a --lines app.log", Some("`- < app.log`")),
+        ("append demo/a @app.log", Some("`- < app.log`")),
+        ("append demo/a -- --line", None),
+        ("append demo/a --lines -- app.log", None),
+        ("append demo/a -5", None),
+        ("append demo/a .", None),
+        ("create demo/b --data --closed", Some("not a flag")),
+        ("create demo/c --data app.log", Some("not as a file")),
+        ("create demo/d --data=app.log", None),
+    ] {
+        let words: Vec<&str> = words.split(' ').collect();
+        let run = finish(server.client(&words).current_dir(work.path()));
+        assert_eq!(run.stderr.contains("warning: "), warning.is_some(), "{words:?}: {run:?}");
+        assert!(run.stderr.contains(warning.unwrap_or_default()), "{words:?}: {run:?}");
+        run.ok();
+    }
+    assert_eq!(server.run(&["read", "demo/a"]).ok(), "--lineapp.log@app.log--lineapp.log-5.");
+}
+
+#[test]
+fn lines_from_a_pipe_outlast_a_crash_of_the_server() {
+    let directory = Directory::new();
+    let server = Server::start(&directory, DEMO);
+    server.create_json("demo/a", "[]");
+    let mut append = spawn(server.client(&["append", "demo/a", "--lines"]).stdin(Stdio::piped()));
+    let mut pipe = append.stdin.take().expect("a pipe");
+    pipe.write_all(b"1\n").expect("it reads");
+    eventually("the first line", || server.run(&["read", "demo/a"]).ok() == "[1]");
+
+    let address = server.url.replace("http://", "");
+    drop(server);
+    pipe.write_all(b"2\n3\n").expect("it reads");
+    let mut note = [0; "reconnecting".len()];
+    append.stderr.as_mut().expect("a pipe").read_exact(&mut note).expect("a note");
+    assert_eq!(&note, b"reconnecting");
+    let server = Server::spawn(&directory, &["serve", "--listen", &address]);
+    drop(pipe);
+    assert!(append.wait_with_output().expect("it ends").status.success());
+    assert_eq!(server.run(&["read", "demo/a"]).ok(), "[1,2,3]");
+}
+
+/// A proxy that passes on each request, and loses the response to every other `POST`.
+fn lossy_proxy(server: &Server) -> String {
+    let address = server.url.replace("http://", "");
+    let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
+    let url = format!("http://{}", listener.local_addr().expect("bound"));
+    thread::spawn(move || {
+        let mut posts = 0;
+        for mut client in listener.incoming().take(REQUESTS_MAX).flatten() {
+            let request = Received::read(&mut BufReader::new(&client)).expect("a request");
+            let headers = request.headers.iter().map(|(name, value)| [name, ": ", value].concat());
+            let mut head = vec![request.line.clone(), "connection: close".to_owned()];
+            head.extend(headers);
+            let mut server = TcpStream::connect(&address).expect("the server");
+            let head = head.join("\r\n") + "\r\n\r\n";
+            server.write_all(&[head.as_bytes(), &request.body].concat()).expect("it reads");
+            let mut response = Vec::new();
+            server.read_to_end(&mut response).expect("a response");
+            posts += usize::from(request.line.starts_with("POST"));
+            if posts % 2 == 0 {
+                client.write_all(&response).expect("the client listens");
+            }
+        }
+    });
+    url
+}
+
+#[test]
+fn lines_whose_response_is_lost_are_stored_once() {
+    let directory = Directory::new();
+    let server = Server::start(&directory, DEMO);
+    let own_producer = ["--lines", "--producer-id=p", "--producer-seq=0"];
+    for (name, input, flags) in [
+        ("demo/one", "1\n", &["--lines"][..]),
+        ("demo/lines", "1\n2\n3\n", &["--lines"]),
+        ("demo/batch", "1\n2\n3\n", &["--batch"]),
+        ("demo/own", "1\n2\n3\n", &own_producer),
+    ] {
+        server.run(&["create", name, "--content-type=text/plain"]).ok();
+        let url = lossy_proxy(&server);
+        let words = [&["append", name, input, "--close", "--json", "--url", &url], flags].concat();
+        let results = lines(&run(&words).ok());
+        assert_eq!(results.len(), input.lines().count() + 1, "{name}");
+        assert_eq!(results[0]["duplicate"] == true, flags == own_producer, "{name}");
+        assert_eq!(server.run(&["read", name]).ok(), input, "{name}");
+        assert_eq!(server.json(&["head", name])["closed"], true, "{name}");
+    }
+}
+
+#[test]
+fn a_batch_still_appends_the_lines_after_a_refused_one() {
+    let directory = Directory::new();
+    let server = Server::start(&directory, DEMO);
+    server.create_json("demo/a", "[]");
+    // As one message, this array gets one level more than the server allows.
+    let input = format!("1\n{}{}\n3\n", "[".repeat(128), "]".repeat(128));
+    let output =
+        server.run(&["append", "demo/a", "--batch", "--keep-arrays", &input]).fails_with(1);
+    assert!(output.contains("2 appends") && output.contains("JSON_TOO_DEEP"), "{output}");
+    assert_eq!(server.run(&["read", "demo/a"]).ok(), "[1,3]");
+}
+
+#[test]
+fn retries_end_after_the_timeout_and_a_full_table_of_producers_refuses_no_line() {
+    let identity = "Stream-Incarnation: a-1\r\n";
+    let head = answer("200 OK", &format!("{identity}Content-Type: text/plain\r\n"), "");
+    let append = |answers: Vec<String>| {
+        let (url, serving) = serve(answers);
+        let words = ["append", "demo/a", "--lines", "x", "--timeout=2s", "--url", &url];
+        let run = finish(headwater().args(words));
+        serving.join().expect("it served");
+        run
+    };
+    assert!(append(vec![head.clone()]).fails_with(6).contains("reconnecting"));
+
+    let full = answer("429 Too Many Requests", "", r#"{"code":"PRODUCER_LIMIT"}"#);
+    append(vec![head, full, answer("204 No Content", identity, "")]).ok();
+}
