@@ -145,25 +145,37 @@ pub(crate) fn join(thread: JoinHandle<Result<(), RunError>>) -> Result<(), RunEr
     thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
 }
 
-/// Checks the settings, and loads the certificates.
-fn prepare(config: Config) -> Result<Prepared, RunError> {
+/// Refuses settings with which the server does not start on any machine.
+///
+/// # Errors
+///
+/// The rule that the settings break.
+pub fn check_settings(config: &Config) -> Result<(), String> {
+    if let Some(id) = &config.bucket {
+        BucketId::parse(id).map_err(|bad| bad.rule)?;
+    }
     if config.auth.is_none() && !config.insecure && !config.listen.ip().is_loopback() {
-        return Err(RunError::Config(format!(
+        return Err(format!(
             "{} is reachable from other machines, and without credentials everybody may do \
              everything: require credentials with --auth, or allow this with --insecure",
             config.listen
-        )));
+        ));
     }
+    if let Some(jwt) = config.auth.as_ref().and_then(|rules| rules.jwt.as_ref()) {
+        jwt.check()?;
+    }
+    config.store.check()
+}
+
+/// Checks the settings, and loads the certificates.
+fn prepare(config: Config) -> Result<Prepared, RunError> {
+    check_settings(&config).map_err(RunError::Config)?;
     if config.auth.is_none() && config.allowed_hosts.is_none() {
         tracing::info!(
             "without credentials, any web page opened in a browser on this machine can use the \
              server; --allowed-hosts localhost refuses pages of other sites"
         );
     }
-    if let Some(jwt) = config.auth.as_ref().and_then(|rules| rules.jwt.as_ref()) {
-        jwt.check().map_err(RunError::Config)?;
-    }
-    config.store.check().map_err(RunError::Config)?;
     if config.store.url().is_some() && config.store.delete_after > config.purge_within / 2 {
         tracing::warn!(
             "the object store keeps deleted data for longer than --purge-within, because \

@@ -18,7 +18,8 @@ pub(crate) enum Verb {
     Show(Box<Show>),
     /// Check a configuration file and print every mistake with its line.
     ///
-    /// Exits with 0 without mistakes, else with 2. Starts no server and reads no data.
+    /// Exits with 0 without mistakes, else with 2. Warns if the server would need further settings
+    /// to start. Starts no server and reads no data.
     #[command(after_help = "Example:\n  headwater config check /etc/headwater/config.toml")]
     Check(Check),
     /// Print the JSON Schema of the configuration file, for editors.
@@ -84,7 +85,14 @@ fn check(args: &Check) -> Outcome {
         );
     };
     let entries = file.entries()?;
-    file.check_together(&entries)?;
+    let settings = file.check_together(&entries)?;
+    if let Some(warning) = settings.root_key_warning() {
+        say(format_args!("warning: {warning}"));
+    }
+    // Flags or the environment can add what the file lacks.
+    if let Err(reason) = headwater_server::check_settings(&settings.into_config()) {
+        say(format_args!("warning: the server does not start with this file alone: {reason}"));
+    }
     say(format_args!("{}: no mistakes, {} settings", file.path().display(), entries.len()));
     Ok(())
 }

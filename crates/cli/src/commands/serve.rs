@@ -36,15 +36,18 @@ pub(crate) struct Args {
 const EXAMPLES: &str = "\
 Examples:
   headwater serve --listen 127.0.0.1:4437 --data-dir /var/lib/headwater
-  headwater serve --listen 0.0.0.0:80 --data-dir /data --public-url https://streams.example.com
+  headwater serve --listen 0.0.0.0:80 --auth --public-url https://streams.example.com
   headwater serve --config /etc/headwater/config.toml
-  headwater serve --listen 0.0.0.0:443 --tls-cert chain.pem --tls-key key.pem
+  headwater serve --listen 0.0.0.0:443 --auth --tls-cert chain.pem --tls-key key.pem
   headwater serve --data-dir /data --replicate s3://my-bucket/replica
   headwater serve --data-dir /cache --durable-in s3://my-bucket/streams
   HEADWATER_MAX_APPEND_SIZE=64MiB headwater serve --data-dir /data";
 
 pub(crate) fn run(args: Args, layers: &Layers, screen: Screen) -> Outcome {
     logging::start(&args.settings.log, screen);
+    if let Some(warning) = args.settings.root_key_warning() {
+        tracing::warn!("{warning}");
+    }
     serve(&args.settings.into_config(), layers.file.as_deref(), |_| {})
 }
 

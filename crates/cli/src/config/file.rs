@@ -15,8 +15,9 @@ use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
 use super::setting::{Kind, Setting, declared, flags_alone, quoted, settings_of};
-use crate::failure::{Exit, Failure, Outcome};
+use crate::failure::{Exit, Failure};
 use crate::output::screen::printable;
+use crate::settings::ServeArgs;
 use crate::settings::object_store::ObjectStoreArgs;
 
 /// Default paths. The first existing file is read.
@@ -104,12 +105,14 @@ impl File {
     }
 
     /// Checks for missing or conflicting settings, without flags and environment.
-    pub(crate) fn check_together(&self, entries: &[Entry]) -> Outcome {
+    pub(crate) fn check_together(&self, entries: &[Entry]) -> Result<ServeArgs, Failure> {
         let flags = entries.iter().flat_map(Entry::flags);
         let matches = flags_alone(declared()).try_get_matches_from(flags);
-        let store = matches.and_then(|matches| ObjectStoreArgs::from_arg_matches(&matches));
+        let matches = matches.map_err(|error| self.clashes(&error))?;
+        let store = ObjectStoreArgs::from_arg_matches(&matches);
         let store = store.map_err(|error| self.clashes(&error))?.into_settings();
-        store.check().map_err(|rule| self.conflict(rule))
+        store.check().map_err(|rule| self.conflict(rule))?;
+        ServeArgs::from_arg_matches(&matches).map_err(|error| self.clashes(&error))
     }
 
     /// Converts an error of clap about the combination of settings in this file.

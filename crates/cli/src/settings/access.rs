@@ -111,10 +111,25 @@ pub(crate) struct Access {
 
 const ACCESS: &str = "Access";
 
+/// How people disable a line in other files. A root key can begin with the same characters.
+const COMMENT_MARKS: [&str; 3] = ["#", ";", "//"];
+
 #[derive(Debug, Clone, Copy)]
 struct RootKeys {
     first: RootKey,
     second: Option<RootKey>,
+    /// Whether one of them begins like a comment.
+    has_comment: bool,
+}
+
+impl super::ServeArgs {
+    /// A warning if a root key looks disabled, although it is valid.
+    pub(crate) fn root_key_warning(&self) -> Option<&'static str> {
+        self.access.root_key.or(self.access.root_key_file)?.has_comment.then_some(
+            "a root key begins like a comment (`#`, `;` or `//`), but the whole line is a valid \
+             key; to revoke it, delete the line and restart the server",
+        )
+    }
 }
 
 impl Access {
@@ -141,13 +156,21 @@ impl Access {
 }
 
 fn root_key(text: &str) -> Result<RootKeys, &'static str> {
-    let parse = |line| RootKey::new(line).ok_or("a root key has at least 32 printable characters");
+    let is_comment =
+        |line: &str| COMMENT_MARKS.iter().any(|mark| line.trim_ascii_start().starts_with(mark));
+    let has_comment = text.lines().any(is_comment);
+    let rule = if has_comment {
+        "comments are not allowed: each line is a root key of at least 32 printable characters"
+    } else {
+        "a root key has at least 32 printable characters"
+    };
+    let parse = |line| RootKey::new(line).ok_or(rule);
     let mut lines = text.lines().filter(|line| !line.trim_ascii().is_empty());
     let first = parse(lines.next().unwrap_or_default())?;
     let second = lines.next().map(parse).transpose()?;
-    lines
-        .next()
-        .map_or(Ok(RootKeys { first, second }), |_| Err("at most two root keys are allowed"))
+    lines.next().map_or(Ok(RootKeys { first, second, has_comment }), |_| {
+        Err("at most two root keys are allowed")
+    })
 }
 
 fn root_key_file(path: &str) -> Result<RootKeys, String> {

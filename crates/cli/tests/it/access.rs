@@ -112,6 +112,20 @@ fn a_public_address_without_auth_or_insecure_exits_with_2() {
 }
 
 #[test]
+fn a_root_key_that_looks_commented_out_stays_valid_with_a_warning() {
+    let directory = Directory::new();
+    let old = format!("#{}", "a".repeat(32));
+    let server = Server::start(&directory, &["--auth", "--root-key", &format!("{ROOT}\n{old}")]);
+    with(&server, &old, &["bucket", "create", "demo"]).ok();
+    let log = server.stop().stderr;
+    assert!(log.contains("a root key begins like a comment") && !log.contains(&old), "{log}");
+
+    let with_text = format!("# the new key\n{ROOT}");
+    let refused = run(&["serve", "--auth", "--root-key", &with_text]).fails_with(2);
+    assert!(refused.contains("comments are not allowed"), "{refused}");
+}
+
+#[test]
 fn a_root_key_is_long_and_can_come_from_a_file() {
     let directory = Directory::new();
     let dir = directory.path().to_str().unwrap();

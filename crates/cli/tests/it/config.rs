@@ -193,6 +193,25 @@ hint: `headwater config default` prints every setting and its format
 }
 
 #[test]
+fn check_warns_of_a_file_that_does_not_start_a_server_by_itself() {
+    let commented = format!("auth = true\nroot-key = \"#{}\"\n", "k".repeat(32));
+    for (text, warning) in [
+        ("listen = \"0.0.0.0:80\"\n", Some("--auth")),
+        ("listen = \"[::]:80\"\nauth = false\n", Some("--auth")),
+        ("bucket = \"No Name\"\n", Some("does not start")),
+        (&commented, Some("like a comment")),
+        ("listen = \"0.0.0.0:80\"\nauth = true\n", None),
+        ("listen = \"0.0.0.0:80\"\ninsecure = true\n", None),
+    ] {
+        let directory = with_file(text);
+        let checked = finish(&mut inside(&directory, &["config", "check"]));
+        assert_eq!(checked.stderr.contains("warning: "), warning.is_some(), "{text}{checked:?}");
+        assert!(checked.stderr.contains(warning.unwrap_or_default()), "{checked:?}");
+        checked.ok();
+    }
+}
+
+#[test]
 fn check_of_a_file_without_mistakes_succeeds_and_without_a_file_does_not() {
     let directory = with_file("bucket = \"demo\"\nmust-exist = true\n");
     let checked = finish(&mut inside(&directory, &["config", "check"]));
