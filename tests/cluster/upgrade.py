@@ -1,6 +1,7 @@
-"""Nodes of the last release beside those of this build. `docs/testing.md` has the command."""
+"""Nodes of the last release beside those of this build. `./test upgrade` runs these tests."""
 
 import os
+import subprocess
 
 from nodes import find_owner, read_all, wait_for_log, wait_until
 from relay import Relay
@@ -8,11 +9,19 @@ from rolling import RollingTest
 from uplinks import STREAM, clear_text_links, proxied, served, wait_for_uplinks, workers
 
 OLD = os.path.abspath(os.environ["HEADWATER_OLD_BINARY"])
+#: Nodes use TLS with each other from 0.3.0 on.
+OLD_HAS_TLS = subprocess.check_output([OLD, "--version"], text=True).split()[1] != "0.2.0"
 
 
 class Upgrade(RollingTest):
     def behind(self, relay, name, binary=None):
         return self.node(name, *relay.flags, port=relay.target, binary=binary)
+
+    def assert_links(self, new_node, standby):
+        """The links between a new and an old node are private, if the old one has TLS."""
+        self.assertEqual(clear_text_links(new_node), 0 if OLD_HAS_TLS else workers(standby))
+        if not OLD_HAS_TLS:
+            wait_for_log(new_node, "has no TLS")
 
     def test_a_rolling_upgrade_loses_nothing_and_ends_with_private_links(self):
         relays = [Relay(self) for _ in range(3)]
@@ -23,13 +32,12 @@ class Upgrade(RollingTest):
                 node.binary = None
                 yield node
                 if node is not nodes[0]:
-                    self.assertEqual(clear_text_links(node), workers(node))
-                    wait_for_log(node, "has no TLS")
+                    self.assert_links(node, standby=node)
 
         for standby in nodes[1:]:
             wait_for_uplinks(standby)
         self.restart_under_load(nodes, upgrades())
-        self.assertTrue(relays[0].has_seen('"a '))
+        self.assertEqual(relays[0].has_seen('"a '), not OLD_HAS_TLS)
 
         wait_until("private links", lambda: clear_text_links(*nodes) == 0)
         owner = find_owner(nodes)
@@ -46,8 +54,9 @@ class Upgrade(RollingTest):
         self.expect(201, standby, "PUT", STREAM, b"")
         self.expect(204, standby, "POST", STREAM, b"once")
         self.assertEqual((served(standby), proxied(standby)), (1, 1))
-        self.assertEqual(clear_text_links(owner), workers(standby))
-        wait_for_log(owner, "has no TLS")
+        self.assert_links(owner, standby)
         self.assertEqual(standby.stop(), 0)
-        self.assertTrue(all(b"has not found this node" in it for it in relay.replay()))
+        replies = relay.replay()
+        if not OLD_HAS_TLS:
+            self.assertTrue(all(b"has not found this node" in reply for reply in replies))
         self.assertEqual(read_all(owner, STREAM), b"once")
