@@ -4,6 +4,7 @@
 mod claims;
 mod rotation;
 mod templates;
+mod users;
 
 use std::collections::BTreeSet;
 use std::fs;
