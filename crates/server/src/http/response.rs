@@ -5,6 +5,7 @@ pub(super) mod body;
 pub(super) mod encode;
 pub(super) mod failure;
 pub(super) mod format;
+pub(super) mod gzip;
 pub(super) mod headers;
 pub(super) mod messages;
 pub(super) mod respond;

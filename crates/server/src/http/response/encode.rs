@@ -5,12 +5,10 @@ use std::io::{self, Write as _};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use flate2::Compression;
-use flate2::write::GzEncoder;
-use futures_util::stream;
+use futures_util::{Stream, stream};
 use headwater_core::content::ContentType;
 use headwater_core::stream::read::StreamMetadata;
-use headwater_core::wire::coding::{Coding, is_compressed};
+use headwater_core::wire::coding::{Accepted, Coding, is_compressed};
 use headwater_core::wire::headers::Fields;
 use http::request::Parts;
 use http::{HeaderMap, HeaderValue, header};
@@ -18,17 +16,14 @@ use http_body_util::BodyExt as _;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::body::Body;
+use super::gzip::{GzipWriter, SMALL_STEP_BYTES, STEP_BYTES};
 use super::respond::Reply;
 
 /// Shorter bodies are not compressed, as it is not worth the CPU time.
 const CODED_BYTES_MIN: u64 = 1024;
 
-/// Bytes compressed before the worker serves its other connections. That takes less than a
-/// millisecond for any data.
-pub(crate) const STEP_BYTES: usize = 32 * 1024;
-
-/// This level has most of gzip's compression for a third of the cost of its best level.
-pub(crate) const GZIP_LEVEL: u32 = 4;
+/// Less output than this many bytes, such as the header of gzip, is sent with the next.
+const OUTPUT_BYTES_MIN: usize = 1024;
 
 /// This level is faster than gzip and compresses better.
 const ZSTD_LEVEL: i32 = 1;
@@ -112,20 +107,50 @@ impl Encoders {
     }
 }
 
+/// Whether a client accepts gzip, also if it prefers zstd.
+pub(crate) fn accepts_gzip(head: &Parts) -> bool {
+    // Of two qualities of a coding, the first one counts.
+    let lines = head.headers.get_all(header::ACCEPT_ENCODING).iter();
+    let lines = ["zstd;q=0"].into_iter().chain(lines.filter_map(|line| line.to_str().ok()));
+    Accepted::read(lines).best == Coding::Gzip
+}
+
 /// Compresses the body of a response and removes its `Content-Length`.
 pub(crate) fn encode(reply: &mut Reply, encoder_permit: EncoderPermit) {
     let EncoderPermit { encoder, coding, permit } = encoder_permit;
-    let headers = reply.headers_mut();
+    set_coding(reply.headers_mut(), coding);
+    let body = std::mem::replace(reply.body_mut(), Body::empty());
+    *reply.body_mut() = Body::pieces(encoded(body, encoder, Some(permit)));
+}
+
+/// Sets `Content-Encoding` and removes `Content-Length`.
+pub(crate) fn set_coding(headers: &mut HeaderMap, coding: &'static str) {
     headers.remove(header::CONTENT_LENGTH);
     headers.insert(header::CONTENT_ENCODING, HeaderValue::from_static(coding));
-    let body = std::mem::replace(reply.body_mut(), Body::empty());
-    let state = Encoding { body, piece: Bytes::new(), encoder, _permit: permit };
+}
+
+/// The rest of the member that `writer` has begun. Without a permit, `body` is stored as it is.
+pub(crate) fn rest_of_gzip(
+    body: Body,
+    writer: GzipWriter,
+    permit: Option<OwnedSemaphorePermit>,
+) -> impl Stream<Item = io::Result<Bytes>> + Send {
+    let encoder = if permit.is_some() { Encoder::Gzip(writer) } else { Encoder::Stored(writer) };
+    encoded(body, encoder, permit)
+}
+
+fn encoded(
+    body: Body,
+    encoder: Encoder,
+    permit: Option<OwnedSemaphorePermit>,
+) -> impl Stream<Item = io::Result<Bytes>> + Send {
+    let state = Encoding { body, piece: Bytes::new(), encoder, turn_bytes: 0, _permit: permit };
     // An error cuts the body off without the end of the coding, so that the client detects it.
-    *reply.body_mut() = Body::pieces(stream::try_unfold(Some(state), |state| async {
+    stream::try_unfold(Some(Box::new(state)), |state| async {
         let Some(mut state) = state else { return Ok(None) };
         let has_more = state.step().await?;
-        Ok(Some((std::mem::take(state.encoder.output()).into(), has_more.then_some(state))))
-    }));
+        Ok(Some((state.encoder.take(), has_more.then_some(state))))
+    })
 }
 
 /// A body that is being compressed.
@@ -134,8 +159,10 @@ struct Encoding {
     /// Uncompressed input that is left of the current piece.
     piece: Bytes,
     encoder: Encoder,
+    /// The bytes that were compressed since the worker has served its other connections.
+    turn_bytes: usize,
     /// Held as long as the encoder exists.
-    _permit: OwnedSemaphorePermit,
+    _permit: Option<OwnedSemaphorePermit>,
 }
 
 impl Encoding {
@@ -143,10 +170,16 @@ impl Encoding {
     async fn step(&mut self) -> io::Result<bool> {
         loop {
             while !self.piece.is_empty() {
-                let part = self.piece.split_to(self.piece.len().min(STEP_BYTES));
+                let part = self.piece.split_to(self.piece.len().min(self.encoder.step_bytes()));
                 self.encoder.write(&part)?;
-                tokio::task::yield_now().await;
-                if !self.encoder.output().is_empty() {
+                if self.encoder.has_compressed() {
+                    self.turn_bytes += part.len();
+                }
+                if self.turn_bytes >= STEP_BYTES {
+                    self.turn_bytes = 0;
+                    tokio::task::yield_now().await;
+                }
+                if self.encoder.output_len() >= OUTPUT_BYTES_MIN {
                     return Ok(true);
                 }
             }
@@ -160,17 +193,18 @@ impl Encoding {
 
 /// An encoder that writes to memory.
 enum Encoder {
-    Gzip(GzEncoder<Vec<u8>>),
+    Gzip(GzipWriter),
+    /// gzip without compression.
+    Stored(GzipWriter),
     Zstd(zstd::stream::write::Encoder<'static, Vec<u8>>),
 }
 
 impl Encoder {
     fn new(coding: Coding) -> io::Result<Self> {
-        let out = Vec::new();
         match coding {
-            Coding::Gzip => Ok(Self::Gzip(GzEncoder::new(out, Compression::new(GZIP_LEVEL)))),
+            Coding::Gzip => Ok(Self::Gzip(GzipWriter::new())),
             Coding::Zstd => {
-                let mut encoder = zstd::stream::write::Encoder::new(out, ZSTD_LEVEL)?;
+                let mut encoder = zstd::stream::write::Encoder::new(Vec::new(), ZSTD_LEVEL)?;
                 encoder.window_log(ZSTD_WINDOW_LOG)?;
                 Ok(Self::Zstd(encoder))
             }
@@ -178,26 +212,50 @@ impl Encoder {
         }
     }
 
+    /// The most bytes of one write.
+    fn step_bytes(&self) -> usize {
+        match self {
+            Self::Stored(_) => SMALL_STEP_BYTES,
+            Self::Gzip(_) | Self::Zstd(_) => STEP_BYTES,
+        }
+    }
+
     fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
         match self {
-            Self::Gzip(encoder) => encoder.write_all(bytes),
+            Self::Gzip(writer) => writer.compress(bytes),
+            Self::Stored(writer) => writer.store(bytes),
             Self::Zstd(encoder) => encoder.write_all(bytes),
+        }
+    }
+
+    /// Whether the last write has compressed its input, and not only copied it.
+    fn has_compressed(&self) -> bool {
+        match self {
+            Self::Gzip(writer) | Self::Stored(writer) => writer.has_encoder(),
+            Self::Zstd(_) => true,
         }
     }
 
     /// Ends the coding. The remaining output can be taken afterwards.
     fn finish(&mut self) -> io::Result<()> {
         match self {
-            Self::Gzip(encoder) => encoder.try_finish(),
+            Self::Gzip(writer) | Self::Stored(writer) => writer.finish(),
             Self::Zstd(encoder) => encoder.do_finish(),
         }
     }
 
-    /// The output that was not taken yet.
-    fn output(&mut self) -> &mut Vec<u8> {
+    fn output_len(&self) -> usize {
         match self {
-            Self::Gzip(encoder) => encoder.get_mut(),
-            Self::Zstd(encoder) => encoder.get_mut(),
+            Self::Gzip(writer) | Self::Stored(writer) => writer.output_len(),
+            Self::Zstd(encoder) => encoder.get_ref().len(),
+        }
+    }
+
+    /// The output that was not taken yet.
+    fn take(&mut self) -> Bytes {
+        match self {
+            Self::Gzip(writer) | Self::Stored(writer) => writer.take(),
+            Self::Zstd(encoder) => std::mem::take(encoder.get_mut()).into(),
         }
     }
 }
