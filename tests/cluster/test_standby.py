@@ -207,6 +207,7 @@ class Forwarding(StandbyTest):
             ("GET", "/demo/none", {}),
             ("PATCH", STREAM, {}),
             ("GET", STREAM, {"Accept-Encoding": "gzip"}),
+            ("GET", STREAM, {"Accept-Encoding": "gzip", "Via": "1.1 proxy"}),
         ]:
             one, other = (owner.ask(method, path, None, headers, it) for it in (direct, passed_on))
             del one.headers["date"], other.headers["date"]

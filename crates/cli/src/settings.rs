@@ -274,6 +274,10 @@ pub(crate) struct ServeArgs {
     )]
     max_encoders: usize,
 
+    /// Compress responses also for loopback and private addresses, as behind a TCP load balancer.
+    #[arg(long, env = "HEADWATER_COMPRESS_NEARBY", help_heading = LIMITS)]
+    compress_nearby: bool,
+
     #[command(flatten)]
     limits: LimitArgs,
 
@@ -402,6 +406,7 @@ impl ServeArgs {
             http2_send_bytes_max: bytes(self.http2_send_buffer),
             http2_ping_interval: self.http2_ping_interval.0,
             encoders_max: self.max_encoders,
+            compress_nearby: self.compress_nearby,
             limits: self.limits.into_limits(),
             webhooks: self.webhooks.into_settings(),
             paused: self.paused,
@@ -538,6 +543,7 @@ mod tests {
             http2_send_bytes_max: 21,
             http2_ping_interval: seconds(22),
             encoders_max: 23,
+            compress_nearby: true,
             limits: Limits { requests_max: 24, ..Limits::default() },
             webhooks: Webhooks {
                 loopback: Some(true),
@@ -585,7 +591,7 @@ mod tests {
             --http2-max-streams 19 --http2-window-size 20 --http2-send-buffer 21 \
             --http2-ping-interval 22s --public-metrics --no-console --access-log \
             --audit-log l --audit-log-retention 71s --max-audit-log-size 72 \
-            --max-encoders 23 --max-requests 24 --metrics-buckets 25 \
+            --max-encoders 23 --compress-nearby --max-requests 24 --metrics-buckets 25 \
             --cors demo=https://a.b --allowed-hosts a.b --trusted-proxies 10.0.0.0/8 \
             --max-answer-memory 26 --memory 99MiB \
             --webhook-loopback --webhook-timeout 29s --webhook-ca w \

@@ -104,6 +104,8 @@ pub struct Config {
     /// The most responses compressed at a time. Further ones are sent uncompressed. 0 turns
     /// compression off.
     pub encoders_max: usize,
+    /// Whether clients on this machine or in a private network get compressed responses too.
+    pub compress_nearby: bool,
 
     /// The most concurrent streams of one HTTP/2 connection (`SETTINGS_MAX_CONCURRENT_STREAMS`).
     pub http2_connection_streams_max: u32,
@@ -348,6 +350,7 @@ impl Default for Config {
             http2_send_bytes_max: 32 * 1024,
             http2_ping_interval: Duration::from_secs(30),
             encoders_max: 128,
+            compress_nearby: false,
             limits: Limits::default(),
             webhooks: Webhooks::default(),
             paused: false,

@@ -48,6 +48,7 @@ pub(crate) use request::head::{header_elements, is_live_read, is_read};
 pub(crate) use request::unread::UNREAD_BYTES_MAX;
 pub(crate) use request::unread::{UnreadBodies, UnreadBody};
 pub(crate) use response::body::{Body, DetachedBody, Stream};
+pub(crate) use response::nearby::skip_compression_if_nearby;
 pub(crate) use response::respond::{CLOSE, Reply};
 pub(crate) use response::sendfile::{SendfileBody, SendfilePart, allow_sendfile};
 pub(crate) use response::signals::ConnectionSignals;

@@ -8,6 +8,7 @@ pub(super) mod format;
 pub(super) mod gzip;
 pub(super) mod headers;
 pub(super) mod messages;
+pub(super) mod nearby;
 pub(super) mod respond;
 pub(super) mod sendfile;
 pub(super) mod signals;

@@ -10,7 +10,7 @@ use http::Method;
 use http::request::Parts;
 use tokio::runtime;
 
-use crate::http::{Peer, Reply, RequestBody, Service, is_read};
+use crate::http::{Peer, Reply, RequestBody, Service, is_read, skip_compression_if_nearby};
 
 /// The future of a response, which the task of the connection polls. If the client disconnects, a
 /// handler that may change something still runs to its end in a task of its own. So it can clean
@@ -38,11 +38,14 @@ impl<P: FnOnce() -> Reply + Send + Unpin + 'static> OnPanic for P {}
 pub(super) fn handle(
     service: Arc<Service>,
     held: impl Send + Unpin + 'static,
-    head: Parts,
+    mut head: Parts,
     body: RequestBody,
     peer: Option<Peer>,
 ) -> Handler<impl OnPanic> {
     let only_reads = is_read(&head.method, &head.uri) || head.method == Method::OPTIONS;
+    if only_reads {
+        skip_compression_if_nearby(&service.app.config, peer, &mut head);
+    }
     let answer = service.answer(head, body, peer);
     let on_panic = move || {
         drop(held);

@@ -3,18 +3,32 @@
 
 use std::io::{Read as _, Write as _};
 
+use headwater_server::config::Config;
 use headwater_testkit::Rng;
 
-use crate::support::{Answer, Headwater, SURFACES, get, head, post, put};
+use crate::support::{Answer, Headwater, Request, SURFACES, get, head, post, put};
+
+/// A server that compresses for the tests, although they are nearby clients.
+fn compressing(change: impl FnOnce(&mut Config)) -> Headwater {
+    Headwater::with(|config| {
+        config.compress_nearby = true;
+        change(config);
+    })
+}
+
+/// The request of a client that accepts `codings`, as a proxy passes it on.
+pub(crate) fn proxied(request: Request, codings: &str) -> Request {
+    request.header("Accept-Encoding", codings).header("Via", "1.1 proxy")
+}
 
 /// More than a page of the test servers, of bytes that compress.
-fn long_text() -> String {
+pub(crate) fn long_text() -> String {
     let line = |n| format!("line {n} of a text that repeats itself\n");
     (0..4_000).map(line).collect::<Vec<String>>().concat()
 }
 
 /// What a client that knows the coding reads.
-fn decoded(answer: &Answer) -> Vec<u8> {
+pub(crate) fn decoded(answer: &Answer) -> Vec<u8> {
     let mut out = Vec::new();
     match answer.header("content-encoding") {
         None => out.extend_from_slice(&answer.body),
@@ -29,7 +43,7 @@ fn decoded(answer: &Answer) -> Vec<u8> {
 
 #[test]
 fn a_page_uses_the_preferred_encoding_and_decodes_to_the_same_bytes() {
-    let server = Headwater::start();
+    let server = compressing(|_| {});
     let text = long_text();
     for (n, (prefix, _)) in SURFACES.iter().enumerate() {
         let stream = format!("{prefix}/{n}");
@@ -64,7 +78,7 @@ fn a_page_uses_the_preferred_encoding_and_decodes_to_the_same_bytes() {
 
 #[test]
 fn every_form_of_a_json_stream_is_compressed() {
-    let server = Headwater::start();
+    let server = compressing(|_| {});
     let messages: Vec<String> = (0..500).map(|n| format!("{{\"number\":{n}}}")).collect();
     server.create("/demo/s", "application/json", format!("[{}]", messages.join(",")));
     for accept in [
@@ -86,7 +100,7 @@ fn every_form_of_a_json_stream_is_compressed() {
 
 #[test]
 fn each_content_encoding_has_its_own_etag_for_304() {
-    let server = Headwater::start();
+    let server = compressing(|_| {});
     server.create("/demo/s", "text/plain", long_text());
     let mut tags = Vec::new();
     for coding in ["identity", "gzip", "zstd"] {
@@ -106,7 +120,7 @@ fn each_content_encoding_has_its_own_etag_for_304() {
 
 #[test]
 fn a_body_below_1_kib_is_compressed_only_if_identity_is_refused() {
-    let server = Headwater::start();
+    let server = compressing(|_| {});
     for (name, len, compressed) in [("below", 1023, false), ("at", 1024, true)] {
         let stream = format!("/demo/{name}");
         server.create(&stream, "text/plain", "x".repeat(len));
@@ -123,7 +137,7 @@ fn a_body_below_1_kib_is_compressed_only_if_identity_is_refused() {
 
 #[test]
 fn compressed_media_types_are_not_compressed_again() {
-    let server = Headwater::start();
+    let server = compressing(|_| {});
     for (n, content) in ["image/png", "video/mp4", "application/zip"].iter().enumerate() {
         let stream = format!("/demo/{n}");
         server.create(&stream, content, long_text());
@@ -136,7 +150,7 @@ fn compressed_media_types_are_not_compressed_again() {
 
 #[test]
 fn a_bootstrap_is_compressed_and_head_has_the_same_headers() {
-    let server = Headwater::start();
+    let server = compressing(|_| {});
     let text = long_text();
     server.create("/demo/s", "text/plain", &text);
     server.publish("/demo/s/snapshot/0", &text.repeat(20));
@@ -160,7 +174,7 @@ fn a_bootstrap_is_compressed_and_head_has_the_same_headers() {
 
 #[test]
 fn snapshots_and_their_ranges_and_events_without_a_backlog_are_sent_as_they_are() {
-    let server = Headwater::start();
+    let server = compressing(|_| {});
     server.create("/demo/s", "text/plain", long_text());
     server.publish("/demo/s/snapshot/0", &long_text());
     let snapshot = get("/demo/s/snapshot/0").header("Accept-Encoding", "gzip, zstd");
@@ -179,7 +193,7 @@ fn snapshots_and_their_ranges_and_events_without_a_backlog_are_sent_as_they_are(
 
 #[test]
 fn a_backlog_by_sse_takes_at_most_twice_the_bytes_of_a_compressed_read() {
-    let server = Headwater::with(|config| config.read_page_bytes = 4 << 20);
+    let server = compressing(|config| config.read_page_bytes = 4 << 20);
     let mut rng = Rng::new(1);
     let tokens: Vec<_> =
         (0..10_000).map(|_| format!(r#"{{"token":"w{}"}}"#, rng.below(500))).collect();
@@ -200,7 +214,7 @@ fn a_backlog_by_sse_takes_at_most_twice_the_bytes_of_a_compressed_read() {
 
 #[test]
 fn events_after_a_compressed_backlog_arrive_at_once_and_hold_no_encoder() {
-    let server = Headwater::with(|config| {
+    let server = compressing(|config| {
         config.encoders_max = 1;
         config.sse_max_duration = std::time::Duration::from_hours(1);
     });
@@ -239,7 +253,7 @@ fn events_after_a_compressed_backlog_arrive_at_once_and_hold_no_encoder() {
 
 #[test]
 fn a_long_poll_with_data_is_compressed() {
-    let server = Headwater::start();
+    let server = compressing(|_| {});
     server.create("/demo/s", "text/plain", long_text());
     let request = get("/demo/s?offset=-1&live=long-poll").header("Accept-Encoding", "zstd");
     let answer = server.send(request).expect(200);
@@ -249,7 +263,7 @@ fn a_long_poll_with_data_is_compressed() {
 
 #[test]
 fn without_encoders_nothing_is_compressed() {
-    let server = Headwater::with(|config| config.encoders_max = 0);
+    let server = compressing(|config| config.encoders_max = 0);
     server.create("/demo/s", "text/plain", long_text());
     for path in ["/demo/s", "/demo/s/bootstrap"] {
         let answer = server.send(get(path).header("Accept-Encoding", "gzip, zstd")).expect(200);
@@ -259,7 +273,7 @@ fn without_encoders_nothing_is_compressed() {
 
 #[test]
 fn with_all_encoders_busy_a_body_is_sent_uncompressed_with_the_identity_etag() {
-    let server = Headwater::with(|config| config.encoders_max = 1);
+    let server = compressing(|config| config.encoders_max = 1);
     // More than the sockets hold, and nothing that can be compressed.
     let noise = Rng::new(1).bytes(16 * 1024 * 1024);
     server.create("/demo/big", "application/octet-stream", &noise);
@@ -281,7 +295,7 @@ fn with_all_encoders_busy_a_body_is_sent_uncompressed_with_the_identity_etag() {
 
 #[test]
 fn pages_around_buffer_sizes_decompress_to_the_original_bytes() {
-    let server = Headwater::start();
+    let server = compressing(|_| {});
     // Messages around the sizes of pages and of an encoder's steps.
     for len in [1024, 32 * 1024 - 1, 32 * 1024, 32 * 1024 + 1, 300 * 1024] {
         let stream = format!("/demo/{len}");
@@ -296,7 +310,7 @@ fn pages_around_buffer_sizes_decompress_to_the_original_bytes() {
 
 #[test]
 fn a_multi_stream_read_is_compressed_as_a_page_and_as_events() {
-    let server = Headwater::start();
+    let server = compressing(|_| {});
     let numbers = (0..1000).collect::<serde_json::Value>().to_string();
     server.send(put("/demo/s").json(&numbers).header("Stream-Closed", "true")).expect(201);
     for query in ["", "?live=sse"] {
@@ -305,4 +319,53 @@ fn a_multi_stream_read_is_compressed_as_a_page_and_as_events() {
         let text = decoded(&answer.has(&[("content-encoding", "gzip")]));
         assert!(String::from_utf8(text).unwrap().contains(&numbers), "{query}");
     }
+}
+
+#[test]
+fn only_proxies_and_browsers_get_compression_on_loopback() {
+    let server = Headwater::start();
+    let numbers = (0..1000).collect::<serde_json::Value>().to_string();
+    server.send(put("/demo/s").json(&numbers).header("Stream-Closed", "true")).expect(201);
+    for read in [
+        get("/demo/s"),
+        get("/demo/s?offset=-1&live=long-poll"),
+        get("/demo/s?offset=-1&live=sse"),
+        get("/demo/s/bootstrap"),
+        post("/-/read/demo").json(r#"{"streams":{"s":"-1"}}"#),
+    ] {
+        // These are the headers of Node's `fetch`.
+        let nearby = read
+            .clone()
+            .header("Accept-Encoding", "gzip, deflate")
+            .header("Sec-Fetch-Mode", "cors");
+        server.send(nearby.clone()).expect(200).lacks(&["content-encoding"]);
+        for (name, value) in [
+            ("Forwarded", "for=192.0.2.7"),
+            ("X-Forwarded-For", "192.0.2.7"),
+            ("X-Forwarded-Proto", "https"),
+            ("X-Real-IP", "192.0.2.7"),
+            ("Via", "1.1 proxy"),
+            ("Origin", &format!("http://{}", server.host())),
+            ("Sec-Fetch-Site", "same-origin"),
+        ] {
+            let answer = server.send(nearby.clone().header(name, value)).expect(200);
+            assert_eq!(answer.header("content-encoding"), Some("gzip"), "{name}");
+        }
+        let insisting = read.header("Accept-Encoding", "gzip, identity;q=0");
+        server.send(insisting).expect(200).has(&[("content-encoding", "gzip")]);
+    }
+    let nearby = server.send(get("/demo/s").header("Accept-Encoding", "gzip"));
+    let plain = server.send(get("/demo/s"));
+    nearby.has(&[("etag", plain.need("etag")), ("vary", "accept, accept-encoding")]);
+}
+
+#[test]
+fn a_page_that_does_not_shrink_is_in_stored_blocks() {
+    let server = compressing(|_| {});
+    let noise = Rng::new(1).bytes(60_000);
+    server.create("/demo/s", "application/octet-stream", &noise);
+    let answer = server.send(get("/demo/s").header("Accept-Encoding", "gzip")).expect(200);
+    assert_eq!(decoded(&answer), noise);
+    // The header of gzip has 10 bytes, and that of a stored block 5.
+    assert_eq!(answer.body[15..][..32 * 1024], noise[..32 * 1024]);
 }

@@ -27,7 +27,7 @@ fn each_view_gets_the_page_with_relative_links_to_its_files() {
     let script = || get("/-/console/console.js");
     let whole = server.send(script()).expect(200);
     server.send(script().header("If-None-Match", whole.need("etag"))).expect(304);
-    let coded = server.send(script().header("Accept-Encoding", "gzip")).expect(200);
+    let coded = server.send(crate::compression::proxied(script(), "gzip")).expect(200);
     coded.has(&[("content-encoding", "gzip"), ("content-type", "text/javascript; charset=utf-8")]);
 }
 

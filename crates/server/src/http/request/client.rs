@@ -20,6 +20,10 @@ impl Peer {
         socket.peer_addr().ok().map(|address| Self(address.ip()))
     }
 
+    pub(crate) fn address(self) -> IpAddr {
+        self.0
+    }
+
     /// Stores the address in a request.
     pub(crate) fn mark<B>(self, request: &mut Request<B>) {
         request.extensions_mut().insert(self);
