@@ -25,6 +25,10 @@ pub(crate) static DISK: LazyLock<Pool> = LazyLock::new(|| Pool::new("disk", THRE
 pub(crate) static DOWNLOAD: LazyLock<Pool> =
     LazyLock::new(|| Pool::new("download", STORE_THREADS_MAX));
 pub(crate) static UPLOAD: LazyLock<Pool> = LazyLock::new(|| Pool::new("upload", STORE_THREADS_MAX));
+/// The compression of cached snapshots. It keeps cores busy, so it has one thread for each.
+pub(crate) static COMPRESS: LazyLock<Pool> = LazyLock::new(|| {
+    Pool::new("compress", std::thread::available_parallelism().map_or(1, usize::from))
+});
 /// Lookups of the hosts of webhooks.
 pub(crate) static LOOKUP: LazyLock<Pool> = LazyLock::new(|| Pool::new("lookup", THREADS_MAX));
 static WATCH: LazyLock<Runtime> = LazyLock::new(|| pool("watch", WATCH_THREADS_MAX));

@@ -4,6 +4,7 @@
 use std::sync::Arc;
 
 use super::access::ClockAndBuckets;
+use super::snapshot_cache::SnapshotCache;
 use super::sse_cache::Events;
 use super::{Access, Bodies, Budgets, Encoders, Shutdown, Telemetry};
 use crate::auth::BadKeys;
@@ -17,6 +18,7 @@ pub(crate) struct App {
     pub(crate) bodies: Bodies,
     pub(crate) budgets: Arc<Budgets>,
     pub(crate) encoders: Encoders,
+    pub(crate) snapshots: Arc<SnapshotCache>,
     pub(crate) telemetry: Telemetry,
     pub(crate) shutdown: Arc<Shutdown>,
     pub(crate) events: Events,
@@ -37,6 +39,7 @@ impl App {
             bodies: Bodies::new(&config, &access),
             budgets: Arc::new(Budgets::new(&config, shares)),
             encoders: Encoders::new(config.encoders_max),
+            snapshots: SnapshotCache::new(config.memory_limit),
             events: Events::default(),
             load: Arc::new(WorkerLoad::new(1)),
             config,
@@ -46,7 +49,7 @@ impl App {
         })
     }
 
-    /// The parts of another worker. It has the same limits, and its own metrics and cache.
+    /// The parts of another worker. It has the same limits, and its own metrics and cache of events.
     pub(super) fn for_worker(&self, load: Arc<WorkerLoad>) -> Self {
         let telemetry = self.telemetry.for_worker();
         let access = self.access.for_worker(telemetry.worker());
@@ -55,6 +58,7 @@ impl App {
             bodies: self.bodies.for_worker(&access),
             budgets: Arc::clone(&self.budgets),
             encoders: self.encoders.clone(),
+            snapshots: Arc::clone(&self.snapshots),
             shutdown: Arc::clone(&self.shutdown),
             events: Events::default(),
             access,

@@ -20,6 +20,7 @@ mod router;
 mod routes;
 mod service;
 mod shutdown;
+mod snapshot_cache;
 mod sse_cache;
 mod standby;
 mod stream;

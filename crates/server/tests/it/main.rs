@@ -57,6 +57,7 @@ mod retention;
 mod root_snapshots;
 mod rules;
 mod since;
+mod snapshot_cache;
 mod snapshot_reads;
 mod snapshots;
 mod start;

@@ -1,7 +1,6 @@
 //! Several customers on one server: what one had is not for the next, and what a credential was
 //! good for ends with it.
 
-
 use headwater_core::access::Scopes;
 use headwater_core::ids::StreamName;
 use headwater_server::auth::{RootKey, Rules, hash, sign};

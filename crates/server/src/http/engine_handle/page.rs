@@ -103,9 +103,46 @@ impl EngineHandle {
         let Via::Local(local) = &self.0 else { return None };
         Some(Protected(local.engine.log.range(metadata, from, to)))
     }
+
+    /// Opens the messages from `from` to the tail. `None` if some were discarded after the lookup.
+    /// Otherwise later changes do not affect them. A standby serves only as many as a small page.
+    pub(crate) fn open_updates(
+        &self,
+        metadata: &StreamMetadata,
+        from: Offset,
+    ) -> Result<Option<OpenUpdates>, Failure> {
+        self.require_storage(|| metadata.tail.since(from) > SMALL_PAGE_BYTES)?;
+        let Via::Local(local) = &self.0 else { return Ok(Some(OpenUpdates(None))) };
+        let reader = local.engine.log.range(metadata, from, metadata.tail).for_copying();
+        // Data discarded before the reader was created is not protected by it.
+        let now = local.engine.lookup_by_id(metadata.id).peek();
+        Ok(now.filter(|now| now.retained <= from).map(|_| OpenUpdates(Some(reader))))
+    }
+
+    /// The first chunk of `updates`, which begin at `from`, and the reader of the others.
+    pub(crate) async fn first_updates(
+        &self,
+        metadata: &StreamMetadata,
+        from: Boundary,
+        updates: OpenUpdates,
+    ) -> Result<(Option<Chunk>, Option<Reader>), Failure> {
+        if let OpenUpdates(Some(reader)) = updates {
+            return Ok(next(self.tenant(metadata.name.bucket_str()), reader).await?.unzip());
+        }
+        let Boundary { offset, record } = from;
+        let collected = self.collect(metadata, offset, metadata.tail).await;
+        // The owner finds out whether the messages are damaged, or were discarded meanwhile.
+        self.require_storage(|| collected.is_err())?;
+        let Collected { bytes, ends } = collected?;
+        let ends = Ends::Many(ends);
+        Ok((Some(Chunk { offset, record, bytes, ends, continues: 0, times: Vec::new() }), None))
+    }
 }
 
 pub(crate) struct Protected(Reader);
+
+/// The messages after a snapshot. A standby has no reader for them.
+pub(crate) struct OpenUpdates(Option<Reader>);
 
 /// The body of a page. `allows_sendfile` permits sending it directly from files.
 async fn body(

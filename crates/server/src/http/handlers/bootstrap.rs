@@ -1,5 +1,8 @@
 //! `GET {stream}/bootstrap` (`protocol.md` §18.1): the visible snapshot and every later message, in
-//! one consistent response. It is streamed in constant memory.
+//! one consistent response. The snapshot comes from the cache of this node if it fits. Everything
+//! else is streamed in constant memory.
+
+mod coding;
 
 use std::io;
 use std::sync::Arc;
@@ -7,36 +10,46 @@ use std::sync::Arc;
 use bytes::{BufMut as _, Bytes, BytesMut};
 use futures_util::StreamExt as _;
 use futures_util::stream;
+use headwater_core::ids::Boundary as Position;
 use headwater_core::stream::read::StreamMetadata;
 use headwater_core::wire::accept::Representation;
+use headwater_core::wire::coding::Coding;
 use headwater_core::wire::headers::{self as h, Fields};
 use headwater_core::wire::multipart::{Boundary, PART_TAIL};
 use headwater_core::wire::query::refuse_live;
 use headwater_os::random;
-use headwater_storage::{Chunk, Reader};
+use headwater_storage::{BlobReader, Chunk, Reader};
 use http::request::Parts;
 use http::{HeaderMap, HeaderValue, Method, Response, header};
+use http_body_util::BodyExt as _;
 
+use self::coding::Compression;
 use super::snapshot::blob_pieces;
 use crate::http::engine_handle::lookup::ATTEMPTS_MAX;
+use crate::http::engine_handle::page::OpenUpdates;
 use crate::http::response::blocking::next;
-use crate::http::response::encode::{Candidate, encode};
+use crate::http::response::encode::{Candidate, encode, rest_of_gzip, set_coding};
+use crate::http::response::gzip::GzipWriter;
 use crate::http::response::messages::{FRAME_HEADER_BYTES, MessageParts, PIECE_BYTES, frames_len};
+use crate::http::snapshot_cache::CachedSnapshot;
 use crate::http::stream::metadata::stream_headers;
-use crate::http::{
-    Answer, App, Body, Budgets, Failure, Owner, Reply, StreamRef, Telemetry, respond,
-};
+use crate::http::{Answer, App, Body, EngineHandle, Failure, Reply, StreamRef, respond};
 use crate::limits::{SMALL_BYTES, Tenant};
 use crate::metrics::WorkerMetrics;
 
 /// The content type of the first part when there is no snapshot.
 const NO_SNAPSHOT_TYPE: &str = "application/octet-stream";
 
-pub(crate) async fn get(owner: &Owner, app: &App, head: &Parts, stream_ref: StreamRef) -> Answer {
+pub(crate) async fn get(
+    engine: &EngineHandle,
+    app: &App,
+    head: &Parts,
+    stream_ref: StreamRef,
+) -> Answer {
     for _ in 0..ATTEMPTS_MAX {
-        let metadata = owner.handle.requested_stream(&stream_ref).await?;
+        let metadata = engine.requested_stream(&stream_ref).await?;
         refuse_live(head.uri.query())?;
-        if let Some(reply) = view(owner, app, head, metadata).await? {
+        if let Some(reply) = view(engine, app, head, &metadata).await? {
             return Ok(reply);
         }
     }
@@ -45,19 +58,57 @@ pub(crate) async fn get(owner: &Owner, app: &App, head: &Parts, stream_ref: Stre
 
 /// The response. `None` if the data of `metadata` was discarded before it could be opened.
 async fn view(
-    owner: &Owner,
+    engine: &EngineHandle,
     app: &App,
     head: &Parts,
-    metadata: StreamMetadata,
+    metadata: &StreamMetadata,
 ) -> Result<Option<Reply>, Failure> {
-    let framing = Framing::choose(head, &metadata);
+    let framing = Framing::choose(head, metadata);
     let mut reply = Response::new(Body::empty());
-    let headers = reply.headers_mut();
-    owner.handle.set_incarnation(headers, metadata.id);
-    stream_headers(headers, &metadata);
-    let candidate = candidate(&metadata);
-    app.encoders.vary_by(headers, candidate.compressible);
-    framing.set_headers(headers, &metadata);
+    set_headers(engine, app, reply.headers_mut(), metadata, &framing);
+    let from = updates_start(metadata).offset;
+    let Some(updates) = engine.open_updates(metadata, from)? else { return Ok(None) };
+    let coding = app.encoders.coding(head, &candidate(metadata));
+    let has_body = head.method == Method::GET;
+    // The headers of a compressed response depend on whether the snapshot shrinks.
+    let cached = if has_body || coding != Coding::Identity {
+        engine.cached_snapshot(app, metadata).await?
+    } else {
+        None
+    };
+    let updates_len = framing.body_len(metadata) - snapshot_len(metadata);
+    let mut compression = coding::choose(app, head, coding, cached.as_deref(), updates_len).await;
+    if has_body {
+        engine.renew(metadata).await?;
+        let bootstrap = Bootstrap { engine, app, metadata, framing, updates };
+        let body = match cached {
+            Some(cached) => Some(bootstrap.cached_body(cached, &mut compression).await?),
+            None => bootstrap.streamed_body().await?,
+        };
+        let Some(body) = body else { return Ok(None) };
+        *reply.body_mut() = body;
+        engine.count_read(&app.telemetry, metadata, metadata.tail.since(from));
+        engine.count_usage(metadata.name.bucket_str(), snapshot_len(metadata));
+    }
+    match compression {
+        Compression::None => {}
+        Compression::Whole(encoder_permit) => encode(&mut reply, encoder_permit),
+        Compression::Cached(..) => set_coding(reply.headers_mut(), "gzip"),
+    }
+    Ok(Some(reply))
+}
+
+fn set_headers(
+    engine: &EngineHandle,
+    app: &App,
+    headers: &mut HeaderMap,
+    metadata: &StreamMetadata,
+    framing: &Framing,
+) {
+    engine.set_incarnation(headers, metadata.id);
+    stream_headers(headers, metadata);
+    app.encoders.vary_by(headers, candidate(metadata).compressible);
+    framing.set_headers(headers, metadata);
     if metadata.is_json() {
         respond::insert(headers, h::STREAM_RECORD_NEXT, metadata.next);
     }
@@ -70,18 +121,6 @@ async fn view(
     if metadata.closed {
         headers.insert(h::STREAM_CLOSED, respond::TRUE);
     }
-    let encoder_permit = app.encoders.encoder(app.encoders.coding(head, &candidate));
-    if head.method == Method::GET {
-        owner.handle.renew(&metadata).await?;
-        let Some(body) = body(owner, &app.budgets, &app.telemetry, metadata, framing).await? else {
-            return Ok(None);
-        };
-        *reply.body_mut() = body;
-    }
-    if let Some(encoder_permit) = encoder_permit {
-        encode(&mut reply, encoder_permit);
-    }
-    Ok(Some(reply))
 }
 
 /// How the parts are separated.
@@ -93,7 +132,7 @@ enum Framing {
 impl Framing {
     /// Frames if the client prefers them, unless the snapshot is too long for one.
     fn choose(head: &Parts, metadata: &StreamMetadata) -> Self {
-        let len = metadata.snapshot.as_ref().map_or(0, |snapshot| snapshot.len);
+        let len = snapshot_len(metadata);
         match (Fields::of(&head.headers).representation(), u32::try_from(len)) {
             (Representation::Frames, Ok(snapshot_len)) => Self::Frames { snapshot_len },
             _ => Self::Multipart(Boundary::new(random::id())),
@@ -114,7 +153,7 @@ impl Framing {
     }
 
     fn body_len(&self, metadata: &StreamMetadata) -> u64 {
-        let first = metadata.snapshot.as_ref().map_or(metadata.first, |at| at.record);
+        let first = updates_start(metadata).record;
         let (count, bytes) = (metadata.next.0 - first.0, candidate(metadata).bytes);
         match self {
             Self::Multipart(boundary) => {
@@ -126,6 +165,16 @@ impl Framing {
                 FRAME_HEADER_BYTES + frames_len(bytes, count, metadata.is_json())
             }
         }
+    }
+
+    /// The bytes before the snapshot.
+    fn opening(&self, metadata: &StreamMetadata) -> Bytes {
+        let mut opening = BytesMut::new();
+        match self {
+            Self::Multipart(boundary) => boundary.begin_part(&mut opening, snapshot_type(metadata)),
+            Self::Frames { snapshot_len } => opening.put_u32(*snapshot_len),
+        }
+        opening.freeze()
     }
 
     /// The bytes after each part.
@@ -141,6 +190,16 @@ fn snapshot_type(metadata: &StreamMetadata) -> &str {
     metadata.snapshot.as_ref().map_or(NO_SNAPSHOT_TYPE, |snapshot| snapshot.content.as_str())
 }
 
+fn snapshot_len(metadata: &StreamMetadata) -> u64 {
+    metadata.snapshot.as_ref().map_or(0, |snapshot| snapshot.len)
+}
+
+/// The first message that the snapshot does not cover.
+fn updates_start(metadata: &StreamMetadata) -> Position {
+    let first = Position { offset: metadata.retained, record: metadata.first };
+    metadata.snapshot.as_ref().map_or(first, |snapshot| snapshot.boundary())
+}
+
 /// The size and compressibility of all parts together.
 fn candidate(metadata: &StreamMetadata) -> Candidate {
     match &metadata.snapshot {
@@ -152,76 +211,92 @@ fn candidate(metadata: &StreamMetadata) -> Candidate {
     }
 }
 
-async fn body(
-    owner: &Owner,
-    budgets: &Budgets,
-    telemetry: &Telemetry,
-    metadata: StreamMetadata,
+/// What the body of a response is made of, besides its snapshot.
+struct Bootstrap<'a> {
+    engine: &'a EngineHandle,
+    app: &'a App,
+    metadata: &'a StreamMetadata,
     framing: Framing,
-) -> Result<Option<Body>, Failure> {
-    let from = metadata.snapshot.as_ref().map_or(metadata.retained, |snapshot| snapshot.offset);
-    // From here on, both readers hold their data: later changes do not affect this response.
-    let reader = owner.engine.log.range(&metadata, from, metadata.tail).for_copying();
-    let blob = match &metadata.snapshot {
-        Some(snapshot) => match owner.open_blob(&metadata, snapshot).await? {
-            Some(reader) => Some((reader, snapshot.len)),
-            None => return Ok(None),
-        },
-        None => None,
-    };
-    // Data discarded before the reader was created is not protected by it.
-    if owner.engine.lookup_by_id(metadata.id).wait().await??.retained > from {
-        return Ok(None);
+    updates: OpenUpdates,
+}
+
+impl Bootstrap<'_> {
+    /// The body with a snapshot from the cache. It is in gzip for [`Compression::Cached`].
+    async fn cached_body(
+        self,
+        cached: Arc<CachedSnapshot>,
+        compression: &mut Compression,
+    ) -> Result<Body, Failure> {
+        let Self { engine, app, metadata, .. } = self;
+        let tenant = engine.tenant(metadata.name.bucket_str());
+        let opening = self.framing.opening(metadata);
+        let updates_len = metadata.tail.since(updates_start(metadata).offset);
+        let mut room = app.budgets.room(tenant, updates_len).await?;
+        let updates = room.covering(self.update_pieces()).await?;
+        let updates = Body::bounded(app.budgets.response_memory(), tenant, room, updates);
+        let Compression::Cached(blocks, encoder_permit) = compression else {
+            let pieces = cached.body.pieces.clone();
+            let start = stream::iter([Ok(opening)]).chain(engine.until_erased(cached, pieces));
+            return Ok(Body::pieces(start.chain(updates.into_data_stream())));
+        };
+        let mut writer = GzipWriter::new();
+        let opening = writer.store(&opening).and_then(|()| writer.take_before(blocks));
+        let snapshot = engine.until_erased(cached, blocks.pieces.clone());
+        let rest = rest_of_gzip(updates, writer, encoder_permit.take());
+        Ok(Body::pieces(stream::iter([opening]).chain(snapshot).chain(rest)))
     }
-    owner.handle.count_read(telemetry, &metadata, metadata.tail.since(from));
-    owner.handle.count_usage(metadata.name.bucket_str(), blob.as_ref().map_or(0, |(_, len)| *len));
-    let mut opening = BytesMut::new();
-    match &framing {
-        Framing::Multipart(boundary) => boundary.begin_part(&mut opening, snapshot_type(&metadata)),
-        Framing::Frames { snapshot_len } => opening.put_u32(*snapshot_len),
+
+    /// The body without a snapshot, or with one from its file. `None` if that was replaced.
+    async fn streamed_body(self) -> Result<Option<Body>, Failure> {
+        let Self { engine, app, metadata, .. } = self;
+        let tenant = engine.tenant(metadata.name.bucket_str());
+        let file = app.budgets.file(tenant)?;
+        let reader = match &metadata.snapshot {
+            Some(snapshot) => engine.open_blob(metadata, snapshot).await?,
+            None => Some(BlobReader::empty()),
+        };
+        let Some(reader) = reader else { return Ok(None) };
+        let opening = stream::iter([Ok(self.framing.opening(metadata))]);
+        let mut room = app.budgets.room(tenant, candidate(metadata).bytes).await?;
+        // The first piece of each part is read before the headers are sent, so that damaged data
+        // gets its own status.
+        let len = snapshot_len(metadata);
+        let worker_metrics = Arc::clone(app.telemetry.worker());
+        let snapshot = room.covering(blob_pieces(tenant, reader, 0, len, worker_metrics)).await?;
+        let updates = if len > SMALL_BYTES {
+            self.update_pieces().await?
+        } else {
+            room.covering(self.update_pieces()).await?
+        };
+        let pieces = opening.chain(snapshot).chain(updates);
+        let mut body = Body::bounded(app.budgets.response_memory(), tenant, room, pieces);
+        body.hold(file);
+        Ok(Some(body))
     }
-    let opening = stream::iter([Ok(opening.freeze())]);
-    let tenant = owner.handle.tenant(metadata.name.bucket_str());
-    let mut room = budgets.room(tenant, candidate(&metadata).bytes).await?;
-    // The first piece of each part is read before the headers are sent, so that damaged data gets
-    // its own status.
-    let snapshot = match blob {
-        Some((reader, len)) => Some(
-            room.covering(blob_pieces(tenant, reader, 0, len, Arc::clone(telemetry.worker())))
-                .await?,
-        ),
-        None => None,
-    };
-    let snapshot_len = metadata.snapshot.as_ref().map_or(0, |snapshot| snapshot.len);
-    let first = if snapshot_len > SMALL_BYTES {
-        next(tenant, reader).await
-    } else {
-        room.covering(next(tenant, reader)).await
-    };
-    let (ready, reader) = first?.unzip();
-    let mut part_head = BytesMut::new();
-    if let Framing::Multipart(boundary) = &framing {
-        boundary.begin_part(&mut part_head, metadata.content.as_str());
+
+    /// Everything after the snapshot. The first chunk is read at once.
+    async fn update_pieces(
+        self,
+    ) -> Result<impl futures_util::Stream<Item = io::Result<Bytes>> + Send + use<>, Failure> {
+        let Self { engine, app, metadata, framing, updates: open } = self;
+        let (ready, reader) = engine.first_updates(metadata, updates_start(metadata), open).await?;
+        let mut part_head = BytesMut::new();
+        if let Framing::Multipart(boundary) = &framing {
+            boundary.begin_part(&mut part_head, metadata.content.as_str());
+        }
+        Ok(updates(Updates {
+            tenant: engine.tenant(metadata.name.bucket_str()),
+            bytes_left: usize::try_from(framing.body_len(metadata) - snapshot_len(metadata))
+                .unwrap_or(usize::MAX),
+            framing,
+            part_head,
+            is_json: metadata.is_json(),
+            parts: ready.map(MessageParts::new),
+            reader,
+            inside: false,
+            worker_metrics: Arc::clone(app.telemetry.worker()),
+        }))
     }
-    let updates = updates(Updates {
-        tenant,
-        bytes_left: usize::try_from(framing.body_len(&metadata) - snapshot_len)
-            .unwrap_or(usize::MAX),
-        framing,
-        part_head,
-        is_json: metadata.is_json(),
-        parts: ready.map(MessageParts::new),
-        reader,
-        inside: false,
-        worker_metrics: Arc::clone(telemetry.worker()),
-    });
-    let snapshot = stream::iter(snapshot).flatten();
-    Ok(Some(Body::bounded(
-        budgets.response_memory(),
-        tenant,
-        room,
-        opening.chain(snapshot).chain(updates),
-    )))
 }
 
 /// The parts after the snapshot.

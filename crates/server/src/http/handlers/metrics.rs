@@ -2,6 +2,7 @@
 
 mod families;
 mod object_store;
+mod snapshot_cache;
 
 use std::sync::Arc;
 
@@ -17,6 +18,10 @@ pub(crate) async fn scrape(node: &Node, app: &Arc<App>, head: &Parts) -> Answer 
     let format = Format::accepted(accept.unwrap_or_default());
     let (node, app) = (node.clone(), Arc::clone(app));
     // This reads the disk, so it has a thread of its own and does not wait behind requests.
-    let text = blocking::watch(move || metrics::write(families::gather(&node, &app), format));
+    let text = blocking::watch(move || {
+        let mut all = families::gather(&node, &app);
+        all.extend(snapshot_cache::families(&app.snapshots));
+        metrics::write(all, format)
+    });
     Ok(respond::uncached(StatusCode::OK, format.media_type(), Body::Full(text.await?.into())))
 }

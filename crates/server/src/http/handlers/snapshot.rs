@@ -251,7 +251,9 @@ async fn view(
     respond::insert(headers, header::CONTENT_LENGTH, end - start);
     *reply.status_mut() = status;
     if head.method == http::Method::GET {
-        let Some(reader) = owner.open_blob(metadata, snapshot).await? else { return Ok(None) };
+        let Some(reader) = owner.handle.open_blob(metadata, snapshot).await? else {
+            return Ok(None);
+        };
         let tenant = owner.handle.tenant(metadata.name.bucket_str());
         let mut room = budgets.room(tenant, end - start).await?;
         let pieces = blob_pieces(tenant, reader, start, end, Arc::clone(telemetry.worker()));

@@ -1,17 +1,12 @@
 //! Lookups in storage that only the owner's routes need.
 
-use std::sync::Arc;
-
 use headwater_core::command::{Evidence, Target};
 use headwater_core::ids::{Boundary, Offset, Record, WallTime};
-use headwater_core::state::Snapshot;
 use headwater_core::stream::read::StreamMetadata;
-use headwater_storage::BlobReader;
 
 use super::Owner;
 use crate::http::Failure;
 use crate::http::engine_handle::lookup::look_up;
-use crate::http::response::blocking::read;
 
 impl Owner {
     /// The last message boundary at or before `offset`, which must be readable.
@@ -93,26 +88,5 @@ impl Owner {
             _ => return Ok(None),
         };
         Ok(Some(Evidence { stream: metadata.id, offset, record }))
-    }
-
-    /// Opens the body of the snapshot in `metadata`. `None` if it was superseded and its body
-    /// deleted. An open body stays readable until a purge.
-    pub(crate) async fn open_blob(
-        &self,
-        metadata: &StreamMetadata,
-        snapshot: &Snapshot,
-    ) -> Result<Option<BlobReader>, Failure> {
-        let Some(blob) = snapshot.stored_blob() else { return Ok(Some(BlobReader::empty())) };
-        let engine = Arc::clone(&self.engine);
-        let tenant = self.handle.tenant(metadata.name.bucket_str());
-        let opened = read(tenant, engine, move |engine| engine.store().blobs().open(blob)).await;
-        if opened.is_err() {
-            // The missing body of a superseded snapshot is no damage.
-            let now = self.engine.lookup_by_id(metadata.id).wait().await??;
-            if now.snapshot.is_none_or(|visible| visible.blob != blob) {
-                return Ok(None);
-            }
-        }
-        opened.map(|(reader, _)| Some(reader))
     }
 }

@@ -79,8 +79,8 @@ pub(super) const ROUTES: &[Route] = &[
         .success(&[(200, Some(JSON)), (204, None)])
         .response_headers("etag preference-applied"),
     get("{stream}/bootstrap", RouteName::Bootstrap, Permission::Stream(Action::Read))
-        .owner(Stream(|owner, Call { app, head, .. }, stream, _| {
-            Box::pin(with_file(app, head, bootstrap::get(owner, app, head, stream)))
+        .any_node(Stream(|engine, Call { app, head, .. }, stream, _| {
+            Box::pin(bootstrap::get(engine, app, head, stream))
         }))
         .docs("Bootstrap", "The visible snapshot and every later message, in one response")
         .success(&[(200, Some("multipart/mixed, application/vnd.headwater.frames"))])

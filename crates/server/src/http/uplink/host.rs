@@ -100,7 +100,7 @@ impl Host for OwnerHost {
         let snapshot = stream.snapshot.as_ref().ok_or(Fault::Discarded)?;
         let tenant = Tenant::of(self.engine(), stream.name.bucket_str());
         let _file = self.app.budgets.file(tenant).map_err(fault)?;
-        let reader = self.owner.open_blob(stream, snapshot).await.map_err(fault)?;
+        let reader = self.owner.handle.open_blob(stream, snapshot).await.map_err(fault)?;
         let reader = reader.ok_or(Fault::Discarded)?;
         let mut room = self.app.budgets.room(tenant, snapshot.len - start).await.map_err(fault)?;
         let piece = read(tenant, reader, move |reader| reader.read(start, bytes_max));
