@@ -5,10 +5,13 @@ import gzip
 import json
 import os
 import subprocess
+from collections.abc import Callable
+from pathlib import Path
 
+from . import nginx
 from .quiet import Moment, say, wait_until_quiet
 from .restarts import filled_and_restarted
-from .servers import BUCKET, ROOT, NotThere, client_flags, home, serving
+from .servers import BUCKET, ROOT, Installation, NotThere, client_flags, home, serving
 from .works import TRACE
 
 #: Beyond the measured seconds: creating streams, filling them, waiting for what is late.
@@ -52,12 +55,29 @@ def measure(installation, work, name, options, folder):
         return figures
 
     try:
+        if name == "nginx":
+            return _as_static_file(installation, folder, ask)
         if work.restarts:
             return filled_and_restarted(installation, name, folder, ask)
         with home(name, folder) as path, serving(installation, name, path) as server:
             return ask(*server, *client_flags(name, path))
     except NotThere as error:
         return {"error": str(error)}
+
+
+def _as_static_file(
+    installation: Installation, folder: Path, ask: Callable[..., dict[str, object]]
+) -> dict[str, object]:
+    """Saves the response of Headwater, and measures nginx with that file."""
+    with home("nginx", folder) as path:
+        response = path / "data" / nginx.DOCUMENT
+        with home("headwater", folder) as own, serving(installation, "headwater", own) as server:
+            figures = ask(*server, "--save", str(response))
+        if "error" in figures:
+            return figures
+        nginx.name_by_coding(response)
+        with serving(installation, "nginx", path) as server:
+            return ask(*server, "--static-path", f"/{nginx.DOCUMENT}")
 
 
 def _figures(command, folder, seconds):

@@ -10,7 +10,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
-from . import credentials
+from . import credentials, nginx
 
 ROOT = Path(__file__).resolve().parents[2]
 DS_RUST_VERSION = "0.1.5"
@@ -22,6 +22,9 @@ REDIS_SETTINGS = (
     *("--appendonly", "yes", "--appendfsync", "always"),
     *("--save", "", "--auto-aof-rewrite-percentage", "0", "--tcp-backlog", "4096"),
 )
+
+#: What has to be on the `PATH` for a server.
+PROGRAMS = {"redis": "redis-server", "nginx": "nginx", "headwater-tls": "openssl"}
 
 #: With a million streams in its data directory, the slowest takes some seconds for either.
 START_SECONDS_MAX = 60
@@ -47,6 +50,7 @@ SERVERS = {
         Server("ds-rust", f"crate `durable-streams` {DS_RUST_VERSION}, durable mode (its default)"),
         Server("node", f"npm's `@durable-streams/server` {NODE_VERSION}, with files (100 open)"),
         Server("redis", "the installed Redis, `appendfsync always`, no dumps or log rewrites"),
+        Server("nginx", "the installed nginx, one process, with Headwater's response as a file"),
         Server("ceiling", "hyper that answers 204 and keeps nothing"),
         Server("ceiling-fsync", "hyper that group-commits bodies by `fdatasync`, then answers 204"),
         Server("ceiling-cores", "the same with a runtime for each core and a prepared file"),
@@ -75,7 +79,7 @@ class Installation:
         """Installs `name` if it is a rival and not there yet."""
         if name == "headwater-before" and self.before is None:
             raise NotThere("--before names no binary")
-        program = {"redis": "redis-server", "headwater-tls": "openssl"}.get(name)
+        program = PROGRAMS.get(name)
         if program and not shutil.which(program):
             raise NotThere(f"{program} is not installed")
         if name == "ds-rust":
@@ -109,6 +113,8 @@ class Installation:
             case "redis":
                 place = ["--bind", "127.0.0.1", "--port", port, "--dir", data]
                 return ["redis-server", *place, *REDIS_SETTINGS]
+            case "nginx":
+                return nginx.command(port, data)
             case "ds-rust":
                 return [self._ds_rust, "--port", str(port), "--data-dir", data]
             case "node":

@@ -10,6 +10,7 @@ UNITS = {
     "appends_per_s": "messages/s",
     "creates_per_s": "streams/s",
     "streams_per_s": "streams/s",
+    "readers_per_s": "readers/s",
     "mb_per_s": "MB/s",
     "p50_ms": "median ms",
     "p99_ms": "p99 ms",
@@ -28,11 +29,16 @@ INTRODUCTION = """# Benchmarks
 
 Headwater and its rivals do the same work on one machine. The lead is the factor by which Headwater
 is ahead of the server in that row; below 1, it is behind. CPU is the server's processor time for
-each message, request or delivery, or for each MB of the 256 MiB. Headwater's cache of the newest
+each message, request or delivery, or for each MB of a long stream. Headwater's cache of the newest
 messages grows to 67 MB of its memory, unless [`--memory`](operations.md#memory) reduces it.
 
-| work | server | result | lead | CPU µs | memory MB | release build |
-| --- | --- | ---: | ---: | ---: | ---: | ---: |"""
+Each read is measured three times: without `Accept-Encoding`, with `Accept-Encoding: gzip` from a
+nearby client, and with the same from a client behind a proxy. "Sent" is the body of one read on
+the network. The network here is loopback, where smaller responses save no time. MB/s counts
+decompressed bytes.
+
+| work | server | result | lead | CPU µs | sent kB | memory MB | release build |
+| --- | --- | ---: | ---: | ---: | ---: | ---: | ---: |"""
 
 
 class Results:
@@ -118,7 +124,7 @@ def _rows(work, results):
         title = UNITS[figure] if number else f"{work.title}: {UNITS[figure]}"
         for name in _shown(work, results):
             is_ours = name == "headwater"
-            costs = [None, None] if number else [_cpu_figure(work), "server_rss_mb"]
+            costs = [None] * 3 if number else [_cpu_figure(work), "sent_kb_per_read", "server_rss_mb"]
             cells = [
                 results.figure(work.name, name, figure),
                 None if is_ours else _lead(results, work, figure, name),

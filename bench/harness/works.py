@@ -1,6 +1,6 @@
 """What is measured, and on which servers."""
 
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 #: These do every work.
 BUILDS = ("headwater", "headwater-release", "headwater-before")
@@ -39,6 +39,39 @@ RATE = ("appends_per_s",)
 
 def _append(name: str, title: str, flags: str, others: tuple[str, ...] = RIVAL) -> Work:
     return Work(name, title, f"append {flags}", RATE, others, takes_warm_up=True)
+
+
+def _with_gzip(work: Work, name: str, client: str, flags: str) -> Work:
+    """The same read by a client that accepts gzip."""
+    return replace(
+        work,
+        name=f"{work.name}-{name}",
+        title=f"{work.title}, {client}",
+        arguments=f"{work.arguments} {flags}",
+        figures=work.figures[:1],
+        arguments_of={server: f"{own} {flags}" for server, own in work.arguments_of.items()},
+    )
+
+
+def _reads(work: Work, proxied: Work | None = None) -> list[Work]:
+    """A read without compression, by a nearby client, and by a client behind a proxy."""
+    return [
+        work,
+        _with_gzip(work, "nearby", "gzip accepted nearby", "--gzip"),
+        _with_gzip(proxied or work, "proxied", "gzip through a proxy", "--gzip --proxied"),
+    ]
+
+
+def _replay(rounds: int) -> Work:
+    arguments = f"replay --streams 1000 --messages 1000 --size 100 --rounds {rounds}"
+    title = "Replay 1,000 JSON streams"
+    return Work("replay", title, arguments, ("streams_per_s",), RIVAL, takes_seconds=False)
+
+
+def _catch_up(readers: int, size: int, figures: tuple[str, ...] = ("mb_per_s",)) -> Work:
+    title = f"Read {size} MiB" + (f" with {readers} readers" if readers > 1 else "")
+    arguments = f"catch-up --bytes {size}MiB --size 64KiB --readers {readers}"
+    return Work(f"catch-up-{readers}", title, arguments, figures, RIVAL)
 
 
 WORKS = {
@@ -112,42 +145,37 @@ WORKS = {
             (*RIVAL, "redis"),
             takes_warm_up=True,
         ),
-        Work(
-            "newcomer",
-            "A newcomer gets a real document: bootstrap against replay",
-            f"newcomer --trace {TRACE} --snapshot-before 500",
-            ("p50_ms",),
-            RIVAL,
-            {"ds-rust": f"newcomer --trace {TRACE}"},
-            takes_seconds=False,
+        *_reads(
+            Work(
+                "document",
+                "Open a real document: its history as a JSON snapshot, and 100 edits",
+                f"document --trace {TRACE} --messages 100",
+                ("readers_per_s",),
+                ("nginx",),
+            )
         ),
-        Work(
-            "replay",
-            "Replay 1,000 JSON streams",
-            "replay --streams 1000 --messages 1000 --size 100 --rounds 20",
-            ("streams_per_s",),
-            RIVAL,
-            takes_seconds=False,
+        *_reads(
+            Work(
+                "newcomer",
+                "A newcomer gets a real document: bootstrap against replay",
+                f"newcomer --trace {TRACE} --snapshot-before 500",
+                ("p50_ms",),
+                RIVAL,
+                {"ds-rust": f"newcomer --trace {TRACE}"},
+                takes_seconds=False,
+            )
         ),
-        Work(
-            "catch-up-1",
-            "Read 256 MiB",
-            "catch-up --bytes 256MiB --size 64KiB --readers 1",
-            ("mb_per_s", "server_written_per_byte"),
-            RIVAL,
-        ),
-        Work(
-            "catch-up-8",
-            "The same with 8 readers",
-            "catch-up --bytes 256MiB --size 64KiB --readers 8",
-            ("mb_per_s",),
-            RIVAL,
-        ),
-        Work(
-            "bootstrap",
-            "Bootstrap of 100 MB",
-            "bootstrap --messages 100000 --size 1KiB",
-            ("mb_per_s",),
+        # Compressed reads take far longer, so they read less.
+        *_reads(_replay(rounds=20), proxied=_replay(rounds=2)),
+        *_reads(_catch_up(1, 256, ("mb_per_s", "server_written_per_byte")), _catch_up(1, 16)),
+        *_reads(_catch_up(8, 256), proxied=_catch_up(8, 16)),
+        *_reads(
+            Work(
+                "bootstrap",
+                "Bootstrap of 100 MB",
+                "bootstrap --messages 100000 --size 1KiB",
+                ("mb_per_s",),
+            )
         ),
         Work(
             "snapshots",

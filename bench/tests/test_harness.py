@@ -67,9 +67,21 @@ class PageTest(unittest.TestCase):
             line(0, "create", "headwater-release", creates_per_s=30),
             line(0, "create", "headwater-before", creates_per_s=20, server_cpu_us_per_op=1),
         ]
-        self.assertIn("| headwater | 40 |  | 2 | 97 | 30 |", page_of(*lines))
+        self.assertIn("| headwater | 40 |  | 2 |  | 97 | 30 |", page_of(*lines))
         self.assertNotIn("headwater-before", page_of(*lines))
         self.assertIn("| create | 2 | 0.5 | 1.5 |  |", comparison(lines))
+
+    def test_each_read_has_rows_with_gzip_and_the_bytes_sent(self):
+        commands = ("document", "newcomer", "replay", "catch-up", "bootstrap")
+        reads = [work for work in WORKS.values() if work.arguments.startswith(commands)]
+        for work in (read for read in reads if "--gzip" not in read.arguments):
+            for client, flags in [("nearby", " --gzip"), ("proxied", " --gzip --proxied")]:
+                variant = WORKS[f"{work.name}-{client}"]
+                self.assertEqual(variant.servers, work.servers)
+                for arguments in (variant.arguments, *variant.arguments_of.values()):
+                    self.assertTrue(arguments.endswith(flags), arguments)
+        measured = line(0, "document-proxied", "nginx", readers_per_s=9, sent_kb_per_read=120)
+        self.assertIn("| nginx | 9 |  |  | 120 |", page_of(measured))
 
     def test_the_chart_has_proportional_bars_for_works_with_a_rival(self):
         image = page_chart(

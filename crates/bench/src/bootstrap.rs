@@ -6,7 +6,8 @@ use tokio::time::Instant;
 
 use crate::connection::{Connection, LARGE_BUFFER, SMALL_BUFFER};
 use crate::failure::{Exit, Failure};
-use crate::load::{Content, MessageSize, at_least_one, frames};
+use crate::load::{Content, MessageSize, at_least_one, frames, words};
+use crate::pages::{ReadHeaders, Reads};
 use crate::progress::Progress;
 use crate::report::{Report, mb_per_second};
 use crate::request_counts::SharedTally;
@@ -34,6 +35,9 @@ pub(crate) struct Args {
     seconds: f64,
 
     #[command(flatten)]
+    headers: ReadHeaders,
+
+    #[command(flatten)]
     pub(crate) common: Common,
 }
 
@@ -57,14 +61,15 @@ pub(crate) async fn run(args: Args, session: &Session) -> Result<Report, Failure
 
     let tally = SharedTally::default();
     let mut connection = session.connect(LARGE_BUFFER).await?;
-    let request = session.target.request("GET", &session.target.part(&path, "bootstrap"));
+    let reads = Reads::new(&session.target, args.headers);
+    let path = session.target.part(&path, "bootstrap");
     let meter = session.meter()?;
     let begun = Instant::now();
     let until = begun + seconds(args.seconds);
     let window = Window { from: begun, until };
     let bar = Progress::timed("bootstrap", window, &tally);
     let expected = (args.messages * size) as u64;
-    let all = read_all(&mut connection, &request, until, expected, &tally);
+    let all = read_all(&mut connection, &reads, &path, until, expected, &tally);
     session.wait_for(all).await;
     let elapsed = begun.elapsed();
     drop(bar);
@@ -77,6 +82,7 @@ pub(crate) async fn run(args: Args, session: &Session) -> Result<Report, Failure
     report.number("seconds", Some(elapsed.as_secs_f64()), 3);
     report.add("bootstraps", tally.done());
     report.number("mb_per_s", mb_per_second(tally.bytes, elapsed), 1);
+    reads.add_to(&mut report, tally.done());
     report.latency(&tally.latency);
     tally.add_to(&mut report);
     report.extend(meter.report(tally.done(), 0));
@@ -105,10 +111,11 @@ async fn append(args: &Args, session: &Session, path: &str, size: usize) -> Resu
     let per_batch = (BATCH_BYTES / size).clamp(1, FRAMES_MAX).min(args.messages);
     let batches = args.messages.div_ceil(per_batch);
     let last = args.messages - (batches - 1) * per_batch;
-    let message = Content::Bytes.message(size);
+    let text = words(per_batch * size);
     let batch_path = session.target.part(path, "append-batch");
     let batch = |count| {
-        let body = frames(&message, count);
+        let messages = text.chunks(size).take(count);
+        let body: Vec<u8> = messages.flat_map(|message| frames(message, 1)).collect();
         session.target.with_body("POST", &batch_path, Content::Bytes.media_type(), &body)
     };
     let (full, rest) = (batch(per_batch), batch(last));
@@ -120,14 +127,15 @@ async fn append(args: &Args, session: &Session, path: &str, size: usize) -> Resu
 /// Counts bytes as they arrive, so that an interrupted bootstrap is reported, too.
 async fn read_all(
     connection: &mut Connection,
-    request: &[u8],
+    reads: &Reads,
+    path: &str,
     until: Instant,
     expected: u64,
     tally: &SharedTally,
 ) {
     loop {
         let begun = Instant::now();
-        match read(connection, request, tally).await {
+        match read(connection, reads, path, tally).await {
             Ok(bytes) if bytes > expected => tally.borrow_mut().succeeded(begun.elapsed(), 0),
             Ok(bytes) => {
                 let what = format!("{bytes} bytes are too few for {expected} bytes of messages");
@@ -141,9 +149,13 @@ async fn read_all(
     }
 }
 
-async fn read(connection: &mut Connection, request: &[u8], tally: &SharedTally) -> io::Result<u64> {
+async fn read(
+    connection: &mut Connection,
+    reads: &Reads,
+    path: &str,
+    tally: &SharedTally,
+) -> io::Result<u64> {
     let before = tally.borrow().bytes;
-    connection.send(request).await?;
-    let head = connection.answer_to(|piece| tally.borrow_mut().bytes += piece.len() as u64).await?;
-    if head.is_success() { Ok(tally.borrow().bytes - before) } else { Err(head.unexpected()) }
+    reads.get(path, connection, |piece| tally.borrow_mut().bytes += piece.len() as u64).await?;
+    Ok(tally.borrow().bytes - before)
 }

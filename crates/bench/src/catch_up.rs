@@ -8,8 +8,8 @@ use tokio::time::Instant;
 
 use crate::connection::LARGE_BUFFER;
 use crate::failure::{Exit, Failure};
-use crate::load::{Content, MessageSize, at_least_one};
-use crate::pages::read_whole;
+use crate::load::{Content, MessageSize, at_least_one, words};
+use crate::pages::{ReadHeaders, Reads};
 use crate::progress::{Position, Progress, millis};
 use crate::report::{Report, mb_per_second};
 use crate::request_counts::SharedTally;
@@ -45,6 +45,9 @@ pub(crate) struct Args {
     seconds: f64,
 
     #[command(flatten)]
+    headers: ReadHeaders,
+
+    #[command(flatten)]
     pub(crate) common: Common,
 }
 
@@ -66,7 +69,7 @@ pub(crate) async fn run(args: Args, session: &Session) -> Result<Report, Failure
     report.add("bytes", appends * size);
     report.add("size", size);
 
-    let message = Content::Bytes.message(args.size.0);
+    let message = words(args.size.0);
     let request = session.target.with_body("POST", &path, Content::Bytes.media_type(), &message);
     let job = Job {
         what: "append",
@@ -98,10 +101,11 @@ async fn read(
     stored: u64,
     report: &mut Report,
 ) -> Result<(), Failure> {
+    let reads = Reads::new(&session.target, args.headers);
     let tally = SharedTally::default();
     let meter = session.meter()?;
     let begun = Instant::now();
-    let workers = start_readers(args, session, path, stored, &tally).await?;
+    let workers = start_readers(args, session, path, stored, &reads, &tally).await?;
     let _bar = bar(&tally, begun, seconds(args.seconds));
     session.finish(workers, None).await;
     let elapsed = begun.elapsed();
@@ -112,6 +116,7 @@ async fn read(
     report.number("seconds", Some(elapsed.as_secs_f64()), 3);
     report.add("reads", tally.done());
     report.number("mb_per_s", mb_per_second(tally.bytes, elapsed), 1);
+    reads.add_to(report, tally.done());
     report.latency(&tally.latency);
     tally.add_to(report);
     let usage = meter.report(tally.bytes / 1_000_000, 0);
@@ -127,19 +132,20 @@ async fn start_readers(
     session: &Session,
     path: String,
     stored: u64,
+    reads: &Rc<Reads>,
     tally: &SharedTally,
 ) -> Result<JoinSet<()>, Failure> {
     let until = Instant::now() + seconds(args.seconds);
     let mut workers = JoinSet::new();
     for _ in 0..args.readers {
         let mut connection = session.connect(LARGE_BUFFER).await?;
-        let (target, path, tally) = (Rc::clone(&session.target), path.clone(), Rc::clone(tally));
+        let (reads, path, tally) = (Rc::clone(reads), path.clone(), Rc::clone(tally));
         workers.spawn_local(async move {
             loop {
                 let begun = Instant::now();
                 // Bytes count as they arrive, so that an interrupted read is reported, too.
                 let count = |piece: &[u8]| tally.borrow_mut().bytes += piece.len() as u64;
-                let read = read_whole(&target, &path, &mut connection, count).await;
+                let read = reads.whole_stream(&path, &mut connection, count).await;
                 let mut tally = tally.borrow_mut();
                 match read {
                     Ok(bytes) if bytes == stored => tally.succeeded(begun.elapsed(), 0),

@@ -118,8 +118,17 @@ impl Connection {
     }
 
     /// Like [`Self::answer`], and passes each piece of the body to `on_piece`.
-    pub(crate) async fn answer_to(&mut self, mut on_piece: impl FnMut(&[u8])) -> io::Result<Head> {
-        let mut head = self.head().await?;
+    pub(crate) async fn answer_to(&mut self, on_piece: impl FnMut(&[u8])) -> io::Result<Head> {
+        let head = self.head().await?;
+        self.body_to(head, on_piece).await
+    }
+
+    /// Reads the body that follows `head`, and passes each piece to `on_piece`.
+    pub(crate) async fn body_to(
+        &mut self,
+        mut head: Head,
+        mut on_piece: impl FnMut(&[u8]),
+    ) -> io::Result<Head> {
         while let Some(piece) = self.piece(&mut head.framing).await? {
             on_piece(piece);
         }

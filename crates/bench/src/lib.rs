@@ -18,6 +18,7 @@ mod connection;
 mod create;
 mod deliveries;
 mod descriptors;
+mod document;
 mod endpoint;
 mod failure;
 mod fan_out;
@@ -38,6 +39,7 @@ mod request_counts;
 mod session;
 mod snapshots;
 mod target;
+mod trace;
 mod window;
 mod wire;
 
@@ -79,6 +81,7 @@ enum Work {
     Create(create::Args),
     Bootstrap(bootstrap::Args),
     Newcomer(newcomer::Args),
+    Document(document::Args),
     Idle(idle::Args),
     Snapshots(snapshots::Args),
 }
@@ -162,6 +165,7 @@ impl Work {
             Self::Create(args) => &args.common,
             Self::Bootstrap(args) => &args.common,
             Self::Newcomer(args) => &args.common,
+            Self::Document(args) => &args.common,
             Self::Idle(args) => &args.common,
             Self::Snapshots(args) => &args.common,
         }
@@ -189,6 +193,7 @@ impl Work {
             Self::Create(args) => create::run(args, &session).await,
             Self::Bootstrap(args) => bootstrap::run(args, &session).await,
             Self::Newcomer(args) => newcomer::run(args, &session).await,
+            Self::Document(args) => document::run(args, &session).await,
             Self::Idle(args) => idle::run(args, &session).await,
             Self::Snapshots(args) => snapshots::run(args, &session).await,
         };

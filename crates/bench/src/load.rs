@@ -1,5 +1,6 @@
 //! The messages and streams of append benchmarks.
 
+use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::rc::Rc;
 use std::str::FromStr;
 use std::{fmt, io};
@@ -107,6 +108,19 @@ impl Content {
     }
 }
 
+/// `len` bytes of words from a small vocabulary, which gzip reduces about as much as prose. Reads
+/// of one repeated byte would make compression look free.
+pub(crate) fn words(len: usize) -> Vec<u8> {
+    const VOCABULARY: u64 = 512;
+    let hash = |number: u64| BuildHasherDefault::<DefaultHasher>::default().hash_one(number);
+    let word = |position| {
+        let bytes = hash(hash(position) % VOCABULARY).to_le_bytes();
+        let letters = bytes.into_iter().take(3 + usize::from(bytes[7] % 5));
+        letters.map(|byte| b'a' + byte % 26).chain([b' '])
+    };
+    (0..).flat_map(word).take(len).collect()
+}
+
 impl Load {
     /// Creates the streams. Returns one append or one batch for each.
     pub(crate) async fn prepare(
@@ -205,7 +219,7 @@ impl Load {
 }
 
 /// A JSON array of `count` copies of `message`.
-pub(crate) fn json_array(message: &[u8], count: usize) -> Vec<u8> {
+fn json_array(message: &[u8], count: usize) -> Vec<u8> {
     [b"[", vec![message; count].join(&b',').as_slice(), b"]"].concat()
 }
 

@@ -9,8 +9,8 @@ use tokio::time::Instant;
 use crate::Common;
 use crate::connection::LARGE_BUFFER;
 use crate::failure::{Exit, Failure};
-use crate::load::{Content, JSON_BYTES_MIN, MessageSize, at_least_one, json_array};
-use crate::pages::read_whole;
+use crate::load::{Content, JSON_BYTES_MIN, MessageSize, at_least_one, words};
+use crate::pages::{ReadHeaders, Reads};
 use crate::progress::Progress;
 use crate::report::{Report, mb_per_second, per_second};
 use crate::request_counts::SharedTally;
@@ -44,6 +44,9 @@ pub(crate) struct Args {
     connections: usize,
 
     #[command(flatten)]
+    headers: ReadHeaders,
+
+    #[command(flatten)]
     pub(crate) common: Common,
 }
 
@@ -66,12 +69,13 @@ pub(crate) async fn run(args: Args, session: &Session) -> Result<Report, Failure
     fill(&args, session, streams.start, size).await?;
     let filled = begun.elapsed();
 
+    let reads = Reads::new(&session.target, args.headers);
     let tally = SharedTally::default();
     let meter = session.meter()?;
     let begun = Instant::now();
     // Each message is followed by a separator or a bracket.
     let expected = (args.messages * (size + 1)) as u64;
-    let workers = start_readers(&args, session, streams.start, expected, &tally).await?;
+    let workers = start_readers(&args, session, streams.start, expected, &reads, &tally).await?;
     let bar = Progress::counting("replay", (args.streams * args.rounds) as u64, &tally);
     session.finish(workers, None).await;
     let elapsed = begun.elapsed();
@@ -90,6 +94,7 @@ pub(crate) async fn run(args: Args, session: &Session) -> Result<Report, Failure
     report.number("seconds", Some(elapsed.as_secs_f64()), 3);
     report.number("streams_per_s", per_second(tally.done() as f64, elapsed), 1);
     report.number("mb_per_s", mb_per_second(tally.bytes, elapsed), 1);
+    reads.add_to(&mut report, tally.done());
     report.latency(&tally.latency);
     tally.add_to(&mut report);
     report.extend(meter.report(tally.done(), 0));
@@ -97,15 +102,18 @@ pub(crate) async fn run(args: Args, session: &Session) -> Result<Report, Failure
 }
 
 async fn fill(args: &Args, session: &Session, first: usize, size: usize) -> Result<(), Failure> {
-    let message = Content::Json.message(size);
-    let per_stream = args.messages.div_ceil(MESSAGES_PER_APPEND);
-    let last = args.messages - (per_stream - 1) * MESSAGES_PER_APPEND;
-    let (full, rest) = (json_array(&message, MESSAGES_PER_APPEND), json_array(&message, last));
+    let text = words(args.messages * size);
+    let array = |messages: &[u8]| {
+        // The quotes take the place of two bytes.
+        let strings = messages.chunks(size).map(|message| [b"\"", &message[2..], b"\""].concat());
+        [b"[", &*strings.collect::<Vec<_>>().join(&b','), b"]"].concat()
+    };
+    let bodies: Vec<_> = text.chunks(MESSAGES_PER_APPEND * size).map(array).collect();
     let (target, streams) = (Rc::clone(&session.target), args.streams);
-    let job = Job::preparing("fill the streams", streams * per_stream);
+    let job = Job::preparing("fill the streams", streams * bodies.len());
     let tally = session
         .each(job, move |n| {
-            let body = if n / streams == per_stream - 1 { &rest } else { &full };
+            let body = &bodies[n / streams];
             let stream = target.stream(first + n % streams);
             target.with_body("POST", &stream, Content::Json.media_type(), body)
         })
@@ -118,6 +126,7 @@ async fn start_readers(
     session: &Session,
     first: usize,
     expected: u64,
+    client: &Rc<Reads>,
     tally: &SharedTally,
 ) -> Result<JoinSet<()>, Failure> {
     let (next, streams, reads) = (Rc::new(Cell::new(0)), args.streams, args.streams * args.rounds);
@@ -125,11 +134,12 @@ async fn start_readers(
     for _ in 0..args.connections.min(args.streams) {
         let mut connection = session.connect(LARGE_BUFFER).await?;
         let (target, next, tally) = (Rc::clone(&session.target), next.clone(), Rc::clone(tally));
+        let client = Rc::clone(client);
         workers.spawn_local(async move {
             while next.get() < reads {
                 let stream = target.stream(first + next.replace(next.get() + 1) % streams);
                 let begun = Instant::now();
-                let read = read_whole(&target, &stream, &mut connection, |_| {}).await;
+                let read = client.whole_stream(&stream, &mut connection, |_| {}).await;
                 let took = begun.elapsed();
                 let mut tally = tally.borrow_mut();
                 match read {

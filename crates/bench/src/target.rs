@@ -165,7 +165,8 @@ impl Target {
         request.body(body)
     }
 
-    fn head(&self, method: &str, path: &str) -> String {
+    /// The lines that begin each request.
+    pub(crate) fn head(&self, method: &str, path: &str) -> String {
         let mut head = format!("{method} {path} HTTP/1.1\r\nHost: {}\r\n", self.host);
         if let Some(value) = &self.authorization {
             write!(head, "Authorization: {value}\r\n").expect("a String takes everything");

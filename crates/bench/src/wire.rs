@@ -14,6 +14,7 @@ pub(crate) struct Head {
     /// The next offset to read (`Stream-Next-Offset`).
     pub(crate) next_offset: Option<String>,
     pub(crate) up_to_date: bool,
+    pub(crate) is_gzip: bool,
     /// Whether the connection can be reused.
     pub(crate) keep_alive: bool,
     pub(crate) framing: Framing,
@@ -84,6 +85,7 @@ impl Head {
             status: response.code.unwrap_or_default(),
             next_offset: None,
             up_to_date: false,
+            is_gzip: false,
             keep_alive: response.version != Some(0),
             framing: Framing::UntilClose,
         };
@@ -108,6 +110,8 @@ impl Head {
             }
         } else if is("transfer-encoding") {
             self.framing = Framing::ChunkSize;
+        } else if is("content-encoding") {
+            self.is_gzip = value.eq_ignore_ascii_case(b"gzip");
         } else if is("connection") {
             self.keep_alive &= !value.eq_ignore_ascii_case(b"close");
         } else if is("stream-next-offset") {

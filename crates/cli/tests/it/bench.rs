@@ -210,6 +210,30 @@ fn a_newcomer_gets_the_text_of_a_trace_by_replay_and_by_bootstrap() {
     };
     assert!(bytes("--snapshot-before 3") < bytes("") / 2);
     assert!(bytes("--snapshot-before 500") > bytes(""));
+    assert_eq!(bytes("--gzip --proxied"), bytes(""));
+    let saved = directory.path().join("saved");
+    let flags = format!("--trace {} --save {}", trace.display(), saved.display());
+    let report =
+        bench(&server, &format!("document {flags} --messages 3 --seconds 0.1 --gzip --proxied"));
+    positive(&report, &["readers_per_s", "sent_kb_per_read"]);
+    assert!(std::fs::read(saved).unwrap().starts_with(&[0x1f, 0x8b]));
+}
+
+#[test]
+fn reads_report_the_bytes_sent_to_a_nearby_and_to_a_proxied_client() {
+    let directory = Directory::new();
+    let server = Server::start(&directory, &[]);
+    for work in [
+        "replay --streams 2 --messages 300 --rounds 1",
+        "catch-up --bytes 128KiB --seconds 0.01",
+        "bootstrap --messages 50 --seconds 0.01",
+    ] {
+        let [plain, nearby, proxied] = ["", "--gzip", "--gzip --proxied"].map(|flags| {
+            bench(&server, &format!("{work} {flags}"))["sent_kb_per_read"].as_f64().unwrap()
+        });
+        assert!((nearby - plain).abs() < 0.1, "{work}: {nearby} {plain}");
+        assert!((plain / 10.0..plain / 2.0).contains(&proxied), "{work}: {proxied} {plain}");
+    }
 }
 
 #[test]

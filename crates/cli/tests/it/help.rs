@@ -82,6 +82,7 @@ const VERBS: &[&[&str]] = &[
     &["bench", "catch-up"],
     &["bench", "replay"],
     &["bench", "newcomer"],
+    &["bench", "document"],
     &["bench", "create"],
     &["bench", "bootstrap"],
     &["bench", "idle"],
