@@ -14,7 +14,6 @@ use crate::ids::{Offset, StreamName};
 use crate::invalid::{Invalid, code, shown};
 use crate::json;
 use crate::lifetime::{ExpiresAt, Lifetime, Ttl};
-use crate::position::EventId;
 use crate::retention_rule::RetentionRule;
 use crate::state::ProducerStamp;
 use crate::stream::condition::{Conditions, IfMatch, ReadTag, Tag};
@@ -341,13 +340,6 @@ impl<'a> Fields<'a> {
         let expected = format!("1 to {STREAM_SEQ_BYTES_MAX} bytes");
         let got = format!("{} bytes", seq.len());
         Err(malformed(code::INVALID_HEADER, &STREAM_SEQ, expected, &got))
-    }
-
-    /// `Last-Event-ID`: the offset at which a reconnecting browser continues. `None` if it is
-    /// empty.
-    pub fn last_event_id(self) -> Result<Option<EventId>, Invalid> {
-        let last = self.one(&LAST_EVENT_ID)?.filter(|last| !last.is_empty());
-        last.map(EventId::parse).transpose()
     }
 
     /// `Stream-Retention`.

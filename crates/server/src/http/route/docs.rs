@@ -52,6 +52,8 @@ pub(crate) const LISTINGS: &[(&str, &str)] = &[
 pub(crate) const BYTES: (&str, &str) = ("bytes", "true: add the bytes that a bucket holds.");
 pub(crate) const TIMEOUT: (&str, &str) =
     ("timeout_ms", "Ends a long-poll after this time, if that is before the server's timeout.");
+pub(crate) const LAST_EVENT_ID: (&str, &str) =
+    ("lastEventId", "With live=sse: like the header Last-Event-ID, which takes precedence.");
 pub(crate) const READS: &[(&str, &str)] = &[
     ("offset", "Offset at which to begin: -1, oldest, now, or a Stream-Next-Offset."),
     ("record", "JSON streams: record number at which to begin, or now."),
@@ -68,6 +70,7 @@ pub(crate) const READS: &[(&str, &str)] = &[
     TIMEOUT,
     ("times", "true: lines of application/vnd.durable-stream-records+ndjson have time_ms."),
     ("cursor", "Stream-Cursor of the previous response."),
+    LAST_EVENT_ID,
 ];
 pub(crate) const RETRY: &[(&str, &str)] =
     &[("retry_age_ms", "In a retry of a temporary producer: the time since the first attempt.")];

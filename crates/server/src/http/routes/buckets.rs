@@ -7,7 +7,9 @@ use crate::http::Call;
 use crate::http::access::permission::Permission;
 use crate::http::handlers::{bucket, changes, listing, rule};
 use crate::http::route::Handler::{Bucket, Server};
-use crate::http::route::docs::{AFTER, BYTES, JSON, LIMIT, LISTINGS, NO_CONTENT, PREFIX, TIMEOUT};
+use crate::http::route::docs::{
+    AFTER, BYTES, JSON, LAST_EVENT_ID, LIMIT, LISTINGS, NO_CONTENT, PREFIX, TIMEOUT,
+};
 use crate::http::route::row::{delete, get, put};
 use crate::http::route::{Recorded, Route, RouteName};
 
@@ -20,6 +22,7 @@ pub(super) const ROUTES: &[Route] = &[
             PREFIX,
             ("stream", "Only this stream. Can be repeated, and excludes prefix."),
             ("live", "long-poll or sse: wait for changes."),
+            LAST_EVENT_ID,
             TIMEOUT,
         ])
         .request_headers("last-event-id prefer")
