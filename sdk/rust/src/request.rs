@@ -59,6 +59,11 @@ impl Request {
         }
     }
 
+    /// The path without the query.
+    pub(crate) fn path(&self) -> &str {
+        self.path.split_once('?').map_or(&self.path, |(path, _query)| path)
+    }
+
     pub(crate) fn query<'v>(mut self, name: &str, value: impl Into<Option<&'v str>>) -> Self {
         if let Some(value) = value.into() {
             push_query(&mut self.path, name, value);

@@ -140,3 +140,21 @@ test("the official SSE reader ends if its response breaks off", { timeout: 60_00
   reader.subscribeJson(() => {})
   await assert.rejects(reader.closed)
 })
+
+test("request follows the redirect again if a publish has replaced its snapshot", async (t) => {
+  const proxy = await openProxy(t, server)
+  const stream = await client.stream("/demo/replaced-snapshot").create()
+  const publish = async (text) => {
+    const offset = await stream.append([text])
+    await stream.publishSnapshot(offset, new TextEncoder().encode(text))
+  }
+  const path = "/demo/replaced-snapshot/snapshot"
+  await assert.rejects(proxy.client.request(path), { code: "SNAPSHOT_NOT_FOUND" })
+  assert.equal(proxy.requests.length, 1)
+  await publish("older")
+  proxy.faults.push(async (response, redirect) => {
+    await publish("newer")
+    response.writeHead(redirect.statusCode, redirect.headers).end()
+  })
+  assert.equal(await (await proxy.client.request(path)).text(), "newer")
+})

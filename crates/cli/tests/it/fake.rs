@@ -205,3 +205,19 @@ fn ls_does_not_print_the_listing_of_a_server_that_ignores_its_search() {
         assert!(listed.fails_with(1).contains("the server cannot search streams"));
     }
 }
+
+#[test]
+fn snapshot_get_follows_the_redirect_again_if_its_target_was_replaced() {
+    let redirect =
+        |offset| answer("307 Temporary Redirect", &format!("Location: snapshot/{offset}\r\n"), "");
+    let missing = answer("404 Not Found", "", "");
+    let (url, serving) =
+        serve(vec![redirect(1), missing.clone(), redirect(2), answer("200 OK", "", "newer")]);
+    assert_eq!(run(&url, &["snapshot", "get", "demo/x"]).ok(), "newer");
+    assert_eq!(serving.join().expect("it served")[3], "GET /demo/x/snapshot/2 HTTP/1.1");
+
+    // Without a redirect, the stream has no snapshot, and one request shows that.
+    let (url, serving) = serve(vec![missing]);
+    run(&url, &["snapshot", "get", "demo/x"]).fails_with(3);
+    serving.join().expect("it served");
+}

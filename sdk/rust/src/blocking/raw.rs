@@ -6,13 +6,15 @@ use bytes::Bytes;
 use http::header::CONTENT_LENGTH;
 use http::{Response, StatusCode};
 use serde_json::Value;
-use ureq::{Agent, AsSendBody, Body, SendBody};
+use ureq::{Agent, AsSendBody, Body, ResponseExt as _, SendBody};
 
 use super::runtime::block_on;
 use crate::error::HeadwaterError;
 use crate::pin::IncarnationPin;
 use crate::request::Request;
 use crate::transport::agent::run_raw;
+
+const MAX_SNAPSHOT_ATTEMPTS: usize = 20;
 
 /// A request with the client's URL, headers and credential: see
 /// [`Headwater::raw`](crate::Headwater::raw).
@@ -46,9 +48,20 @@ impl RawRequest {
 
     /// Sends the request once, and returns when the head of a response with any status has arrived.
     ///
+    /// A request for `{stream}/snapshot` is sent again if a publish has replaced the snapshot to which
+    /// the server has just redirected.
+    ///
     /// An error comes from the connection, or contains a [`HeadwaterError`].
     pub fn send(&self) -> io::Result<Response<Body>> {
-        self.exchange(|request| request.map(drop))
+        let send = || self.exchange(|request| request.map(drop));
+        let mut response = send()?;
+        for _ in 1..MAX_SNAPSHOT_ATTEMPTS {
+            if !self.has_missed_snapshot(&response) {
+                break;
+            }
+            response = send()?;
+        }
+        Ok(response)
     }
 
     /// Like [`RawRequest::send`], with a body. Without its `length`, it is sent in chunks.
@@ -62,6 +75,13 @@ impl RawRequest {
             request.headers_mut().extend(length.map(|length| (CONTENT_LENGTH, length.into())));
             request.map(|_| SendBody::from_reader(body))
         })
+    }
+
+    /// Whether the agent has followed a redirect to a snapshot that is gone.
+    fn has_missed_snapshot(&self, response: &Response<Body>) -> bool {
+        response.status() == StatusCode::NOT_FOUND
+            && self.inner.path().ends_with("/snapshot")
+            && !response.get_uri().path().ends_with("/snapshot")
     }
 
     fn exchange<B: AsSendBody>(

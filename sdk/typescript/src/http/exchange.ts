@@ -9,6 +9,8 @@ import { childController, onAbort, unlessAborted } from "../signals.js"
 /** `fetch` reports no upload progress, so a body lengthens the timeout at this rate. */
 const SLOWEST_UPLOAD_BYTES_PER_MS = 16
 
+const MAX_SNAPSHOT_ATTEMPTS = 20
+
 export interface Incoming {
   status: number
   headers: Headers
@@ -81,7 +83,8 @@ export async function exchange(
 
   // With their cache, browsers make a second reader of the same URL wait for the first.
   const send = async () => fetch(url, { ...init, cache: "no-store", signal: controller.signal })
-  const response = await timed(send(), (init.body?.length ?? 0) / SLOWEST_UPLOAD_BYTES_PER_MS)
+  const uploadMs = (init.body?.length ?? 0) / SLOWEST_UPLOAD_BYTES_PER_MS
+  const response = await timed(withCurrentSnapshot(url, send), uploadMs)
   const { status, headers, body } = response
   const isStreamed = typeof body?.getReader === "function"
   if (body !== null) onBody(isStreamed)
@@ -99,6 +102,19 @@ export async function exchange(
   controller.abort()
   const detail = problem.detail ?? response.statusText
   throw refusal(status, problem.code ?? `HTTP_${status}`, detail, headers)
+}
+
+/** Asks again if a publish has replaced the snapshot to which the server has just redirected. */
+async function withCurrentSnapshot(url: URL, send: () => Promise<Response>): Promise<Response> {
+  for (let attempt = 1; ; attempt++) {
+    const response = await send()
+    const isReplaced =
+      response.status === 404 &&
+      url.pathname.endsWith("/snapshot") &&
+      /\/snapshot\/\d+(\?|$)/.test(response.url)
+    if (!isReplaced || attempt === MAX_SNAPSHOT_ATTEMPTS) return response
+    await response.arrayBuffer()
+  }
 }
 
 /** The rest of a response, whose body is read on demand. */
