@@ -1,0 +1,64 @@
+"""Requests of stock clients through a standby: resumed reads, gzip, conditions and digests."""
+
+import base64
+import hashlib
+import json
+import zlib
+
+from uplinks import JSON, STREAM, ClusterTest, data, events
+
+SYNC_FLUSH = b"\0\0\xff\xff"
+
+
+def digest_of(body):
+    return {
+        "Content-Digest": f"sha-256=:{base64.b64encode(hashlib.sha256(body).digest()).decode()}:"
+    }
+
+
+class StockRequests(ClusterTest):
+    def setUp(self):
+        super().setUp()
+        self.owner, self.standby = self.cluster(standbys=1, put_seconds=0)
+
+    def test_sse_has_short_events_resumes_by_parameter_and_flushes_gzip(self):
+        self.expect(201, self.owner, "PUT", STREAM, json.dumps(["word"] * 10_000), JSON)
+        first = next(events(self.follow(self.standby, offset="-1")))
+        self.assertLess(len(first["data"]), 32 << 10)
+        rest = data(self.follow(self.standby, offset=f"-1&lastEventId={7 * 9_999}"))
+        self.assertEqual(next(rest), '["word"]')
+
+        headers = {"Accept-Encoding": "gzip", "Via": "1.1 proxy"}
+        response = self.follow(self.standby, offset="-1", headers=headers)
+        decoder = zlib.decompressobj(wbits=31)
+
+        def read_until_flushed(text):
+            coded, decoded = b"", b""
+            while not (text in decoded and coded.endswith(SYNC_FLUSH)):
+                piece = response.read1()
+                self.assertTrue(piece)
+                coded += piece
+                decoded += decoder.decompress(piece)
+
+        read_until_flushed(b"upToDate")
+        self.expect(204, self.owner, "POST", STREAM, '"live"', JSON)
+        read_until_flushed(b"live")
+
+    def test_a_wrong_digest_and_a_replaced_snapshot_are_refused(self):
+        self.expect(201, self.owner, "PUT", STREAM, b"a")
+        snapshot = f"/ds{STREAM}/snapshot/1"
+        # The standby serves the first request itself, and proxies the others.
+        for method, path, body in [
+            ("POST", STREAM, b"b"),
+            ("POST", STREAM, b"c" * (2 << 20)),
+            ("PUT", snapshot, b"old"),
+        ]:
+            refusal = self.standby.ask(method, path, body, digest_of(b"other"))
+            self.assert_problem(refusal, 400, code="DIGEST_MISMATCH")
+            self.expect(204, self.standby, method, path, body, digest_of(body))
+        self.assertEqual(int(self.owner.ask("HEAD", STREAM)["stream-next-offset"]), 2 + (2 << 20))
+
+        rest = {"Range": "bytes=1-", "If-Match": self.standby.ask("GET", snapshot)["etag"]}
+        self.expect(206, self.standby, "GET", snapshot, None, rest)
+        self.expect(204, self.standby, "PUT", snapshot, b"new")
+        self.expect(412, self.standby, "GET", snapshot, None, rest)
