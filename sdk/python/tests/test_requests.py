@@ -16,7 +16,8 @@ class Cutting(httpx.HTTPTransport):
     def handle_request(self, request):
         response = super().handle_request(request)
         body, count, self.count = response.read(), self.count, 0
-        return httpx.Response(200, headers=response.headers, content=body[: len(body) - count])
+        content = body[: len(body) - count]
+        return httpx.Response(response.status_code, headers=response.headers, content=content)
 
 
 @pytest.mark.parametrize("content_type", ["application/json", "text/plain"])
@@ -32,8 +33,29 @@ def test_a_response_that_ends_between_messages_is_not_taken_as_complete(
     stream.append("1")
     stream.append("2")
     assert len(messages(cut_off().read())) == len(messages(cut_off().read("oldest"))) == 2
-    with cut_off().bootstrap() as start, refused(None):
-        list(start.messages)
+    with cut_off().bootstrap() as start:
+        assert list(start.messages) == messages(stream.read())
+
+
+def test_a_cut_bootstrap_fails_if_its_rest_is_gone(server, client, name):
+    stream = client.stream(f"demo/{name}")
+    stream.create()
+    end = stream.append(1, 2).offset
+
+    def discard():
+        stream.publish_snapshot(end, b"3")
+        stream.retain(end)
+
+    def replace():
+        stream.delete()
+        stream.create()
+        stream.append(3, 4)
+
+    for change, code in [(replace, "STREAM_REPLACED"), (discard, "OFFSET_TRIMMED")]:
+        cutting = Headwater(server.url, server.token, http=httpx.Client(transport=Cutting(1)))
+        with cutting.stream(f"demo/{name}").bootstrap() as start, refused(code):
+            change()
+            list(start.messages)
 
 
 def test_a_raw_request_has_the_credential_and_repeats_a_post_only_if_asked(client, monkeypatch):

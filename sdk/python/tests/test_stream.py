@@ -158,12 +158,12 @@ def test_a_link_reads_without_another_credential(stream):
     assert httpx.get(stream.link(60).url).json() == [1]
 
 
-def test_a_long_bootstrap_needs_little_memory_and_reports_a_cut(server, client):
+def test_a_long_bootstrap_needs_little_memory_and_continues_after_a_restart(server, client):
     stream = client.stream("demo/long", "application/octet-stream")
     stream.create()
     with stream.writer() as writer:
-        for _ in range(512):
-            writer.append(bytes(1 << 16))
+        for number in range(512):
+            writer.append(number.to_bytes(1 << 16, "little"))
     tracemalloc.start()
     with stream.bootstrap() as start:
         assert (start.snapshot, sum(map(len, start.messages))) == (None, 32 << 20)
@@ -172,8 +172,8 @@ def test_a_long_bootstrap_needs_little_memory_and_reports_a_cut(server, client):
     assert peak < 4 << 20
     with stream.bootstrap() as start:
         server.restart()
-        with refused(None):
-            list(start.messages)
+        stream.append(b"later")
+        assert [int.from_bytes(message, "little") for message in start.messages] == [*range(512)]
 
 
 def test_the_halves_of_an_emoji_are_stored_so_that_a_reader_can_join_them(client, name):

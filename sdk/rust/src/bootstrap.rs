@@ -2,16 +2,16 @@
 
 use std::pin::Pin;
 use std::task::{Context, Poll};
+use std::vec;
 
 use bytes::{Buf as _, BytesMut};
 use futures_util::Stream;
 use http::Method;
-use http::header::CONTENT_LENGTH;
 
 use crate::error::{HeadwaterError, Result};
 use crate::items::Items;
 use crate::message::{FRAMES, Message, split_frame};
-use crate::page::Gap;
+use crate::page::{Batch, Gap};
 use crate::response::{
     Body, broken_off, has_placeholder, has_type, header, incarnation, next_offset,
 };
@@ -50,18 +50,19 @@ impl Stream for AsyncBootstrap {
 }
 
 impl AsyncStream {
-    /// The snapshot and all later messages.
+    /// The snapshot and all later messages. If the response is cut, the remaining messages come
+    /// from a read, which fails with `OFFSET_TRIMMED` if they were discarded meanwhile.
     pub async fn bootstrap(&self) -> Result<AsyncBootstrap> {
         let mut retry = Retry::new(&self.session, self.session.patience());
         loop {
-            match self.open_bootstrap().await {
+            match self.open_bootstrap(OnCut::ReadOn).await {
                 Ok(bootstrap) => return Ok(bootstrap),
                 Err(failure) => retry.wait(failure).await?,
             }
         }
     }
 
-    pub(crate) async fn open_bootstrap(&self) -> Attempt<AsyncBootstrap> {
+    pub(crate) async fn open_bootstrap(&self, on_cut: OnCut) -> Attempt<AsyncBootstrap> {
         let request = self.resource(Method::GET, "bootstrap").header("accept", FRAMES);
         let (head, body) = request.open().await?.into_parts();
         let headers = head.headers;
@@ -74,31 +75,84 @@ impl AsyncStream {
         let covered: u64 = header(&headers, "stream-snapshot-offset").unwrap_or_default();
         let has_snapshot = (covered > 0 || !snapshot.is_empty()) && !has_placeholder(&headers);
 
-        // Without a length, a response that breaks off between two messages looks complete.
-        let start = covered.max(header(&headers, "stream-retained-offset").unwrap_or_default());
-        let end = header(&headers, "stream-next-offset")
-            .filter(|_| !headers.contains_key(CONTENT_LENGTH));
-        let missing = end.map_or(0, |end: u64| end.saturating_sub(start));
-        // Offsets count a separator behind each JSON message.
-        let separator = u64::from(headers.contains_key("stream-record-next"));
-        let messages = Items::unfold((frames, missing), move |(mut frames, missing)| async move {
-            match frames.next().await? {
-                Some(message) => {
-                    let missing = missing.saturating_sub(message.0.len() as u64 + separator);
-                    Ok(Some((message, (frames, missing))))
-                }
-                None if missing > 0 => Err(broken_off()),
-                None => Ok(None),
-            }
+        let offset = next_offset(&headers)?;
+        let incarnation = incarnation(&headers);
+        let messages = Messages {
+            source: Source::Response(frames),
+            stream: self.with_incarnation(incarnation.as_deref()),
+            on_cut,
+            position: covered.max(header(&headers, "stream-retained-offset").unwrap_or_default()),
+            end: offset.parse().unwrap_or_default(),
+            separator: u64::from(headers.contains_key("stream-record-next")),
+        };
+        let messages = Items::unfold(messages, |mut messages| async move {
+            Ok(messages.next().await?.map(|message| (message, messages)))
         });
         Ok(AsyncBootstrap {
             snapshot: has_snapshot.then_some(snapshot),
-            offset: next_offset(&headers)?,
+            offset,
             closed: headers.contains_key("stream-closed"),
             gap: Gap::before(&headers, "-1").filter(|_| !has_snapshot),
-            incarnation: incarnation(&headers),
+            incarnation,
             messages,
         })
+    }
+}
+
+/// What a bootstrap does if its response is cut behind the snapshot.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum OnCut {
+    ReadOn,
+    Fail,
+}
+
+/// The messages of a bootstrap.
+struct Messages {
+    source: Source,
+    stream: AsyncStream,
+    on_cut: OnCut,
+    /// The offset behind the last message that was returned.
+    position: u64,
+    end: u64,
+    /// What offsets count behind each message: 1 for JSON, else 0.
+    separator: u64,
+}
+
+enum Source {
+    Response(Frames),
+    /// A read from the position of the cut, and the rest of its last batch.
+    Read(Items<Batch>, vec::IntoIter<Message>),
+}
+
+impl Messages {
+    async fn next(&mut self) -> Result<Option<Message>> {
+        loop {
+            let is_complete = self.position >= self.end;
+            let message = match &mut self.source {
+                Source::Response(frames) => match frames.next().await {
+                    Ok(Some(message)) => message,
+                    // Without a length, a response that is cut between two messages looks whole.
+                    Ok(None) | Err(HeadwaterError::Network(_)) if is_complete => return Ok(None),
+                    Ok(None) | Err(HeadwaterError::Network(_)) if self.on_cut == OnCut::ReadOn => {
+                        let batches = self.stream.read(&format!("{:020}", self.position));
+                        self.source = Source::Read(batches, vec::IntoIter::default());
+                        continue;
+                    }
+                    Ok(None) => return Err(broken_off()),
+                    Err(error) => return Err(error),
+                },
+                Source::Read(..) if is_complete => return Ok(None),
+                Source::Read(batches, rest) => {
+                    let Some(message) = rest.next() else {
+                        *rest = batches.next().await.ok_or_else(broken_off)??.messages.into_iter();
+                        continue;
+                    };
+                    message
+                }
+            };
+            self.position += message.0.len() as u64 + self.separator;
+            return Ok(Some(message));
+        }
     }
 }
 

@@ -7,6 +7,7 @@ use serde::de::DeserializeOwned;
 use tokio::time::sleep;
 
 use crate::append::AppendOptions;
+use crate::bootstrap::OnCut;
 use crate::error::{HeadwaterError, Result, TRIMMED_CODE};
 use crate::message::Message;
 use crate::retry::{Attempt, Backoff, MAX_DELAY, Retry};
@@ -80,7 +81,8 @@ impl AsyncStream {
 
     /// `None` if the snapshot cannot be restored.
     async fn fold_bootstrap<S: State>(&self) -> Attempt<Option<(S, String)>> {
-        let mut bootstrap = self.open_bootstrap().await?;
+        // A cut begins a new bootstrap, since a newer snapshot may have replaced the rest.
+        let mut bootstrap = self.open_bootstrap(OnCut::Fail).await?;
         if let Some(gap) = &bootstrap.gap {
             return Err(HeadwaterError::history_lost(&gap.to_offset).into());
         }

@@ -10,6 +10,7 @@ from ._messages import FRAMES, FrameParser, decode
 from ._pin import INCARNATION, Pin
 from ._reader import gap_before
 from ._results import Gap
+from ._retries import is_temporary
 from ._session import Session
 
 PLACEHOLDER = "Stream-Snapshot-Placeholder"
@@ -18,7 +19,9 @@ PLACEHOLDER = "Stream-Snapshot-Placeholder"
 class OpenBootstrap:
     """The snapshot, and the response with the later messages. The owner closes it."""
 
-    def __init__(self, session: Session, response: OpenResponse) -> None:
+    def __init__(
+        self, session: Session, address: Address, pin: Pin, response: OpenResponse
+    ) -> None:
         headers = response.headers
         self.snapshot: bytes | None = None
         self.gap: Gap | None = None
@@ -26,7 +29,10 @@ class OpenBootstrap:
         self.closed = "Stream-Closed" in headers
         self.incarnation = headers.get(INCARNATION)
         self._session = session
+        self._address = address
+        self._pin = pin
         self._response = response
+        self._is_cut = False
         self._parser = FrameParser()
         self._frames: list[bytes] = []
         self._is_json = "Stream-Record-Next" in headers
@@ -46,7 +52,7 @@ class OpenBootstrap:
         try:
             if response.headers.get("Content-Type") != FRAMES:
                 raise HeadwaterError("the bootstrap does not come as frames", response.status)
-            bootstrap = cls(session, response)
+            bootstrap = cls(session, address, pin, response)
             await bootstrap._read_snapshot(skip_gaps)
         except BaseException:
             response.close()
@@ -54,10 +60,25 @@ class OpenBootstrap:
         return bootstrap
 
     async def next_messages(self) -> list[Any]:
-        """The messages that arrive next, or none at the end."""
+        """The messages that arrive next, or none at the end.
+
+        After the response is cut, they come from pages of the same stream, up to `offset`.
+        """
+        if not self._is_cut:
+            try:
+                return await self.next_in_response()
+            except HeadwaterError as error:
+                if not is_temporary(error):
+                    raise
+            self._is_cut = True
+            self._response.close()
+        return await self._session.retry(self._next_in_page) if self._lacks_messages() else []
+
+    async def next_in_response(self) -> list[Any]:
+        """Like `next_messages`, but raises if the response is cut."""
         frames, self._frames = self._frames or await self._next_frames(), []
         self._position += sum(map(len, frames)) + self._is_json * len(frames)
-        if not frames and self._position < int(self.offset):
+        if not frames and self._lacks_messages():
             raise incomplete("messages are missing")
         return decode(frames, self._is_json)
 
@@ -68,6 +89,23 @@ class OpenBootstrap:
 
     def close(self) -> None:
         self._response.close()
+
+    def _lacks_messages(self) -> bool:
+        return self._position < int(self.offset)
+
+    async def _next_in_page(self) -> list[Any]:
+        query = {"offset": f"{self._position:020}"}
+        request = Request("GET", self._address.path, query, {"Accept": FRAMES})
+        response = await self._session.send(request, self._pin)
+        frames = []
+        for frame in FrameParser().feed(response.body):
+            if not self._lacks_messages():
+                break
+            frames.append(frame)
+            self._position += len(frame) + self._is_json
+        if not frames:
+            raise incomplete("messages are missing")
+        return decode(frames, self._is_json)
 
     async def _read_snapshot(self, skip_gaps: bool) -> None:
         if not (frames := await self._next_frames()):

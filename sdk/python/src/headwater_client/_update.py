@@ -72,7 +72,8 @@ class Update(Generic[State]):
                 state = await self._call(deepcopy, self._initial)
             else:
                 state = await self._call(restore, start.snapshot)
-            while messages := await start.next_messages():
+            # A cut begins a new bootstrap, since a newer snapshot may have replaced the rest.
+            while messages := await start.next_in_response():
                 state = await self._call(reduce, self._fold, messages, state)
             return state, start.offset
         finally:

@@ -34,20 +34,27 @@ fn lost_answers_store_nothing_twice() -> Result<()> {
 }
 
 #[test]
-fn a_long_bootstrap_is_streamed_and_reports_a_cut() -> Result<()> {
+fn a_long_bootstrap_is_streamed_and_continues_after_a_restart() -> Result<()> {
     let mut server = Server::new();
     let stream = server.client().stream("demo/a")?.with_content_type("application/octet-stream");
     stream.create()?;
-    let message = Message(vec![0xff; 11 << 20]);
-    for _ in 0..3 {
+    let messages = [1, 2, 3].map(|byte| Message(vec![byte; 11 << 20]));
+    for message in &messages {
         stream.append(message.clone())?;
     }
-    assert!(stream.read("-1").next().unwrap()?.messages[0] == message);
-    assert_eq!(stream.bootstrap()?.filter(|read| read.as_ref() == Ok(&message)).count(), 3);
-    let bootstrap = stream.bootstrap()?;
+    assert!(stream.read("-1").next().unwrap()?.messages[0] == messages[0]);
+    let mut bootstrap = stream.bootstrap()?;
     assert_eq!(bootstrap.snapshot, None);
-    server.kill();
-    assert!(matches!(bootstrap.last(), Some(Err(HeadwaterError::Network(_)))));
+    assert!(bootstrap.next().unwrap()? == messages[0]);
+    server.restart();
+    stream.append("later")?;
+    assert!(bootstrap.collect::<Result<Vec<_>>>()? == messages[1..]);
+
+    let bootstrap = stream.bootstrap()?;
+    server.restart();
+    stream.delete()?;
+    stream.create()?;
+    assert_eq!(bootstrap.last().unwrap().unwrap_err().code(), Some("STREAM_REPLACED"));
     Ok(())
 }
 

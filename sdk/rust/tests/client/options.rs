@@ -36,9 +36,12 @@ fn a_page_that_ends_between_two_messages_is_read_again() -> Result<()> {
 }
 
 #[test]
-fn a_bootstrap_that_ends_between_two_messages_fails() -> Result<()> {
-    let bootstrap = text_stream(Log::default().mock(|_| page(false)))?.bootstrap()?;
-    assert!(matches!(bootstrap.collect::<Vec<_>>()[..], [Ok(_), Err(HeadwaterError::Network(_))]));
+fn a_bootstrap_that_ends_between_two_messages_reads_on_to_its_offset() -> Result<()> {
+    let log = Log::default();
+    // The bootstrap has the snapshot `a` and the message `b`, which ends at offset 1 of 2.
+    let bootstrap = text_stream(log.mock(|_| page(false)))?.bootstrap()?;
+    assert_eq!(bootstrap.collect::<Result<Vec<_>>>()?, ["b".into(), "a".into()]);
+    assert_eq!(log.count("offset=00000000000000000001"), 1);
     Ok(())
 }
 
