@@ -3,7 +3,7 @@
 import { randomUUID } from "node:crypto"
 import { Chat } from "@ai-sdk/react"
 import { shown } from "./chat-backend.mjs"
-import { packageOf } from "./chat-releases.mjs"
+import { packageOf } from "./releases.mjs"
 import { until } from "./support.mjs"
 
 export const line = (messages) => shown(messages).join(",")

@@ -11,8 +11,8 @@ import { isDeepStrictEqual } from "node:util"
 import { answerState, ChatStore } from "headwater-client/ai"
 import { Device, isIdle, Journal, openRoute, ReactDevice } from "./chat-devices.mjs"
 import { USE_CHAT } from "./chat-react.mjs"
-import { packageOf } from "./chat-releases.mjs"
 import { below, SEED } from "./random.mjs"
+import { packageOf } from "./releases.mjs"
 import { range, setUp, until } from "./support.mjs"
 
 const SEEDS = range(Number(process.env.SEEDS ?? 1)).map((index) => SEED + index)

@@ -9,9 +9,7 @@ import { execFileSync, spawnSync } from "node:child_process"
 import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs"
 import { join } from "node:path"
 import { startServer } from "../../../tests/support/server.mjs"
-
-/** `9068ca9` had no package. */
-const RELEASES = ["2aac027", "2c10673"]
+import { COMMITS } from "./releases.mjs"
 
 /**
  * Each entry edits a released test as `step` tells applications to. `step` is a quotation from
@@ -193,7 +191,7 @@ async function runReadme(folder) {
 }
 
 process.on("exit", () => rmSync(COPIES, { recursive: true, force: true }))
-const folders = RELEASES.map(extract)
+const folders = Object.values(COMMITS).map(extract)
 for (const folder of folders) await runReadme(folder)
 // A failed test can leave a reader that retries without end.
 const flags = [

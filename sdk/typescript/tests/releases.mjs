@@ -1,13 +1,18 @@
-// The chat layer of released versions, built from the history of git.
+// The released versions of the package, built from the history of git.
 
 import { execFileSync } from "node:child_process"
 import { existsSync, mkdirSync, mkdtempSync, renameSync, rmSync } from "node:fs"
 import { join } from "node:path"
 
-const COMMITS = { "0.2.0": "2c10673", "0.3.0": "1aee3da" }
 const PACKAGE = join(import.meta.dirname, "..")
 /** Below the package, so that the builds import its dependencies. */
-const BUILDS = join(PACKAGE, ".cache/chat-releases")
+const BUILDS = join(PACKAGE, ".cache/releases")
+
+const listed = execFileSync("python3", [join(PACKAGE, "../../tests/released/releases.py")])
+/** The first release has no package. */
+const lines = String(listed).trim().split("\n").slice(1)
+/** The commit of each version. */
+export const COMMITS = Object.fromEntries(lines.map((line) => line.split(" ")))
 
 function build(commit, folder) {
   mkdirSync(BUILDS, { recursive: true })
@@ -26,10 +31,11 @@ function build(commit, folder) {
   }
 }
 
-/** The exports of `headwater-client` and `headwater-client/ai` in a version, or in `current`. */
-export async function packageOf(version) {
+/** The exports of these modules that a version has. `current` is today's. */
+export async function packageOf(version, names = ["index", "ai"]) {
   const folder = version === "current" ? PACKAGE : join(BUILDS, COMMITS[version])
   if (!existsSync(folder)) build(COMMITS[version], folder)
-  const modules = ["index.js", "ai.js"].map((name) => import(join(folder, "dist", name)))
+  const files = names.map((name) => join(folder, `dist/${name}.js`))
+  const modules = files.filter(existsSync).map((file) => import(file))
   return Object.assign({}, ...(await Promise.all(modules)))
 }
