@@ -27,6 +27,8 @@ class Authority:
         # The member `replaces` of each request for an order.
         self.replaces = []
         # What tests change.
+        # Days until the renewal window: within the last third of a certificate's life.
+        self.usual_advice = 65
         self.has_renewal_info, self.refusal_of_replaces = True, None
         self.is_slow, self.refuses_accounts, self.made_days_ago = False, set(), 0
         self._run("req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1",
@@ -116,8 +118,7 @@ class Authority:
         if what == "certificate":
             return 200, self.orders[int(rest)], {}
         if what == "renewalInfo":
-            # By default within the last third of the certificate's life.
-            days = self.advice.setdefault(rest, 65)
+            days = self.advice.setdefault(rest, self.usual_advice)
             start = datetime.datetime.now(datetime.timezone.utc) + datetime.timedelta(days=days)
             window = {"start": start, "end": start + datetime.timedelta(hours=1)}
             window = {name: time.strftime("%Y-%m-%dT%H:%M:%SZ") for name, time in window.items()}

@@ -147,8 +147,18 @@ class Limits(unittest.TestCase):
         self.hurry("there is another one", self.shown)
         self.assertEqual((self.authority.accounts, len(self.authority.orders)), (2, 2))
 
+    def test_an_authority_that_always_asks_for_a_renewal_gets_growing_pauses(self):
+        self.authority.usual_advice = -1
+        self.start()
+        eventually("there is a certificate", 20, self.shown)
+        (file,) = self.folder.glob("data-acme/*/*.order.json")
+        self.hurry("two renewals", lambda: json.loads(file.read_text())["early_renewals"] >= 2)
+        plan = json.loads(file.read_text())
+        minutes = (plan["next_at"] - plan["ended_at"]) // 60_000
+        self.assertEqual(minutes, min(2 << plan["early_renewals"], 24 * 60))
+
     def test_it_renews_early_when_the_authority_says_so(self):
-        self.authority.made_days_ago = 20
+        self.authority.made_days_ago = 2
         self.start()
         eventually("there is a certificate", 20, self.shown)
         eventually("it has asked", 20, lambda: self.authority.advice)

@@ -52,6 +52,10 @@ const PAUSE: Duration = Duration::from_mins(2);
 /// The longest wait after a failure.
 const PAUSE_MAX: Duration = Duration::from_hours(1);
 
+/// The longest wait after an early renewal. The wait doubles with each one in a row, since a CA
+/// that always asks for a renewal would otherwise get an endless series of orders.
+const EARLY_RENEWAL_PAUSE_MAX: Duration = Duration::from_hours(24);
+
 /// The longest interval between checks whether a renewal is due, since the clock may jump.
 const CHECK_INTERVAL: Duration = Duration::from_hours(1);
 
@@ -153,11 +157,13 @@ impl Renewer {
             let now = self.clock.wall();
             let good = self.good();
             let due = good.as_ref().map_or(Duration::ZERO, |good| until_renewal(good, time(now)));
-            let advised = good.map_or(due, |good| self.advised(&mut advice, &good, time(now)));
+            let advised = if due.is_zero() { due } else { self.advised(&mut advice, time(now)) };
             let due = due.min(advised);
             let wait = due.max(plan.pause(now));
             if !wait.is_zero() {
-                match asked.recv_timeout(wait.min(CHECK_INTERVAL)) {
+                let ask_in = advice.ask_at.and_then(|at| at.duration_since(time(now)).ok());
+                let check_in = ask_in.unwrap_or(CHECK_INTERVAL).min(CHECK_INTERVAL);
+                match asked.recv_timeout(wait.min(check_in)) {
                     Ok(()) => {
                         // Several requests at a time lead to one attempt.
                         while asked.try_recv().is_ok() {}
@@ -177,6 +183,9 @@ impl Renewer {
             self.shown.send_modify(|shown| shown.challenge = None);
             if obtained.is_ok() {
                 advice = Advice::default();
+                let is_early = good.is_some_and(|old| is_young(&old, time(now)));
+                plan.early_renewals =
+                    if is_early { plan.early_renewals.saturating_add(1) } else { 0 };
             }
             self.note(obtained, &mut plan);
             if let Err(error) = plan.save() {
@@ -197,6 +206,7 @@ impl Renewer {
                 self.counts.obtained.add(1);
                 tracing::info!(file = %self.file.display(), "obtained a certificate");
                 let over = good.filter(|good| until_renewal(good, time(now)).is_zero());
+                let pause = pause.max(pause_after_renewals(plan.early_renewals, good.as_ref()));
                 let pause = over.map_or(pause, |good| {
                     tracing::error!(
                         "the new certificate is due already: the clock of this machine is wrong"
@@ -217,23 +227,13 @@ impl Renewer {
 
     /// How long the certificate should stay according to the CA (ARI, RFC 9773). The CA may have to
     /// revoke many certificates within days. It is asked as often as it requests.
-    fn advised(&self, advice: &mut Advice, good: &Validity, now: SystemTime) -> Duration {
+    fn advised(&self, advice: &mut Advice, now: SystemTime) -> Duration {
         if advice.ask_at.is_none_or(|at| at <= now) {
             let ask = AssertUnwindSafe(|| self.runtime.block_on(self.renewal_info()));
             let panicked = |_| Err(Error::Str("the request for renewal information has panicked"));
-            let (renew_at, again_in) = match catch_unwind(ask).unwrap_or_else(panicked) {
-                Ok((at, again_in)) => (Some(at), again_in.clamp(PAUSE, ADVICE_EVERY_MAX)),
-                Err(error) => {
-                    tracing::debug!(%error, "the CA provides no renewal information");
-                    (advice.renew_at, ADVICE_EVERY)
-                }
-            };
-            *advice = Advice { renew_at, ask_at: Some(now + again_in) };
+            advice.note(catch_unwind(ask).unwrap_or_else(panicked), now);
         }
-        // A lower bound: a CA that always wants immediate renewal would cause an endless loop.
-        let earliest = good.from + good.life() / PAUSES_A_LIFE;
-        let renew_at = advice.renew_at.map(|at| at.max(earliest));
-        renew_at.map_or(Duration::MAX, |at| at.duration_since(now).unwrap_or_default())
+        advice.renew_at.map_or(Duration::MAX, |at| at.duration_since(now).unwrap_or_default())
     }
 
     /// A random time within the renewal window of the CA, and when to ask again.
@@ -243,6 +243,9 @@ impl Renewer {
         let (info, again_in) = account.renewal_info(&id).await?;
         let (start, end) = (info.suggested_window.start, info.suggested_window.end);
         let (start, end) = (SystemTime::from(start), SystemTime::from(end));
+        if end <= start {
+            return Err(Error::Str("the renewal window does not end after its start"));
+        }
         // Randomized, so that not all servers renew at once.
         let part = u32::try_from(random::number() % 1000).unwrap_or(0);
         Ok((start + end.duration_since(start).unwrap_or_default() / 1000 * part, again_in))
@@ -396,6 +399,32 @@ struct Advice {
     renew_at: Option<SystemTime>,
     /// When to ask again.
     ask_at: Option<SystemTime>,
+    /// The temporary errors since the last answer.
+    failures: u32,
+}
+
+impl Advice {
+    /// Records a result of [`Renewer::renewal_info`], and plans the next request (RFC 9773 §4.3).
+    fn note(&mut self, answer: Result<(SystemTime, Duration), Error>, now: SystemTime) {
+        let again_in = match answer {
+            Ok((renew_at, again_in)) => {
+                self.renew_at = Some(renew_at);
+                self.failures = 0;
+                again_in.clamp(PAUSE, ADVICE_EVERY_MAX)
+            }
+            Err(error) if is_temporary(&error) => {
+                tracing::debug!(%error, "the request for renewal information has failed");
+                let pause = doubled_pause(self.failures).min(ADVICE_EVERY);
+                self.failures = self.failures.saturating_add(1);
+                pause
+            }
+            Err(error) => {
+                tracing::debug!(%error, "the CA provides no renewal information");
+                ADVICE_EVERY
+            }
+        };
+        self.ask_at = Some(now + again_in);
+    }
 }
 
 fn time(wall: WallTime) -> SystemTime {
@@ -410,8 +439,25 @@ fn until_renewal(good: &Validity, now: SystemTime) -> Duration {
 
 /// The wait after this number of failures and one more attempt.
 fn pause_after(failures: u32, good: Option<&Validity>) -> Duration {
-    let pause = PAUSE.saturating_mul(2_u32.saturating_pow(failures)).min(PAUSE_MAX);
+    fit_to_lifetime(doubled_pause(failures).min(PAUSE_MAX), good)
+}
+
+/// The wait after this number of early renewals in a row.
+fn pause_after_renewals(early_renewals: u32, good: Option<&Validity>) -> Duration {
+    fit_to_lifetime(doubled_pause(early_renewals).min(EARLY_RENEWAL_PAUSE_MAX), good)
+}
+
+fn doubled_pause(doublings: u32) -> Duration {
+    PAUSE.saturating_mul(2_u32.saturating_pow(doublings))
+}
+
+fn fit_to_lifetime(pause: Duration, good: Option<&Validity>) -> Duration {
     good.map_or(pause, |good| pause.min(good.life() / PAUSES_A_LIFE))
+}
+
+/// Whether a certificate is in the first third of its lifetime.
+fn is_young(good: &Validity, now: SystemTime) -> bool {
+    now < good.from + good.life() / LEFT_AT_RENEWAL
 }
 
 /// Whether the CA is busy or cannot be reached, so that the same request may succeed later.
@@ -481,5 +527,28 @@ mod tests {
         let short = Validity { from: now, until: now + PAUSE };
         assert_eq!(pause_after(0, Some(&short)), PAUSE / PAUSES_A_LIFE);
         assert_eq!(pause_after(0, None), PAUSE);
+    }
+
+    #[test]
+    fn the_pause_after_early_renewals_doubles_up_to_a_day() {
+        let day = Duration::from_hours(24);
+        let good = Validity { from: UNIX_EPOCH, until: UNIX_EPOCH + 90 * day };
+        let pauses = [0, 1, 2, 10, u32::MAX].map(|count| pause_after_renewals(count, Some(&good)));
+        assert_eq!(pauses, [PAUSE, 2 * PAUSE, 4 * PAUSE, day, day]);
+        assert!(is_young(&good, UNIX_EPOCH + day) && !is_young(&good, UNIX_EPOCH + 60 * day));
+    }
+
+    #[test]
+    fn a_busy_ca_is_asked_again_after_a_growing_pause_and_its_advice_stays() {
+        let mut advice = Advice::default();
+        advice.note(Ok((UNIX_EPOCH, ADVICE_EVERY)), UNIX_EPOCH);
+        for pause in [PAUSE, 2 * PAUSE] {
+            let refused = std::io::Error::from(std::io::ErrorKind::ConnectionRefused);
+            advice.note(Err(Error::Other(refused.into())), UNIX_EPOCH);
+            assert_eq!(advice.ask_at, Some(UNIX_EPOCH + pause));
+        }
+        advice.note(Err(Error::Unsupported("renewal information")), UNIX_EPOCH);
+        assert_eq!(advice.ask_at, Some(UNIX_EPOCH + ADVICE_EVERY));
+        assert_eq!(advice.renew_at, Some(UNIX_EPOCH));
     }
 }

@@ -19,6 +19,9 @@ pub(super) struct Plan {
     pub(super) order: Option<PendingOrder>,
     /// Failed attempts since the last success.
     pub(super) failures: u32,
+    /// How many certificates in a row were replaced in the first third of their lifetime.
+    #[serde(default)]
+    pub(super) early_renewals: u32,
     /// Times in Unix milliseconds, by the clock of this machine: the end of the last attempt, the
     /// earliest start of the next one, and the end of the wait that the CA has requested.
     ended_at: u64,
