@@ -88,7 +88,8 @@ impl Platform for Linux {
     /// The lowest limit of the control group of this process and its parents.
     fn memory_limit(&self) -> Option<u64> {
         let groups = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
-        limit_files(&groups).iter().filter_map(|file| read_limit(file)).min()
+        let files = limit_files(&groups);
+        files.iter().flat_map(|file| [read_limit(file), read_inherited_limit(file)]).flatten().min()
     }
 
     fn pipe_buf(&self) -> usize {
@@ -151,9 +152,30 @@ fn read_limit(file: &Path) -> Option<u64> {
     limit.filter(|limit| *limit < UNLIMITED)
 }
 
+/// The lowest limit of the parents of the group with `limit_file`. Only cgroups v1 report it. A
+/// container cannot read their own files, and ECS sets the limit of a task on such a parent.
+fn read_inherited_limit(limit_file: &Path) -> Option<u64> {
+    parse_inherited_limit(&fs::read_to_string(limit_file.with_file_name("memory.stat")).ok()?)
+}
+
+fn parse_inherited_limit(stat: &str) -> Option<u64> {
+    let limit = stat.lines().find_map(|line| line.strip_prefix("hierarchical_memory_limit "))?;
+    limit.parse().ok().filter(|limit| *limit < UNLIMITED)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_memory_limit_of_a_hidden_parent_group_is_read_from_memory_stat() {
+        let stat = |limit: u64| {
+            format!("rss 7\nhierarchical_memory_limit {limit}\nhierarchical_memsw_limit 9\n")
+        };
+        assert_eq!(parse_inherited_limit(&stat(512 << 20)), Some(512 << 20));
+        assert_eq!(parse_inherited_limit(&stat(9_223_372_036_854_771_712)), None);
+        assert_eq!(parse_inherited_limit("anon 7\nfile 9\n"), None);
+    }
 
     #[test]
     fn proc_stat_is_parsed_when_the_command_name_has_parentheses() {
