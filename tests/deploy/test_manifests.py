@@ -57,6 +57,7 @@ MOST = {
         "loadBalancerClass": "example.com/internal",
         "loadBalancerSourceRanges": ["10.0.0.0/8"],
     },
+    "appProtocol": "tcp",
     "networkPolicy": {"enabled": True, "from": [{"ipBlock": {"cidr": "10.0.0.0/8"}}]},
     "resources": {"limits": {"memory": "8Gi"}},
     "volumes": [{"name": "jwt", "configMap": {"name": "jwt"}}],
@@ -130,6 +131,13 @@ class Chart(unittest.TestCase):
         page = (ROOT / "docs/guides/three-nodes.md").read_text()
         (values,) = re.findall(r"^```yaml\n(.*?)^```", page, re.M | re.S)
         run(HELM, "template", CHART, "--values", "-", text=values)
+
+    def test_both_services_can_declare_their_port_as_tcp_for_a_mesh(self):
+        for values, protocol in [(LEAST, None), (LEAST | {"appProtocol": "tcp"}, "tcp")]:
+            objects = manifests(values)
+            for name in ("headwater", "headwater-nodes"):
+                (port,) = objects["Service", name]["spec"]["ports"]
+                self.assertEqual((port["name"], port.get("appProtocol")), ("http", protocol))
 
     def test_a_mistake_in_the_values_is_named(self):
         both = {**MOST["store"], "existingSecret": "store"}

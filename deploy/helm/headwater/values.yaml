@@ -70,6 +70,10 @@ service:
   loadBalancerClass: ""
   loadBalancerSourceRanges: []
 
+# The protocol that both Services declare for their port. In a service mesh such as Istio, set `tcp`:
+# its proxies treat a port named `http` as HTTP, and refuse the Upgrade by which nodes connect.
+appProtocol: ""
+
 # Limits who may connect to the pods. The nodes always reach each other.
 networkPolicy:
   enabled: false

@@ -13,6 +13,9 @@ spec:
     - name: {{ include "headwater.scheme" . }}
       port: {{ .Values.service.port }}
       targetPort: streams
+      {{- with .Values.appProtocol }}
+      appProtocol: {{ quote . }}
+      {{- end }}
 ---
 # For the nodes: a name for each. They must reach an owner that is taking over or draining.
 apiVersion: v1
@@ -28,3 +31,6 @@ spec:
     - name: {{ include "headwater.scheme" . }}
       port: 4437
       targetPort: streams
+      {{- with .Values.appProtocol }}
+      appProtocol: {{ quote . }}
+      {{- end }}
