@@ -140,6 +140,10 @@ fn with_code(request: Request, response: &Response<'_>, code: &str) -> (ErrorKin
             => (Refused, "the range starts after the end of the object"),
 
         // The rules of the bucket
+        (403, _) if mentions(&["(sse-c)", "customer provided keys", "customer-provided keys"])
+            => (Refused, "the bucket blocks SSE-C, as new buckets of S3 do: set its \
+                          BlockedEncryptionTypes to NONE, or use AWS_SSE_KMS_KEY_ID in place of \
+                          AWS_SSE_CUSTOMER_KEY_BASE64"),
         (403, _) if mentions(&["kms:"])
             => (Refused, "allow kms:GenerateDataKey and kms:Decrypt for the bucket's key"),
         (400 | 403 | 409 | 501, _) if is_kms
@@ -229,6 +233,13 @@ fn permission_advice(request: Request, api: Option<Api>) -> String {
         Some(Api::Azure) => format!("allow {azure}, as in the role Storage Blob Data Contributor"),
         Some(Api::Google) => format!("allow {google}"),
         Some(Api::S3) | None => format!("allow {s3}"),
+    }
+}
+
+impl Error {
+    /// Whether the store has refused the request because of a rate limit.
+    pub fn is_throttling(&self) -> bool {
+        is_throttling(self)
     }
 }
 

@@ -82,6 +82,7 @@ fn an_error_names_the_setting_to_change() {
         (explained(403, "AuthenticationFailed", "Request date header too old"), Transient, "clock"),
         (explained(403, "AccessDenied", "storage cap exceeded"), Transient, "spending cap"),
         (explained(403, "AccessDenied", "may not kms:Decrypt"), Refused, "kms:GenerateDataKey"),
+        (explained(403, "AccessDenied", "has blocked uploads (SSE-C)"), Refused, "blocks SSE-C"),
         (explained(501, "NotImplemented", "KMS is not configured"), Refused, "AWS_SSE_KMS_KEY_ID"),
         (explained(400, "InvalidRequest", "for Object Lock"), Refused, "AWS_CHECKSUM_ALGORITHM"),
         (failure(403, "SecondLevelDomainForbidden"), Refused, "AWS_VIRTUAL_HOSTED_STYLE_REQUEST"),
