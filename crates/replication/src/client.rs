@@ -23,7 +23,7 @@ use parking_lot::Mutex;
 use self::hedging::{HEDGED_BYTES_MAX, Hedging};
 use self::timeouts::{Class, Timeouts};
 use crate::clock::Clock;
-use crate::layout::Mode;
+use crate::layout::{Heartbeat, Member, Mode};
 use crate::settings::Settings;
 
 /// The first pause between two attempts, and the longest one. It doubles each time.
@@ -350,12 +350,19 @@ impl Client {
                 ErrorKind::Transient => until,
                 ErrorKind::Refused | ErrorKind::Unsupported => until.min(start + REFUSAL_TIMEOUT),
             };
-            if self.now() + pause >= last {
+            let is_over_key_limit = error.is_throttling() && is_overwritten(key);
+            let wait = if is_over_key_limit { self.settings.overwrite_pause() } else { pause };
+            if self.now() + wait >= last {
                 return Err(Error::unavailable(key, error.message));
             }
-            self.clock.sleep(pause);
+            self.clock.sleep(wait);
             pause = (pause * 2).min(PAUSE.end);
         }
         Err(Error::unavailable(key, "the object store did not answer before the server stopped"))
     }
+}
+
+/// Whether a node writes `key` again and again. Some stores limit the rate for each key.
+fn is_overwritten(key: &str) -> bool {
+    key.starts_with(Heartbeat::PREFIX) || key.starts_with(Member::PREFIX)
 }

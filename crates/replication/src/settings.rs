@@ -2,6 +2,12 @@
 
 use std::time::Duration;
 
+/// Google Cloud Storage and R2 accept one write to a key in this time.
+const KEY_WRITE_LIMIT: Duration = Duration::from_secs(1);
+
+/// That time with a margin, since requests take different times to arrive.
+const KEY_WRITE_INTERVAL: Duration = Duration::from_millis(1_200);
+
 /// One start of a server.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Node {
@@ -64,13 +70,42 @@ impl Settings {
     }
 
     /// How often an owner writes its heartbeat. A standby that loses its uplink waits for one
-    /// heartbeat, so an owner with uplinks writes twice as many.
+    /// heartbeat, so an owner with uplinks writes up to twice as many, as far as all stores
+    /// accept that.
     pub fn owner_heartbeat_interval(&self, has_uplinks: bool) -> Duration {
-        self.heartbeat_interval() / if has_uplinks { 2 } else { 1 }
+        let usual = self.heartbeat_interval();
+        if has_uplinks { (usual / 2).max(self.overwrite_pause()) } else { usual }
+    }
+
+    /// The shortest time from the response to one heartbeat to the request for the next. The store
+    /// may have applied a slow write just before its response.
+    pub fn heartbeat_gap(&self) -> Duration {
+        let keeps_limit = self.heartbeat_interval() >= KEY_WRITE_LIMIT;
+        if keeps_limit { KEY_WRITE_LIMIT } else { Duration::ZERO }
+    }
+
+    /// The pause after the store has throttled the write of a heartbeat or a member.
+    pub(crate) fn overwrite_pause(&self) -> Duration {
+        self.heartbeat_interval().min(KEY_WRITE_INTERVAL)
     }
 
     /// How often a standby reads the heartbeat.
     pub fn poll_interval(&self) -> Duration {
         self.heartbeat_interval().min(Duration::from_millis(500))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn uplinks_do_not_raise_the_heartbeats_to_one_a_second() {
+        let interval_ms = |seconds| {
+            let takeover_after = Duration::from_secs(seconds);
+            let settings = Settings { takeover_after, ..Settings::default() };
+            settings.owner_heartbeat_interval(true).as_millis()
+        };
+        assert_eq!([2, 5, 8, 16].map(interval_ms), [500, 1_200, 1_200, 2_000]);
     }
 }

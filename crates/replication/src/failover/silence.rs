@@ -11,6 +11,10 @@ use crate::settings::Settings;
 /// settings are.
 const INTERVALS_MIN: u32 = 4;
 
+/// A heartbeat is overdue when it is half an interval late, or this late. With the default interval
+/// and the wait for the old lease, the take-over then ends within 5 s.
+const LATENESS_MAX: Duration = Duration::from_millis(300);
+
 /// The early limit allows for the slowest of this many recent requests to the store.
 const RECENT_REQUESTS: usize = 64;
 
@@ -116,7 +120,7 @@ impl Silence {
     fn is_heartbeat_overdue(&self) -> bool {
         let (Some(interval), Some(log)) = (self.interval, self.log) else { return false };
         let slowest = self.requests.iter().max().copied().unwrap_or_default();
-        self.length >= interval * 3 / 2 + slowest * 2
+        self.length >= interval + LATENESS_MAX.min(interval / 2) + slowest * 2
             // A single read of the log shows no commit.
             && self.length >= log.since + interval / 2
     }
@@ -151,7 +155,7 @@ mod tests {
 
     #[test]
     fn after_a_lost_uplink_one_overdue_heartbeat_is_enough() {
-        assert_eq!(limit(1_000, |silence, _| silence.set_uplink_lost(true)), Some(1_500));
+        assert_eq!(limit(1_200, |silence, _| silence.set_uplink_lost(true)), Some(1_500));
     }
 
     #[test]
@@ -160,7 +164,7 @@ mod tests {
             silence.set_uplink_lost(true);
             silence.note_request(Duration::from_millis(if ms == 100 { 700 } else { 0 }));
         };
-        assert_eq!(limit(1_000, slow), Some(2_900));
+        assert_eq!(limit(1_200, slow), Some(2_900));
     }
 
     #[test]

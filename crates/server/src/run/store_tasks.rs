@@ -62,7 +62,8 @@ impl StoreTasks {
             Remote::Replicator(_) => interval,
             Remote::Owner(owner) => owner.heartbeat_interval(),
         };
-        tasks.spawn("heartbeat", interval, |shared| match &shared.remote {
+        let gap = tasks.remote().client().settings().heartbeat_gap();
+        tasks.spawn_with_gap("heartbeat", interval, gap, |shared| match &shared.remote {
             Remote::Owner(owner) => owner.heartbeat(shared.now()),
             Remote::Replicator(replicator) => replicator.heartbeat(shared.now()),
         })?;
@@ -168,6 +169,17 @@ impl StoreTasks {
         interval: impl Fn(&Shared) -> Duration + Send + 'static,
         step: impl Fn(&Shared) -> Result<(), Error> + Send + 'static,
     ) -> io::Result<()> {
+        self.spawn_with_gap(task, interval, Duration::ZERO, step)
+    }
+
+    /// Like [`Self::spawn`], with at least `gap` from the end of one step to the next.
+    fn spawn_with_gap(
+        &mut self,
+        task: &'static str,
+        interval: impl Fn(&Shared) -> Duration + Send + 'static,
+        gap: Duration,
+        step: impl Fn(&Shared) -> Result<(), Error> + Send + 'static,
+    ) -> io::Result<()> {
         let shared = Arc::clone(&self.shared);
         self.threads.push(thread::Builder::new().name(task.to_owned()).spawn(move || {
             let _needed = AbortOnPanic::new("a thread for the object store");
@@ -185,6 +197,9 @@ impl StoreTasks {
                     shared.handle_failure(task, &error);
                     let is_damage = error.kind == Kind::Corrupt;
                     next = Instant::now() + if is_damage { DAMAGE_PAUSE } else { FAILURE_PAUSE };
+                }
+                if !gap.is_zero() {
+                    next = next.max(Instant::now() + gap);
                 }
             }
         })?);

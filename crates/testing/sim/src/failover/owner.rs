@@ -25,6 +25,10 @@ impl World {
         }
         if let Some((_, heartbeat)) = owner.in_flight.take_if(|(at, _)| self.now >= *at) {
             self.store.heartbeat = Some(heartbeat);
+            if !self.nodes[no].is_old && owner.ending.is_none() {
+                let gap = ms(self.nodes[no].settings.heartbeat_gap());
+                owner.heartbeat_at = owner.heartbeat_at.max(self.now + gap);
+            }
             self.oracle.note_heartbeat(self.now, heartbeat);
             match owner.ending.filter(|_| heartbeat.has_stopped) {
                 Some(Ending::GiveUp(give_ups)) => return Ok(Next::Restart(give_ups)),
