@@ -6,16 +6,19 @@
 //! | [`Silence`] | a standby | whether the owner has stopped writing to the store |
 //! | [`Contact`] | a standby | whether it has lost its uplink, is cut off, and is ready |
 //! | [`Turn`] | a standby | how long it leaves a free store to other standbys |
+//! | [`FullDisk`] | a standby | whether it replaces an owner whose disk is full |
 //! | [`Isolation`] | the owner | whether it gives up, because nobody reaches it |
 //!
 //! No data rests on these rules. A take-over is safe at any time, so a wrong guess costs a pause.
 
 mod contact;
+mod full_disk;
 mod isolation;
 mod silence;
 mod turn;
 
 pub use contact::Contact;
+pub use full_disk::FullDisk;
 pub use isolation::{Arrivals, GiveUps, Isolation, Remedy, Standbys};
 pub use silence::Silence;
 pub use turn::{Turn, Vacancy};

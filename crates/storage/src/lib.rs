@@ -46,7 +46,7 @@ pub use mirror::{Downloads, Mirror};
 pub use open_blobs::BlobCopy;
 pub use read::{Chunk, Ends, Extent, FileRange, Reader};
 pub use recovery::{InvalidItem, RecoveredItem, Recovery, Visitor};
-pub use space::Use;
+pub use space::{Space, Use};
 pub use store::{
     Committed, Failure, LogFileEnd, Options, RewriteProgress, Start, Store, Task, UncachedLogs,
 };

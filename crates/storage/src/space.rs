@@ -22,13 +22,14 @@ const RESERVE_BYTES_MAX: u64 = 256 << 20;
 const RESERVE_SHARE: u64 = 20;
 
 /// The free space of the disk, and the reserve.
-pub(crate) struct Space {
+pub struct Space {
     disk: Arc<dyn Disk>,
     reserve: Option<u64>,
 }
 
 impl Space {
-    pub(crate) fn new(disk: Arc<dyn Disk>, reserve: Option<u64>) -> Self {
+    /// `reserve` is in bytes; `None` is the default for the size of the disk.
+    pub fn new(disk: Arc<dyn Disk>, reserve: Option<u64>) -> Self {
         Self { disk, reserve }
     }
 
@@ -38,7 +39,7 @@ impl Space {
     }
 
     /// The size of the disk in bytes.
-    pub(crate) fn capacity(&self) -> Result<u64> {
+    pub fn capacity(&self) -> Result<u64> {
         self.disk.capacity().map_err(|e| Error::io("", "reading the size of the disk", e))
     }
 
@@ -46,7 +47,7 @@ impl Space {
     ///
     /// # Errors
     /// `Full` if this would use the reserve, and the use is not essential.
-    pub(crate) fn check(&self, bytes: u64, usage: Use) -> Result<()> {
+    pub fn check(&self, bytes: u64, usage: Use) -> Result<()> {
         if usage == Use::Essential {
             return Ok(());
         }

@@ -22,6 +22,9 @@ const CHECK_AFTER: Duration = Duration::from_secs(1);
 /// For how long the end of an uplink is a sign that the owner has died or stops.
 const SIGN_LASTS: Duration = Duration::from_secs(10);
 
+/// For how long the owner's answer that its disk is full counts.
+const FULL_ANSWER_LASTS: Duration = Duration::from_secs(5);
+
 /// How often a standby reads the store after it has lost its uplink, and after the owner's `Bye`.
 const POLL_AFTER_LOSS: Duration = Duration::from_millis(100);
 const POLL_AFTER_BYE: Duration = Duration::from_millis(50);
@@ -48,6 +51,14 @@ struct OfEpoch {
     /// The new heartbeats since the last answer.
     unanswered_heartbeats: u32,
     is_cut_off: bool,
+    full_answers: Option<FullAnswers>,
+}
+
+/// The times of the first and the last of the owner's answers in a row that its disk is full.
+#[derive(Debug, Clone, Copy)]
+struct FullAnswers {
+    first: Duration,
+    last: Duration,
 }
 
 #[derive(Debug, Clone, Copy)]
@@ -83,6 +94,14 @@ impl Contact {
     pub fn note_bye(&mut self, now: Duration, epoch: u64, names_another: bool) {
         if let Some(owner) = self.owner_of(epoch) {
             (owner.bye, owner.is_cut_off) = (Some(Bye { at: now, names_another }), false);
+        }
+    }
+
+    /// Records the owner's answer to the question whether its disk is full.
+    pub fn note_disk(&mut self, now: Duration, epoch: u64, is_full: bool) {
+        if let Some(owner) = self.owner_of(epoch) {
+            let first = owner.recent_full_answers(now).map_or(now, |answers| answers.first);
+            owner.full_answers = is_full.then_some(FullAnswers { first, last: now });
         }
     }
 
@@ -163,12 +182,24 @@ impl Contact {
         self.owner.epoch == epoch && self.owner.bye.is_some_and(|bye| bye.names_another)
     }
 
+    /// For how long the owner of `epoch` has been answering that its disk is full.
+    pub(super) fn owner_full_for(&self, now: Duration, epoch: u64) -> Duration {
+        let answers = self.owner.recent_full_answers(now).filter(|_| self.owner.epoch == epoch);
+        answers.map_or(Duration::ZERO, |answers| answers.last.saturating_sub(answers.first))
+    }
+
     /// `None` if a later epoch is known.
     fn owner_of(&mut self, epoch: u64) -> Option<&mut OfEpoch> {
         if epoch > self.owner.epoch {
             self.owner = OfEpoch { epoch, ..OfEpoch::default() };
         }
         Some(&mut self.owner).filter(|owner| owner.epoch == epoch)
+    }
+}
+
+impl OfEpoch {
+    fn recent_full_answers(&self, now: Duration) -> Option<FullAnswers> {
+        self.full_answers.filter(|answers| now < answers.last + FULL_ANSWER_LASTS)
     }
 }
 

@@ -17,6 +17,10 @@ const DELAY_WHILE_STOPPING: Duration = Duration::from_secs(3);
 /// since. That shows no route to this standby.
 const DELAY_IF_UNPROVEN: Duration = Duration::from_millis(400);
 
+/// How long a standby waits whose disk is full. It would serve only reads, so it comes after a
+/// standby that waits for a named successor, or stops.
+const DELAY_IF_FULL: Duration = Duration::from_secs(4);
+
 /// A standby's wait before its claim.
 #[derive(Debug, Clone, Copy)]
 pub struct Turn {
@@ -35,6 +39,8 @@ pub struct Vacancy {
     pub is_vacant: bool,
     /// Whether this node has got a stop signal.
     pub is_stopping: bool,
+    /// Whether this node's disk has room for the files of an owner.
+    pub has_room: bool,
 }
 
 impl Turn {
@@ -60,6 +66,7 @@ impl Turn {
             // The owner may have named it, and the others poll less often then.
             (self.give_ups.in_a_row > 0 && contact.has_bye(seen.epoch), 2 * DELAY_FOR_NAMED),
             (seen.is_stopping, DELAY_WHILE_STOPPING),
+            (!seen.has_room, DELAY_IF_FULL),
             (contact.is_another_named(seen.epoch), DELAY_FOR_NAMED),
         ];
         let delays = delays.into_iter().filter_map(|(applies, delay)| applies.then_some(delay));
@@ -71,7 +78,8 @@ impl Turn {
 mod tests {
     use super::*;
 
-    const VACANT: Vacancy = Vacancy { epoch: 5, is_vacant: true, is_stopping: false };
+    const VACANT: Vacancy =
+        Vacancy { epoch: 5, is_vacant: true, is_stopping: false, has_room: true };
 
     fn delay_ms(give_ups: GiveUps, seen: Vacancy, contact: &Contact) -> u64 {
         let mut turn = Turn::new(&Settings::default(), give_ups);
@@ -79,7 +87,7 @@ mod tests {
     }
 
     #[test]
-    fn the_named_standby_claims_first_and_a_stopping_one_last() {
+    fn the_named_standby_claims_first_and_a_stopping_or_full_one_last() {
         let (none, mut named, mut other) = Default::default();
         Contact::note_bye(&mut named, Duration::ZERO, 5, false);
         Contact::note_bye(&mut other, Duration::ZERO, 5, true);
@@ -87,6 +95,7 @@ mod tests {
         assert_eq!(delay_ms(none, VACANT, &other), 1_500);
         assert_eq!(delay_ms(none, Vacancy { epoch: 6, ..VACANT }, &other), 0);
         assert_eq!(delay_ms(none, Vacancy { is_stopping: true, ..VACANT }, &named), 3_000);
+        assert_eq!(delay_ms(none, Vacancy { has_room: false, ..VACANT }, &named), 4_000);
     }
 
     #[test]

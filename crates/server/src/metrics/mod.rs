@@ -8,6 +8,7 @@
 //! Counting costs a request a few loads and stores, and two reads of the clock. Work that needs
 //! locks, memory or the disk is done during a scrape.
 
+mod blockers;
 mod buckets;
 pub(crate) mod busiest;
 pub(crate) mod count;
@@ -24,6 +25,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
+use self::blockers::Blockers;
 pub(crate) use self::buckets::{BucketMetrics, Buckets};
 use self::count::{Count, Durations, Sizes};
 use self::disk::Written;
@@ -46,6 +48,8 @@ pub(crate) struct Metrics {
     /// The metrics by bucket, if they are on.
     pub(crate) buckets: Option<Buckets>,
     pub(crate) certificate: Arc<Certificate>,
+    /// What would keep this node from taking over.
+    pub(crate) blockers: Blockers,
     /// Damaged data found by background work.
     pub(crate) damage: Arc<Count>,
     /// Milliseconds for which the whole process was paused.
@@ -98,6 +102,7 @@ impl Metrics {
     /// At most `buckets_named_max` buckets get series of their own.
     pub(crate) fn new(routes: Vec<&'static str>, buckets_named_max: usize) -> Self {
         Self {
+            blockers: Blockers::default(),
             began: Instant::now(),
             routes,
             began_at: clock::wall_time(),

@@ -1,12 +1,14 @@
 //! The start with `--durable-in`: the server's part in [`takeover`]. All calls block.
 
+mod standby_disk;
+
 use std::sync::Arc;
 use std::time::Instant;
 
 use headwater_engine::clock::BootClock;
 use headwater_engine::{OpenError, Remote};
 use headwater_format::names::{LOCK, STORE_CACHE};
-use headwater_replication::failover::{Turn, Vacancy};
+use headwater_replication::failover::{FullDisk, Turn, Vacancy};
 use headwater_replication::layout::{Mode, Version};
 use headwater_replication::takeover::{self, Candidate as _};
 use headwater_replication::{Client, Node, Owner, Settings, Standby};
@@ -14,6 +16,7 @@ use headwater_storage::{Disk, Error, Kind, is_data_directory};
 use headwater_store_client::StoreUrl;
 use parking_lot::{Mutex, MutexGuard};
 
+use self::standby_disk::{Room, StandbyDisk};
 use super::backend::{Backend, Starter, lock};
 use super::error::{RunError, stop_the_process};
 use super::restart;
@@ -40,6 +43,9 @@ pub(super) struct Candidate<'a> {
     shutdown: Arc<Shutdown>,
     /// Set at the first poll.
     turn: Option<Turn>,
+    full_disk: FullDisk,
+    /// Set when the cache is locked.
+    disk: Option<StandbyDisk>,
     /// Locked from before a claim until the candidate stands by again, or is dropped.
     claiming: &'a Mutex<()>,
     guard: Option<MutexGuard<'a, ()>>,
@@ -55,7 +61,9 @@ impl<'a> Candidate<'a> {
         claiming: &'a Mutex<()>,
     ) -> Self {
         let (starter, turn, guard, claimed) = (None, None, None, None);
-        Self { starter, url, cluster, shutdown, turn, claiming, guard, claimed }
+        let full_disk = FullDisk::new(cluster::now(), restart::losses());
+        let disk = None;
+        Self { starter, url, cluster, shutdown, turn, full_disk, disk, claiming, guard, claimed }
     }
 
     /// Returns when this node may serve as the owner. `None` if the server got a stop signal
@@ -88,6 +96,8 @@ impl<'a> Candidate<'a> {
         let free_bytes_min = free_bytes.saturating_add(config.disk_reserve.unwrap_or(0));
         let settings = Settings { free_bytes_min, ..starter.store_settings() };
 
+        self.disk = Some(StandbyDisk::new(Arc::clone(&local), config.disk_reserve));
+
         let joined = Store::connect(url, &*local).and_then(|store| {
             let client = Client::new(Arc::clone(&store.objects), Arc::new(BootClock), settings);
             self.cluster.client.get_or_init(|| Arc::clone(&client));
@@ -100,6 +110,16 @@ impl<'a> Candidate<'a> {
             drop(local.remove(LOCK));
         }
         joined
+    }
+
+    /// The room on this node's disk. A claim of a vacant store depends on the room of this moment.
+    fn room(&mut self, is_vacant: bool) -> Room {
+        let (Some(disk), Some(starter)) = (&mut self.disk, &self.starter) else {
+            return Room::Enough;
+        };
+        let room = if is_vacant { disk.check() } else { disk.room() };
+        starter.metrics.blockers.set_disk(room != Room::Enough);
+        room
     }
 }
 
@@ -121,16 +141,24 @@ impl takeover::Candidate for Candidate<'_> {
 
     fn should_claim(&mut self, standby: &Standby) -> bool {
         self.cluster.note_poll(epoch(standby), standby.heartbeat());
+        let is_vacant = standby.should_take_over();
+        let room = self.room(is_vacant);
         let seen = Vacancy {
             epoch: epoch(standby),
-            is_vacant: standby.should_take_over(),
+            is_vacant,
             is_stopping: self.shutdown.is_stopping(),
+            has_room: room == Room::Enough,
         };
         let first = || Turn::new(standby.client().settings(), restart::give_ups());
         let turn = self.turn.get_or_insert_with(first);
-        let has_come = turn.has_come(cluster::now(), seen, &self.cluster.contact());
+        let contact = self.cluster.contact();
+        let has_come = turn.has_come(cluster::now(), seen, &contact) && room != Room::Nothing;
+        let replaces_owner = self.full_disk.replaces_owner(cluster::now(), seen, &contact);
+        if replaces_owner {
+            tracing::warn!(epoch = seen.epoch, "the disk of the owner is full; taking over");
+        }
         self.guard = Some(self.claiming.lock());
-        !self.is_stopping() && has_come && restart::may_claim()
+        !self.is_stopping() && (has_come || replaces_owner) && restart::may_claim()
     }
 
     /// Lets requests go to the owner.
@@ -151,7 +179,8 @@ impl takeover::Candidate for Candidate<'_> {
     fn pause(&mut self, standby: &mut Standby) {
         self.cluster.wait_for_poll(standby.client().settings());
         let is_lost = self.cluster.contact().has_lost_uplink(cluster::now(), epoch(standby));
-        standby.set_uplink_lost(is_lost);
+        // A standby with room but without an uplink waits for the ordinary limit, and comes first.
+        standby.set_uplink_lost(is_lost && self.room(false) == Room::Enough);
     }
 
     fn start_heartbeat(&mut self, owner: &Arc<Owner>) -> Result<(), RunError> {

@@ -49,7 +49,8 @@ pub(super) async fn keep(cluster: Arc<Cluster>, metrics: Arc<Metrics>, shutdown:
     }
     if cluster.registered.initialized() {
         let id = cluster.member_id();
-        in_store(&cluster, move |client| client.remove_member(id)).await;
+        let _logged_by_the_client =
+            in_store(&cluster, move |client| client.remove_member(id)).await;
     }
 }
 
@@ -81,7 +82,12 @@ async fn report(cluster: &Cluster, metrics: &Metrics, reporting: &Mutex<()>) {
             let _in_flight = reporting.lock().await;
             let (id, now) = (cluster.member_id(), Counters::of(metrics));
             let member = describe(cluster, metrics, state, &before, &now);
-            if in_store(cluster, move |client| client.put_member(id, &member)).await {
+            let written = in_store(cluster, move |client| client.put_member(id, &member)).await;
+            let has_failed_before = metrics.blockers.note_write(written.is_err());
+            if let Some(error) = written.as_ref().err().filter(|_| !has_failed_before) {
+                tracing::warn!(error, "this node cannot write to the object store");
+            }
+            if written.is_ok() {
                 let _not_the_first = cluster.registered.set(()).is_err();
                 (before, reported) = (now, Some(state));
             }
@@ -100,13 +106,14 @@ async fn is_overwritten(cluster: &Cluster) -> bool {
     matches!(found, Ok(Ok(Some(member))) if member.token_hash != cluster.identity.token_hash())
 }
 
-/// Runs a blocking call of the store. Returns whether it has succeeded; the client logs failures.
+/// Runs a blocking call of the store. The error says why it has failed.
 async fn in_store(
     cluster: &Cluster,
     call: impl FnOnce(&Client) -> Result<(), headwater_storage::Error> + Send + 'static,
-) -> bool {
-    let Some(client) = cluster.client.get().cloned() else { return false };
-    matches!(blocking::upload(move || call(&client)).await, Ok(Ok(())))
+) -> Result<(), String> {
+    let client = cluster.client.get().cloned().ok_or("the store is not connected")?;
+    let called = blocking::upload(move || call(&client)).await;
+    called.map_err(|_| "no thread has made the request")?.map_err(|error| error.to_string())
 }
 
 fn describe(

@@ -18,7 +18,7 @@ use std::time::{Duration, Instant};
 use std::{env, io};
 
 use headwater_os::platform;
-use headwater_replication::failover::GiveUps;
+use headwater_replication::failover::{FullDisk, GiveUps};
 use headwater_storage::{Error, Kind};
 use parking_lot::{Condvar, Mutex};
 use rustix::io::{FdFlags, fcntl_setfd};
@@ -32,6 +32,9 @@ const OWN_SOCKET: &str = "bound-by-headwater";
 
 /// The variable with the [`GiveUps`] for the next run, as `in_a_row,epoch`.
 const GIVE_UPS: &str = "HEADWATER_GIVE_UPS";
+
+/// The variable with the [`losses`] for the next run.
+const LOSSES: &str = "HEADWATER_STORE_LOSSES";
 
 /// The shortest time from one start to the next.
 const RUN_MIN: Duration = Duration::from_secs(1);
@@ -130,6 +133,12 @@ pub(super) fn give_ups() -> GiveUps {
     env::var(GIVE_UPS).ok().and_then(parse).unwrap_or_default()
 }
 
+/// How often this node has lost or given up the store since its last run that lasted for
+/// [`FullDisk::LOSSES_LAST`].
+pub(super) fn losses() -> u32 {
+    env::var(LOSSES).ok().and_then(|count| count.parse().ok()).unwrap_or(0)
+}
+
 /// Blocks until the restart replaces this process. Returns if it was given up.
 pub(super) fn wait() {
     let is_pending = |state: &mut State| *state == State::Requested;
@@ -184,6 +193,7 @@ impl NextRun {
         let first = sockets.iter().map(BorrowedFd::as_raw_fd).min().unwrap_or_default();
         let before = if THIS_RUN.began.elapsed() < STABLE_RUN { THIS_RUN.restarts } else { 0 };
         let GiveUps { in_a_row, epoch } = GIVEN_UP.get().copied().unwrap_or_default();
+        let losses = if THIS_RUN.began.elapsed() < FullDisk::LOSSES_LAST { losses() } else { 0 };
         let mut command = Command::new(platform::current().program()?);
         let mut arguments = env::args_os();
         command
@@ -191,6 +201,7 @@ impl NextRun {
             .args(arguments)
             .env(RESTARTS, before.saturating_add(1).to_string())
             .env(GIVE_UPS, format!("{in_a_row},{epoch}"))
+            .env(LOSSES, losses.saturating_add(1).to_string())
             .env("LISTEN_PID", process::id().to_string())
             .env("LISTEN_FDS", sockets.len().to_string())
             .env("LISTEN_FDS_FIRST_FD", first.to_string());

@@ -10,6 +10,7 @@
 //! no take-over loses data.
 
 mod checks;
+mod full_disks;
 mod oracle;
 mod owner;
 mod plan;
@@ -28,10 +29,16 @@ pub const EVENTS: &[&str] = &[
     "claim after a give-up",
     "claim after a lost uplink",
     "claim after silence",
+    "claim from a full owner",
+    "claim while full",
     "claim while stopping",
+    "drill: all disks full",
     "drill: cut-off standby",
+    "drill: full owner",
+    "drill: full standby",
     "drill: killed owner",
     "drill: rolling restart",
+    "drill: small disks",
     "drill: unreachable owner",
     "owner fenced",
     "owner gives up",
@@ -55,17 +62,26 @@ pub enum Bug {
     NoSuccessor,
     /// A standby ignores the interval in the owner's heartbeat.
     OwnLimitOnly,
+    /// No standby asks the owner about its disk.
+    FullOwnerStays,
+    /// A standby acts as if its disk had room.
+    OwnDiskIgnored,
+    /// A node that has lost the store replaces a full owner without a pause.
+    LossesForgotten,
 }
 
 impl Bug {
     /// All bugs.
-    pub const ALL: [Self; 6] = [
+    pub const ALL: [Self; 9] = [
         Self::ResetAloneTakesOver,
         Self::HealthCheckCountsAsClient,
         Self::NoDoubling,
         Self::LiveReadsNotEnded,
         Self::NoSuccessor,
         Self::OwnLimitOnly,
+        Self::FullOwnerStays,
+        Self::OwnDiskIgnored,
+        Self::LossesForgotten,
     ];
 
     /// It must be detected within this many seeds.

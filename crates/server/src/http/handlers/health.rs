@@ -64,6 +64,9 @@ pub(crate) async fn ready_state(
     };
     let draining = app.shutdown.is_stopping();
     let (disk, disk_status) = match writable {
+        Ok(()) if cluster.is_some() && app.telemetry.metrics().blockers.is_disk_full() => {
+            ("full", "disk_full")
+        }
         Ok(()) => ("writable", "ready"),
         Err(error) if error.kind == Kind::Full => ("full", "disk_full"),
         Err(_) => ("failed", "disk_failed"),

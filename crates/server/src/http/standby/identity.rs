@@ -37,7 +37,8 @@ pub(super) async fn secure(
     }
     let Some(socket) = upgraded(response).await? else {
         let detail = "it has not upgraded the connection to TLS: a proxy between nodes must pass \
-                      upgrades, or the nodes need --insecure-peers";
+                      upgrades (in a service mesh, declare the port as TCP), or the nodes need \
+                      --insecure-peers";
         return Err(io::Error::new(io::ErrorKind::Unsupported, detail));
     };
     Connection::with_tls(socket, transport, claim, descriptor).await
@@ -92,9 +93,14 @@ fn request(claim: Claim, url: &NodeUrl) -> Builder {
 
 /// The check for older releases. They only report that they are no standby.
 pub(super) async fn check_readiness(connection: &mut Connection, url: &NodeUrl) -> io::Result<()> {
+    let is_owner = readiness(connection, url).await?["recovered"] == true;
+    if is_owner { Ok(()) } else { Err(not_the_owner()) }
+}
+
+/// The body of the peer's `/-/readyz`, or null if that is no JSON.
+pub(super) async fn readiness(connection: &mut Connection, url: &NodeUrl) -> io::Result<Value> {
     let request = Request::get("/-/readyz").header(header::HOST, url.authority.as_str());
-    let readiness = serde_json::from_slice::<Value>(connection.ask(request).await?.body());
-    if readiness.is_ok_and(|it| it["recovered"] == true) { Ok(()) } else { Err(not_the_owner()) }
+    Ok(serde_json::from_slice(connection.ask(request).await?.body()).unwrap_or_default())
 }
 
 fn not_the_owner() -> io::Error {

@@ -2,20 +2,28 @@
 //! constants of the rules.
 
 use super::oracle::{OfEpoch, Oracle};
-use super::state::{Clients, Ms, NEVER, SECOND, ms};
+use super::state::{Clients, Disk, Ms, NEVER, SECOND, ms};
 use super::world::World;
 use crate::oracle::{Check, violation};
 
 /// A standby may take over because of a heartbeat that was late this long before its poll.
 const LATENESS_COUNTS: Ms = 10 * SECOND;
 
+/// A standby may take over because of a disk that was full this long before its poll.
+const FULL_DISK_COUNTS: Ms = 6 * SECOND;
+
 /// An owner is in use for this long after a client or a standby has reached it.
 const IN_USE_FOR: Ms = 2 * SECOND;
 
 impl World {
-    /// An owner whose heartbeats arrive in time is never replaced, unless it has ended.
+    /// An owner whose heartbeats arrive in time is never replaced, unless it has ended, or its
+    /// disk is full and that of the standby is not.
     pub(super) fn check_claim(&self, no: usize, epoch: u64, polled_at: Ms) -> Check {
-        let OfEpoch { heartbeat_due, late_at, .. } = self.oracle.owner;
+        let OfEpoch { heartbeat_due, late_at, full_at, .. } = self.oracle.owner;
+        let is_owner_full = full_at.is_some_and(|at| polled_at <= at + FULL_DISK_COUNTS);
+        if is_owner_full && self.nodes[no].disk != Disk::Full {
+            return Ok(());
+        }
         let is_in_time =
             self.now <= heartbeat_due && late_at.is_none_or(|at| at + LATENESS_COUNTS < polled_at);
         if epoch == self.store.epoch && is_in_time && self.is_served() {
@@ -73,7 +81,9 @@ impl World {
 
     /// While the faults stay the same for `duration`, each node's wait doubles.
     pub(super) fn check_moves(&self, moves: u64, duration: Ms) -> Check {
-        let for_each_node = (duration / (30 * SECOND) + 1).ilog2() + 1;
+        let has_room = self.nodes.iter().all(|node| node.disk == Disk::HasRoom);
+        let first_wait = if has_room { 30 * SECOND } else { 5 * SECOND };
+        let for_each_node = (duration / first_wait + 1).ilog2() + 1;
         if moves > u64::from(for_each_node) * self.nodes.len() as u64 {
             return violation!("ownership has moved {moves} times in {duration} ms");
         }

@@ -8,7 +8,9 @@ use super::state::{Ms, SECOND};
 pub(super) struct Oracle {
     /// The last time at which clients were served.
     pub(super) served_at: Ms,
-    /// Since then, the faults are the same, and the rules could have served the clients.
+    /// The last time at which a write was accepted.
+    pub(super) written_at: Ms,
+    /// Since the clients were served, the faults are the same, and the rules could have served the clients.
     pub(super) waiting_since: Ms,
     /// The claims since then.
     pub(super) owners_tried: usize,
@@ -26,12 +28,14 @@ pub(super) struct OfEpoch {
     pub(super) heartbeat_due: Ms,
     /// The arrival of the last heartbeat that was not.
     pub(super) late_at: Option<Ms>,
+    /// The last time at which the owner's disk was full.
+    pub(super) full_at: Option<Ms>,
 }
 
 impl Oracle {
     pub(super) fn new(nodes: usize) -> Self {
         let (give_ups, owner) = (vec![0; nodes], OfEpoch::default());
-        Self { served_at: 0, waiting_since: 0, owners_tried: 0, give_ups, owner }
+        Self { served_at: 0, written_at: 0, waiting_since: 0, owners_tried: 0, give_ups, owner }
     }
 
     /// Records that a fault has begun or ended.
@@ -61,6 +65,7 @@ impl Oracle {
         if now > self.owner.heartbeat_due {
             self.owner.late_at = Some(now);
         }
-        self.owner.heartbeat_due = now + heartbeat.interval_ms * 3 / 2;
+        self.owner.heartbeat_due =
+            now + heartbeat.interval_ms + (heartbeat.interval_ms / 2).min(300);
     }
 }

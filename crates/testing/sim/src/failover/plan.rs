@@ -4,7 +4,7 @@
 use headwater_replication::Settings;
 use headwater_replication::failover::GiveUps;
 
-use super::state::{Clients, Ms, Route, SECOND};
+use super::state::{Clients, Disk, Ms, Route, SECOND};
 use super::world::World;
 use crate::oracle::{Check, violation};
 
@@ -26,6 +26,9 @@ pub(super) fn run(world: &mut World) -> Check {
             world.store_delay = *world.rng.pick(&[FAST_STORE, 300, 1_500]);
             world.log(format_args!("the store takes up to {} ms", { world.store_delay }));
         }
+        if world.rng.one_in(4) {
+            world.draw_disks();
+        }
         match world.rng.below(8) {
             0..4 => world.cut()?,
             4 | 5 => world.kill()?,
@@ -38,18 +41,22 @@ pub(super) fn run(world: &mut World) -> Check {
         .nodes
         .iter()
         .all(|node| !node.is_old && !node.proxies && node.settings == Settings::default());
-    match world.rng.below(4) {
+    match world.rng.below(8) {
         _ if !is_default => Ok(()),
         0 => world.drill_killed_owner(),
         1 => world.drill_unreachable_owner(),
         2 => world.drill_cut_off_standby(),
-        _ => world.drill_rolling_restart(),
+        3 => world.drill_rolling_restart(),
+        4 => world.drill_full_owner(),
+        5 => world.drill_full_standby(),
+        6 => world.drill_all_disks_full(),
+        _ => world.drill_small_disks(),
     }
 }
 
 impl World {
     /// Lets the faults stay as they are.
-    fn hold(&mut self, duration: Ms) -> Check {
+    pub(super) fn hold(&mut self, duration: Ms) -> Check {
         let epoch = self.store.epoch;
         self.oracle.note_change(self.now);
         self.wake_all();
@@ -69,6 +76,7 @@ impl World {
         (self.clients, self.store_delay) = (Clients::Writers, FAST_STORE);
         for no in 0..self.nodes.len() {
             (self.nodes[no].has_clients, self.nodes[no].paused_until) = (true, 0);
+            self.nodes[no].disk = Disk::HasRoom;
             if self.nodes[no].process.is_none() {
                 self.start(no, GiveUps::default());
             }
@@ -86,7 +94,7 @@ impl World {
         self.is_served() && self.standbys().all(|no| self.is_connected(no))
     }
 
-    fn standbys(&self) -> impl Iterator<Item = usize> + use<> {
+    pub(super) fn standbys(&self) -> impl Iterator<Item = usize> + use<> {
         let owner = self.store.owner;
         (0..self.nodes.len()).filter(move |no| *no != owner)
     }
@@ -153,7 +161,7 @@ impl World {
 
     /// Restarts the nodes in a random order. An orderly restart begins with a standby, and waits
     /// for each node. Any other may stop the next node while one is in its shutdown delay.
-    fn restart_all(&mut self, is_orderly: bool) -> Check {
+    pub(super) fn restart_all(&mut self, is_orderly: bool) -> Check {
         let mut order: Vec<_> = (0..self.nodes.len()).collect();
         order.sort_by_cached_key(|_| self.rng.number());
         if is_orderly && order[0] == self.store.owner {
@@ -182,7 +190,7 @@ impl World {
         Ok(())
     }
 
-    fn stop(&mut self, no: usize) {
+    pub(super) fn stop(&mut self, no: usize) {
         let delay = *self.rng.pick(&[0, 5 * SECOND]);
         self.log(format_args!("node {no} stops in {delay} ms"));
         self.nodes[no].process.iter_mut().for_each(|it| it.drains_at = self.now + delay);
@@ -201,7 +209,7 @@ impl World {
         self.expect_epoch(epoch + 1)
     }
 
-    fn expect_epoch(&self, epoch: u64) -> Check {
+    pub(super) fn expect_epoch(&self, epoch: u64) -> Check {
         if self.store.epoch != epoch {
             return violation!("the epoch is {}, not {epoch}", self.store.epoch);
         }

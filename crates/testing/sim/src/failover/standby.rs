@@ -4,13 +4,13 @@
 use std::time::Duration;
 
 use headwater_replication::Lease;
-use headwater_replication::failover::{Arrivals, Contact, Vacancy};
+use headwater_replication::failover::{Arrivals, Contact, FullDisk, Vacancy};
 use headwater_uplink::{
     CONNECT_TIMEOUT, PAUSE_AFTER_REFUSAL, PING_INTERVAL, RETRY_PAUSE, SILENCE_MAX,
 };
 
 use super::Bug;
-use super::state::{Election, Ms, Owner, Process, Role, Route, Standby, Store, Uplink};
+use super::state::{Disk, Election, Ms, Owner, Process, Role, Route, Standby, Store, Uplink};
 use super::state::{ms, time};
 use super::world::{Next, World};
 use crate::oracle::Check;
@@ -29,6 +29,10 @@ impl World {
         }
         if self.now >= standby.sends_at {
             standby.sends_at = self.now + self.send(no, standby, contact);
+        }
+        if self.now >= standby.asks_at {
+            standby.asks_at = self.now + ms(FullDisk::CHECK_INTERVAL);
+            self.ask_about_disk(no, standby, contact);
         }
         if self.now >= self.election_due(no, standby, contact) {
             match standby.election {
@@ -50,7 +54,24 @@ impl World {
         let is_cut_off = contact.is_cut_off() && !self.nodes[no].is_old;
         self.report(no, 0, u64::from(standby.uplink.is_some() && !is_cut_off));
         let due = self.election_due(no, standby, contact);
-        Ok(Next::WakeAt(due.min(standby.sends_at).min(*drains_at)))
+        Ok(Next::WakeAt(due.min(standby.sends_at).min(standby.asks_at).min(*drains_at)))
+    }
+
+    fn ask_about_disk(&self, no: usize, standby: &Standby, contact: &mut Contact) {
+        let Store { epoch, owner, .. } = self.store;
+        let asks = !self.nodes[no].is_old && !self.has_bug(Bug::FullOwnerStays);
+        let is_answered = standby.known.epoch == epoch
+            && self.routes[no][owner] == Route::Open
+            && self.is_served();
+        if asks && is_answered && !contact.is_cut_off() {
+            let is_stopping = self.nodes[owner].process.as_ref().is_some_and(Process::is_stopping);
+            let is_full = self.nodes[owner].disk != Disk::HasRoom && !is_stopping;
+            contact.note_disk(time(self.now), epoch, is_full);
+        }
+    }
+
+    fn has_room(&self, no: usize) -> bool {
+        self.nodes[no].disk != Disk::Full || self.has_bug(Bug::OwnDiskIgnored)
     }
 
     fn election_due(&self, no: usize, standby: &Standby, contact: &Contact) -> Ms {
@@ -66,7 +87,7 @@ impl World {
 
     fn begin_poll(&mut self, no: usize, standby: &mut Standby, contact: &Contact) {
         let is_lost = contact.has_lost_uplink(time(self.now), standby.known.epoch);
-        standby.silence.set_uplink_lost(is_lost && !self.nodes[no].is_old);
+        standby.silence.set_uplink_lost(is_lost && !self.nodes[no].is_old && self.has_room(no));
         let until = self.now + self.request_time() + self.request_time();
         standby.election = Election::Polling { began: self.now, until, found: self.store };
     }
@@ -122,15 +143,19 @@ impl World {
         let claims = if self.nodes[no].is_old {
             is_vacant
         } else {
-            standby.turn.has_come(now, Vacancy { epoch, is_vacant, is_stopping }, contact)
+            let seen = Vacancy { epoch, is_vacant, is_stopping, has_room: self.has_room(no) };
+            standby.turn.has_come(now, seen, contact)
+                || standby.full_disk.replaces_owner(now, seen, contact)
         };
         standby.election = Election::Pausing { since: self.now };
         if claims {
             standby.election = Election::Claiming { until: self.now + self.requests_time() };
             let events = [
                 (has_stopped && !has_clean_seal, "claim after a give-up"),
-                (!has_ended && is_lost, "claim after a lost uplink"),
-                (!has_ended && !is_lost, "claim after silence"),
+                (is_vacant && !has_ended && is_lost, "claim after a lost uplink"),
+                (is_vacant && !has_ended && !is_lost, "claim after silence"),
+                (!is_vacant, "claim from a full owner"),
+                (!self.has_room(no), "claim while full"),
                 (is_stopping, "claim while stopping"),
             ];
             events.into_iter().filter(|it| it.0).for_each(|(_, event)| self.event(no, event));

@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use headwater_replication::Settings;
-use headwater_replication::failover::{Arrivals, Contact, GiveUps, Isolation, Silence, Turn};
+use headwater_replication::failover::{
+    Arrivals, Contact, FullDisk, GiveUps, Isolation, Silence, Turn,
+};
 use headwater_replication::layout::{Heartbeat, Member};
 
 /// A time or a duration in milliseconds.
@@ -52,6 +54,15 @@ pub(super) enum Clients {
     Readers,
 }
 
+/// The disk of a node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Disk {
+    HasRoom,
+    Full,
+    /// It has room for a standby, and is full under an owner.
+    Small,
+}
+
 /// A machine.
 pub(super) struct Node {
     /// Whether it has the rules of `2c10673`.
@@ -60,6 +71,7 @@ pub(super) struct Node {
     pub(super) proxies: bool,
     pub(super) settings: Settings,
     pub(super) has_clients: bool,
+    pub(super) disk: Disk,
     /// The last epoch that was claimed in its data directory.
     pub(super) claimed: Option<u64>,
     /// Until then it runs nothing and answers no packet.
@@ -76,6 +88,8 @@ pub(super) struct Process {
     /// The end of the shutdown delay, after a stop signal.
     pub(super) drains_at: Ms,
     pub(super) give_ups: GiveUps,
+    /// How often the runs before this one have lost the store.
+    pub(super) losses: u32,
     pub(super) contact: Contact,
     pub(super) role: Role,
 }
@@ -90,6 +104,9 @@ pub(super) struct Standby {
     pub(super) known: Store,
     pub(super) silence: Silence,
     pub(super) turn: Turn,
+    pub(super) full_disk: FullDisk,
+    /// The time of the next question about the owner's disk.
+    pub(super) asks_at: Ms,
     pub(super) election: Election,
     pub(super) uplink: Option<Uplink>,
     /// The time of the next ping or connection.
@@ -143,17 +160,20 @@ pub(super) enum Ending {
 }
 
 impl Process {
-    pub(super) fn standby(settings: &Settings, now: Ms, give_ups: GiveUps) -> Self {
+    pub(super) fn standby(settings: &Settings, now: Ms, give_ups: GiveUps, losses: u32) -> Self {
         let standby = Standby {
             known: Store::default(),
             silence: Silence::new(settings, time(now)),
             turn: Turn::new(settings, give_ups),
+            full_disk: FullDisk::new(time(now), losses),
+            asks_at: now + ms(FullDisk::CHECK_INTERVAL),
             election: Election::Pausing { since: now },
             uplink: None,
             sends_at: now,
         };
         let role = Role::Standby(Box::new(standby));
-        Self { started_at: now, drains_at: NEVER, give_ups, contact: Contact::default(), role }
+        let contact = Contact::default();
+        Self { started_at: now, drains_at: NEVER, give_ups, losses, contact, role }
     }
 
     pub(super) fn is_stopping(&self) -> bool {

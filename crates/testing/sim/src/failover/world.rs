@@ -7,12 +7,12 @@ use std::time::Duration;
 
 use headwater_core::ids::WallTime;
 use headwater_replication::Settings;
-use headwater_replication::failover::GiveUps;
+use headwater_replication::failover::{FullDisk, GiveUps};
 use headwater_replication::layout::{Load, Member};
 use headwater_testkit::Rng;
 
 use super::oracle::Oracle;
-use super::state::{Clients, Ms, NEVER, Node, Owner, Process, Role, Route, Store, time};
+use super::state::{Clients, Disk, Ms, NEVER, Node, Owner, Process, Role, Route, Store, time};
 use super::{Bug, Config};
 use crate::oracle::{Check, Violation};
 use crate::world::Report;
@@ -53,6 +53,7 @@ impl World {
                     ..Settings::default()
                 },
                 has_clients: true,
+                disk: Disk::HasRoom,
                 claimed: None,
                 paused_until: 0,
                 process: None,
@@ -130,9 +131,21 @@ impl World {
 
     /// Starts a process as a standby, in place of the one that runs.
     pub(super) fn start(&mut self, no: usize, give_ups: GiveUps) {
+        self.start_after_losses(no, give_ups, 0);
+    }
+
+    /// Replaces a process that has lost or given up the store.
+    fn restart(&mut self, no: usize, ended: &Process, give_ups: GiveUps) {
+        let remembers = time(self.now - ended.started_at) < FullDisk::LOSSES_LAST;
+        let losses = if remembers { ended.losses + 1 } else { 1 };
+        let losses = if self.has_bug(Bug::LossesForgotten) { 0 } else { losses };
+        self.start_after_losses(no, give_ups, losses);
+    }
+
+    fn start_after_losses(&mut self, no: usize, give_ups: GiveUps, losses: u32) {
         self.log(format_args!("node {no} starts"));
         let node = &mut self.nodes[no];
-        node.process = Some(Process::standby(&node.settings, self.now, give_ups));
+        node.process = Some(Process::standby(&node.settings, self.now, give_ups, losses));
         self.wake_all();
     }
 
@@ -211,7 +224,9 @@ impl World {
             Next::WakeAt(at) => {
                 (self.nodes[no].process, self.nodes[no].wakes_at) = (Some(process), at);
             }
-            Next::Restart(give_ups) if !process.is_stopping() => self.start(no, give_ups),
+            Next::Restart(give_ups) if !process.is_stopping() => {
+                self.restart(no, &process, give_ups)
+            }
             Next::Restart(_) | Next::Exit => {
                 self.log(format_args!("node {no} exits"));
                 self.nodes[no].member = None;
@@ -228,13 +243,20 @@ impl World {
         let is_passed_on = clients != Clients::Idle
             && (0..self.nodes.len()).any(|it| self.nodes[it].has_clients && self.is_connected(it));
         let health_checks = u64::from(self.has_bug(Bug::HealthCheckCountsAsClient));
+        let writes = clients == Clients::Writers && self.nodes[no].disk == Disk::HasRoom;
+        if self.nodes[no].disk != Disk::HasRoom {
+            self.oracle.owner.full_at = Some(self.now);
+        }
         if let Some(owner) = self.serving() {
             let sends = clients == Clients::Writers || !owner.has_readers;
             let reconnects = sends && is_direct && clients == Clients::Readers;
             owner.has_readers = is_direct && clients == Clients::Readers;
             owner.arrivals.from_clients += u64::from(is_direct && sends) + health_checks;
             if is_direct || is_passed_on {
-                self.store.log_end += u64::from(clients == Clients::Writers);
+                if writes {
+                    self.store.log_end += 1;
+                    self.oracle.written_at = self.now;
+                }
                 self.oracle.note_served(self.now);
             }
             if reconnects {

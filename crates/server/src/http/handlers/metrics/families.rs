@@ -22,7 +22,7 @@ pub(super) fn gather(node: &Node, app: &App) -> Vec<Family> {
     families.extend(refusals(metrics));
     families.extend(connections(app));
     if app.config.store.url().is_some() {
-        families.extend(super::object_store::families(node));
+        families.extend(super::object_store::families(node, metrics));
     }
     if app.config.store.durable_in.is_some() {
         families.extend(super::object_store::uplinks(&app.budgets, metrics));

@@ -16,7 +16,7 @@ const OPERATIONS: [(&str, Operation); 4] = [
     ("list", Operation::List),
 ];
 
-pub(super) fn families(node: &Node) -> [Family; 11] {
+pub(super) fn families(node: &Node, metrics: &Metrics) -> [Family; 12] {
     let (remote, cluster) = match node {
         Node::Owner(it) => (it.engine.remote(), None),
         Node::Standby(cluster) => (None, Some(cluster)),
@@ -31,6 +31,10 @@ pub(super) fn families(node: &Node) -> [Family; 11] {
     let epoch = owner.map(|owner| owner.epoch()).or_else(|| cluster?.role().epoch());
     let requests =
         client.iter().flat_map(|it| OPERATIONS.map(|(name, of)| (name, it.requests(of))));
+    let blockers = cluster.into_iter().flat_map(|cluster| {
+        let lacks_store = !cluster.reaches_store() || metrics.blockers.has_failed_write();
+        [("store", u64::from(lacks_store)), ("disk", u64::from(metrics.blockers.is_disk_full()))]
+    });
     let health = remote.map(Remote::health);
     let lag_seconds = lag.map(|lag| Duration::from_millis(lag.ms).as_secs_f64());
     [
@@ -52,6 +56,8 @@ pub(super) fn families(node: &Node) -> [Family; 11] {
         gauge("headwater_cluster_owner", known(may_serve.map(u64::from)))
             .help("1 while this node may serve."),
         gauge("headwater_cluster_epoch", known(epoch)).help("Rises by one at each take-over."),
+        gauge("headwater_standby_blocked", by("reason", blockers))
+            .help("1 while this standby could not take over and accept writes, by reason."),
         gauge("headwater_replication_lag_seconds", known(lag_seconds))
             .help("Age of the oldest acknowledged write that the replica lacks."),
         gauge("headwater_replication_lag_bytes", known(lag.map(|lag| lag.bytes)))

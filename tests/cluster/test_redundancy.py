@@ -1,0 +1,103 @@
+"""Full disks, and standbys that could not take over. The simulator checks the waits."""
+
+import contextlib
+import itertools
+import socket
+import subprocess
+import time
+
+from gateway import DENY
+from nodes import is_ready, metric, readiness, wait_for_log, wait_until
+from uplinks import STREAM, TEXT, ClusterTest, wait_for_uplinks
+
+MIB = 1 << 20
+#: No disk has more than this reserve.
+FULL = ("--disk-reserve", "1000000TiB")
+
+
+def is_blocked(standby, reason):
+    return metric(standby, f'headwater_standby_blocked{{reason="{reason}"}}') == 1
+
+
+class Redundancy(ClusterTest):
+    def node_on_own_disk(self, name):
+        disk = self.folder / name
+        disk.mkdir()
+        if subprocess.run(["mount", "-t", "tmpfs", "-o", "size=16M", "tmpfs", disk]).returncode:
+            self.skipTest("needs root to mount a disk")
+        self.addCleanup(subprocess.run, ["umount", "--lazy", disk])
+        return self.node(f"{name}/data", log=self.folder / f"{name}.log")
+
+    def fill(self, name):
+        """Takes all that is free on a node's disk."""
+        with contextlib.suppress(OSError), open(self.folder / name / "other", "ab", 0) as other:
+            other.write(bytes(16 * MIB))
+
+    def test_a_full_owner_stays_until_a_standby_has_room(self):
+        owner = self.node_on_own_disk("owner")
+        standby = self.node_on_own_disk("standby")
+        self.expect(201, standby, "PUT", STREAM, b"kept", TEXT)
+        self.fill("standby")
+        wait_until("the gauge", lambda: is_blocked(standby, "disk"))
+        wait_for_log(standby, "the disk of this standby is too full")
+        self.assertEqual(readiness(standby, "?role=any")["disk"], "full")
+
+        def checks_of_full_owner():
+            self.fill("owner")
+            return metric(owner, 'headwater_http_requests_total{route="ready",status="5xx"}')
+
+        before = checks_of_full_owner()
+        wait_until("more checks than a claim needs", lambda: checks_of_full_owner() > before + 3)
+        self.assertEqual(metric(standby, "headwater_cluster_epoch"), 1)
+        self.assertEqual(self.expect(200, standby, "GET", STREAM).body, b"kept")
+
+        (self.folder / "standby/other").unlink()
+        wait_until("the take-over", lambda: self.fill("owner") or is_ready(standby))
+        wait_for_log(standby, "the disk of the owner is full")
+        wait_for_log(owner, "the disk of this standby is too full")
+        wait_for_uplinks(owner)
+        self.expect(204, owner, "POST", STREAM, b", and more", TEXT)
+        self.assertEqual(self.expect(200, standby, "GET", STREAM).body, b"kept, and more")
+
+    def test_a_full_standby_leaves_the_store_to_another_also_if_it_is_named(self):
+        owner, with_room = self.cluster(standbys=1, put_seconds=0)
+        full = self.node("full", *FULL)
+        wait_for_uplinks(full)
+        self.assertEqual([is_blocked(node, "disk") for node in (with_room, full)], [False, True])
+        self.assertEqual(owner.stop(), 0)
+        wait_for_log(full, "names this node")
+        wait_until("the take-over", lambda: is_ready(with_room))
+        self.assertEqual(metric(with_room, "headwater_cluster_epoch"), 2)
+
+    def test_a_standby_that_the_store_refuses_shows_that(self):
+        self.node("owner")
+        gateway = self.gateway()
+        standby = self.node("standby", gateway=gateway)
+        wait_for_uplinks(standby)
+        for refused in ("GET", "PUT"):
+            wait_until("no blocker", lambda: not is_blocked(standby, "store"))
+            gateway.fault = lambda method, _path, only=refused: DENY if method == only else None
+            wait_until("the gauge", lambda: is_blocked(standby, "store"))
+            gateway.fail_with(None)
+        wait_for_log(standby, "this node cannot write to the object store")
+
+    def test_a_standby_logs_why_it_cannot_connect_to_the_owner(self):
+        closed = self.enterContext(socket.socket())
+        closed.bind(("127.0.0.1", 0))
+        self.node("owner", "--advertise-url", f"http://127.0.0.1:{closed.getsockname()[1]}")
+        wait_for_log(self.node("standby", wait=False), "Connection refused")
+
+    def test_heartbeats_are_a_second_apart_also_after_a_refusal(self):
+        self.cluster("--takeover-after", "8s", standbys=1, put_seconds=0)
+        arrivals = []
+
+        def refuse_every_other_heartbeat(method, path):
+            if method != "PUT" or "/node/" not in path:
+                return None
+            arrivals.append(time.monotonic())
+            return 429 if len(arrivals) % 2 else None
+
+        self.store.fault = refuse_every_other_heartbeat
+        wait_until("heartbeats", lambda: len(arrivals) > 4)
+        gaps = [later - earlier for earlier, later in itertools.pairwise(arrivals[:5])]
+        self.assertGreaterEqual(min(gaps), 1, gaps)
