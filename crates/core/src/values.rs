@@ -25,7 +25,7 @@ pub use subscription::{
 /// The maximum number of streams in a chain of forks.
 pub const FORK_DEPTH_MAX: usize = 1024;
 
-/// The two clocks that decisions use.
+/// The two clocks that decisions use, and the condition of the server.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Now {
     /// Node time, which determines all orders and never goes backwards.
@@ -34,12 +34,16 @@ pub struct Now {
     pub wall: WallTime,
     /// Whether the server runs with `--paused`: no stream expires, and no rule or wake is due.
     pub is_paused: bool,
+    /// Whether a new producer replaces an idle temporary one, to save memory.
+    pub is_memory_short: bool,
+    /// The last time at which memory may have been short.
+    pub memory_short_at: NodeTime,
 }
 
 impl Now {
-    /// The time of a server that is not paused.
+    /// The time of a server that is not paused, and was never short of memory.
     pub const fn new(node: NodeTime, wall: WallTime) -> Self {
-        Self { node, wall, is_paused: false }
+        Self { node, wall, is_paused: false, is_memory_short: false, memory_short_at: NodeTime(0) }
     }
 }
 

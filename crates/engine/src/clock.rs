@@ -133,7 +133,7 @@ impl Base {
     fn now(&self, clock: &dyn Clock) -> Now {
         let since = clock.monotonic_ms().saturating_sub(self.monotonic);
         let node = NodeTime(self.node.saturating_add(since));
-        Now { node, wall: clock.wall(), is_paused: self.is_paused }
+        Now { is_paused: self.is_paused, ..Now::new(node, clock.wall()) }
     }
 
     /// Whether the wall clock still has the expected distance from node time.

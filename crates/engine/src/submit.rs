@@ -174,7 +174,7 @@ impl Writer {
             let mut locked = self.shards.lock(&needed);
             // The clock is read under the locks, so that the entries of a shard have ascending
             // times.
-            let now = self.clock.now();
+            let now = self.usage.now_for_appends();
             match self.decide(&mut locked, command, now, removable) {
                 Err(Undecided::Widen(shard)) => {
                     add(&mut needed, shard);
@@ -251,7 +251,7 @@ impl Writer {
             return (Ok(Vec::new()), Durable::Now);
         };
         let mut locked = self.shards.lock(&[name.shard()]);
-        let now = self.clock.now();
+        let now = self.usage.now_for_appends();
         let (mut outcomes, mut none_removable) = (Vec::with_capacity(appends.len()), Vec::new());
         let (mut batch, mut is_over_quota) = (Batch::new(conditions), false);
         for append in appends {

@@ -276,7 +276,7 @@ impl Cluster {
     /// The time of this machine. Its node time is not that of the owner.
     pub(crate) fn own_time(&self) -> Now {
         let node = NodeTime(self.started_at.0).plus(self.clock.monotonic_ms());
-        Now { node, wall: self.clock.wall(), is_paused: false }
+        Now::new(node, self.clock.wall())
     }
 
     /// Makes this node the owner.

@@ -104,6 +104,28 @@ impl Producers {
         firsts.into_iter().flatten()
     }
 
+    /// The temporary producer that is idle longest.
+    pub(crate) fn oldest_temporary(&self) -> Option<Idle> {
+        match self {
+            Self::Few(few) => {
+                let temporary = few.iter().filter(|(id, _)| is_temporary(id));
+                let (id, state) = temporary.min_by_key(|(_, state)| state.at)?;
+                Some(Idle { since: state.at, id: Arc::clone(id) })
+            }
+            Self::Many(many) => many.temporary.first().cloned(),
+        }
+    }
+
+    /// The time of the newest batch of any producer.
+    pub(crate) fn last_batch_at(&self) -> Option<NodeTime> {
+        match self {
+            Self::Few(few) => few.iter().map(|(_, state)| state.at).max(),
+            Self::Many(many) => {
+                many.temporary.last().max(many.others.last()).map(|idle| idle.since)
+            }
+        }
+    }
+
     pub(crate) fn insert(&mut self, id: &Arc<str>, state: ProducerState) {
         match self {
             Self::Many(many) => many.insert(id, state),
@@ -199,11 +221,13 @@ mod tests {
                 let later = map.iter().filter(|it| *it.0 > id);
                 prop_assert!(producers.range(Bound::Excluded(&id)).eq(later));
             }
+            let longest = |temporary| {
+                let of_kind = map.iter().filter(|it| is_temporary(it.0) == temporary);
+                of_kind.map(|(id, state)| Idle { since: state.at, id: Arc::clone(id) }).min()
+            };
+            prop_assert_eq!(producers.oldest_temporary(), longest(true));
+            prop_assert_eq!(producers.last_batch_at(), map.values().map(|state| state.at).max());
             if map.len() > FEW_MAX {
-                let longest = |temporary| {
-                    let of_kind = map.iter().filter(|it| is_temporary(it.0) == temporary);
-                    of_kind.map(|(id, state)| Idle { since: state.at, id: Arc::clone(id) }).min()
-                };
                 let expected = [true, false].into_iter().filter_map(longest);
                 prop_assert!(producers.idle_longest().cloned().eq(expected));
             }

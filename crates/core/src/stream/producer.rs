@@ -15,6 +15,10 @@ pub const PRODUCERS_MAX: usize = 10_000;
 /// After this idle time, a producer may be forgotten to make room for a new one: seven days.
 pub const PRODUCER_IDLE_MS: u64 = 7 * 24 * 60 * 60 * 1000;
 
+/// After this idle time, a temporary producer may be forgotten to save memory. A younger retry
+/// is never refused for that reason, and the client packages retry an append for this long.
+pub const TEMPORARY_IDLE_MS: u64 = 60_000;
+
 /// How long a retry may have been on its way, in addition to the age that it states.
 const TRANSIT_MS: u64 = 1000;
 
@@ -101,7 +105,7 @@ fn evictable_for(idle: &Idle, now: Now) -> Option<u64> {
 
 /// The producer to forget at the limit: of those that may be forgotten, the one idle longest.
 fn room_for_one(stream: &Stream, now: Now) -> Result<Option<Arc<str>>, Refusal> {
-    let Some(producers) = at_limit(stream) else { return Ok(None) };
+    let Some(producers) = at_limit(stream) else { return Ok(evicted_for_memory(stream, now)) };
     producers
         .filter(|idle| evictable_for(idle, now).is_some())
         .min()
@@ -109,9 +113,33 @@ fn room_for_one(stream: &Stream, now: Now) -> Result<Option<Arc<str>>, Refusal> 
         .ok_or(Refusal::ProducerLimit { limit: PRODUCERS_MAX })
 }
 
-/// Whether a producer that wrote in the last `age_ms` may be forgotten by now. It is not if a
-/// remaining one was evictable for all that time, because that one would have gone first.
+/// The producer to forget below the limit, if memory is short: the temporary one idle longest.
+fn evicted_for_memory(stream: &Stream, now: Now) -> Option<Arc<str>> {
+    let extra = stream.extra.as_ref().filter(|_| now.is_memory_short)?;
+    let oldest = extra.producers.oldest_temporary()?;
+    (oldest.since.plus(TEMPORARY_IDLE_MS) <= now.node).then_some(oldest.id)
+}
+
+/// Whether a temporary producer that wrote in the last `age_ms` may be forgotten by now.
 fn may_have_evicted(stream: &Stream, age_ms: u64, now: Now) -> bool {
+    may_have_evicted_at_limit(stream, age_ms, now)
+        || may_have_evicted_for_memory(stream, age_ms, now)
+}
+
+/// That needs short memory and the batch of another producer, both after the idle time. And it
+/// cannot have happened while an older temporary producer remains, which would have gone first.
+fn may_have_evicted_for_memory(stream: &Stream, age_ms: u64, now: Now) -> bool {
+    let Some(extra) = &stream.extra else { return false };
+    let first_attempt = NodeTime(now.node.0.saturating_sub(age_ms + TRANSIT_MS));
+    let evictable_at = first_attempt.plus(TEMPORARY_IDLE_MS);
+    now.memory_short_at >= evictable_at
+        && extra.producers.last_batch_at().is_some_and(|at| at >= evictable_at)
+        && extra.producers.oldest_temporary().is_none_or(|oldest| oldest.since >= first_attempt)
+}
+
+/// It cannot have happened if a remaining producer was evictable for all that time, because that
+/// one would have gone first.
+fn may_have_evicted_at_limit(stream: &Stream, age_ms: u64, now: Now) -> bool {
     at_limit(stream).is_some_and(|mut producers| {
         !producers.any(|idle| evictable_for(idle, now) > Some(age_ms + TRANSIT_MS))
     })

@@ -64,7 +64,7 @@ impl Writer {
         let (mut needed, mut removable) = (shards(bucket, appends), Vec::new());
         let submitted = loop {
             let mut locked = self.shards.lock(&needed);
-            let now = self.clock.now();
+            let now = self.usage.now_for_appends();
             let decide = |locked: &Locked<'_>| {
                 let counters =
                     self.usage.has_byte_limit().then(|| self.usage.counters(bucket.as_str()));

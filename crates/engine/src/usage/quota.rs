@@ -56,6 +56,7 @@ impl Usage {
     /// Sets the quotas. Must be called once, before the first change.
     pub fn set_quotas(&self, quotas: Quotas) {
         self.has_byte_limit.fetch_or(quotas.bucket_bytes_max.is_some(), Ordering::Relaxed);
+        self.rule_out_short_memory(quotas.memory);
         let _set_already = self.quotas.set(quotas).is_err();
     }
 

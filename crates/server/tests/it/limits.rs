@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use serde_json::json;
 
+use crate::clock::{MINUTE, manual_clock};
 use crate::support::{Headwater, delete, eventually, get, head, offset, post, put};
 
 #[test]
@@ -185,6 +186,32 @@ fn a_retry_of_a_replaced_temporary_producer_is_refused_on_each_route() {
         server.send(append(&format!("/demo/s?{query}")).json("1")).problem(400, "INVALID_QUERY");
     }
     assert_eq!(server.send(head("/demo/s")).need("stream-record-next"), "10001");
+}
+
+#[test]
+fn with_full_memory_a_new_producer_replaces_an_idle_temporary_one() {
+    let clock = manual_clock();
+    let mut server =
+        Headwater::at_with(clock.clone(), |config| config.memory_limit = Some(32 << 20));
+    server.send(put("/demo/s").json("[]")).expect(201);
+    let append = |path: &str, page: &str| post(path).producer(page, 0, 0).json("1");
+    server.send(append("/demo/s", "hw-tmp-first")).expect(200);
+    let filler = |n| json!({ "stream": format!("f{n}"), "create": true });
+    let fillers: Vec<_> = (0..1000).map(filler).collect();
+    server.send(post("/-/append/demo").json(json!({ "appends": fillers }).to_string())).expect(200);
+    let attributes = json!({ "a": "x".repeat(15_000) }).to_string();
+    let enlarge = |n| server.send(put(&format!("/demo/f{n}/attrs")).json(&attributes)).status;
+    assert_eq!((0..1000).map(enlarge).find(|status| *status != 204), Some(507));
+    server.send(append("/demo/s", "hw-tmp-second")).problem(507, "MEMORY_FULL");
+
+    clock.pass(MINUTE);
+    server.send(append("/demo/s", "hw-tmp-second")).expect(200);
+    let retry = || append("/demo/s?retry_age_ms=60000", "hw-tmp-first");
+    server.send(retry()).problem(409, "PRODUCER_FORGOTTEN");
+    server.restart_with(|config| config.memory_limit = None);
+    server.send(retry()).problem(409, "PRODUCER_FORGOTTEN");
+    server.send(append("/demo/s?retry_age_ms=20000", "hw-tmp-third")).expect(200);
+    assert_eq!(server.send(head("/demo/s")).need("stream-record-next"), "3");
 }
 
 #[test]

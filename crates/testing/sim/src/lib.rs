@@ -10,7 +10,7 @@
 //! `world/progress.rs` checks that they finish their work.
 //!
 //! [`cluster`] simulates several nodes on one object store, and [`failover`] the rules for when
-//! ownership moves.
+//! ownership moves. [`page_loads`] has temporary producers on a server that is short of memory.
 //!
 //! Gaps: there is no `--paused`, and there are too few streams to fill a wake. A write soon after a
 //! start may end one delay of a stalled subscription. The simulated cluster has no HTTP,
@@ -27,6 +27,7 @@ pub mod failover;
 mod history;
 mod model;
 mod oracle;
+pub mod page_loads;
 mod record;
 mod workload;
 mod world;

@@ -2,6 +2,7 @@
 
 mod cluster;
 mod failover;
+mod page_loads;
 mod sweeps;
 
 use std::collections::BTreeSet;
