@@ -175,6 +175,25 @@ class Alerts(unittest.TestCase):
         self.assertEqual(alerts(0, 1), {("HeadwaterStandbyWithoutUplink", "a:4437")})
         self.assertEqual([name for name, _ in alerts(0, 0)], ["HeadwaterNoOwner"])
 
+    def test_a_standby_that_cannot_take_over_fires(self):
+        for reason in ("store", "disk"):
+            series = {**SERVERS, f'headwater_standby_blocked{{reason="{reason}",{A}}}': "0x20 1x60"}
+            self.assertEqual(self.fires(series, 6), set())
+            self.assertEqual(self.fires(series, 8), {("HeadwaterStandbyCannotTakeOver", "a:4437")})
+
+    def test_memory_and_streams_fire_at_80_percent_of_their_limits(self):
+        for used, limit, alert in [
+            ("stream_memory_bytes", "stream_memory_limit_bytes", "HeadwaterMemoryNearLimit"),
+            ("streams", "streams_max", "HeadwaterStreamsNearLimit"),
+        ]:
+            series = {
+                **SERVERS,
+                f"headwater_{used}{{{A}}}": "799x20 800x60",
+                f"headwater_{limit}{{{A}}}": "1000x80",
+            }
+            self.assertEqual(self.fires(series, 4), set())
+            self.assertEqual(self.fires(series, 7), {(alert, "a:4437")})
+
     def test_a_store_that_loses_objects_raises_alerts(self):
         for metric, alert in [
             ("missing_objects", "HeadwaterStoreIncomplete"),

@@ -102,6 +102,19 @@ class Memory(unittest.TestCase):
             self.assertEqual(status("PUT", "0/snapshot/2"), 204)
             self.assertEqual(attributes(0, 1), 204)
 
+    def test_the_log_warns_before_memory_or_max_streams_refuse_creates(self):
+        with Server.temporary("--memory", "32MiB", "--max-streams", "1000", "--log-level", "warn") as server:
+            appends = [{"stream": f"s{no}", "create": {"attrs": {"a": "x" * 9500}}} for no in range(800)]
+            for start in range(0, 800, 100):
+                self.assertNotIn("80 %", server.log())
+                body = json.dumps({"appends": appends[start : start + 100], "atomic": True})
+                created = server.ask("POST", "/-/append/demo", body, {"Content-Type": "application/json"})
+                self.assertEqual(created.status, 200, created.body)
+            for text in ("80 % of their memory", "80 % of --max-streams"):
+                eventually(text, 120, lambda text=text: text in server.log())
+            self.assertEqual(server.ask("PUT", "/demo/more", b"").status, 201)
+            self.assertIn(b"\nheadwater_streams_max 1000\n", server.ask("GET", "/-/metrics").body)
+
     def test_idle_connections_free_their_buffers_and_keep_a_partial_request(self):
         with Server.temporary("--memory", "64MiB") as server:
             body, connections = b"x" * 200_000, [server.connect() for _ in range(300)]

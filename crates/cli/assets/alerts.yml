@@ -60,6 +60,26 @@ groups:
           summary: "The disk of {{ $labels.instance }} is full within three days"
           description: At the rate of the last six hours only the reserve is left in three days.
 
+      - alert: HeadwaterMemoryNearLimit
+        expr: headwater_stream_memory_bytes >= 0.8 * headwater_stream_memory_limit_bytes
+        for: 1m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "The streams of {{ $labels.instance }} take 80 % of their memory"
+          description: >-
+            At 100 %, creates get 507 MEMORY_FULL. Delete streams, raise --memory, or move a bucket
+            to another cluster.
+
+      - alert: HeadwaterStreamsNearLimit
+        expr: headwater_streams >= 0.8 * headwater_streams_max
+        for: 1m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "{{ $labels.instance }} has 80 % of the streams that it may have"
+          description: At 100 %, creates get 409 STREAM_LIMIT. Delete streams, or raise --max-streams.
+
       - alert: HeadwaterDamagedData
         expr: >-
           increase(headwater_refusals_total{code="DATA_DAMAGED"}[15m]) > 0
@@ -232,6 +252,17 @@ groups:
           description: >-
             It cannot reach the owner's --advertise-url, or the owner refuses it; its log says
             which.
+
+      - alert: HeadwaterStandbyCannotTakeOver
+        expr: headwater_standby_blocked == 1
+        for: 2m
+        labels:
+          severity: ticket
+        annotations:
+          summary: "The standby {{ $labels.instance }} cannot take over because of its {{ $labels.reason }}"
+          description: >-
+            It may still serve clients, but the cluster has lost redundancy. Its log has the error
+            of the object store, or says how much of its disk is free.
 
       - alert: HeadwaterReplicaBehind
         expr: headwater_replication_lag_seconds > 60

@@ -1,6 +1,8 @@
 //! The part of a server that clients see: it accepts connections, serves them, and drains or
 //! restarts.
 
+mod quota_warnings;
+
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -120,6 +122,7 @@ impl Frontend {
                 () = metrics.keep_history() => {}
                 () = report_dropped_audit_records(service) => {}
                 () = watch_for_pauses(metrics) => {}
+                () = warn_of_quotas(service) => {}
                 () = watch_lease(service), if is_in_cluster => {}
             }
         });
@@ -253,6 +256,11 @@ async fn watch_lease(service: &Arc<Service>) {
             service.app.shutdown.wake_live_reads();
         }
     }
+}
+
+/// Never returns.
+async fn warn_of_quotas(service: &Arc<Service>) {
+    quota_warnings::watch(service.engine().await, service.app.config.limits.quotas).await;
 }
 
 /// Stores the number of dropped records from time to time. Never returns.

@@ -42,7 +42,7 @@ fn data(owner: &Owner, config: &Config, metrics: &Metrics) -> Vec<Family> {
     let mut families = Vec::from(appends(owner, metrics));
     families.extend(log(owner, metrics));
     families.extend(storage(owner, config, metrics));
-    families.extend(contents(owner));
+    families.extend(contents(owner, config));
     families.extend(subscriptions(owner));
     families.push(
         counter("headwater_audit_log_records_dropped", by("reason", owner.audit_log().dropped()))
@@ -225,11 +225,13 @@ fn storage(owner: &Owner, config: &Config, metrics: &Metrics) -> [Family; 9] {
     ]
 }
 
-fn contents(owner: &Owner) -> [Family; 3] {
+fn contents(owner: &Owner, config: &Config) -> [Family; 4] {
     let contents = owner.engine.contents();
     [
         gauge("headwater_streams", one(contents.streams))
             .help("Streams, including deleted ones that forks need."),
+        gauge("headwater_streams_max", known(config.limits.quotas.streams_max))
+            .help("With --max-streams, the number of streams at which creates are refused."),
         gauge("headwater_buckets", one(contents.buckets)).help("Buckets."),
         gauge("headwater_snapshots", one(contents.snapshots)).help("Stored snapshots."),
     ]
