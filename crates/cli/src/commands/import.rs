@@ -173,6 +173,8 @@ impl Import<'_> {
                 Ok(bucket::get(&source.client, from)?["retention_rule"].as_str().map(str::to_owned))
             })?;
             self.compare(source, namespace.clone(), target.clone());
+            self.results.summary.compare_limits(&source.client, from, self.client, to);
+            self.results.summary.note_keys(&source.client, from);
         }
         let mut names = HashSet::new();
         Selection::new(namespace, prefix, &source.base).each_page(&source.client, |streams| {

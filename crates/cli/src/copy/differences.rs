@@ -1,5 +1,6 @@
 //! How copies differ from their sources. `import`, `export` and `restore-stream` report it.
 
+mod access;
 pub(crate) mod namespace;
 
 use std::collections::{BTreeMap, BTreeSet};

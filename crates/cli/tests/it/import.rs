@@ -65,6 +65,31 @@ fn a_bucket_is_copied_with_all_that_its_streams_have() {
 }
 
 #[test]
+fn the_limits_and_keys_that_stay_at_the_source_are_named() {
+    let from = Directory::new();
+    let to = Directory::new();
+    let (source, admin) = Server::with_auth(&from);
+    let target = Server::start(&to, &[]);
+    let as_admin = |args: &[&str]| source.json(&[args, &["--auth", &admin]].concat());
+    as_admin(&["bucket", "create", "acme"]);
+    as_admin(&["limits", "set", "acme", "--max-streams=50", "--max-request-rate=900"]);
+    let reader = as_admin(&["key", "create", "--scope=acme:read"]);
+    let of_other_bucket = as_admin(&["key", "create", "--scope=globex:read"]);
+    let url = format!("{}/acme", source.url);
+    let notes = |auth: &str| target.run(&["import", &url, "--source-auth", auth]).stderr;
+
+    let first = notes(&admin);
+    assert!(first.contains("max_streams=50") && first.contains("max_request_rate=900"), "{first}");
+    let is_named = |key: &Value| first.contains(key["key_id"].as_str().unwrap());
+    assert!(is_named(&reader) && !is_named(&of_other_bucket), "{first}");
+
+    target.run(&["limits", "set", "acme", "--max-streams=50"]).ok();
+    let second = notes(&crate::support::bearer(&reader));
+    assert!(second.contains("limits of acme are not copied: max_request_rate=900\n"), "{second}");
+    assert!(second.contains("API keys for acme are not copied: cannot list them"), "{second}");
+}
+
+#[test]
 fn existing_streams_with_other_content_are_skipped_and_not_changed() {
     let directory = Directory::new();
     let server = Server::start(&directory, DEMO);
