@@ -15,7 +15,7 @@ use self::shared::Outcome;
 use crate::error::Result;
 use crate::message::{self, Message};
 use crate::producer::Producer;
-use crate::retry::{Attempt, Patience, Retry};
+use crate::retry::{Attempt, Patience};
 use crate::stream::AsyncStream;
 
 /// Larger appends are sent alone.
@@ -95,7 +95,8 @@ impl AsyncStream {
             was_shared: false,
             first_attempt: None,
         };
-        let (mut retry, began) = (Retry::new(&self.session, patience), Instant::now());
+        let mut retry = self.session.retry(patience);
+        let began = Instant::now();
         loop {
             match Box::pin(sender.attempt()).await {
                 Ok(appended) => return Ok(appended),

@@ -4,7 +4,6 @@ mod answer;
 mod bucket;
 mod client;
 mod raw;
-pub(crate) mod runtime;
 mod stream;
 mod subscription;
 mod writer;
@@ -21,6 +20,7 @@ pub use self::writer::Writer;
 use crate::cancellation::{Cancellation, cancelled};
 use crate::error::{HeadwaterError, Result};
 use crate::items::Items;
+use crate::runtime;
 
 /// Runs the operations of a handle, until its cancellation.
 #[derive(Debug, Clone, Default)]

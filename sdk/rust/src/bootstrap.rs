@@ -15,7 +15,7 @@ use crate::page::{Batch, Gap};
 use crate::response::{
     Body, broken_off, has_placeholder, has_type, header, incarnation, next_offset,
 };
-use crate::retry::{Attempt, Retry};
+use crate::retry::Attempt;
 use crate::stream::AsyncStream;
 
 /// The snapshot, and a `futures::Stream` of the later messages as they arrive.
@@ -53,7 +53,7 @@ impl AsyncStream {
     /// The snapshot and all later messages. If the response is cut, the remaining messages come
     /// from a read, which fails with `OFFSET_TRIMMED` if they were discarded meanwhile.
     pub async fn bootstrap(&self) -> Result<AsyncBootstrap> {
-        let mut retry = Retry::new(&self.session, self.session.patience());
+        let mut retry = self.session.retry(self.session.patience());
         loop {
             match self.open_bootstrap(OnCut::ReadOn).await {
                 Ok(bootstrap) => return Ok(bootstrap),

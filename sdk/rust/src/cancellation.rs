@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-use crate::blocking::runtime::block_on;
+use crate::runtime::block_on;
 
 /// Ends blocking operations from another thread. Clones are the same signal.
 ///

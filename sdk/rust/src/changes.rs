@@ -13,7 +13,7 @@ use crate::error::{HeadwaterError, Result};
 use crate::items::Items;
 use crate::request::Request;
 use crate::response;
-use crate::retry::{Attempt, FIRST_DELAY, Failure, Retry};
+use crate::retry::{Attempt, FIRST_DELAY, Failure};
 use crate::session::Session;
 use crate::sse::{self, Events};
 
@@ -108,7 +108,7 @@ impl Feed {
             return Changes::parse(&event);
         }
         let catches_up = mem::take(&mut self.connection).is_some();
-        let mut retry = Retry::new(&self.session, self.session.settings.live_patience);
+        let mut retry = self.session.retry(self.session.settings.live_patience);
         if self.has_answered {
             sleep_until(self.not_before).await;
         }

@@ -9,9 +9,9 @@ use tokio::sync::watch;
 use tokio::task::spawn_blocking;
 use tokio::time::{Instant, timeout};
 
-use crate::blocking::runtime;
 use crate::error::{BoxError, HeadwaterError};
 use crate::retry::{Attempt, Failure, Kind};
+use crate::runtime;
 
 /// The least time between two calls of the token function that are caused by a 403.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(1);

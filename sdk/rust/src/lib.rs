@@ -26,6 +26,7 @@ mod read;
 mod request;
 mod response;
 mod retry;
+mod runtime;
 mod session;
 mod sse;
 mod stream;

@@ -17,7 +17,7 @@ use crate::message::JSON;
 use crate::path::escape;
 use crate::pin::IncarnationPin;
 use crate::response::{self, Body, incarnation, is_replaced};
-use crate::retry::{Attempt, Failure, Kind, Patience, Retry};
+use crate::retry::{Attempt, Failure, Kind, Patience};
 use crate::session::Session;
 use crate::transport::Timeout;
 
@@ -138,7 +138,7 @@ impl Request {
         &self,
         parse: impl Fn(Response<Vec<u8>>) -> Result<T>,
     ) -> Result<T> {
-        let mut retry = Retry::new(&self.session, self.patience);
+        let mut retry = self.session.retry(self.patience);
         loop {
             let failure = match self.attempt().await.and_then(|response| Ok(parse(response)?)) {
                 Ok(value) => return Ok(value),

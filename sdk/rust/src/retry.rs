@@ -5,7 +5,6 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 use crate::error::{HeadwaterError, Result};
-use crate::session::Session;
 
 pub(crate) const FIRST_DELAY: Duration = Duration::from_millis(100);
 pub(crate) const MAX_DELAY: Duration = Duration::from_secs(2);
@@ -90,10 +89,10 @@ pub(crate) struct Retry {
 }
 
 impl Retry {
-    pub(crate) fn new(session: &Session, patience: Patience) -> Self {
+    pub(crate) fn new(patience: Patience, has_stored_token: bool) -> Self {
         let renewals_left = match patience {
             // Without a stored token, the first attempt already has a new one.
-            Patience::For(_) => session.settings.credentials.has_stored_token().into(),
+            Patience::For(_) => has_stored_token.into(),
             Patience::Unlimited => MAX_REFUSED_TOKENS - 1,
         };
         let backoff = Backoff::new(FIRST_DELAY, MAX_DELAY);

@@ -17,7 +17,7 @@ use crate::credentials::Credentials;
 use crate::follow::Connections;
 use crate::producer::ProducerPool;
 use crate::request::Request;
-use crate::retry::Patience;
+use crate::retry::{Patience, Retry};
 use crate::subscription::{Delays, WebhookKeys};
 use crate::transport::{HttpClient, default_client};
 
@@ -108,6 +108,11 @@ impl Session {
 
     pub(crate) fn request(&self, method: Method, path: &str) -> Request {
         Request::new(self.clone(), method, path)
+    }
+
+    /// The retries of an operation that begins now.
+    pub(crate) fn retry(&self, patience: Patience) -> Retry {
+        Retry::new(patience, self.settings.credentials.has_stored_token())
     }
 
     /// That of a single request.

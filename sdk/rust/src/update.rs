@@ -10,7 +10,7 @@ use crate::append::AppendOptions;
 use crate::bootstrap::OnCut;
 use crate::error::{HeadwaterError, Result, TRIMMED_CODE};
 use crate::message::Message;
-use crate::retry::{Attempt, Backoff, MAX_DELAY, Retry};
+use crate::retry::{Attempt, Backoff, MAX_DELAY};
 use crate::stream::AsyncStream;
 
 const MAX_ATTEMPTS: usize = 100;
@@ -62,7 +62,7 @@ impl AsyncStream {
     }
 
     async fn load<S: State>(&self) -> Result<(S, String)> {
-        let mut retry = Retry::new(&self.session, self.session.patience());
+        let mut retry = self.session.retry(self.session.patience());
         loop {
             match self.fold_bootstrap().await {
                 Ok(Some(loaded)) => return Ok(loaded),

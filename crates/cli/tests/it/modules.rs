@@ -1,6 +1,7 @@
 //! Modules with the same parent do not import each other in a circle, at any depth: whoever reads
 //! one has to read only what is below it. An import of a module counts for its ancestors, too.
 
+mod packages;
 mod parse;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,6 +12,16 @@ use self::parse::{Crate, ModulePath};
 
 /// The siblings that each module imports.
 type Graph = BTreeMap<String, BTreeSet<String>>;
+
+/// The imports that close a cycle in a client package and stay: the package, the importing module,
+/// the imported one, and the reason.
+const ALLOWED_IMPORTS: [(&str, &str, &str, &str); 5] = [
+    ("rust", "session", "append", "a session holds the queues of its appends, whose tasks use it"),
+    ("rust", "session", "follow", "a session holds its live connections, whose tasks use it"),
+    ("rust", "session", "subscription", "a session caches webhook keys, and fetches them itself"),
+    ("rust", "session", "request", "a session makes requests, which use its credentials"),
+    ("rust", "answer::task", "answer::drain", "a task registers for the drain that stops it"),
+];
 
 /// Longer chains of re-exports are taken for a name that refers to another crate.
 const RE_EXPORTS_MAX: usize = 8;
@@ -116,6 +127,26 @@ fn modules_have_no_import_cycle() {
     }
     assert!(found.is_empty(), "{}", found.join("\n"));
     assert!(checked > 400, "only {checked} modules import a sibling");
+}
+
+#[test]
+fn client_packages_have_no_import_cycle_without_a_reason() {
+    let sdk = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../sdk");
+    let read = |file: &str| fs::read_to_string(sdk.join("rust/src").join(file)).ok();
+    let rust = parse::modules(&read("lib.rs").expect("the crate's root"), &read);
+    for (package, mut graph) in [
+        ("rust", graph(&rust)),
+        ("typescript", packages::graph(&sdk.join("typescript/src"))),
+        ("python", packages::graph(&sdk.join("python/src/headwater_client"))),
+    ] {
+        let known = graph.values().flatten().filter(|to| graph.contains_key(*to)).count();
+        assert!(known > 50, "only {known} imports were found in {package}");
+        for (_, from, to, _reason) in ALLOWED_IMPORTS.iter().filter(|import| import.0 == package) {
+            let existed = graph.get_mut(*from).is_some_and(|imports| imports.remove(*to));
+            assert!(existed, "{package}: {from} does not import {to} any more");
+        }
+        assert_eq!(cycles(&graph), [""; 0], "{package}");
+    }
 }
 
 /// The cycles in a crate whose module `p::b` imports `p::a`, which has the code `a`.

@@ -12,11 +12,11 @@ use http::Method;
 use serde_json::json;
 use tokio::time::{sleep, timeout};
 
-use crate::blocking::runtime;
 use crate::cancellation::CancelOnDrop;
 use crate::error::Result;
 use crate::message::JSON;
 use crate::request::Request;
+use crate::runtime;
 use crate::session::Session;
 use crate::stream::AsyncStream;
 use crate::transport::default_client;

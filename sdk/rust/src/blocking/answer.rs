@@ -7,11 +7,11 @@ use futures_util::{FutureExt as _, StreamExt as _, stream};
 use tokio::sync::mpsc;
 use tokio::task::{JoinError, spawn_blocking};
 
-use super::runtime::{CallersRuntime, block_on};
 use super::{Bucket, Runner, Stream};
 use crate::answer::{AsyncAnswer, EndReason};
 use crate::cancellation::{Cancellation, cancelled};
 use crate::error::{HeadwaterError, Result};
+use crate::runtime::{CallersRuntime, block_on};
 
 const MAX_QUEUED_TOKENS: usize = 16;
 

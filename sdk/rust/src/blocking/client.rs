@@ -7,13 +7,13 @@ use std::time::Duration;
 use http::{Method, Response};
 use tokio::task::spawn_blocking;
 
-use super::runtime::CallersRuntime;
 use super::{Bucket, RawRequest, Runner, Stream, Subscription};
 use crate::cancellation::Cancellation;
 use crate::client::AsyncHeadwater;
 use crate::credentials::Credentials;
 use crate::error::{BoxError, Result};
 use crate::keys::{ApiKey, KeyOptions, NewApiKey};
+use crate::runtime::CallersRuntime;
 use crate::subscription::{Delivery, SubscriptionInfo, Wake};
 use crate::transport::{AgentClient, HttpClient};
 

@@ -8,10 +8,10 @@ use http::{Response, StatusCode};
 use serde_json::Value;
 use ureq::{Agent, AsSendBody, Body, ResponseExt as _, SendBody};
 
-use super::runtime::block_on;
 use crate::error::HeadwaterError;
 use crate::pin::IncarnationPin;
 use crate::request::Request;
+use crate::runtime::block_on;
 use crate::transport::agent::run_raw;
 
 const MAX_SNAPSHOT_ATTEMPTS: usize = 20;

@@ -5,7 +5,6 @@ use std::time::Duration;
 use serde_json::Value;
 
 use super::Runner;
-use super::runtime::CallersRuntime;
 use crate::append::{AppendOptions, Appended};
 use crate::bootstrap::AsyncBootstrap;
 use crate::cancellation::Cancellation;
@@ -14,6 +13,7 @@ use crate::items::Items;
 use crate::message::Message;
 use crate::page::{Batch, Gap};
 use crate::read::{ReadOptions, Start};
+use crate::runtime::CallersRuntime;
 use crate::stream::{AsyncStream, CreateOptions, Head, Link};
 use crate::update::State;
 

@@ -3,9 +3,9 @@
 use std::future::ready;
 
 use super::Runner;
-use super::runtime::CallersRuntime;
 use crate::cancellation::Cancellation;
 use crate::error::{BoxError, Result};
+use crate::runtime::CallersRuntime;
 use crate::subscription::{
     AsyncSubscription, Delivery, LinkedStream, SubscriptionConfig, SubscriptionInfo,
 };

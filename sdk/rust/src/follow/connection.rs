@@ -15,7 +15,7 @@ use crate::error::HeadwaterError;
 use crate::message::JSON;
 use crate::request::Request;
 use crate::response::has_type;
-use crate::retry::{Attempt, FIRST_DELAY, Failure, Kind, Patience, Retry};
+use crate::retry::{Attempt, FIRST_DELAY, Failure, Kind, Patience};
 use crate::session::Session;
 use crate::sse;
 
@@ -56,11 +56,11 @@ struct Task {
 
 impl Task {
     async fn run(&self) {
-        let mut retry = Retry::new(&self.session, Patience::Unlimited);
+        let mut retry = self.session.retry(Patience::Unlimited);
         while !self.end_if(Roster::is_empty) {
             let result = self.exchange().await;
             if self.has_answered.swap(false, Ordering::Relaxed) {
-                retry = Retry::new(&self.session, Patience::Unlimited);
+                retry = self.session.retry(Patience::Unlimited);
             }
             let Err(failure) = result else { continue };
             if matches!(failure.kind, Kind::Final | Kind::Lasting) {

@@ -13,8 +13,8 @@ use ureq::typestate::HttpCrateScope;
 use ureq::{Agent, AsSendBody, Body};
 
 use super::{HttpClient, ResponseBody, ResponseFuture, Timeout};
-use crate::blocking::runtime;
 use crate::error::{HeadwaterError, Result};
+use crate::runtime;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Longer ones can overflow ureq's deadlines.

@@ -77,7 +77,7 @@ fn is_thread_ending() -> bool {
 }
 
 /// For a future that calls functions of the application, which need not be `Send`.
-pub(super) fn block_on_this_thread<T>(future: impl Future<Output = T>) -> Result<T> {
+pub(crate) fn block_on_this_thread<T>(future: impl Future<Output = T>) -> Result<T> {
     if is_thread_ending() {
         return Err(HeadwaterError::invalid("this method does not work while its thread ends"));
     }
@@ -110,15 +110,15 @@ impl Wake for Signal {
 }
 
 /// The runtime of the code that calls a blocking method, if it has one.
-pub(super) struct CallersRuntime(Option<Handle>);
+pub(crate) struct CallersRuntime(Option<Handle>);
 
 impl CallersRuntime {
-    pub(super) fn current() -> Self {
+    pub(crate) fn current() -> Self {
         Self(Handle::try_current().ok())
     }
 
     /// Runs a function of the application, so that its `tokio::spawn` uses that runtime.
-    pub(super) fn run<T>(&self, function: impl FnOnce() -> T) -> T {
+    pub(crate) fn run<T>(&self, function: impl FnOnce() -> T) -> T {
         let _entered = self.0.as_ref().map(Handle::enter);
         function()
     }
