@@ -42,10 +42,10 @@ def documented_rows():
         yield cells[0].strip(), given
 
 
-def documented_value(flag):
-    """The value of a flag in the text above the table."""
+def documented_template():
+    """The template of the example above the table."""
     section = (ROOT / "docs/access.md").read_text().split("### Identity providers")[1]
-    return shlex.split(re.search(rf"`{flag} (.*?)`", section.split("|")[0])[1])[0]
+    return re.search(r"--jwt-scope '(.*?)'", section)[1]
 
 
 class KeyHost(http.server.ThreadingHTTPServer):
@@ -110,13 +110,12 @@ class Providers(unittest.TestCase):
         issuer = self.issuers[provider.algorithm]
         self.host.publish(provider.keys_url, issuer.key_set)
         flags = ["--jwt-ca", self.host.ca]
-        flags += ["--jwt-scope-claim", documented_value("--jwt-scope-claim")]
         for flag, cell in row:
             value = re.sub(r"\b[A-Z_]{3,}\b", lambda it: provider.placeholders[it[0]], cell)
             if flag == "--jwt-keys":
                 value = self.host.local(value)
             elif flag == "--jwt-scope":
-                value = documented_value(flag).replace("{sub}", value)
+                value = documented_template().replace("{sub}", value)
             flags += [flag, value]
         server = self.serve(*flags)
         self.assertNotIn("--jwt-scope-claim", server.log())

@@ -88,7 +88,8 @@ pub(crate) struct Access {
     /// the claims `scope` and `scp`].
     #[arg(
         long, env = "HEADWATER_JWT_SCOPE_CLAIM", value_name = "NAME|none",
-        value_parser = ScopeClaim::parse, requires = "jwt_keys", help_heading = ACCESS
+        value_parser = ScopeClaim::parse, requires = "jwt_keys", help_heading = ACCESS,
+        overrides_with = "jwt_scope_claim"
     )]
     jwt_scope_claim: Option<ScopeClaim>,
 
@@ -185,6 +186,18 @@ fn scopes(text: &str) -> Result<Scopes, String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_row_of_flags_may_repeat_the_scope_claim_of_the_command() {
+        #[derive(clap::Parser)]
+        struct Flags {
+            #[command(flatten)]
+            access: Access,
+        }
+        let line = "x --auth --jwt-keys k --jwt-scope-claim scope --jwt-scope-claim none";
+        let flags = <Flags as clap::Parser>::try_parse_from(line.split(' ')).unwrap();
+        assert_eq!(flags.access.rules().unwrap().jwt.unwrap().scope_claim, ScopeClaim::None);
+    }
 
     #[test]
     fn a_root_key_setting_has_one_or_two_valid_lines() {
