@@ -1,5 +1,7 @@
 //! Records on JSON streams (`protocol.md` §18.2).
 
+use std::time::Duration;
+
 use serde_json::json;
 
 use crate::support::{Answer, Headwater, get, head, offset, post, put};
@@ -104,17 +106,78 @@ fn trimmed_records_are_410_missing_ones_400_and_a_tail_is_clamped() {
         for record in [0, 1] {
             let answer = read(&server, &format!("record={record}{live}"));
             let answer = answer.problem(410, "OFFSET_TRIMMED");
+            let answer = answer.has(&[("stream-record-first", "2"), ("stream-record-next", "5")]);
             answer.has(&[("stream-retained-offset", &offset(6))]).need("link");
         }
         for record in ["6", "99999999999999999999"] {
             let answer = read(&server, &format!("record={record}{live}"));
-            answer.problem(400, "RECORD_OUT_OF_RANGE");
+            answer.problem(400, "RECORD_OUT_OF_RANGE").has(&[("stream-record-next", "5")]);
         }
     }
     let answer = read(&server, "tail_records=99").expect(200);
     assert_eq!(answer.text(), "[12,13,14]");
     answer.has(&[("stream-record-first", "2"), ("stream-record-start", "2")]);
     assert_eq!(read(&server, "record=2").expect(200).text(), "[12,13,14]");
+}
+
+#[test]
+fn record_view_envelope_numbers_the_records_of_pages_and_long_polls() {
+    let server = Headwater::start();
+    stream(&server);
+    let envelopes = "{\"record\":3,\"value\":13}\n{\"record\":4,\"value\":14}\n";
+    for start in ["record=3", "tail_records=2", "offset=9", "record=3&live=long-poll"] {
+        let answer = read(&server, &format!("{start}&record_view=envelope")).expect(200);
+        assert_eq!(answer.has(&[("content-type", RECORDS)]).text(), envelopes, "{start}");
+    }
+    assert_eq!(read(&server, "record=now&record_view=envelope").expect(200).text(), "");
+    let plain = read(&server, "record=3&record_view=other").expect(200);
+    assert_eq!(plain.text(), "[13,14]");
+    let enveloped = get("/demo/s?record=3&record_view=envelope");
+    server.send(enveloped.header("if-none-match", plain.need("etag"))).expect(200);
+
+    server.create("/demo/t", "text/plain", "x");
+    assert_eq!(server.send(get("/demo/t?record_view=envelope")).expect(200).text(), "x");
+}
+
+#[test]
+fn record_view_envelope_gives_each_message_its_own_event() {
+    let server = Headwater::start();
+    stream(&server);
+    let mut plain = server.sse("/demo/s?record=3&live=sse");
+    assert_eq!(plain.pair().0, "[13,14]");
+    let mut events = server.sse("/demo/s?record=3&live=sse&record_view=envelope");
+    let content_type = events.head.need("stream-data-content-type");
+    assert_eq!(content_type, "application/vnd.durable-stream-record+json");
+    server.send(post("/demo/s").json("[[15,\n 16]]")).expect(204);
+    for (record, value) in [(3, "13"), (4, "14"), (5, "[15,\n 16]")] {
+        let (data, control) = events.pair();
+        assert_eq!(data, format!("{{\"record\":{record},\"value\":{value}}}"));
+        assert_eq!(control["streamNextRecord"], record + 1);
+    }
+    assert_eq!(plain.pair().0, "[[15,\n 16]]");
+
+    let mut limited = server.sse("/demo/s?record=1&max_records=1&live=sse&record_view=envelope");
+    assert_eq!(limited.pair().0, r#"{"record":1,"value":11}"#);
+    limited.ends();
+}
+
+#[test]
+fn timeout_ms_shortens_a_long_poll_and_never_extends_it() {
+    let hour = Headwater::with(|config| config.long_poll_timeout = Duration::from_secs(3600));
+    stream(&hour);
+    let poll = |query: &str| get(format!("/demo/s?record=5&live=long-poll&{query}"));
+    hour.send(poll("timeout_ms=1")).expect(204).lacks(&["preference-applied"]);
+    let longer_prefer = poll("timeout_ms=0").header("prefer", "wait=3000");
+    hour.send(longer_prefer).expect(204).lacks(&["preference-applied"]);
+    let shorter_prefer = poll("timeout_ms=3000000").header("prefer", "wait=0");
+    hour.send(shorter_prefer).expect(204).has(&[("preference-applied", "wait=0")]);
+    hour.send(get("/-/changes/demo?after=now&live=long-poll&timeout_ms=1")).expect(200);
+
+    let brief = Headwater::with(|config| config.long_poll_timeout = Duration::from_millis(1));
+    stream(&brief);
+    for ignored in ["3600000", "99999999999999999999999", "x", "-1"] {
+        brief.send(poll(&format!("timeout_ms={ignored}"))).expect(204);
+    }
 }
 
 #[test]

@@ -213,6 +213,8 @@ fn check_events(answer: &Answer, wanted: &[u8], control: &Value) -> Result<(), S
         let pieces =
             data.iter().map(|text| decode(text.as_bytes())).collect::<Result<Vec<_>, _>>()?;
         (pieces.concat(), decode(wanted)?)
+    } else if answer.header("stream-data-content-type").is_some() {
+        (data.iter().flat_map(|event| event.bytes().chain([0])).collect(), wanted.to_vec())
     } else if is_json && !data.is_empty() {
         let inner = |text: &String| text.strip_prefix('[')?.strip_suffix(']').map(str::to_owned);
         let inner = data.iter().map(inner).collect::<Option<Vec<_>>>().ok_or("no array")?;

@@ -384,8 +384,16 @@ fn read(rng: &mut Rng<'_>, ask: &mut Ask, stream: Option<&Stream>) {
     if is_plain && rng.one_in(3) {
         head(ask, "Last-Event-ID", place(rng, stream));
     }
-    if rng.one_in(10) {
-        ask.query.push(("foo", "bar".to_owned()));
+    if rng.one_in(4) {
+        let (name, value) = rng.pick(&[
+            ("foo", "bar"),
+            ("record_view", "envelope"),
+            ("record_view", "envelope"),
+            ("record_view", "other"),
+            ("timeout_ms", "1"),
+            ("timeout_ms", "x"),
+        ]);
+        ask.query.push((name, value.to_owned()));
     }
 }
 

@@ -414,11 +414,16 @@ fn metadata(refusal: &Refusal) -> HeaderMap {
             insert(&mut headers, h::STREAM_RECORD_NEXT, next);
             next_offset(&mut headers, *tail);
         }
-        Refusal::Trimmed { retained, tail, snapshot, .. } => {
+        Refusal::RecordOutOfRange { next } => insert(&mut headers, h::STREAM_RECORD_NEXT, next),
+        Refusal::Trimmed { retained, tail, snapshot, records, .. } => {
             insert(&mut headers, h::STREAM_RETAINED_OFFSET, retained);
             next_offset(&mut headers, *tail);
             if let Some(snapshot) = snapshot {
                 snapshot_offset(&mut headers, snapshot);
+            }
+            if let Some(records) = records {
+                insert(&mut headers, h::STREAM_RECORD_FIRST, records.start);
+                insert(&mut headers, h::STREAM_RECORD_NEXT, records.end);
             }
         }
         Refusal::BeyondTail { tail }

@@ -14,6 +14,7 @@ const FOREIGN: &str = "0000000000000000_";
 
 const NDJSON: &str = "application/x-ndjson";
 const RECORDS: &str = "application/vnd.durable-stream-records+ndjson";
+const ENVELOPE: &str = "application/vnd.durable-stream-record+json";
 
 /// Start position in the request.
 enum Start {
@@ -51,11 +52,13 @@ impl Model {
         let from = stream.locate(&start)?;
         stream.renew(now, live.is_none());
         let max = max.unwrap_or(u64::MAX);
+        let has_envelopes = stream.is_json() && ask.param("record_view") == Some("envelope");
         if live == Some("sse") {
-            return Ok(stream.events(from, max));
+            return Ok(stream.events(from, max, has_envelopes));
         }
         let now = matches!(start, Start::Offset(At::Now) | Start::LastRecords(0));
-        Ok(stream.page(from, max, live.is_some(), now && live.is_none(), ask.header("accept")))
+        let accept = if has_envelopes { Some(RECORDS) } else { ask.header("accept") };
+        Ok(stream.page(from, max, live.is_some(), now && live.is_none(), accept))
     }
 }
 
@@ -108,7 +111,10 @@ impl Stream {
             }
             Start::Offset(At::Number(at)) => Ok(at),
             Start::Record(n) if n < self.first() => Err(self.trimmed()),
-            Start::Record(n) if n > self.next() => Err(Expect::problem(400, "RECORD_OUT_OF_RANGE")),
+            Start::Record(n) if n > self.next() => {
+                Err(Expect::problem(400, "RECORD_OUT_OF_RANGE")
+                    .with("stream-record-next", self.next()))
+            }
             Start::Record(n) => Ok(self.offset_of(n)),
             Start::LastRecords(k) => {
                 Ok(self.offset_of(self.next().saturating_sub(k).max(self.first())))
@@ -124,6 +130,8 @@ impl Stream {
             .with("stream-next-offset", offset(self.tail()))
             .with_some("stream-snapshot-offset", snapshot.map(|it| offset(it.offset)))
             .flag("stream-snapshot-placeholder", snapshot.is_some_and(|it| it.is_placeholder))
+            .with_some("stream-record-first", self.is_json().then_some(self.first()))
+            .with_some("stream-record-next", self.is_json().then_some(self.next()))
             .with("link", "bootstrap")
     }
 
@@ -195,8 +203,17 @@ impl Stream {
         texts.into_iter().zip(records.start..).map(line).collect::<Vec<_>>().concat()
     }
 
+    /// The data of the events of `record_view=envelope`, each followed by NUL.
+    fn envelopes(&self, records: &std::ops::Range<u64>) -> Vec<u8> {
+        let envelope = |(message, record): (&Vec<u8>, u64)| {
+            let head = format!("{{\"record\":{record},\"value\":");
+            [head.as_bytes(), &lines(&message[..message.len() - 1]), b"}\0"].concat()
+        };
+        self.slice(records).iter().zip(records.start..).flat_map(envelope).collect()
+    }
+
     /// Expected SSE events from `from` to the current tail. The model ignores later events.
-    fn events(&self, from: u64, max: u64) -> Expect {
+    fn events(&self, from: u64, max: u64, has_envelopes: bool) -> Expect {
         let start = self.record_at(from).unwrap_or(self.next());
         let records = start..self.next().min(start.saturating_add(max));
         let end = from.max(self.offset_of(records.end));
@@ -204,6 +221,7 @@ impl Stream {
         let base64 = !kind.starts_with("text/") && !self.is_json();
         let data = match self.body(&records, None) {
             _ if records.is_empty() => Vec::new(),
+            _ if has_envelopes => self.envelopes(&records),
             body if base64 => STANDARD.encode(body).into_bytes(),
             body => lines(&body),
         };
@@ -220,7 +238,8 @@ impl Stream {
         }
         let mut expect = Expect::empty(200)
             .with("content-type", "text/event-stream")
-            .with_some("stream-sse-data-encoding", base64.then_some("base64"));
+            .with_some("stream-sse-data-encoding", base64.then_some("base64"))
+            .with_some("stream-data-content-type", has_envelopes.then_some(ENVELOPE));
         expect.body = Body::Events(data, control);
         self.facts(expect)
     }
