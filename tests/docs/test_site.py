@@ -1,5 +1,6 @@
 """The site that scripts/site builds from the documents, and its check of their links."""
 
+import json
 import pathlib
 import re
 import subprocess
@@ -11,6 +12,22 @@ from terminal import ROOT
 
 SCRIPT = ROOT / "scripts/site"
 SITE = ROOT / "target/site"
+#: Questions of a newcomer, each with a section that the first results must have.
+QUESTIONS = {
+    "is delivery exactly once?": "concepts.html#delivery-guarantees",
+    "how do I deduplicate retries?": "http.html#idempotent-producers",
+    "how do I roll back?": "versions.html#roll-back",
+    "what is the throughput?": "benchmarks.html#benchmarks",
+    "how do I get high availability?": "object-store.html",
+    "how do I detect data corruption?": "recovery.html#signs-of-damage",
+    "how does pagination work?": "http.html#read",
+    "how do I migrate from Ursula?": "migrating.html",
+    "is it multi-tenant?": "customers.html",
+    "can I use OIDC?": "access.html#identity-providers",
+    "does it support mTLS?": "operations.html",
+    "how do I enable CORS?": "clients.html#cors",
+    "can I edit a message?": "concepts.html#messages-are-immutable",
+}
 needs_programs = unittest.skipUnless((ROOT / ".cache/site/bin").exists(), "mdbook is not installed")
 
 
@@ -31,6 +48,13 @@ class Manual(unittest.TestCase):
                 self.assertTrue(f'"{path.with_suffix(".html")}#' in search)
                 self.assertIn(str(path), listed)
                 self.assertEqual((SITE / path).read_text(), page.read_text())
+
+        asked = ["node", ROOT / "tests/docs/search.mjs", SITE, *QUESTIONS]
+        answers = subprocess.run(asked, capture_output=True, text=True, timeout=600, check=True)
+        for (question, section), line in zip(QUESTIONS.items(), answers.stdout.splitlines(),
+                                             strict=True):
+            with self.subTest(question):
+                self.assertTrue(any(section in url for url in json.loads(line)), line)
 
 
 @needs_programs
