@@ -27,7 +27,8 @@ OTHERS_CORES_MAX = 0.3
 
 INTRODUCTION = """# Benchmarks
 
-Headwater and its rivals do the same work on one machine. The lead is the factor by which Headwater
+How fast is it? This page compares the throughput and latency of Headwater and its rivals.
+All do the same work on one machine. The lead is the factor by which Headwater
 is ahead of the server in that row; below 1, it is behind. CPU is the server's processor time for
 each message, request or delivery, or for each MB of a long stream. Headwater's cache of the newest
 messages grows to 67 MB of its memory, unless [`--memory`](operations.md#memory) reduces it.

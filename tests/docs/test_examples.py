@@ -1,0 +1,59 @@
+"""Rules for all pages that users and operators read: their examples start, and they name versions."""
+
+import re
+import shlex
+import unittest
+
+from terminal import ROOT, Terminal, block, code_blocks, set_up
+
+PAGES = [ROOT / "README.md", ROOT / "SECURITY.md", *ROOT.glob("docs/*.md"),
+         *ROOT.glob("docs/guides/*.md")]
+#: Versions have no number before 0.2.0, and a measurement names its build.
+MAY_NAME_COMMITS = ("versions.md", "benchmarks.md")
+
+
+def setUpModule():
+    set_up()
+
+
+class Examples(Terminal):
+    def test_no_page_names_a_release_by_its_commit(self):
+        for page in PAGES:
+            if page.name not in MAY_NAME_COMMITS:
+                commits = re.findall(r"`(?=\w*\d)(?=\w*[a-f])[0-9a-f]{7,12}`", page.read_text())
+                self.assertEqual(commits, [], page)
+
+    def test_the_example_file_passes_the_check_without_a_warning(self):
+        (text,) = code_blocks("docs/configuration.md", "toml")
+        (self.work / "headwater.toml").write_text(text)
+        said = self.type("headwater config check 2>&1")
+        self.assertRegex(said, r"\Aheadwater.toml: no mistakes")
+
+    def test_each_example_with_a_public_address_says_who_may_connect(self):
+        texts = [page.read_text() for page in PAGES] + [self.type("headwater serve --help")]
+        lines = "\n".join(texts).replace("\\\n", "").splitlines()
+        public = [line for line in lines if re.search(r"serve .*--listen (0\.0\.0\.0|\[::])", line)]
+        self.assertGreater(len(public), 2)
+        for line in public:
+            self.assertRegex(line, "--auth|--insecure")
+
+    def test_the_cors_rule_admits_only_its_origins(self):
+        (rule,) = [text for text in code_blocks("docs/clients.md", "text") if "--cors" in text]
+        self.leave_open(f"headwater serve --bucket demo {rule.strip()}", "listening on")
+        for origin, status in [("https://app.example.com", 201), ("https://other.example", 403)]:
+            header = shlex.quote(f"Origin: {origin}")
+            create = f"curl -i -X PUT http://127.0.0.1:4437/demo/{status} -H {header}"
+            self.assertEqual(self.ask(create)[0], status)
+
+    def test_the_import_of_a_migration_creates_its_bucket(self):
+        self.assert_all_blocks_are("docs/migrating.md", ["headwater import"])
+        (command,) = block("docs/migrating.md", "headwater import")
+        self.leave_open("headwater dev", "listening on")
+        for room in ("room-1", "room-2"):
+            self.type(f"headwater create demo/{room} --data {room}")
+        self.type(command.replace("https://old.example.com/chat", "http://127.0.0.1:4437/demo"))
+        self.assertEqual(self.type("headwater read chat/room-2"), "room-2")
+
+
+if __name__ == "__main__":
+    unittest.main()
