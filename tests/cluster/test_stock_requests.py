@@ -5,6 +5,7 @@ import hashlib
 import json
 import zlib
 
+from nodes import metric
 from uplinks import JSON, STREAM, ClusterTest, data, events
 
 SYNC_FLUSH = b"\0\0\xff\xff"
@@ -62,3 +63,12 @@ class StockRequests(ClusterTest):
         self.expect(206, self.standby, "GET", snapshot, None, rest)
         self.expect(204, self.standby, "PUT", snapshot, b"new")
         self.expect(412, self.standby, "GET", snapshot, None, rest)
+
+    def test_a_proxied_download_takes_response_memory_once(self):
+        """A standby that waited for memory between pieces would be a slow reader to the owner."""
+        self.expect(201, self.owner, "PUT", STREAM, b"a")
+        self.expect(204, self.owner, "PUT", f"{STREAM}/snapshot/1", bytes(16 << 20))
+        response = self.accepted(self.begin(self.standby, "GET", f"{STREAM}/snapshot/1"))
+        for _ in range(4):
+            self.assertEqual(len(response.read(1 << 20)), 1 << 20)
+            self.assertEqual(metric(self.standby, "headwater_answer_memory_bytes"), 384 << 10)

@@ -107,6 +107,11 @@ impl MemoryPermit {
         Bytes::from_owner(ChargedBytes { bytes, _room: self })
     }
 
+    /// Like [`Self::hold`], for one of several pieces that the permit covers together.
+    pub(crate) fn share(self: &Arc<Self>, bytes: Bytes) -> Bytes {
+        Bytes::from_owner(ChargedBytes { bytes, _room: Arc::clone(self) })
+    }
+
     /// Like [`Self::hold`], for bytes in a buffer of their own: the permit is resized to their
     /// length. Text that consists of line ends is longer than estimated; its memory is in use
     /// already, so it is counted.
@@ -118,12 +123,12 @@ impl MemoryPermit {
     }
 }
 
-struct ChargedBytes {
+struct ChargedBytes<P> {
     bytes: Bytes,
-    _room: MemoryPermit,
+    _room: P,
 }
 
-impl AsRef<[u8]> for ChargedBytes {
+impl<P> AsRef<[u8]> for ChargedBytes<P> {
     fn as_ref(&self) -> &[u8] {
         &self.bytes
     }

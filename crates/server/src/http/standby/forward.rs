@@ -220,8 +220,11 @@ impl Forwarder<'_> {
             ((permit, reader.clone()), body.is_end().then(|| Arc::clone(self.pool)));
         let response =
             response.map(|body| response::pieces(body, connection, permits, pool, interrupted));
-        let reply = response::reply(&self.app.budgets, *tenant, response, self.is_live).await;
+        let is_read = is_read(&self.head.method, &self.head.uri);
+        let reply =
+            response::reply(&self.app.budgets, *tenant, response, is_read, self.is_live).await;
         let reply = reply.map_err(|error| Failed::Unanswered(broken(&error)))?;
+        let reply = reply.map_err(Failed::Refused)?;
         response::declined(self.head, &reply).map_or(Ok(reply), |it| Err(Failed::Declined(it)))
     }
 

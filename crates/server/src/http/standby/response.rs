@@ -19,7 +19,7 @@ use super::pool::Pool;
 use crate::http::request::head::is_read;
 use crate::http::response::PIECE_BYTES_MAX;
 use crate::http::response::body::Stream;
-use crate::http::{Body, Budgets, Reply};
+use crate::http::{Answer, Body, Budgets, Reply};
 use crate::limits::{SMALL_BYTES, Tenant};
 
 /// The body of the owner's response.
@@ -58,13 +58,15 @@ pub(super) fn pieces(
     Pieces { stream: Box::pin(stream), len }
 }
 
-/// The response for the client. A small body is read first, and leaves together with the head.
+/// The response for the client. A small body is read first, and leaves together with the head. A
+/// read is refused if there is no memory for a long body in time.
 pub(super) async fn reply(
     budgets: &Budgets,
     tenant: Tenant,
     response: Response<Pieces>,
+    is_read: bool,
     is_live: bool,
-) -> io::Result<Reply> {
+) -> io::Result<Answer> {
     let (mut head, Pieces { stream, len }) = response.into_parts();
     remove_hop_by_hop(&mut head.headers);
     let media_type = head.headers.get(header::CONTENT_TYPE);
@@ -73,11 +75,22 @@ pub(super) async fn reply(
         Some(..=SMALL_BYTES) => Body::several(stream.try_collect().await?),
         None if is_live && has_events => Body::Live(stream),
         _ => {
-            let room = budgets.response_memory().for_piece(tenant, PIECE_BYTES_MAX as u64).await;
-            Body::bounded(budgets.response_memory(), tenant, room, stream)
+            // One permit covers the whole body. If the standby waited for memory between pieces,
+            // the owner would take it for a slow reader.
+            let bytes = PIECE_BYTES_MAX as u64;
+            let room = if is_read {
+                match budgets.room(tenant, bytes).await {
+                    Ok(room) => room,
+                    Err(failure) => return Ok(Err(failure)),
+                }
+            } else {
+                budgets.response_memory().for_piece(tenant, bytes).await
+            };
+            let room = Arc::new(room);
+            Body::pieces(stream.map_ok(move |piece| room.share(piece)))
         }
     };
-    Ok(Response::from_parts(head, body))
+    Ok(Ok(Response::from_parts(head, body)))
 }
 
 /// The owner's reason, if `reply` shows that it cannot serve and the request may be sent again.
