@@ -11,8 +11,6 @@ import http.client
 import json
 import os
 import pathlib
-import re
-import shutil
 import socket
 import ssl
 import subprocess
@@ -26,12 +24,9 @@ ROOT = pathlib.Path(__file__).resolve().parents[2]
 sys.path.insert(0, str(ROOT / "tests/support"))
 
 import network
-from server import Answer, Server, eventually, listens, missing
+from proxy import HOST, UPSTREAM, Proxy, make_certificate
+from server import Answer, Server, eventually, missing
 
-PAGE = (ROOT / "docs/operations.md").read_text()
-HOST = "streams.example.com"
-CERTIFICATES = "/etc/ssl/headwater"
-UPSTREAM = 4437
 TAILS = 50
 WRITERS = 4
 APPENDS = 500
@@ -47,90 +42,6 @@ TEXT = {"Content-Type": "text/plain"}
 
 def setUpModule():
     network.leave()
-
-
-def block(language):
-    """The one block of the page in a language."""
-    (found,) = re.findall(rf"^```{language}\n(.*?)^```$", PAGE, re.M | re.S)
-    return found
-
-
-class Proxy:
-    """One that runs with its block, in front of port 4437."""
-
-    def __init__(self, name, language, folder):
-        self.folder = folder
-        text = block(language).replace(CERTIFICATES, str(folder))
-        config = folder / f"{name}.conf"
-        config.write_text(getattr(self, f"around_{name}")(text))
-        words = {
-            "nginx": ["nginx", "-p", folder, "-c", config],
-            "haproxy": ["haproxy", "-db", "-f", config],
-            "caddy": ["caddy", "run", "--config", config, "--adapter", "caddyfile"],
-            "apache2": ["apache2", "-DFOREGROUND", "-f", config],
-        }[name]
-        path = os.environ["PATH"] + ":/usr/sbin"
-        self.log = open(folder / f"{name}.log", "wb")
-        self.process = subprocess.Popen(
-            words, executable=shutil.which(words[0], path=path), stdout=self.log, stderr=self.log,
-            env={"PATH": path, "HOME": str(folder), "XDG_DATA_HOME": str(folder)})
-        eventually(f"{name} listens", PATIENCE_SECONDS, self.listens)
-
-    # What stands around the block on a machine where the proxy is installed.
-
-    def around_nginx(self, text):
-        return f"""
-            daemon off; pid {self.folder}/nginx.pid; error_log stderr warn;
-            events {{ worker_connections 1024; }}
-            http {{
-                access_log off;
-                client_body_temp_path {self.folder}/body; proxy_temp_path {self.folder}/proxy;
-                fastcgi_temp_path {self.folder}/fastcgi; uwsgi_temp_path {self.folder}/uwsgi;
-                scgi_temp_path {self.folder}/scgi;
-                {text}
-            }}"""
-
-    def around_haproxy(self, text):
-        return f"global\n    maxconn 1000\n{text}"
-
-    def around_caddy(self, text):
-        # Nobody who gives certificates is in this network.
-        options = "{\n local_certs\n skip_install_trust\n admin off\n}\n"
-        return options + text
-
-    def around_apache2(self, text):
-        names = ["mpm_event", "authz_core", "headers", "http2", "proxy", "proxy_http", "ssl"]
-        modules = "".join(f"LoadModule {name}_module /usr/lib/apache2/modules/mod_{name}.so\n"
-                          for name in names)
-        return f"""{modules}
-            ServerRoot {self.folder}
-            ServerName localhost
-            PidFile {self.folder}/apache.pid
-            DefaultRuntimeDir {self.folder}
-            Mutex file:{self.folder}
-            ErrorLog /dev/stderr
-            User www-data
-            Group www-data
-            # More than there are tails: when all work, idle connections are closed.
-            StartServers 2
-            ThreadLimit 200
-            ThreadsPerChild 200
-            MaxRequestWorkers 400
-            MaxSpareThreads 400
-            Listen 443
-            {text}"""
-
-    def listens(self):
-        assert self.process.poll() is None, self.told()
-        return listens(443)
-
-    def told(self):
-        return pathlib.Path(self.log.name).read_text(errors="replace")[-2000:]
-
-    def stop(self):
-        self.process.terminate()
-        self.process.wait(PATIENCE_SECONDS)
-        self.log.close()
 
 
 class Connection(http.client.HTTPSConnection):
@@ -214,7 +125,7 @@ class Tail(threading.Thread):
 class Behind:
     """What holds behind each of them."""
 
-    name = language = None
+    name = None
 
     @classmethod
     def setUpClass(cls):
@@ -225,13 +136,8 @@ class Behind:
         cls.addClassCleanup(folder.cleanup)
         cls.folder = pathlib.Path(folder.name)
         cls.folder.chmod(0o755)
-        certificate, key, both = [cls.folder / f"{name}.pem" for name in ["cert", "key", "both"]]
-        subprocess.run(
-            ["openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-days", "30",
-             "-subj", f"/CN={HOST}", "-keyout", key, "-out", certificate],
-            check=True, capture_output=True)
-        both.write_bytes(certificate.read_bytes() + key.read_bytes())
-        cls.proxy = Proxy(cls.name, cls.language, cls.folder)
+        make_certificate(cls.folder)
+        cls.proxy = Proxy(cls.name, cls.folder)
         cls.addClassCleanup(cls.proxy.stop)
 
     def serve(self, is_kept=False):
@@ -398,19 +304,19 @@ class Behind:
 
 
 class BehindNginx(Behind, unittest.TestCase):
-    name, language = "nginx", "nginx"
+    name = "nginx"
 
 
 class BehindHaproxy(Behind, unittest.TestCase):
-    name, language = "haproxy", "haproxy"
+    name = "haproxy"
 
 
 class BehindCaddy(Behind, unittest.TestCase):
-    name, language = "caddy", "caddyfile"
+    name = "caddy"
 
 
 class BehindApache(Behind, unittest.TestCase):
-    name, language = "apache2", "apache"
+    name = "apache2"
 
 
 if __name__ == "__main__":
