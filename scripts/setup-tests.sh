@@ -45,7 +45,7 @@ fi
 install npm conformance/package-lock.json conformance/node_modules
 [ "${1:-}" != conformance ] || exit 0
 
-for folder in tests/{editing,identity,import,injection,lint,runtimes,stores}; do
+for folder in tests/{editing,identity,import,injection,lint,runtimes,stock,stores}; do
   install npm "$folder/package-lock.json" "$folder/node_modules"
 done
 install pypi tests/python/requirements.txt .venv
@@ -54,7 +54,8 @@ if command -v micromamba >/dev/null; then
   install conda tests/deploy/conda-packages.txt .cache/deploy
   install conda tests/lint/conda-packages.txt .cache/lint
   install conda scripts/site-packages.txt .cache/site
+  install conda tests/stock/conda-packages.txt .cache/stock
   install conda tests/stores/conda-packages.txt .cache/stores
 else
-  echo "warning: without micromamba, the steps that need MinIO, Helm or a linter are skipped" >&2
+  echo "warning: without micromamba, the steps with MinIO, Helm, Traefik or a linter are skipped" >&2
 fi

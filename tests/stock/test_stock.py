@@ -1,0 +1,237 @@
+"""Stock HTTP clients read a real editing history, directly and through each documented proxy.
+
+    HEADWATER_BINARY=target/release/headwater python3 -m unittest discover -s tests/stock
+
+Each reader is a small program with the default settings of its library. It gets the URL of a
+stream, loads a bootstrap, catches up by pages, and follows by SSE until the stream is closed. It
+prints `snapshot JSON` and `messages JSON_ARRAY`. Between these phases it prints `paused`, and waits
+for a line of input. All run in a network of their own.
+"""
+
+import contextlib
+import gzip
+import json
+import os
+import pathlib
+import signal
+import ssl
+import subprocess
+import sys
+import threading
+import time
+import unittest
+import urllib.request
+
+HERE = pathlib.Path(__file__).resolve().parent
+ROOT = HERE.parents[1]
+sys.path.insert(0, str(ROOT / "tests/support"))
+
+import network  # noqa: E402
+from proxy import UPSTREAM, Proxy, is_installed, make_certificate  # noqa: E402
+from server import Server, eventually, temporary_folder  # noqa: E402
+
+PROXY_PORTS = {"nginx": 8441, "caddy": 8442, "traefik": 8443, "haproxy": 8444}
+STREAM = "/demo/history"
+JSON = {"Content-Type": "application/json"}
+GUARD_SECONDS = 60
+#: The number of edits in the snapshot, and at the start of each phase. The backlog of SSE has more
+#: than the 64 KiB of Go's line scanner.
+IN_SNAPSHOT, AT_BOOTSTRAP, AT_CATCH_UP, AT_FOLLOW = 9_000, 10_000, 12_000, 18_000
+LIVE_EDITS = 10
+
+
+def setUpModule():
+    for program in ["go", "javac", "node", "curl", *PROXY_PORTS]:
+        if not is_installed(program):
+            raise unittest.SkipTest(f"{program} is not installed")
+    network.leave()
+
+
+def apply(text, edits):
+    for edit in edits:
+        for position, deleted, inserted in edit["patches"]:
+            text = text[:position] + inserted + text[position + deleted :]
+    return text
+
+
+class Reader:
+    """The process of one client on one route, and the document that its output gives."""
+
+    def __init__(self, name, command, environment, folder):
+        self.name = name
+        self.text = ""
+        self.edits = 0
+        self.pauses = 0
+        self.failure = None
+        self.log_path = folder / f"{name}.log"
+        with open(self.log_path, "wb") as log:
+            self.process = subprocess.Popen(
+                command,
+                stdin=subprocess.PIPE,
+                stdout=subprocess.PIPE,
+                stderr=log,
+                env=environment,
+                start_new_session=True,
+            )
+        self.output = threading.Thread(target=self.read_output)
+        self.output.start()
+
+    def read_output(self):
+        for line in self.process.stdout:
+            kind, _, value = line.strip().partition(b" ")
+            if kind == b"paused":
+                self.pauses += 1
+            elif kind == b"snapshot":
+                self.text = json.loads(value)
+                self.edits = IN_SNAPSHOT
+            else:
+                edits = json.loads(value)
+                self.text = apply(self.text, edits)
+                self.edits += len(edits)
+
+    def proceed(self):
+        with contextlib.suppress(BrokenPipeError):
+            os.write(self.process.stdin.fileno(), b"\n")
+
+    def fail(self, why):
+        log = self.log_path.read_text(errors="replace")[-500:]
+        self.failure = self.failure or f"{why}\n{log}"
+
+    def stop(self):
+        with contextlib.suppress(ProcessLookupError):
+            os.killpg(self.process.pid, signal.SIGKILL)
+        self.output.join()
+        self.process.communicate()
+
+
+class StockClients(unittest.TestCase):
+    def setUp(self):
+        self.folder = temporary_folder(self)
+        self.folder.chmod(0o755)
+        self.history = json.loads(
+            gzip.decompress((ROOT / "tests/data/sveltecomponent.json.gz").read_bytes())
+        )
+        self.edits = [{"patches": edit["patches"]} for edit in self.history["txns"]]
+        self.written = 0
+        self.readers = []
+        make_certificate(self.folder, "localhost")
+        # The end of a response would release the events that a client or a proxy holds back.
+        flags = ["--sse-max-duration", "1h", "--shutdown-delay", "1ms"]
+        self.server = Server(str(self.folder / "data"), *flags, port=UPSTREAM)
+        self.addCleanup(self.server.kill)
+        self.assertEqual(self.server.ask("PUT", STREAM, headers=JSON).status, 201)
+
+    def build_clients(self):
+        """The command of each client."""
+        folder = self.folder
+        store = ["-keystore", folder / "trust.p12", "-storepass", "changeit"]
+        for command in [
+            ["go", "build", "-o", folder / "reader", HERE / "reader.go"],
+            ["javac", "-d", folder, HERE / "Reader.java"],
+            ["keytool", "-importcert", "-noprompt", "-file", folder / "cert.pem", *store],
+        ]:
+            subprocess.run(command, check=True, env={**os.environ, "GOCACHE": f"{ROOT}/.cache/go"})
+        trust = [f"-Djavax.net.ssl.trustStore={folder}/trust.p12"]
+        trust += ["-Djavax.net.ssl.trustStorePassword=changeit"]
+        return {
+            "Go": [folder / "reader"],
+            "Java": ["java", "-XX:TieredStopAtLevel=1", *trust, "-cp", folder, "Reader"],
+            "fetch": ["node", HERE / "reader.mjs"],
+            "requests": [ROOT / ".venv/bin/python", "-u", HERE / "reader.py"],
+            "polyfill": ["node", HERE / "polyfill.mjs"],
+            "curl": [HERE / "reader.sh"],
+        }
+
+    def start_proxies(self):
+        """The URL of the stream on each route."""
+        urls = {"direct": f"http://127.0.0.1:{UPSTREAM}{STREAM}"}
+        for name, port in PROXY_PORTS.items():
+            self.addCleanup(Proxy(name, self.folder, "localhost", port).stop)
+            urls[name] = f"https://localhost:{port}{STREAM}"
+            # Traefik listens before it has loaded its routes and its certificate.
+            eventually(f"{name} answers", GUARD_SECONDS, lambda url=urls[name]: self.answers(url))
+        return urls
+
+    def answers(self, url):
+        context = ssl.create_default_context(cafile=self.folder / "cert.pem")
+        opener = urllib.request.build_opener(
+            urllib.request.ProxyHandler({}), urllib.request.HTTPSHandler(context=context)
+        )
+        with contextlib.suppress(OSError), opener.open(url, timeout=GUARD_SECONDS):
+            return True
+        return False
+
+    def start_readers(self):
+        trust = ["SSL_CERT_FILE", "NODE_EXTRA_CA_CERTS", "REQUESTS_CA_BUNDLE", "CURL_CA_BUNDLE"]
+        environment = dict.fromkeys(trust, str(self.folder / "cert.pem"))
+        environment["PATH"] = os.environ["PATH"]
+        clients = self.build_clients()
+        for route, url in self.start_proxies().items():
+            for client, command in clients.items():
+                reader = Reader(f"{client}, {route}", [*command, url], environment, self.folder)
+                self.addCleanup(reader.stop)
+                self.readers.append(reader)
+
+    def write_until(self, count):
+        """Appends the next edits. Returns the offset behind them."""
+        body = json.dumps(self.edits[self.written : count], separators=(",", ":"))
+        answer = self.server.ask("POST", STREAM, body, JSON)
+        self.assertEqual(answer.status, 204)
+        self.written = count
+        return answer["stream-next-offset"]
+
+    def await_readers(self, what, pauses=0):
+        """Waits until each reader has all edits, and notes the failure of those that do not."""
+
+        def is_done(reader):
+            has_paused = reader.pauses >= pauses or reader.name.startswith("polyfill")
+            return reader.edits >= self.written and has_paused
+
+        deadline = time.monotonic() + GUARD_SECONDS
+        for reader in [reader for reader in self.readers if not reader.failure]:
+            while not is_done(reader) and reader.output.is_alive() and time.monotonic() < deadline:
+                reader.output.join(0.01)
+            if not is_done(reader) or reader.edits != self.written:
+                reader.fail(f"{what}: it has {reader.edits} edits of {self.written}")
+
+    def write_live_edits(self, what):
+        for _ in range(LIVE_EDITS):
+            self.write_until(self.written + 1)
+            self.await_readers(what)
+
+    def test_each_client_ends_with_the_recorded_text_on_each_route(self):
+        snapshot = json.dumps(apply("", self.edits[:IN_SNAPSHOT]))
+        path = f"{STREAM}/snapshot/{self.write_until(IN_SNAPSHOT)}"
+        self.assertEqual(self.server.ask("PUT", path, snapshot, JSON).status, 204)
+        self.write_until(AT_BOOTSTRAP)
+        self.start_readers()
+        self.await_readers("bootstrap", pauses=1)
+
+        for what, count in [("catch-up", AT_CATCH_UP), ("backlog of SSE", AT_FOLLOW)]:
+            self.write_until(count)
+            for reader in self.readers:
+                reader.proceed()
+            self.await_readers(what, pauses=2)
+        self.write_live_edits("live edit")
+
+        for how, end_server in [("stop", self.server.stop), ("kill", self.server.kill)]:
+            end_server()
+            self.server.start()
+            # More than 1 KiB, so that the backlog of the next response is compressed.
+            self.write_until(self.written + 100)
+            self.await_readers(f"reconnect after a {how}")
+            self.write_live_edits(f"live edit after a {how}")
+
+        self.write_until(len(self.edits))
+        self.await_readers("last edits")
+        self.server.ask("POST", STREAM, headers={"Stream-Closed": "true"})
+        for reader in self.readers:
+            with self.subTest(reader.name):
+                self.assertIsNone(reader.failure)
+                self.assertEqual(reader.process.wait(GUARD_SECONDS), 0)
+                reader.output.join()
+                self.assertEqual(reader.text, self.history["endContent"])
+
+
+if __name__ == "__main__":
+    unittest.main()
