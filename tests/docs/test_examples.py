@@ -1,4 +1,4 @@
-"""Rules for all pages that users and operators read: their examples start, and they name versions."""
+"""Rules for all pages of users and operators: their examples start, and they name versions."""
 
 import re
 import shlex
