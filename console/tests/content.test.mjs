@@ -129,6 +129,11 @@ test("answers and chats are joined live, with tool calls and their state", async
   await send("POST", "/demo/chat-7", { answer: "b", request: "r/" })
   await shows(page.locator(".prose"), "And now?", "Overloaded")
   await shows(heading(page), "Answer has failed")
+
+  await page.getByRole("button", { name: "Delete…" }).click()
+  await page.getByRole("dialog").getByRole("link", { name: "answer-7.*" }).click()
+  await until(() => page.url().endsWith("/demo?prefix=answer-7."))
+  await page.getByRole("link", { name: "answer-7.b" }).waitFor()
 })
 
 test("keys show their ids, and a failing webhook its response", async (t) => {

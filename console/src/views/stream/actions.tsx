@@ -1,14 +1,15 @@
 /** Share, close and delete. */
 
-import { useState } from "preact/hooks"
+import { useEffect, useState } from "preact/hooks"
 import { bucketPath, streamPath } from "../../api/paths"
 import { usePermissions } from "../../api/permissions"
 import { SERVER, sendJson } from "../../api/session"
 import { DAY, dateTime, HOUR, MINUTE } from "../../format"
-import { CONSOLE, navigate } from "../../router"
+import { CONSOLE, Link, navigate } from "../../router"
 import { Command } from "../../ui/clipboard"
 import { Dialog, type Fields, SelectField } from "../../ui/controls"
 import { Name } from "../../ui/text"
+import { answerPrefixOf } from "./answer/follow"
 import type { StreamProps } from "./context"
 
 const LIFETIMES = { "1 hour": HOUR, "15 minutes": 15 * MINUTE, "1 day": DAY, "30 days": 30 * DAY }
@@ -44,9 +45,31 @@ export function Actions(props: StreamProps) {
           action={remove}
         >
           <p>Its messages and its snapshot are gone for everybody. Forks keep what they inherit.</p>
+          <ChatText {...props} />
         </Dialog>
       )}
     </div>
+  )
+}
+
+/** The stream of a chat only names its answers, which have the messages. */
+function ChatText({ source }: StreamProps) {
+  const [prefix, setPrefix] = useState<string>()
+  useEffect(() => {
+    const controller = new AbortController()
+    // The rows show the same error.
+    answerPrefixOf(source, controller.signal).then(setPrefix, () => {})
+    return () => controller.abort()
+  }, [source])
+  if (!prefix) return null
+  return (
+    <p>
+      The text of this chat stays in the streams{" "}
+      <Link to={`${bucketPath(source.name.bucket)}?${new URLSearchParams({ prefix })}`}>
+        <Name text={`${prefix}*`} />
+      </Link>
+      . Delete them too to erase it.
+    </p>
   )
 }
 

@@ -86,6 +86,16 @@ class Answer {
   }
 }
 
+const answerPrefix = ({ id }: StreamName) => `answer-${id.slice(CHAT_PREFIX.length)}.`
+
+/** The beginning of the names of a chat's answers. `undefined` if the stream is no chat. */
+export async function answerPrefixOf(source: Source, signal: AbortSignal) {
+  if (!source.name.id.startsWith(CHAT_PREFIX)) return undefined
+  const { first } = await source.extent(signal)
+  const [record] = await new Records(source, first).next(signal, 1)
+  return isChat(source, record) ? answerPrefix(source.name) : undefined
+}
+
 export class AnswerFollower {
   /** The records of a chat, which name its answer. */
   readonly #chat?: Records
@@ -145,11 +155,11 @@ export class AnswerFollower {
   }
 
   async #followChat(chat: Records, signal: AbortSignal): Promise<number> {
-    const { bucket, id } = chat.source.name
+    const { name } = chat.source
     const records = await chat.next(signal)
     for (const record of records) {
       const answer = textOf(record.answer)
-      const answerId = answer ? `answer-${id.slice(CHAT_PREFIX.length)}.${answer}` : undefined
+      const answerId = answer ? answerPrefix(name) + answer : undefined
       if (answerId !== this.#answerId) {
         ;[this.#answerId, this.#answer, this.#changes] = [answerId, undefined, []]
         this.#unreadable = undefined
@@ -157,7 +167,7 @@ export class AnswerFollower {
       this.#changes.push(...objects(record.changes))
     }
     if (this.#answerId && !this.#answer && !this.#unreadable && chat.isAtTail) {
-      await this.#openAnswer({ bucket, id: this.#answerId }, signal)
+      await this.#openAnswer({ bucket: name.bucket, id: this.#answerId }, signal)
     }
     return records.length
   }
