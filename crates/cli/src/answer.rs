@@ -2,9 +2,11 @@
 
 mod chat;
 mod node;
+mod text_streams;
 
 pub(crate) use self::chat::Chat;
 use self::node::Node;
+pub(crate) use self::text_streams::TextStreams;
 use crate::address::StreamAddress;
 use crate::failure::hint::shell;
 use crate::failure::{Exit, Failure, Outcome};

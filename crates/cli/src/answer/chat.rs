@@ -14,6 +14,9 @@ use crate::client::{Client, retry};
 use crate::failure::hint::shell;
 use crate::failure::{Failure, Outcome};
 
+pub(super) const CHAT_PREFIX: &str = "chat-";
+pub(super) const ANSWER_PREFIX: &str = "answer-";
+
 /// The newest records that are searched for the last turn.
 const RECENT_RECORDS: &str = "1000";
 
@@ -47,7 +50,7 @@ impl Chat {
         pin: &Pin,
     ) -> Result<Option<Self>, Failure> {
         let name = stream.relative_name();
-        let Some(id) = name.strip_prefix("chat-") else { return Ok(None) };
+        let Some(id) = name.strip_prefix(CHAT_PREFIX) else { return Ok(None) };
         let mut log = Log {
             stream: stream.clone(),
             pin: pin.clone(),
@@ -69,7 +72,11 @@ impl Chat {
         if let Some(turn) = log.records.iter().rposition(|record| is_turn(record)) {
             log.records.drain(..=turn);
         }
-        Ok(Some(Self { log, answer_prefix: format!("answer-{id}."), answer_id }))
+        Ok(Some(Self { log, answer_prefix: format!("{ANSWER_PREFIX}{id}."), answer_id }))
+    }
+
+    pub(super) fn answer_prefix(&self) -> &str {
+        &self.answer_prefix
     }
 
     /// The stream of the current answer.

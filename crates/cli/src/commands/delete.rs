@@ -2,6 +2,7 @@
 
 use clap::builder::NonEmptyStringValueParser;
 
+use crate::answer::TextStreams;
 use crate::client::incarnation::Pin;
 use crate::client::selection::{Name, Selection, prefix_needs_bucket};
 use crate::client::server_args::ServerArgs;
@@ -43,23 +44,34 @@ Examples:
 
 pub(crate) fn run(args: &Args) -> Outcome {
     let client = Client::new(&args.server)?;
-    match (&args.name, &args.prefix) {
+    let text_streams = match (&args.name, &args.prefix) {
         (Name::Stream(stream), None) => {
             let question = format!("delete {stream} and its data?");
             confirm::ask_about(&client, stream, &args.pin, &question, args.yes)?;
+            let text_streams = TextStreams::of_chat(&client, stream);
             delete::one(&client, stream, &args.pin)?;
             say(format_args!("deleted {stream}"));
-            Ok(())
+            text_streams
         }
         (Name::Namespace(namespace), Some(prefix)) => {
             let question = format!("delete all streams {namespace}/{prefix}* and their data?");
             confirm::ask(&question, args.yes)?;
-            delete::all(&client, &Selection::new(namespace, Some(prefix), &args.server.url))
+            let selection = Selection::new(namespace, Some(prefix), &args.server.url);
+            let text_streams = TextStreams::of_chats(&client, &selection, prefix);
+            delete::all(&client, &selection)?;
+            text_streams
         }
-        (Name::Stream(_), Some(_)) => Err(prefix_needs_bucket()),
+        (Name::Stream(_), Some(_)) => return Err(prefix_needs_bucket()),
         (Name::Namespace(_), None) => {
-            Err(Failure::new(Exit::Usage, "expected BUCKET/STREAM, or a bucket with --prefix")
-                .hint("`headwater bucket rm BUCKET --with-streams` deletes everything"))
+            return Err(Failure::new(
+                Exit::Usage,
+                "expected BUCKET/STREAM, or a bucket with --prefix",
+            )
+            .hint("`headwater bucket rm BUCKET --with-streams` deletes everything"));
         }
+    };
+    if let Some(text_streams) = text_streams {
+        text_streams.say_not_deleted();
     }
+    Ok(())
 }

@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 
 use self::files::Output;
 use crate::address::StreamAddress;
+use crate::answer::TextStreams;
 use crate::client::Client;
 use crate::client::selection::{Name, Namespace, Selection, prefix_needs_bucket};
 use crate::client::server_args::ServerArgs;
@@ -89,7 +90,23 @@ pub(crate) fn run(args: &Args, screen: Screen) -> Outcome {
     };
     let settings = namespace.map(|namespace| NamespaceSettings::read(&client, namespace));
     results.summary.compare(settings.as_ref(), None);
-    results.finish(outcome)
+    results.finish(outcome)?;
+    if let Some(text_streams) = text_streams(&client, args) {
+        text_streams.say_not_exported();
+    }
+    Ok(())
+}
+
+/// The answers of the exported chats, unless they are exported too.
+fn text_streams(client: &Client, args: &Args) -> Option<TextStreams> {
+    match &args.name {
+        Name::Stream(stream) => TextStreams::of_chat(client, stream),
+        Name::Namespace(namespace) => {
+            let prefix = args.prefix.as_deref()?;
+            let selection = Selection::new(namespace, Some(prefix), &args.server.url);
+            TextStreams::of_chats(client, &selection, prefix)
+        }
+    }
 }
 
 /// Exports one stream.

@@ -75,3 +75,28 @@ fn tail_follows_a_chat_from_answer_to_answer_with_the_tool_results_of_pages() {
         assert!(said.contains("`headwater read demo/chat-7` prints its records"), "{said}");
     }
 }
+
+#[test]
+fn delete_and_export_name_the_streams_with_the_text_of_a_chat() {
+    let directory = Directory::new();
+    let server = Server::start(&directory, DEMO);
+    for id in ["7", "8"] {
+        server.create_json(&format!("demo/chat-{id}"), r#"[{"answer":"a"}]"#);
+        server.create_json(&format!("demo/answer-{id}.a"), &answer(&["Hi"], "Hello"));
+    }
+    server.create_json("demo/chat-room", r#"[{"text":"Hi"}]"#);
+    let saved = directory.path().join("saved");
+    let exported = server.run(&["export", "demo/chat-7", saved.to_str().unwrap()]).stderr;
+    assert!(
+        exported.contains("`headwater export demo DIRECTORY --prefix answer-7.`"),
+        "{exported}"
+    );
+
+    let other = server.run(&["delete", "demo/chat-room"]).stderr;
+    assert_eq!(other, "deleted demo/chat-room\n");
+    let one = server.run(&["delete", "demo/chat-7"]).stderr;
+    assert!(one.contains("`headwater delete demo --prefix answer-7.`"), "{one}");
+    let all = server.run(&["delete", "demo", "--prefix", "chat-"]).stderr;
+    assert!(all.contains("the streams demo/answer-* still have"), "{all}");
+    assert!(server.run(&["read", "demo/answer-7.a"]).ok().contains("Hello"));
+}
