@@ -22,6 +22,8 @@ function build(commit, folder) {
   const input = execFileSync("git", ["archive", commit, ...files], options)
   execFileSync("tar", ["-x"], { cwd: draft, input })
   execFileSync(join(PACKAGE, "node_modules/.bin/tsc"), ["--noCheck"], { cwd: draft })
+  // The linter would check these.
+  for (const name of ["src", "tsconfig.json"]) rmSync(join(draft, name), { recursive: true })
   try {
     renameSync(draft, folder)
   } catch (error) {
