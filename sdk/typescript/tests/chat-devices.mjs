@@ -29,6 +29,8 @@ export class Journal {
   unintended = []
   /** The lists of 0.2.0 pages that a backend has accepted, with the questions known by then. */
   unannounced = []
+  /** How many questions and changes have been sent to a backend, and how many have a result. */
+  writes = { started: 0, ended: 0 }
 
   acknowledgeChanges(changes) {
     for (const { type, id, result } of changes) {
@@ -229,6 +231,7 @@ export class Device {
     }
     let response
     let text
+    if (sent) journal.writes.started++
     try {
       response = await fetch(url, init)
       text = await response.text()
@@ -236,6 +239,8 @@ export class Device {
       fail()
       mayBeStored()
       throw error
+    } finally {
+      if (sent) journal.writes.ended++
     }
     write.status = response.status
     if (response.status >= 500) fail()

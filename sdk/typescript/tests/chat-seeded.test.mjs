@@ -143,7 +143,7 @@ function checkMessages(journal, messages) {
 }
 
 /** Brings the devices to this chat, and waits until they show what is stored. */
-async function converge(devices, id) {
+async function converge(devices, id, { writes }) {
   const present = devices.filter(({ journals }) => journals.has(id))
   await until(() => present.every(({ chat }) => chat))
   for (const device of present) device.switchTo(id, 0)
@@ -152,33 +152,38 @@ async function converge(devices, id) {
   const [asker] = present
   await asker.chat.sendMessage({ text: "plain end" })
   let stored
+  let versions
   // A page of 0.2.0 does not show changes.
   const shownBy = ({ version }, messages) => values(messages).slice(version === "0.2.0" ? -1 : 0)
   const shows = (messages) => (device) =>
     isIdle(device.chat) &&
     isDeepStrictEqual(shownBy(device, device.chat.messages), shownBy(device, messages))
+  async function read() {
+    stored = await store.load(id)
+    versions = await store.history(id)
+  }
   await until(async () => {
     if (!present.every(shows(asker.chat.messages))) return false
-    stored = await store.load(id)
-    return present.every(shows(stored))
-  }).catch(async () => {
-    stored = await store.load(id)
-  })
+    // A page that was reloaded or stopped still sends its question, possibly during these reads.
+    const { ended } = writes
+    await read()
+    return writes.started === ended && present.every(shows(stored))
+  }).catch(read)
   for (const device of present) {
     const { status, error, messages } = device.chat
     const described = `device ${devices.indexOf(device)}: ${status} ${error?.message}`
     assert.ok(isIdle(device.chat), described)
     assert.deepEqual(shownBy(device, messages), shownBy(device, stored), described)
   }
-  return stored
+  return { stored, versions }
 }
 
 async function finishRun(t, { devices, journals }) {
   for (const device of devices) device.setNetwork("online")
   for (const [id, journal] of journals) {
     try {
-      const stored = await converge(devices, id)
-      checkHistory(journal, await store.history(id))
+      const { stored, versions } = await converge(devices, id, journal)
+      checkHistory(journal, versions)
       checkMessages(journal, stored)
       const { questions, answers, results, removed, refused } = journal
       assert.ok(questions.size > 0 && answers.size > 0)
