@@ -49,7 +49,7 @@ impl App {
         })
     }
 
-    /// The parts of another worker. It has the same limits, and its own metrics and cache of events.
+    /// The parts of another worker. Only its metrics and its cache of events are its own.
     pub(super) fn for_worker(&self, load: Arc<WorkerLoad>) -> Self {
         let telemetry = self.telemetry.for_worker();
         let access = self.access.for_worker(telemetry.worker());

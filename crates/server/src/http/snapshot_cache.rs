@@ -89,6 +89,13 @@ pub(crate) enum Compressed {
     NoRoom,
 }
 
+impl Entry {
+    /// Whether it is loaded, and no response is sending it.
+    fn is_idle(&self) -> bool {
+        matches!(self.snapshot.peek(), Some(Ok(snapshot)) if Arc::strong_count(snapshot) == 1)
+    }
+}
+
 impl CachedSnapshot {
     pub(crate) fn len(&self) -> u64 {
         self.len
@@ -106,7 +113,7 @@ impl SnapshotCache {
     }
 
     /// The snapshot of `len` bytes. The first request starts `load`, and later ones wait for it.
-    /// `None` if the snapshot does not fit, or was not loaded. Only the first request gets an error.
+    /// `None` if it does not fit, or was not loaded. Only the first request gets the error.
     pub(crate) async fn get<Load>(
         self: &Arc<Self>,
         key: Key,
@@ -247,10 +254,9 @@ fn next_to_evict(entries: &Entries, needy: Tenant) -> Option<Key> {
     for entry in entries.values() {
         *held.entry(entry.tenant).or_default() += entry.charged_bytes;
     }
-    let has_no_readers = |entry: &Entry| matches!(entry.snapshot.peek(), Some(Ok(snapshot)) if Arc::strong_count(snapshot) == 1);
     entries
         .iter()
-        .filter(|(_, entry)| held[&entry.tenant] >= held[&needy] && has_no_readers(entry))
+        .filter(|(_, entry)| held[&entry.tenant] >= held[&needy] && entry.is_idle())
         .max_by_key(|(_, entry)| (held[&entry.tenant], Reverse(entry.used_at)))
         .map(|(key, _)| *key)
 }

@@ -83,7 +83,8 @@ async fn view(
         let bootstrap = Bootstrap { engine, app, metadata, framing, updates };
         let body = match cached {
             Some(cached) => Some(bootstrap.cached_body(cached, &mut compression).await?),
-            None => bootstrap.streamed_body().await?,
+            // Boxed, since most snapshots are cached.
+            None => Box::pin(bootstrap.streamed_body()).await?,
         };
         let Some(body) = body else { return Ok(None) };
         *reply.body_mut() = body;

@@ -25,7 +25,7 @@ pub(super) enum Compression {
     None,
     /// The whole body, for this response alone.
     Whole(EncoderPermit),
-    /// gzip with the cached blocks of the snapshot. The updates are compressed if there is a permit.
+    /// gzip with the cached blocks of the snapshot. Without a permit, the updates are stored.
     Cached(Arc<Blocks>, Option<OwnedSemaphorePermit>),
 }
 

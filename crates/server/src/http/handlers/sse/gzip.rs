@@ -90,12 +90,11 @@ impl Gzip {
     }
 
     fn step(&mut self) -> io::Result<Bytes> {
-        let len;
+        let step_bytes = if self.permit.is_some() { STEP_BYTES } else { SMALL_STEP_BYTES };
+        let len = self.input.len().min(step_bytes);
         if self.permit.is_some() {
-            len = self.input.len().min(STEP_BYTES);
             self.writer.compress(&self.input[..len])?;
         } else {
-            len = self.input.len().min(SMALL_STEP_BYTES);
             self.writer.store(&self.input[..len])?;
         }
         self.writer.flush()?;
