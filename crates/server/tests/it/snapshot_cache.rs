@@ -184,8 +184,8 @@ fn the_cache_takes_a_thirty_second_of_the_memory_limit() {
     let server = Headwater::with(|config| config.memory_limit = Some(64 << 20));
     document(&server, "");
     // Six of these are more than the cache, and the last one is too long for it.
-    for count in [3, 3, 3, 3, 3, 3, 4] {
-        let snapshot = long_text().repeat(count);
+    for (number, count) in [3, 3, 3, 3, 3, 3, 4].into_iter().enumerate() {
+        let snapshot = format!("{number}{}", long_text().repeat(count));
         server.publish(REPLACE, &snapshot);
         expect_parts(&server, BOOTSTRAP, &[&snapshot]);
         assert!(measured(&server, CACHE_BYTES) <= Some(f64::from(2 << 20)));
