@@ -6,7 +6,15 @@
 
 import assert from "node:assert/strict"
 import { execFileSync, spawnSync } from "node:child_process"
-import { existsSync, mkdirSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs"
+import {
+  existsSync,
+  mkdirSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  symlinkSync,
+  writeFileSync,
+} from "node:fs"
 import { join } from "node:path"
 import { startServer } from "../../../tests/support/server.mjs"
 import { COMMITS } from "./releases.mjs"
@@ -97,6 +105,7 @@ const DIFFERENCES = [
         "409)\n  assert.equal((await respond(messages.slice(1))).status, 200)",
         '200)\n  assert.equal((await chats.load("chat"))[0].id, "r")',
       ],
+      ['await drainAnswers(bucket)\n  await call("&announce=a/0")', "await drainAnswers(bucket)"],
       [
         '409)\n  assert.equal((await ask([{ ...QUESTION, id: "r" }])).status, 200)',
         '200)\n  assert.equal((await chats.load("chat"))[0].id, "r")',
@@ -141,6 +150,8 @@ function extract(release) {
   mkdirSync(folder, { recursive: true })
   const input = git("archive", release, TESTS, README, "tests/support")
   execFileSync("tar", ["-x"], { cwd: folder, input })
+  // A test of chats starts a backend with today's Python package.
+  symlinkSync(join(ROOT, "sdk/python"), join(folder, "sdk/python"))
   for (const { releases, file, edits } of DIFFERENCES) {
     if (!releases.includes(release)) continue
     let text = read(folder, TESTS, file)
