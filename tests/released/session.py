@@ -1,0 +1,179 @@
+"""Runs the steps of a script with one binary, in a temporary folder."""
+
+import contextlib
+import dataclasses
+import http.server
+import json
+import os
+import queue
+import shutil
+import string
+import subprocess
+import sys
+import tempfile
+import threading
+import uuid
+from pathlib import Path
+
+import results
+from generic_clients import CLIENTS, METHOD, Client, Request
+from results import Result
+
+sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "support"))
+from server import ANSWER_SECONDS, Answer, Server
+
+GOLDEN = Path(__file__).resolve().parents[2] / "crates/cli/tests/golden"
+ROOT_KEY = "a-root-key-that-only-tests-have-0123456789"
+WITH_CLIENTS = "with generic clients"
+
+#: Each step that has a result, with that result.
+Record = list[tuple[str, Result]]
+
+
+def record_of(binary: str, steps: tuple[str, ...]) -> Record:
+    """Runs the steps as they are, and once more for each generic client if they ask for that."""
+    record = _run(binary, steps, None)
+    if WITH_CLIENTS not in steps:
+        return record
+    for name, client in CLIENTS.items():
+        for (_, result), (_, varied) in zip(record, _run(binary, steps, client), strict=True):
+            if "varied" in varied and result["status"].startswith("2"):
+                result[name] = varied["varied"]
+    return record
+
+
+def _run(binary: str, steps: tuple[str, ...], client: Client | None) -> Record:
+    with contextlib.ExitStack() as stack:
+        session = Session(binary, client, stack)
+        done = [(step, session.run(step)) for step in steps if step != WITH_CLIENTS]
+    return [(step, result) for step, result in done if result is not None]
+
+
+class Receiver(http.server.BaseHTTPRequestHandler):
+    """Accepts each webhook request, and leaves the wake open for its callback."""
+
+    def do_POST(self) -> None:
+        body = self.rfile.read(int(self.headers["Content-Length"]))
+        self.send_response_only(204)
+        self.end_headers()
+        self.server.bodies.put(body.decode())
+
+
+class Session:
+    def __init__(self, binary: str, client: Client | None, stack: contextlib.ExitStack) -> None:
+        self.binary = os.path.abspath(binary)
+        self.client = client
+        self.stack = stack
+        self.folder = Path(stack.enter_context(tempfile.TemporaryDirectory()))
+        (self.folder / "headwater").symlink_to(self.binary)
+        self.receiver = http.server.HTTPServer(("127.0.0.1", 0), Receiver)
+        self.receiver.bodies = queue.Queue()
+        threading.Thread(target=self.receiver.serve_forever, args=[0.02]).start()
+        stack.callback(self.receiver.server_close)
+        stack.callback(self.receiver.shutdown)
+        self.variables = {
+            "root": ROOT_KEY,
+            "receiver": f"http://127.0.0.1:{self.receiver.server_port}/",
+            "store": f"{os.environ['STORE_URL']}/{uuid.uuid4().hex}",
+        }
+        self.writes: list[Request] = []
+        #: The headers of the last response, and its body or the output of the last command.
+        self.last_headers: dict[str, str] = {}
+        self.last_text = ""
+
+    def run(self, step: str) -> Result | None:
+        kind, _, text = string.Template(step).safe_substitute(self.variables).partition(" ")
+        if kind in ("serve", "dev"):
+            self.start(kind, text.split())
+        elif kind == "unpack":
+            self.unpack(text)
+        elif kind == "=":
+            name, source = text.split()
+            self.variables[name] = self.last_value(source)
+        else:
+            result = self.result_of(text)
+            return results.without_values(result) if kind == "~" else result
+        return None
+
+    def start(self, command: str, flags: list[str]) -> None:
+        data = str(self.folder / f"data-{uuid.uuid4().hex}")
+        environment = {"HEADWATER_CONFIG": os.devnull, "HEADWATER_SHUTDOWN_DELAY": "1ms"}
+        if "--auth" in flags:
+            environment["HEADWATER_ROOT_KEY"] = ROOT_KEY
+        in_folder = ["env", "-C", str(self.folder)] if "--static" in flags else []
+        self.server = Server(data, *flags, command=command, binary=self.binary,
+                             environment=environment, wrap=in_folder)
+        self.stack.callback(self.server.kill)
+        self.variables |= {"url": self.server.url, "pid": str(self.server.pid)}
+        self.writes = []
+
+    def unpack(self, name: str) -> None:
+        """A golden directory is stored without the zeros at the ends of its files."""
+        copy = shutil.copytree(GOLDEN / name, self.folder / name)
+        index = copy / "index.json"
+        for file, length in json.loads(index.read_text())["lengths"].items():
+            os.truncate(copy / file, length)
+        index.unlink()
+
+    def last_value(self, source: str) -> str:
+        """Is empty if the step has failed, so that the later ones show their results too."""
+        with contextlib.suppress(ValueError, LookupError, TypeError):
+            return self.last_headers.get(source) or str(json.loads(self.last_text)[source])
+        return ""
+
+    def result_of(self, text: str) -> Result:
+        if METHOD.match(text):
+            return self.request(Request.parse(text))
+        self.last_headers = {}
+        if text == "webhook":
+            self.last_text = self.receiver.bodies.get(timeout=ANSWER_SECONDS)
+            return results.of_output(self.last_text, is_json=True)
+        return self.command(text)
+
+    def request(self, request: Request) -> Result:
+        varied = self.client(request, self.writes) if self.client and request.is_write else request
+        answer = self.send(varied)
+        result = self.describe(request, answer)
+        if varied != request:
+            result["varied"] = result["status"]
+            # A refusal has changed nothing, and the later steps need the change.
+            if answer.status >= 400:
+                answer = self.send(request)
+        if request.is_write and answer.status < 300:
+            self.writes.append(request)
+        if request.method == "GET" and "live=" not in request.path:
+            result["HEAD"] = str(self.send(dataclasses.replace(request, method="HEAD")).status)
+        self.last_headers = answer.headers
+        self.last_text = answer.body.decode("latin-1")
+        return result
+
+    def send(self, request: Request) -> Answer:
+        """Unlike `Server.ask`, it adds no `Content-Type`."""
+        with contextlib.closing(self.server.connect()) as connection:
+            body = request.body.encode("latin-1") or None
+            connection.request(request.method, request.path, body, request.headers)
+            return Answer(connection.getresponse())
+
+    def describe(self, request: Request, answer: Answer) -> Result:
+        if request.path == "/-/metrics" and answer.status == 200:
+            return {"status": "200"} | results.of_metrics(answer.body.decode())
+        if request.path == "/-/openapi.json":
+            # `golden::interface` of the crate `cli` compares its content.
+            return {"status": str(answer.status)}
+        has_origin = "Origin" in request.headers
+        return results.of_response(answer.status, answer.headers, answer.body, has_origin)
+
+    def command(self, line: str) -> Result:
+        inherited = {name: value for name, value in os.environ.items() if name.startswith("AWS_")}
+        environment = inherited | {
+            "PATH": f"{self.folder}:{os.environ['PATH']}",
+            "HEADWATER_CONFIG": os.devnull,
+            "STREAM_URL": self.variables.get("url", ""),
+            "STREAM_AUTH": f"Bearer {ROOT_KEY}",
+        }
+        done = subprocess.run(["bash", "-eo", "pipefail", "-c", line], cwd=self.folder,
+                              env=environment, stdin=subprocess.DEVNULL, capture_output=True,
+                              text=True, timeout=2 * ANSWER_SECONDS)
+        self.last_text = done.stdout
+        output = results.of_output(done.stdout, is_json=done.stdout.startswith(("{", "[")))
+        return {"exit": str(done.returncode)} | output
