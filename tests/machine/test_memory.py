@@ -103,17 +103,32 @@ class Memory(unittest.TestCase):
             self.assertEqual(attributes(0, 1), 204)
 
     def test_the_log_warns_before_memory_or_max_streams_refuse_creates(self):
-        with Server.temporary("--memory", "32MiB", "--max-streams", "1000", "--log-level", "warn") as server:
-            appends = [{"stream": f"s{no}", "create": {"attrs": {"a": "x" * 9500}}} for no in range(800)]
+        flags = ("--memory", "32MiB", "--max-streams", "1000", "--log-level", "warn")
+        create = {"attrs": {"a": "x" * 9500}}
+        appends = [{"stream": f"s{no}", "create": create} for no in range(800)]
+        json_type = {"Content-Type": "application/json"}
+        with Server.temporary(*flags) as server:
             for start in range(0, 800, 100):
                 self.assertNotIn("80 %", server.log())
                 body = json.dumps({"appends": appends[start : start + 100], "atomic": True})
-                created = server.ask("POST", "/-/append/demo", body, {"Content-Type": "application/json"})
+                created = server.ask("POST", "/-/append/demo", body, json_type)
                 self.assertEqual(created.status, 200, created.body)
             for text in ("80 % of their memory", "80 % of --max-streams"):
                 eventually(text, 120, lambda text=text: text in server.log())
             self.assertEqual(server.ask("PUT", "/demo/more", b"").status, 201)
             self.assertIn(b"\nheadwater_streams_max 1000\n", server.ask("GET", "/-/metrics").body)
+
+    def test_the_flag_lowers_a_default_count_but_not_the_same_value_if_it_is_set(self):
+        body = json.dumps({"streams": {f"room-{no}": "now" for no in range(1000)}})
+        for flags, served in [((), 16), (("--max-followed-streams", "250000"), 17)]:
+            with Server.temporary("--memory", "32MiB", *flags) as server:
+                statuses = []
+                for _ in range(17):
+                    connection = server.connect()
+                    self.addCleanup(connection.close)
+                    connection.request("POST", "/-/read/demo?live=sse", body)
+                    statuses.append(self.enterContext(connection.getresponse()).status)
+                self.assertEqual(statuses, [200] * served + [503] * (17 - served))
 
     def test_idle_connections_free_their_buffers_and_keep_a_partial_request(self):
         with Server.temporary("--memory", "64MiB") as server:

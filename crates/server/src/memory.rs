@@ -1,6 +1,8 @@
 //! Fits the memory budgets into the limit that `--memory`, a container or `MemoryMax=` of systemd
 //! sets.
 
+mod counts;
+
 use headwater_engine::MemoryQuota;
 use headwater_os::platform;
 
@@ -64,6 +66,9 @@ fn fit_into(mut config: Config, container_limit: Option<u64>) -> Config {
         config.memory_limit.and(limit).map(|limit| quota(limit, config.store.url().is_some()));
     config.limits.quotas.memory = quota;
     config.memory_limit = limit;
+    if let Some(quota) = quota {
+        counts::fit(&mut config, quota.limit);
+    }
     let given = config.clone();
     let default = Config::default();
     let (bodies, answers) = (default.body_bytes_in_flight_max, default.answer_bytes_in_flight_max);

@@ -9,6 +9,7 @@ use headwater_server::hosts::{Host, Hosts};
 use headwater_server::self_signed::{self, SelfSigned};
 
 use crate::commands::serve::serve;
+use crate::config::Layers;
 use crate::failure::{Exit, Failure, Outcome};
 use crate::output::screen::{Paint, Screen, say};
 use crate::settings::LocationArgs;
@@ -68,7 +69,7 @@ pub(crate) fn run(args: Args, screen: Screen) -> Outcome {
         ..Config::default()
     };
     let data_dir: PathBuf = config.data_dir.clone();
-    serve(&config, None, move |bound| {
+    serve(&config, &Layers::default(), move |bound| {
         welcome(&data_dir, bound, own.as_ref(), has_page, screen);
     })
 }

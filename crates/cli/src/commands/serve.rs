@@ -3,11 +3,11 @@
 use std::error::Error;
 use std::io;
 use std::net::SocketAddr;
-use std::path::Path;
 use std::thread;
 
 use headwater_server::RunError;
 use headwater_server::config::Config;
+use headwater_server::limits::Limits;
 
 use crate::config::Layers;
 use crate::failure::{Exit, Failure, Outcome};
@@ -48,24 +48,25 @@ pub(crate) fn run(args: Args, layers: &Layers, screen: Screen) -> Outcome {
     if let Some(warning) = args.settings.root_key_warning() {
         tracing::warn!("{warning}");
     }
-    serve(&args.settings.into_config(), layers.file.as_deref(), |_| {})
+    serve(&args.settings.into_config(), layers, |_| {})
 }
 
-/// Runs the server until it is stopped. `settings` is the configuration file that was read.
+/// Runs the server until it is stopped. `layers` has the origins of the settings.
 /// `welcome` runs when the server accepts requests.
 pub(crate) fn serve(
     config: &Config,
-    settings: Option<&Path>,
+    layers: &Layers,
     welcome: impl FnOnce(SocketAddr) + Send + 'static,
 ) -> Outcome {
-    let config = &Config { commit: env!("BUILD_COMMIT"), ..config.clone() };
+    let limits = Limits { given: layers.given(), ..config.limits.clone() };
+    let config = &Config { commit: env!("BUILD_COMMIT"), limits, ..config.clone() };
     tracing::info!(
         version = env!("CARGO_PKG_VERSION"),
         commit = config.commit,
         data_dir = %config.data_dir.display(),
         durable_in = config.store.durable_in.as_ref().map(display),
         replicate = config.store.replicate.as_ref().map(display),
-        settings = settings.map(|file| display(file.display())),
+        settings = layers.file.as_ref().map(|file| display(file.display())),
         upgraded_from_manifest = headwater_server::upgraded_from(&config.data_dir),
         "starting"
     );

@@ -1,5 +1,6 @@
 //! The settings and the origin of each value.
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use super::setting::Setting;
@@ -10,6 +11,14 @@ pub(crate) struct Layers {
     /// The file that was read.
     pub(crate) file: Option<PathBuf>,
     pub(crate) settings: Vec<Layered>,
+}
+
+impl Layers {
+    /// The names of the settings that a flag, a variable or the file has set.
+    pub(crate) fn given(&self) -> BTreeSet<String> {
+        let given = self.settings.iter().filter(|layered| layered.origin != Origin::Default);
+        given.map(|layered| layered.setting.key().to_owned()).collect()
+    }
 }
 
 #[derive(Debug)]
