@@ -213,7 +213,8 @@ class Forwarding(StandbyTest):
             del one.headers["date"], other.headers["date"]
             self.assertEqual(vars(one), vars(other))
         self.assertEqual(gzip.decompress(other.body), text)
-        self.assertLessEqual(metric(owner, "headwater_connections_accepted_total"), accepted + 2)
+        # One more may be that on which the standby asks about the owner's disk.
+        self.assertLessEqual(metric(owner, "headwater_connections_accepted_total"), accepted + 3)
 
         curl = f"curl -sf --noproxy * --http2-prior-knowledge 127.0.0.1:{standby.port}{STREAM}"
         upload = "-X POST -T - -H Content-Type:text/plain -H Expect:100-continue"
