@@ -214,6 +214,10 @@ class LiveReads(ClusterTest):
         owner, *standbys = nodes = self.cluster("--metrics-buckets", "1")
         self.expect(201, owner, "PUT", STREAM, b"", JSON)
         uplinks = sum(map(workers, standbys))
+        # Each standby also keeps a connection on which it asks about the owner's disk.
+        checks = 'headwater_http_requests_total{route="ready",status="2xx"}'
+        before = metric(owner, checks)
+        wait_until("their questions", lambda: metric(owner, checks) > before + len(standbys))
         accepted = metric(owner, "headwater_connections_accepted_total")
         readers = [self.follow(node) for node in standbys * 60]
         query = f"{STREAM}?offset={offset(0)}&live=long-poll"
