@@ -103,7 +103,14 @@ function allowanceOf({ unannounced, repeated, questionOf }) {
   return { replaced, posted }
 }
 
-function checkMessages(journal, messages) {
+/** The message in front of this answer when it was written. A page may have removed it since. */
+function askedBefore(answer, versions) {
+  const ids = versions.map((version) => version.map(({ id }) => id))
+  const first = ids.find((version) => version.includes(answer))
+  return first?.[first.indexOf(answer) - 1]
+}
+
+function checkMessages(journal, messages, versions) {
   const { questions, answers, questionOf, results, dropped, removed, repeated, failed } = journal
   const released = allowanceOf(journal)
   const byId = new Map(messages.map((message) => [message.id, message]))
@@ -114,6 +121,7 @@ function checkMessages(journal, messages) {
   const isReplaced = (id) =>
     dropped.has(id) ||
     released.replaced.has(id) ||
+    (answers.has(id) && repeated.has(askedBefore(id, versions))) ||
     [repeated, dropped].some((ids) => ids.has(questionOf.get(id)))
   const acknowledged = [...questions.values(), ...answers.keys()]
   const lost = acknowledged.filter((id) => !byId.has(id) && !isReplaced(id))
@@ -184,7 +192,7 @@ async function finishRun(t, { devices, journals }) {
     try {
       const { stored, versions } = await converge(devices, id, journal)
       checkHistory(journal, versions)
-      checkMessages(journal, stored)
+      checkMessages(journal, stored, versions)
       const { questions, answers, results, removed, refused } = journal
       assert.ok(questions.size > 0 && answers.size > 0)
       t.diagnostic(
