@@ -219,7 +219,9 @@ def check_turn(example):
     stored = StoredChat([], original, parsed("changes", to_change), state=state)
     announced = None
     if (given := example.get("announced")) is not None:
-        announced = Announced(is_stale=given.pop("isStale", False), **given)
+        is_stale = given.pop("isStale", False)
+        is_ambiguous = given.pop("isAmbiguous", False)
+        announced = Announced(is_stale=is_stale, is_ambiguous=is_ambiguous, **given)
     expected = None
     if example["turn"]:
         expected = Turn(parsed("turn", to_message), parsed("carried", to_change), example["hides"])

@@ -227,6 +227,22 @@ test("the second attempt of a question does not let the first undo a removal", a
   assert.deepEqual(idsOf(await chats.load("chat")), ["r"])
 })
 
+test("the second attempt of a question does not let the first drop a turn", async () => {
+  const { bucket, chats } = await respond(async function* () {})
+  const announce = () => chats.handle(new Request("http://backend/?id=chat&announce=r/&first=q"))
+  async function ask(...ids) {
+    const messages = ids.map((id) => ({ ...QUESTION, id }))
+    const { status } = await chats.respond("chat", messages, async function* () {})
+    await drainAnswers(bucket)
+    return status
+  }
+  await drainAnswers(bucket)
+  await announce()
+  assert.equal(await ask("q", "other"), 200)
+  await announce()
+  assert.deepEqual([await ask("q", "r"), await ask("q", "other", "r")], [409, 200])
+})
+
 test("history has what lists and changes have hidden, until the chat is deleted", async () => {
   const { bucket, chats } = await respond(() => words(1))
   const question = (id, text = id) => ({ id, role: "user", parts: [{ type: "text", text }] })

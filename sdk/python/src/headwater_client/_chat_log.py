@@ -26,6 +26,8 @@ class Announced:
     running: bool = False
     # A turn or an insertion has followed.
     is_stale: bool = False
+    # The request was also announced before the last turn, and the POST can be that older one.
+    is_ambiguous: bool = False
     # The changes that have followed. If it is None, any change since the last turn may have.
     missed: list[Json] | None = None
 
@@ -84,12 +86,14 @@ class ChatLog:
         has_insertion = any(change["type"] == "insert" for change in _changes_in(later))
         # Two tabs or two attempts announce the same name, and the POST can be that of the oldest.
         since_oldest = self.records[own[0] :]
+        is_ambiguous = any(map(_is_turn, since_oldest))
         # A running answer has its changes in its own stream.
-        is_known = not any(_is_turn(record) or "running" in record for record in since_oldest)
+        is_known = not is_ambiguous and not any("running" in record for record in since_oldest)
         return Announced(
             first=newest.get("first"),
             running="running" in newest,
             is_stale=has_insertion or any(map(_is_turn, later)),
+            is_ambiguous=is_ambiguous,
             missed=_changes_in(since_oldest) if is_known else None,
         )
 

@@ -34,7 +34,8 @@ def to_turn(sent: Sequence[Json], stored: StoredChat, announced: Announced | Non
         return None
     first = announced.first if announced else None
     messages = _with_beginning(_without_repetition(sent), stored.messages, first)
-    if not announced and _lacks_newest_question(messages, stored):
+    may_be_behind = not announced or announced.is_ambiguous
+    if may_be_behind and _lacks_newest_question(messages, stored):
         return None
     if was_running:
         messages = _with_running_answer(messages, stored.messages)

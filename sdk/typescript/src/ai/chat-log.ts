@@ -35,6 +35,8 @@ type AnnouncementRecord = {
 export type Announced = Pick<AnnouncementRecord, "first" | "running"> & {
   /** A turn or an insertion has followed. */
   isStale?: boolean
+  /** The request was also announced before the last turn, and the POST can be that older one. */
+  isAmbiguous?: boolean
   /** The changes that have followed. If it is missing, any change since the last turn may have. */
   missed?: Change[]
 }
@@ -107,9 +109,11 @@ export class ChatLog {
     const isStale = later.some(isTurn) || changesIn(later).some(({ type }) => type === "insert")
     // Two tabs or two attempts announce the same name, and the POST can be that of the oldest.
     const sinceOldest = records.slice(isOwn.indexOf(true))
+    const isAmbiguous = sinceOldest.some(isTurn)
     // A running answer has its changes in its own stream.
-    const isKnown = !sinceOldest.some((record) => isTurn(record) || "running" in record)
-    return { first, running, isStale, missed: isKnown ? changesIn(sinceOldest) : undefined }
+    const isKnown = !isAmbiguous && !sinceOldest.some((record) => "running" in record)
+    const missed = isKnown ? changesIn(sinceOldest) : undefined
+    return { first, running, isStale, isAmbiguous, missed }
   }
 
   /** Whether a turn or a change has followed the newest announcement of this request. */

@@ -26,7 +26,8 @@ type Stored = Pick<StoredChat, "original" | "changes" | "messages" | "state">
 export function toTurn(sent: UIMessage[], stored: Stored, announced?: Announced): Turn | undefined {
   if (announced?.isStale || (announced?.running && stored.state === "complete")) return undefined
   let messages = withBeginning(withoutRepetition(sent), stored.messages, announced?.first)
-  if (!announced && lacksNewestQuestion(messages, stored)) return undefined
+  const mayBeBehind = !announced || announced.isAmbiguous
+  if (mayBeBehind && lacksNewestQuestion(messages, stored)) return undefined
   if (announced?.running) messages = withRunningAnswer(messages, stored.messages)
   messages = withStoredEnds(messages, stored.messages, !announced || !!announced.running)
   const changes = carriedOver(announced?.missed ?? stored.changes, messages, stored.messages)
