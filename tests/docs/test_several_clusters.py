@@ -100,7 +100,9 @@ class SeveralClusters(Terminal):
         store = self.enterContext(stores.moto())
         self.environment |= store.env
         own_values = {"s3://acme-streams": store.url, "…": ROOT_KEY}
-        script = re.sub("|".join(own_values), lambda found: own_values[found[0]], "\n".join(exports))
+        script = "\n".join(exports)
+        for example, own in own_values.items():
+            script = script.replace(example, own)
         (self.work / "exports").write_text(script)
         variables = self.type("bash -c '. ./exports; env -0'").split("\0")
         self.environment |= dict(variable.split("=", 1) for variable in variables if variable)
