@@ -1,7 +1,7 @@
 //! Reads a whole stream from a server, for `import` and `export`.
 
 mod other_server;
-mod page;
+pub(crate) mod page;
 mod resume;
 mod text;
 

@@ -12,7 +12,7 @@ use crate::json::media_type;
 pub(super) type Each<'a> = &'a mut dyn FnMut(&[u8]) -> Outcome;
 
 /// Content type with each message behind its length.
-pub(super) const FRAMES: &str = "application/vnd.headwater.frames";
+pub(crate) const FRAMES: &str = "application/vnd.headwater.frames";
 
 /// Maximum message that is made from bytes without boundaries.
 pub(super) const PIECE_BYTES_MAX: usize = 1 << 20;
@@ -24,7 +24,7 @@ const PART_BYTES_MAX: usize = 32 << 20;
 const LINES: [&str; 4] =
     ["application/x-ndjson", "application/ndjson", "application/jsonl", "application/x-jsonlines"];
 
-pub(super) fn frames(answer: Answer, each: Each<'_>) -> Outcome {
+pub(crate) fn frames(answer: Answer, each: Each<'_>) -> Outcome {
     if media_type(answer.promised("content-type")?) != FRAMES {
         return Err(answer
             .protocol_error("the server does not send the boundaries of messages")
