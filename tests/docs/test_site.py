@@ -26,6 +26,13 @@ QUESTIONS = {
     "can I use OIDC?": "access.html#identity-providers",
     "does it support mTLS?": "operations.html",
     "how do I enable CORS?": "clients.html#cors",
+    "are messages ordered?": "concepts.html#message-ordering",
+    "how big can a message be?": "concepts.html#message-size",
+    "how do I delete old messages?": "concepts.html#delete-old-messages",
+    "how do I read from the beginning?": "http.html#read",
+    "how do I change the port?": "install.html#change-the-port",
+    "how do I add a password?": "install.html#change-the-port",
+    "how do I list streams?": "http.html#create-buckets-and-list-streams",
     "can I edit a message?": "concepts.html#messages-are-immutable",
 }
 needs_programs = unittest.skipUnless((ROOT / ".cache/site/bin").exists(), "mdbook is not installed")
