@@ -45,11 +45,11 @@ pub(crate) use request::body::{RequestBody, skip};
 pub(crate) use request::body_wake::connection_waker;
 pub(crate) use request::client::Peer;
 pub(crate) use request::head::{header_elements, is_live_read, is_read};
+pub(crate) use request::nearby::skip_compression_if_nearby;
 #[cfg(test)]
 pub(crate) use request::unread::UNREAD_BYTES_MAX;
 pub(crate) use request::unread::{UnreadBodies, UnreadBody};
 pub(crate) use response::body::{Body, DetachedBody, Stream};
-pub(crate) use response::nearby::skip_compression_if_nearby;
 pub(crate) use response::respond::{CLOSE, Reply};
 pub(crate) use response::sendfile::{SendfileBody, SendfilePart, allow_sendfile};
 pub(crate) use response::signals::ConnectionSignals;

@@ -6,6 +6,7 @@ pub(super) mod client;
 mod digest;
 pub(super) mod head;
 pub(super) mod ids;
+pub(super) mod nearby;
 pub(super) mod stream_ref;
 pub(super) mod unread;
 pub(super) mod validation;

@@ -8,7 +8,6 @@ pub(super) mod format;
 pub(super) mod gzip;
 pub(super) mod headers;
 pub(super) mod messages;
-pub(super) mod nearby;
 pub(super) mod respond;
 pub(super) mod sendfile;
 pub(super) mod signals;
