@@ -2,8 +2,8 @@
 //! route table, it answers them itself, serves them over its uplink (`serve.rs`), or proxies them
 //! (`forward.rs`). It has no engine.
 //!
-//! After the promotion, `../service.rs` gives requests to an [`OwnerService`] with the same limits, so
-//! connections stay open.
+//! After the promotion, `../service.rs` gives requests to an [`OwnerService`] with the same limits,
+//! so connections stay open.
 
 mod client_address;
 mod connection;

@@ -35,7 +35,7 @@ pub(super) struct TimeoutSocket {
     /// Set from the first write that had to wait until everything has reached the socket.
     stalled: Option<Box<StalledWrite>>,
     /// Whether writes are tried although the socket reports no room: from a check until it is full.
-    /// Linux reports room only when a third of its buffer has drained, which can be over a megabyte.
+    /// Linux reports room only when a third of its buffer has drained, which can be a megabyte.
     is_probing: bool,
     has_timed_out: bool,
     /// Input that was read ahead, and must be read first.

@@ -113,7 +113,7 @@ async fn in_store(
 ) -> Result<(), String> {
     let client = cluster.client.get().cloned().ok_or("the store is not connected")?;
     let called = blocking::upload(move || call(&client)).await;
-    called.map_err(|_| "no thread has made the request")?.map_err(|error| error.to_string())
+    called.map_err(|_ended| "no thread has made the request")?.map_err(|error| error.to_string())
 }
 
 fn describe(

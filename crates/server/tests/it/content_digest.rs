@@ -22,8 +22,9 @@ fn state(server: &Headwater) -> String {
 
 #[test]
 fn each_route_that_stores_a_body_checks_its_digest() {
+    type NewRequest = fn() -> Request;
     let long = format!("\"{}\"", "x".repeat(600_000));
-    let writes: [(fn() -> Request, &str); 11] = [
+    let writes: [(NewRequest, &str); 11] = [
         (|| put("/demo/new"), "1"),
         (|| put("/demo/new"), ""),
         (|| post("/demo/s"), "1"),

@@ -200,7 +200,7 @@ fn with_full_memory_a_new_producer_replaces_an_idle_temporary_one() {
     let fillers: Vec<_> = (0..1000).map(filler).collect();
     server.send(post("/-/append/demo").json(json!({ "appends": fillers }).to_string())).expect(200);
     let attributes = json!({ "a": "x".repeat(15_000) }).to_string();
-    let enlarge = |n| server.send(put(&format!("/demo/f{n}/attrs")).json(&attributes)).status;
+    let enlarge = |n| server.send(put(format!("/demo/f{n}/attrs")).json(&attributes)).status;
     assert_eq!((0..1000).map(enlarge).find(|status| *status != 204), Some(507));
     server.send(append("/demo/s", "hw-tmp-second")).problem(507, "MEMORY_FULL");
 

@@ -163,7 +163,7 @@ fn record_view_envelope_gives_each_message_its_own_event() {
 
 #[test]
 fn timeout_ms_shortens_a_long_poll_and_never_extends_it() {
-    let hour = Headwater::with(|config| config.long_poll_timeout = Duration::from_secs(3600));
+    let hour = Headwater::with(|config| config.long_poll_timeout = Duration::from_hours(1));
     stream(&hour);
     let poll = |query: &str| get(format!("/demo/s?record=5&live=long-poll&{query}"));
     hour.send(poll("timeout_ms=1")).expect(204).lacks(&["preference-applied"]);

@@ -233,7 +233,7 @@ impl Bootstrap<'_> {
         let opening = self.framing.opening(metadata);
         let updates_len = metadata.tail.since(updates_start(metadata).offset);
         let mut room = app.budgets.room(tenant, updates_len).await?;
-        let updates = room.covering(self.update_pieces()).await?;
+        let updates = room.covering(Box::pin(self.update_pieces())).await?;
         let updates = Body::bounded(app.budgets.response_memory(), tenant, room, updates);
         let Compression::Cached(blocks, encoder_permit) = compression else {
             let pieces = cached.body.pieces.clone();
@@ -267,7 +267,7 @@ impl Bootstrap<'_> {
         let updates = if len > SMALL_BYTES {
             self.update_pieces().await?
         } else {
-            room.covering(self.update_pieces()).await?
+            room.covering(Box::pin(self.update_pieces())).await?
         };
         let pieces = opening.chain(snapshot).chain(updates);
         let mut body = Body::bounded(app.budgets.response_memory(), tenant, room, pieces);

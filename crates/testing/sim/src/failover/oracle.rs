@@ -10,7 +10,8 @@ pub(super) struct Oracle {
     pub(super) served_at: Ms,
     /// The last time at which a write was accepted.
     pub(super) written_at: Ms,
-    /// Since the clients were served, the faults are the same, and the rules could have served the clients.
+    /// Since the clients were served, the faults are the same, and the rules could have served
+    /// the clients.
     pub(super) waiting_since: Ms,
     /// The claims since then.
     pub(super) owners_tried: usize,

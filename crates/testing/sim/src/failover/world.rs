@@ -225,7 +225,7 @@ impl World {
                 (self.nodes[no].process, self.nodes[no].wakes_at) = (Some(process), at);
             }
             Next::Restart(give_ups) if !process.is_stopping() => {
-                self.restart(no, &process, give_ups)
+                self.restart(no, &process, give_ups);
             }
             Next::Restart(_) | Next::Exit => {
                 self.log(format_args!("node {no} exits"));

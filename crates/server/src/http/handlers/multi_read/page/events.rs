@@ -12,8 +12,8 @@ use crate::http::handlers::sse::joined::{JOINED_BYTES_MAX, count_fitting, data_l
 /// The most bytes of the entries in an event. The rest is for its name and the object around them.
 const ENTRIES_BYTES_MAX: usize = JOINED_BYTES_MAX - 64;
 
-/// The most bytes by which two entries of one stream differ besides their messages: in the digits of
-/// their record numbers, and in their flags.
+/// The most bytes by which two entries of one stream differ besides their messages: in the digits
+/// of their record numbers, and in their flags.
 const ENTRY_VARIATION_BYTES: usize = 48;
 
 /// The events with all messages of `entries`. `whole` is their text as one object.
