@@ -29,10 +29,14 @@ GUARD_SECONDS = 60
 WIDE_SCOPES = "openid demo:read demo:append demo:delete *:admin"
 
 
+def providers_section():
+    page = (ROOT / "docs/access.md").read_text()
+    return page.split("### Identity providers")[1].split("\n#")[0]
+
+
 def documented_rows():
     """The flags of each provider. The head of the table names the flag of each column."""
-    section = (ROOT / "docs/access.md").read_text().split("### Identity providers")[1]
-    head, _, *rows = re.findall(r"^\|(.*)\|$", section.split("\n#")[0], re.MULTILINE)
+    head, _, *rows = re.findall(r"^\|(.*)\|$", providers_section(), re.MULTILINE)
     flags = [re.search(r"--[\w-]+", cell) for cell in head.split("|")]
     for row in rows:
         cells = row.split("|")
@@ -44,8 +48,7 @@ def documented_rows():
 
 def documented_template():
     """The template of the example above the table."""
-    section = (ROOT / "docs/access.md").read_text().split("### Identity providers")[1]
-    return re.search(r"--jwt-scope '(.*?)'", section)[1]
+    return re.search(r"--jwt-scope '(.*?)'", providers_section())[1]
 
 
 class KeyHost(http.server.ThreadingHTTPServer):
@@ -149,6 +152,45 @@ class Providers(unittest.TestCase):
         self.assertEqual(ask("GET", **audiences).status, 401)
         self.assertEqual(ask("GET", iss="other").status, 401 if "--jwt-issuer" in flags else 200)
         server.kill()
+
+    def serve_demo(self, template, *flags):
+        """A function that creates a stream of `demo` with these claims, and returns the status."""
+        issuer = self.issuers["ES256"]
+        keys = self.host.publish("demo", issuer.key_set)
+        flags = ("--jwt-keys", keys, "--jwt-ca", self.host.ca, "--jwt-scope-claim", "none", *flags)
+        server = self.serve("--jwt-scope", template, *flags)
+
+        def create(stream, **claims):
+            headers = {"Authorization": f"Bearer {issuer.sign({'aud': 'headwater', **claims})}"}
+            return server.ask("PUT", f"/demo/{urllib.parse.quote(stream)}", b"", headers).status
+
+        return create
+
+    def test_the_conditions_below_the_table_refuse_visitors_and_a_missing_second_factor(self):
+        notes = providers_section().rpartition("|\n")[2]
+        conditions = re.findall(r"`(--jwt-require .*?)`", notes)
+        create = self.serve_demo(documented_template(), *shlex.split(" ".join(conditions)))
+        user = {
+            "sub": "ada",
+            "aal": "aal2",
+            "is_anonymous": False,
+            "firebase": {"sign_in_provider": "password"},
+        }
+        for changes in (
+            {"aal": "aal1"},
+            {"is_anonymous": True},
+            {"firebase": {"sign_in_provider": "anonymous"}},
+        ):
+            self.assertEqual(create("ada.notes", **user | changes), 401, changes)
+        self.assertEqual(create("ada.notes", **user), 201)
+
+    def test_the_template_with_another_delimiter_separates_email_addresses(self):
+        pattern = re.search(r"another delimiter: `(.*?)`", providers_section())[1]
+        create = self.serve_demo(f"{pattern}:create")
+        user = "samlp|shop|ada@shop.example"
+        stream = pattern.removeprefix("demo/").format(sub=user).replace("*", "notes")
+        self.assertEqual(create(stream, sub=user.removesuffix(".example")), 403)
+        self.assertEqual(create(stream, sub=user), 201)
 
     def wait_for_warning(self, server, text):
         eventually(text, GUARD_SECONDS, lambda: re.search(f"WARN.*{text}", server.log()))
