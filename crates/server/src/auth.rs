@@ -12,6 +12,7 @@
 mod credential_watch;
 mod denied;
 mod jwt;
+mod key_name;
 pub(crate) mod link;
 mod parent;
 mod principal;
@@ -35,9 +36,9 @@ pub(crate) use denied::{Denied, ForbiddenReason, InvalidReason};
 pub use headwater_core::access::{BadScope, LABEL_BYTES_MAX, Scope, ScopeTemplate};
 use headwater_engine::token::{self, ROOT};
 pub use headwater_engine::token::{Token, hash};
-pub(crate) use jwt::KeyName;
 pub use jwt::{BadKeys, ClaimCondition, JwtRules, ScopeClaim, Source};
 use jwt::{Issued, Jwt, Signer, Watcher};
+pub(crate) use key_name::KeyName;
 pub use link::{sign, sign_path};
 use principal::CredentialKind;
 pub(crate) use principal::Principal;

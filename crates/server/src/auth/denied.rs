@@ -1,6 +1,6 @@
 //! The reasons for which a request is denied.
 
-use super::jwt::KeyName;
+use super::key_name::KeyName;
 
 /// Why a request is denied.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -29,10 +29,10 @@ use self::rotation::WithdrawnKeys;
 use self::source::KeySet;
 use self::watcher::Ask;
 use super::denied::BadClaim;
+use super::key_name::KeyName;
 use super::{Credential, Denied, INVALID, InvalidReason};
 
 pub use condition::ClaimCondition;
-pub(crate) use rotation::KeyName;
 pub use rules::{JwtRules, ScopeClaim};
 pub use source::{BadKeys, Source};
 pub(crate) use watcher::Watcher;

@@ -6,21 +6,12 @@
 use std::collections::VecDeque;
 use std::time::{Duration, Instant};
 
+use crate::auth::key_name::KeyName;
+
 /// The most fetches within a minute for keys that no earlier token has named.
 const EARLY_FETCHES_A_MINUTE: usize = 6;
 /// The most key names in each list. The oldest ones are forgotten.
 const NAMES_MAX: usize = 256;
-
-/// A hash of the `kid` with which a token names its key. Tokens without `kid` share one name.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct KeyName(u64);
-
-impl KeyName {
-    pub(super) fn of(id: Option<&str>) -> Self {
-        let hash = blake3::hash(id.unwrap_or_default().as_bytes());
-        Self(hash.as_bytes().first_chunk().copied().map_or(0, u64::from_le_bytes))
-    }
-}
 
 /// The keys that the provider has removed from its set, and when this node has noticed that.
 #[derive(Default)]

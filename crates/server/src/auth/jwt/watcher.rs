@@ -8,9 +8,10 @@ use std::time::{Duration, Instant, SystemTime};
 use tokio::sync::{oneshot, watch};
 
 use super::Jwt;
-use super::rotation::{EarlyFetches, KeyName};
+use super::rotation::EarlyFetches;
 use super::rules::JwtRules;
 use super::source::{BadKeys, Source};
+use crate::auth::key_name::KeyName;
 
 /// How often the watcher checks whether the file has changed or a fetch is due.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
