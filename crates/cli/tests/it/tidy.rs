@@ -1,6 +1,8 @@
 //! Taste that a compiler does not check. A list of exceptions is a list to be read: each names its
 //! reason.
 
+mod sleeps;
+
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
