@@ -177,6 +177,7 @@ mod tests {
             status,
             next_offset: next_offset.map(str::to_owned),
             up_to_date: false,
+            is_gzip: false,
             keep_alive: true,
             framing: Framing::Done,
         }
