@@ -182,7 +182,9 @@ fn if_match_refuses_the_rest_of_a_replaced_snapshot() {
     let server = Headwater::start();
     let (path, first) = published(&server);
     let rest = |tags: &str| get(&path).header("Range", "bytes=7-").header("If-Match", tags);
-    for tags in [format!("\"{first}\""), format!("\"other\", \"{first}\""), "*".to_owned()] {
+    for tags in
+        [first.clone(), format!("\"{first}\""), format!("\"other\", \"{first}\""), "*".to_owned()]
+    {
         assert_eq!(server.send(rest(&tags)).expect(206).text(), "789");
     }
     server.send(rest(&format!("W/\"{first}\""))).problem(412, "PRECONDITION_FAILED");

@@ -211,8 +211,9 @@ async fn view(
     metadata: &StreamMetadata,
     snapshot: &Snapshot,
 ) -> Result<Option<Reply>, Failure> {
-    let etag = ETag::of_digest(&snapshot.digest.to_string());
-    if !is_expected(head, &etag) {
+    let digest = snapshot.digest.to_string();
+    let etag = ETag::of_digest(&digest);
+    if !is_expected(head, &digest, &etag) {
         return Err(Refusal::SnapshotPrecondition(metadata.snapshot.clone()).into());
     }
     let fields = Fields::of(&head.headers);
@@ -265,10 +266,13 @@ async fn view(
     Ok(Some(reply))
 }
 
-/// Whether `If-Match` is missing, or names the snapshot with this tag (RFC 9110 §13.1.1).
-fn is_expected(head: &Parts, etag: &ETag) -> bool {
+/// Whether `If-Match` is missing, or names the snapshot by its tag (RFC 9110 §13.1.1) or by its
+/// digest, which is the tag without quotes.
+fn is_expected(head: &Parts, digest: &str, etag: &ETag) -> bool {
     h::rare(&head.headers, &header::IF_MATCH).is_none_or(|mut lines| {
-        lines.any(|line| line.to_str().is_ok_and(|line| etag.is_strongly_named_by(line)))
+        lines.any(|line| {
+            line.to_str().is_ok_and(|line| line == digest || etag.is_strongly_named_by(line))
+        })
     })
 }
 
