@@ -1,6 +1,8 @@
 //! Pages (`protocol.md` §9.1): a read stops at the size limit only on a message boundary, and the
 //! pages of a stream are the stream.
 
+use std::time::Duration;
+
 use crate::support::{Answer, Headwater, PAGE, eventually, get, head, offset, post};
 
 /// Sizes that fall on, before and behind the ends of pages.
@@ -183,7 +185,7 @@ fn only_a_page_before_the_tail_is_cacheable_without_revalidation() {
 
 #[test]
 fn reads_relative_to_the_tail_are_no_store() {
-    let server = Headwater::start();
+    let server = Headwater::with(|config| config.long_poll_timeout = Duration::from_secs(60));
     server.json_stream("/demo/s", &["1", "2", "3"]);
     for query in ["tail_records=1", "tail_records=2&live=long-poll", "record=now", "offset=now"] {
         let answer = server.send(get(format!("/demo/s?{query}"))).expect(200);
