@@ -1,17 +1,19 @@
-//! `headwater bootstrap`: the snapshot and all later messages, in one consistent response.
+//! `headwater bootstrap`: the snapshot and all later messages, as one consistent state.
+
+mod printer;
 
 use std::io;
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD as BASE64;
 use http::Method;
 
+use self::printer::Printer;
 use crate::address::StreamAddress;
 use crate::client::incarnation::Pin;
 use crate::client::multipart::Parts;
 use crate::client::server_args::ServerArgs;
-use crate::client::{Client, snapshot};
-use crate::failure::{Failure, Outcome};
+use crate::client::{Answer, Call, Client, retry, snapshot};
+use crate::copy::stream_reader::page::{FRAMES, frames};
+use crate::failure::{Exit, Failure, Outcome};
 use crate::json::is_json;
 use crate::output::screen::{Field, json_line, print};
 
@@ -42,17 +44,18 @@ Examples:
   headwater bootstrap demo/doc > doc.bin
   headwater bootstrap demo/events --json | jq -r 'select(.part == \"message\") | .text'";
 
-/// Maximum part with `--json`, which keeps a part in memory. The server's default limit for
-/// snapshots is 128 MiB.
-const PART_BYTES_MAX: usize = 1 << 30;
+/// Retries of each request after a cut. Together they wait for about half a minute.
+const RETRIES_MAX: u64 = 12;
 
 pub(crate) fn run(args: &Args) -> Outcome {
-    let client = Client::new(&args.server)?;
-    let what = format!("bootstrap {}", args.stream);
-    let answer = client
-        .stream_call(Method::GET, &args.stream, Some("bootstrap"), what)
-        .pinned(&args.pin)
-        .send()?;
+    let mut download = Download {
+        client: Client::new(&args.server)?,
+        args,
+        what: format!("bootstrap {}", args.stream),
+        printer: Printer::new(args.json),
+        position: None,
+    };
+    let answer = download.call(Some("bootstrap")).send()?;
     snapshot::report_placeholder(&answer);
 
     let head: [Field; 8] = [
@@ -65,56 +68,156 @@ pub(crate) fn run(args: &Args) -> Outcome {
         ("snapshot_placeholder", snapshot::is_placeholder(&answer).into()),
         ("incarnation", answer.text("stream-incarnation")),
     ];
-    let has_snapshot = answer.header("stream-snapshot-offset") != Some("-1");
-    let content_type = answer.promised("content-type")?.to_owned();
-    let protocol_error = answer.protocol_error("the response is not multipart");
-    let lost = answer.on_lost();
-    let mut parts = Parts::new(answer.into_reader(), &content_type).ok_or(protocol_error)?;
-
+    let extent = Extent::of(&answer);
+    let mut body = Body::open(answer)?;
     if args.json {
         print(json_line(&head).as_bytes())?;
-        print_objects(&mut parts, has_snapshot, &lost)
-    } else {
-        print_bytes(&mut parts, &lost)
+    }
+    match (download.print_all(&mut body, &extent), extent.end) {
+        (Err(cut), Some(end)) if cut.is_transient() => download.resume(&extent, end),
+        (outcome, _) => outcome,
     }
 }
 
-/// Converts an error while reading the response.
-type Lost<'a> = &'a dyn Fn(&io::Error) -> Failure;
-
-fn print_bytes(parts: &mut Parts<impl io::Read>, lost: Lost<'_>) -> Outcome {
-    while let Some(content_type) = parts.next_part().map_err(|e| lost(&e))? {
-        while let Some(piece) = parts.next_piece().map_err(|e| lost(&e))? {
-            print(piece)?;
-        }
-        if is_json(&content_type) {
-            print(b"\n")?;
-        }
-    }
-    Ok(())
+/// What a bootstrap contains, according to its headers.
+struct Extent {
+    has_snapshot: bool,
+    snapshot_digest: Option<String>,
+    /// The offset of the first message.
+    start: u64,
+    /// The offset behind the last message, if the offsets of the server count bytes.
+    end: Option<u64>,
 }
 
-fn print_objects(parts: &mut Parts<impl io::Read>, has_snapshot: bool, lost: Lost<'_>) -> Outcome {
-    let mut is_first = true;
-    while let Some(content_type) = parts.next_part().map_err(|e| lost(&e))? {
-        let mut body = Vec::new();
-        while let Some(piece) = parts.next_piece().map_err(|e| lost(&e))? {
-            if body.len() + piece.len() > PART_BYTES_MAX {
-                return Err(lost(&io::Error::other("a part is larger than 1 GiB")));
+impl Extent {
+    fn of(answer: &Answer) -> Self {
+        let offset = |name| answer.number(name).as_u64();
+        let start = offset("stream-snapshot-offset").or(offset("stream-retained-offset"));
+        Self {
+            has_snapshot: answer.header("stream-snapshot-offset") != Some("-1"),
+            snapshot_digest: answer.header("stream-snapshot-digest").map(str::to_owned),
+            start: start.unwrap_or(0),
+            end: offset("stream-next-offset"),
+        }
+    }
+}
+
+/// The body of a bootstrap.
+struct Body {
+    parts: Parts<Box<dyn io::Read>>,
+    lost: Box<dyn Fn(&io::Error) -> Failure>,
+}
+
+impl Body {
+    fn open(answer: Answer) -> Result<Self, Failure> {
+        let content_type = answer.promised("content-type")?.to_owned();
+        let protocol_error = answer.protocol_error("the response is not multipart");
+        let lost = Box::new(answer.on_lost());
+        let reader: Box<dyn io::Read> = Box::new(answer.into_reader());
+        Ok(Self { parts: Parts::new(reader, &content_type).ok_or(protocol_error)?, lost })
+    }
+
+    /// Gives the next part to `printer`, and returns its content type. `None` after the last one.
+    fn copy_part(&mut self, printer: &mut Printer) -> Result<Option<String>, Failure> {
+        let content_type = self.parts.next_part().map_err(|error| (self.lost)(&error))?;
+        printer.begin_part();
+        while let Some(piece) = self.parts.next_piece().map_err(|error| (self.lost)(&error))? {
+            printer.push(piece)?;
+        }
+        Ok(content_type)
+    }
+}
+
+/// Prints each byte of a bootstrap once, however often its responses are cut.
+struct Download<'a> {
+    client: Client,
+    args: &'a Args,
+    what: String,
+    printer: Printer,
+    /// The offset of the next message. `None` until the snapshot is printed.
+    position: Option<u64>,
+}
+
+impl Download<'_> {
+    fn call(&self, resource: Option<&str>) -> Call<'_> {
+        let call = self.client.stream_call(Method::GET, &self.args.stream, resource, &self.what);
+        call.pinned(&self.args.pin)
+    }
+
+    fn print_all(&mut self, body: &mut Body, extent: &Extent) -> Outcome {
+        self.print_snapshot(body, extent)?;
+        while let Some(content_type) = body.copy_part(&mut self.printer)? {
+            self.end_message(&content_type)?;
+        }
+        Ok(())
+    }
+
+    fn print_snapshot(&mut self, body: &mut Body, extent: &Extent) -> Outcome {
+        if let Some(content_type) = body.copy_part(&mut self.printer)?
+            && (extent.has_snapshot || !self.args.json)
+        {
+            self.printer.end_part("snapshot", &content_type)?;
+        }
+        self.position = Some(extent.start);
+        Ok(())
+    }
+
+    fn end_message(&mut self, content_type: &str) -> Outcome {
+        // Offsets count a separator behind each JSON message.
+        let stored_len = self.printer.part_len() as u64 + u64::from(is_json(content_type));
+        self.position = self.position.map(|position| position + stored_len);
+        self.printer.end_part("message", content_type)
+    }
+
+    /// Prints what the first response has left out, up to its `end`.
+    fn resume(&mut self, extent: &Extent, end: u64) -> Outcome {
+        let retries = Some(RETRIES_MAX);
+        if self.position.is_none() {
+            retry::while_unavailable(retries, || self.resume_snapshot(extent))?;
+        }
+        if !self.is_before(end) {
+            return Ok(());
+        }
+        let head = retry::while_unavailable(retries, || {
+            self.client.head(&self.args.stream, None, &self.args.pin, &self.what)
+        })?;
+        let content_type = head.promised("content-type")?;
+        while self.is_before(end) {
+            retry::while_unavailable(retries, || self.print_page(content_type, end))?;
+        }
+        Ok(())
+    }
+
+    fn is_before(&self, end: u64) -> bool {
+        self.position.is_some_and(|position| position < end)
+    }
+
+    fn resume_snapshot(&mut self, extent: &Extent) -> Outcome {
+        let answer = self.call(Some("bootstrap")).send()?;
+        let current = Extent::of(&answer);
+        if current.start != extent.start || current.snapshot_digest != extent.snapshot_digest {
+            return Err(Failure::new(Exit::Conflict, format!("cannot {}", self.what))
+                .causes(["the response was cut off, and the snapshot was replaced meanwhile"])
+                .hint("discard the output, and run the command again"));
+        }
+        self.print_snapshot(&mut Body::open(answer)?, extent)
+    }
+
+    /// Prints the messages of the next page that are before `end`.
+    fn print_page(&mut self, content_type: &str, end: u64) -> Outcome {
+        let start = self.position;
+        let offset = format!("{:020}", start.unwrap_or_default());
+        let answer = self.call(None).query("offset", &offset).header("accept", FRAMES).send()?;
+        let no_progress = answer
+            .protocol_error(format_args!("the server returned no progress at offset {offset}"));
+        frames(answer, &mut |message| {
+            if !self.is_before(end) {
+                return Ok(());
             }
-            body.extend_from_slice(piece);
-        }
-        let is_snapshot = std::mem::take(&mut is_first);
-        if is_snapshot && !has_snapshot {
-            continue;
-        }
-        let part = if is_snapshot { "snapshot" } else { "message" };
-        let bytes: Field = match String::from_utf8(body) {
-            Ok(text) => ("text", text.into()),
-            Err(error) => ("base64", BASE64.encode(error.as_bytes()).into()),
-        };
-        let fields = [("part", part.into()), ("content_type", content_type.into()), bytes];
-        print(json_line(&fields).as_bytes())?;
+            self.printer.begin_part();
+            self.printer.push(message)?;
+            self.end_message(content_type)
+        })?;
+        if self.position == start && self.is_before(end) { Err(no_progress) } else { Ok(()) }
     }
-    Ok(())
 }

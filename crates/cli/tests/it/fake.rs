@@ -7,7 +7,7 @@ use std::thread::{self, JoinHandle};
 
 use headwater_torture::http::Received;
 
-use crate::support::{Run, finish, headwater};
+use crate::support::{Run, finish, headwater, lines};
 
 /// Answers one connection after the other, each with the next of `answers`, and returns the request
 /// lines that it got, each followed by its Authorization header if it has one.
@@ -219,5 +219,66 @@ fn snapshot_get_follows_the_redirect_again_if_its_target_was_replaced() {
     // Without a redirect, the stream has no snapshot, and one request shows that.
     let (url, serving) = serve(vec![missing]);
     run(&url, &["snapshot", "get", "demo/x"]).fails_with(3);
+    serving.join().expect("it served");
+}
+
+const LONG_SNAPSHOT: &str = "a snapshot that is longer than a boundary";
+
+/// A bootstrap with a snapshot at offset 10 and two JSON messages, which is cut before `missing`.
+fn cut_bootstrap(digest: &str, missing: &str) -> String {
+    let headers = format!(
+        "Content-Type: multipart/mixed; boundary=B\r\nStream-Snapshot-Offset: 10\r\n\
+         Stream-Snapshot-Digest: {digest}\r\nStream-Next-Offset: 28\r\nStream-Incarnation: i\r\n"
+    );
+    let json = "\r\n--B\r\nContent-Type: application/json\r\n\r\n";
+    let body = format!(
+        "--B\r\nContent-Type: text/plain\r\n\r\n{LONG_SNAPSHOT}{json}1{json}123456789012345\r\n--B--\r\n"
+    );
+    let whole = answer("200 OK", &headers, &body);
+    whole[..whole.rfind(missing).expect("part of the body")].to_owned()
+}
+
+#[test]
+fn a_bootstrap_that_breaks_off_is_printed_once_and_up_to_its_end() {
+    let head = answer("200 OK", "Content-Type: application/json\r\n", "");
+    let page =
+        |frames| answer("200 OK", "Content-Type: application/vnd.headwater.frames\r\n", frames);
+    let last = page("\0\0\0\x0f123456789012345\0\0\0\x05\"new\"");
+    let in_message = vec![
+        cut_bootstrap("d", "345\r\n"),
+        answer("503 Service Unavailable", "", ""),
+        head.clone(),
+        last.clone(),
+    ];
+    let in_snapshot = vec![
+        cut_bootstrap("d", "boundary"),
+        cut_bootstrap("d", "longer"),
+        cut_bootstrap("d", "345\r\n"),
+        head,
+        cut_off(&page("\0\0\0\x011\0\0\0\x0f123456789012345"), 3),
+        last,
+    ];
+    for answers in [in_message, in_snapshot] {
+        let (url, serving) = serve(answers.clone());
+        let printed = run(&url, &["bootstrap", "demo/x"]).ok();
+        assert_eq!(printed, format!("{LONG_SNAPSHOT}1\n123456789012345\n"));
+        let last_request = serving.join().expect("it served").pop().expect("a request");
+        assert!(last_request.contains("offset=00000000000000000012"), "{last_request}");
+        assert!(last_request.contains("incarnation=i"), "{last_request}");
+
+        let (url, serving) = serve(answers);
+        let parts = lines(&run(&url, &["bootstrap", "demo/x", "--json"]).ok());
+        let texts: Vec<_> = parts.iter().filter_map(|part| part["text"].as_str()).collect();
+        assert_eq!(texts, [LONG_SNAPSHOT, "1", "123456789012345"]);
+        serving.join().expect("it served");
+    }
+}
+
+#[test]
+fn a_bootstrap_does_not_join_two_snapshots() {
+    let (url, serving) = serve(vec![cut_bootstrap("d", "boundary"), cut_bootstrap("e", "345\r\n")]);
+    let run = run(&url, &["bootstrap", "demo/x"]);
+    assert_eq!(run.code, Some(4), "{}", run.stderr);
+    assert!(run.stderr.contains("the snapshot was replaced"), "{}", run.stderr);
     serving.join().expect("it served");
 }
