@@ -75,7 +75,8 @@ Differences, also of export and restore-stream:
   expiry_omitted        the expiry has passed, so the copy has none
   beginning_discarded   the source had discarded messages that no snapshot covers
   offsets_new           the source is not Headwater; also boundaries_new
-  snapshot_omitted      an existing copy has no message boundary at the offset of the snapshot
+  snapshot_omitted      the source is not Headwater, and a server has refused the snapshot; also
+                        attributes_omitted
   not_compared          the source is not Headwater, and the copy retained no message to compare
   own_rule              an existing copy keeps its own; also own_lifetime, own_snapshot, own_close
                         and own_retention

@@ -27,6 +27,7 @@ pub(crate) enum Difference {
     OldOffsetsAccepted,
     BoundariesNew,
     SnapshotOmitted,
+    AttributesOmitted,
     NotCompared,
     AgesRestart,
     TtlRestarts,
@@ -95,9 +96,10 @@ impl Difference {
                 "the copy has new message boundaries where the source does not show them"
             }
             Self::SnapshotOmitted => {
-                "the snapshot is not copied, since the existing copy has no message boundary at \
-                 its offset; delete the copy, and repeat the command"
+                "the snapshot is not copied, since a server has refused it; if the copy has no \
+                 message boundary at its offset, delete the copy, and repeat the command"
             }
+            Self::AttributesOmitted => "the attributes are not copied, since they were refused",
             Self::NotCompared => {
                 "the copy has discarded all earlier messages, so they were not compared"
             }

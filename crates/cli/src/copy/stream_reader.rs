@@ -19,7 +19,7 @@ use crate::address::StreamAddress;
 use crate::client::incarnation::Pin;
 use crate::client::{Answer, Call, Client, EARLIEST, snapshot};
 use crate::copy::original::{Original, Position};
-use crate::failure::{Failure, Outcome, unless_missing};
+use crate::failure::{Failure, Outcome};
 use crate::json;
 
 /// Where a stream is on its server.
@@ -232,12 +232,15 @@ impl<'a> StreamReader<'a> {
 
     fn snapshot_at(&self, method: Method, marker: &Marker) -> Result<Answer, Failure> {
         let name = format!("snapshot/{}", escape(&marker.offset));
-        if let Some(answer) = unless_missing(self.resource(method, &name))? {
-            return Ok(answer);
-        }
+        let missing = match self.resource(method, &name) {
+            Err(failure) if failure.is_missing() => failure,
+            answer => return answer,
+        };
         // Fails if the whole stream is gone.
-        Self::open_pinned(self.client, self.location, self.pin.clone())?;
-        Err(Failure::snapshot_replaced())
+        let current = Self::open_pinned(self.client, self.location, self.pin.clone())?;
+        let is_same = current.snapshot.is_some_and(|snapshot| snapshot.offset == marker.offset);
+        // A proxy in front of another server may not pass on this route.
+        Err(if is_same && !self.is_headwater() { missing } else { Failure::snapshot_replaced() })
     }
 
     /// Calls `each` once for each message from `offset` on, by default from the first readable

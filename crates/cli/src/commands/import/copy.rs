@@ -75,6 +75,7 @@ struct Written {
     /// The copy's offsets are smaller than the source's by this number.
     shift: u64,
     is_snapshot_omitted: bool,
+    are_attributes_omitted: bool,
 }
 
 impl Copy<'_> {
@@ -84,17 +85,35 @@ impl Copy<'_> {
             None => self.fill(writer)?,
         };
         let is_snapshot_omitted = match self.snapshot(writer, shift) {
-            // An earlier run has joined the bytes around the snapshot into one message.
-            Err(failure) if failure.code() == Some("OFFSET_NOT_A_BOUNDARY") => {
-                if self.existing.is_none() || self.source.is_headwater() {
-                    return Err(failure);
-                }
-                true
-            }
-            published => published.map(|()| false)?,
+            // Only the snapshot has the state that the discarded messages had built.
+            Err(failure) if self.lacks_beginning() => return Err(failure),
+            published => self.omit_if_refused(published)?,
         };
-        self.settings(writer)?;
-        Ok(Written { shift, is_snapshot_omitted })
+        let are_attributes_omitted = self.omit_if_refused(self.attributes(writer))?;
+        writer.finish(self.rule(), self.source.is_closed())?;
+        Ok(Written { shift, is_snapshot_omitted, are_attributes_omitted })
+    }
+
+    /// Whether the copy lacks messages that the source has discarded.
+    fn lacks_beginning(&self) -> bool {
+        self.source.is_trimmed() && self.existing.is_none_or(StreamReader::is_trimmed)
+    }
+
+    /// The messages of another server are usable without its extensions, so a refusal to read or
+    /// store one of those is a warning. Returns whether `copied` is such a refusal.
+    fn omit_if_refused(&self, copied: Outcome) -> Result<bool, Failure> {
+        let Err(failure) = copied else { return Ok(false) };
+        let is_lasting = failure.is_refusal() && !failure.is_transient() && !failure.is_stale();
+        let is_copy_gone = failure.is_conflict() || failure.code() == Some("STREAM_NOT_FOUND");
+        // An earlier run can have joined the bytes around the snapshot into one message.
+        let lacks_boundary = failure.code() == Some("OFFSET_NOT_A_BOUNDARY");
+        let can_omit = lacks_boundary || (is_lasting && !is_copy_gone);
+        if self.source.is_headwater() || !can_omit {
+            return Err(failure);
+        }
+        let name = self.target.printable();
+        say(format_args!("warning: {name} lacks a part of its source: {}", failure.reason()));
+        Ok(true)
     }
 
     fn messages(&self, shift: u64) -> Messages<'_> {
@@ -186,7 +205,7 @@ impl Copy<'_> {
         Ok(())
     }
 
-    fn settings(&self, writer: &mut StreamWriter<'_>) -> Outcome {
+    fn attributes(&self, writer: &StreamWriter<'_>) -> Outcome {
         let attributes = self.source.attributes()?;
         // Most other servers have no attributes, so the copy keeps those that its user has set.
         if (attributes.is_some() || self.source.is_headwater())
@@ -194,7 +213,7 @@ impl Copy<'_> {
         {
             writer.set_attributes(attributes.as_deref().unwrap_or(b"{}"))?;
         }
-        writer.finish(self.rule(), self.source.is_closed())
+        Ok(())
     }
 
     /// Other servers have no rules, so the copy keeps one that its user has set.
@@ -211,13 +230,14 @@ impl Copy<'_> {
         writer: &StreamWriter<'_>,
         written: Written,
     ) -> Result<Differences, Failure> {
-        let Written { shift, is_snapshot_omitted } = written;
+        let Written { shift, is_snapshot_omitted, are_attributes_omitted } = written;
         let Self { source, original, .. } = *self;
         let (mut found, is_other) =
             (original.differences(self.rules, shift), !source.is_headwater());
         found.add_if(is_other, Difference::OffsetsNew);
         found.add_if(!source.has_boundaries(), Difference::BoundariesNew);
         found.add_if(is_snapshot_omitted, Difference::SnapshotOmitted);
+        found.add_if(are_attributes_omitted, Difference::AttributesOmitted);
         let lacks_mark = original.properties.is_imported && !writer.reader()?.is_imported();
         found.add_if(lacks_mark, Difference::OldOffsetsAccepted);
         let Some(copy) = self.existing else { return Ok(found) };

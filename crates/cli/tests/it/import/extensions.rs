@@ -31,6 +31,9 @@ struct Source {
     /// Like Ursula: offsets count bytes, and `HEAD` names the retained offset and the first record.
     is_ursula: bool,
     has_bootstrap: bool,
+    /// The status of a request for the snapshot.
+    snapshot_status: &'static str,
+    attributes_bytes: usize,
 }
 
 const URSULA: Source = Source {
@@ -40,6 +43,8 @@ const URSULA: Source = Source {
     discarded: 0,
     is_ursula: true,
     has_bootstrap: true,
+    snapshot_status: "200 OK",
+    attributes_bytes: 1,
 };
 
 const DOCUMENT: Source =
@@ -96,7 +101,10 @@ impl Source {
                 }
                 page(self.content_type, &tail, &headers, "")
             }
-            Some("/attrs") if self.is_ursula => answer("200 OK", "", r#"{"title":"T"}"#),
+            Some("/attrs") if self.is_ursula => {
+                let attributes = json!({"title": "T".repeat(self.attributes_bytes)});
+                answer("200 OK", "", &attributes.to_string())
+            }
             Some("/bootstrap") if self.has_bootstrap => {
                 let mut body = "--B\r\n\r\nSTATE\r\n".to_owned();
                 for message in &self.messages[self.snapshot.unwrap_or(0)..] {
@@ -108,7 +116,7 @@ impl Source {
             }
             Some(rest) if rest.starts_with("?offset=") => return self.read(&rest[8..]),
             Some(rest) if snapshot.is_some_and(|offset| rest == format!("/snapshot/{offset}")) => {
-                answer("200 OK", "Content-Type: text/x-state\r\n", "STATE")
+                answer(self.snapshot_status, "Content-Type: text/x-state\r\n", "STATE")
             }
             _ => not_found(),
         };
@@ -244,4 +252,30 @@ fn boundaries_come_from_the_bootstrap_or_else_are_reported_as_new() {
     source.import(&target, "demo/c").ok();
     let row = json(&with_snapshot.import(&target, "demo/c").ok());
     assert_eq!(row["differences"][2], "snapshot_omitted");
+}
+
+#[test]
+fn a_refused_snapshot_is_a_warning_unless_it_replaces_discarded_messages() {
+    let directory = Directory::new();
+    let target = Server::start(&directory, &["--max-snapshot-size=4"]);
+    // The target refuses the snapshot that the source sends with 200.
+    for (snapshot_status, exit) in [("200 OK", 1), ("403 Forbidden", 5), ("404 Not Found", 3)] {
+        let source = Source { snapshot: Some(2), snapshot_status, ..URSULA };
+        let name = format!("demo/whole-{exit}");
+        let run = source.import(&target, &name);
+        assert!(run.stderr.contains("warning: "), "{run:?}");
+        assert_eq!(json(&run.ok())["differences"], json!(["offsets_new", "snapshot_omitted"]));
+        assert_eq!(bootstrap(&target, &name), URSULA.messages);
+
+        Source { discarded: 2, ..source }.import(&target, "demo/trimmed").fails_with(exit);
+    }
+}
+
+#[test]
+fn refused_attributes_are_a_warning() {
+    let directory = Directory::new();
+    let target = Server::start(&directory, DEMO);
+    let row = json(&Source { attributes_bytes: 100_000, ..URSULA }.import(&target, "demo/a").ok());
+    assert_eq!(row["differences"], json!(["offsets_new", "attributes_omitted"]));
+    assert_eq!(bootstrap(&target, "demo/a"), URSULA.messages);
 }
