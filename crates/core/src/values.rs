@@ -35,15 +35,13 @@ pub struct Now {
     /// Whether the server runs with `--paused`: no stream expires, and no rule or wake is due.
     pub is_paused: bool,
     /// Whether a new producer replaces an idle temporary one, to save memory.
-    pub is_memory_short: bool,
-    /// The last time at which memory may have been short.
-    pub memory_short_at: NodeTime,
+    pub is_memory_full: bool,
 }
 
 impl Now {
-    /// The time of a server that is not paused, and was never short of memory.
+    /// The time of a server that is not paused, and has free memory.
     pub const fn new(node: NodeTime, wall: WallTime) -> Self {
-        Self { node, wall, is_paused: false, is_memory_short: false, memory_short_at: NodeTime(0) }
+        Self { node, wall, is_paused: false, is_memory_full: false }
     }
 }
 

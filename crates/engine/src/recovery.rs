@@ -63,7 +63,7 @@ pub(super) fn open(
     let (all_shards, node_clock) = (Arc::new(Shards::new(shards)), Arc::new(clock));
     let the_log = Arc::new(Log::new(store, owner));
     let (shards, clock, log) = (|| all_shards.clone(), || node_clock.clone(), || the_log.clone());
-    let usage = Arc::new(Usage::new(clock(), the_log.store.newest_time()));
+    let usage = Arc::new(Usage::new(clock()));
     let access = Arc::new(AccessLog::new(log()));
     let blob_uses = Arc::new(BlobUses::default());
     let writer = Arc::new(Writer::new(

@@ -7,13 +7,12 @@
 
 mod quota;
 mod reads;
-mod short_memory;
 
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use headwater_core::entry::{Effects, Entry};
-use headwater_core::ids::{BucketId, NodeTime, StreamId};
+use headwater_core::ids::{BucketId, StreamId};
 use headwater_core::limits::{BucketLimits, Limit};
 use headwater_core::state::{State, Stream};
 use headwater_core::stream::usage::{InheritedBytes, Sharing};
@@ -39,8 +38,6 @@ pub struct Usage {
     streams: AtomicU64,
     /// See [`Self::memory_bytes`].
     memory: AtomicU64,
-    /// See [`headwater_core::state::Now::memory_short_at`]. The locks of the shards order its uses.
-    memory_short_at: AtomicU64,
     /// Whether any bucket has had a limit of bytes in this run. Until then, appends skip the check.
     has_byte_limit: AtomicBool,
     /// The number of buckets with a rate limit. Without any, requests skip the lookup.
@@ -66,8 +63,7 @@ impl Stored {
 }
 
 impl Usage {
-    /// `last_run_ended` is the newest time in the recovered log.
-    pub(super) fn new(clock: Arc<NodeClock>, last_run_ended: NodeTime) -> Self {
+    pub(super) fn new(clock: Arc<NodeClock>) -> Self {
         let (quotas, table, reads, streams, has_byte_limit, rate_limits) = Default::default();
         let (inherited, snapshots, memory) = Default::default();
         Self {
@@ -79,7 +75,6 @@ impl Usage {
             snapshots,
             streams,
             memory,
-            memory_short_at: AtomicU64::new(last_run_ended.0),
             has_byte_limit,
             rate_limits,
         }

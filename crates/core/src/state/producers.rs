@@ -10,6 +10,10 @@ use crate::ids::{NodeTime, RecordRange};
 /// The beginning of the id of a temporary producer, which may be forgotten after any idle time.
 pub const TEMPORARY_PREFIX: &str = "hw-tmp-";
 
+/// The id under which a stream keeps the state of the last producer that it has forgotten to save
+/// memory. No request can have this id. Older programs take it for a temporary producer.
+pub(crate) const LAST_FORGOTTEN: &str = "hw-tmp-\x7f";
+
 /// Up to this many producers are in an array of their exact size.
 const FEW_MAX: usize = 16;
 
@@ -57,11 +61,13 @@ pub(crate) fn is_temporary(id: &str) -> bool {
 }
 
 impl Producers {
+    /// Their number, without [`LAST_FORGOTTEN`].
     pub(crate) fn len(&self) -> usize {
-        match self {
+        let entries = match self {
             Self::Few(few) => few.len(),
             Self::Many(many) => many.by_id.len(),
-        }
+        };
+        entries - usize::from(self.get(LAST_FORGOTTEN).is_some())
     }
 
     /// About how many bytes of memory they take.
@@ -80,7 +86,7 @@ impl Producers {
         }
     }
 
-    /// The producers from `start` on, in the order of their ids.
+    /// The producers from `start` on, in the order of their ids, with [`LAST_FORGOTTEN`].
     pub(crate) fn range<'a>(
         &'a self,
         start: Bound<&'a str>,
@@ -108,21 +114,12 @@ impl Producers {
     pub(crate) fn oldest_temporary(&self) -> Option<Idle> {
         match self {
             Self::Few(few) => {
-                let temporary = few.iter().filter(|(id, _)| is_temporary(id));
+                let temporary =
+                    few.iter().filter(|(id, _)| is_temporary(id) && **id != *LAST_FORGOTTEN);
                 let (id, state) = temporary.min_by_key(|(_, state)| state.at)?;
                 Some(Idle { since: state.at, id: Arc::clone(id) })
             }
             Self::Many(many) => many.temporary.first().cloned(),
-        }
-    }
-
-    /// The time of the newest batch of any producer.
-    pub(crate) fn last_batch_at(&self) -> Option<NodeTime> {
-        match self {
-            Self::Few(few) => few.iter().map(|(_, state)| state.at).max(),
-            Self::Many(many) => {
-                many.temporary.last().max(many.others.last()).map(|idle| idle.since)
-            }
         }
     }
 
@@ -131,7 +128,7 @@ impl Producers {
             Self::Many(many) => many.insert(id, state),
             Self::Few(few) => match few.binary_search_by(|it| it.0.cmp(id)) {
                 Ok(at) => few[at].1 = state,
-                Err(at) if few.len() < FEW_MAX => {
+                Err(at) if has_room(few, id) => {
                     *few = [&few[..at], &[(Arc::clone(id), state)], &few[at..]].concat().into();
                 }
                 Err(_) => {
@@ -154,10 +151,18 @@ impl Producers {
     }
 }
 
+/// Whether the array takes `id`. [`LAST_FORGOTTEN`] takes no room, because it is added at full
+/// memory, and the trees would need more.
+fn has_room(few: &[(Arc<str>, ProducerState)], id: &str) -> bool {
+    id == LAST_FORGOTTEN || few.iter().filter(|(id, _)| **id != *LAST_FORGOTTEN).count() < FEW_MAX
+}
+
 impl Many {
     fn insert(&mut self, id: &Arc<str>, state: ProducerState) {
         let id = self.remove(id).unwrap_or_else(|| Arc::clone(id));
-        self.order_of(&id).insert(Idle { since: state.at, id: Arc::clone(&id) });
+        if *id != *LAST_FORGOTTEN {
+            self.order_of(&id).insert(Idle { since: state.at, id: Arc::clone(&id) });
+        }
         self.id_bytes += id.len();
         self.by_id.insert(id, state);
     }
@@ -226,7 +231,6 @@ mod tests {
                 of_kind.map(|(id, state)| Idle { since: state.at, id: Arc::clone(id) }).min()
             };
             prop_assert_eq!(producers.oldest_temporary(), longest(true));
-            prop_assert_eq!(producers.last_batch_at(), map.values().map(|state| state.at).max());
             if map.len() > FEW_MAX {
                 let expected = [true, false].into_iter().filter_map(longest);
                 prop_assert!(producers.idle_longest().cloned().eq(expected));

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::producers::{ProducerState, Producers};
+use super::producers::{LAST_FORGOTTEN, ProducerState, Producers};
 use crate::content::{ContentType, Mode};
 use crate::ids::{
     Boundary, Lineage, Lsn, NodeTime, Offset, Record, StreamId, StreamName, WallTime,
@@ -225,7 +225,10 @@ impl Stream {
         &'a self,
         after: &'a str,
     ) -> impl Iterator<Item = (&'a Arc<str>, &'a ProducerState)> {
-        self.extra.iter().flat_map(move |extra| extra.producers.range(Bound::Excluded(after)))
+        self.extra
+            .iter()
+            .flat_map(move |extra| extra.producers.range(Bound::Excluded(after)))
+            .filter(|(id, _)| ***id != *LAST_FORGOTTEN)
     }
 
     /// The number of producers that the stream remembers.

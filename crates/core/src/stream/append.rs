@@ -253,7 +253,7 @@ impl State {
             rule.note_write(previous, appended.at);
         }
         if let Some(evicted) = &appended.evicted {
-            stream.extra_mut().producers.remove(evicted);
+            producer::forget(stream, evicted);
         }
         if let Some(stamp) = &appended.producer {
             producer::accept(stream, stamp, appended.at, first);

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use crate::ids::{NodeTime, Record, RecordRange};
 use crate::refusal::Refusal;
 pub use crate::state::producers::TEMPORARY_PREFIX;
-use crate::state::producers::{Idle, is_temporary};
+use crate::state::producers::{Idle, LAST_FORGOTTEN, is_temporary};
 use crate::state::{Now, ProducerStamp, ProducerState, Stream};
 
 /// The maximum number of producers that one stream remembers.
@@ -113,9 +113,9 @@ fn room_for_one(stream: &Stream, now: Now) -> Result<Option<Arc<str>>, Refusal> 
         .ok_or(Refusal::ProducerLimit { limit: PRODUCERS_MAX })
 }
 
-/// The producer to forget below the limit, if memory is short: the temporary one idle longest.
+/// The producer to forget below the limit, if memory is full: the temporary one idle longest.
 fn evicted_for_memory(stream: &Stream, now: Now) -> Option<Arc<str>> {
-    let extra = stream.extra.as_ref().filter(|_| now.is_memory_short)?;
+    let extra = stream.extra.as_ref().filter(|_| now.is_memory_full)?;
     let oldest = extra.producers.oldest_temporary()?;
     (oldest.since.plus(TEMPORARY_IDLE_MS) <= now.node).then_some(oldest.id)
 }
@@ -126,15 +126,9 @@ fn may_have_evicted(stream: &Stream, age_ms: u64, now: Now) -> bool {
         || may_have_evicted_for_memory(stream, age_ms, now)
 }
 
-/// That needs short memory and the batch of another producer, both after the idle time. And it
-/// cannot have happened while an older temporary producer remains, which would have gone first.
+/// Producers go in the order of their last batches, so the last one that went decides.
 fn may_have_evicted_for_memory(stream: &Stream, age_ms: u64, now: Now) -> bool {
-    let Some(extra) = &stream.extra else { return false };
-    let first_attempt = NodeTime(now.node.0.saturating_sub(age_ms + TRANSIT_MS));
-    let evictable_at = first_attempt.plus(TEMPORARY_IDLE_MS);
-    now.memory_short_at >= evictable_at
-        && extra.producers.last_batch_at().is_some_and(|at| at >= evictable_at)
-        && extra.producers.oldest_temporary().is_none_or(|oldest| oldest.since >= first_attempt)
+    state(stream, LAST_FORGOTTEN).is_some_and(|last| last.at.plus(age_ms + TRANSIT_MS) >= now.node)
 }
 
 /// It cannot have happened if a remaining producer was evictable for all that time, because that
@@ -143,6 +137,17 @@ fn may_have_evicted_at_limit(stream: &Stream, age_ms: u64, now: Now) -> bool {
     at_limit(stream).is_some_and(|mut producers| {
         !producers.any(|idle| evictable_for(idle, now) > Some(age_ms + TRANSIT_MS))
     })
+}
+
+/// Forgets an evicted producer. Below the limit, the number of producers does not show that one is
+/// gone, so its state stays as [`LAST_FORGOTTEN`].
+pub(crate) fn forget(stream: &mut Stream, id: &str) {
+    let kept = state(stream, id).filter(|_| at_limit(stream).is_none());
+    let producers = &mut stream.extra_mut().producers;
+    producers.remove(id);
+    if let Some(state) = kept {
+        producers.insert(&LAST_FORGOTTEN.into(), state);
+    }
 }
 
 pub(crate) fn accept(stream: &mut Stream, stamp: &ProducerStamp, at: NodeTime, first: Record) {

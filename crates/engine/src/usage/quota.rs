@@ -8,7 +8,7 @@ use headwater_core::ids::BucketId;
 use headwater_core::limits::{EffectiveLimit, Limit, OVERFILL_FACTOR, SnapshotGrowth};
 use headwater_core::multi_append::Growth;
 use headwater_core::refusal::Refusal;
-use headwater_core::state::{Bucket, State};
+use headwater_core::state::{Bucket, Now, State};
 use headwater_core::stream::read::StreamMetadata;
 use parking_lot::MutexGuard;
 
@@ -56,7 +56,6 @@ impl Usage {
     /// Sets the quotas. Must be called once, before the first change.
     pub fn set_quotas(&self, quotas: Quotas) {
         self.has_byte_limit.fetch_or(quotas.bucket_bytes_max.is_some(), Ordering::Relaxed);
-        self.rule_out_short_memory(quotas.memory);
         let _set_already = self.quotas.set(quotas).is_err();
     }
 
@@ -116,6 +115,14 @@ impl Usage {
         let limit = self.quotas().streams_max.filter(|max| streams >= *max);
         let too_many = limit.map(|limit| Refusal::StreamLimit { limit });
         too_many.or_else(|| self.refuse_memory(|quota| quota.create_max))
+    }
+
+    /// The time for the decision of an append, and whether a new producer would be refused unless
+    /// it replaces another.
+    #[inline]
+    pub(crate) fn now_for_appends(&self) -> Now {
+        let is_memory_full = self.refuse_memory(|quota| quota.enlarge_max).is_some();
+        Now { is_memory_full, ..self.clock.now() }
     }
 
     /// The refusal of a group that enlarges a stream, if the memory is full.

@@ -208,10 +208,28 @@ fn with_full_memory_a_new_producer_replaces_an_idle_temporary_one() {
     server.send(append("/demo/s", "hw-tmp-second")).expect(200);
     let retry = || append("/demo/s?retry_age_ms=60000", "hw-tmp-first");
     server.send(retry()).problem(409, "PRODUCER_FORGOTTEN");
+    for n in 0..1000 {
+        server.send(delete(&format!("/demo/f{n}"))).expect(204);
+    }
     server.restart_with(|config| config.memory_limit = None);
     server.send(retry()).problem(409, "PRODUCER_FORGOTTEN");
     server.send(append("/demo/s?retry_age_ms=20000", "hw-tmp-third")).expect(200);
     assert_eq!(server.send(head("/demo/s")).need("stream-record-next"), "3");
+    let listed = server.send(get("/demo/s/producers")).expect(200).value();
+    assert_eq!(listed["producers"].as_array().map(Vec::len), Some(2));
+}
+
+#[test]
+fn a_late_retry_is_stored_after_a_restart_if_no_producer_was_replaced() {
+    let clock = manual_clock();
+    let mut server =
+        Headwater::at_with(clock.clone(), |config| config.memory_limit = Some(32 << 20));
+    server.send(put("/demo/s").json("[]")).expect(201);
+    clock.pass(MINUTE);
+    server.send(post("/demo/s").producer("hw-tmp-online", 0, 0).json("1")).expect(200);
+    server.restart_with(|_| {});
+    let retry = post("/demo/s?retry_age_ms=60000").producer("hw-tmp-offline", 0, 0);
+    server.send(retry.json("2")).expect(200);
 }
 
 #[test]

@@ -3,6 +3,7 @@
 //! Each page appends one message. Requests and responses get lost, and pages retry up to minutes
 //! later. Meanwhile the engine crashes or restarts from a checkpoint, its quota changes, and a
 //! delete frees memory. No message may be stored twice, and an idle producer must make room.
+//! A retry may be refused only if its stream has replaced a producer since.
 
 use std::collections::BTreeSet;
 use std::fmt::Display;
@@ -39,6 +40,9 @@ const STREAMS: usize = 3;
 /// The idle time after which `protocol.md` lets a temporary producer make room.
 const IDLE_MS: u64 = 60_000;
 
+/// A quota of this size stands for a server without one.
+const UNLIMITED: u64 = u64::MAX;
+
 /// A page that has had no response.
 struct Page {
     id: String,
@@ -58,6 +62,8 @@ struct World {
     waiting: Vec<Page>,
     /// By stream: when a page has last stored a message in it.
     written_ms: [Option<u64>; STREAMS],
+    /// By stream: when a page has last replaced another.
+    replaced_ms: [Option<u64>; STREAMS],
     events: BTreeSet<&'static str>,
 }
 
@@ -96,6 +102,7 @@ impl World {
             loads: 0,
             waiting: Vec::new(),
             written_ms: [None; STREAMS],
+            replaced_ms: [None; STREAMS],
             events: BTreeSet::new(),
         };
         (0..STREAMS).try_for_each(|stream| world.create(stream))?;
@@ -151,6 +158,9 @@ impl World {
         let is_full = self.engine.usage.memory_bytes() >= self.quota.enlarge_max;
         let is_late = age_ms.is_some_and(|age_ms| age_ms >= IDLE_MS);
         let has_idle = self.written_ms[page.stream].is_some_and(|at| at + IDLE_MS <= self.now_ms);
+        // A retry may have been on its way for a second.
+        let may_be_replaced = self.replaced_ms[page.stream]
+            .is_some_and(|at| at + 1_000 >= page.first_attempt_ms + IDLE_MS);
         let event = match self.submit(&Command::Append(append))? {
             Outcome::Accepted(Receipt::Appended(receipt)) if receipt.repeated != page.is_stored => {
                 return violation!("the message of {} is stored twice, or not at all", page.id);
@@ -159,11 +169,13 @@ impl World {
             Outcome::Accepted(_) => {
                 page.is_stored = true;
                 self.written_ms[page.stream] = Some(self.now_ms);
+                if is_full {
+                    self.replaced_ms[page.stream] = Some(self.now_ms);
+                }
                 let at_full_memory = is_full.then_some("new page at full memory");
                 is_late.then_some("late retry stored").or(at_full_memory)
             }
-            // A retry may have been on its way for a second.
-            Outcome::Refused(Refusal::ProducerForgotten) if age_ms >= Some(IDLE_MS - 1_000) => {
+            Outcome::Refused(Refusal::ProducerForgotten) if may_be_replaced => {
                 page.is_stored.then_some("forgotten producer refused")
             }
             Outcome::Refused(Refusal::MemoryFull { .. }) if is_full && !has_idle => {
@@ -198,6 +210,7 @@ impl World {
         self.submit(&Command::Delete(name(stream)?))?;
         self.waiting.retain(|page| page.stream != stream);
         self.written_ms[stream] = None;
+        self.replaced_ms[stream] = None;
         self.create(stream)
     }
 
@@ -222,7 +235,7 @@ impl World {
 
 /// Room for a few producers in each stream, for some dozens, or for all.
 fn draw_quota(rng: &mut Rng) -> MemoryQuota {
-    let enlarge_max = *rng.pick(&[2_000, 8_000, 1 << 20]);
+    let enlarge_max = *rng.pick(&[2_000, 8_000, UNLIMITED]);
     MemoryQuota { limit: enlarge_max, create_max: enlarge_max, enlarge_max }
 }
 
@@ -240,7 +253,8 @@ fn open(
     };
     let options = Options { log_file_bytes: 256 << 10, ..Options::default() };
     let engine = Engine::open(dependencies, options).map_err(|error| failed(error.0))?;
-    engine.usage.set_quotas(Quotas { memory: Some(quota), ..Quotas::default() });
+    let memory = (quota.limit != UNLIMITED).then_some(quota);
+    engine.usage.set_quotas(Quotas { memory, ..Quotas::default() });
     Ok(engine)
 }
 

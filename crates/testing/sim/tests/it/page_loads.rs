@@ -1,4 +1,4 @@
-//! Temporary producers on a server that is short of memory.
+//! Temporary producers on a server whose memory is full.
 
 use std::collections::BTreeSet;
 
