@@ -83,6 +83,18 @@ class Users(ClusterTest):
         busiest = top["streams"][0]
         self.assertEqual((busiest["stream"], busiest["requests"]), ("demo/bob.chat", 21))
 
+    def test_no_rate_limits_the_operator_in_a_bucket_with_its_own_rate(self):
+        owner, standby = self.start("--max-request-rate", "1", "--max-request-burst", "10")
+        self.limit_bucket(owner, max_request_rate=1, max_request_burst=2)
+        many = json.dumps({"appends": [{"stream": "ada.chat", "messages": [1]}] * 20})
+        for node in (standby, owner):
+            for _ in range(20):
+                self.expect(204, node, "POST", "/demo/ada.chat", b"1", {**JSON, **ROOT})
+            answer = self.expect(200, node, "POST", "/-/append/demo", many, {**JSON, **ROOT})
+            results = json.loads(answer.body)["results"]
+            self.assertEqual([result["status"] for result in results], [204] * 20)
+        self.assertEqual(self.append_many(standby, "bob", 2), [204, 204])
+
     def test_a_standby_with_another_rate_of_users_gets_no_uplink(self):
         self.node("owner")
         wait_for_log(self.node("standby", "--max-user-rate", "2"), "its settings differ")
