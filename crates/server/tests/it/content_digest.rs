@@ -69,3 +69,17 @@ fn other_algorithms_and_malformed_members_are_ignored() {
     }
     assert_eq!(server.send(get("/demo/s")).text(), "xxxx");
 }
+
+#[test]
+fn a_digest_in_hexadecimal_is_compared_too() {
+    let server = Headwater::start();
+    server.write("s", "");
+    let of_x = "2d711642b726b04401627ca9fbac32f5c8530fb1903cc4db02258717921a4881";
+    for value in [of_x.to_owned(), of_x.to_uppercase(), STANDARD.encode(of_x)] {
+        let header = format!("sha-256=:{value}:");
+        let append = |text| post("/demo/s").text(text).header("Content-Digest", &header);
+        server.send(append("x")).expect(204);
+        server.send(append("y")).problem(400, "DIGEST_MISMATCH");
+    }
+    assert_eq!(server.send(get("/demo/s")).text(), "xxx");
+}

@@ -4,7 +4,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use headwater_core::wire::content_digest::{Algorithm, ContentDigest};
 use http::{HeaderMap, StatusCode};
-use ring::digest::{Context, SHA256, SHA512};
+use ring::digest::{Context, Digest, SHA256, SHA512};
 
 use crate::http::response::respond::Failure;
 
@@ -40,7 +40,7 @@ impl DigestCheck {
     pub(super) fn finish(self) -> Result<(), Failure> {
         for (stated, hash) in self.0 {
             let actual = hash.finish();
-            if actual.as_ref() != stated.value {
+            if actual.as_ref() != stated.value && !is_hexadecimal_of(&stated.value, &actual) {
                 let detail = format!(
                     "The body that arrived has {}=:{}:, which differs from Content-Digest. \
                      Nothing was changed.",
@@ -54,4 +54,13 @@ impl DigestCheck {
         }
         Ok(())
     }
+}
+
+/// Whether a client has sent the right digest as `sha256sum` prints it, in place of base64 or
+/// encoded in base64. The body is then intact, and 0.3.0 has stored it.
+fn is_hexadecimal_of(stated: &[u8], actual: &Digest) -> bool {
+    let digits = actual.as_ref().iter().flat_map(|byte| [byte >> 4, byte & 0xf]);
+    let text: Vec<u8> = digits.map(|digit| b"0123456789abcdef"[usize::from(digit)]).collect();
+    text.eq_ignore_ascii_case(stated.trim_ascii_end())
+        || text.eq_ignore_ascii_case(STANDARD.encode(stated).as_bytes())
 }
