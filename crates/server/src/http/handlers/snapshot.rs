@@ -266,14 +266,12 @@ async fn view(
     Ok(Some(reply))
 }
 
-/// Whether `If-Match` is missing, or names the snapshot by its tag (RFC 9110 §13.1.1) or by its
-/// digest, which is the tag without quotes.
+/// Whether `If-Match` is missing or empty, or names the snapshot by its tag (RFC 9110 §13.1.1) or
+/// by its digest, which is the tag without quotes.
 fn is_expected(head: &Parts, digest: &str, etag: &ETag) -> bool {
-    h::rare(&head.headers, &header::IF_MATCH).is_none_or(|mut lines| {
-        lines.any(|line| {
-            line.to_str().is_ok_and(|line| line == digest || etag.is_strongly_named_by(line))
-        })
-    })
+    let admits = |line: &str| line.is_empty() || line == digest || etag.is_strongly_named_by(line);
+    h::rare(&head.headers, &header::IF_MATCH)
+        .is_none_or(|mut lines| lines.any(|line| line.to_str().is_ok_and(admits)))
 }
 
 fn unsatisfiable(mut headers: HeaderMap, len: u64) -> Failure {
