@@ -120,15 +120,15 @@ class Memory(unittest.TestCase):
 
     def test_the_flag_lowers_a_default_count_but_not_the_same_value_if_it_is_set(self):
         body = json.dumps({"streams": {f"room-{no}": "now" for no in range(1000)}})
-        for flags, served in [((), 16), (("--max-followed-streams", "250000"), 17)]:
+        for flags, served in [((), 49), (("--max-followed-streams", "250000"), 50)]:
             with Server.temporary("--memory", "32MiB", *flags) as server:
                 statuses = []
-                for _ in range(17):
+                for _ in range(50):
                     connection = server.connect()
                     self.addCleanup(connection.close)
                     connection.request("POST", "/-/read/demo?live=sse", body)
                     statuses.append(self.enterContext(connection.getresponse()).status)
-                self.assertEqual(statuses, [200] * served + [503] * (17 - served))
+                self.assertEqual(statuses, [200] * served + [503] * (50 - served))
 
     def test_idle_connections_free_their_buffers_and_keep_a_partial_request(self):
         with Server.temporary("--memory", "64MiB") as server:

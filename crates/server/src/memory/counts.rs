@@ -4,30 +4,35 @@ use crate::config::Config;
 
 const KIB: u64 = 1 << 10;
 
-/// Lowers each limit that the operator has not set, to one for each so many bytes of `limit`. That
-/// is two to five times the memory of one, since the others and the streams need memory too.
+/// The memory of a server without clients and streams.
+const IDLE_BYTES: u64 = 8 << 20;
+
+/// Lowers each limit that the operator has not set, to one for each so many bytes of `limit`. For
+/// connections and followed streams, that is little more than the memory of one. A wider margin
+/// would refuse clients that fit, and that earlier versions have served.
 pub(super) fn fit(config: &mut Config, limit: u64) {
     let default = Config::default();
     // Live readers get three quarters of the connections, and each needs an HTTP/2 stream.
     let for_readers = config.limits.live_readers_max.map_or(0, |max| max.saturating_add(max / 3));
     let given = &config.limits.given;
+    let room = limit.saturating_sub(IDLE_BYTES).max(limit / 2);
     let lower = |name: &str, count: &mut usize, default: usize, bytes_each: u64, least: usize| {
-        let fitting = usize::try_from(limit / bytes_each).unwrap_or(usize::MAX).max(least);
+        let fitting = usize::try_from(room / bytes_each).unwrap_or(usize::MAX).max(least);
         if *count == default && !given.contains(name) && fitting < default {
             *count = fitting;
             tracing::info!(setting = name, value = fitting, "lowered a default to fit --memory");
         }
     };
     let connections = &mut config.connections_max;
-    lower("max-connections", connections, default.connections_max, 48 * KIB, for_readers);
+    lower("max-connections", connections, default.connections_max, 20 * KIB, for_readers);
     let http2_streams = &mut config.http2_streams_max;
-    lower("http2-max-streams", http2_streams, default.http2_streams_max, 16 * KIB, for_readers);
+    lower("http2-max-streams", http2_streams, default.http2_streams_max, 14 * KIB, for_readers);
     let requests = &mut config.limits.requests_max;
-    lower("max-requests", requests, default.limits.requests_max, 32 * KIB, 0);
+    lower("max-requests", requests, default.limits.requests_max, 20 * KIB, 0);
     let followed = &mut config.limits.followed_streams_max;
-    lower("max-followed-streams", followed, default.limits.followed_streams_max, 2 * KIB, 0);
-    lower("max-watches", &mut config.limits.watches_max, default.limits.watches_max, KIB, 0);
-    lower("max-encoders", &mut config.encoders_max, default.encoders_max, 4096 * KIB, 0);
+    lower("max-followed-streams", followed, default.limits.followed_streams_max, KIB / 2, 0);
+    lower("max-watches", &mut config.limits.watches_max, default.limits.watches_max, KIB / 2, 0);
+    lower("max-encoders", &mut config.encoders_max, default.encoders_max, 3584 * KIB, 0);
 }
 
 #[cfg(test)]
@@ -40,10 +45,10 @@ mod tests {
     }
 
     #[test]
-    fn the_defaults_follow_a_small_limit_and_stay_from_one_gibibyte_on() {
+    fn the_defaults_follow_a_small_limit_and_stay_from_512_mebibytes_on() {
         let small = fitted(Config::default(), 64);
-        assert_eq!((small.connections_max, small.limits.followed_streams_max), (1_365, 32_768));
-        assert_eq!(fitted(Config::default(), 1024), Config::default());
+        assert_eq!((small.connections_max, small.limits.followed_streams_max), (2_867, 114_688));
+        assert_eq!(fitted(Config::default(), 512), Config::default());
     }
 
     #[test]
