@@ -6,9 +6,9 @@ import re
 from pathlib import Path
 
 import pytest
-from headwater_client import Conflict, drain_answers
+from headwater_client import Conflict, ai, drain_answers
 from headwater_client._chat_events import StoredChat
-from headwater_client._chat_log import Announced
+from headwater_client._chat_log import Announced, ChatLog
 from headwater_client._chat_turn import Turn, to_turn
 from headwater_client.ai import AsyncChatStore
 
@@ -127,6 +127,39 @@ async def test_a_request_is_refused_if_it_would_drop_what_its_page_has_not_seen(
     for malformed in [{}, [{"type": "remove"}], [{**note, "id": "other"}]]:
         with pytest.raises(ValueError, match="not a list of changes"):
             await chats.save("chat", malformed)
+
+
+@pytest.mark.parametrize("read", ["load", "history", "locate"])
+async def test_a_read_finds_a_chat_whose_answer_two_turns_replace(async_client, monkeypatch, read):
+    bucket = async_client.bucket(f"overtaken-{read}")
+    await bucket.create()
+    chats = AsyncChatStore(bucket)
+
+    async def ask(name):
+        await chats.respond("chat", questions(name), words())
+        await drain_answers(bucket)
+        await asyncio.gather(*chats._tasks)
+
+    def overtaken(request):
+        async def read_records(stream):
+            records = await request(stream)
+            monkeypatch.undo()
+            await ask("2")
+            await ask("3")
+            return records
+
+        return read_records
+
+    await ask("1")
+    if read == "history":
+        monkeypatch.setattr(ai, "_read_all", overtaken(ai._read_all))
+        assert len((await chats.history("chat"))[-1]) == 6
+        return
+    monkeypatch.setattr(ChatLog, "read", overtaken(ChatLog.read))
+    if read == "load":
+        assert len(await chats.load("chat")) == 6
+    else:
+        assert (await chats.locate("chat", {}))["answer"]
 
 
 @pytest.mark.parametrize(

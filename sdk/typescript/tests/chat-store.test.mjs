@@ -18,9 +18,10 @@ const idsOf = (messages) => messages.map(({ id }) => id)
 const json = (value) => JSON.parse(JSON.stringify(value))
 
 async function respond(generate) {
-  const bucket = client.bucket(randomUUID())
+  const name = randomUUID()
+  const bucket = client.bucket(name)
   await bucket.create()
-  const answer = { bucket }
+  const answer = { name, bucket }
   const chats = new ChatStore(bucket, {
     waitUntil: (promise) => Object.assign(answer, { promise }),
   })
@@ -272,6 +273,35 @@ test("history has what lists and changes have hidden, until the chat is deleted"
   await chats.delete("chat")
   assert.deepEqual([await history(), await all(bucket.list())], [[], []])
 })
+
+const READS = {
+  load: async (chats) => `${shown(await chats.load("chat"))}` === "Hi,a,2,a,3,a",
+  history: async (chats) => `${shown((await chats.history("chat")).at(-1))}` === "Hi,a,2,a,3,a",
+  GET: async (chats) =>
+    (await (await chats.handle(new Request("http://backend/?id=chat"))).json()).answer,
+}
+for (const [read, findsChat] of Object.entries(READS)) {
+  test(`${read} finds a chat whose answer two turns replace meanwhile`, async () => {
+    const { name, bucket, chats, promise } = await respond(() => words(1))
+    await promise
+    async function askTwice() {
+      for (const id of ["2", "3"]) {
+        const question = { id, role: "user", parts: [{ type: "text", text: id }] }
+        await chats.respond("chat", [...(await chats.load("chat")), question], () => words(1))
+        await drainAnswers(bucket)
+      }
+      await until(async () => (await all(bucket.list({ prefix: "answer-" }))).length === 2)
+    }
+    let asked
+    async function overtaken(url, init) {
+      if (url.pathname.includes("/answer-")) asked ??= askTwice()
+      await asked
+      return fetch(url, init)
+    }
+    const slow = new Headwater(server.url, null, { fetch: overtaken }).bucket(name)
+    assert.ok(await findsChat(new ChatStore(slow)))
+  })
+}
 
 test("new parts for a message do not replace what its continuation adds", async () => {
   const { bucket, chats } = await respond(() => words(1))

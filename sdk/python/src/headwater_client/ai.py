@@ -95,6 +95,8 @@ class AsyncChatStore:
         async for log in self._attempts(chat_id):
             answer_id = query.get("answer") or log.answer
             answer = await self._find(chat_id, answer_id) if answer_id else None
+            if not (answer or query.get("answer")) and await self._is_replaced(chat_id, log.answer):
+                continue
             if not announced or log.offset == "-1":
                 break
             record: Json = {"answer": answer_id, "announced": _checked(REQUEST_KEY, announced)}
@@ -129,7 +131,11 @@ class AsyncChatStore:
 
     async def load(self, chat_id: str) -> list[Json]:
         """The conversation so far. It is empty for an unknown chat."""
-        return (await self._load(chat_id, await ChatLog.read(self._chat(chat_id)))).messages
+        async for log in self._attempts(chat_id):
+            stored = await self._load(chat_id, log)
+            if stored.has_answer or not await self._is_replaced(chat_id, log.answer):
+                break
+        return stored.messages
 
     async def history(self, chat_id: str) -> list[list[Json]]:
         """The versions of the conversation that are still stored, oldest first.
@@ -137,14 +143,17 @@ class AsyncChatStore:
         They have each message that an edit, a regeneration or a removal has taken out of `load`.
         """
         chat = self._chat(chat_id)
-        log = ChatLog(chat, await _read_all(chat))
-        versions = []
-        for answer_id in dict.fromkeys([None, *(turn["answer"] for turn in log.turns)]):
-            events = await _read_all(self._answer(chat_id, answer_id)) if answer_id else []
-            is_obsolete = answer_id and not events and answer_id != log.answer
-            if not is_obsolete:
-                stored = to_stored_chat(events, changes_after(answer_id, log.records))
-                versions += versions_of(stored.original, stored.changes)
+        async for _ in self._attempts(chat_id):
+            log = ChatLog(chat, await _read_all(chat))
+            versions = []
+            for answer_id in dict.fromkeys([None, *(turn["answer"] for turn in log.turns)]):
+                events = await _read_all(self._answer(chat_id, answer_id)) if answer_id else []
+                is_obsolete = answer_id and not events and answer_id != log.answer
+                if not is_obsolete:
+                    stored = to_stored_chat(events, changes_after(answer_id, log.records))
+                    versions += versions_of(stored.original, stored.changes)
+            if stored.has_answer or not await self._is_replaced(chat_id, log.answer):
+                break
         return versions
 
     async def stop(self, chat_id: str, query: Mapping[str, str] | None = None) -> None:
@@ -189,6 +198,10 @@ class AsyncChatStore:
     async def _load(self, chat_id: str, log: ChatLog) -> StoredChat:
         events = await _read_all(self._answer(chat_id, log.answer)) if log.answer else []
         return to_stored_chat(events, log.changes)
+
+    async def _is_replaced(self, chat_id: str, missing: str | None) -> bool:
+        """Tells an answer that later turns have deleted from one that has expired."""
+        return missing is not None and (await ChatLog.read(self._chat(chat_id))).answer != missing
 
     async def _begin(self, chat_id: str, turn: Turn) -> Json:
         answer_id = secrets.token_hex(12)

@@ -124,7 +124,11 @@ export class ChatStore {
 
   /** The conversation so far. It is empty for an unknown chat. */
   async load<M extends UIMessage = UIMessage>(id: string): Promise<M[]> {
-    return (await this.#load(id, await ChatLog.read(this.#chat(id)))).messages as M[]
+    return this.#attempt(id, async (log) => {
+      const { request, messages } = await this.#load(id, log)
+      if (!request && (await this.#isReplaced(id, log.answer))) return false
+      return messages as M[]
+    })
   }
 
   /**
@@ -132,23 +136,7 @@ export class ChatStore {
    * that an edit, a regeneration or a removal has taken out of `load`.
    */
   async history<M extends UIMessage = UIMessage>(id: string): Promise<M[][]> {
-    const batches: ChatRecord[][] = []
-    try {
-      for await (const { messages } of this.#chat(id).read()) batches.push(messages)
-    } catch (error) {
-      ignore(...STREAM_ENDED)(error)
-    }
-    const records = batches.flat()
-    const answers = [null, ...new Set(records.filter(isTurn).map(({ answer }) => answer))]
-    const versions: UIMessage[][] = []
-    for (const answer of answers) {
-      const events = answer ? await this.#events(id, answer) : []
-      const isObsolete = answer && events.length === 0 && answer !== answers.at(-1)
-      if (isObsolete) continue
-      const { original, changes } = await toStoredChat(events, changesAfter(answer, records))
-      versions.push(...versionsOf(original, changes))
-    }
-    return versions as M[][]
+    return (await this.#attempt(id, () => this.#versions(id))) as M[][]
   }
 
   /** Ends the running answer, in whichever process it is written. */
@@ -240,6 +228,7 @@ export class ChatStore {
         addressOf(this.#chat(id)),
         answerId ? this.#find(id, answerId) : null,
       ])
+      if (!answer && !wanted && (await this.#isReplaced(id, log.answer))) return false
       if (announced && !wanted && log.offset !== "-1") {
         const running = answer?.closed === false || undefined
         if (!(await log.append({ answer: answerId ?? null, announced, first, running })))
@@ -261,6 +250,34 @@ export class ChatStore {
 
   async #load(id: string, { answer, changes }: ChatLog): Promise<StoredChat> {
     return toStoredChat(answer ? await this.#events(id, answer) : [], changes)
+  }
+
+  /** Returns false if later turns have deleted the newest answer meanwhile. */
+  async #versions(id: string): Promise<UIMessage[][] | false> {
+    const batches: ChatRecord[][] = []
+    try {
+      for await (const { messages } of this.#chat(id).read()) batches.push(messages)
+    } catch (error) {
+      ignore(...STREAM_ENDED)(error)
+    }
+    const records = batches.flat()
+    const answers = [null, ...new Set(records.filter(isTurn).map(({ answer }) => answer))]
+    const versions: UIMessage[][] = []
+    for (const answer of answers) {
+      const events = answer ? await this.#events(id, answer) : []
+      if (answer && events.length === 0) {
+        if (answer !== answers.at(-1)) continue
+        if (await this.#isReplaced(id, answer)) return false
+      }
+      const { original, changes } = await toStoredChat(events, changesAfter(answer, records))
+      versions.push(...versionsOf(original, changes))
+    }
+    return versions
+  }
+
+  /** Tells an answer that later turns have deleted from one that has expired. */
+  async #isReplaced(id: string, missing?: string): Promise<boolean> {
+    return !!missing && (await ChatLog.read(this.#chat(id))).answer !== missing
   }
 
   /** An answer that has expired or is deleted has none. */
