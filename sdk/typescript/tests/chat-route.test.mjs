@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict"
 import { describe, test } from "node:test"
-import { validateUIMessages } from "ai"
+import { generateId, validateUIMessages } from "ai"
 import { answerState } from "headwater-client/ai"
 import { z } from "zod"
 import { line, message, openEcho } from "./chat-echo.mjs"
@@ -137,6 +137,23 @@ test("setMessages brings back a version of the history", async (t) => {
   const [oldest] = await route.chats.history(route.id)
   page.messages = oldest
   await until(async () => (await route.stored()) === "1,re 1")
+})
+
+test("setMessages undoes an edit of the newest question, and with new ids any edit", async (t) => {
+  const route = await openEcho(t, server)
+  const page = await (await route.open()).ask("1", "2")
+  const edit = (index) => page.sendMessage({ text: "new", messageId: page.messages[index].id })
+  await edit(2)
+  const history = await route.chats.history(route.id)
+  const version = history.find((messages) => line(messages) === "1,re 1,2,re 2")
+  page.messages = structuredClone(version)
+  await page.ask("3")
+  assert.equal(await route.stored(), "1,re 1,2,re 2,3,re 3")
+  await edit(0)
+  await page.ask("4")
+  page.messages = version.map((restored) => ({ ...restored, id: generateId() }))
+  await page.ask("5")
+  assert.equal(await route.stored(), "1,re 1,2,re 2,5,re 5")
 })
 
 describe("a page and a backend of different versions", { concurrency: 4 }, () => {

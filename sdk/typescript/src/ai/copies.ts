@@ -35,7 +35,8 @@ export function isDerivedFrom(messages: UIMessage[], earlier: UIMessage[]): bool
 
 /**
  * If `messages` lacks only the end of `current`, it is an older copy. The result is then `current`
- * with the messages that only the copy has. For any other list, there is no result.
+ * with the messages that only the copy has. For any other list, there is no result, and neither
+ * for one that has another answer to the newest question.
  */
 export function withNewerTurns(
   messages: UIMessage[],
@@ -48,8 +49,12 @@ export function withNewerTurns(
   const original = current[shared.length - 1] as UIMessage
   const isEdit =
     newest === messages.at(-1) && newest.role === "user" && !isEqual(newest.parts, original.parts)
-  const lacksEnd = shared.length < current.length || isEarlierCopy(newest, original)
-  if (isEdit || !lacksEnd) return undefined
+  const end = current.slice(shared.length)
+  const lacksEnd = end.length > 0 || isEarlierCopy(newest, original)
+  const ownAnswer = messages[messages.indexOf(newest) + 1]
+  const replacesAnswer =
+    end.length > 0 && [ownAnswer, ...end].every((message) => message?.role === "assistant")
+  if (isEdit || replacesAnswer || !lacksEnd) return undefined
   const beginning = messages.map((message) => byId.get(message.id) ?? message)
-  return [...beginning, ...current.slice(shared.length)]
+  return [...beginning, ...end]
 }
