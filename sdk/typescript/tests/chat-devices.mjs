@@ -97,6 +97,8 @@ export class Device {
   writes = []
   #isOnline = true
   #requests = 0
+  /** A second output from one device would be an edit. React may not have rendered the first. */
+  #answeredCalls = new Set()
 
   /** `journals` has one for each chat that the device may open. */
   constructor({ version, Transport, useChat, journals, route, server, backends, random }) {
@@ -177,8 +179,12 @@ export class Device {
       this.setMessages(() => structuredClone(list.slice(0, index)))
     })
     const giveResult = () => {
-      const open = messages.at(-1)?.parts.find(({ state }) => state === "input-available")
-      if (open) void chat.addToolOutput({ tool: "pay", toolCallId: open.toolCallId, output: text })
+      const isOpen = ({ state, toolCallId }) =>
+        state === "input-available" && !this.#answeredCalls.has(toolCallId)
+      const open = messages.at(-1)?.parts.find(isOpen)
+      if (!open) return
+      this.#answeredCalls.add(open.toolCallId)
+      void chat.addToolOutput({ tool: "pay", toolCallId: open.toolCallId, output: text })
     }
     const weighted = [
       [4, () => isIdle(chat) && chat.sendMessage({ text })],

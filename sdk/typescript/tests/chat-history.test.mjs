@@ -293,6 +293,41 @@ describe("a change of the page", { concurrency: true }, () => {
     await shows([late, first, open()], "ready", "Pay", `${yes}|${yes}`)
   })
 
+  test("corrects the output of a tool, unless it is a late result of a second tab", async (t) => {
+    const { open, ask, stores } = await begin(t)
+    const [first, second] = [open(), open()]
+    ;(await ask(first, "Pay")).use("confirm")
+    await shows([first, second], "ready", "Pay", "tool-confirm:input-available")
+    await first.addToolOutput({ toolCallId: "confirm", state: "output-error", errorText: "down" })
+    await shows([second], "ready", "Pay", "tool-confirm:output-error")
+    await confirm(second, "confirm", "late")
+    await shows([first, second], "ready", "Pay", "tool-confirm:output-error")
+    await confirm(first, "confirm", "retried")
+    await stores("Pay", "tool-confirm:retried")
+    await shows([second], "ready", "Pay", "tool-confirm:retried")
+    await confirm(second, "confirm", "corrected")
+    await shows([first, second, open()], "ready", "Pay", "tool-confirm:corrected")
+  })
+
+  for (const sync of [true, false]) {
+    test(`shortens the output of a tool for the model (with a sync: ${sync})`, async (t) => {
+      const { backend, open, ask, stores } = await begin(t)
+      const chat = open({ sync })
+      ;(await ask(chat, "1")).use("weather")
+      await answer(backend, "one")
+      await shows([chat], "ready", "1", "tool-weather:sun in Oslo|one")
+      const shorten = (part) => (part.output ? { ...part, output: "sun" } : part)
+      const [asked, answered] = chat.messages
+      chat.messages = [asked, { ...answered, parts: answered.parts.map(shorten) }]
+      void chat.sendMessage({ text: "2" })
+      const { prompt } = await answer(backend, "two")
+      assert.equal(prompt.find(({ role }) => role === "tool").content[0].output.value, "sun")
+      await stores("1", "tool-weather:sun|one", "2", "two")
+      const [oldest] = await backend.store.history(chat.id)
+      assert.deepEqual(shown(oldest), ["1", "tool-weather:sun in Oslo|one"])
+    })
+  }
+
   test("is stored if it approves a tool, and the last approval runs the tools once", async (t) => {
     const { backend, open, ask } = await begin(t)
     const sendAutomaticallyWhen = lastAssistantMessageIsCompleteWithApprovalResponses

@@ -21,11 +21,15 @@ export type Change =
   | { type: "update"; id: string; members: Partial<UIMessage> }
   | { type: "result"; id: string; result: ToolResult }
 
-/** Of a message in `streaming`, only the tool results can come from the page. */
+/**
+ * Of a message in `streaming`, only the tool results can come from the page. Another output for a
+ * call in `answeredElsewhere` is a result that has come too late, and no edit.
+ */
 export function diff(
   earlier: UIMessage[],
   later: UIMessage[],
   streaming = new Set<string>(),
+  answeredElsewhere = new Set<string>(),
 ): Change[] {
   // A change could not say which of two messages with one id it means.
   const repeated = new Set([...repeatedIds(earlier), ...repeatedIds(later)])
@@ -45,7 +49,7 @@ export function diff(
       changes.push(...newResults(before[place], message))
     } else if (place > previous) {
       insertAdded(message.id)
-      changes.push(...diffMessage(before[place] as UIMessage, message))
+      changes.push(...diffMessage(before[place] as UIMessage, message, answeredElsewhere))
       previous = place
     } else {
       // A message that has moved is removed and inserted.
@@ -69,7 +73,11 @@ function repeatedIds(messages: UIMessage[]): string[] {
   return messages.map(({ id }) => id).filter((id) => ids.has(id) || !ids.add(id))
 }
 
-function diffMessage(before: UIMessage, after: UIMessage): Change[] {
+function diffMessage(
+  before: UIMessage,
+  after: UIMessage,
+  answeredElsewhere: Set<string>,
+): Change[] {
   const results = newResults(before, after)
   const [expected] = apply([before], results) as [UIMessage]
   const members: Record<string, unknown> = {}
@@ -78,11 +86,14 @@ function diffMessage(before: UIMessage, after: UIMessage): Change[] {
   for (const name of Object.keys({ ...old, ...edited }) as (keyof UIMessage)[]) {
     if (!isEqual(old[name], edited[name])) members[name] = after[name] ?? null
   }
+  if (replacedOutputs(before, after).some((call) => !answeredElsewhere.has(call))) {
+    members.parts = after.parts
+  }
   if (Object.keys(members).length === 0) return results
   return [...results, { type: "update", id: after.id, members }]
 }
 
-/** A page cannot edit how an answer has ended, nor the result of a tool call. */
+/** A page cannot edit how an answer has ended, nor take back the result of a tool call. */
 function editable(message: UIMessage) {
   const parts = partsOf(message).map((part) =>
     "toolCallId" in part ? [part.type, part.toolCallId, part.input] : part,
@@ -94,6 +105,28 @@ function editable(message: UIMessage) {
 export function partsOf(message: UIMessage): Part[] {
   const parts = Array.isArray(message.parts) ? message.parts : []
   return parts.filter((part) => isObject(part) && part.type !== "step-start")
+}
+
+export const callKey = (id: string, { toolCallId }: { toolCallId: string }) => `${id} ${toolCallId}`
+
+/** The keys of the calls that have one output in `before`, and another in `after`. */
+export function replacedOutputs(before: UIMessage | undefined, after: UIMessage): string[] {
+  const earlier = toolParts(before)
+  const outputOf = ({ state, output, errorText }: ToolResult) => [state, output, errorText]
+  const isReplaced = (part: ToolResult) => {
+    const old = earlier.get(part.toolCallId)
+    return old && hasOutput(old) && hasOutput(part) && !isEqual(outputOf(old), outputOf(part))
+  }
+  return [...toolParts(after).values()].filter(isReplaced).map((part) => callKey(after.id, part))
+}
+
+/** The keys of the calls that are open in `before`, and have an output in `after`. */
+export function addedOutputs(before: UIMessage | undefined, after: UIMessage): string[] {
+  const open = [...toolParts(before).values()].filter((part) => !hasOutput(part))
+  const later = toolParts(after)
+  return open
+    .filter(({ toolCallId }) => hasOutput(later.get(toolCallId)))
+    .map((part) => callKey(after.id, part))
 }
 
 export function newResults(before: UIMessage | undefined, after: UIMessage): Change[] {
@@ -157,6 +190,8 @@ function toolParts(message?: UIMessage): Map<string, ToolResult> {
 export function progress(part?: { state?: string }): number {
   return `${part?.state}`.startsWith("output-") ? 2 : Number(part?.state === "approval-responded")
 }
+
+const hasOutput = (part?: ToolResult) => progress(part) === 2
 
 /** Like a comparison of the JSON, without copying long texts. */
 export function isEqual(a: unknown, b: unknown): boolean {

@@ -3,7 +3,15 @@
 import type { UIMessage, UIMessageChunk } from "ai"
 import { copy } from "../copy.js"
 import { AnswerCache } from "./answer-cache.js"
-import { apply, type Change, diff, progress } from "./changes.js"
+import {
+  addedOutputs,
+  apply,
+  type Change,
+  callKey,
+  diff,
+  progress,
+  replacedOutputs,
+} from "./changes.js"
 import { isEarlierCopy } from "./copies.js"
 import type { StoredChat } from "./events.js"
 import { guessChanges } from "./guess.js"
@@ -16,7 +24,9 @@ export class Replica {
   base?: UIMessage[]
   /** The ids of the messages that `useChat` builds. Only their tool results come from the page. */
   readonly streaming = new Set<string>()
-  /** The progress of the stored tool results of those messages. */
+  /** The tool calls that the page has shown as open, and whose output another page has given first. */
+  readonly answeredElsewhere = new Set<string>()
+  /** The progress of the stored tool results of streaming messages. */
   readonly #storedResults = new Map<string, number>()
   /** They stay the page's changes until they are acknowledged, also if a load has them earlier. */
   #saving: Change[] = []
@@ -24,8 +34,8 @@ export class Replica {
   /** Copies, because `useChat` and the application change their messages in place. */
   changes(): Change[] {
     const expected = apply(this.base ?? [], this.#saving)
-    const changes = [...this.#saving, ...diff(expected, this.messages, this.streaming)]
-    return copy(changes.filter((change) => !this.hasResult(change)))
+    const later = diff(expected, this.messages, this.streaming, this.answeredElsewhere)
+    return copy([...this.#saving, ...later].filter((change) => !this.hasResult(change)))
   }
 
   /** The changes of a page without a sync, which are known only by comparison with `stored`. */
@@ -34,10 +44,22 @@ export class Replica {
     const built = stored.original.at(-1)
     const own = this.messages.find(({ id }) => id === built?.id)
     if (built && own && this.streaming.has(own.id) && stored.state && !isEarlierCopy(own, built)) {
+      const sent = this.base.find(({ id }) => id === own.id)
+      for (const call of replacedOutputs(sent, built)) this.answeredElsewhere.add(call)
       this.#setInBase(built)
       this.streaming.delete(own.id)
     }
     return this.changes()
+  }
+
+  /** Call it before the page gets these messages. Once its own output is undone, it can edit. */
+  noteOutputs(next: UIMessage[]): void {
+    const shown = new Map(this.messages.map((message) => [message.id, message]))
+    for (const message of next) {
+      const own = shown.get(message.id)
+      for (const call of addedOutputs(own, message)) this.answeredElsewhere.add(call)
+      for (const call of replacedOutputs(own, message)) this.answeredElsewhere.delete(call)
+    }
   }
 
   setBase(messages: UIMessage[]): void {
@@ -59,7 +81,7 @@ export class Replica {
     this.base = apply(this.base ?? [], copy(changes))
     for (const change of changes) {
       if (change.type !== "result" || this.hasResult(change)) continue
-      this.#storedResults.set(resultKey(change.id, change.result), progress(change.result))
+      this.#storedResults.set(callKey(change.id, change.result), progress(change.result))
     }
   }
 
@@ -73,7 +95,7 @@ export class Replica {
   /** Whether this is a tool result, and the store is known to have one for its call. */
   hasResult(change: Change): boolean {
     if (change.type !== "result") return false
-    const stored = this.#storedResults.get(resultKey(change.id, change.result)) ?? 0
+    const stored = this.#storedResults.get(callKey(change.id, change.result)) ?? 0
     return progress(change.result) <= stored
   }
 
@@ -104,7 +126,7 @@ export class Replica {
         if (!isOnPage) this.#addPlaceholder(id)
         isOnPage = true
         if ("toolCallId" in chunk && /^tool-(output-|input-error)/.test(chunk.type)) {
-          this.#storedResults.set(resultKey(id, chunk), progress({ state: "output-available" }))
+          this.#storedResults.set(callKey(id, chunk), progress({ state: "output-available" }))
         }
       },
       /** Call it only if `messages` is up to date. Later differences are changes of the page. */
@@ -149,5 +171,3 @@ export class Replica {
     ])
   }
 }
-
-const resultKey = (id: string, { toolCallId }: { toolCallId: string }) => `${id} ${toolCallId}`

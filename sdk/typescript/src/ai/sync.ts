@@ -10,7 +10,7 @@ import type { Downloaded } from "./answer-cache.js"
 import { follow } from "./answer-reader.js"
 import { ask, type Question } from "./ask.js"
 import type { Address, AnswerAddress, Backend } from "./backend.js"
-import { apply, type Change, diff, isEqual, isRemoval } from "./changes.js"
+import { apply, type Change, callKey, diff, isEqual, isRemoval } from "./changes.js"
 import { isDerivedFrom, withNewerTurns } from "./copies.js"
 import { Page, type SyncedChat } from "./page.js"
 import { Replica } from "./replica.js"
@@ -181,6 +181,7 @@ export class ChatSync {
     for (const change of changes) {
       if (change.type !== "result" || replica.hasResult(change)) continue
       replica.addToBase([change])
+      replica.answeredElsewhere.add(callKey(change.id, change.result))
       await this.page.addResult(change.result)
     }
     // The load after the end of the answer shows the rest.
@@ -263,7 +264,7 @@ export class ChatSync {
     this.#step.abort()
   }
 
-  /** A second result of a tool call is no change, so the page gets the first one back. */
+  /** A tool result that has come too late is no change, so the page gets the first one back. */
   #undoIgnoredEdit() {
     const { base = [], messages, streaming } = this.replica
     const isIdle = this.#isStored && this.#requests.size + this.#drafts.size + streaming.size === 0
@@ -335,7 +336,9 @@ export class ChatSync {
   #show(stored: UIMessage[], changes: Change[]) {
     // The page gives up the objects of the application, which may set those again later.
     const reusable = this.#isStored === undefined ? [] : this.replica.messages
-    this.#write(apply(stored, changes), reusable)
+    const messages = apply(stored, changes)
+    this.replica.noteOutputs(messages)
+    this.#write(messages, reusable)
     this.replica.setBase(stored)
   }
 
