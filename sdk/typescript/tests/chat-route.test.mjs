@@ -79,6 +79,29 @@ describe("the route", { concurrency: 4 }, () => {
     assert.equal(route.count("POST"), 3)
   })
 
+  test("does not get a removed question from the request that has waited for it", async (t) => {
+    const route = await openEcho(t, server)
+    const asker = await (await route.open()).ask("1")
+    const other = await route.open()
+    let waiting
+    route.intercept = async ({ method, url }) => {
+      if (method === "POST" && !waiting) {
+        await asker.stop()
+        await until(() => asker.status === "ready")
+        waiting = asker.ask("3")
+      } else if (waiting && url.includes("announce=")) {
+        route.intercept = () => undefined
+        await until(() => other.status === "ready" && other.messages.length > 2)
+        other.messages = other.messages.slice(0, 2)
+        await until(async () => (await route.stored()) === "1,re 1")
+      }
+    }
+    await asker.ask("2")
+    await until(() => waiting && route.prompts.length === 3)
+    assert.equal(route.prompts.at(-1), "1,re 1,3")
+    await asker.shows("1,re 1,3,re 3")
+  })
+
   test("stops no running answer by a refusal, and the question stays on its page", async (t) => {
     const route = await openEcho(t, server)
     const [first, other] = [await route.open(), await route.open({ sync: false })]

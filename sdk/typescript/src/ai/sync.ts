@@ -57,6 +57,8 @@ export class ChatSync {
   readonly #requests = new Set<Promise<unknown>>()
   /** The ids that requests add, edit or cut off. Only an accepted request stores their changes. */
   #drafts = new Set<string>()
+  /** The ids of the new questions that the backend has accepted, oldest first. */
+  readonly #asked: string[] = []
   /** The id of the newest answer that the page has shown, read or asked behind. */
   #answer?: string
   /** Whether the store has the base. It is unknown before the first load. */
@@ -140,11 +142,15 @@ export class ChatSync {
     const isRepeated = last?.role === "user" && !!replica.base?.some(({ id }) => id === last.id)
     const drafts = this.#beginRequest(given)
     const changes = replica.changes()
+    // An earlier request may still store its question, which another page can then remove.
+    const askedBefore = this.#asked.length
+    const isStoredSince = ({ type, id }: Change) =>
+      type === "insert" && this.#asked.includes(id, askedBefore)
     const question: Question = {
       messages: copy(replica.messages),
       isRepeated,
       dropsLaterTurns: false,
-      changesTo: () => changes,
+      changesTo: () => changes.filter((change) => !isStoredSince(change)),
       post: (messages, previous) => {
         // A refused question then stays behind this answer.
         this.#answer = previous ?? this.#answer
@@ -159,6 +165,7 @@ export class ChatSync {
       const { answer, messages } = await ask(backend, replica.cache, question)
       // The request of another tab can have fewer tool results.
       if (!(answer.isShared && last?.role === "assistant")) replica.addRequestToBase(changes)
+      if (last?.role === "user" && !isRepeated) this.#asked.push(last.id)
       if (this.#drafts === drafts) this.#drafts = new Set()
       if (messages && this.#isWritable()) this.#show(messages, replica.changes())
       this.#answer = answer.id
