@@ -24,6 +24,8 @@ export class Journal {
   repeated = new Set()
   /** Questions whose request has failed. Their device sends them with its next one. */
   failed = new Set()
+  /** Questions that were under way when their page of 0.3.0 asked again. It sends them twice. */
+  overlapped = new Set()
   refused = new Set()
   /** Changes that a page of this version has sent, although its user did not make them. */
   unintended = []
@@ -43,6 +45,13 @@ export class Journal {
     for (const { id, role, parts } of messages) {
       if (role === "user") this.questions.set(`${id} ${parts[0].text}`, id)
       for (const part of parts) if (part.output) this.results.add(`${id} ${part.toolCallId}`)
+    }
+  }
+
+  noteOverlap(messages) {
+    const acknowledged = new Set(this.questions.values())
+    for (const { id, role } of messages) {
+      if (role === "user" && !acknowledged.has(id)) this.overlapped.add(id)
     }
   }
 
@@ -186,8 +195,13 @@ export class Device {
       this.#answeredCalls.add(open.toolCallId)
       void chat.addToolOutput({ tool: "pay", toolCallId: open.toolCallId, output: text })
     }
+    const ask = () => {
+      if (!isIdle(chat)) return
+      if (this.version === "0.3.0") journal.noteOverlap(messages)
+      void chat.sendMessage({ text })
+    }
     const weighted = [
-      [4, () => isIdle(chat) && chat.sendMessage({ text })],
+      [4, ask],
       [12, giveResult],
       [1, repeat(() => chat.regenerate({ messageId: target.id }))],
       [1, repeat(() => chat.sendMessage({ text, messageId: target.id }))],
@@ -253,6 +267,7 @@ export class Device {
     if (response.status !== 409) mayBeStored()
     if (response.ok) journal.acknowledgeChanges(changes)
     const { answer } = response.status === 200 ? JSON.parse(text) : {}
+    write.answer = answer?.id
     if (answer) journal.answerIds.add(answer.id)
     if (answer && last && !answer.isShared) journal.acknowledgeRequest(sent.messages)
     const body = text.replaceAll(this.server.url, this.route.url)

@@ -87,7 +87,8 @@ function checkHistory({ questions, answers }, versions) {
  * A page of 0.2.0 cannot say what it has seen. Its edits and regenerations replace the chat, and its
  * other requests the answer to the newest question. Its list may have messages that were taken out.
  */
-function allowanceOf({ unannounced, repeated, questionOf }) {
+function allowanceOf({ unannounced, repeated, questionOf, answers }, versions) {
+  const written = [...answers.keys()].map((answer) => [answer, askedBefore(answer, versions)])
   const replaced = new Set()
   const posted = new Set()
   for (const { messages, known } of unannounced) {
@@ -95,7 +96,7 @@ function allowanceOf({ unannounced, repeated, questionOf }) {
     const unseen = repeated.has(ids.at(-1)) ? known.filter((id) => !ids.includes(id)) : []
     for (const id of unseen) replaced.add(id)
     for (const id of ids) posted.add(id)
-    for (const [answer, question] of questionOf) {
+    for (const [answer, question] of [...questionOf, ...written]) {
       const isReplaced = ids.includes(question) || unseen.includes(question)
       if (isReplaced && !ids.includes(answer)) replaced.add(answer)
     }
@@ -112,7 +113,7 @@ function askedBefore(answer, versions) {
 
 function checkMessages(journal, messages, versions) {
   const { questions, answers, questionOf, results, dropped, removed, repeated, failed } = journal
-  const released = allowanceOf(journal)
+  const released = allowanceOf(journal, versions)
   const byId = new Map(messages.map((message) => [message.id, message]))
   assert.equal(byId.size, messages.length, "a message is there twice")
   assert.deepEqual(journal.unintended, [], "a page has sent changes that nobody made")
@@ -126,7 +127,8 @@ function checkMessages(journal, messages, versions) {
   const acknowledged = [...questions.values(), ...answers.keys()]
   const lost = acknowledged.filter((id) => !byId.has(id) && !isReplaced(id))
   assert.deepEqual(lost, [], "acknowledged messages are lost")
-  const isSentAgain = (id) => repeated.has(id) || failed.has(id) || released.posted.has(id)
+  const isSentAgain = (id) =>
+    [repeated, failed, journal.overlapped, released.posted].some((ids) => ids.has(id))
   const returned = [...removed].filter((id) => byId.has(id) && !isSentAgain(id))
   assert.deepEqual(returned, [], "removed messages are back")
   const isRefused = ({ id, parts: [{ text }] }) =>
