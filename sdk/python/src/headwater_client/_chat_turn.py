@@ -8,7 +8,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from ._chat_changes import Json, apply, index_of, new_results, parts_of, state_of, with_state
-from ._chat_events import StoredChat
+from ._chat_events import StoredChat, continued_message
 from ._chat_log import Announced
 
 # The members of a part that hold what a user, a model or a tool has written.
@@ -41,6 +41,8 @@ def to_turn(sent: Sequence[Json], stored: StoredChat, announced: Announced | Non
         messages = _with_running_answer(messages, stored.messages)
     messages = _with_stored_ends(messages, stored.messages, not announced or was_running)
     missed = announced.missed if announced and announced.missed is not None else stored.changes
+    if announced and _continues_removed(messages, missed, stored.messages):
+        return None
     changes = _carried_over(missed, messages, stored.messages)
     changed = apply(messages, changes)
     versions = versions_of(stored.original, stored.changes)
@@ -102,6 +104,15 @@ def _lacks_newest_question(messages: list[Json], stored: StoredChat) -> bool:
         return False
     questions = list(filter(is_stored_question, stored.original))
     return bool(questions) and index_of(messages, questions[-1].get("id")) is None
+
+
+def _continues_removed(messages: list[Json], missed: Sequence[Json], stored: list[Json]) -> bool:
+    """Tool results must not bring back an answer that was removed while they were under way."""
+    continued = continued_message(messages)
+    if not continued or continued.get("id") in _by_id(stored):
+        return False
+    removed = [change["id"] for change in missed if change["type"] == "remove"]
+    return continued.get("id") in removed
 
 
 def _with_running_answer(messages: list[Json], stored: list[Json]) -> list[Json]:

@@ -8,7 +8,7 @@ import { answerState, withState } from "./answer-state.js"
 import { apply, type Change, isEqual, isRemoval, newResults } from "./changes.js"
 import type { Announced } from "./chat-log.js"
 import { isEarlierCopy } from "./copies.js"
-import type { StoredChat } from "./events.js"
+import { continuedMessage, type StoredChat } from "./events.js"
 import { hides, versionsOf } from "./versions.js"
 
 export interface Turn {
@@ -30,7 +30,9 @@ export function toTurn(sent: UIMessage[], stored: Stored, announced?: Announced)
   if (mayBeBehind && lacksNewestQuestion(messages, stored)) return undefined
   if (announced?.running) messages = withRunningAnswer(messages, stored.messages)
   messages = withStoredEnds(messages, stored.messages, !announced || !!announced.running)
-  const changes = carriedOver(announced?.missed ?? stored.changes, messages, stored.messages)
+  const missed = announced?.missed ?? stored.changes
+  if (announced && continuesRemoved(messages, missed, stored.messages)) return undefined
+  const changes = carriedOver(missed, messages, stored.messages)
   const changed = apply(messages, changes)
   // Versions share most of their messages.
   const earlier = new Set(versionsOf(stored.original, stored.changes).flat())
@@ -62,6 +64,12 @@ function lacksNewestQuestion(messages: UIMessage[], stored: Stored): boolean {
   if (last?.role === "user" && ids.has(last.id)) return false
   const newest = stored.original.filter(({ id, role }) => role === "user" && ids.has(id)).at(-1)
   return !!newest && indexOf(messages, newest.id) < 0
+}
+
+/** Tool results must not bring back an answer that was removed while they were under way. */
+function continuesRemoved(messages: UIMessage[], missed: Change[], stored: UIMessage[]): boolean {
+  const continued = continuedMessage(messages)
+  return missed.some((change) => change.id === continued?.id && isRemoval(change, stored))
 }
 
 /** The running answer may have got its first part after the page had read it. */
