@@ -146,6 +146,11 @@ export class Replica {
   #endStreaming(id: string) {
     const message = this.messages.find((other) => other.id === id)
     if (message) {
+      // `useChat` has put the message back, so the response to its removal must not make it new.
+      const removal = this.#saving.findIndex(
+        (change) => change.type === "remove" && change.id === id,
+      )
+      if (removal >= 0) this.#saving.splice(removal, 1)
       const unsaved = this.changes().flatMap((change) =>
         change.type === "result" && change.id === id ? [change.result.toolCallId] : [],
       )

@@ -57,8 +57,8 @@ export class ChatSync {
   readonly #requests = new Set<Promise<unknown>>()
   /** The ids that requests add, edit or cut off. Only an accepted request stores their changes. */
   #drafts = new Set<string>()
-  /** The ids of the new questions that the backend has accepted, oldest first. */
-  readonly #asked: string[] = []
+  /** The requests without a response, each with the page's changes at its start. */
+  readonly #pending = new Set<{ changes: Change[] }>()
   /** The id of the newest answer that the page has shown, read or asked behind. */
   #answer?: string
   /** Whether the store has the base. It is unknown before the first load. */
@@ -141,16 +141,13 @@ export class ChatSync {
     const last = given.at(-1)
     const isRepeated = last?.role === "user" && !!replica.base?.some(({ id }) => id === last.id)
     const drafts = this.#beginRequest(given)
-    const changes = replica.changes()
-    // An earlier request may still store its question, which another page can then remove.
-    const askedBefore = this.#asked.length
-    const isStoredSince = ({ type, id }: Change) =>
-      type === "insert" && this.#asked.includes(id, askedBefore)
+    const request = { changes: replica.changes() }
+    this.#pending.add(request)
     const question: Question = {
       messages: copy(replica.messages),
       isRepeated,
       dropsLaterTurns: false,
-      changesTo: () => changes.filter((change) => !isStoredSince(change)),
+      changesTo: () => request.changes,
       post: (messages, previous) => {
         // A refused question then stays behind this answer.
         this.#answer = previous ?? this.#answer
@@ -162,12 +159,15 @@ export class ChatSync {
       if (this.#isStored && !this.#unsaved().every(isInRequest)) {
         await within(PREVIOUS_WRITE_MS, this.#save()).catch(() => {})
       }
-      const { answer, messages } = await ask(backend, replica.cache, question)
+      const { answer, messages } = await ask(backend, replica.cache, question).finally(() =>
+        this.#pending.delete(request),
+      )
       // The request of another tab can have fewer tool results.
-      if (!(answer.isShared && last?.role === "assistant")) replica.addRequestToBase(changes)
-      if (last?.role === "user" && !isRepeated) this.#asked.push(last.id)
+      if (!(answer.isShared && last?.role === "assistant")) this.#acknowledge(request.changes)
       if (this.#drafts === drafts) this.#drafts = new Set()
-      if (messages && this.#isWritable()) this.#show(messages, replica.changes())
+      // The changes of another request hold only for the messages that the page has now.
+      if (messages && this.#pending.size === 0 && this.#isWritable())
+        this.#show(messages, replica.changes())
       this.#answer = answer.id
       this.#isStored = true
       this.#reportLoaded()
@@ -251,6 +251,19 @@ export class ChatSync {
     const isObserved = index < 0 && this.observe(messages)
     if (!isObserved) replica.messages = [...messages]
     return this.#drafts
+  }
+
+  /** Another page can remove a stored question, so a pending request must not insert it again. */
+  #acknowledge(stored: Change[]) {
+    this.replica.addRequestToBase(stored)
+    const has = (changes: Change[], wanted: Change["type"], id: string) =>
+      changes.some((change) => change.type === wanted && change.id === id)
+    for (const request of this.#pending) {
+      const { changes } = request
+      // A message that has moved is removed and inserted.
+      const isStored = (id: string) => has(stored, "insert", id) && !has(changes, "remove", id)
+      request.changes = changes.filter(({ type, id }) => type !== "insert" || !isStored(id))
+    }
   }
 
   /** `useChat` puts a message back while it builds it, so its removal waits for the end. */
