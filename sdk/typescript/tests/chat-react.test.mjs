@@ -124,6 +124,20 @@ for (const [major, useChat] of Object.entries(USE_CHAT)) {
       assert.equal(route.count("PATCH"), 0)
     })
 
+    test("an older copy, which the running answer and a question follow before a render", async (t) => {
+      const { route, mount } = await begin(t)
+      const page = mount()
+      await page.shows(route.id, TWO_TURNS)
+      void page.chat.sendMessage({ text: "long" })
+      await page.shows(route.id, `${TWO_TURNS},long,re long`)
+      page.chat.setMessages((list) => [...structuredClone(list.slice(0, 2)), list.at(-1)])
+      await page.chat.sendMessage(message("3", "user"))
+      assert.deepEqual(
+        [route.prompts.at(-1), route.count("PATCH")],
+        [`${TWO_TURNS},long,re long,3`, 0],
+      )
+    })
+
     test("an edit by setMessages reaches the route", async (t) => {
       const { route, mount } = await begin(t)
       const page = mount()

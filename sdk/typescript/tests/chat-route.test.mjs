@@ -102,6 +102,21 @@ describe("the route", { concurrency: 4 }, () => {
     await asker.shows("1,re 1,3,re 3")
   })
 
+  test("does not get a slow question again that the next one has stored", async (t) => {
+    const route = await openEcho(t, server)
+    const page = await (await route.open()).ask("1")
+    route.intercept = async ({ url }) => {
+      if (!url.includes("announce=")) return
+      route.intercept = () => undefined
+      await page.ask("3")
+      page.messages = page.messages.slice(0, 2)
+      await until(async () => (await route.stored()) === "1,re 1")
+    }
+    await page.ask("2")
+    assert.ifError(page.error)
+    assert.deepEqual(route.prompts, ["1", "1,re 1,2,3"])
+  })
+
   test("stops no running answer by a refusal, and the question stays on its page", async (t) => {
     const route = await openEcho(t, server)
     const [first, other] = [await route.open(), await route.open({ sync: false })]

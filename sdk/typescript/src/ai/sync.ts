@@ -4,7 +4,7 @@ import type { UIMessage } from "ai"
 import { copy } from "../copy.js"
 import { hasCode, STREAM_ENDED } from "../errors.js"
 import { Backoff } from "../http/retry.js"
-import { childController, onAbort, sleep, unlessAborted } from "../signals.js"
+import { abortError, childController, onAbort, sleep, unlessAborted } from "../signals.js"
 import { page as browser } from "../write/page-exit.js"
 import type { Downloaded } from "./answer-cache.js"
 import { follow } from "./answer-reader.js"
@@ -42,6 +42,8 @@ export class Attachment {
   ) {}
 }
 
+type Pending = { changes: Change[]; isSuperseded?: boolean }
+
 export class ChatSync {
   readonly replica = new Replica()
   readonly page: Page
@@ -57,8 +59,8 @@ export class ChatSync {
   readonly #requests = new Set<Promise<unknown>>()
   /** The ids that requests add, edit or cut off. Only an accepted request stores their changes. */
   #drafts = new Set<string>()
-  /** The requests without a response, each with the page's changes at its start. */
-  readonly #pending = new Set<{ changes: Change[] }>()
+  /** The requests without a response, oldest first, each with the page's changes at its start. */
+  readonly #pending = new Set<Pending>()
   /** The id of the newest answer that the page has shown, read or asked behind. */
   #answer?: string
   /** Whether the store has the base. It is unknown before the first load. */
@@ -141,13 +143,17 @@ export class ChatSync {
     const last = given.at(-1)
     const isRepeated = last?.role === "user" && !!replica.base?.some(({ id }) => id === last.id)
     const drafts = this.#beginRequest(given)
-    const request = { changes: replica.changes() }
+    const request: Pending = { changes: replica.changes() }
+    const earlier = [...this.#pending]
     this.#pending.add(request)
     const question: Question = {
       messages: copy(replica.messages),
       isRepeated,
       dropsLaterTurns: false,
-      changesTo: () => request.changes,
+      changesTo() {
+        if (request.isSuperseded) throw abortError("A later request has replaced this one.")
+        return request.changes
+      },
       post: (messages, previous) => {
         // A refused question then stays behind this answer.
         this.#answer = previous ?? this.#answer
@@ -164,6 +170,7 @@ export class ChatSync {
       )
       // The request of another tab can have fewer tool results.
       if (!(answer.isShared && last?.role === "assistant")) this.#acknowledge(request.changes)
+      for (const other of earlier) other.isSuperseded = true
       if (this.#drafts === drafts) this.#drafts = new Set()
       // The changes of another request hold only for the messages that the page has now.
       if (messages && this.#pending.size === 0 && this.#isWritable())
@@ -202,13 +209,14 @@ export class ChatSync {
     if (this.observe() && this.#reported) this.#writes.startSaving()
   }
 
-  /** `useChat` may have put a new question or the running answer behind an older copy already. */
+  /** `useChat` may have put new questions and running answers behind an older copy already. */
   #withNewerTurns(messages: UIMessage[], previous: UIMessage[]): UIMessage[] | undefined {
-    const last = messages.at(-1) as UIMessage
-    const isNew = !previous.some(({ id }) => id === last.id)
-    const isAdded = this.replica.streaming.has(last.id) || (isNew && this.#drafts.has(last.id))
-    const completed = withNewerTurns(isAdded ? messages.slice(0, -1) : messages, previous)
-    return completed && isAdded && isNew ? [...completed, last] : completed
+    const isNew = (message: UIMessage) => !previous.some(({ id }) => id === message.id)
+    const isAdded = (message: UIMessage) =>
+      this.replica.streaming.has(message.id) || (this.#drafts.has(message.id) && isNew(message))
+    const end = messages.map(isAdded).lastIndexOf(false) + 1
+    const completed = withNewerTurns(messages.slice(0, end), previous)
+    return completed && [...completed, ...messages.slice(end).filter(isNew)]
   }
 
   /** Before the first load, the application sets its initial messages. It can only remove some. */
@@ -248,7 +256,8 @@ export class ChatSync {
     const added = last && (index < 0 || last.role !== "assistant") ? [last.id] : []
     this.#drafts = new Set([...this.#drafts, ...added, ...cutOff])
     // An edit is no older copy, although it lacks the newest turns.
-    const isObserved = index < 0 && this.observe(messages)
+    const isAtEnd = !last || index < 0 || replica.streaming.has(last.id)
+    const isObserved = isAtEnd && this.observe(messages)
     if (!isObserved) replica.messages = [...messages]
     return this.#drafts
   }
