@@ -106,6 +106,7 @@ export class Device {
   writes = []
   #isOnline = true
   #requests = 0
+  #loaded = new WeakSet()
   /** A second output from one device would be an edit. React may not have rendered the first. */
   #answeredCalls = new Set()
 
@@ -131,7 +132,12 @@ export class Device {
     this.leave?.()
     const transport = this.newTransport()
     this.chat = new Chat({ id, transport, ...this.options })
-    this.leave = transport.sync(this.chat, { onError() {} })
+    const { chat } = this
+    this.leave = transport.sync(chat, { onLoaded: () => this.#loaded.add(chat), onError() {} })
+  }
+
+  get isLoaded() {
+    return this.#loaded.has(this.chat)
   }
 
   switchTo(id) {
@@ -282,6 +288,10 @@ export class ReactDevice extends Device {
 
   get chat() {
     return this.#page.chat
+  }
+
+  get isLoaded() {
+    return this.#page.sync.isLoaded
   }
 
   open(id) {

@@ -158,7 +158,8 @@ async function converge(devices, id, { writes }) {
   await until(() => present.every(({ chat }) => chat))
   for (const device of present) device.switchTo(id, 0)
   await until(() => present.every(({ chat }) => chat?.id === id && isIdle(chat)))
-  // A device keeps a question that has failed, until the next turn.
+  // A device keeps a question that has failed, until a turn follows its first load.
+  await until(() => present.every(({ isLoaded }) => isLoaded))
   const [asker] = present
   await asker.chat.sendMessage({ text: "plain end" })
   let stored
