@@ -90,6 +90,7 @@ fn the_documentation_lists_every_metric_with_its_type_labels_and_meaning() {
     let server = Headwater::with(|config| {
         config.append_bytes_max = 10;
         config.memory_limit = Some(1 << 30);
+        config.limits.quotas.streams_max = Some(1_000);
     });
     // What is counted by code has no series before.
     server.send(get("/demo/none")).problem(404, "STREAM_NOT_FOUND");
