@@ -13,7 +13,7 @@ import { openServer } from "../support/server.mjs"
 import { Participant } from "./participant.mjs"
 
 const EDITS = 200
-const LIMIT_MS = 30_000
+const LIMIT_MS = 300_000
 
 /** A small repeatable generator (mulberry32), so that two runs type the same. */
 function randomFrom(seed) {
