@@ -232,7 +232,8 @@ fn cut_bootstrap(digest: &str, missing: &str) -> String {
     );
     let json = "\r\n--B\r\nContent-Type: application/json\r\n\r\n";
     let body = format!(
-        "--B\r\nContent-Type: text/plain\r\n\r\n{LONG_SNAPSHOT}{json}1{json}123456789012345\r\n--B--\r\n"
+        "--B\r\nContent-Type: text/plain\r\n\r\n{LONG_SNAPSHOT}\
+         {json}1{json}123456789012345\r\n--B--\r\n"
     );
     let whole = answer("200 OK", &headers, &body);
     whole[..whole.rfind(missing).expect("part of the body")].to_owned()
