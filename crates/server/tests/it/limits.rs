@@ -209,7 +209,7 @@ fn with_full_memory_a_new_producer_replaces_an_idle_temporary_one() {
     let retry = || append("/demo/s?retry_age_ms=60000", "hw-tmp-first");
     server.send(retry()).problem(409, "PRODUCER_FORGOTTEN");
     for n in 0..1000 {
-        server.send(delete(&format!("/demo/f{n}"))).expect(204);
+        server.send(delete(format!("/demo/f{n}"))).expect(204);
     }
     server.restart_with(|config| config.memory_limit = None);
     server.send(retry()).problem(409, "PRODUCER_FORGOTTEN");

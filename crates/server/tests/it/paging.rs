@@ -185,7 +185,7 @@ fn only_a_page_before_the_tail_is_cacheable_without_revalidation() {
 
 #[test]
 fn reads_relative_to_the_tail_are_no_store() {
-    let server = Headwater::with(|config| config.long_poll_timeout = Duration::from_secs(60));
+    let server = Headwater::with(|config| config.long_poll_timeout = Duration::from_mins(1));
     server.json_stream("/demo/s", &["1", "2", "3"]);
     for query in ["tail_records=1", "tail_records=2&live=long-poll", "record=now", "offset=now"] {
         let answer = server.send(get(format!("/demo/s?{query}"))).expect(200);
