@@ -28,6 +28,8 @@ pub struct Turn {
     delay_after_give_up: Duration,
     /// The epoch whose owner is gone, and when this node has first seen that.
     vacant: Option<(u64, Duration)>,
+    /// The first of the vacant epochs in a row whose owners this node has not reached.
+    unreached_since: Option<u64>,
 }
 
 /// What a standby knows after a poll.
@@ -46,12 +48,18 @@ pub struct Vacancy {
 impl Turn {
     /// For a process that follows `give_ups`.
     pub fn new(settings: &Settings, give_ups: GiveUps) -> Self {
-        Self { give_ups, delay_after_give_up: isolation::limit(settings), vacant: None }
+        let delay_after_give_up = isolation::limit(settings);
+        Self { give_ups, delay_after_give_up, vacant: None, unreached_since: None }
     }
 
     /// Whether to claim the store now. To be called after each poll.
     pub fn has_come(&mut self, now: Duration, seen: Vacancy, contact: &Contact) -> bool {
         self.vacant.take_if(|(epoch, _)| !seen.is_vacant || *epoch != seen.epoch);
+        if contact.has_recent_answer(now) {
+            self.unreached_since = None;
+        } else if seen.is_vacant {
+            self.unreached_since.get_or_insert(seen.epoch);
+        }
         seen.is_vacant
             && now >= self.vacant.get_or_insert((seen.epoch, now)).1 + self.delay(seen, contact)
     }
@@ -60,13 +68,16 @@ impl Turn {
         // It is halved with each later owner, so nodes that cannot reach each other take turns.
         let give_ups = self.give_ups.after(contact);
         let owners_since = seen.epoch.saturating_sub(give_ups.epoch).min(31);
+        // So is the delay of a full node, which may be the only one that clients reach.
+        let owners_unreached =
+            self.unreached_since.map_or(0, |epoch| seen.epoch.saturating_sub(epoch).min(31));
         let delays = [
             (give_ups.in_a_row > 0, self.delay_after_give_up / (1 << owners_since)),
             (self.give_ups.in_a_row > 0, DELAY_IF_UNPROVEN),
             // The owner may have named it, and the others poll less often then.
             (self.give_ups.in_a_row > 0 && contact.has_bye(seen.epoch), 2 * DELAY_FOR_NAMED),
             (seen.is_stopping, DELAY_WHILE_STOPPING),
-            (!seen.has_room, DELAY_IF_FULL),
+            (!seen.has_room, DELAY_IF_FULL / (1 << owners_unreached)),
             (contact.is_another_named(seen.epoch), DELAY_FOR_NAMED),
         ];
         let delays = delays.into_iter().filter_map(|(applies, delay)| applies.then_some(delay));
@@ -96,6 +107,17 @@ mod tests {
         assert_eq!(delay_ms(none, Vacancy { epoch: 6, ..VACANT }, &other), 0);
         assert_eq!(delay_ms(none, Vacancy { is_stopping: true, ..VACANT }, &named), 3_000);
         assert_eq!(delay_ms(none, Vacancy { has_room: false, ..VACANT }, &named), 4_000);
+    }
+
+    #[test]
+    fn a_full_standby_waits_less_after_each_owner_that_it_has_not_reached() {
+        let mut turn = Turn::new(&Settings::default(), GiveUps::default());
+        let delays = [5, 6, 7].map(|epoch| {
+            let seen = Vacancy { epoch, has_room: false, ..VACANT };
+            (0..60_000)
+                .find(|ms| turn.has_come(Duration::from_millis(*ms), seen, &Contact::default()))
+        });
+        assert_eq!(delays, [Some(4_000), Some(2_000), Some(1_000)]);
     }
 
     #[test]
