@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 
 /// The uses of all snapshot bodies.
 #[derive(Default)]
-pub struct BlobUses(Mutex<Inner>);
+pub(super) struct BlobUses(Mutex<Inner>);
 
 #[derive(Default)]
 struct Inner {
@@ -35,7 +35,7 @@ impl BlobUses {
     }
 
     /// Whether a stream refers to this blob, durably or not.
-    pub fn contains(&self, blob: BlobId) -> bool {
+    pub(super) fn contains(&self, blob: BlobId) -> bool {
         self.0.lock().uses.contains_key(&blob)
     }
 

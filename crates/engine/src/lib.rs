@@ -62,7 +62,6 @@ use headwater_storage::{Disk, Options, Recovery, Store};
 use parking_lot::Mutex;
 
 pub use access::{AccessChange, AccessChanges, AccessLog};
-pub use blob_uses::BlobUses;
 pub use bucket_usage::BucketUsage;
 pub use checkpoints::Checkpoints;
 pub use counters::{BucketCounters, BucketReaders};
@@ -93,6 +92,7 @@ pub use subscriptions::{
 pub use usage::{MemoryQuota, Quotas, Usage};
 pub use watermark::{CommitWaiter, WAKE_QUEUES_MAX};
 
+use blob_uses::BlobUses;
 use changes::RecentChanges;
 use clock::{Clock, NodeClock};
 use idle_compaction::IdleCompaction;
@@ -121,8 +121,6 @@ pub struct Engine {
     pub usage: Arc<Usage>,
     /// The changes of API keys and buckets, for standbys.
     pub access: Arc<AccessLog>,
-    /// The uses of snapshot bodies.
-    pub blob_uses: Arc<BlobUses>,
     /// Ends expired streams.
     pub expiry: Expiry,
     /// The change feeds.
@@ -136,6 +134,7 @@ pub struct Engine {
     /// Writes checkpoints.
     pub checkpoints: Checkpoints,
     shards: Arc<Shards>,
+    blob_uses: Arc<BlobUses>,
     clock: Arc<NodeClock>,
     remote: Option<Remote>,
     recent_changes: RecentChanges,
