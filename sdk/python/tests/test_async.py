@@ -13,7 +13,7 @@ import headwater_client
 import httpx
 import pytest
 from headwater_client import AsyncHeadwater, ClientClosed, _follower, _shared_reads
-from headwater_client._http.with_aiohttp import AiohttpTransport
+from headwater_client._http.with_aiohttp import AiohttpTransport, _OpenResponse
 from support import collect, other_tasks, until
 from test_stream import refused
 
@@ -112,6 +112,36 @@ async def test_more_streams_than_a_connection_takes_are_followed(async_client, n
     await asyncio.gather(*(stream.close(number) for number, stream in enumerate(streams)))
     assert await followers == [[number] for number in range(5)]
     assert connections == {}
+
+
+async def test_an_event_that_arrives_while_a_join_replaces_its_request_is_delivered_once(
+    async_client, name, monkeypatch
+):
+    first, second = (async_client.stream(f"demo/{name}-{number}") for number in range(2))
+    await asyncio.gather(first.create(), second.create())
+    connections = async_client._session.part(_shared_reads.SharedReads).connections
+    read = _OpenResponse.read
+    is_holding = asyncio.Event()
+
+    async def hold_the_message(response):
+        chunk = await read(response)
+        if b'"messages":[1]' in chunk and not is_holding.is_set():
+            is_holding.set()
+            # Continues in the step of the event loop that follows the start of the next request.
+            while len(connections["demo"][0]._positions) < 2:
+                await asyncio.sleep(0)
+        return chunk
+
+    monkeypatch.setattr(_OpenResponse, "read", hold_the_message)
+    following = asyncio.create_task(collect(first.follow()))
+    await until(lambda: connections and connections["demo"][0]._has_event)
+    await first.append(1)
+    await is_holding.wait()
+    joining = asyncio.create_task(collect(second.follow()))
+    await until(lambda: len(connections["demo"][0]._positions) == 2)
+    await asyncio.gather(first.close(), second.close())
+    assert await following == [1]
+    assert await joining == []
 
 
 async def test_a_quiet_follower_beside_a_busy_one_gets_empty_batches(

@@ -149,9 +149,7 @@ class Connection:
         scheduler, changed, opened_at = self._scheduler, self._changed, time.monotonic()
         polls = self._bucket in self._reads.buffered
         request = self._begin()
-        reading = scheduler.spawn(
-            self._poll(request) if polls else read_events(self._session, request, self._receive)
-        )
+        reading = scheduler.spawn(self._poll(request) if polls else self._listen(request))
         reading.add_done_callback(changed.notify)
         try:
             # Joins wait for the first event. Else a series of them could prevent all events.
@@ -189,6 +187,15 @@ class Connection:
                 {"offset": offset, "incarnation": incarnation} if incarnation else offset
             )
         return json_request("POST", shared_path("read", self._bucket), {"streams": streams})
+
+    async def _listen(self, request: Request) -> None:
+        positions = self._positions
+
+        def receive(event: dict[str, Any]) -> bool:
+            # A cancelled response can yield one more event, which the next request gets too.
+            return self._positions is positions and self._receive(event)
+
+        await read_events(self._session, request, receive)
 
     async def _poll(self, request: Request) -> None:
         request.query["live"] = "long-poll"
