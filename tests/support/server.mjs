@@ -12,8 +12,8 @@ import { join } from "node:path"
 import { createInterface } from "node:readline"
 
 const READY = /^listening on ((https?):\/\/127\.0\.0\.1:\d+)$/
-const START_MS = 30_000
-const DRAIN_MS = 15_000
+const START_MS = 60_000
+const DRAIN_MS = 60_000
 const CONDITION_MS = 60_000
 
 // 500 ms: the public suite waits for real long-poll timeouts under a limit of 5 s a test.

@@ -12,8 +12,8 @@ async function silentAnswer({ client, stream, stored }, options) {
   return { call, path, answer }
 }
 
-/** Above the longest time between a token and a heartbeat. */
-const SILENCE_MS = 6000
+/** The default of the packages. A heartbeat comes at most 4 s after a token. */
+const SILENCE_MS = 10_000
 
 async function finishInterrupted({ client, bucket }, limit_ms = SILENCE_MS) {
   await (await client())("finish_interrupted", { bucket, prefix: "", limit_ms })

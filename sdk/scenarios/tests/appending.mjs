@@ -1,13 +1,16 @@
 import assert from "node:assert/strict"
-import { base64, range, sleep, TEXT, until } from "./context.mjs"
+import { base64, range, TEXT, until } from "./context.mjs"
 import { afterServer, cutAfter, delayed, drop, hang, refuse } from "./proxy.mjs"
 
 const SHARED = /^POST \/-\/append/
 
-/** A client whose appends take long enough to overlap. */
-async function slowClient({ client, proxy }, options) {
-  proxy.always(/^POST/, delayed(100))
-  return client(options)
+/** A client whose appends overlap: none gets a response until some have shared a request. */
+async function slowClient({ client, proxy }) {
+  proxy.always(/^POST/, async (exchange) => {
+    await until(() => proxy.matching(SHARED).length > 0)
+    await delayed(100)(exchange)
+  })
+  return client()
 }
 
 const appendToEach = (call, paths) =>
@@ -162,7 +165,6 @@ export default {
       call("append", { path, messages: [0] })
       await until(() => unused.length === 0)
     }
-    await sleep(50)
     await call("append", { path, messages: [1] })
   },
 

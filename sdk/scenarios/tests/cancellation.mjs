@@ -2,10 +2,10 @@
 
 import assert from "node:assert/strict"
 import { range, receives, sleep, until } from "./context.mjs"
-import { delayed, hang, refuse } from "./proxy.mjs"
+import { hang, heldUntil, refuse } from "./proxy.mjs"
 
 const PATIENT = { timeout_ms: 3_600_000, retry_for_ms: 3_600_000 }
-const GUARD_MS = 20_000
+const GUARD_MS = 40_000
 
 async function ends(call) {
   await sleep(100)
@@ -56,11 +56,14 @@ export default {
 
   async "the other appends of a shared request are stored"({ client, proxy, streams, stored }) {
     const [call, paths] = [await client(PATIENT), await streams(20)]
-    proxy.always(/^POST/, delayed(1000))
+    let hasCancelled = false
+    const hold = heldUntil(() => hasCancelled)
+    proxy.always(/^POST/, hold)
     const appends = paths.map((path) => call("append", { path, messages: [1] }))
     await until(() => proxy.matching(/\/-\/append/).length > 0)
     const isCancelled = (index) => index % 2 === 0
-    for (const index of range(20).filter(isCancelled)) appends[index].cancel()
+    for (const index of range(20).filter(isCancelled)) await appends[index].cancel()
+    hasCancelled = true
     for (const index of range(20).filter((index) => !isCancelled(index))) {
       await appends[index]
       assert.deepEqual(await stored(paths[index]), [1])

@@ -19,6 +19,8 @@ export const received = (call) => call.items.flatMap(({ messages }) => messages)
 export function newServer() {
   process.env.HEADWATER_ROOT_KEY = ROOT_KEY
   const args = ["serve", "--auth", "--webhook-loopback", "--read-page-size", "64KiB"]
+  // Scenarios count requests, so the server must not end a response by itself.
+  args.push("--sse-max-duration", "1h")
   return startServer(process.env.HEADWATER_BINARY, args)
 }
 

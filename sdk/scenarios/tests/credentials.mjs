@@ -1,6 +1,6 @@
 import assert from "node:assert/strict"
-import { range, received, receives, sleep, until } from "./context.mjs"
-import { drop, hang, listen, refuse } from "./proxy.mjs"
+import { range, received, receives, until } from "./context.mjs"
+import { drop, hang, listen, optionsFor, refuse } from "./proxy.mjs"
 
 const send = (status, text) => (exchange) => exchange.response.writeHead(status).end(text)
 
@@ -17,7 +17,7 @@ const forEachFailure = Object.entries(FAILURES).map(([name, fault]) => [
   async ({ client, stream, tokenEndpoint, revoke, isStreaming }) => {
     const repeats = fault === hang ? [fault] : [fault, fault, fault, fault]
     const endpoint = await tokenEndpoint(undefined, ...repeats)
-    const call = await client({ token_url: endpoint.token_url, timeout_ms: 3000 })
+    const call = await client({ token_url: endpoint.token_url, ...optionsFor(fault) })
     const path = await stream()
     const follower = call("follow", { path })
     await isStreaming()
@@ -190,8 +190,10 @@ export default {
     const path = await stream()
     const { token } = (await direct("POST", "/-/links", { path })).body
     const follower = (await client({ token }))("follow", { path })
-    for (const number of range(10)) await append(path, number).then(() => sleep(30))
-    await receives(follower, range(10))
+    for (const number of range(10)) {
+      await append(path, number)
+      await receives(follower, range(number + 1))
+    }
     assert.ok(proxy.requests.length <= 3)
   },
 

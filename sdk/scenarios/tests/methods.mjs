@@ -19,8 +19,8 @@ const isAcknowledged = ({ direct, bucket }) =>
 
 export default {
   async "a handler that outlasts the lease gets its messages once"(context) {
-    const work = await subscribe(context, 2000)
-    const workers = [work({ pause_ms: 5000 }), work({ pause_ms: 5000 })]
+    const work = await subscribe(context, 6000)
+    const workers = [work({ pause_ms: 9000 }), work({ pause_ms: 9000 })]
     await context.append(await context.stream("job-1"), 1)
     await isAcknowledged(context)
     assert.deepEqual(workers.flatMap(received), [1])
@@ -35,7 +35,7 @@ export default {
 
   async "a worker processes and acknowledges each stream through failures"(context) {
     const { proxy, stream, append } = context
-    const work = await subscribe(context, 5000)
+    const work = await subscribe(context)
     const [first, second] = [await stream("job-1"), await stream("job-2")]
     await append(first, 1, 2)
     proxy.inject(/\/claim/, refuse(502))

@@ -3,6 +3,7 @@
 import { once } from "node:events"
 import { createServer, request } from "node:http"
 import { buffer } from "node:stream/consumers"
+import { until } from "../../../tests/support/server.mjs"
 
 /** A fault gets the response to the client, and `forward`, which returns the server's. */
 export const refuse =
@@ -19,6 +20,9 @@ export const afterServer = (fault) => async (exchange) => {
 
 export const drop = ({ response }) => response.destroy()
 export const hang = () => {}
+
+/** The options of a client that meets `fault`. Only a missing response needs a short timeout. */
+export const optionsFor = (fault) => (fault === hang ? { timeout_ms: 3000 } : {})
 
 /** Ends the response after so many bytes. Without a length, it looks complete to the client. */
 export const cutAfter =
@@ -55,8 +59,13 @@ export const delayed = (ms) => async (exchange) => {
   await pass(exchange)
 }
 
+/** Holds a request until `condition` is true. */
+export const heldUntil = (condition) => (exchange) => until(condition).then(() => pass(exchange))
+
 export async function listen(t, handler) {
-  const listener = createServer(handler).listen({ port: 0, host: "127.0.0.1", backlog: 4096 })
+  // Closing an idle connection could break a request that a client has just sent on it.
+  const listener = createServer({ keepAliveTimeout: 0 }, handler)
+  listener.listen({ port: 0, host: "127.0.0.1", backlog: 4096 })
   await once(listener, "listening")
   t.after(() => listener.close().closeAllConnections())
   return `http://127.0.0.1:${listener.address().port}`

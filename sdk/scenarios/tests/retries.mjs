@@ -1,6 +1,6 @@
 import assert from "node:assert/strict"
 import { range, receives, sleep, until } from "./context.mjs"
-import { afterServer, drop, hang, refuse } from "./proxy.mjs"
+import { afterServer, drop, hang, optionsFor, refuse } from "./proxy.mjs"
 
 const FAULTS = {
   "is lost": drop,
@@ -15,7 +15,7 @@ const forEachFault = Object.entries(FAULTS).flatMap(([name, fault]) => [
   [
     `an append is stored once if its response ${name}`,
     async ({ client, proxy, stream, stored }) => {
-      const [call, path] = [await client({ timeout_ms: 2000 }), await stream()]
+      const [call, path] = [await client(optionsFor(fault)), await stream()]
       const unused = proxy.inject(/^POST/, afterServer(fault))
       await call("append", { path, messages: [1], expect_offset: "-1" })
       assert.deepEqual([await stored(path), unused], [[1], []])
@@ -24,7 +24,7 @@ const forEachFault = Object.entries(FAULTS).flatMap(([name, fault]) => [
   [
     `a follower gets each message once if a response ${name}`,
     async ({ client, proxy, stream, append }) => {
-      const [call, path] = [await client({ timeout_ms: 2000 }), await stream()]
+      const [call, path] = [await client(optionsFor(fault)), await stream()]
       await append(path, 1)
       proxy.inject(/^GET/, fault)
       const unused = proxy.inject(/live=/, fault)
@@ -91,10 +91,10 @@ export default {
   },
 
   async "retries have delays, and end with the last failure"({ client, proxy, stream }) {
-    const [call, path] = [await client({ retry_for_ms: 1500 }), await stream()]
+    const [call, path] = [await client({ retry_for_ms: 6000 }), await stream()]
     proxy.always(/./, refuse(503))
     await assert.rejects(call("append", { path, messages: [1] }), { status: 503 })
-    assert.ok(proxy.requests.length >= 2 && proxy.requests.length <= 8)
+    assert.ok(proxy.requests.length >= 2 && proxy.requests.length <= 10)
   },
 
   async "a request fails at once if Retry-After is beyond its limit"({ client, proxy, stream }) {

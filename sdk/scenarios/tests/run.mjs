@@ -11,19 +11,20 @@ import following from "./following.mjs"
 import methods from "./methods.mjs"
 import retries from "./retries.mjs"
 
-const TABLE = { following, appending, retries, credentials, cancellation, answers, methods }
+// The topics with the longest waits start first.
+const TABLE = { answers, methods, retries, following, appending, credentials, cancellation }
 const selected = new RegExp(process.env.ONLY ?? "")
 
 const driver = startDriver(process.env.DRIVER)
 const shared = await newServer()
 after(() => Promise.all([driver.stop(), shared.stop()]))
 
-// Most scenarios wait, so that many can run at once.
-describe(process.env.CLIENT, { concurrency: 12 }, () => {
+// Each further scenario delays the others, and a client long-polls if its first event takes 5 s.
+describe(process.env.CLIENT, { concurrency: 5 }, () => {
   for (const [topic, scenarios] of Object.entries(TABLE)) {
     for (const [name, scenario] of Object.entries(scenarios)) {
       if (!selected.test(`${topic}: ${name}`)) continue
-      test(`${topic}: ${name}`, { timeout: 120_000 }, async (t) => {
+      test(`${topic}: ${name}`, { timeout: 300_000 }, async (t) => {
         const server = name.includes("kill -9") ? await newServer() : shared
         const context = await newContext(t, driver, server)
         if (server !== shared) t.after(() => server.kill())
