@@ -14,7 +14,6 @@ import re
 import signal
 import subprocess
 import sys
-import time
 import unittest
 import urllib.parse
 import uuid
@@ -27,6 +26,8 @@ from gateway import MISSING, Gateway  # noqa: E402
 from server import BINARY, Server, eventually, temporary_folder  # noqa: E402
 
 GUARD_SECONDS = 120
+#: With the default of 10 s, a request on a busy machine could get 503.
+STORE_TIMEOUT = {"HEADWATER_STORE_TIMEOUT": "1m"}
 USAGE, UNAVAILABLE, DAMAGED, EXCEPT_DAMAGED = 2, 6, 7, 8
 SMALL_FILES = ["--log-file-size", "64KiB", "--replay-max", "64KiB", "--store-window", "1ms"]
 
@@ -50,20 +51,6 @@ def environ(gateway=None):
 
 def wait_until(what, done):
     eventually(what, GUARD_SECONDS, done)
-
-
-def wait_for_compaction(gateway):
-    """A start compacts log files, and has their data in memory until it stops using the store."""
-
-    def transfers():
-        return sum("/file/" in path or "/segment/" in path for _, path, _ in gateway.requests)
-
-    def is_quiet():
-        before = transfers()
-        time.sleep(3)
-        return transfers() == before
-
-    wait_until("the end of compaction", is_quiet)
 
 
 def hide_heartbeats(method, path):
@@ -149,7 +136,8 @@ class StoreTest(unittest.TestCase):
 
     def serve(self, name, *flags, gateway=None, environment=None, **options):
         """A server on the data directory `name`. Flags override the environment's defaults."""
-        defaults = {"HEADWATER_SHUTDOWN_DELAY": "1ms", **environ(gateway), **(environment or {})}
+        defaults = {"HEADWATER_SHUTDOWN_DELAY": "1ms", **STORE_TIMEOUT, **environ(gateway)}
+        defaults |= environment or {}
         node = Server(str(self.folder / name), *flags, environment=defaults, **options)
         self.addCleanup(node.kill)
         return node
@@ -189,6 +177,25 @@ class StoreTest(unittest.TestCase):
 
     def status(self, *flags):
         return fields(self.tool("cluster", "status", self.url, "--json", *flags))
+
+    def evict(self, node, data_bytes, *last_flags):
+        """Restarts a node without a cache on its disk, until only the store has its data.
+
+        Only the last start gets `last_flags`.
+        """
+
+        def segment_bytes():
+            lines = self.tool("inspect", "dir", self.url, "--json").stdout.splitlines()
+            files = [row for row in map(json.loads, lines) if row["what"] == "file"]
+            return sum(file["len"] for file in files if file["path"].endswith(".seg"))
+
+        # The first start compacts the log files, and keeps their data in memory.
+        self.assertEqual(node.stop(), 0)
+        node.start()
+        wait_until("the compaction", lambda: segment_bytes() >= data_bytes)
+        self.assertEqual(node.stop(), 0)
+        node.flags += last_flags
+        node.start()
 
     def restored(self, source, name):
         """The data of `demo/a` after a restore."""

@@ -2,14 +2,15 @@
 
 import json
 
-from nodes import StoreTest, is_ready, wait_until
+from nodes import is_ready, wait_until
+from uplinks import ClusterTest
 
 ROOT_KEY = "a-root-key-that-only-tests-have-0123456789"
-AUTH = {"HEADWATER_AUTH": "true", "HEADWATER_ROOT_KEY": ROOT_KEY}
+AUTH = ("--auth", "--root-key", ROOT_KEY, "--public-metrics")
 ROOT = {"Authorization": f"Bearer {ROOT_KEY}"}
 
 
-class AuditLog(StoreTest):
+class AuditLog(ClusterTest):
     def ask_from(self, source, node, method, path, headers):
         connection = node.connect()
         self.addCleanup(connection.close)
@@ -24,9 +25,7 @@ class AuditLog(StoreTest):
         ]
 
     def test_a_proxied_request_has_one_record_of_its_client_also_after_a_takeover(self):
-        owner, standby = (
-            self.durable(name, "--takeover-after", "5s", environment=AUTH) for name in "ab"
-        )
+        owner, standby = self.pair_with_fast_failover(*AUTH)
         # Only a node of the cluster can name another address.
         claim = {"Headwater-Client": f"192.0.2.1 {'0' * 32} {'0' * 64}"}
         self.assertEqual(self.ask_from("127.0.0.2", standby, "DELETE", "/shop", claim), 401)

@@ -12,15 +12,14 @@ import time
 from gateway import CUT, IGNORE_CONDITION, LOSE_RESPONSE
 from nodes import (
     GUARD_SECONDS,
-    StoreTest,
     is_ready,
     metric,
     paused,
     read_all,
     readiness,
-    wait_for_compaction,
     wait_until,
 )
+from uplinks import ClusterTest
 
 BINARY_TYPE = {"Content-Type": "application/octet-stream"}
 
@@ -34,7 +33,7 @@ def produced(count):
     return "".join(f"{seq};" for seq in range(count)).encode()
 
 
-class Durable(StoreTest):
+class Durable(ClusterTest):
     def test_a_failing_store_and_a_lost_disk_cost_no_data(self):
         gateway, fast = self.gateway(), ("--takeover-after", "1s")
         first = self.durable("a", "--store-window", "1ms", *fast, gateway=gateway)
@@ -161,7 +160,7 @@ class Durable(StoreTest):
         self.assertIn("--durable-in", local.stderr)
 
     def test_an_owner_whose_disk_is_gone_lets_the_standby_take_over(self):
-        owner, standby = (self.durable(name, "--takeover-after", "3s") for name in "ab")
+        owner, standby = self.pair_with_fast_failover()
         self.assertEqual(owner.ask("PUT", "/demo/a", b"kept").status, 201)
         with paused(owner):
             shutil.rmtree(owner.data)
@@ -206,9 +205,7 @@ class Durable(StoreTest):
         data = random.randbytes(100_000)
         for path in ["/demo/cold", "/demo/other"]:
             self.assertEqual(node.ask("PUT", path, data * 20, BINARY_TYPE).status, 201)
-        self.assertEqual(node.stop(), 0)
-        node.start()
-        wait_for_compaction(gateway)
+        self.evict(node, 2 * 20 * len(data))
         self.assertEqual(node.ask("PUT", "/demo/hot", b"1", BINARY_TYPE).status, 201)
         self.assertEqual(node.ask("POST", "/demo/hot", data, BINARY_TYPE).status, 204)
 

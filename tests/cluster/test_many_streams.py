@@ -5,8 +5,9 @@ import random
 import subprocess
 import threading
 
-from nodes import GUARD_SECONDS, StoreTest, is_ready, wait_for_compaction, wait_until
+from nodes import GUARD_SECONDS, is_ready, wait_until
 from server import BINARY
+from uplinks import ClusterTest
 
 JSON = {"Content-Type": "application/json"}
 #: Long enough for the requests of a busy machine to meet in one commit.
@@ -27,7 +28,7 @@ def slots(gateway):
     return sum(method == "PUT" and "/log/" in path for method, path, _ in gateway.requests)
 
 
-class ManyStreams(StoreTest):
+class ManyStreams(ClusterTest):
     def test_bulk_commands_share_commits(self):
         gateway = self.gateway()
         node, source = self.durable("a", *WINDOW, gateway=gateway), self.serve("source")
@@ -50,7 +51,7 @@ class ManyStreams(StoreTest):
         self.assertEqual(json.loads(node.ask("GET", "/demo/streams").body)["stream_count"], 65)
 
     def test_a_standby_passes_both_routes_on_and_has_the_atomic_append_after_a_kill(self):
-        owner, standby = (self.durable(name, "--takeover-after", "5s") for name in "ab")
+        owner, standby = self.pair_with_fast_failover()
         names = [str(n) for n in range(1000)]
         offsets = dict.fromkeys(names, "-1")
         connection = standby.connect()
@@ -71,14 +72,12 @@ class ManyStreams(StoreTest):
     def test_a_live_read_gets_a_slow_stream_later_or_its_failure(self):
         gateway, released = self.gateway(), threading.Event()
         self.addCleanup(released.set)
-        flags = ["--store-timeout", "3s", "--store-cache-size", "0", "--log-file-size", "64KiB"]
+        flags = ["--store-cache-size", "0", "--log-file-size", "64KiB"]
         node = self.durable("a", *flags, gateway=gateway)
         for name in ["cold", "other"]:
             data = json.dumps(random.randbytes(1_000_000).hex()).encode()
             self.assertEqual(node.ask("PUT", f"/demo/{name}", data, JSON).status, 201)
-        self.assertEqual(node.stop(), 0)
-        node.start()
-        wait_for_compaction(gateway)
+        self.evict(node, 4_000_000, "--store-timeout", "3s")
 
         def hold_downloads(method, path):
             if method == "GET" and ("/file/" in path or "/segment/" in path):

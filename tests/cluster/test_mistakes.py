@@ -40,7 +40,7 @@ class FailingStore(StoreTest):
         flags = ("--durable-in", self.url)
         self.tool(*SERVE, "a", *flags, code=USAGE, says="AccessDenied", gateway=gateway)
         self.assertEqual(self.durable("a").ask("PUT", "/demo/a", b"kept").status, 201)
-        joined = self.durable("b", gateway=gateway)
+        joined = self.durable("b", "--takeover-after", "1h", gateway=gateway)
         wait_for_log(joined, "the object store fails a form of read")
         self.assertEqual(read_all(joined, "/demo/a"), b"kept")
 
@@ -128,14 +128,15 @@ class WrongFlags(StoreTest):
 
 
 class SecondWriter(StoreTest):
-    def original(self):
-        node = self.replicating("a", *FAST_HEARTBEAT)
+    def original(self, *flags):
+        node = self.replicating("a", *flags)
         self.assertEqual(node.ask("PUT", "/demo/a", b"one;").status, 201)
         catch_up(node)
         return node
 
     def test_a_restored_or_copied_directory_leaves_the_replica_to_the_running_original(self):
-        original = self.original()
+        # Late heartbeats must not make it look dead.
+        original = self.original("--takeover-after", "20s")
         self.tool("restore", self.url, "restored")
         with paused(original):
             shutil.copytree(original.data, self.folder / "copied")
@@ -155,7 +156,7 @@ class SecondWriter(StoreTest):
         self.assertEqual(self.restored(self.url, "b"), b"one;two;")
 
     def test_after_a_crash_only_a_directory_with_the_newest_state_continues(self):
-        original = self.original()
+        original = self.original(*FAST_HEARTBEAT)
         self.tool("restore", self.url, "outdated")
         self.assertEqual(original.ask("POST", "/demo/a", b"two;").status, 204)
         catch_up(original)

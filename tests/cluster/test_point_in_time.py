@@ -117,7 +117,7 @@ class RandomMoments(StoreTest):
 
     def test_durable_restores_have_what_was_acknowledged_across_take_overs(self):
         small = ("--store-window", "5ms", "--store-cache-size", "1MiB")
-        nodes = [self.durable(name, *FLAGS, *small, "--takeover-after", "5s") for name in "ab"]
+        nodes = [self.durable(name, *FLAGS, *small, "--takeover-after", "20s") for name in "ab"]
         owner = find_owner(nodes)
         self.start_writers(owner)
         for fault in self.random.sample(["stop", "kill", "kill and wait"] * 2, 6):

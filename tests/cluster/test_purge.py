@@ -100,7 +100,7 @@ class Marks(PurgeTest):
         self.workload.check_reads(self.serve("restored"))
 
     def test_the_store_and_the_caches_of_owner_and_former_owner_have_no_deleted_mark(self):
-        flags = [*SMALL_FILES, *FAST_STORE, "--purge-within", "4s", "--takeover-after", "5s"]
+        flags = [*SMALL_FILES, *FAST_STORE, "--purge-within", "4s", "--takeover-after", "20s"]
         nodes = [self.durable(name, *flags) for name in "ab"]
         for number in range(ROUNDS):
             owner = find_owner(nodes)

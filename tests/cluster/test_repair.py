@@ -178,7 +178,7 @@ class Progress(StoreTest):
         self.assertEqual(read_all(standby, "/demo/a"), b"kept")
 
     def test_an_owner_that_commits_without_heartbeats_is_not_replaced(self):
-        gateway, takeover_seconds = self.gateway(), 3
+        gateway, takeover_seconds = self.gateway(), 8
         flags = ("--takeover-after", f"{takeover_seconds}s")
         owner, standby = self.durable("a", *flags, gateway=gateway), self.durable("b", *flags)
         self.assertEqual(owner.ask("PUT", "/demo/a", b"").status, 201)

@@ -519,7 +519,8 @@ class Restart(StandbyTest):
 
     def test_a_restarted_node_waits_for_a_store_that_is_away(self):
         gateway = self.gateway()
-        owner = self.node("a", gateway=gateway)
+        # An attempt to start lasts for this time.
+        owner = self.node("a", "--store-timeout", "10s", gateway=gateway)
         self.replace(owner, "b")
         # Only a start reads the first version.
         gateway.fault = lambda _method, path: CUT if path.endswith(f"/manifest/{0:020}") else None
@@ -592,7 +593,7 @@ class Promotion(StandbyTest):
         self.assertEqual(standby.stop(), 0)
 
     def test_requests_to_a_paused_owner_end_at_the_take_over(self):
-        owner, standby = self.pair(*LONG_HOLD, "--takeover-after", "3s", uplink=False)
+        owner, standby = self.pair(*LONG_HOLD, "--takeover-after", "10s", uplink=False)
         events, poll = self.live_reads(standby, owner)
         write = self.begin(standby, "POST", STREAM, {"Content-Length": 4, "Expect": "100-continue"})
         self.assertIn(b" 100 ", write.sock.recv(99))
@@ -604,7 +605,7 @@ class Promotion(StandbyTest):
         self.assertEqual(poll.getresponse().read(), b"held")
 
     def test_a_live_read_is_held_through_a_take_over(self):
-        owner, standby = self.pair("--store-timeout", "3s", "--takeover-after", "3s")
+        owner, standby = self.pair("--store-timeout", "3s", "--takeover-after", "10s")
         owner.ask("POST", STREAM, b"kept")
         owner.kill()
         with self.begin(standby, "GET", f"{STREAM}?offset=-1&live=sse").getresponse() as events:

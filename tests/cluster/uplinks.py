@@ -102,6 +102,13 @@ class ClusterTest(StoreTest):
     def node(self, name, *flags, **options):
         return self.durable(name, *flags, environment=PATIENT, **options)
 
+    def pair_with_fast_failover(self, *flags):
+        """An owner and a standby that replaces it soon after its process ends, but never before."""
+        owner = self.node("owner", *flags, "--takeover-after", "2s")
+        standby = self.node("standby", *flags)
+        wait_for_uplinks(standby)
+        return owner, standby
+
     def cluster(self, *flags, standbys=2, put_seconds=PUT_SECONDS):
         """The owner, then the standbys. Each commit of the owner takes `put_seconds`."""
         self.store = self.gateway()
