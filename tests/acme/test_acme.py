@@ -20,7 +20,7 @@ import unittest
 HERE = pathlib.Path(__file__).resolve().parent
 sys.path.insert(0, str(HERE.parent / "support"))
 
-from server import Server, eventually, free_port, missing, temporary_folder
+from server import ANSWER_SECONDS, Server, eventually, free_port, missing, temporary_folder
 
 NAMES = ["streams.example.test", "second.example.test"]
 PROGRAMS = ["pebble", "pebble-challtestsrv", "openssl"]
@@ -76,7 +76,7 @@ class Pebble:
         ask = ["pebble", "-config", self.config, "-dnsserver", self.resolver]
         self.processes = [subprocess.Popen(resolve, **quiet),
                           subprocess.Popen(ask, env=environment, **quiet)]
-        eventually("pebble listens", 20, lambda: self.get(0, "/dir"))
+        eventually("pebble listens", ANSWER_SECONDS, lambda: self.get(0, "/dir"))
         return self
 
     def get(self, which, path):
@@ -104,7 +104,7 @@ class Named(http.client.HTTPSConnection):
     """A connection to this machine by another name."""
 
     def connect(self):
-        wire = socket.create_connection(("127.0.0.1", self.port), 20)
+        wire = socket.create_connection(("127.0.0.1", self.port), ANSWER_SECONDS)
         self.sock = self._context.wrap_socket(wire, server_hostname=self.host)
 
 

@@ -19,6 +19,7 @@ sys.path.insert(0, str(HERE))
 from authority import NAME, Authority
 from server import Server, eventually, free_port, missing, temporary_folder
 
+GUARD_SECONDS = 60
 # Longer than it takes to make another order.
 A_WHILE_SECONDS = 4
 
@@ -48,28 +49,28 @@ class Limits(unittest.TestCase):
         return (self.folder / "log").read_text()
 
     def told(self, text, times=1):
-        eventually(text, 20, lambda: self.log().count(text) >= times)
+        eventually(text, GUARD_SECONDS, lambda: self.log().count(text) >= times)
 
     def hurry(self, what, done):
         """Has the server try without its own pause until something has happened."""
         def is_done():
             self.process.send_signal(signal.SIGHUP)
             return done()
-        eventually(what, 20, is_done)
+        eventually(what, GUARD_SECONDS, is_done)
 
     def shown(self):
         """The certificate that clients are shown; nothing without one."""
         trust = ssl.create_default_context(cafile=self.folder / "ca.pem")
         trust.check_hostname, trust.verify_mode = False, ssl.CERT_NONE
         try:
-            with socket.create_connection(("127.0.0.1", self.port), 10) as wire:
+            with socket.create_connection(("127.0.0.1", self.port), GUARD_SECONDS) as wire:
                 with trust.wrap_socket(wire, server_hostname=NAME) as secure:
                     return secure.getpeercert(binary_form=True)
         except OSError:
             return None
 
     def probe(self, path):
-        connection = http.client.HTTPConnection("127.0.0.1", self.port, timeout=10)
+        connection = http.client.HTTPConnection("127.0.0.1", self.port, timeout=GUARD_SECONDS)
         connection.request("GET", path)
         answer = connection.getresponse()
         return answer.status, json.loads(answer.read())["status"]
@@ -77,7 +78,7 @@ class Limits(unittest.TestCase):
     def lose_certificate(self):
         """Ends a server that has one, and removes it; where it was."""
         self.start()
-        eventually("there is a certificate", 20, self.shown)
+        eventually("there is a certificate", GUARD_SECONDS, self.shown)
         self.process.kill()
         self.process.wait()
         (file,) = self.folder.glob(f"data-acme/*/{NAME}.pem")
@@ -97,6 +98,7 @@ class Limits(unittest.TestCase):
         # It was told when to come back.
         self.assertEqual(self.log().count("requesting a certificate"), 1)
         self.restart()
+        self.told("starting", 2)
         time.sleep(A_WHILE_SECONDS)
         self.assertEqual((len(self.authority.orders), self.authority.accounts), (1, 1))
         self.assertEqual(self.log().count("requesting a certificate"), 1)
@@ -120,6 +122,7 @@ class Limits(unittest.TestCase):
         self.told("the clock of this machine is wrong")
         time.sleep(A_WHILE_SECONDS)
         self.restart()
+        self.told("starting", 2)
         time.sleep(A_WHILE_SECONDS)
         self.assertEqual(len(self.authority.orders), 1)
 
@@ -136,7 +139,7 @@ class Limits(unittest.TestCase):
         kept["order"]["names"], kept["next_at"], kept["refused_until"] = ["other.test"], 0, 0
         plan.write_text(json.dumps(kept))
         self.start()
-        eventually("there is a certificate", 20, self.shown)
+        eventually("there is a certificate", GUARD_SECONDS, self.shown)
         self.assertEqual(len(self.authority.orders), 2)
 
     def test_an_account_that_was_deactivated_is_replaced(self):
@@ -150,7 +153,7 @@ class Limits(unittest.TestCase):
     def test_an_authority_that_always_asks_for_a_renewal_gets_growing_pauses(self):
         self.authority.usual_advice = -1
         self.start()
-        eventually("there is a certificate", 20, self.shown)
+        eventually("there is a certificate", GUARD_SECONDS, self.shown)
         (file,) = self.folder.glob("data-acme/*/*.order.json")
         self.hurry("two renewals", lambda: json.loads(file.read_text())["early_renewals"] >= 2)
         plan = json.loads(file.read_text())
@@ -160,8 +163,8 @@ class Limits(unittest.TestCase):
     def test_it_renews_early_when_the_authority_says_so(self):
         self.authority.made_days_ago = 2
         self.start()
-        eventually("there is a certificate", 20, self.shown)
-        eventually("it has asked", 20, lambda: self.authority.advice)
+        eventually("there is a certificate", GUARD_SECONDS, self.shown)
+        eventually("it has asked", GUARD_SECONDS, lambda: self.authority.advice)
         first = self.shown()
         # As when all certificates of a kind have to be revoked.
         self.authority.advice = dict.fromkeys(self.authority.advice, -1)
@@ -178,7 +181,7 @@ class Limits(unittest.TestCase):
         self.authority.made_days_ago = 70
         self.start()
         self.told("the new certificate is due already")
-        eventually("there is a certificate", 20, self.shown)
+        eventually("there is a certificate", GUARD_SECONDS, self.shown)
         self.authority.made_days_ago = 0
         return self.shown()
 

@@ -15,8 +15,8 @@ import urllib.request
 from server import eventually, listens
 
 FOREIGN = "foreign.test"
-START_SECONDS = 60
-ANSWER_SECONDS = 60
+START_SECONDS = 300
+ANSWER_SECONDS = 300
 MARIONETTE_PORT = 2828
 DRIVER_PORT = 4999
 SCREEN = ":95"
@@ -78,6 +78,7 @@ class Firefox(Browser):
         self.file = self.wire.makefile("rb")
         self.take()
         self.ask("WebDriver:NewSession")
+        self.ask("WebDriver:SetTimeouts", script=ANSWER_SECONDS * 1000)
 
     def take(self):
         length = b""

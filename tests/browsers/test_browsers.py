@@ -8,7 +8,6 @@ import json
 import pathlib
 import sys
 import threading
-import time
 import unittest
 
 HERE = pathlib.Path(__file__).resolve().parent
@@ -16,7 +15,7 @@ sys.path.insert(0, str(HERE.parent / "support"))
 
 import network
 from browsers import FOREIGN, Chromium, Firefox, WebKit
-from server import Server, eventually, missing, temporary_folder
+from server import ANSWER_SECONDS, Server, eventually, missing, temporary_folder
 
 TEXT = {"Content-Type": "text/plain"}
 ROOT_KEY = "a-root-key-that-only-tests-have-0123456789"
@@ -26,6 +25,12 @@ SHOW = 'return await (await fetch("%s")).text()'
 def setUpModule():
     """The drivers of browsers listen on fixed ports."""
     network.leave()
+
+
+def answered_appends(server):
+    lines = server.ask("GET", "/-/metrics").body.decode().splitlines()
+    name = 'headwater_http_requests_total{route="append"'
+    return sum(int(line.split()[-1]) for line in lines if line.startswith(name))
 
 
 class Site(http.server.ThreadingHTTPServer):
@@ -131,23 +136,27 @@ class Shown:
             window.source = new EventSource("/demo/s?offset=-1&live=sse")
             window.source.addEventListener("data", event => { window.text += event.data })
             window.source.addEventListener("open", () => { window.opened += 1 })""")
-        expected = ""
-        for number in range(40):
-            self.assertEqual(server.ask("POST", "/demo/s", f"{number},".encode()).status, 204)
-            expected += f"{number},"
-            time.sleep(0.1)
+        sent = []
+
+        def append_until_reconnected():
+            sent.append(f"{len(sent)},")
+            self.assertEqual(server.ask("POST", "/demo/s", sent[-1].encode()).status, 204)
+            return len(sent) >= 40 and self.page.run("return window.opened") > 1
+
+        eventually("a second connection", ANSWER_SECONDS, append_until_reconnected)
         server.ask("POST", "/demo/s", None, {"Stream-Closed": "true"})
         state = "return window.source.readyState"
-        eventually("it does not come back", 30, lambda: self.page.run(state) == 2)
-        text, opened = self.page.run("return [window.text, window.opened]")
-        self.assertEqual(text, expected)
-        self.assertGreater(opened, 1)
+        eventually("it does not come back", ANSWER_SECONDS, lambda: self.page.run(state) == 2)
+        self.assertEqual(self.page.run("return window.text"), "".join(sent))
 
     # What pages may do.
 
     def test_what_somebody_has_stored_runs_nothing(self):
         server = self.serve()
-        script = 'fetch("/demo/run", {method: "PUT", headers: {"Content-Type": "text/plain"}})'
+        # The request is synchronous, so it would end before the page has loaded.
+        script = """const request = new XMLHttpRequest()
+            request.open("PUT", "/demo/run", false)
+            request.send("ran")"""
         pages = {
             "text/html": f"<!doctype html><script>{script}</script>",
             "image/svg+xml":
@@ -163,23 +172,23 @@ class Shown:
             server.ask("PUT", "/ds" + snapshot, text.encode(), {"Content-Type": kind})
             for place in [name, snapshot]:
                 self.page.open(self.url + place)
-                time.sleep(0.3)
                 self.assertEqual(server.ask("GET", "/demo/run").status, 404, place)
 
-    def send(self, origin, path, body):
-        """Has a page of `origin` send what needs no preflight."""
+    def send(self, server, origin, path, body):
+        """Has a page of `origin` send two appends that need no preflight, and waits for both."""
         self.page.open(origin)
+        before = answered_appends(server)
         self.page.run(f"""
             navigator.sendBeacon("{self.url}{path}", "{body} by beacon;")
             await fetch("{self.url}{path}", {{method: "POST", mode: "no-cors", body: "{body};"}})
                 .catch(() => null)""")
-        time.sleep(0.3)
+        eventually("both appends", ANSWER_SECONDS, lambda: answered_appends(server) == before + 2)
 
     def test_a_foreign_page_changes_and_reads_nothing(self):
         server = self.serve("--allowed-hosts", "localhost")
         self.make(server, "/demo/s", b"mine;")
         site = self.site.server_port
-        self.send(f"http://{FOREIGN}:{site}", "/demo/s", "foreign")
+        self.send(server, f"http://{FOREIGN}:{site}", "/demo/s", "foreign")
         read = f'fetch("{self.url}/demo/s").then(answer => answer.text(), () => "")'
         self.assertNotIn("mine", self.page.run(f"return await {read}"))
         # By a name of its own that leads to the server.
@@ -190,7 +199,7 @@ class Shown:
             self.assertIn("error page", str(no_page))
         self.assertEqual(server.ask("GET", "/demo/s").body, b"mine;")
         # A page of this machine may, on any port.
-        self.send(f"http://127.0.0.1:{site}", "/demo/s", "own")
+        self.send(server, f"http://127.0.0.1:{site}", "/demo/s", "own")
         self.assertEqual(sorted(server.ask("GET", "/demo/s").body.split(b";")),
                          [b"", b"mine", b"own", b"own by beacon"])
 
@@ -199,7 +208,7 @@ class Shown:
         named = f"http://127.0.0.1:{site}"
         server = self.serve("--cors", f"demo={named}")
         self.make(server, "/demo/s", b"[]", "application/json")
-        self.send(f"http://{FOREIGN}:{site}", "/demo/s", "1")
+        self.send(server, f"http://{FOREIGN}:{site}", "/demo/s", "1")
         self.assertEqual(json.loads(server.ask("GET", "/demo/s").body), [])
         self.page.open(named)
         self.page.run(f"""
@@ -210,7 +219,7 @@ class Shown:
                 headers: {{"Content-Type": "application/json", "Cache-Control": "no-cache",
                            "Pragma": "no-cache", "baggage": "a=b"}},
             }})""")
-        eventually("both are stored", 10, lambda: sorted(
+        eventually("both are stored", ANSWER_SECONDS, lambda: sorted(
             json.loads(server.ask("GET", "/demo/s").body)) == [1, 2])
 
 

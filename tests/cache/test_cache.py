@@ -22,7 +22,7 @@ from server import Server, eventually, free_port, listens, missing
 TEXT = {"Content-Type": "text/plain"}
 JSON = {"Content-Type": "application/json"}
 TENANTS = {"alice": "Bearer alice-token", "robert": "Basic cm9iZXJ0OnBhc3M="}
-LONG_POLL_SECONDS = 2
+LONG_POLL_SECONDS = 50
 #: A page is full with it.
 PAGE = b"0123456789abcdef" * 4096
 
@@ -277,7 +277,7 @@ class Cached(unittest.TestCase):
         query, cursors = f"/demo/quiet?offset={1:020}&live=long-poll", []
         for _ in range(2):
             last = f"&cursor={cursors[-1]}" if cursors else ""
-            answer, source = self.get(query + last)
+            answer, source = self.get(query + last, {"Prefer": "wait=1"})
             self.assertEqual((answer.status, source), (204, "MISS"))
             cursors.append(answer["stream-cursor"])
         self.assertLess(int(cursors[0]), int(cursors[1]))

@@ -17,17 +17,21 @@ import socket
 import subprocess
 import sys
 import tempfile
-import time
 import unittest
+from functools import partial
 
 ROOT = pathlib.Path(__file__).resolve().parents[2]
 sys.path.insert(0, str(ROOT / "tests/support"))
 
-from server import BINARY, Server, end_process, ready_url  # noqa: E402
+from server import BINARY, READY_SECONDS, Server, end_process, eventually, ready_url  # noqa: E402
 
 DOCKERFILE = ROOT / "deploy/Dockerfile"
 UNIT = ROOT / "deploy/headwater.service"
 SOCKET = ROOT / "deploy/headwater.socket"
+
+
+def passes_check(url):
+    return subprocess.run([BINARY, "check", "--url", url], capture_output=True).returncode == 0
 
 
 def steps():
@@ -188,12 +192,7 @@ class Unit(unittest.TestCase):
             self.addCleanup(end_process, server)
             # The first client has it start the server.
             url = f"http://{address}:{port}"
-            for _ in range(100):
-                asked = subprocess.run([BINARY, "check", "--url", url], capture_output=True)
-                if asked.returncode == 0:
-                    break
-                time.sleep(0.1)
-            self.assertEqual(asked.returncode, 0, asked.stderr)
+            eventually("the server answers", READY_SECONDS, partial(passes_check, url))
             self.assertEqual(ready_url(server), url)
             server.terminate()
             self.assertEqual(server.wait(timeout=30), 0)

@@ -2,8 +2,9 @@
 //
 //   node restart.mjs URL MESSAGES
 //
-// Prints a line when half of the messages are stored, and one at the end. The host of the URL is on
-// this machine, whatever its name, and its certificate is nobody's.
+// Prints a line when half of the messages are stored, and one at the end. It sends the last message
+// when its input has ended. The host of the URL is on this machine, whatever its name, and its
+// certificate is nobody's.
 
 import assert from "node:assert/strict"
 import { readFileSync } from "node:fs"
@@ -11,7 +12,7 @@ import { lookup } from "node:dns"
 import { DurableStream, IdempotentProducer } from "@durable-streams/client"
 import { Agent, fetch as fetchByAgent } from "undici"
 
-const LIMIT_MS = 60_000
+const LIMIT_MS = 300_000
 const [url, messages] = [process.argv[2], Number(process.argv[3])]
 
 setTimeout(() => {
@@ -32,6 +33,7 @@ const make = new Function("IdempotentProducer", "stream", "patientFetch", `${cal
 const producer = make(IdempotentProducer, stream, patientFetch)
 
 for (let number = 0; number < messages; number++) {
+  if (number === messages - 1) await process.stdin.toArray()
   producer.append(`${number};`)
   if (number % 10 === 9) await producer.flush()
   if (number === messages / 2) console.log("half")

@@ -44,6 +44,13 @@ def setUpModule():
     network.leave()
 
 
+def refused_connections():
+    """The kernel's count for the network of these tests."""
+    lines = pathlib.Path("/proc/self/net/snmp").read_text().splitlines()
+    names, values = (line.split() for line in lines if line.startswith("Tcp:"))
+    return int(values[names.index("AttemptFails")])
+
+
 class Connection(http.client.HTTPSConnection):
     """One to the proxy, whoever vouches for it."""
 
@@ -235,10 +242,13 @@ class Behind:
     def test_the_official_producer_goes_on_where_a_restart_refuses_connections(self):
         server = self.serve()
         script = [ROOT / "tests/editing/restart.mjs", f"https://{HOST}/demo/producer", "400"]
-        with subprocess.Popen(["node", *script], stdout=subprocess.PIPE, text=True) as producer:
+        pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE}
+        with subprocess.Popen(["node", *script], text=True, **pipes) as producer:
             self.assertEqual(producer.stdout.readline(), "half\n")
+            before = refused_connections()
             server.kill()
-            time.sleep(0.5)
+            producer.stdin.close()
+            eventually("a refusal", PATIENCE_SECONDS, lambda: refused_connections() > before)
             server.start()
             self.assertEqual(producer.stdout.read(), "all\n")
 

@@ -8,13 +8,12 @@ import shutil
 import subprocess
 import tempfile
 import threading
-import time
 import unittest
 
 from served import FailingServer, Strace, injecting
 
 # isort: split
-from server import BINARY, BUCKET, temporary_folder
+from server import ANSWER_SECONDS, BINARY, BUCKET, eventually, temporary_folder
 
 STREAM = f"/{BUCKET}/stream"
 WRITERS = 6
@@ -159,9 +158,7 @@ class Failures(Traced):
         self.assertEqual(server.ask("GET", "/-/healthz")[0], 200)
         # Until there is room to keep again, new data is refused. Each thread that commits has had
         # a fourth write, so the last one may have failed just now.
-        deadline = time.monotonic() + 10
-        while server.ask("POST", STREAM, "again")[0] == 507 and time.monotonic() < deadline:
-            time.sleep(0.01)
+        eventually("room", ANSWER_SECONDS, lambda: server.ask("POST", STREAM, "again")[0] != 507)
         self.assert_kept(server, acked)
         text = server.ask("GET", STREAM + "?offset=-1")[1].decode()
         for mark in others:
