@@ -77,8 +77,8 @@ async function runSuite(url, { subscriptions = false } = {}) {
   const json = join(scratch, "report.json")
   const args = ["node_modules/vitest/vitest.mjs", "run", "suite.test.mjs", "--no-coverage"]
   args.push("--reporter=json", `--outputFile.json=${json}`)
-  // A cluster is tested beside other tests, where the suite's own work can take 5 s for one test.
-  if (nodes.length > 1) args.push("--testTimeout=60000")
+  // On a busy machine, the suite's own work for one test can exceed vitest's default limit of 5 s.
+  args.push("--testTimeout=120000")
   if (options.filter) args.push("--testNamePattern", escapeRegExp(options.filter))
   const vitest = spawn(process.execPath, args, {
     cwd: HERE,

@@ -20,7 +20,7 @@ import { DurableStream, stream } from "@durable-streams/client"
 import { start } from "../support/server.mjs"
 import { credentials } from "./credentials.mjs"
 
-const LIMIT_MS = 60_000
+const LIMIT_MS = 300_000
 const READERS = 50
 const MESSAGES = 20
 

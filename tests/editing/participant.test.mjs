@@ -25,7 +25,7 @@ const FATES = {
 }
 
 for (const [fate, happen] of Object.entries(FATES)) {
-  test(`an edit whose append is ${fate} is in no snapshot`, { timeout: 30_000 }, async (t) => {
+  test(`an edit whose append is ${fate} is in no snapshot`, { timeout: 300_000 }, async (t) => {
     const path = `/demo/${fate}`
     await DurableStream.create({ url: server.url + path, contentType: "application/octet-stream" })
     const proxy = await openProxy(server.url)

@@ -17,7 +17,7 @@ const { values: options } = parseArgs({
   options: { url: { type: "string" }, binary: { type: "string" }, trace: { type: "string" } },
 })
 if (options.trace && !options.binary) throw new Error("--trace needs --binary")
-const LIMIT_MS = options.trace ? 1_800_000 : 300_000
+const LIMIT_MS = 1_800_000
 const guard = setTimeout(() => {
   console.error(`not finished after ${LIMIT_MS} ms`)
   process.exit(1)

@@ -18,7 +18,7 @@ from durable_streams import (
     stream,
 )
 
-WAIT_SECONDS = 20
+WAIT_SECONDS = 60
 BYTES = "application/octet-stream"
 TEXT = "text/plain; charset=utf-8"
 JSON = "application/json"

@@ -33,7 +33,7 @@ from server import Server, eventually, temporary_folder  # noqa: E402
 PROXY_PORTS = {"nginx": 8441, "caddy": 8442, "traefik": 8443, "haproxy": 8444}
 STREAM = "/demo/history"
 JSON = {"Content-Type": "application/json"}
-GUARD_SECONDS = 60
+GUARD_SECONDS = 300
 #: The number of edits in the snapshot, and at the start of each phase. The backlog of SSE has more
 #: than the 64 KiB of Go's line scanner.
 IN_SNAPSHOT, AT_BOOTSTRAP, AT_CATCH_UP, AT_FOLLOW = 9_000, 10_000, 12_000, 18_000

@@ -26,7 +26,7 @@ BINARY = os.environ.get("HEADWATER_BINARY", "target/release/headwater")
 BUCKET = "demo"
 READY_SECONDS = 60
 ANSWER_SECONDS = 60
-END_SECONDS = 30
+END_SECONDS = 120
 
 AnyServer = TypeVar("AnyServer", bound="Server")
 

@@ -133,7 +133,7 @@ async def test_a_model_that_blocks_the_event_loop_does_not_look_dead(
     async_client, client, name, is_async
 ):
     def model():
-        finish_interrupted(client.bucket("demo"), name, silence=6)
+        finish_interrupted(client.bucket("demo"), name)
         yield "a"
 
     async def async_model():

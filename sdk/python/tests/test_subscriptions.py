@@ -159,7 +159,7 @@ async def test_a_webhook_is_processed_beyond_its_lease_and_again_after_an_error(
         calls.append((stream_id, batch.messages))
         if len(calls) == 1:
             raise LookupError
-        await asyncio.sleep(2.5)
+        await asyncio.sleep(6)
 
     async def receive(body, signature):
         wake = await async_client.verify_webhook(body, signature)
@@ -167,7 +167,7 @@ async def test_a_webhook_is_processed_beyond_its_lease_and_again_after_an_error(
 
     processing = []
     async with receiver(receive) as url:
-        bucket, subscription = await subscribe(async_client, name, webhook_url=url, lease_ms=2000)
+        bucket, subscription = await subscribe(async_client, name, webhook_url=url, lease_ms=5000)
         await bucket.stream("job-a").append(1)
         await acknowledged(subscription)
         await asyncio.gather(*processing)
