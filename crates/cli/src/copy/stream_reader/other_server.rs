@@ -94,8 +94,14 @@ impl StreamReader<'_> {
             }
             offset = &snapshot.offset;
         }
-        let bootstrapped = Resume::default().read(each, |each| self.read_bootstrap(each))?;
+        let mut resume = Resume::default();
+        let bootstrapped = resume.read(each, |each| self.read_bootstrap(each))?;
         match bootstrapped.as_deref() {
+            // Plain reads would repeat the bytes of a bootstrap that has broken off.
+            None if resume.is_ahead() => {
+                Err(Failure::new(Exit::Unavailable, "the source's bootstrap has broken off")
+                    .hint("run the command again"))
+            }
             Some(end) if self.reaches_tail(end) => Ok(()),
             end => self.read_without_boundaries(end.unwrap_or(offset), u64::MAX, each),
         }
@@ -170,10 +176,14 @@ impl StreamReader<'_> {
         }))
     }
 
-    /// Servers refuse a resource that they do not have with various statuses.
+    /// Servers refuse a resource that they do not have with various statuses. Even a 502 is such a
+    /// refusal if it comes again after the stream itself was served.
     fn optional_resource(&self, name: &str) -> Result<Option<Answer>, Failure> {
         match self.resource(Method::GET, name) {
-            Err(failure) if failure.is_transient() => Err(failure),
+            Err(failure) if failure.is_transient() => {
+                self.call(Method::HEAD, None).send_with_retries()?;
+                Ok(self.resource(Method::GET, name).ok())
+            }
             answer => Ok(answer.ok()),
         }
     }

@@ -16,6 +16,11 @@ pub(super) struct Resume {
 }
 
 impl Resume {
+    /// Whether bytes were passed on that no whole response has had.
+    pub(super) fn is_ahead(&self) -> bool {
+        self.passed > 0
+    }
+
     /// Repeats `read` until it has read a whole response. A failure of `each` is not retried.
     pub(super) fn read<T>(
         &mut self,

@@ -34,6 +34,8 @@ struct Source {
     /// The status of a request for the snapshot.
     snapshot_status: &'static str,
     attributes_bytes: usize,
+    /// The status of a request for a resource that the source lacks.
+    missing_status: &'static str,
 }
 
 const URSULA: Source = Source {
@@ -45,6 +47,7 @@ const URSULA: Source = Source {
     has_bootstrap: true,
     snapshot_status: "200 OK",
     attributes_bytes: 1,
+    missing_status: "404 Not Found",
 };
 
 const DOCUMENT: Source =
@@ -118,7 +121,7 @@ impl Source {
             Some(rest) if snapshot.is_some_and(|offset| rest == format!("/snapshot/{offset}")) => {
                 answer(self.snapshot_status, "Content-Type: text/x-state\r\n", "STATE")
             }
-            _ => not_found(),
+            _ => answer(self.missing_status, "", ""),
         };
         response.into_bytes()
     }
@@ -252,6 +255,30 @@ fn boundaries_come_from_the_bootstrap_or_else_are_reported_as_new() {
     source.import(&target, "demo/c").ok();
     let row = json(&with_snapshot.import(&target, "demo/c").ok());
     assert_eq!(row["differences"][2], "snapshot_omitted");
+}
+
+#[test]
+fn a_gateway_that_answers_502_for_unknown_paths_has_no_bootstrap() {
+    let directory = Directory::new();
+    let target = Server::start(&directory, DEMO);
+    let source = Source { has_bootstrap: false, missing_status: "502 Bad Gateway", ..DOCUMENT };
+    let row = json(&Source { is_ursula: false, ..source }.import(&target, "demo/a").ok());
+    assert_eq!(row["differences"], json!(["offsets_new", "boundaries_new"]));
+    assert_eq!(target.run(&["read", "demo/a"]).ok(), "onetwothreefour");
+}
+
+#[test]
+fn a_bootstrap_that_breaks_off_and_is_then_refused_stores_no_byte_twice() {
+    let directory = Directory::new();
+    let target = Server::start(&directory, DEMO);
+    let parts = "--B\r\n\r\n\r\n--B\r\n\r\none\r\n--B\r\n\r\ntwo, which is cut\r\n--B--\r\n";
+    let bootstrap =
+        page("multipart/mixed; boundary=B", "c", "Stream-Snapshot-Offset: -1\r\n", parts);
+    let (url, serving) =
+        serve(vec![not_found(), page(BYTES, "c", "", ""), cut_off(&bootstrap, 10), not_found()]);
+    let message = target.run(&["import", &format!("{url}/a"), "--as=demo/a"]).fails_with(6);
+    assert!(message.contains("bootstrap has broken off"), "{message}");
+    serving.join().expect("it served");
 }
 
 #[test]
