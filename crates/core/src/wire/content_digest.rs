@@ -48,7 +48,7 @@ pub struct ContentDigest {
 }
 
 impl ContentDigest {
-    /// The last digest of each known algorithm. Other and malformed members are ignored.
+    /// The last digest of each known algorithm. Other, empty and malformed members are ignored.
     #[inline]
     pub fn all(headers: &HeaderMap) -> Vec<Self> {
         let Some(lines) = rare(headers, &CONTENT_DIGEST) else { return Vec::new() };
@@ -68,7 +68,7 @@ impl ContentDigest {
             .into_iter()
             .find(|algorithm| key.eq_ignore_ascii_case(algorithm.name()))?;
         let value = BASE64.decode(value.strip_prefix(':')?.strip_suffix(':')?).ok()?;
-        Some(Self { algorithm, value })
+        (!value.is_empty()).then_some(Self { algorithm, value })
     }
 }
 
@@ -97,9 +97,17 @@ mod tests {
         }
     }
 
+    #[test]
+    fn an_empty_byte_sequence_is_ignored() {
+        assert_eq!(parsed(&["sha-256=::"]), []);
+    }
+
     proptest! {
         #[test]
-        fn a_digest_is_found_after_a_line_of_any_text(value: Vec<u8>, other in "[ -~]*") {
+        fn a_digest_is_found_after_a_line_of_any_text(
+            value in prop::collection::vec(any::<u8>(), 1..100),
+            other in "[ -~]*",
+        ) {
             let line = format!("sha-512=:{}:", BASE64.encode(&value));
             prop_assert_eq!(parsed(&[&other, &line]).pop(), Some(("sha-512", value)));
         }
