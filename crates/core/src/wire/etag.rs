@@ -86,13 +86,6 @@ impl ETag {
         if_none_match.trim_matches([' ', '\t']) == "*"
             || listed(if_none_match).any(|tag| tag.opaque == own)
     }
-
-    /// Whether a line of `If-Match` matches this tag: by `*`, or by strong comparison.
-    pub fn is_strongly_named_by(&self, if_match: &str) -> bool {
-        let own = self.0.trim_matches('"');
-        if_match.trim_matches([' ', '\t']) == "*"
-            || listed(if_match).any(|tag| !tag.is_weak && tag.opaque == own)
-    }
 }
 
 /// The text of the tag for `If-Match`: that of a plain read of the whole stream. It contains the

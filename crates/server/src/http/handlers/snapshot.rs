@@ -267,9 +267,10 @@ async fn view(
 }
 
 /// Whether `If-Match` is missing or empty, or names the snapshot by its tag (RFC 9110 §13.1.1) or
-/// by its digest, which is the tag without quotes.
+/// by its digest, which is the tag without quotes. A tag that a compressing proxy has made weak
+/// counts too, since it still has the digest of the bytes.
 fn is_expected(head: &Parts, digest: &str, etag: &ETag) -> bool {
-    let admits = |line: &str| line.is_empty() || line == digest || etag.is_strongly_named_by(line);
+    let admits = |line: &str| line.is_empty() || line == digest || etag.is_named_by(line);
     h::rare(&head.headers, &header::IF_MATCH)
         .is_none_or(|mut lines| lines.any(|line| line.to_str().is_ok_and(admits)))
 }
