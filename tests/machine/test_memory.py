@@ -130,6 +130,30 @@ class Memory(unittest.TestCase):
                     statuses.append(self.enterContext(connection.getresponse()).status)
                 self.assertEqual(statuses, [200] * served + [503] * (50 - served))
 
+    def test_the_flag_admits_the_sse_readers_that_fit_and_fewer_long_polls(self):
+        """16 MiB hold 409 connections with their buffers, of which long-polls get 307."""
+
+        def follow(server, live):
+            reader = self.enterContext(socket.create_connection(("127.0.0.1", server.port), 120))
+            request = f"GET /demo/a?offset=now&live={live} HTTP/1.1\r\nHost: localhost\r\n\r\n"
+            reader.sendall(request.encode())
+            return reader
+
+        with Server.temporary("--memory", "16MiB") as server:
+            self.assertEqual(server.ask("PUT", "/demo/a", b"").status, 201)
+            for _ in range(800):
+                self.assertIn(b" 200 ", follow(server, "sse").recv(4096))
+            self.assertEqual(server.ask("POST", "/demo/a", b"x").status, 204)
+        with Server.temporary("--memory", "16MiB", "--long-poll-timeout", "5m") as server:
+            self.assertEqual(server.ask("PUT", "/demo/a", b"").status, 201)
+            for _ in range(307):
+                follow(server, "long-poll")
+            waiting = b'headwater_live_readers{kind="long_poll"} 307\n'
+            eventually("all wait", 120, lambda: waiting in server.ask("GET", "/-/metrics").body)
+            refused = server.ask("GET", "/demo/a?offset=now&live=long-poll")
+            self.assertEqual((refused.status, json.loads(refused.body)["limit"]), (503, 307))
+            self.assertEqual(server.ask("POST", "/demo/a", b"x").status, 204)
+
     def test_idle_connections_free_their_buffers_and_keep_a_partial_request(self):
         with Server.temporary("--memory", "64MiB") as server:
             body, connections = b"x" * 200_000, [server.connect() for _ in range(300)]

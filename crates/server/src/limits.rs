@@ -5,6 +5,7 @@ mod admission;
 pub(crate) mod budget;
 mod connection_share;
 mod rate;
+mod reader_weights;
 mod refusal_delay;
 mod response_memory;
 mod turns;
@@ -16,6 +17,7 @@ pub(crate) use connection_share::ConnectionShare;
 pub use headwater_core::limits::Rate;
 pub(crate) use headwater_uplink::wire::RateKey;
 pub(crate) use rate::{RateKind, RateLimited, RateSubject, Rates, Refill, rate_key_at};
+pub(crate) use reader_weights::ReaderKind;
 pub(crate) use refusal_delay::RefusalDelay;
 pub(crate) use response_memory::{MemoryPermit, ResponseMemory, SMALL_BYTES, released_during};
 pub(crate) use turns::{Turn, Turns};
@@ -40,6 +42,9 @@ pub struct Limits {
     pub requests_max: usize,
     /// The most live readers: 503. `None` means three quarters of the allowed connections.
     pub live_readers_max: Option<usize>,
+    /// The memory of all live readers, in bytes, if `--memory` has lowered the default of
+    /// `--max-connections`. SSE readers then count by their memory, and not as connections.
+    pub live_reader_bytes_max: Option<u64>,
     /// The most live readers of one stream: 429. Readers that connect at the same time may exceed
     /// it slightly.
     pub stream_readers_max: Option<usize>,
@@ -69,6 +74,7 @@ impl Default for Limits {
         Self {
             requests_max: 8192,
             live_readers_max: None,
+            live_reader_bytes_max: None,
             stream_readers_max: None,
             followed_streams_max: 250_000,
             watches_max: 1_000_000,

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use super::rate::Rates;
+use super::reader_weights::{ReaderKind, ReaderWeights};
 use super::user_readers::{UserReader, UserReaders};
 use super::{Budget, Limits, Permit, Tenant};
 
@@ -17,6 +18,7 @@ pub(crate) struct AdmissionControl {
     requests: Arc<Budget>,
     operator_requests: Arc<Budget>,
     live_readers: Arc<Budget>,
+    reader_weights: ReaderWeights,
     operator_live_readers: Arc<Budget>,
     /// See [`super::ConnectionShare`].
     pub(crate) connections: Arc<Budget>,
@@ -39,14 +41,24 @@ pub(crate) struct LiveReaderPermit {
 }
 
 impl AdmissionControl {
-    /// `connections` is the most connections that the server accepts.
-    pub(crate) fn new(limits: &Limits, connections: usize) -> Self {
-        let live_readers_max = limits.live_readers_max.unwrap_or(connections - connections / 4);
+    /// The server accepts at most `connections`, and has descriptors for `sse_connections` more.
+    pub(crate) fn new(limits: &Limits, connections: usize, sse_connections: usize) -> Self {
+        let three_quarters = |count: usize| (count - count / 4) as u64;
+        let reader_weights = match (limits.live_readers_max, limits.live_reader_bytes_max) {
+            (Some(readers_max), _) => ReaderWeights::Equal { readers_max: readers_max as u64 },
+            (None, None) => ReaderWeights::Equal { readers_max: three_quarters(connections) },
+            (None, Some(bytes_max)) => ReaderWeights::Bytes {
+                bytes_max,
+                requests_max: three_quarters(connections),
+                readers_max: three_quarters(connections + sse_connections),
+            },
+        };
         Self {
             reads: Budget::new(limits.requests_max / 4),
             requests: Budget::new(limits.requests_max - limits.requests_max / 4),
             operator_requests: Budget::new(OPERATOR_PLACES),
-            live_readers: Budget::new(live_readers_max),
+            live_readers: Budget::new(reader_weights.total()),
+            reader_weights,
             operator_live_readers: Budget::new(OPERATOR_PLACES),
             connections: Budget::new(connections),
             rates: limits.rate.map(Rates::new),
@@ -80,12 +92,14 @@ impl AdmissionControl {
     pub(crate) fn admit_live_reader(
         &self,
         tenant: impl FnOnce() -> Tenant,
+        kind: ReaderKind,
         is_operator: bool,
     ) -> Result<LiveReaderPermit, u64> {
         let reserved = || is_operator.then(|| self.operator_live_readers.take(Tenant::SOLE, 1))?;
-        let permit = Permit::take(Arc::clone(&self.live_readers), tenant, 1).or_else(reserved);
+        let weight = self.reader_weights.of(kind);
+        let permit = Permit::take(Arc::clone(&self.live_readers), tenant, weight).or_else(reserved);
         Ok(LiveReaderPermit {
-            _permit: permit.ok_or(self.live_readers.max())?,
+            _permit: permit.ok_or(self.live_readers.max() / weight)?,
             user: None,
             browser: None,
         })
@@ -101,6 +115,7 @@ impl AdmissionControl {
 mod tests {
     use std::iter::from_fn;
 
+    use super::ReaderKind::PlainSse;
     use super::*;
     use crate::limits::budget::tests::tenants;
 
@@ -109,7 +124,7 @@ mod tests {
     }
 
     fn control(requests_max: usize) -> AdmissionControl {
-        AdmissionControl::new(&Limits { requests_max, ..Limits::default() }, 8)
+        AdmissionControl::new(&Limits { requests_max, ..Limits::default() }, 8, 0)
     }
 
     #[test]
@@ -138,10 +153,10 @@ mod tests {
     fn live_readers_leave_a_quarter_of_the_connections_to_others() {
         let gate = control(4);
         let readers: Vec<_> =
-            (0..6).map(|_| gate.admit_live_reader(sole, false).unwrap()).collect();
-        assert_eq!(gate.admit_live_reader(sole, false).unwrap_err(), 6);
+            (0..6).map(|_| gate.admit_live_reader(sole, PlainSse, false).unwrap()).collect();
+        assert_eq!(gate.admit_live_reader(sole, PlainSse, false).unwrap_err(), 6);
         drop(readers);
-        assert!(gate.admit_live_reader(sole, false).is_ok());
+        assert!(gate.admit_live_reader(sole, PlainSse, false).is_ok());
     }
 
     #[test]
@@ -149,10 +164,14 @@ mod tests {
         let gate = control(4);
         let _turns: Vec<_> = (0..4).map(|_| gate.admit(sole, false).unwrap()).collect();
         let _readers: Vec<_> =
-            (0..6).map(|_| gate.admit_live_reader(sole, false).unwrap()).collect();
-        assert!(gate.admit(sole, false).is_err() && gate.admit_live_reader(sole, false).is_err());
+            (0..6).map(|_| gate.admit_live_reader(sole, PlainSse, false).unwrap()).collect();
+        assert!(
+            gate.admit(sole, false).is_err()
+                && gate.admit_live_reader(sole, PlainSse, false).is_err()
+        );
         let own: Vec<_> = from_fn(|| gate.admit_operator()).collect();
-        let own_readers: Vec<_> = from_fn(|| gate.admit_live_reader(sole, true).ok()).collect();
+        let own_readers: Vec<_> =
+            from_fn(|| gate.admit_live_reader(sole, PlainSse, true).ok()).collect();
         assert_eq!((own.len(), own_readers.len()), (OPERATOR_PLACES, OPERATOR_PLACES));
     }
 }

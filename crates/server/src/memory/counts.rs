@@ -23,16 +23,22 @@ pub(super) fn fit(config: &mut Config, limit: u64) {
             tracing::info!(setting = name, value = fitting, "lowered a default to fit --memory");
         }
     };
+    let connections_before = config.connections_max;
     let connections = &mut config.connections_max;
     lower("max-connections", connections, default.connections_max, 20 * KIB, for_readers);
+    let has_fewer_connections = *connections < connections_before;
+    // The streams of long-polls and other requests take more memory, and have their own limits.
     let http2_streams = &mut config.http2_streams_max;
-    lower("http2-max-streams", http2_streams, default.http2_streams_max, 14 * KIB, for_readers);
+    lower("http2-max-streams", http2_streams, default.http2_streams_max, 6 * KIB, for_readers);
     let requests = &mut config.limits.requests_max;
     lower("max-requests", requests, default.limits.requests_max, 20 * KIB, 0);
     let followed = &mut config.limits.followed_streams_max;
     lower("max-followed-streams", followed, default.limits.followed_streams_max, KIB / 2, 0);
     lower("max-watches", &mut config.limits.watches_max, default.limits.watches_max, KIB / 2, 0);
     lower("max-encoders", &mut config.encoders_max, default.encoders_max, 3584 * KIB, 0);
+    if has_fewer_connections && config.limits.live_readers_max.is_none() {
+        config.limits.live_reader_bytes_max = Some(room);
+    }
 }
 
 #[cfg(test)]
@@ -60,6 +66,6 @@ mod tests {
         let fitted = fitted(config.clone(), 64);
         assert_eq!(fitted.limits.watches_max, config.limits.watches_max);
         assert_eq!(fitted.limits.followed_streams_max, 100_000);
-        assert_eq!((fitted.connections_max, fitted.http2_streams_max), (8_000, 8_000));
+        assert_eq!((fitted.connections_max, fitted.http2_streams_max), (8_000, 9_557));
     }
 }

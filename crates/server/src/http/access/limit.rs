@@ -14,7 +14,8 @@ use crate::auth::{Auth, Denied, ForbiddenReason, Principal};
 use crate::config::Config;
 use crate::http::Failure;
 use crate::http::request::head::is_read;
-use crate::limits::{ConnectionShare, LiveReaderPermit, RequestPermit, Tenant};
+use crate::limits::{ConnectionShare, LiveReaderPermit, ReaderKind, RequestPermit, Tenant};
+use crate::metrics::LiveKind;
 
 impl Access {
     pub(crate) fn tenant(&self, bucket: &str) -> Tenant {
@@ -123,8 +124,25 @@ impl Access {
         permit.map(Some)
     }
 
+    /// Takes a permit for a live read that this node serves, or refuses it.
+    pub(crate) fn live_permit(
+        &self,
+        head: &Parts,
+        kind: LiveKind,
+    ) -> Result<LiveReaderPermit, Failure> {
+        let kind = match kind {
+            LiveKind::LongPoll => ReaderKind::WaitingRequest,
+            LiveKind::Sse => ReaderKind::of_sse(head.version, self.config.tls.is_some()),
+        };
+        self.reader_permit(head, kind)
+    }
+
     /// Takes a permit for a response that waits for new data, or refuses it.
-    pub(crate) fn live_permit(&self, head: &Parts) -> Result<LiveReaderPermit, Failure> {
+    pub(crate) fn reader_permit(
+        &self,
+        head: &Parts,
+        kind: ReaderKind,
+    ) -> Result<LiveReaderPermit, Failure> {
         let add_user_reader = || {
             let readers = self.admission.user_readers.as_ref()?;
             Some(readers.add(self.sender(head)?.user()?))
@@ -133,7 +151,7 @@ impl Access {
         let is_operator = principal(head).is_some_and(Principal::is_operator);
         let tenant = || self.tenant_of(head);
         let mut permit =
-            self.admission.admit_live_reader(tenant, is_operator).map_err(|limit| {
+            self.admission.admit_live_reader(tenant, kind, is_operator).map_err(|limit| {
                 let detail = "Too many live readers are connected.";
                 Failure::busy(detail, limit).named("max-live-readers")
             })?;

@@ -46,8 +46,9 @@ pub(crate) async fn read(engine: &EngineHandle, call: Call<'_>, bucket: BucketId
     let Call { app, head, body } = call;
     let live = live(head.uri.query())?;
     check_encoding(Fields::of(&head.headers))?;
+    let kind = if live == Some(Live::Sse) { LiveKind::Sse } else { LiveKind::LongPoll };
     // A live read has no permit of a request, so it takes its own before the body.
-    let permit = live.map(|_| app.access.live_permit(head)).transpose()?;
+    let permit = live.map(|_| app.access.live_permit(head, kind)).transpose()?;
     let check_bucket = engine.same_bucket(&bucket);
     let reads = parse_read(&bucket, &app.bodies.take(body, BODY).await?.bytes, engine.salt())?;
     engine.bucket_must_exist(&bucket).await?;
@@ -74,7 +75,6 @@ pub(crate) async fn read(engine: &EngineHandle, call: Call<'_>, bucket: BucketId
     };
     // The share of a bucket might never cover its watches, and the owner needs none.
     engine.require_storage(|| reader.permitted() > app.config.limits.watches_max / 2)?;
-    let kind = if live == Live::Sse { LiveKind::Sse } else { LiveKind::LongPoll };
     let bucket_reader = engine.bucket_reader(bucket.as_str()).await?;
     let held = (permit, bucket_reader, OpenGuard::reader(app.telemetry.worker(), kind, None));
     let watches = Watches::new(&reader, head, held)?;
