@@ -129,6 +129,30 @@ async def test_a_request_is_refused_if_it_would_drop_what_its_page_has_not_seen(
             await chats.save("chat", malformed)
 
 
+@pytest.mark.parametrize(
+    "steps",
+    [
+        ["announce q", "ask q r"],
+        ["ask p", "announce q", "ask p q r"],
+        ["ask p", "announce q", "announce q", "ask p q", "ask p q r"],
+    ],
+)
+async def test_a_late_post_hides_no_turn(async_client, steps):
+    bucket = async_client.bucket(f"late-{len(steps)}")
+    await bucket.create()
+    chats = AsyncChatStore(bucket)
+    for step in steps:
+        verb, *ids = step.split()
+        if verb == "ask":
+            await chats.respond("chat", questions(*ids), words(0))
+            await drain_answers(bucket)
+        else:
+            await chats.locate("chat", {"announce": f"{ids[0]}/"})
+    with pytest.raises(Conflict):
+        await chats.respond("chat", questions(*ids[:-1]), words(0))
+    assert await chats.load("chat") == questions(*ids)
+
+
 @pytest.mark.parametrize("read", ["load", "history", "locate"])
 async def test_a_read_finds_a_chat_whose_answer_two_turns_replace(async_client, monkeypatch, read):
     bucket = async_client.bucket(f"overtaken-{read}")

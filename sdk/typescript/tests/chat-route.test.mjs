@@ -117,6 +117,20 @@ describe("the route", { concurrency: 4 }, () => {
     assert.deepEqual(route.prompts, ["1", "1,re 1,2,3"])
   })
 
+  test("hides no question by the slow first request of a new chat", async (t) => {
+    const route = await openEcho(t, server)
+    const page = await route.open()
+    route.intercept = async ({ method }) => {
+      if (method !== "POST") return
+      route.intercept = () => undefined
+      await page.ask("2")
+    }
+    await page.ask("1")
+    assert.ifError(page.error)
+    assert.equal(await route.stored(), "1,2,re 2")
+    await page.shows("1,2,re 2")
+  })
+
   test("stops no running answer by a refusal, and the question stays on its page", async (t) => {
     const route = await openEcho(t, server)
     const [first, other] = [await route.open(), await route.open({ sync: false })]
@@ -165,6 +179,20 @@ test("an expired answer leaves the messages of an open page alone", async (t) =>
   await route.bucket.stream(answer.id).delete()
   await page.ask("2")
   assert.equal(route.prompts.at(-1), "1,re 1,2")
+})
+
+test("a deleted chat empties a page, although a refused question has created its stream", async (t) => {
+  const route = await openEcho(t, server)
+  const page = await (await route.open()).ask("1")
+  let isAsleep = true
+  route.intercept = async (request) => {
+    if (request.method === "GET" && !request.url.includes("announce=")) await until(() => !isAsleep)
+    return refusePosts(request)
+  }
+  await route.chats.delete(route.id)
+  await (await route.open({ sync: false })).ask("2")
+  isAsleep = false
+  await page.shows("")
 })
 
 test("setMessages brings back a version of the history", async (t) => {

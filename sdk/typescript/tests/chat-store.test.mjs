@@ -244,6 +244,35 @@ test("the second attempt of a question does not let the first drop a turn", asyn
   assert.deepEqual([await ask("q", "r"), await ask("q", "other", "r")], [409, 200])
 })
 
+for (const [name, steps] of Object.entries({
+  "the first question of a chat": ["announce q", "ask q r"],
+  "a later question": ["ask p", "announce q", "ask p q r"],
+  "a question whose second attempt has come first": [
+    "ask p",
+    "announce q",
+    "announce q",
+    "ask p q",
+    "ask p q r",
+  ],
+})) {
+  test(`a late POST hides no turn: ${name}`, async () => {
+    const chats = new ChatStore(client.bucket("demo"))
+    const id = randomUUID()
+    async function ask(ids) {
+      const messages = ids.map((id) => ({ ...QUESTION, id }))
+      return (await chats.respond(id, messages, () => [])).status
+    }
+    for (const step of steps) {
+      const [verb, ...ids] = step.split(" ")
+      if (verb === "ask") assert.equal(await ask(ids), 200)
+      else await chats.handle(new Request(`http://backend/?id=${id}&announce=${ids[0]}/`))
+    }
+    const stored = idsOf(await chats.load(id))
+    assert.equal(await ask(stored.slice(0, -1)), 409)
+    assert.deepEqual(idsOf(await chats.load(id)), stored)
+  })
+}
+
 test("history has what lists and changes have hidden, until the chat is deleted", async () => {
   const { bucket, chats } = await respond(() => words(1))
   const question = (id, text = id) => ({ id, role: "user", parts: [{ type: "text", text }] })

@@ -81,7 +81,10 @@ class ChatLog:
             elif record.get("request") == request:
                 own.clear()
         if not own:
-            return None
+            is_overtaken = bool(self.turns) and self.turns[-1].get("request") != request
+            return (
+                Announced(is_stale=True) if is_overtaken and self._has_late_post(request) else None
+            )
         newest, *later = self.records[own[-1] :]
         has_insertion = any(change["type"] == "insert" for change in _changes_in(later))
         # Two tabs or two attempts announce the same name, and the POST can be that of the oldest.
@@ -103,6 +106,18 @@ class ChatLog:
             await self.stream.append(record, expect_offset=self.offset)
             return True
         return False
+
+    def _has_late_post(self, request: str) -> bool:
+        """Whether two tabs or attempts have announced this request, and a POST can still come."""
+        unused: list[str | None] = []
+        for record in self.records:
+            if record.get("request") == request:
+                unused = unused[:-1]
+            elif record.get("announced") == request:
+                # A page that corrects its first message has sent no POST yet.
+                unused = [first for first in unused if first == record.get("first")]
+                unused.append(record.get("first"))
+        return bool(unused)
 
 
 def changes_after(answer: str | None, records: Sequence[Json]) -> list[Json]:

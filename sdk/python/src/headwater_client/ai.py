@@ -97,13 +97,14 @@ class AsyncChatStore:
             answer = await self._find(chat_id, answer_id) if answer_id else None
             if not (answer or query.get("answer")) and await self._is_replaced(chat_id, log.answer):
                 continue
-            if not announced or log.offset == "-1":
+            if not announced:
                 break
             record: Json = {"answer": answer_id, "announced": _checked(REQUEST_KEY, announced)}
             if answer and not answer["closed"]:
                 record["running"] = True
             if first := query.get("first"):
                 record["first"] = _checked(REQUEST_KEY, first)
+            await self._create_chat(log)
             if await log.append(record):
                 break
         chat = await _address(self._chat(chat_id), log.offset)

@@ -75,12 +75,14 @@ export class Backend {
   async read(request: Request, announcement?: Announcement): Promise<ChatState> {
     const address = await this.locate(request, announcement)
     const { chat, answer, hasChanges = chat.offset !== "-1" } = address
-    const log = hasChanges
-      ? await unlessAborted(ChatLog.read(this.records(chat)), request.signal)
-      : undefined
-    const isExpired = !answer && chat.offset !== "-1" && (!log || log.answer !== undefined)
+    const mayBeExpired = !answer && chat.offset !== "-1"
+    const log =
+      hasChanges || mayBeExpired
+        ? await unlessAborted(ChatLog.read(this.records(chat)), request.signal)
+        : undefined
+    const isExpired = mayBeExpired && log?.answer !== undefined
     const changes = log && !isExpired ? changesAfter(answer?.id ?? null, log.records) : []
-    // Backends record no announcement for a chat without a stream, and 0.3.0 none while an answer runs.
+    // 0.3.0 records no announcement while an answer runs.
     const isRecorded = address.restoresStates || (address.hasChanges && answer?.closed !== false)
     const isOvertaken = announcement && isRecorded && log?.isOvertaken(announcement.announce)
     return { ...address, changes, isOvertaken, isExpired }

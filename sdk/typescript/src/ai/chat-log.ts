@@ -103,7 +103,9 @@ export class ChatLog {
     const used = this.#lastIndexOf((record) => isTurn(record) && record.request === request)
     const records = this.records.slice(used + 1)
     const isOwn = records.map((record) => "announced" in record && record.announced === request)
-    if (!isOwn.includes(true)) return undefined
+    if (!isOwn.includes(true)) {
+      return records.some(isTurn) && this.#hasLatePost(request) ? { isStale: true } : undefined
+    }
     const [newest, ...later] = records.slice(isOwn.lastIndexOf(true))
     const { first, running } = newest as AnnouncementRecord
     const isStale = later.some(isTurn) || changesIn(later).some(({ type }) => type === "insert")
@@ -128,6 +130,18 @@ export class ChatLog {
       .append([record], { expectOffset: this.offset })
       .catch(ignore("OFFSET_MISMATCH", ...STREAM_ENDED))
     return offset !== undefined
+  }
+
+  /** Whether two tabs or attempts have announced this request, and a POST of theirs can still come. */
+  #hasLatePost(request: string): boolean {
+    let unused: (string | undefined)[] = []
+    for (const record of this.records) {
+      if (isTurn(record) && record.request === request) unused.pop()
+      if (!("announced" in record) || record.announced !== request) continue
+      // A page that corrects its first message has sent no POST yet.
+      unused = [...unused.filter((first) => first === record.first), record.first]
+    }
+    return unused.length > 0
   }
 
   #lastIndexOf(matches: (record: ChatRecord) => boolean): number {

@@ -229,7 +229,8 @@ export class ChatStore {
         answerId ? this.#find(id, answerId) : null,
       ])
       if (!answer && !wanted && (await this.#isReplaced(id, log.answer))) return false
-      if (announced && !wanted && log.offset !== "-1") {
+      if (announced && !wanted) {
+        await this.#create(id, log)
         const running = answer?.closed === false || undefined
         if (!(await log.append({ answer: answerId ?? null, announced, first, running })))
           return false
