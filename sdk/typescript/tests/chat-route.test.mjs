@@ -131,6 +131,22 @@ describe("the route", { concurrency: 4 }, () => {
     await page.shows("1,2,re 2")
   })
 
+  test("hides no question by a request that comes after its page has got an error", async (t) => {
+    const route = await openEcho(t, server)
+    const page = await route.open()
+    let lateBody
+    route.intercept = async (request) => {
+      if (request.method !== "POST") return undefined
+      route.intercept = () => undefined
+      lateBody = await request.json()
+      await page.ask("2")
+      return new Response(null, { status: 504 })
+    }
+    await page.ask("1")
+    assert.equal((await route.chats.respond(route.id, lateBody.messages, () => [])).status, 409)
+    assert.equal(await route.stored(), "1,2,re 2")
+  })
+
   test("stops no running answer by a refusal, and the question stays on its page", async (t) => {
     const route = await openEcho(t, server)
     const [first, other] = [await route.open(), await route.open({ sync: false })]

@@ -22,6 +22,8 @@ export interface Question {
   isRepeated: boolean
   /** The page has named the last message, and it is not known which later ones it had. */
   dropsLaterTurns: boolean
+  /** Throws if a later request of the page has stored this one's question. */
+  throwIfSuperseded?(): void
   /** The changes that have led to `messages`. */
   changesTo(stored: StoredChat): Change[]
   /** `previous` is the id of the answer that the messages build on. */
@@ -46,6 +48,8 @@ export async function ask(
   const backoff = new Backoff()
   for (let attempt = 0; attempt < MAX_ATTEMPTS; attempt++) {
     if (attempt > (question.isRepeated ? 2 : 1)) await sleep(backoff.next())
+    // Another announcement would let an earlier POST, which may still be under way, drop that turn.
+    question.throwIfSuperseded?.()
     let state: ChatState
     let chat: StoredChat | undefined
     try {
@@ -75,6 +79,7 @@ export async function ask(
       if (isAnswered) return { answer: { ...answer, isShared: true } }
     }
 
+    question.throwIfSuperseded?.()
     const messages = chat ? merge(question, chat, answer?.closed === false) : question.messages
     if (!announces || first !== messages[0]?.id) {
       announces = true

@@ -42,8 +42,6 @@ export class Attachment {
   ) {}
 }
 
-type Pending = { changes: Change[]; isSuperseded?: boolean }
-
 export class ChatSync {
   readonly replica = new Replica()
   readonly page: Page
@@ -59,8 +57,8 @@ export class ChatSync {
   readonly #requests = new Set<Promise<unknown>>()
   /** The ids that requests add, edit or cut off. Only an accepted request stores their changes. */
   #drafts = new Set<string>()
-  /** The requests without a response, oldest first, each with the page's changes at its start. */
-  readonly #pending = new Set<Pending>()
+  /** The requests that may still be stored, each with the page's changes at its start. */
+  readonly #pending = new Set<{ changes: Change[] }>()
   /** The id of the newest answer that the page has shown, read or asked behind. */
   #answer?: string
   /** Whether the store has the base. It is unknown before the first load. */
@@ -143,17 +141,17 @@ export class ChatSync {
     const last = given.at(-1)
     const isRepeated = last?.role === "user" && !!replica.base?.some(({ id }) => id === last.id)
     const drafts = this.#beginRequest(given)
-    const request: Pending = { changes: replica.changes() }
+    const request = { changes: replica.changes() }
     const earlier = [...this.#pending]
     this.#pending.add(request)
     const question: Question = {
       messages: copy(replica.messages),
       isRepeated,
       dropsLaterTurns: false,
-      changesTo() {
-        if (request.isSuperseded) throw abortError("A later request has replaced this one.")
-        return request.changes
+      throwIfSuperseded: () => {
+        if (!this.#pending.has(request)) throw abortError("A later request has replaced this one.")
       },
+      changesTo: () => request.changes,
       post: (messages, previous) => {
         // A refused question then stays behind this answer.
         this.#answer = previous ?? this.#answer
@@ -165,12 +163,15 @@ export class ChatSync {
       if (this.#isStored && !this.#unsaved().every(isInRequest)) {
         await within(PREVIOUS_WRITE_MS, this.#save()).catch(() => {})
       }
-      const { answer, messages } = await ask(backend, replica.cache, question).finally(() =>
-        this.#pending.delete(request),
-      )
+      const { answer, messages } = await ask(backend, replica.cache, question).catch((error) => {
+        this.#pending.delete(request)
+        throw error
+      })
+      // The page has the newer state of a later request already.
+      if (!this.#pending.delete(request)) return answer
       // The request of another tab can have fewer tool results.
       if (!(answer.isShared && last?.role === "assistant")) this.#acknowledge(request.changes)
-      for (const other of earlier) other.isSuperseded = true
+      for (const other of earlier) this.#pending.delete(other)
       if (this.#drafts === drafts) this.#drafts = new Set()
       // The changes of another request hold only for the messages that the page has now.
       if (messages && this.#pending.size === 0 && this.#isWritable())

@@ -90,7 +90,7 @@ export class HeadwaterChatTransport<M extends UIMessage = UIMessage> extends Htt
         { ...answer, offset: downloaded.offset },
         stop,
         {
-          ...readerFor(sync),
+          ...readerFor(sync, messages),
           signal: sync.signal,
           earlier: downloaded.events,
         },
@@ -110,7 +110,7 @@ export class HeadwaterChatTransport<M extends UIMessage = UIMessage> extends Htt
     const named = messages.slice(0, -1).find(({ id }) => id === messageId)
     const reading = asked.then((answer) => {
       if (named?.role === "assistant") page.replica.ignore(named.id)
-      return this.#read(backend, answer, stop, readerFor(page))
+      return this.#read(backend, answer, stop, readerFor(page, messages))
     })
     sync?.expect(reading.then(({ ended }) => ended))
     return (await unlessAborted(reading, abortSignal)).chunks
@@ -190,7 +190,7 @@ export class HeadwaterChatTransport<M extends UIMessage = UIMessage> extends Htt
 }
 
 /** Tells the page's replica what `useChat` gets from one answer. */
-function readerFor(page: ChatSync | UnsyncedPage): ReadingOptions {
+function readerFor(page: ChatSync | UnsyncedPage, messages: UIMessage[]): ReadingOptions {
   const message = page.replica.streamedMessage()
   if (page instanceof ChatSync) {
     return {
@@ -199,10 +199,12 @@ function readerFor(page: ChatSync | UnsyncedPage): ReadingOptions {
       onEnd: () => page.observe() && message.end(),
     }
   }
+  // `useChat` may add the answer to its list in place.
+  const asked = [...messages]
   return {
     onChunk(chunk) {
       message.add(chunk)
-      if (chunk.type === "error") page.onFailure()
+      if (chunk.type === "error") page.onFailure(asked)
     },
   }
 }

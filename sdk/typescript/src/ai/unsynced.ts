@@ -11,8 +11,6 @@ const pages = new WeakMap<UIMessage, UnsyncedPage>()
 
 export class UnsyncedPage {
   readonly replica = new Replica()
-  /** The message in front of the last question. */
-  #beforeQuestion?: UIMessage
 
   /** The page that has sent one of these messages as its question, or else a new one. */
   static of(chatId: string, messages: UIMessage[]): UnsyncedPage {
@@ -34,7 +32,6 @@ export class UnsyncedPage {
     const messages = copy(given)
     const isQuestion = last?.role === "user"
     if (isQuestion) pages.set(last, this)
-    this.#beforeQuestion = given.at(-2)
     const { answer } = await ask(backend, replica.cache, {
       messages,
       isRepeated: isQuestion && (replica.base?.some(({ id }) => id === last.id) ?? namesLast),
@@ -50,7 +47,8 @@ export class UnsyncedPage {
   }
 
   /** A page that removes its failed turn may have no other question of its own. */
-  onFailure(): void {
-    if (this.#beforeQuestion) pages.set(this.#beforeQuestion, this)
+  onFailure(asked: UIMessage[]): void {
+    const beforeQuestion = asked.at(-2)
+    if (beforeQuestion) pages.set(beforeQuestion, this)
   }
 }
