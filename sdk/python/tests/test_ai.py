@@ -153,6 +153,24 @@ async def test_a_late_post_hides_no_turn(async_client, steps):
     assert await chats.load("chat") == questions(*ids)
 
 
+async def test_a_second_tab_gets_only_the_messages_that_it_lacks(async_client):
+    bucket = async_client.bucket("second-tab")
+    await bucket.create()
+    chats = AsyncChatStore(bucket)
+    known = (await chats.respond("chat", questions("1"), words(0)))["answer"]["id"]
+    await drain_answers(bucket)
+    await chats.respond("chat", questions("1", "2"), words(0))
+    await drain_answers(bucket)
+    answer = (await chats.locate("chat", {"known": known}))["answer"]
+    assert answer["start"] == {
+        "previous": known,
+        "messages": [0, *questions("2")],
+        "events": [{"type": "end", "reason": "complete"}],
+        "offset": (await bucket.stream(f"answer-chat.{answer['id']}").head()).offset,
+    }
+    assert (await chats.locate("chat", {"known": "0" * 24}))["answer"]["start"] is None
+
+
 @pytest.mark.parametrize("read", ["load", "history", "locate"])
 async def test_a_read_finds_a_chat_whose_answer_two_turns_replace(async_client, monkeypatch, read):
     bucket = async_client.bucket(f"overtaken-{read}")

@@ -277,7 +277,14 @@ describe("chat", { concurrency: true }, () => {
 
   test("the backend refuses ids that could name another stream", async (t) => {
     const { backend } = await start(t)
-    for (const query of ["", "id=a/b", "id=a.b", "id=a&id=b", "id=a&answer=../x"]) {
+    for (const query of [
+      "",
+      "id=a/b",
+      "id=a.b",
+      "id=a&id=b",
+      "id=a&answer=../x",
+      "id=a&known=../x",
+    ]) {
       assert.equal((await fetch(`${backend.api}?${query}`)).status, 400)
     }
     const body = JSON.stringify({ id: "a.b", messages: [] })

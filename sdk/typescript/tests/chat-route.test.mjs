@@ -165,7 +165,7 @@ describe("the route", { concurrency: 4 }, () => {
   })
 })
 
-test("a turn does not download the earlier ones again", async (t) => {
+test("neither tab downloads the earlier turns again", async (t) => {
   const proxy = await openProxy(t, server)
   const route = await openEcho(t, server)
   let responseBytes = 0
@@ -176,9 +176,19 @@ test("a turn does not download the earlier ones again", async (t) => {
     return new Response(text.replaceAll(server.url, proxy.url) || null, response)
   }
   const page = await route.open({ transport: { fetch: throughProxy } })
+  const other = await route.open({ transport: { fetch: throughProxy } })
   const url = `data:image/jpeg;base64,${"A".repeat(100_000)}`
   await page.sendMessage({ text: "1", files: [{ type: "file", mediaType: "image/jpeg", url }] })
-  await page.ask("2", "3")
+  const isShownInBoth = () => until(() => line(other.messages) === line(page.messages))
+  await isShownInBoth()
+  // The second tab has downloaded the photo once.
+  const readsOfPhoto = () => proxy.requests.filter(({ url }) => /answer-.*offset=-1/.test(url))
+  assert.equal(readsOfPhoto().length, 1)
+  proxy.requests.length = 0
+  for (const question of ["2", "3"]) {
+    await page.ask(question)
+    await isShownInBoth()
+  }
   const reads = proxy.requests.filter(({ url }) => url.includes("/answer-"))
   assert.ok(reads.length > 0)
   assert.deepEqual(

@@ -29,7 +29,7 @@ def to_stored_chat(events: Sequence[Json], later: Sequence[Json]) -> StoredChat:
     changes = [*(change for event in events for change in event.get("changes", [])), *later]
     if not events or events[0]["type"] != "start":
         return StoredChat([], [], changes, has_answer=False)
-    asked = _with_last_state(events[0]["messages"], "complete")
+    asked = with_last_state(events[0]["messages"], "complete")
     chunks = [event["chunk"] for event in events if event["type"] == "chunk"]
     continued = continued_message(asked)
     last = to_message(chunks, continued)
@@ -38,7 +38,7 @@ def to_stored_chat(events: Sequence[Json], later: Sequence[Json]) -> StoredChat:
     original = [*earlier, last] if last["parts"] else earlier
     state = _state_of(events[-1]["reason"], chunks) if events[-1]["type"] == "end" else None
     if state and events[0].get("version"):
-        original = _with_last_state(original, state)
+        original = with_last_state(original, state)
     return StoredChat(asked, original, changes, state=state)
 
 
@@ -54,7 +54,7 @@ def request_key(messages: Sequence[Json]) -> str:
     return f"{messages[-1].get('id', '') if messages else ''}/"
 
 
-def _with_last_state(messages: list[Json], state: str) -> list[Json]:
+def with_last_state(messages: list[Json], state: str) -> list[Json]:
     return [*messages[:-1], *(with_state(last, state) for last in messages[-1:])]
 
 

@@ -6,16 +6,23 @@ import random
 import re
 import secrets
 from collections.abc import AsyncIterable, AsyncIterator, Coroutine, Mapping, Sequence
-from contextlib import suppress
+from contextlib import aclosing, suppress
 from typing import Any
 
 from ._answer import make_drainable
 from ._bucket import AsyncBucket
 from ._chat_changes import Json, is_change, without
-from ._chat_events import StoredChat, continued_message, request_key, to_stored_chat
+from ._chat_events import (
+    StoredChat,
+    continued_message,
+    request_key,
+    to_stored_chat,
+    with_last_state,
+)
 from ._chat_log import Announced, ChatLog, changes_after
 from ._chat_turn import Turn, to_turn, versions_of
 from ._errors import STREAM_ENDED, Conflict, HeadwaterError, ignoring
+from ._results import Batch
 from ._retries import LIVE, NEVER
 from ._shared_appends import store
 from ._stream import AsyncStream
@@ -92,6 +99,7 @@ class AsyncChatStore:
         """The response to the transport's GET. `chat_id` is its query parameter `id`."""
         # The POST cannot say which state it builds on: the application passes on only its messages.
         announced = "answer" not in query and query.get("announce")
+        known = _checked(ANSWER_ID, query["known"]) if "known" in query else None
         async for log in self._attempts(chat_id):
             answer_id = query.get("answer") or log.answer
             answer = await self._find(chat_id, answer_id) if answer_id else None
@@ -107,6 +115,8 @@ class AsyncChatStore:
             await self._create_chat(log)
             if await log.append(record):
                 break
+        if answer and known and known != answer["id"]:
+            answer["start"] = await self._start_after(chat_id, known, answer["id"])
         chat = await _address(self._chat(chat_id), log.offset)
         return {
             "chat": chat,
@@ -199,6 +209,17 @@ class AsyncChatStore:
     async def _load(self, chat_id: str, log: ChatLog) -> StoredChat:
         events = await _read_all(self._answer(chat_id, log.answer)) if log.answer else []
         return to_stored_chat(events, log.changes)
+
+    async def _start_after(self, chat_id: str, previous: str, answer_id: str) -> Json | None:
+        """Spares a page that has the answer `previous` the download of the earlier turns."""
+        earlier = await _first_batch(self._answer(chat_id, previous))
+        batch = await _first_batch(self._answer(chat_id, answer_id)) if earlier else None
+        if not (earlier and batch and batch.messages[0].get("version") == VERSION):
+            return None
+        start, *events = batch.messages
+        known = with_last_state(earlier.messages[0].get("messages", []), "complete")
+        entries = _with_indexes(start["messages"], known)
+        return {"previous": previous, "messages": entries, "events": events, "offset": batch.offset}
 
     async def _is_replaced(self, chat_id: str, missing: str | None) -> bool:
         """Tells an answer that later turns have deleted from one that has expired."""
@@ -324,6 +345,15 @@ async def _read_all(stream: AsyncStream) -> list[Json]:
     with ignoring(*STREAM_ENDED):
         return [message async for batch in stream.read() for message in batch.messages]
     return []
+
+
+async def _first_batch(stream: AsyncStream) -> Batch | None:
+    """Returns nothing if the stream has no messages, has expired or is deleted."""
+    with ignoring(*STREAM_ENDED):
+        async with aclosing(stream.read()) as batches:
+            batch = await anext(batches)
+        return batch if batch.messages else None
+    return None
 
 
 def _may_continue_again(stored: StoredChat, announced: Announced | None) -> bool:

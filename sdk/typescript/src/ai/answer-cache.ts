@@ -15,6 +15,10 @@ export class AnswerCache {
   hasLoaded = false
   #downloaded?: Downloaded
 
+  get answerId(): string | undefined {
+    return this.#downloaded?.id
+  }
+
   /** Returns nothing if the chat has no stored messages. */
   async load(backend: Backend, state: ChatState, signal?: AbortSignal) {
     this.hasLoaded = true
@@ -24,7 +28,7 @@ export class AnswerCache {
     return answer || chat.messages.length > 0 ? chat : undefined
   }
 
-  /** Takes the first event of a new answer from the response to the page's POST. */
+  /** Takes the beginning of a new answer from a response of the backend. */
   addStart({ id, offset, start }: AnswerAddress): void {
     if (!start) return
     const first = this.#downloaded?.id === start.previous ? this.#downloaded?.events[0] : undefined
@@ -33,11 +37,16 @@ export class AnswerCache {
       typeof entry === "number" ? previous[entry] : entry,
     )
     if (!messages.every((message): message is UIMessage => message !== undefined)) return
-    this.#downloaded = { id, offset, events: [{ type: "start", messages, version: VERSION }] }
+    const events: ChatEvent[] = [
+      { type: "start", messages, version: VERSION },
+      ...(start.events ?? []),
+    ]
+    this.#downloaded = { id, events, offset: start.offset ?? offset }
   }
 
   async #download(backend: Backend, answer: AnswerAddress, signal?: AbortSignal) {
-    const known = this.#downloaded?.id === answer.id ? this.#downloaded : undefined
+    if (this.answerId !== answer.id) this.addStart(answer)
+    const known = this.answerId === answer.id ? this.#downloaded : undefined
     if (known?.events.at(-1)?.type === "end") return known
     const batches = [known?.events ?? []]
     let offset = known?.offset ?? "-1"

@@ -53,7 +53,8 @@ export async function ask(
     let state: ChatState
     let chat: StoredChat | undefined
     try {
-      state = await backend.read(BRIEFLY, announces ? { announce, first } : undefined)
+      const known = cache.answerId
+      state = await backend.read(BRIEFLY, announces ? { known, announce, first } : { known })
     } catch (error) {
       // The route may have no GET. If it refuses the user, its POST has the better message. But
       // without an announcement, the backend cannot tell whether an edit is stale.

@@ -27,11 +27,18 @@ export interface AnswerAddress extends Address {
   closed: boolean
   /** Another tab has asked for this answer first. */
   isShared?: boolean
-  /**
-   * The messages of the event `start`, in the response to a POST. A number stands for the message at
-   * that index in the `start` of the answer `previous`, which the page has already.
-   */
-  start?: { previous?: string | null; messages: (UIMessage | number)[] }
+  /** In the response to a POST, and to a GET of a page that has an earlier answer. */
+  start?: Start
+}
+
+/** The beginning of an answer, without what the page has already. */
+export interface Start {
+  previous?: string | null
+  /** Those of the event `start`. A number stands for the message at that index in `previous`. */
+  messages: (UIMessage | number)[]
+  /** The events behind `start` up to `offset`. In the response to a POST, both are missing. */
+  events?: ChatEvent[]
+  offset?: string
 }
 
 /** Released backends answer beside newer ones during a deploy. */
@@ -53,8 +60,15 @@ export interface ChatState extends ChatAddress {
   isExpired: boolean
 }
 
-/** The key of the page's next request, and the id of its first message. */
-export type Announcement = { announce: string; first?: string }
+/** What a page says about itself in a GET. */
+export type PageState = {
+  /** The id of the answer that it has downloaded. */
+  known?: string
+  /** The key of its next request. */
+  announce?: string
+  /** The id of that request's first message. */
+  first?: string
+}
 
 export class Backend {
   readonly chatId: string
@@ -72,8 +86,8 @@ export class Backend {
   }
 
   /** The chat, with the changes since the end of its answer. */
-  async read(request: Request, announcement?: Announcement): Promise<ChatState> {
-    const address = await this.locate(request, announcement)
+  async read(request: Request, page: PageState): Promise<ChatState> {
+    const address = await this.locate(request, page)
     const { chat, answer, hasChanges = chat.offset !== "-1" } = address
     const mayBeExpired = !answer && chat.offset !== "-1"
     const log =
@@ -84,11 +98,11 @@ export class Backend {
     const changes = log && !isExpired ? changesAfter(answer?.id ?? null, log.records) : []
     // 0.3.0 records no announcement while an answer runs.
     const isRecorded = address.restoresStates || (address.hasChanges && answer?.closed !== false)
-    const isOvertaken = announcement && isRecorded && log?.isOvertaken(announcement.announce)
+    const isOvertaken = !!page.announce && isRecorded && log?.isOvertaken(page.announce)
     return { ...address, changes, isOvertaken, isExpired }
   }
 
-  locate(request: Request, which?: { answer: string } | Announcement): Promise<ChatAddress> {
+  locate(request: Request, which?: { answer: string } | PageState): Promise<ChatAddress> {
     const query = { ...this.#query, ...which }
     return this.#connection.open(this.#path, { ...request, query }, readJson<ChatAddress>)
   }

@@ -6,10 +6,18 @@ import { relay, withGrace } from "../answers/relay.js"
 import type { Bucket } from "../bucket.js"
 import { ignore, STREAM_ENDED } from "../errors.js"
 import { Backoff } from "../http/retry.js"
+import type { Batch } from "../read/reader.js"
 import { childController, onAbort, sleep } from "../signals.js"
 import type { Stream } from "../stream.js"
 import { randomId } from "../write/producer.js"
-import { type Address, type AnswerAddress, CHANGED_ELSEWHERE, type ChatAddress } from "./backend.js"
+import { withLastState } from "./answer-state.js"
+import {
+  type Address,
+  type AnswerAddress,
+  CHANGED_ELSEWHERE,
+  type ChatAddress,
+  type Start,
+} from "./backend.js"
 import { type Change, isChange, isEqual } from "./changes.js"
 import { type Announced, ChatLog, type ChatRecord, changesAfter, isTurn } from "./chat-log.js"
 import {
@@ -105,14 +113,21 @@ export class ChatStore {
   /** Answers the GET, PATCH and DELETE of the transport. The chat is in the query parameter `id`. */
   readonly handle = async (request: Request): Promise<Response> => {
     const query = new URL(request.url).searchParams
-    const { id, answer, silentAt, announce, first } = Object.fromEntries(query)
+    const { id, answer, silentAt, known, announce, first } = Object.fromEntries(query)
     // The application may have checked another one of several ids.
     if (query.getAll("id").length > 1) return badRequest()
-    if (!matches(CHAT_ID, id) || (answer !== undefined && !matches(ANSWER_ID, answer))) {
+    const answerIds = [answer, known].filter((answerId) => answerId !== undefined)
+    if (!matches(CHAT_ID, id) || !answerIds.every((answerId) => matches(ANSWER_ID, answerId))) {
       return badRequest()
     }
     if ([announce, first].some((key) => key && key.length > MAX_KEY_LENGTH)) return badRequest()
-    if (request.method === "GET") return json(await this.#locate(id, answer, announce, first))
+    if (request.method === "GET") {
+      const address = await this.#locate(id, answer, announce, first)
+      if (address.answer && known && known !== address.answer.id) {
+        address.answer.start = await this.#startAfter(id, known, address.answer.id)
+      }
+      return json(address)
+    }
     if (request.method === "PATCH") return this.#save(id, await request.json().catch(() => null))
     if (request.method !== "DELETE") return new Response(null, { status: 405 })
     if (answer === undefined) await this.stop(id)
@@ -249,6 +264,21 @@ export class ChatStore {
     return head ? { ...link, id: answerId, closed: head.closed, offset: "-1" } : null
   }
 
+  /** Spares a page that has the answer `previous` the download of the earlier turns. */
+  async #startAfter(id: string, previous: string, answerId: string): Promise<Start | undefined> {
+    const [earlier, batch] = await Promise.all([
+      firstBatch(this.#answer(id, previous)),
+      firstBatch(this.#answer(id, answerId)),
+    ])
+    const known = earlier?.messages[0]
+    const [start, ...events] = batch?.messages ?? []
+    if (known?.type !== "start" || start?.type !== "start" || start.version !== VERSION) {
+      return undefined
+    }
+    const messages = withIndexes(start.messages, withLastState(known.messages, "complete"))
+    return { previous, messages, events, offset: batch?.offset }
+  }
+
   async #load(id: string, { answer, changes }: ChatLog): Promise<StoredChat> {
     return toStoredChat(answer ? await this.#events(id, answer) : [], changes)
   }
@@ -375,6 +405,15 @@ async function addChanges(answer: Stream<ChatEvent>, changes: Change[]): Promise
     .next()
     .catch(ignore(...STREAM_ENDED))
   return false
+}
+
+async function firstBatch(answer: Stream<ChatEvent>): Promise<Batch<ChatEvent> | undefined> {
+  try {
+    for await (const batch of answer.read()) return batch
+  } catch (error) {
+    ignore(...STREAM_ENDED)(error)
+  }
+  return undefined
 }
 
 async function addressOf<T>(stream: Stream<T>): Promise<Omit<Address, "offset">> {

@@ -305,7 +305,8 @@ export class ChatSync {
   async #showOrWait(signal: AbortSignal): Promise<void> {
     const { replica } = this
     await unlessAborted(Promise.all(this.#requests), signal)
-    const state = await this.#backend.read({ signal, retryForMs: Infinity })
+    const known = replica.cache.answerId
+    const state = await this.#backend.read({ signal, retryForMs: Infinity }, { known })
     const chat = await replica.cache.load(this.#backend, state, signal)
     signal.throwIfAborted()
     if (!this.#isWritable() || this.page.isBusy) return this.#awaitPage(signal)
