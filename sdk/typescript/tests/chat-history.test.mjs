@@ -251,6 +251,33 @@ describe("a change of the page", { concurrency: true }, () => {
     await shows([slow, other], "ready", "late", "one", "2")
   })
 
+  test("removes an answer that useChat puts back before the response to the save", async (t) => {
+    const { backend, open, ask, converse, stores } = await begin(t)
+    let canRespond = false
+    async function delaying(url, init) {
+      const response = await fetch(url, init)
+      const body = init.method === "PATCH" ? await new Response(init.body).text() : ""
+      if (body.includes("remove")) await until(() => canRespond)
+      return response
+    }
+    const chat = open({ transport: { fetch: delaying } })
+    await converse(chat, "1", "one")
+    ;(await ask(chat, "2")).use("confirm")
+    await shows([chat], "ready", "1", "one", "2", "tool-confirm:input-available")
+    await confirm(chat, "confirm", "yes")
+    const held = holdPost(backend)
+    const continued = chat.sendMessage()
+    const resume = await held
+    chat.messages = chat.messages.slice(0, 2)
+    resume()
+    await stores("1", "one")
+    await answer(backend, "two")
+    await continued
+    canRespond = true
+    await shows([chat], "ready", "1", "one")
+    await stores("1", "one")
+  })
+
   test("in onFinish is stored", async (t) => {
     const { backend, id, open, converse } = await begin(t)
     const chat = open({

@@ -117,6 +117,30 @@ describe("the route", { concurrency: 4 }, () => {
     assert.deepEqual(route.prompts, ["1", "1,re 1,2,3"])
   })
 
+  test("gets no removed turn back from a response that comes during the next request", async (t) => {
+    const route = await openEcho(t, server)
+    let hasResponded = false
+    let next
+    async function delaying(url, init) {
+      const response = await route.transportOptions.fetch(url, init)
+      if (init.method !== "POST" || route.prompts.length === 1) return response
+      if (next) {
+        hasResponded = true
+        await until(() => line(page.messages).includes("re 2"))
+      } else {
+        page.messages = page.messages.slice(2)
+        next = page.ask("3")
+        await until(() => hasResponded)
+      }
+      return response
+    }
+    const page = await route.open({ transport: { fetch: delaying } })
+    await page.ask("1", "2")
+    await next
+    await page.ask("4")
+    assert.equal(route.prompts.at(-1), "2,re 2,3,re 3,4")
+  })
+
   test("hides no question by the slow first request of a new chat", async (t) => {
     const route = await openEcho(t, server)
     const page = await route.open()
