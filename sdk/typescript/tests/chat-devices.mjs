@@ -4,7 +4,7 @@ import { once } from "node:events"
 import { connect, createServer } from "node:net"
 import { setTimeout as sleep } from "node:timers/promises"
 import { Chat } from "@ai-sdk/react"
-import { lastAssistantMessageIsCompleteWithToolCalls } from "ai"
+import { generateId, lastAssistantMessageIsCompleteWithToolCalls } from "ai"
 import { mountChat } from "./chat-react.mjs"
 
 /** What the devices have done in one chat, and what the backends have acknowledged. */
@@ -17,26 +17,32 @@ export class Journal {
   /** The number of parts that a device has seen of each answer that ended as usual. */
   answers = new Map()
   questionOf = new Map()
-  /** Messages that a device has tried to remove, and those whose removal was acknowledged. */
+  /** Messages that a device has tried to remove. */
   dropped = new Set()
-  removed = new Set()
+  /** The messages whose removal was acknowledged, each with the last request that was. */
+  removed = new Map()
   /** Questions that a device has sent again, which can undo their removal. */
   repeated = new Set()
   /** Questions whose request has failed. Their device sends them with its next one. */
   failed = new Set()
-  /** Questions that were under way when their page of 0.3.0 asked again. It sends them twice. */
+  /**
+   * Questions that were under way when their page of 0.3.0 asked again. That package inserts them
+   * once more into the chat that it has read, which no backend can tell from an undone removal.
+   */
   overlapped = new Set()
   refused = new Set()
   /** Changes that a page of this version has sent, although its user did not make them. */
   unintended = []
-  /** The lists of 0.2.0 pages that a backend has accepted, with the questions known by then. */
+  /** The requests of 0.2.0 pages that a backend has accepted, with the questions known by then. */
   unannounced = []
+  /** The POSTs that may have begun a turn. */
+  turns = []
   /** How many questions and changes have been sent to a backend, and how many have a result. */
   writes = { started: 0, ended: 0 }
 
-  acknowledgeChanges(changes) {
+  acknowledgeChanges(changes, write) {
     for (const { type, id, result } of changes) {
-      if (type === "remove") this.removed.add(id)
+      if (type === "remove") this.removed.set(id, write)
       if (type === "result") this.results.add(`${id} ${result.toolCallId}`)
     }
   }
@@ -45,13 +51,6 @@ export class Journal {
     for (const { id, role, parts } of messages) {
       if (role === "user") this.questions.set(`${id} ${parts[0].text}`, id)
       for (const part of parts) if (part.output) this.results.add(`${id} ${part.toolCallId}`)
-    }
-  }
-
-  noteOverlap(messages) {
-    const acknowledged = new Set(this.questions.values())
-    for (const { id, role } of messages) {
-      if (role === "user" && !acknowledged.has(id)) this.overlapped.add(id)
     }
   }
 
@@ -107,8 +106,8 @@ export class Device {
   #isOnline = true
   #requests = 0
   #loaded = new WeakSet()
-  /** A second output from one device would be an edit. React may not have rendered the first. */
-  #answeredCalls = new Set()
+  /** The ids of this device's questions. */
+  #asked = new Set()
 
   /** `journals` has one for each chat that the device may open. */
   constructor({ version, Transport, useChat, journals, route, server, backends, random }) {
@@ -168,13 +167,8 @@ export class Device {
     const delayMs = pick([0, 100, 400])
     const target = messages.filter(({ role }) => role === "user").at(-1 - below(2))
     const drop = (some) => some.map(({ id }) => journal.dropped.add(id))
-    /** React may not have rendered the newest messages yet. */
     const withTarget = (action) => () => {
-      let current
-      this.setMessages((list) => {
-        current = list
-        return list
-      })
+      const current = this.#currentMessages()
       if (current.includes(target)) action(current, current.indexOf(target))
     }
     const repeat = (send) =>
@@ -194,17 +188,22 @@ export class Device {
       this.setMessages(() => structuredClone(list.slice(0, index)))
     })
     const giveResult = () => {
-      const isOpen = ({ state, toolCallId }) =>
-        state === "input-available" && !this.#answeredCalls.has(toolCallId)
-      const open = messages.at(-1)?.parts.find(isOpen)
-      if (!open) return
-      this.#answeredCalls.add(open.toolCallId)
-      void chat.addToolOutput({ tool: "pay", toolCallId: open.toolCallId, output: text })
+      const isOpen = ({ state }) => state === "input-available"
+      if (!messages.at(-1)?.parts.some(isOpen)) return
+      const open = this.#currentMessages().at(-1)?.parts.find(isOpen)
+      if (open) void chat.addToolOutput({ tool: "pay", toolCallId: open.toolCallId, output: text })
     }
     const ask = () => {
       if (!isIdle(chat)) return
-      if (this.version === "0.3.0") journal.noteOverlap(messages)
-      void chat.sendMessage({ text })
+      if (this.version === "0.3.0") {
+        const acknowledged = new Set(journal.questions.values())
+        for (const { id } of messages) {
+          if (this.#asked.has(id) && !acknowledged.has(id)) journal.overlapped.add(id)
+        }
+      }
+      const id = generateId()
+      this.#asked.add(id)
+      void chat.sendMessage({ id, role: "user", parts: [{ type: "text", text }] })
     }
     const weighted = [
       [4, ask],
@@ -222,6 +221,16 @@ export class Device {
     pick(weighted.flatMap(([weight, action]) => Array(weight).fill(action)))()
   }
 
+  /** React may not have rendered them yet. */
+  #currentMessages() {
+    let current
+    this.setMessages((list) => {
+      current = list
+      return list
+    })
+    return current
+  }
+
   /** Like a load balancer. The links lead through the route of this device. */
   #fetch = async (target, init) => {
     if (!this.#isOnline) throw new TypeError("fetch failed")
@@ -235,7 +244,7 @@ export class Device {
     const what = last
       ? sent.messages.map((message) => message.id)
       : changes.map((change) => `${change.type} ${change.id}`)
-    const write = { atMs: Math.round(performance.now()), id, method: init.method, what: `${what}` }
+    const write = { atMs: Math.floor(performance.now()), id, method: init.method, what: `${what}` }
     if (sent) this.writes.push(write)
     const isIntended = ({ type, id }) =>
       type === "result" || (type === "remove" && journal.dropped.has(id))
@@ -253,7 +262,9 @@ export class Device {
     const known = () => [...journal.questions.values(), ...journal.failed]
     const isUnannounced = last && this.version === "0.2.0"
     const mayBeStored = () => {
-      if (isUnannounced) journal.unannounced.push({ messages: sent.messages, known: known() })
+      if (last) journal.turns.push(write)
+      if (isUnannounced)
+        journal.unannounced.push({ write, messages: sent.messages, known: known() })
     }
     let response
     let text
@@ -267,11 +278,12 @@ export class Device {
       throw error
     } finally {
       if (sent) journal.writes.ended++
+      write.endMs = Math.ceil(performance.now())
     }
     write.status = response.status
     if (response.status >= 500) fail()
     if (response.status !== 409) mayBeStored()
-    if (response.ok) journal.acknowledgeChanges(changes)
+    if (response.ok) journal.acknowledgeChanges(changes, write)
     const { answer } = response.status === 200 ? JSON.parse(text) : {}
     write.answer = answer?.id
     if (answer) journal.answerIds.add(answer.id)

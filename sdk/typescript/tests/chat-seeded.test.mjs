@@ -84,24 +84,33 @@ function checkHistory({ questions, answers }, versions) {
 }
 
 /**
- * A page of 0.2.0 cannot say what it has seen. Its edits and regenerations replace the chat, and its
- * other requests the answer to the newest question. Its list may have messages that were taken out.
+ * The package of 0.2.0 posts its page's list without reading the chat, so no backend can tell what
+ * the page has missed from what it has changed. Its edits and regenerations replace the chat, and
+ * its other requests the answers to their questions. It brings back a removed message if a turn has
+ * followed the removal, because the backend then has no record of it.
  */
-function allowanceOf({ unannounced, repeated, questionOf, answers }, versions) {
+function allowanceOf({ unannounced, turns, removed, repeated, questionOf, answers }, versions) {
   const written = [...answers.keys()].map((answer) => [answer, askedBefore(answer, versions)])
   const replaced = new Set()
   const posted = new Set()
-  for (const { messages, known } of unannounced) {
+  const returned = new Set()
+  for (const { write, messages, known } of unannounced) {
     const ids = messages.map(({ id }) => id)
     const unseen = repeated.has(ids.at(-1)) ? known.filter((id) => !ids.includes(id)) : []
     for (const id of unseen) replaced.add(id)
     for (const id of ids) posted.add(id)
+    for (const id of ids.filter((id) => removed.has(id))) {
+      const { atMs } = removed.get(id)
+      const mayBeBetween = (turn) =>
+        turn !== write && turn.endMs >= atMs && turn.atMs <= write.endMs
+      if (write.endMs >= atMs && turns.some(mayBeBetween)) returned.add(id)
+    }
     for (const [answer, question] of [...questionOf, ...written]) {
       const isReplaced = ids.includes(question) || unseen.includes(question)
       if (isReplaced && !ids.includes(answer)) replaced.add(answer)
     }
   }
-  return { replaced, posted }
+  return { replaced, posted, returned }
 }
 
 /** The message in front of this answer when it was written. A page may have removed it since. */
@@ -128,8 +137,8 @@ function checkMessages(journal, messages, versions) {
   const lost = acknowledged.filter((id) => !byId.has(id) && !isReplaced(id))
   assert.deepEqual(lost, [], "acknowledged messages are lost")
   const isSentAgain = (id) =>
-    [repeated, failed, journal.overlapped, released.posted].some((ids) => ids.has(id))
-  const returned = [...removed].filter((id) => byId.has(id) && !isSentAgain(id))
+    [repeated, failed, journal.overlapped, released.returned].some((ids) => ids.has(id))
+  const returned = [...removed.keys()].filter((id) => byId.has(id) && !isSentAgain(id))
   assert.deepEqual(returned, [], "removed messages are back")
   const isRefused = ({ id, parts: [{ text }] }) =>
     journal.refused.has(text) && !questions.has(`${id} ${text}`)
@@ -158,8 +167,9 @@ async function converge(devices, id, { writes }) {
   await until(() => present.every(({ chat }) => chat))
   for (const device of present) device.switchTo(id, 0)
   await until(() => present.every(({ chat }) => chat?.id === id && isIdle(chat)))
-  // A device keeps a question that has failed, until a turn follows its first load.
-  await until(() => present.every(({ isLoaded }) => isLoaded))
+  // A device keeps its failed question until it sees a later turn. Before its first load, it cannot
+  // know which turn is later.
+  await until(() => present.every(({ chat, isLoaded }) => isLoaded || chat.messages.length === 0))
   const [asker] = present
   await asker.chat.sendMessage({ text: "plain end" })
   let stored
