@@ -169,6 +169,10 @@ async def test_a_second_tab_gets_only_the_messages_that_it_lacks(async_client):
         "offset": (await bucket.stream(f"answer-chat.{answer['id']}").head()).offset,
     }
     assert (await chats.locate("chat", {"known": "0" * 24}))["answer"]["start"] is None
+    long = {"id": "3", "role": "user", "parts": [{"type": "text", "text": "a" * 2_000_000}]}
+    await chats.respond("chat", [long], words(0))
+    await drain_answers(bucket)
+    assert (await chats.locate("chat", {"known": answer["id"]}))["answer"]["start"] is None
 
 
 @pytest.mark.parametrize("read", ["load", "history", "locate"])

@@ -273,6 +273,23 @@ for (const [name, steps] of Object.entries({
   })
 }
 
+test("a GET has the beginning of a new answer, unless that is long", async () => {
+  const { bucket, chats, promise } = await respond(() => [])
+  await promise
+  const locate = async (query) =>
+    (await (await chats.handle(new Request(`http://backend/?id=chat${query}`))).json()).answer
+  async function startAfter(text) {
+    const known = await locate("")
+    const question = { id: randomUUID(), role: "user", parts: [{ type: "text", text }] }
+    await chats.respond("chat", [question], () => [])
+    await drainAnswers(bucket)
+    return (await locate(`&known=${known.id}`)).start
+  }
+  const [index, question] = (await startAfter("short")).messages
+  assert.deepEqual([index, shown([question])], [0, ["short"]])
+  assert.equal(await startAfter("a".repeat(2_000_000)), undefined)
+})
+
 test("history has what lists and changes have hidden, until the chat is deleted", async () => {
   const { bucket, chats } = await respond(() => words(1))
   const question = (id, text = id) => ({ id, role: "user", parts: [{ type: "text", text }] })

@@ -1,6 +1,7 @@
 """The server half of `HeadwaterChatTransport`, for pages that use the AI SDK's `useChat`."""
 
 import asyncio
+import json
 import logging
 import random
 import re
@@ -41,6 +42,8 @@ VERSION = 2
 MAX_ATTEMPTS = 8
 # Each load of a chat gets all changes since its last answer.
 MAX_CHANGES = 10_000
+# Serverless platforms limit a response. A page reads a longer beginning from Headwater.
+MAX_START_LENGTH = 2_000_000
 
 
 class AsyncChatStore:
@@ -216,10 +219,16 @@ class AsyncChatStore:
         batch = await _first_batch(self._answer(chat_id, answer_id)) if earlier else None
         if not (earlier and batch and batch.messages[0].get("version") == VERSION):
             return None
-        start, *events = batch.messages
+        first, *events = batch.messages
         known = with_last_state(earlier.messages[0].get("messages", []), "complete")
-        entries = _with_indexes(start["messages"], known)
-        return {"previous": previous, "messages": entries, "events": events, "offset": batch.offset}
+        entries = _with_indexes(first["messages"], known)
+        start = {
+            "previous": previous,
+            "messages": entries,
+            "events": events,
+            "offset": batch.offset,
+        }
+        return start if len(json.dumps(start)) <= MAX_START_LENGTH else None
 
     async def _is_replaced(self, chat_id: str, missing: str | None) -> bool:
         """Tells an answer that later turns have deleted from one that has expired."""

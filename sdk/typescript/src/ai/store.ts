@@ -41,6 +41,8 @@ const MAX_ATTEMPTS = 8
 /** Each load of a chat reads all changes since its last answer. */
 const MAX_CHANGES = 10_000
 const MAX_KEY_LENGTH = 300
+/** Serverless platforms limit a response. A page reads a longer beginning from Headwater. */
+const MAX_START_LENGTH = 2_000_000
 
 export interface ChatStoreOptions {
   /** Deletes a chat that is not used for so long. */
@@ -276,7 +278,8 @@ export class ChatStore {
       return undefined
     }
     const messages = withIndexes(start.messages, withLastState(known.messages, "complete"))
-    return { previous, messages, events, offset: batch?.offset }
+    const beginning = { previous, messages, events, offset: batch?.offset }
+    return JSON.stringify(beginning).length <= MAX_START_LENGTH ? beginning : undefined
   }
 
   async #load(id: string, { answer, changes }: ChatLog): Promise<StoredChat> {
