@@ -1,26 +1,28 @@
 import assert from "node:assert/strict"
 import { describe, test } from "node:test"
-import { setTimeout as sleep } from "node:timers/promises"
 import { lastAssistantMessageIsCompleteWithToolCalls } from "ai"
 import { answerState } from "headwater-client/ai"
 import { shown } from "./chat-backend.mjs"
 import { shared, shows, start } from "./chat-pages.mjs"
 import { all, openProxy, setUp, until } from "./support.mjs"
 
-describe("chat", { concurrency: true }, () => {
+// All tests share one event loop, and a page ends an answer whose writer is silent for 10 s.
+describe("chat", { concurrency: 5 }, () => {
   test("an answer whose writer died ends with an error, and one that is silent does not", async (t) => {
     const proxy = await openProxy(t, shared.server)
     const [dead, silent] = [await start(t, shared.server, proxy.url), await start(t)]
     const [first, second] = [dead.open(), silent.open()]
     const calls = [await dead.ask(first, "Hi"), await silent.ask(second, "Hi")]
-    for (const call of calls) call.say("a")
-    await shows([first, second], "streaming", "Hi", "a")
+    // The living writer's model is silent for longer than the dead writer.
+    calls[1].say("a")
+    await shows([second], "streaming", "Hi", "a")
+    calls[0].say("a")
+    await shows([first], "streaming", "Hi", "a")
     proxy.blocks = ({ url, headers }) => /^\/demo\/answer/.test(url) && !headers["stream-closed"]
     await shows([first], "error", "Hi", "a")
     assert.match(first.error.message, /interrupted/)
     proxy.blocks = () => false
     await until(() => calls[0].abortSignal.aborted)
-    await sleep(1000)
     calls[1].say("b")
     calls[1].finish()
     await shows([second], "ready", "Hi", "ab")

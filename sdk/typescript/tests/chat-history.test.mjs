@@ -52,7 +52,7 @@ async function answer(backend, text) {
   return call
 }
 
-describe("a stale page", { concurrency: true }, () => {
+describe("a stale page", { concurrency: 4 }, () => {
   test("asks behind the turns that it has missed, and the model gets them", async (t) => {
     const { backend, open, openStale, converse } = await begin(t)
     const [laptop, phone] = [openStale(), open()]
@@ -213,7 +213,7 @@ describe("a stale page", { concurrency: true }, () => {
   })
 })
 
-describe("a change of the page", { concurrency: true }, () => {
+describe("a change of the page", { concurrency: 4 }, () => {
   test("is stored and shown in all tabs: a removal, an insertion, a move and metadata", async (t) => {
     const { backend, id, open, converse } = await begin(t)
     const [first, second] = [open(), open()]

@@ -55,7 +55,7 @@ for (const passesSignal of [true, false]) {
     const onFinish = async () => {
       isSaved = await sleep(passesSignal ? 1500 : 50, true)
     }
-    const doStream = async () => ({ stream: ReadableStream.from(words(400)) })
+    const doStream = async () => ({ stream: ReadableStream.from(words()) })
     const model = new MockLanguageModelV3({ doStream })
     const { chats, promise, hasText } = await respond((signal) =>
       streamText({
@@ -90,6 +90,7 @@ test("drainAnswers lets an answer end, and interrupts it after the limit", async
   const [short, endless] = [await respond(() => words(50)), await respond(() => words())]
   await drainAnswers(short.bucket)
   assert.deepEqual(shown(await short.chats.load("chat")), ["Hi", "a".repeat(50)])
+  await endless.hasText()
   await drainAnswers(endless.bucket, { timeoutMs: 0 })
   await until(async () => answerState((await endless.chats.load("chat"))[1]) === "interrupted")
 })
