@@ -141,6 +141,8 @@ const ROOT = join(PACKAGE, "../..")
 const COPIES = join(PACKAGE, ".cache/released")
 const TESTS = "sdk/typescript/tests"
 const README = "sdk/typescript/README.md"
+/** One test, as the formatter writes it. */
+const TEST = /^( *)test\([^\n]*\{\n.*?^\1\}\)\n/gms
 
 const read = (...parts) => readFileSync(join(...parts), "utf8")
 const git = (...args) => execFileSync("git", args, { cwd: ROOT, maxBuffer: 1 << 26 })
@@ -170,19 +172,42 @@ function extract(release) {
   return folder
 }
 
-/** Whether today's tests have this file and its helpers. `support.mjs` calls only the constructor. */
-function isCurrent(folder, file) {
+/** Whether today's tests have the helpers of this code. `support.mjs` calls only the constructor. */
+function hasCurrentHelpers(folder, code) {
+  const helpers = [...code.matchAll(/from "\.\/(.+)"/g)].map(([, name]) => name)
+  return helpers.every((name) => {
+    if (name === "support.mjs") return true
+    const text = read(folder, TESTS, name)
+    const isSame = existsSync(join(ROOT, TESTS, name)) && text === read(ROOT, TESTS, name)
+    return isSame && hasCurrentHelpers(folder, text)
+  })
+}
+
+/**
+ * Removes the tests that today's file has too, unless a definition or a helper differs.
+ * Returns false if no test is left.
+ */
+function removeUnchanged(folder, file) {
+  if (!existsSync(join(ROOT, TESTS, file))) return true
   const text = read(folder, TESTS, file)
-  if (!existsSync(join(ROOT, TESTS, file)) || text !== read(ROOT, TESTS, file)) return false
-  const helpers = [...text.matchAll(/from "\.\/(.+)"/g)].map(([, name]) => name)
-  return helpers.every((name) => name === "support.mjs" || isCurrent(folder, name))
+  const todays = read(ROOT, TESTS, file)
+  const definitions = text
+    .replace(TEST, "\n\n")
+    .split("\n\n")
+    .map((paragraph) => paragraph.trim())
+    .filter((paragraph) => !/^(import .*|(\/\/[^\n]*\n?)+|describe\([^\n]*)$/s.test(paragraph))
+  const isInTodays = (code) => todays.includes(code)
+  if (!definitions.every(isInTodays) || !hasCurrentHelpers(folder, text)) return true
+  const changed = text.replace(TEST, (test) => (isInTodays(test) ? "" : test))
+  writeFileSync(join(folder, TESTS, file), changed)
+  return changed.search(TEST) >= 0
 }
 
 /** `readme.test.mjs` installs the package, which today's version of it does too. */
 function changedTests(folder) {
   return readdirSync(join(folder, TESTS))
     .filter((file) => file.endsWith(".test.mjs") && file !== "readme.test.mjs")
-    .filter((file) => !isCurrent(folder, file))
+    .filter((file) => removeUnchanged(folder, file))
     .map((file) => join(folder, TESTS, file))
 }
 
