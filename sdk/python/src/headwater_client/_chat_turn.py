@@ -41,7 +41,7 @@ def to_turn(sent: Sequence[Json], stored: StoredChat, announced: Announced | Non
         messages = _with_running_answer(messages, stored.messages)
     messages = _with_stored_ends(messages, stored.messages, not announced or was_running)
     missed = announced.missed if announced and announced.missed is not None else stored.changes
-    if announced and _continues_removed(messages, missed, stored.messages):
+    if _continues_removed(messages, missed, stored.messages):
         return None
     changes = _carried_over(missed, messages, stored.messages)
     changed = apply(messages, changes)

@@ -31,7 +31,7 @@ export function toTurn(sent: UIMessage[], stored: Stored, announced?: Announced)
   if (announced?.running) messages = withRunningAnswer(messages, stored.messages)
   messages = withStoredEnds(messages, stored.messages, !announced || !!announced.running)
   const missed = announced?.missed ?? stored.changes
-  if (announced && continuesRemoved(messages, missed, stored.messages)) return undefined
+  if (continuesRemoved(messages, missed, stored.messages)) return undefined
   const changes = carriedOver(missed, messages, stored.messages)
   const changed = apply(messages, changes)
   // Versions share most of their messages.
