@@ -55,7 +55,7 @@ for (const passesSignal of [true, false]) {
     const onFinish = async () => {
       isSaved = await sleep(passesSignal ? 1500 : 50, true)
     }
-    const doStream = async () => ({ stream: ReadableStream.from(words()) })
+    const doStream = async () => ({ stream: ReadableStream.from(words(400)) })
     const model = new MockLanguageModelV3({ doStream })
     const { chats, promise, hasText } = await respond((signal) =>
       streamText({
@@ -257,11 +257,14 @@ for (const [name, steps] of Object.entries({
   ],
 })) {
   test(`a late POST hides no turn: ${name}`, async () => {
-    const chats = new ChatStore(client.bucket("demo"))
+    const bucket = client.bucket("demo")
+    const chats = new ChatStore(bucket)
     const id = randomUUID()
     async function ask(ids) {
       const messages = ids.map((id) => ({ ...QUESTION, id }))
-      return (await chats.respond(id, messages, () => [])).status
+      const { status } = await chats.respond(id, messages, () => [])
+      await drainAnswers(bucket)
+      return status
     }
     for (const step of steps) {
       const [verb, ...ids] = step.split(" ")
