@@ -44,6 +44,8 @@ pub(crate) struct StreamReader<'a> {
     snapshot: Option<Marker>,
     /// Cleared when a read passes on bytes whose message boundaries the server does not show.
     has_boundaries: Cell<bool>,
+    /// Whether the requests for the attributes have kept failing.
+    withholds_attributes: Cell<bool>,
 }
 
 /// A place in a stream.
@@ -105,6 +107,7 @@ impl<'a> StreamReader<'a> {
             start: None,
             snapshot: None,
             has_boundaries: Cell::new(true),
+            withholds_attributes: Cell::new(false),
         };
         if reader.is_headwater() {
             let properties = Fields::of(reader.head.headers()).properties();
@@ -145,6 +148,11 @@ impl<'a> StreamReader<'a> {
     /// Whether the server has shown where each message ends that was read.
     pub(crate) fn has_boundaries(&self) -> bool {
         self.has_boundaries.get()
+    }
+
+    /// Whether the source may have attributes that [`Self::attributes`] could not read.
+    pub(crate) fn withholds_attributes(&self) -> bool {
+        self.withholds_attributes.get()
     }
 
     pub(crate) fn is_closed(&self) -> bool {

@@ -89,7 +89,8 @@ impl Copy<'_> {
             Err(failure) if self.lacks_beginning() => return Err(failure),
             published => self.omit_if_refused(published)?,
         };
-        let are_attributes_omitted = self.omit_if_refused(self.attributes(writer))?;
+        let are_attributes_omitted =
+            self.omit_if_refused(self.attributes(writer))? || self.source.withholds_attributes();
         writer.finish(self.rule(), self.source.is_closed())?;
         Ok(Written { shift, is_snapshot_omitted, are_attributes_omitted })
     }

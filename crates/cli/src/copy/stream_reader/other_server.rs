@@ -15,11 +15,23 @@ use super::page::{self, Each};
 use super::resume::Resume;
 use super::text::TextBuffer;
 use super::{ATTRIBUTES_BYTES_MAX, Marker, Snapshot, StreamReader};
-use crate::client::{Answer, EARLIEST, snapshot};
+use crate::client::{Answer, EARLIEST, retry, snapshot};
 use crate::failure::{Exit, Failure, Outcome};
 
 /// The most reads that try to make two measurements of a growing stream end at the same offset.
 const CATCH_UPS_MAX: usize = 100;
+
+/// Retries of a request for a resource that the source may lack: a few seconds.
+const RESOURCE_RETRIES_MAX: u64 = 5;
+
+/// The result of a request for a resource that the source may lack.
+enum Resource {
+    Found(Box<Answer>),
+    Missing,
+    /// It keeps failing although its stream is served, as behind a gateway that answers 502 for
+    /// unknown paths.
+    Failing,
+}
 
 /// The bytes of a stream from some offset up to the offset `end`.
 struct Span {
@@ -109,7 +121,7 @@ impl StreamReader<'_> {
 
     /// Returns the offset at which the bootstrap ends, or `None` if the server has no bootstrap.
     fn read_bootstrap(&self, each: Each<'_>) -> Result<Option<String>, Failure> {
-        let Some(answer) = self.optional_resource("bootstrap")? else { return Ok(None) };
+        let Resource::Found(answer) = self.optional_resource("bootstrap")? else { return Ok(None) };
         let expected = self.snapshot.as_ref().map_or(EARLIEST, |snapshot| &snapshot.offset);
         let content_type = answer.header("content-type").unwrap_or_default();
         if !content_type.starts_with("multipart/") {
@@ -124,7 +136,7 @@ impl StreamReader<'_> {
             };
         }
         let end = answer.promised("stream-next-offset")?.to_owned();
-        if !page::parts(answer, each)? {
+        if !page::parts(*answer, each)? {
             self.has_boundaries.set(false);
         }
         Ok(Some(end))
@@ -168,7 +180,14 @@ impl StreamReader<'_> {
         if !signs.iter().any(|name| self.head.header(name).is_some()) {
             return Ok(None);
         }
-        let answer = self.optional_resource("attrs")?;
+        let answer = match self.optional_resource("attrs")? {
+            Resource::Found(answer) => Some(answer),
+            Resource::Missing => None,
+            Resource::Failing => {
+                self.withholds_attributes.set(true);
+                None
+            }
+        };
         let answer = answer.filter(|answer| answer.header("stream-up-to-date").is_none());
         let text = answer.map(|mut answer| answer.bytes(ATTRIBUTES_BYTES_MAX)).transpose()?;
         Ok(text.filter(|text| {
@@ -176,15 +195,16 @@ impl StreamReader<'_> {
         }))
     }
 
-    /// Servers refuse a resource that they do not have with various statuses. Even a 502 is such a
-    /// refusal if it comes again after the stream itself was served.
-    fn optional_resource(&self, name: &str) -> Result<Option<Answer>, Failure> {
-        match self.resource(Method::GET, name) {
+    /// Servers refuse a resource that they do not have with various statuses.
+    fn optional_resource(&self, name: &str) -> Result<Resource, Failure> {
+        let request = || self.resource(Method::GET, name);
+        match retry::while_unavailable(Some(RESOURCE_RETRIES_MAX), request) {
+            Ok(answer) => Ok(Resource::Found(Box::new(answer))),
             Err(failure) if failure.is_transient() => {
                 self.call(Method::HEAD, None).send_with_retries()?;
-                Ok(self.resource(Method::GET, name).ok())
+                Ok(request().map_or(Resource::Failing, |answer| Resource::Found(Box::new(answer))))
             }
-            answer => Ok(answer.ok()),
+            Err(_refusal) => Ok(Resource::Missing),
         }
     }
 

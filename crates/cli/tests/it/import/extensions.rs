@@ -33,6 +33,7 @@ struct Source {
     has_bootstrap: bool,
     /// The status of a request for the snapshot.
     snapshot_status: &'static str,
+    /// With 0, the source lacks the route.
     attributes_bytes: usize,
     /// The status of a request for a resource that the source lacks.
     missing_status: &'static str,
@@ -104,7 +105,7 @@ impl Source {
                 }
                 page(self.content_type, &tail, &headers, "")
             }
-            Some("/attrs") if self.is_ursula => {
+            Some("/attrs") if self.is_ursula && self.attributes_bytes > 0 => {
                 let attributes = json!({"title": "T".repeat(self.attributes_bytes)});
                 answer("200 OK", "", &attributes.to_string())
             }
@@ -258,12 +259,13 @@ fn boundaries_come_from_the_bootstrap_or_else_are_reported_as_new() {
 }
 
 #[test]
-fn a_gateway_that_answers_502_for_unknown_paths_has_no_bootstrap() {
+fn a_source_that_answers_502_for_unknown_paths_is_copied_with_warnings() {
     let directory = Directory::new();
     let target = Server::start(&directory, DEMO);
-    let source = Source { has_bootstrap: false, missing_status: "502 Bad Gateway", ..DOCUMENT };
-    let row = json(&Source { is_ursula: false, ..source }.import(&target, "demo/a").ok());
-    assert_eq!(row["differences"], json!(["offsets_new", "boundaries_new"]));
+    let missing_status = "502 Bad Gateway";
+    let source = Source { has_bootstrap: false, attributes_bytes: 0, missing_status, ..DOCUMENT };
+    let row = json(&source.import(&target, "demo/a").ok());
+    assert_eq!(row["differences"], json!(["offsets_new", "boundaries_new", "attributes_omitted"]));
     assert_eq!(target.run(&["read", "demo/a"]).ok(), "onetwothreefour");
 }
 
