@@ -2,6 +2,7 @@
 
 import json
 import pathlib
+import resource
 import socket
 import sys
 import tempfile
@@ -131,7 +132,9 @@ class Memory(unittest.TestCase):
                 self.assertEqual(statuses, [200] * served + [503] * (50 - served))
 
     def test_the_flag_admits_the_sse_readers_that_fit_and_fewer_long_polls(self):
-        """16 MiB hold 409 connections with their buffers, of which long-polls get 307."""
+        """32 MiB hold 1,228 connections with their buffers, of which long-polls get 921."""
+        _, most_files = resource.getrlimit(resource.RLIMIT_NOFILE)
+        resource.setrlimit(resource.RLIMIT_NOFILE, (most_files, most_files))
 
         def follow(server, live):
             reader = self.enterContext(socket.create_connection(("127.0.0.1", server.port), 120))
@@ -139,19 +142,19 @@ class Memory(unittest.TestCase):
             reader.sendall(request.encode())
             return reader
 
-        with Server.temporary("--memory", "16MiB") as server:
+        with Server.temporary("--memory", "32MiB") as server:
             self.assertEqual(server.ask("PUT", "/demo/a", b"").status, 201)
-            for _ in range(800):
+            for _ in range(2000):
                 self.assertIn(b" 200 ", follow(server, "sse").recv(4096))
             self.assertEqual(server.ask("POST", "/demo/a", b"x").status, 204)
-        with Server.temporary("--memory", "16MiB", "--long-poll-timeout", "5m") as server:
+        with Server.temporary("--memory", "32MiB", "--long-poll-timeout", "5m") as server:
             self.assertEqual(server.ask("PUT", "/demo/a", b"").status, 201)
-            for _ in range(307):
+            for _ in range(921):
                 follow(server, "long-poll")
-            waiting = b'headwater_live_readers{kind="long_poll"} 307\n'
+            waiting = b'headwater_live_readers{kind="long_poll"} 921\n'
             eventually("all wait", 120, lambda: waiting in server.ask("GET", "/-/metrics").body)
             refused = server.ask("GET", "/demo/a?offset=now&live=long-poll")
-            self.assertEqual((refused.status, json.loads(refused.body)["limit"]), (503, 307))
+            self.assertEqual((refused.status, json.loads(refused.body)["limit"]), (503, 921))
             self.assertEqual(server.ask("POST", "/demo/a", b"x").status, 204)
 
     def test_idle_connections_free_their_buffers_and_keep_a_partial_request(self):

@@ -17,7 +17,7 @@ pub(crate) use connection_share::ConnectionShare;
 pub use headwater_core::limits::Rate;
 pub(crate) use headwater_uplink::wire::RateKey;
 pub(crate) use rate::{RateKind, RateLimited, RateSubject, Rates, Refill, rate_key_at};
-pub(crate) use reader_weights::ReaderKind;
+pub(crate) use reader_weights::{FirstReader, FirstReaderSlot, ReaderKind};
 pub(crate) use refusal_delay::RefusalDelay;
 pub(crate) use response_memory::{MemoryPermit, ResponseMemory, SMALL_BYTES, released_during};
 pub(crate) use turns::{Turn, Turns};

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::rate::Rates;
-use super::reader_weights::{ReaderKind, ReaderWeights};
+use super::reader_weights::{FirstReader, ReaderKind, ReaderWeights};
 use super::user_readers::{UserReader, UserReaders};
 use super::{Budget, Limits, Permit, Tenant};
 
@@ -38,6 +38,8 @@ pub(crate) struct LiveReaderPermit {
     pub(crate) user: Option<UserReader>,
     /// Counts the reader among those of its browser, in `headwater dev`.
     pub(crate) browser: Option<Arc<()>>,
+    /// Keeps the mark of a reader that counts for its HTTP/2 connection.
+    pub(crate) first_reader: Option<FirstReader>,
 }
 
 impl AdmissionControl {
@@ -102,6 +104,7 @@ impl AdmissionControl {
             _permit: permit.ok_or(self.live_readers.max() / weight)?,
             user: None,
             browser: None,
+            first_reader: None,
         })
     }
 

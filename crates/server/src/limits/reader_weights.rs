@@ -1,7 +1,10 @@
 //! What a live reader counts in the limit for all of them. Each counts the same, unless `--memory`
 //! has lowered that limit: an SSE reader takes a fraction of the memory of a long-poll.
 
+use std::sync::{Arc, Weak};
+
 use http::Version;
+use http::request::Parts;
 
 const KIB: u64 = 1 << 10;
 
@@ -9,6 +12,31 @@ const KIB: u64 = 1 << 10;
 const PLAIN_SSE_BYTES: u64 = 3 * KIB;
 const TLS_SSE_BYTES: u64 = 10 * KIB;
 const HTTP2_SSE_BYTES: u64 = 6 * KIB;
+
+/// The same for a reader with its HTTP/2 connection.
+const HTTP2_CONNECTION_BYTES: u64 = 40 * KIB;
+
+/// Marks the live read that counts for its HTTP/2 connection too, as long as a clone exists.
+#[derive(Debug, Clone)]
+pub(crate) struct FirstReader {
+    _alive: Arc<()>,
+}
+
+/// The [`FirstReader`] of an HTTP/2 connection.
+#[derive(Default)]
+pub(crate) struct FirstReaderSlot(Weak<()>);
+
+impl FirstReaderSlot {
+    /// A mark for a new live read, unless another one of the connection has it.
+    pub(crate) fn take(&mut self) -> Option<FirstReader> {
+        if self.0.strong_count() > 0 {
+            return None;
+        }
+        let alive = Arc::new(());
+        self.0 = Arc::downgrade(&alive);
+        Some(FirstReader { _alive: alive })
+    }
+}
 
 /// The kind of a live reader, as far as it decides about its memory.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -18,11 +46,13 @@ pub(crate) enum ReaderKind {
     PlainSse,
     TlsSse,
     Http2Sse,
+    /// A [`FirstReader`].
+    Http2Connection,
 }
 
 impl ReaderKind {
-    pub(crate) fn of_sse(version: Version, has_tls: bool) -> Self {
-        match (version, has_tls) {
+    pub(crate) fn of_sse(head: &Parts, has_tls: bool) -> Self {
+        match (head.version, has_tls) {
             (Version::HTTP_2, _) => Self::Http2Sse,
             (_, true) => Self::TlsSse,
             (_, false) => Self::PlainSse,
@@ -52,30 +82,40 @@ impl ReaderWeights {
     pub(super) fn of(self, kind: ReaderKind) -> u64 {
         let Self::Bytes { bytes_max, requests_max, readers_max } = self else { return 1 };
         let weight_for = |count: u64| (bytes_max / count.max(1)).max(1);
-        let bytes = match kind {
-            ReaderKind::WaitingRequest => return weight_for(requests_max),
-            ReaderKind::PlainSse => PLAIN_SSE_BYTES,
-            ReaderKind::TlsSse => TLS_SSE_BYTES,
-            ReaderKind::Http2Sse => HTTP2_SSE_BYTES,
-        };
-        bytes.max(weight_for(readers_max))
+        match kind {
+            ReaderKind::WaitingRequest => weight_for(requests_max),
+            ReaderKind::Http2Connection => weight_for(requests_max).max(HTTP2_CONNECTION_BYTES),
+            ReaderKind::PlainSse => weight_for(readers_max).max(PLAIN_SSE_BYTES),
+            ReaderKind::TlsSse => weight_for(readers_max).max(TLS_SSE_BYTES),
+            ReaderKind::Http2Sse => weight_for(readers_max).max(HTTP2_SSE_BYTES),
+        }
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use super::ReaderKind::{Http2Sse, PlainSse, TlsSse, WaitingRequest};
+    use super::ReaderKind::{Http2Connection, Http2Sse, PlainSse, TlsSse, WaitingRequest};
     use super::*;
 
-    fn most(weights: ReaderWeights) -> [u64; 4] {
-        [WaitingRequest, TlsSse, Http2Sse, PlainSse].map(|kind| weights.total() / weights.of(kind))
+    fn most(weights: ReaderWeights) -> [u64; 5] {
+        let kinds = [Http2Connection, WaitingRequest, TlsSse, Http2Sse, PlainSse];
+        kinds.map(|kind| weights.total() / weights.of(kind))
     }
 
     #[test]
     fn each_kind_gets_what_its_memory_and_the_connections_allow() {
-        assert_eq!(most(ReaderWeights::Equal { readers_max: 100 }), [100; 4]);
+        assert_eq!(most(ReaderWeights::Equal { readers_max: 100 }), [100; 5]);
         let bytes_max = 56 << 20;
         let weights = ReaderWeights::Bytes { bytes_max, requests_max: 2_151, readers_max: 12_288 };
-        assert_eq!(most(weights), [2_151, 5_734, 9_557, 12_289]);
+        assert_eq!(most(weights), [1_433, 2_151, 5_734, 9_557, 12_289]);
+    }
+
+    #[test]
+    fn one_reader_at_a_time_counts_for_its_connection() {
+        let mut slot = FirstReaderSlot::default();
+        let first = slot.take().unwrap();
+        assert!(slot.take().is_none());
+        drop(first);
+        assert!(slot.take().is_some());
     }
 }

@@ -14,7 +14,9 @@ use crate::auth::{Auth, Denied, ForbiddenReason, Principal};
 use crate::config::Config;
 use crate::http::Failure;
 use crate::http::request::head::is_read;
-use crate::limits::{ConnectionShare, LiveReaderPermit, ReaderKind, RequestPermit, Tenant};
+use crate::limits::{
+    ConnectionShare, FirstReader, LiveReaderPermit, ReaderKind, RequestPermit, Tenant,
+};
 use crate::metrics::LiveKind;
 
 impl Access {
@@ -132,7 +134,7 @@ impl Access {
     ) -> Result<LiveReaderPermit, Failure> {
         let kind = match kind {
             LiveKind::LongPoll => ReaderKind::WaitingRequest,
-            LiveKind::Sse => ReaderKind::of_sse(head.version, self.config.tls.is_some()),
+            LiveKind::Sse => ReaderKind::of_sse(head, self.config.tls.is_some()),
         };
         self.reader_permit(head, kind)
     }
@@ -150,12 +152,15 @@ impl Access {
         let user = add_user_reader().transpose().map_err(Failure::many_user_readers)?;
         let is_operator = principal(head).is_some_and(Principal::is_operator);
         let tenant = || self.tenant_of(head);
+        let first_reader = head.extensions.get::<FirstReader>().cloned();
+        let kind = if first_reader.is_some() { ReaderKind::Http2Connection } else { kind };
         let mut permit =
             self.admission.admit_live_reader(tenant, kind, is_operator).map_err(|limit| {
                 let detail = "Too many live readers are connected.";
                 Failure::busy(detail, limit).named("max-live-readers")
             })?;
         permit.user = user;
+        permit.first_reader = first_reader;
         permit.browser = self.config.dev.as_ref().and_then(|_| self.browser_readers.add(head));
         Ok(permit)
     }
