@@ -278,6 +278,26 @@ describe("a change of the page", { concurrency: 4 }, () => {
     await stores("1", "one")
   })
 
+  test("regenerates an answer that useChat puts back before the response", async (t) => {
+    const { backend, open, stores } = await begin(t)
+    const chat = open()
+    const asked = chat.sendMessage({ text: "1" })
+    const call = await backend.call()
+    call.say("o")
+    await shows([chat], "streaming", "1", "o")
+    const held = holdPost(backend)
+    const regenerated = chat.regenerate()
+    const resume = await held
+    call.say("ne")
+    call.finish()
+    await asked
+    resume()
+    await answer(backend, "again")
+    await regenerated
+    assert.deepEqual(shown(chat.messages), ["1", "again"])
+    await stores("1", "again")
+  })
+
   test("in onFinish is stored", async (t) => {
     const { backend, id, open, converse } = await begin(t)
     const chat = open({

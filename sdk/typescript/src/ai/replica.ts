@@ -130,8 +130,10 @@ export class Replica {
         }
       },
       /** Call it only if `messages` is up to date. Later differences are changes of the page. */
-      end: () => {
-        if (id !== undefined) this.#endStreaming(id)
+      end: (onKept: (id: string) => void) => {
+        if (id === undefined) return
+        this.#endStreaming(id)
+        if (this.messages.some((message) => message.id === id)) onKept(id)
       },
     }
   }

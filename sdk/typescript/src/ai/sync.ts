@@ -190,6 +190,15 @@ export class ChatSync {
     this.#step.abort()
   }
 
+  /** `useChat` has put this message back, so the response to a request must not make it new. */
+  cancelRemoval(id: string): void {
+    for (const request of this.#pending) {
+      request.changes = request.changes.filter(
+        (change) => change.type !== "remove" || change.id !== id,
+      )
+    }
+  }
+
   /** Shows what pages change while an answer runs. */
   async receive(changes: Change[]): Promise<void> {
     const { replica } = this

@@ -196,7 +196,7 @@ function readerFor(page: ChatSync | UnsyncedPage, messages: UIMessage[]): Readin
     return {
       onChunk: message.add,
       onChanges: (changes) => page.receive(changes),
-      onEnd: () => page.observe() && message.end(),
+      onEnd: () => page.observe() && message.end((id) => page.cancelRemoval(id)),
     }
   }
   // `useChat` may add the answer to its list in place.
