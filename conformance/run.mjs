@@ -3,14 +3,14 @@
 //   node run.mjs (--binary PATH | --url URL...) [--surface base|ds|root] [--subscriptions]
 //                [--filter TEXT]
 //
-// `--binary` starts the server on a temporary directory; `--url` uses one that runs already
-// (its long-poll timeout must be well below 5 s). With one `--url` for each node of a cluster, each
-// request goes to a random node. `--filter` runs only tests whose name contains TEXT, for
-// debugging. Exit code 0 means: every test of the suite ran and passed on each surface.
+// `--binary` starts the server on a temporary directory; `--url` uses one that runs already. With
+// one `--url` for each node of a cluster, each request goes to a random node. `--filter` runs only
+// tests whose name contains TEXT, for debugging. Exit code 0 means: every test of the suite ran and
+// passed on each surface.
 // The tests of subscriptions run on the base surface; `--subscriptions` runs only that surface.
 //
-// Start servers for `--url` with `--long-poll-timeout 500ms`, as `--binary` does. From 4.5 s on,
-// tests exceed the suite's limit of 5 s. Below 150 ms, they can get a 204 too early.
+// Start servers for `--url` with `--long-poll-timeout 500ms`, as `--binary` does. Tests of the
+// suite wait for that timeout. Below 150 ms, they can get a 204 too early.
 //
 // package.json pins `vite`, because newer versions name an optional package that some registries
 // lack. `npm ci` then refuses the lock file.

@@ -16,7 +16,7 @@ const START_MS = 60_000
 const DRAIN_MS = 60_000
 const CONDITION_MS = 60_000
 
-// 500 ms: the public suite waits for real long-poll timeouts under a limit of 5 s a test.
+// 500 ms: the public suite waits for real long-poll timeouts.
 const SERVE = ["serve", "--long-poll-timeout", "500ms"]
 
 /**

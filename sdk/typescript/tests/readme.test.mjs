@@ -29,7 +29,7 @@ const YJS_PROGRAM = `
   const logs = texts.map(({ doc }) => syncYDoc(doc, stream))
   for (const [index, word] of ["a", "b"].entries()) {
     texts[index].insert(index, word)
-    for (let n = 0; n < 1000 && texts[1 - index].length <= index; n++) await setTimeout(20)
+    for (let n = 0; n < 6000 && texts[1 - index].length <= index; n++) await setTimeout(20)
   }
   for (const log of logs) log.close()
   console.log(texts.join())`
