@@ -70,6 +70,13 @@ export async function newContext(t, driver, server) {
     return `/${bucket}/${name}`
   }
 
+  /** A client after its first response. TypeScript long-polls if that one is SSE and takes 1 s. */
+  async function connectedClient(options) {
+    const call = await client(options)
+    await call("read", { path: await stream() })
+    return call
+  }
+
   /** Each of `responses` answers one request, and then each request gets a new key. */
   async function tokenEndpoint(...responses) {
     const endpoint = { calls: 0, keys: [] }
@@ -92,6 +99,7 @@ export async function newContext(t, driver, server) {
     proxy,
     direct,
     client,
+    connectedClient,
     stream,
     key,
     tokenEndpoint,

@@ -130,9 +130,9 @@ export default {
   },
 
   async "forgetting the token reconnects the change feed"(context) {
-    const { client, bucket, tokenEndpoint, proxy, isStreaming } = context
+    const { connectedClient, bucket, tokenEndpoint, proxy, isStreaming } = context
     const endpoint = await tokenEndpoint()
-    const call = await client({ token_url: endpoint.token_url })
+    const call = await connectedClient({ token_url: endpoint.token_url })
     call("changes", { bucket })
     await isStreaming()
     const [old] = proxy.matching(/live=sse/)

@@ -62,13 +62,15 @@ export default {
     assert.ok(proxy.requests.length <= 2)
   },
 
-  async "20 changes take two requests"({ client, proxy, bucket, stream }) {
-    const changes = (await client())("changes", { bucket })
+  async "20 changes take two requests"({ connectedClient, proxy, bucket, stream }) {
+    const call = await connectedClient()
+    const before = proxy.requests.length
+    const changes = call("changes", { bucket })
     for (const name of range(20).map(String)) {
       await stream(name)
       await until(() => changes.items.flat().includes(name))
     }
-    assert.ok(proxy.requests.length <= 2)
+    assert.ok(proxy.requests.length - before <= 2)
   },
 
   async "50 streams share one connection, also if they join later"(context) {
