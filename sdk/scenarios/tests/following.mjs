@@ -76,9 +76,15 @@ export default {
   async "50 streams share one connection, also if they join later"(context) {
     const { client, proxy, streams, isStreaming } = context
     const [call, paths] = [await client(), await streams(50)]
-    const followers = paths.slice(0, 25).map((path) => call("follow", { path }))
-    await isStreaming()
-    followers.push(...paths.slice(25).map((path) => call("follow", { path })))
+    const followers = []
+    // Node accepts one connection in each turn of its event loop. On a busy machine, the SSE
+    // request would wait behind the first pages of a larger group until the client long-polls.
+    while (followers.length < paths.length) {
+      await until(() => followers.every(({ items }) => items.length > 0))
+      const group = paths.slice(followers.length, followers.length + 5)
+      followers.push(...group.map((path) => call("follow", { path })))
+      await isStreaming()
+    }
     await deliver(context, paths, followers, 3)
     await until(() => openRequests(proxy) === 1)
     assert.equal(proxy.matching(/long-poll/).length, 0)
