@@ -4,10 +4,18 @@ import { afterServer, cutAfter, delayed, drop, hang, refuse } from "./proxy.mjs"
 
 const SHARED = /^POST \/-\/append/
 
-/** A client whose appends overlap: none gets a response until some have shared a request. */
+/** The fewest concurrent appends of a scenario. */
+const APPENDS_MIN = 10
+
+/**
+ * A client whose appends overlap: none gets a response until some have shared a request. Writers
+ * that start slowly send their first appends alone, and those are then answered together.
+ */
 async function slowClient({ client, proxy }) {
   proxy.always(/^POST/, async (exchange) => {
-    await until(() => proxy.matching(SHARED).length > 0)
+    await until(
+      () => proxy.matching(SHARED).length > 0 || proxy.matching(/^POST/).length >= APPENDS_MIN,
+    )
     await delayed(100)(exchange)
   })
   return client()
