@@ -1,6 +1,6 @@
 import assert from "node:assert/strict"
 import { base64, range, TEXT, until } from "./context.mjs"
-import { afterServer, cutAfter, delayed, drop, hang, refuse } from "./proxy.mjs"
+import { afterServer, cutAfter, delayed, drop, hang, heldUntil, refuse } from "./proxy.mjs"
 
 const SHARED = /^POST \/-\/append/
 
@@ -19,6 +19,16 @@ async function slowClient({ client, proxy }) {
     await delayed(100)(exchange)
   })
   return client()
+}
+
+/** Text streams whose writers start together, also if each first asks for its incarnation. */
+async function streamsOfWriters({ proxy, bucket }, call) {
+  const streams = range(10).map((number) => ({ path: `/${bucket}/${number}`, ...TEXT }))
+  for (const stream of streams) await call("create", stream)
+  const lookups = /^(GET|HEAD)/
+  const hold = heldUntil(() => proxy.matching(lookups).length >= streams.length)
+  proxy.always(lookups, hold)
+  return streams
 }
 
 const appendToEach = (call, paths) =>
@@ -99,10 +109,9 @@ export default {
   },
 
   async "writers of text keep their order through lost responses"(context) {
-    const { proxy, bucket, stored } = context
+    const { proxy, stored } = context
     const call = await slowClient(context)
-    const streams = range(10).map((number) => ({ path: `/${bucket}/${number}`, ...TEXT }))
-    for (const stream of streams) await call("create", stream)
+    const streams = await streamsOfWriters(context, call)
     const { rule } = proxy
     let posts = 0
     proxy.rule = (seen) =>
@@ -117,10 +126,9 @@ export default {
   // `append-batch` takes a producer number for each message, and `/-/append` one for all. A client
   // can send the shared form with the next epoch: `PRODUCER_FENCED` then means that it is stored.
   async "text is stored once if the shared route fails after a lost response"(context) {
-    const { proxy, bucket, stored } = context
+    const { proxy, stored } = context
     const call = await slowClient(context)
-    const streams = range(10).map((number) => ({ path: `/${bucket}/${number}`, ...TEXT }))
-    for (const stream of streams) await call("create", stream)
+    const streams = await streamsOfWriters(context, call)
     proxy.always(SHARED, refuse(404))
     proxy.inject(SHARED, afterServer(drop))
     const messages = ["a", "b", "c"].map(base64)
