@@ -30,7 +30,8 @@ async function route(request) {
   return chats.respond(id, messages, () => model(messages.at(-1)))
 }
 
-const server = createServer(async (incoming, outgoing) => {
+// On a busy machine, the server would close an idle connection while a page reuses it.
+const server = createServer({ keepAliveTimeout: 0 }, async (incoming, outgoing) => {
   const { method, url } = incoming
   const response = await buffer(incoming)
     .then((body) => route(new Request(`http://backend${url}`, { method, body: body[0] && body })))
