@@ -132,7 +132,7 @@ async def test_a_request_is_refused_if_it_would_drop_what_its_page_has_not_seen(
 @pytest.mark.parametrize(
     "steps",
     [
-        ["announce q", "ask q r"],
+        ["pending q", "ask q r"],
         ["ask p", "announce q", "ask p q r"],
         ["ask p", "announce q", "announce q", "ask p q", "ask p q r"],
     ],
@@ -147,7 +147,7 @@ async def test_a_late_post_hides_no_turn(async_client, steps):
             await chats.respond("chat", questions(*ids), words(0))
             await drain_answers(bucket)
         else:
-            await chats.locate("chat", {"announce": f"{ids[0]}/"})
+            await chats.locate("chat", {verb: f"{ids[0]}/"})
     with pytest.raises(Conflict):
         await chats.respond("chat", questions(*ids[:-1]), words(0))
     assert await chats.load("chat") == questions(*ids)

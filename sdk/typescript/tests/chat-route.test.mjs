@@ -231,16 +231,24 @@ test("an expired answer leaves the messages of an open page alone", async (t) =>
   assert.equal(route.prompts.at(-1), "1,re 1,2")
 })
 
-test("a deleted chat empties a page, although a refused question has created its stream", async (t) => {
+test("a refused first question creates no stream", async (t) => {
+  const route = await openEcho(t, server)
+  route.intercept = refusePosts
+  const page = await (await route.open()).ask("1")
+  assert.ok(page.error)
+  const address = await route.chats.handle(new Request(`http://backend/?id=${route.id}`))
+  assert.equal((await address.json()).chat.offset, "-1")
+})
+
+test("a deleted chat empties a page, although an announcement has created its stream", async (t) => {
   const route = await openEcho(t, server)
   const page = await (await route.open()).ask("1")
   let isAsleep = true
-  route.intercept = async (request) => {
-    if (request.method === "GET" && !request.url.includes("announce=")) await until(() => !isAsleep)
-    return refusePosts(request)
+  route.intercept = async () => {
+    await until(() => !isAsleep)
   }
   await route.chats.delete(route.id)
-  await (await route.open({ sync: false })).ask("2")
+  await route.chats.handle(new Request(`http://backend/?id=${route.id}&pending=2/`))
   isAsleep = false
   await page.shows("")
 })

@@ -246,7 +246,7 @@ test("the second attempt of a question does not let the first drop a turn", asyn
 })
 
 for (const [name, steps] of Object.entries({
-  "the first question of a chat": ["announce q", "ask q r"],
+  "the first question of a chat": ["pending q", "ask q r"],
   "a later question": ["ask p", "announce q", "ask p q r"],
   "a question whose second attempt has come first": [
     "ask p",
@@ -269,7 +269,7 @@ for (const [name, steps] of Object.entries({
     for (const step of steps) {
       const [verb, ...ids] = step.split(" ")
       if (verb === "ask") assert.equal(await ask(ids), 200)
-      else await chats.handle(new Request(`http://backend/?id=${id}&announce=${ids[0]}/`))
+      else await chats.handle(new Request(`http://backend/?id=${id}&${verb}=${ids[0]}/`))
     }
     const stored = idsOf(await chats.load(id))
     assert.equal(await ask(stored.slice(0, -1)), 409)

@@ -103,19 +103,20 @@ class AsyncChatStore:
         # The POST cannot say which state it builds on: the application passes on only its messages.
         announced = "answer" not in query and query.get("announce")
         known = _checked(ANSWER_ID, query["known"]) if "known" in query else None
+        if pending := query.get("pending"):
+            await self._announce_pending(chat_id, _checked(REQUEST_KEY, pending))
         async for log in self._attempts(chat_id):
             answer_id = query.get("answer") or log.answer
             answer = await self._find(chat_id, answer_id) if answer_id else None
             if not (answer or query.get("answer")) and await self._is_replaced(chat_id, log.answer):
                 continue
-            if not announced:
+            if not announced or log.offset == "-1":
                 break
             record: Json = {"answer": answer_id, "announced": _checked(REQUEST_KEY, announced)}
             if answer and not answer["closed"]:
                 record["running"] = True
             if first := query.get("first"):
                 record["first"] = _checked(REQUEST_KEY, first)
-            await self._create_chat(log)
             if await log.append(record):
                 break
         if answer and known and known != answer["id"]:
@@ -244,6 +245,16 @@ class AsyncChatStore:
         if turn.changes:
             await answer.append({"type": "changes", "changes": turn.changes})
         return {**await _address(answer, start.offset), "id": answer_id, "closed": False}
+
+    async def _announce_pending(self, chat_id: str, announced: str) -> None:
+        """Records the first POST of a new chat, which the page's next one may overtake.
+
+        The GET before that POST has created no stream, so that a refused question leaves nothing.
+        """
+        log = await ChatLog.read(self._chat(chat_id))
+        if log.offset == "-1":
+            await self._create_chat(log)
+            await log.append({"answer": None, "announced": announced})
 
     async def _create_chat(self, log: ChatLog) -> None:
         if log.offset == "-1":

@@ -16,6 +16,9 @@ const MAX_ATTEMPTS = 10
 /** The user waits, so a request to the backend is retried only briefly. */
 const BRIEFLY = { retryForMs: 5000 }
 
+/** For each chat without a stream, the key of this page's POST that has no response yet. */
+const pendingPosts = new Map<string, string>()
+
 export interface Question {
   messages: UIMessage[]
   /** The last message is a question that the page has asked before: an edit or a regeneration. */
@@ -54,7 +57,9 @@ export async function ask(
     let chat: StoredChat | undefined
     try {
       const known = cache.answerId
-      state = await backend.read(BRIEFLY, announces ? { known, announce, first } : { known })
+      const pending = pendingPosts.get(backend.chatId)
+      const page = announces ? { known, announce, first, pending } : { known }
+      state = await backend.read(BRIEFLY, page)
     } catch (error) {
       // The route may have no GET. If it refuses the user, its POST has the better message. But
       // without an announcement, the backend cannot tell whether an edit is stale.
@@ -90,6 +95,8 @@ export async function ask(
     announces = !question.isRepeated
     // The backend would refuse the POST, and the route would run for nothing.
     if (state.isOvertaken || (answer?.closed === false && chat?.state)) continue
+    const isUnannounced = state.chat.offset === "-1"
+    if (isUnannounced) pendingPosts.set(backend.chatId, announce)
     try {
       // The route's schema for metadata need not know `answerState`.
       const sent = state.restoresStates ? messages.map(withoutState) : messages
@@ -98,6 +105,8 @@ export async function ask(
       return { answer: begun, messages: begun.isShared ? undefined : messages }
     } catch (error) {
       failed = { error, version, wasNew: !chat?.messages.some(({ id }) => id === last?.id) }
+    } finally {
+      if (isUnannounced) pendingPosts.delete(backend.chatId)
     }
   }
   throw failed?.error ?? new Error(CHANGED_ELSEWHERE)

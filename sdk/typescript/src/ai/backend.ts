@@ -68,6 +68,8 @@ export type PageState = {
   announce?: string
   /** The id of that request's first message. */
   first?: string
+  /** The key of its previous request, if that has no response yet. */
+  pending?: string
 }
 
 export class Backend {
@@ -96,7 +98,7 @@ export class Backend {
         : undefined
     const isExpired = mayBeExpired && log?.answer !== undefined
     const changes = log && !isExpired ? changesAfter(answer?.id ?? null, log.records) : []
-    // 0.3.0 records no announcement while an answer runs.
+    // Backends record no announcement for a chat without a stream, and 0.3.0 none while an answer runs.
     const isRecorded = address.restoresStates || (address.hasChanges && answer?.closed !== false)
     const isOvertaken = !!page.announce && isRecorded && log?.isOvertaken(page.announce)
     return { ...address, changes, isOvertaken, isExpired }

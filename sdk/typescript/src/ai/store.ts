@@ -115,15 +115,17 @@ export class ChatStore {
   /** Answers the GET, PATCH and DELETE of the transport. The chat is in the query parameter `id`. */
   readonly handle = async (request: Request): Promise<Response> => {
     const query = new URL(request.url).searchParams
-    const { id, answer, silentAt, known, announce, first } = Object.fromEntries(query)
+    const { id, answer, silentAt, known, announce, first, pending } = Object.fromEntries(query)
     // The application may have checked another one of several ids.
     if (query.getAll("id").length > 1) return badRequest()
     const answerIds = [answer, known].filter((answerId) => answerId !== undefined)
     if (!matches(CHAT_ID, id) || !answerIds.every((answerId) => matches(ANSWER_ID, answerId))) {
       return badRequest()
     }
-    if ([announce, first].some((key) => key && key.length > MAX_KEY_LENGTH)) return badRequest()
+    const keys = [announce, first, pending]
+    if (keys.some((key) => key && key.length > MAX_KEY_LENGTH)) return badRequest()
     if (request.method === "GET") {
+      if (pending) await this.#announcePending(id, pending)
       const address = await this.#locate(id, answer, announce, first)
       if (address.answer && known && known !== address.answer.id) {
         address.answer.start = await this.#startAfter(id, known, address.answer.id)
@@ -235,6 +237,17 @@ export class ChatStore {
   }
 
   /**
+   * Records the first POST of a new chat, which the page's next one may overtake. The GET before
+   * that POST has created no stream, so that a refused question leaves nothing behind.
+   */
+  async #announcePending(id: string, announced: string) {
+    const log = await ChatLog.read(this.#chat(id))
+    if (log.offset !== "-1") return
+    await this.#create(id, log)
+    await log.append({ answer: null, announced })
+  }
+
+  /**
    * With `announced`, it records that the page's next request builds on the state that it returns.
    * The POST cannot say so, because the application passes on only its id and messages.
    */
@@ -246,8 +259,7 @@ export class ChatStore {
         answerId ? this.#find(id, answerId) : null,
       ])
       if (!answer && !wanted && (await this.#isReplaced(id, log.answer))) return false
-      if (announced && !wanted) {
-        await this.#create(id, log)
+      if (announced && !wanted && log.offset !== "-1") {
         const running = answer?.closed === false || undefined
         if (!(await log.append({ answer: answerId ?? null, announced, first, running })))
           return false
