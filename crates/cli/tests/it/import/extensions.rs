@@ -35,7 +35,7 @@ struct Source {
     snapshot_status: &'static str,
     /// With 0, the source lacks the route.
     attributes_bytes: usize,
-    /// The status of a request for a resource that the source lacks.
+    /// The status of a request for a resource that the stream lacks.
     missing_status: &'static str,
 }
 
@@ -122,7 +122,8 @@ impl Source {
             Some(rest) if snapshot.is_some_and(|offset| rest == format!("/snapshot/{offset}")) => {
                 answer(self.snapshot_status, "Content-Type: text/x-state\r\n", "STATE")
             }
-            _ => answer(self.missing_status, "", ""),
+            Some(_) => answer(self.missing_status, "", ""),
+            None => not_found(),
         };
         response.into_bytes()
     }
@@ -259,7 +260,7 @@ fn boundaries_come_from_the_bootstrap_or_else_are_reported_as_new() {
 }
 
 #[test]
-fn a_source_that_answers_502_for_unknown_paths_is_copied_with_warnings() {
+fn a_source_that_answers_502_for_unknown_resources_is_copied_with_warnings() {
     let directory = Directory::new();
     let target = Server::start(&directory, DEMO);
     let missing_status = "502 Bad Gateway";
