@@ -127,7 +127,7 @@ fn any(rng: &mut Rng<'_>, ask: &mut Ask, stream: Option<&Stream>) {
                 ask.query.push(("live", "sse".to_owned()));
             }
         }
-        _ => attributes(rng, ask),
+        _ => attributes(rng, ask, stream),
     }
 }
 
@@ -440,11 +440,14 @@ fn named(rng: &mut Rng<'_>, ask: &mut Ask, stream: Option<&Stream>, resource: &s
     };
 }
 
-fn attributes(rng: &mut Rng<'_>, ask: &mut Ask) {
+fn attributes(rng: &mut Rng<'_>, ask: &mut Ask, stream: Option<&Stream>) {
     "attrs".clone_into(&mut ask.resource);
     if rng.one_in(2) {
         ask.method = "PUT";
-        ask.body = rng.pick(&["{}", "{\"a\":1}", "{\"b\":[2]}", "[]", "{"]).as_bytes().to_vec();
+        let bodies = ["{}", "{\"a\":1}", "{\"b\":[2]}", "[]", "{"];
+        // An invalid body for a missing stream gets 400, or 404 if it arrives later than the head.
+        let bodies = if stream.is_some_and(Stream::exists) { &bodies[..] } else { &bodies[..3] };
+        ask.body = rng.pick(bodies).as_bytes().to_vec();
         let kind = if rng.one_in(10) { "text/plain" } else { JSON };
         head(ask, "Content-Type", kind.to_owned());
     }

@@ -137,6 +137,11 @@ pub struct Stream {
 }
 
 impl Stream {
+    /// Whether it is neither deleted nor expired.
+    pub fn exists(&self) -> bool {
+        !self.deleted && !self.expired
+    }
+
     fn new(content_type: &str) -> Self {
         Self {
             id: 0,
