@@ -75,7 +75,7 @@ class Readme(Terminal):
     def test_its_figures_are_those_of_the_benchmarks(self):
         page = (ROOT / "docs/benchmarks.md").read_text()
         figures = re.findall(r"^\|.*\| ([\d,.]+) [a-z ]+\|$", README, re.M)
-        self.assertEqual(len(figures), 3)
+        self.assertEqual(len(figures), 4)
         for figure in figures:
             self.assertIn(f"| {figure} |", page, "the README has figures of an older run")
 
