@@ -153,6 +153,24 @@ async def test_a_late_post_hides_no_turn(async_client, steps):
     assert await chats.load("chat") == questions(*ids)
 
 
+async def test_an_unannounced_question_does_not_hide_the_next_one(async_client, monkeypatch):
+    bucket = async_client.bucket("overtaken-question")
+    await bucket.create()
+    chats = AsyncChatStore(bucket)
+    append = ChatLog.append
+
+    async def overtaken_append(log, record):
+        monkeypatch.undo()
+        await chats.respond("chat", questions("q", "r"), words(0))
+        return await append(log, record)
+
+    monkeypatch.setattr(ChatLog, "append", overtaken_append)
+    with pytest.raises(Conflict):
+        await chats.respond("chat", questions("q"), words(0))
+    await drain_answers(bucket)
+    assert await chats.load("chat") == questions("q", "r")
+
+
 async def test_a_second_tab_gets_only_the_messages_that_it_lacks(async_client):
     bucket = async_client.bucket("second-tab")
     await bucket.create()
@@ -304,4 +322,5 @@ def check_turn(example):
     expected = None
     if example["turn"]:
         expected = Turn(parsed("turn", to_message), parsed("carried", to_change), example["hides"])
-    assert to_turn(parsed("sent", to_message), stored, announced) == expected, example["name"]
+    turn = to_turn(parsed("sent", to_message), stored, announced, example.get("wasNew", False))
+    assert turn == expected, example["name"]

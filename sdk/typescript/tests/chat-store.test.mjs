@@ -277,6 +277,19 @@ for (const [name, steps] of Object.entries({
   })
 }
 
+test("an unannounced question does not hide the next one, which overtakes it", async () => {
+  const { bucket, chats } = await respond(async function* () {})
+  await drainAnswers(bucket)
+  const questions = (...ids) => ids.map((id) => ({ ...QUESTION, id }))
+  const late = await chats.respond("chat", questions("q", "r"), async () => {
+    await chats.respond("chat", questions("q", "r", "s"), () => [])
+    return []
+  })
+  await drainAnswers(bucket)
+  assert.equal(late.status, 409)
+  assert.deepEqual(idsOf(await chats.load("chat")), ["q", "r", "s"])
+})
+
 test("a GET has the beginning of a new answer, unless that is long", async () => {
   const { bucket, chats, promise } = await respond(() => [])
   await promise

@@ -36,7 +36,8 @@ for (const example of examples) {
       changes: words(example.carried).map(toChange),
       hides: example.hides,
     }
-    const turn = toTurn(words(example.sent).map(toMessage), stored, example.announced)
+    const sent = words(example.sent).map(toMessage)
+    const turn = toTurn(sent, stored, example.announced, example.wasNew)
     assert.deepEqual(turn ?? null, expected)
   })
 }

@@ -27,15 +27,21 @@ class Turn:
     hides: bool
 
 
-def to_turn(sent: Sequence[Json], stored: StoredChat, announced: Announced | None) -> Turn | None:
-    """Returns nothing if the request would drop a turn that its page has not seen."""
+def to_turn(
+    sent: Sequence[Json], stored: StoredChat, announced: Announced | None, was_new: bool
+) -> Turn | None:
+    """Returns nothing if the request would drop a turn that its page has not seen.
+
+    `was_new` means that the chat lacked the last message when the request arrived. A later request
+    may have stored it.
+    """
     was_running = bool(announced and announced.running)
     if (announced and announced.is_stale) or (was_running and stored.state == "complete"):
         return None
     first = announced.first if announced else None
     messages = _with_beginning(_without_repetition(sent), stored.messages, first)
     may_be_behind = not announced or announced.is_ambiguous
-    if may_be_behind and _lacks_newest_question(messages, stored):
+    if may_be_behind and _lacks_newest_question(messages, stored, was_new):
         return None
     if was_running:
         messages = _with_running_answer(messages, stored.messages)
@@ -93,14 +99,14 @@ def _with_beginning(sent: list[Json], stored: list[Json], first: str | None) -> 
     return [*stored[begin:end], *sent]
 
 
-def _lacks_newest_question(messages: list[Json], stored: StoredChat) -> bool:
+def _lacks_newest_question(messages: list[Json], stored: StoredChat, was_new: bool) -> bool:
     """An edit or a regeneration may drop later turns. Pages of 0.2.0 do not see insertions."""
     ids = _by_id(stored.messages)
 
     def is_stored_question(message: Json) -> bool:
         return message.get("role") == "user" and message.get("id") in ids
 
-    if messages and is_stored_question(messages[-1]):
+    if messages and is_stored_question(messages[-1]) and not was_new:
         return False
     questions = list(filter(is_stored_question, stored.original))
     return bool(questions) and index_of(messages, questions[-1].get("id")) is None

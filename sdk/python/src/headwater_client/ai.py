@@ -69,19 +69,23 @@ class AsyncChatStore:
         """
         request = request_key(messages)
         continued = continued_message(messages)
+        last_id = messages[-1].get("id") if messages else None
+        was_new: bool | None = None
         async for log in self._attempts(chat_id):
             stored = await self._load(chat_id, log)
+            if was_new is None:
+                was_new = all(message.get("id") != last_id for message in stored.messages)
             announced = log.announcement_of(request)
             # Each tab runs the tools of the page and sends their results. The first one counts.
             shared = log.answer_to(request) if continued else None
             if shared and not (shared == log.answer and _may_continue_again(stored, announced)):
                 link = await _address(self._answer(chat_id, shared), "-1")
                 return {"answer": {**link, "id": shared, "closed": False, "isShared": True}}
-            turn = to_turn(messages, stored, announced)
+            turn = to_turn(messages, stored, announced, was_new)
             if turn and log.answer and stored.has_answer and not stored.state:
                 await _stop(self._answer(chat_id, log.answer))
                 stored = await self._load(chat_id, log)
-                turn = to_turn(messages, stored, announced)
+                turn = to_turn(messages, stored, announced, was_new)
             if not turn:
                 raise Conflict("The chat has changed on another device.", 409, "OFFSET_MISMATCH")
             entries = _with_indexes(turn.messages, stored.asked)

@@ -80,9 +80,12 @@ export class ChatStore {
     const { waitUntil, onError = console.error } = this.#options
     const [model, continued] = [childController(), continuedMessage(messages)]
     let early: Chunks | undefined
+    let wasNew: boolean | undefined
     try {
       return await this.#attempt(id, async (log) => {
-        const checked = await this.#check(id, log, messages)
+        const loaded = await this.#load(id, log)
+        wasNew ??= !loaded.messages.some((message) => message.id === messages.at(-1)?.id)
+        const checked = await this.#check(id, log, loaded, messages, wasNew)
         if (checked instanceof Response) {
           model.abort()
           return checked
@@ -176,10 +179,12 @@ export class ChatStore {
   async #check(
     id: string,
     log: ChatLog,
+    loaded: StoredChat,
     messages: UIMessage[],
+    wasNew: boolean,
   ): Promise<Response | { turn: Turn; stored: StoredChat }> {
     const request = requestKey(messages)
-    let stored = await this.#load(id, log)
+    let stored = loaded
     // Each tab runs the tools of the page and sends their results. Only the first starts the model.
     const shared = continuedMessage(messages) && log.answerTo(request)
     const announced = log.announcementOf(request)
@@ -187,11 +192,11 @@ export class ChatStore {
       const link = await addressOf(this.#answer(id, shared))
       return json({ answer: { ...link, id: shared, closed: false, offset: "-1", isShared: true } })
     }
-    let turn = toTurn(messages, stored, announced)
+    let turn = toTurn(messages, stored, announced, wasNew)
     if (turn && log.answer && stored.request && !stored.state) {
       await this.#stop(id, log.answer)
       stored = await this.#load(id, log)
-      turn = toTurn(messages, stored, announced)
+      turn = toTurn(messages, stored, announced, wasNew)
     }
     return turn ? { turn, stored } : new Response(CHANGED_ELSEWHERE, { status: 409 })
   }

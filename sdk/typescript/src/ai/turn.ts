@@ -22,12 +22,20 @@ export interface Turn {
 
 type Stored = Pick<StoredChat, "original" | "changes" | "messages" | "state">
 
-/** Returns nothing if the request would drop a turn that its page has not seen. */
-export function toTurn(sent: UIMessage[], stored: Stored, announced?: Announced): Turn | undefined {
+/**
+ * Returns nothing if the request would drop a turn that its page has not seen. `wasNew` means that
+ * the chat lacked the last message when the request arrived. A later request may have stored it.
+ */
+export function toTurn(
+  sent: UIMessage[],
+  stored: Stored,
+  announced?: Announced,
+  wasNew = false,
+): Turn | undefined {
   if (announced?.isStale || (announced?.running && stored.state === "complete")) return undefined
   let messages = withBeginning(withoutRepetition(sent), stored.messages, announced?.first)
   const mayBeBehind = !announced || announced.isAmbiguous
-  if (mayBeBehind && lacksNewestQuestion(messages, stored)) return undefined
+  if (mayBeBehind && lacksNewestQuestion(messages, stored, wasNew)) return undefined
   if (announced?.running) messages = withRunningAnswer(messages, stored.messages)
   messages = withStoredEnds(messages, stored.messages, !announced || !!announced.running)
   const missed = announced?.missed ?? stored.changes
@@ -58,10 +66,10 @@ function withBeginning(sent: UIMessage[], stored: UIMessage[], first?: string): 
 }
 
 /** An edit or a regeneration may drop later turns. Pages of 0.2.0 do not see inserted messages. */
-function lacksNewestQuestion(messages: UIMessage[], stored: Stored): boolean {
+function lacksNewestQuestion(messages: UIMessage[], stored: Stored, wasNew: boolean): boolean {
   const ids = new Set(stored.messages.map(({ id }) => id))
   const last = messages.at(-1)
-  if (last?.role === "user" && ids.has(last.id)) return false
+  if (last?.role === "user" && ids.has(last.id) && !wasNew) return false
   const newest = stored.original.filter(({ id, role }) => role === "user" && ids.has(id)).at(-1)
   return !!newest && indexOf(messages, newest.id) < 0
 }
