@@ -102,6 +102,22 @@ describe("a stale page", { concurrency: 4 }, () => {
     })
   }
 
+  test("cannot regenerate in front of a missed answer whose question is removed", async (t) => {
+    const { open, openStale, converse, stores } = await begin(t)
+    const [laptop, phone] = [openStale(), open()]
+    await converse(phone, "1", "one")
+    await shows([laptop], "ready", "1", "one")
+    laptop.sleep()
+    await converse(phone, "2", "two")
+    phone.messages = phone.messages.toSpliced(2, 1)
+    await stores("1", "one", "two")
+    void laptop.regenerate()
+    await until(() => laptop.status === "error")
+    laptop.sleep(false)
+    await shows([laptop], "error", "1", "one", "two")
+    await stores("1", "one", "two")
+  })
+
   test("asks again if a turn or a change comes while its request is under way", async (t) => {
     const { backend, open, converse, stores } = await begin(t)
     const [first, second] = [open(), open()]

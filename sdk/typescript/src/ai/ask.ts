@@ -138,11 +138,18 @@ function merge(question: Question, chat: StoredChat, isRunning: boolean): UIMess
     // Its tool results are saved anyway.
     if (index >= 0 && requestKey(upToLast) !== requestKey(question.messages)) throw abortError()
     if (index < 0 || later.length > 0) throw new Error(CHANGED_ELSEWHERE)
-  } else if (
-    !question.dropsLaterTurns &&
-    later.some(({ role }, place) => place > 0 || role !== "assistant")
-  ) {
+  } else if (!question.dropsLaterTurns && !isOnlyAnswerTo(last, later, chat.original)) {
     throw new Error(CHANGED_ELSEWHERE)
   }
   return withLastState(upToLast, "complete")
+}
+
+/** Whether `later` has at most the answer to `asked`. One whose question was removed is not that. */
+function isOnlyAnswerTo(asked: UIMessage, later: UIMessage[], original: UIMessage[]): boolean {
+  const [answer, ...others] = later
+  if (!answer) return true
+  const place = original.findIndex(({ id }) => id === answer.id)
+  const questions = original.slice(0, Math.max(place, 0)).filter(({ role }) => role === "user")
+  const question = questions.at(-1) ?? asked
+  return others.length === 0 && answer.role === "assistant" && question.id === asked.id
 }
