@@ -39,6 +39,8 @@ export class Journal {
   turns = []
   /** How many questions and changes have been sent to a backend, and how many have a result. */
   writes = { started: 0, ended: 0 }
+  /** How many POSTs the devices have sent, also refused ones. */
+  posts = 0
 
   acknowledgeChanges(changes, write) {
     for (const { type, id, result } of changes) {
@@ -246,6 +248,7 @@ export class Device {
       : changes.map((change) => `${change.type} ${change.id}`)
     const write = { atMs: Math.floor(performance.now()), id, method: init.method, what: `${what}` }
     if (sent) this.writes.push(write)
+    if (last) journal.posts++
     const isIntended = ({ type, id }) =>
       type === "result" || (type === "remove" && journal.dropped.has(id))
     if (this.version === "current") {

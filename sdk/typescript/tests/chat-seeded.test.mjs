@@ -162,7 +162,8 @@ function checkMessages(journal, messages, versions) {
 }
 
 /** Brings the devices to this chat, and waits until they show what is stored. */
-async function converge(devices, id, { writes }) {
+async function converge(devices, id, journal) {
+  const { writes } = journal
   const present = devices.filter(({ journals }) => journals.has(id))
   await until(() => present.every(({ chat }) => chat))
   for (const device of present) device.switchTo(id, 0)
@@ -171,7 +172,12 @@ async function converge(devices, id, { writes }) {
   // know which turn is later.
   await until(() => present.every(({ chat, isLoaded }) => isLoaded || chat.messages.length === 0))
   const [asker] = present
-  await asker.chat.sendMessage({ text: "plain end" })
+  let posts
+  async function askLast() {
+    posts = journal.posts + 1
+    await asker.chat.sendMessage({ text: "plain end" })
+  }
+  await askLast()
   let stored
   let versions
   // A page of 0.2.0 does not show changes.
@@ -184,6 +190,8 @@ async function converge(devices, id, { writes }) {
     versions = await store.history(id)
   }
   await until(async () => {
+    // A stopped request goes on although its chat is idle, so the question may not have been last.
+    if (journal.posts > posts && isIdle(asker.chat)) await askLast()
     if (!present.every(shows(asker.chat.messages))) return false
     // A page that was reloaded or stopped still sends its question, possibly during these reads.
     const { ended } = writes
