@@ -33,6 +33,28 @@ describe("the route", { concurrency: 4 }, () => {
     assert.equal(route.prompts.at(-1), "1,re 1,staff,2")
   })
 
+  test("gets an edit that a new page without a sync makes by setMessages", async (t) => {
+    const route = await openEcho(t, server)
+    await (await route.open()).ask("1", "2")
+    const [{ id }] = await route.chats.load(route.id)
+    const stale = await route.open({ sync: false, messages: [message(id, "user", "1")] })
+    await stale.regenerate()
+    assert.match(stale.error.message, /changed on another device/)
+    const page = await route.open({ sync: false, messages: [message(id, "user", "new")] })
+    await page.regenerate()
+    assert.equal(await route.stored(), "new,re new")
+  })
+
+  test("regenerates for a new page without a sync after the removal of a question", async (t) => {
+    const route = await openEcho(t, server)
+    const first = await (await route.open()).ask("1", "2")
+    first.messages = first.messages.toSpliced(1, 2)
+    await until(async () => (await route.stored()) === "1,re 2")
+    const page = await route.open({ sync: false, messages: await route.chats.load(route.id) })
+    await page.regenerate()
+    assert.equal(await route.stored(), "1,re 1")
+  })
+
   test("may add the last message to the stored ones", async (t) => {
     const route = await openEcho(t, server)
     route.messagesOf = async ({ id, last }) => [...(await route.chats.load(id)), last]

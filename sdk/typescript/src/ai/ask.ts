@@ -8,7 +8,7 @@ import { abortError, sleep } from "../signals.js"
 import type { AnswerCache } from "./answer-cache.js"
 import { withLastState, withState } from "./answer-state.js"
 import { type AnswerAddress, type Backend, CHANGED_ELSEWHERE, type ChatState } from "./backend.js"
-import { apply, type Change } from "./changes.js"
+import { apply, type Change, textOf } from "./changes.js"
 import { requestKey, type StoredChat } from "./events.js"
 
 /** How often a request starts again after another device has written to the chat. */
@@ -23,8 +23,10 @@ export interface Question {
   messages: UIMessage[]
   /** The last message is a question that the page has asked before: an edit or a regeneration. */
   isRepeated: boolean
-  /** The page has named the last message, and it is not known which later ones it had. */
-  dropsLaterTurns: boolean
+  /** Without a base, it is not known which messages the page had behind the last one. */
+  hasBase: boolean
+  /** The application has passed the id of the message to edit or regenerate. */
+  namesLast?: boolean
   /** Throws if a later request of the page has stored this one's question. */
   throwIfSuperseded?(): void
   /** The changes that have led to `messages`. */
@@ -138,18 +140,28 @@ function merge(question: Question, chat: StoredChat, isRunning: boolean): UIMess
     // Its tool results are saved anyway.
     if (index >= 0 && requestKey(upToLast) !== requestKey(question.messages)) throw abortError()
     if (index < 0 || later.length > 0) throw new Error(CHANGED_ELSEWHERE)
-  } else if (!question.dropsLaterTurns && !isOnlyAnswerTo(last, later, chat.original)) {
+  } else if (!mayDrop(later, last, question, chat)) {
     throw new Error(CHANGED_ELSEWHERE)
   }
   return withLastState(upToLast, "complete")
 }
 
-/** Whether `later` has at most the answer to `asked`. One whose question was removed is not that. */
-function isOnlyAnswerTo(asked: UIMessage, later: UIMessage[], original: UIMessage[]): boolean {
+/** Whether a request may drop the stored messages behind its question `last`. */
+function mayDrop(later: UIMessage[], last: UIMessage, question: Question, chat: StoredChat) {
   const [answer, ...others] = later
   if (!answer) return true
-  const place = original.findIndex(({ id }) => id === answer.id)
-  const questions = original.slice(0, Math.max(place, 0)).filter(({ role }) => role === "user")
-  const question = questions.at(-1) ?? asked
-  return others.length === 0 && answer.role === "assistant" && question.id === asked.id
+  const isOneAnswer = answer.role === "assistant" && others.length === 0
+  if (!question.hasBase) return isOneAnswer || question.namesLast || isEdited(last, chat)
+  // The page has missed this answer, which may be that to a removed question.
+  const place = chat.original.findIndex(({ id }) => id === answer.id)
+  const before = chat.original.slice(0, Math.max(place, 0))
+  const answered = before.filter(({ role }) => role === "user").at(-1) ?? last
+  return isOneAnswer && answered.id === last.id
+}
+
+/** Many applications edit by `setMessages` and `regenerate`, which names no message. */
+function isEdited(last: UIMessage, { messages, changes }: StoredChat): boolean {
+  const stored = messages.find(({ id }) => id === last.id)
+  const isChangedElsewhere = changes.some(({ id }) => id === last.id)
+  return !!stored && !isChangedElsewhere && textOf(stored) !== textOf(last)
 }

@@ -107,6 +107,13 @@ export function partsOf(message: UIMessage): Part[] {
   return parts.filter((part) => isObject(part) && part.type !== "step-start")
 }
 
+/** The role and the text. Another database keeps these of a message, but perhaps not its id. */
+export function textOf(message: UIMessage): string | undefined {
+  const texts = partsOf(message).map((part) => (part.type === "text" ? part.text : ""))
+  const text = texts.join("")
+  return text ? `${message.role}: ${text}` : undefined
+}
+
 export const callKey = (id: string, { toolCallId }: { toolCallId: string }) => `${id} ${toolCallId}`
 
 /** The keys of the calls that have one output in `before`, and another in `after`. */

@@ -147,7 +147,7 @@ export class ChatSync {
     const question: Question = {
       messages: copy(replica.messages),
       isRepeated,
-      dropsLaterTurns: false,
+      hasBase: true,
       throwIfSuperseded: () => {
         if (!this.#pending.has(request)) throw abortError("A later request has replaced this one.")
       },

@@ -35,7 +35,8 @@ export class UnsyncedPage {
     const { answer } = await ask(backend, replica.cache, {
       messages,
       isRepeated: isQuestion && (replica.base?.some(({ id }) => id === last.id) ?? namesLast),
-      dropsLaterTurns: !replica.base && namesLast,
+      hasBase: !!replica.base,
+      namesLast,
       changesTo(stored) {
         replica.messages = messages
         return replica.changesTo(stored)
