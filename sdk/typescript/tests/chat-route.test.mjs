@@ -9,6 +9,8 @@ import { line, message, openEcho } from "./chat-echo.mjs"
 import { all, openProxy, setUp, until } from "./support.mjs"
 
 const { server } = await setUp()
+const asRows = (messages) =>
+  messages.map((saved, row) => message(`row-${row}`, saved.role, line([saved])))
 const refusePosts = ({ method }) => method === "POST" && new Response("No credit", { status: 402 })
 
 describe("the route", { concurrency: 4 }, () => {
@@ -53,6 +55,32 @@ describe("the route", { concurrency: 4 }, () => {
     const page = await route.open({ sync: false, messages: await route.chats.load(route.id) })
     await page.regenerate()
     assert.equal(await route.stored(), "1,re 1")
+  })
+
+  test("gets each turn once from a page that has the ids of its database", async (t) => {
+    const route = await openEcho(t, server)
+    const openWith = (saved) => route.open({ sync: false, messages: asRows(saved) })
+    const first = await (await openWith([])).ask("yes")
+    const second = await (await openWith(first.messages)).ask("yes")
+    await (await openWith(second.messages)).regenerate()
+    const stale = await (await openWith(first.messages)).ask("yes")
+    assert.ifError(stale.error)
+    const turns = (count) => `${"yes,re yes,".repeat(count)}yes`
+    assert.deepEqual(route.prompts, [turns(0), turns(1), turns(1), turns(2)])
+  })
+
+  test("gets a text that the database has corrected, unless that is out of date", async (t) => {
+    const route = await openEcho(t, server)
+    await (await route.open()).ask("secret")
+    const [question, answer] = await route.chats.load(route.id)
+    const openWith = (text) => {
+      const messages = [message(question.id, "user", text), message(answer.id, "assistant", "re")]
+      return route.open({ sync: false, messages })
+    }
+    await (await openWith("redacted")).ask("2")
+    await (await openWith("secret")).ask("3")
+    const prompts = ["redacted,re secret,2", "redacted,re secret,2,re 2,3"]
+    assert.deepEqual(route.prompts.slice(1), prompts)
   })
 
   test("may add the last message to the stored ones", async (t) => {

@@ -39,8 +39,8 @@ export class Replica {
   }
 
   /** The changes of a page without a sync, which are known only by comparison with `stored`. */
-  changesTo(stored: StoredChat): Change[] {
-    if (!this.base) return copy(guessChanges(this.messages, stored))
+  changesTo(stored: StoredChat, isNewQuestion: boolean): Change[] {
+    if (!this.base) return copy(guessChanges(this.messages, stored, isNewQuestion))
     const built = stored.original.at(-1)
     const own = this.messages.find(({ id }) => id === built?.id)
     if (built && own && this.streaming.has(own.id) && stored.state && !isEarlierCopy(own, built)) {

@@ -105,7 +105,7 @@ export class HeadwaterChatTransport<M extends UIMessage = UIMessage> extends Htt
     const asked =
       page instanceof ChatSync
         ? page.ask(backend, messages, post)
-        : page.ask(backend, messages, messageId !== undefined, post)
+        : page.ask(backend, options, post)
     // `useChat` replaces an earlier message that the application names by the new answer.
     const named = messages.slice(0, -1).find(({ id }) => id === messageId)
     const reading = asked.then((answer) => {

@@ -6,6 +6,9 @@ import { ask } from "./ask.js"
 import type { AnswerAddress, Backend } from "./backend.js"
 import { Replica } from "./replica.js"
 
+/** What `useChat` passes to its transport. `messageId` names a message to edit or regenerate. */
+type Request = { messages: UIMessage[]; trigger: string; messageId?: string }
+
 /** Only the object of a message shows that two requests come from one page. */
 const pages = new WeakMap<UIMessage, UnsyncedPage>()
 
@@ -20,14 +23,14 @@ export class UnsyncedPage {
 
   private constructor(readonly chatId: string) {}
 
-  /** `namesLast` means that the application has passed the id of the message to edit or regenerate. */
   async ask(
     backend: Backend,
-    given: UIMessage[],
-    namesLast: boolean,
+    { messages: given, trigger, messageId }: Request,
     post: (messages: UIMessage[]) => Promise<AnswerAddress>,
   ): Promise<AnswerAddress> {
     const { replica } = this
+    const namesLast = messageId !== undefined
+    const isNewQuestion = trigger === "submit-message" && !namesLast
     const last = given.at(-1)
     const messages = copy(given)
     const isQuestion = last?.role === "user"
@@ -39,7 +42,7 @@ export class UnsyncedPage {
       namesLast,
       changesTo(stored) {
         replica.messages = messages
-        return replica.changesTo(stored)
+        return replica.changesTo(stored, isNewQuestion)
       },
       post,
     })
