@@ -96,7 +96,18 @@ def _with_beginning(sent: list[Json], stored: list[Json], first: str | None) -> 
         return sent
     begin = index_of(stored, first) if first else None
     end = next((index for index, message in enumerate(stored) if message.get("id") in ids), None)
+    # A route that builds the list from its own database may have other ids.
+    if end is None and len(sent) > 1 and (text := _text_of(sent[0])):
+        texts = list(map(_text_of, stored))
+        end = texts.index(text) if text in texts else None
     return [*stored[begin:end], *sent]
+
+
+def _text_of(message: Json) -> str | None:
+    """The role and the text. Another database keeps these of a message, but perhaps not its id."""
+    parts = [part for part in parts_of(message) if part.get("type") == "text"]
+    text = "".join(str(part.get("text") or "") for part in parts)
+    return f"{message.get('role')}: {text}" if text else None
 
 
 def _lacks_newest_question(messages: list[Json], stored: StoredChat, was_new: bool) -> bool:
@@ -109,7 +120,11 @@ def _lacks_newest_question(messages: list[Json], stored: StoredChat, was_new: bo
     if messages and is_stored_question(messages[-1]) and not was_new:
         return False
     questions = list(filter(is_stored_question, stored.original))
-    return bool(questions) and index_of(messages, questions[-1].get("id")) is None
+    if not questions or index_of(messages, questions[-1].get("id")) is not None:
+        return False
+    text = _text_of(questions[-1])
+    with_other_ids = [message for message in messages[:-1] if message.get("id") not in ids]
+    return not (text and text in map(_text_of, with_other_ids))
 
 
 def _continues_removed(messages: list[Json], missed: Sequence[Json], stored: list[Json]) -> bool:

@@ -5,7 +5,7 @@
 
 import type { UIMessage } from "ai"
 import { answerState, withState } from "./answer-state.js"
-import { apply, type Change, isEqual, isRemoval, newResults } from "./changes.js"
+import { apply, type Change, isEqual, isRemoval, newResults, textOf } from "./changes.js"
 import type { Announced } from "./chat-log.js"
 import { isEarlierCopy } from "./copies.js"
 import { continuedMessage, type StoredChat } from "./events.js"
@@ -61,7 +61,10 @@ function withBeginning(sent: UIMessage[], stored: UIMessage[], first?: string): 
   const ids = new Set(sent.map(({ id }) => id))
   if (first && ids.has(first)) return sent
   const from = first ? Math.max(indexOf(stored, first), 0) : 0
-  const to = stored.findIndex(({ id }) => ids.has(id))
+  const shared = stored.findIndex(({ id }) => ids.has(id))
+  // A route that builds the list from its own database may have other ids.
+  const text = sent.length > 1 && textOf(sent[0] as UIMessage)
+  const to = shared < 0 && text ? stored.map(textOf).indexOf(text) : shared
   return [...stored.slice(from, to < 0 ? undefined : to), ...sent]
 }
 
@@ -71,7 +74,10 @@ function lacksNewestQuestion(messages: UIMessage[], stored: Stored, wasNew: bool
   const last = messages.at(-1)
   if (last?.role === "user" && ids.has(last.id) && !wasNew) return false
   const newest = stored.original.filter(({ id, role }) => role === "user" && ids.has(id)).at(-1)
-  return !!newest && indexOf(messages, newest.id) < 0
+  if (!newest || indexOf(messages, newest.id) >= 0) return false
+  const text = textOf(newest)
+  const withOtherIds = messages.slice(0, -1).filter(({ id }) => !ids.has(id))
+  return !(text && withOtherIds.map(textOf).includes(text))
 }
 
 /** Tool results must not bring back an answer that was removed while they were under way. */
