@@ -303,6 +303,24 @@ test("a deleted chat empties a page, although an announcement has created its st
   await page.shows("")
 })
 
+for (const [name, change] of Object.entries({
+  regeneration: (page) => page.regenerate(),
+  edit: (page) => page.sendMessage({ text: "new", messageId: page.messages[0].id }),
+  removal: (page) => Object.assign(page, { messages: page.messages.slice(2) }),
+})) {
+  test(`a copy from before a turn and its ${name} changes nothing`, async (t) => {
+    const route = await openEcho(t, server)
+    const page = await (await route.open()).ask("1", "2")
+    const cached = structuredClone(page.messages)
+    await change(page)
+    await page.ask("3")
+    const stored = await route.stored()
+    page.messages = cached
+    await page.ask("4")
+    assert.equal(await route.stored(), `${stored},4,re 4`)
+  })
+}
+
 test("setMessages brings back a version of the history", async (t) => {
   const route = await openEcho(t, server)
   const page = await (await route.open()).ask("1")

@@ -35,8 +35,8 @@ export function isDerivedFrom(messages: UIMessage[], earlier: UIMessage[]): bool
 
 /**
  * If `messages` lacks only the end of `current`, it is an older copy. The result is then `current`
- * with the messages that only the copy has. For any other list, there is no result, and neither
- * for one that has another answer to the newest question.
+ * with the messages that were appended to the copy. For any other list, there is no result, and
+ * neither for one that has another answer to the newest question.
  */
 export function withNewerTurns(
   messages: UIMessage[],
@@ -51,10 +51,11 @@ export function withNewerTurns(
     newest === messages.at(-1) && newest.role === "user" && !isEqual(newest.parts, original.parts)
   const end = current.slice(shared.length)
   const lacksEnd = end.length > 0 || isEarlierCopy(newest, original)
-  const ownAnswer = messages[messages.indexOf(newest) + 1]
-  const replacesAnswer =
-    end.length > 0 && [ownAnswer, ...end].every((message) => message?.role === "assistant")
-  if (isEdit || replacesAnswer || !lacksEnd) return undefined
-  const beginning = messages.map((message) => byId.get(message.id) ?? message)
-  return [...beginning, ...end]
+  const appended = messages.slice(messages.indexOf(newest) + 1)
+  const isAnswer = (message?: UIMessage) => message?.role === "assistant"
+  const hasOtherAnswer = isAnswer(appended[0]) && isAnswer(end[0])
+  if (isEdit || (hasOtherAnswer && end.every(isAnswer)) || !lacksEnd) return undefined
+  // An edit or a regeneration has then replaced the end of the copy.
+  if (hasOtherAnswer) return current
+  return [...current.slice(0, shared.length), ...appended, ...end]
 }
