@@ -281,6 +281,20 @@ test("an expired answer leaves the messages of an open page alone", async (t) =>
   assert.equal(route.prompts.at(-1), "1,re 1,2")
 })
 
+for (const undoesEdit of [false, true]) {
+  test(`a removal after a refused edit is stored, with undo: ${undoesEdit}`, async (t) => {
+    const route = await openEcho(t, server)
+    const page = await (await route.open()).ask("1", "2")
+    const before = [...page.messages]
+    route.intercept = refusePosts
+    await page.sendMessage({ text: "new", messageId: before[2].id })
+    if (undoesEdit) page.messages = before
+    await page.shows(undoesEdit ? "1,re 1,2,re 2" : "1,re 1,new")
+    page.messages = page.messages.slice(0, 2)
+    await until(async () => (await route.stored()) === "1,re 1")
+  })
+}
+
 test("a refused first question creates no stream", async (t) => {
   const route = await openEcho(t, server)
   route.intercept = refusePosts

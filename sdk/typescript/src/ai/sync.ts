@@ -216,7 +216,18 @@ export class ChatSync {
   }
 
   #onChange() {
-    if (this.observe() && this.#reported) this.#writes.startSaving()
+    if (!this.observe()) return
+    if (this.#hasWithdrawnRequest()) this.#drafts = new Set()
+    if (this.#reported) this.#writes.startSaving()
+  }
+
+  /** Whether the page has removed or undone the question of a failed request. */
+  #hasWithdrawnRequest(): boolean {
+    const { replica } = this
+    const isUnderWay = this.#pending.size > 0 || this.page.isBusy
+    if (this.#drafts.size === 0 || isUnderWay || !this.#isStored) return false
+    const isDraft = ({ id }: { id: string }) => this.#drafts.has(id)
+    return !(replica.messages.some(isDraft) && replica.changes().some(isDraft))
   }
 
   /** `useChat` may have put new questions and running answers behind an older copy already. */
