@@ -5,6 +5,7 @@ import { describe, test } from "node:test"
 import { generateId, validateUIMessages } from "ai"
 import { answerState } from "headwater-client/ai"
 import { z } from "zod"
+import { ChatLog, changesAfter } from "../dist/ai/chat-log.js"
 import { line, message, openEcho } from "./chat-echo.mjs"
 import { all, openProxy, setUp, until } from "./support.mjs"
 
@@ -270,6 +271,24 @@ test("neither tab downloads the earlier turns again", async (t) => {
     [],
   )
   assert.ok(responseBytes < 150_000, `${responseBytes} bytes`)
+})
+
+test("a page does not download the changes of earlier turns again", async (t) => {
+  const route = await openEcho(t, server)
+  const page = await route.open()
+  async function askAndRate(question, rating) {
+    await page.ask(question)
+    page.messages = page.messages.with(-1, { ...page.messages.at(-1), metadata: { rating } })
+    await until(async () => (await route.chats.load(route.id)).at(-1).metadata?.rating === rating)
+  }
+  await askAndRate("1", "A".repeat(100_000))
+  await askAndRate("2", "good")
+  await askAndRate("3", "good")
+  const address = await route.chats.handle(new Request(`http://backend/?id=${route.id}`))
+  const { answer } = await address.json()
+  const { records } = await ChatLog.readSince(route.bucket.stream(`chat-${route.id}`), answer.id)
+  assert.equal(changesAfter(answer.id, records).length, 1)
+  assert.ok(JSON.stringify(records).length < 10_000)
 })
 
 test("an expired answer leaves the messages of an open page alone", async (t) => {

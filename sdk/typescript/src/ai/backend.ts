@@ -94,7 +94,7 @@ export class Backend {
     const mayBeExpired = !answer && chat.offset !== "-1"
     const log =
       hasChanges || mayBeExpired
-        ? await unlessAborted(ChatLog.read(this.records(chat)), request.signal)
+        ? await unlessAborted(ChatLog.readSince(this.records(chat), answer?.id), request.signal)
         : undefined
     const isExpired = mayBeExpired && log?.answer !== undefined
     const changes = log && !isExpired ? changesAfter(answer?.id ?? null, log.records) : []

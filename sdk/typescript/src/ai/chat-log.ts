@@ -6,6 +6,8 @@ import type { Change } from "./changes.js"
 
 /** Enough to find the announcement of a request among the records of concurrent ones. */
 const RECENT_RECORDS = 64
+/** A turn with its announcement, a change, and the next announcement. */
+const RECORDS_OF_A_TURN = 4
 
 /** Each record names the current answer, because released backends read only that. */
 export type ChatRecord =
@@ -52,16 +54,31 @@ export function changesAfter(answer: string | null, records: ChatRecord[]): Chan
   return changesIn(records.filter((record) => record.answer === answer))
 }
 
-/** The newest records of a chat, at least back to its second last turn. */
+/** The newest records of a chat. */
 export class ChatLog {
   readonly offset: string
   readonly turns: TurnRecord[]
   readonly #stream: Stream<ChatRecord>
   readonly records: ChatRecord[]
 
-  static async read(chat: Stream<ChatRecord>): Promise<ChatLog> {
+  /** Reads at least back to the second last turn. */
+  static read(chat: Stream<ChatRecord>): Promise<ChatLog> {
+    return ChatLog.#readUntil(chat, RECENT_RECORDS, ({ turns }) => turns.length >= 2)
+  }
+
+  /** Reads little more than what follows this answer, because earlier changes can be large. */
+  static readSince(chat: Stream<ChatRecord>, answer?: string): Promise<ChatLog> {
+    const isWanted = (turn: TurnRecord) => !answer || turn.answer === answer
+    return ChatLog.#readUntil(chat, RECORDS_OF_A_TURN, ({ turns }) => turns.some(isWanted))
+  }
+
+  static async #readUntil(
+    chat: Stream<ChatRecord>,
+    first: number,
+    isEnough: (log: ChatLog) => boolean,
+  ): Promise<ChatLog> {
     const stream = chat.withIncarnation()
-    for (let last = RECENT_RECORDS; ; last *= 8) {
+    for (let last = first; ; last *= 4) {
       let [records, offset]: [ChatRecord[], string] = [[], "-1"]
       try {
         for await (const batch of stream.read({ last })) {
@@ -73,7 +90,7 @@ export class ChatLog {
         return new ChatLog(chat, [], "-1")
       }
       const log = new ChatLog(stream, records, offset)
-      if (records.length < last || log.turns.length >= 2) return log
+      if (records.length < last || isEnough(log)) return log
     }
   }
 
