@@ -132,7 +132,7 @@ class Memory(unittest.TestCase):
                 self.assertEqual(statuses, [200] * served + [503] * (50 - served))
 
     def test_the_flag_admits_the_sse_readers_that_fit_and_fewer_long_polls(self):
-        """32 MiB hold 1,228 connections with their buffers, of which long-polls get 921."""
+        """32 MiB hold 1,228 long-polls."""
         _, most_files = resource.getrlimit(resource.RLIMIT_NOFILE)
         resource.setrlimit(resource.RLIMIT_NOFILE, (most_files, most_files))
 
@@ -149,13 +149,29 @@ class Memory(unittest.TestCase):
             self.assertEqual(server.ask("POST", "/demo/a", b"x").status, 204)
         with Server.temporary("--memory", "32MiB", "--long-poll-timeout", "5m") as server:
             self.assertEqual(server.ask("PUT", "/demo/a", b"").status, 201)
-            for _ in range(921):
+            for _ in range(1228):
                 follow(server, "long-poll")
-            waiting = b'headwater_live_readers{kind="long_poll"} 921\n'
+            waiting = b'headwater_live_readers{kind="long_poll"} 1228\n'
             eventually("all wait", 120, lambda: waiting in server.ask("GET", "/-/metrics").body)
             refused = server.ask("GET", "/demo/a?offset=now&live=long-poll")
-            self.assertEqual((refused.status, json.loads(refused.body)["limit"]), (503, 921))
+            self.assertEqual((refused.status, json.loads(refused.body)["limit"]), (503, 1228))
             self.assertEqual(server.ask("POST", "/demo/a", b"x").status, 204)
+
+    def test_the_flag_refuses_no_connection_and_warns_if_they_exceed_it(self):
+        _, most_files = resource.getrlimit(resource.RLIMIT_NOFILE)
+        resource.setrlimit(resource.RLIMIT_NOFILE, (most_files, most_files))
+        flags = ("--memory", "32MiB", "--idle-timeout", "1h", "--log-level", "warn")
+        with Server.temporary(*flags) as server:
+            for path in ["/demo/a", "/other"]:
+                self.assertEqual(server.ask("PUT", path, b"").status, 201)
+            connections = [server.connect() for _ in range(2500)]
+            for connection in connections:
+                self.addCleanup(connection.close)
+                self.assertEqual(server.ask("HEAD", "/demo/a", connection=connection).status, 200)
+            for connection in [server.connect(), connections[0]]:
+                self.addCleanup(connection.close)
+                self.assertEqual(server.ask("POST", "/demo/a", b"x", None, connection).status, 204)
+            eventually("a warning", 120, lambda: "takes more than --memory" in server.log())
 
     def test_idle_connections_free_their_buffers_and_keep_a_partial_request(self):
         with Server.temporary("--memory", "64MiB") as server:

@@ -37,8 +37,6 @@ const CONNECTIONS_ENOUGH: usize = 2000;
 pub(crate) struct DescriptorLimits {
     /// Connections at a time.
     pub(crate) connections: usize,
-    /// Further connections of SSE readers: those that `--memory` has taken from `connections`.
-    pub(crate) sse_connections: usize,
     /// Concurrent requests that read or write the body of a snapshot, each with an open file.
     pub(crate) files: usize,
     /// Files that storage keeps open.
@@ -68,19 +66,13 @@ impl DescriptorLimits {
         let threads = (workers + 2) * RUNTIME + uplinks;
         let taken = platform::current().open_fds().unwrap_or(3) + threads + OWN + store;
         let free = limit.saturating_sub(taken);
-        let Some(mut shares) = divide(free, workers, connections_max) else {
+        let Some(shares) = divide(free, workers, connections_max) else {
             let needed = taken + STORAGE_MIN + FILES_MIN + WEBHOOKS_MIN + CONNECTIONS_MIN;
             return Err(format!(
                 "this process may open {limit} files, but needs {needed} or more: raise the limit \
                  with ulimit -n, or with LimitNOFILE= in a systemd unit"
             ));
         };
-        if config.limits.live_reader_bytes_max.is_some()
-            && let Some(by_default) = divide(free, workers, Config::default().connections_max)
-        {
-            shares.sse_connections = by_default.connections.saturating_sub(shares.connections);
-            shares.to_owner = by_default.to_owner;
-        }
         if shares.are_few(connections_max) {
             let Self { connections, files, storage, webhooks, workers, .. } = shares;
             tracing::warn!(
@@ -121,7 +113,6 @@ fn divide(free: u64, workers: u64, connections_max: usize) -> Option<DescriptorL
     let connections = connections_max.min(count(free - storage - files - webhooks));
     Some(DescriptorLimits {
         connections,
-        sse_connections: 0,
         to_owner: count(free - storage) - connections,
         files: count(files),
         storage: count(storage),

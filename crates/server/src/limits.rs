@@ -17,7 +17,7 @@ pub(crate) use connection_share::ConnectionShare;
 pub use headwater_core::limits::Rate;
 pub(crate) use headwater_uplink::wire::RateKey;
 pub(crate) use rate::{RateKind, RateLimited, RateSubject, Rates, Refill, rate_key_at};
-pub(crate) use reader_weights::{FirstReader, FirstReaderSlot, ReaderKind};
+pub(crate) use reader_weights::{FirstReader, FirstReaderSlot, ReaderKind, WAITING_REQUEST_BYTES};
 pub(crate) use refusal_delay::RefusalDelay;
 pub(crate) use response_memory::{MemoryPermit, ResponseMemory, SMALL_BYTES, released_during};
 pub(crate) use turns::{Turn, Turns};
@@ -42,8 +42,8 @@ pub struct Limits {
     pub requests_max: usize,
     /// The most live readers: 503. `None` means three quarters of the allowed connections.
     pub live_readers_max: Option<usize>,
-    /// The memory of all live readers, in bytes, if `--memory` has lowered the default of
-    /// `--max-connections`. SSE readers then count by their memory, and not as connections.
+    /// The memory of all live readers, in bytes, if `--memory` cannot hold their default number.
+    /// Each reader then counts by its memory.
     pub live_reader_bytes_max: Option<u64>,
     /// The most live readers of one stream: 429. Readers that connect at the same time may exceed
     /// it slightly.

@@ -65,9 +65,6 @@ async fn connection(
         Box::pin(serve_protocol(Arc::clone(&service), table, socket, permit.clone(), tls)).await;
     let (config, mut too_long) = (&service.app.config, false);
     if let ConnectionOutcome::Live(live) = &mut ended {
-        if let Some(sse_permit) = service.app.budgets.sse_connection() {
-            permit.replace(sse_permit);
-        }
         let over = tokio::time::timeout(config.longest_response(), live.run()).await;
         if let Ok(Err(error)) = &over {
             tracing::debug!(%error, "a live connection failed");

@@ -76,13 +76,11 @@ impl Access {
             .map(|rules| Auth::new(rules, created_at, config.memory_limit))
             .transpose()?;
         let refusal_delay = RefusalDelay::with_permits(delayed_refusals_max(config, shares));
-        let admission =
-            AdmissionControl::new(&config.limits, shares.connections, shares.sse_connections);
         Ok(Self {
             config: Arc::clone(config),
             source,
             auth: auth.map(Arc::new),
-            admission: Arc::new(admission),
+            admission: Arc::new(AdmissionControl::new(&config.limits, shares.connections)),
             refusal_delay: Arc::new(refusal_delay),
             browser_readers: Arc::default(),
             worker_metrics: Arc::clone(worker_metrics),

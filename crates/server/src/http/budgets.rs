@@ -22,7 +22,6 @@ pub(crate) struct Budgets {
     /// The memory of responses that clients have not read yet.
     response_memory: ResponseMemory,
     files: Arc<Budget>,
-    sse_connections: Arc<Budget>,
     http2_streams: Arc<Budget>,
     followed: Arc<Budget>,
     watches: Arc<Budget>,
@@ -35,21 +34,14 @@ impl Budgets {
             shares,
             response_memory: ResponseMemory::new(config.answer_bytes_in_flight_max),
             files: Budget::new(shares.files),
-            sse_connections: Budget::new(shares.sse_connections),
             http2_streams: Budget::new(config.http2_streams_max),
             followed: Budget::new(config.limits.followed_streams_max),
             watches: Budget::new(config.limits.watches_max),
         }
     }
 
-    /// The number of open connections at which the server accepts no further one.
     pub(super) fn connections_max(&self) -> u64 {
-        self.shares.connections as u64 + self.sse_connections.used()
-    }
-
-    /// A permit that replaces that of a connection whose SSE response has freed its buffers.
-    pub(crate) fn sse_connection(&self) -> Option<Permit> {
-        self.sse_connections.take(Tenant::SOLE, 1)
+        self.shares.connections as u64
     }
 
     pub(crate) fn response_memory(&self) -> &ResponseMemory {

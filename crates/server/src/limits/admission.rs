@@ -43,17 +43,13 @@ pub(crate) struct LiveReaderPermit {
 }
 
 impl AdmissionControl {
-    /// The server accepts at most `connections`, and has descriptors for `sse_connections` more.
-    pub(crate) fn new(limits: &Limits, connections: usize, sse_connections: usize) -> Self {
-        let three_quarters = |count: usize| (count - count / 4) as u64;
+    /// The server accepts at most `connections`.
+    pub(crate) fn new(limits: &Limits, connections: usize) -> Self {
+        let readers_max = (connections - connections / 4) as u64;
         let reader_weights = match (limits.live_readers_max, limits.live_reader_bytes_max) {
             (Some(readers_max), _) => ReaderWeights::Equal { readers_max: readers_max as u64 },
-            (None, None) => ReaderWeights::Equal { readers_max: three_quarters(connections) },
-            (None, Some(bytes_max)) => ReaderWeights::Bytes {
-                bytes_max,
-                requests_max: three_quarters(connections),
-                readers_max: three_quarters(connections + sse_connections),
-            },
+            (None, None) => ReaderWeights::Equal { readers_max },
+            (None, Some(bytes_max)) => ReaderWeights::Bytes { bytes_max, readers_max },
         };
         Self {
             reads: Budget::new(limits.requests_max / 4),
@@ -127,7 +123,7 @@ mod tests {
     }
 
     fn control(requests_max: usize) -> AdmissionControl {
-        AdmissionControl::new(&Limits { requests_max, ..Limits::default() }, 8, 0)
+        AdmissionControl::new(&Limits { requests_max, ..Limits::default() }, 8)
     }
 
     #[test]

@@ -16,6 +16,9 @@ const HTTP2_SSE_BYTES: u64 = 6 * KIB;
 /// The same for a reader with its HTTP/2 connection.
 const HTTP2_CONNECTION_BYTES: u64 = 40 * KIB;
 
+/// The same for a waiting request with its connection.
+pub(crate) const WAITING_REQUEST_BYTES: u64 = 20 * KIB;
+
 /// Marks the live read that counts for its HTTP/2 connection too, as long as a clone exists.
 #[derive(Debug, Clone)]
 pub(crate) struct FirstReader {
@@ -65,8 +68,8 @@ impl ReaderKind {
 pub(super) enum ReaderWeights {
     /// Each reader is one unit.
     Equal { readers_max: u64 },
-    /// A unit is a byte. At most `requests_max` waiting requests or `readers_max` readers fit.
-    Bytes { bytes_max: u64, requests_max: u64, readers_max: u64 },
+    /// A unit is a byte. At most `readers_max` readers fit, however small they are.
+    Bytes { bytes_max: u64, readers_max: u64 },
 }
 
 impl ReaderWeights {
@@ -80,15 +83,15 @@ impl ReaderWeights {
 
     /// The units of one reader.
     pub(super) fn of(self, kind: ReaderKind) -> u64 {
-        let Self::Bytes { bytes_max, requests_max, readers_max } = self else { return 1 };
-        let weight_for = |count: u64| (bytes_max / count.max(1)).max(1);
-        match kind {
-            ReaderKind::WaitingRequest => weight_for(requests_max),
-            ReaderKind::Http2Connection => weight_for(requests_max).max(HTTP2_CONNECTION_BYTES),
-            ReaderKind::PlainSse => weight_for(readers_max).max(PLAIN_SSE_BYTES),
-            ReaderKind::TlsSse => weight_for(readers_max).max(TLS_SSE_BYTES),
-            ReaderKind::Http2Sse => weight_for(readers_max).max(HTTP2_SSE_BYTES),
-        }
+        let Self::Bytes { bytes_max, readers_max } = self else { return 1 };
+        let bytes = match kind {
+            ReaderKind::WaitingRequest => WAITING_REQUEST_BYTES,
+            ReaderKind::Http2Connection => HTTP2_CONNECTION_BYTES,
+            ReaderKind::PlainSse => PLAIN_SSE_BYTES,
+            ReaderKind::TlsSse => TLS_SSE_BYTES,
+            ReaderKind::Http2Sse => HTTP2_SSE_BYTES,
+        };
+        bytes.max(bytes_max / readers_max.max(1))
     }
 }
 
@@ -106,8 +109,8 @@ mod tests {
     fn each_kind_gets_what_its_memory_and_the_connections_allow() {
         assert_eq!(most(ReaderWeights::Equal { readers_max: 100 }), [100; 5]);
         let bytes_max = 56 << 20;
-        let weights = ReaderWeights::Bytes { bytes_max, requests_max: 2_151, readers_max: 12_288 };
-        assert_eq!(most(weights), [1_433, 2_151, 5_734, 9_557, 12_289]);
+        let weights = ReaderWeights::Bytes { bytes_max, readers_max: 12_288 };
+        assert_eq!(most(weights), [1_433, 2_867, 5_734, 9_557, 12_289]);
     }
 
     #[test]

@@ -1,6 +1,10 @@
-//! Lowers the default limits on connections, requests and readers to what `--memory` can hold.
+//! Lowers the default limits on readers to what `--memory` can hold.
+//!
+//! The limits on connections and requests stay. A connection takes from 5 to 40 KiB, so any lower
+//! count would lock out clients that fit, and that earlier versions have served.
 
 use crate::config::Config;
+use crate::limits::WAITING_REQUEST_BYTES;
 
 const KIB: u64 = 1 << 10;
 
@@ -8,11 +12,11 @@ const KIB: u64 = 1 << 10;
 const IDLE_BYTES: u64 = 8 << 20;
 
 /// Lowers each limit that the operator has not set, to one for each so many bytes of `limit`. For
-/// connections and followed streams, that is little more than the memory of one. A wider margin
-/// would refuse clients that fit, and that earlier versions have served.
+/// readers and followed streams, that is little more than the memory of one. A wider margin would
+/// refuse clients that fit.
 pub(super) fn fit(config: &mut Config, limit: u64) {
     let default = Config::default();
-    // Live readers get three quarters of the connections, and each needs an HTTP/2 stream.
+    // Each live reader needs an HTTP/2 stream, and other requests get a quarter of those.
     let for_readers = config.limits.live_readers_max.map_or(0, |max| max.saturating_add(max / 3));
     let given = &config.limits.given;
     let room = limit.saturating_sub(IDLE_BYTES).max(limit / 2);
@@ -23,20 +27,17 @@ pub(super) fn fit(config: &mut Config, limit: u64) {
             tracing::info!(setting = name, value = fitting, "lowered a default to fit --memory");
         }
     };
-    let connections_before = config.connections_max;
-    let connections = &mut config.connections_max;
-    lower("max-connections", connections, default.connections_max, 20 * KIB, for_readers);
-    let has_fewer_connections = *connections < connections_before;
     // The streams of long-polls and other requests take more memory, and have their own limits.
     let http2_streams = &mut config.http2_streams_max;
     lower("http2-max-streams", http2_streams, default.http2_streams_max, 6 * KIB, for_readers);
-    let requests = &mut config.limits.requests_max;
-    lower("max-requests", requests, default.limits.requests_max, 20 * KIB, 0);
     let followed = &mut config.limits.followed_streams_max;
     lower("max-followed-streams", followed, default.limits.followed_streams_max, KIB / 2, 0);
     lower("max-watches", &mut config.limits.watches_max, default.limits.watches_max, KIB / 2, 0);
     lower("max-encoders", &mut config.encoders_max, default.encoders_max, 3584 * KIB, 0);
-    if has_fewer_connections && config.limits.live_readers_max.is_none() {
+    let has_default_readers = config.limits.live_readers_max.is_none()
+        && config.connections_max == default.connections_max
+        && !given.contains("max-connections");
+    if has_default_readers && room / WAITING_REQUEST_BYTES < default.connections_max as u64 {
         config.limits.live_reader_bytes_max = Some(room);
     }
 }
@@ -53,7 +54,9 @@ mod tests {
     #[test]
     fn the_defaults_follow_a_small_limit_and_stay_from_512_mebibytes_on() {
         let small = fitted(Config::default(), 64);
-        assert_eq!((small.connections_max, small.limits.followed_streams_max), (2_867, 114_688));
+        assert_eq!(small.limits.followed_streams_max, 114_688);
+        assert_eq!(small.limits.live_reader_bytes_max, Some(56 << 20));
+        assert_eq!(small.connections_max, Config::default().connections_max);
         assert_eq!(fitted(Config::default(), 512), Config::default());
     }
 
@@ -66,6 +69,7 @@ mod tests {
         let fitted = fitted(config.clone(), 64);
         assert_eq!(fitted.limits.watches_max, config.limits.watches_max);
         assert_eq!(fitted.limits.followed_streams_max, 100_000);
-        assert_eq!((fitted.connections_max, fitted.http2_streams_max), (8_000, 9_557));
+        assert_eq!(fitted.limits.live_reader_bytes_max, None);
+        assert_eq!(fitted.http2_streams_max, 9_557);
     }
 }

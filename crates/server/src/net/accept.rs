@@ -10,15 +10,13 @@ use std::task::Poll;
 use std::time::Duration;
 
 use futures_util::FutureExt as _;
-use futures_util::future::Either;
-use parking_lot::Mutex;
 use socket2::SockRef;
 use tokio::net::TcpListener;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 
 use crate::blocking::WorkerLoad;
-use crate::limits::{ConnectionShare, Permit};
+use crate::limits::ConnectionShare;
 use crate::{limits, socket_options};
 
 /// How long to pause after an error of the server, such as a lack of file descriptors.
@@ -38,7 +36,7 @@ pub(super) struct ConnectionPermit {
 }
 
 struct PermitGuard {
-    permit: Mutex<Either<OwnedSemaphorePermit, Permit>>,
+    _permit: OwnedSemaphorePermit,
     load: Arc<WorkerLoad>,
     share: Arc<ConnectionShare>,
 }
@@ -47,14 +45,7 @@ impl ConnectionPermit {
     /// A permit that also counts in `load` while it exists.
     pub(super) fn new(permit: OwnedSemaphorePermit, load: Arc<WorkerLoad>) -> Self {
         load.add();
-        let permit = Mutex::new(Either::Left(permit));
-        Self { held: Arc::new(PermitGuard { permit, load, share: Arc::default() }) }
-    }
-
-    /// Counts the connection in another budget from now on, and for no bucket.
-    pub(super) fn replace(&self, permit: Permit) {
-        *self.held.permit.lock() = Either::Right(permit);
-        self.held.share.release();
+        Self { held: Arc::new(PermitGuard { _permit: permit, load, share: Arc::default() }) }
     }
 
     pub(super) fn share(&self) -> &Arc<ConnectionShare> {

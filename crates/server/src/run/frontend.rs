@@ -260,7 +260,9 @@ async fn watch_lease(service: &Arc<Service>) {
 
 /// Never returns.
 async fn warn_of_quotas(service: &Arc<Service>) {
-    quota_warnings::watch(service.engine().await, service.app.config.limits.quotas).await;
+    let quotas = service.app.config.limits.quotas;
+    let of_streams = async { quota_warnings::watch(service.engine().await, quotas).await };
+    tokio::join!(of_streams, quota_warnings::watch_process(quotas.memory));
 }
 
 /// Stores the number of dropped records from time to time. Never returns.

@@ -1,8 +1,10 @@
-//! Warns in the log before `--memory` or `--max-streams` refuses creates.
+//! Warns in the log before `--memory` or `--max-streams` refuses creates, and when the process
+//! exceeds `--memory`.
 
 use std::time::Duration;
 
-use headwater_engine::{Engine, Quotas};
+use headwater_engine::{Engine, MemoryQuota, Quotas};
+use headwater_os::platform;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
@@ -36,6 +38,25 @@ pub(super) async fn watch(engine: &Engine, quotas: Quotas) {
         tokio::time::sleep(CHECK_INTERVAL).await;
     }
     std::future::pending::<()>().await;
+}
+
+/// Never returns. `--memory` does not limit the connections, so they can take more than it allows.
+pub(super) async fn watch_process(quota: Option<MemoryQuota>) {
+    let Some(MemoryQuota { limit, .. }) = quota else { return std::future::pending().await };
+    let mut is_logged = false;
+    loop {
+        let bytes = platform::current().usage().resident_bytes.unwrap_or(0);
+        if bytes > limit && !is_logged {
+            tracing::warn!(
+                bytes,
+                limit,
+                "the process takes more than --memory: if it has many connections, lower \
+                 --max-connections, or else raise --memory"
+            );
+        }
+        is_logged = bytes > limit || (is_logged && bytes > limit / 4 * 3);
+        tokio::time::sleep(CHECK_INTERVAL).await;
+    }
 }
 
 /// The warning about one limit.
