@@ -186,8 +186,9 @@ impl SubscriptionBody {
 
     /// The body of a release: the wake, and the positions that the worker takes for acknowledged.
     pub fn release(&self) -> Result<(Fence, Vec<(StreamName, Offset)>), Refusal> {
-        let acks = if is_empty(&self.object["acks"]) { Vec::new() } else { self.acks()? };
-        Ok((self.fence()?, acks))
+        let mut acks = if is_empty(&self.object["acks"]) { Vec::new() } else { self.acks()? };
+        acks.retain(|(_, offset)| !matches!(*offset, "" | "-1"));
+        Ok((self.fence()?, self.offsets(acks)?))
     }
 
     fn fence(&self) -> Result<Fence, Invalid> {
@@ -201,14 +202,17 @@ impl SubscriptionBody {
     pub fn ack(&self) -> Result<Ack, Refusal> {
         let fence = self.fence()?;
         let done = self.optional("done", "true or false", Value::as_bool)?.unwrap_or(false);
-        Ok(Ack { fence, offsets: self.acks()?, done })
+        Ok(Ack { fence, offsets: self.offsets(self.acks()?)?, done })
     }
 
-    fn acks(&self) -> Result<Vec<(StreamName, Offset)>, Refusal> {
+    fn acks(&self) -> Result<Vec<(&str, &str)>, Invalid> {
         let expected = "a list of at most 1000 objects with the strings stream and offset";
-        let acks = self.optional("acks", expected, positions)?;
+        Ok(self.optional("acks", expected, positions)?.unwrap_or_default())
+    }
+
+    fn offsets(&self, acks: Vec<(&str, &str)>) -> Result<Vec<(StreamName, Offset)>, Refusal> {
         let mut offsets = Vec::new();
-        for (stream, offset) in acks.unwrap_or_default() {
+        for (stream, offset) in acks {
             let Ok(OffsetToken::At(offset)) = OffsetToken::parse_position(offset) else {
                 let why = "the offset must be a Stream-Next-Offset of the stream";
                 return Err(SubscriptionRefusal::Offset { stream: stream.into(), why }.into());

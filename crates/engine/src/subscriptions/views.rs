@@ -143,7 +143,10 @@ impl Subscriptions {
         for (stream, offset) in acks {
             let links = self.shards.links_of(name, std::slice::from_ref(stream))?;
             let mut links = links.into_iter().map(|link| self.shards.with_retention(link));
-            if links.any(|link| link.read_from().unwrap_or_default() < *offset) {
+            // An offset beyond the tail is that of a stream which has been deleted since.
+            if links
+                .any(|link| link.read_from().unwrap_or_default() < *offset && *offset <= link.tail)
+            {
                 return Ok(true);
             }
         }

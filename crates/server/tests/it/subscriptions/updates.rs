@@ -6,7 +6,7 @@ use super::receiver::Receiver;
 use super::{
     BASE_SUB, SUB, pending_pull, pending_webhook, pull, ranges, wake_events, webhook, with,
 };
-use crate::support::{RESTARTS, has_members};
+use crate::support::{RESTARTS, delete, has_members};
 
 #[test]
 fn a_new_url_gets_the_pending_messages_at_once_and_fences_the_old_receiver() {
@@ -83,6 +83,21 @@ fn a_member_that_its_request_would_ignore_is_refused() {
     let wake = SUB.claim(&server);
     let acks = json!([{ "stream": "a", "offset": wake["streams"][0]["tail_offset"] }]);
     server.send(SUB.as_worker("release", &wake, json!({ "acks": acks }))).expect(400);
+}
+
+#[test]
+fn a_release_may_have_acks_without_an_offset_or_of_a_replaced_stream() {
+    let (server, _) = pending_pull();
+    let wake = SUB.claim(&server);
+    let acks = json!([{ "stream": "", "offset": "" }, { "stream": "a", "offset": "-1" }]);
+    server.send(SUB.as_worker("release", &wake, json!({ "acks": acks }))).expect(204);
+
+    let wake = SUB.claim(&server);
+    let acks = json!({ "acks": [{ "stream": "a", "offset": wake["streams"][0]["tail_offset"] }] });
+    server.send(SUB.as_worker("ack", &wake, acks.clone())).expect(200);
+    server.send(delete("/demo/a")).expect(204);
+    server.create("/demo/a", "text/plain", "");
+    server.send(SUB.as_worker("release", &wake, acks)).expect(204);
 }
 
 #[test]
