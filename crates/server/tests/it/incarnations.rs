@@ -71,9 +71,10 @@ fn the_header_must_name_one_incarnation_and_selects_the_cached_page() {
     let created = server.create("/demo/s", "text/plain", "ab");
     let named = created.need(INCARNATION);
     let read = |query: &str, value| get(format!("/demo/s?{query}")).header(INCARNATION, value);
-    for request in
-        [read("a", ""), read("incarnation=x", named), read("a", named).header(INCARNATION, named)]
-    {
+    server.send(read("a", "")).expect(200);
+    server.send(post("/demo/s").text("c").header(INCARNATION, "")).expect(204);
+    server.send(read("incarnation=x", "")).problem(409, "STREAM_REPLACED");
+    for request in [read("incarnation=x", named), read("a", named).header(INCARNATION, named)] {
         server.send(request).problem(400, "INVALID_HEADER");
     }
     let page = server.send(read(&format!("incarnation={named}"), named)).expect(200);

@@ -18,9 +18,11 @@ pub fn requested_incarnation<'a>(
         return Ok(parameter);
     }
     let header = Fields::of(headers).one(&STREAM_INCARNATION)?.unwrap_or_default();
-    if header.is_empty() || parameter.is_some_and(|parameter| parameter != header) {
-        let detail = "the header stream-incarnation must be that of a response, and must not \
-            differ from the parameter incarnation";
+    if header.is_empty() {
+        return Ok(parameter);
+    }
+    if parameter.is_some_and(|parameter| parameter != header) {
+        let detail = "the header stream-incarnation must not differ from the parameter incarnation";
         return Err(Invalid::new(code::INVALID_HEADER, detail));
     }
     Ok(Some(header.into()))
