@@ -169,9 +169,10 @@ pub fn wants_envelopes(raw: Option<&str>) -> bool {
     first(raw, "record_view").is_some_and(|view| view == "envelope")
 }
 
-/// The `timeout_ms` of a long-poll. A malformed value is ignored, like a malformed `Prefer`.
+/// The `timeout_ms` of a long-poll. A malformed value is ignored, like a malformed `Prefer`. So is
+/// zero, which clients send for "not set", and which would make them poll without a pause.
 pub fn timeout_ms(raw: Option<&str>) -> Option<u64> {
-    decimal(&first(raw, "timeout_ms")?)
+    decimal(&first(raw, "timeout_ms")?).filter(|ms| *ms > 0)
 }
 
 /// Whether a request for buckets asks for their sizes: `bytes=true`.

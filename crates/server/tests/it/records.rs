@@ -167,8 +167,10 @@ fn timeout_ms_shortens_a_long_poll_and_never_extends_it() {
     stream(&hour);
     let poll = |query: &str| get(format!("/demo/s?record=5&live=long-poll&{query}"));
     hour.send(poll("timeout_ms=1")).expect(204).lacks(&["preference-applied"]);
-    let longer_prefer = poll("timeout_ms=0").header("prefer", "wait=3000");
+    let longer_prefer = poll("timeout_ms=1").header("prefer", "wait=3000");
     hour.send(longer_prefer).expect(204).lacks(&["preference-applied"]);
+    let unset = poll("timeout_ms=0").header("prefer", "wait=1");
+    hour.send(unset).expect(204).has(&[("preference-applied", "wait=1")]);
     let shorter_prefer = poll("timeout_ms=3000000").header("prefer", "wait=0");
     hour.send(shorter_prefer).expect(204).has(&[("preference-applied", "wait=0")]);
     hour.send(get("/-/changes/demo?after=now&live=long-poll&timeout_ms=1")).expect(200);
