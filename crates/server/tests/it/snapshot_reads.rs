@@ -188,6 +188,8 @@ fn if_match_refuses_the_rest_of_a_replaced_snapshot() {
         assert_eq!(server.send(rest(&tags)).expect(206).text(), "789");
     }
     server.send(rest("")).expect(206);
+    let of_stream = server.send(get("/demo/s?offset=2")).expect(200);
+    server.send(rest(of_stream.need("etag"))).expect(206);
     server.send(rest(&format!("W/\"{first}\""))).expect(206);
     server.send(rest("W/\"other\"")).problem(412, "PRECONDITION_FAILED");
     let second = server.publish(&format!("/ds{path}"), "abcdefghij");

@@ -213,19 +213,20 @@ async fn view(
 ) -> Result<Option<Reply>, Failure> {
     let digest = snapshot.digest.to_string();
     let etag = ETag::of_digest(&digest);
-    if !is_expected(head, &digest, &etag) {
-        return Err(Refusal::SnapshotPrecondition(metadata.snapshot.clone()).into());
-    }
     let fields = Fields::of(&head.headers);
     let mut reply = Response::new(Body::empty());
     let headers = reply.headers_mut();
+    owner.handle.set_incarnation(headers, metadata.id);
+    let incarnation = headers.get(h::STREAM_INCARNATION).and_then(|value| value.to_str().ok());
+    if !is_expected(head, &digest, &etag, incarnation) {
+        return Err(Refusal::SnapshotPrecondition(metadata.snapshot.clone()).into());
+    }
     respond::insert(headers, header::CONTENT_TYPE, snapshot.content.as_str());
     respond::insert(headers, header::ETAG, &etag);
     headers.insert(header::ACCEPT_RANGES, HeaderValue::from_static("bytes"));
     // An empty snapshot of the application can replace a placeholder, and have the same `ETag`.
     let cache = if snapshot.is_placeholder() { respond::NO_STORE } else { respond::NO_CACHE };
     headers.insert(header::CACHE_CONTROL, cache);
-    owner.handle.set_incarnation(headers, metadata.id);
     respond::sandbox(headers);
     respond::snapshot(headers, snapshot);
     respond::next_offset(headers, snapshot.offset);
@@ -268,9 +269,14 @@ async fn view(
 
 /// Whether `If-Match` is missing or empty, or names the snapshot by its tag (RFC 9110 §13.1.1) or
 /// by its digest, which is the tag without quotes. A tag that a compressing proxy has made weak
-/// counts too, since it still has the digest of the bytes.
-fn is_expected(head: &Parts, digest: &str, etag: &ETag) -> bool {
-    let admits = |line: &str| line.is_empty() || line == digest || etag.is_named_by(line);
+/// counts too, since it still has the digest of the bytes. A tag of the stream itself, which begins
+/// with its `incarnation`, says nothing about the snapshot.
+fn is_expected(head: &Parts, digest: &str, etag: &ETag, incarnation: Option<&str>) -> bool {
+    let is_of_stream =
+        |line: &str| incarnation.is_some_and(|id| line.contains(&format!("\"{id}-")));
+    let admits = |line: &str| {
+        line.is_empty() || line == digest || etag.is_named_by(line) || is_of_stream(line)
+    };
     h::rare(&head.headers, &header::IF_MATCH)
         .is_none_or(|mut lines| lines.any(|line| line.to_str().is_ok_and(admits)))
 }
