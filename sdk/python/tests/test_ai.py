@@ -137,7 +137,7 @@ async def test_a_request_is_refused_if_it_would_drop_what_its_page_has_not_seen(
         ["ask p", "announce q", "announce q", "ask p q", "ask p q r"],
     ],
 )
-async def test_a_late_post_hides_no_turn(async_client, steps):
+async def test_a_late_post_hides_no_turn(async_client, monkeypatch, steps):
     bucket = async_client.bucket(f"late-{len(steps)}")
     await bucket.create()
     chats = AsyncChatStore(bucket)
@@ -151,6 +151,12 @@ async def test_a_late_post_hides_no_turn(async_client, steps):
     with pytest.raises(Conflict):
         await chats.respond("chat", questions(*ids[:-1]), words(0))
     assert await chats.load("chat") == questions(*ids)
+
+    # The same list is a regeneration once no announced POST can be under way.
+    monkeypatch.setattr("headwater_client._chat_log.LATE_POST_MS", 0)
+    await chats.respond("chat", questions(*ids[:-1]), words(0))
+    await drain_answers(bucket)
+    assert await chats.load("chat") == questions(*ids[:-1])
 
 
 async def test_an_unannounced_question_does_not_hide_the_next_one(async_client, monkeypatch):

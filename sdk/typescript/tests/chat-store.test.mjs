@@ -256,7 +256,7 @@ for (const [name, steps] of Object.entries({
     "ask p q r",
   ],
 })) {
-  test(`a late POST hides no turn: ${name}`, async () => {
+  test(`a late POST hides no turn: ${name}`, async (t) => {
     const bucket = client.bucket("demo")
     const chats = new ChatStore(bucket)
     const id = randomUUID()
@@ -274,6 +274,11 @@ for (const [name, steps] of Object.entries({
     const stored = idsOf(await chats.load(id))
     assert.equal(await ask(stored.slice(0, -1)), 409)
     assert.deepEqual(idsOf(await chats.load(id)), stored)
+
+    // The same list is a regeneration once no announced POST can be under way.
+    const later = Date.now() + 120_000
+    t.mock.method(Date, "now", () => later)
+    assert.equal(await ask(stored.slice(0, -1)), 200)
   })
 }
 

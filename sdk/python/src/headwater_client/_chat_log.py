@@ -5,6 +5,7 @@ has those that a page made after the end of the answer. One with `announced` say
 this request builds on the state at this record.
 """
 
+import time
 from collections.abc import Sequence
 from dataclasses import dataclass
 
@@ -14,6 +15,8 @@ from ._stream import AsyncStream
 
 # Enough to find the announcement of a request among the records of concurrent ones.
 RECENT_RECORDS = 64
+# No POST comes later after its announcement. One that the route has refused never comes.
+LATE_POST_MS = 120_000
 
 
 @dataclass
@@ -73,7 +76,7 @@ class ChatLog:
         return turns[-1]["answer"] if turns else None
 
     def announcement_of(self, request: str) -> Announced | None:
-        """Returns nothing if the request has no announcement, or if a turn has used that up."""
+        """Returns nothing if the request has no announcement, or one that is used up or lapsed."""
         own: list[int] = []
         for index, record in enumerate(self.records):
             if record.get("announced") == request:
@@ -87,6 +90,9 @@ class ChatLog:
             )
         newest, *later = self.records[own[-1] :]
         has_insertion = any(change["type"] == "insert" for change in _changes_in(later))
+        is_stale = has_insertion or any(map(_is_turn, later))
+        if is_stale and "atMs" in newest and _has_lapsed(newest["atMs"]):
+            return None
         # Two tabs or two attempts announce the same name, and the POST can be that of the oldest.
         since_oldest = self.records[own[0] :]
         is_ambiguous = any(map(_is_turn, since_oldest))
@@ -95,7 +101,7 @@ class ChatLog:
         return Announced(
             first=newest.get("first"),
             running="running" in newest,
-            is_stale=has_insertion or any(map(_is_turn, later)),
+            is_stale=is_stale,
             is_ambiguous=is_ambiguous,
             missed=_changes_in(since_oldest) if is_known else None,
         )
@@ -109,15 +115,23 @@ class ChatLog:
 
     def _has_late_post(self, request: str) -> bool:
         """Whether two tabs or attempts have announced this request, and a POST can still come."""
-        unused: list[str | None] = []
+        unused: list[Json] = []
         for record in self.records:
             if record.get("request") == request:
                 unused = unused[:-1]
             elif record.get("announced") == request:
                 # A page that corrects its first message has sent no POST yet.
-                unused = [first for first in unused if first == record.get("first")]
-                unused.append(record.get("first"))
-        return bool(unused)
+                unused = [other for other in unused if other.get("first") == record.get("first")]
+                unused.append(record)
+        return any(not _has_lapsed(record.get("atMs", 0)) for record in unused)
+
+
+def _has_lapsed(announced_at_ms: int) -> bool:
+    return now_ms() - announced_at_ms >= LATE_POST_MS
+
+
+def now_ms() -> int:
+    return time.time_ns() // 1_000_000
 
 
 def changes_after(answer: str | None, records: Sequence[Json]) -> list[Json]:

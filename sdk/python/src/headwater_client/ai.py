@@ -20,7 +20,7 @@ from ._chat_events import (
     to_stored_chat,
     with_last_state,
 )
-from ._chat_log import Announced, ChatLog, changes_after
+from ._chat_log import Announced, ChatLog, changes_after, now_ms
 from ._chat_turn import Turn, to_turn, versions_of
 from ._errors import STREAM_ENDED, Conflict, HeadwaterError, ignoring
 from ._results import Batch
@@ -117,6 +117,7 @@ class AsyncChatStore:
             if not announced or log.offset == "-1":
                 break
             record: Json = {"answer": answer_id, "announced": _checked(REQUEST_KEY, announced)}
+            record["atMs"] = now_ms()
             if answer and not answer["closed"]:
                 record["running"] = True
             if first := query.get("first"):
@@ -258,7 +259,7 @@ class AsyncChatStore:
         log = await ChatLog.read(self._chat(chat_id))
         if log.offset == "-1":
             await self._create_chat(log)
-            await log.append({"answer": None, "announced": announced})
+            await log.append({"answer": None, "announced": announced, "atMs": now_ms()})
 
     async def _create_chat(self, log: ChatLog) -> None:
         if log.offset == "-1":

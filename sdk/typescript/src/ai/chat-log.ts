@@ -8,6 +8,8 @@ import type { Change } from "./changes.js"
 const RECENT_RECORDS = 64
 /** A turn with its announcement, a change, and the next announcement. */
 const RECORDS_OF_A_TURN = 4
+/** No POST comes later after its announcement. One that the route has refused never comes. */
+const LATE_POST_MS = 120_000
 
 /** Each record names the current answer, because released backends read only that. */
 export type ChatRecord =
@@ -31,6 +33,8 @@ type AnnouncementRecord = {
   first?: string
   /** The answer had not ended yet. */
   running?: boolean
+  /** The time of the backend. Released backends omit it. */
+  atMs?: number
 }
 
 /** What has happened to a chat since a request was announced. */
@@ -45,6 +49,8 @@ export type Announced = Pick<AnnouncementRecord, "first" | "running"> & {
 
 export const isTurn = (record: ChatRecord): record is TurnRecord =>
   !("announced" in record || "changes" in record)
+
+const hasLapsed = (announcedAtMs: number) => Date.now() - announcedAtMs >= LATE_POST_MS
 
 const changesIn = (records: ChatRecord[]) =>
   records.flatMap((record) => ("changes" in record ? record.changes : []))
@@ -115,7 +121,7 @@ export class ChatLog {
     return this.turns.filter((turn) => turn.request === request).at(-1)?.answer
   }
 
-  /** Returns nothing if the request has no announcement, or if a turn has used that up. */
+  /** Returns nothing if the request has no announcement, or if that is used up or has lapsed. */
   announcementOf(request: string): Announced | undefined {
     const used = this.#lastIndexOf((record) => isTurn(record) && record.request === request)
     const records = this.records.slice(used + 1)
@@ -124,8 +130,9 @@ export class ChatLog {
       return records.some(isTurn) && this.#hasLatePost(request) ? { isStale: true } : undefined
     }
     const [newest, ...later] = records.slice(isOwn.lastIndexOf(true))
-    const { first, running } = newest as AnnouncementRecord
+    const { first, running, atMs } = newest as AnnouncementRecord
     const isStale = later.some(isTurn) || changesIn(later).some(({ type }) => type === "insert")
+    if (isStale && atMs && hasLapsed(atMs)) return undefined
     // Two tabs or two attempts announce the same name, and the POST can be that of the oldest.
     const sinceOldest = records.slice(isOwn.indexOf(true))
     const isAmbiguous = sinceOldest.some(isTurn)
@@ -151,14 +158,14 @@ export class ChatLog {
 
   /** Whether two tabs or attempts have announced this request, and a POST of theirs can still come. */
   #hasLatePost(request: string): boolean {
-    let unused: (string | undefined)[] = []
+    let unused: AnnouncementRecord[] = []
     for (const record of this.records) {
       if (isTurn(record) && record.request === request) unused.pop()
       if (!("announced" in record) || record.announced !== request) continue
       // A page that corrects its first message has sent no POST yet.
-      unused = [...unused.filter((first) => first === record.first), record.first]
+      unused = [...unused.filter(({ first }) => first === record.first), record]
     }
-    return unused.length > 0
+    return unused.some(({ atMs = 0 }) => !hasLapsed(atMs))
   }
 
   #lastIndexOf(matches: (record: ChatRecord) => boolean): number {

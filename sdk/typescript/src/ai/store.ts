@@ -249,7 +249,7 @@ export class ChatStore {
     const log = await ChatLog.read(this.#chat(id))
     if (log.offset !== "-1") return
     await this.#create(id, log)
-    await log.append({ answer: null, announced })
+    await log.append({ answer: null, announced, atMs: Date.now() })
   }
 
   /**
@@ -266,8 +266,8 @@ export class ChatStore {
       if (!answer && !wanted && (await this.#isReplaced(id, log.answer))) return false
       if (announced && !wanted && log.offset !== "-1") {
         const running = answer?.closed === false || undefined
-        if (!(await log.append({ answer: answerId ?? null, announced, first, running })))
-          return false
+        const record = { answer: answerId ?? null, announced, first, running, atMs: Date.now() }
+        if (!(await log.append(record))) return false
       }
       const chat = { ...link, offset: log.offset }
       return { chat, answer, hasChanges: log.changes.length > 0, restoresStates: true }
