@@ -5,7 +5,7 @@
 
 import type { UIMessage } from "ai"
 import { answerState, withState } from "./answer-state.js"
-import { apply, type Change, isEqual, isRemoval, newResults, textOf } from "./changes.js"
+import { apply, type Change, isEqual, isRemoval, newResults, partsOf, textOf } from "./changes.js"
 import type { Announced } from "./chat-log.js"
 import { isEarlierCopy } from "./copies.js"
 import { continuedMessage, type StoredChat } from "./events.js"
@@ -38,6 +38,7 @@ export function toTurn(
   if (mayBeBehind && lacksNewestQuestion(messages, stored, wasNew)) return undefined
   if (announced?.running) messages = withRunningAnswer(messages, stored.messages)
   messages = withStoredEnds(messages, stored.messages, !announced || !!announced.running)
+  if (!announced) messages = withCutAnswersStopped(messages, stored.messages)
   const missed = announced?.missed ?? stored.changes
   if (continuesRemoved(messages, missed, stored.messages)) return undefined
   const changes = carriedOver(missed, messages, stored.messages)
@@ -105,6 +106,18 @@ function withStoredEnds(messages: UIMessage[], stored: UIMessage[], mayLackEnd: 
       return withState(message, answerState(known))
     }
     return apply([known], newResults(known, message))[0] as UIMessage
+  })
+}
+
+/** A page of 0.2.0 can bring back the beginning of an answer that another device has replaced. */
+function withCutAnswersStopped(messages: UIMessage[], stored: UIMessage[]): UIMessage[] {
+  const ids = new Set(stored.map(({ id }) => id))
+  const isCut = (message: UIMessage) =>
+    partsOf(message).some((part) => "state" in part && part.state === "streaming")
+  return messages.map((message, index) => {
+    const isNew = index < messages.length - 1 && !ids.has(message.id)
+    const lacksState = message.role === "assistant" && answerState(message) === "complete"
+    return isNew && lacksState && isCut(message) ? withState(message, "stopped") : message
   })
 }
 
