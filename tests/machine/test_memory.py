@@ -155,6 +155,7 @@ class Memory(unittest.TestCase):
             eventually("all wait", 120, lambda: waiting in server.ask("GET", "/-/metrics").body)
             refused = server.ask("GET", "/demo/a?offset=now&live=long-poll")
             self.assertEqual((refused.status, json.loads(refused.body)["limit"]), (503, 1228))
+            self.assertEqual(refused["connection"], "close")
             self.assertEqual(server.ask("POST", "/demo/a", b"x").status, 204)
 
     def test_the_flag_refuses_no_connection_and_warns_if_they_exceed_it(self):

@@ -157,7 +157,10 @@ impl Access {
         let mut permit =
             self.admission.admit_live_reader(tenant, kind, is_operator).map_err(|limit| {
                 let detail = "Too many live readers are connected.";
-                Failure::busy(detail, limit).named("max-live-readers")
+                let failure = Failure::busy(detail, limit).named("max-live-readers");
+                // An open connection takes as much memory as the refused reader would.
+                let lacks_memory = self.config.limits.live_reader_bytes_max.is_some();
+                if lacks_memory { failure.closing() } else { failure }
             })?;
         permit.user = user;
         permit.first_reader = first_reader;
