@@ -48,7 +48,7 @@ def to_turn(
     messages = _with_stored_ends(messages, stored.messages, not announced or was_running)
     if not announced:
         messages = _with_cut_answers_stopped(messages, stored.messages)
-    missed = announced.missed if announced and announced.missed is not None else stored.changes
+    missed = _missed_changes(stored.changes, announced, was_new)
     if _continues_removed(messages, missed, stored.messages):
         return None
     changes = _carried_over(missed, messages, stored.messages)
@@ -127,6 +127,17 @@ def _lacks_newest_question(messages: list[Json], stored: StoredChat, was_new: bo
     text = _text_of(questions[-1])
     with_other_ids = [message for message in messages[:-1] if message.get("id") not in ids]
     return not (text and text in map(_text_of, with_other_ids))
+
+
+def _missed_changes(
+    changes: Sequence[Json], announced: Announced | None, was_new: bool
+) -> Sequence[Json]:
+    """Pages name a request alike unless its question is new, so another may have announced it."""
+    missed = announced.missed if announced and announced.missed is not None else changes
+    if was_new:
+        return missed
+    removals = [change for change in changes if change["type"] == "remove"]
+    return [*removals, *(change for change in missed if change["type"] != "remove")]
 
 
 def _continues_removed(messages: list[Json], missed: Sequence[Json], stored: list[Json]) -> bool:

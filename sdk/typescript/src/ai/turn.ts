@@ -39,7 +39,7 @@ export function toTurn(
   if (announced?.running) messages = withRunningAnswer(messages, stored.messages)
   messages = withStoredEnds(messages, stored.messages, !announced || !!announced.running)
   if (!announced) messages = withCutAnswersStopped(messages, stored.messages)
-  const missed = announced?.missed ?? stored.changes
+  const missed = missedChanges(stored.changes, announced, wasNew)
   if (continuesRemoved(messages, missed, stored.messages)) return undefined
   const changes = carriedOver(missed, messages, stored.messages)
   const changed = apply(messages, changes)
@@ -79,6 +79,14 @@ function lacksNewestQuestion(messages: UIMessage[], stored: Stored, wasNew: bool
   const text = textOf(newest)
   const withOtherIds = messages.slice(0, -1).filter(({ id }) => !ids.has(id))
   return !(text && withOtherIds.map(textOf).includes(text))
+}
+
+/** Pages name a request alike unless its question is new, so the announcement can be another's. */
+function missedChanges(all: Change[], announced: Announced | undefined, wasNew: boolean): Change[] {
+  const missed = announced?.missed ?? all
+  if (wasNew) return missed
+  const removes = ({ type }: Change) => type === "remove"
+  return [...all.filter(removes), ...missed.filter((change) => !removes(change))]
 }
 
 /** Tool results must not bring back an answer that was removed while they were under way. */
