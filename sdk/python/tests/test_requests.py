@@ -86,9 +86,10 @@ def test_a_fork_of_a_pinned_handle_fails_if_its_source_was_replaced(stream, name
         stream.with_incarnation("other").fork(f"demo/{name}-2")
 
 
-async def test_the_error_of_a_request_does_not_show_its_token(silent):
+@pytest.mark.parametrize("timeout", [1e-6, 0.05], ids=["connect", "response"])
+async def test_the_error_of_a_request_does_not_show_its_token(silent, timeout):
     for token in ["hwl_secret", "secret"]:
-        async with AsyncHeadwater(silent.url, token, timeout=0.05, retry_for=0) as client:
+        async with AsyncHeadwater(silent.url, token, timeout=timeout, retry_for=0) as client:
             with pytest.raises(HeadwaterError) as failure:
                 await client.stream("demo/a").head()
         assert "secret" not in repr(failure.value)

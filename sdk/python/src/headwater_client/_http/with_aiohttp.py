@@ -1,6 +1,7 @@
 """The default transport of the asynchronous client."""
 
 import asyncio
+import re
 import ssl
 import urllib.request
 from collections.abc import AsyncGenerator, Mapping
@@ -97,9 +98,10 @@ class _OpenResponse:
 
 def _describe(error: Exception) -> str:
     """aiohttp's errors can hold the request's headers and URL, and so its credential."""
-    return (
-        f"{type(error).__name__}: {error}" if isinstance(error, OSError) else type(error).__name__
-    )
+    if not isinstance(error, OSError):
+        return type(error).__name__
+    without_query = re.sub(r"\?\S*", "", str(error))
+    return f"{type(error).__name__}: {without_query}"
 
 
 def _proxy_of_environment(url: URL) -> str | None:
