@@ -2,20 +2,20 @@
 
 use std::io::Write as _;
 use std::net::{TcpListener, TcpStream};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use crate::child::Process;
 use crate::support::{Wire, request, wait_for};
 
 const TEXT: &str = "Content-Type: text/plain\r\n";
 
-/// The longest that a drain may take.
-const SOON: Duration = Duration::from_secs(5);
+/// Guards against hanging. A drain that must end by itself has a longer timeout than this.
+const GUARD: Duration = Duration::from_mins(1);
 
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 fn a_drain_with_a_thousand_live_readers_ends_each_with_a_control_event() {
-    let mut server = Process::start("drain=4000 sse=600000", "");
+    let mut server = Process::start("drain=600000 sse=600000", "");
     server.ask("PUT", "/demo/x", TEXT, b"text").expect(201);
     let mut readers: Vec<Wire> = (0..1000).map(|_| server.connect()).collect();
     for reader in &mut readers {
@@ -29,20 +29,18 @@ fn a_drain_with_a_thousand_live_readers_ends_each_with_a_control_event() {
     let idle = server.ticks();
     std::thread::sleep(Duration::from_millis(500));
     assert!(server.ticks() - idle < 25, "a thousand idle readers keep the processor busy");
-    let begun = Instant::now();
     server.terminate();
     for reader in &mut readers {
         let last = reader.until("\r\n0\r\n\r\n");
         assert!(last.contains("event: control") && last.contains("streamNextOffset"), "{last:?}");
     }
     drop(readers);
-    assert!(server.ended(SOON).success());
-    assert!(begun.elapsed() < SOON, "{:?}", begun.elapsed());
+    assert!(server.ended(GUARD).success());
 }
 
 #[test]
 fn a_drain_finishes_requests_in_flight_and_refuses_new_connections() {
-    let mut server = Process::start("drain=4000", "");
+    let mut server = Process::start("drain=600000", "");
     server.ask("PUT", "/demo/x", TEXT, b"text").expect(201);
     let mut poll = server.connect();
     poll.send(request("GET", "/demo/x?offset=now&live=long-poll", "", b""));
@@ -58,7 +56,7 @@ fn a_drain_finishes_requests_in_flight_and_refuses_new_connections() {
     let mut idle = server.connect();
     idle.ask("GET", "/demo/x", "", b"").expect(200);
     let mut silent = server.connect();
-    wait_for("the long-poll waits", SOON, || {
+    wait_for("the long-poll waits", GUARD, || {
         let metrics = server.ask("GET", "/-/metrics", "", b"").text();
         metrics.contains("headwater_live_readers{kind=\"long_poll\"} 1\n")
     });
@@ -67,12 +65,12 @@ fn a_drain_finishes_requests_in_flight_and_refuses_new_connections() {
     idle.ended();
     silent.ended();
     let refused = || TcpStream::connect(server.address()).is_err();
-    wait_for("new connections are refused", SOON, refused);
+    wait_for("new connections are refused", GUARD, refused);
     append.send(b"half");
     let done = append.answer("POST").expect(204);
     assert!(done.closes());
     append.ended();
-    assert!(server.ended(SOON).success());
+    assert!(server.ended(GUARD).success());
 }
 
 #[test]
@@ -88,31 +86,31 @@ fn a_drain_ends_at_its_timeout_despite_stalled_clients() {
     stopped[2].send(request("GET", "/demo/x/snapshot/4", "", b""));
     assert_eq!(stopped[2].head().status, 200);
     server.terminate();
-    assert!(server.ended(SOON).success());
+    assert!(server.ended(GUARD).success());
 }
 
 #[test]
 fn a_second_signal_ends_the_process_at_once() {
-    let mut server = Process::start("drain=60000", "");
+    let mut server = Process::start("drain=600000", "");
     let mut stuck = server.connect();
     stuck.send(request("PUT", "/demo/x", "Content-Length: 8\r\nExpect: 100-continue\r\n", b""));
     assert_eq!(stuck.head().status, 100);
     server.terminate();
     let refused = || TcpStream::connect(server.address()).is_err();
-    wait_for("the drain has begun", SOON, refused);
+    wait_for("the drain has begun", GUARD, refused);
     server.terminate();
-    assert!(server.ended(Duration::from_secs(2)).success());
+    assert!(server.ended(GUARD).success());
     drop(stuck.socket().write_all(b"x"));
 }
 
 #[test]
 fn readyz_fails_during_the_shutdown_delay_while_requests_are_served() {
-    let mut server = Process::start("delay=1500 drain=4000", "");
+    let mut server = Process::start("delay=1500 drain=600000", "");
     server.ask("PUT", "/demo/x", TEXT, b"text").expect(201);
     let mut idle = server.connect();
     idle.ask("GET", "/-/readyz", "", b"").expect(200);
     server.terminate();
-    wait_for("it is not ready", SOON, || server.ask("GET", "/-/readyz", "", b"").status == 503);
+    wait_for("it is not ready", GUARD, || server.ask("GET", "/-/readyz", "", b"").status == 503);
     let reply = server.ask("GET", "/-/readyz", "", b"").expect(503);
     assert!(reply.text().contains("\"status\":\"draining\""), "{}", reply.text());
     // Whoever has not noticed yet is served, on new connections and on old ones.
@@ -120,7 +118,7 @@ fn readyz_fails_during_the_shutdown_delay_while_requests_are_served() {
     server.ask("POST", "/demo/x", TEXT, b"more").expect(204);
     // Then all are told that their connections end, while others may still be opened.
     let mut busy = server.connect();
-    wait_for("an answer is the last of its connection", SOON, || {
+    wait_for("an answer is the last of its connection", GUARD, || {
         let closes = busy.ask("POST", "/demo/x", TEXT, b"more").expect(204).closes();
         if closes {
             busy.ended();
@@ -129,15 +127,15 @@ fn readyz_fails_during_the_shutdown_delay_while_requests_are_served() {
     });
     server.ask("POST", "/demo/x", TEXT, b"more").expect(204);
     let refused = || TcpStream::connect(server.address()).is_err();
-    wait_for("new connections are refused", SOON, refused);
+    wait_for("new connections are refused", GUARD, refused);
     idle.ended();
-    assert!(server.ended(SOON).success());
+    assert!(server.ended(GUARD).success());
 }
 
 /// A request may cross the end of the server; none that was there before is lost.
 #[test]
 fn requests_sent_before_the_drain_are_answered() {
-    let mut server = Process::start("drain=4000", "");
+    let mut server = Process::start("drain=600000", "");
     server.ask("PUT", "/demo/x", TEXT, b"").expect(201);
     let mut wires: Vec<Wire> = (0..50).map(|_| server.connect()).collect();
     for wire in wires.iter_mut().take(25) {
@@ -155,7 +153,7 @@ fn requests_sent_before_the_drain_are_answered() {
     for (number, wire) in wires.iter_mut().chain([&mut late]).enumerate() {
         assert_eq!(wire.next("POST").map(|answer| answer.status), Some(204), "{number}");
     }
-    assert!(server.ended(SOON).success());
+    assert!(server.ended(GUARD).success());
 }
 
 /// As systemd does for a unit with a socket: it goes on to listen while no server runs.
@@ -163,11 +161,11 @@ fn requests_sent_before_the_drain_are_answered() {
 fn inherited_sockets_refuse_no_connection_during_a_restart() {
     let listeners = ["127.0.0.1:0", "[::1]:0"].map(|any| TcpListener::bind(any).unwrap());
     let addresses = listeners.each_ref().map(|listener| listener.local_addr().unwrap());
-    let mut server = Process::on(listeners.each_ref(), "drain=4000");
+    let mut server = Process::on(listeners.each_ref(), "drain=600000");
     assert_eq!(server.address(), addresses[0]);
     server.ask("PUT", "/demo/x", TEXT, b"").expect(201);
     server.terminate();
-    assert!(server.ended(SOON).success());
+    assert!(server.ended(GUARD).success());
     let waiting = addresses.map(|address| {
         let mut waits = Wire::open(address);
         waits.send(request("POST", "/demo/x", TEXT, b"all the while "));

@@ -9,8 +9,11 @@ use std::time::{Duration, Instant};
 use crate::child::Process;
 use crate::multiplex::{END_HEADERS, END_STREAM, Frames, fields, frame, get, kind, post};
 
-/// How long each flood lasts, unless the server ends it.
+/// How long a flood lasts that the server may work off.
 const LONG: Duration = Duration::from_secs(3);
+
+/// How long a flood lasts at most that the server has to end.
+const UNTIL_ENDED: Duration = Duration::from_mins(1);
 
 /// How much a flood may cost in memory.
 const MEMORY: u64 = 32 << 20;
@@ -20,14 +23,14 @@ const SOON: Duration = Duration::from_secs(5);
 
 /// Two clients flood a server with what `make` makes, of a number that counts up, while another one
 /// writes and reads. Answers how the connection of the first ended.
-fn flood(make: fn(u32) -> Vec<u8>) -> Ended {
+fn flood(longest: Duration, make: fn(u32) -> Vec<u8>) -> Ended {
     let server = Process::start("slow=2000", "");
     server.ask("PUT", "/demo/x", "Content-Type: text/plain\r\n", b"text").expect(201);
     let before = server.memory();
     let over = AtomicBool::new(false);
     let address = server.address();
     thread::scope(|scope| {
-        let floods = [(); 2].map(|()| scope.spawn(|| one_flood(address, make)));
+        let floods = [(); 2].map(|()| scope.spawn(|| one_flood(address, longest, make)));
         let watch = scope.spawn(|| {
             let mut most = 0;
             while !over.load(Ordering::Relaxed) {
@@ -48,9 +51,9 @@ fn flood(make: fn(u32) -> Vec<u8>) -> Ended {
     })
 }
 
-fn one_flood(address: SocketAddr, make: fn(u32) -> Vec<u8>) -> Ended {
+fn one_flood(address: SocketAddr, longest: Duration, make: fn(u32) -> Vec<u8>) -> Ended {
     let mut frames = Frames::open(address, &[]);
-    let deadline = Instant::now() + LONG;
+    let deadline = Instant::now() + longest;
     let mut number = 0;
     while Instant::now() < deadline {
         let mut burst = Vec::new();
@@ -81,7 +84,7 @@ const ENHANCE_YOUR_CALM: u32 = 0xb;
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 fn requests_that_are_reset_at_once_end_the_connection() {
-    let ended = flood(|number| {
+    let ended = flood(UNTIL_ENDED, |number| {
         let stream = number * 2 + 1;
         let request = frame(kind::HEADERS, END_HEADERS | END_STREAM, stream, &get("/demo/x"));
         [request, frame(kind::RST_STREAM, 0, stream, &8_u32.to_be_bytes())].concat()
@@ -92,7 +95,7 @@ fn requests_that_are_reset_at_once_end_the_connection() {
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 fn appends_that_are_reset_half_way_end_the_connection() {
-    let ended = flood(|number| {
+    let ended = flood(UNTIL_ENDED, |number| {
         let stream = number * 2 + 1;
         let request = frame(kind::HEADERS, END_HEADERS, stream, &post("/demo/x"));
         let reset = frame(kind::RST_STREAM, 0, stream, &8_u32.to_be_bytes());
@@ -104,7 +107,7 @@ fn appends_that_are_reset_half_way_end_the_connection() {
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 fn a_head_that_never_ends_ends_the_connection() {
-    let ended = flood(|number| {
+    let ended = flood(UNTIL_ENDED, |number| {
         let block = fields(&[("x-more", "y")]);
         if number == 0 {
             frame(kind::HEADERS, END_STREAM, 1, &[get("/demo/x"), block].concat())
@@ -118,7 +121,7 @@ fn a_head_that_never_ends_ends_the_connection() {
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 fn an_empty_data_frame_flood_uses_bounded_memory() {
-    flood(|number| {
+    flood(LONG, |number| {
         if number == 0 {
             frame(kind::HEADERS, END_HEADERS, 1, &get("/demo/x?offset=now&live=long-poll"))
         } else {
@@ -130,7 +133,7 @@ fn an_empty_data_frame_flood_uses_bounded_memory() {
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 fn a_settings_flood_uses_bounded_memory() {
-    flood(|number| {
+    flood(LONG, |number| {
         frame(kind::SETTINGS, 0, 0, &[[0, 4].as_slice(), &number.to_be_bytes()].concat())
     });
 }
@@ -138,12 +141,13 @@ fn a_settings_flood_uses_bounded_memory() {
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 fn a_ping_flood_uses_bounded_memory() {
-    flood(|number| frame(kind::PING, 0, 0, &u64::from(number).to_be_bytes()));
+    flood(LONG, |number| frame(kind::PING, 0, 0, &u64::from(number).to_be_bytes()));
 }
 
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "needs /proc")]
 fn a_window_update_flood_closes_the_connection() {
-    let ended = flood(|_| frame(kind::WINDOW_UPDATE, 0, 0, &0x7fff_ffff_u32.to_be_bytes()));
+    let ended =
+        flood(UNTIL_ENDED, |_| frame(kind::WINDOW_UPDATE, 0, 0, &0x7fff_ffff_u32.to_be_bytes()));
     assert_ne!(ended, Ended::Not);
 }

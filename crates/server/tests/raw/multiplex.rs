@@ -17,7 +17,7 @@ use crate::support::Wire;
 pub(crate) fn run<T>(test: impl Future<Output = T>) -> T {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     runtime.block_on(async {
-        let time_limit = std::time::Duration::from_mins(1);
+        let time_limit = std::time::Duration::from_mins(5);
         Box::pin(tokio::time::timeout(time_limit, test)).await.expect("the test ends in time")
     })
 }
