@@ -11,7 +11,7 @@ import subprocess
 import threading
 
 from containers import PORT, ask, from_chart, from_compose, rendering
-from nodes import GUARD_SECONDS, StoreTest, find_owner, store, wait_until
+from nodes import GUARD_SECONDS, STORE_TIMEOUT, StoreTest, find_owner, store, wait_until
 from server import Answer
 
 KEY = secrets.token_hex(32)
@@ -142,6 +142,8 @@ class Deployments(StoreTest):
         return owner
 
     def assert_survives_restarts_and_a_kill(self, three, balancer):
+        for node in three:
+            node.spec.variables |= STORE_TIMEOUT
         self.start([*three, balancer])
         wait_until("the balancer uses all nodes", lambda: all(map(balancer.uses, three)))
         for host in (balancer, *three):

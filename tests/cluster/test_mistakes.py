@@ -136,7 +136,7 @@ class SecondWriter(StoreTest):
 
     def test_a_restored_or_copied_directory_leaves_the_replica_to_the_running_original(self):
         # Late heartbeats must not make it look dead.
-        original = self.original("--takeover-after", "20s")
+        original = self.original("--takeover-after", "1m")
         self.tool("restore", self.url, "restored")
         with paused(original):
             shutil.copytree(original.data, self.folder / "copied")

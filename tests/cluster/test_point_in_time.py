@@ -133,8 +133,8 @@ class RandomMoments(StoreTest):
 
     def test_replica_restores_have_what_was_acknowledged_across_crashes_and_outages(self):
         gateway = self.gateway()
-        times = ("--store-window", "100ms", "--store-timeout", "25s")
-        node = self.replicating("0", *FLAGS, *times, "--takeover-after", "1s", gateway=gateway)
+        times = ("--store-window", "100ms", "--takeover-after", "1s")
+        node = self.replicating("0", *FLAGS, *times, gateway=gateway)
         catch_up(node)
         self.start_writers(node)
 

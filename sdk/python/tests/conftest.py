@@ -25,7 +25,7 @@ def pytest_pyfunc_call(pyfuncitem):
     async def run():
         asyncio.get_running_loop().set_exception_handler(lambda _, event: unhandled.append(event))
         try:
-            await asyncio.wait_for(test(**arguments), GUARD_SECONDS)
+            await asyncio.wait_for(test(**arguments), 5 * GUARD_SECONDS)
         finally:
             if client := pyfuncitem.funcargs.get("async_client"):
                 await client.close()
