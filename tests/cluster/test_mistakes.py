@@ -2,6 +2,7 @@
 
 import concurrent.futures
 import contextlib
+import re
 import shutil
 
 from gateway import CUT, DENY
@@ -21,6 +22,7 @@ from nodes import (
 SERVE = ("serve", "--listen", "127.0.0.1:0", "--data-dir")
 SHORT_TIMEOUT = ("--store-timeout", "1s")
 FAST_HEARTBEAT = ("--takeover-after", "2s")
+HEARTBEAT = re.compile(r"/node/\d+$")
 
 
 class FailingStore(StoreTest):
@@ -128,19 +130,44 @@ class WrongFlags(StoreTest):
 
 
 class SecondWriter(StoreTest):
-    def original(self, *flags):
-        node = self.replicating("a", *flags)
+    def original(self, *flags, gateway=None):
+        node = self.replicating("a", *flags, gateway=gateway)
         self.assertEqual(node.ask("PUT", "/demo/a", b"one;").status, 201)
         catch_up(node)
         return node
 
+    def gateways_with_a_new_heartbeat(self):
+        """One for a writer, and one whose second read of the heartbeat waits for a newer one.
+
+        A start watches the writer for only 3 s, which is shorter than its heartbeat interval.
+        """
+        writes, writes_at_reads = [], []
+
+        def count_write(method, path):
+            if method == "PUT" and HEARTBEAT.search(path):
+                writes.append(path)
+
+        def hold_read(method, path):
+            if method != "GET" or not HEARTBEAT.search(path):
+                return
+            writes_at_reads.append(len(writes))
+            if len(writes_at_reads) > 1:
+                # A write is stored when the next one begins.
+                wait_until("a heartbeat", lambda: len(writes) >= writes_at_reads[1] + 2)
+
+        of_writer, of_reader = self.gateway(), self.gateway()
+        of_writer.fault, of_reader.fault = count_write, hold_read
+        return of_writer, of_reader
+
     def test_a_restored_or_copied_directory_leaves_the_replica_to_the_running_original(self):
+        of_original, of_restored = self.gateways_with_a_new_heartbeat()
         # Late heartbeats must not make it look dead.
-        original = self.original("--takeover-after", "1m")
+        original = self.original("--takeover-after", "20s", gateway=of_original)
         self.tool("restore", self.url, "restored")
         with paused(original):
             shutil.copytree(original.data, self.folder / "copied")
-        self.tool(*SERVE, "restored", "--replicate", self.url, code=USAGE, says="is replicating")
+        start = (*SERVE, "restored", "--replicate", self.url, "--store-timeout", "1m")
+        self.tool(*start, code=USAGE, says="is replicating", gateway=of_restored)
 
         # This one cannot find it out at its start.
         gateway = self.gateway()
