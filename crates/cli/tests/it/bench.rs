@@ -41,7 +41,8 @@ fn appends_are_measured_one_by_one_in_batches_and_at_a_rate() {
     let server = Server::start(&directory, &[]);
     // Long enough for a disk that is busy with something else.
     let short = "--connections 4 --streams 3 --seconds 1 --warm-up 0.1";
-    let report = bench(&server, &format!("append {short} --size 100"));
+    // One append of this size suffices for a rate that is not rounded to zero.
+    let report = bench(&server, &format!("append {short} --size 100000"));
     positive(&report, &["appends", "appends_per_s", "mb_per_s", "p50_ms", "p999_ms", "max_ms"]);
     let report = bench(&server, &format!("append {short} --content-type application/json"));
     positive(&report, &["appends"]);

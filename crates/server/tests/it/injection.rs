@@ -1,6 +1,8 @@
 //! Text that reads like the framing of events arrives as text: the cases that the tests from
 //! outside use with other people's parsers, read by the parser of these tests.
 
+use std::time::Duration;
+
 use serde_json::Value;
 
 use crate::support::{Headwater, Sse, post, put};
@@ -52,7 +54,8 @@ fn data_of(mut sse: Sse, places: &[String]) -> Vec<String> {
 
 #[test]
 fn no_text_forges_an_event() {
-    let server = Headwater::start();
+    // Only the close of a stream may end its response.
+    let server = Headwater::with(|config| config.sse_max_duration = Duration::from_hours(1));
     let table: Value = serde_json::from_str(CASES).unwrap();
     let cases = table["cases"].as_array().unwrap();
     assert!(cases.len() >= CASES_MIN);

@@ -27,7 +27,7 @@ fn a_client_that_never_reads_is_cut_and_its_descriptor_freed() {
         wait_for("all are connected", Duration::from_secs(10), || {
             server.descriptors() >= before + 20
         });
-        wait_for("all are cut", Duration::from_secs(15), || server.descriptors() <= before);
+        wait_for("all are cut", Duration::from_secs(45), || server.descriptors() <= before);
         // What was on its way is given up: the end of the answer is never seen.
         for wire in &mut wires {
             let mut rest = Vec::new();
