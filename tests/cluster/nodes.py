@@ -29,6 +29,7 @@ GUARD_SECONDS = 120
 #: With the default of 10 s, a request on a busy machine could get 503.
 STORE_TIMEOUT = {"HEADWATER_STORE_TIMEOUT": "1m"}
 USAGE, UNAVAILABLE, DAMAGED, EXCEPT_DAMAGED = 2, 6, 7, 8
+HEARTBEAT = re.compile(r"/node/\d+$")
 SMALL_FILES = ["--log-file-size", "64KiB", "--replay-max", "64KiB", "--store-window", "1ms"]
 
 
@@ -55,7 +56,7 @@ def wait_until(what, done):
 
 def hide_heartbeats(method, path):
     """A fault. A standby that sees no heartbeat waits only for its own `--takeover-after`."""
-    return MISSING if method == "GET" and re.search(r"/node/\d+$", path) else None
+    return MISSING if method == "GET" and HEARTBEAT.search(path) else None
 
 
 def is_ready(node):

@@ -2,11 +2,11 @@
 
 import concurrent.futures
 import contextlib
-import re
 import shutil
 
 from gateway import CUT, DENY
 from nodes import (
+    HEARTBEAT,
     UNAVAILABLE,
     USAGE,
     StoreTest,
@@ -22,7 +22,6 @@ from nodes import (
 SERVE = ("serve", "--listen", "127.0.0.1:0", "--data-dir")
 SHORT_TIMEOUT = ("--store-timeout", "1s")
 FAST_HEARTBEAT = ("--takeover-after", "2s")
-HEARTBEAT = re.compile(r"/node/\d+$")
 
 
 class FailingStore(StoreTest):

@@ -7,7 +7,7 @@ import type { AnswerAddress, Backend } from "./backend.js"
 import { Replica } from "./replica.js"
 
 /** What `useChat` passes to its transport. `messageId` names a message to edit or regenerate. */
-type Request = { messages: UIMessage[]; trigger: string; messageId?: string }
+type SendOptions = { messages: UIMessage[]; trigger: string; messageId?: string }
 
 /** Only the object of a message shows that two requests come from one page. */
 const pages = new WeakMap<UIMessage, UnsyncedPage>()
@@ -25,7 +25,7 @@ export class UnsyncedPage {
 
   async ask(
     backend: Backend,
-    { messages: given, trigger, messageId }: Request,
+    { messages: given, trigger, messageId }: SendOptions,
     post: (messages: UIMessage[]) => Promise<AnswerAddress>,
   ): Promise<AnswerAddress> {
     const { replica } = this
