@@ -6,7 +6,7 @@ import re
 from pathlib import Path
 
 import pytest
-from headwater_client import Conflict, ai, drain_answers
+from headwater_client import Conflict, HeadwaterError, ai, drain_answers
 from headwater_client._chat_events import StoredChat
 from headwater_client._chat_log import Announced, ChatLog
 from headwater_client._chat_turn import Turn, to_turn
@@ -82,6 +82,21 @@ async def test_the_announcement_of_a_second_tab_does_not_let_results_undo_a_remo
     await chats.respond("chat", messages, words())
     await drain_answers(bucket)
     assert [message["id"] for message in await chats.load("chat")] == ["2", "a"]
+
+
+async def test_a_question_that_fills_the_bucket_leaves_no_answer(server, async_client):
+    bucket = async_client.bucket("full")
+    await bucket.create()
+    headers = {"Authorization": f"Bearer {server.token}", "Content-Type": "application/json"}
+    assert server.ask("PUT", "/-/limits/full", '{"max_bytes":20000}', headers).status == 200
+    chats = AsyncChatStore(bucket)
+    long = {"id": "1", "role": "user", "parts": [{"type": "text", "text": "x" * 30_000}]}
+    with pytest.raises(HeadwaterError) as refused:
+        await chats.respond("chat", [long], words())
+    assert refused.value.code == "BUCKET_BYTES_LIMIT"
+    assert [entry async for entry in bucket.list(prefix="answer-")] == []
+    await chats.respond("chat", questions("2"), words())
+    await drain_answers(bucket)
 
 
 async def test_a_request_is_refused_if_it_would_drop_what_its_page_has_not_seen(async_client):

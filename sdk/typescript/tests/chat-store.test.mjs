@@ -71,6 +71,22 @@ for (const passesSignal of [true, false]) {
   })
 }
 
+test("a question that fills the bucket leaves no answer that keeps it full", async () => {
+  const { name, bucket, chats, promise } = await respond(() => words(1))
+  await promise
+  const body = JSON.stringify({ max_bytes: 20_000 })
+  await fetch(`${server.url}/-/limits/${name}`, { method: "PUT", body })
+  const stored = await chats.load("chat")
+  const ask = (text) => {
+    const question = { id: "next", role: "user", parts: [{ type: "text", text }] }
+    return chats.respond("chat", [...stored, question], () => words(1))
+  }
+  await assert.rejects(ask("x".repeat(30_000)), { code: "BUCKET_BYTES_LIMIT" })
+  assert.equal((await all(bucket.list({ prefix: "answer-" }))).length, 1)
+  assert.equal((await ask("short")).status, 200)
+  await drainAnswers(bucket)
+})
+
 test("waitUntil covers the end of a stopped generator", async () => {
   let isSaved = false
   const { chats, promise, hasText } = await respond(async function* () {

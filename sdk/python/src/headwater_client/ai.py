@@ -35,6 +35,7 @@ CHAT_ID = r"[A-Za-z0-9_-]{1,64}"
 ANSWER_ID = r"[0-9a-f]{24}"
 REQUEST_KEY = r"(?s).{1,300}"
 ENDED = ("STREAM_CLOSED", *STREAM_ENDED)
+FULL = ("BUCKET_BYTES_LIMIT", "BUCKET_STREAM_LIMIT", "MEMORY_FULL", "STREAM_LIMIT")
 HEARTBEAT_SECONDS = 1.0
 # Pages mark the state only of answers with a version.
 VERSION = 2
@@ -89,11 +90,9 @@ class AsyncChatStore:
             if not turn:
                 raise Conflict("The chat has changed on another device.", 409, "OFFSET_MISMATCH")
             entries = _with_indexes(turn.messages, stored.asked)
-            await self._create_chat(log)
-            address = await self._begin(chat_id, turn)
-            if await log.append({"answer": address["id"], "request": request, "hides": turn.hides}):
+            if added := await self._add_turn(chat_id, log, turn, request):
+                address = added
                 break
-            await self._answer(chat_id, address["id"]).delete()
         answer = self._answer(chat_id, address["id"]).with_incarnation()
         continued_id = continued.get("id") if continued else None
         writer = answer.writer(retry_for=float("inf"))
@@ -240,8 +239,27 @@ class AsyncChatStore:
         """Tells an answer that later turns have deleted from one that has expired."""
         return missing is not None and (await ChatLog.read(self._chat(chat_id))).answer != missing
 
-    async def _begin(self, chat_id: str, turn: Turn) -> Json:
+    async def _add_turn(self, chat_id: str, log: ChatLog, turn: Turn, request: str) -> Json | None:
+        """Returns None if the chat has a newer record.
+
+        The answer of a refused turn is deleted, because it could keep the bucket full. After other
+        failures, the chat may have the turn.
+        """
+        await self._create_chat(log)
         answer_id = secrets.token_hex(12)
+        try:
+            address = await self._begin(chat_id, answer_id, turn)
+            if await log.append({"answer": answer_id, "request": request, "hides": turn.hides}):
+                return address
+        except HeadwaterError as error:
+            if error.code in FULL:
+                with suppress(HeadwaterError):
+                    await self._answer(chat_id, answer_id).delete()
+            raise
+        await self._answer(chat_id, answer_id).delete()
+        return None
+
+    async def _begin(self, chat_id: str, answer_id: str, turn: Turn) -> Json:
         answer = self._answer(chat_id, answer_id)
         await self._create(answer)
         start = await answer.append(

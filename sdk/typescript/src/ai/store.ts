@@ -4,7 +4,7 @@ import type { UIMessage } from "ai"
 import { drainable } from "../answers/drain.js"
 import { relay, withGrace } from "../answers/relay.js"
 import type { Bucket } from "../bucket.js"
-import { ignore, STREAM_ENDED } from "../errors.js"
+import { hasCode, ignore, STREAM_ENDED } from "../errors.js"
 import { Backoff } from "../http/retry.js"
 import type { Batch } from "../read/reader.js"
 import { childController, onAbort, sleep } from "../signals.js"
@@ -36,6 +36,7 @@ import { versionsOf } from "./versions.js"
 const CHAT_ID = /^[\w-]{1,64}$/
 const ANSWER_ID = /^[0-9a-f]{24}$/
 const ENDED = ["STREAM_CLOSED", ...STREAM_ENDED]
+const FULL = ["BUCKET_BYTES_LIMIT", "BUCKET_STREAM_LIMIT", "MEMORY_FULL", "STREAM_LIMIT"]
 /** How often a request reads the chat again after another request has written to it. */
 const MAX_ATTEMPTS = 8
 /** Each load of a chat reads all changes since its last answer. */
@@ -93,13 +94,9 @@ export class ChatStore {
         const { turn, stored } = checked
         // The model begins while the streams are created, unless another tab may start it too.
         if (!continued) early ??= await generate(model.signal)
-        const [address] = await Promise.all([this.#begin(id, turn), this.#create(id, log)])
+        const address = await this.#addTurn(id, log, turn, requestKey(messages))
+        if (!address) return false
         const answer = this.#answer(id, address.id).withIncarnation()
-        const record = { answer: address.id, request: requestKey(messages), hides: turn.hides }
-        if (!(await log.append(record))) {
-          await answer.delete()
-          return false
-        }
         const open = () => early ?? generate(model.signal)
         const writing = Promise.all([
           write(answer, new ModelOutput(open, address.id, continued?.id), model).catch(onError),
@@ -201,8 +198,28 @@ export class ChatStore {
     return turn ? { turn, stored } : new Response(CHANGED_ELSEWHERE, { status: 409 })
   }
 
-  async #begin(id: string, { messages, changes }: Turn): Promise<AnswerAddress> {
+  /**
+   * Returns nothing if the chat has a newer record. The answer of a refused turn is deleted, because
+   * it could keep the bucket full. After other failures, the chat may have the turn.
+   */
+  async #addTurn(id: string, log: ChatLog, turn: Turn, request: string) {
     const answerId = randomId()
+    const beginning = this.#begin(id, answerId, turn)
+    try {
+      const [address] = await Promise.all([beginning, this.#create(id, log)])
+      if (await log.append({ answer: answerId, request, hides: turn.hides })) return address
+    } catch (error) {
+      if (hasCode(error, ...FULL)) {
+        await Promise.allSettled([beginning])
+        await Promise.allSettled([this.#answer(id, answerId).delete()])
+      }
+      throw error
+    }
+    await this.#answer(id, answerId).delete()
+    return undefined
+  }
+
+  async #begin(id: string, answerId: string, { messages, changes }: Turn): Promise<AnswerAddress> {
     const answer = this.#answer(id, answerId)
     const start = () => answer.append([{ type: "start", messages, version: VERSION }])
     const [offset, link] = await Promise.all([
