@@ -382,6 +382,22 @@ test("setMessages undoes an edit of the newest question, and with new ids any ed
 })
 
 describe("a page and a backend of different versions", { concurrency: 4 }, () => {
+  test("a failed answer keeps its state if only the POST reaches 0.3.0", async (t) => {
+    const route = await openEcho(t, server)
+    const old = await openEcho(t, server, { version: "0.3.0" })
+    const page = await (await route.open()).ask("fail", "2")
+    route.intercept = (request) => request.method === "POST" && old.transportOptions.fetch(request)
+    await page.ask("3", "4")
+    assert.equal(old.count("POST"), 2)
+    for (const { chats } of [route, old]) {
+      const stored = await chats.load(route.id)
+      assert.equal(line(stored), "fail,re fail,2,re 2,3,re 3,4,re 4")
+      assert.equal(answerState(stored[1]), "failed")
+    }
+    await page.shows(await route.stored())
+    assert.equal(answerState(page.messages[1]), "failed")
+  })
+
   const released = ["0.2.0", "0.3.0"]
   const pairs = released.flatMap((version) => [
     [version, "current"],
