@@ -1,8 +1,10 @@
 """The binary in a container or unit that has less memory than its budgets are by default."""
 
+import http.client
 import json
 import pathlib
 import resource
+import selectors
 import socket
 import sys
 import tempfile
@@ -119,20 +121,25 @@ class Memory(unittest.TestCase):
             self.assertEqual(server.ask("PUT", "/demo/more", b"").status, 201)
             self.assertIn(b"\nheadwater_streams_max 1000\n", server.ask("GET", "/-/metrics").body)
 
-    def test_the_flag_lowers_a_default_count_but_not_the_same_value_if_it_is_set(self):
+    def test_the_flag_stops_followed_streams_at_the_limit_unless_their_count_is_set(self):
         body = json.dumps({"streams": {f"room-{no}": "now" for no in range(1000)}})
-        for flags, served in [((), 49), (("--max-followed-streams", "250000"), 50)]:
-            with Server.temporary("--memory", "32MiB", *flags) as server:
-                statuses = []
-                for _ in range(50):
-                    connection = server.connect()
-                    self.addCleanup(connection.close)
-                    connection.request("POST", "/-/read/demo?live=sse", body)
-                    statuses.append(self.enterContext(connection.getresponse()).status)
-                self.assertEqual(statuses, [200] * served + [503] * (50 - served))
 
-    def test_the_flag_admits_the_sse_readers_that_fit_and_fewer_long_polls(self):
-        """32 MiB hold 1,228 long-polls."""
+        def follow(server):
+            connection = server.connect()
+            self.addCleanup(connection.close)
+            connection.request("POST", "/-/read/demo?live=sse", body)
+            return self.enterContext(connection.getresponse())
+
+        with Server.temporary("--memory", "32MiB") as server:
+            program = server.memory()
+            responses = [follow(server) for _ in range(200)]
+            self.assertEqual([response.status for response in responses[:55]], [200] * 55)
+            self.assertEqual(json.load(responses[-1])["limit_name"], "memory")
+            self.assertLess(server.memory_peak() - program, 32 * MIB)
+        with Server.temporary("--memory", "32MiB", "--max-followed-streams", "250000") as server:
+            self.assertEqual([follow(server).status for _ in range(200)], [200] * 200)
+
+    def test_the_flag_refuses_live_readers_only_when_the_process_is_full(self):
         _, most_files = resource.getrlimit(resource.RLIMIT_NOFILE)
         resource.setrlimit(resource.RLIMIT_NOFILE, (most_files, most_files))
 
@@ -142,20 +149,37 @@ class Memory(unittest.TestCase):
             reader.sendall(request.encode())
             return reader
 
+        def refused_long_polls(server, count):
+            """Opens them in small groups, and returns those that get a response."""
+            responses = self.enterContext(selectors.DefaultSelector())
+            for opened in range(20, count + 1, 20):
+                for _ in range(20):
+                    responses.register(follow(server, "long-poll"), selectors.EVENT_READ)
+
+                def is_settled(opened=opened):
+                    waiting = opened - len(responses.select(0))
+                    metric = f'headwater_live_readers{{kind="long_poll"}} {waiting}\n'
+                    return metric.encode() in server.ask("GET", "/-/metrics").body
+
+                eventually("each waits or is refused", 120, is_settled)
+            return [key.fileobj for key, _ in responses.select(0)]
+
         with Server.temporary("--memory", "32MiB") as server:
             self.assertEqual(server.ask("PUT", "/demo/a", b"").status, 201)
             for _ in range(2000):
                 self.assertIn(b" 200 ", follow(server, "sse").recv(4096))
             self.assertEqual(server.ask("POST", "/demo/a", b"x").status, 204)
-        with Server.temporary("--memory", "32MiB", "--long-poll-timeout", "5m") as server:
+        with Server.temporary("--memory", "32MiB", "--long-poll-timeout", "1h") as server:
             self.assertEqual(server.ask("PUT", "/demo/a", b"").status, 201)
-            for _ in range(1228):
-                follow(server, "long-poll")
-            waiting = b'headwater_live_readers{kind="long_poll"} 1228\n'
-            eventually("all wait", 120, lambda: waiting in server.ask("GET", "/-/metrics").body)
-            refused = server.ask("GET", "/demo/a?offset=now&live=long-poll")
-            self.assertEqual((refused.status, json.loads(refused.body)["limit"]), (503, 1228))
-            self.assertEqual(refused["connection"], "close")
+            program = server.memory()
+            refused = refused_long_polls(server, 2000)
+            # 0.3.0 serves 1,400 within this limit.
+            self.assertIn(len(refused), range(1, 2000 - 1400))
+            response = self.enterContext(http.client.HTTPResponse(refused[0]))
+            response.begin()
+            self.assertEqual((response.status, response.headers["connection"]), (503, "close"))
+            self.assertEqual(json.load(response)["limit_name"], "memory")
+            self.assertLess(server.memory_peak() - program, 32 * MIB)
             self.assertEqual(server.ask("POST", "/demo/a", b"x").status, 204)
 
     def test_the_flag_refuses_no_connection_and_warns_if_they_exceed_it(self):

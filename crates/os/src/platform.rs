@@ -82,6 +82,11 @@ pub trait Platform: Sync {
         ProcessUsage { cpu_seconds, ..ProcessUsage::default() }
     }
 
+    /// The resident memory of this process without that of files, which the system can reclaim.
+    fn anonymous_bytes(&self) -> Option<u64> {
+        None
+    }
+
     /// The number of open file descriptors.
     fn open_fds(&self) -> Option<u64> {
         // One of them is that of the listing.

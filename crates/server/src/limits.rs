@@ -5,7 +5,7 @@ mod admission;
 pub(crate) mod budget;
 mod connection_share;
 mod rate;
-mod reader_weights;
+mod reader_budget;
 mod refusal_delay;
 mod response_memory;
 mod turns;
@@ -17,7 +17,7 @@ pub(crate) use connection_share::ConnectionShare;
 pub use headwater_core::limits::Rate;
 pub(crate) use headwater_uplink::wire::RateKey;
 pub(crate) use rate::{RateKind, RateLimited, RateSubject, Rates, Refill, rate_key_at};
-pub(crate) use reader_weights::{FirstReader, FirstReaderSlot, ReaderKind, WAITING_REQUEST_BYTES};
+pub(crate) use reader_budget::{FOLLOWED_STREAM_BYTES, ReaderBudget, ReaderLimit, ReaderPermit};
 pub(crate) use refusal_delay::RefusalDelay;
 pub(crate) use response_memory::{MemoryPermit, ResponseMemory, SMALL_BYTES, released_during};
 pub(crate) use turns::{Turn, Turns};
@@ -42,9 +42,6 @@ pub struct Limits {
     pub requests_max: usize,
     /// The most live readers: 503. `None` means three quarters of the allowed connections.
     pub live_readers_max: Option<usize>,
-    /// The memory of all live readers, in bytes, if `--memory` cannot hold their default number.
-    /// Each reader then counts by its memory.
-    pub live_reader_bytes_max: Option<u64>,
     /// The most live readers of one stream: 429. Readers that connect at the same time may exceed
     /// it slightly.
     pub stream_readers_max: Option<usize>,
@@ -69,12 +66,19 @@ pub struct Limits {
     pub given: BTreeSet<String>,
 }
 
+impl Limits {
+    /// The bytes of `--memory`, unless the operator has given one of these settings.
+    pub(crate) fn memory_unless_given(&self, settings: &[&str]) -> Option<u64> {
+        let is_given = settings.iter().any(|name| self.given.contains(*name));
+        self.quotas.memory.filter(|_| !is_given).map(|quota| quota.limit)
+    }
+}
+
 impl Default for Limits {
     fn default() -> Self {
         Self {
             requests_max: 8192,
             live_readers_max: None,
-            live_reader_bytes_max: None,
             stream_readers_max: None,
             followed_streams_max: 250_000,
             watches_max: 1_000_000,

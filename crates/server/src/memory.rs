@@ -1,8 +1,6 @@
 //! Fits the memory budgets into the limit that `--memory`, a container or `MemoryMax=` of systemd
 //! sets.
 
-mod counts;
-
 use headwater_engine::MemoryQuota;
 use headwater_os::platform;
 
@@ -25,6 +23,9 @@ const IDLE_BYTES: u64 = 8 << 20;
 /// The limit allows one concurrent transfer for each this many bytes. A transfer has 4 MiB in
 /// memory twice, and several tasks transfer at a time.
 const LIMIT_BYTES_A_TRANSFER: u64 = 32 << 20;
+
+/// The same for an encoder, which takes up to 3.5 MiB. A response without one is not compressed.
+const LIMIT_BYTES_AN_ENCODER: u64 = 4 << 20;
 
 /// The memory that does not shrink with the limit, such as stacks and the buffers of threads.
 const FIXED_BYTES: u64 = 16 << 20;
@@ -66,8 +67,9 @@ fn fit_into(mut config: Config, container_limit: Option<u64>) -> Config {
         config.memory_limit.and(limit).map(|limit| quota(limit, config.store.url().is_some()));
     config.limits.quotas.memory = quota;
     config.memory_limit = limit;
-    if let Some(quota) = quota {
-        counts::fit(&mut config, quota.limit);
+    if let Some(limit) = config.limits.memory_unless_given(&["max-encoders"]) {
+        let fitting = usize::try_from(limit / LIMIT_BYTES_AN_ENCODER).unwrap_or(usize::MAX);
+        config.encoders_max = config.encoders_max.min(fitting);
     }
     let given = config.clone();
     let default = Config::default();
@@ -111,5 +113,13 @@ mod tests {
             fit_into(Config::default(), Some(container_mib << 20)).body_bytes_in_flight_max >> 20
         };
         assert_eq!([32, 64, 72, 100, 1024].map(body_mib), [12, 28, 32, 32, 128]);
+    }
+
+    #[test]
+    fn the_setting_lowers_the_number_of_encoders_unless_that_is_given() {
+        let mut config = Config { memory_limit: Some(64 << 20), ..Config::default() };
+        assert_eq!(fit_into(config.clone(), None).encoders_max, 16);
+        config.limits.given.insert("max-encoders".to_owned());
+        assert_eq!(fit_into(config, None).encoders_max, Config::default().encoders_max);
     }
 }

@@ -140,8 +140,6 @@ impl LimitArgs {
             },
             // Not a setting: `serve::serve` fills it in.
             given: BTreeSet::new(),
-            // Not a setting either: the server derives it from `--memory`.
-            live_reader_bytes_max: None,
         }
     }
 }
@@ -193,7 +191,6 @@ mod tests {
                 deliveries_max: 11,
             },
             given: BTreeSet::new(),
-            live_reader_bytes_max: None,
         };
         let flags = "--max-requests 1 --max-live-readers 2 --max-stream-readers 3 \
             --max-request-rate 4 --max-streams 6 --max-bucket-streams 7 --max-bucket-size 8 \

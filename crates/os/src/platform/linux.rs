@@ -27,15 +27,20 @@ const UNLIMITED: u64 = 1 << 62;
 /// The longest `/proc/self/stat` that is read, in bytes.
 const STAT_BYTES_MAX: usize = 4096;
 
+/// `/proc/self/statm` has seven numbers.
+const STATM_BYTES_MAX: usize = 160;
+
 /// Open files of `/proc`. They stay open, so that a process without free descriptors can still
 /// report that.
 struct Sources {
     stat: Option<File>,
+    statm: Option<File>,
     fds: Option<Mutex<Dir>>,
 }
 
 static SOURCES: LazyLock<Sources> = LazyLock::new(|| Sources {
     stat: File::open("/proc/self/stat").ok(),
+    statm: File::open("/proc/self/statm").ok(),
     fds: File::open("/proc/self/fd").ok().and_then(|dir| Dir::new(dir).ok()).map(Mutex::new),
 });
 
@@ -69,6 +74,12 @@ impl Platform for Linux {
 
     fn usage(&self) -> ProcessUsage {
         parse_stat(&read_stat(), clock_ticks_per_second(), page_size() as u64)
+    }
+
+    fn anonymous_bytes(&self) -> Option<u64> {
+        let mut bytes = [0; STATM_BYTES_MAX];
+        let length = SOURCES.statm.as_ref()?.read_at(&mut bytes, 0).ok()?;
+        Some(anonymous_pages(str::from_utf8(&bytes[..length]).ok()?)? * page_size() as u64)
     }
 
     fn open_fds(&self) -> Option<u64> {
@@ -123,6 +134,14 @@ fn parse_stat(stat: &str, ticks: u64, page: u64) -> ProcessUsage {
         virtual_bytes: field(23),
         resident_bytes: field(24).map(|pages| pages * page),
     }
+}
+
+/// Parses `/proc/self/statm`, whose first numbers are all, the resident and the shared pages.
+fn anonymous_pages(statm: &str) -> Option<u64> {
+    let mut numbers = statm.split(' ').skip(1).map(|number| number.parse::<u64>().ok());
+    let resident = numbers.next()??;
+    let shared = numbers.next()??;
+    resident.checked_sub(shared)
 }
 
 /// The files with the memory limits of a process whose `/proc/self/cgroup` contains `groups`
@@ -195,6 +214,13 @@ mod tests {
     fn this_process_has_resident_memory() {
         let usage = Linux.usage();
         assert!(usage.resident_bytes > Some(1 << 20), "{usage:?}");
+    }
+
+    #[test]
+    fn anonymous_memory_is_the_resident_memory_without_files() {
+        assert_eq!(anonymous_pages("900 70 20 5 0 300 0\n"), Some(50));
+        assert_eq!(anonymous_pages("900 70"), None);
+        assert!(Linux.anonymous_bytes() > Some(0));
     }
 
     #[test]

@@ -10,7 +10,10 @@ use super::Failure;
 use super::response::PIECE_BYTES_MAX;
 use crate::config::Config;
 use crate::descriptors::DescriptorLimits;
-use crate::limits::{Budget, MemoryPermit, Permit, ResponseMemory, Tenant};
+use crate::limits::{
+    Budget, FOLLOWED_STREAM_BYTES, MemoryPermit, Permit, ReaderBudget, ReaderLimit, ReaderPermit,
+    ResponseMemory, Tenant,
+};
 
 /// How long a new read waits for response memory. With the default timeouts, slow clients that hold
 /// memory are disconnected sooner than that.
@@ -23,20 +26,24 @@ pub(crate) struct Budgets {
     response_memory: ResponseMemory,
     files: Arc<Budget>,
     http2_streams: Arc<Budget>,
-    followed: Arc<Budget>,
-    watches: Arc<Budget>,
+    followed: ReaderBudget,
+    watches: ReaderBudget,
 }
 
 impl Budgets {
     pub(super) fn new(config: &Arc<Config>, shares: DescriptorLimits) -> Self {
+        let of_streams = |setting: &str, max: usize| {
+            let memory = config.limits.memory_unless_given(&[setting]);
+            ReaderBudget::new(max).within_memory(memory, FOLLOWED_STREAM_BYTES)
+        };
         Self {
             config: Arc::clone(config),
             shares,
             response_memory: ResponseMemory::new(config.answer_bytes_in_flight_max),
             files: Budget::new(shares.files),
             http2_streams: Budget::new(config.http2_streams_max),
-            followed: Budget::new(config.limits.followed_streams_max),
-            watches: Budget::new(config.limits.watches_max),
+            followed: of_streams("max-followed-streams", config.limits.followed_streams_max),
+            watches: of_streams("max-watches", config.limits.watches_max),
         }
     }
 
@@ -84,17 +91,22 @@ impl Budgets {
     }
 
     /// Takes permits for the streams of a live multi-stream read, or refuses it.
-    pub(crate) fn follow_permit(&self, tenant: Tenant, streams: usize) -> Result<Permit, Failure> {
-        let (streams, limit) = (streams as u64, self.followed.max());
-        self.followed.take(tenant, streams).ok_or_else(|| {
-            let failure = if streams > limit {
-                let detail = format!("Live readers may follow {limit} streams in all.");
+    pub(crate) fn follow_permit(
+        &self,
+        tenant: Tenant,
+        streams: usize,
+    ) -> Result<ReaderPermit, Failure> {
+        let streams = streams as u64;
+        self.followed.take(|| tenant, streams).map_err(|limit| match limit {
+            ReaderLimit::Count(max) if streams > max => {
+                let detail = format!("Live readers may follow {max} streams in all.");
                 let status = StatusCode::PAYLOAD_TOO_LARGE;
-                Failure::limit(status, "TOO_MANY_STREAMS", "Too many streams", detail, limit)
-            } else {
-                Failure::busy("Live readers follow too many streams.", limit)
-            };
-            failure.named("max-followed-streams")
+                Failure::limit(status, "TOO_MANY_STREAMS", "Too many streams", detail, max)
+                    .named("max-followed-streams")
+            }
+            ReaderLimit::Count(max) => Failure::busy("Live readers follow too many streams.", max)
+                .named("max-followed-streams"),
+            ReaderLimit::Memory(bytes) => Failure::no_reader_memory(bytes),
         })
     }
 
@@ -103,13 +115,16 @@ impl Budgets {
         Permit::take(Arc::clone(&self.http2_streams), tenant, 1)
     }
 
-    /// Takes permits for streams that a standby watches, if enough are free.
+    /// Takes permits for streams that a standby watches. The error is the most watches for now.
     pub(super) fn watch_permit(
         &self,
-        tenant: impl FnOnce() -> Tenant,
+        tenant: impl Fn() -> Tenant,
         streams: usize,
-    ) -> Option<Permit> {
-        Permit::take(Arc::clone(&self.watches), tenant, streams as u64)
+    ) -> Result<ReaderPermit, u64> {
+        self.watches.take(tenant, streams as u64).map_err(|limit| match limit {
+            ReaderLimit::Count(max) => max,
+            ReaderLimit::Memory(_) => self.watches.used(),
+        })
     }
 
     /// The number of streams that standbys watch.

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use super::rate::Rates;
-use super::reader_weights::{FirstReader, ReaderKind, ReaderWeights};
+use super::reader_budget::{READER_BYTES, ReaderBudget, ReaderLimit, ReaderPermit};
 use super::user_readers::{UserReader, UserReaders};
 use super::{Budget, Limits, Permit, Tenant};
 
@@ -17,9 +17,8 @@ pub(crate) struct AdmissionControl {
     reads: Arc<Budget>,
     requests: Arc<Budget>,
     operator_requests: Arc<Budget>,
-    live_readers: Arc<Budget>,
-    reader_weights: ReaderWeights,
-    operator_live_readers: Arc<Budget>,
+    live_readers: ReaderBudget,
+    operator_live_readers: ReaderBudget,
     /// See [`super::ConnectionShare`].
     pub(crate) connections: Arc<Budget>,
     rates: Option<Rates>,
@@ -33,31 +32,24 @@ pub(crate) type RequestPermit<'a> = Permit<&'a Budget>;
 /// The permit of a live reader, which is returned when it is dropped.
 #[derive(Debug)]
 pub(crate) struct LiveReaderPermit {
-    _permit: Permit,
+    _permit: ReaderPermit,
     /// Counts the reader among those of its user.
     pub(crate) user: Option<UserReader>,
     /// Counts the reader among those of its browser, in `headwater dev`.
     pub(crate) browser: Option<Arc<()>>,
-    /// Keeps the mark of a reader that counts for its HTTP/2 connection.
-    pub(crate) first_reader: Option<FirstReader>,
 }
 
 impl AdmissionControl {
     /// The server accepts at most `connections`.
     pub(crate) fn new(limits: &Limits, connections: usize) -> Self {
-        let readers_max = (connections - connections / 4) as u64;
-        let reader_weights = match (limits.live_readers_max, limits.live_reader_bytes_max) {
-            (Some(readers_max), _) => ReaderWeights::Equal { readers_max: readers_max as u64 },
-            (None, None) => ReaderWeights::Equal { readers_max },
-            (None, Some(bytes_max)) => ReaderWeights::Bytes { bytes_max, readers_max },
-        };
+        let readers_max = limits.live_readers_max.unwrap_or(connections - connections / 4);
+        let memory = limits.memory_unless_given(&["max-live-readers", "max-connections"]);
         Self {
             reads: Budget::new(limits.requests_max / 4),
             requests: Budget::new(limits.requests_max - limits.requests_max / 4),
             operator_requests: Budget::new(OPERATOR_PLACES),
-            live_readers: Budget::new(reader_weights.total()),
-            reader_weights,
-            operator_live_readers: Budget::new(OPERATOR_PLACES),
+            live_readers: ReaderBudget::new(readers_max).within_memory(memory, READER_BYTES),
+            operator_live_readers: ReaderBudget::new(OPERATOR_PLACES),
             connections: Budget::new(connections),
             rates: limits.rate.map(Rates::new),
             user_rates: limits.user_rate.map(Rates::new),
@@ -86,22 +78,19 @@ impl AdmissionControl {
         Permit::take(&*self.operator_requests, || Tenant::SOLE, 1)
     }
 
-    /// Takes a permit for a live reader. The error is the limit that was reached.
+    /// Takes a permit for a live reader.
     pub(crate) fn admit_live_reader(
         &self,
-        tenant: impl FnOnce() -> Tenant,
-        kind: ReaderKind,
+        tenant: impl Fn() -> Tenant,
         is_operator: bool,
-    ) -> Result<LiveReaderPermit, u64> {
-        let reserved = || is_operator.then(|| self.operator_live_readers.take(Tenant::SOLE, 1))?;
-        let weight = self.reader_weights.of(kind);
-        let permit = Permit::take(Arc::clone(&self.live_readers), tenant, weight).or_else(reserved);
-        Ok(LiveReaderPermit {
-            _permit: permit.ok_or(self.live_readers.max() / weight)?,
-            user: None,
-            browser: None,
-            first_reader: None,
-        })
+    ) -> Result<LiveReaderPermit, ReaderLimit> {
+        let permit = match self.live_readers.take(tenant, 1) {
+            Err(limit) if is_operator => {
+                self.operator_live_readers.take(|| Tenant::SOLE, 1).map_err(|_reserved| limit)?
+            }
+            taken => taken?,
+        };
+        Ok(LiveReaderPermit { _permit: permit, user: None, browser: None })
     }
 
     /// The token buckets, if there is a rate limit.
@@ -114,7 +103,6 @@ impl AdmissionControl {
 mod tests {
     use std::iter::from_fn;
 
-    use super::ReaderKind::PlainSse;
     use super::*;
     use crate::limits::budget::tests::tenants;
 
@@ -152,10 +140,10 @@ mod tests {
     fn live_readers_leave_a_quarter_of_the_connections_to_others() {
         let gate = control(4);
         let readers: Vec<_> =
-            (0..6).map(|_| gate.admit_live_reader(sole, PlainSse, false).unwrap()).collect();
-        assert_eq!(gate.admit_live_reader(sole, PlainSse, false).unwrap_err(), 6);
+            (0..6).map(|_| gate.admit_live_reader(sole, false).unwrap()).collect();
+        assert_eq!(gate.admit_live_reader(sole, false).unwrap_err(), ReaderLimit::Count(6));
         drop(readers);
-        assert!(gate.admit_live_reader(sole, PlainSse, false).is_ok());
+        assert!(gate.admit_live_reader(sole, false).is_ok());
     }
 
     #[test]
@@ -163,14 +151,10 @@ mod tests {
         let gate = control(4);
         let _turns: Vec<_> = (0..4).map(|_| gate.admit(sole, false).unwrap()).collect();
         let _readers: Vec<_> =
-            (0..6).map(|_| gate.admit_live_reader(sole, PlainSse, false).unwrap()).collect();
-        assert!(
-            gate.admit(sole, false).is_err()
-                && gate.admit_live_reader(sole, PlainSse, false).is_err()
-        );
+            (0..6).map(|_| gate.admit_live_reader(sole, false).unwrap()).collect();
+        assert!(gate.admit(sole, false).is_err() && gate.admit_live_reader(sole, false).is_err());
         let own: Vec<_> = from_fn(|| gate.admit_operator()).collect();
-        let own_readers: Vec<_> =
-            from_fn(|| gate.admit_live_reader(sole, PlainSse, true).ok()).collect();
+        let own_readers: Vec<_> = from_fn(|| gate.admit_live_reader(sole, true).ok()).collect();
         assert_eq!((own.len(), own_readers.len()), (OPERATOR_PLACES, OPERATOR_PLACES));
     }
 }

@@ -33,8 +33,7 @@ use self::streams::{ResponseChunk, StreamStatus, Streams};
 use super::accept::ConnectionPermit;
 use super::io::{Io, timeout_socket};
 use crate::config::Config;
-use crate::http::{ConnectionSignals, Peer, Service, Shutdown, UnreadBodies, is_live_read};
-use crate::limits::FirstReaderSlot;
+use crate::http::{ConnectionSignals, Peer, Service, Shutdown, UnreadBodies};
 use crate::socket_options;
 
 /// The largest frame that a client may send, in bytes. It is the minimum of the protocol.
@@ -110,7 +109,6 @@ pub(super) async fn serve(
     // is in flight, or at this time at the latest.
     let mut closes_at = None;
     let mut is_closing = false;
-    let mut first_reader_slot = FirstReaderSlot::default();
     let ended = loop {
         tokio::select! {
             biased;
@@ -122,11 +120,6 @@ pub(super) async fn serve(
                         .is_some_and(|at| Instant::now() + config.drain_timeout / 4 >= at);
                     let is_closing = is_closing || is_last;
                     let counted = unread.count(request.body_mut());
-                    if is_live_read(request.method(), request.uri())
-                        && let Some(first_reader) = first_reader_slot.take()
-                    {
-                        request.extensions_mut().insert(first_reader);
-                    }
                     streams.spawn(|progress| {
                         let (service, permit) = (Arc::clone(service), permit.clone());
                         Exchange { service, permit, peer, is_closing, progress, counted }

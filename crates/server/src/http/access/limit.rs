@@ -14,10 +14,7 @@ use crate::auth::{Auth, Denied, ForbiddenReason, Principal};
 use crate::config::Config;
 use crate::http::Failure;
 use crate::http::request::head::is_read;
-use crate::limits::{
-    ConnectionShare, FirstReader, LiveReaderPermit, ReaderKind, RequestPermit, Tenant,
-};
-use crate::metrics::LiveKind;
+use crate::limits::{ConnectionShare, LiveReaderPermit, ReaderLimit, RequestPermit, Tenant};
 
 impl Access {
     pub(crate) fn tenant(&self, bucket: &str) -> Tenant {
@@ -126,25 +123,8 @@ impl Access {
         permit.map(Some)
     }
 
-    /// Takes a permit for a live read that this node serves, or refuses it.
-    pub(crate) fn live_permit(
-        &self,
-        head: &Parts,
-        kind: LiveKind,
-    ) -> Result<LiveReaderPermit, Failure> {
-        let kind = match kind {
-            LiveKind::LongPoll => ReaderKind::WaitingRequest,
-            LiveKind::Sse => ReaderKind::of_sse(head, self.config.tls.is_some()),
-        };
-        self.reader_permit(head, kind)
-    }
-
     /// Takes a permit for a response that waits for new data, or refuses it.
-    pub(crate) fn reader_permit(
-        &self,
-        head: &Parts,
-        kind: ReaderKind,
-    ) -> Result<LiveReaderPermit, Failure> {
+    pub(crate) fn live_permit(&self, head: &Parts) -> Result<LiveReaderPermit, Failure> {
         let add_user_reader = || {
             let readers = self.admission.user_readers.as_ref()?;
             Some(readers.add(self.sender(head)?.user()?))
@@ -152,18 +132,14 @@ impl Access {
         let user = add_user_reader().transpose().map_err(Failure::many_user_readers)?;
         let is_operator = principal(head).is_some_and(Principal::is_operator);
         let tenant = || self.tenant_of(head);
-        let first_reader = head.extensions.get::<FirstReader>().cloned();
-        let kind = if first_reader.is_some() { ReaderKind::Http2Connection } else { kind };
-        let mut permit =
-            self.admission.admit_live_reader(tenant, kind, is_operator).map_err(|limit| {
-                let detail = "Too many live readers are connected.";
-                let failure = Failure::busy(detail, limit).named("max-live-readers");
-                // An open connection takes as much memory as the refused reader would.
-                let lacks_memory = self.config.limits.live_reader_bytes_max.is_some();
-                if lacks_memory { failure.closing() } else { failure }
-            })?;
+        let refuse = |limit| match limit {
+            ReaderLimit::Count(max) => {
+                Failure::busy("Too many live readers are connected.", max).named("max-live-readers")
+            }
+            ReaderLimit::Memory(bytes) => Failure::no_reader_memory(bytes),
+        };
+        let mut permit = self.admission.admit_live_reader(tenant, is_operator).map_err(refuse)?;
         permit.user = user;
-        permit.first_reader = first_reader;
         permit.browser = self.config.dev.as_ref().and_then(|_| self.browser_readers.add(head));
         Ok(permit)
     }

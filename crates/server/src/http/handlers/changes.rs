@@ -183,7 +183,7 @@ impl Follower {
         kind: LiveKind,
     ) -> Result<Self, Failure> {
         Ok(Self {
-            _permit: app.access.live_permit(head, kind)?,
+            _permit: app.access.live_permit(head)?,
             _bucket_reader: owner.handle.bucket_reader(bucket.as_str()).await?,
             _counted: OpenGuard::reader(app.telemetry.worker(), kind, None),
             watch: owner.engine.feeds.watch(bucket, query.selection),

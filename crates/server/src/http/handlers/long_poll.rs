@@ -40,7 +40,7 @@ pub(crate) async fn read(
         Start::Beyond(_) => None,
         _ => Some(engine.place(&metadata, &start).await?),
     };
-    let _permit = app.access.live_permit(head, LiveKind::LongPoll)?;
+    let _permit = app.access.live_permit(head)?;
     engine.check_stream_readers(metadata.id)?;
     let _bucket_reader = engine.bucket_reader(metadata.name.bucket_str()).await?;
     // After all refusals, as these do not extend a sliding TTL.

@@ -48,7 +48,7 @@ pub(crate) async fn read(engine: &EngineHandle, call: Call<'_>, bucket: BucketId
     check_encoding(Fields::of(&head.headers))?;
     let kind = if live == Some(Live::Sse) { LiveKind::Sse } else { LiveKind::LongPoll };
     // A live read has no permit of a request, so it takes its own before the body.
-    let permit = live.map(|_| app.access.live_permit(head, kind)).transpose()?;
+    let permit = live.map(|_| app.access.live_permit(head)).transpose()?;
     let check_bucket = engine.same_bucket(&bucket);
     let reads = parse_read(&bucket, &app.bodies.take(body, BODY).await?.bytes, engine.salt())?;
     engine.bucket_must_exist(&bucket).await?;

@@ -67,7 +67,7 @@ pub(crate) async fn read(
         Position::At(offset, _) if !is_over => text_behind(engine, &metadata, *offset).await?,
         _ => TextEvents::default(),
     };
-    let permit = app.access.live_permit(head, LiveKind::Sse)?;
+    let permit = app.access.live_permit(head)?;
     engine.check_stream_readers(metadata.id)?;
     let bucket_reader = engine.bucket_reader(metadata.name.bucket_str()).await?;
     // After all refusals, as these do not extend a sliding TTL.

@@ -169,6 +169,12 @@ impl Failure {
         Self::limit(status, "OVERLOADED", "Server overloaded", detail, limit).retry_below(limit)
     }
 
+    /// The process has reached `--memory`. An open connection would take as much as the reader.
+    pub(crate) fn no_reader_memory(limit: u64) -> Self {
+        let detail = "The server has no memory for further live readers.";
+        Self::busy(detail, limit).named("memory").closing()
+    }
+
     /// Invites a retry, unless the limit is 0 and so admits nothing.
     fn retry_below(self, limit: u64) -> Self {
         if limit == 0 { self } else { self.retry_after(RETRY_AFTER_SECONDS) }

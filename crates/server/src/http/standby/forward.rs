@@ -19,7 +19,7 @@ use crate::cluster::{self, Claim, Cluster, Role};
 use crate::http::request::client::client;
 use crate::http::request::head::{is_get, is_read};
 use crate::http::{App, Failure, Reply, RequestBody, respond};
-use crate::limits::{LiveReaderPermit, ReaderKind, Tenant};
+use crate::limits::{LiveReaderPermit, Tenant};
 use crate::node_url::NodeUrl;
 
 /// A request on its way to the owner.
@@ -73,8 +73,7 @@ impl Forwarder<'_> {
         // The body of a `GET` has no meaning, and could not be sent again.
         let body = if is_get(&self.head.method) { &mut RequestBody::empty() } else { body };
         let tenant = self.app.access.admit_proxied(self.head)?;
-        let reader_permit = || self.app.access.reader_permit(self.head, ReaderKind::WaitingRequest);
-        let reader = self.is_live.then(|| reader_permit().map(Arc::new));
+        let reader = self.is_live.then(|| self.app.access.live_permit(self.head).map(Arc::new));
         let mut held =
             Held { body, copy: BodyCopy::default(), tenant, reader: reader.transpose()? };
         if self.is_recorded && !self.redirects {

@@ -20,7 +20,6 @@ use crate::http::request::head::is_read;
 use crate::http::route::{Bound, Handler, Serve};
 use crate::http::router::RouteNo;
 use crate::http::{Answer, EngineHandle, Failure, RequestBody};
-use crate::limits::ReaderKind;
 use crate::metrics::ProxyReason;
 
 /// If the keys change during this many attempts, the request is proxied.
@@ -116,8 +115,7 @@ impl Standby {
         deadline: Instant,
         reason: &str,
     ) -> Result<(), Failure> {
-        let reader_permit = || self.app.access.reader_permit(head, ReaderKind::WaitingRequest);
-        let _reader = is_live.then(reader_permit).transpose()?;
+        let _reader = is_live.then(|| self.app.access.live_permit(head)).transpose()?;
         tokio::select! {
             biased;
             failure = hold::cancelled(&self.app.shutdown, head) => Err(failure),

@@ -19,7 +19,7 @@ use tokio::time::Instant;
 use crate::http::access::rate::take_bucket_tokens;
 use crate::http::response::blocking::{next, read};
 use crate::http::{App, Failure, Owner};
-use crate::limits::{MemoryPermit, Permit, Tenant};
+use crate::limits::{MemoryPermit, Permit, ReaderPermit, Tenant};
 use crate::metrics::busiest::Traffic;
 
 pub(super) struct OwnerHost {
@@ -27,8 +27,14 @@ pub(super) struct OwnerHost {
     pub(super) owner: Owner,
 }
 
+/// What a standby holds at the owner.
+pub(super) enum Reservation {
+    Memory { _permit: Option<Permit> },
+    Watches { _permit: ReaderPermit },
+}
+
 impl Host for OwnerHost {
-    type Permit = Option<Permit>;
+    type Permit = Reservation;
 
     fn engine(&self) -> &Arc<Engine> {
         &self.owner.engine
@@ -40,13 +46,13 @@ impl Host for OwnerHost {
             .bodies
             .widen(&mut permit, tenant, bytes, bytes as u64)
             .map_err(|_busy| Fault::Declined)?;
-        Ok(permit)
+        Ok(Reservation::Memory { _permit: permit })
     }
 
     fn reserve_watches(&self, bucket: &str, count: usize) -> Result<Self::Permit, Fault> {
-        let limit = self.app.config.limits.watches_max as u64;
         let tenant = || Tenant::of(self.engine(), bucket);
-        self.app.budgets.watch_permit(tenant, count).map(Some).ok_or(Fault::WatchLimit(limit))
+        let permit = self.app.budgets.watch_permit(tenant, count).map_err(Fault::WatchLimit)?;
+        Ok(Reservation::Watches { _permit: permit })
     }
 
     fn admit_reader(&self, stream: StreamId) -> Result<(), Fault> {

@@ -16,7 +16,7 @@ use super::source::{Reader, Source};
 use crate::auth::CredentialWatch;
 use crate::http::Failure;
 use crate::http::engine_handle::watch::{Creations, Watch};
-use crate::limits::Permit;
+use crate::limits::ReaderPermit;
 
 /// What a live reader does after a wait.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -40,7 +40,7 @@ pub(super) struct Watches {
     /// Identifies the bucket for which the permissions were checked.
     bucket_created_at: Option<WallTime>,
     credential: Option<Box<CredentialWatch>>,
-    _followed: Permit,
+    _followed: ReaderPermit,
     /// The permits and counts of the reader.
     _held: Box<dyn Send + Sync>,
 }
