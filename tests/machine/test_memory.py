@@ -149,20 +149,26 @@ class Memory(unittest.TestCase):
             reader.sendall(request.encode())
             return reader
 
-        def refused_long_polls(server, count):
-            """Opens them in small groups, and returns those that get a response."""
-            responses = self.enterContext(selectors.DefaultSelector())
-            for opened in range(20, count + 1, 20):
-                for _ in range(20):
-                    responses.register(follow(server, "long-poll"), selectors.EVENT_READ)
+        def refusals_of_long_polls(server, count):
+            """Opens them in small groups, and closes the refused ones as a client would."""
+            waiting = self.enterContext(selectors.DefaultSelector())
+            refusals = []
 
-                def is_settled(opened=opened):
-                    waiting = opened - len(responses.select(0))
-                    metric = f'headwater_live_readers{{kind="long_poll"}} {waiting}\n'
-                    return metric.encode() in server.ask("GET", "/-/metrics").body
+            def is_settled():
+                for key, _ in waiting.select(0):
+                    waiting.unregister(key.fileobj)
+                    with key.fileobj as reader, http.client.HTTPResponse(reader) as response:
+                        response.begin()
+                        limit = json.load(response)["limit_name"]
+                        refusals.append((response.status, response.headers["connection"], limit))
+                metric = f'headwater_live_readers{{kind="long_poll"}} {len(waiting.get_map())}\n'
+                return metric.encode() in server.ask("GET", "/-/metrics").body
 
+            for _ in range(count // 10):
+                for _ in range(10):
+                    waiting.register(follow(server, "long-poll"), selectors.EVENT_READ)
                 eventually("each waits or is refused", 120, is_settled)
-            return [key.fileobj for key, _ in responses.select(0)]
+            return refusals
 
         with Server.temporary("--memory", "32MiB") as server:
             self.assertEqual(server.ask("PUT", "/demo/a", b"").status, 201)
@@ -172,13 +178,10 @@ class Memory(unittest.TestCase):
         with Server.temporary("--memory", "32MiB", "--long-poll-timeout", "1h") as server:
             self.assertEqual(server.ask("PUT", "/demo/a", b"").status, 201)
             program = server.memory()
-            refused = refused_long_polls(server, 2000)
-            # 0.3.0 serves 1,400 within this limit.
-            self.assertIn(len(refused), range(1, 2000 - 1400))
-            response = self.enterContext(http.client.HTTPResponse(refused[0]))
-            response.begin()
-            self.assertEqual((response.status, response.headers["connection"]), (503, "close"))
-            self.assertEqual(json.load(response)["limit_name"], "memory")
+            refusals = refusals_of_long_polls(server, 2000)
+            self.assertEqual(set(refusals), {(503, "close", "memory")})
+            # 0.3.0 serves so many within this limit.
+            self.assertGreater(2000 - len(refusals), 1400)
             self.assertLess(server.memory_peak() - program, 32 * MIB)
             self.assertEqual(server.ask("POST", "/demo/a", b"x").status, 204)
 
