@@ -7,13 +7,15 @@ pub(crate) use glibc::{return_free_pages, return_large_buffers};
 pub(crate) fn return_large_buffers() {}
 
 #[cfg(not(all(target_os = "linux", target_env = "gnu")))]
-pub(crate) fn return_free_pages() {}
+pub(crate) fn return_free_pages(_memory_limit: Option<u64>) {}
 
 #[cfg(all(target_os = "linux", target_env = "gnu"))]
 #[expect(unsafe_code, reason = "there is no safe way to say this to glibc")]
 mod glibc {
     use std::thread;
     use std::time::{Duration, Instant};
+
+    use headwater_os::platform;
 
     /// Buffers of at least this size are allocated with `mmap`, and unmapped when freed.
     const LARGE_BYTES: i32 = 256 * 1024;
@@ -24,6 +26,9 @@ mod glibc {
 
     /// The shortest pause between two searches for free pages.
     const TRIM_INTERVAL: Duration = Duration::from_secs(5);
+
+    /// The same near `--memory`, where free pages would make the server refuse live readers.
+    const TRIM_INTERVAL_NEAR_LIMIT: Duration = Duration::from_millis(100);
 
     /// A search locks each heap in turn. The pause after it is at least this many times as long.
     const TRIM_PAUSE_FACTOR: u32 = 200;
@@ -43,11 +48,11 @@ mod glibc {
 
     /// Starts a thread that returns the free pages inside the heaps. By itself, glibc returns only
     /// those at their ends.
-    pub(crate) fn return_free_pages() {
-        let spawned = thread::Builder::new().name("malloc-trim".to_owned()).spawn(|| {
+    pub(crate) fn return_free_pages(memory_limit: Option<u64>) {
+        let spawned = thread::Builder::new().name("malloc-trim".to_owned()).spawn(move || {
             let mut took = Duration::ZERO;
             loop {
-                thread::sleep(TRIM_INTERVAL.max(took * TRIM_PAUSE_FACTOR));
+                wait_for_next_trim(took * TRIM_PAUSE_FACTOR, memory_limit);
                 let began = Instant::now();
                 // SAFETY: `malloc_trim` is thread-safe, and touches only memory that is free.
                 let _has_returned_some = unsafe { libc::malloc_trim(0) };
@@ -56,6 +61,18 @@ mod glibc {
         });
         if let Err(error) = spawned {
             tracing::warn!(%error, "cannot start the thread that returns free memory");
+        }
+    }
+
+    fn wait_for_next_trim(least: Duration, memory_limit: Option<u64>) {
+        let Some(limit) = memory_limit else { return thread::sleep(TRIM_INTERVAL.max(least)) };
+        let began = Instant::now();
+        thread::sleep(TRIM_INTERVAL_NEAR_LIMIT.max(least));
+        let is_near = |bytes: u64| bytes > limit / 8 * 7;
+        while began.elapsed() < TRIM_INTERVAL
+            && !platform::current().anonymous_bytes().is_some_and(is_near)
+        {
+            thread::sleep(TRIM_INTERVAL_NEAR_LIMIT);
         }
     }
 }
