@@ -14,7 +14,6 @@ mod watcher;
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, mpsc};
-use std::time::{Duration, Instant};
 
 use headwater_core::access::{KeyHash, is_over};
 use headwater_core::ids::WallTime;
@@ -25,7 +24,6 @@ use tokio::sync::{oneshot, watch};
 
 use self::cache::{TokenCache, TokenHash, Verified};
 use self::claims::{Claims, Grant};
-use self::rotation::WithdrawnKeys;
 use self::source::KeySet;
 use self::watcher::Ask;
 use super::denied::BadClaim;
@@ -54,7 +52,6 @@ pub(crate) struct Jwt {
     is_unusable: AtomicBool,
     /// Tokens that were verified with the current keys.
     checked: Mutex<TokenCache>,
-    withdrawn: Mutex<WithdrawnKeys>,
     /// Requests to fetch the JWK set at once.
     asks: mpsc::Sender<Ask>,
     /// Changes with the keys.
@@ -104,15 +101,7 @@ impl Jwt {
         provider::install();
         let bytes_max = CHECKED_BYTES_MAX.min(memory_limit.unwrap_or(u64::MAX) / LIMIT_DIVISOR);
         let checked = Mutex::new(TokenCache::new(bytes_max));
-        Self {
-            rules,
-            keys: RwLock::default(),
-            is_unusable: false.into(),
-            checked,
-            withdrawn: Mutex::default(),
-            asks,
-            revoked,
-        }
+        Self { rules, keys: RwLock::default(), is_unusable: false.into(), checked, asks, revoked }
     }
 
     /// Makes the [`Watcher`] look for a key, unless the set is fresh. Returns false if the set
@@ -172,7 +161,7 @@ impl Jwt {
         }
         let id = header.kid.as_deref();
         let explain = |denied| match denied {
-            BAD_SIGNATURE if self.may_have_new_key(token, id, keys, wall) => {
+            BAD_SIGNATURE if self.has_valid_claims(token, wall) => {
                 Denied::Invalid(InvalidReason::NewKey(KeyName::of(id)))
             }
             other => other,
@@ -196,25 +185,9 @@ impl Jwt {
 
     /// Whether a fetch can help a token that none of `keys` has signed. Its claims are not
     /// verified, so they can only rule the fetch out.
-    fn may_have_new_key(
-        &self,
-        token: &str,
-        id: Option<&str>,
-        keys: &[VerificationKey],
-        wall: WallTime,
-    ) -> bool {
-        let claims = dangerous::insecure_decode_claims::<Claims>(token).ok();
-        let Some(grant) = claims.and_then(|claims| claims.check(&self.rules, wall).ok()) else {
-            return false;
-        };
-        let Some(elapsed) = self.withdrawn.lock().elapsed(KeyName::of(id), Instant::now()) else {
-            return true;
-        };
-        match grant.issued_at {
-            // The provider has signed with this name since, so the key is back or has a successor.
-            Some(at) => Duration::from_millis(wall.0.saturating_sub(at.0)) < elapsed,
-            None => id.is_none_or(|id| position(keys, id).is_some()),
-        }
+    fn has_valid_claims(&self, token: &str, wall: WallTime) -> bool {
+        let claims = dangerous::insecure_decode_claims::<Claims>(token);
+        claims.is_ok_and(|claims| claims.check(&self.rules, wall).is_ok())
     }
 
     /// Replaces all keys with those of a new set.
@@ -239,9 +212,6 @@ impl Jwt {
         };
         let moved: Vec<_> = keys.iter().map(moved).collect();
         self.checked.lock().keep_with_keys(|at| moved.get(at).copied().flatten());
-        for old in keys.iter().filter(|old| !known.contains(old)) {
-            self.withdrawn.lock().add(KeyName::of(old.id.as_deref()), Instant::now());
-        }
         *keys = known;
         drop(keys);
         self.revoked.send_replace(());

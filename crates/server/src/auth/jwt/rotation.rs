@@ -8,47 +8,48 @@ use std::time::{Duration, Instant};
 
 use crate::auth::key_name::KeyName;
 
-/// The most fetches within a minute for keys that no earlier token has named.
+/// The most fetches within a minute for keys that no earlier token has named, and as many again for
+/// other keys. A provider can publish a key late, or put a withdrawn one back.
 const EARLY_FETCHES_A_MINUTE: usize = 6;
-/// The most key names in each list. The oldest ones are forgotten.
+/// The age that the set must have before it is fetched for those other keys.
+const REPEAT_AFTER: Duration = Duration::from_secs(1);
+/// The most key names in the list. The oldest ones are forgotten.
 const NAMES_MAX: usize = 256;
 
-/// The keys that the provider has removed from its set, and when this node has noticed that.
+/// The times of the fetches of the last minute.
 #[derive(Default)]
-pub(super) struct WithdrawnKeys(VecDeque<(KeyName, Instant)>);
+struct RecentFetches(Vec<Instant>);
 
-impl WithdrawnKeys {
-    pub(super) fn add(&mut self, name: KeyName, now: Instant) {
-        self.0.push_front((name, now));
-        self.0.truncate(NAMES_MAX);
-    }
-
-    /// The time since the key with this name was last withdrawn.
-    pub(super) fn elapsed(&self, name: KeyName, now: Instant) -> Option<Duration> {
-        let (_, withdrawn_at) = self.0.iter().find(|(withdrawn, _)| *withdrawn == name)?;
-        Some(now.saturating_duration_since(*withdrawn_at))
+impl RecentFetches {
+    /// Whether another fetch is within the limit. If so, it is counted.
+    fn admit(&mut self, now: Instant) -> bool {
+        self.0.retain(|at| now.saturating_duration_since(*at) < Duration::from_mins(1));
+        let is_admitted = self.0.len() < EARLY_FETCHES_A_MINUTE;
+        if is_admitted {
+            self.0.push(now);
+        }
+        is_admitted
     }
 }
 
 /// Limits the fetches of a set that is still fresh.
 #[derive(Default)]
 pub(super) struct EarlyFetches {
-    /// The times of those of the last minute.
-    times: Vec<Instant>,
+    for_new_keys: RecentFetches,
+    for_other_keys: RecentFetches,
     /// The keys that a successful fetch has looked for already.
     sought: VecDeque<KeyName>,
 }
 
 impl EarlyFetches {
-    /// Whether the set may be fetched now for tokens with these keys. If so, the fetch is counted.
-    pub(super) fn admit(&mut self, names: &[KeyName], now: Instant) -> bool {
-        self.times.retain(|at| now.saturating_duration_since(*at) < Duration::from_mins(1));
-        let is_admitted = self.times.len() < EARLY_FETCHES_A_MINUTE
-            && names.iter().any(|name| !self.sought.contains(name));
-        if is_admitted {
-            self.times.push(now);
+    /// Whether a set of this `age` may be fetched for tokens with these keys. If so, the fetch is
+    /// counted.
+    pub(super) fn admit(&mut self, names: &[KeyName], age: Duration, now: Instant) -> bool {
+        let has_new_key = names.iter().any(|name| !self.sought.contains(name));
+        if has_new_key && self.for_new_keys.admit(now) {
+            return true;
         }
-        is_admitted
+        !names.is_empty() && age >= REPEAT_AFTER && self.for_other_keys.admit(now)
     }
 
     /// Notes that a fetch has succeeded, for which tokens with these keys have waited.
@@ -74,23 +75,25 @@ mod tests {
     fn a_key_that_a_fetch_has_not_found_leaves_the_fetches_to_other_keys() {
         let mut fetches = EarlyFetches::default();
         let now = Instant::now();
-        assert!(fetches.admit(&[name(0)], now));
+        assert!(fetches.admit(&[name(0)], Duration::ZERO, now));
         fetches.note_success(&[name(0)]);
-        assert!((0..100).all(|_| !fetches.admit(&[name(0)], now)));
-        assert!(fetches.admit(&[name(0), name(1)], now));
+        assert!((0..100).all(|_| !fetches.admit(&[name(0)], Duration::ZERO, now)));
+        let repeated = (0..100).filter(|_| fetches.admit(&[name(0)], REPEAT_AFTER, now));
+        assert_eq!(repeated.count(), EARLY_FETCHES_A_MINUTE);
+        assert!(fetches.admit(&[name(0), name(1)], Duration::ZERO, now));
     }
 
     #[test]
-    fn made_up_keys_cause_six_early_fetches_a_minute_in_bounded_memory() {
+    fn made_up_keys_cause_twelve_early_fetches_a_minute_in_bounded_memory() {
         let mut fetches = EarlyFetches::default();
         let start = Instant::now();
         let mut admitted = 0;
         for number in 0..1_200 {
             let now = start + Duration::from_millis(100 * number as u64);
-            admitted += usize::from(fetches.admit(&[name(number)], now));
+            admitted += usize::from(fetches.admit(&[name(number)], REPEAT_AFTER, now));
             fetches.note_success(&[name(number)]);
         }
-        assert_eq!(admitted, 2 * EARLY_FETCHES_A_MINUTE);
+        assert_eq!(admitted, 2 * 2 * EARLY_FETCHES_A_MINUTE);
         assert_eq!(fetches.sought.len(), NAMES_MAX);
     }
 }

@@ -113,7 +113,7 @@ impl Watcher {
         let interval = if self.failed || !names.is_empty() { REFRESH_SOON } else { REFRESH };
         // After a slow failure, the URL is not fetched for as long as the failure took.
         let is_pausing = self.failed && self.took >= SLOW && age < self.took;
-        age >= interval || (!is_pausing && self.early_fetches.admit(names, Instant::now()))
+        age >= interval || (!is_pausing && self.early_fetches.admit(names, age, Instant::now()))
     }
 
     /// Reads the set. After a failure the old keys stay.

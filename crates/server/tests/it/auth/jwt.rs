@@ -401,6 +401,7 @@ fn a_failing_jwks_url_is_retried_and_refetches_are_limited() {
             wire.write_all(answer.as_bytes()).unwrap();
         }
     });
+    let begun = Instant::now();
     let server = server(Source::Url(url));
     let token = signer.token("1", "demo:read");
     // Nobody can say whether it is good.
@@ -424,7 +425,8 @@ fn a_failing_jwks_url_is_retried_and_refetches_are_limited() {
         let token = signer.token(&format!("x{made_up}"), "demo:read");
         refused(&server, &token, "the fresh set lacks its key");
     }
-    assert!(asked.load(Ordering::Relaxed) < 10, "{asked:?}");
+    // One at the start, six at once, and at most one for each second.
+    assert!(asked.load(Ordering::Relaxed) as u64 <= 7 + begun.elapsed().as_secs(), "{asked:?}");
 }
 
 #[test]

@@ -4,13 +4,14 @@ use std::io::{Read as _, Write as _};
 use std::net::TcpListener;
 use std::sync::{Arc, Mutex};
 use std::thread;
+use std::time::Instant;
 
 use headwater_server::auth::Source;
 use serde_json::{Value, json};
 
 use super::{Signer, claims, now, refused, server, set};
 use crate::auth::bearer;
-use crate::support::{Headwater, get};
+use crate::support::{Headwater, eventually, get};
 
 /// The most fetches that a provider answers.
 const FETCHES_MAX: usize = 100;
@@ -67,7 +68,8 @@ fn accepted(server: &Headwater, token: &str) {
 }
 
 #[test]
-fn tokens_of_a_withdrawn_key_get_401_and_cause_no_fetch() {
+fn tokens_of_a_withdrawn_key_get_401_and_cause_at_most_one_fetch_a_second() {
+    let begun = Instant::now();
     let [first, second, third] = [(); 3].map(|()| Signer::ed());
     let (provider, server) = Provider::start(first.jwk("1"));
     let issued_at = now();
@@ -77,7 +79,9 @@ fn tokens_of_a_withdrawn_key_get_401_and_cause_no_fetch() {
         refused(&server, &token_with(&first, "1", "iat", issued_at - age), "withdrawn");
     }
     refused(&server, &first.token("1", "demo:read"), "withdrawn, and without iat");
-    assert_eq!(provider.fetches(), 2);
+    // At the start, and for the first token of each key.
+    let fetches = provider.fetches() as u64;
+    assert!(fetches <= 3 + begun.elapsed().as_secs(), "{fetches}");
     provider.publish(third.jwk("3"));
     accepted(&server, &third.token("3", "demo:read"));
 }
@@ -111,12 +115,16 @@ fn a_new_key_with_the_kid_of_the_old_one_is_learned() {
 }
 
 #[test]
-fn a_withdrawn_key_is_learned_again_if_the_provider_signs_with_it_again() {
+fn a_key_that_is_published_late_or_put_back_is_learned() {
     let [first, second] = [(); 2].map(|()| Signer::ed());
     let (provider, server) = Provider::start(first.jwk("1"));
+    let of_first = token_with(&first, "1", "iat", now() - 60);
+    let of_second = second.token("2", "demo:read");
+    let is_accepted = |token: &str| server.send(bearer(get("/demo/s"), token)).status == 200;
+    refused(&server, &of_second, "not published yet");
     provider.publish(second.jwk("2"));
-    accepted(&server, &second.token("2", "demo:read"));
+    eventually("the late key is known", || is_accepted(&of_second));
+    refused(&server, &of_first, "withdrawn");
     provider.publish(first.jwk("1"));
-    // With an `iat` in the next second, the token is surely newer than the withdrawal.
-    accepted(&server, &token_with(&first, "1", "iat", now() + 1));
+    eventually("the first key is known again", || is_accepted(&of_first));
 }
