@@ -35,11 +35,13 @@ fn a_stalled_or_trickling_response_times_out() {
 
 #[test]
 fn a_large_body_gets_additional_time() {
+    /// Each part of the body is due within it, so it must outlast the pauses of a busy machine.
+    const TIMEOUT: Duration = Duration::from_secs(4);
     let mock = Mock::with(|_| {
-        thread::sleep(SHORT * 2);
+        thread::sleep(TIMEOUT * 2);
         response(200, "")
     });
-    assert_eq!(mock.s3().put("k", vec![0; 30 << 20].into(), SHORT), Ok(()));
+    assert_eq!(mock.s3().put("k", vec![0; 30 << 20].into(), TIMEOUT), Ok(()));
 }
 
 #[test]
