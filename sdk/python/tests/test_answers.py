@@ -139,7 +139,9 @@ async def test_a_model_that_blocks_the_event_loop_does_not_look_dead(
     async def async_model():
         # After the first block, the watchdog also serves an asynchronous model.
         time.sleep(4.1)
-        await asyncio.sleep(0.1)
+        # The writer notices the block in these turns of the loop, which no request fits into.
+        for _ in range(8):
+            await asyncio.sleep(0)
         yield next(model())
 
     stream = async_client.stream(f"demo/{name}")

@@ -85,20 +85,28 @@ class Heartbeat:
             while True:
                 stored, self.checked_at = self._count_stored(), time.monotonic()
                 if watchdog and (may_block or watchdog.has_seen_block):
-                    watchdog.add(self)
-                    with suppress(Exception):
-                        self.template, _ = await self._session._prepare(Request("GET", ""), None)
+                    await self._register(watchdog)
                 slept_at = time.monotonic()
                 try:
                     await self._session.scheduler.sleep(INTERVAL_SECONDS)
                 finally:
-                    if watchdog and time.monotonic() - slept_at > 2 * INTERVAL_SECONDS:
+                    was_blocked = time.monotonic() - slept_at > 2 * INTERVAL_SECONDS
+                    if watchdog and was_blocked:
                         watchdog.has_seen_block = True
+                if watchdog and was_blocked:
+                    # The next block can begin before the heartbeat below has its response.
+                    self.checked_at = time.monotonic()
+                    await self._register(watchdog)
                 if self._count_stored() == stored:
                     await self.beat(self._session)
         finally:
             if watchdog:
                 watchdog.remove(self)
+
+    async def _register(self, watchdog: "_Watchdog") -> None:
+        watchdog.add(self)
+        with suppress(Exception):
+            self.template, _ = await self._session._prepare(Request("GET", ""), None)
 
     async def _set_attrs(self, session: Session) -> None:
         # Others only compare the value with an earlier one.
