@@ -118,7 +118,7 @@ fn a_new_key_with_the_kid_of_the_old_one_is_learned() {
 fn a_key_that_is_published_late_or_put_back_is_learned() {
     let [first, second] = [(); 2].map(|()| Signer::ed());
     let (provider, server) = Provider::start(first.jwk("1"));
-    let of_first = token_with(&first, "1", "iat", now() - 60);
+    let of_first = token_with(&first, "1", "iat", now());
     let of_second = second.token("2", "demo:read");
     let is_accepted = |token: &str| server.send(bearer(get("/demo/s"), token)).status == 200;
     refused(&server, &of_second, "not published yet");
