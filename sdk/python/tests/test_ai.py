@@ -127,7 +127,9 @@ async def test_a_request_is_refused_if_it_would_drop_what_its_page_has_not_seen(
         await ask("1", "note", "4")
     assert (await chats.locate("chat", {"announce": "4/", "first": "4"}))["hasChanges"]
     await ask("4")
-    assert not (await chats.locate("chat", {}))["hasChanges"]
+    located = await chats.locate("chat", {})
+    assert not located["hasChanges"]
+    assert located["chat"]["incarnation"] == (await bucket.stream("chat-chat").head()).incarnation
 
     # An older page still has a removed question, and a route drops the beginning.
     await chats.save("chat", [{"type": "remove", "id": "4"}])

@@ -336,6 +336,22 @@ test("a deleted chat empties a page, although an announcement has created its st
   await page.shows("")
 })
 
+test("a page notices a chat that is deleted and begun again right after its GET", async (t) => {
+  const route = await openEcho(t, server)
+  const page = await (await route.open()).ask("1", "2")
+  const late = await openEcho(t, server)
+  const watcher = await late.open({ id: route.id })
+  late.intercept = async (request) => {
+    late.intercept = () => undefined
+    const response = await route.chats.handle(request)
+    await route.chats.delete(route.id)
+    await (await route.open({ sync: false })).ask("new")
+    return response
+  }
+  page.messages = page.messages.slice(1)
+  await watcher.shows("new,re new")
+})
+
 for (const [name, change] of Object.entries({
   regeneration: (page) => page.regenerate(),
   edit: (page) => page.sendMessage({ text: "new", messageId: page.messages[0].id }),

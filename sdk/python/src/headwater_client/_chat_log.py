@@ -42,6 +42,7 @@ class ChatLog:
     stream: AsyncStream
     records: list[Json]
     offset: str = "-1"
+    incarnation: str | None = None
 
     @staticmethod
     async def read(chat: AsyncStream) -> "ChatLog":
@@ -52,6 +53,7 @@ class ChatLog:
                 async for batch in stream.read(last=last):
                     log.records += batch.messages
                     log.offset = batch.offset
+                    log.incarnation = batch.incarnation
                 if len(log.records) < last or len(log.turns) >= 2:
                     return log
                 last *= 8

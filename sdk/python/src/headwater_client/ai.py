@@ -127,7 +127,7 @@ class AsyncChatStore:
             answer["start"] = await self._start_after(chat_id, known, answer["id"])
         chat = await _address(self._chat(chat_id), log.offset)
         return {
-            "chat": chat,
+            "chat": {**chat, "incarnation": log.incarnation},
             "answer": answer,
             "hasChanges": bool(log.changes),
             "restoresStates": True,

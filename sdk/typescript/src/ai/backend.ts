@@ -20,6 +20,8 @@ export interface Address {
   url: string
   token: string | null
   offset: string
+  /** Of the chat's stream, in which `offset` is valid. Released backends omit it. */
+  incarnation?: string | null
 }
 
 export interface AnswerAddress extends Address {
@@ -130,7 +132,8 @@ export class Backend {
   }
 
   records(chat: Address): Stream<ChatRecord> {
-    return open(chat, async () => (await this.locate({ retryForMs: 0 })).chat)
+    const renew = async () => (await this.locate({ retryForMs: 0 })).chat
+    return open<ChatRecord>(chat, renew).withIncarnation(chat.incarnation)
   }
 
   events(answer: AnswerAddress): Stream<ChatEvent> {

@@ -63,6 +63,7 @@ export function changesAfter(answer: string | null, records: ChatRecord[]): Chan
 /** The newest records of a chat. */
 export class ChatLog {
   readonly offset: string
+  readonly incarnation?: string
   readonly turns: TurnRecord[]
   readonly #stream: Stream<ChatRecord>
   readonly records: ChatRecord[]
@@ -86,24 +87,32 @@ export class ChatLog {
     const stream = chat.withIncarnation()
     for (let last = first; ; last *= 4) {
       let [records, offset]: [ChatRecord[], string] = [[], "-1"]
+      let incarnation: string | undefined
       try {
         for await (const batch of stream.read({ last })) {
           records = records.concat(batch.messages)
           offset = batch.offset
+          incarnation = batch.incarnation
         }
       } catch (error) {
         ignore(...STREAM_ENDED)(error)
         return new ChatLog(chat, [], "-1")
       }
-      const log = new ChatLog(stream, records, offset)
+      const log = new ChatLog(stream, records, offset, incarnation)
       if (records.length < last || isEnough(log)) return log
     }
   }
 
-  private constructor(stream: Stream<ChatRecord>, records: ChatRecord[], offset: string) {
+  private constructor(
+    stream: Stream<ChatRecord>,
+    records: ChatRecord[],
+    offset: string,
+    incarnation?: string,
+  ) {
     this.#stream = stream
     this.records = records
     this.offset = offset
+    this.incarnation = incarnation
     this.turns = records.filter(isTurn)
   }
 

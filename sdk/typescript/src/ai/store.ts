@@ -286,7 +286,7 @@ export class ChatStore {
         const record = { answer: answerId ?? null, announced, first, running, atMs: Date.now() }
         if (!(await log.append(record))) return false
       }
-      const chat = { ...link, offset: log.offset }
+      const chat = { ...link, offset: log.offset, incarnation: log.incarnation }
       return { chat, answer, hasChanges: log.changes.length > 0, restoresStates: true }
     })
   }
