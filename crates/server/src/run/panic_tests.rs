@@ -41,9 +41,14 @@ impl Process {
         Self { child: ServerProcess::with_stderr(&mut command, stderr) }
     }
 
-    /// Makes the server panic when it reaches `place` next.
-    fn provoke(&mut self, place: &str) {
+    /// Asks the server to panic at `place`. It may abort before it can confirm that.
+    fn request_panic(&mut self, place: &str) {
         self.child.stdin().write_all(format!("{place}\n").as_bytes()).unwrap();
+    }
+
+    /// Makes the server panic when it reaches `place` next, and waits for its confirmation.
+    fn provoke(&mut self, place: &str) {
+        self.request_panic(place);
         while !self.child.line().contains(place) {}
     }
 
@@ -66,6 +71,18 @@ impl Process {
     fn done(&self, method: &str, path: &str, body: &str) {
         let answer = self.ask(method, path, body);
         assert!(answer.as_ref().is_some_and(|(status, _)| *status < 300), "{path}: {answer:?}");
+    }
+
+    /// Appends one byte at a time until a request gets no response. Returns how many got one.
+    fn append_until_aborted(&self, stream: &str, place: &str) -> usize {
+        let mut acknowledged = 0;
+        wait_for(&format!("the server aborts at {place}"), TIMEOUT, || {
+            let Some((status, body)) = self.ask("POST", stream, ".") else { return true };
+            assert_eq!(status, 204, "{place}: {body}");
+            acknowledged += 1;
+            false
+        });
+        acknowledged
     }
 
     /// The signal that ended the process.
@@ -92,30 +109,26 @@ fn a_panic_in_an_essential_thread_aborts_without_losing_acknowledged_data() {
         let mut server = Process::start(directory.path(), File::create(&stderr).unwrap());
         let stream = format!("/demo/s{round}");
         server.done("PUT", &stream, "");
-        server.done("POST", &stream, "acknowledged");
+        server.done("POST", &stream, ".");
         // A worker with more than one connection leaves commits to the log writer.
         let connect = |_| TcpStream::connect(&server.child.address).unwrap();
         let _others: Vec<TcpStream> = (0..2 * net::count()).map(connect).collect();
-        server.provoke(place);
-        // Some threads only reach the place after a request.
-        let unanswered = server.ask("POST", &stream, ", and not");
-        assert_eq!(server.killed_by(), Some(SIGABRT), "{place}: {unanswered:?}");
+        server.request_panic(place);
+        // Some threads only reach the place after a request. The wake dispatcher needs one whose
+        // commit has not finished before the handler waits for it.
+        let acknowledged = 1 + server.append_until_aborted(&stream, place);
+        assert_eq!(server.killed_by(), Some(SIGABRT), "{place}");
         let stderr = std::fs::read_to_string(&stderr).unwrap();
         assert!(stderr.contains(&format!("provoked: {place}")), "{stderr}");
         assert!(stderr.contains(&format!("{lost} has panicked: the process aborts")), "{stderr}");
 
         let server = Process::start(directory.path(), Stdio::null());
         let (status, kept) = server.ask("GET", &stream, "").unwrap();
-        let was_stored = unanswered.is_some_and(|(status, _)| status == 204);
         assert_eq!(status, 200, "{place}");
         // A change whose thread panicked was never logged. In the other cases it may be stored
         // without a response.
-        let is_right = match kept.as_str() {
-            "acknowledged" => !was_stored,
-            "acknowledged, and not" => place != "write",
-            _ => false,
-        };
-        assert!(is_right, "{place}: {kept}");
+        let most = if place == "write" { acknowledged } else { acknowledged + 1 };
+        assert!((acknowledged..=most).contains(&kept.len()), "{place}: {acknowledged}, {kept}");
     }
 }
 
@@ -128,7 +141,7 @@ fn abort_does_not_block_on_a_full_stderr() {
     full.set_nonblocking(false).unwrap();
     let mut server = Process::start(directory.path(), std::os::fd::OwnedFd::from(full));
     server.done("PUT", "/demo/a", "");
-    server.provoke("log_writer");
+    server.request_panic("log_writer");
     assert_eq!(server.killed_by(), Some(SIGABRT));
 }
 
