@@ -79,7 +79,8 @@ export async function openProxy(t, server, options) {
       response.destroy()
     }
   })
-  await once(listener.listen(0, "127.0.0.1"), "listening")
+  // With the default backlog of 511, a burst of connections would wait for TCP to retransmit.
+  await once(listener.listen({ port: 0, host: "127.0.0.1", backlog: 4096 }), "listening")
   t.after(() => listener.close().closeAllConnections())
   const url = `http://127.0.0.1:${listener.address().port}`
   return Object.assign(proxy, { url, client: new Headwater(url, null, options) })
