@@ -149,6 +149,8 @@ const git = (...args) => execFileSync("git", args, { cwd: ROOT, maxBuffer: 1 << 
 
 function extract(release) {
   const folder = join(COPIES, release)
+  // An interrupted run leaves its copy.
+  rmSync(folder, { recursive: true, force: true })
   mkdirSync(folder, { recursive: true })
   const input = git("archive", release, TESTS, README, "tests/support")
   execFileSync("tar", ["-x"], { cwd: folder, input })
