@@ -19,6 +19,7 @@ MIB = 1 << 20
 LIMIT = 192 * MIB
 #: As long as an append may be by default.
 LONGEST = 32 * MIB
+STRICT = ("--memory", "32MiB", "--strict-memory")
 
 
 class Memory(unittest.TestCase):
@@ -121,7 +122,7 @@ class Memory(unittest.TestCase):
             self.assertEqual(server.ask("PUT", "/demo/more", b"").status, 201)
             self.assertIn(b"\nheadwater_streams_max 1000\n", server.ask("GET", "/-/metrics").body)
 
-    def test_the_flag_stops_followed_streams_at_the_limit_unless_their_count_is_set(self):
+    def test_followed_streams_stop_at_a_strict_limit_and_else_cause_a_warning(self):
         body = json.dumps({"streams": {f"room-{no}": "now" for no in range(1000)}})
 
         def follow(server):
@@ -130,16 +131,17 @@ class Memory(unittest.TestCase):
             connection.request("POST", "/-/read/demo?live=sse", body)
             return self.enterContext(connection.getresponse())
 
-        with Server.temporary("--memory", "32MiB") as server:
+        with Server.temporary(*STRICT) as server:
             program = server.memory()
             responses = [follow(server) for _ in range(200)]
             self.assertEqual([response.status for response in responses[:55]], [200] * 55)
             self.assertEqual(json.load(responses[-1])["limit_name"], "memory")
             self.assertLess(server.memory_peak() - program, 32 * MIB)
-        with Server.temporary("--memory", "32MiB", "--max-followed-streams", "250000") as server:
+        with Server.temporary("--memory", "32MiB", "--log-level", "warn") as server:
             self.assertEqual([follow(server).status for _ in range(200)], [200] * 200)
+            eventually("a warning", 120, lambda: "--strict-memory" in server.log())
 
-    def test_the_flag_refuses_live_readers_only_when_the_process_is_full(self):
+    def test_live_readers_are_refused_only_by_a_strict_server_that_is_full(self):
         _, most_files = resource.getrlimit(resource.RLIMIT_NOFILE)
         resource.setrlimit(resource.RLIMIT_NOFILE, (most_files, most_files))
 
@@ -170,12 +172,16 @@ class Memory(unittest.TestCase):
                 eventually("each waits or is refused", 120, is_settled)
             return refusals
 
-        with Server.temporary("--memory", "32MiB") as server:
+        with Server.temporary("--memory", "32MiB", "--long-poll-timeout", "1h") as server:
+            self.assertEqual(server.ask("PUT", "/demo/a", b"").status, 201)
+            # 0.3.0 serves them all, above the limit.
+            self.assertEqual(refusals_of_long_polls(server, 2000), [])
+        with Server.temporary(*STRICT) as server:
             self.assertEqual(server.ask("PUT", "/demo/a", b"").status, 201)
             for _ in range(2000):
                 self.assertIn(b" 200 ", follow(server, "sse").recv(4096))
             self.assertEqual(server.ask("POST", "/demo/a", b"x").status, 204)
-        with Server.temporary("--memory", "32MiB", "--long-poll-timeout", "1h") as server:
+        with Server.temporary(*STRICT, "--long-poll-timeout", "1h") as server:
             self.assertEqual(server.ask("PUT", "/demo/a", b"").status, 201)
             program = server.memory()
             refusals = refusals_of_long_polls(server, 2000)

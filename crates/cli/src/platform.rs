@@ -27,7 +27,7 @@ mod glibc {
     /// The shortest pause between two searches for free pages.
     const TRIM_INTERVAL: Duration = Duration::from_secs(5);
 
-    /// The same near `--memory`, where free pages would make the server refuse live readers.
+    /// The same near a strict `--memory`, where free pages would make the server refuse readers.
     const TRIM_INTERVAL_NEAR_LIMIT: Duration = Duration::from_millis(100);
 
     /// A search locks each heap in turn. The pause after it is at least this many times as long.

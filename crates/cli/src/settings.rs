@@ -5,6 +5,7 @@ mod audit_log;
 pub(crate) mod browsers;
 mod limits;
 pub(crate) mod logging;
+mod memory;
 pub(crate) mod object_store;
 mod tls;
 mod webhooks;
@@ -21,6 +22,7 @@ use self::audit_log::AuditLogArgs;
 use self::browsers::{CorsArgs, HostArgs};
 use self::limits::{LIMITS, LimitArgs};
 use self::logging::LogArgs;
+use self::memory::MemoryArgs;
 use self::object_store::ObjectStoreArgs;
 use self::tls::TlsArgs;
 use self::webhooks::WebhookArgs;
@@ -210,27 +212,8 @@ pub(crate) struct ServeArgs {
     )]
     read_page_size: SizeArg,
 
-    /// Memory limit. Caches, default budgets and streams each get a share (else 507) [default: that
-    /// of the container or systemd unit, without a share for streams].
-    #[arg(long, env = "HEADWATER_MEMORY", value_name = "SIZE", help_heading = LIMITS)]
-    #[arg(value_parser = memory_limit)]
-    memory: Option<SizeArg>,
-
-    /// Memory for request bodies, except the first 4KiB of each (else 503, or 413 for a single
-    /// larger body).
-    #[arg(
-        long, env = "HEADWATER_MAX_BODY_MEMORY", value_name = "SIZE",
-        default_value_t = SizeArg(DEFAULTS.body_bytes_in_flight_max), help_heading = LIMITS
-    )]
-    max_body_memory: SizeArg,
-
-    /// Memory for unread responses, except pieces up to 16KiB. Above it, new reads get 503, and
-    /// slow clients are disconnected sooner.
-    #[arg(
-        long, env = "HEADWATER_MAX_ANSWER_MEMORY", value_name = "SIZE",
-        default_value_t = SizeArg(DEFAULTS.answer_bytes_in_flight_max), help_heading = LIMITS
-    )]
-    max_answer_memory: SizeArg,
+    #[command(flatten)]
+    memory: MemoryArgs,
 
     /// Maximum connections. Further ones wait.
     #[arg(
@@ -396,9 +379,10 @@ impl ServeArgs {
             snapshot_bytes_max: self.max_snapshot_size.0,
             header_bytes_max: bytes(self.max_header_size),
             read_page_bytes: self.read_page_size.0,
-            body_bytes_in_flight_max: self.max_body_memory.0,
-            answer_bytes_in_flight_max: self.max_answer_memory.0,
-            memory_limit: self.memory.map(|size| size.0),
+            body_bytes_in_flight_max: self.memory.max_body_memory.0,
+            answer_bytes_in_flight_max: self.memory.max_answer_memory.0,
+            memory_limit: self.memory.limit.map(|size| size.0),
+            strict_memory: self.memory.is_strict,
             connections_max: self.max_connections,
             http2_connection_streams_max: self.http2_max_connection_streams,
             http2_streams_max: self.http2_max_streams,
@@ -437,13 +421,6 @@ fn purge_rate(text: &str) -> Result<SizeArg, &'static str> {
 
 fn size(bytes: usize) -> SizeArg {
     SizeArg(u64::try_from(bytes).expect("a size in memory fits into 64 bits"))
-}
-
-fn memory_limit(text: &str) -> Result<SizeArg, &'static str> {
-    match text.parse()? {
-        SizeArg(bytes) if bytes < 32 << 20 => Err("a server needs at least 32MiB"),
-        size => Ok(size),
-    }
 }
 
 #[cfg(test)]
@@ -536,6 +513,7 @@ mod tests {
             body_bytes_in_flight_max: 13,
             answer_bytes_in_flight_max: 26,
             memory_limit: Some(99 << 20),
+            strict_memory: true,
             connections_max: 14,
             http2_connection_streams_max: 18,
             http2_streams_max: 19,
@@ -593,7 +571,7 @@ mod tests {
             --audit-log l --audit-log-retention 71s --max-audit-log-size 72 \
             --max-encoders 23 --compress-nearby --max-requests 24 --metrics-buckets 25 \
             --cors demo=https://a.b --allowed-hosts a.b --trusted-proxies 10.0.0.0/8 \
-            --max-answer-memory 26 --memory 99MiB \
+            --max-answer-memory 26 --memory 99MiB --strict-memory \
             --webhook-loopback --webhook-timeout 29s --webhook-ca w \
             --durable-in s3://bucket/p --store-window 30s --store-timeout 31s \
             --store-cache-size 32 --store-delete-after 33s --takeover-after 34s \

@@ -98,6 +98,8 @@ pub struct Config {
     pub answer_bytes_in_flight_max: u64,
     /// The memory into which caches and default budgets fit, if less than the control group allows.
     pub memory_limit: Option<u64>,
+    /// Whether live readers are refused at `memory_limit`: 503. Otherwise they may exceed it.
+    pub strict_memory: bool,
     /// The most connections at a time. Further ones wait in the kernel's queue. The limit is lower
     /// if the process may not open that many files.
     pub connections_max: usize,
@@ -280,6 +282,11 @@ impl Default for Webhooks {
 }
 
 impl Config {
+    /// The memory of the process at which live readers are refused.
+    pub fn reader_memory_limit(&self) -> Option<u64> {
+        self.memory_limit.filter(|_| self.strict_memory)
+    }
+
     /// The URL scheme that the server speaks.
     pub fn scheme(&self) -> &'static str {
         if self.tls.is_some() { "https" } else { "http" }
@@ -343,6 +350,7 @@ impl Default for Config {
             body_bytes_in_flight_max: 256 * MIB,
             answer_bytes_in_flight_max: 256 * MIB,
             memory_limit: None,
+            strict_memory: false,
             connections_max: 16_384,
             http2_connection_streams_max: 1024,
             http2_streams_max: 16_384,

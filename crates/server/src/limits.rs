@@ -66,14 +66,6 @@ pub struct Limits {
     pub given: BTreeSet<String>,
 }
 
-impl Limits {
-    /// The bytes of `--memory`, unless the operator has given one of these settings.
-    pub(crate) fn memory_unless_given(&self, settings: &[&str]) -> Option<u64> {
-        let is_given = settings.iter().any(|name| self.given.contains(*name));
-        self.quotas.memory.filter(|_| !is_given).map(|quota| quota.limit)
-    }
-}
-
 impl Default for Limits {
     fn default() -> Self {
         Self {

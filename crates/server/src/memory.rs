@@ -67,7 +67,9 @@ fn fit_into(mut config: Config, container_limit: Option<u64>) -> Config {
         config.memory_limit.and(limit).map(|limit| quota(limit, config.store.url().is_some()));
     config.limits.quotas.memory = quota;
     config.memory_limit = limit;
-    if let Some(limit) = config.limits.memory_unless_given(&["max-encoders"]) {
+    if let Some(MemoryQuota { limit, .. }) = quota
+        && !config.limits.given.contains("max-encoders")
+    {
         let fitting = usize::try_from(limit / LIMIT_BYTES_AN_ENCODER).unwrap_or(usize::MAX);
         config.encoders_max = config.encoders_max.min(fitting);
     }

@@ -70,7 +70,7 @@ pub(crate) fn serve(
         upgraded_from_manifest = headwater_server::upgraded_from(&config.data_dir),
         "starting"
     );
-    crate::platform::return_free_pages(config.memory_limit);
+    crate::platform::return_free_pages(config.reader_memory_limit());
     let scheme = config.scheme();
     headwater_server::run(config.clone(), move |bound| {
         // Writing to stdout can block if nobody reads the pipe. A separate thread keeps the server

@@ -80,7 +80,11 @@ impl Access {
             config: Arc::clone(config),
             source,
             auth: auth.map(Arc::new),
-            admission: Arc::new(AdmissionControl::new(&config.limits, shares.connections)),
+            admission: Arc::new(AdmissionControl::new(
+                &config.limits,
+                shares.connections,
+                config.reader_memory_limit(),
+            )),
             refusal_delay: Arc::new(refusal_delay),
             browser_readers: Arc::default(),
             worker_metrics: Arc::clone(worker_metrics),

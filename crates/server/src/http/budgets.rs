@@ -32,9 +32,9 @@ pub(crate) struct Budgets {
 
 impl Budgets {
     pub(super) fn new(config: &Arc<Config>, shares: DescriptorLimits) -> Self {
-        let of_streams = |setting: &str, max: usize| {
-            let memory = config.limits.memory_unless_given(&[setting]);
-            ReaderBudget::new(max).within_memory(memory, FOLLOWED_STREAM_BYTES)
+        let of_streams = |max: usize| {
+            ReaderBudget::new(max)
+                .within_memory(config.reader_memory_limit(), FOLLOWED_STREAM_BYTES)
         };
         Self {
             config: Arc::clone(config),
@@ -42,8 +42,8 @@ impl Budgets {
             response_memory: ResponseMemory::new(config.answer_bytes_in_flight_max),
             files: Budget::new(shares.files),
             http2_streams: Budget::new(config.http2_streams_max),
-            followed: of_streams("max-followed-streams", config.limits.followed_streams_max),
-            watches: of_streams("max-watches", config.limits.watches_max),
+            followed: of_streams(config.limits.followed_streams_max),
+            watches: of_streams(config.limits.watches_max),
         }
     }
 

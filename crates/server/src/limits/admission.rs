@@ -40,10 +40,9 @@ pub(crate) struct LiveReaderPermit {
 }
 
 impl AdmissionControl {
-    /// The server accepts at most `connections`.
-    pub(crate) fn new(limits: &Limits, connections: usize) -> Self {
+    /// The server accepts at most `connections`, and refuses live readers at `memory` bytes.
+    pub(crate) fn new(limits: &Limits, connections: usize, memory: Option<u64>) -> Self {
         let readers_max = limits.live_readers_max.unwrap_or(connections - connections / 4);
-        let memory = limits.memory_unless_given(&["max-live-readers", "max-connections"]);
         Self {
             reads: Budget::new(limits.requests_max / 4),
             requests: Budget::new(limits.requests_max - limits.requests_max / 4),
@@ -111,7 +110,7 @@ mod tests {
     }
 
     fn control(requests_max: usize) -> AdmissionControl {
-        AdmissionControl::new(&Limits { requests_max, ..Limits::default() }, 8)
+        AdmissionControl::new(&Limits { requests_max, ..Limits::default() }, 8, None)
     }
 
     #[test]

@@ -1,4 +1,5 @@
-//! A limit on live readers, or on the streams that they follow, which also stops at `--memory`.
+//! A limit on live readers, or on the streams that they follow. With `--strict-memory`, it also
+//! stops at `--memory`.
 //!
 //! A reader takes from 3 to 40 KiB, so a lower count would refuse readers that fit. Instead, the
 //! server measures its memory, and refuses a reader only if the process is full. It admits a

@@ -40,7 +40,7 @@ pub(super) async fn watch(engine: &Engine, quotas: Quotas) {
     std::future::pending::<()>().await;
 }
 
-/// Never returns. `--memory` does not limit the connections, so they can take more than it allows.
+/// Never returns. Connections and live readers can take more than `--memory` allows.
 pub(super) async fn watch_process(quota: Option<MemoryQuota>) {
     let Some(MemoryQuota { limit, .. }) = quota else { return std::future::pending().await };
     let mut is_logged = false;
@@ -50,8 +50,8 @@ pub(super) async fn watch_process(quota: Option<MemoryQuota>) {
             tracing::warn!(
                 bytes,
                 limit,
-                "the process takes more than --memory: if it has many connections, lower \
-                 --max-connections, or else raise --memory"
+                "the process takes more than --memory: raise that, or limit live readers with \
+                 --strict-memory and connections with --max-connections"
             );
         }
         is_logged = bytes > limit || (is_logged && bytes > limit / 4 * 3);

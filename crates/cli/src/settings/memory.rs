@@ -1,0 +1,47 @@
+//! Settings for the memory of the process, of request bodies and of responses.
+
+use super::DEFAULTS;
+use super::limits::LIMITS;
+use crate::units::SizeArg;
+
+#[derive(Debug, clap::Args)]
+pub(super) struct MemoryArgs {
+    /// Memory limit. Caches, default budgets and streams each get a share (else 507) [default: that
+    /// of the container or systemd unit, without a share for streams].
+    #[arg(
+        long = "memory", env = "HEADWATER_MEMORY", value_name = "SIZE", id = "memory",
+        value_parser = memory_limit, help_heading = LIMITS
+    )]
+    pub(super) limit: Option<SizeArg>,
+
+    /// Refuse live readers that would take the process above --memory (503), instead of logging a
+    /// warning.
+    #[arg(
+        long = "strict-memory", env = "HEADWATER_STRICT_MEMORY", id = "strict_memory",
+        requires = "memory", help_heading = LIMITS
+    )]
+    pub(super) is_strict: bool,
+
+    /// Memory for request bodies, except the first 4KiB of each (else 503, or 413 for a single
+    /// larger body).
+    #[arg(
+        long, env = "HEADWATER_MAX_BODY_MEMORY", value_name = "SIZE",
+        default_value_t = SizeArg(DEFAULTS.body_bytes_in_flight_max), help_heading = LIMITS
+    )]
+    pub(super) max_body_memory: SizeArg,
+
+    /// Memory for unread responses, except pieces up to 16KiB. Above it, new reads get 503, and
+    /// slow clients are disconnected sooner.
+    #[arg(
+        long, env = "HEADWATER_MAX_ANSWER_MEMORY", value_name = "SIZE",
+        default_value_t = SizeArg(DEFAULTS.answer_bytes_in_flight_max), help_heading = LIMITS
+    )]
+    pub(super) max_answer_memory: SizeArg,
+}
+
+fn memory_limit(text: &str) -> Result<SizeArg, &'static str> {
+    match text.parse()? {
+        SizeArg(bytes) if bytes < 32 << 20 => Err("a server needs at least 32MiB"),
+        size => Ok(size),
+    }
+}
