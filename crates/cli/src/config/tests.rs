@@ -58,6 +58,7 @@ fn required_flags(key: &str) -> Vec<String> {
             vec!["--auth".to_owned()]
         }
         "max-request-burst" => vec!["--max-request-rate=8".to_owned()],
+        "strict-memory" => vec!["--memory=77MiB".to_owned()],
         "tls-cert" => vec!["--tls-key=seven".to_owned()],
         "tls-key" => vec!["--tls-cert=seven".to_owned()],
         "tls-client-ca" => vec!["--tls-cert=seven".to_owned(), "--tls-key=seven".to_owned()],
@@ -142,6 +143,8 @@ fn a_required_setting_may_come_from_any_layer() {
     // What is off needs nothing.
     assert_eq!(serve("off", "conceal = false\nauth = false", &[]).0, Config::default());
     assert_eq!(serve("off-alone", "conceal = false", &[]).0, Config::default());
+    let off = ["--conceal=false", "--strict-memory=false"].map(str::to_owned);
+    assert_eq!(serve("off-by-flags", "", &off).0, Config::default());
 }
 
 #[test]

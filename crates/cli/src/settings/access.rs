@@ -102,7 +102,7 @@ pub(crate) struct Access {
     jwt_scope: Vec<ScopeTemplate>,
 
     /// Answer 404 instead of 403 if a credential lacks permission.
-    #[arg(long, env = "HEADWATER_CONCEAL", requires = "auth", help_heading = ACCESS)]
+    #[arg(long, env = "HEADWATER_CONCEAL", requires_if("true", "auth"), help_heading = ACCESS)]
     conceal: bool,
 
     /// Allow listening beyond loopback without --auth.

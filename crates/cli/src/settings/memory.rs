@@ -14,11 +14,10 @@ pub(super) struct MemoryArgs {
     )]
     pub(super) limit: Option<SizeArg>,
 
-    /// Refuse live readers that would take the process above --memory (503), instead of logging a
-    /// warning.
+    /// Refuse live readers that would take the process above --memory (503). Needs --memory.
     #[arg(
         long = "strict-memory", env = "HEADWATER_STRICT_MEMORY", id = "strict_memory",
-        requires = "memory", help_heading = LIMITS
+        requires_if("true", "memory"), help_heading = LIMITS
     )]
     pub(super) is_strict: bool,
 
