@@ -57,9 +57,9 @@ impl ReaderBudget {
         Self { count: Budget::new(max), memory: None }
     }
 
-    /// Also stops at `limit` bytes, unless these hold all units of `unit_bytes` each.
+    /// Also stops if the process would exceed `limit` bytes. A unit takes up to `unit_bytes`.
     pub(crate) fn within_memory(mut self, limit: Option<u64>, unit_bytes: u64) -> Self {
-        self.memory = limit.filter(|limit| limit / unit_bytes < self.max()).map(|limit| {
+        self.memory = limit.map(|limit| {
             let guaranteed = Budget::new(limit / 2 / unit_bytes);
             let measure = || platform::current().anonymous_bytes();
             MemoryCheck { limit, unit_bytes, guaranteed, measure }
@@ -149,7 +149,9 @@ mod tests {
     }
 
     #[test]
-    fn a_limit_that_holds_the_whole_count_needs_no_measurement() {
-        assert!(ReaderBudget::new(80).within_memory(Some(LIMIT), READER_BYTES).memory.is_none());
+    fn a_count_that_would_fit_alone_also_stops_in_a_full_process() {
+        let mut budget = ReaderBudget::new(50).within_memory(Some(LIMIT), READER_BYTES);
+        budget.memory.as_mut().unwrap().measure = || Some(LIMIT);
+        assert_eq!(take_all(&budget, Tenant::SOLE).1, ReaderLimit::Memory(LIMIT));
     }
 }
