@@ -189,6 +189,7 @@ class Memory(unittest.TestCase):
             # 0.3.0 serves so many within this limit.
             self.assertGreater(2000 - len(refusals), 1400)
             self.assertLess(server.memory_peak() - program, 32 * MIB)
+            self.assertNotIn("takes more than --memory", server.log())
             self.assertEqual(server.ask("POST", "/demo/a", b"x").status, 204)
 
     def test_the_flag_refuses_no_connection_and_warns_if_they_exceed_it(self):

@@ -262,7 +262,8 @@ async fn watch_lease(service: &Arc<Service>) {
 async fn warn_of_quotas(service: &Arc<Service>) {
     let quotas = service.app.config.limits.quotas;
     let of_streams = async { quota_warnings::watch(service.engine().await, quotas).await };
-    tokio::join!(of_streams, quota_warnings::watch_process(quotas.memory));
+    let of_process = quota_warnings::watch_process(quotas.memory, service.app.config.strict_memory);
+    tokio::join!(of_streams, of_process);
 }
 
 /// Stores the number of dropped records from time to time. Never returns.

@@ -8,14 +8,16 @@ use headwater_os::platform;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
-/// A warning is logged at the first share of a limit. The next one needs a fall below the second.
+/// The share of a quota at which a warning is logged.
 const WARN_PERCENT: u128 = 80;
+
+/// A warning is logged again only after a fall below this share of its limit.
 const RESET_PERCENT: u128 = 75;
 
 /// Never returns.
 pub(super) async fn watch(engine: &Engine, quotas: Quotas) {
-    let mut memory = Warning::default();
-    let mut streams = Warning::default();
+    let mut memory = Warning::at_percent(WARN_PERCENT);
+    let mut streams = Warning::at_percent(WARN_PERCENT);
     while quotas.memory.is_some() || quotas.streams_max.is_some() {
         let bytes = engine.usage.memory_bytes();
         if let Some(quota) = quotas.memory.filter(|quota| memory.is_due(bytes, quota.create_max)) {
@@ -41,33 +43,39 @@ pub(super) async fn watch(engine: &Engine, quotas: Quotas) {
 }
 
 /// Never returns. Connections and live readers can take more than `--memory` allows.
-pub(super) async fn watch_process(quota: Option<MemoryQuota>) {
+pub(super) async fn watch_process(quota: Option<MemoryQuota>, is_strict: bool) {
     let Some(MemoryQuota { limit, .. }) = quota else { return std::future::pending().await };
-    let mut is_logged = false;
+    let for_readers = if is_strict { "" } else { ", or set --strict-memory for live readers" };
+    let platform = platform::current();
+    let mut warning = Warning::at_percent(100);
     loop {
-        let bytes = platform::current().usage().resident_bytes.unwrap_or(0);
-        if bytes > limit && !is_logged {
+        let bytes = platform.anonymous_bytes().or_else(|| platform.usage().resident_bytes);
+        if bytes.is_some_and(|bytes| warning.is_due(bytes, limit)) {
             tracing::warn!(
                 bytes,
                 limit,
-                "the process takes more than --memory: raise that, or limit live readers with \
-                 --strict-memory and connections with --max-connections"
+                "the process takes more than --memory: raise that, or lower \
+                 --max-connections{for_readers}"
             );
         }
-        is_logged = bytes > limit || (is_logged && bytes > limit / 4 * 3);
         tokio::time::sleep(CHECK_INTERVAL).await;
     }
 }
 
 /// The warning about one limit.
-#[derive(Default)]
 struct Warning {
+    /// The share of the limit at which it is logged.
+    percent: u128,
     is_logged: bool,
 }
 
 impl Warning {
+    fn at_percent(percent: u128) -> Self {
+        Self { percent, is_logged: false }
+    }
+
     fn is_due(&mut self, used: u64, limit: u64) -> bool {
-        let percent = if self.is_logged { RESET_PERCENT } else { WARN_PERCENT };
+        let percent = if self.is_logged { RESET_PERCENT } else { self.percent };
         let is_near = u128::from(used) * 100 >= u128::from(limit) * percent;
         let was_logged = std::mem::replace(&mut self.is_logged, is_near);
         is_near && !was_logged
@@ -80,7 +88,7 @@ mod tests {
 
     #[test]
     fn a_use_that_wavers_around_the_threshold_is_logged_once() {
-        let mut warning = Warning::default();
+        let mut warning = Warning::at_percent(WARN_PERCENT);
         let due = [79, 80, 79, 100, 74, 79, 85].map(|used| warning.is_due(used, 100));
         assert_eq!(due, [false, true, false, false, false, false, true]);
     }
