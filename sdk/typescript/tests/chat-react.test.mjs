@@ -111,6 +111,17 @@ for (const [major, useChat] of Object.entries(USE_CHAT)) {
       assert.equal(route.prompts.at(-1), `${TWO_TURNS},3`)
     })
 
+    test("an older copy whose last answer useChat continues, as after a tool result", async (t) => {
+      const { route, mount, assertUnchanged } = await begin(t)
+      const page = mount()
+      await page.shows(route.id, TWO_TURNS)
+      page.chat.setMessages((messages) => structuredClone(messages.slice(0, 2)))
+      await page.chat.sendMessage()
+      assert.deepEqual(route.prompts, ["1", "1,re 1,2"])
+      await until(() => /has changed/.test(page.chat.error?.message))
+      await assertUnchanged(page)
+    })
+
     test("an older copy while an answer runs", async (t) => {
       const { route, mount } = await begin(t)
       const copy = await route.chats.load(route.id)

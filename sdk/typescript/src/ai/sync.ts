@@ -9,7 +9,7 @@ import { page as browser } from "../write/page-exit.js"
 import type { Downloaded } from "./answer-cache.js"
 import { follow } from "./answer-reader.js"
 import { ask, type Question } from "./ask.js"
-import type { Address, AnswerAddress, Backend } from "./backend.js"
+import { type Address, type AnswerAddress, type Backend, CHANGED_ELSEWHERE } from "./backend.js"
 import { apply, type Change, callKey, diff, isEqual, isRemoval } from "./changes.js"
 import { isDerivedFrom, withNewerTurns } from "./copies.js"
 import { Page, type SyncedChat } from "./page.js"
@@ -137,6 +137,7 @@ export class ChatSync {
     given: UIMessage[],
     post: (messages: UIMessage[]) => Promise<AnswerAddress>,
   ): Promise<AnswerAddress> {
+    if (this.#continuesOlderCopy(given)) return Promise.reject(new Error(CHANGED_ELSEWHERE))
     const { replica } = this
     const last = given.at(-1)
     const isRepeated = last?.role === "user" && !!replica.base?.some(({ id }) => id === last.id)
@@ -238,6 +239,15 @@ export class ChatSync {
     const end = messages.map(isAdded).lastIndexOf(false) + 1
     const completed = withNewerTurns(messages.slice(0, end), previous)
     return completed && [...completed, ...messages.slice(end).filter(isNew)]
+  }
+
+  /** `useChat` can send the tool results of a copy's last answer before React renders the copy. */
+  #continuesOlderCopy(messages: UIMessage[]): boolean {
+    const previous = this.replica.messages
+    const last = messages.at(-1)
+    if (last?.role !== "assistant" || isDerivedFrom(messages, previous)) return false
+    const newest = withNewerTurns(messages, previous)?.at(-1)
+    return !!newest && newest.id !== last.id
   }
 
   /** Before the first load, the application sets its initial messages. It can only remove some. */
