@@ -44,8 +44,17 @@ impl SystemClock {
     /// Starts the monotonic clock.
     #[expect(clippy::new_without_default, reason = "reading a clock is not a default")]
     pub fn new() -> Self {
-        Self { start: Instant::now(), boot: platform::current().boot_id() }
+        let start = start_of_millisecond(wall_time(), Instant::now());
+        Self { start, boot: platform::current().boot_id() }
     }
+}
+
+/// The instant at which the millisecond of `wall` began. If both clocks did not tick together, a
+/// commit's wall time, which a replica derives from its node time, could be a millisecond early.
+fn start_of_millisecond(wall: SystemTime, now: Instant) -> Instant {
+    let since_epoch = wall.duration_since(UNIX_EPOCH).unwrap_or_default();
+    let fraction = Duration::new(0, since_epoch.subsec_nanos() % 1_000_000);
+    now.checked_sub(fraction).unwrap_or(now)
 }
 
 impl Clock for SystemClock {
@@ -225,5 +234,17 @@ impl NodeClock {
     /// The position of the newest recorded step in the log.
     pub(crate) fn recorded_at(&self) -> Lsn {
         self.steps.lock().recorded_at
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_monotonic_clock_starts_with_a_millisecond_of_the_wall_clock() {
+        let now = Instant::now();
+        let wall = UNIX_EPOCH + Duration::from_micros(7_255_900);
+        assert_eq!(now - start_of_millisecond(wall, now), Duration::from_micros(900));
     }
 }
