@@ -87,7 +87,7 @@ impl Producer {
             session.sent_from = pending.seq;
             let answer = client.call(&session.request(world, &pending));
             let status = answer.as_ref().map_or(0, |answer| answer.status);
-            session.answered(world, &pending, answer);
+            session.receive_all(world, [(pending.clone(), answer)]);
             if is_known && matches!(status, 200 | 204) && (status == 204) != is_there {
                 let (key, stream) = (pending.append.first, &session.stream);
                 world.breach(format!(
@@ -154,9 +154,31 @@ impl Session {
                 (connection, pending, sent)
             })
             .collect();
-        for (connection, pending, sent) in sent {
-            let answer = sent.and_then(|()| clients[connection].receive("POST"));
-            self.answered(round.world, &pending, answer);
+        let answers = sent.into_iter().map(|(connection, pending, sent)| {
+            (pending, sent.and_then(|()| clients[connection].receive("POST")))
+        });
+        self.receive_all(round.world, answers);
+    }
+
+    /// Abandons the session only after the last response. A retry can find the stream closed or
+    /// deleted, although a later append on another connection was stored before that.
+    fn receive_all(
+        &mut self,
+        world: &World,
+        answers: impl IntoIterator<Item = (Pending, Result<Response, Lost>)>,
+    ) {
+        let mut has_stream_ended = false;
+        for (pending, answer) in answers {
+            if self.ended {
+                continue;
+            }
+            match world.judge(&self.stream, &pending.append.known, "producer", answer) {
+                Verdict::Gone | Verdict::Closed => has_stream_ended = true,
+                verdict => self.answered(world, &pending, verdict),
+            }
+        }
+        if has_stream_ended {
+            self.abandon(world);
         }
     }
 
@@ -253,11 +275,8 @@ impl Session {
         }
     }
 
-    fn answered(&mut self, world: &World, pending: &Pending, answer: Result<Response, Lost>) {
-        if self.ended {
-            return;
-        }
-        match world.judge(&self.stream, &pending.append.known, "producer", answer) {
+    fn answered(&mut self, world: &World, pending: &Pending, verdict: Verdict) {
+        match verdict {
             Verdict::Done(answer) if answer.status == 200 => {
                 let end = answer.number("stream-next-offset").unwrap_or(0);
                 self.acked(world, pending, end, answer.number("stream-record-start"));
@@ -284,8 +303,7 @@ impl Session {
                     entry.in_doubt = true;
                 }
             }
-            Verdict::NotDone => {}
-            Verdict::Gone | Verdict::Closed => self.abandon(world),
+            Verdict::NotDone | Verdict::Gone | Verdict::Closed => {}
             Verdict::Done(answer) | Verdict::Refused(answer) => {
                 world.unexpected(&self.stream, "producer", &answer);
                 self.abandon(world);
@@ -329,5 +347,42 @@ impl Session {
         let mut refused = self.pending.drain(..).filter(|pending| !pending.in_doubt);
         let checked = refused.try_for_each(|pending| pending.append.refused());
         world.check(&self.stream, "producer's refused append", checked);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::world::StreamName;
+
+    #[test]
+    fn an_append_is_acknowledged_although_an_earlier_retry_finds_the_stream_closed() {
+        let world = World::new(1);
+        let stream = world.enrol(|no| StreamName::Base(format!("s{no}")), Form::Text, None);
+        stream.ledger().life.confirm_creation();
+        let mut session = begin(&world, &mut Rng::new(1)).unwrap();
+        let writer = session.writer;
+        let pending = |n: u32, in_doubt| {
+            let append = Append::begin(&stream, Key { writer, n }, 1);
+            Pending { seq: n.into(), append, close: false, in_doubt }
+        };
+        let retried = pending(0, true);
+        let later = pending(1, false);
+        session.pending = VecDeque::from([retried.clone(), later.clone()]);
+        stream.may_close();
+
+        let tail = retried.append.body(&world).len() + later.append.body(&world).len();
+        let response = |status, is_closed: bool| {
+            let headers = vec![
+                ("stream-next-offset".to_owned(), tail.to_string()),
+                ("stream-closed".to_owned(), is_closed.to_string()),
+            ];
+            Response { status, headers, body: Vec::new() }
+        };
+        let answers = [(retried, Ok(response(409, true))), (later, Ok(response(200, false)))];
+        session.receive_all(&world, answers);
+        assert!(session.ended);
+        assert_eq!(world.counted("acked appends"), 1);
+        assert_eq!(world.breaches(), Vec::<String>::new());
     }
 }
