@@ -8,25 +8,25 @@
 
 mod followers;
 mod journal;
+mod scan;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use headwater_core::ids::{BucketId, Lsn, ShardNo, StreamName};
 use headwater_core::refusal::Refusal;
-use headwater_core::stream::read::StreamMetadata;
+use headwater_core::state::Bucket;
 use headwater_core::wire::changes::{After, ChangeToken, FeedId, Selection};
 use parking_lot::Mutex;
 
 pub use self::followers::FeedWatch;
 use self::followers::Followers;
 use self::journal::Journals;
+use self::scan::Unchecked;
+pub use self::scan::{FeedItem, FeedScan};
 use super::changes::ChangeSet;
 use super::shards::Shards;
 use super::{DurableResult, Log};
-
-/// How many streams one step of a [`FeedScan`] looks up.
-const STREAMS_A_STEP: usize = 128;
 
 /// The change feeds of all buckets.
 pub struct Feeds {
@@ -35,43 +35,6 @@ pub struct Feeds {
     /// Locked before any shard.
     journals: Mutex<Journals>,
     followers: Arc<Mutex<Followers>>,
-}
-
-/// The state of one response of the feed. [`Feeds::scan`] returns its streams in steps.
-#[derive(Debug, Clone)]
-pub struct FeedScan {
-    /// The token for the next poll.
-    pub next: ChangeToken,
-    /// The position of the client. `None` if the response is the whole listing.
-    since: Option<Lsn>,
-    bucket: BucketId,
-    /// Streams that are known to have changed, sorted, and how many of them were returned.
-    changed: (Vec<StreamName>, usize),
-    /// Streams whose newest entry has to be compared with `since`.
-    unchecked: Option<Selection>,
-    /// The last stream of the listing that was checked.
-    after: String,
-}
-
-/// A stream in a response of the feed.
-#[derive(Debug)]
-pub enum FeedItem {
-    /// It exists.
-    Live(Box<StreamMetadata>),
-    /// It was deleted, or has expired.
-    Deleted(StreamName),
-}
-
-impl FeedScan {
-    /// Whether the response has all selected streams, not only the changed ones.
-    pub fn is_whole_listing(&self) -> bool {
-        self.since.is_none()
-    }
-
-    /// Whether all streams were returned.
-    pub fn is_finished(&self) -> bool {
-        self.changed.1 == self.changed.0.len() && self.unchecked.is_none()
-    }
 }
 
 impl Feeds {
@@ -130,7 +93,8 @@ impl Feeds {
         if changed.is_none() && since != Some(position) {
             changed = since.and_then(|since| self.ended_since(bucket, selection, since));
             since = since.filter(|_| changed.is_some());
-            unchecked = Some(selection.clone());
+            unchecked =
+                Some(Unchecked::new(selection, changed.as_deref().unwrap_or_default(), position));
         }
         let mut changed = changed.unwrap_or_default();
         changed.sort_unstable();
@@ -139,60 +103,15 @@ impl Feeds {
             next: ChangeToken { feed, lsn: position },
             since,
             bucket: bucket.clone(),
-            changed: (changed, 0),
+            changed: changed.into(),
             unchecked,
-            after: String::new(),
         };
         self.log.when_durable(Ok(scan), created_lsn)
     }
 
-    /// The next streams of a response. There may be none although the scan is not finished.
-    pub fn scan(&self, scan: &mut FeedScan) -> DurableResult<Vec<FeedItem>> {
-        let (changed, returned) = &mut scan.changed;
-        let known: Vec<_> = changed[*returned..].iter().take(STREAMS_A_STEP).cloned().collect();
-        *returned += known.len();
-        let has_changed = !known.is_empty();
-        let (names, mut lsn) = if has_changed { (known, Lsn::ZERO) } else { self.unchecked(scan) };
-        let mut items = Vec::new();
-        for name in names {
-            let shard = self.shards.get(name.shard());
-            lsn = lsn.max(shard.state.touched(&name));
-            // An expiry counts once it is in the log. Until then a crash or the clock can undo it,
-            // and no change would bring the stream back to the client.
-            match shard.state.find(&name).filter(|stream| !stream.is_soft_deleted()) {
-                Some(stream) if has_changed || Some(stream.touched()) > scan.since => {
-                    items.push(FeedItem::Live(Box::new(stream.metadata())));
-                }
-                None if has_changed => items.push(FeedItem::Deleted(name)),
-                Some(_) | None => {}
-            }
-        }
-        // A later bucket with the same id may have another owner.
-        if !self.feed_of(&scan.bucket).is_ok_and(|(feed, _)| feed == scan.next.feed) {
-            let lsn = self.shards.bucket_touched(&scan.bucket);
-            return self.log.when_durable(Err(Refusal::BucketNotFound), lsn);
-        }
-        self.log.when_durable(Ok(items), lsn)
-    }
-
-    /// Takes some of the unchecked streams of a scan. Also returns the entry that they depend on.
-    fn unchecked(&self, scan: &mut FeedScan) -> (Vec<StreamName>, Lsn) {
-        let shard = self.shards.get(scan.bucket.shard());
-        let (mut names, lsn) = match (scan.unchecked.take(), shard.state.bucket(&scan.bucket)) {
-            (Some(Selection::Streams(names)), _) => (Vec::from_iter(names), Lsn::ZERO),
-            (Some(Selection::Prefix(prefix)), Ok(bucket)) => {
-                let page = bucket.page(&scan.bucket, &prefix, &scan.after, STREAMS_A_STEP);
-                if let Some(last) = page.names.last().filter(|_| page.has_more) {
-                    last.local().clone_into(&mut scan.after);
-                    scan.unchecked = Some(Selection::Prefix(prefix));
-                }
-                (page.names, bucket.touched())
-            }
-            (None, _) | (_, Err(_)) => (Vec::new(), Lsn::ZERO),
-        };
-        drop(shard);
-        names.retain(|name| scan.changed.0.binary_search(name).is_err());
-        (names, lsn)
+    /// The newest entry that has ended a stream of a bucket. `None` if the bucket is gone.
+    fn ended_lsn(&self, id: &BucketId) -> Option<Lsn> {
+        self.shards.get(id.shard()).state.bucket(id).map(Bucket::ended_lsn).ok()
     }
 
     /// The feed of a bucket, and the entry that created the bucket.
@@ -223,8 +142,7 @@ impl Feeds {
             Selection::Streams(names) => names.contains(*name),
         };
         // The tombstones that other buckets have pushed out do not matter then.
-        let has_none_ended = (self.shards.get(bucket.shard()).state.bucket(bucket))
-            .is_ok_and(|bucket| bucket.ended_lsn() <= since);
+        let has_none_ended = self.ended_lsn(bucket).is_some_and(|newest| newest <= since);
         if has_none_ended {
             let is_known = |no| self.shards.get(no).tombstones.are_changes_known(since);
             return shards.into_iter().all(is_known).then(Vec::new);

@@ -1,7 +1,7 @@
 //! Followers of the change feed (`protocol.md` §24). Each builds a listing from responses alone,
 //! and keeps it and its token across crashes and deletions of the bucket.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::pin::pin;
 use std::task::{Context, Waker};
 
@@ -30,6 +30,10 @@ struct Response {
     scan: FeedScan,
     /// The durable position at the time of the request.
     durable: Lsn,
+    /// The streams whose entry in the follower's listing was outdated at that time.
+    outdated: BTreeSet<StreamName>,
+    /// The number of completed purges at that time.
+    purges: u64,
     items: Vec<FeedItem>,
 }
 
@@ -83,11 +87,12 @@ impl World {
         let engine = self.engine();
         let durable = engine.durable_lsn();
         engine.distribute_changes();
-        let follower = &mut self.clients.followers[at];
-        if follower.is_waiting() {
+        if self.clients.followers[at].is_waiting() {
             return self.check_listing(at, durable);
         }
-        let Follower { bucket, selection, after, watch, .. } = follower;
+        let outdated = self.outdated_streams(at, durable);
+        let purges = engine.purges.status().completed;
+        let Follower { bucket, selection, after, watch, .. } = &mut self.clients.followers[at];
         let is_resumed = watch.is_none() && *after != After::Nothing;
         watch.get_or_insert_with(|| engine.feeds.watch(bucket.clone(), selection.clone()));
         if is_resumed && self.bug == Some(Bug::FeedResumesAtTheEnd) {
@@ -104,7 +109,7 @@ impl World {
                     (false, _) => {}
                 }
                 self.clients.followers[at].response =
-                    Some(Response { scan, durable, items: Vec::new() });
+                    Some(Response { scan, durable, outdated, purges, items: Vec::new() });
             }
             Some(Err(_)) if !exists => self.clients.followers[at].disconnect(),
             Some(wrong) => {
@@ -141,6 +146,7 @@ impl World {
     }
 
     fn apply_changes(&mut self, at: usize, response: Response) -> Check {
+        self.check_response(&response)?;
         let Follower { after, listing, .. } = &mut self.clients.followers[at];
         *after = After::Token(response.scan.next);
         if response.scan.is_whole_listing() {
@@ -156,15 +162,47 @@ impl World {
         self.check_listing(at, response.durable)
     }
 
-    /// Compares the follower's listing with all streams that have not changed after `durable`.
-    fn check_listing(&self, at: usize, durable: Lsn) -> Check {
-        let follower = &self.clients.followers[at];
-        for name in self.workload.names.iter().filter(|name| follower.selects(name)) {
-            if self.history.touched(&[Key::Stream(name.clone())]) <= durable {
-                self.check_feed_entry(name, follower.listing.get(name))?;
+    /// Checks that a response has no stream twice, and has each outdated stream, even if that has
+    /// ended during the response.
+    fn check_response(&self, response: &Response) -> Check {
+        let mut names = BTreeSet::new();
+        for item in &response.items {
+            if !names.insert(item.name()) {
+                return violation!("a response of the feed has {} twice", item.name().key());
             }
         }
-        Ok(())
+        let purges = self.engine().purges.status();
+        let may_have_purged = purges.phase.is_some() || purges.completed != response.purges;
+        if response.scan.is_whole_listing() || may_have_purged {
+            return Ok(());
+        }
+        match response.outdated.iter().find(|name| !names.contains(name)) {
+            Some(name) => violation!("a response of the feed lacks {}", name.key()),
+            None => Ok(()),
+        }
+    }
+
+    /// Compares the follower's listing with all streams that have not changed after `durable`.
+    fn check_listing(&self, at: usize, durable: Lsn) -> Check {
+        let listing = &self.clients.followers[at].listing;
+        self.unchanged_streams(at, durable)
+            .try_for_each(|name| self.check_feed_entry(name, listing.get(name)))
+    }
+
+    /// The streams for which [`Self::check_listing`] would fail.
+    fn outdated_streams(&self, at: usize, durable: Lsn) -> BTreeSet<StreamName> {
+        let listing = &self.clients.followers[at].listing;
+        let is_outdated =
+            |name: &&StreamName| self.check_feed_entry(name, listing.get(*name)).is_err();
+        self.unchanged_streams(at, durable).filter(is_outdated).cloned().collect()
+    }
+
+    /// The streams that a follower selects, and that have not changed after `durable`.
+    fn unchanged_streams(&self, at: usize, durable: Lsn) -> impl Iterator<Item = &StreamName> {
+        let follower = &self.clients.followers[at];
+        let selected = self.workload.names.iter().filter(|name| follower.selects(name));
+        selected
+            .filter(move |name| self.history.touched(&[Key::Stream((*name).clone())]) <= durable)
     }
 
     fn check_feed_entry(&self, name: &StreamName, entry: Option<&StreamMetadata>) -> Check {
