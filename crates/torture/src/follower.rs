@@ -161,7 +161,11 @@ impl Follower {
         for name in selected.chain(self.projection.keys()) {
             let [is, was] = [listed, &self.projection].map(|all| comparable(all.get(name)));
             if is != was && entries(changes).all(|(changed, _)| changed != name) {
-                return breach!("missed change: {name} is listed as {is}, and the feed had {was}");
+                return breach!(
+                    "missed change: {name} is listed as {is}, and the feed had {was}. \
+                     The poll after {:?} has returned {changes}",
+                    self.token
+                );
             }
         }
         Ok(())
