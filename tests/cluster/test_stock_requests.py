@@ -26,7 +26,7 @@ class StockRequests(ClusterTest):
         self.expect(201, self.owner, "PUT", STREAM, json.dumps(["word"] * 10_000), JSON)
         first = next(events(self.follow(self.standby, offset="-1")))
         self.assertLess(len(first["data"]), 32 << 10)
-        rest = data(self.follow(self.standby, offset=f"-1&lastEventId={7 * 9_999}"))
+        rest = data(self.follow(self.standby, offset=f"-1&lastEventId={7 * 9_999:020}"))
         self.assertEqual(next(rest), '["word"]')
 
         headers = {"Accept-Encoding": "gzip", "Via": "1.1 proxy"}

@@ -138,6 +138,12 @@ impl EventId {
         Ok(Self { offset: OffsetToken::parse_position(offset)?, end_record })
     }
 
+    /// Whether the server can have sent `text` as an id. It pads offsets to 20 digits, so a number
+    /// that an application has chosen is none.
+    pub fn has_server_form(text: &str) -> bool {
+        text.len() >= 20 && Self::parse(text).is_ok()
+    }
+
     /// Separates the record from an id. Any other text is returned unchanged.
     pub(crate) fn split(text: &str) -> (&str, Option<u64>) {
         let parts = text.split_once(':').filter(|(at, end)| at.len() == 20 && is_decimal(end));

@@ -72,20 +72,33 @@ fn an_unknown_last_event_id_restarts_the_read_and_a_trimmed_one_is_410() {
 fn the_parameter_last_event_id_resumes_a_read_unless_the_header_does() {
     let server = Headwater::start();
     server.create("/demo/s", JSON, "[0,1,2]");
+    let [first, second, third] = [2, 4, 6].map(|end| format!("lastEventId={}", offset(end)));
     for (query, header, data) in [
-        ("offset=-1&lastEventId=2", "", "[1,2]"),
-        ("offset=now&lastEventId=2", "", "[1,2]"),
-        ("offset=-1&lastEventId=2", "4", "[2]"),
-        ("offset=-1&lastEventId=2&lastEventId=4", "", "[2]"),
-        ("offset=-1&lastEventId=", "", "[0,1,2]"),
-        ("offset=-1&lastEventId=undefined", "", "[0,1,2]"),
-        ("tail_records=2&max_records=2&lastEventId=00000000000000000002%3A2", "", "[1]"),
+        (format!("offset=-1&{first}"), "", "[1,2]"),
+        (format!("offset=now&{first}"), "", "[1,2]"),
+        (format!("offset=-1&{first}"), "4", "[2]"),
+        (format!("offset=-1&{first}&{second}"), "", "[2]"),
+        (format!("offset=-1&{first}&lastEventId=4"), "", "[1,2]"),
+        (format!("tail_records=2&max_records=2&{first}%3A2"), "", "[1]"),
     ] {
-        assert_eq!(open(&server, query, header).pair().0, data, "{query}");
+        assert_eq!(open(&server, &query, header).pair().0, data, "{query}");
     }
-    assert_eq!(server.send(get("/demo/s?offset=-1&lastEventId=2")).text(), "[0,1,2]");
+    assert_eq!(server.send(get(format!("/demo/s?offset=-1&{first}"))).text(), "[0,1,2]");
     server.send(post("/demo/s").header("Stream-Closed", "true")).expect(204);
-    server.send(get("/demo/s?offset=-1&live=sse&lastEventId=6")).expect(204);
+    server.send(get(format!("/demo/s?offset=-1&live=sse&{third}"))).expect(204);
+}
+
+/// Version 0.3.0 ignores the parameter, so an application may send its own values in it.
+#[test]
+fn the_parameter_last_event_id_is_ignored_unless_it_has_the_form_of_an_id() {
+    let server = Headwater::start();
+    server.create("/demo/s", JSON, "[0,1,2]");
+    for value in ["", "undefined", "-1", "2", "6", "1798663419379", "1798663419379000000"] {
+        let query = format!("offset=2&lastEventId={value}");
+        assert_eq!(open(&server, &query, "").pair().0, "[1,2]", "{query}");
+        let query = format!("offset=-1&lastEventId={value}");
+        assert_eq!(open(&server, &query, "").pair().0, "[0,1,2]", "{query}");
+    }
 }
 
 #[test]

@@ -39,7 +39,7 @@ pub(crate) async fn read(
             metadata = Box::pin(engine.requested_stream(&stream_ref)).await?;
         }
         let event_id = if query.live == Some(Live::Sse) {
-            last_event_id(&head.headers, head.uri.query(), |id| EventId::parse(id).is_ok())?
+            last_event_id(&head.headers, head.uri.query(), EventId::has_server_form)?
         } else {
             None
         };
