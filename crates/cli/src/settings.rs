@@ -390,6 +390,8 @@ impl ServeArgs {
             http2_send_bytes_max: bytes(self.http2_send_buffer),
             http2_ping_interval: self.http2_ping_interval.0,
             encoders_max: self.max_encoders,
+            // Not a setting: `serve::serve` fills it in.
+            is_encoders_max_given: false,
             compress_nearby: self.compress_nearby,
             limits: self.limits.into_limits(),
             webhooks: self.webhooks.into_settings(),
@@ -521,6 +523,7 @@ mod tests {
             http2_send_bytes_max: 21,
             http2_ping_interval: seconds(22),
             encoders_max: 23,
+            is_encoders_max_given: false,
             compress_nearby: true,
             limits: Limits { requests_max: 24, ..Limits::default() },
             webhooks: Webhooks {

@@ -106,6 +106,8 @@ pub struct Config {
     /// The most responses compressed at a time. Further ones are sent uncompressed. 0 turns
     /// compression off.
     pub encoders_max: usize,
+    /// Whether the operator has set `encoders_max`. The memory limit does not lower it then.
+    pub is_encoders_max_given: bool,
     /// Whether clients on this machine or in a private network get compressed responses too.
     pub compress_nearby: bool,
 
@@ -358,6 +360,7 @@ impl Default for Config {
             http2_send_bytes_max: 32 * 1024,
             http2_ping_interval: Duration::from_secs(30),
             encoders_max: 128,
+            is_encoders_max_given: false,
             compress_nearby: false,
             limits: Limits::default(),
             webhooks: Webhooks::default(),

@@ -22,7 +22,6 @@ pub(crate) use refusal_delay::RefusalDelay;
 pub(crate) use response_memory::{MemoryPermit, ResponseMemory, SMALL_BYTES, released_during};
 pub(crate) use turns::{Turn, Turns};
 
-use std::collections::BTreeSet;
 use std::num::NonZeroU32;
 use std::sync::Arc;
 
@@ -61,9 +60,6 @@ pub struct Limits {
     pub quotas: Quotas,
     /// Limits for subscriptions.
     pub subscriptions: SubscriptionLimits,
-    /// The names of the settings that the operator has given, such as `max-connections`. The memory
-    /// limit lowers no count that is named here, even if it has its default value.
-    pub given: BTreeSet<String>,
 }
 
 impl Default for Limits {
@@ -79,7 +75,6 @@ impl Default for Limits {
             user_readers_max: None,
             quotas: Quotas::default(),
             subscriptions: SubscriptionLimits::default(),
-            given: BTreeSet::new(),
         }
     }
 }

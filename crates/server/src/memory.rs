@@ -68,7 +68,7 @@ fn fit_into(mut config: Config, container_limit: Option<u64>) -> Config {
     config.limits.quotas.memory = quota;
     config.memory_limit = limit;
     if let Some(MemoryQuota { limit, .. }) = quota
-        && !config.limits.given.contains("max-encoders")
+        && !config.is_encoders_max_given
     {
         let fitting = usize::try_from(limit / LIMIT_BYTES_AN_ENCODER).unwrap_or(usize::MAX);
         config.encoders_max = config.encoders_max.min(fitting);
@@ -121,7 +121,7 @@ mod tests {
     fn the_setting_lowers_the_number_of_encoders_unless_that_is_given() {
         let mut config = Config { memory_limit: Some(64 << 20), ..Config::default() };
         assert_eq!(fit_into(config.clone(), None).encoders_max, 16);
-        config.limits.given.insert("max-encoders".to_owned());
+        config.is_encoders_max_given = true;
         assert_eq!(fit_into(config, None).encoders_max, Config::default().encoders_max);
     }
 }

@@ -7,7 +7,6 @@ use std::thread;
 
 use headwater_server::RunError;
 use headwater_server::config::Config;
-use headwater_server::limits::Limits;
 
 use crate::config::Layers;
 use crate::failure::{Exit, Failure, Outcome};
@@ -58,8 +57,11 @@ pub(crate) fn serve(
     layers: &Layers,
     welcome: impl FnOnce(SocketAddr) + Send + 'static,
 ) -> Outcome {
-    let limits = Limits { given: layers.given(), ..config.limits.clone() };
-    let config = &Config { commit: env!("BUILD_COMMIT"), limits, ..config.clone() };
+    let config = &Config {
+        commit: env!("BUILD_COMMIT"),
+        is_encoders_max_given: layers.is_given("max-encoders"),
+        ..config.clone()
+    };
     tracing::info!(
         version = env!("CARGO_PKG_VERSION"),
         commit = config.commit,

@@ -1,6 +1,5 @@
 //! The settings and the origin of each value.
 
-use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use super::setting::Setting;
@@ -14,10 +13,10 @@ pub(crate) struct Layers {
 }
 
 impl Layers {
-    /// The names of the settings that a flag, a variable or the file has set.
-    pub(crate) fn given(&self) -> BTreeSet<String> {
-        let given = self.settings.iter().filter(|layered| layered.origin != Origin::Default);
-        given.map(|layered| layered.setting.key().to_owned()).collect()
+    /// Whether a flag, a variable or the file has set the setting `key`.
+    pub(crate) fn is_given(&self, key: &str) -> bool {
+        let mut given = self.settings.iter().filter(|layered| layered.origin != Origin::Default);
+        given.any(|layered| layered.setting.key() == key)
     }
 }
 

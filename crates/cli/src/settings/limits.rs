@@ -1,6 +1,5 @@
 //! Settings for limits on requests, readers, streams and bytes.
 
-use std::collections::BTreeSet;
 use std::num::NonZeroU32;
 
 use headwater_engine::{Quotas, SubscriptionLimits};
@@ -138,8 +137,6 @@ impl LimitArgs {
                 links_max: self.max_subscription_links,
                 deliveries_max: self.max_webhook_deliveries,
             },
-            // Not a setting: `serve::serve` fills it in.
-            given: BTreeSet::new(),
         }
     }
 }
@@ -190,7 +187,6 @@ mod tests {
                 links_max: 10,
                 deliveries_max: 11,
             },
-            given: BTreeSet::new(),
         };
         let flags = "--max-requests 1 --max-live-readers 2 --max-stream-readers 3 \
             --max-request-rate 4 --max-streams 6 --max-bucket-streams 7 --max-bucket-size 8 \
