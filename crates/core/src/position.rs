@@ -138,10 +138,14 @@ impl EventId {
         Ok(Self { offset: OffsetToken::parse_position(offset)?, end_record })
     }
 
-    /// Whether the server can have sent `text` as an id. It pads offsets to 20 digits, so a number
-    /// that an application has chosen is none.
-    pub fn has_server_form(text: &str) -> bool {
-        text.len() >= 20 && Self::parse(text).is_ok()
+    /// Whether the server can have sent `text` as an id to a read with the parameter `offset`. It
+    /// pads its own offsets with zeros to 20 digits, and repeats `offset` while that is beyond the
+    /// tail.
+    pub fn has_server_form(text: &str, offset: Option<&str>) -> bool {
+        let (position, _end_record) = Self::split(text);
+        let is_padded = position.len() == 20 && position.starts_with('0');
+        let is_repeated = position.len() >= 20 && offset == Some(position);
+        (is_padded || is_repeated) && Self::parse(text).is_ok()
     }
 
     /// Separates the record from an id. Any other text is returned unchanged.

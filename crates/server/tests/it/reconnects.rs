@@ -86,6 +86,11 @@ fn the_parameter_last_event_id_resumes_a_read_unless_the_header_does() {
     assert_eq!(server.send(get(format!("/demo/s?offset=-1&{first}"))).text(), "[0,1,2]");
     server.send(post("/demo/s").header("Stream-Closed", "true")).expect(204);
     server.send(get(format!("/demo/s?offset=-1&live=sse&{third}"))).expect(204);
+    for beyond in ["0000000000000001_0000000000000002", "10000000000000000000"] {
+        let target = format!("/demo/s?offset={beyond}&live=sse");
+        assert!(server.send(get(&target)).text().contains(&format!("id:{beyond}\n")));
+        server.send(get(format!("{target}&lastEventId={beyond}"))).expect(204);
+    }
 }
 
 /// Version 0.3.0 ignores the parameter, so an application may send its own values in it.
@@ -93,7 +98,8 @@ fn the_parameter_last_event_id_resumes_a_read_unless_the_header_does() {
 fn the_parameter_last_event_id_is_ignored_unless_it_has_the_form_of_an_id() {
     let server = Headwater::start();
     server.create("/demo/s", JSON, "[0,1,2]");
-    for value in ["", "undefined", "-1", "2", "6", "1798663419379", "1798663419379000000"] {
+    let of_another_server = "0000000000000000_0000000000000004";
+    for value in ["", "undefined", "-1", "2", "6", "20261230230221123456", of_another_server] {
         let query = format!("offset=2&lastEventId={value}");
         assert_eq!(open(&server, &query, "").pair().0, "[1,2]", "{query}");
         let query = format!("offset=-1&lastEventId={value}");

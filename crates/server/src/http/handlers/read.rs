@@ -39,7 +39,9 @@ pub(crate) async fn read(
             metadata = Box::pin(engine.requested_stream(&stream_ref)).await?;
         }
         let event_id = if query.live == Some(Live::Sse) {
-            last_event_id(&head.headers, head.uri.query(), EventId::has_server_form)?
+            let offset = query::first(head.uri.query(), "offset");
+            let is_id = |text: &str| EventId::has_server_form(text, offset.as_deref());
+            last_event_id(&head.headers, head.uri.query(), is_id)?
         } else {
             None
         };
