@@ -158,7 +158,8 @@ impl Feeds {
 
     /// The streams that have ended since the last step, unless an earlier step has checked them or
     /// this one returns them in `items`. Such a stream may also have changed before the poll, which
-    /// no check can find any more. If a purge has dropped its tombstone, the next poll reports it.
+    /// no check can find any more. If a purge or newer tombstones have dropped a tombstone since
+    /// the last step, the next poll reports these streams.
     fn ended_during_scan(
         &self,
         id: &BucketId,
