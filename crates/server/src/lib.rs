@@ -13,6 +13,7 @@ mod engine_threads;
 pub mod forwarded;
 pub mod hosts;
 mod http;
+mod http_client;
 pub mod limits;
 mod memory;
 mod metrics;

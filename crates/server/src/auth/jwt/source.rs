@@ -8,9 +8,10 @@ use std::{fmt, fs};
 use jsonwebtoken::jwk::Jwk;
 use serde::Deserialize;
 use serde_json::Value;
-use ureq::tls::{PemItem, RootCerts, TlsConfig, parse_pem};
+use tokio_rustls::rustls::pki_types::CertificateDer;
+use tokio_rustls::rustls::pki_types::pem::PemObject as _;
 
-use crate::text_file;
+use crate::{http_client, text_file};
 
 /// The largest JWK set, in bytes.
 const SET_BYTES_MAX: u64 = 1024 * 1024;
@@ -105,10 +106,8 @@ impl Source {
 }
 
 fn fetch(url: &str, ca: Option<&Path>) -> io::Result<Vec<u8>> {
-    let roots = ca.map_or(Ok(RootCerts::WebPki), trusted_roots)?;
-    let config = ureq::Agent::config_builder()
-        .timeout_global(Some(FETCH_TIMEOUT))
-        .tls_config(TlsConfig::builder().root_certs(roots).build());
+    let roots = ca.map(trusted_roots).transpose()?;
+    let config = http_client::builder(Some(FETCH_TIMEOUT), roots.as_deref());
     let answer = config.build().new_agent().get(url).call().map_err(|error| {
         // The TLS error is wrapped in different ways, so only its text identifies it.
         let text = error.to_string();
@@ -126,20 +125,16 @@ fn fetch(url: &str, ca: Option<&Path>) -> io::Result<Vec<u8>> {
     limited(answer.into_body().into_reader())
 }
 
-/// The certificates in a PEM file. Each fetch reads it again, so that the CA can be replaced.
-pub(super) fn trusted_roots(file: &Path) -> io::Result<RootCerts> {
+/// The certificates in a PEM file, up to the first damaged one. Each fetch reads the file again, so
+/// that the CA can be replaced.
+pub(super) fn trusted_roots(file: &Path) -> io::Result<Vec<CertificateDer<'static>>> {
     let bad = |reason: &str| io::Error::other(format!("--jwt-ca {}: {reason}", file.display()));
     let pem = text_file::read(file).map_err(|error| bad(&error.to_string()))?;
-    let certificate = |item| match item {
-        Ok(PemItem::Certificate(certificate)) => Some(certificate),
-        _ => None,
-    };
-    let items = parse_pem(&pem).take_while(Result::is_ok);
-    let roots: Vec<_> = items.filter_map(certificate).collect();
+    let roots: Vec<_> = CertificateDer::pem_slice_iter(&pem).map_while(Result::ok).collect();
     if roots.is_empty() {
         return Err(bad("the file has no certificate in PEM format"));
     }
-    Ok(RootCerts::new_with_certs(&roots))
+    Ok(roots)
 }
 
 fn limited(source: impl io::Read) -> io::Result<Vec<u8>> {

@@ -12,9 +12,9 @@ use http::{HeaderMap, Request, Response, header};
 use http_body_util::{BodyExt as _, Full};
 use instant_acme::{BodyWrapper, BytesResponse, Error, HttpClient};
 use parking_lot::Mutex;
-use ureq::tls::{Certificate, RootCerts, TlsConfig};
 
 use crate::certificates::{BadCertificate, certificates};
+use crate::http_client;
 
 /// The timeout of a request.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
@@ -33,16 +33,9 @@ pub(super) struct AcmeHttp {
 impl AcmeHttp {
     /// Trusts the CA certificates in `trusted` or, without it, those that browsers trust.
     pub(super) fn new(trusted: Option<&Path>) -> Result<Self, BadCertificate> {
-        let mut config = ureq::Agent::config_builder()
-            .http_status_as_error(false)
-            .timeout_global(Some(REQUEST_TIMEOUT));
-        if let Some(file) = trusted {
-            let roots = certificates(file)?;
-            let roots: Vec<_> =
-                roots.iter().map(|root| Certificate::from_der(root).to_owned()).collect();
-            let roots = RootCerts::new_with_certs(&roots);
-            config = config.tls_config(TlsConfig::builder().root_certs(roots).build());
-        }
+        let roots = trusted.map(certificates).transpose()?;
+        let config = http_client::builder(Some(REQUEST_TIMEOUT), roots.as_deref())
+            .http_status_as_error(false);
         Ok(Self { agent: config.build().new_agent(), refused_for: Arc::default() })
     }
 

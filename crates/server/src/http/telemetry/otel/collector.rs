@@ -19,9 +19,9 @@ use opentelemetry_sdk::resource::{EnvResourceDetector, TelemetryResourceDetector
 use opentelemetry_sdk::trace::{
     BatchConfigBuilder, BatchSpanProcessor, SpanData, SpanExporter, SpanProcessor as _,
 };
-use ureq::tls::{PemItem, RootCerts, TlsConfig, parse_pem};
 
-use crate::text_file;
+use crate::certificates::certificates;
+use crate::http_client;
 
 /// How long the end of the server waits for the last export.
 const FINISH: Duration = Duration::from_secs(2);
@@ -180,7 +180,7 @@ impl SpanExporter for QueueCounter {
     }
 }
 
-/// The HTTP client for exports. It uses `ureq`, like all requests that the server sends.
+/// The HTTP client for exports.
 #[derive(Debug)]
 struct ExportClient {
     agent: ureq::Agent,
@@ -195,32 +195,11 @@ fn agent() -> Result<ureq::Agent, String> {
     let timeout = otlp("TIMEOUT").and_then(|ms| ms.parse().ok()).unwrap_or(TIMEOUT_MS);
     // 0 means no timeout.
     let timeout = (timeout > 0).then(|| Duration::from_millis(timeout));
-    let mut config = ureq::Agent::config_builder()
-        .http_status_as_error(false)
-        .max_redirects(0)
-        .timeout_global(timeout);
-    if let Some(file) = otlp("CERTIFICATE") {
-        let trusted = authorities(&file).map_err(|error| {
-            format!("cannot read the collector's certificate in {file}: {error}")
-        })?;
-        config = config.tls_config(TlsConfig::builder().root_certs(trusted).build());
-    }
-    Ok(config.build().new_agent())
-}
-
-fn authorities(file: &str) -> Result<RootCerts, HttpError> {
-    let pem = text_file::read(Path::new(file))?;
-    let mut trusted = Vec::new();
-    for item in parse_pem(&pem) {
-        if let PemItem::Certificate(certificate) = item? {
-            trusted.push(certificate);
-        }
-    }
-    if trusted.is_empty() {
-        Err("it is not PEM".into())
-    } else {
-        Ok(RootCerts::new_with_certs(&trusted))
-    }
+    let roots = otlp("CERTIFICATE").map(|file| certificates(Path::new(&file))).transpose();
+    let roots =
+        roots.map_err(|error| format!("cannot read the collector's certificate: {error}"))?;
+    let config = http_client::builder(timeout, roots.as_deref());
+    Ok(config.http_status_as_error(false).max_redirects(0).build().new_agent())
 }
 
 #[async_trait]
