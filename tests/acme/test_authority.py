@@ -98,7 +98,7 @@ class Limits(unittest.TestCase):
         # It was told when to come back.
         self.assertEqual(self.log().count("requesting a certificate"), 1)
         self.restart()
-        self.told("starting", 2)
+        self.told("listening", 2)
         time.sleep(A_WHILE_SECONDS)
         self.assertEqual((len(self.authority.orders), self.authority.accounts), (1, 1))
         self.assertEqual(self.log().count("requesting a certificate"), 1)
@@ -122,7 +122,7 @@ class Limits(unittest.TestCase):
         self.told("the clock of this machine is wrong")
         time.sleep(A_WHILE_SECONDS)
         self.restart()
-        self.told("starting", 2)
+        self.told("listening", 2)
         time.sleep(A_WHILE_SECONDS)
         self.assertEqual(len(self.authority.orders), 1)
 

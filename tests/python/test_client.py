@@ -100,14 +100,19 @@ def test_a_tail_gets_what_was_there_and_what_comes(url, live):
 
 
 def test_a_long_poll_outlives_its_time_outs(url):
-    """Longer than the server's long-poll timeout passes before anything is appended."""
+    """Two long-polls time out before anything is appended."""
     with DurableStream.create(url, content_type=BYTES) as handle:
-        # Half a second is the timeout that the tests start the server with.
-        timer = threading.Timer(1.2, handle.append, [b"at last"])
-        timer.start()
-        with stream(url, offset="-1", live="long-poll") as response:
-            assert next(chunk for chunk in response if chunk) == b"at last"
-        timer.join()
+        statuses = []
+
+        def append_after_two_timeouts(response):
+            statuses.append(response.status_code)
+            if statuses[-1] == 204 and statuses.count(204) == 2:
+                handle.append(b"at last")
+
+        hooks = {"response": [append_after_two_timeouts]}
+        with httpx.Client(event_hooks=hooks, timeout=WAIT_SECONDS) as client:
+            with stream(url, offset="-1", live="long-poll", client=client) as response:
+                assert next(chunk for chunk in response if chunk) == b"at last"
 
 
 def test_text_over_sse_is_unchanged(url):

@@ -56,8 +56,10 @@ export default {
     const { path, answer } = await silentAnswer(context, { retry_for_ms: 3_600_000 })
     const { rule } = proxy
     proxy.always(/./, refuse(502))
+    const cancelledAt = Date.now()
     await answer.cancel()
-    await sleep(2500)
+    // The client goes on retrying after the two seconds for which a cancellation may wait.
+    await until(() => proxy.requests.at(-1).time > cancelledAt + 2500)
     proxy.rule = rule
     await until(async () => shown(await stored(path)) === "start,a,stopped")
   },

@@ -9,11 +9,11 @@ import { MockLanguageModelV3 } from "ai/test"
 import { drainAnswers, Headwater } from "headwater-client"
 import { answerState, ChatStore } from "headwater-client/ai"
 import { shown } from "./chat-backend.mjs"
+import { PARTS, QUESTION, storeReleased } from "./chat-chunks.mjs"
 import { below, SEED } from "./random.mjs"
 import { all, range, setUp, until } from "./support.mjs"
 
 const { server, client } = await setUp()
-const QUESTION = { id: "q", role: "user", parts: [{ type: "text", text: "Hi" }] }
 const idsOf = (messages) => messages.map(({ id }) => id)
 const json = (value) => JSON.parse(JSON.stringify(value))
 
@@ -28,17 +28,6 @@ async function respond(generate) {
   await chats.respond("chat", [QUESTION], generate)
   const hasText = () => until(async () => shown(await chats.load("chat"))[1])
   return Object.assign(answer, { chats, hasText })
-}
-
-/** Stores a chat as version 0.2.0 did, and returns a function that loads it. */
-async function storeReleased(messages, chunks, reason = "complete") {
-  const [bucket, id, answer] = [client.bucket("demo"), randomUUID(), "0".repeat(24)]
-  const stream = await bucket.stream(`answer-${id}.${answer}`).create()
-  const events = chunks.map((chunk) => ({ type: "chunk", chunk }))
-  await stream.append([{ type: "start", messages }, ...events])
-  await stream.close({ type: "end", reason })
-  await (await bucket.stream(`chat-${id}`).create()).append([{ answer }])
-  return () => new ChatStore(bucket).load(id)
 }
 
 async function* words(count = Infinity) {
@@ -111,33 +100,6 @@ test("drainAnswers lets an answer end, and interrupts it after the limit", async
   await until(async () => answerState((await endless.chats.load("chat"))[1]) === "interrupted")
 })
 
-/** The chunks of one part, by its kind. */
-const PARTS = {
-  text: (id, count) => streamed("text", id, count),
-  reasoning: (id, count) => streamed("reasoning", id, count),
-  tool: (toolCallId, count) => [
-    { type: "tool-input-start", toolCallId, toolName: "write" },
-    ...['["', ...Array(count).fill("x = 1;\\n"), '"]'].map((inputTextDelta) => ({
-      type: "tool-input-delta",
-      toolCallId,
-      inputTextDelta,
-    })),
-    { type: "tool-input-available", toolCallId, toolName: "write", input: [count] },
-  ],
-  output: (toolCallId, count) => [
-    { type: "tool-input-available", toolCallId, toolName: "run", input: "x".repeat(count) },
-    ...range(count).map((output) => ({ type: "tool-output-available", toolCallId, output })),
-  ],
-  data: (id, count) => range(count).map((data) => ({ type: "data-progress", id, data })),
-  source: (sourceId) => [{ type: "source-url", sourceId, url: "https://example.com" }],
-  metadata: (name) => [{ type: "message-metadata", messageMetadata: { [name.length]: name } }],
-}
-
-function streamed(kind, id, count) {
-  const deltas = Array(count).fill({ type: `${kind}-delta`, id, delta: "x = 1;\n" })
-  return [{ type: `${kind}-start`, id }, ...deltas, { type: `${kind}-end`, id }]
-}
-
 /** Steps whose parts alternate. Their ids repeat in later steps, and in a continuation. */
 function randomChunks(continued) {
   const chunks = [{ type: "start", messageId: "m" }]
@@ -161,32 +123,17 @@ test(`a chat of version 0.2.0 loads as the AI SDK builds it (SEED=${SEED})`, asy
     let continued
     for (const reason of ["stopped", "complete"]) {
       const chunks = randomChunks(continued)
-      const load = await storeReleased([QUESTION, continued].filter(Boolean), chunks, reason)
+      const load = await storeReleased(
+        client,
+        [QUESTION, continued].filter(Boolean),
+        chunks,
+        reason,
+      )
       const stream = ReadableStream.from(structuredClone(chunks))
       const built = json((await all(readUIMessageStream({ message: continued, stream }))).at(-1))
       while (built.parts.at(-1)?.type === "step-start") built.parts.pop()
       continued = built.parts.length > 0 ? built : undefined
       assert.deepEqual(json(await load()), [QUESTION, continued].filter(Boolean))
-    }
-  }
-})
-
-test("the time of a load is linear in the number of chunks, for each kind of part", async () => {
-  async function microseconds(chunks) {
-    const load = await storeReleased([QUESTION], chunks)
-    const before = process.cpuUsage()
-    await load()
-    return process.cpuUsage(before).user
-  }
-  for (const [kind, part] of Object.entries(PARTS)) {
-    const shapes = {
-      long: (count) => part("a", 4 * count),
-      many: (count) => range(count).flatMap((n) => part(`${n}`, 1)),
-    }
-    for (const [shape, chunks] of Object.entries(shapes)) {
-      const [small, large] = [await microseconds(chunks(125)), await microseconds(chunks(1000))]
-      // The factor is 8, or 64 if the time is quadratic. Collections of garbage add noise.
-      assert.ok(large < 24 * small + 200_000, `${shape} ${kind}: ${small} and ${large} µs`)
     }
   }
 })

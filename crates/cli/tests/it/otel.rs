@@ -207,7 +207,8 @@ fn a_hanging_collector_does_not_block_requests_or_shutdown() {
 #[test]
 fn spans_are_retried_until_the_collector_is_reachable() {
     let directory = Directory::new();
-    let address = TcpListener::bind("127.0.0.1:0").expect("a port").local_addr().unwrap();
+    let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
+    let address = listener.local_addr().unwrap();
     let mut binary = headwater();
     binary.env("OTEL_EXPORTER_OTLP_ENDPOINT", format!("http://{address}"));
     // None at all is meant.
@@ -216,8 +217,12 @@ fn spans_are_retried_until_the_collector_is_reachable() {
     for _ in 0..30 {
         send(&server, "GET", "/-/healthz", "", "");
     }
-    thread::sleep(std::time::Duration::from_millis(1500));
-    let collector = Collector::at(TcpListener::bind(address).expect("the port is free"), true);
+    listener.set_nonblocking(true).unwrap();
+    for _ in 0..2 {
+        eventually("the connection of an export is dropped", || listener.accept().is_ok());
+    }
+    listener.set_nonblocking(false).unwrap();
+    let collector = Collector::at(listener, true);
     eventually("all come", || collector.spans().len() == 30);
     let stopped = server.stop();
     assert!(!stopped.stderr.contains("lost"), "{}", stopped.stderr);

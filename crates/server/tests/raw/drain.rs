@@ -26,9 +26,6 @@ fn a_drain_with_a_thousand_live_readers_ends_each_with_a_control_event() {
         reader.until("event: control");
         reader.until("\n\n");
     }
-    let idle = server.ticks();
-    std::thread::sleep(Duration::from_millis(500));
-    assert!(server.ticks() - idle < 25, "a thousand idle readers keep the processor busy");
     server.terminate();
     for reader in &mut readers {
         let last = reader.until("\r\n0\r\n\r\n");

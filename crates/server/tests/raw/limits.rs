@@ -20,9 +20,6 @@ fn a_server_with_64_descriptors_serves_200_connections_in_turn() {
     assert_eq!(first.text(), "text");
     // With everything taken, the log can still be written: those inside are served.
     crowd[0].ask("POST", "/demo/x", TEXT, b"more").expect(204);
-    let busy = server.ticks();
-    std::thread::sleep(Duration::from_millis(500));
-    assert!(server.ticks() - busy < 25, "waiting for room keeps the processor busy");
     let rest = crowd.split_off(100);
     drop(crowd);
     // Those who waited come in as others leave.

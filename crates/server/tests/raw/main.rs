@@ -22,6 +22,7 @@ mod limits;
 mod multiplex;
 mod paths;
 mod pipelining;
+mod processor_time;
 mod response_memory;
 mod sendfile;
 mod slow;

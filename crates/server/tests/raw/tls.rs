@@ -435,7 +435,7 @@ fn a_disconnected_long_poll_is_released_over_tls() {
     wait_for("it is there", Duration::from_secs(10), || is("1"));
     reader.0.conn.send_close_notify();
     reader.0.flush().unwrap();
-    // The notice has been seen before the end comes.
+    // The end follows in another packet. The reader must also go if both arrive together.
     std::thread::sleep(Duration::from_millis(50));
     drop(reader);
     wait_for("it is gone", Duration::from_secs(10), || is("0"));

@@ -15,12 +15,10 @@ const ANY_MOMENT: &str = "each round interrupts at another moment, and each mome
 const NO_EVENT: &str = "the test observes that something does not happen for a while";
 
 /// Each file with the number of its sleeps, and their reason.
-const ALLOWED: [(&str, usize, &str); 34] = [
+const ALLOWED: [(&str, usize, &str); 32] = [
     ("crates/cli/tests/it/golden.rs", 1, "a read renews a TTL at a later time than the create"),
     ("crates/cli/tests/it/offline.rs", 1, ANY_MOMENT),
-    ("crates/cli/tests/it/otel.rs", 1, "the collector is away for several attempts"),
     ("crates/cli/tests/it/torture.rs", 1, POLLS),
-    ("crates/server/tests/it/auth/jwt.rs", 1, NO_EVENT),
     ("crates/server/tests/it/auth/jwt.rs", 1, ANY_MOMENT),
     ("crates/server/tests/it/bootstrap.rs", 2, SLOW_PEER),
     ("crates/server/tests/it/snapshots.rs", 1, ANY_MOMENT),
@@ -28,18 +26,18 @@ const ALLOWED: [(&str, usize, &str); 34] = [
     ("crates/server/tests/raw/bodies.rs", 1, ANY_MOMENT),
     ("crates/server/tests/raw/bodies.rs", 1, SLOW_PEER),
     ("crates/server/tests/raw/child.rs", 1, POLLS),
-    ("crates/server/tests/raw/drain.rs", 1, NO_EVENT),
     ("crates/server/tests/raw/early_responses.rs", 1, PIECES),
     ("crates/server/tests/raw/floods.rs", 1, POLLS),
     ("crates/server/tests/raw/heads.rs", 3, SLOW_PEER),
     ("crates/server/tests/raw/http2.rs", 3, SLOW_PEER),
     ("crates/server/tests/raw/http2_uploads.rs", 2, SLOW_PEER),
-    ("crates/server/tests/raw/limits.rs", 1, NO_EVENT),
     ("crates/server/tests/raw/limits.rs", 1, ANY_MOMENT),
     ("crates/server/tests/raw/pipelining.rs", 1, PIECES),
+    ("crates/server/tests/raw/processor_time.rs", 1, NO_EVENT),
     ("crates/server/tests/raw/response_memory.rs", 1, NO_EVENT),
     ("crates/server/tests/raw/slow.rs", 3, SLOW_PEER),
-    ("crates/server/tests/raw/tls.rs", 2, SLOW_PEER),
+    ("crates/server/tests/raw/tls.rs", 1, SLOW_PEER),
+    ("crates/server/tests/raw/tls.rs", 1, PIECES),
     ("crates/server/tests/raw/tls.rs", 1, NO_EVENT),
     ("crates/store-client/tests/it/connections.rs", 2, SLOW_PEER),
     ("crates/store-client/tests/it/contract.rs", 1, POLLS),
@@ -70,8 +68,9 @@ fn a_test_sleeps_only_for_a_listed_reason() {
     for entry in folders.into_iter().flat_map(|folder| WalkDir::new(root.join(folder))) {
         let file = entry.expect("an entry of a folder").into_path();
         let path = file.strip_prefix(&root).expect("below the root").display().to_string();
-        let is_test = path.contains("/tests/") && !path.ends_with("/tidy/sleeps.rs");
-        if !is_test || file.extension().is_none_or(|extension| extension != "rs") {
+        let is_test = path.contains("/tests/") || path.ends_with("tests.rs");
+        let is_rust = file.extension().is_some_and(|extension| extension == "rs");
+        if !is_test || !is_rust || path.ends_with("/tidy/sleeps.rs") {
             continue;
         }
         let found = count_sleeps(&fs::read_to_string(&file).expect("a source file"));

@@ -374,7 +374,9 @@ fn rewriting_the_jwks_file_rotates_the_keys() {
     refused(&server, &after, "not yet");
     // What cannot be read changes nothing.
     fs::write(&path, "{").unwrap();
-    thread::sleep(Duration::from_millis(1_500));
+    eventually("the server has failed to read the file", || {
+        server.send(bearer(get("/demo/s"), &after)).status == 503
+    });
     server.send(bearer(get("/demo/s"), &before)).expect(200);
     fs::write(&path, set(&[new.jwk("2")])).unwrap();
     eventually("the new key is known", || {
