@@ -87,7 +87,8 @@ function checkHistory({ questions, answers }, versions) {
  * The package of 0.2.0 posts its page's list without reading the chat, so no backend can tell what
  * the page has missed from what it has changed. Its edits and regenerations replace the chat, and
  * its other requests the answers to their questions. It brings back a removed message if a turn has
- * followed the removal, because the backend then has no record of it.
+ * followed the removal, because the backend then has no record of it. A question counts as a
+ * regeneration if a later request of the page has overtaken it (decision 0029).
  */
 function allowanceOf({ unannounced, turns, removed, repeated, questionOf, answers }, versions) {
   const written = [...answers.keys()].map((answer) => [answer, askedBefore(answer, versions)])
@@ -96,7 +97,13 @@ function allowanceOf({ unannounced, turns, removed, repeated, questionOf, answer
   const returned = new Set()
   for (const { write, messages, known } of unannounced) {
     const ids = messages.map(({ id }) => id)
-    const unseen = repeated.has(ids.at(-1)) ? known.filter((id) => !ids.includes(id)) : []
+    const overtaking = unannounced
+      .filter((other) => other.write.atMs > write.atMs && other.write.atMs <= write.endMs)
+      .map((other) => other.messages.map(({ id }) => id))
+      .filter((later) => later.slice(0, -1).includes(ids.at(-1)))
+    const isRegeneration = repeated.has(ids.at(-1)) || overtaking.length > 0
+    const stored = [...known, ...overtaking.flat()]
+    const unseen = isRegeneration ? stored.filter((id) => !ids.includes(id)) : []
     for (const id of unseen) replaced.add(id)
     for (const id of ids) posted.add(id)
     for (const id of ids.filter((id) => removed.has(id))) {
