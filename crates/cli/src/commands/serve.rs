@@ -59,7 +59,7 @@ pub(crate) fn serve(
 ) -> Outcome {
     let config = &Config {
         commit: env!("BUILD_COMMIT"),
-        is_encoders_max_given: layers.is_given("max-encoders"),
+        is_encoders_max_given: layers.is_encoders_max_given(),
         ..config.clone()
     };
     tracing::info!(

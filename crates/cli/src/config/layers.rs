@@ -13,10 +13,10 @@ pub(crate) struct Layers {
 }
 
 impl Layers {
-    /// Whether a flag, a variable or the file has set the setting `key`.
-    pub(crate) fn is_given(&self, key: &str) -> bool {
+    /// Whether a flag, a variable or the file has set `--max-encoders`.
+    pub(crate) fn is_encoders_max_given(&self) -> bool {
         let mut given = self.settings.iter().filter(|layered| layered.origin != Origin::Default);
-        given.any(|layered| layered.setting.key() == key)
+        given.any(|layered| layered.setting.key() == "max-encoders")
     }
 }
 

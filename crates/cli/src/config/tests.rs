@@ -178,6 +178,13 @@ fn the_template_has_every_setting_and_its_default() {
 }
 
 #[test]
+fn the_number_of_encoders_counts_as_given_even_if_it_is_the_default() {
+    let is_given = |text| serve("encoders", text, &[]).1.is_encoders_max_given();
+    assert!(is_given("max-encoders = 128"));
+    assert!(!is_given("max-connections = 7"));
+}
+
+#[test]
 fn show_output_parses_to_the_same_configuration() {
     let text = "bucket = \"a\\\"b\\u007f\"\nmust-exist = true\nmax-append-size = 0x10_00\n";
     let (config, layers) = serve("shown", text, &["--max-connections=7".to_owned()]);
