@@ -139,7 +139,9 @@ async fn start_readers(
     let mut workers = JoinSet::new();
     for _ in 0..args.readers {
         let mut connection = session.connect(LARGE_BUFFER).await?;
-        let (reads, path, tally) = (Rc::clone(reads), path.clone(), Rc::clone(tally));
+        let reads = Rc::clone(reads);
+        let path = path.clone();
+        let tally = Rc::clone(tally);
         workers.spawn_local(async move {
             loop {
                 let begun = Instant::now();

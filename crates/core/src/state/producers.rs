@@ -227,7 +227,7 @@ mod tests {
                 prop_assert!(producers.range(Bound::Excluded(&id)).eq(later));
             }
             let longest = |temporary| {
-                let of_kind = map.iter().filter(|it| is_temporary(it.0) == temporary);
+                let of_kind = map.iter().filter(|(id, _)| is_temporary(id) == temporary);
                 of_kind.map(|(id, state)| Idle { since: state.at, id: Arc::clone(id) }).min()
             };
             prop_assert_eq!(producers.oldest_temporary(), longest(true));

@@ -198,17 +198,18 @@ impl UplinkRequest {
         is_of_user: bool,
         tokens: Tokens,
     ) -> Result<Result<(), RateLimited>, Failure> {
-        let call = self.state.lock().rate_use(is_of_user).as_ref().map(|it| it.call(tokens));
+        let call =
+            self.state.lock().rate_use(is_of_user).as_ref().map(|rate_use| rate_use.call(tokens));
         let Some(call) = call else { return Ok(Ok(())) };
         let Answer::Rate(shortage) = self.call(call).await? else {
             return Err(self.failure(Fault::Unanswered));
         };
-        Ok(self.state.lock().rate_use(is_of_user).as_mut().map_or(Ok(()), |it| {
-            it.spent = match tokens {
-                Tokens::Refund(returned) => it.spent.saturating_sub(returned),
-                _ => it.spent + tokens.taken(shortage),
+        Ok(self.state.lock().rate_use(is_of_user).as_mut().map_or(Ok(()), |rate_use| {
+            rate_use.spent = match tokens {
+                Tokens::Refund(returned) => rate_use.spent.saturating_sub(returned),
+                _ => rate_use.spent + tokens.taken(shortage),
             };
-            RateLimited::check(shortage, it.rate, it.subject.kind())
+            RateLimited::check(shortage, rate_use.rate, rate_use.subject.kind())
         }))
     }
 

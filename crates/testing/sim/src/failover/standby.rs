@@ -169,10 +169,8 @@ impl World {
     }
 
     fn claim(&mut self, no: usize) -> Owner {
-        let (epoch, wait) = (
-            self.store.epoch + 1,
-            if self.store.has_clean_seal { 0 } else { ms(Lease::SUCCESSOR_WAIT) },
-        );
+        let epoch = self.store.epoch + 1;
+        let wait = if self.store.has_clean_seal { 0 } else { ms(Lease::SUCCESSOR_WAIT) };
         self.store = Store { epoch, owner: no, ..Store::default() };
         self.nodes[no].claimed = Some(epoch);
         self.log(format_args!("node {no} has claimed"));
