@@ -40,10 +40,13 @@ class Limits(unittest.TestCase):
         self.addCleanup(server.kill)
         self.process = server.process
 
-    def restart(self):
+    def restart(self, message):
+        """Returns when the new process has logged `message`."""
         self.process.kill()
         self.process.wait()
+        earlier = self.log().count(message)
         self.start()
+        self.told(message, earlier + 1)
 
     def log(self):
         return (self.folder / "log").read_text()
@@ -97,8 +100,7 @@ class Limits(unittest.TestCase):
         time.sleep(A_WHILE_SECONDS)
         # It was told when to come back.
         self.assertEqual(self.log().count("requesting a certificate"), 1)
-        self.restart()
-        self.told("listening", 2)
+        self.restart("waiting for the first certificate")
         time.sleep(A_WHILE_SECONDS)
         self.assertEqual((len(self.authority.orders), self.authority.accounts), (1, 1))
         self.assertEqual(self.log().count("requesting a certificate"), 1)
@@ -121,8 +123,7 @@ class Limits(unittest.TestCase):
         self.start()
         self.told("the clock of this machine is wrong")
         time.sleep(A_WHILE_SECONDS)
-        self.restart()
-        self.told("listening", 2)
+        self.restart("listening")
         time.sleep(A_WHILE_SECONDS)
         self.assertEqual(len(self.authority.orders), 1)
 
@@ -169,8 +170,7 @@ class Limits(unittest.TestCase):
         # As when all certificates of a kind have to be revoked.
         self.authority.advice = dict.fromkeys(self.authority.advice, -1)
         self.authority.made_days_ago = 0
-        self.restart()
-        self.told("starting", 2)
+        self.restart("listening")
         self.hurry("a new one is shown", lambda: self.shown() not in (None, first))
         time.sleep(A_WHILE_SECONDS)
         self.assertEqual(len(self.authority.orders), 2)
