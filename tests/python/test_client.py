@@ -110,9 +110,11 @@ def test_a_long_poll_outlives_its_time_outs(url):
                 handle.append(b"at last")
 
         hooks = {"response": [append_after_two_timeouts]}
-        with httpx.Client(event_hooks=hooks, timeout=WAIT_SECONDS) as client:
-            with stream(url, offset="-1", live="long-poll", client=client) as response:
-                assert next(chunk for chunk in response if chunk) == b"at last"
+        with (
+            httpx.Client(event_hooks=hooks, timeout=WAIT_SECONDS) as client,
+            stream(url, offset="-1", live="long-poll", client=client) as response,
+        ):
+            assert next(chunk for chunk in response if chunk) == b"at last"
 
 
 def test_text_over_sse_is_unchanged(url):
