@@ -2,14 +2,16 @@
 
 use std::fs;
 use std::io::{BufReader, Read as _, Write as _};
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpStream;
 use std::process::Stdio;
 use std::thread;
 
 use headwater_torture::http::Received;
 
 use crate::fake::{answer, serve};
-use crate::support::{DEMO, Directory, Server, eventually, finish, headwater, lines, run, spawn};
+use crate::support::{
+    DEMO, Directory, Server, eventually, finish, headwater, lines, mock_listener, run, spawn,
+};
 
 /// The proxy passes on at most this many requests.
 const REQUESTS_MAX: usize = 100;
@@ -67,7 +69,7 @@ fn lines_from_a_pipe_outlast_a_crash_of_the_server() {
 /// A proxy that passes on each request, and loses the response to every other `POST`.
 fn lossy_proxy(server: &Server) -> String {
     let address = server.url.replace("http://", "");
-    let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
+    let listener = mock_listener();
     let url = format!("http://{}", listener.local_addr().expect("bound"));
     thread::spawn(move || {
         let mut posts = 0;

@@ -8,7 +8,9 @@ use std::thread;
 use headwater_torture::http::Received;
 use serde_json::Value;
 
-use crate::support::{Directory, Running, Server, eventually, finish, headwater, json, signal};
+use crate::support::{
+    Directory, Running, Server, eventually, finish, headwater, json, mock_listener, signal,
+};
 
 /// Runs a work with `--json` and returns what it told.
 fn bench(server: &Server, args: &str) -> Value {
@@ -318,7 +320,7 @@ fn no_server_no_bucket_and_bad_flags_have_distinct_exit_codes() {
     let report = finish(&mut in_bucket).fails_with(3);
     assert!(report.contains("create the bucket"), "{report}");
 
-    let free = TcpListener::bind("127.0.0.1:0").expect("a port").local_addr().expect("bound");
+    let free = mock_listener().local_addr().expect("bound");
     let nobody = format!("http://{free}");
     let report = finish(headwater().args(["bench", "append", "--url", &nobody])).fails_with(6);
     assert!(report.contains("headwater dev"), "{report}");
@@ -350,7 +352,7 @@ fn base_protocol(connection: TcpStream) {
 
 #[test]
 fn an_unsupported_extension_exits_with_1_and_a_hint() {
-    let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
+    let listener = mock_listener();
     let url = format!("http://{}", listener.local_addr().expect("bound"));
     thread::spawn(move || {
         for connection in listener.incoming().flatten() {

@@ -2,17 +2,16 @@
 //! make no sense.
 
 use std::io::{BufReader, Write as _};
-use std::net::TcpListener;
 use std::thread::{self, JoinHandle};
 
 use headwater_torture::http::Received;
 
-use crate::support::{Run, finish, headwater, lines};
+use crate::support::{Run, finish, headwater, lines, mock_listener};
 
 /// Answers one connection after the other, each with the next of `answers`, and returns the request
 /// lines that it got, each followed by its Authorization header if it has one.
 pub(crate) fn serve(answers: Vec<String>) -> (String, JoinHandle<Vec<String>>) {
-    let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
+    let listener = mock_listener();
     let url = format!("http://{}", listener.local_addr().expect("bound"));
     let serving = thread::spawn(move || {
         let mut requests = Vec::new();

@@ -1,12 +1,11 @@
 //! Monitoring: the dashboard, the alerts and the log formats.
 
 use std::collections::BTreeSet;
-use std::net::TcpListener;
 
 use serde_json::Value;
 use yaml_rust2::{Yaml, YamlLoader};
 
-use crate::support::{Directory, Server, headwater, run, send};
+use crate::support::{Directory, Server, headwater, mock_listener, run, send};
 
 fn ask(server: &Server, target: &str, headers: &str) -> String {
     send(server, "GET", target, headers, "")
@@ -16,7 +15,7 @@ fn ask(server: &Server, target: &str, headers: &str) -> String {
 fn names() -> BTreeSet<String> {
     let directory = Directory::new();
     // A server with a replica starts though its store is away.
-    let away = TcpListener::bind("127.0.0.1:0").and_then(|it| it.local_addr()).expect("a port");
+    let away = mock_listener().local_addr().expect("bound");
     let mut binary = headwater();
     binary.envs([("AWS_ACCESS_KEY_ID", "test"), ("AWS_SECRET_ACCESS_KEY", "test")]);
     binary.env("AWS_ENDPOINT_URL_S3", format!("http://{away}"));

@@ -13,7 +13,7 @@ use opentelemetry_proto::tonic::common::v1::any_value::Value;
 use opentelemetry_proto::tonic::trace::v1 as trace;
 use prost::Message as _;
 
-use crate::support::{Directory, Server, eventually, finish, headwater, send};
+use crate::support::{Directory, Server, eventually, finish, headwater, mock_listener, send};
 
 const TRACE: &str = "4bf92f3577b34da6a3ce929d0e0e4736";
 const PARENT: &str = "00f067aa0ba902b7";
@@ -66,7 +66,7 @@ struct Collector {
 impl Collector {
     /// One that answers, or only ever reads.
     fn start(answers: bool) -> Self {
-        Self::at(TcpListener::bind("127.0.0.1:0").expect("a port"), answers)
+        Self::at(mock_listener(), answers)
     }
 
     fn at(listener: TcpListener, answers: bool) -> Self {
@@ -207,7 +207,7 @@ fn a_hanging_collector_does_not_block_requests_or_shutdown() {
 #[test]
 fn spans_are_retried_until_the_collector_is_reachable() {
     let directory = Directory::new();
-    let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
+    let listener = mock_listener();
     let address = listener.local_addr().unwrap();
     let mut binary = headwater();
     binary.env("OTEL_EXPORTER_OTLP_ENDPOINT", format!("http://{address}"));

@@ -1,12 +1,13 @@
 //! `headwater subscription` against a real server.
 
 use std::io::{BufRead as _, BufReader, Write as _};
-use std::net::TcpListener;
 
 use serde_json::Value;
 
 use crate::fake::answer;
-use crate::support::{DEMO, Directory, Run, Server, bearer, eventually, json, lines};
+use crate::support::{
+    DEMO, Directory, Run, Server, bearer, eventually, json, lines, mock_listener,
+};
 
 /// A subscription, and the flags of all its commands.
 struct Subscription<'a>(&'a Server, &'a [&'a str]);
@@ -93,7 +94,7 @@ fn ack_acknowledges_only_the_claimed_offsets() {
 fn a_webhook_has_the_rotated_key_and_its_body_can_be_acknowledged() {
     let directory = Directory::new();
     let server = Server::start(&directory, DEMO);
-    let receiver = TcpListener::bind("127.0.0.1:0").expect("a free port");
+    let receiver = mock_listener();
     let url = format!("http://{}/hook", receiver.local_addr().expect("bound"));
     let hook = Subscription(&server, &["demo/hook"]);
     let created = hook.run("create", &["--stream=a", "--webhook", &url, "--lease=10m", "--json"]);

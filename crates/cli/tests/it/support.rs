@@ -1,9 +1,10 @@
 //! Running the binary, and a server of it on a directory and a port of its own.
 
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
-use std::net::TcpStream;
+use std::net::{Ipv4Addr, TcpListener, TcpStream};
 use std::path::Path;
 use std::process::{Child, ChildStdout, Command, Output, Stdio};
+use std::sync::atomic::{AtomicU16, Ordering};
 
 pub(crate) use headwater_testkit::eventually;
 use headwater_testkit::server::ServerProcess;
@@ -30,6 +31,16 @@ pub(crate) struct Server {
 
 /// A directory that goes with its test.
 pub(crate) struct Directory(TempDir);
+
+/// A listener for a mock. The system reuses ports, so a client that retries a closed port of
+/// another test could reach it. On Linux, each mock therefore has its own loopback address.
+pub(crate) fn mock_listener() -> TcpListener {
+    static MOCKS: AtomicU16 = AtomicU16::new(1);
+    let [high, low] = MOCKS.fetch_add(1, Ordering::Relaxed).to_be_bytes();
+    let own = Ipv4Addr::new(127, 1, high, low);
+    let address = if cfg!(target_os = "linux") { own } else { Ipv4Addr::LOCALHOST };
+    TcpListener::bind((address, 0)).expect("a free port")
+}
 
 /// The binary, without anything that the environment may ask of it.
 pub(crate) fn headwater() -> Command {

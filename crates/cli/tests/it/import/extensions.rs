@@ -2,7 +2,6 @@
 
 use std::fmt::Write as _;
 use std::io::{BufReader, Write as _};
-use std::net::TcpListener;
 use std::thread;
 
 use headwater_torture::http::Received;
@@ -10,7 +9,7 @@ use serde_json::{Value, json};
 
 use super::{AT_END, not_found, page};
 use crate::fake::{answer, cut_off, serve};
-use crate::support::{DEMO, Directory, Run, Server, json, lines};
+use crate::support::{DEMO, Directory, Run, Server, json, lines, mock_listener};
 
 const JSON: &str = "application/json";
 const NDJSON: &str = "application/x-ndjson";
@@ -56,7 +55,7 @@ const DOCUMENT: Source =
 
 impl Source {
     fn import(self, target: &Server, name: &str) -> Run {
-        let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
+        let listener = mock_listener();
         let url = format!("http://{}/demo/doc", listener.local_addr().expect("bound"));
         thread::spawn(move || {
             for mut connection in listener.incoming().take(REQUESTS_MAX).flatten() {
