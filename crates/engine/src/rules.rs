@@ -162,6 +162,11 @@ impl Rules {
             return true;
         };
         match verdict {
+            // A check that deletes does not trim, so messages may be due already.
+            Ok(RuleVerdict { apply: Some(apply), .. }) if apply.is_cancelled_deletion(stream) => {
+                let again = stream.rule_check(now, checks.snapshot_grace_ms);
+                checks.prepared.extend(again);
+            }
             Ok(RuleVerdict { waits_for, next_check, .. }) => {
                 checks.note_wait(id, waits_for.as_ref(), now);
                 state.note_rule_wait(id, waits_for);
@@ -181,9 +186,9 @@ impl Rules {
     fn apply_rule(&self, check: &RuleCheck) -> Result<RuleVerdict, EngineError> {
         let RuleCheck { metadata, rule, .. } = check;
         let slowest = rule.max_unacked_age.and_then(|_| self.subscriptions.slowest(metadata.id));
-        let mut verdict =
+        let verdict =
             check.run(slowest, &StoredStream { log: &self.log, shards: &self.shards, metadata })?;
-        if let Some(apply) = verdict.apply.take() {
+        if let Some(apply) = verdict.apply.clone() {
             self.writer.submit(&Command::ApplyRule(apply))?;
         }
         Ok(verdict)

@@ -61,6 +61,11 @@ enum RuleAction {
 }
 
 impl ApplyRule {
+    /// Whether this is a deletion that a later write to `stream` has cancelled.
+    pub fn is_cancelled_deletion(&self, stream: &Stream) -> bool {
+        matches!(self.action, RuleAction::Delete(written_at) if written_at != stream.written_at)
+    }
+
     pub(crate) fn decide(&self, view: &View<'_>) -> Result<Decision, Undecided> {
         let stream = view.shard(self.id.shard())?.stream(self.id);
         match (stream.filter(|stream| stream.rule() == self.rule), self.action) {
