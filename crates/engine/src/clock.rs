@@ -180,7 +180,12 @@ impl NodeClock {
         let is_known = known.wall_at(node).0.abs_diff(wall.0) <= CLOCK_TOLERANCE_MS;
         node.0 = node.0.saturating_add(u64::from(!is_known) * STEP_MS);
         let here = ClockStep { node, wall, uptime };
-        if !is_known || boot(known.uptime) != boot(uptime) {
+        // Otherwise, the next start could count the time that this one has left out.
+        let ran = node.0.saturating_sub(known.node.0);
+        let is_behind_uptime = known.uptime.zip(uptime).is_some_and(|(then, now)| {
+            now.ms.saturating_sub(then.ms) > ran.saturating_add(CLOCK_TOLERANCE_MS)
+        });
+        if !is_known || boot(known.uptime) != boot(uptime) || is_behind_uptime {
             self.steps.lock().add(here);
         }
         let ahead = if is_known { known } else { here }.ahead();
@@ -246,5 +251,24 @@ mod tests {
         let now = Instant::now();
         let wall = UNIX_EPOCH + Duration::from_micros(7_255_900);
         assert_eq!(now - start_of_millisecond(wall, now), Duration::from_micros(900));
+    }
+
+    /// A crash loses each of the two changes of the wall clock before it is in the log.
+    #[test]
+    fn time_that_one_start_has_left_out_is_no_downtime_for_the_next() {
+        const START: u64 = 1_800_000_000_000;
+        let machine = ManualClock::with_uptime(START, 5_000);
+        let start = |newest: NodeTime, last: Option<ClockStep>| {
+            let clock = NodeClock::new(Box::new(machine.clone()));
+            clock.resume(newest, last, None);
+            (clock.now().node, clock.new_steps().pop().or(last))
+        };
+        let (first, step) = start(NodeTime(START), None);
+        machine.pass(60_000);
+        machine.jump(START);
+        let (second, step) = start(first, step);
+        machine.jump(START + 3_600_000);
+        let (third, _) = start(second, step);
+        assert_eq!([first.0, second.0, third.0], [START, START, START + STEP_MS]);
     }
 }

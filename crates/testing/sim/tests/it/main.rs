@@ -32,6 +32,16 @@ fn five_hundred_seeds_keep_all_invariants() {
     assert!(is_quick() || missing.len() <= 3, "these rare events never occurred: {missing:?}");
 }
 
+/// In seed 2160, a write cancels a deletion by a rule. In seed 5582, two crashes each lose a change
+/// of the wall clock.
+#[test]
+fn seeds_with_rare_coincidences_keep_all_invariants() {
+    for seed in [2160, 5582] {
+        let violation = run(seed, &Config::default()).violation;
+        assert!(violation.is_none(), "seed {seed}: {}", violation.expect("there is one"));
+    }
+}
+
 #[test]
 fn the_same_seed_gives_the_same_trace() {
     let config = Config::default();
