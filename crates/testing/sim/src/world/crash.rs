@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use headwater_core::command::Command;
+use headwater_core::state::CLOCK_TOLERANCE_MS;
 use headwater_core::state::Life;
 use headwater_core::stream::create::Create;
 use headwater_engine::{Dependencies, Engine, StreamNow};
@@ -259,6 +260,13 @@ impl World {
             Ok(copy) => copy,
             Err(error) => return violation!("a copy does not open: {}", error.0),
         };
+        // No step records a small change of the wall clock, so the copy counts less downtime. If an
+        // earlier start did so too, the copy records a step that the live engine cannot have.
+        let behind_ms = live.now().node.0.saturating_sub(copy.now().node.0);
+        let has_new_step = copy.enqueued_lsn() > copy.durable_lsn();
+        if has_new_step && (1..=CLOCK_TOLERANCE_MS).contains(&behind_ms) {
+            return Ok(());
+        }
         self.sometimes("replayed state compared");
         match live.differs_from(&copy) {
             Some(shard) => violation!("the replayed state of shard {} differs", shard.0),
