@@ -180,7 +180,8 @@ impl NodeClock {
         let is_known = known.wall_at(node).0.abs_diff(wall.0) <= CLOCK_TOLERANCE_MS;
         node.0 = node.0.saturating_add(u64::from(!is_known) * STEP_MS);
         let here = ClockStep { node, wall, uptime };
-        // Otherwise, the next start could count the time that this one has left out.
+        // A start that counts less time than the uptime records a step. Without it, the next start
+        // could count the difference as downtime, and streams would expire early.
         let ran = node.0.saturating_sub(known.node.0);
         let is_behind_uptime = known.uptime.zip(uptime).is_some_and(|(then, now)| {
             now.ms.saturating_sub(then.ms) > ran.saturating_add(CLOCK_TOLERANCE_MS)

@@ -162,7 +162,8 @@ impl Rules {
             return true;
         };
         match verdict {
-            // A check that deletes does not trim, so messages may be due already.
+            // A check that deletes does not trim. If a write has kept the stream, a trim may be
+            // overdue, so the next check follows at once.
             Ok(RuleVerdict { apply: Some(apply), .. }) if apply.is_cancelled_deletion(stream) => {
                 let again = stream.rule_check(now, checks.snapshot_grace_ms);
                 checks.prepared.extend(again);

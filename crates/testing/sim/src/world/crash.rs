@@ -3,8 +3,7 @@
 use std::sync::Arc;
 
 use headwater_core::command::Command;
-use headwater_core::state::CLOCK_TOLERANCE_MS;
-use headwater_core::state::Life;
+use headwater_core::state::{CLOCK_TOLERANCE_MS, Life};
 use headwater_core::stream::create::Create;
 use headwater_engine::{Dependencies, Engine, StreamNow};
 use headwater_storage::{Disk, Kind};

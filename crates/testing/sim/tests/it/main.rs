@@ -33,7 +33,7 @@ fn five_hundred_seeds_keep_all_invariants() {
 }
 
 /// In seed 2160, a write cancels a deletion by a rule. In seed 5582, two crashes each lose a change
-/// of the wall clock. In seed 4977, two starts each count a little too little downtime.
+/// of the wall clock. In seed 4977, two starts each miss up to a second of downtime.
 #[test]
 fn seeds_with_rare_coincidences_keep_all_invariants() {
     for seed in [2160, 4977, 5582] {
