@@ -44,7 +44,7 @@ test("EventSource starts on a trimmed log at oldest, and resumes after kill -9",
 test("the README's EventSource resumes after kill -9", async (t) => {
   const { server, open, bucket } = await setUp(t)
   const readme = readFileSync(new URL("../../README.md", import.meta.url), "utf8")
-  const code = /^```js\n(.*?)^```$/ms.exec(readme)[1]
+  const code = /^```js\n(const events .*?)^```$/ms.exec(readme)[1]
   const greetings = await bucket.stream("greetings", { contentType: "text/plain" }).create()
   await greetings.append(["hello"])
   const page = await open("")

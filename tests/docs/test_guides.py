@@ -9,7 +9,7 @@ import textwrap
 import unittest
 import urllib.request
 
-from terminal import ROOT, Terminal, blocks, code_blocks, set_up
+from terminal import ROOT, Terminal, block, blocks, code_blocks, set_up
 
 PAGES = [f"docs/guides/{name}.md" for name in ("ai-answers", "documents", "events")]
 EXCERPTS = ("ts", "python")
@@ -27,11 +27,11 @@ class Guides(Terminal):
         # tests/editing/recipes.test.mjs runs the `js` block.
         self.assertEqual(others, ["diff", "diff", "js"])
         for page, language in itertools.product(PAGES, EXCERPTS):
-            for block in code_blocks(page, language):
-                comment, excerpt = block.split("\n", 1)
+            for code in code_blocks(page, language):
+                comment, excerpt = code.split("\n", 1)
                 source = (ROOT / comment.split()[1]).read_text()
                 indented = textwrap.indent(excerpt, "  ")
-                self.assertTrue(excerpt in source or indented in source, block)
+                self.assertTrue(excerpt in source or indented in source, code)
 
     def test_the_examples_start_and_have_the_pages_that_the_guides_name(self):
         build, (dev,), (key, serve), (node,), (_, fastapi) = blocks("examples/README.md")
@@ -51,6 +51,21 @@ class Guides(Terminal):
         backend.wait()
         self.leave_open(fastapi.replace("hw_…", token) + " 2>&1", "running on")
         self.assertIn('"hwl_', fetch(f"{pages[0]}api/token"))
+
+    def test_the_five_lines_of_the_readme_create_append_and_follow(self):
+        (install,) = block("README.md", "npm install")
+        package = install.removeprefix("npm install").replace("../headwater/", "../")
+        self.assertIn(package, (ROOT / "examples/test").read_text())
+        (self.work / "node_modules").symlink_to(ROOT / "examples/node_modules")
+        sentence = r"Save this as `(.*?)`, and run `(.*?)`. It prints `(.*?)`"
+        file, run, shown = re.search(sentence, (ROOT / "README.md").read_text()).groups()
+        code, _ = code_blocks("README.md", "js")
+        (self.work / file).write_text(code)
+
+        self.leave_open("headwater dev", "listening on")
+        program = self.leave_open(run, shown)
+        self.type("""headwater append demo/chat-42 '{"text":"later"}'""")
+        self.see(program, shown.replace("hello", "later"))
 
 
 def fetch(url):

@@ -25,8 +25,10 @@ def setUpModule():
 class Readme(Terminal):
     def test_no_block_is_forgotten(self):
         everything = "./test"  # These tests are a part of it.
+        package = "npm install"  # test_guides.py
         self.assert_all_blocks_are("README.md", [
-            "cargo run --release -- dev", GREETINGS, "curl -X POST", everything, BUCKET, PUBLISH])
+            "cargo run --release -- dev", GREETINGS, "curl -X POST", everything, package, BUCKET,
+            PUBLISH])
 
     def test_the_quick_start_shows_what_it_says(self):
         (start,) = block("README.md", "cargo run --release -- dev")
