@@ -1,9 +1,11 @@
-"""The commands of the pages for operators and of the command line, typed as they stand there."""
+"""The commands of the pages for operators and of the command line, typed as they stand there.
+
+tests/packages runs all those of operations.md and the runbook, on a new system.
+"""
 
 import json
 import re
 import shlex
-import shutil
 import signal
 import unittest
 
@@ -18,12 +20,9 @@ class Operator(Terminal):
     def test_no_block_is_forgotten(self):
         self.assert_all_blocks_are("docs/access.md", ["headwater key create"])
         self.assert_all_blocks_are("docs/users.md", ["headwater serve"])  # test_access.py
-        self.assert_all_blocks_are(
-            "docs/operations.md", ["headwater key create", "headwater serve"])
         with_a_store = ["headwater cluster status", "headwater restore $STORE"]  # tests/cluster
         self.assert_all_blocks_are(
             "docs/recovery.md", ["headwater backup", *with_a_store, "headwater serve --paused"])
-        self.assert_all_blocks_are("docs/runbook.md", ["split "])
         self.assert_all_blocks_are("docs/audit-log.md", ["headwater audit"])
         self.assert_all_blocks_are("docs/stores.md", ["openssl req"])
         self.assert_all_blocks_are("docs/limits.md", ["headwater limits set"])
@@ -32,21 +31,6 @@ class Operator(Terminal):
             "headwater dev", "headwater create demo/events", "echo ", "headwater bucket create",
             "headwater purge", "headwater changes", "headwater create demo/wakes",
             "headwater import", "headwater generate", "headwater bench append"])
-
-    def test_serving_https_with_a_certificate_from_files(self):
-        maker = self.leave_open("headwater dev --tls --listen 127.0.0.1:0 --data-dir own", "listen")
-        self.stop(maker)
-        shutil.copy(self.work / "own-tls/cert.pem", self.work / "fullchain.pem")
-        shutil.copy(self.work / "own-tls/key.pem", self.work / "privkey.pem")
-        (first_key,) = block("docs/operations.md", "headwater key create")
-        token = self.token(first_key)
-        (serve,) = block("docs/operations.md", "headwater serve")
-        # Servers of tests listen on loopback alone.
-        self.assertIn(" --listen 0.0.0.0:443 ", serve)
-        self.leave_open(serve.replace("0.0.0.0", "127.0.0.1"), "listening on https://127.0.0.1:443")
-        get = "curl -i --cacert fullchain.pem https://localhost/-/buckets"
-        self.assertEqual(self.ask(get)[0], 401)
-        self.assertEqual(self.ask(f"{get} -H 'Authorization: Bearer {token}'")[0], 200)
 
     def test_the_certificate_for_a_store_names_its_host(self):
         self.type(*block("docs/stores.md", "openssl req"))
@@ -73,13 +57,13 @@ class Operator(Terminal):
         self.type("headwater inspect export /var/lib/headwater /tmp/saved")
         index = json.loads((self.home / "tmp/saved/index.json").read_text())
         self.leave_open(serve, "listening on")
-        put_back = block("docs/runbook.md", "split ")
+        _, text, _, json_lines = block("docs/runbook.md", "headwater create")
         kinds = [("demo/hello", "text/plain"), ("demo/old", "application/json")]
-        for command, (name, content_type) in zip(put_back, kinds, strict=True):
+        for command, (name, content_type) in zip((text, json_lines), kinds, strict=True):
             (new,) = re.findall(r"headwater append ([\w/]+)", command)
             (file,) = [entry["file"] for entry in index if entry["stream"] == name]
             self.type(f"headwater create {new} --content-type {content_type}")
-            self.pipe(command.replace("streams/FILE", f"/tmp/saved/{file}"))
+            self.pipe(command.replace("/safe/saved/streams/FILE", f"/tmp/saved/{file}"))
             self.assertEqual(self.type(f"headwater read {new}"),
                              self.type(f"headwater read {name}"))
 
@@ -174,13 +158,13 @@ class Operator(Terminal):
         self.type("headwater create demo/text --content-type text/plain")
         self.type("headwater create demo/events --content-type application/json")
         (self.work / "streams").mkdir()
-        text, json_lines = block("docs/runbook.md", "split ")
+        _, text, _, json_lines = block("docs/runbook.md", "headwater create")
         for command, stored, stream, read in [
             (text, "some text", "demo/text", "some text"),
             (json_lines, '{"n":1},2,', "demo/events", '{"n":1}\n2\n'),
         ]:
             (self.work / "streams/FILE").write_text(stored)
-            self.pipe(command)
+            self.pipe(command.replace("/safe/saved/", ""))
             form = "--json" if stream == "demo/events" else ""
             self.assertEqual(self.type(f"headwater read {stream} {form}"), read)
 

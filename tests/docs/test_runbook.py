@@ -41,7 +41,7 @@ class Runbook(Terminal):
         self.assertTrue(commands)
         for command in commands:
             with self.subTest(command):
-                typed = command.replace("URL", "s3://bucket/prefix")
+                typed = command.replace("$STORE", "s3://name/prefix")
                 self.assertIn("Usage: headwater", self.type(f"{typed} --help"))
 
 

@@ -18,6 +18,8 @@ sys.path.insert(0, str(ROOT / "tests/docs"))
 import terminal  # noqa: E402
 
 PAGE = "docs/install.md"
+#: What the pages expect beyond a minimal Debian.
+DEBIAN_PACKAGES = ("systemd", "openssl")
 OFFLINE = {
     "npm_config_offline": "true",
     "npm_config_update_notifier": "false",
@@ -41,11 +43,12 @@ def debian_archive():
         return None
     system = platform.freedesktop_os_release()
     suite = system["VERSION_CODENAME"] if system["ID"] == "debian" else "stable"
-    archive = ROOT / f".cache/debian-{suite}.tar"
+    archive = ROOT / f".cache/debian-{suite}-{'-'.join(DEBIAN_PACKAGES)}.tar"
     if not archive.exists():
         archive.parent.mkdir(exist_ok=True)
         partial = archive.with_suffix(".partial.tar")
-        bootstrap = ["mmdebstrap", "--quiet", "--variant=apt", "--include=systemd", suite, partial]
+        include = f"--include={','.join(DEBIAN_PACKAGES)}"
+        bootstrap = ["mmdebstrap", "--quiet", "--variant=apt", include, suite, partial]
         subprocess.run(["unshare", "--mount", *bootstrap], check=True)
         partial.rename(archive)
     return archive

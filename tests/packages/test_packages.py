@@ -12,12 +12,14 @@ import pathlib
 import platform
 import re
 import shlex
+import shutil
 import signal
 import subprocess
 import sys
 import tempfile
 import unittest
 
+import production
 from environments import PAGE, ROOT, Debian, Empty, Home, debian_archive, terminal
 
 PACKAGE = ROOT / "scripts/package"
@@ -51,6 +53,16 @@ class Development(Home):
         server.communicate(timeout=terminal.PATIENCE_SECONDS)
         self.assertTrue((self.home / "headwater-data/MANIFEST").is_file())
 
+    def test_cargo(self):
+        """The binary under test stands in for a second build."""
+        install, serve = terminal.block(PAGE, "cargo install")
+        manifest = ROOT / install.partition("--path ")[2] / "Cargo.toml"
+        self.assertIn('\nname = "headwater"\n', manifest.read_text())
+        self.provide("gzip", "tar")
+        self.type("tar -xzf dist/*-$(uname -m).tar.gz --strip-components 1")
+        self.leave_open(serve, "listening on")
+        self.assertEqual(self.type_block("curl -X PUT"), "hello")
+
     def test_npx(self):
         self.provide("node", "npx")
         self.first_read("npx", "npx --yes")
@@ -80,7 +92,8 @@ class Service(Debian):
         with self.timed(name):
             self.type_block(first)
             server = self.start_service()
-            self.assertEqual(self.type_block("headwater bucket"), "hello")
+            self.type("headwater bucket create demo; headwater create demo/hello --data hello")
+            self.assertEqual(self.type("headwater read demo/hello"), "hello")
         self.stop(server)
 
     def test_tarball(self):
@@ -116,6 +129,43 @@ class Service(Debian):
         self.type(f"systemctl disable headwater; {upgrade}")
         self.assertNotIn("start", self.requests())
         self.assertEqual(self.type("systemctl is-enabled headwater || true"), "disabled\n")
+
+
+class Production(Debian):
+    """One shell runs the pages in their order. Its only variable at the start is `PATH`."""
+
+    GUARD_SECONDS = 600
+
+    def follow(self, *steps):
+        """What the steps print. The service ends with the shell's namespace."""
+        shutil.copy(ROOT / "tests/packages/systemctl", self.home / "usr/sbin")
+        (self.home / "etc/hosts").write_text("127.0.0.1 localhost\n")
+        guard = ["timeout", "--signal=KILL", str(self.GUARD_SECONDS)]
+        self.enter = [*guard, *self.enter, "--pid", "--kill-child"]
+        shell = self.popen("\n".join(["set -ux -o pipefail", *steps]))
+        printed, trace = shell.communicate()
+        self.assertEqual(shell.returncode, 0, trace)
+        return printed
+
+    def test_the_tarball_and_operations(self):
+        printed = self.follow(
+            *terminal.block(PAGE, "tar"),
+            production.operations(),
+            "env -u STREAM_AUTH headwater read demo/hello || echo without a key: $?",
+        )
+        self.assertIn("ready\nhello", printed)
+        self.assertIn("without a key: 5\n", printed)
+
+    def test_the_debian_package_operations_and_the_runbook(self):
+        store = self.enterContext(production.stores.minio())
+        printed = self.follow(
+            *terminal.block(PAGE, "apt-get"),
+            production.operations(),
+            production.use_the_service(store),
+            production.in_a_new_terminal(production.runbook(store)),
+            "for name in hello notes text events; do headwater read demo/$name; echo; done",
+        )
+        self.assertEqual(printed.split()[-4:], ["hello", "later", "later", '[{"n":1}]'])
 
 
 class Container(Debian):
@@ -168,8 +218,9 @@ class Container(Debian):
 
 class Contents(Home):
     def test_no_block_is_forgotten(self):
-        known = ["npx --yes", "npm install", "uvx", "pip install", "mkdir", "tar", "curl -X PUT"]
-        known += ["apt-get", "headwater bucket", "docker build", "curl -H", "scripts/package --bin"]
+        known = ["cargo install", "curl -X PUT", "scripts/package --binary", "apt-get", "tar"]
+        known += ["mkdir", "docker build", "curl -H"]
+        known += ["npx --yes", "npm install", "uvx", "pip install"]
         self.assert_all_blocks_are(PAGE, known)
 
     def test_checksums(self):
