@@ -1,4 +1,4 @@
-"""The guide on sharding, with loopback addresses, MinIO and HAProxy."""
+"""The guides on sharding and on moving a bucket, with loopback addresses, MinIO and HAProxy."""
 
 import concurrent.futures
 import contextlib
@@ -20,6 +20,7 @@ import stores
 from server import Answer, end_process, eventually
 
 GUIDE = "docs/guides/several-clusters.md"
+MOVE_GUIDE = "docs/guides/move-a-bucket.md"
 FILES = "deploy/clusters/"
 ROOT_KEY = secrets.token_hex(32)
 SHARED, A, B = 4437, 4441, 4442
@@ -35,10 +36,9 @@ def on_loopback(text):
     return text.replace("10.0.", "127.0.")
 
 
-(
-    EXPORTS, OLD_NODES, HAPROXY, CREATE, NEW_NODES, ROUTE, SPLIT, STATUS,
-    IMPORT, RECREATE, PAUSE, SWITCH,
-) = commands(map(on_loopback, code_blocks(GUIDE, "sh")))
+EXPORTS, OLD_NODES, HAPROXY, CREATE, NEW_NODES, ROUTE, SPLIT, STATUS = commands(
+    map(on_loopback, code_blocks(GUIDE, "sh")))
+SOURCE_EXPORTS, IMPORT, RECREATE, PAUSE, SWITCH = commands(code_blocks(MOVE_GUIDE, "sh"))
 
 
 def ask(method, path, body=None, port=SHARED, key=ROOT_KEY):
@@ -102,6 +102,11 @@ class SeveralClusters(Terminal):
         """What the commands print on stdout and stderr."""
         return "".join(self.type(f"{command} 2>&1") for command in block)
 
+    def export(self, script):
+        (self.work / "exports").write_text(script)
+        variables = self.type("bash -c '. ./exports; env -0'").split("\0")
+        self.environment |= dict(variable.split("=", 1) for variable in variables if variable)
+
     def start(self):
         """Starts the first cluster and HAProxy. Returns the keys of both buckets."""
         store = self.enterContext(stores.minio())
@@ -110,9 +115,7 @@ class SeveralClusters(Terminal):
         script = "\n".join(EXPORTS)
         for example, own in own_values.items():
             script = script.replace(example, own)
-        (self.work / "exports").write_text(script)
-        variables = self.type("bash -c '. ./exports; env -0'").split("\0")
-        self.environment |= dict(variable.split("=", 1) for variable in variables if variable)
+        self.export(script)
         self.old_nodes = self.serve(OLD_NODES)
         for file in (ROOT / FILES).iterdir():
             (self.work / file.name).write_text(on_loopback(file.read_text()))
@@ -211,6 +214,7 @@ class SeveralClusters(Terminal):
         self.serve([NEW_NODES[0].replace("--split-from $STORE/a", "")])
         self.wait_for(B)
         acme = self.start_clients("/acme/orders")
+        self.export(*SOURCE_EXPORTS)
         notes = self.run_block(IMPORT)
         self.assertRegex(notes, "limits of .*acme.* are not copied: max_streams=1000")
         self.assertRegex(notes, "API keys for .*acme.* are not copied")
