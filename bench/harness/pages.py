@@ -30,8 +30,8 @@ Memory is anonymous memory, so without the program's file and the kernel's page 
 keeps the newest messages in a cache of its own, which grows to 67 MB unless
 [`--memory`](operations.md#memory) reduces it.
 
-The lead in appends depends on the machine. Over `ds-rust`, runs on AMD EPYCs and on an Intel Xeon
-at 2 GHz have given 1.0 to 1.4, so measure it on yours.
+The lead in appends depends on the machine, and that over `ds-rust` can vanish, so measure it on
+yours.
 """
 
 METHOD = """## Method
