@@ -30,7 +30,7 @@ pub use crate::values::{
 };
 pub(crate) use clock::step as step_clock;
 pub use clock::{CLOCK_STEPS_MAX, CLOCK_TOLERANCE_MS};
-pub use image::{VERSION as IMAGE_VERSION, VERSION_WITH_PLACEMENT as IMAGE_VERSION_MAX};
+pub use image::{VERSION as IMAGE_VERSION, VERSION_MAX as IMAGE_VERSION_MAX};
 pub use names::{Listings, Names};
 pub use producers::ProducerState;
 pub use stream::Stream;

@@ -38,10 +38,7 @@ use super::{
 /// earlier programs then refuse the directory instead of reporting damage.
 const FORMAT: (u32, u8, u8, u8) = (8, 38, 7, 1);
 const _: () = assert!(
-    matches!(
-        FORMAT,
-        (manifest::VERSION_WITH_SPLITS, KIND_MAX, IMAGE_VERSION_MAX, PROPERTY_FLAGS_MAX)
-    ),
+    matches!(FORMAT, (manifest::VERSION_MAX, KIND_MAX, IMAGE_VERSION_MAX, PROPERTY_FLAGS_MAX)),
     "a new kind of entry, version of images or property needs a new version of the manifest"
 );
 

@@ -19,12 +19,23 @@ pub const NEXT_PATH: &str = names::NEXT_MANIFEST;
 const MAGIC: [u8; 8] = *b"HWATRMAN";
 /// The version that is written before a split. `docs/format.md` says what each version has added.
 pub const VERSION: u32 = 7;
-/// The version from the first split on, which is the newest one.
+/// The newest version that can be read.
+pub const VERSION_MAX: u32 = 8;
+/// The version that a split writes. Readers ask [`has_split`].
 pub const VERSION_WITH_SPLITS: u32 = 8;
 /// The version without segments, which can still be read.
 const VERSION_WITHOUT_SEGMENTS: u32 = 1;
 /// The first version with [`Deletions`].
 const VERSION_WITH_DELETIONS: u32 = 7;
+
+/// Whether a split has begun in a data directory of this version.
+pub const fn has_split(version: u32) -> bool {
+    const _: () = assert!(
+        matches!((VERSION_WITH_SPLITS, VERSION_MAX), (8, 8)),
+        "version 8 means a split for ever, and a later version needs a flag for each feature"
+    );
+    version == VERSION_WITH_SPLITS
+}
 
 /// Whether `disk` has a data directory.
 pub fn is_data_directory(disk: &dyn Disk) -> Result<bool> {
@@ -247,10 +258,9 @@ impl Manifest {
             return Err(damaged());
         }
         let version = cursor.u32().ok_or_else(damaged)?;
-        if !(VERSION_WITHOUT_SEGMENTS..=VERSION_WITH_SPLITS).contains(&version) {
-            let newest = VERSION_WITH_SPLITS;
+        if !(VERSION_WITHOUT_SEGMENTS..=VERSION_MAX).contains(&version) {
             let detail =
-                format!("manifest version {version}, this program supports up to {newest}");
+                format!("manifest version {version}, this program supports up to {VERSION_MAX}");
             return Err(Error::format(PATH, detail));
         }
         let intact = codec::check_crc(bytes).ok_or_else(damaged)?;
@@ -413,9 +423,14 @@ mod tests {
     }
 
     #[test]
+    fn only_version_8_means_a_split() {
+        assert!((0..=VERSION_MAX + 1).filter(|version| has_split(*version)).eq([8]));
+    }
+
+    #[test]
     fn a_newer_version_is_a_format_error() {
         let mut bytes = example().encode();
-        bytes[8] = VERSION_WITH_SPLITS.to_le_bytes()[0] + 1;
+        bytes[8] = VERSION_MAX.to_le_bytes()[0] + 1;
         assert_eq!(Manifest::decode(&bytes).unwrap_err().kind, Kind::Format);
     }
 }

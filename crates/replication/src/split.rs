@@ -17,7 +17,6 @@ use std::sync::atomic::Ordering;
 
 use headwater_core::ids::Lsn;
 use headwater_format::error::Result;
-use headwater_format::manifest::VERSION_WITH_SPLITS;
 
 pub use self::cut::Cut;
 pub use self::follower::Follower;
@@ -40,7 +39,7 @@ impl Owner {
     /// Whether the newest manifest version makes programs without splits refuse the store.
     pub fn allows_splits(&self) -> bool {
         let newest = self.uploader.published();
-        newest.is_some_and(|(version, ..)| version.data_format >= VERSION_WITH_SPLITS)
+        newest.is_some_and(|(version, ..)| version.has_split())
     }
 
     /// The first group that a take-over from the newest manifest version would replay.
@@ -92,7 +91,7 @@ pub fn ready_version(target: &Client) -> Result<Option<Version>> {
 
 /// What [`Owner::report_split`] has written to the store with this newest version.
 pub(crate) fn read_report(client: &Client, newest: &Version) -> Result<Option<OpenSplit>> {
-    if newest.data_format < VERSION_WITH_SPLITS {
+    if !newest.has_split() {
         return Ok(None);
     }
     let report = client.get(OpenSplit::KEY, |bytes| OpenSplit::decode(&bytes));

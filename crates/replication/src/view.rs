@@ -12,7 +12,6 @@ use headwater_core::ids::{BlobId, Lsn, WallTime};
 use headwater_format::blob;
 use headwater_format::disk::{Disk, MemDisk};
 use headwater_format::error::{Error, Kind, Result};
-use headwater_format::manifest::VERSION_WITH_SPLITS;
 
 use self::disk::ViewDisk;
 pub use self::files::VersionFiles;
@@ -191,7 +190,7 @@ impl StoreView {
 
     /// Whether a split has begun, so that another store may have the same directory id.
     pub fn has_split(&self) -> bool {
-        self.version.data_format >= VERSION_WITH_SPLITS
+        self.version.has_split()
     }
 
     /// Checks that no read has failed for another reason than damage.

@@ -29,8 +29,15 @@ use crate::values::{RuleState, TimeMark};
 /// The version of this encoding, which is its first byte.
 pub const VERSION: u8 = 6;
 
+/// The newest version that can be read.
+pub const VERSION_MAX: u8 = 7;
+
 /// The version for the one shard that stores a placement, which follows all else.
-pub const VERSION_WITH_PLACEMENT: u8 = 7;
+const VERSION_WITH_PLACEMENT: u8 = 7;
+const _: () = assert!(
+    matches!((VERSION_WITH_PLACEMENT, VERSION_MAX), (7, 7)),
+    "version 7 means a placement for ever, and a later version needs a flag for each feature"
+);
 
 /// The version without limits, usage and the starts of copies.
 const VERSION_WITHOUT_USAGE: u8 = 5;
@@ -98,7 +105,7 @@ impl State {
         let mut state = Self::new(ShardNo(d.byte("shard")?));
         state.next_stream = take_counter(&mut d)?;
         match version {
-            VERSION_WITHOUT_SUBSCRIPTIONS..=VERSION_WITH_PLACEMENT => {
+            VERSION_WITHOUT_SUBSCRIPTIONS..=VERSION_MAX => {
                 state.read(&mut d, version)?;
             }
             _ => older::read(&mut state, &mut d, version)?,

@@ -152,6 +152,11 @@ impl Version {
         self.origin.as_ref().map_or(self.store_id, |origin| origin.checksum_id)
     }
 
+    /// Whether the store is the source or the target of a split that has begun.
+    pub fn has_split(&self) -> bool {
+        manifest::has_split(self.data_format)
+    }
+
     /// The source of a split, while the store waits for it.
     pub fn awaited_source(&self) -> Option<&Origin> {
         self.origin.as_ref().filter(|origin| !origin.is_ready)
@@ -197,7 +202,7 @@ impl Version {
         let version = record::decode(&key, bytes, VERSION_MAGIC, |fields| {
             Self::read(fields).filter(|read| read.number == number)
         })?;
-        let (format, newest) = (version.data_format, manifest::VERSION_WITH_SPLITS);
+        let (format, newest) = (version.data_format, manifest::VERSION_MAX);
         if format > newest {
             let detail = format!("data of version {format}, this program supports up to {newest}");
             return Err(Error::format(&key, detail));
@@ -237,7 +242,7 @@ impl Version {
             } else {
                 None
             },
-            origin: if fields.format >= record::FORMAT_WITH_SPLITS {
+            origin: if fields.format == record::FORMAT_WITH_SPLITS {
                 Some(Origin {
                     url: fields.text()?,
                     store_id: fields.id()?,

@@ -6,7 +6,9 @@ use headwater_format::error::{Error, Result};
 
 /// The format that is written. Earlier ones are read too.
 const FORMAT: u32 = 3;
-/// The format of the objects that only a split causes, which is the newest one.
+/// The newest format that can be read.
+const FORMAT_MAX: u32 = 4;
+/// The format of the objects that only a split causes. A later format does not imply a split.
 pub(super) const FORMAT_WITH_SPLITS: u32 = 4;
 
 /// Larger numbers are damage. So decoded numbers can be added without overflow.
@@ -92,9 +94,8 @@ pub(super) fn decode<'a, T>(
     let intact = codec::check_crc(bytes).and_then(|bytes| bytes.strip_prefix(&magic));
     let mut cursor = Cursor::new(intact.ok_or_else(damaged)?);
     let format = cursor.u32().ok_or_else(damaged)?;
-    if !(1..=FORMAT_WITH_SPLITS).contains(&format) {
-        let newest = FORMAT_WITH_SPLITS;
-        let detail = format!("object format {format}, this program supports up to {newest}");
+    if !(1..=FORMAT_MAX).contains(&format) {
+        let detail = format!("object format {format}, this program supports up to {FORMAT_MAX}");
         return Err(Error::format(key, detail));
     }
     let mut reader = Reader { cursor, format };

@@ -6,9 +6,9 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use headwater_replication::Clock;
 use headwater_replication::layout::{Audited, OpenSplit};
 use headwater_replication::split::{Cut, Follower, Target};
+use headwater_replication::{Clock, StoreView};
 
 use crate::support::{History, NOW, STREAMS, World, settings};
 
@@ -94,6 +94,18 @@ fn a_store_of_each_format_is_restored_and_taken_over() {
         world.settle(&owner).unwrap();
         assert_eq!((owner.health().missing_objects, world.keys("blob/").len()), (0, 1));
         history.assert_complete(&world.view().unwrap());
+    }
+}
+
+#[test]
+fn only_the_store_that_a_split_has_made_counts_as_split() {
+    for (format, has_split) in [("v1", false), ("v2", false), ("v3", false), ("v4", true)] {
+        let (world, _) = load(format);
+        let view = StoreView::open(&world.client(settings())).unwrap();
+        assert_eq!(view.has_split(), has_split, "{format}");
+        let (owner, _store) = world.owner();
+        world.settle(&owner).unwrap();
+        assert_eq!(owner.allows_splits(), has_split, "{format}");
     }
 }
 
