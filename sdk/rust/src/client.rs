@@ -8,6 +8,7 @@ use http::{Method, Response};
 use crate::bucket::AsyncBucket;
 use crate::credentials::Credentials;
 use crate::error::{BoxError, HeadwaterError, Result};
+use crate::redirect::Trust;
 use crate::retry::Patience;
 use crate::session::{Session, Settings};
 use crate::stream::AsyncStream;
@@ -72,7 +73,10 @@ impl AsyncHeadwater {
     /// Uses the certificates, proxy and connection pool of `client`.
     #[must_use]
     pub fn with_http_client(self, client: impl HttpClient) -> Self {
-        self.with(|settings| settings.http = Arc::new(client))
+        self.with(|settings| {
+            settings.http = Arc::new(client);
+            settings.trust = Trust::OnlyOrigin;
+        })
     }
 
     pub(crate) fn with(self, change: impl FnOnce(&mut Settings)) -> Self {
@@ -99,7 +103,8 @@ impl AsyncHeadwater {
 
     /// Sends any request, with the client's credential. `path` is encoded, and can have a query.
     ///
-    /// A status from 300 on is an error. `POST` and `PATCH` are not retried.
+    /// It follows redirects like the other methods. Any other status from 300 on is an error.
+    /// `POST` and `PATCH` are not retried.
     pub async fn request(
         &self,
         method: &str,

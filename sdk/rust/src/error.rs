@@ -35,7 +35,7 @@ pub enum HeadwaterError {
     },
     /// No complete response arrived. A write may have been applied.
     Network(String),
-    /// An argument, a message or a response is malformed.
+    /// An argument, a message or a response is malformed, or the response is not the server's.
     Invalid(String),
     /// A [`Cancellation`](crate::Cancellation) has ended the operation. A write may be applied.
     Cancelled,
@@ -91,6 +91,14 @@ impl HeadwaterError {
 
     pub(crate) fn network(cause: impl fmt::Display) -> Self {
         Self::Network(cause.to_string())
+    }
+
+    /// Adds `note` to the text.
+    pub(crate) fn add_note(&mut self, note: &str) {
+        if let Self::Refused { detail: text, .. } | Self::Network(text) | Self::Invalid(text) = self
+        {
+            *text = format!("{text} ({note})");
+        }
     }
 
     /// JSON that ends too early is a response that broke off.

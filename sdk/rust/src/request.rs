@@ -13,9 +13,11 @@ use serde_json::Value;
 use tokio::time::timeout;
 
 use crate::error::{HeadwaterError, Result};
+use crate::form::ResponseForm;
 use crate::message::JSON;
 use crate::path::escape;
 use crate::pin::IncarnationPin;
+use crate::redirect::{self, Redirect, Trust};
 use crate::response::{self, Body, incarnation, is_replaced};
 use crate::retry::{Attempt, Failure, Kind, Patience};
 use crate::session::Session;
@@ -41,6 +43,8 @@ pub(crate) struct Request {
     patience: Patience,
     token: Option<Arc<str>>,
     is_long_poll: bool,
+    /// Replaces the URL.
+    redirect: Option<Box<Redirect>>,
 }
 
 impl Request {
@@ -56,6 +60,7 @@ impl Request {
             pin: None,
             token: None,
             is_long_poll: false,
+            redirect: None,
         }
     }
 
@@ -100,7 +105,7 @@ impl Request {
     pub(crate) fn next_page(&self, page: &Value) -> Option<Self> {
         // A server that repeats a cursor would cause an endless loop.
         let next = page["next_cursor"].as_str().filter(|it| self.after.as_deref() != Some(it))?;
-        Some(Self { after: Some(next.to_owned()), ..self.clone() })
+        Some(Self { after: Some(next.to_owned()), redirect: None, ..self.clone() })
     }
 
     pub(crate) fn patience(self, patience: Patience) -> Self {
@@ -204,19 +209,98 @@ impl Request {
         })
     }
 
+    /// Sends the request to the client's URL, and follows redirects.
     async fn exchange(&self, token: &Arc<str>) -> Attempt<Response<Body>> {
+        let mut hop = Cow::Borrowed(self);
+        loop {
+            let sent = hop.transmit(token).await;
+            let mut response = sent.map_err(|error| hop.name_redirect(error.into(), token))?;
+            let Some(next) = hop.next_hop(&response, self.session.settings.trust)? else {
+                let accepted = hop.accept(response, token).await;
+                return accepted.map_err(|failure| hop.name_redirect(failure, token));
+            };
+            drop(response.body_mut().collect_up_to(redirect::MAX_BODY_BYTES).await);
+            hop = Cow::Owned(next);
+        }
+    }
+
+    async fn transmit(&self, token: &str) -> Result<Response<Body>> {
         let settings = &self.session.settings;
         let upload = Duration::from_secs((self.body.len() / UPLOAD_BYTES_PER_SECOND) as u64);
         let limit = settings.timeout.saturating_add(upload);
         let response = settings.http.send(self.build(token, limit)?);
         let response = timeout(limit, response).await.map_err(|_elapsed| response::silence())??;
-        let response = response.map(|chunks| Body::new(chunks, settings.timeout));
+        Ok(response.map(|chunks| Body::new(chunks, settings.timeout)))
+    }
+
+    /// Fails unless `response` is a success of the server.
+    async fn accept(
+        &self,
+        mut response: Response<Body>,
+        token: &Arc<str>,
+    ) -> Attempt<Response<Body>> {
         if !response.status().is_success() {
             return Err(self.refusal(response, token).await);
         }
+        let form = ResponseForm::of(&self.method, &self.path);
+        let body = if form.needs_body(&response) {
+            response.body_mut().buffer().await?
+        } else {
+            Bytes::new()
+        };
+        form.check(&response, &body)?;
         self.session.has_answered.store(true, Ordering::Relaxed);
         self.check_pin(&response)?;
         Ok(response)
+    }
+
+    /// The same request to the target of `response`, if that is a redirect.
+    pub(crate) fn next_hop<B>(&self, response: &Response<B>, trust: Trust) -> Result<Option<Self>> {
+        if !redirect::is_redirect(response) {
+            return Ok(None);
+        }
+        let current = match self.redirect() {
+            Some(redirect) => redirect,
+            None => &Redirect::start(&self.url(false))?,
+        };
+        let next = current.next(&self.method, response, trust)?;
+        Ok(Some(Self { redirect: Some(Box::new(next)), ..self.clone() }))
+    }
+
+    pub(crate) fn redirect(&self) -> Option<&Redirect> {
+        self.redirect.as_deref()
+    }
+
+    fn name_redirect(&self, mut failure: Failure, token: &str) -> Failure {
+        let Some(redirect) = self.redirect() else { return failure };
+        let has_credential = !token.is_empty() || !self.session.settings.headers.is_empty();
+        if redirect.keeps_credential() || !has_credential {
+            failure.error.add_note(&redirect.to_string());
+            return failure;
+        }
+        // A server that conceals its streams answers 404. A delete would count that as done.
+        if let HeadwaterError::Refused { status: 404, code, .. } = &mut failure.error
+            && !self.method.is_safe()
+        {
+            *code = None;
+        }
+        failure.error.add_note(&format!("{redirect} without the credential"));
+        failure
+    }
+
+    /// The target of a redirect can repeat a signed link. That is removed if it may not go there,
+    /// or if the caller `adds_link`.
+    fn url(&self, adds_link: bool) -> String {
+        if let Some(redirect) = self.redirect() {
+            let omits_link = adds_link || !redirect.keeps_credential();
+            let link = format!("token={LINK_PREFIX}");
+            return redirect.url_without(|parameter| omits_link && parameter.starts_with(&link));
+        }
+        let mut url = format!("{}{}", self.session.settings.url, self.path);
+        if let Some(after) = &self.after {
+            push_query(&mut url, "after", after);
+        }
+        url
     }
 
     /// Fails if the response is about another stream than that of the pin.
@@ -240,16 +324,17 @@ impl Request {
         let common = session.settings.headers.iter().map(|(name, value)| (&**name, value));
         for (name, value) in common.chain(self.headers.iter().map(|(name, it)| (&**name, it))) {
             let name = HeaderName::try_from(name).map_err(HeadwaterError::invalid)?;
-            headers.insert(name, value.parse().map_err(HeadwaterError::invalid)?);
+            if self.redirect().is_none_or(|redirect| redirect.keeps_header(&name)) {
+                headers.insert(name, value.parse().map_err(HeadwaterError::invalid)?);
+            }
         }
         if !self.body.is_empty() || matches!(self.method, Method::POST | Method::PUT) {
             headers.insert(CONTENT_LENGTH, self.body.len().into());
         }
-        let mut url = format!("{}{path}", session.settings.url);
-        if let Some(after) = &self.after {
-            push_query(&mut url, "after", after);
-        }
-        if token.starts_with(LINK_PREFIX) {
+        let token = if self.redirect().is_none_or(Redirect::keeps_credential) { token } else { "" };
+        let is_link = token.starts_with(LINK_PREFIX);
+        let mut url = self.url(is_link);
+        if is_link {
             push_query(&mut url, "token", token);
         } else if !token.is_empty() {
             let value = HeaderValue::try_from(format!("Bearer {token}"));

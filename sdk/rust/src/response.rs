@@ -4,7 +4,7 @@ use std::str::FromStr;
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
-use futures_util::StreamExt as _;
+use futures_util::{StreamExt as _, stream};
 use http::{HeaderMap, Method, Response, StatusCode};
 use serde::Deserialize;
 use tokio::time::timeout;
@@ -31,11 +31,18 @@ impl Body {
         timeout(self.limit, self.chunks.next()).await.map_err(|_elapsed| silence())?.transpose()
     }
 
-    pub(crate) async fn collect(self) -> Result<Vec<u8>> {
+    /// Receives the whole body, which can still be read afterwards.
+    pub(crate) async fn buffer(&mut self) -> Result<Bytes> {
+        let bytes = Bytes::from(self.collect_up_to(usize::MAX).await?);
+        self.chunks = stream::iter([Ok(bytes.clone())]).boxed();
+        Ok(bytes)
+    }
+
+    pub(crate) async fn collect(mut self) -> Result<Vec<u8>> {
         self.collect_up_to(usize::MAX).await
     }
 
-    async fn collect_up_to(mut self, length: usize) -> Result<Vec<u8>> {
+    pub(crate) async fn collect_up_to(&mut self, length: usize) -> Result<Vec<u8>> {
         let mut bytes = Vec::new();
         while bytes.len() < length
             && let Some(chunk) = self.chunk().await?
@@ -66,7 +73,7 @@ struct Problem {
 
 /// The error that a response without success stands for.
 pub(crate) async fn error(response: Response<Body>, method: &Method) -> HeadwaterError {
-    let (head, body) = response.into_parts();
+    let (head, mut body) = response.into_parts();
     let has_body = method != Method::HEAD;
     if is_replaced(method, head.status) {
         return HeadwaterError::replaced();

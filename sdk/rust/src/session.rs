@@ -16,6 +16,7 @@ use crate::append::Queues;
 use crate::credentials::Credentials;
 use crate::follow::Connections;
 use crate::producer::ProducerPool;
+use crate::redirect::Trust;
 use crate::request::Request;
 use crate::retry::{Patience, Retry};
 use crate::subscription::{Delays, WebhookKeys};
@@ -31,6 +32,7 @@ const MAX_PAUSES: usize = 4096;
 pub(crate) struct Settings {
     pub(crate) url: Arc<str>,
     pub(crate) http: Arc<dyn HttpClient>,
+    pub(crate) trust: Trust,
     pub(crate) credentials: Credentials,
     /// Tells live requests that the application has called `forget_token`.
     pub(crate) token_forgotten: watch::Sender<()>,
@@ -76,6 +78,7 @@ impl Session {
         Self::with(Settings {
             url: url.trim_end_matches('/').into(),
             http: default_client(url),
+            trust: Trust::Origin,
             credentials: Credentials::Fixed(token.unwrap_or_default().into()),
             token_forgotten: watch::Sender::default(),
             headers: Vec::new(),

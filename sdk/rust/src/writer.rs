@@ -24,7 +24,7 @@ const FRAME_OVERHEAD: usize = 6;
 
 /// Stores messages in order and once. A task sends them, also after the writer is dropped.
 ///
-/// After a failed request, queued messages are dropped and each call returns the error.
+/// After a failed request, each call returns the error, and `unsent` has the remaining messages.
 /// If no call does, as when the runtime ends first, the loss is reported on stderr.
 #[derive(Debug)]
 pub struct AsyncWriter(Arc<Shared>);
@@ -40,6 +40,8 @@ struct Shared {
 
 #[derive(Debug, Default)]
 struct Queue {
+    /// The messages of the current request, or of the one that has failed.
+    in_flight: Arc<[Message]>,
     messages: Vec<Message>,
     bytes: usize,
     /// All messages so far, also the sent ones.
@@ -114,6 +116,14 @@ impl AsyncWriter {
     /// Waits until all queued messages are on the server's disk.
     pub async fn flush(&self) -> Result<()> {
         self.wait_for(|queue| (!queue.is_sending).then_some(())).await
+    }
+
+    /// The messages that the server has not acknowledged, in order. After a
+    /// [`Network`](crate::HeadwaterError::Network) error or a partly refused batch, it may have
+    /// stored the first ones.
+    pub fn unsent(&self) -> Vec<Message> {
+        let queue = self.0.queue.lock();
+        [&queue.in_flight[..], &queue.messages].concat()
     }
 
     /// After `flush`, the offset behind this writer's last message.
@@ -225,7 +235,7 @@ impl Shared {
         };
         while let Some((messages, producer)) = self.take() {
             let count = messages.len() as u64;
-            known_end = self.store(messages.into(), producer, known_end.as_deref()).await?;
+            known_end = self.store(messages, producer, known_end.as_deref()).await?;
             let mut queue = self.queue.lock();
             queue.stored += count;
             queue.offset.clone_from(&known_end);
@@ -257,9 +267,11 @@ impl Shared {
         })
     }
 
-    fn take(&self) -> Option<(Vec<Message>, Option<Producer>)> {
+    fn take(&self) -> Option<(Arc<[Message]>, Option<Producer>)> {
         let mut queue = self.queue.lock();
-        let (messages, producer) = (mem::take(&mut queue.messages), queue.producer.clone());
+        queue.in_flight = mem::take(&mut queue.messages).into();
+        let messages = queue.in_flight.clone();
+        let producer = queue.producer.clone();
         if let Some(next) = &mut queue.producer {
             next.seq += messages.len() as u64;
         }
@@ -272,7 +284,8 @@ impl Shared {
 
     fn fail(&self, error: HeadwaterError) {
         let mut queue = self.queue.lock();
-        (queue.messages, queue.is_sending, queue.error) = (Vec::new(), false, Some(error));
+        queue.is_sending = false;
+        queue.error = Some(error);
         drop(queue);
         self.changed.notify_waiters();
         self.report_loss();

@@ -194,8 +194,9 @@ impl Headwater {
 
     /// Like [`Headwater::request`], but without retries, and with bodies that are streamed.
     ///
-    /// It needs [`Headwater::with_agent`]. The agent follows redirects as it is configured, and
-    /// keeps its own timeouts if it has `timeout_per_read` and `http_status_as_error(false)`.
+    /// It needs [`Headwater::with_agent`]. The agent keeps its own timeouts if it has
+    /// `timeout_per_read` and `http_status_as_error(false)`. For reads, it follows redirects as it
+    /// is configured; [`RawRequest::next_hop`] follows the others.
     pub fn raw(&self, method: Method, path: &str) -> RawRequest {
         RawRequest { inner: self.inner.session.request(method, path), agent: self.agent.clone() }
     }

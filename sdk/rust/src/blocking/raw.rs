@@ -6,10 +6,12 @@ use bytes::Bytes;
 use http::header::CONTENT_LENGTH;
 use http::{Response, StatusCode};
 use serde_json::Value;
+use ureq::config::RedirectAuthHeaders;
 use ureq::{Agent, AsSendBody, Body, ResponseExt as _, SendBody};
 
 use crate::error::HeadwaterError;
 use crate::pin::IncarnationPin;
+use crate::redirect::{MAX_BODY_BYTES, Redirect, Trust};
 use crate::request::Request;
 use crate::runtime::block_on;
 use crate::transport::agent::run_raw;
@@ -46,6 +48,25 @@ impl RawRequest {
         Some(Self { inner: self.inner.next_page(page)?, agent: self.agent.clone() })
     }
 
+    /// The same request to the target of `response`, if that is a redirect. Fails if it cannot be
+    /// followed, as with a 301 for a write.
+    ///
+    /// The credential stays within the origin, or within the host if the agent has `SameHost`.
+    pub fn next_hop(&self, response: &mut Response<Body>) -> Result<Option<Self>, HeadwaterError> {
+        let trust = match self.agent.as_ref().map(|agent| agent.config().redirect_auth_headers()) {
+            Some(RedirectAuthHeaders::SameHost) => Trust::Host,
+            _ => Trust::Origin,
+        };
+        let Some(inner) = self.inner.next_hop(response, trust)? else { return Ok(None) };
+        drop(response.body_mut().with_config().limit(MAX_BODY_BYTES as u64).read_to_vec());
+        Ok(Some(Self { inner, agent: self.agent.clone() }))
+    }
+
+    /// Where the request goes, if it comes from [`RawRequest::next_hop`].
+    pub fn redirect(&self) -> Option<&Redirect> {
+        self.inner.redirect()
+    }
+
     /// Sends the request once, and returns when the head of a response with any status has arrived.
     ///
     /// A request for `{stream}/snapshot` is sent again if a publish has replaced the snapshot to which
@@ -80,6 +101,7 @@ impl RawRequest {
     /// Whether the agent has followed a redirect to a snapshot that is gone.
     fn has_missed_snapshot(&self, response: &Response<Body>) -> bool {
         response.status() == StatusCode::NOT_FOUND
+            && self.redirect().is_none()
             && self.inner.path().ends_with("/snapshot")
             && !response.get_uri().path().ends_with("/snapshot")
     }

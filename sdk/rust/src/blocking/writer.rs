@@ -10,7 +10,7 @@ use crate::writer::AsyncWriter;
 
 /// Stores messages in order and once. Dropping it flushes, and reports a failure on stderr.
 ///
-/// After a failed request, queued messages are dropped and each call returns the error.
+/// After a failed request, each call returns the error, and `unsent` has the remaining messages.
 #[derive(Debug)]
 pub struct Writer {
     inner: AsyncWriter,
@@ -43,6 +43,13 @@ impl Writer {
     /// Waits until all queued messages are on the server's disk.
     pub fn flush(&self) -> Result<()> {
         self.runner.run(self.inner.flush())
+    }
+
+    /// The messages that the server has not acknowledged, in order. After a
+    /// [`Network`](crate::HeadwaterError::Network) error or a partly refused batch, it may have
+    /// stored the first ones.
+    pub fn unsent(&self) -> Vec<Message> {
+        self.inner.unsent()
     }
 
     /// After `flush`, the offset behind this writer's last message.

@@ -90,6 +90,10 @@ pub(crate) fn run_raw(
     if agent.config().http_status_as_error() || agent.config().timeout_per_read().is_none() {
         request = configure(agent, request).build();
     }
+    // The agent would follow with a GET, whose success would pass for that of the write.
+    if !request.method().is_safe() && agent.config().max_redirects() > 0 {
+        request = agent.configure_request(request).max_redirects(0).build();
+    }
     agent.run(request).map_err(ureq::Error::into_io)
 }
 

@@ -5,6 +5,7 @@ mod blocking;
 mod bucket;
 mod failures;
 mod incarnation;
+mod intermediaries;
 mod methods;
 mod options;
 mod raw;

@@ -4,7 +4,7 @@ use std::mem;
 use std::time::Duration;
 
 use futures_util::{FutureExt as _, StreamExt as _, TryStreamExt as _, stream};
-use headwater_client::{AsyncHeadwater, HeadwaterError, Result};
+use headwater_client::{AsyncHeadwater, HeadwaterError, ListOptions, Result};
 use serde_json::{Value, json};
 use tokio::task::spawn_blocking;
 use tokio::time::sleep;
@@ -116,11 +116,49 @@ pub(crate) async fn run(client: &AsyncHeadwater, call: &Call) -> Result<Value> {
                     Ok(())
                 }
             };
-            subscription()?.work("driver", handler, |_, _| {}).await?.into()
+            subscription()?
+                .work("driver", handler, |_, error| call.send_error(&error))
+                .await?
+                .into()
         }
         "verify_webhook" => {
             stream_ids(client.verify_webhook(call.body.as_bytes(), &call.signature).await?)
         }
+        _ => run_request(client, call).await?,
+    })
+}
+
+/// The operations that are one call of the package.
+async fn run_request(client: &AsyncHeadwater, call: &Call) -> Result<Value> {
+    let stream =
+        || client.stream(&call.path).map(|stream| stream.with_content_type(call.content_type()));
+    let bucket = || client.bucket(&call.bucket);
+    let subscription = || bucket()?.subscription(&call.subscription);
+    let offset = call.offset.as_deref().unwrap_or_default();
+    Ok(match call.op.as_str() {
+        "close" => stream()?.close().await?.into(),
+        "delete" => stream()?.delete().await?.into(),
+        "head" => stream()?.head().await?.offset.into(),
+        "link" => stream()?.link(Duration::from_hours(1)).await?.url.into(),
+        "bootstrap" => {
+            stream()?.bootstrap().await?.snapshot.as_deref().map(String::from_utf8_lossy).into()
+        }
+        "publish_snapshot" => {
+            stream()?.publish_snapshot(offset, call.snapshot.as_bytes(), "text/plain").await?.into()
+        }
+        "retain" => stream()?.retain(offset).await?.into(),
+        "set_rule" => stream()?.set_retention_rule(&call.rule).await?.into(),
+        "create_bucket" => bucket()?.create().await?.into(),
+        "delete_bucket" => bucket()?.delete().await?.into(),
+        "list" => {
+            let entries = bucket()?.list(ListOptions::default());
+            entries.map_ok(|entry| entry.stream_id).try_collect::<Vec<_>>().await?.into()
+        }
+        "pause" => subscription()?.pause().await?.into(),
+        "unsubscribe" => subscription()?.delete().await?.into(),
+        "seek" => subscription()?.seek(&[(&call.stream, offset)]).await?.into(),
+        "link_stream" => subscription()?.link(&[&call.stream]).await?.into(),
+        "unlink_stream" => subscription()?.unlink(&call.stream).await?.into(),
         "create_key" => {
             let (scopes, options) = call.new_key();
             let created = client.create_key(&scopes, options).await?;

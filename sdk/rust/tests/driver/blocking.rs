@@ -4,7 +4,7 @@ use std::thread::sleep;
 use std::time::Duration;
 use std::{iter, mem};
 
-use headwater_client::{Cancellation, Headwater, HeadwaterError, Result};
+use headwater_client::{Cancellation, Headwater, HeadwaterError, ListOptions, Result};
 use serde_json::{Value, json};
 
 use crate::call::{Call, Seats, fetch_token, stream_ids};
@@ -97,11 +97,47 @@ pub(crate) fn run(client: &Headwater, call: &Call, cancellation: &Cancellation) 
                 pause();
                 Ok(())
             };
-            subscription()?.work("driver", handler, |_, _| {})?.into()
+            subscription()?.work("driver", handler, |_, error| call.send_error(&error))?.into()
         }
         "verify_webhook" => {
             stream_ids(client.verify_webhook(call.body.as_bytes(), &call.signature)?)
         }
+        _ => run_request(client, call)?,
+    })
+}
+
+/// The operations that are one call of the package.
+fn run_request(client: &Headwater, call: &Call) -> Result<Value> {
+    let stream =
+        || client.stream(&call.path).map(|stream| stream.with_content_type(call.content_type()));
+    let bucket = || client.bucket(&call.bucket);
+    let subscription = || bucket()?.subscription(&call.subscription);
+    let offset = call.offset.as_deref().unwrap_or_default();
+    Ok(match call.op.as_str() {
+        "close" => stream()?.close()?.into(),
+        "delete" => stream()?.delete()?.into(),
+        "head" => stream()?.head()?.offset.into(),
+        "link" => stream()?.link(Duration::from_hours(1))?.url.into(),
+        "bootstrap" => {
+            stream()?.bootstrap()?.snapshot.as_deref().map(String::from_utf8_lossy).into()
+        }
+        "publish_snapshot" => {
+            stream()?.publish_snapshot(offset, call.snapshot.as_bytes(), "text/plain")?.into()
+        }
+        "retain" => stream()?.retain(offset)?.into(),
+        "set_rule" => stream()?.set_retention_rule(&call.rule)?.into(),
+        "create_bucket" => bucket()?.create()?.into(),
+        "delete_bucket" => bucket()?.delete()?.into(),
+        "list" => {
+            let bucket = bucket()?;
+            let entries = bucket.list(ListOptions::default());
+            entries.map(|entry| Ok(entry?.stream_id)).collect::<Result<_>>()?
+        }
+        "pause" => subscription()?.pause()?.into(),
+        "unsubscribe" => subscription()?.delete()?.into(),
+        "seek" => subscription()?.seek(&[(&call.stream, offset)])?.into(),
+        "link_stream" => subscription()?.link(&[&call.stream])?.into(),
+        "unlink_stream" => subscription()?.unlink(&call.stream)?.into(),
         "create_key" => {
             let (scopes, options) = call.new_key();
             let created = client.create_key(&scopes, options)?;

@@ -44,6 +44,10 @@ pub(crate) struct Call {
     pub(crate) body: String,
     pub(crate) signature: String,
     pub(crate) key_id: String,
+    pub(crate) snapshot: String,
+    pub(crate) rule: String,
+    pub(crate) stream: String,
+    report_errors: bool,
     content_type: Option<String>,
     messages: Vec<Value>,
     expect_offset: Option<String>,
@@ -138,6 +142,12 @@ impl Call {
 
     pub(crate) fn send_delivery(&self, Delivery { stream, batch, .. }: &Delivery) {
         self.send("item", &json!({ "stream": stream, "messages": self.shown(&batch.messages) }));
+    }
+
+    pub(crate) fn send_error(&self, error: &BoxError) {
+        if self.report_errors {
+            self.send("item", &json!({ "error": error.to_string() }));
+        }
     }
 
     pub(crate) fn reply(&self, result: Result<Value>) {

@@ -1,0 +1,220 @@
+//! Tells a success of the server from that of a sign-in page or a web application.
+//!
+//! No header identifies older and other servers, so each route is judged by what it always sends.
+
+use std::collections::HashMap;
+
+use http::header::{CONTENT_ENCODING, CONTENT_LENGTH, CONTENT_TYPE};
+use http::{HeaderMap, Method, Response, StatusCode};
+use serde_json::value::RawValue;
+
+use crate::error::{HeadwaterError, Result};
+use crate::message::{FRAMES, JSON};
+use crate::response::{broken_off, has_type, header};
+
+/// What each successful response to a request has. It serves the callers of
+/// [`Headwater::raw`](crate::Headwater::raw); all other methods check their responses.
+#[derive(Debug, Clone, Copy)]
+pub struct ResponseForm(Form);
+
+#[derive(Debug, Clone, Copy)]
+enum Form {
+    /// A stream's messages or snapshot, of any content type.
+    Content,
+    /// The headers of a create, an append or a close.
+    Receipt,
+    /// A new bucket. The official servers create a stream instead.
+    Bucket,
+    NoContent,
+    /// The results of a batch.
+    Batch,
+    /// Any JSON object.
+    Attributes,
+    /// A JSON object with this member.
+    Object(&'static str),
+    NotHtml,
+    Any,
+}
+
+type Members<'a> = HashMap<String, &'a RawValue>;
+
+impl ResponseForm {
+    /// That of a read of a stream, whatever its path is.
+    pub const CONTENT: Self = Self(Form::Content);
+    /// That of an unknown route: anything but a web page.
+    pub const UNKNOWN: Self = Self(Form::NotHtml);
+
+    /// The form for a request to `path`, which is relative to the client's URL.
+    pub fn of(method: &Method, path: &str) -> Self {
+        let path = path.split_once('?').map_or(path, |(path, _query)| path);
+        let segments: Vec<&str> = path.split('/').skip(1).collect();
+        if method != Method::HEAD {
+            return Self(of_route(method.as_str(), &segments));
+        }
+        match of_route("GET", &segments) {
+            Form::Attributes | Form::Object(_) => Self::UNKNOWN,
+            form => Self(form),
+        }
+    }
+
+    /// Whether [`ResponseForm::check`] needs the body of this response.
+    pub fn needs_body<B>(self, response: &Response<B>) -> bool {
+        self.fits_head(response.status(), response.headers()).is_none()
+    }
+
+    /// Fails with [`HeadwaterError::Invalid`] unless a success can be the server's, and with
+    /// [`HeadwaterError::Network`] if its JSON breaks off.
+    pub fn check<B>(self, response: &Response<B>, body: &[u8]) -> Result<()> {
+        let status = response.status();
+        let headers = response.headers();
+        let is_empty = header(headers, CONTENT_LENGTH.as_str()) == Some(0_u64);
+        match self.fits_head(status, headers).map_or_else(|| self.fits_body(body), Ok) {
+            Ok(true) => Ok(()),
+            Err(error) if error.is_eof() && has_type(headers, JSON) && !is_empty => {
+                Err(broken_off())
+            }
+            Ok(false) | Err(_) => Err(foreign(status, headers)),
+        }
+    }
+
+    /// `None` if only the body can show it.
+    fn fits_head(self, status: StatusCode, headers: &HeaderMap) -> Option<bool> {
+        let is_html = || has_type(headers, "text/html");
+        match self.0 {
+            Form::Any => Some(true),
+            Form::Content => Some(is_content(headers)),
+            Form::Receipt => Some(is_receipt(status, headers)),
+            Form::NoContent => Some(status == StatusCode::NO_CONTENT),
+            Form::NotHtml => Some(is_content(headers) || !is_html()),
+            Form::Bucket if is_receipt(status, headers) => Some(true),
+            Form::Batch if status == StatusCode::NO_CONTENT => Some(true),
+            Form::Batch | Form::Attributes | Form::Object(_) if is_content(headers) => Some(true),
+            _ if is_html() => Some(false),
+            // The caller has asked for a coding, and decodes the body.
+            _ if headers.contains_key(CONTENT_ENCODING) => Some(has_type(headers, JSON)),
+            _ => None,
+        }
+    }
+
+    fn fits_body(self, body: &[u8]) -> serde_json::Result<bool> {
+        let members = || serde_json::from_slice::<Members<'_>>(body);
+        match self.0 {
+            Form::Batch => {
+                let results: Vec<Members<'_>> = serde_json::from_slice(body)?;
+                Ok(results.first().is_some_and(|first| first.contains_key("status")))
+            }
+            Form::Bucket => Ok(members()?.contains_key("bucket_id")),
+            Form::Object(member) => Ok(members()?.contains_key(member)),
+            _ => members().map(|_| true),
+        }
+    }
+}
+
+fn foreign(status: StatusCode, headers: &HeaderMap) -> HeadwaterError {
+    let content_type: Option<String> = header(headers, CONTENT_TYPE.as_str());
+    let content_type = content_type.as_deref().unwrap_or("no content type");
+    HeadwaterError::Invalid(format!(
+        "something else has answered in place of the server: {status}, {content_type}"
+    ))
+}
+
+fn has_protocol_header(headers: &HeaderMap) -> bool {
+    let mut names = headers.keys().map(http::HeaderName::as_str);
+    names.any(|name| name.starts_with("stream-") || name.starts_with("producer-"))
+}
+
+fn is_content(headers: &HeaderMap) -> bool {
+    let types = ["text/event-stream", "multipart/mixed", FRAMES];
+    has_protocol_header(headers) || types.iter().any(|known| has_type(headers, known))
+}
+
+fn is_receipt(status: StatusCode, headers: &HeaderMap) -> bool {
+    match status {
+        // Ursula sends no header for a new bucket.
+        StatusCode::CREATED if !headers.contains_key(CONTENT_TYPE) => true,
+        StatusCode::OK if is_page(headers) => false,
+        _ => has_protocol_header(headers),
+    }
+}
+
+/// An HTTP client or a proxy that follows redirects itself can turn a write into a read.
+fn is_page(headers: &HeaderMap) -> bool {
+    headers.contains_key("stream-up-to-date")
+        || header(headers, CONTENT_LENGTH.as_str()) > Some(0_u64)
+}
+
+fn of_route(method: &str, segments: &[&str]) -> Form {
+    match segments {
+        [""] | ["-", "console" | "app", ..] => Form::Any,
+        ["-", "subscriptions", _, rest @ ..]
+        | ["v1", "stream", "__ds", "subscriptions", rest @ ..] => of_subscriptions(method, rest),
+        ["-", rest @ ..] | ["v1", "stream", "__ds", rest @ ..] => of_server(method, rest),
+        ["v1", "stream", path @ ..] => {
+            of_stream(method, path.split(|segment| *segment == "~").nth(1).unwrap_or_default())
+        }
+        ["ds", _, rest @ ..] | [_, rest @ ..] => of_bucket(method, rest),
+        [] => Form::NotHtml,
+    }
+}
+
+fn of_bucket(method: &str, rest: &[&str]) -> Form {
+    match (method, rest) {
+        ("PUT", []) => Form::Bucket,
+        ("GET", []) => Form::Object("bucket_id"),
+        ("DELETE", []) => Form::NoContent,
+        (_, []) => Form::NotHtml,
+        ("GET", ["streams"]) => Form::Object("streams"),
+        (_, [_, resource @ ..]) => of_stream(method, resource),
+    }
+}
+
+fn of_stream(method: &str, resource: &[&str]) -> Form {
+    match (method, resource) {
+        ("PUT" | "POST", [] | ["restore"]) => Form::Receipt,
+        ("GET", [] | ["bootstrap" | "snapshot", ..]) => Form::Content,
+        ("PUT", ["attrs" | "snapshot" | "retention" | "retention-rule" | "restore", ..])
+        | ("DELETE", _) => Form::NoContent,
+        ("POST", ["append-batch"]) => Form::Batch,
+        ("GET", ["attrs"]) => Form::Attributes,
+        ("GET", ["boundary"]) => Form::Object("offset"),
+        ("GET", ["forks"]) => Form::Object("forks"),
+        ("GET", ["info"]) => Form::Object("tail_offset"),
+        ("GET", ["producers"]) => Form::Object("producers"),
+        _ => Form::NotHtml,
+    }
+}
+
+fn of_subscriptions(method: &str, rest: &[&str]) -> Form {
+    match (method, rest) {
+        ("GET", []) => Form::Object("subscriptions"),
+        ("GET" | "PUT" | "PATCH", [_]) => Form::Object("id"),
+        ("POST", [_, "claim"]) => Form::Object("wake_id"),
+        ("POST", [_, "ack" | "callback"]) => Form::Object("next_wake"),
+        ("POST", [_, "seek" | "streams" | "release"]) | ("DELETE", _) => Form::NoContent,
+        _ => Form::NotHtml,
+    }
+}
+
+fn of_server(method: &str, route: &[&str]) -> Form {
+    Form::Object(match (method, route) {
+        ("DELETE", ["keys" | "limits", _]) | ("PUT", ["retention-rule", _]) => {
+            return Form::NoContent;
+        }
+        ("POST", ["append", ..]) => "results",
+        ("POST", ["read", ..])
+        | ("GET", ["changes", _] | ["streams" | "top"] | ["purge", "forks"]) => "streams",
+        ("GET", ["keys" | "jwks.json"]) | ("POST", ["webhook-keys"]) => "keys",
+        ("POST", ["keys"]) => "key_id",
+        ("POST", ["links"]) => "url",
+        ("GET" | "PUT" | "PATCH", ["limits" | "usage", _]) => "bucket_id",
+        ("GET" | "POST", ["purge"]) => "requested",
+        ("GET" | "POST" | "DELETE", ["split"]) => "phase",
+        ("POST", ["split", "plan"]) => "objects",
+        ("GET", ["audit-log"]) => "records",
+        ("GET", ["buckets"]) => "buckets",
+        ("GET", ["me"]) => "scopes",
+        ("GET", ["readyz"]) => "recovered",
+        ("GET", ["stats"]) => "samples",
+        _ => return Form::NotHtml,
+    })
+}

@@ -1,0 +1,90 @@
+//! Redirects and foreign responses, with what the table of `sdk/scenarios` does not reach.
+
+use std::io::{BufRead as _, BufReader, Write as _};
+use std::net::TcpListener;
+use std::thread;
+
+use headwater_client::{Headwater, Result};
+use http::{Method, Response};
+
+use crate::server::Server;
+use crate::support::Log;
+
+const MOCK: &str = "http://127.0.0.1:1";
+
+/// Answers one request without a body by a redirect to `target`. Returns its URL.
+fn redirect_once(status: u16, target: &str) -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
+    let url = format!("http://{}", listener.local_addr().expect("bound"));
+    let head =
+        format!("HTTP/1.1 {status} Moved\r\nLocation: {target}\r\nContent-Length: 0\r\n\r\n");
+    thread::spawn(move || {
+        let (mut client, _) = listener.accept().expect("a connection");
+        BufReader::new(&client).lines().map_while(Result::ok).find(String::is_empty);
+        client.write_all(head.as_bytes()).expect("the client listens");
+    });
+    url
+}
+
+#[test]
+fn a_failed_writer_keeps_the_messages_that_are_not_acknowledged() -> Result<()> {
+    let mock = Log::default().mock(|line| {
+        if line.starts_with("HEAD") {
+            return Response::builder().header("stream-next-offset", "0").body(b"");
+        }
+        Response::builder().header("content-type", "text/html").body(b"Sign in")
+    });
+    let writer = Headwater::new(MOCK, None).with_http_client(mock).stream("demo/a")?.writer();
+    writer.append("1")?;
+    assert!(writer.flush().unwrap_err().to_string().contains("something else has answered"));
+    assert_eq!(writer.unsent(), ["1".into()]);
+
+    let server = Server::new();
+    let stream = server.client().stream("demo/a")?;
+    stream.create()?;
+    let second = stream.writer();
+    writer.unsent().into_iter().try_for_each(|message| second.append(message))?;
+    second.flush()?;
+    assert_eq!(second.unsent(), []);
+    Ok(())
+}
+
+#[test]
+fn an_own_http_client_stays_in_the_origin_and_a_link_is_sent_once() -> Result<()> {
+    let log = Log::default();
+    let mock = log.mock(|line| {
+        let is_first = line.contains("/demo/a");
+        let target = if is_first { "b?token=hwl_x" } else { "//127.0.0.1:2/c?token=hwl_x" };
+        Response::builder().status(302).header("location", target).body(b"")
+    });
+    let client = Headwater::new(MOCK, Some("hwl_x")).with_http_client(mock);
+    let message = client.stream("demo/a")?.head().unwrap_err().to_string();
+    assert!(message.contains("redirected to http://127.0.0.1:2/c (302"), "{message}");
+    assert_eq!(["HEAD", "/demo/b?token=hwl_x", "&token"].map(|part| log.count(part)), [2, 1, 0]);
+    Ok(())
+}
+
+#[test]
+fn a_page_is_not_the_answer_to_a_write_but_a_bare_201_is() -> Result<()> {
+    let mock = Log::default().mock(|line| {
+        if line.starts_with("PUT") {
+            return Response::builder().status(201).body(b"");
+        }
+        let page = Response::builder().header("stream-next-offset", "0");
+        page.header("stream-up-to-date", "true").body(b"")
+    });
+    let client = Headwater::new(MOCK, None).with_http_client(mock);
+    let stream = client.stream("demo/a")?;
+    assert!(stream.append("1").is_err() && stream.close().is_err() && stream.delete().is_err());
+    client.bucket("demo")?.create()
+}
+
+#[test]
+fn the_agent_of_a_raw_request_follows_a_redirect_only_for_a_read() {
+    let server = Server::new();
+    for (method, status) in [(Method::GET, 200), (Method::DELETE, 301)] {
+        let url = redirect_once(301, &format!("{}/-/healthz", server.url()));
+        let client = Headwater::new(&url, None).with_agent(ureq::agent());
+        assert_eq!(client.raw(method, "/demo/a").send().unwrap().status(), status);
+    }
+}
