@@ -178,6 +178,8 @@ mod tests {
             next_offset: next_offset.map(str::to_owned),
             up_to_date: false,
             is_gzip: false,
+            is_html: false,
+            location: None,
             keep_alive: true,
             framing: Framing::Done,
         }

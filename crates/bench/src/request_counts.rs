@@ -40,8 +40,13 @@ impl RequestCounts {
         if head.is_success() {
             self.succeeded(took, bytes);
         } else {
-            self.refused(head.status);
+            self.unexpected(head);
         }
+    }
+
+    pub(crate) fn unexpected(&mut self, head: &Head) {
+        self.first_status.get_or_insert(head.status);
+        self.failed(head.unexpected());
     }
 
     pub(crate) fn refused(&mut self, status: u16) {
@@ -81,6 +86,7 @@ impl RequestCounts {
             Some(_) => Exit::Failed,
         };
         let hint = match self.first_status {
+            Some(200..=399) => Some("set --url to an address that leads directly to the server"),
             Some(404) => Some("create the bucket in --url, or set another --url"),
             Some(401 | 403) => Some("set --auth or STREAM_AUTH"),
             Some(_) | None => None,

@@ -166,6 +166,9 @@ impl Session {
                     let request = make(n);
                     let sent = Instant::now();
                     match worker.exchange(&request).await {
+                        Some((head, _)) if is_foreign_create(&request, &head) => {
+                            worker.tally.borrow_mut().unexpected(&head);
+                        }
                         Some((head, bytes)) => worker.answered(&head, sent.elapsed(), bytes),
                         None if worker.is_broken() => return,
                         None => {}
@@ -226,6 +229,11 @@ impl Session {
     pub(crate) fn make_room(connections: usize) -> Result<(), Failure> {
         descriptors::make_room(connections + SIDE_CONNECTIONS)
     }
+}
+
+/// Each benchmark begins by creating streams, so this finds an application that accepts all paths.
+fn is_foreign_create(request: &[u8], head: &Head) -> bool {
+    request.starts_with(b"PUT ") && head.status == 200 && head.next_offset.is_none()
 }
 
 impl Job {

@@ -9,12 +9,16 @@ use memchr::memchr;
 
 /// The parts of a response head that benchmarks need.
 #[derive(Debug, Clone, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "each stands for one header")]
 pub(crate) struct Head {
     pub(crate) status: u16,
     /// The next offset to read (`Stream-Next-Offset`).
     pub(crate) next_offset: Option<String>,
     pub(crate) up_to_date: bool,
     pub(crate) is_gzip: bool,
+    pub(crate) is_html: bool,
+    /// The target of a redirect, without its query.
+    pub(crate) location: Option<Box<str>>,
     /// Whether the connection can be reused.
     pub(crate) keep_alive: bool,
     pub(crate) framing: Framing,
@@ -86,6 +90,8 @@ impl Head {
             next_offset: None,
             up_to_date: false,
             is_gzip: false,
+            is_html: false,
+            location: None,
             keep_alive: response.version != Some(0),
             framing: Framing::UntilClose,
         };
@@ -112,6 +118,10 @@ impl Head {
             self.framing = Framing::ChunkSize;
         } else if is("content-encoding") {
             self.is_gzip = value.eq_ignore_ascii_case(b"gzip");
+        } else if is("content-type") {
+            self.is_html = value.starts_with(b"text/html");
+        } else if is("location") && (300..400).contains(&self.status) {
+            self.location = text()?.split(['?', '#']).next().map(Box::from);
         } else if is("connection") {
             self.keep_alive &= !value.eq_ignore_ascii_case(b"close");
         } else if is("stream-next-offset") {
@@ -122,13 +132,21 @@ impl Head {
         Ok(())
     }
 
+    /// No benchmark has a stream of HTML, so that comes from a sign-in page or the like.
     pub(crate) fn is_success(&self) -> bool {
-        (200..300).contains(&self.status)
+        (200..300).contains(&self.status) && !(self.status == 200 && self.is_html)
     }
 
-    /// The error for a status that the benchmark does not expect.
+    /// The error for a response that the benchmark does not expect.
     pub(crate) fn unexpected(&self) -> io::Error {
-        io::Error::other(format!("the server answered {}", self.status))
+        let status = self.status;
+        io::Error::other(match &self.location {
+            Some(target) => format!("redirected to {} ({status})", target.escape_debug()),
+            None if status == 200 && self.next_offset.is_none() => {
+                "something else has answered in place of the server".to_owned()
+            }
+            None => format!("the server answered {status}"),
+        })
     }
 }
 
