@@ -2,6 +2,9 @@
 
 import assert from "node:assert/strict"
 import { execFile } from "node:child_process"
+import { mkdtemp, rm } from "node:fs/promises"
+import { tmpdir } from "node:os"
+import { join } from "node:path"
 import { after, test } from "node:test"
 import { promisify } from "node:util"
 import { DurableStreamTestServer } from "@durable-streams/server"
@@ -86,7 +89,7 @@ test("a trimmed copy is continued, but not from a re-created source", async () =
 })
 
 test("a name that Headwater cannot serve needs --as", async () => {
-  for (const [index, name] of ["a%2Fb", "a%FF", "a//b", "a/~/attrs", "100%"].entries()) {
+  for (const [index, name] of ["a%2F", "a%FF", "a//b", "a/~/attrs", "100%"].entries()) {
     await ok(`${source}/${name}`, { method: "PUT", headers: TEXT, body: name })
     await assert.rejects(run("import", `${source}/${name}`), { code: 4, stderr: /--as/ })
     await run("import", `${source}/${name}`, "--as", `/v1/stream/named-${index}`)
@@ -110,4 +113,39 @@ test("two sources whose names differ only in their encoding are not merged", asy
   const urls = [`${source}/user:1`, `${source}/user%3A1`]
   for (const url of urls) await ok(url, { method: "PUT", headers: TEXT })
   await assert.rejects(run("import", ...urls), { code: 4, stderr: /the same name/ })
+})
+
+test("a name with %2F keeps its URL, and is not merged with the name with a slash", async () => {
+  await ok(`${source}/runs%2F7`, { method: "PUT", headers: JSON_TYPE, body: "[1]" })
+  await ok(`${source}/runs/7`, { method: "PUT", headers: JSON_TYPE, body: "[1,2]" })
+  await run("import", `${source}/runs%2F7`)
+  await assert.rejects(run("import", `${source}/runs/7`), { code: 4, stderr: /another path/ })
+  assert.deepEqual(await messages(`${target}/runs%2F7`), ["1"])
+})
+
+test("a source that syncs appends all the time is copied", async (context) => {
+  const dataDir = await mkdtemp(join(tmpdir(), "headwater-import-"))
+  const durable = new DurableStreamTestServer({ host: "127.0.0.1", port: 0, dataDir })
+  const url = `${await durable.start()}/v1/stream/busy`
+  context.after(() => durable.stop().then(() => rm(dataDir, { recursive: true })))
+  await ok(url, { method: "PUT", headers: JSON_TYPE })
+  /** @type {string[]} */
+  const written = []
+  let isImporting = true
+  async function write() {
+    while (isImporting) {
+      const body = String(written.length)
+      await ok(url, { method: "POST", headers: JSON_TYPE, body })
+      written.push(body)
+    }
+  }
+  const writing = write()
+  try {
+    for (let round = 0; round < 25; round++) await run("import", url)
+  } finally {
+    isImporting = false
+    await writing
+  }
+  await run("import", url)
+  assert.deepEqual(await messages(`${target}/busy`), written)
 })

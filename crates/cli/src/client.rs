@@ -16,6 +16,7 @@ pub(crate) mod selection;
 pub(crate) mod server_args;
 pub(crate) mod snapshot;
 mod socket;
+pub(crate) mod upload;
 
 use std::fmt::Display;
 use std::sync::OnceLock;
@@ -48,6 +49,7 @@ pub(crate) struct Client {
     base: BaseUrl,
     /// See [`Client::into_source`].
     is_source: bool,
+    has_credential: bool,
     /// Set once the server has refused `/-/append` as an unknown path.
     lacks_multi_append: OnceLock<()>,
 }
@@ -66,6 +68,7 @@ impl Client {
             connections,
             base,
             is_source: false,
+            has_credential: args.auth.is_some(),
             lacks_multi_append: OnceLock::new(),
         })
     }
@@ -89,7 +92,7 @@ impl Client {
 
     /// Starts a request. `what` completes "cannot …".
     pub(crate) fn call(&self, method: Method, path: &str, what: impl Display) -> Call<'_> {
-        Call::new(self, self.server.raw(method, path), &what)
+        Call::new(self, method, path, &what)
     }
 
     /// Starts a request to `route`, such as `/-/usage`, about a bucket.

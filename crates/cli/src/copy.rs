@@ -1,5 +1,6 @@
 //! Copies whole streams, for `import`, `export` and `restore-stream`.
 
+pub(crate) mod copy_of;
 pub(crate) mod cut;
 pub(crate) mod differences;
 pub(crate) mod original;

@@ -57,7 +57,7 @@ pub(crate) struct Report {
     pub(crate) exit: Exit,
     /// The status of the response, if there was one.
     status: Option<StatusCode>,
-    is_snapshot_replaced: bool,
+    is_stale: bool,
     is_dead_connection: bool,
     retained_offset: Option<String>,
     code: Option<String>,
@@ -112,7 +112,7 @@ impl Failure {
             hint: hint::for_refusal(status, problem, subject),
             exit: Exit::of(status, problem.code.as_deref()),
             status: Some(status),
-            is_snapshot_replaced: false,
+            is_stale: false,
             is_dead_connection: false,
             retained_offset: problem.retained_offset.clone(),
             code: problem.code.clone(),
@@ -122,11 +122,17 @@ impl Failure {
 
     /// The snapshot that a copy needs is no longer the visible one.
     pub(crate) fn snapshot_replaced() -> Self {
-        let mut failure = Self::new(Exit::Conflict, "the snapshot was replaced during the copy");
-        if let Self::Reported(report) = &mut failure {
-            report.is_snapshot_replaced = true;
+        Self::new(Exit::Conflict, "the snapshot was replaced during the copy")
+            .stale()
+            .hint("run the command again")
+    }
+
+    /// Sets [`Self::is_stale`].
+    pub(crate) fn stale(mut self) -> Self {
+        if let Self::Reported(report) = &mut self {
+            report.is_stale = true;
         }
-        failure.hint("run the command again")
+        self
     }
 
     /// Makes this failure the cause of `what`.
@@ -142,6 +148,23 @@ impl Failure {
     pub(crate) fn causes(mut self, causes: impl IntoIterator<Item = impl Display>) -> Self {
         if let Self::Reported(report) = &mut self {
             report.causes.extend(causes.into_iter().map(|c| c.to_string()));
+        }
+        self
+    }
+
+    /// Adds `note` to the [reason](Self::reason).
+    pub(crate) fn note(mut self, note: impl Display) -> Self {
+        if let Self::Reported(report) = &mut self {
+            let reason = report.causes.last_mut().unwrap_or(&mut report.what);
+            *reason = format!("{reason}; {note}");
+        }
+        self
+    }
+
+    /// Replaces the exit code.
+    pub(crate) fn exit(mut self, exit: Exit) -> Self {
+        if let Self::Reported(report) = &mut self {
+            report.exit = exit;
         }
         self
     }
@@ -215,7 +238,7 @@ impl Failure {
     /// Whether the stream was trimmed or got another snapshot after it was opened.
     pub(crate) fn is_stale(&self) -> bool {
         self.retained_offset().is_some()
-            || matches!(self, Self::Reported(report) if report.is_snapshot_replaced)
+            || matches!(self, Self::Reported(report) if report.is_stale)
     }
 
     /// The error code of the server.

@@ -59,12 +59,9 @@ impl Chat {
             is_at_end: false,
             is_closed: false,
         };
-        match log.read(client, &[("tail_records", RECENT_RECORDS)]) {
+        match retry::while_stale(|| log.read_recent(client)) {
             Err(failure) if failure.code() == Some("RECORDS_NEED_JSON") => return Ok(None),
             read => read?,
-        }
-        while !log.is_at_end {
-            log.read(client, &[("offset", &log.offset.clone())])?;
         }
         let Some(answer_id) = log.records.back().and_then(|last| answer_of(last)) else {
             return Ok(None);
@@ -129,6 +126,17 @@ impl Chat {
 }
 
 impl Log {
+    /// Replaces the records by the newest ones.
+    fn read_recent(&mut self, client: &Client) -> Outcome {
+        self.records.clear();
+        self.offset.clear();
+        self.read(client, &[("tail_records", RECENT_RECORDS)])?;
+        while !self.is_at_end {
+            self.read(client, &[("offset", &self.offset.clone())])?;
+        }
+        Ok(())
+    }
+
     fn read(&mut self, client: &Client, query: &[(&'static str, &str)]) -> Outcome {
         let what = format!("read {}", self.stream);
         let call = client.stream_call(Method::GET, &self.stream, None, what).pinned(&self.pin);

@@ -27,7 +27,7 @@ pub(crate) fn create_if_missing(
             was_missing.set(true);
             create(client, bucket, rule()?.as_deref()).map(|_created| true)
         }
-        Err(failure) if failure.is_transient() => Err(failure),
+        Err(failure) if failure.is_transient() || failure.status().is_none() => Err(failure),
         // A credential for its streams need not be allowed to read the bucket.
         _ => Ok(was_missing.get()),
     })

@@ -1,16 +1,19 @@
 //! A request of a command, and the messages for its failures.
 
+use std::borrow::Cow;
 use std::fmt::Display;
-use std::io::{self, Read};
+use std::io;
 
-use headwater_client::{HeadwaterError, RawRequest};
+use headwater_client::{HeadwaterError, RawRequest, Redirect, ResponseForm};
+use http::{Method, StatusCode};
 use serde_json::Value;
 use ureq::Body;
 
 use super::incarnation::{self, Pin};
 use super::response::Response;
+use super::upload::Upload;
 use super::{Client, connections, retry};
-use crate::failure::hint::{Subject, for_no_response};
+use crate::failure::hint::{self, Subject, for_no_response};
 use crate::failure::{Exit, Failure, Outcome};
 use crate::output::table::Table;
 use crate::text::printable;
@@ -18,11 +21,21 @@ use crate::text::printable;
 /// Larger bodies are sent with `Expect: 100-continue`.
 const SMALL_BYTES_MAX: usize = 256 * 1024;
 
-/// A request that has not been sent. A response without a success status is a [`Failure`].
+/// Attempts to get the current snapshot, which a publish can replace after each redirect to it.
+const SNAPSHOT_ATTEMPTS_MAX: usize = 20;
+
+/// The result of one request on the way to the server.
+type Sent = io::Result<http::Response<Body>>;
+
+/// A request that has not been sent. Any response but a success of the server is a [`Failure`].
 #[must_use = "a call does nothing until it is sent"]
 pub(crate) struct Call<'a> {
     client: &'a Client,
     request: RawRequest,
+    form: ResponseForm,
+    is_write: bool,
+    /// Whether the server itself answers with a redirect, to the current snapshot.
+    asks_for_snapshot: bool,
     /// The beginning of each message: "cannot …".
     what: String,
     subject: Subject,
@@ -30,10 +43,24 @@ pub(crate) struct Call<'a> {
 }
 
 impl<'a> Call<'a> {
-    pub(super) fn new(client: &'a Client, request: RawRequest, what: &dyn Display) -> Self {
+    pub(super) fn new(client: &'a Client, method: Method, path: &str, what: &dyn Display) -> Self {
         let place = if client.is_source { " at the source" } else { "" };
         let what = printable(&format!("cannot {what}{place}"));
-        Self { client, request, what, subject: Subject::default(), pin: None }
+        Self {
+            client,
+            form: ResponseForm::of(&method, path),
+            is_write: !method.is_safe(),
+            asks_for_snapshot: method.is_safe() && path.ends_with("/snapshot"),
+            request: client.server.raw(method, path),
+            what,
+            subject: Subject::default(),
+            pin: None,
+        }
+    }
+
+    /// For a path that is not one of Headwater's routes.
+    pub(crate) fn expecting(self, form: ResponseForm) -> Self {
+        Self { form, ..self }
     }
 
     /// Sets the bucket and stream that hints name.
@@ -68,7 +95,14 @@ impl<'a> Call<'a> {
     }
 
     pub(crate) fn send(&self) -> Result<Response, Failure> {
-        self.response(self.request.send())
+        let send = || self.exchange(|request| Ok(request.send()));
+        for _ in 1..SNAPSHOT_ATTEMPTS_MAX {
+            match send() {
+                Err(failure) if self.asks_for_snapshot && failure.is_stale() => {}
+                sent => return sent,
+            }
+        }
+        send()
     }
 
     /// Sends a request that changes nothing, with [`retry::repeatable`].
@@ -76,12 +110,12 @@ impl<'a> Call<'a> {
         retry::repeatable(|| self.send())
     }
 
-    pub(crate) fn send_bytes(self, mut body: &[u8]) -> Result<Response, Failure> {
+    pub(crate) fn send_bytes(self, body: &[u8]) -> Result<Response, Failure> {
         let length = Some(body.len() as u64);
         if body.len() > SMALL_BYTES_MAX {
-            return self.upload(body, length);
+            return self.upload(|| Ok(body), length);
         }
-        self.response(self.request.send_body(&mut body, length))
+        self.exchange(|request| Ok(request.send_body(&mut io::Cursor::new(body), length)))
     }
 
     pub(crate) fn send_json(self, body: Option<Value>) -> Result<Response, Failure> {
@@ -92,11 +126,11 @@ impl<'a> Call<'a> {
     /// Sends a large body. The server can refuse the request before the body is sent.
     pub(crate) fn upload(
         self,
-        mut body: impl Read,
+        mut body: impl Upload,
         length: Option<u64>,
     ) -> Result<Response, Failure> {
         let call = self.header("expect", "100-continue");
-        call.response(call.request.send_body(&mut body, length))
+        call.exchange(|request| Ok(request.send_body(&mut body.open()?, length)))
     }
 
     /// Calls `each` with the entries that each page of a listing has in `member`. Returns the last
@@ -131,19 +165,66 @@ impl<'a> Call<'a> {
         self.each_page(member, |entries| table.print(entries)).map(drop)
     }
 
-    fn response(&self, sent: io::Result<http::Response<Body>>) -> Result<Response, Failure> {
-        let checked = sent.map_err(|error| self.failure(&error)).and_then(|received| {
-            if let Some(pin) = self.pin.as_ref().filter(|_| received.status().is_success()) {
-                pin.check_response(received.headers(), &self.what)?;
-            }
-            Response::new(received, self.what.clone(), &self.subject)
-        });
-        match checked {
+    fn exchange(
+        &self,
+        send: impl FnMut(&RawRequest) -> Result<Sent, Failure>,
+    ) -> Result<Response, Failure> {
+        match self.follow_redirects(send) {
             Err(failure) if self.client.is_source && !failure.is_conflict() => {
                 let hint = "check the URL of the source; --source-auth and --source-ca apply to it";
                 Err(failure.hint(hint))
             }
             checked => checked,
+        }
+    }
+
+    fn follow_redirects(
+        &self,
+        mut send: impl FnMut(&RawRequest) -> Result<Sent, Failure>,
+    ) -> Result<Response, Failure> {
+        let mut hop = Cow::Borrowed(&self.request);
+        loop {
+            let explain = |failure| match hop.redirect() {
+                Some(redirect) => self.after_redirect(failure, redirect),
+                None => failure,
+            };
+            let sent = send(&hop).map_err(explain)?;
+            let mut received = sent.map_err(|error| explain(self.failure(&error)))?;
+            match hop.next_hop(&mut received) {
+                Ok(Some(next)) => hop = Cow::Owned(next),
+                Ok(None) => return self.response(received).map_err(explain),
+                Err(error) => {
+                    let failure = Failure::because(Exit::Failed, &self.what, &error);
+                    return Err(failure.hint(hint::WRONG_URL));
+                }
+            }
+        }
+    }
+
+    fn response(&self, received: http::Response<Body>) -> Result<Response, Failure> {
+        let mut response = Response::new(received, self.what.clone(), &self.subject)?;
+        response.check_form(self.form)?;
+        if let Some(pin) = &self.pin {
+            pin.check_response(response.headers(), &self.what)?;
+        }
+        Ok(response)
+    }
+
+    fn after_redirect(&self, failure: Failure, redirect: &Redirect) -> Failure {
+        let lacks_credential = self.client.has_credential && !redirect.keeps_credential();
+        let loss = if lacks_credential { " without the credential" } else { "" };
+        let failure = failure.note(format_args!("{redirect}{loss}"));
+        let is_at_snapshot = self.asks_for_snapshot && redirect.path().contains("/snapshot/");
+        match failure.status() {
+            Some(StatusCode::NOT_FOUND) if is_at_snapshot => failure.stale(),
+            // Another site, or a server that conceals its streams. A delete would count as done.
+            Some(StatusCode::NOT_FOUND)
+                if self.is_write && (lacks_credential || failure.code().is_none()) =>
+            {
+                failure.exit(Exit::Failed).hint(hint::WRONG_URL)
+            }
+            Some(StatusCode::UNAUTHORIZED) if lacks_credential => failure.hint(hint::WRONG_URL),
+            _ => failure,
         }
     }
 

@@ -3,12 +3,13 @@
 use std::fmt::Display;
 use std::io;
 
+use headwater_client::{HeadwaterError, ResponseForm};
 use http::{HeaderMap, StatusCode};
 use serde_json::Value;
 use ureq::Body;
 
 use super::{connections, incarnation};
-use crate::failure::hint::Subject;
+use crate::failure::hint::{self, Subject};
 use crate::failure::problem::Problem;
 use crate::failure::{Exit, Failure};
 use crate::output::screen::Field;
@@ -44,6 +45,20 @@ impl Response {
             problem.retained_offset = response.header("stream-retained-offset").map(str::to_owned);
         }
         Err(Failure::refused(&response.what, status, &problem, subject))
+    }
+
+    /// Fails if something else than the server has answered. The body can still be read.
+    pub(super) fn check_form(&mut self, form: ResponseForm) -> Result<(), Failure> {
+        let needs_body = form.needs_body(&self.received);
+        let body = needs_body.then(|| self.bytes(JSON_BYTES_MAX)).transpose()?;
+        let checked = form.check(&self.received, body.as_deref().unwrap_or_default());
+        if let Some(body) = body {
+            *self.received.body_mut() = Body::builder().data(body);
+        }
+        checked.map_err(|error| match error {
+            HeadwaterError::Network(_) => Failure::because(Exit::Unavailable, &self.what, &error),
+            _ => Failure::because(Exit::Failed, &self.what, &error).hint(hint::WRONG_URL),
+        })
     }
 
     pub(crate) fn status(&self) -> StatusCode {

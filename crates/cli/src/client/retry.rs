@@ -22,8 +22,25 @@ const LIFE_MIN: Duration = Duration::from_secs(1);
 /// Retries of a copy whose source was trimmed or got another snapshot meanwhile.
 const STALE_RETRIES_MAX: usize = 3;
 
+/// How long the answers of a server may lag behind one of its reads.
+const LAG_MAX: Duration = Duration::from_mins(1);
+
+/// Repeats `ask` until it has a result. Returns `None` after [`LAG_MAX`].
+pub(crate) fn while_lagging<T>(
+    ask: impl Fn() -> Result<Option<T>, Failure>,
+) -> Result<Option<T>, Failure> {
+    let begun = Instant::now();
+    let mut backoff = Backoff::new(BACKOFF_MIN, REPEAT_AFTER);
+    loop {
+        match ask()? {
+            None if begun.elapsed() < LAG_MAX => thread::sleep(backoff.next_delay()),
+            result => return Ok(result),
+        }
+    }
+}
+
 /// Repeats `copy` if a retained offset or a snapshot has changed between two of its requests.
-pub(crate) fn while_stale<T>(copy: impl Fn() -> Result<T, Failure>) -> Result<T, Failure> {
+pub(crate) fn while_stale<T>(copy: impl FnMut() -> Result<T, Failure>) -> Result<T, Failure> {
     repeat(copy, Failure::is_stale, STALE_RETRIES_MAX, BACKOFF_MIN)
 }
 
@@ -51,7 +68,7 @@ pub(crate) fn repeatable<T>(send: impl Fn() -> Result<T, Failure>) -> Result<T, 
 }
 
 fn repeat<T>(
-    send: impl Fn() -> Result<T, Failure>,
+    mut send: impl FnMut() -> Result<T, Failure>,
     is_retryable: fn(&Failure) -> bool,
     retries_max: usize,
     delay: Duration,

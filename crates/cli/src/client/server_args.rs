@@ -83,6 +83,8 @@ impl ServerArgs {
         let timeout = Some(self.timeout.0);
         let mut config = Agent::config_builder()
             .http_status_as_error(false)
+            // `Call` follows redirects.
+            .max_redirects(0)
             .redirect_auth_headers(RedirectAuthHeaders::SameHost)
             .user_agent(concat!("headwater/", env!("CARGO_PKG_VERSION")))
             .max_idle_connections_per_host(IDLE_CONNECTIONS_MAX)

@@ -3,6 +3,7 @@
 use std::thread;
 use std::time::Duration;
 
+use headwater_client::ResponseForm;
 use http::Method;
 use serde_json::Value;
 
@@ -96,7 +97,8 @@ impl Feed<'_> {
     /// Prints the changes since `after` as they arrive. Returns the next token.
     fn poll(&mut self, after: Option<&str>, waits: bool) -> Result<String, Failure> {
         let response = self.ask(after, waits)?;
-        let mut next = Err(response.protocol_error("the response has no token"));
+        let why = "something else has answered in place of the server: it has sent no token";
+        let mut next = Err(response.protocol_error(why));
         let (mut rows, mut is_complete) = (Vec::new(), false);
         json_body::members(response, "streams", |name, value| {
             match (name, value) {
@@ -129,7 +131,9 @@ impl Feed<'_> {
         let what = format!("list the changes of {bucket}");
         let call = self.client.bucket_call(Method::GET, "/-/changes", bucket, what);
         let call = stream.iter().fold(call, |call, name| call.query("stream", name));
-        call.query_if("prefix", prefix.as_deref())
+        // The body has no limit, so `poll` checks it while it arrives.
+        call.expecting(ResponseForm::UNKNOWN)
+            .query_if("prefix", prefix.as_deref())
             .query_if("after", after)
             .query_if("live", waits.then_some("long-poll"))
             .send()

@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 use self::files::{Index, Output};
 use crate::address::StreamAddress;
 use crate::answer::TextStreams;
+use crate::client::incarnation::Pin;
 use crate::client::selection::{Name, Namespace, Selection, prefix_needs_bucket};
 use crate::client::server_args::ServerArgs;
 use crate::client::snapshot::has_placeholder;
@@ -81,8 +82,16 @@ pub(crate) fn run(args: &Args, screen: Screen) -> Outcome {
     let mut namespace = None;
     let mut index = Index::new(&args.out);
     let export = |stream: &StreamAddress| {
-        let reader = StreamReader::open(&client, Location::Headwater(stream))?;
-        Export { reader, stream, out: &args.out }.run()
+        let pin = Pin::default();
+        retry::while_stale(|| {
+            let reader =
+                StreamReader::open_pinned(&client, Location::Headwater(stream), pin.clone())?;
+            let entry = Export { reader, stream, out: &args.out }.run();
+            if entry.as_ref().is_err_and(Failure::is_stale) {
+                files::remove_stream(&args.out, &stream.relative_name())?;
+            }
+            entry
+        })
     };
     let mut export_all = |streams: &[StreamAddress]| {
         parallel::in_order(streams, EXPORTS_MAX, export, |stream, entry| {

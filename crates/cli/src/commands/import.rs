@@ -58,6 +58,10 @@ pub(crate) struct Args {
     #[arg(long, value_name = "FILE")]
     source_ca: Option<Authorities>,
 
+    /// Continue copies from another server although the paths of their sources have changed.
+    #[arg(long)]
+    source_moved: bool,
+
     #[command(flatten)]
     rules: Rules,
 
@@ -240,6 +244,7 @@ impl Import<'_> {
     fn copy_queued(&mut self) -> Outcome {
         let (jobs, client, rules) =
             (std::mem::take(&mut self.queued), self.client, self.args.rules);
+        let has_source_moved = self.args.source_moved;
         self.source_clients.clear();
         let long_copies = Semaphore::new(LONG_COPIES_MAX);
         let copy = |Job { source, stream, target }: &Job| {
@@ -250,7 +255,7 @@ impl Import<'_> {
                 let reader = StreamReader::open_pinned(&source.client, location, pin.clone())?;
                 let is_long = reader.len().is_none_or(|len| len > SHORT_BYTES);
                 let _permit = is_long.then(|| long_copies.acquire());
-                copy::run(&reader, client, target, rules)
+                copy::run(&reader, client, target, rules, has_source_moved)
             })
         };
         parallel::in_order(&jobs, COPIES_MAX, copy, |Job { source, stream, target }, row| {

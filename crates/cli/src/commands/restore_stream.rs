@@ -9,9 +9,9 @@ use headwater_offline_commands::{Archive, Error, StreamMetadata};
 use serde_json::json;
 
 use crate::address::StreamAddress;
-use crate::client::Client;
 use crate::client::selection::Namespace;
 use crate::client::server_args::ServerArgs;
+use crate::client::{Client, retry};
 use crate::commands::verify::failed;
 use crate::copy::differences::namespace::NamespaceSettings;
 use crate::copy::differences::{Copied, Difference, Summary};
@@ -149,7 +149,9 @@ fn restore_all(
                 Err(failure) if is_only && copy.stream.name.key() == key_of(&args.name) => {
                     return Err(failure);
                 }
-                Err(failure) if failure.is_conflict() && copy.is_there(summary)? => {
+                Err(failure)
+                    if failure.is_conflict() && retry::while_stale(|| copy.is_there(summary))? =>
+                {
                     say(format_args!("{} already exists", copy.address));
                 }
                 Err(failure) if failure.is_conflict() || failure.is_damage() => {
@@ -204,6 +206,7 @@ fn original(archive: &Archive, stream: &StreamMetadata) -> Original {
     Original {
         content_type: stream.content.as_str().to_owned(),
         incarnation: Some(archive.incarnation(stream)),
+        path: None,
         trimmed_at: stream.is_trimmed.then_some(Position { offset: stream.retained.0, record }),
         has_snapshot: stream.application_snapshot().is_some(),
         properties: stream.properties.as_deref().cloned().unwrap_or_default(),

@@ -2,6 +2,7 @@
 
 use std::fs::File;
 use std::io::{self, BufRead as _, BufReader};
+use std::os::fd::AsFd as _;
 
 use headwater_client::escape;
 use http::Method;
@@ -11,6 +12,7 @@ use crate::client::Client;
 use crate::client::incarnation::Pin;
 use crate::client::server_args::{RecordArgs, ServerArgs};
 use crate::client::snapshot::{is_placeholder, report_placeholder};
+use crate::client::upload::{Pipe, WholeFile};
 use crate::failure::{Exit, Failure, Outcome};
 use crate::output::screen::{Field, Screen, pump, say};
 
@@ -113,10 +115,10 @@ pub(crate) fn run(verb: Verb, screen: Screen) -> Outcome {
 }
 
 fn put(args: &Put, screen: Screen) -> Outcome {
-    let Input { reader, length } = open(&args.file)?;
+    let Input { file, length } = open(&args.file)?;
     let what = format!("publish a snapshot of {}", args.stream);
     let client = Client::new(&args.server)?;
-    let mut reader = BufReader::new(reader);
+    let mut reader = BufReader::new(file);
     // A failed program before a pipe leaves an empty input.
     if args.stream.publish_discards()
         && reader
@@ -130,13 +132,16 @@ fn put(args: &Put, screen: Screen) -> Outcome {
             args.stream
         ));
     }
-    let response = client
+    let call = client
         .stream_call(Method::PUT, &args.stream, Some(&resource(args.offset.as_deref())), what)
         .pinned(&args.pin)
         .query_if("record", args.record)
         .header_if("content-type", args.content_type.as_deref())
-        .header_if("stream-snapshot-match", args.expected.as_deref())
-        .upload(reader, length)?;
+        .header_if("stream-snapshot-match", args.expected.as_deref());
+    let response = match length {
+        Some(_) => call.upload(WholeFile(reader.into_inner()), length)?,
+        None => call.upload(Pipe::new(reader), None)?,
+    };
     let fields: [Field; 4] = [
         ("offset", response.text("stream-snapshot-offset")),
         ("digest", response.text("stream-snapshot-digest")),
@@ -151,22 +156,23 @@ fn resource(offset: Option<&str>) -> String {
 }
 
 struct Input {
-    reader: Box<dyn io::Read>,
+    file: File,
     /// That of a regular file. Stdin and pipes are sent in chunks.
     length: Option<u64>,
 }
 
 fn open(name: &str) -> Result<Input, Failure> {
-    if name == "-" {
-        return Ok(Input { reader: Box::new(io::stdin()), length: None });
-    }
     let unreadable = |error| unreadable(name, &error);
+    if name == "-" {
+        let stdin = io::stdin().as_fd().try_clone_to_owned().map_err(unreadable)?;
+        return Ok(Input { file: stdin.into(), length: None });
+    }
     let file = File::open(name).map_err(unreadable)?;
     let metadata = file.metadata().map_err(unreadable)?;
     if metadata.is_dir() {
         return Err(unreadable(io::ErrorKind::IsADirectory.into()));
     }
-    Ok(Input { reader: Box::new(file), length: metadata.is_file().then_some(metadata.len()) })
+    Ok(Input { file, length: metadata.is_file().then_some(metadata.len()) })
 }
 
 fn unreadable(name: &str, error: &io::Error) -> Failure {

@@ -4,12 +4,15 @@ use headwater_core::values::Properties;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
+use crate::copy::copy_of::{CopyOf, SourcePath};
 use crate::copy::differences::{Difference, Differences};
 
 /// A stream on another server or in a backup.
 pub(crate) struct Original {
     pub(crate) content_type: String,
     pub(crate) incarnation: Option<String>,
+    /// Its path, if its server is not Headwater.
+    pub(crate) path: Option<SourcePath>,
     /// The retained offset and its record, if readers cannot start at `-1`.
     pub(crate) trimmed_at: Option<Position>,
     /// Whether the application has published a snapshot.
@@ -44,7 +47,8 @@ impl Original {
     /// from.
     pub(crate) fn properties_of_copy(&self) -> Properties {
         let Properties { is_imported, copy_of: _ } = self.properties;
-        Properties { is_imported, copy_of: self.incarnation.as_deref().map(Box::from) }
+        let source = CopyOf { incarnation: self.incarnation.as_deref(), path: self.path };
+        Properties { is_imported, copy_of: source.text().map(Box::from) }
     }
 
     /// A past expiry would delete the copy at once. A stream cannot also have a TTL, which never

@@ -10,7 +10,7 @@ mod resume;
 use std::cell::Cell;
 use std::io::Read;
 
-use headwater_client::escape;
+use headwater_client::{ResponseForm, escape};
 use headwater_core::values::Properties;
 use headwater_core::wire::headers::Fields;
 use http::Method;
@@ -21,6 +21,7 @@ use self::resume::Resume;
 use crate::address::StreamAddress;
 use crate::client::incarnation::Pin;
 use crate::client::{Call, Client, EARLIEST, Response, retry, snapshot};
+use crate::copy::copy_of::{CopyOf, SourcePath};
 use crate::copy::original::{Original, Position};
 use crate::failure::{Failure, Outcome};
 use crate::json;
@@ -142,6 +143,7 @@ impl<'a> StreamReader<'a> {
         Original {
             content_type: self.content_type.clone(),
             incarnation: self.pin.identity().map(str::to_owned),
+            path: self.location.source_path(),
             trimmed_at: self.is_trimmed().then(|| Position { offset: self.retained(), record }),
             has_snapshot: self.snapshot_offset().is_some(),
             properties: self.properties.clone(),
@@ -190,7 +192,12 @@ impl<'a> StreamReader<'a> {
 
     /// The incarnation of the stream that this is a copy of.
     pub(crate) fn source_incarnation(&self) -> Option<&str> {
-        self.properties.copy_of.as_deref()
+        CopyOf::of(&self.properties).incarnation
+    }
+
+    /// The path on another server that this stream has, or is a copy of.
+    pub(crate) fn source_path(&self) -> Option<SourcePath> {
+        self.location.source_path().or(CopyOf::of(&self.properties).path)
     }
 
     /// The offset of the application's snapshot.
@@ -276,18 +283,19 @@ impl<'a> StreamReader<'a> {
         if !self.is_headwater() && !self.is_json() {
             return self.each_byte_message(&mut each);
         }
-        self.each_piece(offset, each)
+        self.each_piece(offset, each).map(drop)
     }
 
     /// Like [`Self::each_message`], but cuts the text and binary data of another server anywhere.
+    /// Returns the offset at which it has stopped.
     pub(crate) fn each_piece(
         &self,
         offset: Option<u64>,
         mut each: impl FnMut(&[u8]) -> Outcome,
-    ) -> Outcome {
+    ) -> Result<String, Failure> {
         let offset = offset.map(|offset| format!("{offset:020}"));
         let tail = self.head.promised("stream-next-offset")?;
-        self.read_pages(offset.as_deref().unwrap_or(self.start_offset()), tail, &mut each).map(drop)
+        self.read_pages(offset.as_deref().unwrap_or(self.start_offset()), tail, &mut each)
     }
 
     /// Reads from `offset` to at least `tail`. Returns the offset at which it has stopped.
@@ -313,7 +321,8 @@ impl<'a> StreamReader<'a> {
             .query("offset", &previous.offset)
             .query_if("max_bytes", self.is_ursula().then_some(URSULA_PAGE_BYTES))
             .header_if("accept", self.is_headwater().then_some(page::FRAMES))
-            .send_with_retries()?;
+            .send_with_retries()
+            .map_err(|failure| self.stale_if_trimmed(failure))?;
         let offset = response.promised("stream-next-offset")?.to_owned();
         let ends_message = response.flag("stream-up-to-date") || offset == tail;
         // Writers can be faster than this reader, which then is never up to date.
@@ -389,6 +398,13 @@ impl<'a> StreamReader<'a> {
 }
 
 impl Location<'_> {
+    fn source_path(self) -> Option<SourcePath> {
+        match self {
+            Self::Headwater(_) => None,
+            Self::Other(path) => Some(SourcePath::of(path)),
+        }
+    }
+
     fn call<'c>(
         self,
         client: &'c Client,
@@ -401,11 +417,12 @@ impl Location<'_> {
                 .stream_call(method, stream, resource, format_args!("read {stream}"))
                 .pinned(pin),
             Self::Other(path) => {
+                let form = resource.map_or(ResponseForm::CONTENT, |_| ResponseForm::UNKNOWN);
                 let resource = resource.map(|name| format!("/{name}")).unwrap_or_default();
                 let call =
                     client.call(method, &format!("{path}{resource}"), format!("read {path}"));
                 // Ursula 0.11 names its incarnation, but refuses the parameter that pins it.
-                call.checked(pin)
+                call.expecting(form).checked(pin)
             }
         }
     }

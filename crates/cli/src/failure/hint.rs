@@ -31,6 +31,10 @@ impl Subject {
 pub(crate) const REPLACED: &str = "the stream was deleted and created again, or restored from a \
     backup; saved offsets do not apply to it, so check it with `headwater head` and start again";
 
+/// For a redirect, and for a response that is not the server's.
+pub(crate) const WRONG_URL: &str = "set --url or STREAM_URL to an address that leads to the server \
+    without a redirect or a sign-in page";
+
 /// The hint for an error response, if there is one.
 pub(crate) fn for_refusal(
     status: StatusCode,

@@ -4,8 +4,10 @@ use std::fs;
 
 use serde_json::json;
 
+use crate::append::forward;
+use crate::fake::listen;
 use crate::import::document;
-use crate::support::{DEMO, Directory, Server, lines, numbered};
+use crate::support::{DEMO, Directory, Server, lines, numbered, run};
 
 fn text(out: &Directory, name: &str) -> String {
     fs::read_to_string(out.path().join(name)).expect(name)
@@ -54,4 +56,44 @@ fn each_name_gets_its_own_plain_file() {
     let files: Vec<&str> = rows.iter().filter_map(|row| row["file"].as_str()).collect();
     assert_eq!(files[..2], ["streams/%2Drf.bin", "streams/%2E...bin"]);
     assert_eq!(files.iter().map(|file| text(&out, file)).collect::<Vec<_>>(), names);
+}
+
+/// A proxy that discards `demo/doc` up to its snapshot, just before the first read of messages.
+fn trimming_proxy(server: &Server) -> String {
+    let address = server.url.replace("http://", "");
+    let mut trim = Some(server.client(&["retain", "demo/doc", "5"]));
+    listen(move |request| {
+        if let Some(mut trim) = trim.take_if(|_| request.line.starts_with("GET /demo/doc?")) {
+            assert!(trim.output().expect("it runs").status.success());
+        }
+        forward(&address, request)
+    })
+}
+
+#[test]
+fn a_stream_that_is_trimmed_before_its_first_read_is_exported_from_its_new_start() {
+    let directory = Directory::new();
+    let out = Directory::new();
+    let server = Server::start(&directory, DEMO);
+    document(&server);
+    run(&["export", "demo", out.text(), "--url", &trimming_proxy(&server)]).ok();
+    assert_eq!(text(&out, "streams/doc.offsets"), "00000000000000000005\t0\t3\n");
+    assert_eq!(text(&out, "streams/doc.bin"), "ccc");
+    assert_eq!(text(&out, "streams/doc.snapshot"), "state");
+    assert_eq!(lines(&text(&out, "index.ndjson")).len(), 1);
+}
+
+#[test]
+fn restore_stream_compares_a_stream_that_is_trimmed_before_its_first_read() {
+    let directory = Directory::new();
+    let saved = Directory::new();
+    let server = Server::start(&directory, DEMO);
+    document(&server);
+    server.create_json("demo/lost", "[1]");
+    run(&["backup", "--data-dir", directory.text(), saved.text()]).ok();
+    server.run(&["delete", "demo/lost"]).ok();
+    server.run(&["delete", "demo/doc"]).ok();
+    document(&server);
+    run(&["restore-stream", saved.text(), "demo", "--url", &trimming_proxy(&server)]).ok();
+    assert_eq!(server.json(&["head", "demo/doc"])["retained_offset"], "00000000000000000005");
 }

@@ -28,6 +28,21 @@ pub(crate) fn serve(answers: Vec<String>) -> (String, JoinHandle<Vec<String>>) {
     (url, serving)
 }
 
+/// Answers each request by `respond`, and returns its URL.
+pub(crate) fn listen(mut respond: impl FnMut(&Received) -> Vec<u8> + Send + 'static) -> String {
+    const REQUESTS_MAX: usize = 500;
+    let listener = mock_listener();
+    let url = format!("http://{}", listener.local_addr().expect("bound"));
+    thread::spawn(move || {
+        for mut client in listener.incoming().take(REQUESTS_MAX).flatten() {
+            if let Ok(request) = Received::read(&mut BufReader::new(&client)) {
+                drop(client.write_all(&respond(&request)));
+            }
+        }
+    });
+    url
+}
+
 /// A whole answer with its length, after which the connection closes.
 pub(crate) fn answer(status: &str, headers: &str, body: &str) -> String {
     let len = body.len();
@@ -146,9 +161,10 @@ fn a_tail_prints_the_messages_of_an_array_where_a_server_has_no_lines() {
 
 #[test]
 fn tail_exits_with_1_on_a_missing_or_unchanged_next_offset() {
-    for (headers, expected) in
-        [("", "has no stream-next-offset header"), ("Stream-Next-Offset: 7\r\n", "no progress")]
-    {
+    for (headers, expected) in [
+        ("Stream-Cursor: 1\r\n", "has no stream-next-offset header"),
+        ("Stream-Next-Offset: 7\r\n", "no progress"),
+    ] {
         let (url, serving) = serve(vec![answer("200 OK", HEAD, ""), answer("200 OK", headers, "")]);
         let output = run(&url, &["tail", "demo/x"]).fails_with(1);
         assert!(output.contains(expected), "{output}");
@@ -211,7 +227,7 @@ fn snapshot_get_follows_the_redirect_again_if_its_target_was_replaced() {
         |offset| answer("307 Temporary Redirect", &format!("Location: snapshot/{offset}\r\n"), "");
     let missing = answer("404 Not Found", "", "");
     let (url, serving) =
-        serve(vec![redirect(1), missing.clone(), redirect(2), answer("200 OK", "", "newer")]);
+        serve(vec![redirect(1), missing.clone(), redirect(2), answer("200 OK", HEAD, "newer")]);
     assert_eq!(run(&url, &["snapshot", "get", "demo/x"]).ok(), "newer");
     assert_eq!(serving.join().expect("it served")[3], "GET /demo/x/snapshot/2 HTTP/1.1");
 
@@ -240,7 +256,7 @@ fn cut_bootstrap(digest: &str, missing: &str) -> String {
 
 #[test]
 fn a_bootstrap_that_breaks_off_is_printed_once_and_up_to_its_end() {
-    let head = answer("200 OK", "Content-Type: application/json\r\n", "");
+    let head = answer("200 OK", "Content-Type: application/json\r\nStream-Next-Offset: 34\r\n", "");
     let page =
         |frames| answer("200 OK", "Content-Type: application/vnd.headwater.frames\r\n", frames);
     let last = page("\0\0\0\x0f123456789012345\0\0\0\x05\"new\"");

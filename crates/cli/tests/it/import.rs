@@ -240,11 +240,48 @@ fn a_copy_that_reads_back_differently_exits_with_7() {
     let (url, serving) = serve(vec![
         not_found(),
         answer("201 Created", "", ""),
-        answer("204 No Content", "", ""),
+        answer("204 No Content", "Stream-Next-Offset: 3\r\n", ""),
         page("text/plain", "3", "", ""),
         page("application/vnd.headwater.frames", "3", AT_END, "\0\0\0\x03abd"),
     ]);
     let output = run(&["import", &format!("{}/demo/a", source.url), "--url", &url]).fails_with(7);
     assert!(output.contains("differs from what was written"), "{output}");
     serving.join().expect("it served");
+}
+
+#[test]
+fn a_copy_is_continued_from_another_host_but_not_from_another_path() {
+    let directory = Directory::new();
+    let target = Server::start(&directory, &[]);
+    for (bucket, incarnation) in [("plain", ""), ("ursula", "Stream-Incarnation: 1\r\n")] {
+        // Each run has a source with a new address.
+        let import = |user: &str, array: &str, flags: &[&str]| {
+            let tail = (array.len() - 1).to_string();
+            let page = |body| page("application/json", &tail, incarnation, body);
+            let (url, _serving) = serve(vec![not_found(), page(""), page(array)]);
+            let source = format!("{url}/v1/stream/{user}/inbox");
+            target.run(&[&["import", &source, "--as", bucket], flags].concat())
+        };
+        let name = format!("{bucket}/inbox");
+        import("alice", "[1]", &[]).ok();
+        assert!(import("bob", "[1,9]", &[]).fails_with(4).contains("another path"));
+        target.create_json(&format!("{bucket}/own"), "[1,9]");
+        target
+            .run(&["import", &format!("{}/{bucket}/own", target.url), "--as", &name])
+            .fails_with(4);
+        import("alice", "[1,2]", &[]).ok();
+        import("renamed", "[1,2,3]", &["--source-moved"]).ok();
+        assert_eq!(target.run(&["read", &name]).ok(), "[1,2,3]");
+    }
+}
+
+#[test]
+fn an_encoded_slash_is_a_slash_only_under_v1_stream() {
+    let directory = Directory::new();
+    let server = Server::start(&directory, DEMO);
+    server.create_json("/v1/stream/runs/7/log", "[1]");
+    let import = |path| server.run(&["import", &format!("{}{path}", server.url), "--as=demo/log"]);
+    import("/v1/stream/runs%2F7%2flog").ok();
+    assert_eq!(server.run(&["read", "demo/log"]).ok(), "[1]");
+    import("/demo%2Flog").fails_with(2);
 }

@@ -19,6 +19,7 @@ mod help;
 mod hints;
 mod import;
 mod incarnation;
+mod intermediaries;
 mod limits;
 mod ls;
 mod many_files;

@@ -27,6 +27,7 @@ pub(super) struct Index<'a> {
 
 const INDEX: &str = "index.ndjson";
 const STREAMS: &str = "streams";
+const EXTENSIONS: [&str; 5] = ["ndjson", "bin", "offsets", "snapshot", "attrs"];
 /// Longer names are cut and get a hash, to stay below the 255 bytes that file systems allow.
 const STEM_BYTES_MAX: usize = 200;
 
@@ -39,6 +40,17 @@ pub(super) fn require_empty(out: &Path) -> Outcome {
         Err(error) => error,
     };
     Err(Failure::because(Exit::Usage, format!("cannot export to {}", out.display()), &error))
+}
+
+/// Removes the files of an incomplete stream, so that it can be written again.
+pub(super) fn remove_stream(out: &Path, stream: &str) -> Outcome {
+    EXTENSIONS.iter().try_for_each(|extension| {
+        let path = out.join(file_name(stream, extension));
+        match fs::remove_file(&path) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+            removed => removed.map_err(failed(&path)),
+        }
+    })
 }
 
 impl<'a> Index<'a> {
@@ -63,8 +75,7 @@ impl<'a> Index<'a> {
 
 impl Output {
     pub(super) fn of_stream(out: &Path, stream: &str, extension: &str) -> Result<Self, Failure> {
-        let name = format!("{STREAMS}/{}.{extension}", stem(stream));
-        Self::create(out, name)
+        Self::create(out, file_name(stream, extension))
     }
 
     fn create(out: &Path, name: String) -> Result<Self, Failure> {
@@ -97,6 +108,10 @@ impl Output {
 
 fn failed(path: &Path) -> impl Fn(io::Error) -> Failure {
     Failure::of_file(Exit::Failed, "save", path)
+}
+
+fn file_name(stream: &str, extension: &str) -> String {
+    format!("{STREAMS}/{}.{extension}", stem(stream))
 }
 
 /// A unique file name for a stream, which is not hidden and does not look like a flag.

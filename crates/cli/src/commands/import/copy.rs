@@ -30,8 +30,15 @@ pub(super) fn run(
     client: &Client,
     target: &StreamAddress,
     rules: Rules,
+    has_source_moved: bool,
 ) -> Result<Copied<Value>, Failure> {
     let existing = unless_missing(StreamReader::open(client, Location::Headwater(target)))?;
+    if !has_source_moved && existing.as_ref().is_some_and(|copy| has_other_source(copy, source)) {
+        return Err(conflict(target, "it is the copy of a stream with another path").hint(
+            "import this stream alone, with --as BUCKET/NAME; if both paths lead to the same \
+             stream, add --source-moved",
+        ));
+    }
     let original = source.original();
     let copy = Copy { source, original: &original, existing: existing.as_ref(), target, rules };
     let mut writer = match &existing {
@@ -61,6 +68,17 @@ pub(super) fn run(
         "closed": source.is_closed(),
     });
     Ok(Copied { row, differences: copy.differences(&writer, written)? })
+}
+
+/// Whether `copy` was imported from another path. Its content cannot show that, since one stream
+/// can be the beginning of another.
+fn has_other_source(copy: &StreamReader<'_>, source: &StreamReader<'_>) -> bool {
+    match (copy.source_path(), source.source_path()) {
+        (Some(known), Some(path)) => !known.matches(path),
+        // An imported stream on Headwater can be another copy of the same source.
+        (Some(_), None) => !source.is_imported(),
+        (None, _) => false,
+    }
 }
 
 struct Copy<'a> {
@@ -216,7 +234,7 @@ impl Copy<'_> {
         let trims =
             needs_ds && self.source.is_trimmed() && snapshot.offset == self.source.retained();
         let response = writer.publish(offset, &snapshot.content_type, trims, |call| {
-            call.upload(self.source.snapshot_body(&snapshot)?, None)
+            call.upload(|| self.source.snapshot_body(&snapshot), None)
         })?;
         if response.promised("stream-snapshot-digest")? != snapshot.digest {
             let why = "the copy of the snapshot has another digest";

@@ -61,13 +61,13 @@ impl Messages<'_> {
         let bar = progress("comparing", target, None);
         let mut content = Hasher::new();
         let mut position = source.retained();
-        source.each_piece(None, |piece| {
+        let read_to = source.each_piece(None, |piece| {
             self.hash(&mut content, within(piece, position, &(start..end)));
             position += source.stored_len(piece);
             bar.set_position(content.count());
             Ok(())
         })?;
-        if position > end && position > end + source.growth()? {
+        if position > end && !source.has_grown_by(position - end, &read_to)? {
             return Err(failure(target, Exit::Corrupt, "the copy is shorter than its source"));
         }
         let range = start - shift..position.saturating_sub(shift);

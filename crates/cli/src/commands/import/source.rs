@@ -2,6 +2,7 @@
 
 use std::str::FromStr;
 
+use headwater_client::ResponseForm;
 use headwater_server::decode_path;
 use http::{Method, Uri};
 
@@ -55,9 +56,15 @@ impl SourceUrl {
         let client = client_for(self.origin.clone())?;
         let base_at = format!("{}/", self.path).find(&format!("{BASE}/"));
         let slashes = self.path.match_indices('/').map(|(at, _)| at);
+        let mut obstacle = None;
         for at in slashes.filter(|at| base_at.is_none_or(|base_at| base_at == *at)) {
             let (root, rest) = self.path.split_at(at);
-            if is_headwater(&client, root)? {
+            let found = match is_headwater(&client, root) {
+                Err(failure) if failure.is_transient() => return Err(failure),
+                found => found,
+            };
+            obstacle = found.as_ref().err().map(|failure| failure.reason().to_owned());
+            if found.unwrap_or(false) {
                 let base: BaseUrl = self.origin.join(root).parse().expect("a part of a valid URL");
                 // Not on /ds, where publishing the snapshot would discard messages of the copy.
                 let in_bucket = rest.strip_prefix("/ds/").unwrap_or(&rest[1..]);
@@ -75,7 +82,9 @@ impl SourceUrl {
         let rest = &self.path[base_at.map_or(0, |at| at + BASE.len())..];
         if rest.is_empty() {
             let what = format!("{} is not Headwater, and cannot list its streams", self.origin);
-            return Err(Failure::new(Exit::Usage, what).hint("give each stream's URL"));
+            return Err(Failure::new(Exit::Usage, what)
+                .causes(obstacle)
+                .hint("give each stream's URL"));
         }
         let name = name_of(&format!("{BASE}{rest}"));
         let undecoded = || format!("{BASE}{}", rest.replace("//", "/%2F")).parse().ok();
@@ -108,7 +117,11 @@ impl SourceUrl {
 
 /// The name that Headwater serves at the path `encoded`, if any (`protocol.md` §1.2, §1.3).
 fn name_of(encoded: &str) -> Option<Name> {
-    let path = decode_path(encoded).ok()?;
+    let encoded = match encoded.strip_prefix(BASE) {
+        Some(below) => format!("{BASE}{}", below.replace("%2F", "/").replace("%2f", "/")),
+        None => encoded.to_owned(),
+    };
+    let path = decode_path(&encoded).ok()?;
     let is_reserved = encoded.starts_with(BASE)
         && path.split('/').any(|segment| [".", "..", "~"].contains(&segment));
     path.parse().ok().filter(|_| !is_reserved && !path.contains('\0'))
@@ -116,10 +129,7 @@ fn name_of(encoded: &str) -> Option<Name> {
 
 fn is_headwater(client: &Client, root: &str) -> Result<bool, Failure> {
     let call = client.call(Method::GET, &format!("{root}/-/version"), "identify the server");
-    match call.send_with_retries().and_then(|mut response| response.json()) {
-        Err(failure) if failure.is_transient() => Err(failure),
-        version => Ok(version.is_ok_and(|version| version["name"] == "headwater")),
-    }
+    Ok(call.expecting(ResponseForm::UNKNOWN).send_with_retries()?.json()?["name"] == "headwater")
 }
 
 impl FromStr for SourceUrl {

@@ -10,6 +10,7 @@ use headwater_core::wire::headers::NUMBER_MAX;
 use http::{Method, StatusCode};
 use serde_json::{Map, Value};
 
+use super::length::reaches;
 use super::{ATTRIBUTES_BYTES_MAX, Marker, Snapshot, StreamReader};
 use crate::client::{EARLIEST, Response, retry, snapshot};
 use crate::failure::{Exit, Failure};
@@ -28,7 +29,7 @@ pub(super) enum Resource {
     Found(Box<Response>),
     Missing,
     /// It is forbidden or keeps failing although its stream is served, as behind a gateway that
-    /// answers 502 for unknown paths.
+    /// answers with 502 or a web page for unknown paths.
     Failing,
 }
 
@@ -46,6 +47,12 @@ impl StreamReader<'_> {
     /// Whether the response to `HEAD` shows Ursula's retention, whose offsets count bytes.
     pub(super) fn is_like_ursula(head: &Response) -> bool {
         head.number("stream-retained-offset").is_u64()
+    }
+
+    /// Other servers refuse a discarded offset without naming the retained one.
+    pub(super) fn stale_if_trimmed(&self, failure: Failure) -> Failure {
+        let is_trimmed = !self.is_headwater() && failure.status() == Some(StatusCode::GONE);
+        if is_trimmed { failure.stale() } else { failure }
     }
 
     /// Where the retained messages begin, if readers cannot start at `-1`. An offset that is a
@@ -102,24 +109,38 @@ impl StreamReader<'_> {
         Ok(None)
     }
 
-    /// The number of bytes that were appended since the stream was opened.
-    pub(crate) fn growth(&self) -> Result<u64, Failure> {
+    /// Whether at least `bytes` were appended since the stream was opened. A read has ended at the
+    /// offset `read_to`.
+    ///
+    /// While the official Node server syncs an append, only reads that begin before the previous
+    /// end show it. So a smaller growth counts only if it was measured up to `read_to`.
+    pub(crate) fn has_grown_by(&self, bytes: u64, read_to: &str) -> Result<bool, Failure> {
         let opened_at = self.head.promised("stream-next-offset")?;
-        let now = self.call(Method::HEAD, None).send_with_retries()?;
-        let tail = now.promised("stream-next-offset")?;
-        let mut bytes = 0;
-        if opened_at != tail {
-            self.read_pages(opened_at, tail, &mut |message| {
-                bytes += self.stored_len(message);
-                Ok(())
-            })?;
-        }
-        Ok(bytes)
+        retry::while_lagging(|| {
+            let now = self.call(Method::HEAD, None).send_with_retries()?;
+            let tail = now.promised("stream-next-offset")?;
+            if tail == opened_at && read_to == opened_at {
+                return Ok(Some(false));
+            }
+            let growth = self.measure_to(opened_at, tail, 0)?;
+            let is_behind = growth.end == opened_at || reaches(read_to, &growth.end);
+            let lags = is_behind && growth.end != read_to;
+            Ok(Some(growth.bytes >= bytes).filter(|has_grown| *has_grown || !lags))
+        })?
+        .ok_or_else(|| {
+            Failure::new(Exit::Unavailable, "cannot check the length of the copy")
+                .causes([format!("the source has sent offset {read_to}, but now ends before it")])
+                .hint("run the command again")
+        })
     }
 
     /// Adds the bytes from `offset` on to `bytes`.
-    fn measure(&self, offset: &str, mut bytes: u64) -> Result<Span, Failure> {
-        let tail = self.head.promised("stream-next-offset")?;
+    fn measure(&self, offset: &str, bytes: u64) -> Result<Span, Failure> {
+        self.measure_to(offset, self.head.promised("stream-next-offset")?, bytes)
+    }
+
+    /// Adds the bytes from `offset` to at least `tail` to `bytes`.
+    fn measure_to(&self, offset: &str, tail: &str, mut bytes: u64) -> Result<Span, Failure> {
         let end = self.read_pages(offset, tail, &mut |message| {
             bytes += self.stored_len(message);
             Ok(())
@@ -173,7 +194,8 @@ impl StreamReader<'_> {
             }
             Err(failure) => match failure.status() {
                 None if failure.is_conflict() => Err(failure),
-                Some(
+                None
+                | Some(
                     StatusCode::UNAUTHORIZED
                     | StatusCode::FORBIDDEN
                     | StatusCode::INTERNAL_SERVER_ERROR,

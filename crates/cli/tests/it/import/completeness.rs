@@ -81,6 +81,36 @@ fn a_source_whose_offsets_do_not_count_bytes_is_read_twice() {
 }
 
 #[test]
+fn the_growth_of_a_source_is_measured_again_while_it_lags_behind_a_read() {
+    let directory = Directory::new();
+    let target = Server::start(&directory, DEMO);
+    let head = |tail| page(JSON, tail, "", "");
+    let read = |tail, body| page(JSON, tail, AT_END, body);
+    let lagging = |name, second_read| {
+        let reads = [head("20"), read("20", "[1]"), read("40", second_read)];
+        let behind = [head("20"), read("20", "[]"), head("30"), read("30", "[3]")];
+        import(&target, name, &[&reads[..], &behind, &[head("40"), read("40", "[3,4]")]].concat())
+    };
+    lagging("whole", "[1,3,4]").ok();
+    assert!(lagging("cut", "[1,2,3,4]").fails_with(7).contains("shorter than its source"));
+}
+
+#[test]
+fn another_server_that_trims_before_the_first_read_is_opened_again() {
+    let directory = Directory::new();
+    let target = Server::start(&directory, DEMO);
+    let answers = [
+        page(JSON, "4", RETAINS_ALL, ""),
+        answer("410 Gone", "", ""),
+        page(JSON, "4", "Stream-Retained-Offset: 2\r\n", ""),
+        page(JSON, "4", AT_END, "[2]"),
+        not_found(),
+    ];
+    import(&target, "a", &answers).ok();
+    assert_eq!(target.run(&["read", "demo/a"]).ok(), "[2]");
+}
+
+#[test]
 fn another_server_is_not_sent_its_incarnation_and_must_keep_it() {
     let directory = Directory::new();
     let target = Server::start(&directory, DEMO);
