@@ -76,6 +76,7 @@ pub(crate) struct ActiveTls {
 struct Configs {
     to_clients: Arc<ServerConfig>,
     to_owner: Arc<ClientConfig>,
+    client_verifier: Option<Arc<dyn ClientCertVerifier>>,
     /// The expiry of the certificate, if it has one.
     until: Option<SystemTime>,
 }
@@ -84,6 +85,11 @@ impl ActiveTls {
     /// The configuration with which a standby connects to the owner.
     pub(crate) fn to_owner(&self) -> Option<Arc<ClientConfig>> {
         self.config.as_ref().map(|config| Arc::clone(&config.to_owner))
+    }
+
+    /// The verifier of client certificates, if clients need one.
+    pub(crate) fn client_verifier(&self) -> Option<Arc<dyn ClientCertVerifier>> {
+        self.config.as_ref()?.client_verifier.clone()
     }
 
     /// Whether clients can connect.
@@ -264,11 +270,11 @@ fn make(
     let builder = ServerConfig::builder_with_provider(Arc::clone(&provider))
         .with_safe_default_protocol_versions()
         .map_err(|error| bad(&files.certificate, error.to_string()))?;
-    let builder = match &files.client_ca {
-        Some(file) => {
-            let lists = files.client_crl.as_deref();
-            builder.with_client_cert_verifier(verifier(file, lists, provider)?)
-        }
+    let lists = files.client_crl.as_deref();
+    let client_verifier =
+        files.client_ca.as_ref().map(|file| verifier(file, lists, provider)).transpose()?;
+    let builder = match &client_verifier {
+        Some(verifier) => builder.with_client_cert_verifier(Arc::clone(verifier)),
         None => builder.with_no_client_auth(),
     };
     let to_owner = to_owner::with_certificate(chain.clone(), key.clone_key());
@@ -291,7 +297,8 @@ fn make(
             ring::Ticketer::new().map_err(|error| bad(&files.certificate, error.to_string()))?;
     }
     let to_owner = Arc::new(to_owner.map_err(|error| bad(&files.certificate, error.to_string()))?);
-    Ok(Configs { to_clients: Arc::new(config), to_owner, until: validity.map(|it| it.until) })
+    let until = validity.map(|validity| validity.until);
+    Ok(Configs { to_clients: Arc::new(config), to_owner, client_verifier, until })
 }
 
 /// Checks that an owner with the same files would accept this node as a client.

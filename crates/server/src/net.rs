@@ -16,6 +16,7 @@ mod io;
 mod open;
 mod pace;
 mod resumed;
+mod revocation;
 mod sendfile;
 mod timeout_socket;
 mod worker;

@@ -8,6 +8,7 @@ use tokio_rustls::LazyConfigAcceptor;
 use tokio_rustls::rustls::server::Acceptor;
 
 use super::io::{Io, Plain, Secure};
+use super::revocation::Revocation;
 use super::timeout_socket::TimeoutSocket;
 use crate::certificates::{Current, HTTP_2, acme};
 
@@ -138,11 +139,16 @@ async fn secure(mut socket: TimeoutSocket, current: &Current) -> Opened {
             return handshake.take_io().map_or(Opened::Closed, |io| Opened::Refused(Plain(io)));
         }
     };
-    let config = current.borrow().to(&handshake.client_hello());
+    let mut current = current.clone();
+    let config = current.borrow_and_update().to(&handshake.client_hello());
     let Some(config) = config else { return Opened::Refused(Plain(handshake.io)) };
     match handshake.into_stream(config).into_fallible().await {
         Ok(tls) => {
-            let tls = Box::new(tls);
+            let mut tls = Box::new(tls);
+            let (socket, session) = tls.get_mut();
+            if let Some(chain) = session.peer_certificates() {
+                socket.fail_at(Revocation::watch(chain, current));
+            }
             match tls.get_ref().1.alpn_protocol() {
                 Some(HTTP_2) => Opened::Http2(Secure(tls)),
                 // The ACME server only needs the certificate of the handshake.

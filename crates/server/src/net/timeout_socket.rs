@@ -16,6 +16,7 @@ use tokio::net::TcpStream;
 use tokio::time::{Instant, Sleep};
 
 use super::pace::Pace;
+use super::revocation::Revocation;
 use crate::http::ConnectionSignals;
 use crate::limits::ResponseMemory;
 use crate::socket_options;
@@ -42,6 +43,8 @@ pub(super) struct TimeoutSocket {
     early: Bytes,
     /// Signalled when everything written has reached the socket.
     signals: Arc<ConnectionSignals>,
+    /// Set if the client has shown a certificate.
+    revocation: Option<Revocation>,
 }
 
 /// A write that waits for the client.
@@ -68,7 +71,17 @@ impl TimeoutSocket {
             has_timed_out: false,
             early,
             signals,
+            revocation: None,
         }
+    }
+
+    /// Makes each read and write fail from `revocation` on, also one that waits.
+    pub(super) fn fail_at(&mut self, revocation: Revocation) {
+        self.revocation = Some(revocation);
+    }
+
+    fn check_revocation(&mut self, cx: &mut Context<'_>) -> io::Result<()> {
+        self.revocation.as_mut().map_or(Ok(()), |revocation| revocation.check(cx))
     }
 
     pub(super) fn socket(&self) -> &TcpStream {
@@ -202,6 +215,7 @@ impl AsyncRead for TimeoutSocket {
         cx: &mut Context<'_>,
         buf: &mut ReadBuf<'_>,
     ) -> Poll<io::Result<()>> {
+        self.check_revocation(cx)?;
         if !self.early.is_empty() {
             let len = self.early.len().min(buf.remaining());
             buf.put_slice(&self.early[..len]);
@@ -223,6 +237,7 @@ impl AsyncWrite for TimeoutSocket {
         cx: &mut Context<'_>,
         buf: &[u8],
     ) -> Poll<io::Result<usize>> {
+        self.check_revocation(cx)?;
         self.cork_if_long();
         let written = Pin::new(&mut self.socket).poll_write(cx, buf);
         self.watch(cx, written, |socket| socket.send(buf))
@@ -237,6 +252,7 @@ impl AsyncWrite for TimeoutSocket {
         if let [only] = bufs {
             return self.poll_write(cx, only);
         }
+        self.check_revocation(cx)?;
         self.cork_if_long();
         let written = Pin::new(&mut self.socket).poll_write_vectored(cx, bufs);
         self.watch(cx, written, |socket| socket.send_vectored(bufs))
@@ -247,6 +263,7 @@ impl AsyncWrite for TimeoutSocket {
     }
 
     fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.check_revocation(cx)?;
         let flushed = Pin::new(&mut self.socket).poll_flush(cx);
         if flushed.is_ready() {
             self.stalled = None;

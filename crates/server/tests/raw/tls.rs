@@ -1,6 +1,7 @@
 //! TLS: client certificates, ALPN, and reloading of certificates.
 
 use std::fs;
+use std::io::ErrorKind::{ConnectionReset, UnexpectedEof};
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
 use std::path::{Path, PathBuf};
@@ -501,4 +502,68 @@ fn a_revoked_client_certificate_is_refused_and_the_crl_is_reloaded() {
     assert!(!is_let_in(&gone) && is_let_in(&good));
     authority.revoke(&["gone", "good"]);
     wait_for("it is refused", Duration::from_secs(20), || !is_let_in(&good));
+}
+
+/// Checks that `withdraw` ends each kind of connection with the certificate `gone`, and none with
+/// `good`.
+fn assert_ends_connections(
+    authority: &Authority,
+    tls: Tls,
+    [gone, good]: [Tls; 2],
+    withdraw: impl FnOnce(),
+) {
+    let server = Headwater::with(|config| config.tls = Some(tls));
+    let open = |own| Secure::open(server.address(), authority.client(&[], &[&TLS13], Some(own)));
+    let live_read = |own, mode| {
+        let mut secure = open(own);
+        secure.ask("GET", "/demo/x", b"").expect(200);
+        let path = format!("/demo/x?offset=now&live={mode}");
+        secure.0.write_all(&request("GET", &path, "", b"")).unwrap();
+        secure
+    };
+    let mut idle = open(&gone);
+    idle.ask("PUT", "/demo/x", b"first").expect(201);
+    let mut upload = open(&gone);
+    upload.ask("GET", "/demo/x", b"").expect(200);
+    let append = request("POST", "/demo/x", TEXT, b"incomplete");
+    upload.0.write_all(&append[..append.len() - 1]).unwrap();
+    let ending = [idle, upload, live_read(&gone, "sse"), live_read(&gone, "long-poll")];
+    let mut writer = open(&good);
+    writer.ask("GET", "/demo/x", b"").expect(200);
+    let mut reader = live_read(&good, "sse");
+    reader.until("event: control");
+
+    run(async {
+        let client = authority.client(&["h2"], &[&TLS12], Some(&gone));
+        let mut client = http_2(server.address(), client).await;
+        let mut events = client.begin("/demo/x?offset=now&live=sse").await.into_body();
+        withdraw();
+        while events.data().await.expect("an error before the end").is_ok() {}
+    });
+    for mut secure in ending {
+        let error = secure.0.read_to_end(&mut Vec::new()).unwrap_err();
+        assert!(matches!(error.kind(), UnexpectedEof | ConnectionReset), "{error}");
+    }
+    writer.ask("POST", "/demo/x", b"later").expect(204);
+    reader.until("later");
+}
+
+#[test]
+fn a_revocation_ends_only_the_connections_of_that_certificate() {
+    let authority = Authority::new();
+    let client_crl = Some(authority.revoke(&[]));
+    let tls = Tls { client_ca: Some(authority.ca()), client_crl, ..authority.sign("server") };
+    let clients = ["gone", "good"].map(|name| authority.sign(name));
+    assert_ends_connections(&authority, tls, clients, || drop(authority.revoke(&["gone"])));
+}
+
+#[test]
+fn the_removal_of_a_ca_ends_only_the_connections_of_its_certificates() {
+    let kept = Authority::new();
+    let removed = Authority::new();
+    let file = kept.folder.join("clients.pem");
+    fs::write(&file, kept.issuer.pem() + &removed.issuer.pem()).unwrap();
+    let tls = Tls { client_ca: Some(file.clone()), ..kept.sign("server") };
+    let clients = [removed.sign("gone"), kept.sign("good")];
+    assert_ends_connections(&kept, tls, clients, || fs::write(file, kept.issuer.pem()).unwrap());
 }
