@@ -53,20 +53,48 @@ struct Run {
     target: Target,
     /// The phase that the store shows to operators.
     reported: Option<&'static str>,
-    rounds: Rounds,
+    stage: Stage,
     fence_pause: Duration,
     next_fence: Duration,
     failing_since: Option<Duration>,
 }
 
-/// The rounds of the copy before one fence.
-#[derive(Default)]
-struct Rounds {
-    count: u32,
-    /// The number of objects in the last one.
-    last: usize,
-    /// The group that the requested checkpoint must cover, and the end of the wait for it.
-    checkpoint: Option<(Lsn, Duration)>,
+/// How far the copy before one fence is. A round copies the objects that the source had at its
+/// beginning. The next stage follows when all of them are copied.
+///
+/// ```text
+/// Start ─► FirstRound ─► Checkpoint ─► Round(2) ─► Round(3) … ─► LastRound ─► the fence
+/// ```
+/// A damaged object, a target that is not ready for the fence, or a lifted fence leads to `Start`.
+#[derive(Clone, Copy)]
+enum Stage {
+    Start,
+    FirstRound,
+    /// Waits for a checkpoint, so that the target has little to replay.
+    Checkpoint(WantedCheckpoint),
+    /// The round with this number has so many objects that another one follows.
+    Round(u32),
+    LastRound,
+}
+
+#[derive(Clone, Copy)]
+struct WantedCheckpoint {
+    /// The group that it must cover.
+    lsn: Lsn,
+    deadline: Duration,
+}
+
+impl Stage {
+    /// The stage during the round with this number, counted from 1.
+    fn of_round(number: u32, objects: usize) -> Self {
+        if number == 1 {
+            Self::FirstRound
+        } else if objects <= FEW_OBJECTS || number >= ROUNDS_MAX {
+            Self::LastRound
+        } else {
+            Self::Round(number)
+        }
+    }
 }
 
 impl SplitDriver {
@@ -140,8 +168,14 @@ impl SplitDriver {
 
 impl Run {
     fn new(target: Target) -> Self {
-        let (reported, rounds, next_fence, failing_since) = Default::default();
-        Self { target, reported, rounds, fence_pause: FENCE_PAUSES[0], next_fence, failing_since }
+        Self {
+            target,
+            reported: None,
+            stage: Stage::Start,
+            fence_pause: FENCE_PAUSES[0],
+            next_fence: Duration::ZERO,
+            failing_since: None,
+        }
     }
 
     /// After a failure, the next step tries again.
@@ -154,39 +188,67 @@ impl Run {
         }
     }
 
-    /// Copies all objects, waits for a checkpoint, and copies in rounds until few objects remain.
+    /// Copies some objects of the current round. If none is left, it goes on to the next stage.
     fn copy(&mut self, engine: &Engine, owner: &Owner, split: &Split) -> Result<Duration, Error> {
         let now = owner.client().clock().now();
         if now < self.next_fence {
             return Ok(FAILURE_PAUSE.min(self.next_fence.saturating_sub(now)));
         }
+        if self.copy_some(engine)? {
+            return Ok(Duration::ZERO);
+        }
+        match self.stage {
+            Stage::Start => {
+                self.reservation(split)?;
+                engine.splitting.progress.lock().error = None;
+                Ok(self.begin_round(engine, owner, 1))
+            }
+            Stage::FirstRound => {
+                let lsn = engine.durable_lsn();
+                *engine.splitting.wanted_checkpoint.lock() = Some(lsn);
+                let wanted = WantedCheckpoint { lsn, deadline: now + CHECKPOINT_WAIT };
+                self.stage = Stage::Checkpoint(wanted);
+                Ok(self.await_checkpoint(engine, owner, wanted, now))
+            }
+            Stage::Checkpoint(wanted) => Ok(self.await_checkpoint(engine, owner, wanted, now)),
+            Stage::Round(number) => Ok(self.begin_round(engine, owner, number + 1)),
+            Stage::LastRound => self.fence(engine, owner, split),
+        }
+    }
+
+    /// Returns false if the round had no object left.
+    fn copy_some(&mut self, engine: &Engine) -> Result<bool, Error> {
         let has_copied = self.target.copy_some().inspect_err(|error| {
             if error.kind == Kind::Corrupt {
-                self.rounds = Rounds::default();
+                self.stage = Stage::Start;
             }
         })?;
         self.note_progress(engine, has_copied);
-        if has_copied {
-            return Ok(Duration::ZERO);
+        Ok(has_copied)
+    }
+
+    /// Begins the second round if the checkpoint is stored or overdue. Returns the next pause.
+    fn await_checkpoint(
+        &mut self,
+        engine: &Engine,
+        owner: &Owner,
+        wanted: WantedCheckpoint,
+        now: Duration,
+    ) -> Duration {
+        if now >= wanted.deadline || owner.replays_from() > wanted.lsn {
+            self.begin_round(engine, owner, 2)
+        } else {
+            WAIT_PAUSE
         }
-        if self.rounds.count == 0 {
-            self.reservation(split)?;
-            engine.splitting.progress.lock().error = None;
-        }
-        let Rounds { count, last, checkpoint } = &mut self.rounds;
-        if *count > 1 && (*last <= FEW_OBJECTS || *count >= ROUNDS_MAX) {
-            return self.fence(engine, owner, split);
-        }
-        if *count > 0 && checkpoint.is_none() {
-            *checkpoint = Some((engine.durable_lsn(), now + CHECKPOINT_WAIT));
-            *engine.splitting.wanted_checkpoint.lock() = checkpoint.map(|(lsn, _)| lsn);
-        }
-        let is_awaited = |(lsn, until)| now < until && owner.replays_from() <= lsn;
-        let cut = (!checkpoint.is_some_and(is_awaited)).then(|| Cut::of(owner)).flatten();
-        let Some(cut) = cut else { return Ok(WAIT_PAUSE) };
-        (*count, *last) = (*count + 1, self.target.begin_round(&cut));
+    }
+
+    /// Begins a round, unless the owner cannot list its objects yet. Returns the next pause.
+    fn begin_round(&mut self, engine: &Engine, owner: &Owner, number: u32) -> Duration {
+        let Some(cut) = Cut::of(owner) else { return WAIT_PAUSE };
+        let objects = self.target.begin_round(&cut);
+        self.stage = Stage::of_round(number, objects);
         self.note_progress(engine, false);
-        Ok(Duration::ZERO)
+        Duration::ZERO
     }
 
     /// The newest version of the target, if that can still take the buckets.
@@ -210,8 +272,7 @@ impl Run {
     /// Raises the fence, and tries to decide for the split.
     fn fence(&mut self, engine: &Engine, owner: &Owner, split: &Split) -> Result<Duration, Error> {
         // After a failure the rounds begin again, since the source goes on writing meanwhile.
-        let reservation =
-            self.reservation(split).inspect_err(|_| self.rounds = Rounds::default())?;
+        let reservation = self.reservation(split).inspect_err(|_| self.stage = Stage::Start)?;
         let version = reservation.number + 1;
         for bucket in &split.buckets {
             // After a failure, the target lacks the newest reads in the usage, as after a crash.
@@ -268,7 +329,8 @@ impl Run {
         }
         engine.take_step(SplitStep::Lift)?;
         let now = owner.client().clock().now();
-        (self.rounds, self.next_fence) = (Rounds::default(), now + self.fence_pause);
+        self.stage = Stage::Start;
+        self.next_fence = now + self.fence_pause;
         self.fence_pause = FENCE_PAUSES[1].min(2 * self.fence_pause);
         Ok(Duration::ZERO)
     }
