@@ -7,6 +7,7 @@
 //! | [`Contact`] | a standby | whether it has lost its uplink, is cut off, and is ready |
 //! | [`Turn`] | a standby | how long it leaves a free store to other standbys |
 //! | [`FullDisk`] | a standby | whether it replaces an owner whose disk is full |
+//! | [`Poll`] | a standby | whether it claims the store, by these two rules and its own disk |
 //! | [`Isolation`] | the owner | whether it gives up, because nobody reaches it |
 //!
 //! No data rests on these rules. A take-over is safe at any time, so a wrong guess costs a pause.
@@ -14,11 +15,13 @@
 mod contact;
 mod full_disk;
 mod isolation;
+mod poll;
 mod silence;
 mod turn;
 
 pub use contact::Contact;
 pub use full_disk::FullDisk;
 pub use isolation::{Arrivals, GiveUps, Isolation, Remedy, Standbys};
+pub use poll::{DiskCheck, Occasion, Poll, Room};
 pub use silence::Silence;
 pub use turn::{Preparedness, Turn, Vacancy};

@@ -11,7 +11,7 @@ use headwater_engine::Preparedness::Cold;
 use headwater_engine::clock::BootClock;
 use headwater_engine::{OpenError, Prepared, Remote};
 use headwater_format::names::{LOCK, STORE_CACHE};
-use headwater_replication::failover::{FullDisk, Turn, Vacancy};
+use headwater_replication::failover::{DiskCheck, FullDisk, Occasion, Poll, Room, Turn};
 use headwater_replication::layout::{Mode, Version};
 use headwater_replication::takeover::{self, Candidate as _};
 use headwater_replication::{Client, Node, Owner, Recovery, Settings, Standby};
@@ -20,7 +20,7 @@ use headwater_store_client::StoreUrl;
 use parking_lot::{Mutex, MutexGuard};
 
 use self::preparer::Preparer;
-use self::standby_disk::{Occasion, Room, StandbyDisk};
+use self::standby_disk::StandbyDisk;
 use super::backend::{Backend, Starter, lock};
 use super::error::{RunError, stop_the_process};
 use super::following::Following;
@@ -149,14 +149,32 @@ impl<'a> Candidate<'a> {
         joined
     }
 
-    /// The room on this node's disk.
-    fn room(&mut self, standby: &Standby, occasion: Option<Occasion>) -> Room {
+    /// What this node knows after the last poll of `standby`.
+    fn last_poll(&self, standby: &Standby) -> Poll {
+        let contact = self.cluster.contact();
+        Poll {
+            epoch: epoch(standby),
+            is_vacant: standby.should_take_over(),
+            is_stopping: self.shutdown.is_stopping(),
+            preparedness: *self.cluster.preparedness.borrow(),
+            contact,
+        }
+    }
+
+    /// Checks the room on this node's disk, and shows a lack of it in the metrics.
+    fn check_disk(&mut self, standby: &Standby, occasion: Option<Occasion>) -> DiskCheck {
         let (Some(disk), Some(starter)) = (&mut self.disk, &self.starter) else {
-            return Room::Enough;
+            return DiskCheck { occasion, room: Room::Enough };
         };
         let room = disk.poll(standby, occasion);
         starter.metrics.blockers.set_disk(disk.room() != Room::Enough);
-        room
+        DiskCheck { occasion, room }
+    }
+
+    /// Takes the lock that a stop waits for, and says whether this process may still claim.
+    fn lock_for_claim(&mut self) -> bool {
+        self.guard = Some(self.claiming.lock());
+        !self.is_stopping() && restart::may_claim()
     }
 
     /// Lets the prepared state follow `newest`, unless the settings forbid that.
@@ -199,33 +217,16 @@ impl takeover::Candidate for Candidate<'_> {
 
     fn should_claim(&mut self, standby: &Standby) -> bool {
         self.cluster.note_poll(epoch(standby), standby.heartbeat());
-        let is_vacant = standby.should_take_over();
-        let mut seen = Vacancy {
-            epoch: epoch(standby),
-            is_vacant,
-            is_stopping: self.shutdown.is_stopping(),
-            has_room: true,
-            preparedness: *self.cluster.preparedness.borrow(),
-        };
-        let contact = self.cluster.contact();
-        let occasion = if is_vacant {
-            Some(Occasion::Vacancy)
-        } else {
-            let is_full = self.full_disk.replaces_owner(cluster::now(), seen, &contact);
-            is_full.then_some(Occasion::FullOwner)
-        };
-        let room = self.room(standby, occasion);
-        seen.has_room = room == Room::Enough;
-        let first = || Turn::new(standby.client().settings(), restart::give_ups());
-        let turn = self.turn.get_or_insert_with(first);
-        let has_come = turn.has_come(cluster::now(), seen, &contact) && room != Room::Nothing;
-        let replaces_owner =
-            occasion.is_some() && self.full_disk.replaces_owner(cluster::now(), seen, &contact);
-        if replaces_owner {
-            tracing::warn!(epoch = seen.epoch, "the disk of the owner is full; taking over");
+        let poll = self.last_poll(standby);
+        let disk = self.check_disk(standby, poll.occasion(cluster::now(), self.full_disk));
+
+        let first_turn = || Turn::new(standby.client().settings(), restart::give_ups());
+        let turn = self.turn.get_or_insert_with(first_turn);
+        let claim = poll.claim(cluster::now(), disk, turn, self.full_disk);
+        if claim == Some(Occasion::FullOwner) {
+            tracing::warn!(epoch = poll.epoch, "the disk of the owner is full; taking over");
         }
-        self.guard = Some(self.claiming.lock());
-        !self.is_stopping() && (has_come || replaces_owner) && restart::may_claim()
+        self.lock_for_claim() && claim.is_some()
     }
 
     /// Lets requests go to the owner.

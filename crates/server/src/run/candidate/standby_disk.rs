@@ -5,7 +5,7 @@ use std::time::Instant;
 
 use headwater_format::names::NEXT_STORE_POSITION;
 use headwater_replication::Standby;
-use headwater_replication::failover::FullDisk;
+use headwater_replication::failover::{FullDisk, Occasion, Room};
 use headwater_storage::{Disk, Error, Kind, Space, Use};
 
 /// Besides the reserve, a standby needs this much, or one part in this many of the disk if that is
@@ -21,24 +21,6 @@ const AMPLE_BYTES: u64 = 16 << 30;
 
 /// A tail of up to this length is left to the attempt, since `root` may write to a full disk.
 const SHORT_TAIL_BYTES: u64 = 1 << 20;
-
-/// Why a standby may claim the store after this poll.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Occasion {
-    Vacancy,
-    FullOwner,
-}
-
-/// What a standby could do with its disk.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Room {
-    Enough,
-    /// It could take over, but would soon refuse writes.
-    Little,
-    /// It could not copy the tail, or not even record its claim: no block or inode is free, or the
-    /// disk is read-only.
-    Nothing,
-}
 
 /// The disk of a standby, and the result of its last check.
 pub(super) struct StandbyDisk {
