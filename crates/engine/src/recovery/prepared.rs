@@ -2,7 +2,7 @@
 //! and the complete log files of a manifest version. It follows later versions file by file, so a
 //! take-over applies only the tail, and visits no other stream.
 //!
-//! It is a cache. Its source is a version, so it holds as long as the store has that version.
+//! It is a cache of a version, so it holds as long as the store has that version.
 
 mod compare;
 mod derived;
@@ -40,7 +40,7 @@ pub struct Prepared {
     log: PreparedLog,
     follower: Follower,
     /// The newest version from which anything was read.
-    source: Version,
+    begun: Version,
     /// The newest version whose files were all read, and its manifest.
     followed: Version,
     manifest: Manifest,
@@ -95,7 +95,7 @@ impl Prepared {
             return Err(Setback::NoRoom);
         }
         let follower = Follower::new(replayed, &manifest, &mut log);
-        Ok(Self { log, follower, source: version.clone(), followed: version.clone(), manifest })
+        Ok(Self { log, follower, begun: version.clone(), followed: version.clone(), manifest })
     }
 
     /// Checks that the store has the history of this state, and applies the new log files of
@@ -106,10 +106,10 @@ impl Prepared {
         newest: &Version,
         has_room: HasRoom<'_>,
     ) -> Result<(), Setback> {
-        if newest.number < self.source.number || !client.has_version(&self.source)? {
+        if newest.number < self.begun.number || !client.has_version(&self.begun)? {
             return Err(Setback::OtherHistory);
         }
-        self.source = newest.clone();
+        self.begun = newest.clone();
         if newest.body != self.followed.body {
             let files = VersionFiles::open(client, newest)?;
             // The missing log files may be in the versions between, whose objects are kept a while.
@@ -138,24 +138,34 @@ impl Prepared {
     ) -> Result<(), Setback> {
         let ready = ready_version(target)?.ok_or(Setback::OtherHistory)?;
         let copied = VersionFiles::open(target, &ready)?;
-        if !source.has_version(&self.source)? {
+        if !source.has_version(&self.begun)? {
             return Err(Setback::OtherHistory);
         }
         loop {
-            let last_lsn = self.log.last_lsn();
-            if self.source.epoch > ready.epoch || last_lsn > copied.last_lsn() {
+            if self.begun.epoch > ready.epoch || self.log.last_lsn() > copied.last_lsn() {
                 return Err(Setback::PastTheSplit);
             }
-            let is_whole = self.followed == self.source;
-            if is_whole && last_lsn == copied.last_lsn() && self.manifest == *copied.manifest() {
-                self.source = ready.clone();
-                self.followed = ready;
-                return Ok(());
+            if self.is_state_of(&copied) {
+                break;
             }
-            let next = self.source.number + u64::from(is_whole);
-            let next = source.version(next)?.ok_or(Setback::PastTheSplit)?;
+            let next = source.version(self.next_version())?.ok_or(Setback::PastTheSplit)?;
             self.follow(source, &next, has_room)?;
         }
+        self.begun = ready.clone();
+        self.followed = ready;
+        Ok(())
+    }
+
+    /// Whether it has read all of `files`, and nothing later.
+    fn is_state_of(&self, files: &VersionFiles) -> bool {
+        self.followed == self.begun
+            && self.log.last_lsn() == files.last_lsn()
+            && self.manifest == *files.manifest()
+    }
+
+    /// The number of the version to read next. One that was read in part comes again.
+    fn next_version(&self) -> u64 {
+        if self.followed == self.begun { self.begun.number + 1 } else { self.begun.number }
     }
 
     fn apply(&mut self, files: &VersionFiles, has_room: HasRoom<'_>) -> Result<(), Setback> {
