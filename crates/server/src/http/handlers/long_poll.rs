@@ -1,18 +1,20 @@
 //! `GET {stream}?live=long-poll` (`protocol.md` §10): returns data as soon as there is some, or 204
 //! after the timeout.
 
-use std::pin::pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::OptionFuture;
-use headwater_core::stream::read::{Start, StreamMetadata};
+use headwater_core::ids::Boundary;
+use headwater_core::stream::read::{Beyond, Start, StreamMetadata};
 use headwater_core::wire::cursor;
 use headwater_core::wire::headers::{self as h, Fields};
 use headwater_core::wire::query::{OffsetToken, ReadQuery, ReadStart, timeout_ms};
 use headwater_os::random;
 use http::request::Parts;
 use http::{StatusCode, header};
+use tokio::sync::watch;
 use tokio::time::Instant;
 
 use crate::auth::CredentialWatch;
@@ -21,24 +23,23 @@ use crate::http::engine_handle::watch::reached;
 use crate::http::response::signals::ConnectionSignals;
 use crate::http::stream::metadata::stream_headers;
 use crate::http::stream::page::{ReadKind, page_reply};
-use crate::http::{App, Encoders, EngineHandle, HandlerResult, Reply, respond};
+use crate::http::{App, Encoders, EngineHandle, Failure, HandlerResult, Reply, respond};
 use crate::metrics::{LiveKind, OpenGuard};
 
 pub(crate) async fn read(
     engine: &EngineHandle,
     app: &App,
     head: &Parts,
-    metadata: StreamMetadata,
+    mut metadata: StreamMetadata,
     start: Start,
     query: ReadQuery,
 ) -> HandlerResult {
     let wait = Wait::begin(&app.config, head);
-    let mut draining = app.shutdown.live_reads_end();
-    let (mut metadata, mut start) = (metadata, start);
+    let draining = app.shutdown.live_reads_end();
     // `now` is the tail at the time of the request, not a later one.
-    let mut from = match &start {
-        Start::Beyond(_) => None,
-        _ => Some(engine.place(&metadata, &start).await?),
+    let mut position = match &start {
+        Start::Beyond(beyond) => Position::Beyond(beyond),
+        start => Position::At(engine.place(&metadata, start).await?),
     };
     let _permit = app.access.live_permit(head)?;
     engine.check_stream_readers(metadata.id)?;
@@ -51,82 +52,159 @@ pub(crate) async fn read(
         LiveKind::LongPoll,
         app.telemetry.bucket_metrics(&metadata.name),
     );
-    let mut credential_watch = app.access.credential_watch(head);
-    let signals = head.extensions.get::<Arc<ConnectionSignals>>();
-    let mut closed = pin!(OptionFuture::from(signals.map(|signals| signals.closed())));
-    let mut over = false;
-    // If the uplink of a standby ends, such a client gets its position instead of another attempt.
-    let is_relative = ReadKind::by(&query) == ReadKind::Relative;
-    if is_relative {
-        engine.forbid_retry();
-    }
+    let mut poll = LongPoll::begin(engine, app, head, &query, draining);
     loop {
-        let changed = watch.changed();
-        let is_at_tail = from.is_none_or(|from| from.offset == metadata.tail);
+        let changed = pin!(watch.changed());
         metadata = match watch.lookup(engine).await? {
+            Ok(newest) => newest,
             // As at a take-over, the client gets its position. Its next request waits.
-            Err(refusal) if refusal.is_of_placement() && is_at_tail && is_relative => {
-                return Ok(wait.confirm(nothing(engine, &app.encoders, &metadata, &query)));
+            Err(refusal)
+                if refusal.is_of_placement()
+                    && poll.needs_position
+                    && position.is_up_to_date(&metadata) =>
+            {
+                break;
             }
-            found => found?,
+            Err(refusal) => return Err(refusal.into()),
         };
-        if let Start::Beyond(beyond) = &start
-            && let Some(reached) = reached(&metadata, beyond)
-        {
-            from = Some(engine.place(&metadata, &reached).await?);
-            start = reached;
+        if let Some(start) = position.reached_by(&metadata) {
+            position = Position::At(engine.place(&metadata, &start).await?);
         }
-        // This client has no position yet, so a trim makes it miss nothing that it asked for.
-        if query.start == Some(ReadStart::Offset(OffsetToken::Oldest)) {
-            from = Some(metadata.boundary_of_retention());
+        if let Some(from) = position.first_unread(&metadata, &query)? {
+            return Ok(wait.confirm(poll.messages(&metadata, from).await?));
         }
-        if let Some(from) = from {
-            if from.offset < metadata.retained {
-                return Err(metadata.trimmed().into());
-            }
-            // A client that waits at the beginning may have missed a snapshot that was published
-            // there.
-            metadata.start(query.start.as_ref())?;
-            if from.offset < metadata.tail {
-                // A standby may get a revocation together with later messages.
-                if credential_watch.as_ref().is_some_and(|credential| credential.is_over()) {
-                    return Err(app.access.deny_ended_credential());
-                }
-                let page = engine
-                    .page(&metadata, from, app.config.read_page_bytes, query.max_records)
-                    .await?;
-                let reply = page_reply(engine, app, head, &metadata, page, ReadKind::by(&query));
-                let mut reply = Box::pin(reply).await?;
-                add_cursor(&mut reply, engine, &query);
-                return Ok(wait.confirm(reply));
-            }
-        }
-        over |= is_relative && engine.is_disconnected();
-        over |= metadata.closed || *draining.borrow_and_update();
-        let timeout = if over {
-            true
-        } else {
-            tokio::select! {
-                () = changed => false,
-                () = tokio::time::sleep_until(wait.deadline) => true,
-                _ = draining.changed() => false,
-                () = CredentialWatch::over_if_any(&mut credential_watch) => {
-                    over = true;
-                    true
-                }
-                Some(()) = &mut closed => {
-                    over = true;
-                    true
-                }
-            }
-        };
-        if !(is_relative && engine.is_disconnected()) {
+        let event = poll.next_event(&metadata, changed, wait.deadline).await;
+        if !poll.is_cut_off() {
             engine.confirm_lease().await?;
         }
-        // Data that has arrived at the same time as the timeout is delivered.
-        if timeout && (over || watch.lookup(engine).await??.tail <= metadata.tail) {
-            return Ok(wait.confirm(nothing(engine, &app.encoders, &metadata, &query)));
+        match event {
+            Event::Change => {}
+            // Data that has arrived at the same time as the timeout is delivered.
+            Event::Timeout if watch.lookup(engine).await??.tail > metadata.tail => {}
+            Event::Timeout | Event::End => break,
         }
+    }
+    Ok(wait.confirm(nothing(engine, &app.encoders, &metadata, &query)))
+}
+
+/// Where the client waits.
+enum Position<'a> {
+    At(Boundary),
+    /// The stream has not grown this far.
+    Beyond(&'a Beyond),
+}
+
+impl Position<'_> {
+    fn is_up_to_date(&self, metadata: &StreamMetadata) -> bool {
+        match self {
+            Self::At(from) => from.offset == metadata.tail,
+            Self::Beyond(_) => true,
+        }
+    }
+
+    /// Where the read starts, if the stream has now grown to a position that was beyond it.
+    fn reached_by(&self, metadata: &StreamMetadata) -> Option<Start> {
+        match self {
+            Self::At(_) => None,
+            Self::Beyond(beyond) => reached(metadata, beyond),
+        }
+    }
+
+    /// Where the messages for the client begin, if there are any. Fails if it has missed some.
+    fn first_unread(
+        &mut self,
+        metadata: &StreamMetadata,
+        query: &ReadQuery,
+    ) -> Result<Option<Boundary>, Failure> {
+        // This client has no position yet, so a trim makes it miss nothing that it asked for.
+        if matches!(query.start, Some(ReadStart::Offset(OffsetToken::Oldest))) {
+            *self = Self::At(metadata.boundary_of_retention());
+        }
+        let Self::At(from) = *self else { return Ok(None) };
+        if from.offset < metadata.retained {
+            return Err(metadata.trimmed().into());
+        }
+        // A client that waits at the beginning may have missed a snapshot that was published there.
+        metadata.start(query.start.as_ref())?;
+        Ok((from.offset < metadata.tail).then_some(from))
+    }
+}
+
+/// What ends one wait.
+enum Event {
+    /// The stream or the state of the server may have changed.
+    Change,
+    Timeout,
+    /// The stream, the credential, the connection, the uplink or the server has come to its end.
+    End,
+}
+
+/// A request that was admitted as a live reader.
+struct LongPoll<'a> {
+    engine: &'a EngineHandle,
+    app: &'a App,
+    head: &'a Parts,
+    query: &'a ReadQuery,
+    /// The start is relative, such as `now`, so a second attempt could miss messages. If this node
+    /// can no longer serve the stream, the client gets its position instead of an error.
+    needs_position: bool,
+    draining: watch::Receiver<bool>,
+    credential: Option<Box<CredentialWatch>>,
+}
+
+impl<'a> LongPoll<'a> {
+    fn begin(
+        engine: &'a EngineHandle,
+        app: &'a App,
+        head: &'a Parts,
+        query: &'a ReadQuery,
+        draining: watch::Receiver<bool>,
+    ) -> Self {
+        let credential = app.access.credential_watch(head);
+        let needs_position = ReadKind::by(query) == ReadKind::Relative;
+        if needs_position {
+            engine.forbid_retry();
+        }
+        Self { engine, app, head, query, needs_position, draining, credential }
+    }
+
+    /// Whether a standby has lost its uplink, and has to answer without the owner.
+    fn is_cut_off(&self) -> bool {
+        self.needs_position && self.engine.is_disconnected()
+    }
+
+    async fn next_event(
+        &mut self,
+        metadata: &StreamMetadata,
+        changed: Pin<&mut impl Future<Output = ()>>,
+        deadline: Instant,
+    ) -> Event {
+        if self.is_cut_off() || metadata.closed || *self.draining.borrow_and_update() {
+            return Event::End;
+        }
+        let connection = self.head.extensions.get::<Arc<ConnectionSignals>>();
+        tokio::select! {
+            () = changed => Event::Change,
+            () = tokio::time::sleep_until(deadline) => Event::Timeout,
+            _ = self.draining.changed() => Event::Change,
+            () = CredentialWatch::over_if_any(&mut self.credential) => Event::End,
+            Some(()) = OptionFuture::from(connection.map(|signals| signals.closed())) => Event::End,
+        }
+    }
+
+    /// The response with the page that begins at `from`.
+    async fn messages(&self, metadata: &StreamMetadata, from: Boundary) -> HandlerResult {
+        let Self { engine, app, head, query, .. } = *self;
+        // A standby may get a revocation together with later messages.
+        if self.credential.as_ref().is_some_and(|credential| credential.is_over()) {
+            return Err(app.access.deny_ended_credential());
+        }
+        let page =
+            engine.page(metadata, from, app.config.read_page_bytes, query.max_records).await?;
+        let mut reply =
+            Box::pin(page_reply(engine, app, head, metadata, page, ReadKind::by(query))).await?;
+        add_cursor(&mut reply, engine, query);
+        Ok(reply)
     }
 }
 
