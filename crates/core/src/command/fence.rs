@@ -96,7 +96,7 @@ impl State {
 
     #[inline(never)]
     fn allows_after_split(&self, entry: &Entry) -> bool {
-        let checked = match (entry, entry.subject()) {
+        let served = match (entry, entry.subject()) {
             (Entry::ForkReleased { .. }, _) | (_, Subject::Keys | Subject::Clock) => Ok(()),
             (Entry::Created(created), _) => self.check_bucket(created.name.bucket_str()),
             (_, Subject::Stream(id)) => self.check_stream(id),
@@ -104,7 +104,11 @@ impl State {
             (_, Subject::Listing(name)) => self.check_bucket(name.bucket_str()),
             (_, Subject::Subscription(name)) => self.check_bucket(name.bucket().as_str()),
         };
-        checked.err().is_none_or(|refusal| refusal != Refusal::Fenced && is_of_drop(entry))
+        match served {
+            Ok(()) => true,
+            Err(Refusal::BucketMoved { .. }) => is_of_drop(entry),
+            Err(_fenced) => false,
+        }
     }
 }
 
