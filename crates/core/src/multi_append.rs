@@ -15,6 +15,7 @@ use crate::stream::append::Append;
 use crate::stream::condition::Conditions;
 pub use crate::stream::create::NewStream;
 use crate::stream::create::{Create, Demands};
+use crate::values::Properties;
 
 /// The appends of one request.
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -66,17 +67,21 @@ impl StreamAppend {
     pub fn new(append: Append, conditions: Conditions, new: Option<NewStream>) -> Self {
         let create = new.filter(|_| conditions.incarnation.is_none()).map(|new| {
             Box::new(Create {
+                name: append.name.clone(),
                 content: append.content.clone(),
                 body: append.body.clone(),
                 settings: new,
+                // An append makes no copy. A property that it can set has to come with `new`.
+                properties: Properties { is_imported: false, copy_of: None },
                 closed: append.close,
+                fork: None,
+                copy_start: None,
                 demands: Demands {
                     producer: append.producer.clone(),
                     stream_seq: append.stream_seq.clone(),
                     record_match: append.record_match,
                     expected_offset: conditions.expected_offset,
                 },
-                ..Create::new(append.name.clone())
             })
         });
         let (name, shard) = (append.name.clone(), append.name.shard());

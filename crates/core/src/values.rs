@@ -76,6 +76,9 @@ pub struct Origin {
 
 /// The values that `PUT` gives a stream, that never change, and that few streams have. They pass
 /// through command, log, images and metadata as one, so a new value of this kind is a field here.
+///
+/// Code that has to decide on each value names all fields, without `..` or `default()`. The
+/// compiler then reports it for a new one.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Properties {
     /// `Stream-Imported`: from a server whose offsets mean something else.
@@ -110,7 +113,7 @@ pub struct Digest(pub [u8; 32]);
 
 impl std::fmt::Display for Digest {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        self.0.iter().try_for_each(|byte| write!(f, "{byte:02x}"))
+        f.write_str(&blake3::Hash::from_bytes(self.0).to_hex())
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::borrow::Cow;
 
+use headwater_core::values::Properties;
 use http::{Method, StatusCode};
 
 use crate::address::StreamAddress;
@@ -140,7 +141,10 @@ impl<'a> StreamWriter<'a> {
     /// The end of the stream, if it is as [`Self::create`] leaves it.
     fn end_of_new_copy(&self, original: &Original) -> Result<Option<u64>, Failure> {
         let Some(copy) = unless_missing(self.reader())? else { return Ok(None) };
-        let is_new = copy.properties == original.properties_of_copy()
+        // An older server drops a property that it does not know, so a new one may differ.
+        let Properties { is_imported, copy_of } = original.properties_of_copy();
+        let is_new = copy.properties.is_imported == is_imported
+            && copy.properties.copy_of == copy_of
             && copy.content_type.eq_ignore_ascii_case(self.content_type)
             && copy.retention_rule().is_none()
             && !copy.is_closed();

@@ -3,8 +3,10 @@
 
 use bytes::Bytes;
 
+use super::stream::Rare;
 use super::{State, Stream};
 use crate::entry::Entry;
+use crate::values::Properties;
 
 const STREAM_BYTES: usize = 230;
 const EXTRA_BYTES: usize = 130;
@@ -26,9 +28,19 @@ impl Stream {
                 + len(&extra.attributes)
                 + extra.producers.memory_bytes()
                 + self.history().map_or(0, |_| HISTORY_BYTES)
-                + self.rare().map_or(0, |rare| RARE_BYTES + len(&rare.stream_seq))
+                + self.rare().map_or(0, Rare::memory_bytes)
         });
         (STREAM_BYTES + self.name.key().len() + content + extra) as u64
+    }
+}
+
+impl Rare {
+    fn memory_bytes(&self) -> usize {
+        let properties = match self.properties.as_deref() {
+            // These are short enough for `RARE_BYTES`. A longer value has to add its length.
+            None | Some(Properties { is_imported: _, copy_of: _ }) => 0,
+        };
+        RARE_BYTES + self.stream_seq.as_ref().map_or(0, Bytes::len) + properties
     }
 }
 

@@ -112,8 +112,11 @@ impl Create {
             None => Inherited::at(self.copy_start, self.content.clone().unwrap_or_default()),
         };
         let id = StreamId::new(shard.shard, shard.next_stream + created);
-        let mut properties = self.properties.clone();
-        properties.is_imported |= inherited.is_imported;
+        let properties = Properties {
+            is_imported: self.properties.is_imported || inherited.is_imported,
+            // A fork of a copy is no copy of the same source.
+            copy_of: self.properties.copy_of.clone(),
+        };
         let (begun, receipt) = self.begin(id, inherited, now)?;
         group.extend(begun.into_iter().flatten());
         if properties != Properties::default() {
@@ -154,6 +157,9 @@ impl Create {
 
     /// Checks that the stream has the requested configuration.
     fn check_same(&self, stream: &Stream) -> Result<(), Refusal> {
+        let NewStream { lifetime, rule, attributes: asked_attributes } = &self.settings;
+        // These say where the messages came from, so a repeated create may differ in them.
+        let Properties { is_imported: _, copy_of: _ } = self.properties;
         let same_type = match (&self.content, &self.fork) {
             (Some(content), _) => content.same_media_type(&stream.content),
             (None, Some(_)) => true,
@@ -168,16 +174,13 @@ impl Create {
         let attributes = stream.attributes().map_or(&b"{}"[..], |json| json);
         let parts = [
             ("Content-Type", same_type),
-            ("lifetime", stream.life().was_asked_as(self.settings.lifetime.as_ref())),
+            ("lifetime", stream.life().was_asked_as(lifetime.as_ref())),
             ("Stream-Closed state", self.closed == stream.closed()),
             ("origin as a fork", same_origin),
-            ("Stream-Retention", self.settings.rule.is_none_or(|asked| asked == stream.rule())),
+            ("Stream-Retention", rule.is_none_or(|asked| asked == stream.rule())),
             (
                 "Stream-Attrs",
-                self.settings
-                    .attributes
-                    .as_ref()
-                    .is_none_or(|asked| attributes::equal(asked, attributes)),
+                asked_attributes.as_ref().is_none_or(|asked| attributes::equal(asked, attributes)),
             ),
         ];
         match parts.into_iter().find(|(_, same)| !same) {

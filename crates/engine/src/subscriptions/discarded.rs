@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use headwater_core::change::StreamChange;
 use headwater_core::ids::{NodeTime, Offset, StreamId};
 use headwater_core::state::Stream;
-use headwater_core::values::Tail;
+use headwater_core::values::{Properties, Tail};
 
 use super::{SubscriptionNo, Tracker};
 use crate::timers::Timers;
@@ -65,7 +65,14 @@ impl Tracker {
 pub(super) fn first_counted(stream: &Stream) -> Offset {
     match stream.lineage() {
         Some(inherited) => inherited.end.min(stream.retained()),
-        None if stream.properties().is_some() => stream.retained(),
+        None if is_copy(stream) => stream.retained(),
         None => Offset::ZERO,
     }
+}
+
+fn is_copy(stream: &Stream) -> bool {
+    stream.properties().is_some_and(|properties| {
+        let Properties { is_imported, copy_of } = &**properties;
+        *is_imported || copy_of.is_some()
+    })
 }

@@ -24,6 +24,7 @@ use crate::retention_rule::RetentionRule;
 use crate::state::ProducerStamp;
 use crate::stream::append::Append;
 use crate::stream::condition::Conditions;
+use crate::values::Properties;
 use crate::wire::headers::{ATTRIBUTES_BYTES_MAX, NUMBER_MAX, PRODUCER_ID_BYTES_MAX};
 use crate::wire::incarnation;
 use crate::wire::problem::Problem;
@@ -219,6 +220,8 @@ impl Producer<'_> {
 
 impl Configuration<'_> {
     fn new_stream(&self) -> Result<NewStream, Invalid> {
+        // Only `PUT` can set these. Any other property needs a member of `create`.
+        let Properties { is_imported: _, copy_of: _ };
         let lifetime = match (self.ttl_seconds, &self.expires_at) {
             (None, None) => None,
             (Some(seconds), None) => Some(Lifetime::Ttl(Ttl::parse(&seconds.to_string())?)),
