@@ -28,31 +28,39 @@ impl Boundary {
     /// Begins a part whose body has `content_type`, a valid media type. The body and [`PART_TAIL`]
     /// follow.
     pub fn begin_part(&self, out: &mut BytesMut, content_type: &str) {
-        for piece in ["--", &self.0, "\r\nContent-Type: ", content_type, "\r\n\r\n"] {
+        for piece in self.part_head(content_type) {
             out.put_slice(piece.as_bytes());
         }
     }
 
     /// The bytes that a part has besides its body.
     pub fn part_overhead(&self, content_type: &str) -> u64 {
-        let mut head = BytesMut::new();
-        self.begin_part(&mut head, content_type);
-        (head.len() + PART_TAIL.len()) as u64
+        len_of(&self.part_head(content_type)) + PART_TAIL.len() as u64
     }
 
     /// The bytes that [`Self::close`] writes.
     pub fn close_len(&self) -> u64 {
-        let mut end = BytesMut::new();
-        self.close(&mut end);
-        end.len() as u64
+        len_of(&self.end())
     }
 
     /// Ends the answer. Without this end, clients detect that the answer is incomplete.
     pub fn close(&self, out: &mut BytesMut) {
-        for piece in ["--", &self.0, "--\r\n"] {
+        for piece in self.end() {
             out.put_slice(piece.as_bytes());
         }
     }
+
+    fn part_head<'a>(&'a self, content_type: &'a str) -> [&'a str; 5] {
+        ["--", &self.0, "\r\nContent-Type: ", content_type, "\r\n\r\n"]
+    }
+
+    fn end(&self) -> [&str; 3] {
+        ["--", &self.0, "--\r\n"]
+    }
+}
+
+fn len_of(pieces: &[&str]) -> u64 {
+    pieces.iter().map(|piece| piece.len() as u64).sum()
 }
 
 #[cfg(test)]
@@ -78,5 +86,10 @@ mod tests {
              --{token}--\r\n"
         );
         assert_eq!(out, expected);
+
+        let overhead = boundary.part_overhead("application/octet-stream")
+            + boundary.part_overhead("text/plain; charset=utf-8")
+            + boundary.close_len();
+        assert_eq!(overhead, (out.len() - "hello".len()) as u64);
     }
 }
