@@ -28,6 +28,12 @@ pub use own::{JWKS, encode_subscription, is_of_subscriptions};
 /// The prefix of the base surface, without its leading slash.
 const BASE: &str = "v1/stream";
 
+const ENCODED_SLASH: &str = "only a name under /v1/stream may contain an encoded slash";
+
+/// For a client that may have meant a name such as `chats/42`.
+const SLASH_ADVICE: &str = "a stream in a bucket has no slash in its name: use another \
+    separator, as in chats-42, or a path under /v1/stream";
+
 /// The three URL prefixes of streams.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub enum Surface {
@@ -207,7 +213,11 @@ pub fn parse(raw_path: &str) -> Result<Target<'_>, PathError> {
     if let Some(target) = own::base_api(path, is_encoded)? {
         return Ok(target);
     }
-    let path = if is_encoded { Cow::Owned(decode(path)?) } else { Cow::Borrowed(path) };
+    let path = if is_encoded {
+        Cow::Owned(decode(path).map_err(advise_on_slash)?)
+    } else {
+        Cow::Borrowed(path)
+    };
     if path.starts_with('/') || path.ends_with('/') || path.contains("//") {
         let detail = "a path must not have an empty segment or a slash at its end";
         return Err(Invalid::new(code::INVALID_PATH, detail).into());
@@ -443,9 +453,7 @@ fn segment(raw: &str) -> Result<Cow<'_, str>, Invalid> {
         return Err(refused("a % must be followed by two hexadecimal digits"));
     }
     match percent_decode_str(raw).decode_utf8() {
-        Ok(text) if text.contains('/') => {
-            Err(refused("only a name under /v1/stream may contain an encoded slash"))
-        }
+        Ok(text) if text.contains('/') => Err(refused(ENCODED_SLASH)),
         Ok(text) => Ok(text),
         Err(_) => Err(refused("a path must be UTF-8")),
     }
@@ -459,7 +467,8 @@ fn on_base(below: &str) -> Result<Target<'static>, PathError> {
     };
     let name = StreamName::on_base(path).map_err(invalid_stream)?;
     let resource = match of_stream {
-        Some(marked) => resource(&split(marked).skip(2).collect::<Segments<'_>>())?,
+        Some(marked) => resource(&split(marked).skip(2).collect::<Segments<'_>>())
+            .map_err(|detail| unknown(&detail))?,
         None => Resource::Stream,
     };
     Ok(Target::Stream { surface: Surface::Base, name, resource })
@@ -484,12 +493,15 @@ fn in_bucket(surface: Surface, segments: &[&str]) -> Result<Target<'static>, Pat
         [stream, below @ ..] => (*stream, below),
     };
     let name = StreamName::in_bucket(&bucket, stream).map_err(invalid_stream)?;
-    let resource = if below.is_empty() { Resource::Stream } else { resource(below)? };
+    let resource = match below {
+        [] => Resource::Stream,
+        _ => resource(below).map_err(|detail| unknown(&format!("{detail}; {SLASH_ADVICE}")))?,
+    };
     Ok(Target::Stream { surface, name, resource })
 }
 
-/// Parses the part of a path after the stream's name.
-fn resource(below: &[&str]) -> Result<Resource, PathError> {
+/// Parses the part of a path after the stream's name. The error says why it names nothing.
+fn resource(below: &[&str]) -> Result<Resource, String> {
     match *below {
         ["snapshot"] => Ok(Resource::Snapshot),
         ["snapshot", offset] => Ok(Resource::SnapshotAt(offset.into())),
@@ -505,8 +517,16 @@ fn resource(below: &[&str]) -> Result<Resource, PathError> {
         ["boundary"] => Ok(Resource::Boundary),
         ["restore"] => Ok(Resource::Restore),
         ["restore", "snapshot", offset] => Ok(Resource::RestoreSnapshotAt(offset.into())),
-        [] => Err(unknown("a ~ must be followed by a resource of the stream, such as ~/snapshot")),
-        [first, ..] => Err(unknown(&format!("a stream has no resource {}", shown(first)))),
+        [] => Err("a ~ must be followed by a resource of the stream, such as ~/snapshot".into()),
+        [first, ..] => Err(format!("a stream has no resource {}", shown(first))),
+    }
+}
+
+fn advise_on_slash(invalid: Invalid) -> Invalid {
+    if invalid.detail.starts_with(ENCODED_SLASH) {
+        Invalid::new(invalid.code, format!("{}; {SLASH_ADVICE}", invalid.detail))
+    } else {
+        invalid
     }
 }
 

@@ -23,6 +23,22 @@ fn refusal(path: &str) -> &'static str {
 }
 
 #[test]
+fn only_a_slash_in_a_stream_of_a_bucket_gets_advice_on_names() {
+    for (path, code, has_advice) in [
+        ("/demo/chats/42", "404", true),
+        ("/ds/demo/chats/42/bootstrap", "404", true),
+        ("/demo/chats%2F42", code::INVALID_PATH, true),
+        ("/ds/demo/chats%2f42/bootstrap", code::INVALID_PATH, true),
+        ("/demo/chats%2", code::INVALID_PATH, false),
+        ("/-/changes/de%2Fmo", code::INVALID_PATH, false),
+        ("/v1/stream/chats/~/42", "404", false),
+    ] {
+        assert_eq!(refusal(path), code, "{path}");
+        assert_eq!(format!("{:?}", parse(path)).contains(SLASH_ADVICE), has_advice, "{path}");
+    }
+}
+
+#[test]
 fn root_operational_and_subscription_paths_are_parsed() {
     for (path, target) in [
         ("/", Target::Root),
