@@ -1,6 +1,7 @@
 //! The producers that a stream remembers. Most streams have one, which must take little memory. A
 //! few have thousands, and must find the next one to forget without a look at each.
 
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 use std::sync::Arc;
@@ -62,6 +63,8 @@ pub(crate) struct Many {
     temporary: BTreeSet<Idle>,
     others: BTreeSet<Idle>,
     id_bytes: usize,
+    /// What `by_id` has for [`LAST_FORGOTTEN`]. Each new producer of a full stream needs it.
+    last_forgotten: Option<ProducerState>,
 }
 
 pub(crate) fn is_temporary(id: &str) -> bool {
@@ -75,7 +78,7 @@ impl Producers {
             Self::Few(few) => few.len(),
             Self::Many(many) => many.by_id.len(),
         };
-        entries - usize::from(self.get(LAST_FORGOTTEN).is_some())
+        entries - usize::from(self.last_forgotten().is_some())
     }
 
     /// The number of temporary producers.
@@ -141,19 +144,30 @@ impl Producers {
 
     /// No temporary producer whose last batch is later than this time has been forgotten.
     pub(crate) fn forgotten_until(&self) -> Option<NodeTime> {
-        self.get(LAST_FORGOTTEN).map(|(_, state)| state.at)
+        self.last_forgotten().map(|state| state.at)
+    }
+
+    fn last_forgotten(&self) -> Option<&ProducerState> {
+        match self {
+            Self::Few(_) => self.get(LAST_FORGOTTEN).map(|(_, state)| state),
+            Self::Many(many) => many.last_forgotten.as_ref(),
+        }
     }
 
     /// Raises [`Self::forgotten_until`] to `at`.
     pub(crate) fn note_forgotten(&mut self, at: NodeTime) {
-        let at = self.forgotten_until().map_or(at, |before| before.max(at));
-        self.insert(&LAST_FORGOTTEN.into(), ProducerState { epoch: 0, seq: 0, at, last: NO_BATCH });
+        let before = self.last_forgotten();
+        let at = before.map_or(at, |before| before.at.max(at));
+        let raised = ProducerState { epoch: 0, seq: 0, at, last: NO_BATCH };
+        if before != Some(&raised) {
+            self.insert(&LAST_FORGOTTEN.into(), raised);
+        }
     }
 
     /// Completes producers from an image. Versions up to 0.4.0 have not recorded what they forgot
     /// at [`PRODUCERS_MAX`], but none of that is newer than a temporary producer that is left.
     pub(crate) fn note_unrecorded(&mut self, written_at: NodeTime) {
-        let is_recorded = || self.get(LAST_FORGOTTEN).is_some_and(|(_, it)| it.last == NO_BATCH);
+        let is_recorded = || self.last_forgotten().is_some_and(|state| state.last == NO_BATCH);
         if self.len() >= PRODUCERS_MAX && !is_recorded() {
             let oldest = self.temporary().next();
             self.note_forgotten(oldest.map_or(written_at, |idle| idle.since));
@@ -180,15 +194,22 @@ impl Producers {
         }
     }
 
-    pub(crate) fn remove(&mut self, id: &str) {
-        match self {
-            Self::Few(few) => *few = few.iter().filter(|it| *it.0 != *id).cloned().collect(),
-            Self::Many(many) => drop(many.remove(id)),
-        }
+    /// Returns the state that the producer had.
+    pub(crate) fn remove(&mut self, id: &str) -> Option<ProducerState> {
+        let state = match self {
+            Self::Few(few) => {
+                let at = few.iter().position(|(known, _)| **known == *id)?;
+                let state = few[at].1;
+                *few = [&few[..at], &few[at + 1..]].concat().into();
+                state
+            }
+            Self::Many(many) => many.remove(id)?,
+        };
         if matches!(self, Self::Many(_)) && self.len() <= FEW_MAX {
             let all = self.range(Bound::Unbounded).map(|(id, state)| (Arc::clone(id), *state));
             *self = Self::Few(all.collect());
         }
+        Some(state)
     }
 }
 
@@ -204,21 +225,37 @@ fn has_room(few: &[(Arc<str>, ProducerState)], id: &str) -> bool {
 
 impl Many {
     fn insert(&mut self, id: &Arc<str>, state: ProducerState) {
-        let id = self.remove(id).unwrap_or_else(|| Arc::clone(id));
-        if *id != *LAST_FORGOTTEN {
-            self.order_of(&id).insert(Idle { since: state.at, id: Arc::clone(&id) });
+        // The trees share one copy of the id.
+        let entry = self.by_id.entry(Arc::clone(id));
+        let id = Arc::clone(entry.key());
+        let before = match entry {
+            Entry::Occupied(mut known) => Some(known.insert(state)),
+            Entry::Vacant(place) => {
+                place.insert(state);
+                self.id_bytes += id.len();
+                None
+            }
+        };
+        if *id == *LAST_FORGOTTEN {
+            self.last_forgotten = Some(state);
+            return;
         }
-        self.id_bytes += id.len();
-        self.by_id.insert(id, state);
+        let order = self.order_of(&id);
+        if let Some(before) = before {
+            order.remove(&Idle { since: before.at, id: Arc::clone(&id) });
+        }
+        order.insert(Idle { since: state.at, id });
     }
 
-    /// Returns the stored copy of the id.
-    fn remove(&mut self, id: &str) -> Option<Arc<str>> {
+    fn remove(&mut self, id: &str) -> Option<ProducerState> {
         let (id, state) = self.by_id.remove_entry(id)?;
         self.id_bytes -= id.len();
-        let idle = Idle { since: state.at, id };
-        self.order_of(&idle.id).remove(&idle);
-        Some(idle.id)
+        if *id == *LAST_FORGOTTEN {
+            self.last_forgotten = None;
+        } else {
+            self.order_of(&id).remove(&Idle { since: state.at, id });
+        }
+        Some(state)
     }
 
     fn order_of(&mut self, id: &str) -> &mut BTreeSet<Idle> {
@@ -261,8 +298,7 @@ mod tests {
                     producers.insert(&id(no), state);
                     map.insert(id(no), state);
                 } else {
-                    producers.remove(&id(no));
-                    map.remove(&id(no));
+                    prop_assert_eq!(producers.remove(&id(no)), map.remove(&id(no)));
                 }
                 let id = id(no);
                 prop_assert_eq!(producers.len(), map.len());
@@ -281,6 +317,25 @@ mod tests {
             if map.len() > FEW_MAX {
                 prop_assert_eq!(producers.oldest_other(), by_idleness(false).pop_first());
             }
+        }
+    }
+
+    #[test]
+    fn the_time_of_forgotten_producers_only_rises_with_few_and_with_many() {
+        let state = ProducerState { epoch: 0, seq: 0, at: NodeTime(0), last: NO_BATCH };
+        let mut producers = Producers::default();
+        for count in 1..=2 * FEW_MAX {
+            let at = NodeTime(count as u64);
+            producers.note_forgotten(at);
+            producers.insert(&count.to_string().into(), state);
+            producers.note_forgotten(NodeTime(0));
+            assert_eq!(producers.forgotten_until(), Some(at));
+            assert_eq!(producers.len(), count);
+
+            let mut without = producers.clone();
+            assert_eq!(without.remove(LAST_FORGOTTEN).map(|state| state.at), Some(at));
+            assert_eq!(without.forgotten_until(), None);
+            assert_eq!(without.len(), count);
         }
     }
 

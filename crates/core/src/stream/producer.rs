@@ -137,10 +137,11 @@ fn may_have_evicted(stream: &Stream, age_ms: u64, now: Now) -> bool {
 
 /// Forgets a producer. An open stream keeps the time of a temporary one, to judge its retries.
 pub(crate) fn forget(stream: &mut Stream, id: &str) {
-    let noted = state(stream, id).filter(|_| is_temporary(id) && !stream.closed());
+    let keeps_time = is_temporary(id) && !stream.closed();
     let producers = &mut stream.extra_mut().producers;
-    producers.remove(id);
-    if let Some(state) = noted {
+    if let Some(state) = producers.remove(id)
+        && keeps_time
+    {
         producers.note_forgotten(state.at);
     }
 }
