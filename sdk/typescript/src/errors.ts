@@ -20,10 +20,12 @@ export class Conflict extends HeadwaterError {
   override name = "Conflict"
 }
 
-/** A successful response that Headwater would not send. */
-export class ForeignResponse extends Error {
-  constructor(detail: string) {
-    super(`the response ${detail}: check the URL and the server's version`)
+/** A success or a redirect that cannot be the server's answer to the request. */
+export class ForeignResponse extends HeadwaterError {
+  constructor(detail: string, status = 200) {
+    const advice = "check the URL and the server's version"
+    const text = `something else has answered, and the response ${detail}: ${advice}`
+    super(status, "FOREIGN_RESPONSE", text)
   }
 }
 

@@ -2,7 +2,7 @@
 
 import type { UIMessage } from "ai"
 import { jsonBody } from "../codec.js"
-import { ForeignResponse, HeadwaterError } from "../errors.js"
+import { HeadwaterError } from "../errors.js"
 import { Headwater } from "../headwater.js"
 import { Connection, type Fields, type Request } from "../http/connection.js"
 import { readAll, readJson } from "../http/exchange.js"
@@ -108,7 +108,8 @@ export class Backend {
 
   locate(request: Request, which?: { answer: string } | PageState): Promise<ChatAddress> {
     const query = { ...this.#query, ...which }
-    return this.#connection.open(this.#path, { ...request, query }, readJson<ChatAddress>)
+    const form = { member: "answer" }
+    return this.#connection.open(this.#path, { ...request, query, form }, readJson<ChatAddress>)
   }
 
   async stop({ id }: AnswerAddress, request?: Request): Promise<void> {
@@ -120,10 +121,7 @@ export class Backend {
     const content = jsonBody(changes)
     const keepalive = content.body.length <= KEEPALIVE_BYTES
     const request = { ...content, method: "PATCH", query: this.#query, keepalive }
-    await this.#connection.attempt(this.#path, request, async (incoming) => {
-      await readAll(incoming)
-      if (incoming.status !== 204) throw new ForeignResponse("is not that of ChatStore")
-    })
+    await this.#connection.attempt(this.#path, { ...request, form: "no content" }, readAll)
   }
 
   /** Ends the answer as interrupted, if it still ends at `offset`. */
@@ -143,7 +141,8 @@ export class Backend {
 
   #delete(parameters: Fields, request: Request) {
     const query = { ...this.#query, ...parameters }
-    return this.#connection.open(this.#path, { ...request, method: "DELETE", query }, readAll)
+    const form = "no content"
+    return this.#connection.send(this.#path, { ...request, method: "DELETE", query, form })
   }
 }
 

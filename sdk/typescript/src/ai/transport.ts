@@ -5,6 +5,7 @@ import { childController, onAbort, unlessAborted } from "../signals.js"
 import { type ReadingOptions, readAnswer } from "./answer-reader.js"
 import { type AnswerAddress, Backend } from "./backend.js"
 import type { SyncedChat } from "./page.js"
+import { withCheckedPost } from "./post.js"
 import { Attachment, ChatSync, type SyncOptions } from "./sync.js"
 import { UnsyncedPage } from "./unsynced.js"
 
@@ -50,7 +51,7 @@ export class HeadwaterChatTransport<M extends UIMessage = UIMessage> extends Htt
   #unfinished?: string
 
   constructor(options: ConstructorParameters<typeof HttpChatTransport<M>>[0] = {}) {
-    super(options)
+    super({ ...options, fetch: withCheckedPost(options.fetch) })
   }
 
   /**

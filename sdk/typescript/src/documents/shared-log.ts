@@ -1,7 +1,7 @@
 /** Keeps a replica, such as a CRDT document, in sync through one stream with snapshots. */
 
 import type { Endpoint } from "../endpoint.js"
-import { hasCode, hasStatus } from "../errors.js"
+import { ForeignResponse, hasCode, hasStatus } from "../errors.js"
 import type { ConnectionState, Request } from "../http/connection.js"
 import type { Batch } from "../read/reader.js"
 import { protectFromRule } from "../read/retention.js"
@@ -124,6 +124,8 @@ export class SharedLog<T> {
   readonly #removeListeners: (() => void)[] = []
   #readerStatus: Status = "connecting"
   #isWriterRetrying = false
+  /** Whether `onError` knows that something else answers the writer. */
+  #hasReportedForeign = false
   /** What the application sees: it depends on the reader and the writer. */
   #status: Status = "connecting"
   #incarnation?: string
@@ -160,7 +162,7 @@ export class SharedLog<T> {
       allowsDuplicates: true,
       retryForMs: Infinity,
       prepare: this.#prepare as WriterOptions["prepare"],
-      onRetrying: (isRetrying) => this.#setWriterRetrying(isRetrying),
+      onRetrying: (isRetrying, cause) => this.#setWriterRetrying(isRetrying, cause),
     })
     this.#binding = bind(this)
     this.#snapshots = new Snapshots(this, this.#stream, this.#binding, options)
@@ -411,9 +413,13 @@ export class SharedLog<T> {
     this.#updateStatus()
   }
 
-  #setWriterRetrying(isRetrying: boolean) {
+  #setWriterRetrying(isRetrying: boolean, cause?: unknown) {
     this.#isWriterRetrying = isRetrying
     this.#updateStatus()
+    if (!isRetrying) this.#hasReportedForeign = false
+    if (this.#hasReportedForeign || !(cause instanceof ForeignResponse)) return
+    this.#hasReportedForeign = true
+    this.report(cause)
   }
 
   #updateStatus() {

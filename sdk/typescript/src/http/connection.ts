@@ -8,6 +8,7 @@ import { hasResponseStreams, requireStandardUrl } from "../runtime.js"
 import { sleep, throwIfAborted } from "../signals.js"
 import { Credential, type MaybeToken, type Token, TokenFailure } from "./credential.js"
 import { exchange, type Incoming, readAll } from "./exchange.js"
+import { type Form, formOf, routeOf } from "./forms.js"
 import { Backoff, isFromProxy, isTemporary, MAX_RETRY_AFTER_MS, retryAfterMs } from "./retry.js"
 
 /** A live reader fails when the server has refused so many new tokens in a row. */
@@ -52,6 +53,10 @@ export interface Request extends CallOptions {
   firstChunkMs?: number
   /** Older servers and proxies may lack this route, so its 404 is not an outage. */
   isOptional?: boolean
+  /** For a route that is not the server's. */
+  form?: Form
+  /** The user sees that it waits, so even a permanent redirect counts as an outage. */
+  showsRetries?: boolean
 }
 
 export type Consumer<R> = (incoming: Incoming) => Promise<R>
@@ -139,6 +144,7 @@ export class Connection {
     if (refusedTokens > 0) {
       return this.#credential.isRenewable && !request.token && refusedTokens < MAX_REFUSED_TOKENS
     }
+    if (hasStatus(error, 301) && !request.showsRetries) return false
     const isOutage = this.#hasAnswered && !request.isOptional && isFromProxy(error, request.method)
     return isOutage || hasCode(error, "DISK_FULL")
   }
@@ -157,7 +163,10 @@ export class Connection {
       this.hasStreamingFetch = isStreamed
     }
     const openRequests = query.live && !request.token ? this.#liveRequests : undefined
-    const options = { fetch, timeoutMs: this.timeoutMs, firstChunkMs, pin, onBody, openRequests }
+    const route = routeOf(method ?? "GET", path)
+    const { form = formOf(route) } = request
+    const { timeoutMs } = this
+    const options = { fetch, route, form, timeoutMs, firstChunkMs, pin, onBody, openRequests }
     return {
       ...(await exchange(url, { method, headers, body, keepalive, signal }, options)),
       token,

@@ -1,6 +1,6 @@
 /** The token of a client, and its renewal. */
 
-import { HeadwaterError, hasStatus } from "../errors.js"
+import { ForeignResponse, HeadwaterError, hasStatus } from "../errors.js"
 import { isolatesRequests } from "../runtime.js"
 import { childController, unlessAborted } from "../signals.js"
 import { SingleFlight } from "../single-flight.js"
@@ -139,7 +139,8 @@ export class Credential {
       if (renewal === this.#renewal) this.#held = held
       return held
     } catch (error) {
-      throw error instanceof HeadwaterError ? error : new TokenFailure(error)
+      const isRefusal = error instanceof HeadwaterError && !(error instanceof ForeignResponse)
+      throw isRefusal ? error : new TokenFailure(error)
     } finally {
       clearTimeout(timer)
     }

@@ -2,9 +2,11 @@
 
 import { parseJson } from "../codec.js"
 import { ForeignResponse, refusal, Timeout, unreachable } from "../errors.js"
-import { type Bytes, concat } from "../frames.js"
+import { concat } from "../frames.js"
 import { type Pin, replaced } from "../pin.js"
 import { childController, onAbort, unlessAborted } from "../signals.js"
+import { type Form, headFits, isAnsweredLikeGet } from "./forms.js"
+import { type Fetch, type Init, Redirects } from "./redirects.js"
 
 /** `fetch` reports no upload progress, so a body lengthens the timeout at this rate. */
 const SLOWEST_UPLOAD_BYTES_PER_MS = 16
@@ -19,12 +21,16 @@ export interface Incoming {
   cancel: () => void
   /** The response itself, if its body is not a stream. */
   buffered?: Response
+  /** The body, if the check of its form has read it. */
+  json?: { bytes: Uint8Array; value: unknown }
   /** The token with which the request was sent. */
   token?: string | null
 }
 
 interface ExchangeOptions {
-  fetch: (url: URL, init: RequestInit) => Promise<Response>
+  fetch: Fetch
+  route: string
+  form: Form
   timeoutMs: number
   firstChunkMs?: number
   pin?: Pin
@@ -34,11 +40,8 @@ interface ExchangeOptions {
   openRequests?: Set<() => void>
 }
 
-export async function exchange(
-  url: URL,
-  init: RequestInit & { body?: Bytes },
-  { fetch, timeoutMs, firstChunkMs = timeoutMs, pin, onBody, openRequests }: ExchangeOptions,
-): Promise<Incoming> {
+export async function exchange(url: URL, init: Init, options: ExchangeOptions): Promise<Incoming> {
+  const { fetch, timeoutMs, firstChunkMs = timeoutMs, pin, onBody, openRequests } = options
   const controller = childController(init.signal)
   const cancel = () => controller.abort()
   openRequests?.add(cancel)
@@ -51,7 +54,7 @@ export async function exchange(
       return await unlessAborted(step, controller.signal)
     } catch (cause) {
       controller.abort()
-      throw unreachable(cause)
+      throw cause instanceof ForeignResponse ? cause : unreachable(cause)
     } finally {
       clearTimeout(timer)
     }
@@ -82,26 +85,61 @@ export async function exchange(
   }
 
   // With their cache, browsers make a second reader of the same URL wait for the first.
-  const send = async () => fetch(url, { ...init, cache: "no-store", signal: controller.signal })
+  const uncached: Init = { ...init, cache: "no-store", signal: controller.signal }
+  const redirects = new Redirects(fetch, url, uncached)
+  const send = () => redirects.send()
   const uploadMs = (init.body?.length ?? 0) / SLOWEST_UPLOAD_BYTES_PER_MS
-  const response = await timed(withCurrentSnapshot(url, send), uploadMs)
-  const { status, headers, body } = response
-  const isStreamed = typeof body?.getReader === "function"
-  if (body !== null) onBody(isStreamed)
-  if (pin && !pin.accept(response, init.method)) {
+
+  async function refusalOf(response: Response) {
+    const { status, headers, statusText } = response
+    const isProblem = headers.get("content-type")?.includes("problem+json")
+    const problem = isProblem && init.method !== "HEAD" ? await timed(response.json()) : {}
+    redirects.requireOwnRefusal(response, problem.code)
+    return refusal(status, problem.code ?? `HTTP_${status}`, problem.detail ?? statusText, headers)
+  }
+
+  try {
+    const response = await timed(withCurrentSnapshot(url, send), uploadMs)
+    const { status, headers, body } = response
+    const isStreamed = typeof body?.getReader === "function"
+    if (body !== null) onBody(isStreamed)
+    if (pin && !pin.accept(response, init.method)) throw replaced()
+    if (!response.ok) throw await refusalOf(response)
+    if (isAnsweredLikeGet(options.route)) await timed(redirects.requireKeptMethod(response))
+    const incoming =
+      body && isStreamed
+        ? { status, headers, chunks: chunks(body.getReader()), cancel }
+        : { status, headers, chunks: wholeBody(response), cancel, buffered: response }
+    return await requireForm(options.form, incoming)
+  } catch (error) {
     controller.abort()
-    throw replaced()
+    throw redirects.explain(error)
   }
-  if (response.ok) {
-    return body && isStreamed
-      ? { status, headers, chunks: chunks(body.getReader()), cancel }
-      : { status, headers, chunks: wholeBody(response), cancel, buffered: response }
+}
+
+/** Throws unless a success can be the server's answer. Content stays unread. */
+async function requireForm(form: Form, incoming: Incoming): Promise<Incoming> {
+  const { status, headers, chunks } = incoming
+  if (typeof form === "object" && form.or && headFits(form.or, incoming)) {
+    return requireForm(form.or, incoming)
   }
-  const hasProblem = init.method !== "HEAD" && headers.get("content-type")?.includes("problem+json")
-  const problem = hasProblem ? await timed(response.json()) : {}
-  controller.abort()
-  const detail = problem.detail ?? response.statusText
-  throw refusal(status, problem.code ?? `HTTP_${status}`, detail, headers)
+  if (!headFits(form, incoming)) {
+    // A cancellation or a broken connection takes precedence.
+    await chunks.next()
+    const type = headers.get("content-type") ?? "no content type"
+    throw new ForeignResponse(`is a ${status} with ${type}`, status)
+  }
+  if (form === "receipt" && status === 200) {
+    const { body } = await readAll(incoming)
+    if (body.length > 0) throw new ForeignResponse("has content, like that to a read")
+    return { ...incoming, buffered: incoming.buffered && new Response("", { status, headers }) }
+  }
+  if (typeof form !== "object") return incoming
+  const { body: bytes } = await readAll(incoming)
+  const value = parseComplete<object>(bytes)
+  const fits = form.member ? form.member in Object(value) : !Array.isArray(value)
+  if (!fits) throw new ForeignResponse("has other JSON than this route", status)
+  return { ...incoming, json: { bytes, value } }
 }
 
 /** Asks again if a publish has replaced the snapshot to which the server has just redirected. */
@@ -118,7 +156,16 @@ async function withCurrentSnapshot(url: URL, send: () => Promise<Response>): Pro
 }
 
 /** The rest of a response, whose body is read on demand. */
-export function toResponse({ status, headers, chunks, cancel, buffered }: Incoming): Response {
+export function toResponse({
+  status,
+  headers,
+  chunks,
+  cancel,
+  buffered,
+  json,
+}: Incoming): Response {
+  // React Native's `Response` does not decode bytes as UTF-8.
+  if (json) return new Response(new TextDecoder().decode(json.bytes), { status, headers })
   if (buffered) {
     // Without a `body` it is complete, so this only removes the listener from the caller's signal.
     if (!buffered.body) cancel()
@@ -135,15 +182,20 @@ export function toResponse({ status, headers, chunks, cancel, buffered }: Incomi
   return new Response(status === 204 ? null : body, { status, headers })
 }
 
-export async function readAll({ headers, chunks }: Incoming) {
-  const parts = []
+export async function readAll({ headers, chunks, json }: Incoming) {
+  const parts = json ? [json.bytes] : []
   for await (const chunk of chunks) parts.push(chunk)
   return { headers, body: concat(parts) }
 }
 
 export async function readJson<T>(incoming: Incoming): Promise<T> {
+  if (incoming.json) return incoming.json.value as T
   const { headers, body } = await readAll(incoming)
   if (!headers.get("content-type")?.includes("json")) throw new ForeignResponse("is not JSON")
+  return parseComplete(body)
+}
+
+function parseComplete<T>(body: Uint8Array): T {
   try {
     return parseJson(body)
   } catch (cause) {

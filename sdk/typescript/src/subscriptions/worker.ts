@@ -2,7 +2,7 @@
 
 import { Codec, JSON_TYPE, jsonBody } from "../codec.js"
 import type { Endpoint } from "../endpoint.js"
-import { hasCode, ignore, STREAM_ENDED } from "../errors.js"
+import { ForeignResponse, hasCode, ignore, STREAM_ENDED } from "../errors.js"
 import type { CallOptions } from "../http/connection.js"
 import { readJson } from "../http/exchange.js"
 import { Backoff } from "../http/retry.js"
@@ -26,7 +26,10 @@ export type Handler<T> = (batch: Batch<T> & { id: string }, signal: AbortSignal)
 export interface ProcessOptions extends CallOptions {
   /** As in `stream(id, { contentType })`. */
   contentType?: string
-  /** Gets the handler's exceptions. Their messages come again. Default: `console.error`. */
+  /**
+   * Gets the handler's exceptions, whose messages come again, and each `FOREIGN_RESPONSE` to a
+   * claim or an acknowledgement. Default: `console.error`.
+   */
   onError?: (error: unknown) => void
   /** For a webhook, the `leaseMs` of the subscription. Default: 30,000. */
   leaseMs?: number
@@ -55,7 +58,7 @@ export class Worker {
     const running = childController(options.signal)
     const { signal } = running
     const body = jsonBody({ worker: options.worker ?? randomId() })
-    const request = { method: "POST", ...body, signal, retryForMs: Infinity }
+    const request = { method: "POST", ...body, signal, ...unlimitedRetries(options) }
     const backoff = new Backoff()
     let idle = new AbortController()
     // Without the wake stream, the worker still claims at intervals.
@@ -107,9 +110,10 @@ export class Worker {
     const { leaseMs = DEFAULT_LEASE_MS, onError = console.error } = options
     const lease = childController(options.signal)
     const { signal } = lease
+    const retries = unlimitedRetries(options)
     const send = (members: { acks: Ack[]; done?: boolean }, more = {}) => {
       const body = jsonBody({ wake_id: wake.id, generation: wake.generation, ...members })
-      const request = { method: "POST", ...body, token: wake.token, retryForMs: Infinity, signal }
+      const request = { method: "POST", ...body, token: wake.token, ...retries, signal }
       return this.#connection.send(`${this.#address.path}/${route}`, { ...request, ...more })
     }
     const ack = (acks: Ack[], done?: boolean) =>
@@ -176,6 +180,12 @@ export class Worker {
     const path = parsePath(`/${this.#address.bucket || "v1/stream"}/${id}`)
     return { connection: this.#connection, path, codec: new Codec(contentType) }
   }
+}
+
+/** A worker has no status, so it reports that something else answers in place of the server. */
+function unlimitedRetries({ onError = console.error }: ProcessOptions) {
+  const onRetry = (error: unknown) => error instanceof ForeignResponse && onError(error)
+  return { retryForMs: Infinity, onRetry }
 }
 
 function ackOf(stream: string, { offset, incarnation }: Batch<unknown>): Ack {

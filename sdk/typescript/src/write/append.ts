@@ -8,7 +8,7 @@ import {
 } from "@durable-streams/client"
 import { utf8 } from "../codec.js"
 import { type Endpoint, nextOffset } from "../endpoint.js"
-import { refusal } from "../errors.js"
+import { ForeignResponse, refusal } from "../errors.js"
 import { type Bytes, byteLength, concat, frame } from "../frames.js"
 import type { Request } from "../http/connection.js"
 import { type Incoming, readAll, readJson } from "../http/exchange.js"
@@ -17,7 +17,7 @@ import { encodeId, type Producer } from "./producer.js"
 import { type Appended, MAX_SHARED_BYTES } from "./shared-append.js"
 
 export interface AppendRequest
-  extends Pick<Request, "signal" | "retryForMs" | "onRetry" | "keepalive"> {
+  extends Pick<Request, "signal" | "retryForMs" | "onRetry" | "showsRetries" | "keepalive"> {
   expectOffset?: string
   expectRecord?: number
   close?: boolean
@@ -186,6 +186,7 @@ async function readBatch(incoming: Incoming, wasShared: boolean): Promise<Append
   let offset = ""
   let isDuplicate = false
   for (const result of await readJson<FrameResult[]>(incoming)) {
+    if (!result?.status) throw new ForeignResponse("has no result for a message")
     const isStored = wasShared && result.code === "PRODUCER_FENCED"
     if (result.code && !isStored) throw refusal(result.status, result.code, result.error ?? "")
     // A frame that the server stores now ends behind the previous one.

@@ -34,7 +34,7 @@ export interface WriterOptions {
   /** @internal Runs before the first append, in place of the request for the incarnation. */
   prepare?: <T>(endpoint: Endpoint<T>, request: Request) => Promise<void>
   /** @internal Called with true before each retry, and with false when a batch is stored. */
-  onRetrying?: (isRetrying: boolean) => void
+  onRetrying?: (isRetrying: boolean, cause?: unknown) => void
 }
 
 /**
@@ -187,7 +187,8 @@ export class Writer<T> {
 
   async #sendBatches(signal: AbortSignal) {
     const { retryForMs, keepalive, onRetrying } = this.#options
-    const request = { signal, retryForMs, onRetry: () => onRetrying?.(true) }
+    const onRetry = (error: unknown) => onRetrying?.(true, error)
+    const request = { signal, retryForMs, onRetry, showsRetries: onRetrying !== undefined }
     // A page that is closing has time for one request only.
     if (!this.#isPrepared && !keepalive) await this.#prepare(request)
     this.#isPrepared = true

@@ -1,0 +1,124 @@
+/**
+ * The redirects of one request. Only `fetch` follows them: browsers hide their targets, and an
+ * application's `fetch` would add its credentials to a request that we sent to another origin.
+ */
+
+import { utf8 } from "../codec.js"
+import { ForeignResponse, HeadwaterError } from "../errors.js"
+import type { Bytes } from "../frames.js"
+
+export type Fetch = (url: URL, init: RequestInit) => Promise<Response>
+export type Init = RequestInit & { body?: Bytes }
+
+const STATUSES = [301, 302, 303, 307, 308]
+/** How Node.js, Deno, Bun and workerd report a loop. */
+const LOOP = /redirect count|(number of|too many) redirects|redirected too many/i
+
+/** Each `fetch` that can send a body again only if that is a `Blob`, like that of Node.js 20. */
+const needsBlob = new WeakSet<Fetch>()
+
+export class Redirects {
+  readonly #fetch: Fetch
+  readonly #url: URL
+  readonly #init: Init
+  readonly #method: string
+  /** The last known target. */
+  #target?: string
+
+  constructor(fetch: Fetch, url: URL, init: Init) {
+    this.#fetch = fetch
+    this.#url = url
+    this.#init = init
+    this.#method = init.method?.toUpperCase() ?? "GET"
+  }
+
+  /** A write first looks at the redirect, because `fetch` would follow some as a GET. */
+  async send(): Promise<Response> {
+    // A page that is closing has time for one request only.
+    if (this.#isRead || (this.#init.keepalive && globalThis.document)) return this.#follow()
+    const response = await this.#send({ redirect: "manual" })
+    const { status, headers, type } = response
+    const location = STATUSES.includes(status) && headers.get("location")
+    if (!location && type !== "opaqueredirect") return response
+    discard(response)
+    this.#target = location ? shown(location, this.#url) : "a URL that the browser hides"
+    const becomesGet = status === 303 || (this.#method === "POST" && [301, 302].includes(status))
+    if (!becomesGet) return this.#follow()
+    throw new ForeignResponse(`is a ${status}, which turns a write into a GET`, status)
+  }
+
+  /** For an idempotent write of JSON: the server refuses an invalid body, but a GET has none. */
+  async requireKeptMethod({ status }: Response): Promise<void> {
+    if (!this.#target || status !== 200) return
+    const probe = await this.#follow(utf8("?"))
+    discard(probe)
+    if (probe.ok) throw answerToGet()
+    const isKept = probe.status === 400 && probe.redirected !== false
+    if (!isKept) throw new Error("the write may have arrived as a GET")
+  }
+
+  /** Throws for a refusal that only a GET can get. */
+  requireOwnRefusal({ status }: Response, code?: string): void {
+    if (!this.#target || this.#method !== "POST") return
+    if (status === 405 || code === "OFFSET_TRIMMED") throw answerToGet()
+  }
+
+  /** Adds the target to the message of a failure. */
+  explain(error: unknown): unknown {
+    if (this.#target && error instanceof HeadwaterError) {
+      const { message, stack } = error
+      error.message += ` (redirected to ${this.#target})`
+      // Logs show the stack, which has a copy of the message.
+      error.stack = stack?.replace(message, () => error.message)
+    }
+    return error
+  }
+
+  get #isRead(): boolean {
+    return this.#method === "GET" || this.#method === "HEAD"
+  }
+
+  async #follow(body = this.#init.body): Promise<Response> {
+    const isBlob = body && needsBlob.has(this.#fetch)
+    try {
+      return await this.#send({ body: isBlob ? new Blob([body]) : body })
+    } catch (error) {
+      const text = `${error} ${(error as Error | undefined)?.cause}`
+      if (LOOP.test(text)) throw new ForeignResponse("is a loop of redirects", 300)
+      if (!body || isBlob || !text.includes("detached")) throw error
+      needsBlob.add(this.#fetch)
+      return this.#follow(body)
+    }
+  }
+
+  async #send(more: RequestInit): Promise<Response> {
+    // Browsers refuse a call of `fetch` as a method.
+    const fetch = this.#fetch
+    const response = await fetch(this.#url, { ...this.#init, ...more })
+    this.#target = targetOf(response, this.#url) ?? this.#target
+    return response
+  }
+}
+
+/** Where `fetch` has followed a redirect to. React Native's has no `redirected`. */
+export function targetOf({ redirected, url }: Response, requested: URL): string | undefined {
+  if (!url || redirected === false) return undefined
+  const target = shown(url, requested)
+  return redirected || target !== shown(requested.href, requested) ? target : undefined
+}
+
+/** Without the query, which can have a signed link. */
+function shown(location: string, base: URL): string {
+  try {
+    const { origin, pathname } = new URL(location, base)
+    return origin + pathname
+  } catch {
+    return "an invalid URL"
+  }
+}
+
+const answerToGet = () => new ForeignResponse("is that to a GET, not to the write")
+
+function discard({ body }: Response) {
+  body?.cancel?.().catch(() => {})
+}
