@@ -173,7 +173,7 @@ class AsyncHeadwater:
         named = {name.title(): value for name, value in (headers or {}).items()}
         if json is not None:
             named, content = {"Content-Type": JSON, **named}, to_json(json)
-        request = Request(method.upper(), path, dict(params or {}), named, content)
+        request = Request(method.upper(), path, dict(params or {}), named, content, is_raw=True)
         request.bearer = "" if "Authorization" in named else None
         retries = request.method in IDEMPOTENT_METHODS if retry is None else retry
         return await self._session.request(request, None if retries else NEVER)

@@ -11,6 +11,9 @@ from urllib.parse import urlencode
 from ._credentials import Credentials
 from ._errors import ClientClosed, HeadwaterError, log
 from ._http import OpenResponse, Prepared, Request, Response, Transport, error_of
+from ._http.forms import require_form
+from ._http.redirects import Redirects
+from ._messages import JSON
 from ._pin import INCARNATION, Pin
 from ._producers import ProducerPool
 from ._retries import Failures, Retries
@@ -195,9 +198,11 @@ class Session:
     async def _send(self, request: Request, pin: Pin | None) -> Response:
         state = self.state
         prepared, token_number = await self._prepare(request, pin)
-        response = await state.scheduler.run(state.transport.send(prepared))
-        self.writes += request.method not in ("GET", "HEAD")
-        self._check(request, response, token_number)
+        redirects = Redirects(state.transport, prepared)
+        with redirects.naming_target():
+            response = await state.scheduler.run(redirects.send())
+            self.writes += request.method not in ("GET", "HEAD")
+            self._check(request, response, token_number)
         if pin:
             pin.check(response.headers.get(INCARNATION))
         return response
@@ -205,12 +210,15 @@ class Session:
     async def _open(self, request: Request, pin: Pin | None) -> OpenResponse:
         state = self.state
         prepared, token_number = await self._prepare(request, pin)
+        redirects = Redirects(state.transport, prepared)
         response: OpenResponse | None = None
 
         async def start() -> OpenResponse:
             nonlocal response
-            response, body = await state.transport.open(prepared), b""
-            while response.status >= 300 and len(body) < MAX_ERROR_BYTES:
+            response, body = await redirects.open(), b""
+            # The callers ask for frames or events, so JSON is only read to be judged.
+            is_json = response.headers.get("Content-Type", "").startswith(JSON)
+            while (response.status >= 300 or is_json) and len(body) < MAX_ERROR_BYTES:
                 if not (chunk := await response.read()):
                     break
                 body += chunk
@@ -220,7 +228,8 @@ class Session:
             return response
 
         try:
-            return await state.scheduler.run(start())
+            with redirects.naming_target():
+                return await state.scheduler.run(start())
         except BaseException:
             if response:
                 response.close()
@@ -263,6 +272,7 @@ class Session:
 
     def _check(self, request: Request, response: Response, token_number: int) -> None:
         if 200 <= response.status < 300:
+            require_form(request, response)
             self._has_answered = True
             return
         error = error_of(request.method, response)

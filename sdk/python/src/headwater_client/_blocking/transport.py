@@ -35,6 +35,7 @@ class BlockingTransport:
     """With `http`, it uses the application's client."""
 
     def __init__(self, http: httpx.Client | None, tls: ssl.SSLContext | None) -> None:
+        self.may_add_credentials = http is not None
         self._http = http
         self._tls = tls
         # A fork or a patch changes the pool, and the connections of the former one cannot be used.

@@ -22,6 +22,7 @@ class Request:
     headers: dict[str, str] = field(default_factory=dict)
     body: bytes | None = None
     bearer: str | None = field(default=None, repr=False)
+    is_raw: bool = False
 
 
 def json_request(method: str, path: str, value: object, bearer: str | None = None) -> Request:
@@ -71,6 +72,9 @@ class OpenResponse(Protocol):
 
 class Transport(Protocol):
     """Network failures are a `HeadwaterError` without a status. Cancelling ends the request."""
+
+    # True for the application's HTTP client.
+    may_add_credentials: bool
 
     async def send(self, request: Prepared) -> Response: ...
 

@@ -27,7 +27,7 @@ class AiohttpTransport:
     def __init__(
         self, url: str, tls: ssl.SSLContext | None, own: aiohttp.ClientSession | None
     ) -> None:
-        self._is_own = own is not None
+        self._is_own = self.may_add_credentials = own is not None
         # `trust_env` would read the environment in a thread, for each request.
         self._http = own or aiohttp.ClientSession(
             # With a limit, followers that long-poll would block writers.

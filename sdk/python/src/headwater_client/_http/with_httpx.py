@@ -14,6 +14,7 @@ MAX_CONNECT_SECONDS = 10
 
 class HttpxTransport:
     def __init__(self, http: httpx.AsyncClient) -> None:
+        self.may_add_credentials = True
         self._http = http
         self._closing: set[asyncio.Task[None]] = set()
 

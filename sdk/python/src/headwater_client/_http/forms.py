@@ -1,0 +1,126 @@
+"""The form of each route's success, which tells the server's response from a foreign one."""
+
+import re
+from collections.abc import Callable
+
+from .._errors import foreign
+from .._messages import JSON, media_type
+from . import Request, Response
+
+Form = Callable[[Response], bool]
+
+
+def require_form(request: Request, response: Response) -> None:
+    """Raises unless a success can be the server's answer. Content is judged without its body."""
+    route = f"{request.method} {_without_names(request.path)}"
+    if request.is_raw and route == "POST stream" and _is_json(response):
+        # The caller gets the JSON, and judges it.
+        return
+    forms = next((forms for pattern, forms in FORMS if pattern.match(route)), (_is_not_a_page,))
+    if not any(fits(response) for fits in forms):
+        raise foreign(_type_of(response), response.status)
+
+
+def _without_names(path: str) -> str:
+    for pattern, resource in RESOURCES:
+        if match := pattern.match(path):
+            return resource + path[match.end() :]
+    return path
+
+
+def _type_of(response: Response) -> str:
+    return media_type(response.headers.get("Content-Type", ""))
+
+
+def _is_no_content(response: Response) -> bool:
+    return response.status == 204
+
+
+def _is_receipt(response: Response) -> bool:
+    """An offset without messages. The official server's answer to a duplicate has no offset."""
+    if response.status == 201 and not _type_of(response):
+        # That is how Ursula answers the creation of a bucket.
+        return True
+    headers = response.headers
+    is_read = bool(response.body) or "Stream-Up-To-Date" in headers
+    return not is_read and ("Stream-Next-Offset" in headers or "Producer-Seq" in headers)
+
+
+def _is_content(response: Response) -> bool:
+    """Messages or a snapshot, which can have any content type."""
+    return "Stream-Next-Offset" in response.headers or _type_of(response) == "text/event-stream"
+
+
+def _is_not_a_page(response: Response) -> bool:
+    return _is_content(response) or _type_of(response) != "text/html"
+
+
+def _is_json(response: Response) -> bool:
+    return _type_of(response) == JSON or _type_of(response).endswith("+json")
+
+
+def _is_object(response: Response) -> bool:
+    return _is_json(response) and isinstance(response.json(), dict)
+
+
+def _is_batch(response: Response) -> bool:
+    results = response.json() if _is_json(response) else None
+    return isinstance(results, list) and bool(results)
+
+
+def _has(member: str) -> Form:
+    """JSON with this member. If it is the first one, the body need not be parsed twice."""
+    beginning = f'{{"{member}":'.encode()
+
+    def fits(response: Response) -> bool:
+        if not _is_json(response):
+            return False
+        if response.body.startswith(beginning):
+            return True
+        return isinstance(value := response.json(), dict) and member in value
+
+    return fits
+
+
+def _route(pattern: str, *forms: Form) -> tuple[re.Pattern[str], tuple[Form, ...]]:
+    return re.compile(pattern), forms
+
+
+# The first match counts. sdk/typescript has the same table.
+FORMS = [
+    _route(r"(PUT|POST) stream$", _is_receipt),
+    _route(r"(GET|HEAD) stream(/bootstrap|/snapshot(/.+)?)?$", _is_content),
+    _route(r"POST /-/append(/|$)", _has("results")),
+    _route(r"POST stream/append-batch$", _is_no_content, _is_batch),
+    _route(r"(POST /-/read|GET /-/changes)(/|$)", _is_content, _has("streams")),
+    _route(r"DELETE (stream|bucket|subscription|/-/(keys|limits)/)", _is_no_content),
+    _route(r"PUT (stream/(attrs|snapshot|retention)|/-/retention-rule/)", _is_no_content),
+    _route(r"POST subscription/(seek|streams|release)$", _is_no_content),
+    _route(r"POST subscription/claim$", _has("wake_id")),
+    _route(r"POST subscription/(ack|callback)$", _has("next_wake")),
+    _route(r"(GET|PUT|PATCH) subscription$", _has("lease_ttl_ms")),
+    _route(r"GET subscriptions$", _has("subscriptions")),
+    _route(r"GET stream/attrs$", _is_object),
+    _route(r"GET stream/info$", _has("tail_offset")),
+    # The official servers have no buckets, and create a stream.
+    _route(r"PUT bucket$", _is_receipt, _has("bucket_id")),
+    _route(r"GET (bucket|/-)/streams$", _has("streams")),
+    _route(r"GET /-/buckets$", _has("buckets")),
+    _route(r"(GET|PUT|PATCH) /-/limits/", _has("bucket_id")),
+    _route(r"(GET /-/keys|POST /-/webhook-keys)$", _has("keys")),
+    _route(r"POST /-/keys$", _has("key_id")),
+    _route(r"POST /-/links$", _has("expires_at_ms")),
+    _route(r"POST /-/purge$", lambda response: response.status == 202),
+    _route(r"GET /-/purge$", _has("requested")),
+    _route(r"GET /-/me$", _has("scopes")),
+    _route(r"(GET|HEAD) /($|-/(console|app)(/|$))", lambda _: True),
+]
+
+# The beginnings of paths that have names in them. The first match counts.
+RESOURCES = [
+    (re.compile(r"/(-/subscriptions/[^/]+|v1/stream/__ds/subscriptions)/[^/]+"), "subscription"),
+    (re.compile(r"/(-/subscriptions/[^/]+|v1/stream/__ds/subscriptions)$"), "subscriptions"),
+    (re.compile(r"/v1/stream/(?!__ds/).+?(/~(?=/)|$)"), "stream"),
+    (re.compile(r"(/ds)?/[^/]{4,}(?=(/streams)?$)"), "bucket"),
+    (re.compile(r"(/ds)?/[^/]{4,}/[^/]+"), "stream"),
+]
