@@ -156,6 +156,41 @@ class Operation:
     async def do_fork(self):
         await result(self.stream.fork(self.to, self.offset))
 
+    async def do_close(self):
+        await result(self.stream.close())
+
+    async def do_delete(self):
+        await result(self.stream.delete())
+
+    async def do_head(self):
+        return (await result(self.stream.head())).offset
+
+    async def do_link(self):
+        return (await result(self.stream.link())).url
+
+    async def do_bootstrap(self):
+        batches = await self.collect(self.stream.read(bootstrap=True))
+        return batches[0].snapshot and batches[0].snapshot.decode()
+
+    async def do_publish_snapshot(self):
+        await result(self.stream.publish_snapshot(self.offset, self.snapshot.encode()))
+
+    async def do_retain(self):
+        await result(self.stream.retain(self.offset))
+
+    async def do_set_rule(self):
+        await result(self.stream.set_retention_rule(self.rule))
+
+    async def do_create_bucket(self):
+        await result(self.headwater.bucket(self.bucket).create())
+
+    async def do_delete_bucket(self):
+        await result(self.headwater.bucket(self.bucket).delete())
+
+    async def do_list(self):
+        entries = await self.collect(self.headwater.bucket(self.bucket).list())
+        return [entry.stream_id for entry in entries]
+
     async def do_attrs(self):
         return await result(self.stream.attrs())
 
@@ -180,6 +215,21 @@ class Operation:
         names = ["pattern", "wake_stream", "webhook_url", "lease_ms"]
         await result(self.subscribed.create(**{name: self.request.get(name) for name in names}))
 
+    async def do_unsubscribe(self):
+        await result(self.subscribed.delete())
+
+    async def do_pause(self):
+        await result(self.subscribed.pause())
+
+    async def do_seek(self):
+        await result(self.subscribed.seek({self.request["stream"]: self.offset}))
+
+    async def do_link_stream(self):
+        await result(self.subscribed.link(self.request["stream"]))
+
+    async def do_unlink_stream(self):
+        await result(self.subscribed.unlink(self.request["stream"]))
+
     async def do_work(self):
         failures = [RuntimeError("the first call fails")] if self.fail_once else []
 
@@ -189,7 +239,11 @@ class Operation:
             reply(id=self.id, item={"stream": stream_id, "messages": batch.messages})
             await self.pause()
 
-        await result(self.subscribed.work(self.handler(handle), on_error=lambda *_: None))
+        def report(_, error):
+            if self.report_errors:
+                reply(id=self.id, item={"error": str(error)})
+
+        await result(self.subscribed.work(self.handler(handle), on_error=report))
 
     async def do_verify_webhook(self):
         wake = await result(self.headwater.verify_webhook(self.body, self.signature))

@@ -54,6 +54,13 @@ export async function newContext(t, driver, server) {
     return { headers: response.headers, body: isJson ? JSON.parse(text) : text }
   }
 
+  async function exists(path) {
+    const headers = { authorization: `Bearer ${ROOT_KEY}` }
+    const response = await fetch(server.url + path, { headers })
+    assert.ok([200, 404].includes(response.status), await response.text())
+    return response.ok
+  }
+
   /** Returns `call(op, members)`. */
   async function client(options = {}) {
     const name = randomUUID()
@@ -98,6 +105,7 @@ export async function newContext(t, driver, server) {
     bucket,
     proxy,
     direct,
+    exists,
     client,
     connectedClient,
     stream,

@@ -4,9 +4,10 @@ import { spawn } from "node:child_process"
 import { once } from "node:events"
 import { createInterface } from "node:readline"
 
-export function startDriver(command) {
+export function startDriver(command, variables) {
   const [program, ...args] = command.split(" ")
-  const child = spawn(program, args, { stdio: ["pipe", "pipe", "inherit"] })
+  const env = { ...process.env, ...variables }
+  const child = spawn(program, args, { env, stdio: ["pipe", "pipe", "inherit"] })
   const exited = once(child, "exit")
   const running = new Map()
   let lastId = 0

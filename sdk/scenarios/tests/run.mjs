@@ -8,7 +8,9 @@ import { newContext, newServer } from "./context.mjs"
 import credentials from "./credentials.mjs"
 import { startDriver } from "./driver.mjs"
 import following from "./following.mjs"
+import intermediaries from "./intermediaries.mjs"
 import methods from "./methods.mjs"
+import { newCertificate } from "./nginx.mjs"
 import retries from "./retries.mjs"
 import writers from "./writers.mjs"
 
@@ -22,16 +24,21 @@ const TABLE = {
   writers,
   credentials,
   cancellation,
+  intermediaries,
 }
+const { CLIENT } = process.env
+// The other topics are rules of the packages that do not depend on the runtime.
+const topics = ["chromium", "cli", "console"].includes(CLIENT) ? { intermediaries } : TABLE
 const selected = new RegExp(process.env.ONLY ?? "")
 
-const driver = startDriver(process.env.DRIVER)
+const driver = startDriver(process.env.DRIVER, newCertificate())
 const shared = await newServer()
 after(() => Promise.all([driver.stop(), shared.stop()]))
 
 // Each further scenario delays the others, and a client long-polls if its first event takes 5 s.
-describe(process.env.CLIENT, { concurrency: 5 }, () => {
-  for (const [topic, scenarios] of Object.entries(TABLE)) {
+// The console has one page.
+describe(CLIENT, { concurrency: CLIENT === "console" ? 1 : 5 }, () => {
+  for (const [topic, scenarios] of Object.entries(topics)) {
     for (const [name, scenario] of Object.entries(scenarios)) {
       if (!selected.test(`${topic}: ${name}`)) continue
       test(`${topic}: ${name}`, { timeout: 300_000 }, async (t) => {

@@ -1,0 +1,26 @@
+// The lines of a driver that runs on Node.js.
+
+import { createInterface } from "node:readline"
+
+export const print = (line) => console.log(JSON.stringify(line))
+
+/** Passes on each request, until the input ends. */
+export async function forEachRequest(handle) {
+  for await (const line of createInterface({ input: process.stdin })) handle(JSON.parse(line))
+}
+
+/** For operations that end by themselves. `run` gets a request, and the one that made its client. */
+export function serve(run) {
+  const clients = new Map()
+  return forEachRequest(async (request) => {
+    const { id, op, client } = request
+    if (op === "cancel") return
+    if (op === "client") clients.set(client, request)
+    try {
+      const value = op === "client" ? null : await run(request, clients.get(client))
+      print({ id, value: value ?? null })
+    } catch (error) {
+      print({ id, error: { detail: error.message } })
+    }
+  })
+}

@@ -1,0 +1,166 @@
+// Redirects, and programs that answer in place of the server.
+
+import assert from "node:assert/strict"
+import { ROOT_KEY, receives } from "./context.mjs"
+import { NGINX, startNginx } from "./nginx.mjs"
+import { openProxy, pass } from "./proxy.mjs"
+import { filledStream, PACKAGES, PROGRAMS, WRITES } from "./writes.mjs"
+
+const { CLIENT } = process.env
+const CORS = { "access-control-allow-origin": "*" }
+const ANY_WRITE = /^(POST|PUT|PATCH|DELETE) /
+const FOREIGN = "something else has answered"
+
+const respond =
+  (type, body) =>
+  ({ response }) =>
+    response.writeHead(200, { ...CORS, "content-type": type }).end(body)
+
+const redirect =
+  (status, locate) =>
+  ({ response }) =>
+    response.writeHead(status, { ...CORS, location: locate(response.req.url) }).end()
+
+const moved = (status) => redirect(status, (url) => `/moved${url}`)
+const signInPage = respond("text/html", "<!doctype html><h1>Sign in</h1>")
+
+/** Each has its fault, and words of the error. */
+const IMPOSTORS = {
+  "a sign-in page": [signInPage, FOREIGN],
+  "a redirect to a sign-in page": [redirect(302, () => "/sign-in"), "/sign-in"],
+  "a catch-all application": [respond("application/json", '{"ok":true}'), FOREIGN],
+  "an empty 200": [respond("text/plain", ""), FOREIGN],
+}
+
+/** Applies `fault` to the requests that match. The server is also below `/moved`. */
+function intercept(proxy, requests, fault) {
+  proxy.rule = ({ line }) => {
+    const [method, url] = line.split(" ")
+    if (url.startsWith("/moved/")) {
+      return ({ response, forward }) =>
+        pass({ response, forward: () => forward(url.slice("/moved".length)) })
+    }
+    if (method === "OPTIONS") return pass
+    if (url === "/sign-in") return signInPage
+    return requests.test(line) ? fault : pass
+  }
+}
+
+/** Each write is stored and succeeds, or is not and names `cause`. Without one, none may fail. */
+async function tryEachWrite(context, call, { fault, cause }) {
+  const wrong = []
+  for (const [name, write] of Object.entries(WRITES)) {
+    if (write.clients && !write.clients.includes(CLIENT)) continue
+    const { run, isStored } = await write.prepare(context)
+    if (fault) intercept(context.proxy, write.requests ?? ANY_WRITE, fault)
+    const failure = await run(call).then(
+      () => undefined,
+      ({ message }) => message,
+    )
+    const mayFail = write.isRefused || (cause && failure?.includes(cause))
+    const wasStored = await isStored()
+    if (failure ? wasStored || !mayFail : !wasStored) wrong.push({ name, wasStored, failure })
+  }
+  assert.deepEqual(wrong, [])
+}
+
+/** Each read, with a function that checks its result. */
+async function prepareReads(context) {
+  const { bucket, direct } = context
+  const { path, offset } = await filledStream(context)
+  await direct("PUT", `${path}/snapshot/${offset}`, 7)
+  await direct("POST", "/-/keys", { scopes: [`${bucket}:read`], label: `read ${bucket}` })
+  const listings = [
+    ["list", { bucket }, (ids) => ids.includes(path.split("/").at(-1))],
+    ["list_keys", {}, (labels) => labels.includes(`read ${bucket}`)],
+  ]
+  if (CLIENT === "console") return listings
+  return [
+    ...listings,
+    ["read", { path }, ({ messages }) => `${messages}` === "0"],
+    ["head", { path }, (tail) => tail === offset],
+    ["bootstrap", { path }, (snapshot) => snapshot === "7"],
+  ]
+}
+
+/** The console has to load, and to know its user. */
+const ANY_READ = /^(GET|HEAD) (?!\/-\/(console|me))/
+
+const scenarios = {}
+export default scenarios
+
+for (const status of [301, 302, 303, 307, 308]) {
+  const isFollowed = status >= 307
+  const outcome = isFollowed ? "is stored" : "is stored, or names the target"
+  scenarios[`behind a ${status}, reads work, and each write ${outcome}`] = async (context) => {
+    const call = await context.client()
+    intercept(context.proxy, ANY_READ, moved(status))
+    for (const [op, members, isRight] of await prepareReads(context)) {
+      assert.ok(isRight(await call(op, members)), op)
+    }
+    const cause = isFollowed ? undefined : `${context.proxy.url}/moved/`
+    await tryEachWrite(context, call, { fault: moved(status), cause })
+  }
+}
+
+for (const [name, [fault, cause]] of Object.entries(IMPOSTORS)) {
+  scenarios[`${name} fails each read and each write`] = async (context) => {
+    const call = await context.client()
+    intercept(context.proxy, ANY_READ, fault)
+    for (const [op, members] of await prepareReads(context)) {
+      await assert.rejects(call(op, members), new RegExp(cause), op)
+    }
+    await tryEachWrite(context, call, { fault, cause })
+  }
+}
+
+// A browser has followed this redirect before the console starts.
+if (PROGRAMS.includes(CLIENT)) {
+  scenarios["behind nginx's redirect to HTTPS, no write is falsely reported"] = async (context) => {
+    if (!NGINX) return context.t.skip("nginx is not installed")
+    const { url, target } = await startNginx(context.t, context.server.url)
+    await tryEachWrite(context, await context.client({ url }), { cause: target })
+  }
+}
+
+scenarios["a loop of redirects ends a write"] = async ({ client, proxy, stream }) => {
+  const call = await client({ retry_for_ms: 0 })
+  const loop = redirect(307, (url) => url)
+  intercept(proxy, ANY_WRITE, loop)
+  await assert.rejects(call("close", { path: await stream() }), /redirect/)
+}
+
+if (PACKAGES.includes(CLIENT)) {
+  scenarios["another origin gets a write, but not its credential"] = async (context) => {
+    const other = await openProxy(context.t, context.server.url)
+    const toOther = redirect(307, (url) => other.url + url)
+    intercept(context.proxy, ANY_WRITE, toOther)
+    const call = await context.client()
+    const append = call("append", { path: await context.stream(), messages: [1] })
+    await assert.rejects(append, { status: 401, detail: new RegExp(other.url) })
+    assert.equal(`${await other.matching(/^POST/)[0].body}`, "[1]")
+    const seen = other.requests.map(({ line, headers }) => [line, headers])
+    assert.ok(!JSON.stringify(seen).includes(ROOT_KEY))
+  }
+
+  scenarios["a link is signed through a 307, and not by a catch-all"] = async (context) => {
+    const { token } = await context.key(`${context.bucket}:read`)
+    const call = await context.client({ token })
+    const path = await context.stream()
+    intercept(context.proxy, ANY_WRITE, moved(307))
+    assert.match(await call("link", { path }), /token=hwl_/)
+    intercept(context.proxy, ANY_WRITE, respond("application/json", "{}"))
+    await assert.rejects(call("link", { path }), new RegExp(FOREIGN))
+  }
+
+  for (const status of [301, 307]) {
+    scenarios[`a follower gets new messages through a ${status}`] = async (context) => {
+      intercept(context.proxy, /./, moved(status))
+      const { path } = await filledStream(context)
+      const follower = (await context.client())("follow", { path })
+      await receives(follower, [0])
+      await context.append(path, 1)
+      await receives(follower, [0, 1])
+    }
+  }
+}

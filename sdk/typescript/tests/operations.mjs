@@ -1,0 +1,166 @@
+// The operations of sdk/scenarios, for Node.js and browsers.
+
+import {
+  drainAnswers,
+  finishInterrupted,
+  Headwater,
+  stopAnswer,
+  writeAnswer,
+} from "headwater-client"
+
+const clients = new Map()
+const running = new Map()
+
+const fromBase64 = (text) => Uint8Array.from(atob(text), (letter) => letter.charCodeAt(0))
+const toBase64 = (data) =>
+  globalThis.Buffer?.from(data).toString("base64") ?? btoa(String.fromCharCode(...data))
+
+function sleep(ms, signal) {
+  signal.throwIfAborted()
+  return new Promise((resolve, reject) => {
+    const abort = () => reject(signal.reason)
+    signal.addEventListener("abort", abort)
+    setTimeout(() => resolve(signal.removeEventListener("abort", abort)), ms)
+  })
+}
+
+function connect({ client, url, token, token_url, retry_for_ms, timeout_ms, headers, multiplex }) {
+  async function renew() {
+    const response = await fetch(token_url)
+    if (response.status === 500) throw new Error("the token endpoint failed")
+    return response.text()
+  }
+  const options = { retryForMs: retry_for_ms, timeoutMs: timeout_ms, headers, multiplex }
+  clients.set(client, new Headwater(url, token_url ? renew : token, options))
+}
+
+function operations(request, signal, emit) {
+  const { path, content_type: contentType, pause_ms } = request
+  const client = clients.get(request.client)
+  const stream = path && client.stream(path, { contentType })
+  const subscription = () => client.bucket(request.bucket).subscription(request.subscription)
+  const pause = () => pause_ms && sleep(pause_ms, signal)
+  const messages = () =>
+    request.messages.map((message) => (contentType ? fromBase64(message) : message))
+  const shown = (batch) =>
+    batch.messages.map((message) => (contentType ? toBase64(message) : message))
+  return {
+    client: () => connect(request),
+    forget_token: () => client.forgetToken(),
+    cancel: () => running.get(request.target)?.abort(),
+    create: async () =>
+      void (await stream.create({ attrs: request.attrs, ifMissing: request.if_missing })),
+    append: () =>
+      stream.append(messages(), { key: request.key, expectOffset: request.expect_offset, signal }),
+    async write() {
+      const writer = stream.writer({ signal, producerId: request.producer })
+      for (const message of messages()) {
+        writer.append(message)
+        await pause()
+      }
+      await writer.flush()
+      return { offset: writer.offset ?? null, incarnation: writer.incarnation ?? null }
+    },
+    async read() {
+      const { last, since_ms: since, times } = request
+      const batches = []
+      for await (const batch of stream.read({ last, since, times, signal })) batches.push(batch)
+      return { messages: batches.flatMap(shown), times: batches.flatMap((batch) => batch.times) }
+    },
+    async follow() {
+      const options = { offset: request.offset, skipGaps: request.skip_gaps, signal }
+      for await (const batch of stream.follow(options)) {
+        emit({ messages: shown(batch), gap: Boolean(batch.gap) })
+        await pause()
+      }
+    },
+    async changes() {
+      for await (const { streams } of client.bucket(request.bucket).changes({ signal })) {
+        emit(streams.map(({ id }) => id))
+      }
+    },
+    async update() {
+      const [fold, decide] = [(count) => count + 1, (count) => [{ seat: count + 1 }]]
+      const stored = await stream.update({ initial: 0, fold, decide, key: request.key })
+      return Math.max(0, ...stored.map(({ seat }) => seat))
+    },
+    fork: async () => void (await stream.fork(request.to, { offset: request.offset })),
+    close: () => stream.close(),
+    delete: () => stream.delete(),
+    head: async () => (await stream.head()).offset,
+    link: async () => (await stream.link()).url,
+    async bootstrap() {
+      for await (const { snapshot } of stream.bootstrap()) {
+        return snapshot && new TextDecoder().decode(snapshot)
+      }
+    },
+    publish_snapshot: () =>
+      stream.publishSnapshot(request.offset, new TextEncoder().encode(request.snapshot)),
+    retain: () => stream.retain(request.offset),
+    set_rule: () => stream.setRetentionRule(request.rule),
+    create_bucket: async () => void (await client.bucket(request.bucket).create()),
+    delete_bucket: () => client.bucket(request.bucket).delete(),
+    async list() {
+      const ids = []
+      for await (const { id } of client.bucket(request.bucket).list()) ids.push(id)
+      return ids
+    },
+    attrs: () => stream.attrs(),
+    set_attrs: () => stream.setAttrs(request.attrs),
+    answer() {
+      async function* model() {
+        for (const token of request.tokens) {
+          await pause()
+          yield token
+        }
+        if (request.silent) await new Promise(() => {})
+      }
+      return writeAnswer(stream, model(), { signal })
+    },
+    stop_answer: () => stopAnswer(stream),
+    finish_interrupted() {
+      const options = { silenceMs: request.limit_ms, signal }
+      return finishInterrupted(client.bucket(request.bucket), request.prefix, options)
+    },
+    drain_answers: () =>
+      drainAnswers(client.bucket(request.bucket), { timeoutMs: request.limit_ms }),
+    async subscribe() {
+      const { pattern, wake_stream: wakeStream, webhook_url: webhookUrl } = request
+      await subscription().create({ pattern, wakeStream, webhookUrl, leaseMs: request.lease_ms })
+    },
+    unsubscribe: () => subscription().delete(),
+    pause: () => subscription().pause(),
+    seek: () => subscription().seek({ [request.stream]: request.offset }),
+    link_stream: () => subscription().link([request.stream]),
+    unlink_stream: () => subscription().unlink(request.stream),
+    work() {
+      let calls = 0
+      async function handler({ id, messages }) {
+        if (request.fail_once && calls++ === 0) throw new Error("the first call fails")
+        emit({ stream: id, messages })
+        await pause()
+      }
+      const onError = (error) => request.report_errors && emit({ error: `${error}` })
+      return subscription().work(handler, { signal, onError })
+    },
+    verify_webhook: async () =>
+      (await client.verifyWebhook(request.body, request.signature)).streams.map(({ id }) => id),
+    create_key: () => client.keys.create({ scopes: request.scopes, label: request.label }),
+    list_keys: async () => (await client.keys.list()).map(({ label }) => label),
+    revoke_key: () => client.keys.revoke(request.key_id),
+  }
+}
+
+export async function run(request, print) {
+  const { id, op } = request
+  const reply = (members) => op === "cancel" || print({ id, ...members })
+  const cancel = new AbortController()
+  running.set(id, cancel)
+  try {
+    const value = await operations(request, cancel.signal, (item) => reply({ item }))[op]()
+    reply({ value: value ?? null })
+  } catch (error) {
+    reply({ error: { status: error.status, code: error.code, detail: error.stack } })
+  }
+  running.delete(id)
+}
