@@ -1,18 +1,30 @@
 """Nodes of the last release beside those of this build. `./test upgrade` runs these tests."""
 
+import contextlib
 import os
 import subprocess
 
-from nodes import find_owner, read_all, wait_for_log, wait_until
+from nodes import find_owner, read_all, store, wait_for_log, wait_until
 from relay import Relay
 from rolling import RollingTest
 from uplinks import STREAM, clear_text_links, proxied, served, wait_for_uplinks, workers
 
 OLD = os.path.abspath(os.environ["HEADWATER_OLD_BINARY"])
+OLD_VERSION = subprocess.check_output([OLD, "--version"], text=True).split()[1]
 #: Nodes use TLS with each other from 0.3.0 on.
-OLD_HAS_TLS = subprocess.check_output([OLD, "--version"], text=True).split()[1] != "0.2.0"
+OLD_HAS_TLS = OLD_VERSION != "0.2.0"
+LAST_VERSION_WITHOUT_SPLITS = "0.4.0"
 #: The exit code of a command that gets 409.
 CONFLICT = 4
+
+
+def with_crc32c(data):
+    crc = 0xFFFFFFFF
+    for byte in data:
+        crc ^= byte
+        for _ in range(8):
+            crc = crc >> 1 ^ (0x82F63B78 if crc & 1 else 0)
+    return data + (crc ^ 0xFFFFFFFF).to_bytes(4, "little")
 
 
 class Upgrade(RollingTest):
@@ -24,6 +36,21 @@ class Upgrade(RollingTest):
         self.assertEqual(clear_text_links(new_node), 0 if OLD_HAS_TLS else workers(standby))
         if not OLD_HAS_TLS:
             wait_for_log(new_node, "has no TLS")
+
+    def split_when_possible(self, split):
+        wait_until("both clusters", lambda: self.headwater(*split, "--dry-run").returncode == 0)
+        self.tool(*split)
+
+    @contextlib.contextmanager
+    def reported_without_splits(self, node):
+        """Lets the store show an old node a second time, with a version that knows no splits."""
+        reports = store().objects(self.url.rpartition("/")[2] + "/member/")
+        report = next(body for _, body in reports if node.url.encode() in body)
+        fields = report[:-4].replace(OLD_VERSION.encode(), LAST_VERSION_WITHOUT_SPLITS.encode())
+        path = f"{self.url.removeprefix('s3:/')}/member/{1:032x}"
+        store().send("PUT", path, with_crc32c(fields))
+        yield
+        store().send("DELETE", path)
 
     def test_a_rolling_upgrade_loses_nothing_and_ends_with_private_links(self):
         relays = [Relay(self) for _ in range(3)]
@@ -57,7 +84,8 @@ class Upgrade(RollingTest):
         target = f"{self.url}-b"
         self.serve("new", "--durable-in", target, "--split-from", self.url)
         split = ["cluster", "split", target, "--bucket", "demo", "--url", owner.url]
-        self.tool(*split, code=CONFLICT, says=f":{old.port}")
+        with self.reported_without_splits(old):
+            self.tool(*split, code=CONFLICT, says=f":{old.port}")
 
         self.assertEqual(old.stop(), 0)
         self.tool(*split, "--dry-run")
@@ -65,6 +93,21 @@ class Upgrade(RollingTest):
         self.assertEqual(owner.stop(), 0)
         old.start()
         self.assertEqual(read_all(find_owner([old]), STREAM), b"before, after")
+
+    def test_a_bucket_moves_from_an_old_cluster_to_a_new_one_and_on_to_an_old_one(self):
+        owner = self.node("first", binary=OLD)
+        self.expect(201, owner, "PUT", STREAM, b"first")
+        source = self.url
+        for name, binary in [("second", None), ("third", OLD)]:
+            target = f"{self.url}-{name}"
+            node = self.serve(name, "--durable-in", target, "--split-from", source, binary=binary)
+            split = ["cluster", "split", target, "--bucket", "demo", "--url", owner.url]
+            self.split_when_possible(split)
+            self.expect(421, owner, "GET", STREAM)
+            self.expect(204, node, "POST", STREAM, f", {name}".encode())
+            owner = node
+            source = target
+        self.assertEqual(read_all(owner, STREAM), b"first, second, third")
 
     def test_an_old_standby_has_an_uplink_whose_recording_ends_with_it(self):
         relay = Relay(self)

@@ -14,15 +14,16 @@ OMITTED_HEADERS = re.compile(
 )
 #: They are recorded only for a request with an `Origin`, since all responses have them.
 BROWSER_HEADERS = re.compile(r"access-control-.*|cross-origin-.*|x-content-type-options")
-#: Headers and members with times, random values, versions, or texts for people.
+#: Headers and members with times, progress, random values, versions, or texts for people.
 MASKED = re.compile(
     r"etag|stream-cursor|streamCursor|retry-after|content-security-policy"
     r"|.*_at(_ms)?|time(_ms)?|ts|.*token|.*incarnation|next|key_id|wake_id|request_id|kid|x|version|commit"
-    r"|title|detail|error|message|last_error|pending_since"
+    r"|title|detail|error|message|last_error|pending_since|prepared"
 )
 #: The same inside of texts: incarnations, ports, boundaries of multipart bodies, and ids.
 MASKED_TEXT = re.compile(
     r"\b[0-9a-f]{12,16}-[0-9a-f]+\b|(?<=127\.0\.0\.1:)\d+|(?<=token=)[\w.%-]+|(?<=keys/)[\w-]{16}"
+    r"|(?<=s3://headwater/)[0-9a-f]{32}"
 )
 
 

@@ -1,6 +1,7 @@
 """Reads the scripts in `scripts/`. A script has one step in each line:
 
     serve FLAGS, dev FLAGS   starts a server, which gets the later steps
+    use NUMBER               an earlier server gets the later steps; the first one is 1
     unpack NAME              copies a golden data directory into the current folder
     > PUT /demo/a -H A: b    a request, with a body behind -d, --text or --json
     > webhook                waits for the next webhook request to $receiver
@@ -9,7 +10,8 @@
     = NAME SOURCE            sets $NAME to a header or a member of the last result
     jwt NAME CLAIMS          sets $NAME to a JWT with these claims, which the key set $jwks verifies
     upgrade                  the release runs the steps before it, and saves its data and variables;
-                             the binary under test starts from those, and runs the later steps
+                             the binary under test starts from those, and runs the later steps.
+                             Of clusters, it gets the objects below $store, and no running server
     with generic clients     also sends each write of the script as `generic_clients.py` changes it
     since RELEASE            older releases skip the lines up to the next empty one
     for a=1,2 b=3,4          repeats the lines up to `end`, with $a and $b

@@ -7,6 +7,7 @@ import json
 import os
 import queue
 import shutil
+import signal
 import string
 import subprocess
 import sys
@@ -17,6 +18,7 @@ import uuid
 from pathlib import Path
 
 import results
+import saved_objects
 from generic_clients import CLIENTS, METHOD, Client, Request
 from results import Result
 
@@ -28,7 +30,7 @@ GOLDEN = Path(__file__).resolve().parents[2] / "crates/cli/tests/golden"
 ROOT_KEY = "a-root-key-that-only-tests-have-0123456789"
 WITH_CLIENTS = "with generic clients"
 UPGRADE = "upgrade"
-#: Beside the data directory in the archive of an upgrade: the server's flags, and the variables.
+#: Beside the data in the archive of an upgrade: the server's flags, and the variables.
 SAVED_SESSION = "session.json"
 
 #: Each step that has a result, with that result.
@@ -53,7 +55,7 @@ def save_for_upgrade(binary: str, steps: tuple[str, ...], archive: Path) -> None
         session = Session(binary, None, stack)
         for step in steps[: steps.index(UPGRADE)]:
             result = session.run(step)
-            assert result is None or result["status"].startswith("2"), f"{step}: {result}"
+            assert result is None or _is_success(result), f"{step}: {result}"
         session.save(archive)
 
 
@@ -69,6 +71,10 @@ def record_after_upgrade(binary: str, steps: tuple[str, ...], archive: Path) -> 
 def compared(steps: tuple[str, ...]) -> tuple[str, ...]:
     """The steps that the binary under test runs."""
     return steps[steps.index(UPGRADE) + 1 :] if UPGRADE in steps else steps
+
+
+def _is_success(result: Result) -> bool:
+    return result.get("exit") == "0" or result.get("status", "").startswith("2")
 
 
 def _run(binary: str, steps: tuple[str, ...], client: Client | None) -> Record:
@@ -111,6 +117,7 @@ class Session:
         }
         #: The variables that the steps have taken from results.
         self.taken: dict[str, str] = {}
+        self.servers: list[Server] = []
         self.writes: list[Request] = []
         #: The headers of the last response, and its body or the output of the last command.
         self.last_headers: dict[str, str] = {}
@@ -121,6 +128,8 @@ class Session:
         kind, _, text = string.Template(step).safe_substitute(variables).partition(" ")
         if kind in ("serve", "dev"):
             self.start(kind, text.split(), self.folder / f"data-{uuid.uuid4().hex}")
+        elif kind == "use":
+            self.use(self.servers[int(text) - 1])
         elif kind == "jwt":
             name, claims = text.split(" ", 1)
             self.variables[name] = self.issuer.sign(json.loads(claims))
@@ -139,26 +148,42 @@ class Session:
         if "--auth" in flags:
             environment["HEADWATER_ROOT_KEY"] = ROOT_KEY
         in_folder = ["env", "-C", str(self.folder)] if "--static" in flags else []
-        self.server = Server(str(data), *flags, command=command, binary=self.binary,
-                             environment=environment, wrap=in_folder)
-        self.stack.callback(self.server.kill)
-        self.variables |= {"url": self.server.url, "pid": str(self.server.pid)}
+        server = Server(str(data), *flags, command=command, binary=self.binary,
+                        environment=environment, wrap=in_folder)
+        self.stack.callback(server.kill)
+        self.servers.append(server)
+        self.use(server)
+
+    def use(self, server: Server) -> None:
+        self.server = server
+        self.variables |= {"url": server.url, "pid": str(server.pid)}
         self.writes = []
 
     def save(self, archive: Path) -> None:
-        assert self.server.stop() == 0
+        for server in self.servers:
+            # A script may have killed one.
+            assert server.process.poll() == -signal.SIGKILL or server.stop() == 0
+        data = Path(self.server.data)
+        if "--durable-in" in self.server.flags:
+            # The stores of a split name each other, so they have to return to the same URL.
+            self.taken["store"] = self.variables["store"]
+            data = self.folder / "objects"
+            saved_objects.download(self.taken["store"], data)
         saved = {"flags": self.server.flags, "variables": self.taken}
         (self.folder / SAVED_SESSION).write_text(json.dumps(saved))
         archive.parent.mkdir(parents=True, exist_ok=True)
         with tarfile.open(archive, "w:gz") as tar:
-            tar.add(self.server.data, "data")
+            tar.add(data, "data")
             tar.add(self.folder / SAVED_SESSION, SAVED_SESSION)
 
     def resume(self, archive: Path) -> None:
         subprocess.run(["tar", "-x", "-f", archive, "-C", self.folder], check=True)
         saved = json.loads((self.folder / SAVED_SESSION).read_text())
         self.taken = saved["variables"]
-        self.start("serve", saved["flags"], self.folder / "data")
+        if "--durable-in" in saved["flags"]:
+            saved_objects.upload(self.folder / "data", self.taken["store"])
+        else:
+            self.start("serve", saved["flags"], self.folder / "data")
 
     def unpack(self, name: str) -> None:
         """A golden directory is stored without the zeros at the ends of its files."""
