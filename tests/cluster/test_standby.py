@@ -183,6 +183,10 @@ class OwnAnswers(StandbyTest):
         self.assertEqual((answer.status, answer["access-control-allow-origin"]), (307, "*"))
         self.assertEqual(answer["location"], f"http://127.0.0.1:{owner.port}{target}")
         self.assertEqual(standby.ask("OPTIONS", STREAM, headers=ORIGIN).status, 204)
+        append = [BINARY, "append", "demo/s", "--url", f"http://127.0.0.1:{standby.port}"]
+        for body in (b"x", b"x" * MIB):
+            subprocess.run(append, input=body, stdout=subprocess.DEVNULL, check=True)
+        self.assertEqual(int(owner.ask("HEAD", STREAM)["stream-next-offset"]), MIB + 1)
         owner.stop()
         wait_until("promoted", lambda: is_ready(standby))
         self.assertEqual(standby.ask("POST", STREAM, b"x").status, 204)

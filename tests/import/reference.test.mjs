@@ -2,6 +2,7 @@
 
 import assert from "node:assert/strict"
 import { execFile } from "node:child_process"
+import { EventEmitter, once } from "node:events"
 import { mkdtemp, rm } from "node:fs/promises"
 import { tmpdir } from "node:os"
 import { join } from "node:path"
@@ -123,11 +124,42 @@ test("a name with %2F keeps its URL, and is not merged with the name with a slas
   assert.deepEqual(await messages(`${target}/runs%2F7`), ["1"])
 })
 
-test("a source that syncs appends all the time is copied", async (context) => {
+/** @param {import("node:test").TestContext} context */
+async function durableSource(context) {
   const dataDir = await mkdtemp(join(tmpdir(), "headwater-import-"))
-  const durable = new DurableStreamTestServer({ host: "127.0.0.1", port: 0, dataDir })
-  const url = `${await durable.start()}/v1/stream/busy`
-  context.after(() => durable.stop().then(() => rm(dataDir, { recursive: true })))
+  const server = new DurableStreamTestServer({ host: "127.0.0.1", port: 0, dataDir })
+  const base = `${await server.start()}/v1/stream`
+  context.after(() => server.stop().then(() => rm(dataDir, { recursive: true })))
+  return { server, base }
+}
+
+test("an append that the source is syncing during the second read is no damage", async (context) => {
+  const { server, base } = await durableSource(context)
+  const url = `${base}/syncing`
+  await ok(url, { method: "PUT", headers: JSON_TYPE, body: "[1,2]" })
+  const disk = new EventEmitter()
+  context.mock.method(server.store.fileHandlePool, "fsyncFile", () => {
+    disk.emit("written")
+    return once(disk, "synced")
+  })
+  const handle = server.handleRequest.bind(server)
+  let reads = 0
+  let appending
+  context.mock.method(server, "handleRequest", async (request, response) => {
+    if (request.url.endsWith("offset=-1") && ++reads === 2) {
+      appending = ok(url, { method: "POST", headers: JSON_TYPE, body: "3" })
+      await once(disk, "written")
+    }
+    await handle(request, response)
+    if (request.method === "HEAD") disk.emit("synced")
+  })
+  await run("import", url)
+  assert.equal((await appending).status, 204)
+  assert.deepEqual(await messages(`${target}/syncing`), ["1", "2"])
+})
+
+test("a source with steady appends is copied", async (context) => {
+  const url = `${(await durableSource(context)).base}/busy`
   await ok(url, { method: "PUT", headers: JSON_TYPE })
   /** @type {string[]} */
   const written = []
@@ -141,7 +173,7 @@ test("a source that syncs appends all the time is copied", async (context) => {
   }
   const writing = write()
   try {
-    for (let round = 0; round < 25; round++) await run("import", url)
+    for (let round = 0; round < 10; round++) await run("import", url)
   } finally {
     isImporting = false
     await writing
