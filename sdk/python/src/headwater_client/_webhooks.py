@@ -1,25 +1,29 @@
 """Verifies the signatures of webhooks."""
 
-import asyncio
 import base64
 import json
+import math
 import re
 import time
+from dataclasses import dataclass
 from typing import NamedTuple
 
 from ._address import BUCKET_ID
 from ._errors import HeadwaterError
 from ._http import Request
 from ._results import Wake
+from ._scheduler import Signal
 from ._session import Session
 from ._wakes import parse_cursor
 
 KEY_SET_PATH = "/v1/stream/__ds/jwks.json"
 KEY_SET_SECONDS = 300.0
-# Anybody can send an unknown key id, so it causes one request for a bucket in this time.
+# Anybody can send an unknown key id, so a request for keys counts for this long after its end.
 MIN_FETCH_SECONDS = 1.0
-# The most buckets with a request in that time.
+# The most requests that count, apart from those that have found their key.
 MAX_FETCHES = 8
+# How often a webhook waits for the end of another bucket's request.
+MAX_WAITS = 32
 MAX_AGE_SECONDS = 300
 SIGNATURE = re.compile(r"t=([0-9]{1,12}),kid=([\w-]{1,128}),ed25519=([\w-]{86})", re.ASCII)
 BUCKET_MEMBER = re.compile(f'"bucket_id":"({BUCKET_ID})"'.encode())
@@ -30,14 +34,27 @@ class Key(NamedTuple):
     fetched_at: float
 
 
+@dataclass
+class Fetch:
+    """A request for the keys of a bucket, which a webhook with `key_id` has caused."""
+
+    bucket: str
+    key_id: str
+    ended_at: float = math.inf
+    error: Exception | None = None
+
+    def has_ended(self) -> bool:
+        return self.ended_at < math.inf
+
+
 class WebhookVerifier:
     """Each cluster behind a proxy has its own keys, so a request for keys names the bucket."""
 
     def __init__(self, session: Session) -> None:
         self._session = session
         self._keys: dict[str, Key] = {}
-        self._fetches: dict[str, asyncio.Task[None]] = {}
-        self._tried_at: dict[str, float] = {}
+        self._fetches: list[Fetch] = []
+        self._fetch_ended = Signal()
 
     async def verify(self, body: bytes | str, signature: str | None) -> Wake:
         try:
@@ -73,36 +90,61 @@ class WebhookVerifier:
         self._forget_old()
         if key_id not in self._keys:
             member = BUCKET_MEMBER.search(body)
-            await self._refresh(member[1].decode() if member else "")
+            await self._refresh(key_id, member[1].decode() if member else "")
         key = self._keys.get(key_id)
         return key.public if key else None
 
-    async def _refresh(self, bucket: str) -> None:
-        scheduler = self._session.scheduler
-        if bucket not in self._fetches and len(self._fetches) < MAX_FETCHES:
-            self._fetches[bucket] = scheduler.spawn(self._fetch(bucket))
-        if fetching := self._fetches.get(bucket):
-            await scheduler.join(fetching)
-            fetching.result()
+    async def _refresh(self, key_id: str, bucket: str) -> None:
+        """Waits for the bucket's request. At the limit, that of another one may bring the key."""
+        for _ in range(MAX_WAITS):
+            own = self._join_or_start(key_id, bucket)
+            awaited = [own] if own else list(self._fetches)
+            running = [fetch for fetch in awaited if not fetch.has_ended()]
+            if running:
+                await self._first_end(running)
+            if key_id in self._keys:
+                return
+            if own or not running:
+                break
+        for fetch in awaited:
+            if fetch.error:
+                raise fetch.error
 
-    async def _fetch(self, bucket: str) -> None:
-        request = Request("GET", KEY_SET_PATH, {"bucket": bucket} if bucket else {}, bearer="")
+    def _join_or_start(self, key_id: str, bucket: str) -> Fetch | None:
+        for fetch in self._fetches:
+            if fetch.bucket == bucket and not fetch.error:
+                return fetch
+        if sum(fetch.key_id not in self._keys for fetch in self._fetches) >= MAX_FETCHES:
+            return None
+        fetch = Fetch(bucket, key_id)
+        self._session.scheduler.spawn(self._run(fetch))
+        self._fetches.append(fetch)
+        return fetch
+
+    async def _first_end(self, running: list[Fetch]) -> None:
+        scheduler = self._session.scheduler
+        await scheduler.until(self._fetch_ended, lambda: any(map(Fetch.has_ended, running)))
+
+    async def _run(self, fetch: Fetch) -> None:
+        query = {"bucket": fetch.bucket} if fetch.bucket else {}
         try:
-            key_set = await self._session.json(request)
+            key_set = await self._session.json(Request("GET", KEY_SET_PATH, query, bearer=""))
+            for key in key_set["keys"]:
+                self._keys[key["kid"]] = Key(_decode(key["x"]), time.monotonic())
+        except Exception as error:
+            fetch.error = error
         finally:
-            self._tried_at[bucket] = time.monotonic()
-        for key in key_set["keys"]:
-            self._keys[key["kid"]] = Key(_decode(key["x"]), self._tried_at[bucket])
+            fetch.ended_at = time.monotonic()
+            self._fetch_ended.notify()
 
     def _forget_old(self) -> None:
         now = time.monotonic()
         for key_id, key in list(self._keys.items()):
             if now - key.fetched_at >= KEY_SET_SECONDS:
                 del self._keys[key_id]
-        for bucket, fetching in list(self._fetches.items()):
-            if fetching.done() and now - self._tried_at.get(bucket, 0) >= MIN_FETCH_SECONDS:
-                del self._fetches[bucket]
-                self._tried_at.pop(bucket, None)
+        self._fetches = [
+            fetch for fetch in self._fetches if now - fetch.ended_at < MIN_FETCH_SECONDS
+        ]
 
 
 def _decode(text: str) -> bytes:

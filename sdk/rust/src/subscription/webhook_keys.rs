@@ -15,10 +15,10 @@ use crate::path::is_bucket_id;
 use crate::session::Session;
 
 const MAX_KEY_AGE: Duration = Duration::from_mins(5);
-/// Unknown key ids cause at most one request for a bucket in this time.
-const UNKNOWN_KEY_INTERVAL: Duration = Duration::from_secs(5);
-/// The most buckets with such a request in that time.
-const MAX_UNKNOWN_KEY_REQUESTS: usize = 8;
+/// Anybody can send an unknown key id. A request that has not found its key counts for this long.
+const MISS_INTERVAL: Duration = Duration::from_secs(1);
+/// The most such requests in that time.
+const MAX_MISSES: usize = 8;
 /// The most keys that are taken from one response.
 const MAX_KEYS: usize = 1000;
 
@@ -27,7 +27,7 @@ const MAX_KEYS: usize = 1000;
 pub(crate) struct WebhookKeys {
     cache: Mutex<HashMap<String, CachedKey>>,
     /// Held during a request. Known keys do not wait for it.
-    requests: tokio::sync::Mutex<Requests>,
+    misses: tokio::sync::Mutex<Vec<Miss>>,
 }
 
 struct CachedKey {
@@ -35,11 +35,11 @@ struct CachedKey {
     fetched_at: Instant,
 }
 
-#[derive(Default)]
-struct Requests {
-    /// The times of the recent ones, by their bucket.
-    for_unknown_keys: HashMap<Option<String>, Instant>,
-    last_failure: Option<(Instant, HeadwaterError)>,
+/// A request that has not found its key.
+struct Miss {
+    bucket: Option<String>,
+    ended_at: Instant,
+    error: Option<HeadwaterError>,
 }
 
 #[derive(Deserialize)]
@@ -69,32 +69,43 @@ impl WebhookKeys {
         if let Some(key) = self.cached(id) {
             return Ok(Some(key));
         }
-        let (began, mut requests) = (Instant::now(), self.requests.lock().await);
+        let began = Instant::now();
+        let mut misses = self.misses.lock().await;
         if let Some(key) = self.cached(id) {
             return Ok(Some(key));
         }
-        // Callers that have waited for a request share its failure.
-        if let Some((_, error)) = requests.last_failure.as_ref().filter(|(at, _)| began < *at) {
-            return Err(error.clone());
-        }
         let bucket = bucket_of(body);
-        self.cache.lock().retain(|_, key| key.is_fresh());
-        let has_keys = !self.cache.lock().is_empty();
-        if has_keys && !requests.admit_for_unknown_key(bucket.clone()) {
+        misses.retain(|miss| began < miss.ended_at + MISS_INTERVAL);
+        if misses.iter().any(|miss| miss.bucket == bucket && miss.error.is_none()) {
             return Ok(None);
         }
+        // Callers that have waited for a request share its failure, as do those that may send none.
+        let is_at_limit = misses.len() >= MAX_MISSES;
+        let mut shared = misses.iter().filter(|miss| is_at_limit || began < miss.ended_at);
+        if let Some(error) = shared.find_map(|miss| miss.error.clone()) {
+            return Err(error);
+        }
+        if is_at_limit {
+            return Ok(None);
+        }
+        let key = self.fetch(session, bucket.as_deref()).await.map(|()| self.cached(id));
+        if !matches!(key, Ok(Some(_))) {
+            misses.push(Miss { bucket, ended_at: Instant::now(), error: key.clone().err() });
+        }
+        key
+    }
+
+    async fn fetch(&self, session: &Session, bucket: Option<&str>) -> Result<()> {
+        self.cache.lock().retain(|_, key| key.is_fresh());
         let request = session.request(Method::GET, "/v1/stream/__ds/jwks.json").token("");
-        let request = request.query("bucket", bucket.as_deref());
-        let fetched = request.header("cache-control", "no-cache").json().await;
-        requests.last_failure =
-            fetched.as_ref().err().map(|error| (Instant::now(), Clone::clone(error)));
-        let KeySet { keys } = fetched?;
+        let request = request.query("bucket", bucket).header("cache-control", "no-cache");
+        let KeySet { keys } = request.json().await?;
         let decode = |key: Key| {
             let public = URL_SAFE_NO_PAD.decode(key.x).ok()?;
             Some((key.kid, CachedKey { public, fetched_at: Instant::now() }))
         };
         self.cache.lock().extend(keys.into_iter().filter_map(decode).take(MAX_KEYS));
-        Ok(self.cached(id))
+        Ok(())
     }
 
     fn cached(&self, id: &str) -> Option<Vec<u8>> {
@@ -105,18 +116,6 @@ impl WebhookKeys {
 impl CachedKey {
     fn is_fresh(&self) -> bool {
         self.fetched_at.elapsed() < MAX_KEY_AGE
-    }
-}
-
-impl Requests {
-    fn admit_for_unknown_key(&mut self, bucket: Option<String>) -> bool {
-        let recent = &mut self.for_unknown_keys;
-        recent.retain(|_, at| at.elapsed() < UNKNOWN_KEY_INTERVAL);
-        let is_admitted = !recent.contains_key(&bucket) && recent.len() < MAX_UNKNOWN_KEY_REQUESTS;
-        if is_admitted {
-            recent.insert(bucket, Instant::now());
-        }
-        is_admitted
     }
 }
 
