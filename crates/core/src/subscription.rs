@@ -12,6 +12,7 @@ mod keys;
 mod links;
 mod position;
 mod progress;
+mod retry;
 mod update;
 mod wake;
 mod worker;
@@ -22,7 +23,8 @@ use std::sync::Arc;
 pub(crate) use self::keys::add as add_webhook_key;
 pub use self::links::{Link, LinkPage, LinkType, PageSize};
 pub use self::position::Position;
-pub use self::progress::{Backlog, Due};
+pub use self::progress::{Backlog, Due, SHARED_PERIOD_MS};
+pub use self::retry::{Failure, Retry};
 pub use self::update::Update;
 pub use self::wake::{Attempt, WebhookResult};
 pub use self::worker::{Ack, Fence};
@@ -78,7 +80,11 @@ pub enum Verb {
     /// Begins a wake, or tries again to append its event.
     Wake(Attempt),
     /// Records the result of a webhook request, or why it has failed.
-    Delivered(Fence, Result<WebhookResult, String>),
+    Delivered(Fence, Result<WebhookResult, Failure>),
+    /// Records a failed webhook request whose retry is scheduled already.
+    RecordRetry(Retry),
+    /// Begins the wake of a webhook ahead of its retry, with the streams to announce.
+    Prepare(Vec<Tail>),
     /// Ends a wake that was not delivered and whose streams can no longer be read as announced.
     Cancel,
     /// See [`Due::EndUnclaimed`].
@@ -122,6 +128,10 @@ impl SubscriptionCommand {
             Verb::Delivered(fence, result) => {
                 subscription.delivered(fence, result, self.random, now.node)?
             }
+            Verb::RecordRetry(retry) => {
+                vec![subscription.progressed(|progress| progress.record(retry))]
+            }
+            Verb::Prepare(pending) => subscription.prepare(pending, self.random, now.node),
             Verb::Cancel => vec![subscription.progressed(|progress| progress.wake = None)],
             Verb::EndUnclaimed(stall) => vec![subscription.end_wake(*stall, self.random, now.node)],
             Verb::Reset => vec![subscription.reset()],

@@ -84,6 +84,13 @@ impl WebhookPolicy {
         self.decide(url, Some(address))
     }
 
+    /// Whether a proxy may get the host instead of a checked address: if the host is an address, or
+    /// the operator has allowed its exact name, and with it all its private and loopback addresses.
+    pub fn may_proxy_resolve(&self, url: &WebhookUrl) -> bool {
+        url.host().parse::<IpAddr>().is_ok()
+            || self.allowed.contains(&Allowed::Host(normalized(url.host())))
+    }
+
     fn decide(&self, url: &WebhookUrl, address: Option<IpAddr>) -> Result<(), &'static str> {
         let (host, address) = (normalized(url.host()), address.map(|it| it.to_canonical()));
         match address.map_or(AddressClass::Public, class_of) {

@@ -62,6 +62,11 @@ impl WebhookUrl {
         self.uri.port_u16().unwrap_or(if self.is_https() { 443 } else { 80 })
     }
 
+    /// Host and port, for the request line of a `CONNECT`.
+    pub fn host_and_port(&self) -> String {
+        format!("{}:{}", self.uri.host().unwrap_or_default(), self.port())
+    }
+
     /// Path and query, for the request line.
     pub fn target(&self) -> String {
         self.uri.path_and_query().map_or_else(|| "/".into(), PathAndQuery::to_string)

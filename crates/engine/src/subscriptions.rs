@@ -9,12 +9,14 @@
 
 mod delivery;
 mod discarded;
+mod failing;
 mod links;
 mod patterns;
 mod pending;
 mod positions;
 mod queue;
 mod requests;
+mod retries;
 mod scan;
 mod views;
 mod wake_streams;
@@ -35,12 +37,14 @@ use tokio::sync::Notify;
 
 pub use self::delivery::Delivery;
 use self::discarded::EndedCursors;
+use self::failing::FailingWebhooks;
 pub use self::links::Lease;
 use self::patterns::PatternIndex;
 use self::pending::{FanOut, Pending};
 pub use self::positions::Unlocated;
 use self::queue::DeliveryQueue;
 pub use self::requests::Acknowledged;
+use self::retries::Deferral;
 use self::scan::Scans;
 pub use self::views::{SubscriptionStats, SubscriptionStatus};
 use self::wake_streams::WakeStreams;
@@ -119,6 +123,7 @@ struct Tracker {
     /// When [`Tracker::advance`] is due.
     timers: Timers<SubscriptionNo, NodeTime>,
     queue: DeliveryQueue<SubscriptionNo>,
+    failing: FailingWebhooks,
     ended_cursors: EndedCursors,
     counts: SubscriptionCounts,
 }
@@ -143,6 +148,7 @@ struct Tracked {
     pending: Pending,
     /// The generation of the newest webhook request, while that waits for its response.
     in_flight: Option<u64>,
+    deferral: Option<Box<Deferral>>,
     /// [`Delivery::response`] of the last failure. It is not stored, since it is foreign data.
     last_response: Option<String>,
     /// The start of the event of its wake, while that is unclaimed.
@@ -208,6 +214,7 @@ impl Subscriptions {
             over_limit: Timers::default(),
             timers: Timers::default(),
             queue: DeliveryQueue::default(),
+            failing: FailingWebhooks::default(),
             ended_cursors: EndedCursors::default(),
             counts: SubscriptionCounts::default(),
         });
@@ -245,6 +252,7 @@ impl Subscriptions {
             for name in &names {
                 let no = tracker.track(name);
                 tracker.scans.after_start(name.bucket(), no);
+                tracker.defer_if_overdue(no);
             }
         }
     }
@@ -256,6 +264,9 @@ impl Subscriptions {
         let is_busy = tracker.scan_any() || !tracker.fan_out.is_finished();
         let now = self.clock.now().node;
         for _ in 0..TIMERS_A_STEP {
+            if let Some(no) = tracker.failing.pop_early(now) {
+                tracker.retry_early(no);
+            }
             let Some(no) = tracker.timers.pop(now) else { return is_busy };
             tracker.advance(no);
         }
@@ -316,6 +327,7 @@ impl Tracker {
             stored_links: 0,
             pending: Pending::default(),
             in_flight: None,
+            deferral: None,
             last_response: None,
             unclaimed: None,
             has_write_error: false,
@@ -362,6 +374,7 @@ impl Tracker {
         if let Some(event) = tracked.unclaimed {
             self.wake_streams.unclaimed.remove(&event);
         }
+        self.failing.remove(no);
         self.over_limit.cancel(no);
         self.timers.cancel(no);
         if self.tracked.is_empty() {
@@ -383,6 +396,12 @@ impl Tracker {
                 && !Arc::ptr_eq(&before, &found.definition)
             {
                 self.queue.remove(name.bucket(), url, no);
+            }
+            match &found.definition.config.destination {
+                Destination::Webhook(url) if found.progress.failures > 0 && !tracked.is_paused => {
+                    self.failing.insert(no, url);
+                }
+                _ => self.failing.remove(no),
             }
             let event = found.progress.wake.as_ref().and_then(|wake| wake.event.as_ref());
             let event = event.map(|event| (event.stream, event.range.start));
@@ -461,8 +480,10 @@ impl Tracker {
 
     /// Does what is due for a subscription, or sets its timer.
     fn advance(&mut self, no: SubscriptionNo) {
-        let removed = self.remove_stale_cursors(no);
-        let Some(tracked) = removed.and(self.tracked.get(&no)) else { return };
+        if self.remove_stale_cursors(no).is_none() || self.advance_retry(no).is_break() {
+            return;
+        }
+        let Some(tracked) = self.tracked.get(&no) else { return };
         let is_event_lost =
             tracked.unclaimed.is_some_and(|(id, at)| at < self.shards.readable_from(id));
         let found = self.shards.with_subscription(&tracked.name, |found| {

@@ -16,6 +16,7 @@ use crate::forwarded::Proxies;
 use crate::hosts::Hosts;
 use crate::limits::Limits;
 use crate::node_url::NodeUrl;
+pub use crate::webhook_proxy::WebhookProxy;
 
 const MIB: u64 = 1024 * 1024;
 
@@ -327,13 +328,21 @@ pub struct Webhooks {
     pub allowed: Vec<Allowed>,
     /// How long a request may take, from the lookup of the host to the end of the response.
     pub timeout: Duration,
-    /// A PEM file with CA certificates to trust, besides those that browsers trust.
+    /// A PEM file with further certificates to trust: of CAs, or of the receivers themselves.
     pub ca: Option<PathBuf>,
+    /// The proxy for all webhooks.
+    pub proxy: Option<WebhookProxy>,
 }
 
 impl Default for Webhooks {
     fn default() -> Self {
-        Self { loopback: None, allowed: Vec::new(), timeout: Duration::from_secs(30), ca: None }
+        Self {
+            loopback: None,
+            allowed: Vec::new(),
+            timeout: Duration::from_secs(30),
+            ca: None,
+            proxy: None,
+        }
     }
 }
 

@@ -24,6 +24,7 @@ mod run;
 mod socket_options;
 pub mod text_file;
 mod wake;
+mod webhook_proxy;
 
 pub use certificates::{BadCertificate, acme, beside, check_certificate, self_signed};
 pub use embed::Server;

@@ -1,8 +1,11 @@
 //! Wakes as workers get them (`protocol.md` §25): their JSON, their tokens, and the signed webhook
 //! requests that carry them.
 
+mod cause;
+mod connector;
 mod pool;
 mod resolver;
+mod response;
 pub(crate) mod signing;
 pub(crate) mod token;
 pub(crate) mod webhook;

@@ -19,8 +19,10 @@ use hyper_util::rt::{TokioExecutor, TokioTimer};
 use tokio_rustls::rustls::ClientConfig;
 
 use self::proxy::Proxies;
+pub use self::proxy::parse_proxy;
 use self::socket::Sockets;
 pub(crate) use self::trust::Bundle;
+pub use self::trust::tls_config;
 use self::tunnel::ProxyConnector;
 use crate::failure::refused;
 use crate::platform;

@@ -1,8 +1,11 @@
 //! Settings for the webhooks of subscriptions.
 
+use std::ffi::OsStr;
 use std::path::PathBuf;
 
-use headwater_server::config::{Allowed, Webhooks};
+use clap::builder::TypedValueParser;
+use clap::error::ErrorKind;
+use headwater_server::config::{Allowed, WebhookProxy, Webhooks};
 
 use crate::units::DurationArg;
 
@@ -36,9 +39,37 @@ pub(crate) struct WebhookArgs {
     )]
     webhook_timeout: DurationArg,
 
-    /// PEM file with further CA certificates that verify receivers.
+    /// PEM file with further certificates to trust: of CAs, or self-signed ones of receivers.
     #[arg(long, env = "HEADWATER_WEBHOOK_CA", value_name = "FILE", help_heading = WEBHOOKS)]
     webhook_ca: Option<PathBuf>,
+
+    /// HTTP proxy for all webhooks, with user and password if it needs them. The usual proxy
+    /// variables do not apply to webhooks.
+    #[arg(
+        long, env = "HEADWATER_WEBHOOK_PROXY", hide_env_values = true, value_name = "URL",
+        value_parser = ProxyParser, help_heading = WEBHOOKS
+    )]
+    webhook_proxy: Option<WebhookProxy>,
+}
+
+/// Clap's own error would repeat the value, with its password.
+#[derive(Clone)]
+struct ProxyParser;
+
+impl TypedValueParser for ProxyParser {
+    type Value = WebhookProxy;
+
+    fn parse_ref(
+        &self,
+        _: &clap::Command,
+        _: Option<&clap::Arg>,
+        value: &OsStr,
+    ) -> Result<WebhookProxy, clap::Error> {
+        WebhookProxy::parse(&value.to_string_lossy()).map_err(|rule| {
+            let message = format!("invalid value for '--webhook-proxy <URL>': {rule}\n");
+            clap::Error::raw(ErrorKind::ValueValidation, message)
+        })
+    }
 }
 
 impl WebhookArgs {
@@ -48,6 +79,7 @@ impl WebhookArgs {
             allowed: self.webhook_allow,
             timeout: self.webhook_timeout.0,
             ca: self.webhook_ca,
+            proxy: self.webhook_proxy,
         }
     }
 }

@@ -10,9 +10,9 @@ use crate::values::{Progress, Stall, Subscription, Wake, WakeId};
 const DELAY_MS_MIN: u64 = 1_000;
 const DELAY_MS_MAX: u64 = 60_000;
 
-/// The longest delay ends at a multiple of this time. It is as long as the range of the jitter, so
-/// that the range always has one multiple.
-const SHARED_PERIOD_MS: u64 = DELAY_MS_MAX * 2 / 5;
+/// What repeats at the longest delay is written at the multiples of this time, the *shared times*.
+/// It is as long as the range of the jitter, so that the range always has one multiple.
+pub const SHARED_PERIOD_MS: u64 = DELAY_MS_MAX * 2 / 5;
 
 /// The longest wait for a claim, in milliseconds. A subscription without workers and without new
 /// messages appends an event this often.
@@ -163,7 +163,11 @@ impl Progress {
 
     /// Records a failed delivery, and schedules its retry.
     pub(super) fn fail(&mut self, error: &str, random: u64, now: NodeTime) {
-        self.retry_at = delay_end(self.failures, random, now);
+        self.fail_until(error, delay_end(self.failures, random, now));
+    }
+
+    pub(super) fn fail_until(&mut self, error: &str, retry_at: NodeTime) {
+        self.retry_at = retry_at;
         self.failures += 1;
         self.error = Some(error[..error.floor_char_boundary(ERROR_BYTES_MAX)].into());
     }
@@ -193,17 +197,29 @@ impl Progress {
     }
 }
 
-/// The end of the delay after `earlier` delays in a row, with a jitter of 20 % in both directions.
+/// The delay after `earlier` delays in a row, with a jitter of 20 % in both directions.
+pub(super) fn delay_ms(earlier: u64, random: u64) -> u64 {
+    doubled(DELAY_MS_MIN, earlier).min(DELAY_MS_MAX) * (800 + random % 401) / 1_000
+}
+
+pub(super) fn is_longest_delay(earlier: u64) -> bool {
+    doubled(DELAY_MS_MIN, earlier) >= DELAY_MS_MAX
+}
+
+/// The end of the delay after `earlier` delays in a row.
 ///
-/// The longest delay can repeat without end, and an object store charges for each commit. So all
-/// subscriptions that have reached it retry at the same times, and their entries share commits.
+/// The longest delay can repeat without end, and an object store charges for each commit. So it
+/// ends at a shared time. Where that would be a burst of retries, `retry.rs` applies instead.
 fn delay_end(earlier: u64, random: u64, now: NodeTime) -> NodeTime {
-    let delay_ms = doubled(DELAY_MS_MIN, earlier);
-    if delay_ms < DELAY_MS_MAX {
-        return now.plus(delay_ms * (800 + random % 401) / 1_000);
+    if is_longest_delay(earlier) {
+        return shared_time_before(now.plus(DELAY_MS_MAX + SHARED_PERIOD_MS / 2));
     }
-    let latest = now.plus(DELAY_MS_MAX + SHARED_PERIOD_MS / 2);
-    NodeTime(latest.0 - latest.0 % SHARED_PERIOD_MS)
+    now.plus(delay_ms(earlier, random))
+}
+
+/// The last shared time that is not after `time`.
+pub(super) fn shared_time_before(time: NodeTime) -> NodeTime {
+    NodeTime(time.0 - time.0 % SHARED_PERIOD_MS)
 }
 
 fn doubled(ms: u64, times: u64) -> u64 {

@@ -3,7 +3,7 @@
 
 use serde_json::json;
 
-use super::{Backlog, Due, Fence, SubscriptionCommand};
+use super::{Backlog, Due, Failure, Fence, SubscriptionCommand};
 use crate::decision::{Body, Decision, Logged, Receipt, Undecided};
 use crate::entry::SubscriptionChange as Change;
 use crate::ids::{NodeTime, StreamName};
@@ -85,7 +85,7 @@ impl Subscription {
     pub(super) fn delivered(
         &self,
         fence: &Fence,
-        result: &Result<WebhookResult, String>,
+        result: &Result<WebhookResult, Failure>,
         random: u64,
         now: NodeTime,
     ) -> Result<Vec<Change>, SubscriptionRefusal> {
@@ -102,7 +102,8 @@ impl Subscription {
             // A callback has shown already that a worker has the wake.
             _ if wake.is_delivered => return Ok(Vec::new()),
             Ok(WebhookResult::Accepted) => progress.succeed(),
-            Err(error) => progress.fail(error, random, now),
+            Err(Failure { error, retry_after_ms: None }) => progress.fail(error, random, now),
+            Err(failure) => progress.record(&self.progress.retry(failure, random, now)),
         }
         Ok(vec![Change::Progressed(progress)])
     }
@@ -122,7 +123,7 @@ impl Subscription {
             Some(_) => vec![self.progressed(|progress| {
                 progress.wake = None;
                 if is_unanswered {
-                    progress.fail("no response before the end of the lease", random, now);
+                    progress.fail(&Failure::unanswered().error, random, now);
                 }
             })],
         }

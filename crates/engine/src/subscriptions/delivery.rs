@@ -1,7 +1,7 @@
 //! Delivers wakes: appends their events, or hands them to the sender of webhooks and records the
 //! result.
 
-use headwater_core::subscription::{Attempt, Backlog, Due, Verb, WebhookResult};
+use headwater_core::subscription::{Attempt, Backlog, Due, Failure, Fence, Verb, WebhookResult};
 use headwater_core::values::{Destination, Progress, Tail};
 use headwater_core::webhook_url::WebhookUrl;
 
@@ -21,6 +21,7 @@ pub struct Delivery {
     pub response: Option<String>,
     no: SubscriptionNo,
     slot: Slot,
+    is_retry: bool,
 }
 
 impl Subscriptions {
@@ -33,15 +34,17 @@ impl Subscriptions {
             let (no, slot) = tracker.queue.pop(slots, buckets)?;
             if let Some((url, lease)) = tracker.begin_webhook(no) {
                 let durable = self.log.durable(self.log.store.enqueued());
-                return Some(Delivery { url, lease, durable, response: None, no, slot });
+                let is_retry = tracker.failing.contains(no);
+                tracker.failing.stop_waiting(no);
+                return Some(Delivery { url, lease, durable, response: None, no, slot, is_retry });
             }
             tracker.queue.finish(slot);
         }
     }
 
-    /// Records the result of a webhook request. An error says why it has failed.
-    pub fn finish_delivery(&self, delivery: Delivery, result: Result<WebhookResult, String>) {
-        let Delivery { lease, response, no, slot, .. } = delivery;
+    /// Records the result of a webhook request.
+    pub fn finish_delivery(&self, delivery: Delivery, result: Result<WebhookResult, Failure>) {
+        let Delivery { url, lease, response, no, slot, is_retry, .. } = delivery;
         let tracker = &mut *self.tracker.lock();
         self.signal.notify_one();
         tracker.queue.finish(slot);
@@ -49,23 +52,56 @@ impl Subscriptions {
         tracker.advance(no);
         let Some(tracked) = tracker.tracked.get_mut(&no) else { return };
         tracked.in_flight.take_if(|sent| *sent == lease.fence.generation);
-        let announced = self.shards.with_subscription(&lease.name, |found| {
-            found.announced.iter().map(|tail| tail.stream).collect::<Vec<_>>()
-        });
-        let is_done = result == Ok(WebhookResult::Done);
-        if tracker.submit_own(no, Verb::Delivered(lease.fence, result)).is_none() {
-            return;
+        if is_retry && result.is_ok() && tracker.failing.are_spread() {
+            let random = tracker.random();
+            tracker.failing.note_success(&url, random, self.clock.now().node);
         }
-        if let Some(tracked) = tracker.tracked.get_mut(&no) {
+        let recorded = match result {
+            Ok(result) => tracker.record_success(no, lease, result),
+            Err(failure) => tracker.record_failure(no, lease.fence, &failure),
+        };
+        if let Some(tracked) = recorded.and(tracker.tracked.get_mut(&no)) {
             tracked.last_response = response;
-        }
-        if is_done {
-            tracker.acknowledged(no, &announced.unwrap_or_default());
         }
     }
 }
 
 impl Tracker {
+    fn record_success(
+        &mut self,
+        no: SubscriptionNo,
+        lease: Lease,
+        result: WebhookResult,
+    ) -> Option<()> {
+        let announced = self.shards.with_subscription(&lease.name, |found| {
+            found.announced.iter().map(|tail| tail.stream).collect::<Vec<_>>()
+        });
+        self.submit_own(no, Verb::Delivered(lease.fence, Ok(result)))?;
+        if result == WebhookResult::Done {
+            self.acknowledged(no, &announced.unwrap_or_default());
+        }
+        Some(())
+    }
+
+    fn record_failure(
+        &mut self,
+        no: SubscriptionNo,
+        fence: Fence,
+        failure: &Failure,
+    ) -> Option<()> {
+        let now = self.clock.now().node;
+        let progress = self.progress(no)?;
+        let is_current =
+            progress.is_undelivered(fence.generation) && progress.current(now).is_some();
+        if is_current && self.failing.are_spread() {
+            self.spread_retry(no, &progress, failure);
+        } else {
+            self.submit_own(no, Verb::Delivered(fence, Err(failure.clone())))?;
+        }
+        self.failing.note_failure(no, failure, now);
+        Some(())
+    }
+
     /// Begins or continues the wake of a webhook that has left the queue. `None` if it is no longer
     /// due.
     fn begin_webhook(&mut self, no: SubscriptionNo) -> Option<(WebhookUrl, Lease)> {

@@ -160,7 +160,7 @@ impl<K: Copy + Ord + Hash + Default> Queue for Timers<K, u64> {
     }
 }
 
-fn receiver_of(url: &WebhookUrl) -> Arc<str> {
+pub(super) fn receiver_of(url: &WebhookUrl) -> Arc<str> {
     format!("{}:{}", url.host().to_ascii_lowercase(), url.port()).into()
 }
 

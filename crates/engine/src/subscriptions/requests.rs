@@ -225,6 +225,7 @@ impl Subscriptions {
         let Some(no) = tracker.number(name) else {
             return Ok(self.log.after_whole_log(Err(SubscriptionRefusal::NotFound.into())));
         };
+        tracker.end_deferral(no);
         let verb = verb(tracker, no);
         let result = tracker.submit(name, verb, recording)?.and_then(|()| then(tracker, no));
         tracker.advance(no);

@@ -1,8 +1,10 @@
 //! These tests commit by hand, so they see what waits for the disk. They send no request.
 
+mod outages;
+
 use headwater_core::command::Body;
 use headwater_core::stream::create::Create;
-use headwater_core::subscription::WebhookResult;
+use headwater_core::subscription::{Failure, WebhookResult};
 use headwater_core::values::Secret;
 use headwater_core::wire::subscription::SubscriptionBody;
 use headwater_storage::{MemDisk, Options};
@@ -105,7 +107,7 @@ fn an_unlink_before_the_commit_of_a_deletion_leaves_no_pending_stream() {
 }
 
 /// Gives each webhook that is due the `result`. Returns their number, and that of the commits.
-fn answer_all(engine: &Engine, result: &Result<WebhookResult, String>) -> (usize, usize) {
+fn answer_all(engine: &Engine, result: &Result<WebhookResult, Failure>) -> (usize, usize) {
     engine.distribute_changes();
     while engine.subscriptions.drive() {}
     let deliveries: Vec<_> = std::iter::from_fn(|| engine.subscriptions.next_delivery()).collect();
@@ -121,7 +123,7 @@ fn answer_all(engine: &Engine, result: &Result<WebhookResult, String>) -> (usize
 fn webhooks_that_always_fail_or_stall_share_their_commits() {
     const WEBHOOKS: usize = 100;
     const STEP_MS: u64 = 500;
-    for result in [Err("connection refused".to_owned()), Ok(WebhookResult::Accepted)] {
+    for result in [Err("connection refused".into()), Ok(WebhookResult::Accepted)] {
         let clock = ManualClock::at(START_MS);
         let engine = open_with_clock(&Arc::new(MemDisk::new()), 1, &clock);
         let step = || {
@@ -140,7 +142,7 @@ fn webhooks_that_always_fail_or_stall_share_their_commits() {
         run_for_minutes(8);
 
         let (requests, commits) = run_for_minutes(4);
-        assert!((2 * WEBHOOKS..=4 * WEBHOOKS).contains(&requests), "{requests} requests");
+        assert!((2 * WEBHOOKS..=5 * WEBHOOKS).contains(&requests), "{requests} requests");
         // In each period of 24 s: the wakes, their results, and the ends of their leases.
         assert!(commits <= 3 * 10, "{commits} commits");
     }

@@ -75,20 +75,25 @@ impl Subscriptions {
         let write_error = tracked.filter(|tracked| tracked.has_write_error).map(|_| WRITE_ERROR);
         let limit_error = no.filter(|no| tracker.over_limit.contains(*no)).map(|_| LIMIT_ERROR);
         self.shards.with_subscription(name, |found| {
-            let error = write_error.or(found.progress.problem()).filter(|_| pending_streams > 0);
-            let is_of_delivery = error.is_some()
-                && found.progress.failures > 0
-                && limit_error.or(write_error).is_none();
+            let mut progress = found.progress.clone();
+            if let Some(retry) =
+                tracked.and_then(|tracked| tracked.deferral.as_ref()?.retry.as_ref())
+            {
+                progress.record(retry);
+            }
+            let error = write_error.or(progress.problem()).filter(|_| pending_streams > 0);
+            let is_of_delivery =
+                error.is_some() && progress.failures > 0 && limit_error.or(write_error).is_none();
             SubscriptionStatus {
                 name: name.clone(),
                 definition: Arc::clone(&found.definition),
-                progress: found.progress.clone(),
                 pending_streams,
                 pending_since: tracked.and_then(|tracked| tracked.pending.since),
                 last_error: limit_error.or(error).map(str::to_owned),
                 last_response: tracked
                     .filter(|_| is_of_delivery)
                     .and_then(|it| it.last_response.clone()),
+                progress,
             }
         })
     }

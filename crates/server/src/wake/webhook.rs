@@ -1,52 +1,27 @@
-//! Sends webhook requests. The host is resolved for each connection, which goes to the very
-//! address that was checked. Redirects and proxies are not used.
+//! Sends webhook requests. Redirects are not followed.
 
 use std::error::Error;
-use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use headwater_core::refusal::SubscriptionRefusal;
-use headwater_core::subscription::WebhookResult;
-use headwater_core::webhook_policy::WebhookPolicy;
-use headwater_core::webhook_url::WebhookUrl;
+use headwater_core::subscription::{Failure, WebhookResult};
 use headwater_core::wire::path;
 use headwater_engine::{Delivery, Engine};
 use http::{Request, Response, header};
-use http_body_util::{BodyExt as _, Full, LengthLimitError, Limited};
+use http_body_util::Full;
 use hyper::body::Incoming;
 use serde::Serialize;
-use serde_json::Value;
-use tokio::net::TcpStream;
-use tokio::time::{Instant, timeout_at};
-use tokio_rustls::TlsConnector;
-use tokio_rustls::rustls::ClientConfig;
-use tokio_rustls::rustls::pki_types::ServerName;
+use tokio::time::{Instant, timeout};
 
-use super::pool::{Connection, Pool, RESPONSE_BYTES_MAX};
-use super::resolver::Resolver;
+use super::cause::{self, Peer};
+use super::connector::Connector;
+use super::pool::{Connection, Pool};
+use super::response::{SuccessBody, excerpt, retry_after_ms};
 use super::signing::SigningKey;
 use super::{LinkJson, links_json, token};
-use crate::certificates::to_owner::public_roots;
-use crate::certificates::{BadCertificate, certificates};
+use crate::certificates::BadCertificate;
 use crate::config::Config;
 use crate::limits::Tenant;
-
-/// How long a connection may take before the next address of the host is tried.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
-
-/// How much of an error response is kept for the operator, and how long that may take to arrive.
-const EXCERPT_BYTES_MAX: usize = 512;
-const EXCERPT_TIMEOUT: Duration = Duration::from_secs(5);
-
-type Failed = Box<dyn Error + Send + Sync>;
-
-/// A receiver's response.
-enum Received {
-    Success(WebhookResult),
-    /// Another status than 2xx. Its body can be read while the connection is open.
-    Refusal(Box<(Connection, Response<Incoming>)>),
-}
 
 /// The body of a request.
 #[derive(Serialize)]
@@ -63,25 +38,16 @@ struct Notification<'a> {
 
 pub(crate) struct WebhookSender {
     pool: Pool,
-    resolver: Resolver,
-    tls: TlsConnector,
-    policy: WebhookPolicy,
+    connector: Connector,
     timeout: Duration,
     public_url: Option<String>,
 }
 
 impl WebhookSender {
     pub(crate) fn new(config: &Config, descriptors: usize) -> Result<Self, BadCertificate> {
-        let mut roots = public_roots();
-        if let Some(file) = &config.webhooks.ca {
-            roots.add_parsable_certificates(certificates(file)?);
-        }
-        let tls = ClientConfig::builder().with_root_certificates(roots).with_no_client_auth();
         Ok(Self {
             pool: Pool::new(descriptors.min(config.limits.subscriptions.deliveries_max)),
-            resolver: Resolver::default(),
-            tls: Arc::new(tls).into(),
-            policy: config.webhook_policy(),
+            connector: Connector::new(config)?,
             timeout: config.webhooks.timeout,
             public_url: config.public_url.clone(),
         })
@@ -93,93 +59,70 @@ impl WebhookSender {
 
     /// Sends one request, and records its result.
     pub(crate) async fn deliver(&self, engine: &Engine, mut delivery: Delivery) {
-        let send = Box::pin(self.send(engine, &mut delivery));
-        let result = match tokio::time::timeout(self.timeout, send).await {
-            Ok(Ok(Received::Success(result))) => Ok(result),
-            Ok(Ok(Received::Refusal(refusal))) => {
-                let (_open, response) = *refusal;
-                let error = format!("the receiver answered {}", response.status().as_u16());
-                delivery.response = Box::pin(excerpt(response.into_body())).await;
-                Err(error)
-            }
-            Ok(Err(error)) => Err(error.to_string()),
-            Err(_elapsed) => Err(format!("no response within {:?}", self.timeout)),
-        };
+        let result = Box::pin(self.exchange(engine, &mut delivery)).await;
         engine.subscriptions.finish_delivery(delivery, result);
     }
 
-    async fn send(&self, engine: &Engine, delivery: &mut Delivery) -> Result<Received, Failed> {
-        (&mut delivery.durable).await?;
-        let request = self.request(engine, delivery).await?;
+    async fn exchange(
+        &self,
+        engine: &Engine,
+        delivery: &mut Delivery,
+    ) -> Result<WebhookResult, Failure> {
+        let began = Instant::now();
+        let (connection, response) = timeout(self.timeout, Box::pin(self.send(engine, delivery)))
+            .await
+            .map_err(|_elapsed| format!("no response within {:?}", self.timeout))??;
+        if !response.status().is_success() {
+            let is_forwarded = self.connector.forwarder(&delivery.url).is_some();
+            let peer = if is_forwarded { "the proxy or the receiver" } else { "the receiver" };
+            let failure = Failure {
+                error: format!("{peer} answered {}", response.status().as_u16()),
+                retry_after_ms: retry_after_ms(&response, engine.now().wall),
+            };
+            delivery.response = excerpt(response.into_body()).await;
+            return Err(failure);
+        }
+        let mut body = SuccessBody::default();
+        let time_left = self.timeout.saturating_sub(began.elapsed());
+        if timeout(time_left, body.read(response.into_body())).await == Ok(true) {
+            self.pool.put(connection);
+        }
+        Ok(body.result())
+    }
+
+    /// The body of the response can be read while its connection is open.
+    async fn send(
+        &self,
+        engine: &Engine,
+        delivery: &mut Delivery,
+    ) -> Result<(Connection, Response<Incoming>), String> {
+        let request = self.request(engine, delivery).await;
+        let request =
+            request.map_err(|error| format!("the server cannot send the wake: {error}"))?;
         // The receiver may have closed an unused connection just now. That is no failed delivery.
         if let Some(mut used) = self.pool.take(&delivery.url)
             && let Ok(response) = used.sender.send_request(request.clone()).await
         {
-            return self.result(used, response).await;
+            return Ok((used, response));
         }
         let tenant = Tenant::of(engine, delivery.lease.name.bucket().as_str());
-        let mut new = self.open(tenant, &delivery.url).await?;
-        let response = new.sender.send_request(request).await?;
-        self.result(new, response).await
-    }
-
-    /// Reads a response, and keeps its connection if the response was complete.
-    async fn result(
-        &self,
-        connection: Connection,
-        response: Response<Incoming>,
-    ) -> Result<Received, Failed> {
-        if !response.status().is_success() {
-            return Ok(Received::Refusal(Box::new((connection, response))));
-        }
-        let body: Value =
-            match Limited::new(response.into_body(), RESPONSE_BYTES_MAX).collect().await {
-                Ok(body) => serde_json::from_slice(&body.to_bytes()).unwrap_or_default(),
-                Err(error) if error.is::<LengthLimitError>() => {
-                    return Ok(Received::Success(WebhookResult::Accepted));
-                }
-                Err(error) => return Err(error),
-            };
-        self.pool.put(connection);
-        let is_done = body["done"] == true;
-        Ok(Received::Success(if is_done { WebhookResult::Done } else { WebhookResult::Accepted }))
-    }
-
-    async fn open(&self, tenant: Tenant, url: &WebhookUrl) -> Result<Connection, Failed> {
         let permit = self.pool.permit().ok_or("all connections for webhooks are in use")?;
-        let socket = self.connect(tenant, url).await?;
-        socket.set_nodelay(true)?;
-        if !url.is_https() {
-            return Ok(Connection::start(socket, url, permit).await?);
-        }
-        let name = ServerName::try_from(url.host().to_owned())?;
-        let socket = Box::new(Box::pin(self.tls.connect(name, socket)).await?);
-        Ok(Connection::start(socket, url, permit).await?)
+        let socket = Box::pin(self.connector.connect(tenant, &delivery.url)).await?;
+        let peer = self.connector.forwarder(&delivery.url).map_or(Peer::Receiver, |_| Peer::Proxy);
+        let failed = |error| cause::of_http(peer, &error);
+        let mut new = Connection::start(socket, &delivery.url, permit).await.map_err(failed)?;
+        let response = new.sender.send_request(request).await.map_err(failed)?;
+        Ok((new, response))
     }
 
-    /// Connects to the first allowed address of the host that answers.
-    async fn connect(&self, tenant: Tenant, url: &WebhookUrl) -> Result<TcpStream, Failed> {
-        let mut addresses = self.resolver.resolve(tenant, url.host()).await?;
-        let mut rule = "its host has no address";
-        addresses
-            .retain(|it| self.policy.check_address(url, *it).map_err(|why| rule = why).is_ok());
-        let rejected = || SubscriptionRefusal::UrlRejected(rule).to_string();
-        let (last, others) = addresses.split_last().ok_or_else(rejected)?;
-        let connect = |address| TcpStream::connect((address, url.port()));
-        for address in others {
-            if let Ok(Ok(socket)) = tokio::time::timeout(CONNECT_TIMEOUT, connect(*address)).await {
-                return Ok(socket);
-            }
-        }
-        Ok(connect(*last).await?)
-    }
-
+    /// The signed request, once its wake is durable.
     async fn request(
         &self,
         engine: &Engine,
-        delivery: &Delivery,
-    ) -> Result<Request<Full<Bytes>>, Failed> {
-        let Delivery { url, lease, .. } = delivery;
+        delivery: &mut Delivery,
+    ) -> Result<Request<Full<Bytes>>, Box<dyn Error + Send + Sync>> {
+        let Delivery { url, lease, durable, .. } = delivery;
+        durable.await?;
         let keys = engine.subscriptions.webhook_keys().wait().await?.unwrap_or_default();
         let key = SigningKey::new(keys.last().ok_or("the server has no signing key")?);
         let server = self.public_url.as_ref().unwrap_or(&lease.definition.server_url);
@@ -193,23 +136,16 @@ impl WebhookSender {
             callback_url: format!("{}{path}/callback", server.trim_end_matches('/')),
             callback_token: token::issue(lease, None, now.node),
         })?;
-        let request = Request::post(url.target())
+        let mut request = Request::post(url.target())
             .header(header::HOST, url.authority())
             .header(header::USER_AGENT, concat!("headwater/", env!("CARGO_PKG_VERSION")))
             .header(header::CONTENT_TYPE, "application/json")
-            .header("webhook-signature", key.sign(&body, now.wall));
-        Ok(request.body(body.into())?)
+            .header("webhook-signature", key.sign(&body, now.wall))
+            .body(body.into())?;
+        if let Some(proxy) = self.connector.forwarder(url) {
+            *request.uri_mut() = format!("http://{}{}", url.authority(), url.target()).parse()?;
+            proxy.authorize(request.headers_mut());
+        }
+        Ok(request)
     }
-}
-
-/// The beginning of a body as text, as far as it arrives in time. `None` if that is empty.
-async fn excerpt(mut body: Incoming) -> Option<String> {
-    let (mut bytes, deadline) = (Vec::new(), Instant::now() + EXCERPT_TIMEOUT);
-    while bytes.len() < EXCERPT_BYTES_MAX
-        && let Ok(Some(Ok(frame))) = timeout_at(deadline, body.frame()).await
-    {
-        let room = EXCERPT_BYTES_MAX - bytes.len();
-        bytes.extend(frame.data_ref().into_iter().flatten().take(room).copied());
-    }
-    Some(String::from_utf8_lossy(&bytes).trim().to_owned()).filter(|text| !text.is_empty())
 }

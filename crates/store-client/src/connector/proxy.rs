@@ -67,6 +67,11 @@ impl Proxies {
     }
 }
 
+/// The address and the credentials in `[http[s]://][USER:PASSWORD@]HOST[:PORT]`.
+pub fn parse_proxy(value: &str) -> Option<Intercept> {
+    Matcher::builder().all(parse(value)?).build().intercept(&Uri::from_static(PLACEHOLDER))
+}
+
 /// The URL in a form that the matcher accepts. It would silently ignore others.
 fn parse(value: &str) -> Option<String> {
     let scheme = if value.contains("://") { "" } else { "http://" };

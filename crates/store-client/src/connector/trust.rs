@@ -1,4 +1,4 @@
-//! The certificates that a store may present.
+//! The certificates that a store or the receiver of a webhook may present.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -32,27 +32,51 @@ impl Bundle {
     pub(crate) fn of(variables: Variables<'_>, setting: &'static str) -> Result<Option<Self>> {
         Ok(variables.text(setting)?.map(|file| Self { setting, file }))
     }
+
+    fn certificates(self) -> Result<Vec<CertificateDer<'static>>> {
+        let Self { setting, file } = self;
+        let invalid = |reason: &str| refused(format!("{setting}: {file}: {reason}"));
+        let certificates = read(file.as_ref()).map_err(|error| invalid(&error.to_string()))?;
+        if RootCertStore::empty().add_parsable_certificates(certificates.iter().cloned()).0 == 0 {
+            return Err(invalid("the file has no certificate in PEM format"));
+        }
+        Ok(certificates)
+    }
 }
 
 /// Trusts the public authorities, `bundle`, `SSL_CERT_FILE` and `SSL_CERT_DIR`.
 pub(super) fn config(variables: Variables<'_>, bundle: Option<Bundle>) -> Result<ClientConfig> {
-    let mut roots = RootCertStore { roots: webpki_roots::TLS_SERVER_ROOTS.to_vec() };
-    let mut listed = Vec::new();
-    for Bundle { setting, file } in
-        bundle.into_iter().chain(Bundle::of(variables, "SSL_CERT_FILE")?)
-    {
-        let invalid = |reason: &str| refused(format!("{setting}: {file}: {reason}"));
-        let certificates = read(file.as_ref()).map_err(|error| invalid(&error.to_string()))?;
-        if roots.add_parsable_certificates(certificates.iter().cloned()).0 == 0 {
-            return Err(invalid("the file has no certificate in PEM format"));
+    let mut listed = bundle.map_or(Ok(Vec::new()), Bundle::certificates)?;
+    for certificates in of_environment(variables) {
+        listed.extend(certificates?);
+    }
+    trusting(listed)
+}
+
+/// TLS for other peers than a store: trusts the public authorities, `listed`, `SSL_CERT_FILE` and
+/// `SSL_CERT_DIR`. An unusable variable is only a warning, since there may be no such peer.
+pub fn tls_config(mut listed: Vec<CertificateDer<'static>>) -> Result<ClientConfig> {
+    for certificates in of_environment(Variables(&|name| env::var(name).ok())) {
+        match certificates {
+            Ok(certificates) => listed.extend(certificates),
+            Err(error) => tracing::warn!(%error, "a variable with trusted certificates is ignored"),
         }
-        listed.extend(certificates);
     }
-    if let Some(directories) = variables.text("SSL_CERT_DIR")? {
-        let certificates = read_directories(&directories);
-        roots.add_parsable_certificates(certificates.iter().cloned());
-        listed.extend(certificates);
-    }
+    trusting(listed)
+}
+
+fn of_environment(variables: Variables<'_>) -> [Result<Vec<CertificateDer<'static>>>; 2] {
+    let file = Bundle::of(variables, "SSL_CERT_FILE");
+    let directories = variables.text("SSL_CERT_DIR");
+    [
+        file.and_then(|file| file.map_or(Ok(Vec::new()), Bundle::certificates)),
+        directories.map(|list| list.as_deref().map(read_directories).unwrap_or_default()),
+    ]
+}
+
+fn trusting(listed: Vec<CertificateDer<'static>>) -> Result<ClientConfig> {
+    let mut roots = RootCertStore { roots: webpki_roots::TLS_SERVER_ROOTS.to_vec() };
+    roots.add_parsable_certificates(listed.iter().cloned());
     let chains = WebPkiServerVerifier::builder(Arc::new(roots)).build().map_err(refused)?;
     let verifier = Arc::new(Verifier { chains, listed });
     Ok(ClientConfig::builder()

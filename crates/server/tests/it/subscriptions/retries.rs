@@ -86,7 +86,7 @@ fn a_broken_answer_is_a_failure() {
     let answers = [
         String::new(),
         DONE.to_owned(),
-        format!("HTTP/1.1 200 OK\r\nContent-Length: 100\r\n\r\n{DONE}"),
+        "HTTP/1.1 200 OK\r\nContent-Le".to_owned(),
         format!("HTTP/1.1 200 OK\r\nX: {}\r\n\r\n{DONE}", "x".repeat(100_000)),
         format!("HTTP/1.1 101 Switching Protocols\r\nUpgrade: x\r\n\r\n{DONE}"),
     ];
@@ -98,13 +98,57 @@ fn a_broken_answer_is_a_failure() {
 }
 
 #[test]
-fn a_request_without_a_whole_answer_fails_at_the_timeout() {
+fn after_a_2xx_the_bytes_that_have_arrived_count() {
+    for (rest, is_closed, expected) in [
+        (format!("Content-Length: 100\r\n\r\n{DONE}"), true, "a 3..3"),
+        (format!("Transfer-Encoding: chunked\r\n\r\nd\r\n{DONE}\r\n"), true, "a 3..3"),
+        (format!("\r\n{DONE}"), false, "a 3..3"),
+        (format!("Content-Length: 13\r\n\r\n{}", &DONE[..12]), true, "a -1..3"),
+    ] {
+        let (server, _, receiver) = pending_webhook();
+        let mut request = receiver.next();
+        write!(request.socket, "HTTP/1.1 200 OK\r\n{rest}").unwrap();
+        let _open = (!is_closed).then_some(request);
+        in_flight(&server, 0);
+        assert_eq!(SUB.ranges(&server), [expected], "{rest}");
+        check(&server, &[(FAILURES, 0.0)]);
+    }
+}
+
+#[test]
+fn retry_after_lengthens_the_delay_up_to_an_hour_until_retry_now() {
+    let dates = "Sun, 06 Nov 1994 08:05:00 GMT\r\nDate: Sun, 06 Nov 1994 08:00:00 GMT";
+    let (mut server, clock, receiver) = pending_webhook();
+    let refuse = |status: u16, value: &str| {
+        receiver.next().answer_raw(&format!("HTTP/1.1 {status} X\r\nRetry-After: {value}\r\n\r\n"));
+    };
+    let past = "Sun, 06 Nov 1994 08:05:00 GMT";
+    for (status, ignored, seconds) in
+        [(500, "90", 1), (429, "-9", 2), (503, "0", 4), (503, past, 8)]
+    {
+        refuse(status, ignored);
+        backoff(&server, &clock, seconds);
+        SUB.send_patch(&server, &json!({ "retry_now": true }));
+    }
+    let endless = "9".repeat(30);
+    for (status, value, seconds) in [(429, "90", 90), (503, dates, 300), (429, &endless, 3_600)] {
+        refuse(status, value);
+        backoff(&server, &clock, seconds);
+        server.restart();
+        assert!(backoff(&server, &clock, seconds) >= seconds * SECOND);
+        SUB.send_patch(&server, &json!({ "retry_now": true }));
+    }
+    receiver.next().done();
+}
+
+#[test]
+fn a_request_without_a_whole_head_fails_at_the_timeout() {
     let (server, _) = start_with(|config| config.webhooks.timeout = Duration::from_secs(2));
     let receiver = Receiver::new();
     SUB.create(&server, &webhook(&receiver.url()));
     server.write("a", "one");
     let mut request = receiver.next();
-    write!(request.socket, "HTTP/1.1 200 OK\r\n\r\n{DONE}").unwrap();
+    write!(request.socket, "HTTP/1.1 200 OK\r\nContent-Le").unwrap();
     assert_eq!(SUB.failure(&server), "no response within 2s");
     in_flight(&server, 0);
 }
