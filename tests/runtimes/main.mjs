@@ -1,6 +1,6 @@
-// Runs the scenario in a process: `node main.mjs URL BUCKET`. The process has to end by itself.
+// Runs the scenario in a process: `node main.mjs URL BUCKET FRONT`. The process has to end by itself.
 
 import { argv } from "node:process"
 import { scenario } from "./scenario.mjs"
 
-console.log(JSON.stringify(await scenario(argv[2], argv[3])))
+console.log(JSON.stringify(await scenario(argv[2], argv[3], argv[4])))

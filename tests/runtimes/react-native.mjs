@@ -15,6 +15,7 @@ class XMLHttpRequest {
       console.error(`this response would never be complete: ${url}`)
       process.exit(1)
     }
+    this.responseURL = url
     this.#request = request(url, { method })
   }
 
@@ -25,6 +26,8 @@ class XMLHttpRequest {
   send(body) {
     const fail = () => this.onerror()
     this.#request.on("error", fail).on("response", (response) => {
+      if (response.statusCode >= 300 && response.headers.location)
+        return this.#follow(response, body)
       const headers = Object.entries(response.headers).map((pair) => pair.join(": "))
       this.getAllResponseHeaders = () => headers.join("\r\n")
       this.status = response.statusCode
@@ -34,6 +37,16 @@ class XMLHttpRequest {
       }, fail)
     })
     this.#request.end(body && new Uint8Array(body))
+  }
+
+  /** It follows each redirect, whatever the option `redirect` of `fetch` says. */
+  #follow(response, body) {
+    const previous = this.#request
+    const keepsMethod = response.resume().statusCode >= 307
+    const target = new URL(response.headers.location, this.responseURL)
+    this.open(keepsMethod ? previous.method : "GET", target.href)
+    for (const header of Object.entries(previous.getHeaders())) this.setRequestHeader(...header)
+    this.send(keepsMethod ? body : undefined)
   }
 
   abort() {

@@ -9,6 +9,7 @@ import { join } from "node:path"
 import { json } from "node:stream/consumers"
 import { after, test } from "node:test"
 import { promisify } from "node:util"
+import { openProxy, refuse } from "../../sdk/scenarios/tests/proxy.mjs"
 import { startServer } from "../support/server.mjs"
 import { EXPECTED } from "./scenario.mjs"
 import { bundle, HERE, needs, temporaryFolder } from "./support.mjs"
@@ -23,6 +24,12 @@ const REACT_NATIVE = [process.execPath, "--import", "./react-native.mjs"]
 
 const server = await startServer(process.env.HEADWATER_BINARY, ["dev"])
 after(() => server.stop())
+
+const front = await openProxy({ after }, server.url)
+front.rule = ({ line }) => {
+  const [, status, location] = /^POST \/(\d{3})(\/.*)/.exec(line) ?? []
+  return status && refuse(Number(status), { location, "access-control-allow-origin": "*" })
+}
 
 async function output(t, [program, ...args]) {
   const quiet = { DENO_NO_UPDATE_CHECK: "1", DO_NOT_TRACK: "1" }
@@ -39,7 +46,7 @@ const PROCESSES = {
 
 for (const [name, command] of Object.entries(PROCESSES)) {
   test(`the scenario runs on ${name}`, needs(command[0]), async (t) => {
-    const results = await output(t, [...command, "main.mjs", server.url, name])
+    const results = await output(t, [...command, "main.mjs", server.url, name, front.url])
     assert.deepEqual(JSON.parse(results), EXPECTED)
   })
 }
@@ -64,9 +71,9 @@ test("the scenario runs on workerd", { timeout: HANG_MS }, async (t) => {
   const source = `
     import { scenario } from "./scenario.mjs"
     export default {
-      fetch: async (_, env) => Response.json(await scenario(env.STREAM_URL, "workerd")),
+      fetch: async (_, env) => Response.json(await scenario(env.STREAM_URL, "workerd", "${front.url}")),
     }`
-  const response = await fetch(await startWorker(t, source, server))
+  const response = await fetch(await startWorker(t, source, front))
   assert.deepEqual(await response.json(), EXPECTED)
 })
 
@@ -90,7 +97,7 @@ for (const [name, argumentsFor] of Object.entries(BROWSERS)) {
   test(`the scenario runs on ${name}`, { ...needs(name), timeout: HANG_MS }, async (t) => {
     const script = await bundle(`
       import { scenario } from "./scenario.mjs"
-      const results = await scenario("${server.url}", "${name}").catch(String)
+      const results = await scenario("${server.url}", "${name}", "${front.url}").catch(String)
       await fetch("/", { method: "POST", body: JSON.stringify(results) })`)
     const site = createServer(async (request, response) => {
       if (request.method === "POST") site.emit("results", await json(request))

@@ -21,14 +21,21 @@ export const EXPECTED = {
   cancellation: "AbortError",
   answer: ["complete", "Hello"],
   document: "typed",
+  intermediaries: [
+    ["FOREIGN_RESPONSE", "FOREIGN_RESPONSE", "FOREIGN_RESPONSE"],
+    [307, 308],
+  ],
 }
 
-export async function scenario(url, name) {
+/** Below `front`, the first segment of a path is the status of the response. */
+export async function scenario(url, name, front) {
   const client = new Headwater(url, async () => "token")
   const bucket = await client.bucket(name).create()
   const results = {}
   for (const [step, run] of Object.entries(STEPS)) {
-    results[step] = await run(bucket, client, name).catch((error) => `${error}\n${error?.stack}`)
+    results[step] = await run(bucket, client, name, front).catch(
+      (error) => `${error}\n${error?.stack}`,
+    )
   }
   return results
 }
@@ -99,6 +106,16 @@ const STEPS = {
   async request(bucket, client, name) {
     await bucket.stream("user").create({ attrs: { name: "Zoë" } })
     return (await client.request(`/${name}/user/attrs`)).json()
+  },
+
+  async intermediaries(bucket, _client, name, front) {
+    const stream = await bucket.stream("moved").create()
+    const codes = []
+    for (const status of [200, 301, 303, 307, 308]) {
+      const moved = new Headwater(`${front}/${status}`).bucket(name).stream("moved")
+      await moved.append([status]).catch(({ code }) => codes.push(code))
+    }
+    return [codes, await messagesOf(stream.read())]
   },
 
   async cancellation(bucket) {
