@@ -54,12 +54,19 @@ export const statusOf = (error: unknown): number =>
 export const hasCode = (error: unknown, code: string): boolean =>
   error instanceof HeadwaterError && error.code === code
 
+/** Whether something else has answered, such as the sign-in page of a proxy. */
+const isIntercepted = (error: unknown): boolean =>
+  hasCode(error, "FOREIGN_RESPONSE") ||
+  // The page's policy forbids a redirect to another origin.
+  (hasCode(error, "UNREACHABLE") && String(error).includes("redirected to"))
+
 /** Whether the server was not reached, directly or through a proxy. */
 export const isOffline = (error: unknown): boolean =>
+  !isIntercepted(error) &&
   ["UNREACHABLE", "HTTP_502", "HTTP_503", "HTTP_504"].some((code) => hasCode(error, code))
 
 export const isTemporary = (error: unknown): boolean =>
-  isOffline(error) || [429, 503].includes(statusOf(error))
+  isOffline(error) || isIntercepted(error) || [429, 503].includes(statusOf(error))
 
 export function describe(error: unknown): string {
   if (isOffline(error)) return "The server did not answer."

@@ -43,6 +43,14 @@ const FORMS: [RegExp, Form][] = [
   [/^POST \/-\/purge$/, "accepted"],
   [/^GET \/-\/purge$/, { member: "requested" }],
   [/^GET \/-\/me$/, { member: "scopes" }],
+  [/^GET \/-\/stats$/, { member: "started_at_ms" }],
+  [/^GET \/-\/refusals$/, { member: "refusals" }],
+  [/^GET \/-\/audit-log$/, { member: "records" }],
+  [/^GET \/-\/usage\//, { member: "stored_bytes" }],
+  [/^GET \/-\/(top|purge\/forks)$/, { member: "streams" }],
+  [/^GET stream\/forks$/, { member: "forks" }],
+  [/^GET stream\/producers$/, { member: "producers" }],
+  [/^GET stream\/boundary$/, { member: "offset" }],
   [/^(GET|HEAD) \/($|-\/(console|app)(\/|$))/, "any"],
 ]
 

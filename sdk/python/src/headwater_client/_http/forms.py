@@ -113,6 +113,14 @@ FORMS = [
     _route(r"POST /-/purge$", lambda response: response.status == 202),
     _route(r"GET /-/purge$", _has("requested")),
     _route(r"GET /-/me$", _has("scopes")),
+    _route(r"GET /-/stats$", _has("started_at_ms")),
+    _route(r"GET /-/refusals$", _has("refusals")),
+    _route(r"GET /-/audit-log$", _has("records")),
+    _route(r"GET /-/usage/", _has("stored_bytes")),
+    _route(r"GET /-/(top|purge/forks)$", _has("streams")),
+    _route(r"GET stream/forks$", _has("forks")),
+    _route(r"GET stream/producers$", _has("producers")),
+    _route(r"GET stream/boundary$", _has("offset")),
     _route(r"(GET|HEAD) /($|-/(console|app)(/|$))", lambda _: True),
 ]
 
