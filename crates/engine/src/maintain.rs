@@ -41,7 +41,8 @@ impl Engine {
             self.orders.lock().clear();
         };
         busy |= self.log.store.attempt(Task::Purge, || self.purges.step(now.node, forget_names))?;
-        Ok(busy)
+        let need = |stream, start, end| self.shards.needed(stream, start..end);
+        Ok(busy || self.log.store.read_urgent_table(&need)?)
     }
 
     /// Does one step of compaction.

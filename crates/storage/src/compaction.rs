@@ -28,9 +28,12 @@ use crate::location::FileRef;
 use crate::read::{ReadContext, Reader};
 use crate::replay_backlog::ReplayBacklog;
 
-/// Segments of long runs are still merged if they are shorter than this, so that the number of
-/// files stays small.
-const SEGMENT_BYTES_MIN: u64 = 8 << 20;
+/// A segment of long runs is final from this many quarters of the full length on. Shorter ones are
+/// merged, so that the number of files stays small.
+const FINAL_QUARTERS: u64 = 3;
+/// After a rewrite, a final segment stays final down to this length. A merge would write its bytes
+/// once more, together with those of another age.
+const STILL_FINAL_BYTES_MIN: u64 = 8 << 20;
 /// Small runs take time too, so each operation counts as this many bytes.
 pub(crate) const RUN_COST_BYTES: u64 = 256;
 
@@ -41,13 +44,25 @@ pub(crate) struct Plan {
     pub(crate) inputs: Vec<FileRef>,
     /// The first and the last log file that the output replaces.
     pub(crate) files: [FileNo; 2],
-    /// The level of the output.
+    /// The level of the output that is not final. [`LEVEL_LAST`] for the rewrite of a final
+    /// segment, where such output begins at level 0 again.
     pub(crate) level: u32,
+}
+
+impl Plan {
+    /// Its inputs, and those of `further` plans.
+    pub(crate) fn inputs_with<'a>(&'a self, further: &'a [Self]) -> impl Iterator<Item = FileRef> {
+        self.inputs.iter().chain(further.iter().flat_map(|plan| &plan.inputs)).copied()
+    }
 }
 
 /// A running compaction. Dropping it removes its output.
 pub(crate) struct Compaction {
-    pub(crate) plan: Plan,
+    /// The inputs of all its plans.
+    pub(crate) inputs: Vec<FileRef>,
+    plan: Plan,
+    /// The plans after this one. Each gets segments of its own.
+    further: VecDeque<Plan>,
     context: Arc<ReadContext>,
     disk: Arc<dyn Disk>,
     log: Arc<ReplayBacklog>,
@@ -114,19 +129,14 @@ impl Compaction {
     ///
     /// # Errors
     /// If too many files are open.
-    pub(crate) fn start(plan: Plan, tools: Tools) -> Result<Self> {
+    pub(crate) fn start(plan: Plan, further: Vec<Plan>, tools: Tools) -> Result<Self> {
         let Tools { context, disk, log, directory_id, guard, next_no, .. } = tools;
         let Tools { segment_bytes, long_run_bytes, is_check, .. } = tools;
-        let (mut sources, mut unreadable) = (Vec::new(), Vec::new());
-        for source in &plan.inputs {
-            match Runs::open(&context.location, *source) {
-                Ok(runs) => sources.push(runs),
-                Err(error) => unreadable.push((*source, blame(error)?)),
-            }
-        }
-        Ok(Self {
-            is_check: is_check || !unreadable.is_empty(),
-            unreadable,
+        let mut compaction = Self {
+            inputs: plan.inputs_with(&further).collect(),
+            further: further.into(),
+            is_check,
+            unreadable: Vec::new(),
             unexplained: None,
             spent: 0,
             plan,
@@ -138,13 +148,29 @@ impl Compaction {
             segment_bytes,
             long_run_bytes,
             _guard: guard,
-            sources,
+            sources: Vec::new(),
             pieces: VecDeque::new(),
             copying: None,
             short: None,
             long: None,
             written: Vec::new(),
-        })
+        };
+        compaction.open_sources()?;
+        Ok(compaction)
+    }
+
+    fn open_sources(&mut self) -> Result<()> {
+        self.sources.clear();
+        for source in &self.plan.inputs {
+            match Runs::open(&self.context.location, *source) {
+                Ok(runs) => self.sources.push(runs),
+                Err(error) => self.unreadable.push((*source, blame(error)?)),
+            }
+        }
+        if !self.unreadable.is_empty() {
+            self.give_up_outputs();
+        }
+        Ok(())
     }
 
     /// The segments that are complete.
@@ -336,14 +362,27 @@ impl Compaction {
     fn finish_segment(&mut self, long: bool) -> Result<()> {
         let output = if long { &mut self.long } else { &mut self.short };
         if let Some(writer) = output.take() {
-            let keep = long && writer.len() >= SEGMENT_BYTES_MIN;
-            let level = if keep { LEVEL_LAST } else { self.plan.level };
-            self.written.push(writer.finish(level, self.plan.files)?);
+            let nearly_full = self.segment_bytes / 4 * FINAL_QUARTERS;
+            let level = match self.plan.level {
+                _ if long && writer.len() >= nearly_full => LEVEL_LAST,
+                LEVEL_LAST if !long || writer.len() < STILL_FINAL_BYTES_MIN => 0,
+                level => level,
+            };
+            // Merges find a group by the files of its plan. Lookups gain from a narrower range.
+            let files = if level == LEVEL_LAST { writer.files } else { self.plan.files };
+            self.written.push(writer.finish(level, files)?);
         }
         Ok(())
     }
 
+    /// Ends the current plan.
     fn finish(&mut self) -> Result<Progress> {
+        self.finish_segment(false)?;
+        self.finish_segment(true)?;
+        if let Some(next) = self.further.pop_front() {
+            self.plan = next;
+            return self.open_sources().map(|()| Progress::More);
+        }
         if self.is_check {
             let unreadable = std::mem::take(&mut self.unreadable);
             return match self.unexplained.take().filter(|_| unreadable.is_empty()) {
@@ -351,8 +390,6 @@ impl Compaction {
                 None => Ok(Progress::Checked(unreadable)),
             };
         }
-        self.finish_segment(false)?;
-        self.finish_segment(true)?;
         if !self.written.is_empty() {
             let synced = self.disk.sync_dir(DIR);
             synced.map_err(|e| Error::io(DIR, "syncing the directory", e))?;

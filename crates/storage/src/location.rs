@@ -5,14 +5,16 @@
 //! other files, these positions are in footers and segment tables on disk.
 //!
 //! A lookup starts at the newest file of a stream and follows `prev_file` backwards. If a log file
-//! was compacted, the lookup uses the segment that replaces it. In an object store, `search.rs`
-//! skips these steps.
+//! was compacted, the lookup uses the segment that replaces it. `bisect.rs` skips most steps of a
+//! long walk. In an object store, `search.rs` does that with fewer round trips.
 
+mod bisect;
 mod checked;
 mod download;
 mod lookup;
 mod query;
 mod search;
+mod segments;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ops::Range;
@@ -30,6 +32,7 @@ use headwater_format::segment::{self, BlockItem, Directory, Page, Segment, Segme
 use parking_lot::{Mutex, RwLock};
 
 use self::checked::Checked;
+use self::segments::SegmentIndex;
 use crate::buffer_pool::BufferPool;
 use crate::log::file::LogFile;
 use crate::lru::Lru;
@@ -89,7 +92,7 @@ struct Index {
     indexed: BTreeMap<FileNo, IndexedFile>,
     /// The retired files in `indexed`. They are removed when no reader needs them.
     retired: BTreeSet<FileNo>,
-    segments: Vec<Segment>,
+    segments: SegmentIndex,
     /// Retired segments.
     retired_segments: Vec<Segment>,
 }
@@ -162,7 +165,7 @@ impl Location {
             warm: BTreeMap::new(),
             indexed: BTreeMap::new(),
             retired: BTreeSet::new(),
-            segments: Vec::new(),
+            segments: SegmentIndex::default(),
             retired_segments: Vec::new(),
         };
         Self {
@@ -381,12 +384,20 @@ impl Location {
 
     // ---- segments --------------------------------------------------------------------------
 
-    /// Replaces the list of segments. Segments that are not in the new list are retired.
-    pub(crate) fn set_segments(&self, segments: Vec<Segment>) {
+    /// Sets the segments at the start.
+    pub(crate) fn set_segments(&self, segments: &[Segment]) {
+        self.index.write().segments = SegmentIndex::new(segments);
+    }
+
+    /// Adds the segments that a compaction has written, and retires those that it has read.
+    pub(crate) fn replace_segments(&self, retired: &[Segment], written: &[Segment]) {
         let mut index = self.index.write();
-        let old = std::mem::replace(&mut index.segments, segments);
-        let is_live = |old: &Segment| index.segments.iter().any(|live| live.no == old.no);
-        let retired: Vec<_> = old.into_iter().filter(|old| !is_live(old)).collect();
+        for segment in retired {
+            index.segments.remove(segment);
+        }
+        for segment in written {
+            index.segments.insert(segment);
+        }
         index.retired_segments.extend(retired);
     }
 

@@ -15,15 +15,19 @@
 
 mod commit;
 mod compact;
+mod merges;
 mod mirrored;
 mod open;
 mod open_files;
 mod purge;
 mod retry;
+mod rewrite_batch;
 mod selection;
 mod state;
 mod survey;
+mod turns;
 mod upkeep;
+mod waste;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64};

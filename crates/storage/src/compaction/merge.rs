@@ -42,7 +42,7 @@ impl Runs {
                 at: 0,
             },
             Some(no) => {
-                let directory = location.directory(no, Blocking::Allowed)?;
+                let directory = location.directory_once(no)?;
                 RemainingRuns::Segment { directory, pages: 0, page: Arc::new([]), at: 0 }
             }
         };

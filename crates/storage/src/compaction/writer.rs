@@ -42,6 +42,8 @@ pub(super) struct SegmentWriter {
     runs: u32,
     directory: Vec<u8>,
     streams: Option<[StreamId; 2]>,
+    /// The first and the last log file that its runs replace.
+    pub(super) files: [FileNo; 2],
     open: Option<OpenRun>,
 }
 
@@ -106,6 +108,7 @@ impl SegmentWriter {
             runs: 0,
             directory: Vec::new(),
             streams: None,
+            files: [FileNo::MAX, 0],
             open: None,
         })
     }
@@ -181,6 +184,7 @@ impl SegmentWriter {
         }
         entry.encode(&mut self.table);
         self.runs += 1;
+        self.files = [self.files[0].min(entry.files[0]), self.files[1].max(entry.files[1])];
         let first = self.streams.map_or(entry.stream, |[first, _]| first);
         self.streams = Some([first, entry.stream]);
     }

@@ -10,10 +10,14 @@ use headwater_format::footer::{Item, StreamPart, Table};
 use headwater_format::log_file::{self, FileNo};
 use headwater_format::segment::{self, BlockItem, Directory, Page, RunEntry, SegmentNo};
 
+use super::bisect::Bisection;
 use super::download::LocalPart;
 use super::{
     Blocking, CacheKey, Cached, FileRef, Found, HandleKey, Index, Key, Limit, Location, Miss,
 };
+
+/// A walk begins to skip files after this many steps in segments. Most streams have fewer.
+const PLAIN_STEPS_MAX: usize = 8;
 
 /// The smallest part of a stream in an index, which has its own head: an entry in the log, or a
 /// block in a segment.
@@ -100,7 +104,7 @@ impl Location {
     }
 
     /// The files from the newest bytes of `stream` back to those with `key`. Empty if no file has
-    /// it. With an object store, the newer files may be left out.
+    /// it. The newer files may be left out.
     pub(crate) fn path(
         &self,
         stream: StreamId,
@@ -133,6 +137,8 @@ impl Location {
         blocking: Blocking,
     ) -> Result<Option<Vec<FileRef>>> {
         let mut path = Vec::new();
+        let mut bisection = Bisection::new(stream, key);
+        let mut steps = 0;
         let mut no = self.index.read().head(stream);
         while no > 0 {
             let Some((file_ref, held)) = self.held(stream, no, key, prefer, blocking)? else {
@@ -149,6 +155,13 @@ impl Location {
                 return Err(Error::corrupt(&file_ref.path(), 0, detail));
             }
             no = prev_file;
+            steps += usize::from(file_ref.segment.is_some());
+            if steps >= PLAIN_STEPS_MAX
+                && let Some(older) = bisection.skip(self, no, blocking)?
+            {
+                path.clear();
+                no = older;
+            }
         }
         Ok(None)
     }
@@ -360,6 +373,14 @@ impl Location {
         Ok(directory)
     }
 
+    /// The same, but it does not go into the cache. A pass over all segments would fill that.
+    pub(crate) fn directory_once(&self, no: SegmentNo) -> Result<Arc<Directory>> {
+        if let Some(Cached::Directory(directory)) = self.cached(CacheKey::Directory(no)) {
+            return Ok(directory);
+        }
+        Ok(Arc::new(Directory::load(no, &*self.segment_handle(no)?)?))
+    }
+
     fn cached(&self, key: CacheKey) -> Option<Cached> {
         self.footers.lock().get(key)
     }
@@ -446,15 +467,15 @@ impl Index {
     fn files(&self, stream: StreamId, no: FileNo, prefer: Prefer) -> Vec<FileRef> {
         let log = self.indexed.contains_key(&no).then(|| FileRef::log(no));
         let log_is_retired = self.retired.contains(&no);
-        let here = |segments: &[super::Segment]| -> Vec<FileRef> {
-            let covering = segments.iter().filter(|segment| segment.covers(stream, no));
-            covering.map(|segment| FileRef { file_no: no, segment: Some(segment.no) }).collect()
-        };
-        let (mut live, mut retired) = (here(&self.segments), Vec::new());
+        let in_segment = |segment| FileRef { file_no: no, segment: Some(segment) };
+        let covering = self.segments.covering(stream, no);
+        let mut live: Vec<_> = covering.iter().map(|segment| in_segment(segment.no)).collect();
+        let mut retired = Vec::new();
         let logs = if log_is_retired { &mut retired } else { &mut live };
         logs.extend(log);
         // Older segments come first, because newer ones may have dropped more.
-        retired.extend(here(&self.retired_segments));
+        let covering = self.retired_segments.iter().filter(|segment| segment.covers(stream, no));
+        retired.extend(covering.map(|segment| in_segment(segment.no)));
         match prefer {
             Prefer::Live => live.into_iter().chain(retired).collect(),
             Prefer::Retired => retired.into_iter().chain(live).collect(),

@@ -3,22 +3,23 @@
 //! - Log files are compacted into segments in batches. They must be outside of the tail cache and
 //!   covered by the checkpoint.
 //! - The engine [selects](super::selection) smaller batches when it is idle or short of space.
-//! - Segments with short runs are merged when there are several of the same level.
+//! - Segments that are not final are [merged](super::merges) when a level has several.
 //! - Files in which a [survey](super::survey) has found enough unneeded data are rewritten.
 //! - A [purge](super::purge) selects further files.
 //!
 //! A compaction that has no space for its output gives way to one that has.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use headwater_core::ids::{Lsn, Offset, StreamId};
 use headwater_format::error::{Error, Kind, Result};
 use headwater_format::log_file::FileNo;
 use headwater_format::manifest::Manifest;
-use headwater_format::segment::{LEVEL_LAST, Segment};
+use headwater_format::segment::Segment;
 
-use super::state::{ManifestState, RunningCompaction, Shortfall};
+use super::rewrite_batch::RewriteBatch;
+use super::state::{ManifestState, RunningCompaction, Shortfall, find_segment};
 use super::{Store, Task};
 use crate::compaction::{Compaction, NeededData, Plan, Progress, Tools};
 use crate::epochs::{Protects, Retired};
@@ -30,9 +31,6 @@ use crate::space::SEGMENT_BYTES_MIN;
 const BATCH_FILES_MAX: usize = 64;
 /// Compaction is behind when this many batches of log files are waiting.
 const BEHIND_BATCHES: u64 = 4;
-/// The number of segments that triggers the merge of a level. Segments that replace the same log
-/// files count as one.
-const MERGE_FAN: usize = 8;
 
 /// The space for the output of a compaction.
 #[derive(Clone, Copy)]
@@ -77,6 +75,26 @@ impl<T: Send> Store<T> {
         self.attempt(Task::Compaction, || self.compact_a_step(&mut state, need))
     }
 
+    /// Reads a table for a purge or a full disk, although [`Store::compact`] has paused that for
+    /// other work. For a caller that has no other work. Returns false if there is no such table.
+    ///
+    /// # Errors
+    /// If the log has stopped.
+    pub fn read_urgent_table(
+        &self,
+        need: &dyn Fn(StreamId, Offset, Offset) -> NeededData,
+    ) -> Result<bool> {
+        let mut state = self.manifest_state();
+        if state.compacting.is_running() {
+            return Ok(false);
+        }
+        let is_pressed = state.compacting.survey.waste.is_pressed();
+        self.attempt(Task::Compaction, || {
+            Ok(self.survey_for_purge(&mut state, need)?
+                || is_pressed && self.survey(&mut state, need))
+        })
+    }
+
     fn compact_a_step(
         &self,
         state: &mut ManifestState,
@@ -92,8 +110,11 @@ impl<T: Send> Store<T> {
                 self.finish_compaction(state, compaction, decided)
             }
             None => {
-                if self.survey(state, need) || self.survey_for_purge(state, need)? {
-                    return Ok(true);
+                if state.compacting.turns.may_read(self.retries.now()) {
+                    if self.survey_for_purge(state, need)? || self.survey(state, need) {
+                        return Ok(true);
+                    }
+                    state.compacting.turns.end();
                 }
                 if let Some(plan) = self.plan_check(state) {
                     return self.start_compaction(state, plan, true);
@@ -119,7 +140,8 @@ impl<T: Send> Store<T> {
     ) -> Result<bool> {
         let segment_bytes = self.segment_bytes()?;
         state.compacting.rewrite.iter_mut().for_each(|rewrite| rewrite.start(&plan));
-        let inputs = plan.inputs.iter().copied().map(retired).collect();
+        let further = if is_check { Vec::new() } else { self.further_rewrites(state, &plan)? };
+        let inputs = plan.inputs_with(&further).map(retired).collect();
         let tools = Tools {
             context: Arc::clone(&self.context),
             disk: Arc::clone(&self.disk),
@@ -131,7 +153,7 @@ impl<T: Send> Store<T> {
             long_run_bytes: self.options.long_run_bytes,
             is_check,
         };
-        let compaction = Compaction::start(plan, tools)?;
+        let compaction = Compaction::start(plan, further, tools)?;
         state.compacting.running = Some(RunningCompaction::Running(Box::new(compaction)));
         Ok(true)
     }
@@ -169,7 +191,7 @@ impl<T: Send> Store<T> {
                 state.compacting.running = Some(RunningCompaction::Written(compaction, decided));
             }
             Ok(Progress::Checked(unreadable)) => {
-                for file_ref in &compaction.plan.inputs {
+                for file_ref in &compaction.inputs {
                     if state.compacting.unreadable.remove(file_ref) {
                         self.retries.forget(&Task::Content(file_ref.path()));
                     }
@@ -178,7 +200,7 @@ impl<T: Send> Store<T> {
                     state.compacting.unreadable.insert(file_ref);
                     // The file is surveyed again, and removed from this list if nothing in it is
                     // needed.
-                    state.compacting.survey.found.remove(&file_ref);
+                    state.compacting.survey.waste.remove(file_ref);
                     self.retries.failed(Task::Content(file_ref.path()), error);
                 }
             }
@@ -194,7 +216,7 @@ impl<T: Send> Store<T> {
         compaction: Box<Compaction>,
         error: Error,
     ) -> Result<bool> {
-        let output_bytes = output_bytes(state, &compaction.plan);
+        let output_bytes = output_bytes(state, &compaction.inputs);
         drop(compaction);
         if error.kind != Kind::Full {
             return Err(error);
@@ -221,24 +243,28 @@ impl<T: Send> Store<T> {
         }
         // Inputs that were removed from the manifest meanwhile are excluded.
         let named = |file_ref: &FileRef| names(&state.manifest, *file_ref);
-        let inputs: Vec<_> = compaction.plan.inputs.iter().copied().filter(named).collect();
-        let written = compaction.take_written();
+        let inputs: Vec<_> = compaction.inputs.iter().copied().filter(named).collect();
+        let numbers: BTreeSet<_> = inputs.iter().filter_map(|input| input.segment).collect();
+        let mut written = compaction.take_written();
+        written.sort_unstable_by_key(|segment| segment.no);
         let mut manifest = state.manifest.clone();
         manifest.files.retain(|(no, _)| !inputs.contains(&FileRef::log(*no)));
-        manifest.segments.retain(|segment| !inputs.contains(&FileRef::of_segment(segment)));
+        let is_input = |segment: &mut Segment| numbers.contains(&segment.no);
+        let replaced: Vec<_> = manifest.segments.extract_if(.., is_input).collect();
+        // New segments have higher numbers than all others.
+        manifest.segments.reserve_exact(written.len());
         manifest.segments.extend(&written);
-        manifest.segments.sort_unstable_by_key(|segment| segment.no);
         manifest.last_segment = state.compacting.next_no - 1;
-        let segments = manifest.segments.clone();
         if let Err(error) = self.adopt(state, manifest) {
             compaction.give_back(written);
             return self.give_up(state, compaction, error);
         }
-        self.location.set_segments(segments);
+        self.location.replace_segments(&replaced, &written);
         let logs = inputs.iter().filter(|file_ref| file_ref.segment.is_none());
         self.location.retire(&logs.map(|file_ref| file_ref.file_no).collect());
         self.epochs.retire(inputs.iter().copied().map(retired));
         state.compacting.forget(&inputs);
+        state.compacting.note_segments(&state.manifest);
         // The guard is dropped first, so that the inputs can be removed.
         drop(compaction);
         self.remove_free(state);
@@ -263,7 +289,7 @@ impl<T: Send> Store<T> {
         let ready = self.ready_logs(state);
         let required =
             [self.plan_logs(&ready), self.plan_purge(state, &ready), plan_selected(state, &ready)];
-        let merge = plan_merge(state);
+        let merge = state.compacting.merges.plans(&state.compacting.unreadable).next();
         let survey = &state.compacting.survey;
         if required.iter().all(Option::is_none) && merge.is_none() && !survey.has_work() {
             return Ok(None);
@@ -272,13 +298,36 @@ impl<T: Send> Store<T> {
             Room { available: self.space.available()?, shortfall: state.compacting.shortfall };
         let required = required.into_iter().flatten().map(|plan| shortened(state, plan, room));
         let required: Vec<_> = required.collect();
-        let fits = |plan: &&Plan| room.fits(output_bytes(state, plan));
+        let fits = |plan: &&Plan| room.fits(output_bytes(state, &plan.inputs));
         let usual = required.iter().chain(&merge).find(fits).cloned();
         let waste = || plan_waste(state, &ready, room);
-        let fitting = if survey.is_pressed { waste().or(usual) } else { usual.or_else(waste) };
+        let fitting =
+            if survey.waste.is_pressed() { waste().or(usual) } else { usual.or_else(waste) };
+        if survey.waste.is_pressed() && survey.is_running() {
+            return Ok(fitting);
+        }
         // The estimate is too high for a file with deleted data that no survey has seen.
-        let may_fit = |plan: &Plan| !room.would_fail_again(output_bytes(state, plan));
+        let may_fit = |plan: &Plan| !room.would_fail_again(output_bytes(state, &plan.inputs));
         Ok(fitting.or_else(|| required.into_iter().find(may_fit)))
+    }
+
+    /// If `first` rewrites or merges segments, the plans of its kind that share its manifest.
+    fn further_rewrites(&self, state: &ManifestState, first: &Plan) -> Result<Vec<Plan>> {
+        if first.inputs.iter().any(|input| input.segment.is_none()) {
+            return Ok(Vec::new());
+        }
+        // Their inputs are removed only at the end, so a nearly full disk takes one at a time.
+        let ample = (self.space.available()? / 2).saturating_sub(SEGMENT_BYTES_MIN);
+        let mut batch = RewriteBatch::new(&state.manifest, self.options.compact_bytes.min(ample));
+        batch.add(output_bytes(state, &first.inputs));
+        let is_purge = state.compacting.rewrite.as_ref().is_some_and(|purge| purge.needs(first));
+        let of_its_kind: &mut dyn Iterator<Item = Plan> = match first.inputs[..] {
+            [_] if is_purge => &mut purged_segments(state).map(rewrite_of),
+            [_] => &mut wasteful_segments(state).map(rewrite_of),
+            _ => &mut state.compacting.merges.plans(&state.compacting.unreadable),
+        };
+        let plans = of_its_kind.filter(|plan| plan != first);
+        Ok(plans.take_while(|plan| batch.add(output_bytes(state, &plan.inputs))).collect())
     }
 
     /// The log files that can be compacted, in order.
@@ -307,17 +356,15 @@ impl<T: Send> Store<T> {
 }
 
 /// About how many bytes a compaction writes at most.
-fn output_bytes(state: &ManifestState, plan: &Plan) -> u64 {
-    let manifest = &state.manifest;
-    let logs = manifest.files.iter().map(|(no, indexed)| (FileRef::log(*no), indexed.len));
-    let segments = manifest.segments.iter().map(|s| (FileRef::of_segment(s), s.len));
-    let inputs = logs.chain(segments).filter(|(file_ref, _)| plan.inputs.contains(file_ref));
-    inputs.map(|(file_ref, len)| state.compacting.survey.output_bytes(file_ref, len)).sum()
+fn output_bytes(state: &ManifestState, inputs: &[FileRef]) -> u64 {
+    let waste = &state.compacting.survey.waste;
+    let of_input = |input| Some(waste.output_bytes(input, len_of(&state.manifest, input)?));
+    inputs.iter().copied().filter_map(of_input).sum()
 }
 
 /// A batch of log files without the last ones, for which there is no space. The first one remains.
 fn shortened(state: &ManifestState, mut plan: Plan, room: Room) -> Plan {
-    while plan.inputs.len() > 1 && !room.fits(output_bytes(state, &plan)) {
+    while plan.inputs.len() > 1 && !room.fits(output_bytes(state, &plan.inputs)) {
         plan.inputs.pop();
         plan.files[1] = plan.inputs.last().map_or(plan.files[0], |file_ref| file_ref.file_no);
     }
@@ -336,58 +383,57 @@ fn plan_selected(state: &ManifestState, ready: &[(FileNo, u64)]) -> Option<Plan>
     logs(&selected.collect::<Vec<_>>()).filter(|_| state.compacting.rewrite.is_none())
 }
 
-/// The oldest segments of the lowest level that has enough of them.
-fn plan_merge(state: &ManifestState) -> Option<Plan> {
-    let mut levels: BTreeMap<u32, BTreeMap<[FileNo; 2], Vec<FileRef>>> = BTreeMap::new();
-    for segment in &state.manifest.segments {
-        let file_ref = FileRef::of_segment(segment);
-        if segment.level != LEVEL_LAST && !state.compacting.unreadable.contains(&file_ref) {
-            let groups = levels.entry(segment.level).or_default();
-            groups.entry(segment.files).or_default().push(file_ref);
-        }
-    }
-    let (level, groups) = levels.into_iter().find(|(_, groups)| groups.len() >= MERGE_FAN)?;
-    let groups: Vec<_> = groups.into_iter().take(MERGE_FAN).collect();
-    let first = groups.iter().map(|([first, _], _)| *first).min()?;
-    let last = groups.iter().map(|([_, last], _)| *last).max()?;
-    let inputs = groups.into_iter().flat_map(|(_, files)| files).collect();
-    Some(Plan { inputs, files: [first, last], level: level + 1 })
-}
-
 /// All log files with enough unneeded data. If there are none, the segment with the largest share
 /// of it. Files whose needed data has no space are left out.
 fn plan_waste(state: &ManifestState, ready: &[(FileNo, u64)], room: Room) -> Option<Plan> {
     let survey = &state.compacting.survey;
-    let waste_in = |file_ref, len| {
-        survey.waste_in(file_ref).filter(|_| room.fits(survey.output_bytes(file_ref, len)))
-    };
-    let wasteful = ready.iter().filter(|(no, len)| waste_in(FileRef::log(*no), *len).is_some());
-    let batch: Vec<_> = wasteful.map(|(no, _)| *no).take(BATCH_FILES_MAX).collect();
+    let fits = |file_ref| room.fits(output_bytes(state, &[file_ref]));
+    let is_ready = |no: &FileNo| ready.binary_search_by_key(no, |(no, _)| *no).is_ok();
+    let wasteful = survey.waste.wasteful_logs().map(|(no, _)| no).filter(is_ready);
+    let batch: Vec<_> =
+        wasteful.filter(|no| fits(FileRef::log(*no))).take(BATCH_FILES_MAX).collect();
     if let Some(plan) = logs(&batch) {
         return Some(shortened(state, plan, room));
     }
-    let segments = state.manifest.segments.iter().filter_map(|segment| {
+    if survey.is_filling_batch() {
+        return None;
+    }
+    wasteful_segments(state).find(|segment| fits(FileRef::of_segment(segment))).map(rewrite_of)
+}
+
+/// The segments in which a survey has found enough unneeded data, the largest share first.
+fn wasteful_segments(state: &ManifestState) -> impl Iterator<Item = &Segment> {
+    let waste = &state.compacting.survey.waste;
+    waste.wasteful_segments().filter_map(|no| find_segment(&state.manifest, no)).filter(|segment| {
         let file_ref = FileRef::of_segment(segment);
-        let usage = waste_in(file_ref, segment.len)?;
         // An unreadable file can still be removed as a whole.
-        let may_go = usage.needed == 0 || !state.compacting.unreadable.contains(&file_ref);
-        may_go.then_some((segment, usage))
-    });
-    let (worst, _) = segments.max_by_key(|(_, usage)| usage.wasted() * 1000 / usage.held)?;
-    Some(rewrite_of(worst))
+        waste.output_bytes(file_ref, segment.len) == 0
+            || !state.compacting.unreadable.contains(&file_ref)
+    })
+}
+
+/// The readable segments that a purge rewrites next.
+pub(super) fn purged_segments(state: &ManifestState) -> impl Iterator<Item = &Segment> {
+    let wasteful = state.compacting.rewrite.iter().flat_map(|rewrite| &rewrite.wasteful);
+    wasteful.filter(|segment| !state.compacting.unreadable.contains(&FileRef::of_segment(segment)))
 }
 
 /// The plan that writes a segment again, without its unneeded data.
 pub(super) fn rewrite_of(segment: &Segment) -> Plan {
-    let level = if segment.level == LEVEL_LAST { 0 } else { segment.level };
-    Plan { inputs: vec![FileRef::of_segment(segment)], files: segment.files, level }
+    Plan { inputs: vec![FileRef::of_segment(segment)], files: segment.files, level: segment.level }
 }
 
 fn names(manifest: &Manifest, file_ref: FileRef) -> bool {
-    match file_ref.segment {
-        None => manifest.files.iter().any(|(no, _)| *no == file_ref.file_no),
-        Some(no) => manifest.segments.iter().any(|segment| segment.no == no),
+    len_of(manifest, file_ref).is_some()
+}
+
+/// The length of a file, if `manifest` names it.
+fn len_of(manifest: &Manifest, file_ref: FileRef) -> Option<u64> {
+    if let Some(no) = file_ref.segment {
+        return find_segment(manifest, no).map(|segment| segment.len);
     }
+    let at = manifest.files.binary_search_by_key(&file_ref.file_no, |(no, _)| *no).ok()?;
+    Some(manifest.files[at].1.len)
 }
 
 fn retired(file_ref: FileRef) -> Retired {

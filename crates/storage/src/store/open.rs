@@ -126,7 +126,7 @@ impl<T: Send> Store<T> {
         for (no, indexed) in &manifest.files {
             location.add_indexed_file(*no, *indexed);
         }
-        location.set_segments(manifest.segments.clone());
+        location.set_segments(&manifest.segments);
         let backlog = Arc::new(ReplayBacklog::default());
         let prepared =
             prepared.map(|it| it.hand_over(&manifest, &location, &backlog)).transpose()?;

@@ -13,7 +13,8 @@ use headwater_format::manifest::{Deletions, Manifest};
 use headwater_format::names::CUT;
 use headwater_format::segment::Segment;
 
-use super::compact::{logs, rewrite_of};
+use super::compact::{logs, purged_segments, rewrite_of};
+use super::rewrite_batch::RewriteBatch;
 use super::state::{ManifestState, Rewrite};
 use super::{Store, Task};
 use crate::compaction::{NeededData, Plan};
@@ -63,7 +64,7 @@ impl<T: Send> Store<T> {
     /// The bytes of all finished log files and segments.
     pub fn stored_bytes(&self) -> u64 {
         let logs: u64 = self.location.indexed_files().iter().map(|(_, file)| file.len).sum();
-        logs + self.upkeep.lock().manifest.segments.iter().map(|it| it.len).sum::<u64>()
+        logs + self.upkeep.lock().compacting.segment_bytes
     }
 
     /// Ends the log file with group `lsn`, if it has not ended yet. For an essential `usage`, the
@@ -89,8 +90,8 @@ impl<T: Send> Store<T> {
         // The damaged bytes may have been deleted since.
         state.compacting.unreadable.retain(|file| file.segment.is_some());
         state.compacting.shortfall = None;
-        let (unchecked, wasteful, skipped, spent, paced_until) = Default::default();
-        let rewrite = Rewrite { last_log, unchecked, wasteful, skipped, spent, paced_until };
+        let unchecked_bytes = state.compacting.segment_bytes;
+        let rewrite = Rewrite { last_log, unchecked_bytes, ..Rewrite::default() };
         state.compacting.rewrite = Some(rewrite);
     }
 
@@ -103,10 +104,14 @@ impl<T: Send> Store<T> {
             left.retain(|(file, _)| {
                 file.segment.is_some() || !compacting.unreadable.contains(file)
             });
-            if !left.is_empty() || rewrite.unchecked.is_none() {
+            let is_checked = rewrite.unchecked.is_some()
+                && rewrite.unchecked_segments(&state.manifest).is_empty();
+            if !left.is_empty() || !is_checked {
                 let spent = rewrite.spent.filter(|_| compacting.is_running()).unwrap_or(0);
                 let bytes: u64 = left.iter().map(|(_, len)| len).sum();
-                return RewriteProgress::Left(bytes.saturating_sub(spent));
+                return RewriteProgress::Left(
+                    rewrite.unchecked_bytes + bytes.saturating_sub(spent),
+                );
             }
         }
         RewriteProgress::Done(self.epochs.mark())
@@ -170,21 +175,18 @@ impl<T: Send> Store<T> {
     ) -> Result<bool> {
         let ManifestState { manifest, compacting, .. } = state;
         let Some(rewrite) = &mut compacting.rewrite else { return Ok(false) };
-        let has_news = rewrite.unchecked.is_none() || rewrite.wasteful.is_some();
+        let is_unreadable =
+            |segment: &mut Segment| compacting.unreadable.contains(&FileRef::of_segment(segment));
+        let unreadable: Vec<_> = rewrite.wasteful.extract_if(.., is_unreadable).collect();
+        rewrite.skipped.extend(unreadable.iter().map(FileRef::of_segment));
+        let has_news = rewrite.unchecked.is_none() || !unreadable.is_empty();
         let [_, last] = *rewrite.unchecked.get_or_insert([0, manifest.last_segment]);
-        let wasteful = manifest.segments.iter().find(|it| Some(it.no) == rewrite.wasteful);
-        match wasteful.map(FileRef::of_segment) {
-            Some(file) if compacting.unreadable.contains(&file) => rewrite.skipped.push(file),
-            Some(_) => return Ok(false),
-            None => {}
-        }
-        rewrite.wasteful = None;
-        let next = manifest.segments.iter().find(|it| rewrite.is_unchecked(it));
+        let next = self.next_to_check(rewrite, manifest);
         let Some(segment) = next.filter(|_| !self.waits(rewrite)) else { return Ok(has_news) };
         match self.usage(FileRef::of_segment(segment), need) {
             Ok((usage, cost)) => {
                 if usage.wasted() > 0 {
-                    rewrite.wasteful = Some(segment.no);
+                    rewrite.wasteful.push(*segment);
                     compacting.unreadable.remove(&FileRef::of_segment(segment));
                 }
                 self.pace(rewrite, cost);
@@ -198,7 +200,15 @@ impl<T: Send> Store<T> {
             }
         }
         rewrite.unchecked = Some([segment.no + 1, last]);
+        rewrite.unchecked_bytes = rewrite.unchecked_bytes.saturating_sub(segment.len);
         Ok(true)
+    }
+
+    /// `None` if all segments are checked, or if a whole batch waits for its rewrite.
+    fn next_to_check<'a>(&self, rewrite: &Rewrite, manifest: &'a Manifest) -> Option<&'a Segment> {
+        let mut batch = RewriteBatch::new(manifest, self.options.compact_bytes);
+        let next = rewrite.unchecked_segments(manifest).first()?;
+        rewrite.wasteful.iter().chain([next]).all(|segment| batch.add(segment.len)).then_some(next)
     }
 
     /// The next compaction of a purge. `ready` are less than a whole batch of log files.
@@ -209,8 +219,8 @@ impl<T: Send> Store<T> {
     ) -> Option<Plan> {
         let rewrite = state.compacting.rewrite.as_ref().filter(|it| !self.waits(it))?;
         let batch = ready.iter().map(|(no, _)| *no).filter(|no| *no <= rewrite.last_log);
-        let is_next = |segment: &&Segment| Some(segment.no) == rewrite.wasteful;
-        let segment = || state.manifest.segments.iter().find(is_next).map(rewrite_of);
+        let is_due = self.next_to_check(rewrite, &state.manifest).is_none();
+        let segment = || purged_segments(state).next().filter(|_| is_due).map(rewrite_of);
         logs(&batch.collect::<Vec<_>>()).or_else(segment)
     }
 

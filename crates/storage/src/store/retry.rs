@@ -127,9 +127,11 @@ impl Retries {
         let is_recent =
             |pause: &Pause| pause.until.is_none_or(|until| now < until.saturating_add(QUIET_MS));
         let before = inner.waiting.get(&task).copied().filter(is_recent);
-        let source = task.source();
-        let is_reported = before.is_some()
-            || source.is_some() && inner.waiting.keys().any(|other| other.source() == source);
+        let has_failed = |path: &str| {
+            let readers = [Task::Table(path.to_owned()), Task::Content(path.to_owned())];
+            readers.iter().any(|reader| inner.waiting.contains_key(reader))
+        };
+        let is_reported = before.is_some() || task.source().is_some_and(has_failed);
         let is_retried = !matches!(error.kind, Kind::Corrupt | Kind::Format);
         let passes = error.kind == Kind::Full || error.lacks_descriptors();
         let ms = match before {

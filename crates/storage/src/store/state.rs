@@ -1,12 +1,16 @@
 //! What upkeep, compaction and purges share behind the lock of the manifest.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use headwater_core::ids::Lsn;
 use headwater_format::log_file::FileNo;
 use headwater_format::manifest::Manifest;
 use headwater_format::segment::{Segment, SegmentNo};
 
+use super::merges::Merges;
+use super::rewrite_batch::BATCH_REWRITES_MAX;
+use super::turns::Turns;
+use super::waste::Waste;
 use crate::compaction::{Compaction, Plan};
 use crate::location::FileRef;
 
@@ -29,7 +33,7 @@ pub(super) struct ManifestState {
 
 impl ManifestState {
     pub(super) fn new(manifest: Manifest) -> Self {
-        let compacting = Compacting::new(manifest.last_segment);
+        let compacting = Compacting::new(&manifest);
         Self {
             last_started: manifest.last_checkpoint,
             manifest,
@@ -42,6 +46,22 @@ impl ManifestState {
     }
 }
 
+/// The entry of segment `no`, if `manifest` has one.
+pub(super) fn find_segment(manifest: &Manifest, no: SegmentNo) -> Option<&Segment> {
+    segments_in(manifest, [no, no]).first()
+}
+
+/// The segments with the numbers from `first` to `last`.
+fn segments_in(manifest: &Manifest, [first, last]: [SegmentNo; 2]) -> &[Segment] {
+    let all = &manifest.segments;
+    let rest = &all[all.partition_point(|segment| segment.no < first)..];
+    &rest[..rest.partition_point(|segment| segment.no <= last)]
+}
+
+fn total_bytes(segments: &[Segment]) -> u64 {
+    segments.iter().fold(0, |bytes, segment| bytes.saturating_add(segment.len))
+}
+
 /// The state of past and current compactions.
 #[derive(Default)]
 pub(super) struct Compacting {
@@ -49,7 +69,11 @@ pub(super) struct Compacting {
     pub(super) next_no: SegmentNo,
     /// Files that cannot be read. They remain unchanged, and compactions exclude them.
     pub(super) unreadable: BTreeSet<FileRef>,
+    /// The bytes of all segments.
+    pub(super) segment_bytes: u64,
+    pub(super) merges: Merges,
     pub(super) survey: Survey,
+    pub(super) turns: Turns,
     /// The last compaction that found no space for its output.
     pub(super) shortfall: Option<Shortfall>,
     /// Log files up to this one do not wait for a whole batch.
@@ -66,8 +90,20 @@ pub(super) enum RunningCompaction {
 }
 
 impl Compacting {
-    pub(super) fn new(last_no: SegmentNo) -> Self {
-        Self { next_no: last_no + 1, ..Self::default() }
+    fn new(manifest: &Manifest) -> Self {
+        let mut compacting = Self { next_no: manifest.last_segment + 1, ..Self::default() };
+        compacting.note_segments(manifest);
+        compacting
+    }
+
+    /// Derives what the steps of upkeep need of a new list of segments, so that none scans it.
+    pub(super) fn note_segments(&mut self, manifest: &Manifest) {
+        self.segment_bytes = total_bytes(&manifest.segments);
+        self.merges = Merges::among(&manifest.segments);
+        if let Some(rewrite) = &mut self.rewrite {
+            rewrite.wasteful.retain(|segment| find_segment(manifest, segment.no).is_some());
+            rewrite.unchecked_bytes = total_bytes(rewrite.unchecked_segments(manifest));
+        }
     }
 
     /// Whether a compaction is running.
@@ -82,9 +118,11 @@ impl Compacting {
 
     /// Forgets files that were removed from the manifest.
     pub(super) fn forget(&mut self, files: &[FileRef]) {
-        self.unreadable.retain(|file| !files.contains(file));
-        self.survey.files.retain(|file| !files.contains(file));
-        self.survey.found.retain(|file, _| !files.contains(file));
+        for file in files {
+            self.unreadable.remove(file);
+            self.survey.logs.retain(|no| FileRef::log(*no) != *file);
+            self.survey.waste.remove(*file);
+        }
     }
 }
 
@@ -100,89 +138,82 @@ pub(super) struct Shortfall {
 /// The running or the last [survey](super::survey).
 #[derive(Default)]
 pub(super) struct Survey {
-    /// The files that it has yet to read.
-    pub(super) files: Vec<FileRef>,
-    pub(super) found: BTreeMap<FileRef, Usage>,
+    /// The log files that it has yet to read.
+    logs: Vec<FileNo>,
+    /// The first and the last segment that it has yet to read.
+    segments: Option<[SegmentNo; 2]>,
+    is_oldest_next: bool,
+    /// How many segments it has read while others were waiting for their rewrite.
+    read_ahead: usize,
+    pub(super) waste: Waste,
     /// Its cost so far, in bytes.
     pub(super) cost: u64,
     /// Whether the next one begins however little was released.
     pub(super) is_requested: bool,
-    /// Whether the disk is under pressure.
-    pub(super) is_pressed: bool,
     /// Until this node time, in milliseconds, disk pressure requests no further survey.
     pub(super) rests_until: u64,
 }
 
 impl Survey {
-    pub(super) fn begin(&mut self, files: Vec<FileRef>) {
-        *self = Self { files, is_pressed: self.is_pressed, ..Self::default() };
+    pub(super) fn begin(&mut self, logs: Vec<FileNo>, manifest: &Manifest) {
+        let is_pressed = self.waste.is_pressed();
+        *self = Self { logs, segments: ends(&manifest.segments), ..Self::default() };
+        self.waste.set_pressed(is_pressed);
     }
 
-    /// The usage of `file`, if the file should be rewritten.
-    pub(super) fn waste_in(&self, file: FileRef) -> Option<Usage> {
-        self.found.get(&file).copied().filter(|usage| usage.is_wasteful(self.is_pressed))
+    pub(super) fn is_running(&self) -> bool {
+        !self.logs.is_empty() || self.segments.is_some()
     }
 
-    /// The files that should be rewritten.
-    pub(super) fn wasteful(&self) -> impl Iterator<Item = (FileRef, Usage)> {
-        let found = self.found.iter().map(|(file, usage)| (*file, *usage));
-        found.filter(|(_, usage)| usage.is_wasteful(self.is_pressed))
+    /// Takes the next file to read. After the log files, the newest and the oldest segment take
+    /// turns: deletes mostly concern new data, and retention old data.
+    pub(super) fn next_file(&mut self, manifest: &Manifest) -> Option<FileRef> {
+        if let Some(no) = self.logs.pop() {
+            return Some(FileRef::log(no));
+        }
+        let left = segments_in(manifest, self.segments.take()?);
+        let (next, rest) =
+            if self.is_oldest_next { left.split_first() } else { left.split_last() }?;
+        self.segments = ends(rest);
+        self.is_oldest_next = !self.is_oldest_next;
+        self.read_ahead = if self.has_wasteful_segments() { self.read_ahead + 1 } else { 0 };
+        Some(FileRef::of_segment(next))
+    }
+
+    /// Whether the wasteful segments wait for further ones, with which they can share a manifest.
+    pub(super) fn is_filling_batch(&self) -> bool {
+        self.is_running() && !self.waste.is_pressed() && self.read_ahead < BATCH_REWRITES_MAX
     }
 
     /// Whether files are left to read or to rewrite.
     pub(super) fn has_work(&self) -> bool {
-        self.is_requested || !self.files.is_empty() || self.wasteful().next().is_some()
+        self.is_requested
+            || self.is_running()
+            || self.has_wasteful_segments()
+            || self.waste.wasteful_logs().next().is_some()
     }
 
-    /// About how many bytes a compaction writes at most for `file`, which has `len` bytes.
-    pub(super) fn output_bytes(&self, file: FileRef, len: u64) -> u64 {
-        match self.found.get(&file) {
-            Some(usage) if usage.needed == 0 => 0,
-            Some(usage) => len.saturating_sub(usage.wasted()),
-            None => len,
-        }
+    fn has_wasteful_segments(&self) -> bool {
+        self.waste.wasteful_segments().next().is_some()
     }
 }
 
-/// A file is rewritten if this would free at least one part in this many.
-const WASTE_DIVISOR: u64 = 5;
-
-/// Under disk pressure, one part in this many is enough, and so are this many bytes.
-const PRESSED_WASTE_DIVISOR: u64 = 100;
-const PRESSED_WASTE_BYTES: u64 = 256 << 10;
-
-/// The content of a file, in bytes of streams.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub(super) struct Usage {
-    pub(super) held: u64,
-    pub(super) needed: u64,
-}
-
-impl Usage {
-    pub(super) fn wasted(self) -> u64 {
-        self.held - self.needed
-    }
-
-    /// Whether the file has no needed data, or enough unneeded data to rewrite it.
-    fn is_wasteful(self, is_pressed: bool) -> bool {
-        let enough = if is_pressed {
-            PRESSED_WASTE_BYTES.min(self.held / PRESSED_WASTE_DIVISOR)
-        } else {
-            self.held / WASTE_DIVISOR
-        };
-        self.wasted() >= enough.max(1)
-    }
+fn ends(segments: &[Segment]) -> Option<[SegmentNo; 2]> {
+    Some([segments.first()?.no, segments.last()?.no])
 }
 
 /// The files that a purge has to check or rewrite.
+#[derive(Default)]
 pub(super) struct Rewrite {
     /// All log files up to this one.
     pub(super) last_log: FileNo,
     /// The first segment that was not checked yet, and the last one to check. A compaction that
     /// began before the purge may write deleted data, so these are set when it has ended.
     pub(super) unchecked: Option<[SegmentNo; 2]>,
-    /// The segment that the last check has found to need a rewrite.
-    pub(super) wasteful: Option<SegmentNo>,
+    /// The bytes of the segments that were not checked yet.
+    pub(super) unchecked_bytes: u64,
+    /// The checked segments that need a rewrite. They are at most one batch.
+    pub(super) wasteful: Vec<Segment>,
     /// The files that could not be read.
     pub(super) skipped: Vec<FileRef>,
     /// What the newest compaction has counted, in bytes, if this purge has planned it.
@@ -194,42 +225,26 @@ pub(super) struct Rewrite {
 impl Rewrite {
     /// Notes that a compaction begins.
     pub(super) fn start(&mut self, plan: &Plan) {
-        let is_own = |input: &FileRef| match input.segment {
+        self.spent = self.needs(plan).then_some(0);
+    }
+
+    /// Whether it has to replace all inputs of `plan`.
+    pub(super) fn needs(&self, plan: &Plan) -> bool {
+        plan.inputs.iter().all(|input| match input.segment {
             None => input.file_no <= self.last_log,
-            segment => segment == self.wasteful,
-        };
-        self.spent = plan.inputs.iter().all(is_own).then_some(0);
+            Some(no) => self.wasteful.iter().any(|segment| segment.no == no),
+        })
     }
 
-    pub(super) fn is_unchecked(&self, segment: &Segment) -> bool {
-        self.unchecked.is_none_or(|[first, last]| (first..=last).contains(&segment.no))
+    pub(super) fn unchecked_segments<'a>(&self, manifest: &'a Manifest) -> &'a [Segment] {
+        segments_in(manifest, self.unchecked.unwrap_or([0, SegmentNo::MAX]))
     }
 
-    /// The files that are not checked or rewritten yet, with their lengths.
+    /// The files that are known to need a rewrite, with their lengths.
     pub(super) fn files_left(&self, manifest: &Manifest) -> Vec<(FileRef, u64)> {
         let logs = manifest.files.iter().filter(|(no, _)| *no <= self.last_log);
-        let is_left = |it: &&Segment| self.is_unchecked(it) || Some(it.no) == self.wasteful;
         let segments =
-            manifest.segments.iter().filter(is_left).map(|it| (FileRef::of_segment(it), it.len));
+            self.wasteful.iter().map(|segment| (FileRef::of_segment(segment), segment.len));
         logs.map(|(no, file)| (FileRef::log(*no), file.len)).chain(segments).collect()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_file_is_wasteful_if_at_least_a_fifth_of_it_is_unneeded() {
-        let is_wasteful = |held, needed| Usage { held, needed }.is_wasteful(false);
-        assert!(!is_wasteful(0, 0) && !is_wasteful(4, 4) && !is_wasteful(100, 81));
-        assert!(is_wasteful(4, 3) && is_wasteful(100, 80) && is_wasteful(100, 0));
-    }
-
-    #[test]
-    fn under_disk_pressure_a_hundredth_or_256_kib_are_enough() {
-        let is_wasteful = |held, wasted| Usage { held, needed: held - wasted }.is_wasteful(true);
-        assert!(!is_wasteful(0, 0) && !is_wasteful(1_000, 9) && !is_wasteful(64 << 20, 255 << 10));
-        assert!(is_wasteful(1_000, 10) && is_wasteful(64 << 20, 256 << 10));
     }
 }

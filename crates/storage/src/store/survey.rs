@@ -6,6 +6,7 @@
 //! - under disk pressure, after any deletion.
 //!
 //! A start does not know how much earlier runs have released, and assumes that it is everything.
+//! With many segments a survey takes hours, so it runs in [turns](super::turns).
 
 use std::sync::atomic::Ordering;
 
@@ -14,7 +15,8 @@ use headwater_format::error::Result;
 use headwater_format::footer::StreamPart;
 use headwater_format::log_file::FileNo;
 
-use super::state::{ManifestState, Usage};
+use super::state::ManifestState;
+use super::waste::Usage;
 use super::{Store, Task};
 use crate::compaction::{NeededData, RUN_COST_BYTES, Runs};
 use crate::location::FileRef;
@@ -55,7 +57,8 @@ impl<T: Send> Store<T> {
     /// Lets a survey begin if it is likely to free more bytes than it costs.
     pub fn request_survey_if_worthwhile(&self) {
         let mut state = self.manifest_state();
-        let cost = state.compacting.survey.cost.min(segment_bytes(&state) / RELEASED_DIVISOR);
+        let cost =
+            state.compacting.survey.cost.min(state.compacting.segment_bytes / RELEASED_DIVISOR);
         let due = cost.max(self.part_of_batch(IDLE_BATCH_DIVISOR));
         state.compacting.survey.is_requested |= self.freed.load(Ordering::Relaxed) >= due;
     }
@@ -77,20 +80,19 @@ impl<T: Send> Store<T> {
         let compacting = &mut state.compacting;
         let survey = &mut compacting.survey;
         if self.space.is_short() {
-            survey.is_pressed = true;
-            let is_rested = survey.files.is_empty() && self.retries.now() >= survey.rests_until;
+            survey.waste.set_pressed(true);
+            let is_rested = !survey.is_running() && self.retries.now() >= survey.rests_until;
             survey.is_requested |= is_rested && self.has_deletions.load(Ordering::Acquire);
-        } else if survey.is_pressed {
-            survey.is_pressed = survey.has_work() && !self.has_ample_space()?;
+        } else if survey.waste.is_pressed() {
+            survey.waste.set_pressed(survey.has_work() && !self.has_ample_space()?);
         }
-        let logs = survey.wasteful().filter(|(file, _)| file.segment.is_none());
-        let last = logs.map(|(file, _)| file.file_no).max();
-        Ok(last.filter(|last| survey.is_pressed && *last > compacting.last_selected))
+        let last = survey.waste.wasteful_logs().map(|(no, _)| no).max();
+        Ok(last.filter(|last| survey.waste.is_pressed() && *last > compacting.last_selected))
     }
 
     /// The result of the last [`Store::check_disk_pressure`].
     pub fn is_under_disk_pressure(&self) -> bool {
-        self.upkeep.lock().compacting.survey.is_pressed
+        self.upkeep.lock().compacting.survey.waste.is_pressed()
     }
 
     fn has_ample_space(&self) -> Result<bool> {
@@ -104,14 +106,13 @@ impl<T: Send> Store<T> {
         let state = self.manifest_state();
         let saved = state.manifest.saved();
         let open = self.location.open_file_with(self.durable());
-        let is_behind = |file_ref: FileRef| {
+        let is_behind = |log: FileNo| {
             let files = &state.manifest.files;
-            let found = files.iter().find(|(no, _)| *no == file_ref.file_no);
+            let found = files.iter().find(|(no, _)| *no == log);
             found.is_none_or(|(_, indexed)| indexed.last_lsn > saved)
         };
-        let is_finished_log = |file: FileRef| file.segment.is_none() && Some(file.file_no) != open;
-        let wasteful = state.compacting.survey.wasteful();
-        let waste = wasteful.filter(|(file, _)| is_finished_log(*file) && is_behind(*file));
+        let wasteful = state.compacting.survey.waste.wasteful_logs();
+        let waste = wasteful.filter(|(no, _)| Some(*no) != open && is_behind(*no));
         waste.map(|(_, usage)| usage.wasted()).sum()
     }
 
@@ -121,16 +122,16 @@ impl<T: Send> Store<T> {
         state: &mut ManifestState,
         need: &dyn Fn(StreamId, Offset, Offset) -> NeededData,
     ) -> bool {
-        if state.compacting.survey.files.is_empty() && self.is_survey_due(state) {
+        if !state.compacting.survey.is_running() && self.is_survey_due(state) {
             self.begin_survey(state);
         }
         let survey = &mut state.compacting.survey;
-        let Some(file_ref) = survey.files.pop() else { return false };
+        let Some(file_ref) = survey.next_file(&state.manifest) else { return false };
         let task = Task::Table(file_ref.path());
         if self.retries.is_due(&task) {
             match self.usage(file_ref, need) {
                 Ok((usage, cost)) => {
-                    survey.found.insert(file_ref, usage);
+                    survey.waste.insert(file_ref, usage);
                     survey.cost += cost + FILE_COST_BYTES;
                 }
                 // The unneeded data in this file remains.
@@ -142,7 +143,8 @@ impl<T: Send> Store<T> {
     }
 
     fn is_survey_due(&self, state: &ManifestState) -> bool {
-        let due = self.options.log_file_bytes.max(segment_bytes(state) / RELEASED_DIVISOR);
+        let due =
+            self.options.log_file_bytes.max(state.compacting.segment_bytes / RELEASED_DIVISOR);
         state.compacting.survey.is_requested || self.freed.load(Ordering::Relaxed) >= due
     }
 
@@ -151,14 +153,13 @@ impl<T: Send> Store<T> {
         let survey = &mut compacting.survey;
         self.freed.store(0, Ordering::Relaxed);
         let mut logs: Vec<_> = self.location.indexed_files().iter().map(|(no, _)| *no).collect();
-        if survey.is_pressed {
+        if survey.waste.is_pressed() {
             self.has_deletions.store(false, Ordering::Release);
             // Commits wait while the index of the open file is read, so other surveys leave it out.
             logs.extend(self.location.unindexed_files());
             compacting.shortfall = None;
         }
-        let segments = manifest.segments.iter().map(FileRef::of_segment);
-        survey.begin(logs.into_iter().map(FileRef::log).chain(segments).collect());
+        survey.begin(logs, manifest);
     }
 
     /// The content of a file, and the cost of its survey in bytes.
@@ -188,8 +189,4 @@ impl<T: Send> Store<T> {
         }
         Ok((usage, cost))
     }
-}
-
-fn segment_bytes(state: &ManifestState) -> u64 {
-    state.manifest.segments.iter().map(|segment| segment.len).sum()
 }

@@ -13,7 +13,7 @@ use headwater_format::manifest::{Manifest, ShardRef};
 use headwater_format::segment::{self, SegmentNo};
 use parking_lot::MutexGuard;
 
-use super::state::ManifestState;
+use super::state::{ManifestState, find_segment};
 use super::{Store, Task};
 use crate::checkpoint::CheckpointWriter;
 use crate::epochs::Retired;
@@ -388,7 +388,7 @@ impl ManifestState {
         let is_named = |no: &FileNo| manifest.files.binary_search_by_key(no, |(no, _)| *no).is_ok();
         let logs = logs.into_iter().filter(|no| *no < manifest.floor && !is_named(no));
         self.leftover.extend(logs.map(log_file::path));
-        let is_named = |no: &SegmentNo| manifest.segments.iter().any(|segment| segment.no == *no);
+        let is_named = |no: &SegmentNo| find_segment(manifest, *no).is_some();
         self.leftover.extend(segments.into_iter().filter(|no| !is_named(no)).map(segment::path));
         self.leftover.extend(unnamed_checkpoints(disk, manifest)?);
         Ok(())

@@ -13,6 +13,7 @@ mod disk;
 mod disk_errors;
 mod full;
 mod golden;
+mod history;
 mod lineage;
 mod lookup_race;
 mod misplaced_files;
