@@ -53,6 +53,15 @@ struct CachedFrame {
     appends: usize,
 }
 
+/// Moves forward through the two slices of the queue.
+struct Cursor<'a> {
+    /// The current frame, and the rest of its slice.
+    ahead: &'a [CachedFrame],
+    wrapped: &'a [CachedFrame],
+    /// By how many frames it has moved last. The appends of a stream often have a steady rate.
+    distance: usize,
+}
+
 impl TailCache {
     pub(crate) fn new(bytes_max: u64) -> Self {
         Self { bytes_max, frames: RwLock::default() }
@@ -117,26 +126,22 @@ impl TailCache {
         is_small.then(|| Bytes::copy_from_slice(&held.bytes[start..end]))
     }
 
-    /// Copies ascending `ranges` of a file, up to the first one that is not cached. Returns the
-    /// bytes, and where each range ends in them. `None` if it has copied none.
+    /// Copies ascending `ranges` of a file, which have `len` bytes together. `None` unless all of
+    /// them are cached.
     pub(crate) fn join(
         &self,
         file_no: FileNo,
         ranges: impl Iterator<Item = Range<u64>>,
-    ) -> Option<(Bytes, Vec<u32>)> {
+        len: usize,
+    ) -> Option<Bytes> {
         let frames = self.frames.read();
-        let mut index = 0;
-        let cached = ranges.map_while(|range| {
-            index = frames.search_from(index, file_no, range.start);
-            frames.queue.get(index)?.part(file_no, range)
-        });
-        // The parts are far apart. In a loop of its own, the processor loads them side by side.
-        let parts: Vec<&[u8]> = cached.collect();
-        let ends = parts.iter().scan(0, |end, part| {
-            *end += part.len();
-            u32::try_from(*end).ok()
-        });
-        (!parts.is_empty()).then(|| (parts.concat().into(), ends.collect()))
+        let (ahead, wrapped) = frames.queue.as_slices();
+        let mut cursor = Cursor { ahead, wrapped, distance: 0 };
+        let mut joined = Vec::with_capacity(len);
+        for range in ranges {
+            joined.extend_from_slice(cursor.advance_to(file_no, range)?);
+        }
+        Some(joined.into())
     }
 
     /// Whether the byte at `position` of a file is in the cache.
@@ -169,6 +174,34 @@ impl CachedFrame {
     }
 }
 
+impl<'a> Cursor<'a> {
+    /// A range of a file, if the current frame or a later one has all of it.
+    #[inline]
+    fn advance_to(&mut self, file_no: FileNo, range: Range<u64>) -> Option<&'a [u8]> {
+        let likely = self.ahead.get(self.distance);
+        let part = likely.and_then(|frame| frame.part(file_no, range.clone()));
+        let part = part.or_else(|| self.search(file_no, range.start)?.part(file_no, range))?;
+        self.ahead = &self.ahead[self.distance..];
+        Some(part)
+    }
+
+    /// Sets the distance to the last frame that begins at or before `position`. This galloping
+    /// search takes few steps if that frame is near.
+    fn search(&mut self, file_no: FileNo, position: u64) -> Option<&'a CachedFrame> {
+        let is_early = |frame: &CachedFrame| (frame.file_no, frame.position) <= (file_no, position);
+        if self.wrapped.first().is_some_and(is_early) {
+            self.ahead = std::mem::take(&mut self.wrapped);
+        }
+        let mut end = 2 * self.distance + 2;
+        while self.ahead.get(end).is_some_and(is_early) {
+            end *= 2;
+        }
+        let near = self.ahead.get(..end).unwrap_or(self.ahead);
+        self.distance = near.partition_point(is_early).checked_sub(1)?;
+        near.get(self.distance)
+    }
+}
+
 impl Frames {
     /// Removes the oldest frame. Returns it, unless it counts as shared.
     fn remove_oldest(&mut self) -> Option<Bytes> {
@@ -186,26 +219,6 @@ impl Frames {
     fn settle(&mut self) {
         self.shared.retain(|frame| !frame.is_unique());
         self.shared_bytes = self.shared.iter().map(|frame| frame.len() as u64).sum();
-    }
-
-    /// The index of the last frame from `index` on that begins at or before `position`. This
-    /// galloping search takes few steps if that frame is near.
-    fn search_from(&self, mut index: usize, file_no: FileNo, position: u64) -> usize {
-        let is_early = |index| {
-            self.queue.get(index).is_some_and(|it| (it.file_no, it.position) <= (file_no, position))
-        };
-        let mut step = 1;
-        while is_early(index + step) {
-            index += step;
-            step *= 2;
-        }
-        while step > 1 {
-            step /= 2;
-            if is_early(index + step) {
-                index += step;
-            }
-        }
-        index
     }
 
     fn find(&self, file_no: FileNo, position: u64) -> Option<&CachedFrame> {
@@ -240,22 +253,25 @@ mod tests {
     }
 
     #[test]
-    fn ranges_are_joined_at_any_distance_until_one_is_not_cached() {
-        let tail_cache = TailCache::new(1_000);
-        tail_cache.push(1, 900, Bytes::from_static(b"older"), 1);
+    fn ranges_are_joined_at_any_distance_if_all_are_cached() {
+        let tail_cache = TailCache::new(205);
+        for no in 0..200 {
+            tail_cache.push(1, 900 + 2 * no, Bytes::from_static(b"no"), 1);
+        }
         for no in 0..100 {
             tail_cache.push(2, 50 + 2 * u64::from(no), vec![0, no].into(), 1);
         }
+        assert!(!tail_cache.frames.read().queue.as_slices().1.is_empty(), "the queue wraps");
         for distance in 1..100 {
-            let numbers = (0..100).step_by(distance);
-            let starts = numbers.clone().map(|no| 51 + 2 * u64::from(no));
-            let ranges = starts.chain([250, 51]).map(|start| start..start + 1);
-            let (bytes, ends) = tail_cache.join(2, ranges).unwrap();
-            assert_eq!(bytes, numbers.collect::<Vec<u8>>());
-            assert!(ends.iter().map(|end| *end as usize).eq(1..=bytes.len()));
+            let numbers: Vec<u8> = (0..100).step_by(distance).filter(|no| no % 7 != 3).collect();
+            let starts = numbers.iter().map(|no| 51 + 2 * u64::from(*no));
+            let ranges = starts.map(|start| start..start + 1);
+            assert_eq!(tail_cache.join(2, ranges.clone(), numbers.len()).unwrap(), numbers);
+            let beyond = ranges.chain(std::iter::once(250..251));
+            assert_eq!(tail_cache.join(2, beyond, numbers.len() + 1), None);
         }
         for (file_no, range) in [(1, 50..51), (2, 49..51), (2, 51..53), (3, 248..249)] {
-            assert_eq!(tail_cache.join(file_no, std::iter::once(range)), None);
+            assert_eq!(tail_cache.join(file_no, std::iter::once(range), 2), None);
         }
     }
 

@@ -103,6 +103,18 @@ impl Location {
         }
     }
 
+    /// Calls `read` with the span of a stream in a log file, and its items from `first` on. `None`
+    /// if they are not in memory. Commits wait meanwhile.
+    pub(crate) fn with_warm_items<T>(
+        &self,
+        first: &IndexedBlock,
+        read: impl FnOnce(StreamPart, &[Item]) -> Option<T>,
+    ) -> Option<T> {
+        let index = self.index.read();
+        let run = index.warm.get(&first.file.file_no)?.runs.get(&first.stream)?;
+        read(run.span, &run.items[position(Key::Byte(first.offset), run.span, &run.items)..])
+    }
+
     /// The files from the newest bytes of `stream` back to those with `key`. Empty if no file has
     /// it. The newer files may be left out.
     pub(crate) fn path(

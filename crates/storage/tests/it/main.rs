@@ -20,6 +20,7 @@ mod misplaced_files;
 mod purge;
 mod recovery;
 mod sendfile;
+mod short_appends;
 mod support;
 mod threads;
 mod upkeep;
