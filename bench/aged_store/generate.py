@@ -36,7 +36,7 @@ PERIODS_A_SUBSCRIPTION = 4
 
 def generate(plan: Plan, directory: Path, *flags: str) -> None:
     for period in range(PERIODS):
-        server = Server(str(directory), "--shutdown-delay=0s", *flags, environment=_clock(period))
+        server = Server(str(directory), "--shutdown-delay=0s", *flags, environment=clock_of(period))
         try:
             with closing(Client(server.port)) as client:
                 _write_period(client, plan, period)
@@ -47,7 +47,7 @@ def generate(plan: Plan, directory: Path, *flags: str) -> None:
             faketime.clean_up(server.pid)
 
 
-def _clock(period: int) -> dict[str, str]:
+def clock_of(period: int) -> dict[str, str]:
     """The last period is some days ago, so that no purge is due at the next start."""
     return {
         **faketime.preload(),

@@ -31,6 +31,11 @@ class Cost:
     files: int | None = None
     #: By method, and by the folder of the object if that has data: `GET blob`, or just `GET`.
     requests: Counter[str] = field(default_factory=Counter)
+    #: To and from the store.
+    store_bytes: int = 0
+    #: The system calls of the server that read a file.
+    reads: int = 0
+    longest_append_seconds: float = 0
 
 
 class CountingRelay:
@@ -38,6 +43,7 @@ class CountingRelay:
 
     def __init__(self, target: int) -> None:
         self._target = target
+        self.copied_bytes = 0
         self._requests: Counter[str] = Counter()
         self._lock = threading.Lock()
         self._listener = socket.create_server(("127.0.0.1", 0), backlog=1024)
@@ -73,6 +79,8 @@ class CountingRelay:
                     parts = [request[1], *FOLDER_OF_DATA.findall(request[2])]
                     with self._lock:
                         self._requests[b" ".join(parts).decode()] += 1
+                with self._lock:
+                    self.copied_bytes += len(chunk)
                 sink.sendall(chunk)
         with suppress(OSError):
             sink.shutdown(socket.SHUT_RDWR)
@@ -82,6 +90,13 @@ def processor_seconds(pid: int) -> float:
     """Of all threads, also of a process that has ended but was not waited for."""
     # The clock that `clock_getcpuclockid` returns on Linux. /proc counts only hundredths.
     return time.clock_gettime(~pid << 3 | 2)
+
+
+def reads(pid: int) -> int:
+    """0 for a process that has ended, whose counts only root may see."""
+    with suppress(PermissionError):
+        return int(Path(f"/proc/{pid}/io").read_text().partition("syscr:")[2].split()[0])
+    return 0
 
 
 def wait_for_end(pid: int) -> None:

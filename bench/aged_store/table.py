@@ -19,6 +19,11 @@ COLUMNS: dict[str, Callable[[Cost], str]] = {
     "descriptors": lambda cost: f"{cost.descriptors:,}",
     "files": lambda cost: "" if cost.files is None else f"{cost.files:,}",
     "requests to the store": lambda cost: f"{cost.requests.total():,}" if cost.requests else "",
+    "MB to and from it": lambda cost: f"{cost.store_bytes / 1e6:,.1f}" if cost.store_bytes else "",
+    "reads": lambda cost: f"{cost.reads:,}",
+    "longest append, ms": lambda cost: (
+        f"{cost.longest_append_seconds * 1000:,.0f}" if cost.longest_append_seconds else ""
+    ),
 }
 
 
