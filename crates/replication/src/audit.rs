@@ -6,12 +6,13 @@ use std::ops::Bound;
 
 use headwater_core::ids::BlobId;
 use headwater_format::error::{Kind, Result};
-use headwater_store_client::PAGE_OBJECTS_MAX;
 use parking_lot::Mutex;
 
 use crate::client::Client;
 use crate::disk::TieredDisk;
+use crate::file_set::FileId;
 use crate::health::Health;
+use crate::inventory::PAGE_FILES;
 use crate::layout::{FULL_PART_MULTIPLE, FileName, PART_BYTES, Slot, StoredFile};
 use crate::log::{RemoteLog, SlotContent};
 use crate::upload::FileUploads;
@@ -21,6 +22,8 @@ use crate::{parallel, repair};
 pub(crate) struct Audit {
     /// In the order of their keys within each prefix.
     pending: VecDeque<Expected>,
+    /// The files that are not in `pending` yet. `None` after the last one.
+    files_from: Option<Bound<FileId>>,
     /// The blobs that are not in `pending` yet. There may be millions.
     blobs_from: Bound<BlobId>,
     /// The last key of a page that has ended before the first pending key.
@@ -61,14 +64,24 @@ impl Audit {
             len: Some(slot.bytes.end - slot.bytes.start + Slot::OVERHEAD_BYTES),
             object: Object::Slot(number, slot),
         });
-        let mut files: Vec<_> = disk.inventory.lock().stored.values().cloned().collect();
-        files.sort_unstable_by_key(|file| file.name);
-        let pending = slots.chain(files.iter().flat_map(parts)).collect();
-        Self { pending, blobs_from: Bound::Unbounded, listed: None, pages: 0, lost: 0, repaired: 0 }
+        let mut audit = Self {
+            pending: slots.collect(),
+            files_from: Some(Bound::Unbounded),
+            blobs_from: Bound::Unbounded,
+            listed: None,
+            pages: 0,
+            lost: 0,
+            repaired: 0,
+        };
+        audit.add_files(disk);
+        audit
     }
 
     /// Checks one page of a listing. Returns false if the audit has ended.
     pub(crate) fn step(&mut self, subject: Subject<'_>) -> Result<bool> {
+        if self.pending.is_empty() {
+            self.add_files(subject.disk);
+        }
         if self.pending.is_empty() {
             self.add_blobs(subject.disk);
         }
@@ -109,12 +122,20 @@ impl Audit {
         Ok(true)
     }
 
+    fn add_files(&mut self, disk: &TieredDisk) {
+        let Some(from) = self.files_from else { return };
+        let mut page = disk.inventory.lock().stored_page((from, Bound::Unbounded));
+        self.files_from = page.get(PAGE_FILES - 1).map(|(last, _)| Bound::Excluded(*last));
+        page.sort_unstable_by_key(|(_, file)| file.name);
+        self.pending.extend(page.iter().flat_map(|(_, file)| parts(file)));
+    }
+
     fn add_blobs(&mut self, disk: &TieredDisk) {
-        let inventory = disk.inventory.lock();
-        let blobs = inventory.blobs.range((self.blobs_from, Bound::Unbounded));
-        for (id, lens) in blobs.take(PAGE_OBJECTS_MAX) {
+        let page = disk.inventory.lock().blob_page(self.blobs_from);
+        for (id, lens) in &page {
             let name = FileName::Blob(*id);
-            let known = (0..).zip(lens).map(|(part, len)| Expected::part(name, part, Some(*len)));
+            let known = (0..).zip(lens.iter());
+            let known = known.map(|(part, len)| Expected::part(name, part, Some((*len).into())));
             self.pending.extend(known);
             self.pending.extend(lens.is_empty().then(|| Expected::part(name, 0, None)));
             self.blobs_from = Bound::Excluded(*id);

@@ -5,10 +5,12 @@
 //! removing a file schedules the deletion of its objects.
 
 mod file;
+#[cfg(test)]
+mod tests;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::io;
-use std::ops::Range;
+use std::ops::{Bound, Range};
 use std::sync::{Arc, Weak};
 
 use headwater_format::disk::{Disk, DiskFile};
@@ -19,8 +21,10 @@ use parking_lot::Mutex;
 use self::file::{Content, TieredFile};
 use crate::cache::{Cache, FilePages};
 use crate::client::Client;
+use crate::clock::Clock;
+use crate::file_set::{FileId, FileSet};
 use crate::garbage::{Garbage, GarbageQueue};
-use crate::inventory::{Inventory, UploadQueue};
+use crate::inventory::{Inventory, StoredBlob, UploadQueue};
 use crate::layout::{FileName, StoredFile};
 
 /// The smallest number of entries at which closed files are removed from the table of open ones.
@@ -30,6 +34,8 @@ const PRUNE_AT_MIN: usize = 64;
 pub(crate) struct TieredDisk {
     pub(crate) local: Arc<dyn Disk>,
     pub(crate) cache: Option<Arc<Cache>>,
+    /// Held by [`Self::with_blobs`].
+    reading_blobs: Mutex<()>,
     open: Mutex<OpenFiles>,
     pub(crate) inventory: Mutex<Inventory>,
     pins: Mutex<BTreeMap<String, Pin>>,
@@ -55,16 +61,21 @@ pub(crate) struct Pinned<'a> {
     pub(crate) path: String,
 }
 
+/// Delays the removal of all files of a set until it is dropped. So they can be looked up one by
+/// one, between commits.
+pub(crate) struct PinnedSet<'a> {
+    disk: &'a TieredDisk,
+    pub(crate) file_set: Arc<FileSet>,
+}
+
 impl TieredDisk {
     pub(crate) fn new(client: &Arc<Client>, local: Arc<dyn Disk>, cache: Option<Cache>) -> Self {
         Self {
             local,
             cache: cache.map(Arc::new),
+            reading_blobs: Mutex::default(),
             open: Mutex::default(),
-            inventory: Mutex::new(Inventory {
-                known_blobs: Some(BTreeSet::new()),
-                ..Inventory::default()
-            }),
+            inventory: Mutex::new(Inventory::new()),
             pins: Mutex::default(),
             garbage: GarbageQueue::new(Arc::clone(client)),
         }
@@ -79,6 +90,46 @@ impl TieredDisk {
             Pinned { disk: self, path: path.clone() }
         };
         paths.map(pin).collect()
+    }
+
+    /// Pins the newest set of files, if it `is_wanted`. Only one set may be pinned at a time.
+    pub(crate) fn pin_set(
+        &self,
+        is_wanted: impl FnOnce(&Arc<FileSet>) -> bool,
+    ) -> Option<PinnedSet<'_>> {
+        let mut inventory = self.inventory.lock();
+        let file_set = inventory.file_set.clone().filter(is_wanted)?;
+        inventory.pinned_set = Some((Arc::clone(&file_set), Vec::new()));
+        Some(PinnedSet { disk: self, file_set })
+    }
+
+    /// Makes `file_set` the newest set. Calls must not overlap.
+    pub(crate) fn set_files(&self, file_set: FileSet, clock: &dyn Clock) {
+        let before = self.inventory.lock().file_set.clone();
+        let changes = file_set.changes_since(before.as_deref());
+        let at = clock.wall_time();
+        self.inventory.lock().set_files(file_set, &changes, at);
+    }
+
+    /// Calls `read`, and returns its result with the blobs that were in use at that moment. Some
+    /// later blobs may be among them.
+    pub(crate) fn with_blobs<T>(&self, read: impl FnOnce(&Inventory) -> T) -> (T, Vec<StoredBlob>) {
+        let _reading = self.reading_blobs.lock();
+        let mut inventory = self.inventory.lock();
+        inventory.removed_blobs = Some(Vec::new());
+        let result = read(&inventory);
+        let mut page = inventory.blob_page(Bound::Unbounded);
+        drop(inventory);
+        let mut blobs = Vec::new();
+        while let Some(&(last, _)) = page.last() {
+            blobs.append(&mut page);
+            page = self.inventory.lock().blob_page(Bound::Excluded(last));
+        }
+        let removed = self.inventory.lock().removed_blobs.take();
+        blobs.extend(removed.unwrap_or_default());
+        blobs.sort_by_key(|(id, _)| *id);
+        blobs.dedup_by_key(|(id, _)| *id);
+        (result, blobs)
     }
 
     /// Records the upload of a file. With a cache, this removes the local file.
@@ -117,12 +168,16 @@ impl TieredDisk {
 
     /// The pages with `bytes` of a file. `None` unless it is read from the store.
     fn stored_pages(&self, path: &str, bytes: &Range<u64>) -> Option<FilePages> {
-        let inventory = self.inventory.lock();
-        inventory.stored.get(path).map(|file| FilePages::with(file.name, file.len, bytes))
+        self.stored(path).map(|file| FilePages::with(file.name, file.len, bytes))
+    }
+
+    fn stored(&self, path: &str) -> Option<StoredFile> {
+        let id = FileId::of_path(path)?;
+        self.inventory.lock().stored(id).cloned()
     }
 
     fn content(&self, cache: &Arc<Cache>, path: &str) -> io::Result<Content> {
-        if let Some(file) = self.inventory.lock().stored.get(path) {
+        if let Some(file) = self.stored(path) {
             return Ok(Content::stored(cache, file.name, Some(file.len)));
         }
         match FileName::of_blob(path) {
@@ -151,11 +206,18 @@ impl Disk for TieredDisk {
 
     /// Blobs that are only in the store are not listed. The sweep finds the unused ones.
     fn list(&self, dir: &str) -> io::Result<Vec<String>> {
-        let mut names = BTreeSet::from_iter(self.local.list(dir)?);
-        let inventory = self.inventory.lock();
-        let stored = inventory.stored.keys().filter_map(|path| path.split_once('/'));
-        names.extend(stored.filter(|(of, _)| *of == dir).map(|(_, name)| name.to_owned()));
-        Ok(names.into_iter().collect())
+        let mut names = self.local.list(dir)?;
+        if let Some([lowest, highest]) = FileId::bounds_of(dir) {
+            let mut page = self.inventory.lock().stored_page(lowest..=highest);
+            while let Some(&(last, _)) = page.last() {
+                names.extend(page.iter().map(|(id, _)| id.path().split_off(dir.len() + 1)));
+                let rest = (Bound::Excluded(last), Bound::Included(highest));
+                page = self.inventory.lock().stored_page(rest);
+            }
+        }
+        names.sort();
+        names.dedup();
+        Ok(names)
     }
 
     fn create_dir(&self, dir: &str) -> io::Result<()> {
@@ -168,6 +230,12 @@ impl Disk for TieredDisk {
 
     fn remove(&self, path: &str) -> io::Result<()> {
         let mut inventory = self.inventory.lock();
+        if let Some((file_set, delayed)) = &mut inventory.pinned_set
+            && FileName::new(path, 0).is_some_and(|name| file_set.contains(name))
+        {
+            delayed.push(path.to_owned());
+            return Ok(());
+        }
         if let Some(pin) = self.pins.lock().get_mut(path) {
             pin.is_removed = true;
             return Ok(());
@@ -180,7 +248,7 @@ impl Disk for TieredDisk {
         let (is_unsent, partial) = (inventory.queued.remove(path), inventory.partial.remove(path));
         let garbage = match FileName::of_blob(path) {
             Some(name @ FileName::Blob(id)) => {
-                inventory.blobs.remove(&id);
+                inventory.remove_blob(id);
                 inventory.end.skipped_blobs += u64::from(is_unsent);
                 // An earlier run may have uploaded some or all of its parts.
                 let len = || self.local.open(path).and_then(|file| file.len()).unwrap_or(0);
@@ -188,7 +256,7 @@ impl Disk for TieredDisk {
                 let blob = partial.or(earlier).or((!is_unsent).then(|| StoredFile::new(name, 0)));
                 blob.map(|blob| Garbage::Blob(blob, inventory.end.lsn))
             }
-            _ => inventory.stored.remove(path).or(partial).map(Garbage::File),
+            _ => inventory.remove_stored(path).or(partial).map(Garbage::File),
         };
         drop(inventory);
         let Some(garbage) = garbage else { return self.local.remove(path) };
@@ -249,6 +317,35 @@ impl OpenFiles {
         let file = Arc::new(TieredFile::new(content));
         self.by_path.insert(path.to_owned(), Arc::downgrade(&file));
         file
+    }
+}
+
+impl<'a> PinnedSet<'a> {
+    /// Returns those of the files `ids` that the store has, and pins the others.
+    pub(crate) fn look_up(
+        self,
+        ids: impl Iterator<Item = FileId>,
+    ) -> (Vec<StoredFile>, Vec<Pinned<'a>>) {
+        let mut stored = Vec::new();
+        let mut missing = Vec::new();
+        for id in ids {
+            let file = self.disk.inventory.lock().stored(id).cloned();
+            match file {
+                Some(file) => stored.push(file),
+                None => missing.extend(self.disk.pin([id.path()].iter())),
+            }
+        }
+        (stored, missing)
+    }
+}
+
+impl Drop for PinnedSet<'_> {
+    fn drop(&mut self) {
+        let pinned = self.disk.inventory.lock().pinned_set.take();
+        for path in pinned.into_iter().flat_map(|(_, delayed)| delayed) {
+            // If this fails, the next start removes the file.
+            drop(self.disk.remove(&path));
+        }
     }
 }
 

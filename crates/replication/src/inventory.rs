@@ -1,22 +1,29 @@
 //! The inventory: the frames and complete files of a data directory, and which of them the store
 //! has.
+//!
+//! Each commit takes its lock. So whoever needs all files or blobs reads them a page at a time.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Range;
+use std::ops::{Bound, Range, RangeBounds};
 use std::sync::Arc;
 
 use headwater_core::ids::{BlobId, Lsn, WallTime};
 use headwater_format::footer::Summary;
-use headwater_format::log_file::{self, FileNo};
-use headwater_format::manifest::{IndexedFile, Manifest};
-use headwater_format::{checkpoint, segment};
+use headwater_format::log_file;
 
+use crate::file_set::{Changes, FileId, FileSet};
 use crate::layout::{FileName, StoredFile};
 use crate::log::LogEnd;
 
 /// The most bytes and the most files that stay on the disk only for their upload.
 const HELD_BYTES_MAX: u64 = 256 << 20;
 const HELD_FILES_MAX: usize = 10_000;
+
+/// The most files or blobs that are read under the lock at a time.
+pub(crate) const PAGE_FILES: usize = 1_000;
+
+/// A blob, with the lengths of its objects if those are known.
+pub(crate) type StoredBlob = (BlobId, Arc<[u32]>);
 
 /// Maps with a text as their key are by the path in the data directory.
 #[derive(Default)]
@@ -27,6 +34,11 @@ pub(crate) struct Inventory {
     pub(crate) frames: BTreeMap<String, FrameRange>,
     /// The files for the next manifest version. `None` until the data directory is open.
     pub(crate) file_set: Option<Arc<FileSet>>,
+    /// Those of them that the store lacks.
+    unsent: UploadQueue,
+    /// See [`crate::disk::PinnedSet`]: the set, and the paths whose removal it has delayed.
+    pub(crate) pinned_set: Option<(Arc<FileSet>, Vec<String>)>,
+    /// Files that should be uploaded though no manifest names them.
     pub(crate) queued: UploadQueue,
     /// The end of the frames that a replica has, as [`LogEnd::bytes`] counts.
     pub(crate) shipped: u64,
@@ -36,16 +48,20 @@ pub(crate) struct Inventory {
     /// The files whose upload has begun but not ended. The store may have some of their parts.
     pub(crate) partial: BTreeMap<String, StoredFile>,
     /// The files in the store, except for blobs.
-    pub(crate) stored: BTreeMap<String, StoredFile>,
+    stored: BTreeMap<FileId, StoredFile>,
     /// The blobs in use that the store has, with the lengths of their objects if those are known.
-    pub(crate) blobs: BTreeMap<BlobId, Box<[u64]>>,
-    /// The files of earlier epochs that this process has used.
-    pub(crate) inherited: BTreeSet<FileName>,
+    pub(crate) blobs: BTreeMap<BlobId, Arc<[u32]>>,
+    /// The blobs that were removed while somebody reads the pages of all blobs.
+    pub(crate) removed_blobs: Option<Vec<StoredBlob>>,
+    /// The last of the earlier epochs whose files this process has used.
+    inherited_epoch: u64,
+    /// The files of those epochs that this process has removed.
+    removed_inherited: BTreeSet<FileName>,
     /// The blobs that this process has used, until the sweep has listed the others.
     pub(crate) known_blobs: Option<BTreeSet<BlobId>>,
 }
 
-/// Files that should be uploaded though no manifest names them.
+/// Files that wait for their upload.
 #[derive(Default)]
 pub(crate) struct UploadQueue {
     lens: BTreeMap<String, u64>,
@@ -61,22 +77,11 @@ pub(crate) struct FrameRange {
     pub(crate) bytes: Range<u64>,
 }
 
-/// The complete files of a data directory at one time.
-pub(crate) struct FileSet {
-    /// Counts the sets of this process.
-    pub(crate) number: u64,
-    pub(crate) manifest: Manifest,
-    /// The paths, with the approximate lengths.
-    pub(crate) files: BTreeMap<String, u64>,
-    /// The last group in the log files.
-    pub(crate) last_lsn: Lsn,
-    /// The files are valid only together with the log up to this group.
-    pub(crate) needs: Lsn,
-    /// When that was the last group.
-    pub(crate) at: WallTime,
-}
-
 impl Inventory {
+    pub(crate) fn new() -> Self {
+        Self { known_blobs: Some(BTreeSet::new()), ..Self::default() }
+    }
+
     /// Adds a frame of `len` bytes.
     pub(crate) fn add_frame(&mut self, summary: &Summary, len: u64) {
         let LogEnd { lsn: after, file, bytes: start, .. } = self.end;
@@ -91,27 +96,17 @@ impl Inventory {
             LogEnd { lsn: summary.last_lsn, file: summary.no, bytes: start + len, ..self.end };
     }
 
-    /// See [`headwater_storage::Mirror::files`].
-    pub(crate) fn set_files(
-        &mut self,
-        manifest: &Manifest,
-        newer_logs: &[(FileNo, IndexedFile)],
-        durable: Lsn,
-        at: WallTime,
-    ) {
-        let logs = manifest.files.iter().chain(newer_logs);
-        let logs = logs.map(|(no, file)| (log_file::path(*no), file.len));
-        let segments = manifest.segments.iter().map(|file| (segment::path(file.no), file.len));
-        let mut files: BTreeMap<_, _> = logs.chain(segments).collect();
-        for block in manifest.blocks() {
-            *files.entry(checkpoint::path(block.file)).or_default() += block.len;
+    /// Makes `file_set` the newest set at the time `at`. It differs from the last one by `changes`.
+    pub(crate) fn set_files(&mut self, file_set: FileSet, changes: &Changes, at: WallTime) {
+        for id in &changes.removed {
+            self.unsent.remove(&id.path());
         }
-        let before_floor = Lsn(manifest.floor_lsn.0.saturating_sub(1));
-        let last_lsn = newer_logs.last().map_or(before_floor, |(_, file)| file.last_lsn);
-        self.end.lsn = self.end.lsn.max(durable);
-        let (number, manifest) = (self.file_sets() + 1, manifest.clone());
-        let file_set = FileSet { number, manifest, files, last_lsn, needs: self.end.lsn, at };
-        self.file_set = Some(Arc::new(file_set));
+        for (id, len) in changes.added.iter().filter(|(id, _)| !self.stored.contains_key(id)) {
+            self.unsent.insert(id.path(), *len);
+        }
+        self.end.lsn = self.end.lsn.max(file_set.needs);
+        let number = self.file_sets() + 1;
+        self.file_set = Some(Arc::new(FileSet { number, needs: self.end.lsn, at, ..file_set }));
     }
 
     /// The number of the newest set of files, or 0.
@@ -126,19 +121,58 @@ impl Inventory {
 
     /// Adds a file that the store has.
     pub(crate) fn add_stored(&mut self, file: StoredFile) {
-        self.queued.remove(&file.name.path());
-        self.partial.remove(&file.name.path());
+        let path = file.name.path();
+        self.queued.remove(&path);
+        self.unsent.remove(&path);
+        self.partial.remove(&path);
         match file.name {
             FileName::Blob(id) => drop(self.blobs.insert(id, file.object_lens)),
-            name => drop(self.stored.insert(name.path(), file)),
+            name => self.stored.extend(FileId::of(name).map(|id| (id, file))),
         }
+    }
+
+    /// A file that is in the store.
+    pub(crate) fn stored(&self, id: FileId) -> Option<&StoredFile> {
+        self.stored.get(&id)
+    }
+
+    /// The first page of the files in `range` that are in the store.
+    pub(crate) fn stored_page(&self, range: impl RangeBounds<FileId>) -> Vec<(FileId, StoredFile)> {
+        self.stored.range(range).take(PAGE_FILES).map(|(id, file)| (*id, file.clone())).collect()
+    }
+
+    /// A page of the blobs in use.
+    pub(crate) fn blob_page(&self, from: Bound<BlobId>) -> Vec<StoredBlob> {
+        let blobs = self.blobs.range((from, Bound::Unbounded));
+        blobs.take(PAGE_FILES).map(|(id, lens)| (*id, Arc::clone(lens))).collect()
+    }
+
+    /// Removes a file other than a blob, and returns it if the store has it.
+    pub(crate) fn remove_stored(&mut self, path: &str) -> Option<StoredFile> {
+        let file = self.stored.remove(&FileId::of_path(path)?)?;
+        if file.name.epoch() <= self.inherited_epoch {
+            self.removed_inherited.insert(file.name);
+        }
+        Some(file)
+    }
+
+    pub(crate) fn remove_blob(&mut self, id: BlobId) {
+        let blob = self.blobs.remove_entry(&id);
+        if let Some(removed) = &mut self.removed_blobs {
+            removed.extend(blob);
+        }
+    }
+
+    /// Whether this process has ever used this file of an earlier epoch.
+    pub(crate) fn has_inherited(&self, name: FileName) -> bool {
+        self.has_stored(name) || self.removed_inherited.contains(&name)
     }
 
     /// Adds a file that an earlier epoch has stored. The length of a blob may be 0 for unknown.
     pub(crate) fn inherit(&mut self, file: StoredFile) {
         match file.name {
             FileName::Blob(id) => self.keep_blob(id),
-            name => drop(self.inherited.insert(name)),
+            name => self.inherited_epoch = self.inherited_epoch.max(name.epoch()),
         }
         self.add_stored(file);
     }
@@ -146,7 +180,7 @@ impl Inventory {
     /// Adds the blobs that earlier epochs have stored. Sorted ones are added many times faster.
     pub(crate) fn inherit_blobs(&mut self, mut ids: Vec<BlobId>) {
         ids.sort_unstable();
-        self.blobs.append(&mut ids.iter().map(|id| (*id, Box::default())).collect());
+        self.blobs.append(&mut ids.iter().map(|id| (*id, Arc::default())).collect());
         if let Some(known) = &mut self.known_blobs {
             known.append(&mut ids.into_iter().collect());
         }
@@ -170,7 +204,9 @@ impl Inventory {
     pub(crate) fn has_stored(&self, name: FileName) -> bool {
         match name {
             FileName::Blob(id) => self.blobs.contains_key(&id),
-            _ => self.stored.get(&name.path()).is_some_and(|file| file.name == name),
+            _ => FileId::of(name)
+                .and_then(|id| self.stored(id))
+                .is_some_and(|file| file.name == name),
         }
     }
 
@@ -190,9 +226,7 @@ impl Inventory {
 
     /// The bytes of the complete files that are not uploaded yet.
     pub(crate) fn unsent_bytes(&self) -> u64 {
-        let files = self.file_set.iter().flat_map(|set| &set.files);
-        let unsent = files.filter(|(path, _)| !self.stored.contains_key(*path));
-        unsent.map(|(_, len)| len).sum::<u64>() + self.queued.bytes
+        self.unsent.bytes + self.queued.bytes
     }
 }
 

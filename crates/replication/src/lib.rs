@@ -26,6 +26,7 @@ mod clock;
 mod copies;
 mod disk;
 pub mod failover;
+mod file_set;
 mod garbage;
 mod health;
 mod inventory;

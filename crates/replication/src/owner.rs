@@ -20,6 +20,7 @@ use crate::claim::{Claim, Progress};
 use crate::client::Client;
 use crate::clock::millis;
 use crate::disk::TieredDisk;
+use crate::file_set::FileSet;
 use crate::health::Health;
 use crate::layout::{
     Batch, Body, BodyName, Heartbeat, Lag, LogName, Mode, Slot, Version, forget_decompressed, index,
@@ -451,8 +452,7 @@ impl Mirror for Owner {
     }
 
     fn files(&self, manifest: &Manifest, newer_logs: &[(FileNo, IndexedFile)], durable: Lsn) {
-        let at = self.client().clock().wall_time();
-        self.disk.inventory.lock().set_files(manifest, newer_logs, durable, at);
+        self.disk.set_files(FileSet::new(manifest, newer_logs, durable), &**self.client().clock());
     }
 
     fn file_to_end(&self) -> Option<FileNo> {

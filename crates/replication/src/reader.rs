@@ -72,7 +72,7 @@ impl Reader {
             Ok(self.layout(name, *part)?.map_or(0, |(layout, _)| layout.object_len(len)))
         })?;
         object_lens.insert(0, first.object_len(len));
-        Ok(Some(StoredFile { name, len, object_lens: object_lens.into() }))
+        Ok(Some(StoredFile::with_objects(name, len, &object_lens)))
     }
 
     /// The layout of a part, and the length of its file.

@@ -27,6 +27,7 @@ use crate::claim::{Claim, Progress};
 use crate::client::Client;
 use crate::clock::millis;
 use crate::disk::TieredDisk;
+use crate::file_set::FileSet;
 use crate::health::Health;
 use crate::layout::Lag;
 use crate::position::Position;
@@ -261,8 +262,7 @@ impl Mirror for Replicator {
     fn segment(&self, _path: &str, _len: u64) {}
 
     fn files(&self, manifest: &Manifest, newer_logs: &[(FileNo, IndexedFile)], durable: Lsn) {
-        let at = self.client.clock().wall_time();
-        self.disk.inventory.lock().set_files(manifest, newer_logs, durable, at);
+        self.disk.set_files(FileSet::new(manifest, newer_logs, durable), &**self.client.clock());
         if self.recovered.set(durable).is_ok() {
             // If this fails, the claim tries it again.
             drop(Position::end_run(&*self.disk.local, durable));

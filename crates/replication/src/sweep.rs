@@ -160,8 +160,7 @@ impl Pass {
                 leftovers.push(key.clone());
             }
         } else {
-            let inherited = &disk.inventory.lock().inherited;
-            let is_leftover = |object: &&Listed| self.is_leftover(object, inherited);
+            let is_leftover = |object: &&Listed| self.is_leftover(object, disk);
             leftovers.extend(page.iter().filter(is_leftover).map(|object| object.key.clone()));
         }
         if !leftovers.is_empty() {
@@ -177,12 +176,12 @@ impl Pass {
 
     /// Whether an object is from before the horizon and not needed. Seals and foreign keys stay.
     /// Inherited files stay too, since they may have readers: the garbage queue deletes them.
-    fn is_leftover(&self, Listed { key, len }: &Listed, inherited: &BTreeSet<FileName>) -> bool {
+    fn is_leftover(&self, Listed { key, len }: &Listed, disk: &TieredDisk) -> bool {
         let Some(epoch) = layout::epoch_of(key).filter(|epoch| *epoch < self.epoch) else {
             return false;
         };
         if let Some((name, _)) = FileName::of_key(key) {
-            return !self.named.contains(&name) && !inherited.contains(&name);
+            return !self.named.contains(&name) && !disk.inventory.lock().has_inherited(name);
         }
         if key.starts_with(LogName::PREFIX) {
             return layout::number_of(key).is_some() && *len > Slot::TAG_BYTES;

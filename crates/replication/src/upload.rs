@@ -95,7 +95,7 @@ impl FileUploads {
         let mut object_lens = parallel::map(&later_parts, threads, upload)?;
         // Last, so that a listing shows which files are complete.
         object_lens.insert(0, upload(&0)?);
-        let stored = StoredFile { name, len, object_lens: object_lens.into() };
+        let stored = StoredFile::with_objects(name, len, &object_lens);
         self.disk.uploaded(&stored);
         Ok(stored)
     }

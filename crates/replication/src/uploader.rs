@@ -18,10 +18,10 @@ use crate::auditor::Auditor;
 use crate::claim::Claim;
 use crate::clock::millis;
 use crate::disk::TieredDisk;
+use crate::file_set::FileSet;
 use crate::garbage::{self, Garbage, Queued};
 use crate::health::Health;
-use crate::inventory::FileSet;
-use crate::layout::{Body, BodyName, History, Mode, StoredFile, Version};
+use crate::layout::{Body, BodyName, History, Mode, Version};
 use crate::log::{LogEnd, RemoteLog};
 use crate::position::Position;
 use crate::purge::{Progress, StorePurge};
@@ -56,7 +56,7 @@ struct Work {
 /// A manifest version whose files are in the store.
 struct Uploaded {
     file_set: Arc<FileSet>,
-    files: Vec<StoredFile>,
+    body: Arc<Body>,
     log: Arc<RemoteLog>,
     /// The version, once the log has the frames that the files need.
     version: OnceLock<Version>,
@@ -76,9 +76,9 @@ impl Uploader {
     }
 
     /// The newest version after the claim, with its body and its log.
-    pub(crate) fn published(&self) -> Option<(Version, Body, Arc<RemoteLog>)> {
+    pub(crate) fn published(&self) -> Option<(Version, Arc<Body>, Arc<RemoteLog>)> {
         let newest = self.newest.lock().clone()?;
-        Some((newest.version().clone(), newest.body(), Arc::clone(&newest.log)))
+        Some((newest.version().clone(), Arc::clone(&newest.body), Arc::clone(&newest.log)))
     }
 
     /// Creates a version for the current files and `log`, if one is needed and possible, and does
@@ -197,15 +197,13 @@ impl Uploader {
                 |it: &Uploaded| Arc::ptr_eq(&it.file_set, file_set) && it.log.name == log.name;
             file_set.last_lsn >= log.after && !newest.is_some_and(is_same)
         };
-        let inventory = self.disk.inventory.lock();
-        let Some(file_set) = inventory.file_set.clone().filter(is_due) else { return Ok(None) };
-        let (paths, stored) = (file_set.files.keys(), &inventory.stored);
-        let mut files: Vec<_> =
-            paths.clone().filter_map(|path| stored.get(path).cloned()).collect();
-        let missing = self.disk.pin(paths.filter(|path| !stored.contains_key(*path)));
-        drop(inventory);
+        let Some(pinned) = self.disk.pin_set(is_due) else { return Ok(None) };
+        let file_set = Arc::clone(&pinned.file_set);
+        let (mut files, missing) = pinned.look_up(file_set.files().map(|(id, _)| id));
         files.extend(self.files.upload_all(missing)?);
-        Ok(Some(Uploaded { file_set, files, log: Arc::clone(log), version: OnceLock::new() }))
+        let manifest = file_set.manifest.clone();
+        let body = Arc::new(Body { manifest, last_lsn: file_set.last_lsn, files });
+        Ok(Some(Uploaded { file_set, body, log: Arc::clone(log), version: OnceLock::new() }))
     }
 
     fn create_version<'a>(
@@ -223,7 +221,7 @@ impl Uploader {
             let data_format = before.data_format.max(manifest.version);
             Version { number: name.version, body, tail, history, data_format, ..before.clone() }
         });
-        let body = next.body().encode();
+        let body = next.body.encode();
         self.claim.client.put(&name.key(), &body)?;
         let copies = self.disk.cache.as_ref().map(|cache| &cache.copies);
         copies.inspect(|copies| copies.save(&name.key(), &body));
@@ -272,11 +270,6 @@ impl Uploaded {
         self.version.get().expect("the newest version was created")
     }
 
-    fn body(&self) -> Body {
-        let FileSet { manifest, last_lsn, .. } = &*self.file_set;
-        Body { manifest: manifest.clone(), last_lsn: *last_lsn, files: self.files.clone() }
-    }
-
     fn has_frames(&self) -> bool {
         self.log.end().is_some_and(|end| end.lsn >= self.file_set.needs)
     }
@@ -288,7 +281,7 @@ impl Uploaded {
                 *log == self.log.name && slots.end > self.log.slots().start
             }
             Garbage::Body(_) => false,
-            Garbage::File(file) => self.file_set.files.contains_key(&file.name.path()),
+            Garbage::File(file) => self.file_set.contains(file.name),
             Garbage::Blob(_, unused_from) => {
                 self.log.end().is_none_or(|end| end.lsn < *unused_from)
             }

@@ -1,5 +1,7 @@
 //! Manifest versions, which are small and never deleted, and their bodies.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use headwater_core::ids::{Lsn, NodeTime, WallTime};
 use headwater_format::error::{Error, Result};
@@ -122,19 +124,25 @@ pub struct StoredFile {
     /// Its length in a data directory.
     pub len: u64,
     /// The length of each part's object. Empty if it is not known, as up to format 2.
-    pub object_lens: Box<[u64]>,
+    pub object_lens: Arc<[u32]>,
 }
 
 impl StoredFile {
     /// A file whose objects have unknown lengths.
     pub fn new(name: FileName, len: u64) -> Self {
-        Self { name, len, object_lens: Box::default() }
+        Self { name, len, object_lens: Arc::default() }
+    }
+
+    /// A file whose objects have these lengths.
+    pub(crate) fn with_objects(name: FileName, len: u64, object_lens: &[u64]) -> Self {
+        let narrow = |len: &u64| u32::try_from(*len).unwrap_or(u32::MAX);
+        Self { name, len, object_lens: object_lens.iter().map(narrow).collect() }
     }
 
     /// The length that the object of a part should have. An unknown one is that of plain pages.
     pub fn object_len(&self, part: u64) -> u64 {
         let plain = || plain_len(self.len.saturating_sub(part * PART_BYTES).min(PART_BYTES));
-        self.object_lens.get(index(part)).copied().unwrap_or_else(plain)
+        self.object_lens.get(index(part)).copied().map_or_else(plain, u64::from)
     }
 }
 
@@ -282,8 +290,8 @@ impl Body {
         for StoredFile { name, len, object_lens } in &self.files {
             out.bytes(name.path().as_bytes()).number(name.epoch()).number(*len);
             out.number(object_lens.len() as u64);
-            for len in object_lens {
-                out.number(*len);
+            for len in object_lens.iter() {
+                out.number((*len).into());
             }
         }
         out.finish()
@@ -300,7 +308,7 @@ impl Body {
                 let name = FileName::new(&fields.text()?, fields.number()?)?;
                 let len = fields.number()?;
                 let lens = if fields.format > 2 { fields.list(Reader::number)? } else { vec![] };
-                Some(StoredFile { name, len, object_lens: lens.into() })
+                Some(StoredFile::with_objects(name, len, &lens))
             })?;
             Some((manifest, last_lsn, files))
         })?;

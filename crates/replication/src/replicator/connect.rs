@@ -175,13 +175,13 @@ impl Connector {
 }
 
 fn reuse_files(disk: &TieredDisk, body: Body) {
-    let mut inventory = disk.inventory.lock();
     // A restored directory has a new id, which is in the headers of its files.
     let id = body.manifest.directory_id;
-    if let Some(local) = inventory.file_set.clone().filter(|set| set.manifest.directory_id == id) {
-        let files = body.files.into_iter();
-        files
-            .filter(|file| local.files.contains_key(&file.name.path()))
-            .for_each(|file| inventory.inherit(file));
+    for file in body.files {
+        let mut inventory = disk.inventory.lock();
+        let local = inventory.file_set.as_ref().filter(|set| set.manifest.directory_id == id);
+        if local.is_some_and(|set| set.contains(file.name)) {
+            inventory.inherit(file);
+        }
     }
 }

@@ -1,24 +1,37 @@
 //! A cut: the objects from which a take-over gets the state of the owner at one moment. Their names
 //! come from the inventory, since a listing may be late.
 
+use std::sync::Arc;
+
 use headwater_core::ids::{BlobId, Lsn};
 
-use crate::layout::{Body, FileName, PART_BYTES, TailLog};
+use crate::inventory::StoredBlob;
+use crate::layout::{Body, FileName, PART_BYTES, StoredFile, TailLog};
 use crate::owner::Owner;
+
+/// The most parts in one [`Piece`]. A segment has about as many.
+const PIECE_PARTS_MAX: u8 = 32;
 
 /// The newest manifest version of an owner, with the end of its log and the blobs in use.
 pub struct Cut {
-    pub(super) body: Body,
+    pub(super) body: Arc<Body>,
     /// It has an end.
     pub(super) log: TailLog,
     /// A group that the log has.
     pub(super) last_lsn: Lsn,
-    /// Each with the number of its parts, or 0 if that is unknown.
-    blobs: Vec<(BlobId, u64)>,
+    blobs: Vec<StoredBlob>,
     log_bytes: u64,
 }
 
-/// What is copied in one piece.
+/// Objects that count as copied only together. A set of all single objects would take much memory.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Piece {
+    first: Object,
+    /// More than 1 only for consecutive parts of a file.
+    count: u8,
+}
+
+/// What one thread copies at a time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Object {
     /// A slot of the owner's own log.
@@ -34,11 +47,9 @@ impl Cut {
         // First, so that the log has all frames that its files need.
         let (version, body, log) = owner.uploader.published()?;
         // A blob enters the inventory before its first frame, and leaves it after its last one.
-        let inventory = owner.disk.inventory.lock();
-        let (slots, last_lsn) = (log.contents(), inventory.end.lsn);
-        let end = log.slots().end;
-        let blobs = inventory.blobs.iter().map(|(id, lens)| (*id, lens.len() as u64)).collect();
-        drop(inventory);
+        let ((last_lsn, end), blobs) =
+            owner.disk.with_blobs(|inventory| (inventory.end.lsn, log.slots().end));
+        let slots = log.contents();
         let log_bytes = slots.iter().map(|(_, slot)| slot.bytes.end - slot.bytes.start).sum();
         let log = TailLog { end: Some(end), ..*version.tail.last()? };
         Some(Self { body, log, last_lsn, blobs, log_bytes })
@@ -46,7 +57,7 @@ impl Cut {
 
     /// About how many objects it has.
     pub fn object_count(&self) -> u64 {
-        self.objects().count() as u64
+        self.pieces().map(Piece::count).sum::<usize>() as u64
     }
 
     /// The bytes of its objects, without those of blobs.
@@ -56,20 +67,61 @@ impl Cut {
         parts.sum::<u64>() + self.log_bytes
     }
 
-    pub(super) fn objects(&self) -> impl Iterator<Item = Object> {
-        let slots = (self.log.first..self.log.end.unwrap_or(0)).map(Object::Slot);
-        let files = self.body.files.iter();
-        let files =
-            files.flat_map(|file| parts(file.len).map(|part| Object::Part(file.name, part)));
-        let blobs = self.blobs.iter().flat_map(|&(id, count)| {
-            let known = (0..count).map(move |part| Object::Part(FileName::Blob(id), part));
-            known.chain((count == 0).then_some(Object::Blob(id)))
+    pub(super) fn pieces(&self) -> impl Iterator<Item = Piece> {
+        let slots = (self.log.first..self.log.end.unwrap_or(0)).map(Object::Slot).map(Piece::of);
+        let files = self.body.files.iter().flat_map(Piece::of_file);
+        let blobs = self.blobs.iter().flat_map(|(id, lens)| {
+            let known = Piece::of_parts(FileName::Blob(*id), lens.len() as u64);
+            known.chain(lens.is_empty().then_some(Piece::of(Object::Blob(*id))))
         });
         slots.chain(files).chain(blobs)
+    }
+}
+
+impl Piece {
+    fn of(object: Object) -> Self {
+        Self { first: object, count: 1 }
+    }
+
+    fn of_file(file: &StoredFile) -> impl Iterator<Item = Self> {
+        Self::of_parts(file.name, parts(file.len).end)
+    }
+
+    fn of_parts(name: FileName, parts: u64) -> impl Iterator<Item = Self> {
+        (0..parts).step_by(PIECE_PARTS_MAX.into()).map(move |first| Self {
+            first: Object::Part(name, first),
+            count: u8::try_from(parts - first).unwrap_or(u8::MAX).min(PIECE_PARTS_MAX),
+        })
+    }
+
+    pub(super) fn count(self) -> usize {
+        self.count.into()
+    }
+
+    pub(super) fn objects(self) -> impl Iterator<Item = Object> {
+        (0..u64::from(self.count)).map(move |later| match self.first {
+            Object::Part(name, first) => Object::Part(name, first + later),
+            single => single,
+        })
     }
 }
 
 /// The numbers of the parts of a file with this length.
 pub(super) fn parts(len: u64) -> std::ops::Range<u64> {
     0..len.div_ceil(PART_BYTES)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_pieces_of_a_file_have_each_part_once() {
+        let name = FileName::Segment(1, 1);
+        for (parts, pieces) in [(0, 0), (1, 1), (17, 1), (32, 1), (33, 2), (300, 10)] {
+            assert_eq!(Piece::of_parts(name, parts).count(), pieces);
+            let objects = Piece::of_parts(name, parts).flat_map(Piece::objects);
+            assert!(objects.eq((0..parts).map(|part| Object::Part(name, part))));
+        }
+    }
 }

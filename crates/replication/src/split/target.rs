@@ -8,7 +8,7 @@ use headwater_core::state::Now;
 use headwater_format::error::{Error, Kind, Result};
 use headwater_store_client::{self as objects, ObjectStore, StoreUrl};
 
-use super::cut::{Cut, Object, parts};
+use super::cut::{Cut, Object, Piece, parts};
 use crate::client::Client;
 use crate::clock::millis;
 use crate::layout::{
@@ -18,7 +18,7 @@ use crate::layout::{
 use crate::owner::Owner;
 use crate::{garbage, parallel, versions};
 
-/// How many objects one step copies.
+/// About how many objects one step copies.
 const STEP_OBJECTS: usize = 256;
 
 /// Opens another prefix of the owner's store.
@@ -33,9 +33,11 @@ pub struct Target {
     copier: Arc<Client>,
     /// For the target. It sends only deletions, so that its failures are those of deletions.
     deleter: Arc<Client>,
-    copied: BTreeSet<Object>,
+    copied: BTreeSet<Piece>,
+    copied_objects: usize,
     /// The rest of the current round.
-    pending: Vec<Object>,
+    pending: Vec<Piece>,
+    pending_objects: usize,
 }
 
 impl Target {
@@ -45,8 +47,17 @@ impl Target {
         let store = connect(&url).map_err(|error| Error::format("", error.message))?;
         let (client, copier) = (owner.client().sibling(Some(store)), owner.client().sibling(None));
         let deleter = client.sibling(None);
-        let (copied, pending) = Default::default();
-        Ok(Self { owner: Arc::clone(owner), url, client, copier, deleter, copied, pending })
+        Ok(Self {
+            owner: Arc::clone(owner),
+            url,
+            client,
+            copier,
+            deleter,
+            copied: BTreeSet::new(),
+            copied_objects: 0,
+            pending: Vec::new(),
+            pending_objects: 0,
+        })
     }
 
     /// The newest version of the target.
@@ -79,13 +90,14 @@ impl Target {
 
     /// Begins a round with the objects of `cut` that the target lacks. Returns their number.
     pub fn begin_round(&mut self, cut: &Cut) -> usize {
-        self.pending = cut.objects().filter(|object| !self.copied.contains(object)).collect();
-        self.pending.len()
+        self.pending = cut.pieces().filter(|piece| !self.copied.contains(piece)).collect();
+        self.pending_objects = self.pending.iter().copied().map(Piece::count).sum();
+        self.pending_objects
     }
 
     /// How many objects are copied, and how many the round has left.
     pub fn progress(&self) -> [u64; 2] {
-        [self.copied.len() as u64, self.pending.len() as u64]
+        [self.copied_objects as u64, self.pending_objects as u64]
     }
 
     /// Copies some objects of the round. Returns false if it has ended.
@@ -98,13 +110,19 @@ impl Target {
         }
         // A former owner must not bring back what the target has deleted.
         self.owner.claim.confirm()?;
-        let step = self.pending.len().saturating_sub(STEP_OBJECTS)..;
-        let copied = self.copy(&self.copier, &self.pending[step.clone()]);
+        let mut first = self.pending.len();
+        let mut objects = 0;
+        while first > 0 && objects < STEP_OBJECTS {
+            first -= 1;
+            objects += self.pending[first].count();
+        }
+        let copied = self.copy(&self.copier, &self.pending[first..]);
         if copied.as_ref().is_err_and(|error| error.kind == Kind::Corrupt) {
             self.pending.clear();
+            self.pending_objects = 0;
         }
         copied?;
-        self.copied.extend(self.pending.drain(step));
+        self.note_copied(first);
         Ok(true)
     }
 
@@ -122,7 +140,7 @@ impl Target {
         client.close_after(time);
         self.begin_round(cut);
         self.copy(&copier, &self.pending)?;
-        self.copied.extend(self.pending.drain(..));
+        self.note_copied(0);
 
         // All these names are of the owner's epoch, and the target begins with the next one.
         let (epoch, number) = (self.owner.epoch(), reservation.number + 1);
@@ -198,7 +216,17 @@ impl Target {
         self.deleter.failures() > 0
     }
 
-    fn copy(&self, copier: &Client, objects: &[Object]) -> Result<()> {
+    /// Records that the pending pieces from `first` on are copied.
+    fn note_copied(&mut self, first: usize) {
+        for piece in self.pending.drain(first..) {
+            self.pending_objects -= piece.count();
+            self.copied_objects += piece.count();
+            self.copied.insert(piece);
+        }
+    }
+
+    fn copy(&self, copier: &Client, pieces: &[Piece]) -> Result<()> {
+        let objects: Vec<_> = pieces.iter().copied().flat_map(Piece::objects).collect();
         let version = &self.owner.claim.version;
         let log = LogName { epoch: version.epoch, id: version.owner };
         let lost = |key: &str| Error::corrupt(key, 0, "the object is missing from the source");
@@ -213,7 +241,7 @@ impl Target {
                 parts(len.ok_or_else(|| lost(&name.key(0)))?).try_for_each(|it| copy(name.key(it)))
             }
         };
-        parallel::map(objects, copier.settings().concurrency, copy_object).map(drop)
+        parallel::map(&objects, copier.settings().concurrency, copy_object).map(drop)
     }
 }
 

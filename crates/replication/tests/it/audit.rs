@@ -1,8 +1,12 @@
 //! A store that loses objects gets them again, or the loss is reported.
 
+use std::sync::Arc;
 use std::time::Duration;
 
-use headwater_replication::{Clock, Settings};
+use headwater_core::ids::StreamId;
+use headwater_format::segment::{LEVEL_LAST, Segment};
+use headwater_replication::layout::{Body, FileName, StoredFile};
+use headwater_replication::{Clock, Operation, Settings};
 use headwater_storage::{Kind, MemDisk, Store};
 
 use crate::support::{AWAY, History, STREAMS, World, settings};
@@ -12,7 +16,7 @@ pub(crate) const LOSSES: [&str; 8] =
     ["", "manifest/", "body/", "log/", "file/", "segment/", "checkpoint/", "blob/"];
 
 /// Longer than the pause between two audits of a small store.
-const AUDIT_PAUSE: Duration = Duration::from_mins(2);
+pub(crate) const AUDIT_PAUSE: Duration = Duration::from_mins(2);
 
 /// Writes segments, a checkpoint, log files, a tail, and a snapshot.
 pub(crate) fn fill(history: &mut History, store: &Store<()>, upload: impl Fn()) {
@@ -29,6 +33,45 @@ pub(crate) fn fill(history: &mut History, store: &Store<()>, upload: impl Fn()) 
 pub(crate) fn lose(world: &World, prefix: &str) {
     assert!(!world.keys(prefix).is_empty(), "{prefix}");
     world.lose(prefix);
+}
+
+/// A store without an owner whose body has `count` segments. No stream refers to them.
+pub(crate) fn store_with_segments(count: u32) -> Arc<World> {
+    let world = World::new();
+    let (owner, _store) = world.owner();
+    world.settle(&owner).unwrap();
+    owner.release(world.moment()).unwrap();
+    let key = world.keys("body/").pop().unwrap();
+    let mut body = Body::decode(&key, &world.memory.objects()[&key]).unwrap();
+    for no in 1..=count {
+        let streams = [StreamId(1 << 50); 2];
+        body.manifest.segments.push(Segment {
+            no,
+            level: LEVEL_LAST,
+            files: [1; 2],
+            streams,
+            len: 1,
+        });
+        let name = FileName::Segment(1, no);
+        body.files.push(StoredFile { name, len: 1, object_lens: [1].into() });
+        world.memory.objects().insert(name.key(0), "x".into());
+    }
+    body.manifest.last_segment = count;
+    world.memory.objects().insert(key, body.encode());
+    world
+}
+
+#[test]
+fn the_audit_finds_a_loss_on_each_page_of_files() {
+    let world = store_with_segments(2_001);
+    for no in [1, 1_000, 1_001, 2_000, 2_001] {
+        lose(&world, &FileName::Segment(1, no).key(0));
+    }
+    let (owner, _store) = world.owner();
+    let before = owner.client().requests(Operation::List);
+    while owner.upload(world.moment()).unwrap() {}
+    assert_eq!(owner.health().missing_objects, 5);
+    assert!(owner.client().requests(Operation::List) - before <= 5);
 }
 
 #[test]
