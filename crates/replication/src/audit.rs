@@ -11,14 +11,15 @@ use parking_lot::Mutex;
 use crate::client::Client;
 use crate::disk::TieredDisk;
 use crate::file_set::FileId;
+use crate::full_body::FullBody;
 use crate::health::Health;
 use crate::inventory::PAGE_FILES;
-use crate::layout::{FULL_PART_MULTIPLE, FileName, PART_BYTES, Slot, StoredFile};
+use crate::layout::{FULL_PART_MULTIPLE, FileName, ListRef, PART_BYTES, Slot, StoredFile};
 use crate::log::{RemoteLog, SlotContent};
 use crate::upload::FileUploads;
 use crate::{parallel, repair};
 
-/// One pass over the slots, files and blobs in use.
+/// One pass over the slots, segment lists, files and blobs in use.
 pub(crate) struct Audit {
     /// In the order of their keys within each prefix.
     pending: VecDeque<Expected>,
@@ -28,6 +29,9 @@ pub(crate) struct Audit {
     blobs_from: Bound<BlobId>,
     /// The last key of a page that has ended before the first pending key.
     listed: Option<String>,
+    /// Whether segment lists are downloaded, since a take-over fails if one is damaged. Before the
+    /// first audit, this process has just read or written them.
+    reads_lists: bool,
     pub(crate) pages: u32,
     /// The objects that were missing, and those of them that were uploaded again.
     pub(crate) lost: u64,
@@ -41,6 +45,7 @@ pub(crate) struct Subject<'a> {
     pub(crate) disk: &'a TieredDisk,
     pub(crate) uploads: &'a FileUploads,
     pub(crate) log: &'a RemoteLog,
+    pub(crate) full: &'a FullBody,
     pub(crate) health: &'a Mutex<Health>,
 }
 
@@ -54,18 +59,22 @@ struct Expected {
 
 enum Object {
     Slot(u64, SlotContent),
+    List(ListRef),
     Part(FileName, u64),
 }
 
 impl Audit {
-    pub(crate) fn new(Subject { disk, log, .. }: Subject<'_>) -> Self {
+    pub(crate) fn new(Subject { disk, log, full, health, .. }: Subject<'_>) -> Self {
         let slots = log.contents().into_iter().map(|(number, slot)| Expected {
             key: log.name.key(number),
             len: Some(slot.bytes.end - slot.bytes.start + Slot::OVERHEAD_BYTES),
             object: Object::Slot(number, slot),
         });
+        let mut lists = full.body.lists.clone();
+        lists.sort_unstable_by_key(|list| list.name);
         let mut audit = Self {
-            pending: slots.collect(),
+            pending: slots.chain(lists.into_iter().map(Expected::list)).collect(),
+            reads_lists: health.lock().is_audited,
             files_from: Some(Bound::Unbounded),
             blobs_from: Bound::Unbounded,
             listed: None,
@@ -96,7 +105,10 @@ impl Audit {
             |it: &&Expected| it.key.starts_with(prefix) && last.is_none_or(|last| it.key <= *last);
         let covered: Vec<_> = self.pending.iter().take_while(is_covered).collect();
 
-        let is_suspect = |it: &&Expected| !page.get(&it.key).is_some_and(|len| it.has_len(*len));
+        let is_suspect = |expected: &&Expected| match expected.object {
+            Object::List(_) if self.reads_lists => true,
+            _ => !page.get(&expected.key).is_some_and(|len| expected.has_len(*len)),
+        };
         let suspects: Vec<_> = covered.iter().copied().filter(is_suspect).collect();
         let lost = confirm_loss(subject, &suspects)?;
         if !lost.is_empty() {
@@ -148,16 +160,21 @@ impl Expected {
         Self { key: name.key(part), len, object: Object::Part(name, part) }
     }
 
+    fn list(list: ListRef) -> Self {
+        Self { key: list.name.key(), len: Some(list.len), object: Object::List(list) }
+    }
+
     fn has_len(&self, len: u64) -> bool {
         self.len.is_none_or(|expected| expected == len)
     }
 
     /// Whether the object has not become garbage since the audit began.
-    fn is_in_use(&self, Subject { disk, log, .. }: Subject<'_>) -> bool {
+    fn is_in_use(&self, Subject { disk, log, full, .. }: Subject<'_>) -> bool {
         match &self.object {
             Object::Slot(number, _) => {
                 log.slots().contains(number) && log.name.key(*number) == self.key
             }
+            Object::List(list) => full.list(list).is_some(),
             Object::Part(name, _) => disk.inventory.lock().has_stored(*name),
         }
     }
@@ -188,6 +205,7 @@ fn confirm_loss<'a>(subject: Subject<'_>, suspects: &[&'a Expected]) -> Result<V
 fn is_stored(subject: Subject<'_>, expected: &Expected) -> Result<bool> {
     let Some(object) = subject.client.get(&expected.key, Ok)? else { return Ok(false) };
     match expected.object {
+        Object::List(list) => Ok(list.decode(&object).is_ok()),
         _ if expected.has_len(object.len() as u64) => Ok(true),
         Object::Slot(..) => Ok(false),
         // A repair may have uploaded it with other pages: plain ones, or those of another zstd.
@@ -200,14 +218,17 @@ fn is_stored(subject: Subject<'_>, expected: &Expected) -> Result<bool> {
 
 /// Returns the number of the `lost` objects that it could upload.
 fn upload_again(subject: Subject<'_>, lost: &[&Expected]) -> Result<u64> {
-    let Subject { client, disk, uploads, log, .. } = subject;
+    let Subject { client, disk, uploads, log, full, .. } = subject;
     let (mut slots, mut files) = (Vec::new(), BTreeMap::<_, Vec<_>>::new());
+    let mut lists = Vec::new();
     for it in lost {
         match &it.object {
             Object::Slot(number, slot) => slots.push((*number, slot.clone())),
+            Object::List(list) => lists.extend(full.list(list)),
             Object::Part(name, part) => files.entry(*name).or_default().push(*part),
         }
     }
+    parallel::map(&lists, threads(client), |list| list.upload(client))?;
     let upload = |(name, parts): &(FileName, Vec<u64>)| match uploads.upload_again(*name, parts) {
         Err(error) if error.kind != Kind::Unavailable => {
             tracing::error!(key = name.key(parts[0]), %error, "cannot upload a lost object again");

@@ -81,6 +81,7 @@ pub(crate) fn after(
         }),
         data_format: newest.map_or(manifest::VERSION, |newest| newest.data_format),
         origin: newest.and_then(|newest| newest.origin.clone()),
+        has_segment_lists: newest.is_some_and(|newest| newest.has_segment_lists),
     }
 }
 
@@ -253,6 +254,7 @@ mod tests {
             history: None,
             data_format: manifest::VERSION,
             origin: None,
+            has_segment_lists: false,
         }
     }
 

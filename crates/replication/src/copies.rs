@@ -1,11 +1,12 @@
 //! Local copies of the objects that the cache of blocks lacks: an owner's newest manifest version,
-//! its body, the slots of its tail, and the heartbeat. With them, a start repairs a store that has
-//! lost objects while no owner could notice it. See `start_repair.rs`.
+//! its body and segment lists, the slots of its tail, and the heartbeat. With them, a start repairs
+//! a store that has lost objects while no owner could notice it. See `start_repair.rs`.
 //!
 //! An object is copied after the store has confirmed it. Copies are not synced, and their decoders
 //! check them. So a failed write only makes a copy missing. A failed read does the same with a
 //! warning, because the store rarely needs a copy. Only a lack of descriptors is an error.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -14,7 +15,7 @@ use bytes::Bytes;
 use headwater_format::disk::{Disk, read_exactly};
 use headwater_format::error::{Error, Result};
 
-use crate::layout::{self, BodyName, Heartbeat, LogName, Version};
+use crate::layout::{self, BodyName, Heartbeat, ListRef, LogName, Version};
 use crate::settings::Settings;
 
 const DIR: &str = "copy";
@@ -76,12 +77,13 @@ impl Copies {
         Ok(self.read(&key)?.and_then(|copy| Heartbeat::decode(&key, &copy).ok()))
     }
 
-    /// Copies `version`, and removes the copies that it does not need.
-    pub(crate) fn set_version(&self, version: &Version) {
-        let mut needed = vec![Version::key(version.number), Heartbeat::key(version.epoch)];
+    /// Copies `version`, whose body names `lists`, and removes the copies that it does not need.
+    pub(crate) fn set_version(&self, version: &Version, lists: &[ListRef]) {
+        let mut needed: BTreeSet<_> = lists.iter().map(|list| list.name.key()).collect();
+        needed.extend([Version::key(version.number), Heartbeat::key(version.epoch)]);
         needed.extend(version.body.map(BodyName::key));
         drop(self.disk.create_dir(DIR));
-        self.save(&needed[0], &version.encode());
+        self.save(&Version::key(version.number), &version.encode());
         let is_in_tail = |key: &str| {
             let Some(slot) = layout::number_of(key) else { return false };
             version.tail.iter().any(|log| slot >= log.first && log.name.key(slot) == key)

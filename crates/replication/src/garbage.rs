@@ -11,7 +11,7 @@ use headwater_format::error::Result;
 use parking_lot::Mutex;
 
 use crate::client::Client;
-use crate::layout::{BodyName, FileName, LogName, PART_BYTES, StoredFile};
+use crate::layout::{BodyName, FileName, ListName, LogName, PART_BYTES, StoredFile};
 use crate::parallel;
 
 /// The approximate number of objects that one step deletes.
@@ -29,6 +29,7 @@ const RECHECK_AFTER: Duration = Duration::from_secs(1);
 pub(crate) enum Garbage {
     Slots(LogName, Range<u64>),
     Body(BodyName),
+    List(ListName),
     File(StoredFile),
     /// A blob that no state from this group on refers to. Its length is 0 if it is unknown.
     Blob(StoredFile, Lsn),
@@ -121,7 +122,7 @@ impl GarbageQueue {
             objects += match &next.garbage {
                 Garbage::Slots(_, slots) => slots.end - slots.start,
                 Garbage::File(file) => file.len.div_ceil(PART_BYTES),
-                Garbage::Body(_) | Garbage::Blob(..) => 1,
+                Garbage::Body(_) | Garbage::List(_) | Garbage::Blob(..) => 1,
             };
             taken.push(next);
         }
@@ -134,7 +135,7 @@ impl Garbage {
     pub(crate) fn file(&self) -> Option<FileName> {
         match self {
             Self::File(file) | Self::Blob(file, _) => Some(file.name),
-            Self::Slots(..) | Self::Body(_) => None,
+            Self::Slots(..) | Self::Body(_) | Self::List(_) => None,
         }
     }
 
@@ -148,6 +149,7 @@ impl Garbage {
                 return Ok(slots.clone().map(|slot| log.key(slot)).collect());
             }
             Self::Body(body) => return Ok(vec![body.key()]),
+            Self::List(list) => return Ok(vec![list.key()]),
             Self::Blob(file, _) if file.len == 0 => (file.name, measure(file.name)?.unwrap_or(0)),
             Self::File(file) | Self::Blob(file, _) => (file.name, file.len),
         };

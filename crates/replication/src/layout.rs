@@ -6,21 +6,25 @@ mod manifest;
 mod member;
 mod part;
 mod record;
+mod segment_list;
 mod slot;
 mod split;
+mod stored_file;
 mod unused;
 
 pub use file::{BLOB_PREFIX, FILE_PREFIXES, FileName};
 pub use heartbeat::{Heartbeat, Lag};
-pub use manifest::{Body, BodyName, History, Mode, Origin, StoredFile, TailLog, Version};
+pub use manifest::{Body, BodyName, History, Mode, Origin, TailLog, Version};
 pub use member::{Load, Member};
 pub(crate) use part::forget_decompressed;
 pub use part::{
     Checked, FULL_PART_MULTIPLE, INDEX_BYTES_MAX, Layout, PAGE_BYTES, PART_BYTES, PART_PAGES,
     Pages, Part, plain_len,
 };
+pub use segment_list::{ListName, ListRef, SegmentList};
 pub use slot::{Batch, LogName, Slot};
 pub use split::{Audited, OpenSplit};
+pub use stored_file::StoredFile;
 pub use unused::UnusedBlobs;
 
 /// The length of the longest slot. Parts are shorter, and so are bodies with fewer than 50,000
@@ -32,7 +36,7 @@ pub fn epoch_of(key: &str) -> Option<u64> {
     headwater_format::codec::digits(key.split(['/', '-']).nth(1)?, 10)
 }
 
-/// The number at the end of the key of a manifest version, a body or a slot.
+/// The number at the end of the key of a manifest version, a body, a segment list or a slot.
 pub fn number_of(key: &str) -> Option<u64> {
     let number = headwater_format::codec::digits(key.rsplit(['/', '-']).next()?, 20)?;
     (number <= record::NUMBER_MAX).then_some(number)

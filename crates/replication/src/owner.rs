@@ -21,18 +21,19 @@ use crate::client::Client;
 use crate::clock::millis;
 use crate::disk::TieredDisk;
 use crate::file_set::FileSet;
+use crate::full_body::{FullBody, NamedList};
 use crate::health::Health;
 use crate::layout::{
     Batch, Body, BodyName, Heartbeat, Lag, LogName, Mode, Slot, Version, forget_decompressed, index,
 };
 use crate::lease::Lease;
 use crate::log::{LogEnd, RemoteLog, SlotContent};
+use crate::parallel;
 use crate::preload::{Deferred, preload};
 use crate::purge::StorePurge;
 use crate::restore::Restore;
 use crate::start_repair::StartRepair;
 use crate::uploader::Uploader;
-use crate::{parallel, versions};
 
 /// The pause before a commit is tried again after the store has refused it or timed out.
 const COMMIT_PAUSE: Duration = Duration::from_millis(500);
@@ -185,26 +186,37 @@ impl Owner {
     fn try_restore(&self, recovery: Recovery) -> Result<Arc<dyn Disk>> {
         let version = &self.claim.version;
         self.disk.cache.iter().try_for_each(|cache| cache.continue_with(version))?;
-        let body = match version.body.map(BodyName::key) {
-            Some(key) => self.repair.require(&key, |bytes| Body::decode(&key, &bytes))?,
-            None => versions::body(self.client(), version)?,
-        };
-        let mut restore = Restore::begin(self.client(), &self.disk, &body, None)?;
+        let full = self.read_body()?;
+        let body = &full.body;
+        let mut restore = Restore::begin(self.client(), &self.disk, &full, None)?;
         restore.repair = Some(&self.repair);
         version.tail.iter().try_for_each(|log| restore.add_log(*log))?;
         restore.require(self.last_heartbeat)?;
         if let Some(cache) = &self.disk.cache {
-            cache.copies.set_version(version);
+            cache.copies.set_version(version, &body.lists);
             match recovery {
-                Recovery::Cold => preload(self.client(), cache, &body)?,
-                Recovery::Prepared => *self.deferred_preload.lock() = Deferred::new(cache, &body),
+                Recovery::Cold => preload(self.client(), cache, body)?,
+                Recovery::Prepared => *self.deferred_preload.lock() = Deferred::new(cache, body),
             }
         }
         let (name, lsn) = (LogName { epoch: version.epoch, id: version.owner }, restore.last_lsn);
         let log = RemoteLog::new(name, lsn, Mode::Durable);
         log.end_batch(LogEnd { lsn, ..LogEnd::default() });
         self.log.get_or_init(|| Arc::new(log));
+        self.uploader.inherit_lists(full.lists);
         Ok(Arc::clone(&self.disk) as _)
+    }
+
+    /// Like [`FullBody::read`] for the claim, but local copies replace lost objects.
+    fn read_body(&self) -> Result<FullBody> {
+        let Some(key) = self.claim.version.body.map(BodyName::key) else {
+            return FullBody::read(self.client(), &self.claim.version);
+        };
+        let body = self.repair.require(&key, |bytes| Body::decode(&key, &bytes))?;
+        let lists = parallel::map(&body.lists, self.client().settings().concurrency, |list| {
+            self.repair.require(&list.name.key(), |object| NamedList::decode(list, &object))
+        })?;
+        Ok(FullBody { body, lists })
     }
 
     /// Names the blobs that the restored state refers to. The sweep deletes other old blobs. Files

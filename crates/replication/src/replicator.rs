@@ -206,9 +206,10 @@ impl Replicator {
     fn connect(&self) -> Result<()> {
         let mut connector = self.connector.lock();
         if let (Some(recovered), None) = (self.recovered.get(), self.connected.get())
-            && let Some(claim) = connector.claim(&self.disk, *recovered)?
+            && let Some((claim, lists)) = connector.claim(&self.disk, *recovered)?
         {
             let uploader = Uploader::new(&claim, &self.disk);
+            uploader.inherit_lists(lists);
             let shipper = Shipper::new(&claim, &self.disk, *recovered);
             let (has_failed, has_damaged_frame, is_announced) = Default::default();
             let connected =

@@ -12,6 +12,7 @@ use headwater_format::names::DIRS;
 
 use crate::client::Client;
 use crate::disk::TieredDisk;
+use crate::full_body::FullBody;
 use crate::layout::{Batch, Body, FileName, Heartbeat, History, Slot, TailLog};
 use crate::start_repair::StartRepair;
 use crate::{local, parallel};
@@ -57,20 +58,21 @@ pub(crate) enum Stop {
 }
 
 impl<'a> Restore<'a> {
-    /// Replaces the data directory on `disk` by `body`.
+    /// Replaces the data directory on `disk` by `full`.
     pub(crate) fn begin(
         client: &'a Client,
         disk: &'a TieredDisk,
-        body: &'a Body,
+        full: &'a FullBody,
         until: Option<Until>,
     ) -> Result<Self> {
         for dir in DIRS {
             local::clear(&*disk.local, dir)
                 .map_err(|e| Error::io(dir, "clearing a directory", e))?;
         }
-        body.manifest.store(disk)?;
+        full.manifest().store(disk)?;
+        let body = &full.body;
         let mut next_no = body.manifest.floor;
-        for file in &body.files {
+        for file in full.files() {
             disk.inventory.lock().inherit(file.clone());
             if let FileName::Log(_, no) = file.name {
                 next_no = next_no.max(no + 1);

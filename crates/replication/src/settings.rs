@@ -41,6 +41,11 @@ pub struct Settings {
     /// A log file ends after this many slots. A take-over needs one request for each slot of the
     /// last file.
     pub file_slots_max: u64,
+    /// A store gets segment lists once it has this many segments. Releases before 0.6.0 cannot read
+    /// it from then on.
+    pub lists_from_segments: usize,
+    /// The most segments in one list. Not 0.
+    pub list_segments_max: usize,
     /// The most concurrent requests of one task. All readers together have twice as many. With
     /// 1, no thread is started.
     pub concurrency: usize,
@@ -57,6 +62,8 @@ impl Default for Settings {
             memory_cache_bytes: 32 << 20,
             free_bytes_min: 0,
             file_slots_max: 500,
+            lists_from_segments: 4_096,
+            list_segments_max: 1_024,
             concurrency: 32,
         }
     }

@@ -22,12 +22,9 @@ pub use self::cut::Cut;
 pub use self::follower::Follower;
 pub use self::target::{Connect, Target};
 use crate::client::Client;
-use crate::layout::{Audited, OpenSplit, Version};
+use crate::layout::{Audited, Member, OpenSplit, Version};
 use crate::owner::Owner;
 use crate::versions;
-
-/// The first release that can read a store with a split: its major and minor number.
-const FIRST_RELEASE: [u64; 2] = [0, 5];
 
 impl Owner {
     /// Pauses or resumes the deletion of unused objects. The source of a split keeps all objects
@@ -44,17 +41,12 @@ impl Owner {
 
     /// The first group that a take-over from the newest manifest version would replay.
     pub fn replays_from(&self) -> Lsn {
-        self.uploader.published().map_or(Lsn::ZERO, |(_, body, _)| body.manifest.floor_lsn)
+        self.uploader.published().map_or(Lsn::ZERO, |(_, full, _)| full.body.manifest.floor_lsn)
     }
 
     /// The URL and the release of a running node that could not read the store after a split.
     pub fn older_node(&self) -> Result<Option<(String, String)>> {
-        let now = self.client().clock().wall_time();
-        let is_older = |release: &str| {
-            release.split('.').map(|it| it.parse::<u64>().unwrap_or(0)).lt(FIRST_RELEASE)
-        };
-        let mut members = self.client().members()?.into_iter().map(|(_, member)| member);
-        let older = members.find(|it| it.is_responsive(now) && is_older(&it.version));
+        let older = self.client().member_before(Member::RELEASE_WITH_SPLITS)?;
         Ok(older.map(|member| (member.url, member.version)))
     }
 

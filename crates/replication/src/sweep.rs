@@ -12,13 +12,15 @@ use headwater_format::error::Result;
 use headwater_store_client::Listed;
 
 use crate::claim::Claim;
+use crate::client::Client;
 use crate::clock::millis;
 use crate::disk::TieredDisk;
+use crate::full_body::{FullBody, NamedList};
 use crate::layout::{
-    self, BLOB_PREFIX, BodyName, FILE_PREFIXES, FileName, Heartbeat, LogName, Slot, UnusedBlobs,
-    Version,
+    self, BLOB_PREFIX, BodyName, FILE_PREFIXES, FileName, Heartbeat, ListName, LogName, Slot,
+    StoredFile, UnusedBlobs, Version,
 };
-use crate::{garbage, versions};
+use crate::{garbage, parallel, versions};
 
 /// How often the horizon is searched during the delay.
 const SEARCHES: u32 = 4;
@@ -33,13 +35,17 @@ pub(crate) struct Sweep {
     pass: Option<Pass>,
     /// The last blob that was listed, and the number of lists written. `None` at the end.
     marking: Option<(String, u64)>,
+    /// The segment lists of earlier epochs that this process has used.
+    inherited_lists: BTreeSet<ListName>,
 }
 
 /// One pass over the objects from before a horizon.
 struct Pass {
     epoch: u64,
-    /// The files of the horizon.
+    /// The files of the horizon, apart from inherited ones.
     named: BTreeSet<FileName>,
+    /// The segment lists of the horizon, and the inherited ones.
+    lists: BTreeSet<ListName>,
     /// The prefixes that are left. The last one is being listed.
     prefixes: Vec<&'static str>,
     /// The last key that was listed.
@@ -48,9 +54,16 @@ struct Pass {
 
 impl Sweep {
     /// The sweep of an epoch whose first body was published one delay before `last_due`.
-    pub(crate) fn new(last_due: Duration) -> Self {
+    pub(crate) fn new(last_due: Duration, inherited_lists: BTreeSet<ListName>) -> Self {
         let marking = Some((String::new(), 0));
-        Self { last_due, search_due: Duration::ZERO, swept: 0, pass: None, marking }
+        Self {
+            last_due,
+            search_due: Duration::ZERO,
+            swept: 0,
+            pass: None,
+            marking,
+            inherited_lists,
+        }
     }
 
     /// The epochs before this one have left no unused objects behind.
@@ -64,6 +77,7 @@ impl Sweep {
         claim: &Claim,
         disk: &TieredDisk,
         newest: &Version,
+        full: &FullBody,
         now: NodeTime,
     ) -> Result<bool> {
         let (time, delay) = (claim.client.now(), claim.client.settings().delete_after);
@@ -73,12 +87,12 @@ impl Sweep {
             self.swept = ended.map_or(self.swept, |pass| pass.epoch);
         } else if (self.search_due..self.last_due).contains(&time) {
             let old = NodeTime(now.0.saturating_sub(millis(delay)));
-            self.pass = self.find_horizon(claim, newest, old)?;
+            self.pass = self.find_horizon(claim, disk, newest, full, old)?;
             self.search_due = time + delay / SEARCHES;
         } else if let Some((after, lists)) = &self.marking {
             self.marking = mark_unused_blobs(claim, disk, after, *lists)?;
         } else if time >= self.last_due && self.swept < newest.epoch {
-            self.pass = Some(Pass::new(newest.epoch, BTreeSet::new()));
+            self.pass = Some(Pass::new(newest.epoch, self.inherited_lists.clone()));
         } else {
             return Ok(false);
         }
@@ -86,7 +100,14 @@ impl Sweep {
     }
 
     /// The pass for the last version that was published by `old`, if its epoch is not swept yet.
-    fn find_horizon(&self, claim: &Claim, newest: &Version, old: NodeTime) -> Result<Option<Pass>> {
+    fn find_horizon(
+        &self,
+        claim: &Claim,
+        disk: &TieredDisk,
+        newest: &Version,
+        full: &FullBody,
+        old: NodeTime,
+    ) -> Result<Option<Pass>> {
         let client = &*claim.client;
         let is_old = |it: &Version| it.history.is_none_or(|history| history.published_at <= old);
         let horizon = versions::last_early(client, newest, is_old)?;
@@ -96,9 +117,10 @@ impl Sweep {
         if name.epoch <= self.swept || name.epoch == newest.epoch {
             return Ok(None);
         }
+        let mut pass = Pass::new(name.epoch, self.inherited_lists.clone());
         // The body is gone if an earlier owner had a shorter delay.
-        let body = versions::unless_unreadable(versions::body(client, horizon))?;
-        Ok(body.map(|body| Pass::new(name.epoch, body.files.iter().map(|it| it.name).collect())))
+        let kept = versions::unless_unreadable(pass.keep(client, disk, horizon, full))?;
+        Ok(kept.map(|()| pass))
     }
 }
 
@@ -132,14 +154,41 @@ fn mark_unused_blobs(
 }
 
 impl Pass {
-    fn new(epoch: u64, named: BTreeSet<FileName>) -> Self {
+    fn new(epoch: u64, lists: BTreeSet<ListName>) -> Self {
         let others = [UnusedBlobs::PREFIX, Heartbeat::PREFIX, BodyName::PREFIX, LogName::PREFIX];
         Self {
             epoch,
-            named,
+            named: BTreeSet::new(),
+            lists,
             prefixes: [&FILE_PREFIXES[..], &others].concat(),
             after: String::new(),
         }
+    }
+
+    /// Keeps what `horizon` names. The lists that `newest` has too have only inherited files.
+    fn keep(
+        &mut self,
+        client: &Client,
+        disk: &TieredDisk,
+        horizon: &Version,
+        newest: &FullBody,
+    ) -> Result<()> {
+        let mut keep_files = |files: &[StoredFile]| {
+            let names = files.iter().map(|file| file.name);
+            self.named.extend(names.filter(|name| !disk.inventory.lock().has_inherited(*name)));
+        };
+        let body = versions::body(client, horizon)?;
+        keep_files(&body.files);
+        let replaced: Vec<_> =
+            body.lists.iter().filter(|list| newest.list(list).is_none()).collect();
+        let threads = client.settings().concurrency;
+        for some in replaced.chunks(threads) {
+            for list in parallel::map(some, threads, |list| NamedList::read(client, list))? {
+                keep_files(&list.content.files);
+            }
+        }
+        self.lists.extend(body.lists.iter().map(|list| list.name));
+        Ok(())
     }
 
     fn step(&mut self, claim: &Claim, disk: &TieredDisk) -> Result<()> {
@@ -182,6 +231,9 @@ impl Pass {
         };
         if let Some((name, _)) = FileName::of_key(key) {
             return !self.named.contains(&name) && !disk.inventory.lock().has_inherited(name);
+        }
+        if let Some(list) = ListName::of_key(key) {
+            return !self.lists.contains(&list);
         }
         if key.starts_with(LogName::PREFIX) {
             return layout::number_of(key).is_some() && *len > Slot::TAG_BYTES;

@@ -19,9 +19,11 @@ use crate::claim::Claim;
 use crate::clock::millis;
 use crate::disk::TieredDisk;
 use crate::file_set::FileSet;
+use crate::full_body::{FullBody, NamedList};
 use crate::garbage::{self, Garbage, Queued};
 use crate::health::Health;
-use crate::layout::{Body, BodyName, History, Mode, Version};
+use crate::layout::{BodyName, History, ListName, Member, Mode, Version};
+use crate::list_plan::ListPlan;
 use crate::log::{LogEnd, RemoteLog};
 use crate::position::Position;
 use crate::purge::{Progress, StorePurge};
@@ -49,6 +51,12 @@ pub(crate) struct Uploader {
 struct Work {
     /// The next version. After a failed attempt it may exist, so it is tried again unchanged.
     next: Option<Arc<Uploaded>>,
+    /// The segment lists of `next` that the store lacks.
+    unsent_lists: Vec<NamedList>,
+    /// Those of the newest version.
+    lists: Vec<NamedList>,
+    /// The number of the last list of this epoch.
+    last_list: u64,
     sweep: Option<Sweep>,
     auditor: Auditor,
 }
@@ -56,7 +64,7 @@ struct Work {
 /// A manifest version whose files are in the store.
 struct Uploaded {
     file_set: Arc<FileSet>,
-    body: Arc<Body>,
+    full: Arc<FullBody>,
     log: Arc<RemoteLog>,
     /// The version, once the log has the frames that the files need.
     version: OnceLock<Version>,
@@ -70,15 +78,20 @@ impl Uploader {
         Self { claim, disk, files, work, newest, health, swept, keeps_garbage }
     }
 
+    /// Lets the first version keep these lists of the claim. Their files must be in the inventory.
+    pub(crate) fn inherit_lists(&self, lists: Vec<NamedList>) {
+        self.work.lock().lists = lists;
+    }
+
     /// The end of the log that a restore gets. `None` before the first version after the claim.
     pub(crate) fn restorable(&self) -> Option<LogEnd> {
         self.newest.lock().as_ref()?.log.end()
     }
 
     /// The newest version after the claim, with its body and its log.
-    pub(crate) fn published(&self) -> Option<(Version, Arc<Body>, Arc<RemoteLog>)> {
+    pub(crate) fn published(&self) -> Option<(Version, Arc<FullBody>, Arc<RemoteLog>)> {
         let newest = self.newest.lock().clone()?;
-        Some((newest.version().clone(), Arc::clone(&newest.body), Arc::clone(&newest.log)))
+        Some((newest.version().clone(), Arc::clone(&newest.full), Arc::clone(&newest.log)))
     }
 
     /// Creates a version for the current files and `log`, if one is needed and possible, and does
@@ -109,7 +122,8 @@ impl Uploader {
             return Ok(has_published);
         };
         let Self { disk, files: uploads, health, .. } = self;
-        let subject = Subject { client, disk, uploads, log: &newest.log, health };
+        let subject =
+            Subject { client, disk, uploads, log: &newest.log, full: &newest.full, health };
         Ok(work.auditor.step(subject, newest.version())? || has_published)
     }
 
@@ -144,7 +158,7 @@ impl Uploader {
             return Err(error);
         }
         self.disk.garbage.note_deleted(&unused);
-        let has_swept = sweep.step(&self.claim, &self.disk, newest.version(), now)?;
+        let has_swept = sweep.step(&self.claim, &self.disk, newest.version(), &newest.full, now)?;
         self.swept.store(sweep.swept(), Ordering::Release);
         Ok(has_swept || has_garbage)
     }
@@ -162,14 +176,16 @@ impl Uploader {
         let (began, is_lost) = (client.now(), work.auditor.needs_version);
         // A log that was replaced gets no further frames.
         work.next.take_if(|next| !next.has_frames() && !Arc::ptr_eq(&next.log, log));
+        let before = newest.as_ref().map_or(&self.claim.version, |newest| newest.version());
         if work.next.is_none() {
             let current = newest.as_deref().filter(|_| !is_lost);
-            work.next = self.upload_files(log, current)?.map(Arc::new);
+            work.next = self.upload_files(work, before, log, current)?.map(Arc::new);
         }
         let Some(next) = work.next.as_ref().filter(|next| next.has_frames()) else {
             return Ok(false);
         };
-        let before = newest.as_ref().map_or(&self.claim.version, |newest| newest.version());
+        self.upload_lists(&mut work.unsent_lists)?;
+        self.copy_lists(next, newest.as_deref());
         let FileSet { at: state_at, needs: state_lsn, .. } = *next.file_set;
         let kept_from = before.history.map_or(state_at, |history| history.kept_from);
         let history = History {
@@ -180,7 +196,15 @@ impl Uploader {
             kept_for_ms: millis(client.settings().delete_after),
         };
         self.drop_replaced(before, self.create_version(before, next, history)?);
-        work.sweep.get_or_insert_with(|| Sweep::new(client.now() + client.settings().delete_after));
+        let old_lists = std::mem::replace(&mut work.lists, next.full.lists.clone());
+        let old_lists = old_lists.iter().map(|list| list.reference);
+        for replaced in old_lists.clone().filter(|list| next.full.list(list).is_none()) {
+            self.disk.garbage.push(Garbage::List(replaced.name));
+        }
+        work.sweep.get_or_insert_with(|| {
+            let inherited = old_lists.map(|list| list.name).collect();
+            Sweep::new(client.now() + client.settings().delete_after, inherited)
+        });
         self.health.lock().repairs += u64::from(std::mem::take(&mut work.auditor.needs_version));
         *self.newest.lock() = work.next.take();
         Ok(true)
@@ -189,6 +213,8 @@ impl Uploader {
     /// Uploads the current files, if `newest` is out of date and they reach the start of `log`.
     fn upload_files(
         &self,
+        work: &mut Work,
+        before: &Version,
         log: &Arc<RemoteLog>,
         newest: Option<&Uploaded>,
     ) -> Result<Option<Uploaded>> {
@@ -197,13 +223,57 @@ impl Uploader {
                 |it: &Uploaded| Arc::ptr_eq(&it.file_set, file_set) && it.log.name == log.name;
             file_set.last_lsn >= log.after && !newest.is_some_and(is_same)
         };
+        let settings = self.claim.client.settings();
+        let due = self.disk.inventory.lock().file_set.clone().filter(is_due);
+        let is_long =
+            due.is_some_and(|set| set.manifest.segments.len() >= settings.lists_from_segments);
+        let has_lists = before.has_segment_lists || (is_long && self.may_begin_lists());
+
         let Some(pinned) = self.disk.pin_set(is_due) else { return Ok(None) };
         let file_set = Arc::clone(&pinned.file_set);
-        let (mut files, missing) = pinned.look_up(file_set.files().map(|(id, _)| id));
+        let plan = if has_lists {
+            ListPlan::new(&file_set, &work.lists, settings.list_segments_max)
+        } else {
+            ListPlan::without_lists(&file_set)
+        };
+        let (mut files, missing) = pinned.look_up(plan.unlisted());
         files.extend(self.files.upload_all(missing)?);
-        let manifest = file_set.manifest.clone();
-        let body = Arc::new(Body { manifest, last_lsn: file_set.last_lsn, files });
-        Ok(Some(Uploaded { file_set, body, log: Arc::clone(log), version: OnceLock::new() }))
+        let (full, new_lists) = plan.finish(files, || {
+            work.last_list += 1;
+            ListName { epoch: before.epoch, number: work.last_list }
+        });
+        work.unsent_lists = new_lists;
+        let full = Arc::new(full);
+        Ok(Some(Uploaded { file_set, full, log: Arc::clone(log), version: OnceLock::new() }))
+    }
+
+    /// Whether all running nodes are known to read segment lists. During a split, those of the
+    /// target read this store too.
+    fn may_begin_lists(&self) -> bool {
+        !self.keeps_garbage.load(Ordering::SeqCst)
+            && matches!(self.claim.client.member_before(Member::RELEASE_WITH_LISTS), Ok(None))
+    }
+
+    /// After an error, the next call goes on with the rest.
+    fn upload_lists(&self, unsent: &mut Vec<NamedList>) -> Result<()> {
+        let client = &*self.claim.client;
+        let threads = client.settings().concurrency;
+        while !unsent.is_empty() {
+            let first = unsent.len().saturating_sub(threads);
+            parallel::map(&unsent[first..], threads, |list| list.upload(client))?;
+            unsent.truncate(first);
+        }
+        Ok(())
+    }
+
+    /// Makes local copies of the lists of `next`, unless it has made them for `newest`.
+    fn copy_lists(&self, next: &Uploaded, newest: Option<&Uploaded>) {
+        let Some(cache) = &self.disk.cache else { return };
+        for NamedList { reference, content } in &next.full.lists {
+            if newest.is_none_or(|newest| newest.full.list(reference).is_none()) {
+                cache.copies.save(&reference.name.key(), &content.encode());
+            }
+        }
     }
 
     fn create_version<'a>(
@@ -219,9 +289,18 @@ impl Uploader {
             let tail = vec![next.log.tail_after(*last_lsn, next_file)];
             let (body, history) = (Some(name), Some(history));
             let data_format = before.data_format.max(manifest.version);
-            Version { number: name.version, body, tail, history, data_format, ..before.clone() }
+            let has_segment_lists = before.has_segment_lists || !next.full.lists.is_empty();
+            Version {
+                number: name.version,
+                body,
+                tail,
+                history,
+                data_format,
+                has_segment_lists,
+                ..before.clone()
+            }
         });
-        let body = next.body.encode();
+        let body = next.full.body.encode();
         self.claim.client.put(&name.key(), &body)?;
         let copies = self.disk.cache.as_ref().map(|cache| &cache.copies);
         copies.inspect(|copies| copies.save(&name.key(), &body));
@@ -232,7 +311,7 @@ impl Uploader {
             position.save(&*self.disk.local)?;
         }
         self.claim.add_version(version)?;
-        copies.inspect(|copies| copies.set_version(version));
+        copies.inspect(|copies| copies.set_version(version, &next.full.body.lists));
         Ok(version)
     }
 
@@ -280,7 +359,7 @@ impl Uploaded {
             Garbage::Slots(log, slots) => {
                 *log == self.log.name && slots.end > self.log.slots().start
             }
-            Garbage::Body(_) => false,
+            Garbage::Body(_) | Garbage::List(_) => false,
             Garbage::File(file) => self.file_set.contains(file.name),
             Garbage::Blob(_, unused_from) => {
                 self.log.end().is_none_or(|end| end.lsn < *unused_from)

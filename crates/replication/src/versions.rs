@@ -129,7 +129,7 @@ pub(crate) fn create(client: &Client, version: &Version) -> Result<bool> {
 pub(crate) fn body(client: &Client, version: &Version) -> Result<Body> {
     let Some(key) = version.body.map(BodyName::key) else {
         let manifest = Manifest::new(version.store_id);
-        return Ok(Body { manifest, last_lsn: Lsn::ZERO, files: Vec::new() });
+        return Ok(Body { manifest, last_lsn: Lsn::ZERO, files: Vec::new(), lists: Vec::new() });
     };
     client.require(&key, None, |bytes| Body::decode(&key, &bytes))
 }

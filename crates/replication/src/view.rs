@@ -19,8 +19,9 @@ use self::history::Gap;
 use self::parts::{Parts, outdated};
 use crate::client::Client;
 use crate::disk::TieredDisk;
+use crate::full_body::FullBody;
 use crate::layout::OpenSplit;
-use crate::layout::{Body, FileName, Heartbeat, Member, Mode, StoredFile, TailLog, Version};
+use crate::layout::{FileName, Heartbeat, Member, Mode, StoredFile, TailLog, Version};
 use crate::position::Position;
 use crate::restore::Restore;
 use crate::split;
@@ -115,7 +116,7 @@ impl StoreView {
     fn try_at(client: &Arc<Client>, time: WallTime) -> Result<Result<Self, Gap>> {
         let (version, local) = (history::version_at(client, time)?, empty_disk(client));
         let explain = |error| history::explain(client, time, error);
-        let body = versions::body(client, &version).map_err(explain)?;
+        let body = FullBody::read(client, &version).map_err(explain)?;
         let restored = history::restore(client, &local, &version, &body, time).map_err(explain)?;
         Ok(restored.map(|last_lsn| Self {
             is_newest: false,
@@ -128,7 +129,7 @@ impl StoreView {
         if version.mode == Mode::Replica && version.body.is_none() {
             return Err(Error::format("", "the first upload of the replica has not ended"));
         }
-        let body = versions::body(client, &version)?;
+        let body = FullBody::read(client, &version)?;
         let heartbeat = versions::heartbeat(client, version.epoch)?;
         let tail = tail::with_end(client, &version)?;
         check_end(client, &version, &tail)?;
@@ -142,12 +143,12 @@ impl StoreView {
     fn new(
         client: &Arc<Client>,
         version: Version,
-        body: &Body,
+        body: &FullBody,
         local: &TieredDisk,
         last_lsn: Lsn,
     ) -> Self {
         let parts = Parts::new(client, &version);
-        let disk = Arc::new(ViewDisk::new(Arc::clone(&local.local), parts, &body.files));
+        let disk = Arc::new(ViewDisk::new(Arc::clone(&local.local), parts, body.files()));
         Self { version, last_lsn, is_newest: true, disk }
     }
 

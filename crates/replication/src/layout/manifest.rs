@@ -1,7 +1,5 @@
 //! Manifest versions, which are small and never deleted, and their bodies.
 
-use std::sync::Arc;
-
 use bytes::Bytes;
 use headwater_core::ids::{Lsn, NodeTime, WallTime};
 use headwater_format::error::{Error, Result};
@@ -9,10 +7,10 @@ use headwater_format::manifest::{self, Manifest};
 
 use super::file::FileName;
 use super::heartbeat::Heartbeat;
-use super::index;
-use super::part::{PART_BYTES, plain_len};
-use super::record::{self, Reader, Writer};
+use super::record::{self, Features, Reader, Writer};
+use super::segment_list::ListRef;
 use super::slot::LogName;
+use super::stored_file::StoredFile;
 
 const VERSION_MAGIC: [u8; 8] = *b"HWATRVER";
 const BODY_MAGIC: [u8; 8] = *b"HWATRBDY";
@@ -46,6 +44,8 @@ pub struct Version {
     pub data_format: u32,
     /// `None` unless the store is the target of a split.
     pub origin: Option<Origin>,
+    /// Whether its body or an earlier one names segment lists.
+    pub has_segment_lists: bool,
 }
 
 /// The source of the split that has made a store, or for which the store is reserved.
@@ -108,42 +108,14 @@ pub struct BodyName {
 /// The complete files of a data directory, except for blobs.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Body {
-    /// The manifest of the data directory.
+    /// The manifest of the data directory, without the segments of `lists`.
     pub manifest: Manifest,
     /// The last group in complete log files.
     pub last_lsn: Lsn,
     /// The files that the manifest names, and the log files with a footer from its floor on.
     pub files: Vec<StoredFile>,
-}
-
-/// A file in the store.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct StoredFile {
-    /// Its name.
-    pub name: FileName,
-    /// Its length in a data directory.
-    pub len: u64,
-    /// The length of each part's object. Empty if it is not known, as up to format 2.
-    pub object_lens: Arc<[u32]>,
-}
-
-impl StoredFile {
-    /// A file whose objects have unknown lengths.
-    pub fn new(name: FileName, len: u64) -> Self {
-        Self { name, len, object_lens: Arc::default() }
-    }
-
-    /// A file whose objects have these lengths.
-    pub(crate) fn with_objects(name: FileName, len: u64, object_lens: &[u64]) -> Self {
-        let narrow = |len: &u64| u32::try_from(*len).unwrap_or(u32::MAX);
-        Self { name, len, object_lens: object_lens.iter().map(narrow).collect() }
-    }
-
-    /// The length that the object of a part should have. An unknown one is that of plain pages.
-    pub fn object_len(&self, part: u64) -> u64 {
-        let plain = || plain_len(self.len.saturating_sub(part * PART_BYTES).min(PART_BYTES));
-        self.object_lens.get(index(part)).copied().map_or_else(plain, u64::from)
-    }
+    /// The segments before those of `manifest`, in ascending order.
+    pub lists: Vec<ListRef>,
 }
 
 impl Version {
@@ -172,10 +144,9 @@ impl Version {
 
     /// Encodes the version.
     pub fn encode(&self) -> Bytes {
-        let mut out = match self.origin {
-            None => Writer::new(VERSION_MAGIC),
-            Some(_) => Writer::with_format(VERSION_MAGIC, record::FORMAT_WITH_SPLITS),
-        };
+        let features =
+            Features { split: self.origin.is_some(), segment_lists: self.has_segment_lists };
+        let mut out = Writer::with_features(VERSION_MAGIC, features);
         out.number(self.data_format.into()).number(self.number).id(self.store_id);
         out.number((self.mode == Mode::Replica).into());
         out.number(self.epoch).id(self.owner).bytes(self.url.as_bytes());
@@ -250,7 +221,8 @@ impl Version {
             } else {
                 None
             },
-            origin: if fields.format == record::FORMAT_WITH_SPLITS {
+            has_segment_lists: fields.features.segment_lists,
+            origin: if fields.features.split {
                 Some(Origin {
                     url: fields.text()?,
                     store_id: fields.id()?,
@@ -285,14 +257,16 @@ impl BodyName {
 impl Body {
     /// Encodes the body.
     pub fn encode(&self) -> Bytes {
-        let mut out = Writer::new(BODY_MAGIC);
+        let features = Features { segment_lists: !self.lists.is_empty(), ..Features::NONE };
+        let mut out = Writer::with_features(BODY_MAGIC, features);
         out.bytes(&self.manifest.encode()).number(self.last_lsn.0).number(self.files.len() as u64);
-        for StoredFile { name, len, object_lens } in &self.files {
-            out.bytes(name.path().as_bytes()).number(name.epoch()).number(*len);
-            out.number(object_lens.len() as u64);
-            for len in object_lens.iter() {
-                out.number((*len).into());
-            }
+        for file in &self.files {
+            out.bytes(file.name.path().as_bytes()).number(file.name.epoch());
+            file.write_lens(&mut out);
+        }
+        if features.segment_lists {
+            out.number(self.lists.len() as u64);
+            self.lists.iter().for_each(|list| list.write(&mut out));
         }
         out.finish()
     }
@@ -302,16 +276,28 @@ impl Body {
     /// # Errors
     /// `Corrupt` if it is damaged, `Format` if a newer program wrote it.
     pub fn decode(key: &str, bytes: &[u8]) -> Result<Self> {
-        let (manifest, last_lsn, files) = record::decode(key, bytes, BODY_MAGIC, |fields| {
-            let (manifest, last_lsn) = (fields.bytes()?, Lsn(fields.number()?));
-            let files = fields.list(|fields| {
-                let name = FileName::new(&fields.text()?, fields.number()?)?;
-                let len = fields.number()?;
-                let lens = if fields.format > 2 { fields.list(Reader::number)? } else { vec![] };
-                Some(StoredFile::with_objects(name, len, &lens))
+        let (manifest, last_lsn, files, lists) =
+            record::decode(key, bytes, BODY_MAGIC, |fields| {
+                let (manifest, last_lsn) = (fields.bytes()?, Lsn(fields.number()?));
+                let files = fields.list(|fields| {
+                    let name = FileName::new(&fields.text()?, fields.number()?)?;
+                    StoredFile::read_lens(name, fields)
+                })?;
+                let has_lists = fields.features.segment_lists;
+                let lists = if has_lists { fields.list(ListRef::read)? } else { Vec::new() };
+                Some((manifest, last_lsn, files, lists))
             })?;
-            Some((manifest, last_lsn, files))
-        })?;
-        Ok(Self { manifest: Manifest::decode(manifest)?, last_lsn, files })
+        let body = Self { manifest: Manifest::decode(manifest)?, last_lsn, files, lists };
+        if !body.has_ascending_lists() {
+            return Err(Error::corrupt(key, 0, "the segment lists are out of order"));
+        }
+        Ok(body)
+    }
+
+    fn has_ascending_lists(&self) -> bool {
+        let Some(newest) = self.lists.last() else { return true };
+        self.lists.is_sorted_by(|list, next| list.last < next.first)
+            && self.manifest.segments.first().is_none_or(|next| newest.last < next.no)
+            && newest.last <= self.manifest.last_segment
     }
 }

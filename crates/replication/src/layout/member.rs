@@ -53,6 +53,12 @@ impl Member {
     /// How often a node writes its object.
     pub const INTERVAL: Duration = Duration::from_secs(15);
 
+    /// The first release that can read a store with a split: its major and minor number.
+    pub(crate) const RELEASE_WITH_SPLITS: [u64; 2] = [0, 5];
+
+    /// The same for segment lists.
+    pub(crate) const RELEASE_WITH_LISTS: [u64; 2] = [0, 6];
+
     /// The key of the member with this id.
     pub fn key(id: u128) -> String {
         format!("{}{id:032x}", Self::PREFIX)

@@ -1,29 +1,70 @@
-//! The encoding that small objects share: magic, format version, fields, checksum.
+//! The encoding that small objects share: magic, format, features, fields, checksum.
 
 use bytes::Bytes;
+use headwater_core::ids::StreamId;
 use headwater_format::codec::{self, Cursor};
 use headwater_format::error::{Error, Result};
 
-/// The format that is written. Earlier ones are read too.
+/// The format of objects without [`Features`]. Earlier ones are read too.
 const FORMAT: u32 = 3;
 /// The newest format that can be read.
-const FORMAT_MAX: u32 = 4;
-/// The format of the objects that only a split causes. A later format does not imply a split.
-pub(super) const FORMAT_WITH_SPLITS: u32 = 4;
+const FORMAT_MAX: u32 = 5;
+/// The format of objects whose only feature is a split.
+const FORMAT_WITH_SPLITS: u32 = 4;
+/// The first format that has a flag for each feature.
+const FORMAT_WITH_FLAGS: u32 = 5;
+
+const SPLIT_FLAG: u64 = 1;
+const SEGMENT_LISTS_FLAG: u64 = 2;
 
 /// Larger numbers are damage. So decoded numbers can be added without overflow.
 pub(super) const NUMBER_MAX: u64 = 1 << 60;
+
+/// What a reader of an object has to know. No feature implies another one.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) struct Features {
+    pub(super) split: bool,
+    pub(super) segment_lists: bool,
+}
+
+impl Features {
+    pub(super) const NONE: Self = Self { split: false, segment_lists: false };
+    pub(super) const SPLIT: Self = Self { split: true, ..Self::NONE };
+    pub(super) const SEGMENT_LISTS: Self = Self { segment_lists: true, ..Self::NONE };
+
+    fn flags(self) -> u64 {
+        let Self { split, segment_lists } = self;
+        u64::from(split) * SPLIT_FLAG + u64::from(segment_lists) * SEGMENT_LISTS_FLAG
+    }
+
+    /// `None` if a flag is unknown.
+    fn of_flags(flags: u64) -> Option<Self> {
+        let known =
+            Self { split: flags & SPLIT_FLAG != 0, segment_lists: flags & SEGMENT_LISTS_FLAG != 0 };
+        (known.flags() == flags).then_some(known)
+    }
+}
 
 /// An object that is being encoded.
 pub(super) struct Writer(Vec<u8>);
 
 impl Writer {
     pub(super) fn new(magic: [u8; 8]) -> Self {
-        Self::with_format(magic, FORMAT)
+        Self::with_features(magic, Features::NONE)
     }
 
-    pub(super) fn with_format(magic: [u8; 8], format: u32) -> Self {
-        Self([&magic[..], &format.to_le_bytes()].concat())
+    /// Uses the oldest format that has `features`, so that the most releases can read the object.
+    pub(super) fn with_features(magic: [u8; 8], features: Features) -> Self {
+        let format = match features {
+            Features::NONE => FORMAT,
+            Features::SPLIT => FORMAT_WITH_SPLITS,
+            _ => FORMAT_WITH_FLAGS,
+        };
+        let mut out = Self([&magic[..], &format.to_le_bytes()].concat());
+        if format == FORMAT_WITH_FLAGS {
+            out.number(features.flags());
+        }
+        out
     }
 
     pub(super) fn number(&mut self, value: u64) -> &mut Self {
@@ -33,6 +74,11 @@ impl Writer {
 
     pub(super) fn id(&mut self, value: u128) -> &mut Self {
         self.0.extend_from_slice(&value.to_le_bytes());
+        self
+    }
+
+    pub(super) fn stream(&mut self, value: StreamId) -> &mut Self {
+        self.0.extend_from_slice(&value.0.to_le_bytes());
         self
     }
 
@@ -51,11 +97,16 @@ impl Writer {
 pub(super) struct Reader<'a> {
     cursor: Cursor<'a>,
     pub(super) format: u32,
+    pub(super) features: Features,
 }
 
 impl<'a> Reader<'a> {
     pub(super) fn number(&mut self) -> Option<u64> {
         self.cursor.varint().filter(|number| *number <= NUMBER_MAX)
+    }
+
+    pub(super) fn number_u32(&mut self) -> Option<u32> {
+        u32::try_from(self.number()?).ok()
     }
 
     pub(super) fn flag(&mut self) -> Option<bool> {
@@ -64,6 +115,10 @@ impl<'a> Reader<'a> {
 
     pub(super) fn id(&mut self) -> Option<u128> {
         self.cursor.u128()
+    }
+
+    pub(super) fn stream(&mut self) -> Option<StreamId> {
+        self.cursor.u64().map(StreamId)
     }
 
     pub(super) fn bytes(&mut self) -> Option<&'a [u8]> {
@@ -83,7 +138,7 @@ impl<'a> Reader<'a> {
 /// Decodes the object `key`.
 ///
 /// # Errors
-/// `Corrupt` if it is damaged, `Format` for another format version.
+/// `Corrupt` if it is damaged, `Format` for an unknown format or feature.
 pub(super) fn decode<'a, T>(
     key: &str,
     bytes: &'a [u8],
@@ -98,6 +153,42 @@ pub(super) fn decode<'a, T>(
         let detail = format!("object format {format}, this program supports up to {FORMAT_MAX}");
         return Err(Error::format(key, detail));
     }
-    let mut reader = Reader { cursor, format };
+    let flags = match format {
+        FORMAT_WITH_FLAGS.. => cursor.varint().ok_or_else(damaged)?,
+        FORMAT_WITH_SPLITS => SPLIT_FLAG,
+        _ => 0,
+    };
+    let features = Features::of_flags(flags).ok_or_else(|| {
+        Error::format(key, format!("object features {flags:#b}, which need a newer program"))
+    })?;
+    let mut reader = Reader { cursor, format, features };
     fields(&mut reader).filter(|_| reader.cursor.is_at_end()).ok_or_else(damaged)
+}
+
+#[cfg(test)]
+mod tests {
+    use headwater_format::error::Kind;
+
+    use super::*;
+
+    const MAGIC: [u8; 8] = *b"HWATRTST";
+
+    fn read(object: Writer) -> Result<(u32, Features)> {
+        decode("", &object.finish(), MAGIC, |fields| Some((fields.format, fields.features)))
+    }
+
+    #[test]
+    fn each_set_of_features_is_written_in_the_oldest_format_that_has_it() {
+        for (flags, format) in [(0, 3), (1, 4), (2, 5), (3, 5)] {
+            let features = Features::of_flags(flags).unwrap();
+            assert_eq!(read(Writer::with_features(MAGIC, features)).unwrap(), (format, features));
+        }
+    }
+
+    #[test]
+    fn an_unknown_feature_is_not_damage() {
+        let mut object = Writer::with_features(MAGIC, Features::SEGMENT_LISTS);
+        object.0[12] |= 64;
+        assert_eq!(read(object).unwrap_err().kind, Kind::Format);
+    }
 }

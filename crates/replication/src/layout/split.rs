@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use headwater_format::error::Result;
 
-use super::record::{self, FORMAT_WITH_SPLITS, Writer};
+use super::record::{self, Features, Writer};
 
 const OPEN_MAGIC: [u8; 8] = *b"HWATRSPL";
 const AUDITED_MAGIC: [u8; 8] = *b"HWATRAUD";
@@ -32,7 +32,7 @@ impl OpenSplit {
 
     /// Encodes the object.
     pub fn encode(&self) -> Bytes {
-        let mut out = Writer::with_format(OPEN_MAGIC, FORMAT_WITH_SPLITS);
+        let mut out = Writer::with_features(OPEN_MAGIC, Features::SPLIT);
         out.bytes(self.source.as_bytes()).bytes(self.target.as_bytes());
         out.bytes(self.phase.as_bytes());
         out.finish()
@@ -55,7 +55,7 @@ impl Audited {
 
     /// Encodes the object. Its reader compares the bytes.
     pub fn encode(self) -> Bytes {
-        let mut out = Writer::with_format(AUDITED_MAGIC, FORMAT_WITH_SPLITS);
+        let mut out = Writer::with_features(AUDITED_MAGIC, Features::SPLIT);
         out.id(self.store_id);
         out.finish()
     }

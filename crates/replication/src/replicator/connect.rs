@@ -13,10 +13,11 @@ use crate::claim::{self, Claim};
 use crate::client::Client;
 use crate::clock::millis;
 use crate::disk::TieredDisk;
-use crate::layout::{Body, Heartbeat, Mode, Version};
+use crate::full_body::NamedList;
+use crate::layout::{Heartbeat, Mode, StoredFile, Version};
 use crate::position::Position;
 use crate::settings::Node;
-use crate::{tail, versions};
+use crate::{parallel, tail, versions};
 
 /// A writer counts as ended when it has missed this many heartbeats.
 const MISSED_HEARTBEATS: u32 = 4;
@@ -71,13 +72,14 @@ impl Connector {
         check().or_else(|error: Error| if error.kind == Kind::Format { Err(error) } else { Ok(()) })
     }
 
-    /// Claims the store, and records which files it has already. `None` while the last writer may
-    /// be alive. The local log ended at `recovered` when it was opened.
+    /// Claims the store, and records which files it has already. Also returns the segment lists
+    /// that have only such files. `None` while the last writer may be alive. The local log ended at
+    /// `recovered` when it was opened.
     pub(super) fn claim(
         &mut self,
         disk: &TieredDisk,
         recovered: Lsn,
-    ) -> Result<Option<Arc<Claim>>> {
+    ) -> Result<Option<(Arc<Claim>, Vec<NamedList>)>> {
         let mut position = Position::end_run(&*disk.local, recovered)?;
         // While the store is away, no writer can show that it is alive.
         let writer = self.read_writer(&position).inspect_err(|_| self.watched = None)?;
@@ -97,8 +99,13 @@ impl Connector {
             let (number, store_id, epoch) = (position.next_number(), known.id, known.epoch + 1);
             version = Version { number, store_id, epoch, ..version };
         }
-        // The files of a lost body are uploaded again.
+        // The files of a lost body or list are uploaded again.
         let body = versions::unless_unreadable(versions::body(client, &version))?;
+        let references = body.as_ref().map_or(&[][..], |body| &body.lists);
+        let lists = parallel::map(references, client.settings().concurrency, |list| {
+            versions::unless_unreadable(NamedList::read(client, list))
+        })?;
+        let mut lists: Vec<_> = lists.into_iter().flatten().collect();
         position.advance(node, &version);
         position.save(&*disk.local)?;
         // If the claim is lost, the next attempt finds out to whom.
@@ -106,9 +113,11 @@ impl Connector {
         let lost = || Error::unavailable(&key, "another request has written this version");
         let claim = Claim::make(client, node, newest, version)?.ok_or_else(lost)?;
         if let Some(body) = body {
-            reuse_files(disk, body);
+            let directory_id = body.manifest.directory_id;
+            reuse_files(disk, directory_id, &body.files);
+            lists.retain(|list| reuse_files(disk, directory_id, &list.content.files));
         }
-        Ok(Some(claim))
+        Ok(Some((claim, lists)))
     }
 
     /// Reads the last writer, and checks that the directory has everything that it has stored.
@@ -174,14 +183,18 @@ impl Connector {
     }
 }
 
-fn reuse_files(disk: &TieredDisk, body: Body) {
-    // A restored directory has a new id, which is in the headers of its files.
-    let id = body.manifest.directory_id;
-    for file in body.files {
+/// Inherits those of the `files` of directory `id` that `disk` has. Returns whether these were all.
+fn reuse_files(disk: &TieredDisk, id: u128, files: &[StoredFile]) -> bool {
+    let mut has_all = true;
+    for file in files {
         let mut inventory = disk.inventory.lock();
+        // A restored directory has a new id, which is in the headers of its files.
         let local = inventory.file_set.as_ref().filter(|set| set.manifest.directory_id == id);
         if local.is_some_and(|set| set.contains(file.name)) {
-            inventory.inherit(file);
+            inventory.inherit(file.clone());
+        } else {
+            has_all = false;
         }
     }
+    has_all
 }

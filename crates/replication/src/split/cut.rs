@@ -1,12 +1,14 @@
 //! A cut: the objects from which a take-over gets the state of the owner at one moment. Their names
 //! come from the inventory, since a listing may be late.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use headwater_core::ids::{BlobId, Lsn};
 
+use crate::full_body::FullBody;
 use crate::inventory::StoredBlob;
-use crate::layout::{Body, FileName, PART_BYTES, StoredFile, TailLog};
+use crate::layout::{FileName, ListName, PART_BYTES, StoredFile, TailLog};
 use crate::owner::Owner;
 
 /// The most parts in one [`Piece`]. A segment has about as many.
@@ -14,7 +16,7 @@ const PIECE_PARTS_MAX: u8 = 32;
 
 /// The newest manifest version of an owner, with the end of its log and the blobs in use.
 pub struct Cut {
-    pub(super) body: Arc<Body>,
+    pub(super) full: Arc<FullBody>,
     /// It has an end.
     pub(super) log: TailLog,
     /// A group that the log has.
@@ -36,6 +38,7 @@ pub(super) struct Piece {
 pub(super) enum Object {
     /// A slot of the owner's own log.
     Slot(u64),
+    List(ListName),
     Part(FileName, u64),
     /// All parts of a blob whose length is unknown.
     Blob(BlobId),
@@ -45,36 +48,43 @@ impl Cut {
     /// `None` before the first manifest version after the claim.
     pub fn of(owner: &Owner) -> Option<Self> {
         // First, so that the log has all frames that its files need.
-        let (version, body, log) = owner.uploader.published()?;
+        let (version, full, log) = owner.uploader.published()?;
         // A blob enters the inventory before its first frame, and leaves it after its last one.
         let ((last_lsn, end), blobs) =
             owner.disk.with_blobs(|inventory| (inventory.end.lsn, log.slots().end));
         let slots = log.contents();
         let log_bytes = slots.iter().map(|(_, slot)| slot.bytes.end - slot.bytes.start).sum();
         let log = TailLog { end: Some(end), ..*version.tail.last()? };
-        Some(Self { body, log, last_lsn, blobs, log_bytes })
+        Some(Self { full, log, last_lsn, blobs, log_bytes })
     }
 
     /// About how many objects it has.
     pub fn object_count(&self) -> u64 {
-        self.pieces().map(Piece::count).sum::<usize>() as u64
+        self.pieces_without(&BTreeSet::new()).map(Piece::count).sum::<usize>() as u64
     }
 
     /// The bytes of its objects, without those of blobs.
     pub fn bytes_without_blobs(&self) -> u64 {
-        let files = self.body.files.iter();
+        let files = self.full.files();
         let parts = files.flat_map(|file| parts(file.len).map(|part| file.object_len(part)));
-        parts.sum::<u64>() + self.log_bytes
+        parts.chain(self.full.body.lists.iter().map(|list| list.len)).sum::<u64>() + self.log_bytes
     }
 
-    pub(super) fn pieces(&self) -> impl Iterator<Item = Piece> {
+    /// The pieces that are not `copied`. They must be copied from the last to the first: a copied
+    /// segment list then stands for its files, so that the fence does not visit all segments.
+    pub(super) fn pieces_without(&self, copied: &BTreeSet<Piece>) -> impl Iterator<Item = Piece> {
         let slots = (self.log.first..self.log.end.unwrap_or(0)).map(Object::Slot).map(Piece::of);
-        let files = self.body.files.iter().flat_map(Piece::of_file);
+        let lists = self.full.lists.iter().flat_map(|list| {
+            let piece = Piece::of(Object::List(list.reference.name));
+            let files = if copied.contains(&piece) { &[][..] } else { &list.content.files };
+            [piece].into_iter().chain(files.iter().flat_map(Piece::of_file))
+        });
+        let files = self.full.body.files.iter().flat_map(Piece::of_file);
         let blobs = self.blobs.iter().flat_map(|(id, lens)| {
             let known = Piece::of_parts(FileName::Blob(*id), lens.len() as u64);
             known.chain(lens.is_empty().then_some(Piece::of(Object::Blob(*id))))
         });
-        slots.chain(files).chain(blobs)
+        slots.chain(lists).chain(files).chain(blobs).filter(|piece| !copied.contains(piece))
     }
 }
 

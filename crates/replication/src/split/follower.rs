@@ -115,5 +115,6 @@ fn reservation(source: &Version, url: &str, store_id: u128) -> Version {
         history: None,
         data_format: VERSION_WITH_SPLITS,
         origin: Some(origin),
+        has_segment_lists: false,
     }
 }

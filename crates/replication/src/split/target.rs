@@ -13,7 +13,7 @@ use crate::client::Client;
 use crate::clock::millis;
 use crate::layout::{
     Audited, BLOB_PREFIX, BodyName, FILE_PREFIXES, FileName, Heartbeat, History, Lag, LogName,
-    Origin, Slot, TailLog, Version,
+    Member, Origin, Slot, TailLog, Version,
 };
 use crate::owner::Owner;
 use crate::{garbage, parallel, versions};
@@ -77,7 +77,8 @@ impl Target {
         Err(Error::format("", format!("{} {problem}", self.url)))
     }
 
-    /// Like [`Self::reservation`], and also fails unless a node of the target runs.
+    /// Like [`Self::reservation`], and also fails unless a node of the target runs, and all of them
+    /// can read the copy.
     pub fn reservation_with_node(&self) -> Result<Version> {
         let reservation = self.reservation()?;
         let members = self.client.members()?;
@@ -85,12 +86,21 @@ impl Target {
         if !members.iter().any(|(_, member)| member.is_responsive(now)) {
             return Err(Error::format("", format!("no node of {} is running", self.url)));
         }
+        let published = self.owner.uploader.published();
+        if published.is_some_and(|(version, ..)| version.has_segment_lists)
+            && let Some(Member { url, version, .. }) =
+                self.client.member_before(Member::RELEASE_WITH_LISTS)?
+        {
+            let detail =
+                format!("{url} has version {version}, which cannot read this store: upgrade it");
+            return Err(Error::format("", detail));
+        }
         Ok(reservation)
     }
 
     /// Begins a round with the objects of `cut` that the target lacks. Returns their number.
     pub fn begin_round(&mut self, cut: &Cut) -> usize {
-        self.pending = cut.pieces().filter(|piece| !self.copied.contains(piece)).collect();
+        self.pending = cut.pieces_without(&self.copied).collect();
         self.pending_objects = self.pending.iter().copied().map(Piece::count).sum();
         self.pending_objects
     }
@@ -147,7 +157,7 @@ impl Target {
         let body = BodyName { epoch, version: number };
         let sealed = LogName { epoch, id: reservation.store_id };
         let objects = [
-            (body.key(), cut.body.encode()),
+            (body.key(), cut.full.body.encode()),
             (sealed.key(0), Slot::Seal { is_clean: true }.encode()),
             (Heartbeat::key(epoch), last_heartbeat(cut, now).encode()),
         ];
@@ -167,6 +177,7 @@ impl Target {
             tail: vec![cut.log, TailLog { name: sealed, first: 0, end: None }],
             history: Some(history),
             origin: reservation.origin.clone().map(|it| Origin { is_ready: true, ..it }),
+            has_segment_lists: !cut.full.lists.is_empty(),
             ..reservation.clone()
         })
     }
@@ -234,6 +245,7 @@ impl Target {
             |key: String| copier.copy(&key, &self.url)?.then_some(()).ok_or_else(|| lost(&key));
         let copy_object = |object: &Object| match *object {
             Object::Slot(slot) => copy(log.key(slot)),
+            Object::List(list) => copy(list.key()),
             Object::Part(name, part) => copy(name.key(part)),
             Object::Blob(id) => {
                 let name = FileName::Blob(id);

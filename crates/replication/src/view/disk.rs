@@ -24,7 +24,11 @@ struct ViewFile {
 }
 
 impl ViewDisk {
-    pub(super) fn new(local: Arc<dyn Disk>, parts: Parts, files: &[StoredFile]) -> Self {
+    pub(super) fn new<'a>(
+        local: Arc<dyn Disk>,
+        parts: Parts,
+        files: impl Iterator<Item = &'a StoredFile>,
+    ) -> Self {
         let parts = Arc::new(Mutex::new(parts));
         let disk = Self { local, stored: Mutex::default(), parts };
         for file in files {

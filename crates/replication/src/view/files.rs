@@ -18,7 +18,8 @@ use crate::versions;
 /// One part is downloaded ahead for this many concurrent requests that the settings allow.
 const REQUESTS_A_PART: u64 = 4;
 
-/// The files of a version, without its tail. Reads are downloads, and use no local disk.
+/// The files of a version, without its tail and its segment lists. Reads are downloads, and use no
+/// local disk.
 pub struct VersionFiles {
     body: Body,
     disk: ViewDisk,
@@ -40,11 +41,11 @@ impl VersionFiles {
         let mut parts = Parts::new(client, version);
         parts.read_ahead_bytes = parts.read_ahead_bytes.min(parts_ahead * PART_BYTES);
         let read_ahead_bytes = parts.read_ahead_bytes;
-        let disk = ViewDisk::new(Arc::new(MemDisk::new()), parts, &body.files);
+        let disk = ViewDisk::new(Arc::new(MemDisk::new()), parts, body.files.iter());
         Ok(Self { body, disk, read_ahead_bytes })
     }
 
-    /// The manifest of the data directory.
+    /// The manifest of the data directory. It may lack segments.
     pub fn manifest(&self) -> &Manifest {
         &self.body.manifest
     }

@@ -14,7 +14,8 @@ use headwater_format::error::{Error, Kind, Result};
 
 use crate::client::Client;
 use crate::disk::TieredDisk;
-use crate::layout::{Body, Heartbeat, History, Mode, TailLog, Version};
+use crate::full_body::FullBody;
+use crate::layout::{Heartbeat, History, Mode, TailLog, Version};
 use crate::restore::{Restore, Stop, Until};
 use crate::{tail, versions};
 
@@ -128,7 +129,7 @@ pub(super) fn restore(
     client: &Client,
     disk: &TieredDisk,
     version: &Version,
-    body: &Body,
+    body: &FullBody,
     time: WallTime,
 ) -> Result<Result<Lsn, Gap>> {
     let history @ History { state_at, state_lsn, .. } =

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use headwater_format::error::{Error, Result};
 
 use crate::client::Client;
-use crate::layout::{Body, BodyName, FileName, PART_BYTES, Version};
+use crate::layout::{Body, BodyName, FileName, ListRef, PART_BYTES, Version};
 use crate::reader::{Damage, Download, Reader};
 use crate::{parallel, versions};
 
@@ -113,8 +113,19 @@ impl Parts {
         let Some(key) = newer.and_then(|newer| newer.body).map(BodyName::key) else {
             return Ok(false);
         };
-        let body = self.reader.client.get(&key, |bytes| Body::decode(&key, &bytes))?;
-        Ok(body.is_none_or(|body| body.files.iter().all(|file| file.name != name)))
+        let client = &self.reader.client;
+        let Some(body) = client.get(&key, |bytes| Body::decode(&key, &bytes))? else {
+            return Ok(true);
+        };
+        let covers = |list: &&ListRef| match name {
+            FileName::Segment(_, no) => (list.first..=list.last).contains(&no),
+            _ => false,
+        };
+        let files = match body.lists.iter().find(covers) {
+            Some(list) => client.get(&list.name.key(), |object| Ok(list.decode(&object)?.files))?,
+            None => Some(body.files),
+        };
+        Ok(files.iter().flatten().all(|file| file.name != name))
     }
 
     /// The parts that will be read after one, with their lengths. Only the first part of a file

@@ -8,18 +8,19 @@ use std::time::Duration;
 
 use headwater_replication::layout::{Audited, OpenSplit};
 use headwater_replication::split::{Cut, Follower, Target};
-use headwater_replication::{Clock, StoreView};
+use headwater_replication::{Clock, Settings, StoreView};
+use headwater_storage::MemDisk;
 
-use crate::support::{History, NOW, STREAMS, World, settings};
+use crate::support::{History, NOW, STREAMS, World, settings, with_lists};
 
 const TARGET_ID: u128 = 7;
 const AUDITED: Audited = Audited { store_id: TARGET_ID };
 
 /// Writes each kind of object.
-fn write() -> (Arc<World>, History) {
+fn write(settings: &Settings) -> (Arc<World>, History) {
     let (world, mut history) = (World::new(), History::new());
     for has_checkpoint in [true, false] {
-        let (owner, store) = world.owner();
+        let (owner, store) = world.take_over(&MemDisk::new(), settings.clone()).unwrap();
         history.publish(&store, 17_000).unwrap();
         (0..7).for_each(|no| history.append(&store, no % STREAMS, 1_700).unwrap());
         if has_checkpoint {
@@ -33,8 +34,8 @@ fn write() -> (Arc<World>, History) {
 }
 
 /// Writes the target of a split, after one abandoned fence and before its first owner.
-fn write_target() -> (Arc<World>, History) {
-    let ((source, mut history), world) = (write(), World::new());
+fn write_target(of_source: &Settings) -> (Arc<World>, History) {
+    let ((source, mut history), world) = (write(of_source), World::new());
     let (owner, store) = source.owner();
     owner.keep_blobs(history.blob().into_iter());
     history.append(&store, 1, 30).unwrap();
@@ -64,7 +65,12 @@ fn open_split() -> OpenSplit {
 /// Loads the golden store of a format.
 fn load(format: &str) -> (Arc<World>, History) {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/golden").join(format);
-    let (world, history) = if format == "v4" { write_target() } else { write() };
+    let (world, history) = match format {
+        "v4" => write_target(&settings()),
+        "v5" => write(&with_lists()),
+        "v5-split" => write_target(&with_lists()),
+        _ => write(&settings()),
+    };
     let written = std::mem::take(&mut *world.memory.objects());
     if std::env::var_os("GOLDEN").is_some() && !folder.exists() {
         fs::create_dir_all(&folder).unwrap();
@@ -81,7 +87,8 @@ fn load(format: &str) -> (Arc<World>, History) {
 
 #[test]
 fn a_store_of_each_format_is_restored_and_taken_over() {
-    for (format, epoch) in [("v1", 4), ("v2", 4), ("v3", 4), ("v4", 5)] {
+    for (format, epoch) in [("v1", 4), ("v2", 4), ("v3", 4), ("v4", 5), ("v5", 4), ("v5-split", 5)]
+    {
         let (world, mut history) = load(format);
         history.assert_complete(&world.view().unwrap());
         let (owner, store) = world.owner();
@@ -99,12 +106,14 @@ fn a_store_of_each_format_is_restored_and_taken_over() {
 
 #[test]
 fn only_the_store_that_a_split_has_made_counts_as_split() {
-    for (format, has_split) in [("v1", false), ("v2", false), ("v3", false), ("v4", true)] {
+    for format in ["v1", "v2", "v3", "v4", "v5", "v5-split"] {
+        let has_split = ["v4", "v5-split"].contains(&format);
         let (world, _) = load(format);
         let view = StoreView::open(&world.client(settings())).unwrap();
         assert_eq!(view.has_split(), has_split, "{format}");
         let (owner, _store) = world.owner();
         world.settle(&owner).unwrap();
+        assert_eq!(owner.claim().has_segment_lists, format.starts_with("v5"));
         assert_eq!(owner.allows_splits(), has_split, "{format}");
     }
 }

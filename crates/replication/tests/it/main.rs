@@ -12,6 +12,7 @@ mod point_in_time;
 mod position;
 mod purge;
 mod replica;
+mod segment_lists;
 mod start_repair;
 mod support;
 mod takeover;

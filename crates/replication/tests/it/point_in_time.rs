@@ -9,13 +9,9 @@ use headwater_replication::{Clock, Owner, Replicator, Settings, Status, StoreVie
 use headwater_storage::{Disk, Kind, MemDisk, Result, Store};
 use headwater_testkit::Rng;
 
-use crate::support::{AWAY, History, World, for_seeds, settings};
+use crate::support::{AWAY, History, World, for_seeds, settings, with_lists};
 
 const KEPT: Duration = Duration::from_secs(20);
-
-fn keeping() -> Settings {
-    Settings { delete_after: KEPT, ..settings() }
-}
 
 enum Server {
     Owner(Arc<Owner>),
@@ -29,20 +25,24 @@ struct Timeline {
     commits: Vec<(WallTime, Lsn)>,
     disk: MemDisk,
     random: Rng,
+    settings: Settings,
 }
 
 impl Timeline {
     fn new(seed: u64) -> Self {
         let (world, history, disk) = (World::new(), History::new(), MemDisk::new());
-        Self { world, history, commits: Vec::new(), disk, random: Rng::new(seed) }
+        let layout = if seed.is_multiple_of(3) { settings() } else { with_lists() };
+        let settings = Settings { delete_after: KEPT, ..layout };
+        Self { world, history, commits: Vec::new(), disk, random: Rng::new(seed), settings }
     }
 
     fn start(&self, is_replica: bool) -> (Server, Store<()>) {
         if is_replica {
-            let (replicator, store) = self.world.replicate_with(&self.disk, 1, keeping()).unwrap();
+            let (replicator, store) =
+                self.world.replicate_with(&self.disk, 1, self.settings.clone()).unwrap();
             return (Server::Replica(replicator), store);
         }
-        let (owner, store) = self.world.take_over(&MemDisk::new(), keeping()).unwrap();
+        let (owner, store) = self.world.take_over(&MemDisk::new(), self.settings.clone()).unwrap();
         owner.keep_blobs(self.history.blob().into_iter());
         (Server::Owner(owner), store)
     }

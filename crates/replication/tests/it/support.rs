@@ -199,6 +199,11 @@ pub(crate) fn settings() -> Settings {
     Settings { timeout, delete_after, file_slots_max: 5, concurrency: 1, ..Settings::default() }
 }
 
+/// Settings that give each segment a list.
+pub(crate) fn with_lists() -> Settings {
+    Settings { lists_from_segments: 1, list_segments_max: 1, ..settings() }
+}
+
 fn with<T>(fault: Option<Fault>, send: impl FnOnce() -> objects::Result<T>) -> objects::Result<T> {
     let error = |kind| Err(objects::Error { kind, message: "an injected fault".to_owned() });
     match fault {

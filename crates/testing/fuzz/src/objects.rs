@@ -2,8 +2,8 @@
 
 use headwater_replication::Position;
 use headwater_replication::layout::{
-    Body, FileName, Heartbeat, Member, OpenSplit, PAGE_BYTES, PART_BYTES, Pages, Part, Slot,
-    UnusedBlobs, Version,
+    Body, FileName, Heartbeat, Member, OpenSplit, PAGE_BYTES, PART_BYTES, Pages, Part, SegmentList,
+    Slot, UnusedBlobs, Version,
 };
 
 use crate::fixup;
@@ -23,6 +23,9 @@ pub(crate) fn run(data: &[u8]) {
     if let Ok(body) = Body::decode("", &object) {
         let again = Body::decode("", &body.encode()).expect("an encoded body is valid");
         assert_eq!((again.encode(), again.files), (body.encode(), body.files));
+    }
+    if let Ok(list) = SegmentList::decode("", &object) {
+        assert_eq!(SegmentList::decode("", &list.encode()).ok(), Some(list));
     }
     if let Ok(heartbeat) = Heartbeat::decode("", &object) {
         assert_eq!(Heartbeat::decode("", &heartbeat.encode()).ok(), Some(heartbeat));

@@ -70,6 +70,10 @@ pub fn run(seed: u64, config: Config) -> Report {
     if config.has_uplinks {
         uplinks::narrow(&mut setup);
     }
+    if config.shortcut.is_some() {
+        // No shortcut is about segment lists, and their requests only lengthen the search.
+        setup.settings.lists_from_segments = usize::MAX;
+    }
     let mut nodes = Nodes::new(setup, config);
     let run = if config.has_uplinks { uplinks::run } else { chaos::run };
     let violation = guarded(|| run(&mut nodes)).err();

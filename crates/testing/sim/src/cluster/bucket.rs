@@ -31,7 +31,7 @@ pub(super) struct Bucket {
     /// The writes that are still on their way, in the order of their arrival.
     late: VecDeque<(Micros, String, Write)>,
     pub(super) newest: Option<Version>,
-    /// The body, the files and the slots of sealed logs that the newest version names.
+    /// The body, the lists, the files and the slots of sealed logs that the newest version names.
     pub(super) named: BTreeSet<String>,
     /// What any version has named since this was last cleared.
     pub(super) named_since: BTreeSet<String>,
@@ -171,6 +171,17 @@ impl Bucket {
         self.named.contains(key) || (is_in_last_log && has_data())
     }
 
+    fn add_list(&mut self, list: &layout::ListRef) -> Check {
+        let key = list.name.key();
+        match self.get(&key).map(|object| list.decode(&object)) {
+            Some(Ok(list)) => self.named.extend(list.files.iter().map(|file| file.name.key(0))),
+            Some(Err(error)) => return violation!("a body names another list: {error}"),
+            None => {}
+        }
+        self.named.insert(key);
+        Ok(())
+    }
+
     fn add_version(&mut self, version: Version) -> Check {
         if self.newest.as_ref().is_some_and(|newest| newest.number > version.number) {
             return Ok(());
@@ -183,6 +194,7 @@ impl Bucket {
             if let Some(bytes) = self.get(&key) {
                 let body = Body::decode(&key, &bytes).expect("an owner has encoded it");
                 self.named.extend(body.files.iter().map(|file| file.name.key(0)));
+                body.lists.iter().try_for_each(|list| self.add_list(list))?;
             }
             self.named.insert(key);
         }

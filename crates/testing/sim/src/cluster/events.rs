@@ -19,6 +19,7 @@ pub const EVENTS: &[&str] = &[
     "deleted: leftover, by a sweep",
     "deleted: log file",
     "deleted: segment",
+    "deleted: segment list",
     "deleted: slot",
     "fault: 409 without an object",
     "fault: commit unanswered",
@@ -68,6 +69,7 @@ pub const EVENTS: &[&str] = &[
     "uploaded: log file",
     "uploaded: manifest body",
     "uploaded: segment",
+    "uploaded: segment list",
 ];
 
 /// Those of runs with uplinks.

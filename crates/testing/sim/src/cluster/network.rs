@@ -232,7 +232,10 @@ impl Host {
     }
 
     fn count_write(&self, key: &str, write: &Write) {
+        let is_list = layout::ListName::of_key(key).is_some();
         self.env.count(match (write, key.split('/').next().unwrap_or_default()) {
+            (Write::Put(_), _) if is_list => "uploaded: segment list",
+            (Write::Delete, _) if is_list => "deleted: segment list",
             (Write::Put(_), "blob") => "uploaded: blob",
             (Write::Put(_), "body") => "uploaded: manifest body",
             (Write::Put(_), "checkpoint") => "uploaded: checkpoint",

@@ -69,6 +69,8 @@ impl Setup {
             memory_cache_bytes: (seed % 3) << 17,
             free_bytes_min: 0,
             file_slots_max: *rng.pick(&[2, 5, 12]),
+            lists_from_segments: [1, 2, 4, usize::MAX][Rng::new(!seed).index(4)],
+            list_segments_max: [1, 2, 4][Rng::new(seed.rotate_left(32)).index(3)],
             concurrency: 1,
         };
         let machines = [0, 10, rng.below(11)].map(|drift| Machine {
