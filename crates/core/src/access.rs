@@ -100,9 +100,6 @@ impl Subject<'_> {
     }
 }
 
-/// The maximum number of API keys of a server. Expired keys are not counted.
-pub const KEYS_MAX: usize = 10_000;
-
 /// The maximum length of a key's label, in bytes.
 pub const LABEL_BYTES_MAX: usize = 100;
 

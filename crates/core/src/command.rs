@@ -74,7 +74,12 @@ pub enum Command {
     /// Any of the commands on a stream, on conditions.
     If(Box<Conditional>),
     /// `POST /-/keys`.
-    CreateKey(Box<Key>),
+    CreateKey {
+        /// The new key.
+        key: Box<Key>,
+        /// The most keys of the server. Expired ones do not count.
+        keys_max: usize,
+    },
     /// `DELETE /-/keys/{id}`.
     RevokeKey(KeyId),
     /// Any operation on a subscription.
@@ -178,7 +183,7 @@ impl Command {
             Self::Renew(id) | Self::ForgetProducers(id, _) | Self::Remove(id) => id.shard(),
             Self::StepClock(_) | Self::NoOp => ClockStep::shard(),
             Self::If(conditional) => conditional.command.shard(),
-            Self::CreateKey(_)
+            Self::CreateKey { .. }
             | Self::RevokeKey(_)
             | Self::AddWebhookKey { .. }
             | Self::Split(_) => KeyId::shard(),
@@ -207,7 +212,7 @@ impl Command {
             | Self::ApplyRule(_)
             | Self::StepClock(_)
             | Self::NoOp
-            | Self::CreateKey(_)
+            | Self::CreateKey { .. }
             | Self::RevokeKey(_)
             | Self::Subscription(_)
             | Self::AddWebhookKey { .. }
@@ -247,7 +252,7 @@ impl Command {
                 let newest = self.streams().map(|name| stream(name).max(bucket(&name.bucket())));
                 newest.max().unwrap_or(Lsn::ZERO)
             }
-            Self::CreateKey(_)
+            Self::CreateKey { .. }
             | Self::RevokeKey(_)
             | Self::AddWebhookKey { .. }
             | Self::Split(_) => view.shard(KeyId::shard()).map_or(Lsn::ZERO, State::keys_touched),
@@ -286,7 +291,7 @@ impl Command {
             | Self::ForgetProducers(..)
             | Self::Publish(_)
             | Self::SetAttributes(_)
-            | Self::CreateKey(_)
+            | Self::CreateKey { .. }
             | Self::AddWebhookKey { .. } => false,
         }
     }
@@ -321,7 +326,7 @@ impl Command {
             Self::StepClock(step) => Ok(step_clock(*step)),
             Self::NoOp => Ok(Decision::Write(vec![Entry::NoOp.into()], Receipt::Done)),
             Self::If(conditional) => conditional.decide(view, now),
-            Self::CreateKey(key) => keys::create(view, key, now),
+            Self::CreateKey { key, keys_max } => keys::create(view, key, *keys_max, now),
             Self::RevokeKey(id) => keys::revoke(view, *id),
             Self::Subscription(command) => command.decide(view, now),
             Self::AddWebhookKey { seed, rotate } => add_webhook_key(view, *seed, *rotate, now),

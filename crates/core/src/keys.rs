@@ -2,7 +2,7 @@
 
 use std::ops::Bound;
 
-use crate::access::{KEYS_MAX, Key, KeyId, is_over};
+use crate::access::{Key, KeyId, is_over};
 use crate::decision::{Decision, Logged, Receipt, Undecided};
 use crate::entry::{Effects, Entry};
 use crate::ids::{BucketId, Lsn};
@@ -10,18 +10,23 @@ use crate::refusal::Refusal;
 use crate::state::{State, View};
 use crate::values::Now;
 
-pub(crate) fn create(view: &View<'_>, key: &Key, now: Now) -> Result<Decision, Undecided> {
+pub(crate) fn create(
+    view: &View<'_>,
+    key: &Key,
+    keys_max: usize,
+    now: Now,
+) -> Result<Decision, Undecided> {
     let state = view.shard(KeyId::shard())?;
     if state.keys.contains_key(&key.id) {
         // The id exists already. The caller generates another one.
         return Err(Undecided::Stale);
     }
     let mut group = Vec::new();
-    if state.keys.len() >= KEYS_MAX {
+    if state.keys.len() >= keys_max {
         // Expired keys remain visible until their space is needed.
         let over = state.keys.values().filter(|key| is_over(key.expires_at, now.wall));
         group.extend(over.map(|key| Entry::KeyRevoked { id: key.id }.into()));
-        if group.is_empty() {
+        if state.keys.len() - group.len() >= keys_max {
             return Err(Refusal::KeyLimit.into());
         }
     }
@@ -89,6 +94,11 @@ mod tests {
     use crate::ids::{NodeTime, WallTime};
 
     const NOW: Now = Now::new(NodeTime(5), WallTime(5));
+    const KEYS_MAX: usize = 10;
+
+    fn creation(key: Key) -> Command {
+        Command::CreateKey { key: Box::new(key), keys_max: KEYS_MAX }
+    }
 
     fn key(id: u64) -> Key {
         Key {
@@ -121,7 +131,7 @@ mod tests {
     #[test]
     fn a_key_exists_until_it_is_revoked() {
         let mut state = State::new(KeyId::shard());
-        assert_eq!(run(&mut state, &Command::CreateKey(Box::new(key(1)))), Ok(()));
+        assert_eq!(run(&mut state, &creation(key(1))), Ok(()));
         assert_eq!(state.keys().collect::<Vec<_>>(), [&key(1)]);
         assert_eq!(state.keys_touched(), Lsn(9));
         assert_eq!(run(&mut state, &Command::RevokeKey(KeyId(1))), Ok(()));
@@ -133,9 +143,9 @@ mod tests {
     #[test]
     fn a_key_with_an_existing_id_does_not_replace_the_old_key() {
         let mut state = State::new(KeyId::shard());
-        run(&mut state, &Command::CreateKey(Box::new(key(1)))).unwrap();
+        run(&mut state, &creation(key(1))).unwrap();
         let other = Key { label: "b".to_owned(), ..key(1) };
-        let outcome = run(&mut state, &Command::CreateKey(Box::new(other)));
+        let outcome = run(&mut state, &creation(other));
         assert_eq!(outcome, Err(Undecided::Stale));
         assert_eq!(state.keys().next(), Some(&key(1)));
     }
@@ -146,14 +156,17 @@ mod tests {
         for id in 0..KEYS_MAX as u64 {
             state.apply(&Entry::KeyCreated(Box::new(key(id))));
         }
-        let outcome = run(&mut state, &Command::CreateKey(Box::new(key(u64::MAX))));
+        let outcome = run(&mut state, &creation(key(u64::MAX)));
         assert_eq!(outcome, Err(Undecided::Refuse(Refusal::KeyLimit)));
         // An expired key makes room for a new one.
         let over = Key { expires_at: Some(NOW.wall), ..key(7) };
         state.apply(&Entry::KeyCreated(Box::new(over)));
-        assert_eq!(run(&mut state, &Command::CreateKey(Box::new(key(u64::MAX)))), Ok(()));
+        assert_eq!(run(&mut state, &creation(key(u64::MAX))), Ok(()));
         assert_eq!(state.keys().len(), KEYS_MAX);
         assert!(state.keys().all(|key| key.id != KeyId(7)));
+        // It makes no room if the limit was lowered to the number of the others.
+        state.apply(&Entry::KeyCreated(Box::new(Key { expires_at: Some(NOW.wall), ..key(7) })));
+        assert_eq!(run(&mut state, &creation(key(99))), Err(Undecided::Refuse(Refusal::KeyLimit)));
     }
 
     #[test]

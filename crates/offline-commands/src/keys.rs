@@ -40,8 +40,9 @@ pub fn create_key(
         let token = Token::random();
         let key = token.key(label, scopes, lives, now);
         let recording = Recording::new(AuditRecord::local("create_key"));
+        // `--max-keys` is a setting of the server, and must not lock its operator out.
         let submitted = engine.writer.submit_with(
-            &Command::CreateKey(Box::new(key)),
+            &Command::CreateKey { key: Box::new(key), keys_max: usize::MAX },
             SubmitOptions::recorded(Some(&recording)),
         );
         let mut pending = submitted.map_err(|fault| cause(dir, fault))?;

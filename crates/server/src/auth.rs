@@ -24,7 +24,7 @@ use std::fmt;
 use std::sync::Arc;
 
 pub use headwater_core::access::Scopes;
-use headwater_core::access::{Action, KEYS_MAX, Key, KeyHash, KeyId, Subject, is_over};
+use headwater_core::access::{Action, Key, KeyHash, KeyId, Subject, is_over};
 use headwater_core::ids::{BucketId, WallTime};
 use http::header;
 use http::request::Parts;
@@ -179,10 +179,9 @@ impl Auth {
         known.iter().filter(|(_, holder)| holder.scopes.name(bucket)).map(|(id, _)| *id).collect()
     }
 
-    /// Whether the table has more keys than the server stores. The server has deleted some of them,
-    /// because they had expired.
-    pub(crate) fn is_full(&self) -> bool {
-        self.keys.read().len() > KEYS_MAX
+    /// The number of API keys in the table.
+    pub(crate) fn key_count(&self) -> usize {
+        self.keys.read().len()
     }
 
     /// Authorizes `action` on `subject`, and returns the sender of the request. `wall` is the

@@ -56,6 +56,8 @@ pub struct Limits {
     pub user_rate: Option<Rate>,
     /// The most live readers of one user on this node: 429.
     pub user_readers_max: Option<NonZeroU32>,
+    /// The most API keys that have not expired: 409.
+    pub keys_max: usize,
     /// Quotas for stored data: 409 and 507.
     pub quotas: Quotas,
     /// Limits for subscriptions.
@@ -73,6 +75,7 @@ impl Default for Limits {
             rate: None,
             user_rate: None,
             user_readers_max: None,
+            keys_max: 200_000,
             quotas: Quotas::default(),
             subscriptions: SubscriptionLimits::default(),
         }

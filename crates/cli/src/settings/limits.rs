@@ -70,6 +70,13 @@ pub(crate) struct LimitArgs {
     #[arg(long, env = "HEADWATER_MAX_USER_READERS", value_name = "COUNT", help_heading = LIMITS)]
     max_user_readers: Option<NonZeroU32>,
 
+    /// Maximum API keys that have not expired (else 409).
+    #[arg(
+        long, env = "HEADWATER_MAX_KEYS", value_name = "COUNT",
+        default_value_t = DEFAULTS.limits.keys_max, help_heading = LIMITS
+    )]
+    max_keys: usize,
+
     /// Maximum streams on the server (else 409) [default: no limit].
     #[arg(long, env = "HEADWATER_MAX_STREAMS", value_name = "COUNT", help_heading = LIMITS)]
     max_streams: Option<u64>,
@@ -125,6 +132,7 @@ impl LimitArgs {
             }),
             user_rate: self.max_user_rate.map(|per_second| Rate { per_second, burst: per_second }),
             user_readers_max: self.max_user_readers,
+            keys_max: self.max_keys,
             quotas: Quotas {
                 streams_max: self.max_streams,
                 bucket_streams_max: self.max_bucket_streams,
@@ -175,6 +183,7 @@ mod tests {
             rate: Some(Rate { per_second: number(4), burst: number(5) }),
             user_rate: Some(Rate { per_second: number(14), burst: number(14) }),
             user_readers_max: Some(number(15)),
+            keys_max: 16,
             quotas: Quotas {
                 streams_max: Some(6),
                 bucket_streams_max: Some(7),
@@ -191,7 +200,7 @@ mod tests {
         let flags = "--max-requests 1 --max-live-readers 2 --max-stream-readers 3 \
             --max-request-rate 4 --max-streams 6 --max-bucket-streams 7 --max-bucket-size 8 \
             --max-subscriptions 9 --max-subscription-links 10 --max-webhook-deliveries 11 \
-            --max-user-rate 14 --max-user-readers 15 \
+            --max-user-rate 14 --max-user-readers 15 --max-keys 16 \
             --max-followed-streams 12 --max-watches 13 --no-bucket-shares";
         assert_eq!(limits(&format!("{flags} --max-request-burst 5")), expected);
         expected.rate = Some(Rate { per_second: number(4), burst: number(4) });

@@ -38,7 +38,7 @@ impl AuditRecord {
             }
             Command::Retain(retain) => self.add_boundary(retain.target),
             Command::Publish(publish) => self.add_boundary(publish.target),
-            Command::CreateKey(key) => self.add_key(key),
+            Command::CreateKey { key, .. } => self.add_key(key),
             Command::RevokeKey(id) => {
                 if let Some(key) = view.shard(KeyId::shard()).ok().and_then(|it| it.key(*id)) {
                     self.add_key(key);

@@ -46,7 +46,7 @@ impl Placement {
                 Err(Refusal::BucketMoved { .. }) => Ok(()),
                 checked => checked,
             },
-            Command::CreateKey(key) => self.check_new_key(key, now),
+            Command::CreateKey { key, .. } => self.check_new_key(key, now),
             Command::RevokeKey(id) => self.check_revocation(view.shard(KeyId::shard())?, *id),
             Command::AddWebhookKey { rotate: true, .. } => self.check_keys(),
             Command::AddWebhookKey { rotate: false, .. }

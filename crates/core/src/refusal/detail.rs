@@ -265,7 +265,7 @@ impl fmt::Display for Refusal {
             ),
             Self::Split { why } => write!(f, "Nothing was changed, because {why}."),
             Self::KeyLimit => f.write_str(
-                "The server has the maximum number of API keys. Revoke those that are not needed.",
+                "The server has the maximum number of API keys. Revoke some, or raise --max-keys.",
             ),
         }
     }

@@ -111,11 +111,16 @@ impl Access {
     pub(super) fn reload_key(&self, engine: &Engine, id: KeyId) {
         if let Some(auth) = &self.auth {
             auth.reload_one(id, || engine.key_now(id));
-            // The server has deleted expired keys to store this one. A full reload removes them
-            // here, too.
-            if auth.is_full() {
-                self.reload_keys(engine);
-            }
+        }
+    }
+
+    /// Like [`Self::reload_key`] for a new key. To stay within `keys_max`, the server may have
+    /// deleted expired keys, which a full reload removes here too.
+    pub(super) fn add_key(&self, engine: &Engine, id: KeyId, keys_max: usize) {
+        self.reload_key(engine, id);
+        let is_over = self.auth.as_ref().is_some_and(|auth| auth.key_count() > keys_max);
+        if is_over && engine.key_now(id).is_some() {
+            self.reload_keys(engine);
         }
     }
 

@@ -66,6 +66,20 @@ fn health_version_and_options_need_no_credential() {
 }
 
 #[test]
+fn the_number_of_keys_is_a_setting() {
+    let server = Headwater::with(|config| {
+        config.auth = Some(rules());
+        config.limits.keys_max = 1;
+    });
+    let first = key(&server, &["demo:read"]);
+    let body = json!({ "scopes": ["demo:read"] }).to_string();
+    server.send(bearer(post("/-/keys").json(body), ROOT)).problem(409, "KEY_LIMIT");
+    let path = format!("/-/keys/{}", first["key_id"].as_str().unwrap());
+    server.send(bearer(delete(&path), ROOT)).expect(204);
+    key(&server, &["demo:read"]);
+}
+
+#[test]
 fn a_key_is_shown_once_and_outlives_a_restart() {
     let mut server = server();
     let created = key(&server, &["demo:read"]);

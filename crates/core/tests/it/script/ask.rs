@@ -34,6 +34,9 @@ use super::words::{Words, bucket_id, stream_name};
 use super::{answer, subscription};
 use crate::world::{Outcome, World};
 
+/// The `--max-keys` of all scripts.
+const KEYS_MAX: usize = 10_000;
+
 /// One script's world.
 pub(super) struct Session {
     world: World,
@@ -176,7 +179,7 @@ impl Session {
             }
             "key" => {
                 let id = KeyId(words.next().parse().unwrap());
-                Command::CreateKey(Box::new(key(id, words.next())))
+                Command::CreateKey { key: Box::new(key(id, words.next())), keys_max: KEYS_MAX }
             }
             "split" => split::command(words),
             "revoke" => Command::RevokeKey(KeyId(words.next().parse().unwrap())),
@@ -223,7 +226,10 @@ impl Session {
             if self.world.shard(KeyId::shard()).keys().len() >= count {
                 break;
             }
-            self.submit(&Command::CreateKey(Box::new(key(KeyId(id), "*:read"))));
+            self.submit(&Command::CreateKey {
+                key: Box::new(key(KeyId(id), "*:read")),
+                keys_max: KEYS_MAX,
+            });
         }
         "ok".to_owned()
     }

@@ -57,6 +57,7 @@ pub(crate) async fn create(
     owner: &Owner,
     access: &Access,
     bodies: &Bodies,
+    keys_max: usize,
     head: &Parts,
     body: &mut RequestBody,
 ) -> HandlerResult {
@@ -68,8 +69,9 @@ pub(crate) async fn create(
         let token = Token::with_id(|random| placement.new_key_id(random, &wanted.scopes));
         let lives = wanted.expires_in_seconds.map(Duration::from_secs);
         let key = token.key(&wanted.label, &wanted.scopes, lives, now);
-        let pending = owner.submit(head, &Command::CreateKey(Box::new(key.clone()))).await?;
-        match pending.wait_then(|| access.reload_key(&owner.engine, key.id)).await? {
+        let command = Command::CreateKey { key: Box::new(key.clone()), keys_max };
+        let pending = owner.submit(head, &command).await?;
+        match pending.wait_then(|| access.add_key(&owner.engine, key.id, keys_max)).await? {
             Outcome::Stale => {}
             Outcome::Refused(refusal) => return Err(refusal.into()),
             Outcome::Accepted(_) => {

@@ -118,7 +118,9 @@ pub(super) const ROUTES: &[Route] = &[
         .query(&[AFTER, LIMIT]),
     post("/-/keys", RouteName::CreateKey, Permission::Node(Action::Admin))
         .owner(Server(|owner, call| {
-            Box::pin(keys::create(owner, &call.app.access, &call.app.bodies, call.head, call.body))
+            let app = &call.app;
+            let keys_max = app.config.limits.keys_max;
+            Box::pin(keys::create(owner, &app.access, &app.bodies, keys_max, call.head, call.body))
         }))
         .audit_log(Recorded::As("create_key"))
         .docs("Keys", "Create an API key; only this response has its secret")

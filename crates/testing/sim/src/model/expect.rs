@@ -177,7 +177,7 @@ impl Model {
                 unreachable!("the engine's own business")
             }
             Command::If(_)
-            | Command::CreateKey(_)
+            | Command::CreateKey { .. }
             | Command::RevokeKey(_)
             | Command::Subscription(_)
             | Command::ApplyRule(_)

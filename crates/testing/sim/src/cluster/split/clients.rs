@@ -196,7 +196,8 @@ impl Process {
             created_at: NodeTime(0),
             expires_at: None,
         };
-        self.submit(bucket, &Command::CreateKey(Box::new(key)))?.ok()?;
+        self.submit(bucket, &Command::CreateKey { key: Box::new(key), keys_max: usize::MAX })?
+            .ok()?;
         note(KeyId(id), Some(true)).map(drop)
     }
 

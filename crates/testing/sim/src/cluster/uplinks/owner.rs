@@ -179,7 +179,9 @@ pub(super) fn operate(process: &Rc<Process>, world: &Rc<World>) {
             let (deleted_buckets, created_at) = (Vec::new(), NodeTime(0));
             let key =
                 Key { id, hash, label, scopes, deleted_buckets, created_at, expires_at: None };
-            if submit(process, &Command::CreateKey(Box::new(key))).is_some() {
+            if submit(process, &Command::CreateKey { key: Box::new(key), keys_max: usize::MAX })
+                .is_some()
+            {
                 seen.borrow_mut().keys.insert(id, KeyState::Valid);
             }
         } else if env.one_in(3) {
