@@ -53,6 +53,14 @@ impl Remote {
         }
     }
 
+    /// The number of segments, each of which takes memory.
+    pub fn segment_count(&self) -> usize {
+        match self {
+            Self::Owner(owner) => owner.segment_count(),
+            Self::Replicator(replicator) => replicator.segment_count(),
+        }
+    }
+
     /// What the audits of the store have found.
     pub fn health(&self) -> Health {
         match self {

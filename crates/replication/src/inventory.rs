@@ -136,6 +136,10 @@ impl Inventory {
         self.stored.get(&id)
     }
 
+    pub(crate) fn segment_count(&self) -> usize {
+        self.file_set.as_ref().map_or(0, |file_set| file_set.manifest.segments.len())
+    }
+
     /// The first page of the files in `range` that are in the store.
     pub(crate) fn stored_page(&self, range: impl RangeBounds<FileId>) -> Vec<(FileId, StoredFile)> {
         self.stored.range(range).take(PAGE_FILES).map(|(id, file)| (*id, file.clone())).collect()

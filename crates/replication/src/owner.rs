@@ -140,6 +140,11 @@ impl Owner {
         &self.lease
     }
 
+    /// The number of segments, each of which takes memory.
+    pub fn segment_count(&self) -> usize {
+        self.disk.inventory.lock().segment_count()
+    }
+
     /// What the audits of the store have found.
     pub fn health(&self) -> Health {
         let health = *self.uploader.health.lock();

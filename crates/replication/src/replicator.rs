@@ -119,6 +119,11 @@ impl Replicator {
         }
     }
 
+    /// The number of segments, each of which takes memory.
+    pub fn segment_count(&self) -> usize {
+        self.disk.inventory.lock().segment_count()
+    }
+
     /// What the checks of the store and of local files have found.
     pub fn health(&self) -> Health {
         let Some(connected) = self.connected.get() else { return Health::default() };

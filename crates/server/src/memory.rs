@@ -27,6 +27,13 @@ const CACHE_DIVISOR: u64 = 32;
 /// The state that a standby prepares leaves it the limit divided by this number, for new clients.
 const STANDBY_SPARE_DIVISOR: u64 = 4;
 
+/// The entries of an object store's segments get the limit divided by this number.
+const SEGMENTS_DIVISOR: u64 = 4;
+
+/// The memory for one segment of the full length: in the manifest, the index, the inventory and a
+/// segment list, and in their copies during a change.
+const BYTES_A_SEGMENT: u64 = 800;
+
 /// The memory that an idle server uses.
 const IDLE_BYTES: u64 = 8 << 20;
 
@@ -63,6 +70,8 @@ pub struct MemoryPlan {
     pub encoders: usize,
     /// A standby keeps the state only while its process takes at most this much memory.
     pub standby_bytes_max: Option<u64>,
+    /// How many segments of an object store fit. The server warns of more, and refuses nothing.
+    pub segments_max: Option<usize>,
     /// The sizes that have no setting.
     pub buffers: BufferSizes,
 }
@@ -83,6 +92,7 @@ impl MemoryPlan {
             log_file_bytes: config.log_file_bytes,
             encoders: config.encoders_max,
             standby_bytes_max: limit.map(|limit| limit - limit / STANDBY_SPARE_DIVISOR),
+            segments_max: limit.map(|limit| count(limit / SEGMENTS_DIVISOR, BYTES_A_SEGMENT)),
             buffers: config.buffers,
         };
         let Some(limit) = limit else { return plan };
@@ -204,6 +214,7 @@ mod tests {
             log_file_bytes: 4 * MIB,
             encoders: 32,
             standby_bytes_max: Some(96 * MIB),
+            segments_max: Some(41_943),
             buffers: BufferSizes {
                 compaction_bytes: 16 * MIB,
                 tail_cache_bytes: 8 * MIB,

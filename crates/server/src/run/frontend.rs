@@ -21,6 +21,7 @@ use crate::certificates::{ActiveTls, Certificates, Current, ReloadSignal};
 use crate::config::Config;
 use crate::descriptors::DescriptorLimits;
 use crate::http::{Service, Shutdown, StartAs, Telemetry, Traces};
+use crate::memory::MemoryPlan;
 use crate::metrics::Metrics;
 use crate::net::{Acceptor, Workers};
 
@@ -298,7 +299,10 @@ async fn warn_of_quotas(service: &Arc<Service>) {
     let quotas = service.app.config.limits.quotas;
     let of_streams = async { quota_warnings::watch(service.engine().await, quotas).await };
     let of_process = quota_warnings::watch_process(quotas.memory, service.app.config.strict_memory);
-    tokio::join!(of_streams, of_process);
+    let segments_max = MemoryPlan::of_this_process(&service.app.config).segments_max;
+    let of_segments =
+        async { quota_warnings::watch_segments(service.engine().await, segments_max).await };
+    tokio::join!(of_streams, of_segments, of_process);
 }
 
 /// Stores the number of dropped records from time to time. Never returns.

@@ -1,5 +1,5 @@
-//! Warns in the log before `--memory` or `--max-streams` refuses creates, and when the process
-//! exceeds `--memory`.
+//! Warns in the log before `--memory` or `--max-streams` refuses creates, and when the segments
+//! or the process exceed their memory.
 
 use std::time::Duration;
 
@@ -7,6 +7,7 @@ use headwater_engine::{Engine, MemoryQuota, Quotas};
 use headwater_os::platform;
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
+const SEGMENTS_CHECK_INTERVAL: Duration = Duration::from_mins(1);
 
 /// The share of a quota at which a warning is logged.
 const WARN_PERCENT: u128 = 80;
@@ -40,6 +41,26 @@ pub(super) async fn watch(engine: &Engine, quotas: Quotas) {
         tokio::time::sleep(CHECK_INTERVAL).await;
     }
     std::future::pending::<()>().await;
+}
+
+/// Never returns. `segments_max` is that of [`crate::MemoryPlan`].
+pub(super) async fn watch_segments(engine: &Engine, segments_max: Option<usize>) {
+    let Some((remote, limit)) = engine.remote().zip(segments_max) else {
+        return std::future::pending().await;
+    };
+    let mut warning = Warning::at_percent(100);
+    loop {
+        let segments = remote.segment_count();
+        if warning.is_due(segments as u64, limit as u64) {
+            tracing::warn!(
+                segments,
+                limit,
+                "the segments of the store take more than their part of the memory: raise \
+                 --memory, or discard old messages"
+            );
+        }
+        tokio::time::sleep(SEGMENTS_CHECK_INTERVAL).await;
+    }
 }
 
 /// Never returns. Connections and live readers can take more than `--memory` allows.
