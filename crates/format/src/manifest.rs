@@ -11,6 +11,9 @@ use crate::log_file::FileNo;
 use crate::names;
 use crate::segment::{Segment, SegmentNo};
 
+/// A long manifest is synced in parts of this length, since a commit may wait for a running sync.
+const SYNCED_BYTES_MAX: usize = 1 << 20;
+
 /// The name of the manifest.
 pub const PATH: &str = names::MANIFEST;
 /// The name of the next manifest while it is written.
@@ -194,8 +197,11 @@ impl Manifest {
             _ => {}
         }
         let file = disk.create(NEXT_PATH).map_err(failed)?;
-        file.write_at(&self.encode(), 0).map_err(failed)?;
-        file.sync().map_err(failed)?;
+        let positions = (0..).step_by(SYNCED_BYTES_MAX);
+        for (part, position) in self.encode().chunks(SYNCED_BYTES_MAX).zip(positions) {
+            file.write_at(part, position).map_err(failed)?;
+            file.sync().map_err(failed)?;
+        }
         disk.rename(NEXT_PATH, PATH).map_err(failed)?;
         // The rename has happened, so the error must not be `Full`, which means that nothing was
         // changed.

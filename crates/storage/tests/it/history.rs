@@ -250,3 +250,16 @@ fn small_compactions_end_in_nearly_full_segments_and_write_each_byte_about_three
         check_all(&world.store, &model).unwrap();
     }
 }
+
+#[test]
+fn a_long_manifest_is_written_in_parts() {
+    let disk = with_hook(&MemDisk::new(), |call, _| {
+        assert!(!matches!(call, Call::Write(len) if len > 1 << 20));
+        Ok(())
+    });
+    let segment = |no| Segment { no, level: 0, files: [no; 2], streams: [id(); 2], len: 1 };
+    let segments = (1..=60_000).map(segment).collect();
+    let manifest = Manifest { segments, last_segment: 60_000, ..Manifest::new(DIRECTORY) };
+    manifest.store(&*disk).unwrap();
+    assert!(Manifest::load(&*disk).unwrap() == Some(manifest));
+}
