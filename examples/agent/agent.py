@@ -9,7 +9,7 @@ from dataclasses import asdict, dataclass, field
 from headwater_client import Headwater, HeadwaterError, Stream
 
 PLAN = ["read the ticket", "find the bug", "write a test", "fix the bug", "run tests", "reply"]
-STEPS_PER_CHECKPOINT = 3
+STEPS_PER_SNAPSHOT = 3
 
 
 @dataclass
@@ -42,7 +42,7 @@ def next_event(state: State) -> dict[str, str]:
 
 
 def catch_up(session: Stream, state: State, offset: str) -> tuple[State, str]:
-    """Applies the events of all writers. From the offset -1, it begins with the checkpoint."""
+    """Applies the events of all writers. From the offset -1, it begins with the snapshot."""
     for batch in session.read(offset, bootstrap=True, skip_gaps=False):
         if batch.snapshot:
             state = State(**json.loads(batch.snapshot))
@@ -52,7 +52,7 @@ def catch_up(session: Stream, state: State, offset: str) -> tuple[State, str]:
     return state, offset
 
 
-def publish_checkpoint(session: Stream, state: State, offset: str) -> None:
+def publish_snapshot(session: Stream, state: State, offset: str) -> None:
     try:
         session.publish_snapshot(offset, json.dumps(asdict(state)).encode(), "application/json")
     except HeadwaterError as error:
@@ -73,8 +73,8 @@ def run(session: Stream) -> State:
             state, offset = catch_up(session, state, offset)
             if state.outcome:
                 return state
-            if state.steps and len(state.steps) % STEPS_PER_CHECKPOINT == 0:
-                publish_checkpoint(session, state, offset)
+            if state.steps and len(state.steps) % STEPS_PER_SNAPSHOT == 0:
+                publish_snapshot(session, state, offset)
             event = next_event(state)
 
 

@@ -12,7 +12,7 @@ with Headwater(url, os.environ.get("STREAM_KEY")) as client:
         session.append({"type": "stop"})
     for batch in session.follow(bootstrap=True):
         if batch.snapshot:
-            print("checkpoint", batch.snapshot.decode(), flush=True)
+            print("snapshot", batch.snapshot.decode(), flush=True)
         for event in batch.messages:
             print(*event.values(), flush=True)
             if event["type"] == "ended":

@@ -332,7 +332,7 @@ groups:
           runbook: docs/runbook.md#the-store-has-lost-objects
           summary: "{{ $labels.instance }} has repaired lost objects or a damaged file"
           description: >-
-            Something deletes objects in the bucket, such as a lifecycle rule, or the local disk
+            Something deletes objects in the store, such as a lifecycle rule, or the local disk
             damages data. The server's log says which.
 
       - alert: HeadwaterSplitFenced

@@ -115,7 +115,8 @@ impl Checkpoints {
         Ok(true)
     }
 
-    /// Whether a restart would replay too much.
+    /// Whether a restart would replay too much. By default, the log must also outgrow a checkpoint,
+    /// so that checkpoints write no more than the log does.
     fn is_long_replay(&self, backlog: u64) -> bool {
         let Options { replay_bytes_max, is_replay_adaptive, .. } = *self.log.store.options();
         if backlog < replay_bytes_max && !self.log.store.has_many_log_files(0) {

@@ -54,11 +54,11 @@ def start(server, name, tmp_path):
 
 @pytest.fixture
 def agent(monkeypatch):
-    """The agent as a module, with two quick steps and a checkpoint behind each."""
+    """The agent as a module, with two quick steps and a snapshot behind each."""
     module = ModuleType("agent")
     monkeypatch.setitem(sys.modules, "agent", module)
     exec(AGENT, vars(module))
-    module.STEPS_PER_CHECKPOINT = 1
+    module.STEPS_PER_SNAPSHOT = 1
     module.take_step = lambda steps: str(len(steps)) if len(steps) < 2 else None
     return module
 
@@ -88,8 +88,8 @@ def test_the_agent_runs_to_its_end_and_a_second_start_takes_no_step(start, clien
     session.set_attrs({"title": "Renamed"})
     assert output_of(start(*RUN.split())) == ["done"]
     assert len(steps_in(messages(session.read()))) == 6
-    checkpoint, end = output_of(start(*FOLLOW.split()))
-    assert len(json.loads(checkpoint.removeprefix("checkpoint"))["steps"]) == 6
+    snapshot, end = output_of(start(*FOLLOW.split()))
+    assert len(json.loads(snapshot.removeprefix("snapshot"))["steps"]) == 6
     assert end == "ended done"
 
 
@@ -110,7 +110,7 @@ def test_the_agent_is_killed_resumed_fenced_and_stopped(start, client, name):
     assert output_of(second, "too late\n") == ["a newer copy of the agent has taken over"]
 
     watcher = start(*STOP.split())
-    assert watcher.stdout.readline().startswith("checkpoint")
+    assert watcher.stdout.readline().startswith("snapshot")
     seen = [watcher.stdout.readline().strip() for _ in range(5)]
     assert seen == ["step result-3", "started", "step result-4", "started", "stop"]
     assert output_of(third, "result-5\n") == ["stopped"]
@@ -136,7 +136,7 @@ class Faults(httpx.BaseTransport):
         return self._transport.handle_request(request)
 
 
-def test_no_checkpoint_hides_a_stop_wherever_it_lands_and_the_agent_dies(server, client, agent):
+def test_no_snapshot_hides_a_stop_wherever_it_lands_and_the_agent_dies(server, client, agent):
     names = (f"demo/stopped-{number}" for number in itertools.count())
 
     def run_with(transport, stop_at, dies_at):
@@ -175,15 +175,15 @@ def test_the_agent_does_not_continue_in_a_stream_that_was_created_again(server, 
         assert messages(session.read()) == []
 
 
-def test_a_checkpoint_at_the_offset_of_a_writer_leaves_a_later_stop_visible(stream, monkeypatch):
+def test_a_snapshot_at_the_offset_of_a_writer_leaves_a_later_stop_visible(stream, monkeypatch):
     exec(WITHOUT_READING, names := {"json": json})
     with_incarnation = stream.with_incarnation
 
-    def stop_before_the_checkpoint(incarnation):
+    def stop_before_the_snapshot(incarnation):
         stream.append("stop")
         return with_incarnation(incarnation)
 
-    monkeypatch.setattr(stream, "with_incarnation", stop_before_the_checkpoint)
+    monkeypatch.setattr(stream, "with_incarnation", stop_before_the_snapshot)
     names["log_steps"](stream, [])
     names["log_steps"](stream, ["plan", "edit"])
     with stream.bootstrap() as start:

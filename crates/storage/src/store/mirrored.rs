@@ -10,7 +10,8 @@ use headwater_format::manifest::{Manifest, VERSION_WITH_SPLITS};
 use super::Store;
 use crate::space::Use;
 
-/// A checkpoint is due when a restart would replay this many log files.
+/// A checkpoint is due when a restart would replay this many log files. That limits what a
+/// take-over has to download.
 const REPLAY_FILES_MAX: FileNo = 64;
 
 /// Smaller log files count as this many bytes in that limit, so that it stays low.

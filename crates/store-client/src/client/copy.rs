@@ -1,4 +1,7 @@
 //! Copies an object inside its bucket.
+//!
+//! One request is enough: S3 copies up to 5 GB, and Google needs several only for a large object
+//! that changes its location or storage class. Our objects have about 4 MiB.
 
 use std::thread;
 use std::time::{Duration, Instant};
