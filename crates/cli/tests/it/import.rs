@@ -239,7 +239,7 @@ fn a_copy_that_reads_back_differently_exits_with_7() {
     source.run(&["create", "demo/a", "--content-type=text/plain", "--data=abc"]).ok();
     let (url, serving) = serve(vec![
         not_found(),
-        answer("201 Created", "", ""),
+        answer("201 Created", "Stream-Next-Offset: 0\r\n", ""),
         answer("204 No Content", "Stream-Next-Offset: 3\r\n", ""),
         page("text/plain", "3", "", ""),
         page("application/vnd.headwater.frames", "3", AT_END, "\0\0\0\x03abd"),
@@ -272,6 +272,23 @@ fn a_copy_is_continued_from_another_host_but_not_from_another_path() {
         import("alice", "[1,2]", &[]).ok();
         import("renamed", "[1,2,3]", &["--source-moved"]).ok();
         assert_eq!(target.run(&["read", &name]).ok(), "[1,2,3]");
+    }
+}
+
+#[test]
+fn a_renamed_copy_of_an_older_version_is_continued_with_a_warning() {
+    let directory = Directory::new();
+    let target = Server::start(&directory, DEMO);
+    for (name, is_renamed) in [("/v1/stream/inbox", true), ("/v1/stream/bob/inbox", false)] {
+        let create = ureq::put(format!("{}{name}", target.url)).header("stream-imported", "true");
+        create.content_type("application/json").send("[1]").expect("created");
+        for appends in [true, false] {
+            let page = |body| page("application/json", "4", "", body);
+            let (url, _serving) = serve(vec![not_found(), page(""), page("[1,9]")]);
+            let ran = target.run(&["import", &format!("{url}/v1/stream/bob/inbox"), "--as", name]);
+            let warns = ran.stderr.contains("does not name its source");
+            assert_eq!((ran.code, warns), (Some(0), is_renamed && appends), "{ran:?}");
+        }
     }
 }
 

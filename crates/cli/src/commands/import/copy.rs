@@ -6,6 +6,7 @@ use super::messages::{Messages, NOT_A_BOUNDARY, conflict, failure};
 use crate::address::StreamAddress;
 use crate::client::Client;
 use crate::client::snapshot::application_digest;
+use crate::copy::copy_of::SourcePath;
 use crate::copy::differences::{Copied, Difference, Differences};
 use crate::copy::original::{Original, Rules};
 use crate::copy::stream_reader::{Location, StreamReader};
@@ -60,6 +61,13 @@ pub(super) fn run(
             say(format_args!("{} is left without its retention rule: {rule}", target.printable()));
         }
     })?;
+    if writer.tail() > before && !has_source_moved && copy.has_unknown_source() {
+        say(format_args!(
+            "warning: {} does not name its source, and was continued at offset {before:020} \
+             because its content matches; check that the URL is that of its first import",
+            target.printable()
+        ));
+    }
     let row = json!({
         "stream": target.to_string(),
         "bytes": writer.tail() - existing.as_ref().map_or(before, StreamReader::retained),
@@ -101,6 +109,16 @@ struct Written {
 }
 
 impl Copy<'_> {
+    /// Whether an older version has imported the copy, under a name that other paths can get too.
+    fn has_unknown_source(&self) -> bool {
+        let name = self.target.to_string();
+        let own_path = SourcePath::of(&format!("/{}", name.trim_start_matches('/')));
+        let keeps_path = self.source.source_path().is_some_and(|path| path.matches(own_path));
+        let is_unmarked =
+            |copy: &StreamReader<'_>| copy.is_imported() && copy.properties.copy_of.is_none();
+        !keeps_path && self.existing.is_some_and(is_unmarked)
+    }
+
     fn write(&self, writer: &mut StreamWriter<'_>) -> Result<Written, Failure> {
         let shift = match self.existing {
             Some(copy) => self.resume(copy, writer)?,
