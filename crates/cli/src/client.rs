@@ -7,6 +7,7 @@ mod call;
 mod connections;
 pub(crate) mod delete;
 pub(crate) mod incarnation;
+mod interim;
 pub(crate) mod json_body;
 pub(crate) mod multi_append;
 pub(crate) mod multipart;

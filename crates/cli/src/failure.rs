@@ -8,6 +8,7 @@ use std::fmt::Display;
 use std::io;
 use std::path::Path;
 
+use headwater_client::HeadwaterError;
 use http::StatusCode;
 
 use self::hint::Subject;
@@ -58,6 +59,7 @@ pub(crate) struct Report {
     /// The status of the response, if there was one.
     status: Option<StatusCode>,
     is_stale: bool,
+    is_foreign: bool,
     is_dead_connection: bool,
     retained_offset: Option<String>,
     code: Option<String>,
@@ -113,6 +115,7 @@ impl Failure {
             exit: Exit::of(status, problem.code.as_deref()),
             status: Some(status),
             is_stale: false,
+            is_foreign: false,
             is_dead_connection: false,
             retained_offset: problem.retained_offset.clone(),
             code: problem.code.clone(),
@@ -125,6 +128,20 @@ impl Failure {
         Self::new(Exit::Conflict, "the snapshot was replaced during the copy")
             .stale()
             .hint("run the command again")
+    }
+
+    /// Something else than the server has answered, or a redirect cannot be followed.
+    pub(crate) fn foreign(what: &str, error: &HeadwaterError) -> Self {
+        let mut failure = Self::because(Exit::Failed, what, error);
+        if let Self::Reported(report) = &mut failure {
+            report.is_foreign = true;
+        }
+        failure.hint(hint::WRONG_URL)
+    }
+
+    /// Whether it comes from [`Self::foreign`].
+    pub(crate) fn is_foreign(&self) -> bool {
+        matches!(self, Self::Reported(report) if report.is_foreign)
     }
 
     /// Sets [`Self::is_stale`].

@@ -87,6 +87,12 @@ impl ResponseForm {
             Form::NoContent => Some(status == StatusCode::NO_CONTENT),
             Form::NotHtml => Some(is_content(headers) || !is_html()),
             Form::Bucket if is_receipt(status, headers) => Some(true),
+            // Ursula sends no header for a new bucket.
+            Form::Bucket
+                if status == StatusCode::CREATED && !headers.contains_key(CONTENT_TYPE) =>
+            {
+                Some(true)
+            }
             Form::Batch if status == StatusCode::NO_CONTENT => Some(true),
             Form::Batch | Form::Attributes | Form::Object(_) if is_content(headers) => Some(true),
             _ if is_html() => Some(false),
@@ -130,8 +136,6 @@ fn is_content(headers: &HeaderMap) -> bool {
 
 fn is_receipt(status: StatusCode, headers: &HeaderMap) -> bool {
     match status {
-        // Ursula sends no header for a new bucket.
-        StatusCode::CREATED if !headers.contains_key(CONTENT_TYPE) => true,
         StatusCode::OK if is_page(headers) => false,
         _ => has_protocol_header(headers),
     }
@@ -187,7 +191,7 @@ fn of_stream(method: &str, resource: &[&str]) -> Form {
 fn of_subscriptions(method: &str, rest: &[&str]) -> Form {
     match (method, rest) {
         ("GET", []) => Form::Object("subscriptions"),
-        ("GET" | "PUT" | "PATCH", [_]) => Form::Object("id"),
+        ("GET" | "PUT" | "PATCH", [_]) => Form::Object("lease_ttl_ms"),
         ("POST", [_, "claim"]) => Form::Object("wake_id"),
         ("POST", [_, "ack" | "callback"]) => Form::Object("next_wake"),
         ("POST", [_, "seek" | "streams" | "release"]) | ("DELETE", _) => Form::NoContent,
@@ -205,7 +209,7 @@ fn of_server(method: &str, route: &[&str]) -> Form {
         | ("GET", ["changes", _] | ["streams" | "top"] | ["purge", "forks"]) => "streams",
         ("GET", ["keys" | "jwks.json"]) | ("POST", ["webhook-keys"]) => "keys",
         ("POST", ["keys"]) => "key_id",
-        ("POST", ["links"]) => "url",
+        ("POST", ["links"]) => "expires_at_ms",
         ("GET" | "PUT" | "PATCH", ["limits" | "usage", _]) => "bucket_id",
         ("GET" | "POST", ["purge"]) => "requested",
         ("GET" | "POST" | "DELETE", ["split"]) => "phase",

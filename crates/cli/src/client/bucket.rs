@@ -2,6 +2,7 @@
 
 use std::cell::Cell;
 
+use headwater_client::escape;
 use http::Method;
 use serde_json::Value;
 
@@ -27,10 +28,18 @@ pub(crate) fn create_if_missing(
             was_missing.set(true);
             create(client, bucket, rule()?.as_deref()).map(|_created| true)
         }
+        // A proxy can pass on only the paths below the bucket.
+        Err(failure) if failure.is_foreign() && has_listing(client, bucket) => Ok(false),
         Err(failure) if failure.is_transient() || failure.status().is_none() => Err(failure),
         // A credential for its streams need not be allowed to read the bucket.
         _ => Ok(was_missing.get()),
     })
+}
+
+fn has_listing(client: &Client, bucket: &str) -> bool {
+    let path = format!("/{}/streams", escape(bucket));
+    let call = client.call(Method::GET, &path, format_args!("list {bucket}"));
+    call.query("limit", 1).send_with_retries().is_ok()
 }
 
 pub(crate) fn get(client: &Client, bucket: &str) -> Result<Value, Failure> {

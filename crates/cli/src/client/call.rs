@@ -193,10 +193,7 @@ impl<'a> Call<'a> {
             match hop.next_hop(&mut received) {
                 Ok(Some(next)) => hop = Cow::Owned(next),
                 Ok(None) => return self.response(received).map_err(explain),
-                Err(error) => {
-                    let failure = Failure::because(Exit::Failed, &self.what, &error);
-                    return Err(failure.hint(hint::WRONG_URL));
-                }
+                Err(error) => return Err(Failure::foreign(&self.what, &error)),
             }
         }
     }

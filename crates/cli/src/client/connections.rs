@@ -15,6 +15,7 @@ use ureq::unversioned::transport::{
 };
 use ureq::{Agent, Error, Timeout};
 
+use super::interim;
 use super::socket::SocketConnector;
 
 /// A first attempt waits for the timeout divided by this.
@@ -51,6 +52,8 @@ pub(crate) struct Connection<T> {
     upload_time: Duration,
     /// How long the previous response took to begin. `None` on a new connection.
     latency: Option<Duration>,
+    /// From a wait for `100 Continue` until the final response.
+    expects_interim: bool,
 }
 
 /// A timeout of a server that has answered before.
@@ -95,6 +98,7 @@ impl<T: Transport> Connector<T> for Connections {
             unanswered: 0,
             upload_time: Duration::ZERO,
             latency: None,
+            expects_interim: false,
         }))
     }
 }
@@ -142,12 +146,17 @@ impl<T: Transport> Transport for Connection<T> {
     fn await_input(&mut self, mut timeout: NextTimeout) -> Result<bool, Error> {
         // A body that waits for `100 Continue` is sent anyway after a short time.
         let is_interim = timeout.reason == Timeout::Await100;
+        self.expects_interim |= is_interim;
         if let Some(whole) = timeout.per_read.filter(|_| !is_interim) {
             let silence = self.shortened(*whole).unwrap_or(*whole);
             timeout.per_read = Some(silence.saturating_add(self.drain_time()).into());
         }
         let begun = Instant::now();
         let has_input = self.transport.await_input(timeout).map_err(|it| self.note_failure(it))?;
+        if has_input && self.expects_interim {
+            self.expects_interim = interim::normalize(&mut self.transport, timeout)
+                .map_err(|error| self.note_failure(error))?;
+        }
         if !is_interim && std::mem::take(&mut self.unanswered) > 0 {
             self.latency = Some(begun.elapsed());
             self.upload_time = Duration::ZERO;

@@ -57,10 +57,7 @@ impl<'a> AtomicAppend<'a> {
         let call = client.call(Method::POST, &path, what).about(Subject::stream(stream, bucket));
         let call = call.header("content-type", "application/vnd.headwater.frames");
         let mut response = match call.send_bytes(&body) {
-            // Older versions, and proxies that pass on only the paths of streams.
-            Err(failure)
-                if failure.is_refusal() && matches!(failure.code(), None | Some("NOT_FOUND")) =>
-            {
+            Err(failure) if lacks_route(&failure) => {
                 client.lacks_multi_append.get_or_init(|| ());
                 return Ok(None);
             }
@@ -71,4 +68,10 @@ impl<'a> AtomicAppend<'a> {
             _ => Err(response.protocol_error("the response lacks the result of an append")),
         }
     }
+}
+
+/// Older versions lack it, and so do proxies that pass on only the paths of streams.
+fn lacks_route(failure: &Failure) -> bool {
+    let is_unknown = failure.is_refusal() && matches!(failure.code(), None | Some("NOT_FOUND"));
+    is_unknown || failure.is_foreign()
 }

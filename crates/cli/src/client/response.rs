@@ -9,7 +9,7 @@ use serde_json::Value;
 use ureq::Body;
 
 use super::{connections, incarnation};
-use crate::failure::hint::{self, Subject};
+use crate::failure::hint::Subject;
 use crate::failure::problem::Problem;
 use crate::failure::{Exit, Failure};
 use crate::output::screen::Field;
@@ -57,7 +57,7 @@ impl Response {
         }
         checked.map_err(|error| match error {
             HeadwaterError::Network(_) => Failure::because(Exit::Unavailable, &self.what, &error),
-            _ => Failure::because(Exit::Failed, &self.what, &error).hint(hint::WRONG_URL),
+            _ => Failure::foreign(&self.what, &error),
         })
     }
 

@@ -2,6 +2,7 @@
 
 mod bootstrap;
 mod boundaries;
+mod head;
 mod length;
 mod other_server;
 pub(crate) mod page;
@@ -95,7 +96,7 @@ impl<'a> StreamReader<'a> {
         pin: Pin,
     ) -> Result<Self, Failure> {
         let call = |method| location.call(client, method, None, &pin);
-        let head = call(Method::HEAD).send_with_retries()?;
+        let head = head::send(call(Method::HEAD))?;
         let content_type = head.promised("content-type")?.to_owned();
         let tail = head.promised("stream-next-offset")?;
         if matches!(location, Location::Headwater(_))
@@ -121,6 +122,7 @@ impl<'a> StreamReader<'a> {
             withholds_attributes: Cell::new(false),
         };
         if reader.is_headwater() {
+            head::warn_if_converted(&reader.head);
             let properties = Fields::of(reader.head.headers()).properties();
             reader.properties = properties.map_err(|why| reader.head.protocol_error(why))?;
             reader.start = reader.marker("stream-retained-offset");

@@ -181,7 +181,11 @@ fn restore_stream_to_an_older_server_reports_the_lost_import_mark() {
     let server = Server::start(&directory, DEMO);
     Wire::open(&server).send("PUT", "/demo/a", &[("stream-imported", "true")], b"");
     let (saved, missing) = (backup(&directory), answer("404 Not Found", "", ""));
-    let (url, _serving) = serve(vec![answer("201 Created", "", ""), missing.clone(), missing]);
+    let (url, _serving) = serve(vec![
+        answer("201 Created", "Stream-Next-Offset: 0\r\n", ""),
+        missing.clone(),
+        missing,
+    ]);
     let row = run(&["restore-stream", saved.text(), "demo/a", "--json", "--url", &url]).ok();
     assert_eq!(json(&row)["differences"], json!(["old_offsets_accepted"]));
 }

@@ -2,11 +2,16 @@
 //! command line shares with the packages.
 
 use std::fs;
+use std::io::{BufRead as _, BufReader, Write as _};
+use std::net::TcpListener;
 use std::path::Path;
+use std::thread;
 
 use headwater_client::ResponseForm;
+use headwater_torture::http::Received;
 use walkdir::WalkDir;
 
+use crate::append::forward;
 use crate::fake::{answer, listen};
 use crate::import::document;
 use crate::support::{DEMO, Directory, Run, Server, run};
@@ -14,7 +19,7 @@ use crate::support::{DEMO, Directory, Run, Server, run};
 const FOREIGN: &str = "something else has answered";
 
 /// Commands whose first request is a write.
-const WRITES: [&str; 16] = [
+const WRITES: [&str; 18] = [
     "append demo/a 1 --content-type=text/plain",
     "append demo/a 1 --content-type=text/plain --batch",
     "attrs set demo/a {}",
@@ -31,6 +36,8 @@ const WRITES: [&str; 16] = [
     "purge",
     "retain demo/a 1",
     "retention-rule demo max-messages=1",
+    "subscription create demo/s --pattern=a --wake-stream=w",
+    "subscription pause demo/s",
 ];
 
 const READS: [&str; 19] = [
@@ -75,8 +82,7 @@ fn catch_all(content_type: &str, body: &str) -> String {
 
 #[test]
 fn no_command_takes_a_catch_all_for_the_server() {
-    for url in [catch_all("text/html", "Sign in"), catch_all("application/json", r#"{"ok":true}"#)]
-    {
+    for url in [catch_all("text/html", "Sign in"), catch_all("application/json", r#"{"id":1}"#)] {
         for command in WRITES.iter().chain(&READS) {
             let ran = run_at(&url, command);
             assert!(ran.stderr.contains(FOREIGN), "{command}: {ran:?}");
@@ -134,6 +140,107 @@ fn each_kind_of_body_is_sent_again_after_a_308() {
         .ok();
     assert_eq!(run_at(&url, "snapshot get demo/doc").ok(), "file");
     assert_eq!(run_at(&url, "snapshot get demo/copy").ok(), "pipe");
+}
+
+/// Answers the head of one chunked upload, and then its body. The client has to close first.
+fn answer_upload(after_head: String, after_body: String) -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
+    let url = format!("http://{}", listener.local_addr().expect("bound"));
+    thread::spawn(move || {
+        let (client, _) = listener.accept().expect("a connection");
+        let ends = BufReader::new(&client).lines().map_while(Result::ok).filter(String::is_empty);
+        for (_, response) in ends.zip([after_head, after_body]) {
+            (&client).write_all(response.as_bytes()).expect("the client listens");
+        }
+    });
+    url
+}
+
+#[test]
+fn an_upload_takes_the_interim_and_early_responses_of_caddy() {
+    const BARE: &str = "HTTP/1.1 100 Continue\r\n\r\n";
+    const SIGNED: &str = "HTTP/1.1 100 Continue\r\nServer: Caddy\r\n\r\n";
+    let directory = Directory::new();
+    let server = Server::start(&directory, DEMO);
+    document(&server);
+    let done = answer("204 No Content", "", "");
+    let location = format!("Location: {}/demo/doc/snapshot/8\r\n", server.url);
+    for url in [
+        answer_upload(SIGNED.into(), done.clone()),
+        answer_upload([BARE, SIGNED].concat(), done.clone()),
+        answer_upload(BARE.into(), [SIGNED, &done].concat()),
+        answer_upload(answer("308 Permanent Redirect", &location, ""), String::new()),
+    ] {
+        let command = ["snapshot", "put", "demo/doc", "-", "--offset=8", "--url", &url];
+        server.run_with(&command, b"new").ok();
+    }
+    assert_eq!(server.run(&["snapshot", "get", "demo/doc"]).ok(), "new");
+}
+
+/// A proxy that passes on the requests whose lines `passes` selects, and answers all others.
+fn partial_proxy(server: &Server, passes: fn(&str) -> bool, response: String) -> String {
+    let address = server.url.replace("http://", "");
+    listen(
+        move |request| {
+            if passes(&request.line) { forward(&address, request) } else { response.clone().into() }
+        },
+    )
+}
+
+#[test]
+fn the_paths_of_streams_are_enough_for_lines_and_copies() {
+    let directory = Directory::new();
+    let server = Server::start(&directory, DEMO);
+    server.run(&["bucket", "create", "from"]).ok();
+    server.create_json("from/a", "[1,2]");
+    for response in [answer("200 OK", "", ""), answer("302 Found", "Location: /\r\n", "")] {
+        let url = partial_proxy(&server, |line| line.contains(" /demo/"), response);
+        run_at(&url, &format!("import {}/from --as=demo", server.url)).ok();
+        server.run_with(&["append", "demo/a", "--lines", "--url", &url], b"3\n4\n").ok();
+        assert_eq!(server.run(&["read", "demo/a"]).ok(), "[1,2,3,4]");
+        server.run(&["delete", "demo/a"]).ok();
+    }
+}
+
+#[test]
+fn copies_are_complete_behind_a_cache_that_passes_on_head_as_get() {
+    let directory = Directory::new();
+    let out = Directory::new();
+    let server = Server::start(&directory, &["--bucket=demo", "--read-page-size=64KiB"]);
+    server.create_json("demo/a", "[]");
+    let lines = format!("\"{}\"\n", "a".repeat(50_000)).repeat(4);
+    server.run_with(&["append", "demo/a", "--lines"], lines.as_bytes()).ok();
+    server.run(&["close", "demo/a"]).ok();
+    let address = server.url.replace("http://", "");
+    let url = listen(move |request| {
+        let line = request.line.replace("HEAD ", "GET ");
+        forward(&address, &Received { line, headers: request.headers.clone(), body: Vec::new() })
+    });
+    let ran = run_at(&url, &format!("export demo/a {}", out.text()));
+    assert!(ran.stderr.contains("passes on HEAD as GET"), "{ran:?}");
+    let file = fs::read(out.path().join("streams/a.ndjson")).expect("exported");
+    assert_eq!(file.len(), lines.len());
+    let row = server.json(&["import", &format!("{url}/demo/a"), "--as=demo/b"]);
+    assert_eq!(row["bytes"], lines.len());
+    assert_eq!(row["closed"], true);
+}
+
+#[test]
+fn the_404_of_a_proxy_deletes_no_stream() {
+    let directory = Directory::new();
+    let server = Server::start(&directory, DEMO);
+    server.create_json("demo/a", "[1]");
+    let missing = answer("404 Not Found", "", "");
+    let url = partial_proxy(&server, |line| !line.starts_with("DELETE"), missing);
+    assert!(run_at(&url, "delete demo --prefix=a --yes").fails_with(1).contains(FOREIGN));
+}
+
+#[test]
+fn a_bare_201_confirms_no_write_to_a_stream() {
+    let url = listen(|_| answer("201 Created", "", "").into());
+    for command in [WRITES[0], "close demo/a", "create demo/a", "fork demo/a demo/b"] {
+        assert!(run_at(&url, command).fails_with(1).contains(FOREIGN), "{command}");
+    }
 }
 
 #[test]

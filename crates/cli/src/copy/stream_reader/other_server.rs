@@ -11,7 +11,7 @@ use http::{Method, StatusCode};
 use serde_json::{Map, Value};
 
 use super::length::reaches;
-use super::{ATTRIBUTES_BYTES_MAX, Marker, Snapshot, StreamReader};
+use super::{ATTRIBUTES_BYTES_MAX, Marker, Snapshot, StreamReader, head};
 use crate::client::{EARLIEST, Response, retry, snapshot};
 use crate::failure::{Exit, Failure};
 
@@ -117,7 +117,7 @@ impl StreamReader<'_> {
     pub(crate) fn has_grown_by(&self, bytes: u64, read_to: &str) -> Result<bool, Failure> {
         let opened_at = self.head.promised("stream-next-offset")?;
         retry::while_lagging(|| {
-            let now = self.call(Method::HEAD, None).send_with_retries()?;
+            let now = head::send(self.call(Method::HEAD, None))?;
             let tail = now.promised("stream-next-offset")?;
             if tail == opened_at && read_to == opened_at {
                 return Ok(Some(false));
