@@ -131,6 +131,14 @@ scenarios["a loop of redirects ends a write"] = async ({ client, proxy, stream }
 }
 
 if (PACKAGES.includes(CLIENT)) {
+  scenarios["a bare 201 confirms no write to a stream"] = async ({ client, proxy, stream }) => {
+    const call = await client()
+    intercept(proxy, ANY_WRITE, ({ response }) => response.writeHead(201, CORS).end())
+    for (const op of ["create", "close"]) {
+      await assert.rejects(call(op, { path: await stream() }), new RegExp(FOREIGN), op)
+    }
+  }
+
   scenarios["another origin gets a write, but not its credential"] = async (context) => {
     const other = await openProxy(context.t, context.server.url)
     const toOther = redirect(307, (url) => other.url + url)

@@ -9,6 +9,8 @@ export type Form =
   | "no content"
   /** An offset without messages, for a write to a stream. */
   | "receipt"
+  /** Ursula's bare 201, or a receipt: the official servers have no buckets, and create a stream. */
+  | "new bucket"
   /** Messages or a snapshot, which can have any content type. */
   | "content"
   | "not a page"
@@ -32,8 +34,7 @@ const FORMS: [RegExp, Form][] = [
   [/^GET subscriptions$/, { member: "subscriptions" }],
   [/^GET stream\/attrs$/, {}],
   [/^GET stream\/info$/, { member: "tail_offset" }],
-  // The official servers have no buckets, and create a stream.
-  [/^PUT bucket$/, { member: "bucket_id", or: "receipt" }],
+  [/^PUT bucket$/, { member: "bucket_id", or: "new bucket" }],
   [/^GET (bucket|\/-)\/streams$/, { member: "streams" }],
   [/^GET \/-\/buckets$/, { member: "buckets" }],
   [/^(GET|PUT|PATCH) \/-\/limits\//, { member: "bucket_id" }],
@@ -79,7 +80,10 @@ export function isAnsweredLikeGet(route: string): boolean {
 }
 
 /** Whether a success has the form, as far as its status and headers show. */
-export function headFits(form: Form, { status, headers }: Pick<Response, "status" | "headers">) {
+export function headFits(
+  form: Form,
+  { status, headers }: Pick<Response, "status" | "headers">,
+): boolean {
   const type = headers.get("content-type") ?? ""
   const hasOffset = headers.has(STREAM_OFFSET_HEADER)
   switch (form) {
@@ -87,9 +91,9 @@ export function headFits(form: Form, { status, headers }: Pick<Response, "status
       return status === 202
     case "no content":
       return status === 204
+    case "new bucket":
+      return (status === 201 && !type) || headFits("receipt", { status, headers })
     case "receipt":
-      // That is how Ursula answers the creation of a bucket.
-      if (status === 201 && !type) return true
       // The official server's answer to a duplicate has no offset.
       return (hasOffset || headers.has("producer-seq")) && !headers.has(STREAM_UP_TO_DATE_HEADER)
     case "content":

@@ -36,11 +36,13 @@ def _is_no_content(response: Response) -> bool:
     return response.status == 204
 
 
+def _is_bare_201(response: Response) -> bool:
+    """That is how Ursula answers the creation of a bucket."""
+    return response.status == 201 and not _type_of(response)
+
+
 def _is_receipt(response: Response) -> bool:
     """An offset without messages. The official server's answer to a duplicate has no offset."""
-    if response.status == 201 and not _type_of(response):
-        # That is how Ursula answers the creation of a bucket.
-        return True
     headers = response.headers
     is_read = bool(response.body) or "Stream-Up-To-Date" in headers
     return not is_read and ("Stream-Next-Offset" in headers or "Producer-Seq" in headers)
@@ -103,7 +105,7 @@ FORMS = [
     _route(r"GET stream/attrs$", _is_object),
     _route(r"GET stream/info$", _has("tail_offset")),
     # The official servers have no buckets, and create a stream.
-    _route(r"PUT bucket$", _is_receipt, _has("bucket_id")),
+    _route(r"PUT bucket$", _is_receipt, _is_bare_201, _has("bucket_id")),
     _route(r"GET (bucket|/-)/streams$", _has("streams")),
     _route(r"GET /-/buckets$", _has("buckets")),
     _route(r"(GET|PUT|PATCH) /-/limits/", _has("bucket_id")),
