@@ -85,6 +85,8 @@ pub enum Verb {
     RecordRetry(Retry),
     /// Begins the wake of a webhook ahead of its retry, with the streams to announce.
     Prepare(Vec<Tail>),
+    /// Ends the delay of a webhook whose receiver is back.
+    RetryEarly,
     /// Ends a wake that was not delivered and whose streams can no longer be read as announced.
     Cancel,
     /// See [`Due::EndUnclaimed`].
@@ -132,6 +134,7 @@ impl SubscriptionCommand {
                 vec![subscription.progressed(|progress| progress.record(retry))]
             }
             Verb::Prepare(pending) => subscription.prepare(pending, self.random, now.node),
+            Verb::RetryEarly => vec![subscription.move_retry(now.node)],
             Verb::Cancel => vec![subscription.progressed(|progress| progress.wake = None)],
             Verb::EndUnclaimed(stall) => vec![subscription.end_wake(*stall, self.random, now.node)],
             Verb::Reset => vec![subscription.reset()],

@@ -34,13 +34,14 @@ impl Notifier {
             let _needed = AbortOnPanic::new("the notifier thread");
             runtime.block_on(async {
                 tokio::select! {
-                    () = run(engine, Arc::new(sender)) => {}
+                    () = run(Arc::clone(&engine), Arc::new(sender)) => {}
                     _ = stopped => {}
                 }
             });
             // Webhooks in flight are cut off, and sent again after the next start. A lookup of a
             // host cannot be cancelled, so this does not wait for it.
             runtime.shutdown_background();
+            engine.subscriptions.stop();
         })?;
         Ok(Self(Some((stop, thread))))
     }

@@ -19,6 +19,9 @@ use crate::values::{Progress, Subscription, Tail};
 /// The longest `Retry-After` that is honoured, in milliseconds.
 const RETRY_AFTER_MS_MAX: u64 = 3_600_000;
 
+/// A prepared retry is late after a tenth of its lease, but not before this many milliseconds.
+const LATE_MS_MIN: u64 = 1_000;
+
 /// Why a webhook request has failed.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Failure {
@@ -102,5 +105,25 @@ impl Subscription {
             changes.push(Change::Announced(pending.to_vec()));
         }
         changes
+    }
+
+    /// Whether a prepared retry has lost much of its lease, in a queue or during a restart.
+    pub(super) fn is_retry_late(&self, now: NodeTime) -> bool {
+        let retry_at = self.progress.retry_at;
+        let is_prepared = self.progress.has_longest_delay()
+            && self.progress.lease_until() == Some(self.lease_from(retry_at));
+        let late_ms = (self.definition.config.lease_ttl_ms / 10).max(LATE_MS_MIN);
+        is_prepared && retry_at.plus(late_ms) <= now
+    }
+
+    /// Moves the retry to `now`, with a whole lease. An answer after the lease would not count.
+    pub(super) fn move_retry(&self, now: NodeTime) -> Change {
+        self.progressed(|progress| {
+            progress.retry_at = now;
+            let is_running = progress.current(now).is_some();
+            if let Some(wake) = progress.wake.as_mut().filter(|_| is_running) {
+                wake.lease_until = Some(self.lease_from(now));
+            }
+        })
     }
 }

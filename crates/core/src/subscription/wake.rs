@@ -53,7 +53,8 @@ impl Subscription {
         let Some(wake_stream) = self.definition.config.wake_stream() else {
             // A retry repeats the announced tails: the receiver may recognize it by its id.
             if self.progress.wake.is_some() {
-                return Ok(Vec::new());
+                let moved = self.is_retry_late(now.node).then(|| self.move_retry(now.node));
+                return Ok(Vec::from_iter(moved));
             }
             wake.lease_until = Some(self.lease_from(now.node));
             return Ok(vec![Change::Progressed(progress), Change::Announced(pending.clone())]);

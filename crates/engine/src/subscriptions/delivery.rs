@@ -21,7 +21,7 @@ pub struct Delivery {
     pub response: Option<String>,
     no: SubscriptionNo,
     slot: Slot,
-    is_retry: bool,
+    can_earn_turns: bool,
 }
 
 impl Subscriptions {
@@ -34,9 +34,17 @@ impl Subscriptions {
             let (no, slot) = tracker.queue.pop(slots, buckets)?;
             if let Some((url, lease)) = tracker.begin_webhook(no) {
                 let durable = self.log.durable(self.log.store.enqueued());
-                let is_retry = tracker.failing.contains(no);
+                let can_earn_turns = tracker.can_earn_turns(no);
                 tracker.failing.stop_waiting(no);
-                return Some(Delivery { url, lease, durable, response: None, no, slot, is_retry });
+                return Some(Delivery {
+                    url,
+                    lease,
+                    durable,
+                    response: None,
+                    no,
+                    slot,
+                    can_earn_turns,
+                });
             }
             tracker.queue.finish(slot);
         }
@@ -44,7 +52,7 @@ impl Subscriptions {
 
     /// Records the result of a webhook request.
     pub fn finish_delivery(&self, delivery: Delivery, result: Result<WebhookResult, Failure>) {
-        let Delivery { url, lease, response, no, slot, is_retry, .. } = delivery;
+        let Delivery { url, lease, response, no, slot, can_earn_turns, .. } = delivery;
         let tracker = &mut *self.tracker.lock();
         self.signal.notify_one();
         tracker.queue.finish(slot);
@@ -52,14 +60,16 @@ impl Subscriptions {
         tracker.advance(no);
         let Some(tracked) = tracker.tracked.get_mut(&no) else { return };
         tracked.in_flight.take_if(|sent| *sent == lease.fence.generation);
-        if is_retry && result.is_ok() && tracker.failing.are_spread() {
-            let random = tracker.random();
-            tracker.failing.note_success(&url, random, self.clock.now().node);
-        }
+        let has_earned_turns = can_earn_turns && result.is_ok();
         let recorded = match result {
             Ok(result) => tracker.record_success(no, lease, result),
             Err(failure) => tracker.record_failure(no, lease.fence, &failure),
         };
+        // An answer after the end of its lease shows that the receiver cannot take more.
+        if has_earned_turns && recorded.is_some() {
+            let random = tracker.random();
+            tracker.failing.note_success(&url, random, self.clock.now().node);
+        }
         if let Some(tracked) = recorded.and(tracker.tracked.get_mut(&no)) {
             tracked.last_response = response;
         }

@@ -6,7 +6,7 @@
 //! grows here, so buckets that share a receiver cannot hold each other back.
 
 use std::cmp::Reverse;
-use std::collections::{BinaryHeap, HashMap};
+use std::collections::{BTreeSet, BinaryHeap, HashMap};
 use std::sync::Arc;
 
 use headwater_core::ids::NodeTime;
@@ -46,6 +46,7 @@ struct Webhook {
     receiver: Arc<str>,
     /// The wait for a turn doubles with each one, since some webhooks fail at a healthy receiver.
     turns_taken: u32,
+    longest_retry_after_ms: u64,
 }
 
 #[derive(Default)]
@@ -66,11 +67,23 @@ impl FailingWebhooks {
         self.webhooks.contains_key(&no)
     }
 
+    /// Whether the receiver asks the webhook to wait longer than it has asked so far.
+    pub(super) fn is_new_retry_after(&self, no: SubscriptionNo, failure: &Failure) -> bool {
+        let longest_ms = self.webhooks.get(&no).map_or(0, |webhook| webhook.longest_retry_after_ms);
+        failure.retry_after_ms.is_some_and(|asked_ms| asked_ms > longest_ms)
+    }
+
+    /// The webhooks that have got a `Retry-After`.
+    pub(super) fn asked_to_wait(&self) -> BTreeSet<SubscriptionNo> {
+        let asked = self.webhooks.iter().filter(|(_, webhook)| webhook.longest_retry_after_ms > 0);
+        asked.map(|(no, _)| *no).collect()
+    }
+
     pub(super) fn insert(&mut self, no: SubscriptionNo, url: &WebhookUrl) {
         self.webhooks.entry(no).or_insert_with(|| {
             let receiver = receiver_of(url);
             self.receivers.entry(Arc::clone(&receiver)).or_default().webhooks += 1;
-            Webhook { receiver, turns_taken: 0 }
+            Webhook { receiver, turns_taken: 0, longest_retry_after_ms: 0 }
         });
         self.are_spread |= self.webhooks.len() > BURST_MAX;
     }
@@ -96,9 +109,11 @@ impl FailingWebhooks {
 
     /// Lets a webhook wait for a turn.
     pub(super) fn note_failure(&mut self, no: SubscriptionNo, failure: &Failure, now: NodeTime) {
-        let Some(webhook) = self.webhooks.get(&no) else { return };
+        let Some(webhook) = self.webhooks.get_mut(&no) else { return };
         let Some(receiver) = self.receivers.get_mut(&webhook.receiver) else { return };
-        let wait_ms = (TURN_MS << webhook.turns_taken).max(failure.retry_after_ms.unwrap_or(0));
+        let asked_ms = failure.retry_after_ms.unwrap_or(0);
+        webhook.longest_retry_after_ms = webhook.longest_retry_after_ms.max(asked_ms);
+        let wait_ms = (TURN_MS << webhook.turns_taken).max(asked_ms);
         if wait_ms <= WAIT_MS_MAX {
             receiver.waiting.set(no, now.plus(wait_ms));
         }

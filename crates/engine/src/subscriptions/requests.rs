@@ -100,7 +100,9 @@ impl Subscriptions {
     pub fn delete(&self, name: &SubscriptionName, recording: Option<&Recording>) -> Submitted<()> {
         let mut tracker = self.tracker.lock();
         let deleted = tracker.submit(name, Verb::Delete, recording)?;
-        tracker.untrack(name);
+        if !deleted.as_ref().is_err_and(Refusal::is_of_placement) {
+            tracker.untrack(name);
+        }
         Ok(self.log.after_whole_log(deleted))
     }
 

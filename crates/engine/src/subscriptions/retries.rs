@@ -4,16 +4,26 @@
 use std::ops::ControlFlow;
 
 use headwater_core::ids::NodeTime;
-use headwater_core::subscription::{Failure, Retry, SHARED_PERIOD_MS, Update, Verb};
+use headwater_core::subscription::{Failure, Retry, SHARED_PERIOD_MS, Verb};
 use headwater_core::values::Progress;
 
-use super::{SubscriptionNo, Tracker};
+use super::{SubscriptionNo, Subscriptions, Tracker};
 
 /// A time in which the server does nothing for a webhook. Each command of a client ends it.
 pub(super) struct Deferral {
     until: NodeTime,
-    /// What to record at its end. If a restart loses this, the request is repeated.
+    /// What to record at its end. If a crash loses this, the request is repeated.
     pub(super) retry: Option<Retry>,
+}
+
+impl Subscriptions {
+    /// Writes each `Retry-After` that waits for a shared time, so that the next owner honours it.
+    pub fn stop(&self) {
+        let mut tracker = self.tracker.lock();
+        for no in tracker.failing.asked_to_wait() {
+            tracker.end_deferral(no);
+        }
+    }
 }
 
 impl Tracker {
@@ -38,11 +48,12 @@ impl Tracker {
     /// Schedules the retry of the current wake.
     pub(super) fn spread_retry(&mut self, no: SubscriptionNo, of: &Progress, failure: &Failure) {
         let now = self.clock.now().node;
-        let until = of.record_at(now);
+        // A repeated `Retry-After` can go on without end, so it has to share commits.
+        let is_urgent = self.failing.is_new_retry_after(no, failure);
+        let until = if is_urgent { now } else { of.record_at(now) };
         let retry = Some(of.retry(failure, self.random(), now));
         self.defer(no, Deferral { until, retry });
-        // A paused webhook is not among the failing ones, whose deferrals `advance_retry` ends.
-        if until <= now || !self.failing.contains(no) {
+        if until <= now {
             self.end_deferral(no);
         }
     }
@@ -55,27 +66,40 @@ impl Tracker {
         tracked.deferral = Some(Box::new(deferral));
     }
 
+    /// The deferral stays while its retry cannot be written, as behind the fence of a split.
     pub(super) fn end_deferral(&mut self, no: SubscriptionNo) -> Option<()> {
-        let tracked = self.tracked.get_mut(&no)?;
-        let deferral = tracked.deferral.take()?;
-        let response = tracked.last_response.take();
+        let tracked = self.tracked.get(&no)?;
+        let retry = tracked.deferral.as_ref()?.retry.clone();
+        let response = tracked.last_response.clone();
         self.timers.set(no, NodeTime(0));
-        self.submit_own(no, Verb::RecordRetry(deferral.retry?))?;
-        self.tracked.get_mut(&no)?.last_response = response;
+        if let Some(retry) = retry {
+            self.submit_own(no, Verb::RecordRetry(retry))?;
+        }
+        let tracked = self.tracked.get_mut(&no)?;
+        tracked.deferral = None;
+        tracked.last_response = response;
         Some(())
+    }
+
+    /// Whether a success of the webhook's next request brings other retries forward. A few webhooks
+    /// need that only at the longest delay, where their requests arrive together.
+    pub(super) fn can_earn_turns(&self, no: SubscriptionNo) -> bool {
+        let has_longest_delay = || self.progress(no).is_some_and(|found| found.has_longest_delay());
+        self.failing.contains(no) && (self.failing.are_spread() || has_longest_delay())
     }
 
     /// Ends the delay of a webhook whose receiver is back.
     pub(super) fn retry_early(&mut self, no: SubscriptionNo) {
         self.end_deferral(no);
-        self.submit_own(no, Verb::Update(Update { retry_now: true, ..Update::default() }));
+        self.submit_own(no, Verb::RetryEarly);
     }
 
     /// Does what is due for a spread retry. Continues if the usual rules apply instead.
     pub(super) fn advance_retry(&mut self, no: SubscriptionNo) -> ControlFlow<()> {
-        let is_spread = self.failing.are_spread() && self.failing.contains(no);
-        let progress = is_spread.then(|| self.progress(no)).flatten();
-        let Some((progress, tracked)) = progress.zip(self.tracked.get(&no)) else {
+        let Some(tracked) = self.tracked.get(&no) else { return ControlFlow::Continue(()) };
+        let is_spread =
+            tracked.deferral.is_some() || (self.failing.are_spread() && self.failing.contains(no));
+        let Some(progress) = is_spread.then(|| self.progress(no)).flatten() else {
             return ControlFlow::Continue(());
         };
         let now = self.clock.now();

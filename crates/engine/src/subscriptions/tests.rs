@@ -32,15 +32,19 @@ fn open_with_clock(disk: &Arc<MemDisk>, log_id: u128, clock: &ManualClock) -> Ar
 const BY_PATTERN: &str = r#""pattern":"*""#;
 
 fn subscribe(engine: &Engine, id: &str, links: &str) -> SubscriptionName {
+    subscribe_in(engine, &BucketId::base(), id, links)
+}
+
+fn subscribe_in(engine: &Engine, bucket: &BucketId, id: &str, links: &str) -> SubscriptionName {
     let body = format!(r#"{{"type":"webhook",{links},"webhook":{{"url":"http://localhost"}}}}"#);
     let body = body.as_bytes();
     let definition = Definition {
-        config: SubscriptionBody::parse(&BucketId::base(), body).unwrap().config().unwrap(),
+        config: SubscriptionBody::parse(bucket, body).unwrap().config().unwrap(),
         created_at: NodeTime(0),
         secret: Secret([0; 32]),
         server_url: String::new(),
     };
-    let name = SubscriptionName::new(BucketId::base(), id).unwrap();
+    let name = SubscriptionName::new(bucket.clone(), id).unwrap();
     engine.subscriptions.create(&name, definition.into(), Vec::new(), None).unwrap();
     engine.commit().unwrap();
     name
@@ -48,10 +52,11 @@ fn subscribe(engine: &Engine, id: &str, links: &str) -> SubscriptionName {
 
 /// Creates a stream with a message that is not durable yet.
 fn write(engine: &Engine, path: &str) {
-    let create = Create {
-        body: Body::read("x".into(), None),
-        ..Create::new(StreamName::on_base(path).unwrap())
-    };
+    write_to(engine, StreamName::on_base(path).unwrap());
+}
+
+fn write_to(engine: &Engine, name: StreamName) {
+    let create = Create { body: Body::read("x".into(), None), ..Create::new(name) };
     engine.submit(&Command::Create(Box::new(create))).unwrap();
 }
 

@@ -4,11 +4,13 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use headwater_core::command::Command;
-use headwater_core::ids::{NodeTime, StreamName, SubscriptionName};
+use headwater_core::ids::{BucketId, NodeTime, StreamName, SubscriptionName};
+use headwater_core::split::SplitStep;
 use headwater_core::subscription::{Failure, Update, WebhookResult};
+use headwater_core::values::{Cluster, Split, SplitPhase};
 use headwater_storage::MemDisk;
 
-use super::{START_MS, open_with_clock, subscribe, write};
+use super::{START_MS, open_with_clock, subscribe_in, write_to};
 use crate::clock::ManualClock;
 use crate::{Delivery, Engine};
 
@@ -34,6 +36,14 @@ struct Counts {
     commits: usize,
 }
 
+fn bucket() -> BucketId {
+    BucketId::parse("demo").unwrap()
+}
+
+fn stream(number: usize) -> StreamName {
+    StreamName::in_bucket(&bucket(), &number.to_string()).unwrap()
+}
+
 fn down(_: &Delivery, _: usize) -> Answer {
     Err("down".into())
 }
@@ -41,13 +51,18 @@ fn down(_: &Delivery, _: usize) -> Answer {
 impl Outage {
     /// All webhooks have just reached the longest delay, at the same time.
     fn new(lease_ttl_ms: u64) -> Self {
+        Self::of(WEBHOOKS, lease_ttl_ms)
+    }
+
+    fn of(webhooks: usize, lease_ttl_ms: u64) -> Self {
         let disk = Arc::new(MemDisk::new());
         let clock = ManualClock::at(START_MS);
         let engine = open_with_clock(&disk, 1, &clock);
-        let names = (0..WEBHOOKS).map(|number| {
+        engine.submit(&Command::CreateBucket(bucket(), None)).unwrap();
+        let names = (0..webhooks).map(|number| {
             let members = format!(r#""streams":["{number}"],"lease_ttl_ms":{lease_ttl_ms}"#);
-            let name = subscribe(&engine, &number.to_string(), &members);
-            write(&engine, &format!("/{number}"));
+            let name = subscribe_in(&engine, &bucket(), &number.to_string(), &members);
+            write_to(&engine, stream(number));
             name
         });
         let names = names.collect();
@@ -55,9 +70,28 @@ impl Outage {
             Self { disk, clock, engine, names, latency_ms: 0, running: VecDeque::new() };
         for _ in 0..7 {
             outage.update_all(&Update { retry_now: true, ..Update::default() });
-            assert_eq!(outage.run(1, down).requests, WEBHOOKS);
+            assert_eq!(outage.run(1, down).requests, webhooks);
         }
         outage
+    }
+
+    /// Loses what is not committed.
+    fn restarted(mut self, down_ms: u64) -> Self {
+        drop(self.engine);
+        self.clock.pass(down_ms);
+        self.engine = open_with_clock(&self.disk, 2, &self.clock);
+        self
+    }
+
+    /// Asks each webhook to wait, and returns right after the last answer.
+    fn ask_all_to_wait(&mut self) {
+        let failure = Failure { error: "busy".into(), retry_after_ms: Some(300_000) };
+        let mut asked = 0;
+        let is_complete = (0..400).any(|_| {
+            asked += self.run(1, |_, _| Err(failure.clone())).requests;
+            asked == self.names.len()
+        });
+        assert!(is_complete, "{asked}");
     }
 
     fn update_all(&self, update: &Update) {
@@ -176,9 +210,7 @@ fn a_crash_in_any_phase_loses_no_retry_and_causes_no_burst() {
     for down_ms in [0, 600_000] {
         let mut outage = Outage::new(30_000);
         outage.run(130, down);
-        drop(outage.engine);
-        outage.clock.pass(down_ms);
-        outage.engine = open_with_clock(&outage.disk, 2, &outage.clock);
+        outage = outage.restarted(down_ms);
         let counts = outage.run(73, |_, _| Ok(WebhookResult::Done));
         assert_eq!((counts.requests, outage.pending()), (WEBHOOKS, 0));
         assert!(counts.most_in_a_second <= 20, "{counts:?}");
@@ -194,8 +226,7 @@ fn commands_take_effect_in_any_phase() {
 
     outage.run(130, down);
     for number in (0..WEBHOOKS).step_by(2) {
-        let stream = StreamName::on_base(&format!("/{number}")).unwrap();
-        outage.engine.submit(&Command::Delete(stream)).unwrap();
+        outage.engine.submit(&Command::Delete(stream(number))).unwrap();
     }
     outage.run(130, |delivery, earlier| {
         assert!(delivery.lease.name.id().ends_with(['1', '3', '5', '7', '9']));
@@ -207,4 +238,67 @@ fn commands_take_effect_in_any_phase() {
     outage.update_all(&Update { paused: Some(false), ..Update::default() });
     assert_eq!(outage.run(1, |_, _| Ok(WebhookResult::Done)).requests, WEBHOOKS / 2);
     assert!(!outage.engine.subscriptions.tracker.lock().failing.are_spread());
+}
+
+#[test]
+fn a_slow_function_runs_once_although_its_retry_leaves_early_or_late() {
+    for is_restarted in [false, true] {
+        let mut outage = Outage::of(40, 30_000);
+        outage.run(130, down);
+        if is_restarted {
+            outage = outage.restarted(0);
+        }
+        outage.latency_ms = 20_000;
+        let counts = outage.run(100, |_, _| Ok(WebhookResult::Done));
+        assert_eq!((counts.requests, outage.pending()), (40, 0), "{is_restarted}");
+    }
+}
+
+#[test]
+fn a_few_webhooks_pass_a_rate_limit_that_does_not_answer_429() {
+    let mut outage = Outage::of(8, 30_000);
+    outage.run(100, |_, earlier| match earlier {
+        0 => Ok(WebhookResult::Done),
+        _ => Err("the receiver answered 503".into()),
+    });
+    assert_eq!(outage.pending(), 0);
+}
+
+#[test]
+fn a_new_retry_after_survives_a_crash() {
+    let mut outage = Outage::of(20, 30_000);
+    outage.ask_all_to_wait();
+    assert_eq!(outage.restarted(0).run(200, down).requests, 0);
+}
+
+#[test]
+fn a_repeated_retry_after_shares_commits_and_survives_a_stop() {
+    let mut outage = Outage::of(20, 30_000);
+    outage.ask_all_to_wait();
+    outage.ask_all_to_wait();
+    outage.engine.subscriptions.stop();
+    assert!(outage.engine.commit().unwrap(), "no failure was deferred");
+    assert_eq!(outage.restarted(0).run(200, down).requests, 0);
+}
+
+#[test]
+fn a_lifted_fence_keeps_each_retry_after_and_a_subscription_whose_deletion_it_has_refused() {
+    let mut outage = Outage::of(20, 30_000);
+    let engine = Arc::clone(&outage.engine);
+    let step = |step| drop(engine.step_split(step, None).unwrap());
+    outage.ask_all_to_wait();
+    outage.ask_all_to_wait();
+    step(SplitStep::Begin(Split {
+        source: Cluster { id: 1, url: "s3://source".into() },
+        target: Cluster { id: 2, url: "s3://target".into() },
+        buckets: [bucket()].into(),
+        duplicates_keys: false,
+        phase: SplitPhase::Copy,
+    }));
+    step(SplitStep::Fence(1));
+    engine.subscriptions.delete(&outage.names[0], None).unwrap();
+    assert_eq!(outage.run(30, down).requests, 0);
+    step(SplitStep::Lift);
+    assert_eq!(outage.run(170, down).requests, 0);
+    assert_eq!(outage.run(130, |_, _| Ok(WebhookResult::Done)).requests, 20);
 }
