@@ -102,9 +102,20 @@ async function isAcknowledged(server, bucket) {
   return subscriptions.filter((found) => found.pending_streams === 0).length === IDS.length
 }
 
-async function recover(t, name, flags) {
-  const server = await startServer(process.env.HEADWATER_BINARY, ["serve", ...flags])
+let allStarts = Promise.resolve()
+
+/** Starts one server at a time, before any load: a start fails if its store takes 3 s to answer. */
+async function startInTurn(t, flags) {
+  const start = allStarts.then(() => startServer(process.env.HEADWATER_BINARY, ["serve", ...flags]))
+  allStarts = Promise.allSettled([start])
+  const server = await start
   t.after(() => server.kill())
+  await allStarts
+  return server
+}
+
+async function recover(t, name, flags) {
+  const server = await startInTurn(t, flags)
   const receiver = new Receiver(await newVerifier(name, server.url))
   const url = await closedUrl(t)
   await Promise.all(BUCKETS.map((bucket) => subscribe(server, bucket, url)))

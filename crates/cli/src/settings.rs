@@ -434,7 +434,9 @@ mod tests {
     use headwater_server::auth::{
         ClaimCondition, JwtRules, RootKey, Rules, ScopeClaim, ScopeTemplate, Scopes, Source,
     };
-    use headwater_server::config::{Allowed, AuditLogSettings, ObjectStore, Tls, Webhooks};
+    use headwater_server::config::{
+        Allowed, AuditLogSettings, ObjectStore, Tls, WebhookProxy, Webhooks,
+    };
     use headwater_server::cors::{Cors, Rule};
     use headwater_server::hosts::{Host, Hosts};
     use headwater_server::limits::Limits;
@@ -534,6 +536,7 @@ mod tests {
                 allowed: vec![Allowed::Host("h".into())],
                 timeout: seconds(29),
                 ca: Some("w".into()),
+                proxy: WebhookProxy::parse("http://p:36").ok(),
             },
             paused: true,
             dev: None,
@@ -580,7 +583,7 @@ mod tests {
             --max-encoders 23 --compress-nearby --max-requests 24 --metrics-buckets 25 \
             --cors demo=https://a.b --allowed-hosts a.b --trusted-proxies 10.0.0.0/8 \
             --max-answer-memory 26 --memory 99MiB --strict-memory \
-            --webhook-loopback --webhook-timeout 29s --webhook-ca w \
+            --webhook-loopback --webhook-timeout 29s --webhook-ca w --webhook-proxy http://p:36 \
             --split-from s3://bucket/q \
             --durable-in s3://bucket/p --store-window 30s --store-timeout 31s \
             --store-cache-size 32 --store-delete-after 33s --takeover-after 34s \
